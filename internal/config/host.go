@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/yamlfile"
+	"github.com/quorate/quorate/internal/networks"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -34,31 +35,17 @@ type LinkAddress struct {
 	Permanent bool
 }
 
-// DevicesFor returns the devices whose network contains the address. If several networks do, the narrowest one counts. It may
-// return no device, or several from which somebody has to choose. The daemon finds them in the same way.
-//
-// It ignores networks of a single address, those of the loopback device, and those that came with the address itself.
+// DevicesFor returns the devices whose network contains the address: see networks.Narrowest.
 func DevicesFor(a netip.Addr, links []Link) []string {
-	var names []string
-	bits := -1
-	for _, l := range links {
-		if l.Loopback {
-			continue
-		}
-		for _, la := range l.Addresses {
-			p := la.Prefix
-			if p.Addr() == a || p.Bits() >= p.Addr().BitLen() || p.Bits() < bits || !p.Contains(a) {
-				continue
-			}
-			if p.Bits() > bits {
-				bits, names = p.Bits(), nil
-			}
-			if !slices.Contains(names, l.Name) {
-				names = append(names, l.Name)
+	return networks.Narrowest(func(yield func(string, netip.Prefix) bool) {
+		for _, l := range links {
+			for _, la := range l.Addresses {
+				if !l.Loopback && !yield(l.Name, la.Prefix) {
+					return
+				}
 			}
 		}
-	}
-	return names
+	}, a)
 }
 
 // CheckHost checks the configuration against the devices of its host. It finds all that CheckNode and CheckGroups find. It is for

@@ -202,7 +202,7 @@ func (n Orders) validate(doc fsm.Document) (out peerlink.Validation) {
 			out.Errors = append(out.Errors, p.String())
 		}
 	}
-	for _, s := range settingsFor(doc, n.Kernel.LinkFor) {
+	for _, s := range settingsFor(doc, n.Kernel) {
 		out.Warnings = append(out.Warnings, s.What+"; "+s.Do)
 	}
 	return out

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"net/netip"
 	"sync"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor"
 	surveyor "github.com/quorate/quorate/internal/doctor/host"
 	"github.com/quorate/quorate/internal/verdict"
+	"github.com/quorate/quorate/vipctl/kernel"
 )
 
 // lookedFor is how long a look at the devices and their settings counts, because a monitor may ask for the status each second.
@@ -25,8 +25,8 @@ type Settings struct {
 }
 
 // settingsFor returns them for the groups of a document.
-func settingsFor(doc fsm.Document, linkFor func(netip.Addr) (string, error)) []core.SettingStatus {
-	return verdict.Settings(&doctor.Facts{Devices: surveyor.Describe(surveyor.Uses(doc, linkFor), nil)})
+func settingsFor(doc fsm.Document, k *kernel.Kernel) []core.SettingStatus {
+	return verdict.Settings(&doctor.Facts{Devices: surveyor.Describe(surveyor.Uses(doc, surveyor.Look(k)), nil)})
 }
 
 // Of returns them for the groups of this node's document.
@@ -39,7 +39,7 @@ func (s *Settings) Of(n *Node) []core.SettingStatus {
 	defer s.mu.Unlock()
 	if s.at.IsZero() || time.Since(s.at) >= lookedFor || s.revision != doc.Revision {
 		s.at, s.revision = time.Now(), doc.Revision
-		s.found = settingsFor(doc, n.Kernel.LinkFor)
+		s.found = settingsFor(doc, n.Kernel)
 	}
 	return s.found
 }

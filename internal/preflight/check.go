@@ -11,7 +11,6 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
@@ -146,9 +145,7 @@ func (r *Report) settings(cfg *config.Config, links []config.Link) {
 	if cfg.Role != fsm.Member {
 		return
 	}
-	uses := surveyor.Uses(cfg.Document, func(a netip.Addr) (string, error) {
-		return strings.Join(config.DevicesFor(a, links), " "), nil // several are an error already
-	})
+	uses := surveyor.Uses(cfg.Document, func(g fsm.Group, a netip.Addr) string { return config.DeviceOf(g, a, links) })
 	for _, s := range verdict.Settings(&doctor.Facts{Devices: surveyor.Describe(uses, nil)}) {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%s: %s; %s", r.File, s.What, s.Do))
 	}

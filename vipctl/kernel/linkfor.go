@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/quorate/quorate/internal/networks"
 )
 
 // A Network is a network on the device with this number.
@@ -50,13 +52,8 @@ func (v *View) LinkFor(addr netip.Addr, now string) (string, error) {
 			return now, nil
 		}
 	}
-	var names, networks []string
-	for _, a := range v.own() {
-		if l, ok := links[a.index]; ok && a.prefix.Addr() != addr {
-			networks = append(networks, fmt.Sprintf("%s on %s", a.prefix.Masked(), l.Name))
-		}
-	}
-	for _, index := range v.devicesFor(addr) {
+	var names, there []string
+	for _, index := range networks.Narrowest(v.ownByDevice, addr) {
 		if l, ok := links[index]; ok {
 			names = append(names, l.Name)
 		}
@@ -69,21 +66,23 @@ func (v *View) LinkFor(addr netip.Addr, now string) (string, error) {
 			return "", fmt.Errorf("no device's network contains %s, because IPv6 is switched off on this host; set sysctl net.ipv6.conf.all.disable_ipv6=0, %s",
 				addr, ipv4AtLeast)
 		}
+		for index, p := range v.ownByDevice {
+			if l, ok := links[index]; ok && p.Addr() != addr {
+				there = append(there, fmt.Sprintf("%s on %s", p.Masked(), l.Name))
+			}
+		}
 		return "", fmt.Errorf("no device's network contains %s (there are: %s); say which device with `interface:`",
-			addr, strings.Join(networks, ", "))
+			addr, strings.Join(there, ", "))
 	default:
 		return "", fmt.Errorf("%s lies in the network of %s; say which with `interface:`",
 			addr, strings.Join(names, " and of "))
 	}
 }
 
-// leads reports whether the network of another address contains this one.
-func (a address) leads(to netip.Addr) bool { return a.prefix.Addr() != to && a.prefix.Contains(to) }
-
 // leadsTo reports whether the host itself has a network on the device that contains the address. The caller must hold
 // k.addrs.
 func (v *View) leadsTo(index int, addr netip.Addr) bool {
-	return slices.ContainsFunc(v.own(), func(a address) bool { return a.index == index && a.leads(addr) })
+	return slices.ContainsFunc(v.own(), func(a address) bool { return a.index == index && networks.Leads(a.prefix, addr) })
 }
 
 // own returns the addresses that are not virtual ones, of which a host can have thousands. It leaves out those of the loopback device, which
@@ -111,20 +110,11 @@ func (v *View) Networks() (all []Network) {
 	return slices.Compact(all)
 }
 
-// devicesFor returns the devices on which the host itself has the narrowest network that contains the address. The
-// caller must hold k.addrs.
-func (v *View) devicesFor(addr netip.Addr) (indices []int) {
-	bits := -1
+// ownByDevice yields the addresses of own with the numbers of their devices. The caller must hold k.addrs.
+func (v *View) ownByDevice(yield func(int, netip.Prefix) bool) {
 	for _, a := range v.own() {
-		if !a.leads(addr) || a.prefix.Bits() < bits {
-			continue
-		}
-		if a.prefix.Bits() > bits {
-			bits, indices = a.prefix.Bits(), nil
-		}
-		if !slices.Contains(indices, a.index) {
-			indices = append(indices, a.index)
+		if !yield(a.index, a.prefix) {
+			return
 		}
 	}
-	return indices
 }

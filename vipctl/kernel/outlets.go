@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/links"
+	"github.com/quorate/quorate/internal/networks"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
@@ -34,7 +35,7 @@ func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
 	lan := map[int]bool{}
 	k.addrs.Lock()
 	for _, addr := range vips {
-		for _, index := range v.devicesFor(addr) {
+		for _, index := range networks.Narrowest(v.ownByDevice, addr) {
 			lan[index] = true
 		}
 	}

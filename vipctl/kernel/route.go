@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/networks"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
@@ -154,7 +155,7 @@ func (v *View) deviceOf(r fsm.Route, at []vipctl.Address) (int, error) {
 	if r.Interface != "" {
 		return v.k.index(r.Interface)
 	}
-	switch indices := v.devicesFor(r.Via); len(indices) {
+	switch indices := networks.Narrowest(v.ownByDevice, r.Via); len(indices) {
 	case 1:
 		return indices[0], nil
 	case 0:

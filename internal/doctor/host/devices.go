@@ -35,7 +35,7 @@ func Devices(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
 	if err != nil {
 		f.Unknown = append(f.Unknown, doctor.Unlooked{ID: "queue", Why: err.Error()})
 	}
-	f.Devices = Describe(Uses(doc, k.LinkFor), waits)
+	f.Devices = Describe(Uses(doc, Look(k)), waits)
 }
 
 // Describe reads the state and the sysctls of the devices. waits says how long frames can wait in the queues of some of them.

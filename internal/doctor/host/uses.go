@@ -1,18 +1,34 @@
 package host
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/vipctl/kernel"
 )
 
 // noDevice stands for the device of an address if there is none.
 const noDevice = "any device"
 
-// Uses returns the devices that a document's groups use on this host. linkFor finds the device of an address if the document does
-// not name it. Groups that are announced by BGP use no device.
-func Uses(doc fsm.Document, linkFor func(netip.Addr) (string, error)) []Use {
+// A DeviceOf says to which device of this host an address of a group belongs. The name is empty if there is none.
+type DeviceOf func(fsm.Group, netip.Addr) string
+
+// Look looks at the host once, for all addresses that will be asked for: there may be thousands.
+func Look(k *kernel.Kernel) DeviceOf {
+	v, err := k.Look()
+	return func(g fsm.Group, a netip.Addr) string {
+		name := g.DeviceOf(a)
+		if name == "" && err == nil {
+			name, _ = v.LinkFor(a, "")
+		}
+		return name
+	}
+}
+
+// Uses returns the devices that a document's groups use on this host. Groups that are announced by BGP use no device.
+func Uses(doc fsm.Document, deviceOf DeviceOf) []Use {
 	var out []Use
 	for _, g := range doc.Groups {
 		if g.Routed() {
@@ -20,12 +36,7 @@ func Uses(doc fsm.Document, linkFor func(netip.Addr) (string, error)) []Use {
 		}
 		for _, p := range g.Addresses {
 			addr := p.Addr()
-			name := g.DeviceOf(addr)
-			if name == "" {
-				if name, _ = linkFor(addr); name == "" {
-					name = noDevice
-				}
-			}
+			name := cmp.Or(deviceOf(g, addr), noDevice)
 			i := slices.IndexFunc(out, func(u Use) bool { return u.Device == name })
 			if i < 0 {
 				i = len(out)
