@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/quorate/quorate/election"
@@ -21,27 +20,27 @@ const (
 	diskFile   = "doctor.tmp"
 )
 
-// trying is held during the writes. If one hangs, it cannot be ended, and another one would only hang too.
-var trying sync.Mutex
+// trying is full during the writes. If one hangs, it cannot be ended, and another one would only hang too.
+var trying = make(chan struct{}, 1)
 
 // tryDisk writes as Raft does: a block at a time, and then it waits until the block is on the disk.
 func tryDisk(ctx context.Context, dir string) doctor.Disk {
 	d := doctor.Disk{Path: dir}
-	if !trying.TryLock() {
-		d.PendingMS = election.Millis(diskTime) // it waits for longer still, but nobody knows how long
-		return d
-	}
 	ctx, cancel := context.WithTimeout(ctx, diskTime)
 	defer cancel()
 	begun := time.Now()
 	var took []time.Duration
 	var err error
 	ended := make(chan struct{})
-	go func() {
-		defer trying.Unlock()
-		defer close(ended)
-		took, err = writes(filepath.Join(dir, diskFile))
-	}()
+	select {
+	case trying <- struct{}{}: // another doctor may have been at it
+		go func() {
+			took, err = writes(filepath.Join(dir, diskFile))
+			<-trying
+			close(ended)
+		}()
+	case <-ctx.Done():
+	}
 	select {
 	case <-ended:
 	case <-ctx.Done():

@@ -1,8 +1,7 @@
 package host
 
 import (
-	"context"
-	"errors"
+	"cmp"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -40,32 +39,24 @@ func TestGather(t *testing.T) {
 }
 
 func TestDiskThatCannotBeWritten(t *testing.T) {
-	d := tryDisk(t.Context(), filepath.Join(t.TempDir(), "none"))
-	if d.Problem == "" || d.Writes != 0 {
-		t.Errorf("%+v", d)
+	free := func() { trying <- struct{}{}; <-trying }
+	free()          // on a busy machine the writes of another test may still go on
+	for range 100 { // one that has just ended is none that hangs
+		if d := tryDisk(t.Context(), filepath.Join(t.TempDir(), "none")); d.Problem == "" && d.PendingMS < 1000 || d.Writes != 0 {
+			t.Fatalf("%+v", d)
+		}
 	}
+	free()
 	// If there is a pipe in the place of the file and nobody reads it, opening it waits for ever.
 	dir := t.TempDir()
 	must.Do(t, unix.Mkfifo(filepath.Join(dir, diskFile), 0o600))
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if d := tryDisk(ctx, dir); d.PendingMS == 0 || d.Problem != "" {
-		t.Errorf("a write that hangs: %+v", d)
-	}
-	if d := tryDisk(ctx, dir); d.PendingMS == 0 || d.Writes != 0 {
-		t.Errorf("a second one beside it: %+v", d)
-	}
-	r, err := os.OpenFile(filepath.Join(dir, diskFile), os.O_RDONLY, 0) // the first one ends
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Close()
-	for deadline := time.Now().Add(5 * time.Second); !trying.TryLock(); {
-		if time.Now().After(deadline) {
-			t.Fatal("it still hangs")
+	for _, which := range []string{"a write that hangs", "a second one beside it"} {
+		if d := tryDisk(t.Context(), dir); d.PendingMS == 0 || d.Problem != "" || d.Writes != 0 {
+			t.Errorf("%s: %+v", which, d)
 		}
-		time.Sleep(time.Millisecond)
 	}
+	defer must.Get(os.OpenFile(filepath.Join(dir, diskFile), os.O_RDWR, 0))(t).Close() // the first one ends
+	free()
 }
 
 func TestUses(t *testing.T) {
@@ -76,11 +67,8 @@ func TestUses(t *testing.T) {
 		{Addresses: []netip.Prefix{p("10.0.1.1/24")}, VRRP: fsm.VRRP{ID: 2, Unicast: []fsm.Peer{{}}}},
 		{Addresses: []netip.Prefix{p("10.0.2.1/24")}},
 	}}
-	got := Uses(doc, func(a netip.Addr) (string, error) {
-		if a == netip.MustParseAddr("10.0.1.1") {
-			return "eth2", nil
-		}
-		return "", errors.New("none")
+	got := Uses(doc, func(g fsm.Group, a netip.Addr) string {
+		return cmp.Or(g.DeviceOf(a), map[string]string{"10.0.1.1": "eth2"}[a.String()])
 	})
 	a := netip.MustParseAddr
 	want := []Use{
