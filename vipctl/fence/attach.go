@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -332,7 +333,7 @@ func programOf(a attached) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return info.Name, nil
+	return cmp.Or(info.Name, "without a name"), nil
 }
 
 func programInfo(id ebpf.ProgramID) (*ebpf.ProgramInfo, error) {

@@ -96,11 +96,11 @@ func alter(t *testing.T, h *nstest.Host, name string, change func(netlink.Link) 
 }
 
 // foreign attaches a program of somebody else on both sides of a device, where loaders of others put
-// theirs. It lets everything pass and ends the chain.
+// theirs. It has no name, lets everything pass and ends the chain.
 func foreign(t *testing.T, h *nstest.Host, f *Fence, name string) {
 	t.Helper()
 	h.Run(t, func() error {
-		prog, err := ebpf.NewProgram(&ebpf.ProgramSpec{Name: "other", Type: ebpf.SchedCLS, License: "MIT",
+		prog, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, License: "MIT",
 			Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()}})
 		if err != nil {
 			return err
