@@ -46,8 +46,9 @@ type added struct {
 	link  string
 }
 
-// Kept ends the label of an address that only open connections use. It is no address of this host for anything else.
-const Kept = ":kept"
+// Kept ends the label of an address that only open connections use. It is no address of this host for anything else. No document can
+// have such a label, because of the slash.
+const Kept = ":/kept"
 
 const (
 	forever  = math.MaxUint32 // as a lifetime

@@ -135,7 +135,7 @@ func (w *watch) linkMessage(m syscall.NetlinkMessage) error {
 		w.goneLink(c.Index)
 		return nil
 	}
-	if len(c.MAC) == 0 { // some messages about wireless devices have only a part of the attributes
+	if l.Attrs().MTU == 0 { // some messages about wireless devices have only a part of the attributes
 		c.MAC, c.AltNames = w.links[c.Index].MAC, w.links[c.Index].AltNames
 	}
 	if c.Name != "" {
