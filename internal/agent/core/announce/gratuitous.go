@@ -208,7 +208,7 @@ func (a *Gratuitous) sendSome(v View, r *rounds) {
 	v.Do(core.Announce{Group: v.Def.Name, At: chunk, Until: v.Quiet, First: r == &a.all && !r.begun})
 	r.begun = true
 	if len(rest) > 0 {
-		v.WakeAt(core.Later(v.Now.Add(time.Duration(len(chunk))*addressPace), r.turn(rest[0], r.over)))
+		v.WakeAt(max(v.Now.Add(time.Duration(len(chunk))*addressPace), r.turn(rest[0], r.over)))
 	} else if r.tell {
 		r.tell = false
 		a.telling.what = v.Here(v.Bound)

@@ -54,7 +54,8 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 		for ; i < len(s.Did); i++ {
 			switch e := s.Did[i].(type) {
 			case Announce:
-				if len(e.At) > vipctl.AnnounceChunk || s.Now.Sub(last) < vipctl.AnnounceChunk*addressPace-2*time.Millisecond {
+				late := s.Now.Sub(last) - vipctl.AnnounceChunk*addressPace
+				if len(e.At) > vipctl.AnnounceChunk || late < -2*time.Millisecond || said != nil && late > 10*time.Millisecond {
 					t.Fatalf("%d addresses %v after those before", len(e.At), s.Now.Sub(last))
 				}
 				if quiet := s.Deadline.Add(-election.AnnounceGuard); e.Until > quiet || e.First != (said == nil) {
