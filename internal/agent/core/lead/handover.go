@@ -26,7 +26,7 @@ func (d *Duties) unreached() bool {
 	const patience = 5 * time.Second
 	for name, a := range d.State.Assignments {
 		o, p := d.opening[name], d.Peer(a.Owner)
-		if o == nil || p.Applied >= a.Epoch || d.readySince == 0 || !d.Alive(a.Owner) {
+		if o == nil || a.Owner == d.Self.ID || p.Applied >= a.Epoch || d.readySince == 0 || !d.Alive(a.Owner) {
 			continue
 		}
 		if d.Now.Sub(max(o.from, d.readySince, d.Members.termCommitted)) > patience {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/coretest"
@@ -30,6 +31,14 @@ func TestHandsOverToAMember(t *testing.T) {
 	if asked := c.Run(3 * time.Second); !slices.Contains(asked, "hand over to n2") {
 		t.Errorf("%v, want it to hand over to the witness n2", asked)
 	}
+}
+
+// A leader that cannot open its own group has heard that it is the owner. Another leader would change nothing.
+func TestUnfitLeaderLeadsOn(t *testing.T) {
+	c := coretest.NewCrowd(t, 3, 0)
+	c.Verdict = election.NotReady
+	c.Assign(0)
+	c.Want("its group does not open", c.Run(8*time.Second))
 }
 
 // A witness that leads hands over to a member as soon as that has the whole log.
