@@ -83,6 +83,19 @@ func TestGroupsAreBoundTogether(t *testing.T) {
 	}
 }
 
+// quorate shadow has no Keeper, whatever the groups say.
+func TestNothingIsKeptOfWhatComes(t *testing.T) {
+	worker, at := &later{}, []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.1/32")}}
+	a := New(Config{Now: func() election.Instant { return 1 }, Fence: &notedFence{}, Host: Idle{}, Stage: worker, Log: slog.New(slog.DiscardHandler)})
+	a.perform([]core.Effect{core.Have{Group: "routed", Keep: time.Minute, Holding: core.Holding{At: at, With: make([]core.Companion, 1)}}, core.Have{Group: "plain", Holding: core.Holding{At: at}}})
+	for _, job := range worker.jobs {
+		job()
+	}
+	if got := a.replies.take(); len(got) != 2 {
+		t.Errorf("%+v, want an answer for each", got)
+	}
+}
+
 // A resetHost notes whose connections are reset.
 type resetHost struct {
 	Host
