@@ -94,7 +94,7 @@ func (s *State) checkGroups(d Document) error {
 		{5, "has a link-local address that another group has on another link", Document.shared},
 		{6, "has keep_connections", func(d Document) int { return slices.IndexFunc(d.Groups, func(g Group) bool { return g.KeepFor > 0 }) }},
 	} {
-		if s.Level >= is.level || !s.Formed() {
+		if s.Level >= is.level || s.Level > 1 && is.level == 4 || !s.Formed() { // see Level for 2 and 3
 			continue
 		}
 		if i := is.first(d); i >= 0 && is.first(s.Document) < 0 {
