@@ -29,7 +29,8 @@ func (h Hello) leads() bool { return h.Leader == h.Node.Address }
 // Judge returns how many turns the cluster of a node has made by now. If it has to stand back for another cluster of the same name
 // and key, Judge also returns the leader of that one. heard has what the nodes of both have just answered. self has a Stance.
 //
-// If both clusters stand back, because they had judged by different answers, the one goes on again that would not have to yield.
+// If two clusters stand back for each other, because they had judged by different answers, the one goes on again that would not have to
+// yield. That a third one stands back too says nothing about the one that stays.
 func Judge(self Hello, heard []Hello) (turns uint, to *Hello) {
 	all := append([]Hello{self}, heard...)
 	turns = turnsOf(self.ClusterID, all)
@@ -42,7 +43,7 @@ func Judge(self Hello, heard []Hello) (turns uint, to *Hello) {
 		yes := h.leads() && yields(self.ClusterID, h.ClusterID, all)
 		switch {
 		case h.standsBack(all):
-			both, yielding = true, yielding || yes
+			both, yielding = both || h.stoodBackFor(self.ClusterID, all), yielding || yes
 		case back && h.leads():
 			return turns, h
 		case !back && yes:
@@ -53,6 +54,13 @@ func Judge(self Hello, heard []Hello) (turns uint, to *Hello) {
 		turns++
 	}
 	return turns, nil
+}
+
+// stoodBackFor reports whether a cluster stands back for that of this node. Who stands back names the nodes of the other one as its peers.
+func (h Hello) stoodBackFor(by fsm.ClusterID, heard []Hello) bool {
+	return slices.ContainsFunc(heard, func(o Hello) bool {
+		return o.ClusterID == by && o.StandsBack && slices.Contains(o.Peers, h.Node.Address)
+	})
 }
 
 // turnsOf returns the highest number of turns that a node of the cluster has answered. The others take it over.

@@ -3,6 +3,7 @@ package election
 import (
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"testing"
 
 	"github.com/quorate/quorate/fsm"
@@ -90,6 +91,19 @@ func TestStandsBackFor(t *testing.T) {
 	}
 }
 
+// Two clusters stand back for a third one, which is not heard for a moment. Neither may go on because the other stands back.
+func TestBackForAThird(t *testing.T) {
+	w := town{}.lives(1, 1, 1, true, 1, 1).lives(2, 2, 2, true, 2, 2).without(0)
+	for i := range w {
+		w[i].StandsBack, w[i].Stance.Turns, w[i].Peers = true, 1, []netip.AddrPort{formNode(3).Address}
+	}
+	for i, self := range w {
+		if turns, _ := Judge(self, w[1-i:][:1]); turns != 1 {
+			t.Errorf("%s goes on", self.Node.Name)
+		}
+	}
+}
+
 // A feud is two clusters of three nodes that judge each other, while answers are lost and late, and what they judge by changes.
 type feud struct {
 	*rand.Rand
@@ -102,6 +116,9 @@ func (f *feud) answers(at int, lost float64) (self Hello, heard []Hello) {
 	for i, h := range f.nodes {
 		stance := *h.Stance
 		h.Stance, h.StandsBack = &stance, stance.Turns%2 == 1
+		for _, o := range f.nodes[3-i/3*3:][:3] {
+			h.Peers = append(h.Peers, o.Node.Address)
+		}
 		h.Leader = f.nodes[i/3*3+f.lead[i/3]].Node.Address
 		if i == at {
 			self = h
