@@ -81,7 +81,7 @@ func (g *situation) speaksFreely() bool {
 // anything on to this host any more.
 func (g *group) whileBehind() {
 	b := &g.behind
-	if len(b.at) == 0 || b.gen != 0 || g.phase == closing {
+	if len(b.at) == 0 || b.gen != 0 || g.phase == closing || g.phase == binding || g.early.gen != 0 { // it is just leaving, or coming back
 		return
 	}
 	if !g.goesOnBehind() {
@@ -102,7 +102,7 @@ func (g *situation) goesOnBehind() bool {
 		return false
 	}
 	return b.left > 0 && g.Now.Before(b.until) && g.def.KeepFor > 0 && !g.gone && (g.former.who == g.Self.ID || g.owns()) &&
-		!g.groups.uncovered() && !g.groups.handOff.After(g.Now)
+		!g.groups.Hurries && !g.groups.uncovered() && !g.groups.handOff.After(g.Now)
 }
 
 // forsaken notes that nothing of the connections is left here, or tries again.

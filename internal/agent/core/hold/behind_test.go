@@ -15,14 +15,21 @@ import (
 
 const keepFor = time.Minute
 
+// keepConnections sets keep_connections for web.
+func keepConnections(s *coretest.Solo, long time.Duration) {
+	if s.State.Level < fsm.Level {
+		s.Apply(fsm.Command{Raise: &fsm.Raise{Level: fsm.Level}})
+	}
+	doc := s.State.Document
+	doc.Groups = slices.Clone(doc.Groups)
+	doc.Groups[0].KeepFor = long
+	s.Replace(doc)
+}
+
 // keeping returns a node that holds web, whose open connections are to go on after a planned move. The other node is on the same LAN.
 func keeping(t *testing.T) *coretest.Solo {
 	s := coretest.HoldingWeb(t)
-	s.Apply(fsm.Command{Raise: &fsm.Raise{Level: fsm.Level}})
-	doc := s.State.Document
-	doc.Groups = slices.Clone(doc.Groups)
-	doc.Groups[0].KeepFor = keepFor
-	s.Replace(doc)
+	keepConnections(s, keepFor)
 	s.Attend(time.Second)
 	for _, g := range coretest.Effects[Greet](s.Did) {
 		for _, on := range g.On {
@@ -40,15 +47,19 @@ func TestKeptBehind(t *testing.T) {
 	for name, ends := range map[string]func(s *coretest.Solo){
 		"the time is over": func(s *coretest.Solo) { s.Attend(keepFor) },
 		"none is left":     func(s *coretest.Solo) { s.Step(Tended{Group: "web"}) },
-		"the setting goes": func(s *coretest.Solo) {
-			doc := s.State.Document
-			doc.Groups = slices.Clone(doc.Groups)
-			doc.Groups[0].KeepFor = 0
-			s.Replace(doc)
+		"the setting goes": func(s *coretest.Solo) { keepConnections(s, 0) },
+		"the address goes": func(s *coretest.Solo) { s.Readdress(coretest.OtherAddr) },
+		"the group goes":   func(s *coretest.Solo) { doc := s.State.Document; doc.Groups = nil; s.Replace(doc) },
+		"released by hand": func(s *coretest.Solo) { s.Step(ReleaseAsked{}) },
+		"the node stops, and the new owner is silent": func(s *coretest.Solo) { s.Step(Stop{}); s.Attend(5 * time.Second) },
+		"the kernel refuses the group that comes back": func(s *coretest.Solo) {
+			from := len(s.Did)
+			comeBack(s)
+			s.Serve(coretest.Lease) // which puts nothing on the host
+			s.Step(Has{Group: "web", Gen: coretest.Puts(s.Did[from:])[0].Gen, Err: coretest.ErrKernel})
+			s.NameOther()
+			s.Attend(keepFor)
 		},
-		"the address goes":   func(s *coretest.Solo) { s.Readdress(coretest.OtherAddr) },
-		"the group goes":     func(s *coretest.Solo) { doc := s.State.Document; doc.Groups = nil; s.Replace(doc) },
-		"released by hand":   func(s *coretest.Solo) { s.Step(ReleaseAsked{}) },
 		"a device goes bare": func(s *coretest.Solo) { s.Step(Covered{Err: coretest.ErrKernel}) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -86,13 +97,17 @@ func TestKeptBehind(t *testing.T) {
 	}
 }
 
+func comeBack(s *coretest.Solo) {
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+}
+
 // TestComesBack: when the group comes back, its connections are not ended.
 func TestComesBack(t *testing.T) {
 	s := keeping(t)
 	did := s.Since(func() {
 		s.NameOther()
 		s.Attend(time.Second)
-		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+		comeBack(s)
 		s.Attend(2 * keepFor)
 	})
 	if len(coretest.Effects[Forsake](did)) > 0 || s.VIP().State != "active" {
@@ -111,6 +126,16 @@ func TestStaleWaitsForTheOwner(t *testing.T) {
 	if did := s.Since(s.NameOther); len(coretest.Effects[ResetConnections](did)) != 0 {
 		t.Errorf("its connections are reset: %+v", did)
 	}
+}
+
+// TestStaleHoldsNothingOn: who waits to hear of the next owner does so within its lease, also with on_quorum_loss: hold.
+func TestStaleHoldsNothingOn(t *testing.T) {
+	p := coretest.NewPair(t, fsm.QuorumLossHold)
+	keepConnections(p.Solo, keepFor)
+	p.Cut = true
+	callStale(p.Solo)
+	p.Run(coretest.Lease + 5*time.Millisecond)
+	p.MustHold(false, false)
 }
 
 // TestNotKeptBehind: connections are reset as ever if the next owner cannot pass anything on, or if the fence would let the LAN hear this host.

@@ -56,7 +56,7 @@ func (g *group) takeOff() {
 		g.resolved.free = false
 	}
 	reset, keep := g.resets(), time.Duration(0)
-	if len(g.behind.at) > 0 {
+	if len(g.behind.at) > 0 && g.phase == active { // else it was to come back, and what is still behind the owner ends by itself
 		reset, keep = false, g.def.KeepFor
 	}
 	r := removal{gen: g.NextGen(), reset: reset, keep: keep, routed: g.def.Routed()}

@@ -96,7 +96,7 @@ func (l *permit) mayHoldOn() bool {
 	switch {
 	case !holdAsked(l.def), !mayOutlast(l.Scene), l.phase != active:
 		return false
-	case l.proof != l.epoch: // an owner was named since then
+	case l.proof != l.epoch, l.outdated(): // an owner was named since then
 		return false
 	case l.Now.Before(l.holdOnAt()):
 		return false

@@ -56,14 +56,9 @@ func TestHoldWithoutProof(t *testing.T) {
 // majority confirms it.
 func TestHoldEnds(t *testing.T) {
 	for name, end := range map[string]func(p *coretest.Crowd){
-		"the process stood still": func(p *coretest.Crowd) { p.Freeze(2 * coretest.Lease) },
-		"a voter says stale": func(p *coretest.Crowd) {
-			p.Step(Datagram{Message: election.Answer{
-				Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: p.Other.ID},
-				Echo:   election.Stamp{Boot: election.BootID{1}, At: p.Now}, Lease: coretest.Lease,
-				Groups: []election.GroupAnswer{{Group: "web", Epoch: p.State.Assignments["web"].Epoch, Verdict: election.Stale}},
-			}})
-		},
+		"the process stood still":                          func(p *coretest.Crowd) { p.Freeze(2 * coretest.Lease) },
+		"a voter says stale":                               func(p *coretest.Crowd) { callStale(p.Solo) },
+		"a voter says stale, and connections are to go on": func(p *coretest.Crowd) { keepConnections(p.Solo, keepFor); callStale(p.Solo) },
 		"another asks by a newer epoch": func(p *coretest.Crowd) {
 			p.Tell(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: 99, Phase: election.PhaseWaiting}}})
 		},

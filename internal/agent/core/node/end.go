@@ -13,11 +13,12 @@ import (
 // An ending says how far a clean end of the process has come. The node says that it stops, lets the leader name other
 // owners, lets its groups go as that happens, hands over the leadership, tells the others once more, and ends.
 type ending struct {
-	since  election.Instant
-	idleAt election.Instant // when the node let go of its last group; zero if it still has one
-	sayAt  election.Instant // when the releases are due to be repeated
-	handed bool
-	done   bool
+	since    election.Instant
+	idleAt   election.Instant // when the node let go of its last group; zero if it still has one
+	sayAt    election.Instant // when the releases are due to be repeated
+	servedAt election.Instant // when all groups were last seen to have another owner that is alive
+	handed   bool
+	done     bool
 }
 
 const (
@@ -32,7 +33,7 @@ func (c *Clustered) beginStop() {
 		return
 	}
 	c.Stopping = true
-	c.end.since = c.Now
+	c.end.since, c.end.servedAt = c.Now, c.Now
 	c.AskSoon()
 	c.Say(core.Info, "stopping: groups go to other nodes first")
 	c.Decide()
@@ -51,6 +52,7 @@ func (c *Clustered) stopStep() {
 	}
 	if !c.allLetGo() {
 		s.idleAt = 0
+		c.hurry()
 		return
 	}
 	if s.idleAt == 0 {
@@ -72,6 +74,22 @@ func (c *Clustered) stopStep() {
 	c.LetGo()
 	s.done = true
 	c.Do(core.Done{})
+}
+
+// hurry ends the open connections for which a stopping node waits, if a group has had no other owner for a while. A node that stops
+// takes no group, so it may be that nobody answers until it is back.
+func (c *Clustered) hurry() {
+	if !slices.ContainsFunc(c.State.Document.Groups, func(g fsm.Group) bool {
+		owner := c.State.Assignments[g.Name].Owner
+		return owner == c.Self.ID || !c.Alive(owner)
+	}) {
+		c.end.servedAt = c.Now
+	} else if c.Now.Sub(c.end.servedAt) > stopPatience+4*c.Lease && !c.groups.Hurries {
+		c.Say(core.Warn, "stopping now, because a group has no other owner: open connections are reset")
+		c.groups.Hurries = true
+		c.groups.TouchAll()
+		c.groups.TurnTouched()
+	}
 }
 
 // someoneElse reports whether another node would get any of this node's groups.
