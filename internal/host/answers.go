@@ -111,11 +111,14 @@ func tagsOf(st core.Status) map[string]hello.Tag {
 
 // Describe adds to a status which nodes get no answer from a group.
 func (l *LAN) Describe(st *core.Status) {
-	if l == nil || l.hellos.Load() == nil {
+	if l == nil {
 		return
 	}
-	missing := map[netip.Addr][]hello.Tag{}
-	h, tags := l.hellos.Load(), tagsOf(*st)
+	h := l.hellos.Load()
+	if h == nil {
+		return
+	}
+	missing, tags := map[netip.Addr][]hello.Tag{}, tagsOf(*st)
 	h.mu.Lock()
 	for _, p := range h.on {
 		for a, by := range p.Misses(l.now()) {

@@ -41,17 +41,26 @@ type Keeper struct {
 
 	mu   sync.Mutex // guards what follows
 	end  *netns.Handle
-	link netlink.Link // nil while there is no device
-	kept map[netip.Addr]bool
+	link netlink.Link          // nil while there is no device
+	kept map[netip.Addr]string // the addresses, and the devices on which they belong
+	led  map[ruleFor]bool      // the rules that there are
+	due  []netip.Addr          // whose connections are to be ended
 
-	counting sync.Mutex // guards what follows
+	counting sync.Mutex // guards what follows; it is also held while connections are ended
 	counts   map[netip.Addr]int
-	again    time.Time // when they are counted again
+	strays   map[netip.Addr]netip.Addr // by address, a client that this host reaches by another device
+	again    time.Time                 // when they are counted again
+}
+
+// A ruleFor stands for the rule for what comes in by a device, in one family.
+type ruleFor struct {
+	link   string
+	family int
 }
 
 func NewKeeper(f *fence.Fence, k *kernel.Kernel, tag string) *Keeper {
 	of, _ := strconv.ParseUint(tag, 16, 24) // see FenceTag
-	return &Keeper{fence: f, k: k, name: keptOn(tag), table: 0x71<<24 | int(of), kept: map[netip.Addr]bool{}}
+	return &Keeper{fence: f, k: k, name: keptOn(tag), table: 0x71<<24 | int(of), kept: map[netip.Addr]string{}, led: map[ruleFor]bool{}}
 }
 
 // Share makes this host pass on what belongs to connections of the last owner.
@@ -130,11 +139,14 @@ func (r *Keeper) hide(on vipctl.Address) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a, rt := on.Prefix.Addr(), r.k.Netlink()
-	r.kept[a] = true
-	rule := netlink.NewRule()
-	rule.Family, rule.IifName, rule.Table, rule.Priority = nl.GetIPFamily(a.AsSlice()), on.Link, r.table, 1
-	if err := rt.RuleAdd(rule); err != nil && !errors.Is(err, unix.EEXIST) {
-		return err
+	r.kept[a] = on.Link
+	if of := (ruleFor{on.Link, nl.GetIPFamily(a.AsSlice())}); !r.led[of] {
+		rule := netlink.NewRule() // with a priority of its own it would change the one that the kernel chooses for later rules
+		rule.Family, rule.IifName, rule.Table = of.family, of.link, r.table
+		if err := rt.RuleAdd(rule); err != nil && !errors.Is(err, unix.EEXIST) {
+			return err
+		}
+		r.led[of] = true
 	}
 	if err := rt.RouteReplace(r.local(a, r.table)); err != nil || a.Is6() {
 		return err
@@ -150,7 +162,7 @@ func (r *Keeper) hidden(of []vipctl.Address) (addrs []netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, on := range of {
-		if a := on.Prefix.Addr(); r.kept[a] {
+		if a := on.Prefix.Addr(); r.kept[a] != "" {
 			addrs = append(addrs, a)
 		}
 	}
@@ -163,6 +175,9 @@ func (r *Keeper) show(addrs []netip.Addr) error {
 	defer r.mu.Unlock()
 	var errs []error
 	for _, a := range addrs {
+		if r.kept[a] == "" {
+			continue // somebody else was quicker
+		}
 		err := errors.Join(r.fence.EndBehind(a), gone(r.k.Netlink().RouteDel(r.local(a, r.table))))
 		if a.Is4() {
 			err = errors.Join(err, gone(r.k.Netlink().AddrDel(r.link, &netlink.Addr{IPNet: single(a)})))
@@ -170,6 +185,9 @@ func (r *Keeper) show(addrs []netip.Addr) error {
 		if errs = append(errs, err); err == nil {
 			delete(r.kept, a)
 		}
+	}
+	if len(r.kept) == 0 && len(r.led) > 0 {
+		errs = append(errs, r.dropRules())
 	}
 	return errors.Join(errs...)
 }
@@ -192,7 +210,8 @@ func (r *Keeper) Tend(at []vipctl.Address) (left int, err error) {
 	return left, errors.Join(err, failed)
 }
 
-// count returns how many connections the addresses have. It counts those of all groups at once, and seldom if that takes long.
+// count returns how many connections the addresses have. It counts those of all groups at once, and seldom if that takes long. If one
+// of them cannot go on, it returns none, so that all are reset: the owner resets nothing as long as this host greets it.
 func (r *Keeper) count(of []netip.Addr) (left int, err error) {
 	if len(of) == 0 {
 		return 0, nil
@@ -200,13 +219,7 @@ func (r *Keeper) count(of []netip.Addr) (left int, err error) {
 	r.counting.Lock()
 	defer r.counting.Unlock()
 	if began := time.Now(); began.After(r.again) {
-		r.mu.Lock()
-		all := slices.Collect(maps.Keys(r.kept))
-		r.mu.Unlock()
-		outside, err := r.fence.Outlets()
-		if err == nil {
-			r.counts, err = traffic.Connections(r.k, all, outside)
-		}
+		err = r.countAll()
 		r.again = time.Now().Add(max(time.Second/2, 20*time.Since(began)))
 		if err != nil {
 			r.counts = nil // until the next time nobody knows, and there may be some
@@ -214,6 +227,9 @@ func (r *Keeper) count(of []netip.Addr) (left int, err error) {
 		}
 	}
 	for _, a := range of {
+		if peer, is := r.strays[a]; is {
+			return 0, fmt.Errorf("all are reset, because this host does not reach %s by the device of %s, and so cannot answer it through the owner", peer, a)
+		}
 		n, known := r.counts[a]
 		if left += n; !known {
 			left++
@@ -222,12 +238,53 @@ func (r *Keeper) count(of []netip.Addr) (left int, err error) {
 	return left, nil
 }
 
+func (r *Keeper) countAll() error {
+	r.mu.Lock()
+	kept := maps.Clone(r.kept)
+	r.mu.Unlock()
+	r.counts, r.strays = map[netip.Addr]int{}, map[netip.Addr]netip.Addr{}
+	devices, seen := map[string]int{}, map[[2]netip.Addr]bool{}
+	for a, name := range kept {
+		if r.counts[a] = 0; devices[name] == 0 {
+			l, _ := r.k.Link(name) // without it nobody is reached
+			devices[name] = l.Index
+		}
+	}
+	outside, err := r.fence.Outlets()
+	if err != nil {
+		return err
+	}
+	return traffic.Connections(r.k, slices.Collect(maps.Keys(kept)), outside, func(own, peer netip.Addr) {
+		r.counts[own]++
+		if ends := [2]netip.Addr{own, peer}; !seen[ends] && !peer.IsLinkLocalUnicast() {
+			seen[ends] = true
+			to, _ := r.k.Netlink().RouteGetWithOptions(peer.AsSlice(), &netlink.RouteGetOptions{SrcAddr: own.AsSlice()})
+			if len(to) == 0 || to[0].LinkIndex != devices[kept[own]] {
+				r.strays[own] = peer
+			}
+		}
+	})
+}
+
 // Forsake resets what is left of the connections, and removes all that made them possible. If they cannot all be reset, as on a firewall with
 // a million others, the owner does that: it has no answer for them from here any more.
+//
+// After a drain it is called for hundreds of groups at once. Whose turn it is does the work of all that wait.
 func (r *Keeper) Forsake(at []vipctl.Address) error {
 	addrs := r.hidden(at)
-	if outside, err := r.fence.Outlets(); err == nil {
-		_, _ = traffic.EndConnections(r.k, addrs, outside)
+	r.mu.Lock()
+	r.due = append(r.due, addrs...)
+	r.mu.Unlock()
+	r.counting.Lock()
+	defer r.counting.Unlock()
+	r.mu.Lock()
+	due := r.due
+	r.due, r.again = nil, time.Time{} // what was counted is not so any more
+	r.mu.Unlock()
+	if outside, err := r.fence.Outlets(); err == nil && len(due) > 0 {
+		_, _ = traffic.EndConnections(r.k, due, outside)
+		_ = r.show(due) // each caller tries it again below, and has the error
+		_ = traffic.Follow(r.k, due, outside)
 	}
 	return r.show(addrs)
 }
@@ -247,6 +304,7 @@ func (r *Keeper) Close() error {
 }
 
 func (r *Keeper) dropRules() error {
+	clear(r.led)
 	rules, err := r.k.Netlink().RuleListFiltered(netlink.FAMILY_ALL, &netlink.Rule{Table: r.table}, netlink.RT_FILTER_TABLE)
 	errs := []error{err}
 	for _, rule := range rules {

@@ -14,6 +14,9 @@ func TestHostsKept(t *testing.T) {
 	const keep = 8 * time.Second
 	c := formedCluster(t, ClusterOptions{IPv6: true, GroupKeys: "keep_connections: " + keep.String()})
 	move := func(from, to *Node) { must(t, from.Move(t.Context(), to)) }
+	route := func(n *Node, verb string) {
+		call(t, n.Host, "ip", "route", verb, "unreachable", c.Client.host.IPv4.String())
+	}
 	until(t, "the nodes have heard each other on the LAN", patience.More, func() bool {
 		healthy(t, c)
 		old := ownerOf(t, c)
@@ -35,6 +38,11 @@ func TestHostsKept(t *testing.T) {
 		{name: "the old host's daemon is killed", then: func(old, _, _ *Node) { must(t, old.proc.Kill()) }, ends: true, heal: func(old, _, _ *Node) { must(t, old.Start()) }},
 		{name: "the old host is cut off", then: func(old, _, _ *Node) { must(t, old.Host.Cut()) }, ends: true, heal: func(old, _, _ *Node) { must(t, old.Host.Mend()) }},
 		{name: "the old host's daemon is frozen", then: func(old, _, _ *Node) { must(t, old.proc.Freeze()) }, ends: true, heal: func(old, _, _ *Node) { must(t, old.proc.Thaw()) }},
+		{name: "the old host has no way to a client", then: func(old, _, _ *Node) { route(old, "add") }, ends: true,
+			heal: func(old, _, _ *Node) {
+				route(old, "del")
+				logged(t, old, patience.More, "all are reset, because this host does not reach")
+			}},
 		{name: "the time is over", then: func(_, _, _ *Node) { pause(keep) }, ends: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -46,7 +54,10 @@ func TestHostsKept(t *testing.T) {
 			talks, err := c.Talk(each, 100, 300*time.Millisecond)
 			must(t, err)
 			defer func() { _ = talks.End() }()
+			own := need(old.Host.Talk(c.vipAddrs(), 1, 100, 100*time.Millisecond))(t)
 			move(old, owner)
+			until(t, "those of the old host's own programs are reset", patience.More, func() bool { return own.Ended() == 2 })
+			_ = own.End()
 			if tt.then != nil {
 				pause(500 * time.Millisecond)
 				tt.then(old, owner, third)

@@ -98,43 +98,45 @@ func (f flow) outdated(here map[netip.Addr]bool, outside func(netip.Addr) bool) 
 	return moved && !is && f.answers.to != f.began.from
 }
 
-// Connections returns for each address how many TCP connections there are that EndConnections would end.
-func Connections(k *kernel.Kernel, addrs []netip.Addr, outside func(device int) bool) (map[netip.Addr]int, error) {
-	n := make(map[netip.Addr]int, len(addrs))
-	for _, a := range addrs {
-		n[a] = 0
-	}
+// Connections calls each for every TCP connection that one of the addresses has with another host. It ends those with programs and
+// containers of this host, because what these send goes to the new owner.
+func Connections(k *kernel.Kernel, addrs []netip.Addr, outside func(device int) bool, each func(own, peer netip.Addr)) error {
 	on, err := devicesFor(k, addrs)
 	if err != nil || len(addrs) == 0 {
-		return n, err
+		return err
 	}
-	until := time.Now().Add(resetTime)
+	wanted, reached, until := lists.Set(addrs), reachedBy(k, outside), time.Now().Add(resetTime)
 	_, err = ask(k, unix.NETLINK_INET_DIAG, func(c *rtnetlink.Conn) (_ int, err error) {
 		for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 			found, failed := connections(c, tcpConnections, family, on, until)
+			var inside []socketID
 			for _, id := range found {
-				n[id.local(family)]++
+				if peer := id.peer(family); !wanted[peer] && (peer.IsLinkLocalUnicast() || reached(peer)) {
+					each(id.local(family), peer)
+				} else {
+					inside = append(inside, id)
+				}
 			}
+			_, _ = destroy(c, tcpConnections, family, inside, until) // what is left ends with the others
 			err = errors.Join(err, failed)
 		}
 		return 0, err
 	})
 	if err != nil || !tracks(k) {
-		return n, err
+		return err
 	}
-	wanted, reached := lists.Set(addrs), reachedBy(k, outside)
 	_, err = ask(k, unix.NETLINK_NETFILTER, func(c *rtnetlink.Conn) (int, error) {
-		return 0, eachFlow(c, until, func(f flow, entry []byte) {
+		return 0, eachFlow(c, time.Now().Add(forgetTime), func(f flow, entry []byte) {
 			as := f.began.to
 			if !wanted[as] {
 				as = f.answers.to
 			}
-			if peer, ok := f.spokenTo(wanted); ok && reached(peer) && established(entry) {
-				n[as]++
+			if peer, ok := f.spokenTo(wanted); ok && !wanted[peer] && reached(peer) && established(entry) {
+				each(as, peer)
 			}
 		})
 	})
-	return n, err
+	return err
 }
 
 // established reports whether an entry is of a TCP connection that is open.

@@ -135,12 +135,15 @@ func endSockets(c *rtnetlink.Conn, which sockets, wanted map[netip.Addr][]int, u
 // no later socket with the same ports has.
 type socketID [48]byte
 
-// local returns the address on this side.
-func (id socketID) local(family byte) netip.Addr {
+// local returns the address on this side, and peer that on the other.
+func (id socketID) local(family byte) netip.Addr { return addrAt(id[4:], family) }
+func (id socketID) peer(family byte) netip.Addr  { return addrAt(id[20:], family) }
+
+func addrAt(b []byte, family byte) netip.Addr {
 	if family == unix.AF_INET {
-		return netip.AddrFrom4([4]byte(id[4:8]))
+		return netip.AddrFrom4([4]byte(b))
 	}
-	return netip.AddrFrom16([16]byte(id[4:20])).Unmap()
+	return netip.AddrFrom16([16]byte(b)).Unmap()
 }
 
 // device returns the number of the device to which the socket is bound, or 0. The kernel binds connections of link-local addresses.
