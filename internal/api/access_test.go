@@ -53,7 +53,7 @@ func TestAccess(t *testing.T) {
 func TestDiscreet(t *testing.T) {
 	st := healthy()
 	const said = "check disk: exit status 1; it printed last: password=hunter2"
-	st.VIPs[0].FailingWhy = []string{said, "check net: no answer"}
+	st.VIPs[0].FailingWhy, st.VIPs[0].Lowered = []string{said, "check net: no answer"}, []string{said}
 	st.VIPs[0].Problem = strings.Join(st.VIPs[0].FailingWhy, "; ")
 	agent := &fakeAgent{Admin: &fakeAdmin{}, status: answers(st)}
 	w := httptest.NewRecorder()

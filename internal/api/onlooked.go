@@ -73,7 +73,7 @@ func (d discreet) Status(ctx context.Context) (core.Status, error) {
 		if v.Problem == strings.Join(v.FailingWhy, "; ") {
 			v.Problem = strings.Join(why, "; ")
 		}
-		v.Problem, v.FailingWhy = program.WithoutOutput(v.Problem), why
+		v.Problem, v.FailingWhy, v.Lowered = program.WithoutOutput(v.Problem), why, withoutOutput(v.Lowered)
 	}
 	return st, err
 }

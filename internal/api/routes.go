@@ -208,9 +208,12 @@ func (h *handler) move(r *http.Request, req MoveRequest) (any, error) {
 			break
 		}
 	}
-	if after.Epoch <= before.Epoch || after.Owner != req.Node {
-		return nil, refusal(http.StatusGatewayTimeout, "the move of %s to %s is committed, but here its owner is %s since epoch %d (%s); status on %s says more",
-			req.Group, req.Node, cmp.Or(after.Owner, "nobody"), after.Epoch, after.Reason, req.Node)
+	switch {
+	case after.Epoch <= before.Epoch:
+		return nil, refusal(http.StatusGatewayTimeout, "the move of %s to %s is committed, but this node has not applied it; status on %[2]s says more", req.Group, req.Node)
+	case after.Owner != req.Node:
+		return nil, refusal(http.StatusConflict, "the move of %s to %s was committed and then overtaken: its owner is %s since epoch %d (%s)",
+			req.Group, req.Node, cmp.Or(after.Owner, "nobody"), after.Epoch, after.Reason)
 	}
 	h.opts.Log.Info("a move was asked for", "group", req.Group, "from", before.Owner, "to", req.Node, "epoch", after.Epoch)
 	m := Moved{Epoch: after.Epoch, From: before.Owner, To: req.Node}

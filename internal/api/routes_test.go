@@ -173,14 +173,14 @@ func TestMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		overtaken := core.VIPStatus{Name: "web", Owner: "n3", Epoch: 10, Reason: "not-open"}
 		got, body := ask(t, moving(0, overtaken), "POST", toMove.path, moveBody)
-		if got != 504 || !strings.Contains(body, "here its owner is n3 since epoch 10 (not-open)") {
+		if got != 409 || !strings.Contains(body, "its owner is n3 since epoch 10 (not-open)") {
 			t.Errorf("overtaken: %d %s", got, body)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		got, body := ask(t, moving(1<<30, moved), "POST", toMove.path, moveBody)
-		if got != 504 || !strings.Contains(body, "is committed, but here its owner is n1") || time.Since(began) != MoveTime {
+		if got != 504 || !strings.Contains(body, "has not applied it") || time.Since(began) != MoveTime {
 			t.Errorf("never applied: %d %s after %s", got, body, time.Since(began))
 		}
 	})

@@ -61,10 +61,10 @@ function first() {
   const before = live ? ` What follows is from ${moment(live.at, 0)}.` : '';
   document.body.classList.toggle('old', quiet > patience || seen.silent !== '');
   if (quiet > patience) {
-    head('no answer', `${node} has said nothing for ${Math.round(quiet / 1000)} s`, `run quorate status on another node; systemctl status quorate on ${node} says whether it runs`,
+    head('no answer', `${node} has said nothing for ${Math.round(quiet / 1000)} s`, `run quorate status on another node; on ${node} it says whether the daemon runs`,
       `This page tries again by itself.${before}`);
   } else if (seen.silent) {
-    head('no answer', `the daemon on ${node} is there and does not answer`, `run quorate status on another node; journalctl -u quorate on ${node} says more`, `${seen.silent}.${before}`);
+    head('no answer', `the daemon on ${node} is there and does not answer`, `run quorate status on another node; the daemon's log on ${node} says more`, `${seen.silent}.${before}`);
   } else if (live) {
     head(live.verdict, live.what, live.do ?? '', live.basis);
   }
