@@ -36,7 +36,8 @@ type watch struct {
 type attempt struct {
 	began  time.Time
 	result chan error
-	over   bool // it was already counted as a failure
+	late   <-chan time.Time // fires if it does not end at its timeout
+	over   bool             // it was already counted as a failure
 }
 
 // watch starts one. It goes on with the verdict of an earlier form of the check, if there was one.
@@ -67,8 +68,9 @@ func (w *watch) run(ctx context.Context) {
 	began, wait := time.Now(), time.After(0)
 	for {
 		var result chan error
+		var late <-chan time.Time
 		if w.attempt != nil {
-			result = w.attempt.result
+			result, late = w.attempt.result, w.attempt.late
 		}
 		select {
 		case <-ctx.Done():
@@ -76,6 +78,9 @@ func (w *watch) run(ctx context.Context) {
 		case <-wait:
 			wait = time.After(time.Until(began.Add(due(time.Since(began), w.interval(), shift(w.spec.check.Name, w.interval())))))
 			w.turn(ctx, probe)
+		case <-late:
+			w.attempt.over = true
+			w.observe(fmt.Errorf("%w (timeout %s), and it cannot be stopped", errTimeout, w.timeout()))
 		case err := <-result:
 			if ctx.Err() == nil { // a run that was cut off says nothing about the service
 				w.ended(err)
@@ -87,14 +92,13 @@ func (w *watch) run(ctx context.Context) {
 // turn starts a run if the previous one has returned. One that does not return counts as a failure each time.
 func (w *watch) turn(ctx context.Context, probe probe) {
 	if a := w.attempt; a != nil {
-		if age := time.Since(a.began); age > w.timeout()+guardWait {
-			a.over = true
+		if a.over {
 			w.observe(fmt.Errorf("the run that began %s ago has not ended although it was told to: it hangs in the kernel, as on a "+
-				"network filesystem that does not answer", age.Round(time.Second)))
+				"network filesystem that does not answer", time.Since(a.began).Round(time.Second)))
 		}
 		return
 	}
-	a := &attempt{began: time.Now(), result: make(chan error, 1)}
+	a := &attempt{began: time.Now(), result: make(chan error, 1), late: time.After(w.timeout() + guardWait)}
 	w.attempt = a
 	w.c.runs.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, w.timeout())

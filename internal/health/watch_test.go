@@ -159,8 +159,8 @@ func TestOneThatHangs(t *testing.T) {
 			"deaf": func(context.Context) error { <-release; return nil }, "well": pass,
 		})
 		b.expect(t, "well true")
-		time.Sleep(2 * time.Second)
-		b.expect(t, "deaf false the run that began 1s ago has not ended although it was told to: it hangs in the kernel, as on a network filesystem that does not answer")
+		time.Sleep(700 * time.Millisecond)
+		b.expect(t, "deaf false no answer in time (timeout 500ms), and it cannot be stopped")
 		time.Sleep(time.Minute)
 		if n := b.count("deaf"); n != 1 {
 			t.Errorf("%d runs beside each other", n)

@@ -29,7 +29,7 @@ const (
 	maxRunning = 32
 	// stopWait is how long running and waiting programs may continue after the end of Run's context.
 	stopWait = 8 * time.Second
-	// dieWait is how long Run waits for killed programs. A program that hangs in the kernel is left behind.
+	// dieWait is how long a killed program is waited for. A program that hangs in the kernel is left behind.
 	dieWait = time.Second
 	// maxLines is how many lines may wait to be written to the pipe, which never blocks.
 	maxLines = 4096
@@ -226,7 +226,13 @@ func (r *Runner) serve(ctx context.Context, group string, q *queue) {
 		r.mu.Unlock()
 		for _, i := range j.run {
 			r.running <- struct{}{}
-			r.invoke(ctx, j, i)
+			ended := make(chan struct{})
+			go func() { r.invoke(ctx, j, i); close(ended) }()
+			select {
+			case <-ended:
+			case <-time.After(i.timeout + dieWait): // later hooks must not wait for it
+				r.opt.Log.Warn("hook was killed and has not died: it hangs in the kernel, and is left behind", "group", group, "program", i.argv[0])
+			}
 			<-r.running
 		}
 	}
