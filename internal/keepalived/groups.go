@@ -82,6 +82,9 @@ func (t *translation) file() []byte {
 		return nil
 	}
 	c := config.Config{Election: t.Election, Node: cmp.Or(t.witness, t.own.name), FIFO: t.own.global.fifo}
+	for _, n := range t.nodes {
+		c.FIFO = cmp.Or(c.FIFO, n.global.fifo)
+	}
 	if t.witness != "" {
 		c.Role = fsm.Witness
 	}
@@ -156,7 +159,7 @@ func (t *translation) group(m *merged) {
 	}
 	t.routes(m, g)
 	t.track(m, g)
-	h := m.with("notify")
+	h := m.with((*instance).hasHooks)
 	g.run = []notifier{{"INSTANCE", h.name, h.hooks}}
 	t.groups = append(t.groups, g)
 	for r := g.beside; r != nil; r = r.beside {

@@ -20,10 +20,14 @@ type merged struct {
 
 func (m *merged) first() *instance { return m.all[0] }
 
-// with returns the first instance that has a keyword. If there is none, it returns the first one.
-func (m *merged) with(keyword string) *instance {
-	return m.all[max(slices.IndexFunc(m.all, func(in *instance) bool { return in.has(keyword) }), 0)]
+// with returns the first instance that has something. If there is none, it returns the first one.
+func (m *merged) with(has func(*instance) bool) *instance {
+	return m.all[max(slices.IndexFunc(m.all, has), 0)]
 }
+
+func (in *instance) hasRoutes() bool { return len(in.routes) > 0 }
+func (in *instance) hasRules() bool  { return len(in.rules) > 0 }
+func (in *instance) hasHooks() bool  { return len(in.hooks) > 0 }
 
 // say adds a finding about the whole instance, on each node that has it.
 func (m *merged) say(c Class, text string, values ...any) {
@@ -90,7 +94,7 @@ func (s secret) String() string {
 // compare reports where a node has something else for the instance than the new file, which has one value for all nodes.
 func (t *translation) compare(m *merged) {
 	f := m.first()
-	routes, rules, hooks := m.with("virtual_routes"), m.with("virtual_rules"), m.with("notify")
+	routes, rules, hooks := m.with((*instance).hasRoutes), m.with((*instance).hasRules), m.with((*instance).hasHooks)
 	for i, in := range m.all {
 		for _, d := range []struct {
 			keyword     string

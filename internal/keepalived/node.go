@@ -143,7 +143,7 @@ func (n *node) readGlobal(s *statement) {
 	case "vrrp_garp_master_refresh":
 		g.announce.Refresh = n.refresh(s)
 	case "vrrp_min_garp":
-		if n.boolean(s) {
+		if n.boolean(s) && g.announce.Repeat == config.DefaultRepeat {
 			g.announce.Repeat = 1
 		}
 	case "notify_fifo", "vrrp_notify_fifo":

@@ -174,7 +174,7 @@ const deviceNeeded = "it needs the name of a device, which must be the same on a
 
 // routes gives the group the routes and rules of the first node that has any, because they are the same on all nodes.
 func (t *translation) routes(m *merged, g *group) {
-	for _, r := range m.with("virtual_routes").routes {
+	for _, r := range m.with((*instance).hasRoutes).routes {
 		if r.what.Interface == "" && (!r.what.Via.IsValid() || r.what.OnLink || r.what.Via.IsLinkLocalUnicast()) {
 			t.say(r.s, Lost, deviceNeeded)
 			continue
@@ -184,7 +184,7 @@ func (t *translation) routes(m *merged, g *group) {
 		}
 		g.routes = append(g.routes, r)
 	}
-	g.rules = m.with("virtual_rules").rules
+	g.rules = m.with((*instance).hasRules).rules
 }
 
 // along matches the part of a document that is about one route or rule of a group.
