@@ -114,15 +114,26 @@ func (j *judge) summaries() {
 // status adds what the status of the node that asked says, except for what was measured too. That says more, and what it does not find is over.
 func (j *judge) status(st core.Status) {
 	var said []Finding
+	all, heard := st.Voters()
 	for _, f := range judged(st) {
-		if j.looked[f.ID] == 0 && !j.has(f.ID) {
-			said = append(said, j.besideRouters(st, f))
+		switch {
+		case f.ID == "problem": // those of other nodes are in their facts
+			f.at.node = st.Node
+		case f.ID == "voters" && all == 1: // clients are served, but there is no failover
+			f.Grade = Broken
+		case f.ID == "witness": // that it answers does not say that it votes
+		case j.looked[f.ID] > 0 || j.has(f.ID):
+			continue
 		}
+		said = append(said, j.besideRouters(st, f))
 	}
 	j.findings = append(j.findings, said...)
-	all, heard := st.Voters()
-	if all > 0 && !j.has("quorum") {
+	switch {
+	case all == 0 || j.has("quorum"):
+	case st.Quorum && st.Leader != "":
 		j.overall(Fine, "quorum", "%d of %s are heard, the leader is %s", heard, words.Count(all, "voter"), st.Leader)
+	default: // the status has named the cause instead
+		j.overall(Broken, "quorum", "%d of %s are heard, and there is no majority with a leader", heard, words.Count(all, "voter"))
 	}
 	if n := MayFail(st.Members); n > 0 && !j.has("voters") {
 		j.overall(Fine, "voters", "there are %d voters: %d may be lost", all, n)
@@ -130,7 +141,7 @@ func (j *judge) status(st core.Status) {
 	for id, text := range map[string]string{"group": "held by their owners: %s", "standby": "another node may take %s"} {
 		var well []string
 		for _, v := range st.VIPs {
-			if !slices.ContainsFunc(said, func(f Finding) bool { return f.Group == v.Name && f.ID == id }) && v.Served() {
+			if !slices.ContainsFunc(said, func(f Finding) bool { return f.ID == id && slices.Contains(f.groups, v.Name) }) && v.Served() {
 				well = append(well, v.Name)
 			}
 		}
@@ -143,17 +154,28 @@ func (j *judge) status(st core.Status) {
 // besideRouters returns a finding as it is while people move over from keepalived: a VRRP router outside the cluster has the group, or takes
 // it if the owner fails.
 func (j *judge) besideRouters(st core.Status, f Finding) Finding {
-	r := j.outside(f.Group)
+	groups := f.groups
+	if f.ID == "voters" {
+		for _, v := range st.VIPs {
+			groups = append(groups, v.Name)
+		}
+	}
+	var r *doctor.Rival
+	speaks := true
+	for _, g := range groups {
+		if r = j.outside(g); r == nil {
+			break
+		}
+		speaks = speaks && r.Speaking
+	}
 	switch {
-	case f.ID == "voters" && len(st.VIPs) > 0 && !slices.ContainsFunc(st.VIPs, func(v core.VIPStatus) bool { return j.outside(v.Name) == nil }):
-		f.Grade, f.What = Note, f.What+"; VRRP routers outside have the groups then"
 	case r == nil:
+	case f.ID == "voters":
+		f.Grade, f.What = Note, f.What+"; VRRP routers outside have the groups then"
 	case f.ID == "standby":
-		f.Grade, f.What = Note, fmt.Sprintf("no other node may take %s; %s does, if its VRRP router runs on", f.Group, r.From)
-	case r.Speaking && (f.ID == "group" || f.ID == "outranked"):
-		group := f.Group
-		f = found("keepalived", Note, fmt.Sprintf("%s, a VRRP router outside the cluster, has %s", r.From, group), "")
-		f.Group = group
+		f.Grade, f.What = Note, fmt.Sprintf("no other node may take %s; %s does, if its VRRP router runs on", words.List(groups), r.From)
+	case speaks && (f.ID == "group" || f.ID == "outranked"):
+		return found("keepalived", Note, fmt.Sprintf("%s, a VRRP router outside the cluster, has %s", r.From, words.List(groups)), "")
 	}
 	return f
 }

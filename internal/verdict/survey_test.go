@@ -199,7 +199,22 @@ func TestExamine(t *testing.T) {
 			claim(s, "0a:00:00:00:00:01")
 			rival(s, doctor.Rival{Dialect: "vrrp", Speaking: true, MAC: "0a:00:00:00:00:01", Addresses: []string{"10.0.0.200"}, Ours: []string{"10.0.0.200"}})
 		}, []string{"broken duplicate-address n1", "note vrrp-differs n2"}},
-		"the last node": {last, []string{"broken standby ", "broken voters "}},
+		"two groups, and keepalived as their backup": {func(s *doctor.Survey) {
+			last(s)
+			rival(s, doctor.Rival{Dialect: "vrrp", Addresses: []string{"10.0.0.200"}, Ours: []string{"10.0.0.200"}})
+			s.Status.VIPs, facts(s, 1).Rivals = slices.Repeat(s.Status.VIPs, 2), slices.Repeat(facts(s, 1).Rivals, 2)
+			s.Status.VIPs[1].Name, facts(s, 1).Rivals[1].Group = "db", "db"
+		}, []string{"note standby ", "note voters "}},
+		"one node": {func(s *doctor.Survey) {
+			s.Status.Members, s.Answers, facts(s, 0).Paths = s.Status.Members[:1], s.Answers[:1], nil
+		}, []string{"broken voters "}},
+		"a problem here and there": {func(s *doctor.Survey) { s.Status.Problems, facts(s, 1).Problems = []string{"y"}, []string{"x"} },
+			[]string{"warning problem n1", "warning problem n2"}},
+		"a witness that answers, without a vote": {func(s *doctor.Survey) {
+			s.Status.Members, s.Status.Witness, facts(s, 0).Witness = s.Status.Members[:2], "198.51.100.7:7950", &doctor.Witness{}
+		}, []string{"broken witness "}},
+		"no quorum at the start": {func(s *doctor.Survey) { s.Status.Quorum, s.Status.Starting = false, true }, []string{"broken quorum ", "warning starting "}},
+		"the last node":          {last, []string{"broken standby ", "broken voters "}},
 		"other addresses": {func(s *doctor.Survey) {
 			rival(s, doctor.Rival{Dialect: "vrrp", Addresses: []string{"10.0.0.9"}, Ours: []string{"10.0.0.200"}})
 		},

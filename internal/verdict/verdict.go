@@ -45,13 +45,14 @@ func (g Grade) MarshalText() ([]byte, error) { return []byte(g.String()), nil }
 
 // A Finding is one thing that a person should look at. The meaning of an ID never changes.
 type Finding struct {
-	ID    string `json:"id"`              // a fixed name; docs/troubleshooting.md has a line for each
-	Grade Grade  `json:"grade"`           // warning, outage or unsafe
-	Group string `json:"group,omitempty"` // absent if it is not about one group
-	What  string `json:"what"`            // what was found, for people
-	Do    string `json:"do,omitempty"`    // what to do about it
-	Page  string `json:"page,omitempty"`  // the page of the manual that helps
-	at    place
+	ID     string `json:"id"`              // a fixed name; docs/troubleshooting.md has a line for each
+	Grade  Grade  `json:"grade"`           // warning, outage or unsafe
+	Group  string `json:"group,omitempty"` // absent if it is not about one group
+	What   string `json:"what"`            // what was found, for people
+	Do     string `json:"do,omitempty"`    // what to do about it
+	Page   string `json:"page,omitempty"`  // the page of the manual that helps
+	at     place
+	groups []string // all that it is about
 }
 
 // A place says where something was found: on a node, on its way to another one, or on a device.

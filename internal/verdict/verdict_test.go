@@ -2,6 +2,7 @@ package verdict
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -107,7 +108,7 @@ func TestManyGroupsAlike(t *testing.T) {
 		{ID: "group", Grade: Outage, Group: "web", What: "web: no node owns it", Do: "quorate explain web"},
 		{ID: "group", Grade: Outage, What: "998 of 1000 groups, such as g0: no node owns it yet", Do: comesInTurn},
 	}
-	if got := Findings(s); !slices.Equal(got, want) {
+	if got := Findings(s); !slices.EqualFunc(got, want, func(a, b Finding) bool { a.groups = nil; return reflect.DeepEqual(a, b) }) {
 		t.Errorf("%d findings %v, want %v", len(got), got[:min(len(got), 3)], want)
 	}
 	s.VIPs = s.VIPs[:2+mostAlike]
