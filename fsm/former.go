@@ -17,4 +17,4 @@ func (s *State) Former(group string) (who InstanceID, epoch uint64) {
 	return InstanceID{}, 0
 }
 
-var byPlan = []Reason{ReasonMove, ReasonDrain, ReasonShutdown, ReasonPreempt, ReasonApart, ReasonTogether}
+var byPlan = []Reason{ReasonMove, ReasonDrain, ReasonShutdown, ReasonDocument, ReasonPreempt, ReasonApart, ReasonTogether}

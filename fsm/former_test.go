@@ -24,6 +24,7 @@ func TestFormer(t *testing.T) {
 		{c, ReasonLost, b},
 		{b, ReasonPreempt, c},
 		{a, ReasonCheck, c},
+		{b, ReasonDocument, a}, // its priority is 0 now
 	} {
 		s.Nodes[c] = Node{ID: c, Name: "n3", Role: Member}
 		s = applying(t, s, Command{Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason}})

@@ -161,7 +161,7 @@ func (c *controller) blame(pl *plan, all []group, text string) (learned bool) {
 
 func (c *controller) plan(ctx context.Context, st core.Status, all []*corev1.Service) *plan {
 	s := c.situation
-	s.taken, s.away, s.room = map[netip.Addr]string{}, map[string]bool{}, config.MostGroups
+	s.taken, s.away, s.room, s.level = map[netip.Addr]string{}, map[string]bool{}, config.MostGroups, st.Level
 	for _, v := range st.VIPs {
 		for _, a := range addresses(v) {
 			if v.Part == c.part {

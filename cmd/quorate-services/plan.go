@@ -26,6 +26,7 @@ type situation struct {
 	away     map[string]bool       // those that get none, because they are cordoned or excluded
 	room     int                   // how many addresses the cluster can have
 	preempt  time.Duration         // after so long a node takes its share again; 0: never
+	level    uint8                 // of the formats that all nodes understand
 	services []*corev1.Service
 }
 
@@ -47,7 +48,8 @@ type group struct {
 	addr   netip.Addr
 	users  []*corev1.Service
 	device string
-	not    []string // the nodes that never get it
+	not    []string      // the nodes that never get it
+	keep   time.Duration // for how long open connections go on at the node that it leaves
 }
 
 // A claim is a Service with the addresses that it gets, and why it lacks one.
@@ -207,6 +209,9 @@ func (pl *plan) document(all []group) string {
 		if pl.preempt > 0 {
 			fmt.Fprintf(&groups, ", preempt: %s", pl.preempt)
 		}
+		if g.keep > 0 {
+			fmt.Fprintf(&groups, ", keep_connections: %s", g.keep)
+		}
 		if g.device != "" {
 			fmt.Fprintf(&groups, ", interface: %q", g.device)
 		}
@@ -251,7 +256,7 @@ func (pl *plan) wanted() (out []group) {
 			if pl.users[a][0] != c {
 				continue // it is written with the first of those that share it
 			}
-			g := group{name: stays[a], addr: a}
+			g := group{name: stays[a], addr: a, keep: pl.keepFor(a)}
 			if !pl.place(&g) {
 				continue
 			}
@@ -265,6 +270,26 @@ func (pl *plan) wanted() (out []group) {
 	}
 	slices.SortFunc(out, func(a, b group) int { return cmp.Compare(a.name, b.name) })
 	return out
+}
+
+// keepFor returns for how long the open connections of an address go on at the node that it leaves. Two nodes serve clients meanwhile, so
+// all Services that share the address have to ask for that, and the shortest time counts.
+func (pl *plan) keepFor(a netip.Addr) time.Duration {
+	const annotation, level, longest = "quorate/keep-connections", 6, 24 * time.Hour
+	keep := longest
+	for _, c := range pl.users[a] {
+		text := c.svc.Annotations[annotation]
+		d, _ := time.ParseDuration(text)
+		if text != "" && (d < time.Second || d > longest) {
+			c.lacks("BadAnnotation", fmt.Sprintf("%s is %q, and connections are reset: write a time from 1s to 24h, such as 10m", annotation, text))
+			d = 0
+		}
+		keep = min(keep, d)
+	}
+	if pl.level < level { // during an upgrade the cluster would refuse the whole document
+		return 0
+	}
+	return keep
 }
 
 // place says by which device an address is announced, and which nodes never have it. If it is announced nowhere, its Services are told so.

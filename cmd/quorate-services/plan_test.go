@@ -203,7 +203,7 @@ func standsIn(pl *plan, groups []group) bool {
 }
 
 // readable has the daemon's own reader take the document.
-func readable(t *testing.T, pl *plan) {
+func readable(t *testing.T, pl *plan) fsm.Document {
 	t.Helper()
 	text := pl.document(pl.wanted())
 	doc, _, err := config.ParsePart("services", "f", []byte(text))
@@ -213,22 +213,35 @@ func readable(t *testing.T, pl *plan) {
 	if len(doc.Groups) != len(pl.users) {
 		t.Errorf("%d groups for %d addresses", len(doc.Groups), len(pl.users))
 	}
+	return doc
 }
 
 func TestDocument(t *testing.T) {
 	s := service(strings.Repeat("long-", 12)+"abc", 1, "", "", 80)
 	s.Spec.ExternalTrafficPolicy, s.Spec.HealthCheckNodePort = corev1.ServiceExternalTrafficPolicyLocal, 31234
 	pl := newPlan(situation{members: nodes, room: 99, device: "eth0", away: map[string]bool{"n2": true}, pools: poolsOf(t, "10.0.0.8/29"), services: []*corev1.Service{s}})
-	readable(t, pl)
-	doc, err := config.ParseDocument("f", []byte(pl.document(pl.wanted())))
-	if err != nil {
-		t.Fatal(err)
-	}
+	doc := readable(t, pl)
 	g := doc.Groups[0]
 	if g.Placement != fsm.PlacementSpread || g.Interface != "eth0" || !maps.Equal(g.Priority, map[string]uint8{"n2": 0}) || !slices.Equal(g.Checks, []string{"pods-31234"}) || doc.Checks[0].HTTP.URL != "http://:31234/healthz" {
 		t.Errorf("%+v\n%+v", g, doc.Checks)
 	}
 	readable(t, newPlan(situation{members: nodes, room: 99}))
+}
+
+// TestKeepConnections: two Services share an address, and its connections go on only if both ask for that and all nodes can.
+func TestKeepConnections(t *testing.T) {
+	for _, tt := range []struct {
+		first, second string
+		level         uint8
+		want          string // what the document has, and what the first Service is told
+	}{{"1h", "90.5s", 6, "1m30.5s "}, {"1h", "", 6, "0s "}, {"1h", "1h", 5, "0s "}, {"10", "1h", 6, "0s BadAnnotation"}, {"25h", "1h", 6, "0s BadAnnotation"}} {
+		all := []*corev1.Service{service("first", 2, "", "10.0.0.9", 80), service("second", 1, "", "10.0.0.9", 81)}
+		all[0].Annotations["quorate/keep-connections"], all[1].Annotations["quorate/keep-connections"] = tt.first, tt.second
+		pl := newPlan(situation{members: nodes, room: 99, level: tt.level, pools: poolsOf(t, "10.0.0.9"), services: all})
+		if got := fmt.Sprint(readable(t, pl).Groups[0].KeepFor, " ", pl.claims[0].reason); got != tt.want {
+			t.Errorf("%+v: %s", tt, got)
+		}
+	}
 }
 
 // after gives each Service what a plan has for it, and returns all addresses by the Services' names.

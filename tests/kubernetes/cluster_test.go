@@ -238,7 +238,7 @@ func (k *kube) pods(name string, ready ...string) object {
 		all = append(all, object{"addresses": []string{n.Host.IPv4.String()}, "nodeName": n.Name, "conditions": object{"ready": is, "serving": is, "terminating": false}})
 	}
 	return object{"metadata": object{"name": name + "-1", "labels": object{"kubernetes.io/service-name": name}}, "addressType": "IPv4",
-		"ports": []object{{"name": "http", "port": 8080, "protocol": "TCP"}}, "endpoints": all}
+		"ports": []object{{"name": "http", "port": 8080, "protocol": "TCP"}, {"name": "echo", "port": lab.EchoPort, "protocol": "TCP"}}, "endpoints": all}
 }
 
 // addressOf returns the address in a Service's status, or none.

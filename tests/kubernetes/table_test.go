@@ -106,6 +106,26 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 			return err == nil && strings.Contains(fmt.Sprint(all["items"]), "node:"+k.owner(web).Name)
 		})
 	})
+	k.try("open connections go on when a node is cordoned", func(t *testing.T) {
+		k.service("talks", func(meta, spec object) {
+			meta["annotations"], spec["ports"] = object{"quorate/keep-connections": "1m"}, []object{{"name": "echo", "port": lab.EchoPort}}
+		}, "n1", "n2", "n3")
+		defer k.send("DELETE", services+"/talks", nil)
+		a := k.given("talks")
+		answers := func() bool { return from(user, netip.AddrPortFrom(a, lab.EchoPort).String()) == nil }
+		k.until("it answers", answers)
+		talks, err := user.Talk([]netip.Addr{a}, 100, 1000, 50*time.Millisecond)
+		must(t, err)
+		before := k.owner(a)
+		k.send("PATCH", "/api/v1/nodes/"+before.Name, object{"spec": object{"unschedulable": true}})
+		defer k.send("PATCH", "/api/v1/nodes/"+before.Name, object{"spec": object{"unschedulable": false}})
+		k.until("another node answers", func() bool { return k.owner(a) != nil && k.owner(a) != before && answers() })
+		passed := talks.Passed.Load()
+		k.until("they go on", func() bool { return talks.Passed.Load() > passed+100*1000*100 || talks.Ended() > 0 })
+		if err := talks.End(); err != nil {
+			t.Errorf("%d are broken: %.200v", len(talks.Broken), err)
+		}
+	})
 	k.try("a local policy goes where the pods are", func(t *testing.T) {
 		k.service("local", func(_, spec object) { spec["externalTrafficPolicy"] = "Local" }, "n2")
 		a := k.given("local")
