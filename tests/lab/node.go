@@ -42,10 +42,7 @@ func (n *Node) Start() error {
 		return err
 	}
 	n.proc = p
-	if n.nice != PackagedNice {
-		return nil
-	}
-	return p.slacken()
+	return nil
 }
 
 // Process returns the node's daemon as it was started last; nil before Start.

@@ -78,16 +78,3 @@ func (u *Usage) add(dir string) error {
 	u.Memory += pages * os.Getpagesize()
 	return err
 }
-
-// packagedSlack is by how much the packages' unit lets the daemon's timers be late.
-const packagedSlack = 500 * time.Microsecond
-
-// slacken does to a process that has just been started what the unit does. What it starts
-// inherits that, threads and programs.
-func (p *Process) slacken() error {
-	path := filepath.Join("/proc", strconv.Itoa(p.Pid()), "timerslack_ns")
-	if err := os.WriteFile(path, []byte(strconv.Itoa(int(packagedSlack))), 0); err != nil && p.Running() {
-		return fmt.Errorf("let the timers of %s be late, as its unit does: %w", p.Name, err)
-	}
-	return nil
-}
