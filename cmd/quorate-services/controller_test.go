@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/tests/must"
 )
 
 func TestClass(t *testing.T) {
@@ -45,9 +46,7 @@ func TestConfigure(t *testing.T) {
 	} {
 		t.Setenv("HOST_IP", tt.host)
 		if tt.known != "" {
-			if err := os.WriteFile(known, []byte(tt.known), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			must.Do(t, os.WriteFile(known, []byte(tt.known), 0o600))
 		}
 		err := configure(from, known, to)
 		if text, _ := os.ReadFile(to); (err != nil) != (tt.want == "") || !strings.Contains(string(text), tt.want) {
@@ -62,9 +61,7 @@ func TestPeersOf(t *testing.T) {
 	t.Setenv("HOST_IP", "fd00::1")
 	for _, list := range []string{` ["[fd00::1]:7960", w2.example:7960]   # all`, " [\n  '[fd00::1]:7960',\n  w2.example:7960,\n]", "\n- '[fd00::1]:7960'\n- w2.example:7960",
 		"   # all\n  - \"[fd00::1]:7960\"   # w1\n  - w2.example:7960"} {
-		if err := os.WriteFile(dir+"/from", []byte("cluster: nodes\npeers:"+list+"\nkey_file: /key\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Do(t, os.WriteFile(dir+"/from", []byte("cluster: nodes\npeers:"+list+"\nkey_file: /key\n"), 0o600))
 		err := configure(dir+"/from", dir+"/none", dir+"/to")
 		if text, _ := os.ReadFile(dir + "/to"); err != nil || string(text) != "cluster: nodes\npeers: [\"[fd00::1]:7960\", \"w2.example:7960\"]\nkey_file: /key\n" {
 			t.Errorf("%s: %v\n%s", list, err, text)

@@ -10,6 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
+
+	"github.com/quorate/quorate/tests/must"
 )
 
 // objects reads YAML as the API server would give it.
@@ -17,9 +19,7 @@ func objects(t *testing.T, text string) (out []unstructured.Unstructured) {
 	t.Helper()
 	for _, one := range strings.Split(text, "\n---\n") {
 		var o unstructured.Unstructured
-		if err := yaml.Unmarshal([]byte(one), &o.Object); err != nil {
-			t.Fatal(err)
-		}
+		must.Do(t, yaml.Unmarshal([]byte(one), &o.Object))
 		out = append(out, o)
 	}
 	return out
@@ -52,9 +52,7 @@ func TestMetalLB(t *testing.T) {
 		all = append(all, p)
 	}
 	for _, a := range ads {
-		if err := a.announce(from, all, racks); err != nil {
-			t.Fatal(err)
-		}
+		must.Do(t, a.announce(from, all, racks))
 	}
 	for _, tt := range []struct{ name, namespace, app, annotation, want string }{
 		{"without a word", "default", "", "", "10.0.0.1 eth1 [n2]"},

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/must"
 )
 
 var nodes = []string{"n1", "n2", "n3"}
@@ -34,9 +35,7 @@ func service(name string, age int, has, wants string, port int32) *corev1.Servic
 func poolsOf(t *testing.T, flags ...string) (p pools) {
 	t.Helper()
 	for _, text := range flags {
-		if err := p.Set(text); err != nil {
-			t.Fatal(err)
-		}
+		must.Do(t, p.Set(text))
 	}
 	return p
 }

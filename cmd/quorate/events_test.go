@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/tests/written"
 )
 
 // A storied agent has a history.
@@ -92,24 +92,6 @@ func TestEventsCommand(t *testing.T) {
 	}
 }
 
-// A lockedBuffer is written by one goroutine and read by another.
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
 // follow runs events -f against a daemon that fails once, and returns the lines until it is told to end.
 func follow(t *testing.T, flags ...string) []string {
 	t.Helper()
@@ -134,7 +116,7 @@ func follow(t *testing.T, flags ...string) []string {
 		return behind(after, 19, story()), nil
 	}}
 	_, socket := startDaemon(t, &fakeAgent{Admin: agent})
-	var out, problems lockedBuffer
+	var out, problems written.Text
 	if code := execute(ctx, append([]string{"events", "-f", "-n", "1", "--socket", socket, "--group", "web"}, flags...), &out, &problems); code != exitDone {
 		t.Errorf("exit %d", code)
 	}

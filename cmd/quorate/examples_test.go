@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -23,6 +22,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/written"
 )
 
 // exampleRoot names the directory that stands for / when the tests run this program as
@@ -301,22 +301,7 @@ func TestWatchOnTerminal(t *testing.T) {
 }
 
 // A screenText is what was written to a terminal.
-type screenText struct {
-	mu sync.Mutex
-	b  strings.Builder
-}
-
-func (s *screenText) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *screenText) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
-}
+type screenText struct{ written.Text }
 
 // wait returns when a text was written so many times.
 func (s *screenText) wait(t *testing.T, want string, times int) {

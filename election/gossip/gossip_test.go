@@ -21,6 +21,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/ports"
+	"github.com/quorate/quorate/tests/written"
 )
 
 // patience bounds every wait for real sockets. It is long: the machine may be busy.
@@ -37,7 +38,7 @@ type node struct {
 	got     []received
 	changes []Change
 	arrived chan struct{}
-	logs    *syncBuffer
+	logs    *written.Text
 	answer  bool // send each datagram back
 }
 
@@ -111,23 +112,6 @@ func (n *node) all() []received {
 
 func (n *node) knows(count int) func() bool { return func() bool { return len(n.Members()) == count } }
 
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *syncBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *syncBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
-}
-
 func instance(n byte) fsm.InstanceID { return fsm.InstanceID{15: n} }
 
 // prepare returns a configuration with a port of its own on ip.
@@ -138,7 +122,7 @@ func prepare(t testing.TB, ip string, n byte, peers ...netip.AddrPort) (Config, 
 		t.Skipf("no address %s on this host: %v", ip, err)
 	}
 	t.Cleanup(func() { streams.Close() })
-	nd := &node{id: instance(n), arrived: make(chan struct{}, 1), logs: &syncBuffer{}}
+	nd := &node{id: instance(n), arrived: make(chan struct{}, 1), logs: &written.Text{}}
 	nd.addr = streams.Addr().(*net.TCPAddr).AddrPort()
 	return Config{
 		Address: nd.addr,

@@ -1,7 +1,6 @@
 package peerlink
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -22,32 +21,16 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/ports"
+	"github.com/quorate/quorate/tests/written"
 )
 
 // patience bounds every wait for real sockets. It is long: the machine may be busy.
 const patience = 20 * time.Second
 
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *syncBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *syncBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
-}
-
 type node struct {
 	*Link
 	addr netip.AddrPort
-	logs *syncBuffer
+	logs *written.Text
 	stop func()
 }
 
@@ -56,7 +39,7 @@ func (n *node) peer() Peer { return Peer{Address: n.addr} }
 // serve starts a node on a loopback address.
 func serve(t testing.TB, ip string, creds Credentials, id Identity, h Handlers) *node {
 	t.Helper()
-	n := &node{logs: &syncBuffer{}}
+	n := &node{logs: &written.Text{}}
 	l := must.Get(Listen(Config{
 		Address:     netip.AddrPortFrom(netip.MustParseAddr(ip), ports.Reserve(t)),
 		Credentials: creds,

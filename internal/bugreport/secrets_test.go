@@ -31,6 +31,7 @@ import (
 	"github.com/quorate/quorate/internal/term"
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/tests/background"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -132,16 +133,16 @@ func (d told) Doctor(context.Context, api.DoctorRequest) (doctor.Report, error) 
 func open(t *testing.T, archive []byte) map[string][]byte {
 	t.Helper()
 	z, err := gzip.NewReader(bytes.NewReader(archive))
-	must(t, err)
+	must.Do(t, err)
 	out := map[string][]byte{}
 	for r := tar.NewReader(z); ; {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			return out
 		}
-		must(t, err)
+		must.Do(t, err)
 		out[path.Base(h.Name)], err = io.ReadAll(r)
-		must(t, err)
+		must.Do(t, err)
 	}
 }
 
@@ -158,10 +159,10 @@ func TestNoSecrets(t *testing.T) {
 	cfg.KeyFile, cfg.Socket = filepath.Join(dir, "cluster.key"), filepath.Join(dir, "s")
 	cfg.TLS = &config.TLSFiles{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "n1.pem"), Key: filepath.Join(dir, "n1.key")}
 	for _, file := range []string{cfg.KeyFile, cfg.TLS.CA, cfg.TLS.Cert, cfg.TLS.Key} {
-		must(t, os.WriteFile(file, []byte(p.next()), 0o600))
+		must.Do(t, os.WriteFile(file, []byte(p.next()), 0o600))
 	}
 	file := filepath.Join(dir, "quorate.yaml")
-	must(t, os.WriteFile(file, append([]byte("# "+p.next()+"\n"), config.Render(*cfg)...), 0o600))
+	must.Do(t, os.WriteFile(file, append([]byte("# "+p.next()+"\n"), config.Render(*cfg)...), 0o600))
 	if _, err := config.Load(file); err != nil {
 		t.Fatalf("the file with the secrets is not accepted: %v", err)
 	}
@@ -188,7 +189,7 @@ func TestNoSecrets(t *testing.T) {
 		node.Turn(false)
 	}
 	s, err := api.Listen(cfg.Socket, told{state: state}, api.Options{Version: "1", Log: slog.New(slog.DiscardHandler), Record: node.Record})
-	must(t, err)
+	must.Do(t, err)
 	defer background.Run(t, s.Run)()
 	client := api.NewClient(cfg.Socket, "1")
 	defer client.Close()
@@ -234,24 +235,17 @@ func hidesIn(text []byte, secret string) string {
 
 func clone(t *testing.T, d fsm.Document) fsm.Document {
 	b, err := (&fsm.State{Document: d}).Encode()
-	must(t, err)
+	must.Do(t, err)
 	s, err := fsm.DecodeState(b)
-	must(t, err)
+	must.Do(t, err)
 	return s.Document
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // TestBrokenFile has a configuration that is not accepted, while no daemon runs. The errors would show its secrets.
 func TestBrokenFile(t *testing.T) {
 	dir := t.TempDir()
 	file, socket := filepath.Join(dir, "quorate.yaml"), filepath.Join(dir, "s")
-	must(t, os.WriteFile(file, []byte("cluster: prod\nchecks:\n  page: {http: \"ftp://me:s3cr0001@127.0.0.1/\"}\n"), 0o600))
+	must.Do(t, os.WriteFile(file, []byte("cluster: prod\nchecks:\n  page: {http: \"ftp://me:s3cr0001@127.0.0.1/\"}\n"), 0o600))
 	client := api.NewClient(socket, "1")
 	defer client.Close()
 	r := Gather(t.Context(), Source{Client: client, Socket: socket, Config: file, Version: "1"})

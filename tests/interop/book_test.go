@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 )
 
@@ -98,12 +99,12 @@ func newBookHost(t *testing.T, h *lab.Host, dir, conf string) *bookHost {
 	t.Helper()
 	own := filepath.Join(dir, h.Name)
 	for _, d := range []string{"etc/quorate", "etc/keepalived", "run/quorate", "var/lib/quorate"} {
-		must(t, os.MkdirAll(filepath.Join(own, d), 0o755))
+		must.Do(t, os.MkdirAll(filepath.Join(own, d), 0o755))
 	}
 	if conf != "" {
-		must(t, os.WriteFile(filepath.Join(own, "etc/keepalived/keepalived.conf"), []byte(conf), 0o644))
-		must(t, os.MkdirAll(filepath.Join(dir, "book", h.Name), 0o755))
-		must(t, os.WriteFile(filepath.Join(dir, "book", h.Name, "keepalived.conf"), []byte(conf), 0o644))
+		must.Do(t, os.WriteFile(filepath.Join(own, "etc/keepalived/keepalived.conf"), []byte(conf), 0o644))
+		must.Do(t, os.MkdirAll(filepath.Join(dir, "book", h.Name), 0o755))
+		must.Do(t, os.WriteFile(filepath.Join(dir, "book", h.Name, "keepalived.conf"), []byte(conf), 0o644))
 	}
 	setup := fmt.Sprintf(`set -e
 cd /etc; cp -a passwd group nsswitch.conf protocols services ld.so.cache alternatives %[1]s/etc/
@@ -113,12 +114,12 @@ mount --bind %[1]s/run /run
 mount --bind %[1]s/var/lib /var/lib
 touch /run/up
 while sleep 0.2; do :; done`, own, h.Name)
-	p := need(h.Start(lab.Command{Name: "init", Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", setup}}))(t)
+	p := must.Get(h.Start(lab.Command{Name: "init", Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", setup}}))(t)
 	until(t, h.Name+" is up", 20*time.Second, func() bool {
 		_, err := os.Stat(filepath.Join(own, "run/up"))
 		return err == nil
 	})
-	b := need(os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.Pid())))(t)
+	b := must.Get(os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.Pid())))(t)
 	return &bookHost{Host: h, dir: dir, init: strings.TrimSpace(string(b))}
 }
 
@@ -158,7 +159,7 @@ type step struct {
 
 func bookSteps(t *testing.T) []step {
 	t.Helper()
-	page := need(os.ReadFile("../../docs/migrate.md"))(t)
+	page := must.Get(os.ReadFile("../../docs/migrate.md"))(t)
 	prompt := regexp.MustCompile(`^(n\d)# (.+)$`)
 	var out []step
 	for line := range strings.Lines(string(page)) {
@@ -178,12 +179,12 @@ func bookSteps(t *testing.T) []step {
 func bookHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*bookHost, all []*lab.Host) {
 	t.Helper()
 	needs(t, "keepalived", "keepalived")
-	binary := need(build())(t)
+	binary := must.Get(build())(t)
 	dir := l.Dir()
-	must(t, os.MkdirAll(filepath.Join(dir, "bin"), 0o755))
-	must(t, os.Symlink(binary, filepath.Join(dir, "bin", "quorate")))
+	must.Do(t, os.MkdirAll(filepath.Join(dir, "bin"), 0o755))
+	must.Do(t, os.Symlink(binary, filepath.Join(dir, "bin", "quorate")))
 	for name, text := range map[string]string{"systemctl": systemctl, "scp": strings.ReplaceAll(scp, "HOSTS", dir)} {
-		must(t, os.WriteFile(filepath.Join(dir, "bin", name), []byte(text), 0o755))
+		must.Do(t, os.WriteFile(filepath.Join(dir, "bin", name), []byte(text), 0o755))
 	}
 	hosts = map[string]*bookHost{}
 	for i, conf := range confs {
@@ -248,7 +249,7 @@ func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 		b := &bytes.Buffer{}
 		cmd := hosts[line[0]].command("echo $$ > /run/shadow.main && exec " + line[1])
 		cmd.Stdout, cmd.Stderr = b, b
-		must(t, cmd.Start())
+		must.Do(t, cmd.Start())
 		out, cmds = append(out, b), append(cmds, cmd)
 	}
 	until(t, "the shadows agree with keepalived", time.Minute, func() bool {
@@ -257,7 +258,7 @@ func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 	})
 	pause(3 * time.Second)
 	for _, line := range s.lines {
-		must(t, hosts[line[0]].command("kill -INT $(cat /run/shadow.main)").Run())
+		must.Do(t, hosts[line[0]].command("kill -INT $(cat /run/shadow.main)").Run())
 	}
 	for i, cmd := range cmds {
 		err := cmd.Wait()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 )
 
@@ -53,11 +54,11 @@ func testFailovers(t *testing.T, start func(*testing.T, *lab.Host) peer) {
 func failOver(t *testing.T, spoilt patience.Spoilt, start func(*testing.T, *lab.Host) peer) {
 	t.Helper()
 	l := newLab(t)
-	binary := need(build())(t)
+	binary := must.Get(build())(t)
 	b := &beside{t: t, spoilt: spoilt, router: addHost(t, l, "outside", 104)}
-	b.watch = need(b.router.Watch(lab.VIP4.Addr(), lab.VIP6.Addr()))(t)
+	b.watch = must.Get(b.router.Watch(lab.VIP4.Addr(), lab.VIP6.Addr()))(t)
 	outside := start(t, b.router)
-	b.cluster = need(lab.StartCluster(t.Context(), l, lab.ClusterOptions{
+	b.cluster = must.Get(lab.StartCluster(t.Context(), l, lab.ClusterOptions{
 		Binary: binary, Nice: lab.PackagedNice, IPv6: true, Interval: besideInterval, Lease: besideLease, Stable: 500 * time.Millisecond,
 	}))(t)
 	var sayings []saying
@@ -68,7 +69,7 @@ func failOver(t *testing.T, spoilt patience.Spoilt, start func(*testing.T, *lab.
 			priority: besidePriority, interval: besideInterval, list: addrs,
 		})
 	}
-	must(t, outside.say(sayings))
+	must.Do(t, outside.say(sayings))
 	began := lab.Now()
 	pause(longestDown) // had it heard nobody, it would act by now
 	b.failovers(began)
@@ -90,7 +91,7 @@ func (b *beside) failovers(began lab.Instant) {
 			if !ok {
 				b.t.Fatalf("the lab knows no fault %q", name)
 			}
-			row := need(b.cluster.RunFault(b.t.Context(), f.Lasting(faultFor)))(b.t)
+			row := must.Get(b.cluster.RunFault(b.t.Context(), f.Lasting(faultFor)))(b.t)
 			if b.watch.Acted(began, lab.Now()) {
 				b.spoilt("the outside router left Backup during %s at %s: outage %v, IPv6 %v; its adverts: %+v",
 					row.Fault, row.Node, row.Verdict.Outage, row.Verdict.Outage6, b.watch.Adverts(began, lab.Now()))
@@ -105,7 +106,7 @@ func (b *beside) failovers(began lab.Instant) {
 			}
 		}
 	}
-	must(b.t, b.watch.Err())
+	must.Do(b.t, b.watch.Err())
 	b.t.Logf("%d failovers inside the cluster in %v, and the outside router stayed Backup", count, lab.Now().Sub(began).Round(time.Second))
 }
 
@@ -114,7 +115,7 @@ func (b *beside) failovers(began lab.Instant) {
 func (b *beside) wholeClusterAway(how string, away func() error) {
 	b.t.Helper()
 	from := lab.Now()
-	must(b.t, away())
+	must.Do(b.t, away())
 	last := b.lastAdvert(from)
 	// A Backup that was told waits for its skew time, and one that was not for its down timer, from the last advert on.
 	limit := downTimer(virtual{version: 3, interval: besideInterval}, besidePriority)
@@ -127,7 +128,7 @@ func (b *beside) wholeClusterAway(how string, away func() error) {
 	pause(besideInterval)
 	back := lab.Now()
 	for _, n := range b.cluster.Nodes {
-		must(b.t, n.Start())
+		must.Do(b.t, n.Start())
 	}
 	if err := b.cluster.WaitHealthy(b.t.Context(), startLimit); err != nil {
 		b.t.Fatalf("the cluster is back, and the outside router does not give the group back: %v", err)
@@ -200,7 +201,7 @@ func (b *beside) firstAnswer(p *lab.Probe, since lab.Instant) lab.Instant {
 
 func (b *beside) overlaps(from, to lab.Instant) (all []lab.Span) {
 	for _, p := range []*lab.Probe{b.cluster.Probes4[0], b.cluster.Probes6[0]} {
-		must(b.t, p.Err())
+		must.Do(b.t, p.Err())
 		all = append(all, lab.Overlaps([]lab.Trace{p.TraceBetween(from, to)})...)
 	}
 	return all

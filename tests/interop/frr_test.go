@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // An frr is zebra and vrrpd on one host.
@@ -26,8 +27,8 @@ func startFRR(t *testing.T, h *lab.Host) *frr {
 	if errors.Is(err, fs.ErrNotExist) {
 		t.Skipf("SKIPPED, NOT TESTED: %v", err)
 	}
-	must(t, err)
-	must(t, base.Start())
+	must.Do(t, err)
+	must.Do(t, base.Start())
 	return &frr{FRR: base, known: map[string]bool{}, said: map[uint8]bool{}}
 }
 

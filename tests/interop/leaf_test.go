@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 )
 
@@ -42,9 +43,9 @@ func (l *leaf) routes() []string {
 // example writes an example into a file, in which the old and new texts are replaced.
 func example(t *testing.T, name string, oldnew ...string) (path string) {
 	t.Helper()
-	text := need(os.ReadFile("../../deploy/examples/" + name))(t)
+	text := must.Get(os.ReadFile("../../deploy/examples/" + name))(t)
 	path = filepath.Join(t.TempDir(), "conf")
-	must(t, os.WriteFile(path, []byte(strings.NewReplacer(oldnew...).Replace(string(text))), 0o644))
+	must.Do(t, os.WriteFile(path, []byte(strings.NewReplacer(oldnew...).Replace(string(text))), 0o644))
 	return path
 }
 
@@ -54,7 +55,7 @@ func startBIRD(t *testing.T, h *lab.Host, name string, oldnew ...string) *leaf {
 	daemon := needs(t, "bird", "bird2")
 	needs(t, "birdc", "bird2")
 	conf := example(t, name, oldnew...)
-	need(h.Start(lab.Command{Name: "bird", Args: []string{daemon, "-f", "-c", conf, "-s", conf + ".ctl", "-P", conf + ".pid"}}))(t)
+	must.Get(h.Start(lab.Command{Name: "bird", Args: []string{daemon, "-f", "-c", conf, "-s", conf + ".ctl", "-P", conf + ".pid"}}))(t)
 	return &leaf{t: t, socket: conf + ".ctl", names: map[netip.Addr]string{}, all: func(names map[netip.Addr]string) ([]string, error) { return birdRoutes(conf+".ctl", names) }}
 }
 
@@ -90,9 +91,9 @@ func startFRRouting(t *testing.T, h *lab.Host, name string, oldnew ...string) *l
 	if errors.Is(err, fs.ErrNotExist) {
 		t.Skipf("SKIPPED, NOT TESTED: %v", err)
 	}
-	must(t, err)
-	must(t, f.Start())
-	out := need(f.Vtysh("-f", example(t, name, oldnew...)))(t)
+	must.Do(t, err)
+	must.Do(t, f.Start())
+	out := must.Get(f.Vtysh("-f", example(t, name, oldnew...)))(t)
 	if strings.Contains(out, "%") {
 		t.Errorf("FRR says to %s: %s", name, out)
 	}
@@ -180,7 +181,7 @@ func named(hosts []*lab.Host) []string {
 // routedFleet starts a cluster with the group of the example fabric.yaml, which can have more addresses.
 func routedFleet(t *testing.T, l *lab.Lab, hosts []*lab.Host, section string, more ...string) *fleet {
 	t.Helper()
-	binary := need(build())(t)
+	binary := must.Get(build())(t)
 	key := filepath.Join(l.Dir(), "cluster.key")
 	if out, err := exec.Command(binary, "keygen", "--out", key).CombinedOutput(); err != nil {
 		t.Fatalf("quorate keygen: %v: %s", err, out)
@@ -189,13 +190,13 @@ func routedFleet(t *testing.T, l *lab.Lab, hosts []*lab.Host, section string, mo
 	for _, h := range hosts {
 		base := filepath.Join(l.Dir(), h.Name)
 		n := &node{host: h, binary: binary, config: base + ".yaml", socket: base + ".sock"}
-		must(t, os.WriteFile(n.config, fmt.Appendf(nil, "cluster: fabric\nlease: 2s\nnode: %s\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s.data\nsocket: %s\nbgp: %s\n"+
+		must.Do(t, os.WriteFile(n.config, fmt.Appendf(nil, "cluster: fabric\nlease: 2s\nnode: %s\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s.data\nsocket: %s\nbgp: %s\n"+
 			"vips:\n  web: {addresses: [%s], announce: bgp}\n",
 			h.Name, h.IPv4, strings.Join(portsOf(hosts), ", "), key, base, n.socket, section,
 			strings.Join(append(more, "10.99.0.1/32", `"2001:db8:99::1/128"`), ", ")), 0o644))
 		f.nodes = append(f.nodes, n)
 	}
-	must(t, f.start(t.Context()))
+	must.Do(t, f.start(t.Context()))
 	t.Cleanup(func() {
 		for _, n := range f.nodes {
 			noPanic(t, n.proc)
@@ -226,14 +227,14 @@ func (b *leaf) follows(f *fleet, long int) {
 	})
 	b.await("the next owner has a shorter path", at(name, long-shorter)...)
 	b.await("which gets long again", at(name, long)...)
-	must(b.t, f.nodes[next].proc.Kill())
+	must.Do(b.t, f.nodes[next].proc.Kill())
 	until(b.t, "a killed owner's routes are kept beside those of the next one", patience.More, func() bool {
 		got := strings.Join(b.routes(), ", ")
 		// Until 20 s after a change the next path is shorter than that of this change, by whatever clock it was made long again.
 		return strings.Count(got, " "+name+" ") == 2 && strings.Count(got, fmt.Sprintf(" %d", long-2*shorter)) == 2
 	})
 	until(b.t, "they are gone after the time for a restart", patience.More, func() bool { return !strings.Contains(strings.Join(b.routes(), ", "), " "+name+" ") })
-	must(b.t, f.nodes[first].proc.Stop(20*time.Second))
-	must(b.t, third.proc.Stop(20*time.Second))
+	must.Do(b.t, f.nodes[first].proc.Stop(20*time.Second))
+	must.Do(b.t, third.proc.Stop(20*time.Second))
 	b.await("all are stopped")
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 	"github.com/quorate/quorate/tests/tested"
 )
@@ -27,9 +28,9 @@ func newLab(t *testing.T) *lab.Lab {
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: this test makes network namespaces and needs root")
 	}
-	need(lab.Sweep())(t)
-	dir := need(os.MkdirTemp("", "quorate-interop-"))(t)
-	l := need(lab.New(lab.Options{Dir: dir}))(t)
+	must.Get(lab.Sweep())(t)
+	dir := must.Get(os.MkdirTemp("", "quorate-interop-"))(t)
+	l := must.Get(lab.New(lab.Options{Dir: dir}))(t)
 	t.Cleanup(func() {
 		if err := l.Close(); err != nil {
 			t.Error(err)
@@ -55,23 +56,7 @@ func needs(t *testing.T, program, debian string) string {
 
 func addHost(t *testing.T, l *lab.Lab, name string, n int) *lab.Host {
 	t.Helper()
-	return need(l.AddHost(name, n))(t)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// need returns the value of what a function returns: n := need(c.Owner(ctx))(t). The test ends if there is an error.
-func need[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		must(t, err)
-		return v
-	}
+	return must.Get(l.AddHost(name, n))(t)
 }
 
 // pause lets time pass in which others are watched.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 )
 
@@ -62,7 +63,7 @@ func downTimer(v virtual, priority int) time.Duration {
 const longestDown = 3*interval2 + time.Second
 
 func (n *network) tryAll() {
-	must(n.t, n.ours.start(n.t.Context()))
+	must.Do(n.t, n.ours.start(n.t.Context()))
 	n.begin(weAreActive)
 	n.await(n.rows, n.us(), "our side comes up", lab.Now(), startLimit)
 	n.weAreActive()
@@ -88,7 +89,7 @@ func (n *network) weAreActive() {
 // theyTakeOver: our side ends in order.
 func (n *network) theyTakeOver() {
 	n.begin(takeoverToThem)
-	must(n.t, n.ours.stop())
+	must.Do(n.t, n.ours.stop())
 	stopped := lab.Now()
 	took := n.await(n.rows, n.them(), "they take over", n.from, longestDown+stopped.Sub(n.from)+grace)
 	two := n.oneAtATime(n.rows, n.from, whenTheyCome)
@@ -98,7 +99,7 @@ func (n *network) theyTakeOver() {
 // weComeBack: our side starts, with the better priority.
 func (n *network) weComeBack() {
 	n.begin(takeoverToUs)
-	must(n.t, n.ours.start(n.t.Context()))
+	must.Do(n.t, n.ours.start(n.t.Context()))
 	took := n.await(n.rows, n.us(), "we take it back", n.from, startLimit)
 	two := n.oneAtATime(n.rows, n.from, anInterval)
 	n.t.Logf("we come back: we answered after %v; two hosts answered for at most %v", span(took), two)
@@ -132,7 +133,7 @@ func (n *network) theyAreActive() {
 func (n *network) theyAreGone() {
 	n.begin(takeoverToUs)
 	cut := lab.Now()
-	must(n.t, n.host.Cut())
+	must.Do(n.t, n.host.Cut())
 	took := n.awaitBehindCut(n.us(), "we take over from a silent router", cut, longestDown+grace)
 	for r, d := range took {
 		if least := downTimer(r.virtual, ourPriority) - r.virtual.interval - 2*askEvery; d < least {
@@ -140,13 +141,13 @@ func (n *network) theyAreGone() {
 		}
 	}
 	n.t.Logf("their silence: we answered after %v", span(took))
-	must(n.t, n.host.Mend())
+	must.Do(n.t, n.host.Mend())
 	mended := lab.Now()
 	n.await(n.rows, n.them(), "we let go of it again", mended, longestDown+grace)
 	two := n.oneAtATime(n.rows, cut, afterACut)
 	n.t.Logf("their return: two hosts answered for at most %v", two)
 	from := lab.Now()
-	must(n.t, n.peer.quit())
+	must.Do(n.t, n.peer.quit())
 	took = n.await(n.rows, n.us(), "we take over from a router that ended", from, longestDown+grace)
 	for r, d := range took {
 		if d -= n.theirEnd(r, from).Sub(from); d > 3*r.virtual.interval {
@@ -190,7 +191,7 @@ func (n *network) equalPriority() {
 	from := lab.Now()
 	pause(longestDown + time.Second)
 	n.onlyActive(n.rows, n.us(), from, lab.Now())
-	must(n.t, n.host.Cut())
+	must.Do(n.t, n.host.Cut())
 	cut := lab.Now()
 	pause(longestDown + interval2) // now both are Active, and have sent something from where they will be compared
 	winners := map[bool][]*row{}
@@ -202,7 +203,7 @@ func (n *network) equalPriority() {
 		}
 		winners[theirs] = append(winners[theirs], r)
 	}
-	must(n.t, n.host.Mend())
+	must.Do(n.t, n.host.Mend())
 	mended := lab.Now()
 	n.await(winners[false], n.us(), "our address is the higher one and we stay Active alone", mended, longestDown+grace)
 	n.await(winners[true], n.them(), "their address is the higher one and they stay Active alone", mended, longestDown+grace)
@@ -210,7 +211,7 @@ func (n *network) equalPriority() {
 	n.t.Logf("equal priority: %d ties for us, %d for them; two hosts answered for at most %v", len(winners[false]), len(winners[true]), two)
 	n.pass(n.rows, "")
 	from = lab.Now()
-	must(n.t, n.peer.quit())
+	must.Do(n.t, n.peer.quit())
 	n.await(n.rows, n.us(), "we are Active in the end", from, longestDown+grace)
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 	"github.com/quorate/quorate/vrrpcompat"
 )
@@ -204,7 +205,7 @@ func (n *network) sayAll(rows []*row, priority int, change func(*row, *saying)) 
 		}
 		all = append(all, s)
 	}
-	must(n.t, n.peer.say(all))
+	must.Do(n.t, n.peer.say(all))
 }
 
 // split parts rows into those of which something is true, and the others.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 const (
@@ -41,7 +42,7 @@ type fleet struct {
 // newFleet writes configurations for the hosts and starts nothing. The lease is a cluster's.
 func newFleet(t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host, peer *lab.Host, lease time.Duration, all []virtual) *fleet {
 	t.Helper()
-	binary := need(build())(t)
+	binary := must.Get(build())(t)
 	f := &fleet{mode: m}
 	key := filepath.Join(l.Dir(), "cluster.key")
 	if m == cluster {
@@ -56,13 +57,13 @@ func newFleet(t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host, peer *lab.Hos
 		text := fmt.Sprintf("node: %s\nsocket: %s.sock\n", h.Name, base)
 		switch m {
 		case cluster:
-			must(t, os.Mkdir(base, 0o700))
+			must.Do(t, os.Mkdir(base, 0o700))
 			text += fmt.Sprintf("cluster: interop\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s\nlease: %v\n",
 				h.IPv4, strings.Join(portsOf(hosts), ", "), key, base, lease)
 		case alone:
 			text += "election: vrrp\n"
 		}
-		must(t, os.WriteFile(n.config, []byte(text+"vips:\n"+groups(all, append(hosts[:len(hosts):len(hosts)], peer))), 0o644))
+		must.Do(t, os.WriteFile(n.config, []byte(text+"vips:\n"+groups(all, append(hosts[:len(hosts):len(hosts)], peer))), 0o644))
 		f.nodes = append(f.nodes, n)
 	}
 	return f
@@ -190,7 +191,7 @@ func noPanic(t *testing.T, p *lab.Process) {
 	if p == nil {
 		return
 	}
-	log := need(os.ReadFile(p.Log))(t)
+	log := must.Get(os.ReadFile(p.Log))(t)
 	for _, sign := range []string{"panic:", "fatal error:", "DATA RACE", "goroutine 1 ["} {
 		if strings.Contains(string(log), sign) {
 			t.Errorf("%s: its log has %q:\n%s", p.Name, sign, log)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // plainRow is a row of version 3, IPv4, multicast, for what the matrix leaves as it is by default.
@@ -28,7 +29,7 @@ func TestOutrankedHold(t *testing.T) {
 func outrankedHold(t *testing.T) *network {
 	r := plainRow(cluster, 0, func(v *virtual) { v.outranked = "hold" })
 	n := assemble(t, keepalivedKind, cluster, []*row{r}, longLease)
-	must(t, n.ours.start(t.Context()))
+	must.Do(t, n.ours.start(t.Context()))
 	n.begin(theyAreActive)
 	n.await(n.rows, n.us(), "our side comes up", lab.Now(), startLimit)
 	from := lab.Now()
@@ -39,7 +40,7 @@ func outrankedHold(t *testing.T) *network {
 	var problems []string
 	for _, node := range n.ours.nodes {
 		var s lab.Status
-		must(t, lab.Ask(t.Context(), node.socket, "/v1/status", &s))
+		must.Do(t, lab.Ask(t.Context(), node.socket, "/v1/status", &s))
 		for _, v := range s.VIPs {
 			problems = append(problems, v.Problem)
 		}
@@ -51,7 +52,7 @@ func outrankedHold(t *testing.T) *network {
 		n.fail(r, "two hosts answered for %v, and both should all the time", two)
 	}
 	gone := lab.Now()
-	must(t, n.peer.quit())
+	must.Do(t, n.peer.quit())
 	n.await(n.rows, n.us(), "we alone are Active in the end", gone, longestDown+grace)
 	return n
 }
@@ -72,7 +73,7 @@ func preempt(t *testing.T) *network {
 	n.sayAll(n.rows, lowPriority, nil)
 	n.await(n.rows, n.them(), "keepalived comes up", lab.Now(), longestDown+grace)
 	from := lab.Now()
-	must(t, n.ours.start(t.Context()))
+	must.Do(t, n.ours.start(t.Context()))
 	took := n.await([]*row{later}, n.us(), "we take over after the delay", from, delay+longestDown+grace)
 	if took[later] < delay {
 		t.Errorf("we answered %v after we came, the delay is %v", took[later], delay)
@@ -82,7 +83,7 @@ func preempt(t *testing.T) *network {
 	pause(longestDown)
 	n.onlyActive([]*row{never}, n.them(), from, lab.Now())
 	gone := lab.Now()
-	must(t, n.peer.quit())
+	must.Do(t, n.peer.quit())
 	n.await(n.rows, n.us(), "we are Active in the end", gone, longestDown+grace)
 	return n
 }

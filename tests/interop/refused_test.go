@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 	"github.com/quorate/quorate/vrrpcompat"
 )
@@ -31,7 +32,7 @@ func (n *network) refuses(all []spoilt, before map[*row]uint64, since lab.Instan
 	last := map[*row]string{}
 	least := since.Add(2*interval2 + grace/4) // in which adverts of ours are due in every row
 	for deadline := since.Add(limit + patience.More); (len(left) > 0 || lab.Now() < least) && lab.Now() < deadline; pause(100 * time.Millisecond) {
-		all := need(n.hear())(n.t)
+		all := must.Get(n.hear())(n.t)
 		n.wire.catchUp()
 		left = slices.DeleteFunc(left, func(s spoilt) bool {
 			count, reasons, err := n.refusedByActive(all, s.router)
@@ -80,7 +81,7 @@ func (n *network) hear() (map[string]map[uint8][]heard, error) {
 func (n *network) refusedSoFar(all []spoilt) map[*row]uint64 {
 	n.t.Helper()
 	now, err := n.hear()
-	must(n.t, err)
+	must.Do(n.t, err)
 	out := map[*row]uint64{}
 	for _, s := range all {
 		if out[s.row], _, err = n.refusedByActive(now, s.router); err != nil {
@@ -135,7 +136,7 @@ func (n *network) wrongAuth() {
 	})
 	n.refuses(all, before, from, longestDown+4*interval2+grace)
 	n.pass(rows, whyBoth)
-	must(n.t, n.peer.quit())
+	must.Do(n.t, n.peer.quit())
 }
 
 // With version 2 another interval is refused. With version 3 a Backup learns it: theirs
@@ -169,7 +170,7 @@ func (n *network) wrongInterval() {
 	n.pass(v2, whyBoth)
 	n.pass(v3, "nothing is wrong with it in version 3: the Backup, which is we, learns the interval of the Active router, and does not claim sooner")
 	from = lab.Now()
-	must(n.t, n.peer.quit())
+	must.Do(n.t, n.peer.quit())
 	n.await(n.rows, n.us(), "we are Active in the end", from, longestDown+3*theirs+grace)
 }
 
@@ -236,13 +237,13 @@ func (n *network) wrongList() {
 	for _, r := range some {
 		n.pass([]*row{r}, ours+backup[r.peer])
 	}
-	must(n.t, n.peer.quit())
+	must.Do(n.t, n.peer.quit())
 	pause(interval2)
 }
 
 // differs fails a row in which no node of ours names the difference.
 func (n *network) differs(r *row, field string) {
-	all := need(n.hear())(n.t)
+	all := must.Get(n.hear())(n.t)
 	var said []string
 	for _, node := range all {
 		for _, h := range node[r.virtual.vrid] {
@@ -258,7 +259,7 @@ func (n *network) differs(r *row, field string) {
 
 func (n *network) badChecksum() {
 	n.begin(badChecksum)
-	f := need(newForger(n.host))(n.t)
+	f := must.Get(newForger(n.host))(n.t)
 	defer f.close()
 	var all []spoilt
 	for _, r := range n.rows {
@@ -288,9 +289,9 @@ func (n *network) forge(f *forger, r *row) {
 		h := n.ours.node(hosts[0]).host
 		e.to, e.dstMAC = address(h, r.virtual), h.MAC
 	}
-	all := need(badSums(r.virtual, e))(n.t)
+	all := must.Get(badSums(r.virtual, e))(n.t)
 	for _, m := range all {
-		must(n.t, f.send(e.frame(m)))
+		must.Do(n.t, f.send(e.frame(m)))
 	}
 }
 

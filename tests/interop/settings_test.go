@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 )
 
@@ -110,12 +111,12 @@ func notAsked(t *testing.T, b *leaf, n *node) {
 // silent has a host say nothing for longer than the hold time. The leaf must take it again soon.
 func silent(t *testing.T, b *leaf, n *node) {
 	both(t, b, n)
-	must(t, n.proc.Freeze())
+	must.Do(t, n.proc.Freeze())
 	until(t, "the leaf takes the host for dead", patience.More, func() bool {
 		out, err := exec.Command("birdc", "-s", b.socket, "show", "protocols", "all").CombinedOutput()
 		return err == nil && strings.Contains(string(out), "Hold timer expired")
 	})
-	must(t, n.proc.Thaw())
+	must.Do(t, n.proc.Thaw())
 	// As it comes, BIRD refuses the host for a minute. So a busy machine gets a little less than that here.
 	until(t, "it has the routes again", 45*time.Second-patience.More, func() bool { return len(b.routes()) == 2 })
 }
@@ -123,6 +124,6 @@ func silent(t *testing.T, b *leaf, n *node) {
 // shutDown has a person end the session. What they say must stay to be read.
 func shutDown(t *testing.T, b *leaf, n *node) {
 	both(t, b, n)
-	need(b.frr.Vtysh("-c", "configure terminal", "-c", "router bgp", "-c", "neighbor "+n.host.IPv4.String()+" shutdown message new disk"))(t)
+	must.Get(b.frr.Vtysh("-c", "configure terminal", "-c", "router bgp", "-c", "neighbor "+n.host.IPv4.String()+" shutdown message new disk"))(t)
 	says(t, n, "new disk", "since then")
 }

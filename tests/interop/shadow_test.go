@@ -19,6 +19,7 @@ import (
 
 	"github.com/quorate/quorate/internal/shadow"
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 )
 
@@ -55,20 +56,20 @@ func shadowed(t *testing.T, spoilt patience.Spoilt, m mode) {
 
 	var pair []*lab.Process
 	for i, h := range hosts[:2] {
-		k := need(h.StartKeepalived(shadowKeepalived(i)))(t)
+		k := must.Get(h.StartKeepalived(shadowKeepalived(i)))(t)
 		pair = append(pair, k)
 	}
 	onlyAnswers(t, w, hosts[0]) // so that the shadows find the addresses in place
 	begun, before := lab.Now(), hostState(t, hosts[2])
 	for _, n := range nodes {
-		must(t, n.start())
+		must.Do(t, n.start())
 	}
 	nodes[0].awaitStatus(t, "n1", "n1 (this host, on eth0)")
 	nodes[2].awaitStatus(t, "n1", "10.0.0.1")
 	pause(2 * time.Second) // in which all have looked
 
 	stopped := lab.Now()
-	must(t, pair[0].Stop(10*time.Second))
+	must.Do(t, pair[0].Stop(10*time.Second))
 	nodes[1].awaitStatus(t, "", "n2 (this host, on eth0)")
 	nodes[2].awaitStatus(t, "n1", "10.0.0.2")
 	if got := hostState(t, hosts[2]); got != before {
@@ -76,7 +77,7 @@ func shadowed(t *testing.T, spoilt patience.Spoilt, m mode) {
 	}
 	pause(time.Second)
 	returned := lab.Now()
-	k := need(hosts[0].StartKeepalived(shadowKeepalived(0)))(t)
+	k := must.Get(hosts[0].StartKeepalived(shadowKeepalived(0)))(t)
 	nodes[0].awaitStatus(t, "n1", "n1 (this host, on eth0)")
 	nodes[2].awaitStatus(t, "n1", "10.0.0.1")
 	pause(time.Second)
@@ -86,7 +87,7 @@ func shadowed(t *testing.T, spoilt patience.Spoilt, m mode) {
 	for i, n := range slices.Backward(nodes) { // n1 last: who ends hands over what it would have
 		reports[i] = n.end(t)
 	}
-	must(t, errors.Join(k.Stop(10*time.Second), pair[1].Stop(10*time.Second)))
+	must.Do(t, errors.Join(k.Stop(10*time.Second), pair[1].Stop(10*time.Second)))
 	if got := hostState(t, hosts[2]); got != before {
 		t.Errorf("n3 was changed:\n%s\nbefore:\n%s", got, before)
 	}
@@ -215,9 +216,9 @@ type shadowNode struct {
 
 func shadowNodes(t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host) []*shadowNode {
 	t.Helper()
-	binary := need(build())(t)
+	binary := must.Get(build())(t)
 	key := filepath.Join(l.Dir(), "cluster.key")
-	must(t, exec.Command(binary, "keygen", "--out", key).Run())
+	must.Do(t, exec.Command(binary, "keygen", "--out", key).Run())
 	var out []*shadowNode
 	for i, h := range hosts {
 		base := filepath.Join(l.Dir(), h.Name)
@@ -231,7 +232,7 @@ func shadowNodes(t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host) []*shadowN
 				"    placement: priority\n    priority: {n1: 150, n2: 100, n3: 0}\n    vrrp: {id: 51}\n"
 		}
 		n := &shadowNode{&node{host: h, binary: binary, config: base + ".yaml", socket: base + ".sock.shadow"}, base + ".report"}
-		must(t, os.WriteFile(n.config, []byte(text), 0o644))
+		must.Do(t, os.WriteFile(n.config, []byte(text), 0o644))
 		out = append(out, n)
 	}
 	return out
@@ -271,11 +272,11 @@ func (n *shadowNode) awaitStatus(t *testing.T, would, really string) {
 // end has the shadow end, and returns what it says of the group.
 func (n *shadowNode) end(t *testing.T) shadow.GroupReport {
 	t.Helper()
-	must(t, n.proc.Stop(15*time.Second))
+	must.Do(t, n.proc.Stop(15*time.Second))
 	noPanic(t, n.proc)
-	text := need(os.ReadFile(n.report))(t)
+	text := must.Get(os.ReadFile(n.report))(t)
 	var r shadow.Report
-	must(t, json.Unmarshal(text, &r))
+	must.Do(t, json.Unmarshal(text, &r))
 	if len(r.Groups) != 1 || r.Node != n.host.Name {
 		t.Fatalf("the report of %s: %s", n.host.Name, text)
 	}
@@ -301,7 +302,7 @@ func recordSent(t *testing.T, hosts []*lab.Host) *sentFrames {
 	t.Helper()
 	s := &sentFrames{others: map[string][]byte{}}
 	for _, h := range hosts {
-		need(h.Capture(nil, func(frame []byte, at lab.Instant) { s.take(h.Name, frame, at) }))(t)
+		must.Get(h.Capture(nil, func(frame []byte, at lab.Instant) { s.take(h.Name, frame, at) }))(t)
 	}
 	return s
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -89,9 +90,9 @@ func watch(t *testing.T, judge *lab.Host, hosts []*lab.Host, addresses []netip.A
 	var err error
 	for _, a := range addresses {
 		w.to[a], err = judge.Questions(a)
-		must(t, err)
+		must.Do(t, err)
 	}
-	must(t, judge.Do(func() error {
+	must.Do(t, judge.Do(func() error {
 		ifi, err := net.InterfaceByName("eth0")
 		if err == nil {
 			w.asker, err = packet.Listen(ifi, packet.Raw, unix.ETH_P_LOOPBACK, nil) // it only sends
@@ -99,8 +100,8 @@ func watch(t *testing.T, judge *lab.Host, hosts []*lab.Host, addresses []netip.A
 		return err
 	}))
 	for _, h := range hosts {
-		filter := need(ofInterest())(t)
-		c := need(h.Capture(filter, func(frame []byte, at lab.Instant) { w.take(h.Name, frame, at) }))(t)
+		filter := must.Get(ofInterest())(t)
+		c := must.Get(h.Capture(filter, func(frame []byte, at lab.Instant) { w.take(h.Name, frame, at) }))(t)
 		w.captures = append(w.captures, c)
 	}
 	w.wg.Go(w.ask)
@@ -109,9 +110,9 @@ func watch(t *testing.T, judge *lab.Host, hosts []*lab.Host, addresses []netip.A
 		w.wg.Wait()
 		_ = w.asker.Close()
 		for _, c := range w.captures {
-			must(t, c.Err())
+			must.Do(t, c.Err())
 		}
-		must(t, w.err)
+		must.Do(t, w.err)
 	})
 	return w
 }

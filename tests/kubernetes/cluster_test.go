@@ -24,6 +24,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 	"github.com/quorate/quorate/tests/tested"
 )
@@ -52,7 +53,7 @@ func start(t *testing.T, bin string) *kube {
 		t.Fatal(err)
 	}
 	binary, err := tested.Build(buildDir)
-	must(t, err)
+	must.Do(t, err)
 	k := &kube{t: t, bin: bin, program: filepath.Join(buildDir, "quorate-services"), beside: map[*lab.Node]*lab.Process{}}
 	build := exec.Command("go", "build", "-trimpath", "-o", k.program, ".")
 	build.Dir = "../../cmd/quorate-services"
@@ -60,12 +61,12 @@ func start(t *testing.T, bin string) *kube {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	l, err := lab.New(lab.Options{})
-	must(t, err)
-	t.Cleanup(func() { must(t, l.Close()) })
+	must.Do(t, err)
+	t.Cleanup(func() { must.Do(t, l.Close()) })
 	k.Cluster, err = lab.StartCluster(t.Context(), l, lab.ClusterOptions{Binary: binary})
-	must(t, err)
+	must.Do(t, err)
 	k.api, err = l.AddHost("api", 110)
-	must(t, err)
+	must.Do(t, err)
 	k.client = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // the server makes its certificate itself
 		DialContext: func(_ context.Context, network, at string) (conn net.Conn, err error) {
@@ -76,7 +77,7 @@ func start(t *testing.T, bin string) *kube {
 	for i, n := range k.Nodes {
 		k.post("/api/v1/nodes", object{"metadata": object{"name": n.Name}})
 		k.send("PATCH", "/api/v1/nodes/"+n.Name+"/status", object{"status": object{"addresses": []object{{"type": "InternalIP", "address": fmt.Sprintf("10.0.0.%d", i+1)}}}})
-		must(t, n.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0) }))
+		must.Do(t, n.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0) }))
 		k.run(n.Host, "proxy", bin+"/kube-proxy", "--kubeconfig="+k.config("system:kube-proxy"), "--proxy-mode=nftables", "--hostname-override="+n.Name,
 			"--cluster-cidr=10.244.0.0/16", "--conntrack-max-per-core=0", "--conntrack-min=0", "--conntrack-tcp-timeout-established=0",
 			"--conntrack-tcp-timeout-close-wait=0", "--conntrack-udp-timeout=0", "--conntrack-udp-timeout-stream=0")
@@ -86,17 +87,10 @@ func start(t *testing.T, bin string) *kube {
 	return k
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func (k *kube) run(h *lab.Host, name string, args ...string) *lab.Process {
 	k.t.Helper()
 	p, err := h.Start(lab.Command{Name: name, Args: args, Nice: 5})
-	must(k.t, err)
+	must.Do(k.t, err)
 	return p
 }
 
@@ -113,18 +107,18 @@ func (k *kube) startServer() {
 	k.run(k.api, "etcd", "etcd", "--data-dir", dir+"/etcd", "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379",
 		"--listen-peer-urls=http://127.0.0.1:2380", "--unsafe-no-fsync")
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(k.t, err)
-	must(k.t, os.WriteFile(dir+"/accounts.key", pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}), 0o600))
-	must(k.t, os.WriteFile(dir+"/tokens", []byte("admin,admin,1,\"system:masters\"\nsystem:kube-proxy,system:kube-proxy,2\n"+account+","+account+",3\n"), 0o600))
+	must.Do(k.t, err)
+	must.Do(k.t, os.WriteFile(dir+"/accounts.key", pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}), 0o600))
+	must.Do(k.t, os.WriteFile(dir+"/tokens", []byte("admin,admin,1,\"system:masters\"\nsystem:kube-proxy,system:kube-proxy,2\n"+account+","+account+",3\n"), 0o600))
 	k.serve()
 	k.until("the API server is ready", func() bool { _, err := k.ask("GET", "/readyz", nil); return err == nil })
 	k.post("/api/v1/namespaces", object{"metadata": object{"name": "quorate"}})
 	for _, file := range []string{"services/access.yaml", "metallb/definitions.yaml"} {
 		text, err := os.ReadFile("../../deploy/kubernetes/" + file)
-		must(k.t, err)
+		must.Do(k.t, err)
 		for _, part := range strings.Split(string(text), "\n---\n") {
 			var o object
-			must(k.t, yaml.Unmarshal([]byte(part), &o))
+			must.Do(k.t, yaml.Unmarshal([]byte(part), &o))
 			kind := strings.ToLower(o["kind"].(string)) + "s"
 			switch kind {
 			case "serviceaccounts": // it is a token here
@@ -150,7 +144,7 @@ func (k *kube) serve() {
 func (k *kube) config(user string) string {
 	k.t.Helper()
 	path := filepath.Join(k.Lab.Dir(), strings.ReplaceAll(user, ":", "-")+".kubeconfig")
-	must(k.t, os.WriteFile(path, []byte(fmt.Sprintf(`apiVersion: v1
+	must.Do(k.t, os.WriteFile(path, []byte(fmt.Sprintf(`apiVersion: v1
 kind: Config
 clusters: [{name: k, cluster: {server: "%s", insecure-skip-tls-verify: true}}]
 users: [{name: u, user: {token: "%s"}}]
@@ -193,7 +187,7 @@ func (k *kube) ask(method, path string, body any) (object, error) {
 func (k *kube) send(method, path string, body any) object {
 	k.t.Helper()
 	out, err := k.ask(method, path, body)
-	must(k.t, err)
+	must.Do(k.t, err)
 	return out
 }
 
@@ -253,7 +247,7 @@ func (k *kube) addressOf(name string) (a netip.Addr) {
 		}
 	}
 	b, _ := json.Marshal(got)
-	must(k.t, json.Unmarshal(b, &s))
+	must.Do(k.t, json.Unmarshal(b, &s))
 	for _, in := range s.Status.LoadBalancer.Ingress {
 		if in.IPMode != "VIP" {
 			k.t.Errorf("%s has ipMode %s", name, in.IPMode)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 var (
@@ -37,14 +38,14 @@ func TestServices(t *testing.T) {
 	web := k.given("web")
 	t.Logf("a new Service has %s in its status after %v", web, time.Since(begun))
 	user, err := k.Lab.AddHost("user", 111)
-	must(t, err)
+	must.Do(t, err)
 	client := k.play(user, "client", web.String()+":80")
 	k.until("a pod answers", func() bool { return len(answers(t, client)) > 0 })
 	t.Logf("it answers after %v", time.Since(begun))
 	judge, err := k.Lab.AddHost("asker", 112)
-	must(t, err)
+	must.Do(t, err)
 	probe, err := judge.StartProbe(web, lab.DefaultPeriod, 0)
-	must(t, err)
+	must.Do(t, err)
 	k.faults(web, client, probe)
 	k.table(user, web)
 	if two := lab.Overlaps([]lab.Trace{probe.Trace()}); len(two) > 0 {
@@ -65,15 +66,15 @@ func (k *kube) faults(a netip.Addr, client *lab.Process, probe *lab.Probe) {
 		{"stopped", func(n *lab.Node) error { return n.Process().Stop(10 * time.Second) }, (*lab.Node).Start},
 	} {
 		for range *rounds {
-			must(k.t, k.WaitHealthy(k.t.Context(), time.Minute))
+			must.Do(k.t, k.WaitHealthy(k.t.Context(), time.Minute))
 			k.until("somebody holds it", func() bool { return k.owner(a) != nil })
 			owner := k.owner(a)
 			time.Sleep(time.Second)
 			from := lab.Now()
-			must(k.t, f.do(owner))
+			must.Do(k.t, f.do(owner))
 			time.Sleep(3 * time.Second)
 			to := lab.Now()
-			must(k.t, f.undo(owner))
+			must.Do(k.t, f.undo(owner))
 			time.Sleep(time.Second) // for answers of requests that are under way
 			gap := lab.Outage(answers(k.t, client), from, to).Length()
 			k.t.Logf("%s %s: %v without an answer by HTTP, %v by ARP", owner.Name, f.name, gap, lab.Outage(probe.TraceBetween(from, to).Answers, from, to).Length())

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // role, in its environment, makes this program a pod or a client in a lab's host.
@@ -51,9 +52,9 @@ func connect(address string) {
 func (k *kube) play(h *lab.Host, what, name string) *lab.Process {
 	k.t.Helper()
 	self, err := os.Executable()
-	must(k.t, err)
+	must.Do(k.t, err)
 	p, err := h.Start(lab.Command{Name: what, Args: []string{self}, Env: []string{role + "=" + what + " " + name}, Nice: -5})
-	must(k.t, err)
+	must.Do(k.t, err)
 	return p
 }
 
@@ -61,7 +62,7 @@ func (k *kube) play(h *lab.Host, what, name string) *lab.Process {
 func answers(t *testing.T, p *lab.Process) (out []lab.Answer) {
 	t.Helper()
 	f, err := os.Open(p.Log)
-	must(t, err)
+	must.Do(t, err)
 	defer f.Close()
 	for s := bufio.NewScanner(f); s.Scan(); {
 		var a lab.Answer

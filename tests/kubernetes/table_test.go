@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // from connects from a host, and says what comes of it.
@@ -66,7 +67,7 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		k.until("an event says why it has none", func() bool { return strings.Contains(k.events("third"), "which has port 80 too") })
 	})
 	k.try("what one Service asks for is no matter of the others", func(*testing.T) {
-		must(k.t, k.api.Do(func() error { return exec.Command("ip", "address", "add", "10.0.0.251/24", "dev", "eth0").Run() }))
+		must.Do(k.t, k.api.Do(func() error { return exec.Command("ip", "address", "add", "10.0.0.251/24", "dev", "eth0").Run() }))
 		k.post(metallb+"/ipaddresspools", object{"apiVersion": "metallb.io/v1beta1", "kind": "IPAddressPool", "metadata": object{"name": "typo"}, "spec": object{"addresses": []string{"10.88.0.0/24"}}})
 		k.post(metallb+"/l2advertisements", object{"apiVersion": "metallb.io/v1beta1", "kind": "L2Advertisement", "metadata": object{"name": "all"}})
 		with := func(annotation, value string) func(object, object) {
@@ -115,7 +116,7 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		answers := func() bool { return from(user, netip.AddrPortFrom(a, lab.EchoPort).String()) == nil }
 		k.until("it answers", answers)
 		talks, err := user.Talk([]netip.Addr{a}, 100, 1000, 50*time.Millisecond)
-		must(t, err)
+		must.Do(t, err)
 		before := k.owner(a)
 		k.send("PATCH", "/api/v1/nodes/"+before.Name, object{"spec": object{"unschedulable": true}})
 		defer k.send("PATCH", "/api/v1/nodes/"+before.Name, object{"spec": object{"unschedulable": false}})
@@ -138,20 +139,20 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 	})
 	k.try("whichever program hangs, another one writes", func(*testing.T) {
 		for _, n := range k.Nodes {
-			must(k.t, k.beside[n].Freeze())
+			must.Do(k.t, k.beside[n].Freeze())
 			k.service("without-"+n.Name, nil, "n1")
 			took := k.until("a new Service has an address", func() bool { return k.addressOf("without-" + n.Name).IsValid() })
-			must(k.t, k.beside[n].Thaw())
+			must.Do(k.t, k.beside[n].Thaw())
 			k.t.Logf("without that of %s after %v", n.Name, took.Round(time.Millisecond))
 		}
 	})
 	k.try("the API server is dead", func(t *testing.T) {
-		must(t, k.server.Kill())
+		must.Do(t, k.server.Kill())
 		owner := k.owner(web)
-		must(t, owner.Process().Kill())
-		must(t, k.beside[owner].Kill())
+		must.Do(t, owner.Process().Kill())
+		must.Do(t, k.beside[owner].Kill())
 		k.until("another node answers", func() bool { n := k.owner(web); return n != nil && n != owner && from(user, web.String()+":80") == nil })
-		must(t, owner.Start())
+		must.Do(t, owner.Start())
 		k.startBeside(owner)
 		k.serve()
 		k.until("the API server is back", func() bool { return k.addressOf("web") == web })
@@ -175,10 +176,10 @@ func (k *kube) many() {
 	for _, n := range k.Nodes {
 		held := len(k.held(n))
 		began := time.Now()
-		must(k.t, n.Process().Stop(10*time.Second))
+		must.Do(k.t, n.Process().Stop(10*time.Second))
 		k.t.Logf("%s had %d addresses, and stopped within %v", n.Name, held, time.Since(began).Round(time.Millisecond))
-		must(k.t, n.Start())
-		must(k.t, k.WaitHealthy(k.t.Context(), time.Minute))
+		must.Do(k.t, n.Start())
+		must.Do(k.t, k.WaitHealthy(k.t.Context(), time.Minute))
 	}
 	if last := k.Nodes[len(k.Nodes)-1]; len(k.held(last)) > 0 {
 		k.t.Errorf("%s was stopped, and has addresses again that nobody moved", last.Name)
@@ -192,7 +193,7 @@ func (k *kube) many() {
 // held returns the addresses of the pool that a node has.
 func (k *kube) held(n *lab.Node) (out []netip.Addr) {
 	all, err := n.Host.Addresses()
-	must(k.t, err)
+	must.Do(k.t, err)
 	for _, a := range all {
 		if ip := a.Prefix.Addr(); ip.Is4() && ip.Compare(netip.MustParseAddr("10.0.0.201")) >= 0 && ip.Compare(netip.MustParseAddr("10.0.0.249")) <= 0 {
 			out = append(out, ip)
@@ -216,11 +217,11 @@ func (k *kube) random() {
 	for i := range 20 * *rounds {
 		switch n := k.Nodes[r.IntN(len(k.Nodes))]; r.IntN(6) {
 		case 0:
-			must(k.t, k.beside[n].Kill())
+			must.Do(k.t, k.beside[n].Kill())
 			k.startBeside(n)
 		case 1:
-			must(k.t, n.Process().Kill())
-			must(k.t, n.Start())
+			must.Do(k.t, n.Process().Kill())
+			must.Do(k.t, n.Start())
 		case 2:
 			for name := range has {
 				k.send("DELETE", services+"/"+name, nil)

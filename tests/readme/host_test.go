@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // patience is for a busy machine: all that is waited for takes a second or two on an idle one.
@@ -20,8 +21,8 @@ type host struct {
 
 func newHost(t *testing.T, l *lab.Lab, n int, folder string) *host {
 	t.Helper()
-	h := need(l.AddHost(fmt.Sprintf("n%d", n), n))(t)
-	s := need(h.Boot(t.Context()))(t)
+	h := must.Get(l.AddHost(fmt.Sprintf("n%d", n), n))(t)
+	s := must.Get(h.Boot(t.Context()))(t)
 	return &host{s, folder}
 }
 
@@ -38,22 +39,6 @@ func (h *host) typed(line, keys string) (string, error) {
 func (h *host) enter(args ...string) (string, error) {
 	out, err := h.Command(args...).CombinedOutput()
 	return strings.ReplaceAll(string(out), "\r\n", "\n"), err
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// need returns the value of what a function returns: n := need(c.Owner(ctx))(t). The test ends if there is an error.
-func need[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		must(t, err)
-		return v
-	}
 }
 
 // until tries again until there is no error.

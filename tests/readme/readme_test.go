@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 const (
@@ -53,7 +54,7 @@ func TestSameCommands(t *testing.T) {
 			t.Errorf("%s lacks `%s`", chinese, c)
 		}
 	}
-	files := need(filepath.Glob("../../deploy/compose/*/README.md"))(t)
+	files := must.Get(filepath.Glob("../../deploy/compose/*/README.md"))(t)
 	known := map[string]bool{}
 	for _, f := range files {
 		for _, c := range mustRead(t, f).commands {
@@ -83,14 +84,14 @@ func TestLinks(t *testing.T) {
 func linked(t *testing.T, root string) {
 	var pages []string
 	for _, pattern := range []string{"*.md", "docs/*.md", "docs/maintainers/*.md", "deploy/*/*.md", "deploy/*/*/*.md"} {
-		found := need(filepath.Glob(filepath.Join(root, pattern)))(t)
+		found := must.Get(filepath.Glob(filepath.Join(root, pattern)))(t)
 		pages = append(pages, found...)
 	}
 	if len(pages) < 20 {
 		t.Errorf("only %d pages are there", len(pages))
 	}
 	for _, p := range pages {
-		text := need(os.ReadFile(p))(t)
+		text := must.Get(os.ReadFile(p))(t)
 		for _, l := range links(string(text)) {
 			if strings.Contains(l, "://") {
 				continue
@@ -103,7 +104,7 @@ func linked(t *testing.T, root string) {
 			if _, err := os.Stat(to); err != nil {
 				t.Errorf("%s: %s: %v", p, l, err)
 			} else if anchor != "" && strings.HasSuffix(to, ".md") {
-				target := need(os.ReadFile(to))(t)
+				target := must.Get(os.ReadFile(to))(t)
 				if !anchors(string(target))[anchor] {
 					t.Errorf("%s: %s has no heading #%s", p, to, anchor)
 				}
@@ -115,7 +116,7 @@ func linked(t *testing.T, root string) {
 // The argument for the promise names the tests of its steps. They are there.
 func TestNamedTests(t *testing.T) {
 	there := map[string]bool{}
-	must(t, filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+	must.Do(t, filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}
@@ -125,7 +126,7 @@ func TestNamedTests(t *testing.T) {
 		}
 		return err
 	}))
-	text := need(os.ReadFile("../../docs/maintainers/argument.md"))(t)
+	text := must.Get(os.ReadFile("../../docs/maintainers/argument.md"))(t)
 	named := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(string(text), -1)
 	if len(named) < 50 {
 		t.Errorf("only %d tests are named", len(named))
@@ -279,7 +280,7 @@ func (n *newcomer) doInline(t *testing.T, line string) {
 // replace does what the manual says of a lost host: the third one loses its disk, and votes again in the end.
 func (n *newcomer) replace(t *testing.T) {
 	t.Helper()
-	text := need(os.ReadFile(operations))(t)
+	text := must.Get(os.ReadFile(operations))(t)
 	_, section, _ := strings.Cut(string(text), "\n## Replace or remove a node\n")
 	commands := strings.Split(strings.TrimSpace(fence.FindStringSubmatch(section)[2]), "\n")
 	if len(commands) != 3 {
@@ -318,10 +319,10 @@ func (n *newcomer) compareConfig(t *testing.T, text string) {
 	t.Helper()
 	for _, h := range n.hosts {
 		var want, got map[string]any
-		must(t, yaml.Unmarshal([]byte(text), &want))
+		must.Do(t, yaml.Unmarshal([]byte(text), &want))
 		want["node"], want["address"] = h.Name, h.IPv4.String()+":7950"
-		file := need(h.run("cat /etc/quorate/quorate.yaml"))(t)
-		must(t, yaml.Unmarshal([]byte(file), &got))
+		file := must.Get(h.run("cat /etc/quorate/quorate.yaml"))(t)
+		must.Do(t, yaml.Unmarshal([]byte(file), &got))
 		if d := cmp.Diff(want, got); d != "" {
 			t.Errorf("%s has another configuration than the page (-page +host):\n%s", h.Name, d)
 		}
@@ -340,15 +341,15 @@ func show(t *testing.T, h *host, line string, run func(string) (string, error)) 
 
 func mustRead(t *testing.T, file string) page {
 	t.Helper()
-	return need(read(file))(t)
+	return must.Get(read(file))(t)
 }
 
 func newLab(t *testing.T) *lab.Lab {
 	t.Helper()
 	_, err := lab.Sweep()
-	must(t, err)
+	must.Do(t, err)
 	l, err := lab.New(lab.Options{Dir: t.TempDir()})
-	must(t, err)
-	t.Cleanup(func() { must(t, l.Close()) })
+	must.Do(t, err)
+	t.Cleanup(func() { must.Do(t, l.Close()) })
 	return l
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/tests/must"
 )
 
 const witnessPage = "../../docs/witness.md"
@@ -27,7 +29,7 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 	if _, err := exec.LookPath("dpkg"); err != nil || runtime.GOARCH != "amd64" {
 		t.Skip("SKIPPED: it installs the deb for amd64, which this machine cannot")
 	}
-	text := need(os.ReadFile(witnessPage))(t)
+	text := must.Get(os.ReadFile(witnessPage))(t)
 	commands := regexp.MustCompile(`(?m)^(?:witness|first|second) host +(quorate .*?)(?: {2,}#.*)?$`).FindAllStringSubmatch(string(text), -1)
 	if len(commands) != 3 {
 		t.Fatalf("%s has %d commands at its beginning, want 3", witnessPage, len(commands))

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // A client asks a service of the address again and again, and notes what it gets.
@@ -57,7 +58,7 @@ func ask(t *testing.T, h *lab.Host, every time.Duration, ask func() (who string,
 			}
 		}
 	}()
-	must(t, <-entered)
+	must.Do(t, <-entered)
 	t.Cleanup(func() { close(done); <-ended })
 	return c
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // outside is a server beyond the firewalls.
@@ -28,7 +29,7 @@ func ip(t *testing.T, line string) {
 // addOutside makes the network that the firewalls lead to, with a server that repeats each line.
 func (s *site) addOutside(t *testing.T) {
 	t.Helper()
-	wan := need(s.AddHost("wan", 9))(t)
+	wan := must.Get(s.AddHost("wan", 9))(t)
 	s.wan = wan
 	there := "-n " + wan.Namespace()
 	ip(t, there+" link set eth0 down")
@@ -44,7 +45,7 @@ func (s *site) addOutside(t *testing.T) {
 	}
 	ip(t, "-n "+s.client.Namespace()+" route add default via "+vip.String())
 	var l net.Listener
-	must(t, wan.Do(func() (err error) {
+	must.Do(t, wan.Do(func() (err error) {
 		l, err = net.Listen("tcp", outside)
 		return err
 	}))
@@ -74,7 +75,7 @@ func (s *site) connect(t *testing.T, port uint16, hosts ...*lab.Host) (clients [
 	for _, h := range hosts {
 		d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(h.IPv4, port)), Timeout: 10 * time.Second}
 		var conn net.Conn
-		must(t, h.Do(func() (err error) {
+		must.Do(t, h.Do(func() (err error) {
 			conn, err = d.Dial("tcp", outside)
 			return err
 		}))
@@ -111,7 +112,7 @@ func newGateway(t *testing.T) *gateway {
 		h.start(t, "conntrackd", "conntrackd")
 	}
 	s.startQuorate(t)
-	second := need(s.AddHost("second", 105))(t)
+	second := must.Get(s.AddHost("second", 105))(t)
 	ip(t, "-n "+second.Namespace()+" route add default via "+vip.String())
 	owner := s.answers(t)
 	return &gateway{s, owner, s.connect(t, 40000, s.client, second)}
@@ -163,15 +164,15 @@ func TestFirewalls(t *testing.T) {
 	stopped := g.fail(t, "quorate is stopped", func() { g.owner.signal(t, "quorate", "TERM") })
 	stopped.startQuorate(t)
 	g.whole(t)
-	cut := g.fail(t, "the firewall is cut off", func() { must(t, g.owner.Cut()) })
-	must(t, cut.Mend())
+	cut := g.fail(t, "the firewall is cut off", func() { must.Do(t, g.owner.Cut()) })
+	must.Do(t, cut.Mend())
 	cable := "-n " + g.wan.Namespace() + " link set " + g.owner.Name
 	g.fail(t, "the outer cable is out", func() { ip(t, cable+" down") })
 	ip(t, cable+" up")
 
 	n1, n2, n3 := g.hosts[0], g.hosts[1], g.hosts[2]
-	g.stay(t, "the firewalls do not hear each other", func() { must(t, errors.Join(g.Block(n1.Host, n2.Host), g.Block(n2.Host, n1.Host))) })
-	must(t, errors.Join(g.Unblock(n1.Host, n2.Host), g.Unblock(n2.Host, n1.Host)))
+	g.stay(t, "the firewalls do not hear each other", func() { must.Do(t, errors.Join(g.Block(n1.Host, n2.Host), g.Block(n2.Host, n1.Host))) })
+	must.Do(t, errors.Join(g.Unblock(n1.Host, n2.Host), g.Unblock(n2.Host, n1.Host)))
 	g.stay(t, "the third voter is dead", func() { n3.signal(t, "quorate", "KILL") })
 	n3.startQuorate(t)
 	g.whole(t)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // get asks for a page on a connection of its own, and returns the header that says who served it.
@@ -41,9 +42,9 @@ func (s *site) serveWeb(t *testing.T) (end func()) {
 	t.Helper()
 	var servers []*http.Server
 	for i := range 2 {
-		web := need(s.AddHost(fmt.Sprintf("web%d", i+1), 21+i))(t)
+		web := must.Get(s.AddHost(fmt.Sprintf("web%d", i+1), 21+i))(t)
 		var l net.Listener
-		must(t, web.Do(func() (err error) {
+		must.Do(t, web.Do(func() (err error) {
 			l, err = net.Listen("tcp", ":80")
 			return err
 		}))
@@ -90,8 +91,8 @@ func TestHAProxy(t *testing.T) {
 	first.start(t, "haproxy", startHAProxy)
 	third := c.movesFrom(t, s, "HAProxy is frozen", second, func() { second.signal(t, "haproxy", "STOP") })
 	second.signal(t, "haproxy", "CONT")
-	fourth := c.movesFrom(t, s, "the host is cut off", third, func() { must(t, third.Cut()) })
-	must(t, third.Mend())
+	fourth := c.movesFrom(t, s, "the host is cut off", third, func() { must.Do(t, third.Cut()) })
+	must.Do(t, third.Mend())
 	s.whole(t)
 	c.movesFrom(t, s, "quorate is dead", fourth, func() { fourth.signal(t, "quorate", "KILL") })
 	fourth.startQuorate(t)

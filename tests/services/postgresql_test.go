@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 var withPostgreSQL = flag.Bool("postgresql", false, "also try the example with PostgreSQL and Patroni, which takes minutes")
@@ -178,7 +179,7 @@ func TestPostgreSQL(t *testing.T) {
 	}
 	time.Sleep(15 * time.Second)
 
-	d.failover(t, "the host is cut off", func(owner, _ *host) { must(t, owner.Cut()) })
+	d.failover(t, "the host is cut off", func(owner, _ *host) { must.Do(t, owner.Cut()) })
 }
 
 // first returns when somebody served the client first, of the questions that were asked from an instant on.

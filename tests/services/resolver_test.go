@@ -10,6 +10,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // resolve asks a resolver for its own name, as its clients ask: a socket that is connected to the address hears only
@@ -71,8 +72,8 @@ func TestResolver(t *testing.T) {
 	first.start(t, "unbound", start)
 	third := c.movesFrom(t, s, "unbound is frozen", second, func() { second.signal(t, "unbound", "STOP") })
 	second.signal(t, "unbound", "CONT")
-	last := c.movesFrom(t, s, "the host is cut off", third, func() { must(t, third.Cut()) })
-	must(t, third.Mend())
+	last := c.movesFrom(t, s, "the host is cut off", third, func() { must.Do(t, third.Cut()) })
+	must.Do(t, third.Mend())
 
 	// What the comment in the file warns of.
 	for _, h := range s.hosts {

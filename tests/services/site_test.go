@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/lab"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/patience"
 	"github.com/quorate/quorate/tests/tested"
 )
@@ -55,32 +56,32 @@ func newSite(t *testing.T, config string, programs ...string) *site {
 			t.Skipf("SKIPPED, NOT TESTED: %s is not installed (make needs)", p)
 		}
 	}
-	binary := need(build())(t)
-	need(lab.Sweep())(t)
-	dir := need(os.MkdirTemp("", "quorate-services-"))(t)
-	l := need(lab.New(lab.Options{Dir: dir}))(t)
+	binary := must.Get(build())(t)
+	must.Get(lab.Sweep())(t)
+	dir := must.Get(os.MkdirTemp("", "quorate-services-"))(t)
+	l := must.Get(lab.New(lab.Options{Dir: dir}))(t)
 	s := &site{Lab: l}
 	t.Cleanup(func() { s.close(t, dir) })
-	key := need(exec.Command(binary, "keygen").Output())(t)
+	key := must.Get(exec.Command(binary, "keygen").Output())(t)
 	for i := range 3 {
-		h := need(l.AddHost(fmt.Sprintf("n%d", i+1), i+1))(t)
-		system := need(h.Boot(t.Context()))(t)
+		h := must.Get(l.AddHost(fmt.Sprintf("n%d", i+1), i+1))(t)
+		system := must.Get(h.Boot(t.Context()))(t)
 		n := &host{system}
 		s.hosts = append(s.hosts, n)
 		n.configure(t, config)
 		n.put(t, "/etc/quorate/cluster.key", string(key))
 		n.run(t, "chmod 600 /etc/quorate/cluster.key; mkdir -p /var/lib/quorate /run/quorate; cp "+binary+" /usr/bin/quorate")
 	}
-	s.client = need(l.AddHost("client", 101))(t)
-	judge := need(l.AddHost("judge", 102))(t)
-	s.probe = need(judge.StartProbe(vip, lab.DefaultPeriod, 0))(t)
+	s.client = must.Get(l.AddHost("client", 101))(t)
+	judge := must.Get(l.AddHost("judge", 102))(t)
+	s.probe = must.Get(judge.StartProbe(vip, lab.DefaultPeriod, 0))(t)
 	return s
 }
 
 // configure gives the host an example as its configuration.
 func (h *host) configure(t *testing.T, config string) {
 	t.Helper()
-	text := need(os.ReadFile(examples + config))(t)
+	text := must.Get(os.ReadFile(examples + config))(t)
 	h.put(t, "/etc/quorate/quorate.yaml", h.own(string(text)))
 }
 
@@ -110,7 +111,7 @@ func (s *site) close(t *testing.T, dir string) {
 		if both := lab.Overlaps([]lab.Trace{s.probe.Trace()}); len(both) > 0 {
 			t.Errorf("two hosts answered for %s at %v", vip, both)
 		}
-		must(t, s.probe.Err())
+		must.Do(t, s.probe.Err())
 	}
 	for _, h := range s.hosts {
 		logs, _ := h.Run("tail -n 15 /run/log/*")
@@ -136,7 +137,7 @@ func (h *host) put(t *testing.T, path, text string) {
 // example puts a file of deploy/examples where its first line says that it belongs.
 func (h *host) example(t *testing.T, name string) {
 	t.Helper()
-	b := need(os.ReadFile(examples + name))(t)
+	b := must.Get(os.ReadFile(examples + name))(t)
 	path, _, ok := strings.Cut(strings.TrimPrefix(string(b), "# "), " on ")
 	if !ok || !filepath.IsAbs(path) {
 		t.Fatalf("%s does not begin with where it belongs: %q", name, path)
@@ -146,7 +147,7 @@ func (h *host) example(t *testing.T, name string) {
 
 func (h *host) run(t *testing.T, line string) string {
 	t.Helper()
-	return need(h.Run(line))(t)
+	return must.Get(h.Run(line))(t)
 }
 
 // start starts a service: a program that stays in the foreground.
@@ -208,22 +209,6 @@ func (s *site) answers(t *testing.T) *host {
 	}
 	t.Fatalf("%s answers for the address, and is no node", name)
 	return nil
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// need returns the value of what a function returns: n := need(c.Owner(ctx))(t). The test ends if there is an error.
-func need[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		must(t, err)
-		return v
-	}
 }
 
 // until polls for something that real programs do.

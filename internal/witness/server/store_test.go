@@ -110,9 +110,7 @@ func TestCopiedVotes(t *testing.T) {
 	} {
 		dir, id := t.TempDir(), fsm.ClusterID{1}
 		j := journalAt(t, dir)
-		if err := errors.Join(j.save(id, follower.Record{Term: 7}), j.close(), tt.do(dir, filepath.Join(dir, fileVotes))); err != nil {
-			t.Fatal(err)
-		}
+		must.Do(t, errors.Join(j.save(id, follower.Record{Term: 7}), j.close(), tt.do(dir, filepath.Join(dir, fileVotes))))
 		j = journalAt(t, dir)
 		r, err := j.load(id)
 		if lost := tt.want != ""; lost != errors.Is(err, errForgotten) || lost != (r.Term == 0) || lost && !strings.Contains(err.Error(), tt.want) {
@@ -179,9 +177,7 @@ func TestOpenedWithoutVotes(t *testing.T) {
 		}
 		return nil
 	})
-	if err := errors.Join(err, j.close()); err != nil {
-		t.Fatal(err)
-	}
+	must.Do(t, errors.Join(err, j.close()))
 }
 
 // TestWritesTogether checks that the writes of many clusters at the same time need only few transactions.
