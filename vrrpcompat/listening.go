@@ -126,6 +126,7 @@ type Listening struct {
 	refused    [reasonEnd]uint64
 	accepted   uint64
 	crowded    uint64
+	replaced   uint64
 }
 
 // NewListening returns a Listening that has heard nobody.
@@ -224,6 +225,9 @@ func (l *Listening) room(now election.Instant) *Neighbour {
 		for key, n := range l.neighbours {
 			if mayGo(n) {
 				delete(l.neighbours, key)
+				if l.replaced++; l.replaced%(MaxNeighbours/2) == 0 { // a map grows by what is deleted from it, so it is made anew
+					l.neighbours = maps.Collect(maps.All(l.neighbours))
+				}
 				return n
 			}
 		}
