@@ -154,7 +154,8 @@ func TestAwayWhenItsClusterWentOn(t *testing.T) {
 			c.await("its end", stopBound, h.life.over)
 			dir, err := raftnode.OpenDataDir(h.dir)
 			if err == nil {
-				err = dir.SetSuperior(raftnode.Superior{Cluster: fsm.ClusterID{9}})
+				other := map[bool]*host{true: old[0], false: young}[h == young]
+				err = dir.SetSuperior(raftnode.Superior{Cluster: fsm.ClusterID{9}, Nodes: []fsm.Node{{ID: fsm.InstanceID{9}, Address: other.addr}}})
 				dir.Close()
 			}
 			if err != nil {
