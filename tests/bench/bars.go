@@ -145,7 +145,7 @@ func (r *report) idleCell(who, what string, heartbeat time.Duration, groups int)
 	}
 	text := fmt.Sprintf("%.2f %%, %.0f MB", s.median(), m.median())
 	if w := r.find(who, what+inWakes, millis(heartbeat), groups); w != nil { // figures of an earlier program have none
-		text += fmt.Sprintf(", woken %.0f times a second", w.median())
+		text += fmt.Sprintf(", woken %.0f/s", w.median())
 	}
 	return text
 }
