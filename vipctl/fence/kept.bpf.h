@@ -204,6 +204,10 @@ INLINE int unpack(struct __sk_buff *skb, u32 off)
 	of = whose(p, &f);
 	if (now >= p->until || flags < 0 || of == OURS)
 		return DROP;
+	// A bare reset says that the last owner does not know the connection. If nothing of it was passed on, a late packet went
+	// there directly, and the connection may be this host's: it had the address before.
+	if (!of && flags == TCP_RST)
+		return DROP;
 	if (!of)
 		map_update(&flows, &f, &theirs, 0);
 	if (load_bytes(skb, 0, mac, 6) || store_bytes(skb, 6, mac, 6, 0) || store_bytes(skb, 12, &proto, 2, 0))

@@ -107,12 +107,14 @@ func TestKept(t *testing.T) {
 			"ip route add local "+vip4.String()+" dev k0 table 7950", "ip -6 route add local "+vip6.String()+" dev k0 table 7950",
 			"ip rule add not iif lo lookup 7950 pref 1", "ip -6 rule add not iif lo lookup 7950 pref 1")
 		must(old.Delete(both))
-		for _, c := range conns { // earlier ones with the same ports began at that host
+		earlier := func(c net.Conn) { // the owner knows only of an earlier one of its own with the same ports
 			from, to := c.LocalAddr().(*net.TCPAddr).AddrPort(), c.RemoteAddr().(*net.TCPAddr).AddrPort()
 			peer, vip := from.Addr().As16(), to.Addr().As16()
 			flow := binary.BigEndian.AppendUint16(append(peer[:], vip[:]...), from.Port())
 			must(owner.maps[flows].Put(binary.BigEndian.AppendUint16(flow, to.Port()), uint32(1)))
 		}
+		earlier(conns[0])
+		earlier(conns[1])
 		must(owner.Share("eth0", both))
 		must(owner.SetUntil(both, hour))
 		w.run(t, next, "ip addr add "+vip4.String()+"/24 dev eth0", "ip addr add "+vip6.String()+"/64 dev eth0 nodad")
@@ -125,7 +127,12 @@ func TestKept(t *testing.T) {
 		for _, c := range conns {
 			says(c, "a")
 		}
-		says(dial(vip4), "b")
+		own := dial(vip4) // as if the group had come back to it, and a late packet went to the host that had it meanwhile
+		earlier(own)
+		w.run(t, client, fmt.Sprint("ip neigh replace ", vip4, " dev eth0 lladdr ", last.MAC(t, "eth0")))
+		_, _ = own.Write([]byte("?"))
+		w.run(t, client, fmt.Sprint("ip neigh del ", vip4, " dev eth0"))
+		says(own, "b")
 		says(dial(vip6), "b")
 		speaks := func(from *nstest.Host) func([]byte) bool {
 			mac := from.MAC(t, "eth0")
