@@ -33,6 +33,11 @@ func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(con
 	if err := lab.Sleep(ctx, talkFor); err != nil { // the nodes say hello by a new device, and know then who can pass frames on
 		return err
 	}
+	if now, err := c.owner(); err != nil || now != owner { // the group may have left while the machine's devices changed
+		if _, err := owner.do(ctx, "quorate move web "+owner.name); err != nil {
+			return err
+		}
+	}
 	talks, err := c.outside.Talk([]netip.Addr{lab.VIP4.Addr()}, talkers, talkSize, time.Second)
 	if err != nil {
 		return err
