@@ -57,10 +57,10 @@ func (f Frames) Send(frames [][]byte) error {
 	}
 	// One Write sends them all. It looks at the deadline only when the device takes nothing, so a process that had to
 	// wait for a processor sends all the same.
-	dropped := 0
+	dropped, begun := 0, false
 	var failed error
 	waited := raw.Write(func(fd uintptr) (done bool) {
-		for len(frames) > 0 {
+		for begun = true; len(frames) > 0; {
 			_, err := unix.Write(int(fd), frames[0])
 			switch err {
 			case nil:
@@ -81,6 +81,8 @@ func (f Frames) Send(frames [][]byte) error {
 	switch {
 	case failed != nil:
 		return fmt.Errorf("send: %w", failed)
+	case errors.Is(waited, os.ErrDeadlineExceeded) && !begun: // it had to wait for one before the first frame
+		return f.Send(frames)
 	case errors.Is(waited, os.ErrDeadlineExceeded):
 		return fmt.Errorf("send: the device has taken nothing for %s: %w", sendTime, waited)
 	case waited != nil:
