@@ -283,7 +283,7 @@ func (l *LANs) Shared(group string, with core.Peer) bool {
 	}
 	return !slices.ContainsFunc(l.groups[group].at, func(at vipctl.Address) bool {
 		p := l.ports[at.Link]
-		if p == nil || p.cut || !p.news.Paired {
+		if p == nil || p.cut && p.news.State != hello.Rests || !p.news.Paired { // one that rests was cut off lately, and is heard again
 			return true
 		}
 		_, there := slices.BinarySearch(with.Reaches, p.lan)
