@@ -10,12 +10,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/written"
 )
 
 // patience is for how long something of a process is waited for.
@@ -23,27 +23,17 @@ const patience = 20 * time.Second
 
 // A daemonProcess is a real quorate run.
 type daemonProcess struct {
-	t      *testing.T
-	cmd    *exec.Cmd
-	notify *net.UnixConn // what it tells systemd
-	mu     sync.Mutex
-	log    bytes.Buffer
-}
-
-// Write takes a line of its log.
-func (d *daemonProcess) Write(b []byte) (int, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.log.Write(b)
+	t            *testing.T
+	cmd          *exec.Cmd
+	notify       *net.UnixConn // what it tells systemd
+	written.Text               // its log
 }
 
 // said waits for a text in the log.
 func (d *daemonProcess) said(text string) {
 	d.t.Helper()
 	eventually(d.t, "in the log: "+text, func() bool {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		return strings.Contains(d.log.String(), text)
+		return strings.Contains(d.String(), text)
 	})
 }
 
@@ -71,7 +61,7 @@ func startProcess(t *testing.T, dir, file string) *daemonProcess {
 		_ = d.cmd.Wait()
 		_ = notify.Close()
 		if t.Failed() {
-			t.Logf("the daemon's log:\n%s", d.log.String())
+			t.Logf("the daemon's log:\n%s", d.String())
 		}
 	})
 	return d

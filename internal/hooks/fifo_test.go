@@ -145,7 +145,7 @@ func TestPipeThatIsNotToBeHad(t *testing.T) {
 	r.Transition(to("web", backup, active))
 	rec.await(t, 1)
 	end()
-	if !strings.Contains(rec.logged(), "cannot write to the pipe") {
-		t.Errorf("nothing of it in the log:\n%s", rec.logged())
+	if !strings.Contains(rec.String(), "cannot write to the pipe") {
+		t.Errorf("nothing of it in the log:\n%s", rec.String())
 	}
 }

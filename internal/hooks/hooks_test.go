@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,25 +16,13 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/background"
 	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/written"
 )
 
 // A record is what programs wrote down, and what was logged.
 type record struct {
 	dir string
-	mu  sync.Mutex
-	log strings.Builder
-}
-
-func (r *record) Write(p []byte) (int, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.log.Write(p)
-}
-
-func (r *record) logged() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.log.String()
+	written.Text
 }
 
 // argv is a program that runs a line of shell, with $OUT as the file of the record.
@@ -64,7 +51,7 @@ func (r *record) await(t *testing.T, n int) []string {
 			return l
 		}
 	}
-	t.Fatalf("noted %q, want %d lines; log:\n%s", r.lines(), n, r.logged())
+	t.Fatalf("noted %q, want %d lines; log:\n%s", r.lines(), n, r.String())
 	return nil
 }
 
@@ -156,7 +143,7 @@ func TestOneThatNeverEnds(t *testing.T) {
 		Hooks: fsm.Hooks{Active: rec.say("after"), Timeout: 20 * time.Second}})
 	r.Transition(to("web", backup, active))
 	rec.await(t, 1)
-	if got := rec.logged(); !strings.Contains(got, "hook was killed") {
+	if got := rec.String(); !strings.Contains(got, "hook was killed") {
 		t.Errorf("nothing of it in the log:\n%s", got)
 	}
 }
@@ -174,8 +161,8 @@ func TestBadPrograms(t *testing.T) {
 	r.Transition(to("web", backup, fault))
 	rec.await(t, 3)
 	for _, want := range []string{"it is not on this node; install it", "chmod +x", `error="exit status 4" printed="no cloud"`} {
-		if !strings.Contains(rec.logged(), want) {
-			t.Errorf("no %q in the log:\n%s", want, rec.logged())
+		if !strings.Contains(rec.String(), want) {
+			t.Errorf("no %q in the log:\n%s", want, rec.String())
 		}
 	}
 }
@@ -224,7 +211,7 @@ func TestStopKills(t *testing.T) {
 	if got := rec.lines(); len(got) != 1 {
 		t.Errorf("noted %q", got)
 	}
-	if got := rec.logged(); !strings.Contains(got, "have not ended in time and are killed") {
+	if got := rec.String(); !strings.Contains(got, "have not ended in time and are killed") {
 		t.Errorf("log:\n%s", got)
 	}
 }
