@@ -1,4 +1,4 @@
-// Package lists compares lists of things.
+// Package lists compares, searches and converts lists of things.
 package lists
 
 import "slices"
@@ -27,6 +27,23 @@ func Minus[T comparable](of, not []T) []T {
 		if !has(v) {
 			out = append(out, v)
 		}
+	}
+	return out
+}
+
+// Find returns the first element that matches, or a zero one if there is none.
+func Find[T any](in []T, match func(T) bool) (first T, found bool) {
+	if i := slices.IndexFunc(in, match); i >= 0 {
+		return in[i], true
+	}
+	return first, false
+}
+
+// Map returns what f makes of each element. The result is never nil, so JSON has it as a list.
+func Map[T, U any](of []T, f func(T) U) []U {
+	out := make([]U, len(of))
+	for i, v := range of {
+		out[i] = f(v)
 	}
 	return out
 }

@@ -2,12 +2,15 @@ package term
 
 import "time"
 
+// Cell returns a cell that has a text with this look.
+func (p Paint) Cell(text string) Cell { return Cell{text, p} }
+
 // YesNo returns a cell for something that should be true: a good yes, or a bad NO.
 func YesNo(b bool) Cell {
 	if b {
-		return Cell{Text: "yes", Paint: Good}
+		return Good.Cell("yes")
 	}
-	return Cell{Text: "NO", Paint: Bad}
+	return Bad.Cell("NO")
 }
 
 // Date writes a time in the local time zone, or a hyphen if the time is zero.

@@ -19,6 +19,9 @@ func (p *Page) Say(look Paint, format string, args ...any) {
 	p.WriteString(p.Paint(look, p.Wrap(words.Advice(fmt.Sprintf(format, args...)), "  ")) + "\n")
 }
 
+// Line does the same as Say for a line that has no special look.
+func (p *Page) Line(format string, args ...any) { p.Say(Plain, format, args...) }
+
 // Indented adds a line. If it is too long for the screen, the further lines begin with the indent.
 func (p *Page) Indented(indent, format string, args ...any) {
 	p.WriteString(p.Wrap(words.Advice(fmt.Sprintf(format, args...)), indent) + "\n")

@@ -80,7 +80,7 @@ func heading(r []Cell) []Cell {
 // part of a word that ends with a comma.
 func longest(text string) int {
 	n := 0
-	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ' ' }) {
+	for word := range strings.SplitSeq(text, " ") {
 		for piece := range strings.SplitAfterSeq(word, ",") {
 			n = max(n, width(piece))
 		}

@@ -126,14 +126,12 @@ func (s Screen) Wrap(text, indent string) string {
 	return strings.Join(out, "\n")
 }
 
-// fold breaks a line into shorter ones. The first gets at most first columns, and the
+// fold breaks a line into shorter ones. The first gets at most room columns, and the
 // others get at most rest columns. It breaks at a space. If there is none, it breaks after
 // a comma or slash, and if there is none either, anywhere. Spaces at the beginning of the
 // line stay.
-func fold(line string, first, rest int) []string {
-	first, rest = max(first, 1), max(rest, 1)
-	var out []string
-	room := first
+func fold(line string, room, rest int) (out []string) {
+	room, rest = max(room, 1), max(rest, 1)
 	for width(line) > room {
 		cut := cutAt(line, room)
 		out = append(out, strings.TrimRight(line[:cut], " "))

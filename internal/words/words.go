@@ -53,13 +53,16 @@ func Number(ms float64) string {
 	return strconv.FormatFloat(ms, 'f', 0, 64)
 }
 
+// All writes all names of a list.
+func All(names []string) string { return strings.Join(names, ", ") }
+
 // List writes the first four names of a list, and how many more there are.
 func List(names []string) string {
 	const most = 4
 	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+		return fmt.Sprintf("%s and %d more", All(names[:most]), len(names)-most)
 	}
-	return strings.Join(names, ", ")
+	return All(names)
 }
 
 // trimmed writes a number with at most so many digits after the point, and without zeros at the end.
@@ -91,4 +94,32 @@ func Texts[T fmt.Stringer](all []T) []string {
 		out = append(out, x.String())
 	}
 	return out
+}
+
+// With writes a word and the value that belongs to it. It returns an empty text if the value is zero.
+func With[T comparable](word string, v T) string {
+	var nothing T
+	if v == nothing {
+		return ""
+	}
+	return word + fmt.Sprint(v)
+}
+
+// Aside writes a text in parentheses, with a space before them. It returns an empty text as it is.
+func Aside(text string) string {
+	if text == "" {
+		return ""
+	}
+	return " (" + text + ")"
+}
+
+// Joined joins the parts that are not empty.
+func Joined(between string, parts ...string) (all string) {
+	for _, p := range parts {
+		if all != "" && p != "" {
+			all += between
+		}
+		all += p
+	}
+	return all
 }
