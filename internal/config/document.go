@@ -37,7 +37,9 @@ func (c *checker) shared() {
 	}
 	c.timing()
 	c.cfg.Lease = 0 // each node has its own lease
-	c.size()
+	for _, p := range TooLarge(&c.cfg.Document) {
+		c.bad(c.top.at(p.Path), p.Text, p.Do)
+	}
 	c.document()
 }
 
@@ -48,13 +50,6 @@ const (
 	MostGroups    = 2000
 	mostAddresses = 4096
 )
-
-// size checks the document of the file for its size.
-func (c *checker) size() {
-	for _, p := range TooLarge(&c.cfg.Document) {
-		c.bad(c.top.at(p.Path), p.Text, p.Do)
-	}
-}
 
 // TooLarge checks that the nodes can serve so many groups and addresses.
 func TooLarge(doc *fsm.Document) (out []Problem) {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+
+	"github.com/quorate/quorate/internal/words"
 )
 
 // exampleHead is the beginning of the commented file.
@@ -22,31 +24,30 @@ func Example() string {
 	b.WriteString(exampleHead)
 	for _, k := range topKeys.keys {
 		b.WriteByte('\n')
-		writeExample(&b, k, "", false)
+		writeExample(&b, k, "")
 	}
 	return b.String()
 }
 
-// writeExample writes a key with its comment. If off is true, the key is commented out too.
-func writeExample(b *strings.Builder, k key, indent string, off bool) {
+// writeExample writes a key with its comment. If the key is off, it is commented out too.
+func writeExample(b *strings.Builder, k key, indent string) {
 	comment(b, indent+"# ", k.about())
-	off = off || k.off
 	lead := indent
-	if off {
+	if k.off {
 		lead += "# "
 	}
-	nested := func(s *section, indent string, off bool) {
-		for _, inner := range s.keys {
-			writeExample(b, inner, indent, off)
+	nested := func(deeper string) {
+		for _, inner := range k.in.keys {
+			writeExample(b, inner, lead+deeper)
 		}
 	}
 	switch {
 	case k.form == byName && k.in != nil:
 		fmt.Fprintf(b, "%s%s:\n%s  %s:\n", lead, k.name, lead, k.sample())
-		nested(k.in, lead+"    ", false)
+		nested("    ")
 	case k.in != nil && k.kind == nil && k.form == one:
 		fmt.Fprintf(b, "%s%s:\n", lead, k.name)
-		nested(k.in, lead+"  ", false)
+		nested("  ")
 	case k.in != nil:
 		comment(b, indent+"# ", k.insteadOf())
 		for _, inner := range k.in.keys {
@@ -67,32 +68,24 @@ func (k *key) insteadOf() string {
 	if k.kind == nil {
 		return "The keys of each:"
 	}
+	may := "May"
 	if k.form == list {
-		return "Each may also be a set of keys, {" + k.in.keys[0].name + ": …, " + k.in.keys[1].name + ": …}:"
+		may = "Each may"
 	}
-	return "May also be a set of keys, {" + k.in.keys[0].name + ": …, " + k.in.keys[1].name + ": …}:"
+	return may + " also be a set of keys, {" + k.in.keys[0].name + ": …, " + k.in.keys[1].name + ": …}:"
 }
 
 // about returns everything about a key in one paragraph.
 func (k *key) about() string {
-	s := strings.ToUpper(k.doc[:1]) + k.doc[1:] + "."
-	var facts []string
+	var need, choices string
 	if k.need != "" {
-		facts = append(facts, "required")
+		need = "required"
 	}
-	if words := k.words(); len(words) > 0 {
-		facts = append(facts, either(words))
+	if len(k.choices) > 0 {
+		choices = either(k.words())
 	}
-	if l := k.limits(); l != "" {
-		facts = append(facts, l)
-	}
-	if d := k.byDefault(); d != "" {
-		facts = append(facts, "default: "+d)
-	}
-	if len(facts) > 0 {
-		s += " (" + strings.Join(facts, "; ") + ")"
-	}
-	return s
+	facts := words.Joined("; ", need, choices, k.limits(), words.With("default: ", k.byDefault()))
+	return strings.ToUpper(k.doc[:1]) + k.doc[1:] + "." + words.Aside(facts)
 }
 
 // byDefault returns what a key is if it is not written. It is empty if there is no default.
@@ -111,10 +104,7 @@ func comment(b *strings.Builder, lead, text string) {
 			b.WriteString(lead + line + "\n")
 			line = ""
 		}
-		if line != "" {
-			line += " "
-		}
-		line += word
+		line = words.Joined(" ", line, word)
 	}
 	b.WriteString(lead + line + "\n")
 }

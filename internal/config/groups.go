@@ -137,13 +137,11 @@ func (c *checker) route(item *value, r *fsm.Route) {
 	}
 	switch {
 	case !to.ok() || r.To.IsValid(): // it is not default
-	case r.Via.Is4():
-		r.To = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
-	case r.Via.IsValid():
+	case r.Via.Is6():
 		r.To = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	case via.absent():
 		c.bad(to, "without via it is of no family", "write 0.0.0.0/0 or ::/0")
-	default: // via has an error of its own
+	default: // via is an IPv4 address, or has an error of its own
 		r.To = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	}
 	if r.Via.IsLinkLocalUnicast() && item.at("interface").absent() {

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -8,7 +9,9 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/yamlfile"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/networks"
+	"github.com/quorate/quorate/internal/words"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -202,12 +205,12 @@ func (h *hostChecker) group(g fsm.Group, used map[vridOn]string) {
 
 // vmac checks that the device can carry another one with the group's virtual MAC address.
 func (h *hostChecker) vmac(g fsm.Group, device string) {
-	i := slices.IndexFunc(h.links, func(l Link) bool { return l.Name == device && l.Macvlan != "" })
-	if !g.VMAC || i < 0 {
+	link, macvlan := lists.Find(h.links, func(l Link) bool { return l.Name == device && l.Macvlan != "" })
+	if !g.VMAC || !macvlan {
 		return
 	}
 	do := "leave vmac out"
-	if below := h.links[i].Macvlan; h.has(below) {
+	if below := link.Macvlan; h.has(below) {
 		do += ", or write interface: " + below + ", the device below it, which needs an address of the host for VRRP"
 	}
 	p := Problem{"vips." + g.Name + ".vmac", "needs a device above " + device + ", and that is a macvlan itself, which can carry none", "", do}
@@ -320,9 +323,4 @@ func (h *hostChecker) hostAddresses() string {
 	return orNone(out)
 }
 
-func orNone(s []string) string {
-	if len(s) == 0 {
-		return "none"
-	}
-	return strings.Join(s, ", ")
-}
+func orNone(s []string) string { return cmp.Or(words.All(s), "none") }

@@ -108,7 +108,7 @@ func (h *hostChecker) route(g fsm.Group, r fsm.Route) {
 	for _, l := range h.links {
 		for _, own := range l.Routes {
 			looked = true
-			if own.To == r.To && cmp.Or(own.Table, mainTable) == cmp.Or(r.Table, mainTable) && metric(own) == metric(r) {
+			if own.To == r.To && cmp.Or(own.Table, tableMain) == cmp.Or(r.Table, tableMain) && metric(own) == metric(r) {
 				h.add(routePath(g.Name, r), "is in the way of a route that this host has of its own, "+own.String(), "",
 					"write another metric or table, or remove the route from the host's own settings")
 				return
@@ -125,8 +125,6 @@ func (h *hostChecker) route(g fsm.Group, r fsm.Route) {
 			"correct it or the length of the host's own network ("+h.networks()+"), or write onlink: true if it is there all the same")
 	}
 }
-
-const mainTable = 254
 
 // metric returns the metric that the kernel gives a route.
 func metric(r fsm.Route) uint32 {

@@ -29,6 +29,9 @@ const (
 // An object is a JSON object.
 type object = map[string]any
 
+// anyOf returns a schema that accepts what one of these does.
+func anyOf(schemas ...object) object { return object{"anyOf": schemas} }
+
 // JSONSchema returns the JSON Schema (draft 2020-12) of the file, for editors. It accepts each file that Parse accepts, if its
 // values are written in the usual form. It also accepts some files that Parse refuses, because it has neither the bounds of
 // durations nor the rules between keys.
@@ -112,7 +115,7 @@ func (k *key) schema() object {
 		single = k.scalar()
 	}
 	if k.in != nil && k.kind != nil {
-		single = object{"anyOf": []object{single, k.in.schema()}}
+		single = anyOf(single, k.in.schema())
 	}
 	out := single
 	switch k.form {
@@ -130,7 +133,7 @@ func (k *key) schema() object {
 	}
 	if k.kind == kindRank { // with election: vrrp it is a number up to 255, or one for each node
 		number := object{"type": "integer", "minimum": k.least, "maximum": 255}
-		out = object{"anyOf": []object{number, {"type": "object", "additionalProperties": number}}}
+		out = anyOf(number, object{"type": "object", "additionalProperties": number})
 	}
 	out["description"] = k.about()
 	return out
@@ -164,18 +167,18 @@ func (k *key) scalar() object {
 		return number
 	case kindDuration:
 		if k.orNone {
-			return object{"anyOf": []object{duration, zero}}
+			return anyOf(duration, zero)
 		}
 		return duration
 	case kindBool:
 		return truth
 	case kindPreempt:
-		return object{"anyOf": []object{truth, duration, zero}}
+		return anyOf(truth, duration, zero)
 	case kindStatus:
-		return object{"anyOf": []object{number, {"type": "array", "items": number, "minItems": 2, "maxItems": 2}}}
+		return anyOf(number, object{"type": "array", "items": number, "minItems": 2, "maxItems": 2})
 	case kindAddrPort:
 		if k.orNone {
-			return object{"anyOf": []object{text, {"const": ""}}}
+			return anyOf(text, object{"const": ""})
 		}
 	}
 	return text

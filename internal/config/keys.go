@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/config/yamlfile"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/words"
 )
 
@@ -49,8 +50,7 @@ type key struct {
 	orNone            bool           // zero or an empty text may be written too, and means none
 	byRule            bool           // the bounds depend on other keys, so a rule of the checker has them
 	beyond            string         // what a message adds after the bounds of a number
-	// parse returns what a text stands for, or what is wrong with it. It is used instead of that of the kind.
-	parse func(text string) (v any, wrong, do string)
+	parse             parser         // used instead of that of the kind
 
 	def  string // the default, as it would be written in the file
 	none string // the default in words, if no single value can be written for it
@@ -104,11 +104,7 @@ func (k *key) holds(e yamlfile.Entry) bool {
 }
 
 func (s *section) names() []string {
-	out := make([]string, 0, len(s.keys))
-	for _, k := range s.keys {
-		out = append(out, k.name)
-	}
-	return out
+	return lists.Map(s.keys, func(k key) string { return k.name })
 }
 
 // unknown says what is wrong with a key that the section does not have, and what to write instead. If it is likely that another
@@ -124,8 +120,8 @@ func (s *section) unknown(name string) (text, do, meant string) {
 			return "unknown key", fmt.Sprintf("it is %s here", k.name), k.name
 		}
 		if k.in != nil && k.form == one {
-			if i := slices.IndexFunc(k.in.keys, called); i >= 0 {
-				return "unknown key", fmt.Sprintf("it is %s.%s here", k.name, k.in.keys[i].name), k.name
+			if inner, ok := lists.Find(k.in.keys, called); ok {
+				return "unknown key", fmt.Sprintf("it is %s.%s here", k.name, inner.name), k.name
 			}
 		}
 	}
@@ -134,9 +130,9 @@ func (s *section) unknown(name string) (text, do, meant string) {
 	}
 	if where := elsewhere(name); len(where) > 0 {
 		return "unknown key here",
-			"it is a key of " + strings.Join(where, " and of ") + "; known here: " + strings.Join(s.names(), ", "), ""
+			"it is a key of " + strings.Join(where, " and of ") + "; known here: " + words.All(s.names()), ""
 	}
-	return "unknown key", "known here: " + strings.Join(s.names(), ", "), ""
+	return "unknown key", "known here: " + words.All(s.names()), ""
 }
 
 // elsewhere lists the sections that have a key with this name.
@@ -144,11 +140,7 @@ func elsewhere(name string) []string {
 	var out []string
 	for _, s := range sections() {
 		if s.find(name) != nil && len(name) > 2 {
-			where := s.path
-			if where == "" {
-				where = "the top level"
-			}
-			out = append(out, where)
+			out = append(out, cmp.Or(s.path, "the top level"))
 		}
 	}
 	return out[:min(len(out), 3)]
@@ -257,7 +249,14 @@ func (k *key) mayBeZero() bool {
 func (k *key) check(v any) (_ any, wrong, do string) {
 	switch v := v.(type) {
 	case string:
-		return k.checkText(v)
+		switch {
+		case len(k.choices) > 0:
+			return k.choose(v)
+		case k.parse != nil:
+			return k.parse(v)
+		case k.kind.parse != nil:
+			return k.kind.parse(v)
+		}
 	case int64:
 		if k.kind == kindRank {
 			return rank{own: v}, "", ""
@@ -278,20 +277,6 @@ func (k *key) check(v any) (_ any, wrong, do string) {
 		}
 	}
 	return v, "", ""
-}
-
-func (k *key) checkText(v string) (_ any, wrong, do string) {
-	if len(k.choices) > 0 {
-		return k.choose(v)
-	}
-	parse := k.kind.parse
-	if k.parse != nil {
-		parse = k.parse
-	}
-	if parse == nil {
-		return v, "", ""
-	}
-	return parse(v)
 }
 
 func (k *key) outOfBounds(v int64) string {
@@ -331,9 +316,9 @@ func (k *key) choose(word string) (_ any, wrong, do string) {
 }
 
 // either joins words of which the user has to choose one.
-func either(words []string) string {
-	last := len(words) - 1
-	return strings.Join(words[:last], ", ") + " or " + words[last]
+func either(choices []string) string {
+	last := len(choices) - 1
+	return words.All(choices[:last]) + " or " + choices[last]
 }
 
 // A word is a choice that needs no type of its own.
@@ -343,22 +328,13 @@ type word string
 func (w word) String() string { return string(w) }
 
 func choose[T fmt.Stringer](choices ...T) []fmt.Stringer {
-	out := make([]fmt.Stringer, 0, len(choices))
-	for _, c := range choices {
-		out = append(out, c)
-	}
-	return out
+	return lists.Map(choices, func(c T) fmt.Stringer { return c })
 }
 
 func (k *key) words() []string { return words.Texts(k.choices) }
 
 // limits returns the bounds of the value for people. It is empty if there are none.
-func (k *key) limits() string {
-	if span := k.span(); span != "" && k.bounds != "" {
-		return span + "; " + k.bounds
-	}
-	return k.span() + k.bounds
-}
+func (k *key) limits() string { return words.Joined("; ", k.span(), k.bounds) }
 
 // span returns those bounds that are numbers or durations.
 func (k *key) span() string {

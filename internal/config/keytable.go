@@ -19,7 +19,7 @@ const (
 )
 
 // topKeys are the keys of the file.
-var topKeys = &section{path: "", keys: []key{
+var topKeys = &section{keys: []key{
 	{name: "cluster", kind: kindName, need: "write cluster: NAME, the same on every node",
 		bounds: "the same on every node", example: "prod",
 		doc: "nodes of another cluster are refused; it also names the fence in the kernel"},
@@ -52,7 +52,7 @@ var topKeys = &section{path: "", keys: []key{
 		doc:     "the routers that are told where groups with announce: bgp are"},
 	{name: "data_dir", kind: kindPath, def: DefaultDataDir, cluster: "no votes are kept",
 		also: []string{"state_dir", "datadir"}, bounds: "must survive a reboot, on one host only",
-		example: DefaultDataDir, doc: "instance id, Raft's log and votes, the longest lease confirmed, the pledge"},
+		doc: "instance id, Raft's log and votes, the longest lease confirmed, the pledge"},
 	{name: "role", kind: kindWord, choices: choose(fsm.Member, fsm.Witness),
 		cluster: "there is no vote, so there is no witness", example: "member",
 		doc: "a witness votes and never holds an address"},
@@ -75,8 +75,8 @@ var topKeys = &section{path: "", keys: []key{
 		doc: "groups as whose addresses this host may speak without owning them: a real server behind a load " +
 			"balancer (LVS direct routing), or a transparent proxy. All others it is kept from"},
 	{name: "socket", kind: kindPath, parse: judged(values.Socket), def: DefaultSocket,
-		bounds: "at most 107 bytes", example: DefaultSocket,
-		doc: "the API for this host: mode 0660, group quorate if there is one"},
+		bounds: "at most 107 bytes",
+		doc:    "the API for this host: mode 0660, group quorate if there is one"},
 	{name: "http", kind: kindAddrPort, orNone: true, parse: parsed(values.Serving),
 		bounds:  "an address of this host, no VIP; all of them (0.0.0.0) only with a warning",
 		example: "127.0.0.1:7951", off: true,

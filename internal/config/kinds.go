@@ -11,14 +11,16 @@ import (
 	"github.com/quorate/quorate/internal/config/values"
 )
 
+// A parser returns what a text stands for, or what is wrong with it.
+type parser func(text string) (v any, wrong, do string)
+
 // A kind has what all keys with the same kind of value share.
 type kind struct {
-	name   string // the name in the reference
-	wanted string // the name in a message; empty if it is the same
-	tag    string // the tag of a value that YAML does not read as text
-	read   func(*yaml.Node) (v any, want, do string)
-	// parse returns what a text stands for, or what is wrong with it.
-	parse   func(string) (v any, wrong, do string)
+	name    string // the name in the reference
+	wanted  string // the name in a message; empty if it is the same
+	tag     string // the tag of a value that YAML does not read as text
+	read    func(*yaml.Node) (v any, want, do string)
+	parse   parser
 	pattern string // the pattern of a text in the JSON Schema
 	// typed turns what people type into the usual form, if it can mean only one thing.
 	typed func(string) string
@@ -57,17 +59,17 @@ var (
 )
 
 // textual returns the kind of a text that parse reads.
-func textual(name string, parse func(string) (any, string, string), pattern string) *kind {
+func textual(name string, parse parser, pattern string) *kind {
 	return &kind{name: name, read: toText, parse: parse, pattern: pattern}
 }
 
 // parsed and judged give the same type to functions that return what a text stands for, and to those that only return what is
 // wrong with it.
-func parsed[T any](parse func(string) (T, string, string)) func(string) (any, string, string) {
+func parsed[T any](parse func(string) (T, string, string)) parser {
 	return func(s string) (any, string, string) { return parse(s) }
 }
 
-func judged(check func(string) (text, do string)) func(string) (any, string, string) {
+func judged(check func(string) (text, do string)) parser {
 	return func(s string) (any, string, string) {
 		text, do := check(s)
 		return s, text, do
@@ -78,11 +80,14 @@ func isScalar(n *yaml.Node, tag string) bool {
 	return n.Kind == yaml.ScalarNode && n.ShortTag() == tag
 }
 
+// isValue reports whether a node is a single value that is not empty.
+func isValue(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && !isScalar(n, "!!null") }
+
 func toText(n *yaml.Node) (any, string, string) {
 	if isScalar(n, "!!str") {
 		return n.Value, "", ""
 	}
-	if n.Kind == yaml.ScalarNode && n.ShortTag() != "!!null" {
+	if isValue(n) {
 		return "", "text", "write it in quotes: " + strconv.Quote(n.Value)
 	}
 	return "", "text", "write one word"
@@ -98,7 +103,7 @@ func toWord(n *yaml.Node) (any, string, string) {
 
 // toSecret accepts any scalar as it is written. So no message about a wrong kind can show it.
 func toSecret(n *yaml.Node) (any, string, string) {
-	if n.Kind == yaml.ScalarNode && n.ShortTag() != "!!null" {
+	if isValue(n) {
 		return n.Value, "", ""
 	}
 	return "", "text", "write it in quotes"

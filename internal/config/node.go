@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/config/yamlfile"
+	"github.com/quorate/quorate/internal/lists"
 )
 
 // These are the bounds of the timing keys.
@@ -285,14 +286,7 @@ func (c *checker) address(whole bool) {
 // amongPeers returns the first of peers that has an address of this host.
 func (c *checker) amongPeers() (netip.AddrPort, bool) {
 	all, err := c.host.Addresses()
-	if err != nil {
-		return netip.AddrPort{}, false
-	}
-	i := slices.IndexFunc(c.cfg.Peers, func(p netip.AddrPort) bool { return slices.Contains(all, p.Addr()) })
-	if i < 0 {
-		return netip.AddrPort{}, false
-	}
-	return c.cfg.Peers[i], true
+	return lists.Find(c.cfg.Peers, func(p netip.AddrPort) bool { return err == nil && slices.Contains(all, p.Addr()) })
 }
 
 // firstPrivate returns the default of the own address. It must not be an address of a group, which an earlier run of the daemon

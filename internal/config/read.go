@@ -88,12 +88,8 @@ type reader struct {
 // keys can still be read.
 func (r *reader) mapping(n *yaml.Node, path string, s *section) (mapping, bool) {
 	m := mapping{in: s, vals: map[string]*yaml.Node{}, meant: map[string]bool{}}
-	if n.Kind != yaml.MappingNode && s.example != "" {
-		r.WrongType(n, path, "keys with values", "write "+s.example)
-		return m, false
-	}
-	if first := s.first(n); first != "" {
-		r.WrongType(n, path, "keys with values", "write "+first)
+	if example := cmp.Or(s.example, s.first(n)); n.Kind != yaml.MappingNode && example != "" {
+		r.WrongType(n, path, "keys with values", "write "+example)
 		return m, false
 	}
 	keys, ok := r.Entries(n, path)
@@ -105,17 +101,16 @@ func (r *reader) mapping(n *yaml.Node, path string, s *section) (mapping, bool) 
 		m.meant[name] = true
 	}
 	for _, e := range keys {
-		if s.find(e.Name) == nil {
-			if r.Full() { // nobody reads so many errors, so it need not look for the key that was meant
-				r.Add(yamlfile.At(e.Key), yamlfile.Join(path, e.Name), "unknown key", "", "")
-				continue
-			}
-			text, do, meant := s.unknown(e.Name)
-			m.meant[meant] = true
-			r.Add(yamlfile.At(e.Key), yamlfile.Join(path, e.Name), text, "", do)
+		if s.find(e.Name) != nil {
+			m.vals[e.Name] = e.Value
 			continue
 		}
-		m.vals[e.Name] = e.Value
+		var text, do, meant string
+		if !r.Full() { // else the error is only counted, so nobody needs the key that was meant
+			text, do, meant = s.unknown(e.Name)
+		}
+		m.meant[meant] = true
+		r.Add(yamlfile.At(e.Key), yamlfile.Join(path, e.Name), text, "", do)
 	}
 	return m, ok
 }
@@ -181,7 +176,7 @@ func (r *reader) fill(m mapping, v *value, to reflect.Value) {
 		if n, ok := m.vals[k.name]; ok {
 			in.have, in.pos = present, yamlfile.At(n)
 			r.where[in.path] = in
-			r.key(k, n, in, to)
+			r.key(n, in, to)
 		} else if m.meant[k.name] {
 			in.have = broken // it is misspelt, and that was reported
 		} else if need := r.need(k); need != "" {
@@ -200,13 +195,14 @@ func (r *reader) fill(m mapping, v *value, to reflect.Value) {
 }
 
 // key reads the value of a key into its field.
-func (r *reader) key(k *key, n *yaml.Node, v *value, section reflect.Value) {
+func (r *reader) key(n *yaml.Node, v *value, section reflect.Value) {
+	k := v.key
 	if k.as == nil {
-		r.value(k, n, v, k.of(section))
+		r.value(n, v, k.of(section))
 		return
 	}
 	to := reflect.New(reflect.TypeOf(k.as.get(section.Interface()))).Elem()
-	r.value(k, n, v, to)
+	r.value(n, v, to)
 	if v.ok() {
 		k.set(section, to)
 	}
@@ -258,7 +254,8 @@ func (r *reader) refuse(v *value) {
 }
 
 // value reads everything below a key.
-func (r *reader) value(k *key, n *yaml.Node, v *value, to reflect.Value) {
+func (r *reader) value(n *yaml.Node, v *value, to reflect.Value) {
+	k := v.key
 	switch {
 	case isScalar(n, "!!null"):
 		r.bad(v, "is empty", r.missing(k))
@@ -266,7 +263,7 @@ func (r *reader) value(k *key, n *yaml.Node, v *value, to reflect.Value) {
 		r.bad(v, "is a placeholder that was never filled in", yamlfile.FillIn)
 	case to.Kind() == reflect.Pointer:
 		to.Set(reflect.New(to.Type().Elem()))
-		r.one(k, n, v, to.Elem())
+		r.one(n, v, to.Elem())
 	case k.form == list && n.Kind != yaml.SequenceNode:
 		items := k.items(n)
 		if items == nil {
@@ -275,23 +272,24 @@ func (r *reader) value(k *key, n *yaml.Node, v *value, to reflect.Value) {
 			return
 		}
 		r.take(n, &yaml.Node{Kind: yaml.SequenceNode, Content: items}, v)
-		r.list(k, items, v, to)
+		r.list(items, v, to)
 	case k.form == list:
-		r.list(k, n.Content, v, to)
+		r.list(n.Content, v, to)
 	case k.form == byName && k.in == nil && n.Kind != yaml.MappingNode:
 		v.have = broken
 		r.WrongType(n, v.path, "a priority for each node, since all nodes share this section", "write "+k.sample())
 	case k.form == byName && k.in == nil, k.kind == kindRank && n.Kind == yaml.MappingNode:
-		r.nodes(k, n, v, to)
+		r.nodes(n, v, to)
 	case k.form == byName:
-		r.named(k, n, v, to)
+		r.named(n, v, to)
 	default:
-		r.one(k, n, v, to)
+		r.one(n, v, to)
 	}
 }
 
 // one reads a single value, or one value of a list.
-func (r *reader) one(k *key, n *yaml.Node, v *value, to reflect.Value) {
+func (r *reader) one(n *yaml.Node, v *value, to reflect.Value) {
+	k := v.key
 	n = yamlfile.Bracketed(n)
 	if k.in != nil {
 		if m := k.in.pairs(n); m != nil {
@@ -307,14 +305,15 @@ func (r *reader) one(k *key, n *yaml.Node, v *value, to reflect.Value) {
 		r.fill(mapping{in: k.in, vals: map[string]*yaml.Node{first: n}, alone: true}, v, to)
 		v.have = v.at(first).have
 	case k.form == program:
-		r.program(k, n, v, to)
+		r.program(n, v, to)
 	default:
-		r.scalar(k, n, v, to)
+		r.scalar(n, v, to)
 	}
 }
 
 // scalar reads a single value. If it is not written in the usual form, the first guess counts at what was meant or what went wrong.
-func (r *reader) scalar(k *key, n *yaml.Node, v *value, to reflect.Value) {
+func (r *reader) scalar(n *yaml.Node, v *value, to reflect.Value) {
+	k := v.key
 	v.text = n.Value
 	read, want, do := k.kind.read(n)
 	if want == "" && r.unused {
@@ -337,7 +336,7 @@ func (r *reader) scalar(k *key, n *yaml.Node, v *value, to reflect.Value) {
 	} else if text, instead := k.inQuotes(n); text != "" {
 		r.badScalar(v, text, k.advice(n, instead), to)
 	} else if want != "" {
-		r.wrongType(k, n, v, want, k.advice(n, do))
+		r.wrongType(n, v, want, k.advice(n, do))
 	} else {
 		r.badScalar(v, wrong, k.advice(n, do), to)
 	}
@@ -364,11 +363,11 @@ func (k *key) advice(n *yaml.Node, do string) string {
 }
 
 // wrongType reports a value of the wrong kind.
-func (r *reader) wrongType(k *key, n *yaml.Node, v *value, want, do string) {
+func (r *reader) wrongType(n *yaml.Node, v *value, want, do string) {
 	if v.instead != nil {
-		want = cmp.Or(k.kind.wanted, k.kind.name) + ", or keys with values"
+		want = cmp.Or(v.key.kind.wanted, v.key.kind.name) + ", or keys with values"
 	}
-	if v.instead != nil && (n.Kind != yaml.ScalarNode || n.ShortTag() == "!!null") {
+	if v.instead != nil && !isValue(n) {
 		do = "write " + v.instead.example
 	}
 	v.have = broken
@@ -376,73 +375,73 @@ func (r *reader) wrongType(k *key, n *yaml.Node, v *value, want, do string) {
 }
 
 // item notes one of several values.
-func (r *reader) item(k *key, at *yaml.Node, of *value, path string) *value {
-	item := &value{key: k, have: present, pos: yamlfile.At(at), path: path}
+func (r *reader) item(at *yaml.Node, of *value, path string) *value {
+	item := &value{key: of.key, have: present, pos: yamlfile.At(at), path: path}
 	r.where[path] = item
 	of.items = append(of.items, item)
 	return item
 }
 
-func (r *reader) list(k *key, items []*yaml.Node, v *value, to reflect.Value) {
+func (r *reader) list(items []*yaml.Node, v *value, to reflect.Value) {
 	if len(items) == 0 {
 		return
 	}
 	to.Set(reflect.MakeSlice(to.Type(), len(items), len(items)))
 	for i, n := range items {
-		r.one(k, n, r.item(k, n, v, fmt.Sprintf("%s[%d]", v.path, i)), to.Index(i))
+		r.one(n, r.item(n, v, fmt.Sprintf("%s[%d]", v.path, i)), to.Index(i))
 	}
 }
 
 // named reads sections by name into a list of structs that have the name.
-func (r *reader) named(k *key, n *yaml.Node, v *value, to reflect.Value) {
+func (r *reader) named(n *yaml.Node, v *value, to reflect.Value) {
 	entries, ok := r.Entries(n, v.path)
-	entries, empty := r.outdented(entries, v.path, func(_, e yamlfile.Entry) bool { return k.in != nil && k.in.find(e.Name) != nil })
+	entries, empty := r.outdented(entries, v.path, func(_, e yamlfile.Entry) bool { return v.key.in.find(e.Name) != nil })
 	if !ok || empty != nil {
 		v.have = broken
 	}
 	for _, e := range entries {
-		item := r.entry(k, e, v, values.Name)
+		item := r.entry(e, v, values.Name)
 		one := reflect.New(to.Type().Elem()).Elem()
 		one.FieldByName("Name").SetString(e.Name)
-		r.one(k, e.Value, item, one)
+		r.one(e.Value, item, one)
 		to.Set(reflect.Append(to, one))
 	}
 }
 
 // nodes reads a number for each node into a map. For VRRP routers it only reads the numbers, and a rule checks them later.
-func (r *reader) nodes(k *key, n *yaml.Node, v *value, to reflect.Value) {
+func (r *reader) nodes(n *yaml.Node, v *value, to reflect.Value) {
 	entries, _ := r.Entries(n, v.path)
 	if to.Kind() == reflect.Map {
 		to.Set(reflect.MakeMap(to.Type()))
 	}
 	for _, e := range entries {
-		item := r.entry(k, e, v, values.NodeName)
+		item := r.entry(e, v, values.NodeName)
 		item.pos = yamlfile.At(e.Value)
-		if k.kind == kindRank {
-			r.scalar(k, e.Value, item, reflect.New(to.Type()).Elem())
+		if v.key.kind == kindRank {
+			r.scalar(e.Value, item, reflect.New(to.Type()).Elem())
 			continue
 		}
 		number := reflect.New(to.Type().Elem()).Elem()
-		r.scalar(k, e.Value, item, number)
+		r.scalar(e.Value, item, number)
 		to.SetMapIndex(reflect.ValueOf(e.Name), number)
 	}
 }
 
 // entry notes one name of a mapping, and checks it.
-func (r *reader) entry(k *key, e yamlfile.Entry, v *value, check func(string) (text, do string)) *value {
-	item := r.item(k, e.Key, v, yamlfile.Join(v.path, e.Name))
+func (r *reader) entry(e yamlfile.Entry, v *value, check func(string) (text, do string)) *value {
+	item := r.item(e.Key, v, yamlfile.Join(v.path, e.Name))
 	item.name = e.Name
 	if text, do := check(e.Name); text != "" && !r.unused {
 		if what, meant := yamlfile.Pasted(e.Name); meant != "" {
 			text, do = what, "write "+meant
 		}
-		r.Add(item.pos, item.path, "the name of a "+k.each+" "+text, "", do)
+		r.Add(item.pos, item.path, "the name of a "+v.key.each+" "+text, "", do)
 	}
 	return item
 }
 
 // program reads a program with its arguments.
-func (r *reader) program(k *key, n *yaml.Node, v *value, to reflect.Value) {
+func (r *reader) program(n *yaml.Node, v *value, to reflect.Value) {
 	if line := yamlfile.CommandLine(n); line != nil {
 		r.take(n, line, v)
 		n = line
@@ -462,10 +461,10 @@ func (r *reader) program(k *key, n *yaml.Node, v *value, to reflect.Value) {
 	}
 	words := make([]string, len(n.Content))
 	for i, w := range n.Content {
-		item := r.item(k, w, v, fmt.Sprintf("%s[%d]", v.path, i))
-		r.scalar(k, w, item, reflect.ValueOf(&words[i]).Elem())
+		item := r.item(w, v, fmt.Sprintf("%s[%d]", v.path, i))
+		r.scalar(w, item, reflect.ValueOf(&words[i]).Elem())
 		if text, do := values.Argument(words[i], i == 0); text != "" && item.ok() {
-			if what, meant := k.pasted(w); what != "" {
+			if what, meant := v.key.pasted(w); what != "" {
 				text, do = what, meant
 			}
 			r.bad(item, text, do)

@@ -17,7 +17,7 @@ import (
 
 // meant returns the only value that a scalar can stand for. It returns nil if there is none, or if there are several.
 func (k *key) meant(n *yaml.Node) (as *yaml.Node, read any) {
-	if n.Kind != yaml.ScalarNode || n.ShortTag() == "!!null" || k.kind == kindSecret || n.ShortTag() == "!!bool" && k.form != program {
+	if !isValue(n) || k.kind == kindSecret || n.ShortTag() == "!!bool" && k.form != program {
 		return nil, nil
 	}
 	text := strings.TrimSpace(n.Value)
@@ -63,12 +63,10 @@ func (k *key) pasted(n *yaml.Node) (text, do string) {
 
 // inQuotes returns what is wrong with a number or a truth value where a text is wanted, if quotes around it would not help.
 func (k *key) inQuotes(n *yaml.Node) (text, do string) {
-	if n.Kind != yaml.ScalarNode || isScalar(n, "!!str") || isScalar(n, "!!null") {
+	if !isValue(n) || isScalar(n, "!!str") {
 		return "", ""
 	}
-	as := yamlfile.TextAt(n, n.Value)
-	as.Tag = "!!str"
-	read, want, _ := k.kind.read(as)
+	read, want, _ := k.kind.read(yamlfile.TextAt(n, n.Value))
 	if want != "" {
 		return "", ""
 	}
@@ -79,14 +77,15 @@ func (k *key) inQuotes(n *yaml.Node) (text, do string) {
 // first returns the mapping that a single value probably stands for: that of the section's first key. It is empty if the value is
 // not one for that key.
 func (s *section) first(n *yaml.Node) string {
-	if n.Kind != yaml.ScalarNode || s.path == "" || s.keys[0].kind == nil || s.keys[0].kind == kindSecret || s.keys[0].form != 0 {
+	k := &s.keys[0]
+	if s.path == "" || k.kind == nil || k.form != one {
 		return ""
 	}
-	as, _ := s.keys[0].meant(n)
+	as, _ := k.meant(n)
 	if as == nil {
 		return ""
 	}
-	return "{" + s.keys[0].name + ": " + yamlfile.Inline(as) + "}"
+	return "{" + k.name + ": " + yamlfile.Inline(as) + "}"
 }
 
 // sound returns the advice, or an example in its place if the value in the advice would be refused too. That happens if the
@@ -143,7 +142,7 @@ func (k *key) items(n *yaml.Node) []*yaml.Node {
 	switch {
 	case n.Kind == yaml.MappingNode && k.in != nil && k.in.find(n.Content[0].Value) != nil:
 		return []*yaml.Node{n}
-	case n.Kind != yaml.ScalarNode || n.ShortTag() == "!!null":
+	case !isValue(n):
 		return nil
 	}
 	var out []*yaml.Node

@@ -29,7 +29,7 @@ func (c *checker) vrrp(group *value, g *fsm.Group, before []vridUse) []vridUse {
 // version checks the keys that only one version of VRRP has.
 func (c *checker) version(v *value, g *fsm.Group) {
 	version, checksum := v.at("version"), v.at("checksum")
-	if v4 := func(a netip.Addr) bool { return a.Is4() }; version.ok() && g.VRRP.AlsoV2 && !slices.ContainsFunc(g.Addrs(), v4) {
+	if version.ok() && g.VRRP.AlsoV2 && !slices.ContainsFunc(g.Addrs(), netip.Addr.Is4) {
 		c.bad(version, "version 2 knows no IPv6 addresses, and the group has no others", "write 3, or leave the key out")
 	}
 	if checksum.ok() && g.VRRP.Version == 2 {
@@ -187,10 +187,7 @@ func SameLink(a, b fsm.Group) bool {
 	}
 	for _, p := range a.Addresses {
 		for _, q := range b.Addresses {
-			if a.Interface == "" && p.Overlaps(q) {
-				return true
-			}
-			if a.Interface != "" && p.Addr().Is4() == q.Addr().Is4() {
+			if a.Interface == "" && p.Overlaps(q) || a.Interface != "" && p.Addr().Is4() == q.Addr().Is4() {
 				return true
 			}
 		}

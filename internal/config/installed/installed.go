@@ -80,9 +80,8 @@ func (p *programs) certificates(path, name string) {
 
 // reason returns the text of an error without the path, which the message shows already.
 func reason(err error) string {
-	var path *fs.PathError
-	if errors.As(err, &path) {
-		return path.Err.Error()
+	if path, ok := errors.AsType[*fs.PathError](err); ok {
+		err = path.Err
 	}
 	return err.Error()
 }

@@ -268,18 +268,19 @@ var unitTypes = []string{
 var unitName = regexp.MustCompile(`^[A-Za-z0-9:_.\\-]+(@[A-Za-z0-9:_.\\-]*)?$`)
 
 func Unit(s string) (text, do string) {
-	dot := strings.LastIndex(s, ".")
+	ext := path.Ext(s)
+	name, small := strings.TrimSuffix(s, ext), strings.ToLower(ext)
 	switch {
 	case len(s) > 255 || !unitName.MatchString(s):
 		return "must be the name of a unit, at most 255 letters, digits and :-_.\\@", "write one such as nginx.service"
-	case dot >= 0 && slices.Contains(unitTypes, strings.ToLower(s[dot:])) && s[dot:] != strings.ToLower(s[dot:]):
-		return "must have its type in small letters", "write " + s[:dot] + strings.ToLower(s[dot:])
-	case dot < 0 || !slices.Contains(unitTypes, s[dot:]):
+	case slices.Contains(unitTypes, small) && ext != small:
+		return "must have its type in small letters", "write " + name + small
+	case !slices.Contains(unitTypes, ext):
 		return "must be the whole name of a unit, with its type", "write " + s + ".service"
-	case dot == 0:
+	case name == "":
 		return "must have a name before its type", "write one such as nginx.service"
-	case strings.HasSuffix(s[:dot], "@"):
-		return "is a template, of which only instances can be active", "write " + s[:dot] + "NAME" + s[dot:]
+	case strings.HasSuffix(name, "@"):
+		return "is a template, of which only instances can be active", "write " + name + "NAME" + ext
 	}
 	return "", ""
 }

@@ -1,6 +1,7 @@
 package values
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -26,12 +27,7 @@ var (
 
 // Duration accepts 3 s, 3000 MS and 1 min 30 sec.
 func Duration(s string) string {
-	s = letters.ReplaceAllStringFunc(strings.ToLower(s), func(word string) string {
-		if unit, ok := units[word]; ok {
-			return unit
-		}
-		return word
-	})
+	s = letters.ReplaceAllStringFunc(strings.ToLower(s), func(word string) string { return cmp.Or(units[word], word) })
 	if spaced.MatchString(s) {
 		return strings.ReplaceAll(s, " ", "")
 	}

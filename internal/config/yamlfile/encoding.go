@@ -20,14 +20,14 @@ var utf32 = []byte("\xff\xfe\x00\x00")
 func (r *Report) decoded(b []byte) ([]byte, bool) {
 	b = Marked(b)
 	if text, do := Wide(b); text != "" {
-		r.Add(Pos{}, "", text, "", do)
+		r.unread(Pos{}, text, do)
 		return nil, false
 	}
 	whole := bytes.ToValidUTF8(b, []byte("\ufffd")) // such letters do no harm in comments, and misread finds the others
 	r.src = newSource(string(whole))
 	if at := control.FindIndex(whole); at != nil {
 		c, _ := utf8.DecodeRune(whole[at[0]:])
-		r.Add(place(whole[:at[0]]), "", fmt.Sprintf("the control character U+%04X, which YAML does not allow", c), "", "see that it is the configuration and whole, and remove it")
+		r.unread(place(whole[:at[0]]), fmt.Sprintf("the control character U+%04X, which YAML does not allow", c), "see that it is the configuration and whole, and remove it")
 		return nil, false
 	}
 	return whole, true
@@ -48,7 +48,7 @@ var control = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f\x{fffe}\x{ffff}]`)
 // misread reports the values with letters that are not UTF-8.
 func (r *Report) misread(n *yaml.Node) {
 	if strings.ContainsRune(n.Value, utf8.RuneError) {
-		r.Add(At(n), "", "letters that are not UTF-8, so the file is in another encoding", "", ToUTF8)
+		r.unread(At(n), "letters that are not UTF-8, so the file is in another encoding", ToUTF8)
 	}
 	for _, c := range n.Content {
 		r.misread(c)

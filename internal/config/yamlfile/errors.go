@@ -9,7 +9,9 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // An Error is one thing that is wrong with a configuration, with its place and what to write instead.
@@ -27,28 +29,11 @@ type Error struct {
 
 // Error returns one line with the file, line, column and path, what is wrong, the value, and what to write.
 func (e *Error) Error() string {
-	var b strings.Builder
-	if e.File != "" {
-		b.WriteString(e.File)
-		if e.Line > 0 {
-			fmt.Fprintf(&b, ":%d:%d", e.Line, e.Column)
-		}
-		b.WriteString(": ")
+	place := e.File
+	if place != "" && e.Line > 0 {
+		place += fmt.Sprintf(":%d:%d", e.Line, e.Column)
 	}
-	if e.Path != "" {
-		b.WriteString(Printable(e.Path))
-		b.WriteString(": ")
-	}
-	b.WriteString(e.Text)
-	if e.Value != "" {
-		b.WriteString(", got ")
-		b.WriteString(Printable(e.Value))
-	}
-	if e.Do != "" {
-		b.WriteString("; ")
-		b.WriteString(e.Do)
-	}
-	return b.String()
+	return words.Joined(": ", place, Printable(e.Path), e.Text) + words.With(", got ", Printable(e.Value)) + words.With("; ", e.Do)
 }
 
 // Errors is everything that is wrong with a file, in the order of the file. Errors.As finds each *Error in it.
@@ -56,20 +41,12 @@ type Errors []*Error
 
 // Error returns each error with its line of the file and a mark below that.
 func (e Errors) Error() string {
-	lines := make([]string, len(e))
-	for i, one := range e {
-		lines[i] = one.On(term.Screen{})
-	}
-	return strings.Join(lines, "\n")
+	return strings.Join(lists.Map(e, func(one *Error) string { return one.On(term.Screen{}) }), "\n")
 }
 
 // Unwrap returns the single errors.
 func (e Errors) Unwrap() []error {
-	out := make([]error, len(e))
-	for i, one := range e {
-		out[i] = one
-	}
-	return out
+	return lists.Map(e, func(one *Error) error { return one })
 }
 
 // maxShown is how many characters of a value a message shows at most.
@@ -80,8 +57,8 @@ func Printable(s string) string {
 	if utf8.RuneCountInString(s) > maxShown {
 		s = string([]rune(s)[:maxShown]) + "…"
 	}
-	plain := func(r rune) bool { return unicode.IsPrint(r) && r != utf8.RuneError }
-	if strings.TrimSpace(s) != s || strings.IndexFunc(s, func(r rune) bool { return !plain(r) }) >= 0 {
+	unreadable := func(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneError }
+	if strings.TrimSpace(s) != s || strings.ContainsFunc(s, unreadable) {
 		return strconv.Quote(s)
 	}
 	return s
@@ -133,6 +110,9 @@ func (r *Report) Add(at Pos, path, text, value, do string) *Error {
 	r.errs = append(r.errs, e)
 	return e
 }
+
+// unread adds an error that keeps the file from being read, so that no key is known for it.
+func (r *Report) unread(at Pos, text, do string) { r.Add(at, "", text, "", do) }
 
 // required is the text of the error for a key that is missing.
 const required = "required"

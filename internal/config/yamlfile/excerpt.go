@@ -62,7 +62,7 @@ func (e *Error) excerpt(room int) (line, mark string) {
 		return "", ""
 	}
 	all := e.src.masked(e.Line)
-	if !slices.ContainsFunc(all, func(r rune) bool { return !unicode.IsSpace(r) }) {
+	if strings.TrimSpace(string(all)) == "" {
 		return "", "" // something is missing at the end of the file
 	}
 	at := min(max(e.Column-1, 0), len(all))

@@ -66,10 +66,10 @@ func (r *Report) likeSpaceIn(from, to int) (found bool) {
 func (r *Report) likeSpace(at Pos, text string) {
 	c, _ := utf8.DecodeRuneInString(text)
 	if c == '\u00a0' {
-		r.Add(at, "", "a non-breaking space, which YAML takes for a letter", "",
+		r.unread(at, "a non-breaking space, which YAML takes for a letter",
 			`write a plain space; in the whole file: sed -i 's/\xC2\xA0/ /g' FILE`)
 		return
 	}
-	r.Add(at, "", fmt.Sprintf("the character U+%04X, which looks like a space or like nothing, and is a letter to YAML", c), "",
+	r.unread(at, fmt.Sprintf("the character U+%04X, which looks like a space or like nothing, and is a letter to YAML", c),
 		"write a plain space, or remove it")
 }

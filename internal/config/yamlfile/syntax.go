@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/quorate/quorate/internal/words"
 )
 
 // A syntaxNote explains an error of the YAML parser in simpler words, and says what to do. If the parser notices a mistake late,
@@ -55,9 +57,9 @@ var syntaxNotes = []syntaxNote{
 
 // syntax reports an error of the YAML parser at its place.
 func (r *Report) syntax(err error) {
-	var le *yaml.LoadError
-	if !errors.As(err, &le) {
-		r.Add(Pos{}, "", "not YAML: "+err.Error(), "", "see that it is the configuration")
+	le, ok := errors.AsType[*yaml.LoadError](err)
+	if !ok {
+		r.unread(Pos{}, "not YAML: "+err.Error(), "see that it is the configuration")
 		return
 	}
 	where := Pos{le.Mark.Line, le.Mark.Column}
@@ -68,10 +70,7 @@ func (r *Report) syntax(err error) {
 	if r.likeSpaceIn(from, where.Line) {
 		return
 	}
-	text, do := le.Message, "correct the indentation (spaces only), quotes or brackets before this place"
-	if le.ContextMsg != "" {
-		text += " " + le.ContextMsg
-	}
+	text, do := le.Message+words.With(" ", le.ContextMsg), "correct the indentation (spaces only), quotes or brackets before this place"
 	for _, n := range syntaxNotes {
 		if strings.Contains(le.Message, n.said) {
 			text, do = n.text, n.do
@@ -116,7 +115,7 @@ func (r *Report) syntax(err error) {
 	if r.src.foreign() {
 		do = importIt
 	}
-	r.Add(where, "", "not YAML: "+text, "", do)
+	r.unread(where, "not YAML: "+text, do)
 }
 
 // bracketed matches an IPv6 address with its port and without quotes.

@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/quorate/quorate/internal/words"
 )
 
 // A Pos is a place in the file. Lines and columns count from 1. The zero value is no place.
@@ -28,7 +30,7 @@ const MaxFile = 1 << 20
 // has one place in the file, and a small file cannot expand into a huge one.
 func (r *Report) Document(b []byte) *yaml.Node {
 	if len(b) > MaxFile {
-		r.Add(Pos{}, "", fmt.Sprintf("the file is longer than %d bytes", MaxFile), "", "see that it is the configuration")
+		r.unread(Pos{}, fmt.Sprintf("the file is longer than %d bytes", MaxFile), "see that it is the configuration")
 		return nil
 	}
 	mixed := !utf8.Valid(Marked(b))
@@ -38,7 +40,7 @@ func (r *Report) Document(b []byte) *yaml.Node {
 	}
 	loader, err := yaml.NewLoader(bytes.NewReader(b))
 	if err != nil {
-		r.Add(Pos{}, "", err.Error(), "", "")
+		r.unread(Pos{}, err.Error(), "")
 		return nil
 	}
 	var doc, second yaml.Node
@@ -47,7 +49,7 @@ func (r *Report) Document(b []byte) *yaml.Node {
 		return nil
 	}
 	if err := loader.Load(&second); err == nil {
-		r.Add(At(&second), "", "a second YAML document begins", "", "keep one document in a file: remove the --- and what does not belong here")
+		r.unread(At(&second), "a second YAML document begins", "keep one document in a file: remove the --- and what does not belong here")
 		return nil
 	} else if !errors.Is(err, io.EOF) {
 		r.syntax(err)
@@ -58,11 +60,11 @@ func (r *Report) Document(b []byte) *yaml.Node {
 		root = doc.Content[0]
 	}
 	if root.Kind == yaml.DocumentNode || root.ShortTag() == "!!null" {
-		r.Add(Pos{}, "", "the file is empty", "", r.Least)
+		r.unread(Pos{}, "the file is empty", r.Least)
 		return nil
 	}
 	if root.Kind != yaml.MappingNode && r.src.foreign() {
-		r.Add(At(root), "", "not a configuration of quorate", "", importIt)
+		r.unread(At(root), "not a configuration of quorate", importIt)
 		return nil
 	}
 	before := len(r.errs)
@@ -186,9 +188,9 @@ func Inline(n *yaml.Node) string {
 	}
 	switch n.Kind {
 	case yaml.MappingNode:
-		return "{" + strings.Join(parts, ", ") + "}"
+		return "{" + words.All(parts) + "}"
 	case yaml.SequenceNode:
-		return "[" + strings.Join(parts, ", ") + "]"
+		return "[" + words.All(parts) + "]"
 	}
 	return Printable(n.Value)
 }
