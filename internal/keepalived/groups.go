@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/words"
 	"github.com/quorate/quorate/vrrpcompat"
 )
@@ -93,10 +94,7 @@ func (t *translation) file() []byte {
 		c.Cluster, c.KeyFile = t.Cluster, "/etc/quorate/cluster.key"
 		t.peers(&c)
 	}
-	var from []string
-	for _, n := range t.nodes {
-		from = append(from, n.source)
-	}
+	from := lists.Map(t.nodes, func(n *node) string { return n.source })
 	head := "# " + printable("Written by quorate import for "+c.Node+", from "+words.List(dedupe(from))+". With --node it writes the file of another node.") + "\n"
 	return append([]byte(head), config.Render(c)...)
 }
@@ -190,14 +188,14 @@ func (t *translation) priorities(m *merged) map[string]uint8 {
 // vrrp sets how the group speaks VRRP with routers outside. A group without an id sends no adverts.
 func (t *translation) vrrp(g *group) {
 	f := g.from.first()
-	i := slices.IndexFunc(t.groups, func(o *group) bool { return o.VRRP.ID == f.ID && config.SameLink(o.Group, g.Group) })
+	other, taken := lists.Find(t.groups, func(o *group) bool { return o.VRRP.ID == f.ID && config.SameLink(o.Group, g.Group) })
 	switch {
 	case f.ID == 0:
 		g.from.say(Trap, "no virtual_router_id: "+notRun+"; here the group has no vrrp")
 		return
-	case i >= 0: // keepalived allows this, for unicast to different peers
+	case taken: // keepalived allows this, for unicast to different peers
 		g.from.say(Decision, "virtual_router_id %d is that of %s on the same link, and an id is one router: here it has no vrrp; "+
-			"choose: that, or another id, also in the outside routers", f.ID, t.groups[i].Name)
+			"choose: that, or another id, also in the outside routers", f.ID, other.Name)
 		return
 	}
 	g.VMAC, g.VRRP = f.has("use_vmac"), f.VRRP

@@ -19,7 +19,9 @@ import (
 
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/keepalived/conf"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // A Source is one node's file.
@@ -105,14 +107,13 @@ func Addresses(fsys fs.FS, s Source, configID string) (out []netip.Addr) {
 // readNode reads one node's file, and all files that it includes.
 func (t *translation) readNode(fsys fs.FS, s Source) *node {
 	n := &node{job: t.job, name: cmp.Or(s.Node, nodeOfPath(s.Name)), source: s.Name}
-	id := cmp.Or(n.name, t.Host)
+	n.id = cmp.Or(n.name, t.Host)
 	for _, key := range []string{"", n.name} {
 		if v, ok := t.ConfigID[key]; ok {
-			id = v
+			n.id = v
 		}
 	}
-	n.id = id
-	lines, notes := conf.Read(fsys, s.Path, s.Name, id)
+	lines, notes := conf.Read(fsys, s.Path, s.Name, n.id)
 	for _, note := range notes {
 		switch {
 		case note.Only != "":
@@ -172,11 +173,8 @@ func (t *translation) chooseNode() {
 	case !t.plain() && slices.ContainsFunc(t.Peers, func(p Peer) bool { return p.Node == t.Node }):
 		t.witness = t.Node
 	default:
-		var names []string
-		for _, n := range t.nodes {
-			names = append(names, n.name)
-		}
-		t.wrong(pos{}, fmt.Sprintf("no file is of node %s", t.Node), "write one of the names that the files have: "+strings.Join(names, ", "))
+		names := lists.Map(t.nodes, func(n *node) string { return n.name })
+		t.wrong(pos{}, fmt.Sprintf("no file is of node %s", t.Node), "write one of the names that the files have: "+words.All(names))
 	}
 }
 

@@ -6,10 +6,11 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // A merged is one instance as all the nodes have it that have it at all.
@@ -143,12 +144,9 @@ func (t *translation) compare(m *merged) {
 
 // listed writes addresses, routes or rules in a fixed order, so that two lists can be compared.
 func listed[T fmt.Stringer](all []T) string {
-	var out []string
-	for _, one := range all {
-		out = append(out, one.String())
-	}
+	out := words.Texts(all)
 	slices.Sort(out)
-	return strings.Join(out, ", ")
+	return words.All(out)
 }
 
 // union returns the addresses that an instance has on any node. Each address is there once. If the
@@ -193,11 +191,10 @@ func (t *translation) preempt(m *merged) fsm.Preempt {
 // empty name, and each node finds the device by the address.
 func (t *translation) device(m *merged) string {
 	f := m.first()
-	i := slices.IndexFunc(m.all, func(in *instance) bool { return in.iface != f.iface })
-	if i < 0 {
+	in, differs := lists.Find(m.all, func(in *instance) bool { return in.iface != f.iface })
+	if !differs {
 		return f.iface
 	}
-	in := m.all[i]
 	text := fmt.Sprintf("interface %s, and %s on %s: ", in.iface, f.iface, f.node.name)
 	if slices.ContainsFunc(f.vips, func(v vip) bool { return v.Addr().IsLinkLocalUnicast() }) {
 		t.say(in.s, Decision, text+"a link-local address needs one name; choose: rename the device on one node (systemd.link); "+f.iface+" is written")

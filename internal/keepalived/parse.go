@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/keepalived/conf"
 	"github.com/quorate/quorate/internal/keepalived/grammar"
+	"github.com/quorate/quorate/internal/lists"
 )
 
 // A statement is a keyword with its values, and its block if it has one. In a block that is a
@@ -89,8 +90,8 @@ func (j *job) parse(lines []conf.Line) []*statement {
 			top := open[len(open)-1]
 			switch w := l.Text[m[0]:m[1]]; {
 			case w == "{":
-				if last := len(top.block) - 1; cur == nil && last >= 0 && !top.block[last].braces && !grammar.Blockless(top.block[last].keyword()) {
-					cur = top.block[last]
+				if last := top.bare(); cur == nil && last != nil && !grammar.Blockless(last.keyword()) {
+					cur = last
 				}
 				if cur == nil {
 					j.Unknown = true
@@ -104,21 +105,17 @@ func (j *job) parse(lines []conf.Line) []*statement {
 				cur.braces = true
 				open = append(open, cur)
 				cur = nil
+			case w == "}" && top != root:
+				open, cur = open[:len(open)-1], nil
+			case w == "}" && damaged:
+				return root.block
 			case w == "}":
-				if len(open) == 1 && damaged {
-					return root.block
-				}
-				if len(open) == 1 {
-					j.Unknown = true
-					j.add(l.Pos, Trap, "}", "closes nothing: keepalived ignores it; see whether a { is missing above")
-					cur = nil
-					continue
-				}
-				open = open[:len(open)-1]
+				j.Unknown = true
+				j.add(l.Pos, Trap, "}", "closes nothing: keepalived ignores it; see whether a { is missing above")
 				cur = nil
 			case cur == nil:
-				if last := len(top.block) - 1; top == root && last >= 0 && !top.block[last].braces && grammar.Root[top.block[last].keyword()].Shape == grammar.Section {
-					top = top.block[last]
+				if last := top.bare(); top == root && last != nil && grammar.Root[last.keyword()].Shape == grammar.Section {
+					top = last
 					top.braces, open = true, append(open, top)
 					j.Unknown = true
 					j.add(top.at, Trap, top.subject(), "no { follows, or it stands in a comment: keepalived reads on as if it were there")
@@ -150,12 +147,17 @@ func (j *job) parse(lines []conf.Line) []*statement {
 	return root.block
 }
 
+// bare returns the last statement in the block if that has no block of its own, and else nil.
+func (s *statement) bare() *statement {
+	if n := len(s.block); n > 0 && !s.block[n-1].braces {
+		return s.block[n-1]
+	}
+	return nil
+}
+
 // swallowed returns the first statement in the block that belongs to the top level of a file. There is one if the brace that
 // should close the block is missing.
 func (s *statement) swallowed() *statement {
-	i := slices.IndexFunc(s.block, func(in *statement) bool { return in.braces && grammar.Root[in.keyword()].Shape != 0 })
-	if i < 0 {
-		return nil
-	}
-	return s.block[i]
+	first, _ := lists.Find(s.block, func(in *statement) bool { return in.braces && grammar.Root[in.keyword()].Shape != 0 })
+	return first
 }

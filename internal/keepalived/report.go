@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/quorate/quorate/internal/keepalived/grammar"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // A Class says why a person has to know of a statement.
@@ -87,22 +88,18 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	var b strings.Builder
 	for _, f := range once {
 		at := places[f]
-		for _, part := range []string{at[0], string(f.Class), printable(f.Subject)} {
-			if part != "" {
-				b.WriteString(part + ": ")
-			}
-		}
-		b.WriteString(printable(f.Text))
+		head := words.Joined(": ", at[0], string(f.Class), printable(f.Subject))
 		if len(at) > maxPlaces {
 			at = append(at[:maxPlaces:maxPlaces], fmt.Sprint(len(at)-maxPlaces, " more"))
 		}
+		b.WriteString(head + ": " + printable(f.Text))
 		if len(at) > 1 {
-			b.WriteString(" (also " + strings.Join(at[1:], ", ") + ")")
+			b.WriteString(" (also " + words.All(at[1:]) + ")")
 		}
 		b.WriteString("\n")
 	}
 	if len(r.needless) > 0 {
-		b.WriteString("not needed here: " + strings.Join(slices.Compact(slices.Sorted(slices.Values(r.needless))), ", ") + "\n")
+		b.WriteString("not needed here: " + words.All(slices.Compact(slices.Sorted(slices.Values(r.needless)))) + "\n")
 	}
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err
@@ -116,7 +113,7 @@ func printable(s string) string {
 	if len(s) > maxShown {
 		s = strings.ToValidUTF8(s[:maxShown], "") + "…"
 	}
-	if strings.IndexFunc(s, func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }) >= 0 {
+	if strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }) {
 		return strconv.Quote(s)
 	}
 	return s

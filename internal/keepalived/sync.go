@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/keepalived/grammar"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/words"
 )
 
@@ -85,12 +86,12 @@ func (t *translation) sync() {
 func (t *translation) members(n *node, s *syncGroup) []*group {
 	var all []*group
 	for _, name := range s.members {
-		i := slices.IndexFunc(t.groups, func(g *group) bool {
+		g, made := lists.Find(t.groups, func(g *group) bool {
 			is := func(in *instance) bool { return in.node == n && in.name == name }
 			return slices.ContainsFunc(g.from.all, is) && (g.VRRP.ID != 0 || len(g.Together) == 0)
 		})
-		if i >= 0 {
-			all = append(all, t.groups[i])
+		if made {
+			all = append(all, g)
 		} else if !n.named[name] {
 			t.add(s.s.at, Trap, name, "no vrrp_instance of this name: keepalived leaves it out of the group, and drops a group without members")
 		}
@@ -106,10 +107,7 @@ func (t *translation) members(n *node, s *syncGroup) []*group {
 
 // tie makes groups move together. If they can be one group, it joins them. If not, it uses the key together.
 func (t *translation) tie(s *syncGroup, all []*group) {
-	var names []string
-	for _, g := range all {
-		names = append(names, g.Name)
-	}
+	names := lists.Map(all, func(g *group) string { return g.Name })
 	switch {
 	case len(all) == 1:
 		return

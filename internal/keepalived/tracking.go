@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
+	"github.com/quorate/quorate/internal/lists"
 )
 
 // A use is one line of a track_ block.
@@ -97,10 +98,10 @@ func (in *instance) follows(u use) bool {
 }
 
 func (t *translation) trackDevice(g *group, u use) {
-	i := slices.IndexFunc(g.TrackInterfaces, func(o fsm.Track) bool { return o.Interface == u.name })
-	if i < 0 {
+	before, had := lists.Find(g.TrackInterfaces, func(o fsm.Track) bool { return o.Interface == u.name })
+	if !had {
 		g.TrackInterfaces = append(g.TrackInterfaces, fsm.Track{Interface: u.name, Weight: u.weight})
-	} else if w := g.TrackInterfaces[i].Weight; w != u.weight {
+	} else if w := before.Weight; w != u.weight {
 		t.say(u.s, Decision, "weight %d, and %d for the same device and group elsewhere in the files; choose: %d, as it is written, or the other", u.weight, w, w)
 	}
 }

@@ -113,7 +113,7 @@ func (r *reader) file(name, shown string) {
 	wide, do := yamlfile.Wide(text)
 	switch {
 	case err != nil:
-		wide, do = err.Error(), seeWhole
+		wide, do = "cannot be read: "+err.Error(), seeWhole
 	case len(bytes.TrimSpace(text)) == 0 && len(r.within) == 0:
 		wide, do = "the file is empty", seeWhole
 	case wide == "" && bytes.IndexByte(text, 0) >= 0:
@@ -138,16 +138,16 @@ func (r *reader) file(name, shown string) {
 			r.line(text, at, nil, 0)
 			continue
 		}
-		def := definition{lines: []string{strings.TrimSpace(m[2])}}
+		def := definition{strings.TrimSpace(m[2])}
 		for i+1 < len(lines) {
-			last := &def.lines[len(def.lines)-1]
+			last := &def[len(def)-1]
 			more, ok := strings.CutSuffix(strings.TrimRight(*last, " \t"), `\`)
 			if !ok {
 				break
 			}
 			*last = more
 			i++
-			def.lines = append(def.lines, r.clean(lines[i], Pos{shown, i + 1}))
+			def = append(def, r.clean(lines[i], Pos{shown, i + 1}))
 		}
 		if _, keep := r.condition(text, at); keep {
 			r.defs[m[1]] = def
@@ -159,21 +159,17 @@ const seeWhole = "see that it is the keepalived.conf, and whole"
 
 func (r *reader) load(name string) ([]byte, error) {
 	f, err := r.fsys.Open(name)
-	if err != nil {
-		if pe := (*fs.PathError)(nil); errors.As(err, &pe) {
-			err = pe.Err
-		}
-		return nil, fmt.Errorf("cannot be read: %w", err)
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, pe.Err // the message has the path already
+	} else if err != nil {
+		return nil, err
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err == nil && len(b) > maxFile {
-		err = fmt.Errorf("longer than %d bytes", maxFile)
+		return nil, fmt.Errorf("longer than %d bytes", maxFile)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("cannot be read: %w", err)
-	}
-	return b, nil
+	return b, err
 }
 
 // clean removes a line's end and comment. It returns an empty text if the line cannot be used.

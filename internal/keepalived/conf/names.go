@@ -8,10 +8,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/quorate/quorate/internal/lists"
 )
 
 // A definition has the text that $NAME stands for. It may have several lines.
-type definition struct{ lines []string }
+type definition []string
 
 // maxNested is how deep definitions may use other definitions.
 const maxNested = 32
@@ -54,8 +56,8 @@ func (r *reader) line(text string, at Pos, vars map[string]string, depth int) {
 	}
 	if m := alone.FindStringSubmatch(text); m != nil {
 		name := m[1] + m[2]
-		if _, shadowed := vars[name]; !shadowed && len(r.defs[name].lines) > 1 {
-			for _, l := range r.defs[name].lines {
+		if _, shadowed := vars[name]; !shadowed && len(r.defs[name]) > 1 {
+			for _, l := range r.defs[name] {
 				r.line(l, at, vars, depth+1)
 			}
 			return
@@ -114,7 +116,7 @@ func (r *reader) value(name string, at Pos, vars map[string]string, depth int) (
 		if r.full {
 			return "", true
 		}
-		v, _ := r.replace(strings.Join(d.lines, " "), at, vars, depth+1)
+		v, _ := r.replace(strings.Join(d, " "), at, vars, depth+1)
 		return v, true
 	}
 	word, _, _ := strings.Cut(name, " ")
@@ -223,9 +225,4 @@ func members(s string) []string {
 var item = regexp.MustCompile(`(?:\{[^}]*\}|[^,])*`)
 
 // split splits a text at such commas.
-func split(s string) (out []string) {
-	for _, part := range item.FindAllString(s, -1) {
-		out = append(out, strings.TrimSpace(part))
-	}
-	return out
-}
+func split(s string) []string { return lists.Map(item.FindAllString(s, -1), strings.TrimSpace) }

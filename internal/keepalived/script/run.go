@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/quorate/quorate/internal/lists"
 )
 
 var (
@@ -69,11 +71,7 @@ func InTurn(argvs [][]string) []string {
 	case 1:
 		return argvs[0]
 	}
-	var all []string
-	for _, a := range argvs {
-		all = append(all, Quote(a))
-	}
-	return []string{"/bin/sh", "-c", strings.Join(all, "; ")}
+	return []string{"/bin/sh", "-c", strings.Join(lists.Map(argvs, Quote), "; ")}
 }
 
 // shellWord matches a word that a shell does not change, so that it needs no quotes.

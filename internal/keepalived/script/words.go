@@ -5,6 +5,7 @@ package script
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -39,7 +40,7 @@ func (c Command) Whole() Command {
 		}
 		c.Text += " " + w
 	}
-	return Command{Text: c.Text, Argv: append(c.Argv[:len(c.Argv):len(c.Argv)], c.After...)}
+	return Command{Text: c.Text, Argv: slices.Concat(c.Argv, c.After)}
 }
 
 // straight replaces the quotes that word processors and web pages write. keepalived takes them for
