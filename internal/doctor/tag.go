@@ -31,10 +31,10 @@ const (
 	lastKind   = Pong
 )
 
-var kindNames = [...]string{"", "broadcast", "full", "forged", "multicast4", "multicast6", "protocol4", "protocol6", "small", "large", "ping", "pong"}
-
 // String returns the kind's word in facts.
-func (k Kind) String() string { return enum.Name(k, "kind", kindNames[1:]...) }
+func (k Kind) String() string {
+	return enum.Name(k, "kind", "broadcast", "full", "forged", "multicast4", "multicast6", "protocol4", "protocol6", "small", "large", "ping", "pong")
+}
 
 // A Tag is in every test packet, with its fields in this order.
 type Tag struct {

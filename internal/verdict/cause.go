@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/lists"
 )
 
 // strangers describes the differences for which two nodes refuse each other, by the state of their link. %[1]s is the node that
@@ -31,7 +32,7 @@ func strange(s core.Status) (f Finding, who []string) {
 	state, well := core.LinkState(""), 0
 	var names, clusters []string
 	for _, l := range s.Links {
-		m, member := memberAt(s, l.Address)
+		m, member := lists.Find(s.Members, func(m core.MemberStatus) bool { return m.Address == l.Address })
 		_, refused := strangers[l.State]
 		switch {
 		case s.ClusterID != "" && !member:
@@ -66,14 +67,6 @@ func strange(s core.Status) (f Finding, who []string) {
 		f.Grade = Outage
 	}
 	return f, who
-}
-
-func memberAt(s core.Status, address string) (core.MemberStatus, bool) {
-	i := slices.IndexFunc(s.Members, func(m core.MemberStatus) bool { return m.Address == address })
-	if i < 0 {
-		return core.MemberStatus{}, false
-	}
-	return s.Members[i], true
 }
 
 func nameOf(m core.MemberStatus, address string) string {

@@ -21,28 +21,28 @@ func allGroupFindings(s core.Status) (out []Finding) {
 		what  string
 	}
 	alike := map[kind][]string{}
-	var groups []string
 	var found []Finding
 	for _, v := range s.VIPs {
 		for _, f := range groupFindings(s, v) {
 			k := kind{f.ID, f.Grade, f.What}
 			alike[k] = append(alike[k], v.Name)
-			groups, found = append(groups, v.Name), append(found, f)
+			f.groups = []string{v.Name}
+			found = append(found, f)
 		}
 	}
-	for i, f := range found {
-		k := kind{f.ID, f.Grade, f.What}
+	for _, f := range found {
+		k, group := kind{f.ID, f.Grade, f.What}, f.groups[0]
 		switch n := len(alike[k]); {
 		case n == 0: // it is part of an earlier one
 			continue
 		case n > mostAlike, n > 1 && f.ID == "standby": // which follows from the nodes that are missing
 			f.groups, alike[k] = alike[k], nil
-			f.What = fmt.Sprintf("%d of %d groups, such as %s: %s", n, len(s.VIPs), groups[i], f.What)
+			f.What = fmt.Sprintf("%d of %d groups, such as %s: %s", n, len(s.VIPs), group, f.What)
 			if k.what == noOwnerYet {
 				f.Do = comesInTurn
 			}
 		default:
-			f.Group, f.groups, f.What = groups[i], groups[i:i+1], groups[i]+": "+f.What
+			f.Group, f.What = group, group+": "+f.What
 		}
 		out = append(out, f)
 	}

@@ -1,11 +1,13 @@
 package verdict
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/words"
 )
 
@@ -22,8 +24,8 @@ type judge struct {
 // Examine makes a report of what the nodes answered: would a failover work? It has all that the status says, and what was measured.
 func Examine(in doctor.Survey) doctor.Report {
 	j := &judge{in: in, byID: map[string]*doctor.Facts{}, looked: map[string]int{}}
-	for i := range in.Answers {
-		if f := in.Answers[i].Facts; f != nil {
+	for _, a := range in.Answers {
+		if f := a.Facts; f != nil {
 			j.byID[f.Instance] = f
 			j.facts = append(j.facts, f)
 		}
@@ -36,7 +38,7 @@ func Examine(in doctor.Survey) doctor.Report {
 		j.find(Broken, "daemon", place{node: in.Node}, "%s", in.NoDaemon)
 	}
 	for _, f := range j.facts {
-		j.host(f)
+		hostJudge{judge: j, Facts: f}.host()
 	}
 	j.pairs()
 	j.lan()
@@ -46,13 +48,10 @@ func Examine(in doctor.Survey) doctor.Report {
 	}
 	j.leases()
 	j.summaries()
-	r := doctor.Report{Cluster: in.Cluster, Node: in.Node, Daemon: in.Daemon, TookMS: in.TookMS, Nodes: []doctor.Asked{}, Findings: []doctor.Finding{}}
-	for _, f := range j.findings {
-		r.Findings = append(r.Findings, reported(f))
-	}
-	for _, a := range in.Answers {
-		r.Nodes = append(r.Nodes, doctor.Asked{Name: a.Name, Answered: a.Facts != nil, Problem: a.Problem})
-	}
+	r := doctor.Report{Cluster: in.Cluster, Node: in.Node, Daemon: in.Daemon, TookMS: in.TookMS, Findings: lists.Map(j.findings, reported)}
+	r.Nodes = lists.Map(in.Answers, func(a doctor.Answer) doctor.Asked {
+		return doctor.Asked{Name: a.Name, Answered: a.Facts != nil, Problem: a.Problem}
+	})
 	r.Count()
 	return r
 }
@@ -63,9 +62,7 @@ func reported(f Finding) doctor.Finding {
 	out := doctor.Finding{ID: f.ID, Severity: grades[f.Grade].next, Node: f.at.node, To: f.at.to, Device: f.at.device, What: f.What, Mend: f.Do}
 	if f.Grade > Fine {
 		of := catalogue[f.ID]
-		if out.Why = of.why; f.Do == "" {
-			out.Mend = of.mend
-		}
+		out.Why, out.Mend = of.why, cmp.Or(f.Do, of.mend)
 	}
 	return out
 }
@@ -77,15 +74,7 @@ func (j *judge) find(g Grade, id string, at place, format string, args ...any) {
 	j.findings = append(j.findings, f)
 }
 
-// here adds a finding about one node, on about a device of it, between about the way from one to another, and overall about the cluster.
-func (j *judge) here(f *doctor.Facts, g Grade, id, format string, args ...any) {
-	j.find(g, id, place{node: f.Name}, format, args...)
-}
-
-func (j *judge) on(f *doctor.Facts, device string, g Grade, id, format string, args ...any) {
-	j.find(g, id, place{node: f.Name, device: device}, format, args...)
-}
-
+// between adds a finding about the way from one node to another, and overall one about the cluster.
 func (j *judge) between(from, to *doctor.Facts, g Grade, id, format string, args ...any) {
 	j.find(g, id, place{node: from.Name, to: to.Name}, format, args...)
 }
@@ -187,8 +176,8 @@ func (j *judge) silent(st core.Status) {
 			continue
 		}
 		grade := Warning
-		i := slices.IndexFunc(st.Members, func(m core.MemberStatus) bool { return m.Instance == a.Instance })
-		if i >= 0 && st.Members[i].Voter && (st.Members[i].Alive || MayFail(st.Members) < 1) {
+		m, _ := lists.Find(st.Members, func(m core.MemberStatus) bool { return m.Instance == a.Instance })
+		if m.Voter && (m.Alive || MayFail(st.Members) < 1) {
 			grade = Broken
 		}
 		j.find(grade, "node-silent", place{node: a.Name}, "%s does not answer %s: %s", a.Name, j.in.Node, a.Problem)
@@ -199,7 +188,7 @@ func (j *judge) silent(st core.Status) {
 func (j *judge) leases() {
 	for _, f := range j.facts {
 		if first := j.facts[0]; f.LeaseMS != first.LeaseMS {
-			j.here(f, Note, "lease-differs", "%s has a lease of %s, and %s one of %s", f.Name, words.Tenths(f.LeaseMS), first.Name, words.Tenths(first.LeaseMS))
+			j.find(Note, "lease-differs", place{node: f.Name}, "%s has a lease of %s, and %s one of %s", f.Name, words.Tenths(f.LeaseMS), first.Name, words.Tenths(first.LeaseMS))
 		}
 	}
 }

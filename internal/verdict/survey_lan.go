@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/words"
 	"github.com/quorate/quorate/vrrpcompat"
 )
@@ -30,14 +31,15 @@ func (j *judge) lan() {
 				j.look("duplicate-address")
 			}
 		}
+		host := hostJudge{judge: j, Facts: f}
 		for _, c := range f.Claims {
 			if key := (foreign{c.Address, c.MAC}); !own[c.MAC] && !virtualMAC(c.MAC) && !said[key] && !j.isOutside(c) {
 				said[key] = true
-				j.claimed(f, c)
+				host.on(c.Device).claimed(c)
 			}
 		}
 		for _, r := range f.Rivals {
-			j.rival(f, r)
+			host.on(r.Device).rival(r)
 		}
 		if j.in.Daemon && f.Role != fsm.Witness.String() && len(f.Devices) > 0 {
 			j.look("vrid-collision")
@@ -47,13 +49,13 @@ func (j *judge) lan() {
 
 // claimed reports that another host answers for an address. If a node did not answer the doctor, its hardware addresses are not
 // known, and so it may be that node.
-func (j *judge) claimed(f *doctor.Facts, c doctor.Claim) {
-	if i := slices.IndexFunc(j.in.Answers, func(a doctor.Answer) bool { return a.Facts == nil }); i >= 0 {
-		j.on(f, c.Device, Warning, "duplicate-address", "%s answers for %s: %s, which did not answer the doctor, or a host that is none of the cluster",
-			c.MAC, c.Address, j.in.Answers[i].Name)
+func (j hostJudge) claimed(c doctor.Claim) {
+	if a, silent := lists.Find(j.in.Answers, func(a doctor.Answer) bool { return a.Facts == nil }); silent {
+		j.here(Warning, "duplicate-address", "%s answers for %s: %s, which did not answer the doctor, or a host that is none of the cluster",
+			c.MAC, c.Address, a.Name)
 		return
 	}
-	j.on(f, c.Device, Broken, "duplicate-address", "%s, which is no device of this cluster, answers for %s", c.MAC, c.Address)
+	j.here(Broken, "duplicate-address", "%s, which is no device of this cluster, answers for %s", c.MAC, c.Address)
 }
 
 // virtualMAC reports whether a hardware address belongs to a virtual router (RFC 9568, section 7.3). With vmac the group itself
@@ -87,19 +89,19 @@ func (j *judge) isOutside(c doctor.Claim) bool {
 	})
 }
 
-func (j *judge) rival(f *doctor.Facts, r doctor.Rival) {
+func (j hostJudge) rival(r doctor.Rival) {
 	switch {
 	case r.Dialect == vrrpcompat.SpeaksCARP.String():
 		severity := Note
 		if r.VMAC {
 			severity = Broken
 		}
-		j.on(f, r.Device, severity, "vrid-collision", "%s speaks CARP with the id %d of %s, and so uses its virtual MAC address", r.From, r.VRID, r.Group)
+		j.here(severity, "vrid-collision", "%s speaks CARP with the id %d of %s, and so uses its virtual MAC address", r.From, r.VRID, r.Group)
 	case len(r.Addresses) > 0 && !slices.ContainsFunc(r.Addresses, func(a string) bool { return slices.Contains(r.Ours, a) }):
-		j.on(f, r.Device, Broken, "vrid-collision", "%s speaks VRRP with the id %d of %s for other addresses: %s", r.From, r.VRID, r.Group, words.List(r.Addresses))
+		j.here(Broken, "vrid-collision", "%s speaks VRRP with the id %d of %s for other addresses: %s", r.From, r.VRID, r.Group, words.List(r.Addresses))
 	case len(r.Differs) > 0:
-		j.on(f, r.Device, Broken, "vrrp-differs", "%s, of the same virtual router %d as %s: %s", r.From, r.VRID, r.Group, strings.Join(r.Differs, "; "))
+		j.here(Broken, "vrrp-differs", "%s, of the same virtual router %d as %s: %s", r.From, r.VRID, r.Group, strings.Join(r.Differs, "; "))
 	case r.Speaking && j.outside(r.Group) == nil:
-		j.on(f, r.Device, Note, "vrrp-differs", "%s of the same virtual router %d as %s is Active", r.From, r.VRID, r.Group)
+		j.here(Note, "vrrp-differs", "%s of the same virtual router %d as %s is Active", r.From, r.VRID, r.Group)
 	}
 }

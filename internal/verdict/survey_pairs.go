@@ -2,9 +2,11 @@ package verdict
 
 import (
 	"math"
+	"net/netip"
 	"slices"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/words"
 )
 
@@ -61,11 +63,7 @@ func heard(f *doctor.Facts, from string, index int, device string, kind doctor.K
 }
 
 func pathFrom(f *doctor.Facts, to string) (doctor.PathTo, bool) {
-	i := slices.IndexFunc(f.Paths, func(p doctor.PathTo) bool { return p.To == to })
-	if i < 0 {
-		return doctor.PathTo{}, false
-	}
-	return f.Paths[i], true
+	return lists.Find(f.Paths, func(p doctor.PathTo) bool { return p.To == to })
 }
 
 // ports judges the nodes' own port, which leases and Raft use.
@@ -120,11 +118,12 @@ func (j *judge) trips(from, to *doctor.Facts, p doctor.PathTo) {
 	}
 	if p.RateErrPPM > 0 {
 		j.look("clock-rate")
-		switch off := math.Abs(p.RatePPM) - p.RateErrPPM; {
-		case off > brokenRatePPM:
-			j.between(from, to, Broken, "clock-rate", "the clock of %s runs %.0f ppm differently, ±%.0f, from that of %s", to.Name, p.RatePPM, p.RateErrPPM, from.Name)
-		case off > noteRatePPM:
-			j.between(from, to, Warning, "clock-rate", "the clock of %s runs %.0f ppm differently, ±%.0f, from that of %s", to.Name, p.RatePPM, p.RateErrPPM, from.Name)
+		if off := math.Abs(p.RatePPM) - p.RateErrPPM; off > noteRatePPM {
+			grade := Warning
+			if off > brokenRatePPM {
+				grade = Broken
+			}
+			j.between(from, to, grade, "clock-rate", "the clock of %s runs %.0f ppm differently, ±%.0f, from that of %s", to.Name, p.RatePPM, p.RateErrPPM, from.Name)
 		}
 	}
 	j.look("clock-wall")
@@ -162,20 +161,18 @@ func (j *judge) segment(from, to *doctor.Facts, out, in doctor.Device) {
 	if out.MTU <= in.MTU {
 		ask("mtu", "frames of %s with %d bytes do not arrive at %s, and short ones do", came(doctor.Full), from.Name, out.MTU, to.Name)
 	}
-	for _, family := range []struct {
-		wanted          bool
-		multicast, vrrp doctor.Kind
-		group           string
-	}{{out.Adverts4 && in.Adverts4, doctor.Multicast4, doctor.Protocol4, doctor.Group4.String()}, {out.Adverts6 && in.Adverts6, doctor.Multicast6, doctor.Protocol6, doctor.Group6.String()}} {
-		if !family.wanted {
-			continue
+	adverts := func(multicast, vrrp doctor.Kind, group netip.Addr) {
+		arrives := came(vrrp) || came(multicast)
+		ask("multicast", "multicast to %s from %s does not arrive at %s", arrives, group, from.Name, to.Name)
+		if arrives {
+			ask("protocol-112", "protocol 112 to %s from %s does not arrive at %s, and UDP does", came(vrrp), group, from.Name, to.Name)
 		}
-		if came(family.vrrp) || came(family.multicast) {
-			j.look("multicast")
-			ask("protocol-112", "protocol 112 to %s from %s does not arrive at %s, and UDP does", came(family.vrrp), family.group, from.Name, to.Name)
-			continue
-		}
-		ask("multicast", "multicast to %s from %s does not arrive at %s", false, family.group, from.Name, to.Name)
+	}
+	if out.Adverts4 && in.Adverts4 {
+		adverts(doctor.Multicast4, doctor.Protocol4, doctor.Group4)
+	}
+	if out.Adverts6 && in.Adverts6 {
+		adverts(doctor.Multicast6, doctor.Protocol6, doctor.Group6)
 	}
 	if out.VMAC {
 		ask("forged-mac", "frames of %s from a hardware address that is not its own do not arrive at %s", came(doctor.Forged), from.Name, to.Name)

@@ -188,9 +188,9 @@ func Versions(st core.Status) string {
 		return "version " + all[0]
 	}
 	for i, v := range all {
-		all[i] = v + " (" + strings.Join(nodes[v], ", ") + ")"
+		all[i] = v + " (" + words.All(nodes[v]) + ")"
 	}
-	return "versions " + strings.Join(all, ", ")
+	return "versions " + words.All(all)
 }
 
 // Outranked reports whether a router outside the cluster keeps the group from being held.
@@ -272,12 +272,8 @@ func unserved(s core.Status, v *core.VIPStatus, why string) (out findings) {
 	case v.State == core.GroupUnowned:
 		out.add("group", Outage, why, "no node owns it")
 	case !v.Served() && v.Owner == s.Node:
-		text := "this node owns it and does not answer for it"
-		if v.Problem != "" {
-			text += ": " + v.Problem
-		}
+		out.add("group", Outage, why, "this node owns it and does not answer for it%s", words.With(": ", v.Problem))
 		v.Problem = ""
-		out.add("group", Outage, why, "%s", text)
 	case !v.Served():
 		out.add("group", Outage, fmt.Sprintf("quorate status on %s says more; %s", v.Owner, why),
 			"its owner %s does not answer for it", v.Owner)
@@ -301,7 +297,7 @@ func alsoThere(s core.Status, v *core.VIPStatus) (out findings) {
 		if node != s.Node { // on this node, a problem names the device
 			out.add("by-hand", Warning, fmt.Sprintf("quorate status on %s says which, and how to remove it there and from that host's own network settings", node),
 				"an address of it (%s) stands on the host of %s too, put there by somebody else: only the fence keeps that host from answering",
-				strings.Join(v.Addresses[:min(len(v.Addresses), 3)], ", "), node)
+				words.All(v.Addresses[:min(len(v.Addresses), 3)]), node)
 		}
 	}
 	if contested(*v) {
@@ -350,12 +346,7 @@ func Summarize(s core.Status, all []Finding) Summary {
 }
 
 // Fence names the kind of a fence, and how it is attached to devices if that is known.
-func Fence(kind, attached string) string {
-	if attached == "" {
-		return kind
-	}
-	return kind + " (" + attached + ")"
-}
+func Fence(kind, attached string) string { return kind + words.Aside(attached) }
 
 // facts lists what the promise of a single owner depends on at present.
 func facts(s core.Status) string {
@@ -371,18 +362,15 @@ func facts(s core.Status) string {
 	}
 	out += fmt.Sprintf("; fence %s; lease %s", Fence(s.Fence, s.FenceAttached), words.Glance(s.LeaseMS))
 	if len(s.SpeaksFor) > 0 {
-		out += "; this host may speak for " + strings.Join(s.SpeaksFor, ", ") + " without owning it"
+		out += "; this host may speak for " + words.All(s.SpeaksFor) + " without owning it"
 	}
 	if len(s.Serves) > 0 {
-		out += fmt.Sprintf("; this host serves %s from its loopback device without owning it (speaks_for: [%[1]s] would say so)", strings.Join(s.Serves, ", "))
+		out += fmt.Sprintf("; this host serves %s from its loopback device without owning it (speaks_for: [%[1]s] would say so)", words.All(s.Serves))
 	}
 	if left, some := leastLease(s); some {
 		out += fmt.Sprintf(", %s left at least", words.Glance(left))
 	}
-	if s.Leader != "" {
-		out += "; leader " + s.Leader
-	}
-	return out
+	return out + words.With("; leader ", s.Leader)
 }
 
 // leastLease returns the shortest remaining time of the leases held by this node, in milliseconds.

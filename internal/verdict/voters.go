@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/words"
 )
 
@@ -78,16 +79,17 @@ func Wait(s core.Status) string {
 // still reaches a majority after k have failed, if n-k are a majority. Any k nodes may fail, so k+1 such nodes are needed. One that lacks
 // something that was decided is none of them, because nobody elects it. Nor is a witness: it holds no address, and one of many clusters never leads.
 func MayFail(members []core.MemberStatus) int {
-	var voters, heard []core.MemberStatus
+	voters := 0
+	var heard []core.MemberStatus
 	for _, m := range members {
 		if m.Voter {
-			voters = append(voters, m)
+			voters++
 		}
 		if works(m) {
 			heard = append(heard, m)
 		}
 	}
-	spare := make([]int, 0, len(heard)) // for each node, how many more voters it reaches than it needs
+	var spare []int // for each node, how many more voters it reaches than it needs
 	for _, m := range heard {
 		if m.Behind || m.Role == fsm.Witness.String() {
 			continue
@@ -98,11 +100,11 @@ func MayFail(members []core.MemberStatus) int {
 				reached++
 			}
 		}
-		spare = append(spare, reached-(len(voters)/2+1))
+		spare = append(spare, reached-(voters/2+1))
 	}
 	slices.SortFunc(spare, func(a, b int) int { return b - a })
-	for k := len(spare) - 1; k >= 0; k-- {
-		if spare[k] >= k {
+	for k, more := range slices.Backward(spare) {
+		if more >= k {
 			return k
 		}
 	}
@@ -121,10 +123,10 @@ func voterFindings(s core.Status) (out findings) {
 		}
 		out = append(out, f)
 	}
-	i := slices.IndexFunc(s.Members, func(m core.MemberStatus) bool { return !m.Voter && m.Alive })
+	waiting, waits := lists.Find(s.Members, func(m core.MemberStatus) bool { return !m.Voter && m.Alive })
 	switch {
-	case i >= 0 && MayFail(s.Members) == 0 && heard == all:
-		out.add("voters", Broken, "wait some ten seconds", "node %s has no vote yet, and until then the cluster can lose none", s.Members[i].Name)
+	case waits && MayFail(s.Members) == 0 && heard == all:
+		out.add("voters", Broken, "wait some ten seconds", "node %s has no vote yet, and until then the cluster can lose none", waiting.Name)
 	case all == 1 && len(s.Members) == 1:
 		out.add("voters", Note, "", "the cluster has one node, and nobody takes over when that fails")
 	case all > 2 && all%2 == 0:

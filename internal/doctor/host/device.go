@@ -22,11 +22,16 @@ import (
 
 // A deviceSurvey is the part of a survey on one device.
 type deviceSurvey struct {
-	survey Survey
+	Survey
 	device doctor.Device
 	mac    net.HardwareAddr
 	out    *results
 	begun  time.Time
+}
+
+// unlooked notes why a check could not be made on this device.
+func (s *deviceSurvey) unlooked(id, format string, args ...any) {
+	s.out.unlooked(id, s.device.Name, fmt.Sprintf(format, args...))
 }
 
 // run listens until ctx ends, and sends its test packets in the meantime.
@@ -38,7 +43,7 @@ func (s *deviceSurvey) run(ctx context.Context) {
 		}
 	}()
 	if err != nil {
-		s.out.unlooked("lan", s.device.Name, err.Error())
+		s.unlooked("lan", "%v", err)
 		return
 	}
 	planted := s.plant()
@@ -98,13 +103,13 @@ func (s *deviceSurvey) read(ctx context.Context, conn kernel.Frames) {
 		return nil
 	})
 	if err != nil {
-		s.out.unlooked("lan", s.device.Name, "listening ended: "+err.Error())
+		s.unlooked("lan", "listening ended: %v", err)
 	}
 }
 
 func (s *deviceSurvey) take(frame []byte) {
 	if t, ok := doctor.ParseFrame(frame); ok {
-		if t.Nonce == s.survey.Request.Nonce && t.From != s.survey.Self {
+		if t.Nonce == s.Request.Nonce && t.From != s.Self {
 			s.out.hear(s.device.Name, t)
 		}
 		return
@@ -116,7 +121,7 @@ func (s *deviceSurvey) take(frame []byte) {
 }
 
 func (s *deviceSurvey) tag(k doctor.Kind) doctor.Tag {
-	return doctor.Tag{Kind: k, Nonce: s.survey.Request.Nonce, From: s.survey.Self, Index: uint32(s.device.Index)}
+	return doctor.Tag{Kind: k, Nonce: s.Request.Nonce, From: s.Self, Index: uint32(s.device.Index)}
 }
 
 const questionRounds = 2 // in so many rounds the node asks who has each address
@@ -131,7 +136,7 @@ func (s *deviceSurvey) send(ctx context.Context, conn kernel.Frames) {
 		}
 	}()
 	for i := range Rounds {
-		if !wake.After(ctx, time.Until(s.begun.Add(Round(s.survey.Request.Measure, i)))) {
+		if !wake.After(ctx, time.Until(s.begun.Add(Round(s.Request.Measure, i)))) {
 			return
 		}
 		for _, f := range frames {
@@ -140,7 +145,7 @@ func (s *deviceSurvey) send(ctx context.Context, conn kernel.Frames) {
 		for _, m := range messages {
 			_ = m.conn.SetDeadline(time.Now().Add(time.Second)) // so that a full queue holds nothing up for long
 			if _, err := m.conn.WriteTo(s.tag(m.kind).Message(), m.to); err != nil {
-				s.out.unlooked(m.check, s.device.Name, "cannot be sent: "+err.Error())
+				s.unlooked(m.check, "cannot be sent: %v", err)
 			}
 		}
 		if i < questionRounds {
@@ -154,7 +159,7 @@ func (s *deviceSurvey) sendFrame(conn kernel.Frames, frame []byte) {
 	err := conn.Send([][]byte{frame})
 	// ENOBUFS means that a queue is full, or that this host's own fence has dropped the frame.
 	if err != nil && !errors.Is(err, unix.ENOBUFS) && !errors.Is(err, os.ErrDeadlineExceeded) {
-		s.out.unlooked("lan", s.device.Name, "a frame cannot be sent: "+err.Error())
+		s.unlooked("lan", "a frame cannot be sent: %v", err)
 	}
 }
 
@@ -162,16 +167,16 @@ func (s *deviceSurvey) sendFrame(conn kernel.Frames, frame []byte) {
 func (s *deviceSurvey) frames() (out [][]byte) {
 	out = append(out, s.tag(doctor.Broadcast).Frame(s.mac, 60), s.tag(doctor.Full).Frame(s.mac, 14+s.device.MTU))
 	if s.device.VMAC {
-		out = append(out, s.tag(doctor.Forged).Frame(doctor.ForgedMAC(s.survey.Self), 60))
+		out = append(out, s.tag(doctor.Forged).Frame(doctor.ForgedMAC(s.Self), 60))
 	}
-	number := s.survey.number()
+	number := s.number()
 	if number < 0 {
 		return out
 	}
-	four, six := doctor.TestAddresses(s.survey.Request.Nonce, number)
+	four, six := doctor.TestAddresses(s.Request.Nonce, number)
 	add := func(f []byte, err error) {
 		if err != nil {
-			s.out.unlooked("garp", s.device.Name, err.Error())
+			s.unlooked("garp", "%v", err)
 			return
 		}
 		out = append(out, f)
@@ -202,7 +207,7 @@ const (
 func (s *deviceSurvey) ask(ctx context.Context, conn kernel.Frames) {
 	for i, text := range s.device.Serves {
 		if i == maxQuestions {
-			s.out.unlooked("duplicate-address", s.device.Name, fmt.Sprintf("only the first %d addresses were asked about", maxQuestions))
+			s.unlooked("duplicate-address", "only the first %d addresses were asked about", maxQuestions)
 			return
 		}
 		addr, err := netip.ParseAddr(text)
@@ -215,7 +220,7 @@ func (s *deviceSurvey) ask(ctx context.Context, conn kernel.Frames) {
 		}
 		frame, err := question(addr, s.mac)
 		if err != nil {
-			s.out.unlooked("duplicate-address", s.device.Name, err.Error())
+			s.unlooked("duplicate-address", "%v", err)
 			continue
 		}
 		s.sendFrame(conn, frame)

@@ -2,7 +2,6 @@ package host
 
 import (
 	"errors"
-	"fmt"
 	"net"
 
 	"golang.org/x/net/ipv4"
@@ -48,7 +47,7 @@ func (s *deviceSurvey) messages() (out []message) {
 	}
 	for _, m := range all {
 		if err := m.open(&net.Interface{Index: s.device.Index}); err != nil {
-			s.out.unlooked(m.check, s.device.Name, fmt.Sprintf("open a socket for %s: %v", m.kind, err))
+			s.unlooked(m.check, "open a socket for %s: %v", m.kind, err)
 			continue
 		}
 		out = append(out, m)

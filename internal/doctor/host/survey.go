@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -51,11 +52,16 @@ func (s Survey) Run(ctx context.Context) Results {
 			r.unlooked("lan", d.Name, "it has no Ethernet, or is down")
 			continue
 		}
-		one := &deviceSurvey{survey: s, device: d, mac: mac, out: r, begun: time.Now()}
+		one := &deviceSurvey{Survey: s, device: d, mac: mac, out: r, begun: time.Now()}
 		work.Go(func() { one.run(ctx) })
 	}
 	work.Wait()
-	return r.all()
+	for h, n := range r.heard {
+		h.Count = n
+		r.Heard = append(r.Heard, h)
+	}
+	r.Claims = slices.Collect(maps.Keys(r.claims))
+	return r.Results
 }
 
 // number returns the place of this node in the request, or -1 if it is not in it.
@@ -69,10 +75,9 @@ const maxNoted = 4096
 // results collects what several goroutines find.
 type results struct {
 	mu      sync.Mutex
+	Results                      // Heard and Claims are filled at the end, from the maps
 	heard   map[doctor.Heard]int // without their counts
-	learnt  []doctor.Learnt
 	claims  map[doctor.Claim]bool
-	unknown []doctor.Unlooked
 }
 
 func (r *results) hear(device string, t doctor.Tag) {
@@ -95,25 +100,13 @@ func (r *results) claim(device string, addr netip.Addr, mac net.HardwareAddr) {
 func (r *results) learn(l doctor.Learnt) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.learnt = append(r.learnt, l)
+	r.Learnt = append(r.Learnt, l)
 }
 
 func (r *results) unlooked(id, device, why string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if u := (doctor.Unlooked{ID: id, Device: device, Why: why}); !slices.Contains(r.unknown, u) {
-		r.unknown = append(r.unknown, u)
+	if u := (doctor.Unlooked{ID: id, Device: device, Why: why}); !slices.Contains(r.Unknown, u) {
+		r.Unknown = append(r.Unknown, u)
 	}
-}
-
-func (r *results) all() Results {
-	out := Results{Learnt: r.learnt, Unknown: r.unknown}
-	for h, n := range r.heard {
-		h.Count = n
-		out.Heard = append(out.Heard, h)
-	}
-	for c := range r.claims {
-		out.Claims = append(out.Claims, c)
-	}
-	return out
 }

@@ -77,17 +77,8 @@ func gathered(all []doctor.Finding) []doctor.Finding {
 
 // findingLine returns a finding in one line, without its reason and advice.
 func findingLine(f doctor.Finding) string {
-	where := f.Node
-	if f.To != "" {
-		where += " → " + f.To
-	}
-	if f.Device != "" {
-		where += " (" + f.Device + ")"
-	}
-	if where != "" {
-		where = "  " + where
-	}
-	return f.ID + where + ": " + f.What
+	where := f.Node + words.With(" → ", f.To) + words.Aside(f.Device)
+	return f.ID + words.With("  ", where) + ": " + f.What
 }
 
 func severityPaint(s doctor.Severity) term.Paint {

@@ -17,7 +17,7 @@ import (
 // Status is all of it: the headline, the groups, the nodes, and what is wrong besides.
 func Status(p *term.Page, st core.Status, all []verdict.Finding) {
 	if st.Shadow {
-		p.Say(term.Plain, "SHADOW: this node only looks on; what it says of owners is what would be, and REALLY is what is")
+		p.Line("SHADOW: this node only looks on; what it says of owners is what would be, and REALLY is what is")
 	}
 	Headline(p, st, all)
 	if len(st.VIPs) == 0 {
@@ -42,7 +42,7 @@ func Status(p *term.Page, st core.Status, all []verdict.Finding) {
 func Headline(p *term.Page, st core.Status, all []verdict.Finding) {
 	v := verdict.Summarize(st, all)
 	Graded(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.What, v.Do)
-	p.Say(term.Plain, "%s", v.Basis)
+	p.Line("%s", v.Basis)
 	p.WriteString("\n")
 }
 
@@ -83,7 +83,7 @@ func plainGroupRows(st core.Status) term.Table {
 	if st.Election == core.ElectionVRRP {
 		rows := term.Columns("GROUP", "STATE", "ADDRESSES", "VRRP")
 		for _, v := range st.VIPs {
-			rows.Add(v.Name, StateCell(st, v), strings.Join(v.Addresses, ", "), vrrpCell(st, v))
+			rows.Add(v.Name, StateCell(st, v), words.All(v.Addresses), vrrpCell(st, v))
 		}
 		return rows
 	}
@@ -91,10 +91,10 @@ func plainGroupRows(st core.Status) term.Table {
 	for _, v := range st.VIPs {
 		lease := term.Cell{Text: "-"}
 		if v.State == core.GroupActive {
-			lease = term.Cell{Text: words.Tenths(v.LeaseRemainingMS), Paint: LeasePaint(v.LeaseRemainingMS, st.LeaseMS)}
+			lease = LeasePaint(v.LeaseRemainingMS, st.LeaseMS).Cell(words.Tenths(v.LeaseRemainingMS))
 		}
 		rows.Add(v.Name, cmp.Or(v.Owner, "none"), StateCell(st, v), lease, term.Date(v.Since), cmp.Or(v.Reason, "-"),
-			strings.Join(v.Addresses, ", "), vrrpCell(st, v))
+			words.All(v.Addresses), vrrpCell(st, v))
 	}
 	return rows
 }
@@ -115,7 +115,7 @@ func StateCell(st core.Status, v core.VIPStatus) term.Cell {
 	c := term.Cell{Text: string(v.State)}
 	switch {
 	case v.WithoutProof:
-		c = term.Cell{Text: c.Text + ", WITHOUT PROOF", Paint: term.Bad}
+		c = term.Bad.Cell(c.Text + ", WITHOUT PROOF")
 	case v.State == core.GroupActive:
 		c.Paint = term.Good
 	case v.State == core.GroupFault || v.State == core.GroupUnowned:
@@ -124,7 +124,7 @@ func StateCell(st core.Status, v core.VIPStatus) term.Cell {
 	case verdict.Outranked(v):
 		c.Paint = term.Warn
 	case !v.Open && !v.Moving:
-		c = term.Cell{Text: c.Text + ", NOT SERVED", Paint: term.Bad}
+		c = term.Bad.Cell(c.Text + ", NOT SERVED")
 	}
 	if old := v.OldConnections; old != nil {
 		c.Text += ", " + words.Count(old.Count, "old connection")
@@ -185,5 +185,5 @@ func MemberNote(s core.Status, m core.MemberStatus) string {
 	if m.Behind {
 		notes = append(notes, "catching up")
 	}
-	return strings.Join(notes, ", ")
+	return words.All(notes)
 }
