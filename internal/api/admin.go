@@ -165,7 +165,7 @@ func (h *handler) drain(what string, yes bool) func(*http.Request, NodeRequest) 
 		if req.Force {
 			return nil, refusal(http.StatusBadRequest, "force is for /v1/remove only")
 		}
-		st, err := inTime(r.Context(), h.agent.Status)
+		st, err := h.status(r)
 		if err != nil {
 			return nil, err
 		}
@@ -183,7 +183,7 @@ func (h *handler) remove(r *http.Request, req NodeRequest) (any, error) {
 	if req.Node == "" {
 		return nil, refusal(http.StatusBadRequest, `the body must name the node: {"node": "n3"}`)
 	}
-	st, err := inTime(r.Context(), h.agent.Status)
+	st, err := h.status(r)
 	if err != nil {
 		return nil, err
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // Errors of a Client that a caller may want to act on.
@@ -168,6 +169,15 @@ func (c *Client) Snapshot(ctx context.Context) (Snapshot, error) {
 	return call[Snapshot](ctx, c, toSnapshot, nil)
 }
 
+// State asks for a snapshot, and returns the state that is in it.
+func (c *Client) State(ctx context.Context) (*fsm.State, error) {
+	s, err := c.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s.Open()
+}
+
 // Ask asks another program than the daemon that answers at a socket as the daemon does.
 func Ask[T any](ctx context.Context, socket, method, path string) (T, error) {
 	c := NewClient(socket, "")
@@ -218,7 +228,7 @@ func (c *Client) read(resp *http.Response, answer []byte, out any) (err error) {
 		} else if err = json.Unmarshal(answer, out); err != nil {
 			err = fmt.Errorf("read the answer of the daemon at %s: %w", c.path, err)
 		} else if lacking := lacks(answer, out); lacking != nil {
-			what = "; its answer does not have " + strings.Join(lacking, ", ")
+			what = "; its answer does not have " + words.All(lacking)
 		}
 	case json.Unmarshal(answer, &p) != nil || p.Error == "":
 		err = fmt.Errorf("whoever listens on %s answers %s and gives no reason: is it quorate?", c.path, resp.Status)
@@ -272,7 +282,7 @@ func (c *Client) explain(ctx context.Context, patience time.Duration, err error)
 		return fmt.Errorf("ask the daemon at %s: %w", c.path, err)
 	}
 	// The library has many errors for a connection that has ended.
-	if outer := (*url.Error)(nil); errors.As(err, &outer) {
+	if outer, ok := errors.AsType[*url.Error](err); ok {
 		err = outer.Err
 	}
 	return say(ErrNoAnswer, "the daemon at %s gives no answer (%v): it is stopping, or has died, or is not quorate; %s", c.path, err, see)

@@ -165,15 +165,20 @@ func inTime[T any](ctx context.Context, question func(context.Context) (T, error
 	return out, err
 }
 
+// status returns the node's status, for a request that depends on it.
+func (h *handler) status(r *http.Request) (core.Status, error) {
+	return inTime(r.Context(), h.agent.Status)
+}
+
 func (h *handler) health(r *http.Request) (any, error) {
-	_, err := inTime(r.Context(), h.agent.Status)
+	_, err := h.status(r)
 	return struct {
 		Healthy bool `json:"healthy"`
 	}{true}, err
 }
 
 func (h *handler) ready(r *http.Request) (any, error) {
-	st, err := inTime(r.Context(), h.agent.Status)
+	st, err := h.status(r)
 	if err != nil {
 		return nil, err
 	}
@@ -191,7 +196,7 @@ func (h *handler) move(r *http.Request, req MoveRequest) (any, error) {
 		return nil, refusal(http.StatusBadRequest, `the body must name both: {"group": "web", "node": "n1"}`)
 	}
 	ctx := r.Context()
-	st, err := inTime(ctx, h.agent.Status)
+	st, err := h.status(r)
 	if err != nil {
 		return nil, err
 	}
@@ -201,7 +206,7 @@ func (h *handler) move(r *http.Request, req MoveRequest) (any, error) {
 	}
 	after := before
 	for range wake.Every(ctx, applyPoll) { // a leader on another node may have committed it a moment before it is applied here
-		if st, err := inTime(ctx, h.agent.Status); err == nil {
+		if st, err := h.status(r); err == nil {
 			after = GroupOf(st, req.Group)
 		}
 		if after.Epoch > before.Epoch && after.Owner == req.Node {
@@ -224,7 +229,7 @@ func (h *handler) move(r *http.Request, req MoveRequest) (any, error) {
 }
 
 func (h *handler) release(r *http.Request, _ struct{}) (any, error) {
-	st, err := inTime(r.Context(), h.agent.Status)
+	st, err := h.status(r)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/secret"
 	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // mostTime is how long a report may take. Whoever needs one is in trouble, and does not want to wait.
@@ -91,7 +92,7 @@ func Gather(ctx context.Context, from Source) Report {
 	if g.configErr == nil {
 		g.clean = secret.Of(&g.hide, *g.config)
 	}
-	if wrong := (config.Errors)(nil); errors.As(g.configErr, &wrong) {
+	if wrong, ok := errors.AsType[config.Errors](g.configErr); ok {
 		for _, e := range wrong { // it shows a value, which may be a secret
 			g.hide.Name(e.Error())
 			g.hide.Name(e.On(term.Screen{}))
@@ -155,7 +156,7 @@ func (r *Report) missing() string {
 	}
 	out := "\nMissing, or not whole:\n\n"
 	for _, m := range r.Missing {
-		out += fmt.Sprintf("%s:\n  %s\n", strings.Join(m.Files, ", "), strings.ReplaceAll(m.Why, "\n", "\n  "))
+		out += fmt.Sprintf("%s:\n  %s\n", words.All(m.Files), strings.ReplaceAll(m.Why, "\n", "\n  "))
 	}
 	return out
 }

@@ -80,28 +80,19 @@ func (g *gathering) journal() (any, error) {
 
 // process returns what the kernel says about the process that listens on the socket. This works even if the process hangs.
 func (g *gathering) process() (any, error) {
-	pid, err := listener(g.Socket)
+	conn, err := net.DialTimeout("unix", g.Socket, time.Second)
+	if err != nil {
+		return nil, fmt.Errorf("find the daemon's process: %w", err)
+	}
+	who, err := api.Peer(conn.(*net.UnixConn))
+	conn.Close()
 	if err != nil {
 		return nil, err
 	}
 	var files []string
 	for _, name := range processFiles {
-		found, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/%s", pid, name)) // the pattern is right
+		found, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/%s", who.Pid, name)) // the pattern is right
 		files = append(files, found...)
 	}
 	return read(files)
-}
-
-// listener returns the id of the process that listens on the socket.
-func listener(socket string) (pid int, err error) {
-	conn, err := net.DialTimeout("unix", socket, time.Second)
-	if err != nil {
-		return 0, fmt.Errorf("find the daemon's process: %w", err)
-	}
-	defer conn.Close()
-	who, err := api.Peer(conn.(*net.UnixConn))
-	if err != nil {
-		return 0, err
-	}
-	return int(who.Pid), nil
 }

@@ -99,16 +99,11 @@ func (g *gathering) parts() []part {
 
 // state returns the cluster's replicated state, without secrets.
 func (g *gathering) state() (*fsm.State, error) {
-	s, err := g.Client.Snapshot(g.ctx)
+	st, err := g.Client.State(g.ctx)
 	if err != nil {
 		return nil, err
 	}
-	st, err := s.Open()
-	if err != nil {
-		return nil, err
-	}
-	clean := secret.Of(&g.hide, *st)
-	return &clean, nil
+	return new(secret.Of(&g.hide, *st)), nil
 }
 
 // survey asks all nodes about themselves. If the daemon does not answer, it examines only this host.

@@ -142,7 +142,7 @@ func reach(a, b fsm.Group) string {
 	case len(parts) == 0:
 		parts = append(parts, "the order of its addresses changes")
 	}
-	return strings.Join(parts, ", ")
+	return words.All(parts)
 }
 
-func prefixes(p []netip.Prefix) string { return strings.Join(words.Texts(p), ", ") }
+func prefixes(p []netip.Prefix) string { return words.All(words.Texts(p)) }

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/try"
 	"github.com/quorate/quorate/internal/verdict"
 	"github.com/quorate/quorate/internal/wake"
@@ -180,14 +181,11 @@ func nextOwner(e fsm.Explanation, owner, to string) (next, why string) {
 		case c.Fit:
 			return c.Name, ""
 		default:
-			not = append(not, c.Name+" "+strings.Join(c.Why, ", "))
+			not = append(not, c.Name+" "+words.All(c.Why))
 		}
 	}
 	why = cmp.Or(to, "there") + " is no other node that could take " + e.Group
-	if not != nil {
-		why += ": " + strings.Join(not, "; ")
-	}
-	return to, why
+	return to, why + words.With(": ", strings.Join(not, "; "))
 }
 
 // others names the other groups of a node that is to be killed that no node could take over.
@@ -245,11 +243,7 @@ func (t *trial) choose(ctx context.Context) (against []string) {
 		t.report.Probes = append(t.report.Probes, a.Name)
 	}
 	if useless {
-		text := "no node is left on the LAN to ask who answers: the owner cannot, nor can who takes over"
-		if not != nil {
-			text += " (" + strings.Join(not, "; ") + ")"
-		}
-		against = append(against, text)
+		against = append(against, "no node is left on the LAN to ask who answers: the owner cannot, nor can who takes over"+words.Aside(strings.Join(not, "; ")))
 	}
 	return against
 }
@@ -348,12 +342,7 @@ func (t *trial) conclude(ctx context.Context) {
 // owner returns the node that owned the group before the fault, if its daemon is heard.
 func (t *trial) owner(ctx context.Context) (m core.MemberStatus, heard bool) {
 	st, _ := t.Agent.Status(ctx) // empty if it fails
-	for _, m := range st.Members {
-		if m.Name == t.report.Owner && m.Alive {
-			return m, true
-		}
-	}
-	return m, false
+	return lists.Find(st.Members, func(m core.MemberStatus) bool { return m.Name == t.report.Owner && m.Alive })
 }
 
 // event returns the first change of the group's owner since the fault. It waits until that has all its phases, but not too long.

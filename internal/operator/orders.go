@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/installed"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/wake"
 	"github.com/quorate/quorate/internal/words"
 )
@@ -113,11 +114,10 @@ func (n Orders) replace(ctx context.Context, r replacement) (out api.Applied, er
 		r.seen = cmp.Or(r.seen, before.Revision)
 		return n.replace(ctx, r)
 	}
-	if err != nil {
-		return out, err
+	if err == nil {
+		n.awaitRevision(ctx, out.Revision)
 	}
-	n.awaitRevision(ctx, out.Revision)
-	return out, nil
+	return out, err
 }
 
 // awaitRevision returns when this node has applied a revision that is committed. So the next order here is not answered by an
@@ -245,11 +245,7 @@ func (n Orders) History(context.Context) ([]api.Revision, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := []api.Revision{}
-	for _, r := range st.Revisions {
-		out = append(out, shown(r))
-	}
-	return out, nil
+	return lists.Map(st.Revisions, shown), nil
 }
 
 func shown(r fsm.Revision) api.Revision {

@@ -252,8 +252,7 @@ func (n *Faults) result(ctx context.Context, q tryResult) (none tryReply, err er
 	if len(record.Answers) == maxAnswers {
 		return none, fmt.Errorf("more than %d answers came: something floods the LAN with them", maxAnswers)
 	}
-	seen := try.Judge(record)
-	return tryReply{Seen: &seen, Own: own}, w.err
+	return tryReply{Seen: new(try.Judge(record)), Own: own}, w.err
 }
 
 func (w *watch) asked(at time.Time) {
