@@ -55,11 +55,11 @@ func RemoveGuard(cfg *config.Config, unguard bool, warn func(error)) (removed []
 	defer unlock()
 	host.NewOthers(k, cfg.Cluster, slog.Default()) // keeps what the daemons of other clusters have on this host
 	k.LinkLocalOn(func() map[netip.Addr][]string { return host.LinkLocal(cfg.Document) }, nil)
-	ours := cfg.Document.Addrs()
+	ours, tag := cfg.Document.Addrs(), host.FenceTag(cfg.Cluster)
 	var f *fence.Fence
 	var fenceErr error
 	if cfg.Election != config.ElectVRRP { // with VRRP there is no lease to guard
-		f, fenceErr = fence.Open(fence.Options{Tag: host.FenceTag(cfg.Cluster)})
+		f, fenceErr = fence.Open(fence.Options{Tag: tag})
 	}
 	if errors.Is(fenceErr, fence.ErrUnavailable) && cfg.Fence == config.Lifetime {
 		fenceErr = nil // the fence was never used on this host
@@ -67,10 +67,10 @@ func RemoveGuard(cfg *config.Config, unguard bool, warn func(error)) (removed []
 	if f == nil {
 		// Even without the fence, the addresses must go, because nobody renews their lease.
 		found, err := k.RemoveLeftovers(ours)
-		return describe(found), errors.Join(err, host.RemoveDevices(k, host.FenceTag(cfg.Cluster)), arpfilter.New(host.FenceTag(cfg.Cluster)).Remove(), fenceErr)
+		return describe(found), errors.Join(err, host.RemoveDevices(k, tag), arpfilter.New(tag).Remove(), fenceErr)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	l, err := host.Leave(f, k, host.FenceTag(cfg.Cluster), cfg.Document, unguard, ours...)
+	l, err := host.Leave(f, k, tag, cfg.Document, unguard, ours...)
 	removed = describe(l.Removed)
 	if l.Spoke != nil {
 		warn(fmt.Errorf("connections of addresses that have left this host may go on: %w", l.Spoke))

@@ -44,14 +44,14 @@ var (
 )
 
 // A writer sends the values of one scrape.
-type writer struct{ ch chan<- prometheus.Metric }
+type writer chan<- prometheus.Metric
 
 func (w writer) gauge(d *prometheus.Desc, v float64, labels ...string) {
-	w.ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
+	w <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 }
 
 func (w writer) counter(d *prometheus.Desc, n uint64, labels ...string) {
-	w.ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
+	w <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
 }
 
 func (w writer) latency(d *prometheus.Desc, l raftnode.Latency) {
@@ -59,7 +59,7 @@ func (w writer) latency(d *prometheus.Desc, l raftnode.Latency) {
 	for i, n := range l.Classes {
 		classes[raftnode.LatencyBounds[i].Seconds()] = n
 	}
-	w.ch <- prometheus.MustNewConstHistogram(d, l.Count, l.Sum.Seconds(), classes)
+	w <- prometheus.MustNewConstHistogram(d, l.Count, l.Sum.Seconds(), classes)
 }
 
 func (m *Metrics) node(out writer, st core.Status) {

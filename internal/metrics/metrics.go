@@ -142,7 +142,7 @@ func (m *Metrics) kept() []prometheus.Collector {
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), statusTime)
 	defer cancel()
-	out := writer{ch}
+	out := writer(ch)
 	out.gauge(buildInfo, 1, m.source.Version)
 	st, err := m.source.Status(ctx)
 	out.gauge(up, one(err == nil))
@@ -183,6 +183,7 @@ func (m *Metrics) forget(st core.Status) {
 // changes counts each change of owner that brought a group to this node, once.
 func (m *Metrics) changes() {
 	st := m.source.State()
+	phase := func(name string, took time.Duration) { m.failover.WithLabelValues(name).Observe(took.Seconds()) }
 	for _, e := range st.EventsAfter(m.seen) {
 		if e.Kind == fsm.EventReopened && e.To == m.source.Self && e.Before > 0 && e.Index > m.seen {
 			m.outage.Observe(e.Before.Seconds())
@@ -193,12 +194,12 @@ func (m *Metrics) changes() {
 		m.group(e.Group).opened = e.Index
 		p := e.Phases
 		if p.Detected+p.Elected > 0 {
-			m.failover.WithLabelValues("detect").Observe(p.Detected.Seconds())
-			m.failover.WithLabelValues("elect").Observe((p.Elected + p.Committed).Seconds())
+			phase("detect", p.Detected)
+			phase("elect", p.Elected+p.Committed)
 		}
-		m.failover.WithLabelValues("wait").Observe(p.Waited.Seconds())
-		m.failover.WithLabelValues("bind").Observe(p.Bound.Seconds())
-		m.failover.WithLabelValues("announce").Observe(p.Announced.Seconds())
+		phase("wait", p.Waited)
+		phase("bind", p.Bound)
+		phase("announce", p.Announced)
 		if out, known := e.Outage(); known {
 			m.outage.Observe(out.Seconds())
 		}

@@ -57,12 +57,11 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 	if err != nil {
 		return r, r.add(err)
 	}
+	r.Notes, r.Warnings = cfg.Taken, append(r.Warnings, cfg.Warnings...)
 	if why := elsewhere(cfg, links); why != "" {
 		r.Valid, r.Plan, r.Notes = true, planOf(cfg, nil), append([]string{why}, cfg.Taken...)
-		r.Warnings = append(r.Warnings, cfg.Warnings...)
 		return r, nil
 	}
-	r.Notes, r.Warnings = cfg.Taken, append(r.Warnings, cfg.Warnings...)
 	if links, err = Links(cfg.Document); err != nil {
 		return r, err
 	}
@@ -105,8 +104,8 @@ func (r *Report) besideKeepalived(cfg *config.Config, links []config.Link) []con
 		for _, a := range l.Addresses {
 			if addr := a.Prefix.Addr(); a.Permanent && !l.Loopback && slices.Contains(theirs, addr) && serves(l, addr) {
 				held = append(held, addr)
-				r.Warnings = append(r.Warnings, fmt.Sprintf("%s: keepalived holds %s on %s of this host, and quorate does not start beside it. When its turn comes "+
-					"(docs/migrate.md): systemctl disable --now keepalived && systemctl enable --now quorate", r.File, a.Prefix, l.Name))
+				r.warn("keepalived holds %s on %s of this host, and quorate does not start beside it. When its turn comes "+
+					"(docs/migrate.md): systemctl disable --now keepalived && systemctl enable --now quorate", a.Prefix, l.Name)
 			}
 		}
 	}
@@ -129,12 +128,12 @@ func (r *Report) fence(cfg *config.Config) {
 		return
 	}
 	if err != nil {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("%s: fence: the node would hold nothing: %v", r.File, err))
+		r.warn("fence: the node would hold nothing: %v", err)
 	}
 	others, _ := fence.Others(host.FenceTag(cfg.Cluster)) // without them there is nothing to warn of
 	for _, a := range cfg.Document.Addrs() {
 		if slices.ContainsFunc(others, func(o fence.Other) bool { return slices.Contains(o.Guarded, a) }) {
-			r.Warnings = append(r.Warnings, r.File+": "+host.InTwo(a))
+			r.warn("%s", host.InTwo(a))
 			return // one is enough if the cluster has got another name
 		}
 	}
@@ -147,14 +146,19 @@ func (r *Report) settings(cfg *config.Config, links []config.Link) {
 	}
 	uses := surveyor.Uses(cfg.Document, func(g fsm.Group, a netip.Addr) string { return config.DeviceOf(g, a, links) })
 	for _, s := range verdict.Settings(&doctor.Facts{Devices: surveyor.Describe(uses, nil)}) {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("%s: %s; %s", r.File, s.What, s.Do))
+		r.warn("%s; %s", s.What, s.Do)
 	}
+}
+
+// warn adds a warning about the file as a whole.
+func (r *Report) warn(format string, args ...any) {
+	r.Warnings = append(r.Warnings, r.File+": "+fmt.Sprintf(format, args...))
 }
 
 // add adds the errors that are about the file to the report. It returns any other error.
 func (r *Report) add(err error) error {
-	var all config.Errors
-	if !errors.As(err, &all) {
+	all, ok := errors.AsType[config.Errors](err)
+	if !ok {
 		return err
 	}
 	r.Errors = append(r.Errors, all...)
@@ -176,7 +180,7 @@ func (r *Report) keys(cfg *config.Config) {
 
 func (r *Report) secret(path string, err error) {
 	if errors.Is(err, fs.ErrPermission) {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("%s: %s: not checked: %v; check as the daemon's user", r.File, path, err))
+		r.warn("%s: not checked: %v; check as the daemon's user", path, err)
 		return
 	}
 	r.Errors = append(r.Errors, &config.Error{File: r.File, Path: path, Text: err.Error()})

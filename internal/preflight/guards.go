@@ -52,32 +52,21 @@ func understood(c fsm.Check) check {
 func (c check) text() string {
 	s := fmt.Sprintf("check %s: %s %s, every %s; fails after %s in a row, passes after %d", c.Name, c.Kind, c.Of, words.Exact(c.IntervalMS),
 		words.Count(c.Fall, "failure"), c.Rise)
-	if c.Weight != 0 {
-		s += fmt.Sprintf("; changes the node's priority by %d", c.Weight)
-	}
-	return s
+	return s + words.With("; changes the node's priority by ", c.Weight)
 }
 
 // choice says which nodes may hold a group, and which is better.
 func (g group) choice() string {
-	var all []string
-	if len(g.Checks) > 0 {
-		all = append(all, "checked by "+strings.Join(g.Checks, ", "))
+	var nodes []string
+	for _, n := range slices.Sorted(maps.Keys(g.Priority)) {
+		nodes = append(nodes, fmt.Sprintf("%s %d", n, g.Priority[n]))
 	}
-	if len(g.Priority) > 0 {
-		var nodes []string
-		for _, n := range slices.Sorted(maps.Keys(g.Priority)) {
-			nodes = append(nodes, fmt.Sprintf("%s %d", n, g.Priority[n]))
-		}
-		all = append(all, "priority of "+strings.Join(nodes, ", "))
-	}
+	back := ""
 	if g.Preempt != nil {
-		all = append(all, "goes back to a better node"+with(" after ", g.Preempt.after()))
+		back = "goes back to a better node" + words.With(" after ", g.Preempt.after())
 	}
-	if g.MovesWith != "" {
-		all = append(all, "moves as one with "+g.MovesWith)
-	}
-	return strings.Join(all, "; ")
+	return words.Joined("; ", words.With("checked by ", words.All(g.Checks)), words.With("priority of ", words.All(nodes)),
+		back, words.With("moves as one with ", g.MovesWith))
 }
 
 // after writes the delay. It is empty if there is none.

@@ -1,12 +1,13 @@
 package preflight
 
 import (
+	"fmt"
 	"net/netip"
-	"strconv"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/words"
 )
 
@@ -114,7 +115,7 @@ type preempt struct {
 
 func planOf(cfg *config.Config, links []config.Link) *Plan {
 	p := &Plan{Election: cfg.Election.String(), Cluster: cfg.Cluster, Node: cfg.Node, Socket: cfg.Socket,
-		HTTP: cfg.HTTP, VIPs: []group{}}
+		HTTP: cfg.HTTP, VIPs: []group{}, Checks: lists.Map(cfg.Document.Checks, understood)}
 	if cfg.Election == config.ElectRaft {
 		p.SingleOwner = true
 		p.membership = &membership{
@@ -130,9 +131,6 @@ func planOf(cfg *config.Config, links []config.Link) *Plan {
 		if p.SingleOwner && heads[i] != i {
 			p.VIPs[i].MovesWith = cfg.Document.Groups[heads[i]].Name
 		}
-	}
-	for _, c := range cfg.Document.Checks {
-		p.Checks = append(p.Checks, understood(c))
 	}
 	return p
 }
@@ -179,15 +177,13 @@ func groupOf(cfg *config.Config, g fsm.Group, links []config.Link) group {
 
 func vrrpOf(cfg *config.Config, g fsm.Group) *vrrp {
 	v := &vrrp{
-		ID: g.VRRP.ID, Version: strconv.Itoa(int(g.VRRP.Version)), Priority: g.VRRP.Priority,
+		ID: g.VRRP.ID, Version: fmt.Sprint(g.VRRP.Version), Priority: g.VRRP.Priority,
 		IntervalMS: election.Millis(g.VRRP.Interval),
-		Checksum:   g.VRRP.Checksum.String(), Password: g.VRRP.Password != "", Unicast: []string{}, VMAC: g.VMAC,
+		Checksum:   g.VRRP.Checksum.String(), Password: g.VRRP.Password != "", VMAC: g.VMAC,
+		Unicast: lists.Map(g.VRRP.Unicast, func(p fsm.Peer) string { return p.Addr.String() }),
 	}
 	if g.VRRP.AlsoV2 {
 		v.Version = "both"
-	}
-	for _, p := range g.VRRP.Unicast {
-		v.Unicast = append(v.Unicast, p.Addr.String())
 	}
 	if cfg.Election == config.ElectVRRP {
 		v.Preempt = &preempt{Yes: g.Preempt.Yes, DelayMS: election.Millis(g.Preempt.Delay)}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/verdict"
 	"github.com/quorate/quorate/internal/words"
 )
@@ -17,7 +18,7 @@ func (p *Plan) Text() string {
 	if m := p.membership; m != nil {
 		fmt.Fprintf(b, "node %s of cluster %s: %s, at %s, TCP and UDP\n", p.Node, p.Cluster, m.Role, m.Address)
 		fmt.Fprintf(b, "forms or finds the cluster with %s: %s\n", words.Count(len(m.Peers), "peer"),
-			strings.Join(m.Peers, ", "))
+			words.All(m.Peers))
 		fmt.Fprintf(b, "votes are kept in %s; the API is on %s\n", m.DataDir, p.Socket)
 		fmt.Fprintf(b, "lease %s, asked for every %s, kept by fence %s; a lost owner is replaced within %s at worst\n",
 			words.Exact(m.LeaseMS), words.Exact(m.RenewMS), verdict.Fence(m.Fence, m.FenceAttached),
@@ -45,14 +46,7 @@ func (p *Plan) Text() string {
 }
 
 func (p *Plan) groupText(b *strings.Builder, g group) {
-	var at []string
-	for _, a := range g.Addresses {
-		at = append(at, a.text())
-	}
-	fmt.Fprintf(b, "group %s: %s", g.Name, strings.Join(at, ", "))
-	if g.Placement != "" {
-		b.WriteString("; placement " + g.Placement)
-	}
+	fmt.Fprintf(b, "group %s: %s%s", g.Name, words.All(lists.Map(g.Addresses, address.text)), words.With("; placement ", g.Placement))
 	if p.membership != nil && p.Role == fsm.Witness.String() {
 		b.WriteString("; never held here")
 	}
@@ -84,44 +78,26 @@ func (p *Plan) groupText(b *strings.Builder, g group) {
 	b.WriteByte('\n')
 }
 
-// with writes a word and the value that belongs to it. It returns an empty text if the value is zero.
-func with[T comparable](word string, v T) string {
-	var nothing T
-	if v == nothing {
-		return ""
-	}
-	return word + fmt.Sprint(v)
-}
-
 func (a address) text() string {
-	var odd []string
-	for _, o := range []string{with("scope ", a.Scope), with("label ", a.Label)} {
-		if o != "" {
-			odd = append(odd, o)
-		}
-	}
+	odd := words.Joined(", ", words.With("scope ", a.Scope), words.With("label ", a.Label))
 	if a.NoPrefixRoute {
-		odd = append(odd, "no route for its network")
+		odd = words.Joined(", ", odd, "no route for its network")
 	}
-	s := a.Address.String() + with(" on ", a.Device)
-	if len(odd) > 0 {
-		s += " (" + strings.Join(odd, ", ") + ")"
-	}
-	return s
+	return a.Address.String() + words.With(" on ", a.Device) + words.Aside(odd)
 }
 
 func (r route) text() string {
-	way := with(" via ", r.Via) + with(" on ", r.Interface)
+	way := words.With(" via ", r.Via) + words.With(" on ", r.Interface)
 	if r.OnLink {
 		way += ", which is on the link"
 	}
-	return "route to " + r.To.String() + way + with(" from ", r.Source) + with(", table ", r.Table) +
-		with(", metric ", r.Metric)
+	return "route to " + r.To.String() + way + words.With(" from ", r.Source) + words.With(", table ", r.Table) +
+		words.With(", metric ", r.Metric)
 }
 
 func (r rule) text() string {
-	return "rule for traffic" + with(" from ", r.From) + with(" to ", r.To) + with(" in by ", r.Interface) +
-		with(" with mark ", r.Mark) + fmt.Sprintf(": table %d", r.Table) + with(", priority ", r.Priority)
+	return "rule for traffic" + words.With(" from ", r.From) + words.With(" to ", r.To) + words.With(" in by ", r.Interface) +
+		words.With(" with mark ", r.Mark) + fmt.Sprintf(": table %d", r.Table) + words.With(", priority ", r.Priority)
 }
 
 func (a announce) text() string {
@@ -134,18 +110,16 @@ func (a announce) text() string {
 
 func (v *vrrp) text() string {
 	s := fmt.Sprintf("; VRRP id %d, priority %d, an advert every %s", v.ID, v.Priority, words.Exact(v.IntervalMS))
-	switch {
-	case v.Version == "both":
+	switch v.Version {
+	case "both":
 		s += " in versions 3 and 2"
-	case v.Version == "2":
+	case "2":
 		s += " in version 2"
 	}
 	if v.Password {
 		s += " with a password"
 	}
-	if len(v.Unicast) > 0 {
-		s += " to " + strings.Join(v.Unicast, ", ")
-	}
+	s += words.With(" to ", words.All(v.Unicast))
 	if v.VMAC {
 		s += fmt.Sprintf(" from the virtual MAC address; what clients send to it comes in by a device qv4-%d-… or qv6-%[1]d-…, which a firewall has to let pass too", v.ID)
 	}
@@ -157,7 +131,7 @@ func (v *vrrp) text() string {
 	case !p.Yes:
 		s += "; leaves a worse router alone"
 	default:
-		s += "; takes over from a worse router" + with(" after ", p.after())
+		s += "; takes over from a worse router" + words.With(" after ", p.after())
 	}
 	return s
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/values"
+	"github.com/quorate/quorate/internal/words"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
@@ -87,8 +88,8 @@ func First(a Answers, path string, links []config.Link) (Files, error) {
 
 // byFlag changes errors so that they name flags. The places in the file would help nobody, since the user has not seen the file.
 func byFlag(err error) error {
-	var all config.Errors
-	if !errors.As(err, &all) {
+	all, ok := errors.AsType[config.Errors](err)
+	if !ok {
 		return err
 	}
 	var out []error
@@ -102,13 +103,7 @@ func byFlag(err error) error {
 		if strings.HasSuffix(e.Path, ".interface") {
 			name = "--interface"
 		}
-		text := e.Text
-		if e.Value != "" {
-			text += ", got " + e.Value
-		}
-		if e.Do != "" {
-			text += "; " + strings.ReplaceAll(e.Do, "write interface:", "write --interface")
-		}
+		text := e.Text + words.With(", got ", e.Value) + words.With("; ", strings.ReplaceAll(e.Do, "write interface:", "write --interface"))
 		out = append(out, &flagError{name, text})
 	}
 	return errors.Join(out...)

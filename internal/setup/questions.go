@@ -2,6 +2,7 @@ package setup
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // Alone is the answer to the question for the other nodes if there are none.
@@ -123,9 +125,7 @@ func (q *asker) list(answers *[]string, what, note string, judge func() error) {
 
 // ask takes the proposal for an empty line.
 func (q *asker) ask(proposal, what, note string, judge func() error, take func(line string)) {
-	if note != "" {
-		what += " (" + note + ")"
-	}
+	what += words.Aside(note)
 	if proposal != "" {
 		what += " [" + proposal + "]"
 	}
@@ -136,10 +136,7 @@ func (q *asker) ask(proposal, what, note string, judge func() error, take func(l
 			q.err = errors.New("nothing was written: the questions were not answered to the end")
 			return
 		}
-		if line = strings.TrimSpace(line); line == "" {
-			line = proposal
-		}
-		if line == "" {
+		if line = cmp.Or(strings.TrimSpace(line), proposal); line == "" {
 			continue
 		}
 		take(line)

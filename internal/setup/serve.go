@@ -12,13 +12,13 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/strangers"
 	"github.com/quorate/quorate/internal/words"
 )
@@ -52,7 +52,7 @@ type Cluster struct {
 
 // Missing returns the peers that have not joined yet: all other nodes of the configuration that do not run as members.
 func (c Cluster) Missing(cfg *config.Config) []netip.AddrPort {
-	return slices.DeleteFunc(Others(cfg), func(p netip.AddrPort) bool { return slices.Contains(c.Heard, p) })
+	return lists.Minus(Others(cfg), c.Heard)
 }
 
 // A Host serves one invitation.
@@ -145,7 +145,7 @@ func (h *Host) talk(ctx context.Context, conn *tls.Conn, err error) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.names[in.Node] = at
-	h.waiting = slices.DeleteFunc(h.waiting, func(a netip.AddrPort) bool { return a == at })
+	h.waiting = lists.Minus(h.waiting, []netip.AddrPort{at})
 	if len(h.waiting) == 0 {
 		return errEnded
 	}
@@ -155,41 +155,40 @@ func (h *Host) talk(ctx context.Context, conn *tls.Conn, err error) error {
 // knowsNothing reports whether a handshake failed because one side does not know the secret. It returns false if the connection
 // ended or the caller spoke another protocol.
 func knowsNothing(err error) bool {
-	alert := (*net.OpError)(nil) // the TLS alert by which the other side refused this one
-	return errors.Is(err, errStranger) || errors.As(err, &alert) && alert.Op == "remote error"
+	alert, ok := errors.AsType[*net.OpError](err) // the TLS alert by which the other side refused this one
+	return errors.Is(err, errStranger) || ok && alert.Op == "remote error"
 }
 
 // admit finds out which of the peers the caller is, and makes its configuration from that of this node. The groups, checks and
 // hooks come from the daemon, because `quorate apply` changes them there and not in this node's file. The configuration and the
 // key are read again for each caller, because they may have changed since the invitation was made.
-func (h *Host) admit(ctx context.Context, in Joiner) (netip.AddrPort, reply, error) {
+func (h *Host) admit(ctx context.Context, in Joiner) (at netip.AddrPort, none reply, err error) {
 	cfg, err := config.Load(h.File)
 	if err != nil {
-		return netip.AddrPort{}, reply{}, err
+		return at, none, err
 	}
-	var at netip.AddrPort
 	for _, p := range Others(cfg) {
 		if slices.Contains(in.Addresses, p.Addr()) {
 			at = p
 		}
 	}
 	if !at.IsValid() {
-		return at, reply{}, fmt.Errorf("none of this host's addresses (%s) is one of the other nodes in peers of cluster %s (%s): "+
+		return at, none, fmt.Errorf("none of this host's addresses (%s) is one of the other nodes in peers of cluster %s (%s): "+
 			"correct peers: in %s on node %s, and run `quorate init --invite` there",
-			strings.Join(words.Texts(in.Addresses), ", "), cfg.Cluster, strings.Join(words.Texts(Others(cfg)), ", "), h.File, cfg.Node)
+			words.All(words.Texts(in.Addresses)), cfg.Cluster, words.All(words.Texts(Others(cfg))), h.File, cfg.Node)
 	}
 	h.mu.Lock()
 	by, taken := h.names[in.Node]
 	h.mu.Unlock()
 	if taken && by != at {
-		return at, reply{}, fmt.Errorf("the name %s is taken by the node at %s: run the same line with --node and another name", in.Node, by)
+		return at, none, fmt.Errorf("the name %s is taken by the node at %s: run the same line with --node and another name", in.Node, by)
 	}
 	if _, err := peerlink.LoadKeys(cfg.KeyFile); err != nil {
-		return at, reply{}, err
+		return at, none, err
 	}
 	key, err := os.ReadFile(cfg.KeyFile)
 	if err != nil {
-		return at, reply{}, fmt.Errorf("read the cluster's key: %w", err)
+		return at, none, fmt.Errorf("read the cluster's key: %w", err)
 	}
 	if doc := h.Ask(ctx, cfg).Document; doc != nil {
 		cfg.Document = *doc
@@ -215,5 +214,5 @@ func forNode(cfg config.Config, in Joiner, at netip.AddrPort) config.Config {
 
 // Others returns the peers of a node without the node itself.
 func Others(cfg *config.Config) []netip.AddrPort {
-	return slices.DeleteFunc(slices.Clone(cfg.Peers), func(p netip.AddrPort) bool { return p == cfg.Address })
+	return lists.Minus(cfg.Peers, []netip.AddrPort{cfg.Address})
 }

@@ -88,7 +88,7 @@ func startAlone(ctx context.Context, file string, cfg *config.Config) (string, e
 		case <-time.After(lookEvery):
 		}
 	}
-	if err := writePID(filepath.Join(run, daemonPID), cmd.Process.Pid); err != nil {
+	if err := writePID(cfg, daemonPID, cmd.Process.Pid); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("by itself, until the next boot, since there is no systemd: process %d, log %s", cmd.Process.Pid, path), nil
@@ -147,7 +147,7 @@ func Invite(file string, cfg *config.Config, valid time.Duration) (Invitation, e
 	}
 	if err == nil {
 		_, err = in.Write([]byte(v.String() + "\n"))
-		err = errors.Join(err, in.Close(), writePID(filepath.Join(filepath.Dir(cfg.Socket), invitationPID), cmd.Process.Pid), cmd.Process.Release())
+		err = errors.Join(err, in.Close(), writePID(cfg, invitationPID, cmd.Process.Pid), cmd.Process.Release())
 	}
 	if err != nil {
 		return v, fmt.Errorf("serve an invitation: %w", err)
@@ -155,7 +155,9 @@ func Invite(file string, cfg *config.Config, valid time.Duration) (Invitation, e
 	return v, nil
 }
 
-func writePID(path string, pid int) error {
+// writePID notes the id of a process in a file beside the socket.
+func writePID(cfg *config.Config, file string, pid int) error {
+	path := filepath.Join(filepath.Dir(cfg.Socket), file)
 	err := os.MkdirAll(filepath.Dir(path), 0o755)
 	if err == nil {
 		err = os.WriteFile(path, []byte(strconv.Itoa(pid)+"\n"), 0o644)

@@ -25,7 +25,7 @@ const endTime = 20 * time.Second
 func Stop(ctx context.Context, file string, cfg *config.Config) error {
 	revoke(cfg)
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
-		end(filepath.Join(filepath.Dir(cfg.Socket), daemonPID), "run")
+		end(cfg, daemonPID, "run")
 		return nil
 	}
 	if file != unitConfig {
@@ -60,13 +60,13 @@ func Remove(file string, cfg *config.Config) (removed []string, err error) {
 
 // revoke ends the process that serves an earlier invitation, if there is one. After that its port is free.
 func revoke(cfg *config.Config) {
-	end(filepath.Join(filepath.Dir(cfg.Socket), invitationPID), ServeCommand)
+	end(cfg, invitationPID, ServeCommand)
 }
 
-// end ends the process whose id is in the file noted, and waits until it has ended. It does so only if the process runs the
-// command, because the id may belong to another program by now.
-func end(noted, command string) {
-	text, _ := os.ReadFile(noted) // if the file is missing or has no number, there is no process to end
+// end ends the process whose id is in a file beside the socket, and waits until it has ended. It does so only if the process runs
+// the command, because the id may belong to another program by now.
+func end(cfg *config.Config, file, command string) {
+	text, _ := os.ReadFile(filepath.Join(filepath.Dir(cfg.Socket), file)) // if the file is missing or has no number, there is no process to end
 	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	if pid <= 1 {
 		return

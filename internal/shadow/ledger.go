@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // maxNotes limits each list in a report, because a shadow may run for weeks.
@@ -204,7 +205,7 @@ func (l *Ledger) judge(now time.Time, g *group, def Group) (verdict, really stri
 		text := s.From.String() + suffix
 		if !s.From.IsValid() {
 			node = l.node
-			text = fmt.Sprintf("%s (this host, on %s)", node, strings.Join(def.Here, ", "))
+			text = fmt.Sprintf("%s (this host, on %s)", node, words.All(def.Here))
 		} else if node != "" {
 			text = fmt.Sprintf("%s (%s, priority %d)", node, s.From, s.Priority)
 		}

@@ -1,14 +1,17 @@
 package text
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/internal/leftovers"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/term"
 	"github.com/quorate/quorate/internal/verdict"
 	"github.com/quorate/quorate/internal/verdict/text"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // Finding says how bad it is that the daemon does not answer, and what to do. The daemon may run all the same.
@@ -20,13 +23,12 @@ func Finding(asked error, runs bool, h leftovers.Report) verdict.Finding {
 		return f
 	}
 	exposed := func(l leftovers.Address) bool { return l.Device != "" && l.Fence != "shut" && !l.Foreign }
-	foreign := slices.IndexFunc(h.Addresses, func(l leftovers.Address) bool { return l.Foreign })
+	a, foreign := lists.Find(h.Addresses, func(l leftovers.Address) bool { return l.Foreign })
 	switch {
 	case h.Wrong != "":
 		f.What = "the daemon does not run, and cannot start: " + h.Wrong
 		f.Do = "correct that; then systemctl start quorate"
-	case foreign >= 0:
-		a := h.Addresses[foreign]
+	case foreign:
 		f.What = fmt.Sprintf("the daemon does not run, and another program has %s on %s of this host", a.Address, a.Device)
 		f.Do = "if that is keepalived, systemctl stop keepalived before systemctl start quorate"
 	case h.Ended != "":
@@ -43,15 +45,11 @@ func Finding(asked error, runs bool, h leftovers.Report) verdict.Finding {
 func Report(p *term.Page, f verdict.Finding, h leftovers.Report) {
 	text.Graded(p, f.Grade, strings.ToUpper(f.Grade.String())+": "+f.What, f.Do)
 	if h.Node != "" {
-		name := "cluster " + h.Cluster
-		if h.Cluster == "" {
-			name = "no cluster"
-		}
-		p.Say(term.Plain, "node %s of %s, by %s", h.Node, name, h.Config)
+		p.Line("node %s of %s, by %s", h.Node, cmp.Or(words.With("cluster ", h.Cluster), "no cluster"), h.Config)
 	}
 	p.WriteString("\n")
 	for _, u := range h.Unknown {
-		p.Say(term.Plain, "not known: %s", u)
+		p.Line("not known: %s", u)
 	}
 	rows := term.Columns("LEFT ON THIS HOST", "DEVICE", "FENCE", "EXPIRES", "OWNER REACHED")
 	for _, a := range h.Addresses {

@@ -12,10 +12,10 @@ import (
 
 // row is an address with its device, its fence, when it goes, and when this host reaches its owner.
 func row(a leftovers.Address) []term.Cell {
-	guard := term.Cell{Text: a.Fence, Paint: term.Good}
+	guard := term.Good.Cell(a.Fence)
 	switch {
 	case a.Fence == "open":
-		guard = term.Cell{Text: "open for " + words.Exact(a.FenceMS), Paint: term.Warn}
+		guard = term.Warn.Cell("open for " + words.Exact(a.FenceMS))
 	case a.Fence == "none" && a.Device != "":
 		guard.Paint = term.Bad
 	}
@@ -31,7 +31,7 @@ func row(a leftovers.Address) []term.Cell {
 	case a.ReachedMS > 0:
 		reached.Text = "in " + words.Duration(a.ReachedMS).Round(time.Second).String()
 	case a.ReachedMS < 0:
-		reached = term.Cell{Text: "after quorate release", Paint: term.Warn}
+		reached = term.Warn.Cell("after quorate release")
 	}
 	return term.Row(a.Address, cmp.Or(a.Device, "-"), guard, expires, reached)
 }

@@ -3,8 +3,8 @@ package text
 
 import (
 	"fmt"
-	"strings"
 
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/term"
 	"github.com/quorate/quorate/internal/timing"
 	"github.com/quorate/quorate/internal/words"
@@ -13,7 +13,7 @@ import (
 // Write puts the report on a page.
 func Write(p *term.Page, r *timing.Report) {
 	p.Say(term.Strong, "a lost owner is replaced within %s at worst (%s)", words.Exact(r.WorstFailoverMS), r.Node)
-	p.Say(term.Plain, "That is with a whole round of campaigns lost and a busy disk; usually it takes about a lease.")
+	p.Line("That is with a whole round of campaigns lost and a busy disk; usually it takes about a lease.")
 	p.WriteString("\n")
 	rows := term.Columns("TIMEOUT", "", "WHAT FOR")
 	for _, t := range r.Timeouts {
@@ -37,23 +37,18 @@ func Write(p *term.Page, r *timing.Report) {
 func groups(r *timing.Report) term.Table {
 	rows := term.Columns("GROUP", "ANNOUNCED AFTER", "AGAIN EACH", "ADVERTS EACH", "A BACKUP OUTSIDE CLAIMS AFTER")
 	for _, g := range r.Groups {
-		var at []string
-		for _, ms := range g.AnnounceMS {
-			at = append(at, words.Exact(ms))
-		}
 		refresh, advert, claim := "never", "-", term.Cell{Text: "-"}
 		if g.RefreshMS > 0 {
 			refresh = words.Exact(g.RefreshMS)
 		}
 		if g.AdvertMS > 0 {
 			advert = words.Exact(g.AdvertMS)
-			claim = term.Cell{Text: fmt.Sprintf("%s (down timer %s)", words.Exact(g.ClaimMS), words.Exact(g.DownMS)),
-				Paint: term.Good}
+			claim = term.Good.Cell(fmt.Sprintf("%s (down timer %s)", words.Exact(g.ClaimMS), words.Exact(g.DownMS)))
 		}
 		if g.Outruns {
-			claim = term.Cell{Text: claim.Text + ", SOONER than a failover may take", Paint: term.Bad}
+			claim = term.Bad.Cell(claim.Text + ", SOONER than a failover may take")
 		}
-		rows.Add(g.Group, strings.Join(at, ", "), refresh, advert, claim)
+		rows.Add(g.Group, words.All(lists.Map(g.AnnounceMS, words.Exact)), refresh, advert, claim)
 	}
 	return rows
 }
