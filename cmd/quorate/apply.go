@@ -125,7 +125,7 @@ func (h *change) agreed(c *cobra.Command, order func(seen uint64, dry bool) (api
 }
 
 // apply asks for the document of the file that is named.
-func (h *change) apply(c *cobra.Command) func(context.Context, *api.Client, []string) (api.Applied, error) {
+func (h *change) apply(c *cobra.Command) asker[api.Applied] {
 	return func(ctx context.Context, client *api.Client, args []string) (api.Applied, error) {
 		text, err := config.ReadFile(c.InOrStdin(), "the document", args[0], config.MaxFile)
 		if err != nil {
@@ -153,9 +153,9 @@ func appliedText(p *term.Page, a api.Applied) {
 	for _, e := range a.Effects {
 		p.WriteString(e + "\n")
 	}
-	fmt.Fprintf(p, "checked by %s", strings.Join(a.Checked, ", "))
+	fmt.Fprintf(p, "checked by %s", words.All(a.Checked))
 	if len(a.Unheard) > 0 {
-		fmt.Fprintf(p, "; not heard, and so not asked: %s", strings.Join(a.Unheard, ", "))
+		fmt.Fprintf(p, "; not heard, and so not asked: %s", words.All(a.Unheard))
 	}
 	if a.DryRun {
 		fmt.Fprintf(p, "\nnothing was changed: it would become revision %d\n", a.Revision)

@@ -44,7 +44,7 @@ func (t *target) client() (*api.Client, error) {
 	path := defaultSocket
 	switch {
 	case t.socket != "" && t.config != "":
-		return nil, &usageError{"--socket and --config both say which daemon is meant: give one of them"}
+		return nil, misuse("--socket and --config both say which daemon is meant: give one of them")
 	case t.socket != "":
 		path = t.socket
 	case t.config != "":
@@ -57,11 +57,13 @@ func (t *target) client() (*api.Client, error) {
 	return api.NewClient(path, version), nil
 }
 
+// An asker gets an answer from the daemon. args are those of the command line.
+type asker[T any] func(ctx context.Context, client *api.Client, args []string) (T, error)
+
 // A question is a command that has one answer: of the daemon, and for people or as
 // JSON.
 type question[T any] struct {
-	// ask gets the answer. args are those of the command line.
-	ask func(ctx context.Context, client *api.Client, args []string) (T, error)
+	ask asker[T]
 	// alone gets what can be said when no daemon answers, for the reason why; nil: only that.
 	alone func(ctx context.Context, t *target, why error) (T, error)
 	// text is the answer for people.
@@ -108,9 +110,7 @@ func asking[T any](c *cobra.Command, q question[T]) *cobra.Command {
 }
 
 // withoutArgs is for a question that is the same whatever the command line says.
-func withoutArgs[T any](
-	ask func(*api.Client, context.Context) (T, error),
-) func(context.Context, *api.Client, []string) (T, error) {
+func withoutArgs[T any](ask func(*api.Client, context.Context) (T, error)) asker[T] {
 	return func(ctx context.Context, client *api.Client, _ []string) (T, error) { return ask(client, ctx) }
 }
 

@@ -28,7 +28,7 @@ func newCheckCommand() *cobra.Command {
 			"  quorate check --json-schema > quorate.schema.json",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if example && schema {
-				return &usageError{"check takes --example or --json-schema, got both"}
+				return misuse("check takes --example or --json-schema, got both")
 			}
 			if example || schema {
 				return takes(0, "no file with --example and --json-schema")(cmd, args)
@@ -38,9 +38,9 @@ func newCheckCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case example:
-				return write(cmd.OutOrStdout(), config.Example())
+				return printf(cmd, "%s", config.Example())
 			case schema:
-				return write(cmd.OutOrStdout(), string(config.JSONSchema()))
+				return printf(cmd, "%s", config.JSONSchema())
 			}
 			r, err := preflight.Check(cmd.Context(), cmd.InOrStdin(), args[0])
 			if err != nil {

@@ -3,13 +3,14 @@ package main
 import (
 	"cmp"
 	"context"
-	"strconv"
+	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/term"
 )
 
@@ -82,9 +83,7 @@ func memberNames(match func(core.MemberStatus) bool) naming {
 
 func revisions(ctx context.Context, client *api.Client) ([]string, error) {
 	all, err := client.History(ctx)
-	var out []string
-	for _, r := range all {
-		out = append(out, cobra.CompletionWithDesc(strconv.FormatUint(r.Revision, 10), term.Date(r.At)+" "+who(r)))
-	}
-	return out, err
+	return lists.Map(all, func(r api.Revision) string {
+		return cobra.CompletionWithDesc(fmt.Sprint(r.Revision), term.Date(r.At)+" "+who(r))
+	}), err
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/term"
 	"github.com/quorate/quorate/internal/verdict"
 	"github.com/quorate/quorate/internal/verdict/text"
+	"github.com/quorate/quorate/internal/words"
 )
 
 func newDebugCommand() *cobra.Command {
@@ -51,7 +51,7 @@ func newDebugCommand() *cobra.Command {
 			return say(cmd, where, func(p *term.Page) {
 				p.Say(term.Good, "wrote %s (%d kB): hand it on as it is", name, len(r.Archive)/1000+1)
 				for _, m := range r.Missing {
-					p.Say(term.Warn, "without %s, or not all of it: %s", strings.Join(m.Files, ", "), m.Why)
+					p.Say(term.Warn, "without %s, or not all of it: %s", words.All(m.Files), m.Why)
 				}
 			})
 		},

@@ -38,7 +38,7 @@ func newDoctorCommand() *cobra.Command {
 	}, question[doctor.Report]{
 		ask: func(ctx context.Context, client *api.Client, _ []string) (doctor.Report, error) {
 			if err := doctor.CheckMeasure(measure); err != nil {
-				return doctor.Report{}, &usageError{"--time: " + err.Error()}
+				return doctor.Report{}, misuse("--time: %v", err)
 			}
 			s, err := client.Doctor(ctx, api.DoctorRequest{MeasureMS: measure.Milliseconds()})
 			return only(s.Report, err)

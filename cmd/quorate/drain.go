@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,7 +61,7 @@ func newDrainCommand() *cobra.Command {
 				fmt.Fprintf(p, "%s is drained; it owned nothing\n", d.Node)
 				return
 			}
-			fmt.Fprintf(p, "%s is drained; moved %s in %d ms\n", d.Node, strings.Join(d.Groups, ", "), d.TookMS)
+			fmt.Fprintf(p, "%s is drained; moved %s in %d ms\n", d.Node, words.All(d.Groups), d.TookMS)
 		},
 	})
 	c.Flags().Var(durationFlag(&timeout, 10*time.Second), "timeout", "how long to wait until nothing is owned there any more")
@@ -91,7 +92,7 @@ func oldConnectionsEnd(ctx context.Context, client *api.Client, node string, out
 		left, longest := 0, time.Duration(0)
 		for _, v := range s.VIPs {
 			if old := v.OldConnections; old != nil && s.Node == node {
-				left, longest = left+old.Count, max(longest, time.Duration(old.EndsInMS*float64(time.Millisecond)))
+				left, longest = left+old.Count, max(longest, words.Duration(old.EndsInMS))
 			}
 		}
 		if left > 0 && time.Since(said) > progressEvery {
@@ -104,13 +105,8 @@ func oldConnectionsEnd(ctx context.Context, client *api.Client, node string, out
 
 const progressEvery = 10 * time.Second
 
-// nodeOf is the node that was named; empty: the one that is asked.
-func nodeOf(args []string) string {
-	if len(args) == 1 {
-		return args[0]
-	}
-	return ""
-}
+// nodeOf is the node that was named, of which there is one at most; empty: the one that is asked.
+func nodeOf(args []string) string { return cmp.Or(args...) }
 
 // drained returns when the node owns nothing, and others answer for what it owned.
 func drained(ctx context.Context, client *api.Client, d api.Drained, timeout time.Duration) error {
@@ -158,7 +154,7 @@ func reasonToStay(client *api.Client, group, node string) string {
 		case c.Fit:
 			others = append(others, c.Name+" could take it")
 		default:
-			others = append(others, c.Name+" "+strings.Join(c.Why, ", "))
+			others = append(others, c.Name+" "+words.All(c.Why))
 		}
 	}
 	if others == nil {

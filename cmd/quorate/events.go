@@ -43,8 +43,8 @@ func newEventsCommand() *cobra.Command {
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if q.since < 0 || q.last < 0 {
-				return &usageError{fmt.Sprintf("--since and -n count back and cannot be negative, got %s and %d",
-					q.since, q.last)}
+				return misuse("--since and -n count back and cannot be negative, got %s and %d",
+					q.since, q.last)
 			}
 			client, err := t.client()
 			if err != nil {
@@ -55,11 +55,12 @@ func newEventsCommand() *cobra.Command {
 		},
 	}
 	t.flags(c)
-	c.Flags().BoolVarP(&q.follow, "follow", "f", false, "go on with what happens next, until interrupted")
-	c.Flags().StringVar(&q.group, "group", "", "only changes of owner of this group")
-	c.Flags().Var(durationFlag(&q.since, 0), "since", "only what happened within this time, such as 1h")
-	c.Flags().IntVarP(&q.last, "last", "n", q.last, "only the last so many; 0: all that are remembered")
-	c.Flags().BoolVar(&q.asJSON, "json", false, jsonHelp+"; with -f one event in each line")
+	f := c.Flags()
+	f.BoolVarP(&q.follow, "follow", "f", false, "go on with what happens next, until interrupted")
+	f.StringVar(&q.group, "group", "", "only changes of owner of this group")
+	f.Var(durationFlag(&q.since, 0), "since", "only what happened within this time, such as 1h")
+	f.IntVarP(&q.last, "last", "n", q.last, "only the last so many; 0: all that are remembered")
+	f.BoolVar(&q.asJSON, "json", false, jsonHelp+"; with -f one event in each line")
 	_ = c.RegisterFlagCompletionFunc("group", completing(groupNames)) // it fails for a flag that is not there
 	return c
 }
@@ -161,9 +162,8 @@ type eventLines struct {
 func (l *eventLines) text(all []api.Event, now time.Time) string {
 	var rows [][]string
 	for _, e := range all {
-		rows = append(rows, events.Columns(e, now))
-	}
-	for _, r := range rows {
+		r := events.Columns(e, now)
+		rows = append(rows, r)
 		for i := range l.wide {
 			l.wide[i] = max(l.wide[i], utf8.RuneCountInString(r[i]))
 		}

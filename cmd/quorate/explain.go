@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/term"
 	"github.com/quorate/quorate/internal/timing"
 	timingtext "github.com/quorate/quorate/internal/timing/text"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // theTiming is the topic of `explain` that is no group.
@@ -52,11 +53,7 @@ func askExplain(ctx context.Context, client *api.Client, args []string) (any, er
 	if st.Election == core.ElectionVRRP {
 		return nil, errors.New("election: vrrp has no lease to explain; quorate vrrp shows the intervals of the adverts")
 	}
-	snap, err := client.Snapshot(ctx)
-	if err != nil {
-		return nil, err
-	}
-	state, err := snap.Open()
+	state, err := client.State(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +67,7 @@ func groupText(p *term.Page, e fsm.Explanation) {
 	}
 	p.Say(term.Strong, "%s; placement: %s", head, e.Placement)
 	if len(e.Together) > 0 {
-		p.Say(term.Plain, "moves together with %s", strings.Join(e.Together, ", "))
+		p.Line("moves together with %s", words.All(e.Together))
 	}
 	rows := term.Columns("NODE", "SCORE", "FIT", "WHY")
 	for _, c := range e.Candidates {
@@ -82,6 +79,6 @@ func groupText(p *term.Page, e fsm.Explanation) {
 		p.Heading("what would move it")
 	}
 	for _, n := range e.Next {
-		p.Say(term.Plain, "- %s", n)
+		p.Line("- %s", n)
 	}
 }

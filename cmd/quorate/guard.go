@@ -15,7 +15,7 @@ import (
 
 func newGuardCommand() *cobra.Command {
 	file := defaultConfig
-	length := time.Duration(0)
+	var length time.Duration
 	c := &cobra.Command{
 		Use:   "guard",
 		Short: "Keep this host silent as the cluster's addresses until the daemon runs",
@@ -33,10 +33,8 @@ func newGuardCommand() *cobra.Command {
 				ctx, cancel = context.WithTimeout(ctx, length)
 				defer cancel()
 			}
-			cfg, err := config.Load(file)
-			if err != nil {
-				cfg = nil // the daemon will say it
-			}
+			// If the file has an error, cfg is nil, and the daemon will say what it is.
+			cfg, _ := config.Load(file)
 			ready := func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) } // an error means that nobody listens
 			defer ready()                                                           // nobody is to wait for what did not succeed
 			l, err := guard.Known(file, cfg)

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -61,7 +60,7 @@ func historyText(p *term.Page, answer any, part string) {
 func revisionOf(text string) (uint64, error) {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || n == 0 {
-		return 0, &usageError{fmt.Sprintf("%q is no revision: they are numbers from 1; `quorate history` lists them", text)}
+		return 0, misuse("%q is no revision: they are numbers from 1; `quorate history` lists them", text)
 	}
 	return n, nil
 }

@@ -40,19 +40,20 @@ func newImportCommand() *cobra.Command {
 			return importFiles(f, args, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
-	c.Flags().StringVar(&f.election, "election", "raft", "write for a cluster (raft) or for plain VRRP routers (vrrp)")
-	c.Flags().StringVar(&f.cluster, "cluster", "prod", "name of the cluster")
-	c.Flags().StringVar(&f.node, "node", "", "node to write node: and address: for, also one that only --peers names: a witness "+
+	flags := c.Flags()
+	flags.StringVar(&f.election, "election", "raft", "write for a cluster (raft) or for plain VRRP routers (vrrp)")
+	flags.StringVar(&f.cluster, "cluster", "prod", "name of the cluster")
+	flags.StringVar(&f.node, "node", "", "node to write node: and address: for, also one that only --peers names: a witness "+
 		"(default: that of the first file)")
-	c.Flags().Uint8Var(&f.priority, "vrrp-priority", config.DefaultPriority, "what VRRP routers outside the cluster hear: below theirs while they "+
+	flags.Uint8Var(&f.priority, "vrrp-priority", config.DefaultPriority, "what VRRP routers outside the cluster hear: below theirs while they "+
 		"are to have the addresses")
-	c.Flags().StringSliceVar(&f.peers, "peers", nil, "addresses of the cluster's nodes, each [NAME=]ADDRESS[:PORT], "+
+	flags.StringSliceVar(&f.peers, "peers", nil, "addresses of the cluster's nodes, each [NAME=]ADDRESS[:PORT], "+
 		"in the order of the files (default: from unicast_peer)")
-	c.Flags().StringVar(&f.witness, "witness", "", "the `LINE` that quorate witness prints: the third vote for two nodes")
-	c.Flags().StringSliceVar(&f.configID, "config-id", nil, "keepalived's -i, for lines that begin with @: ID for "+
+	flags.StringVar(&f.witness, "witness", "", "the `LINE` that quorate witness prints: the third vote for two nodes")
+	flags.StringSliceVar(&f.configID, "config-id", nil, "keepalived's -i, for lines that begin with @: ID for "+
 		"all nodes, or NAME=ID (default: the node's name)")
-	c.Flags().BoolVar(&f.strict, "strict", false, "fail if anything is lost")
-	c.Flags().BoolVar(&f.lenient, "lenient", false, "leave out what keepalived does not know either, and files that are not there")
+	flags.BoolVar(&f.strict, "strict", false, "fail if anything is lost")
+	flags.BoolVar(&f.lenient, "lenient", false, "leave out what keepalived does not know either, and files that are not there")
 	return c
 }
 
@@ -117,7 +118,7 @@ func nextCommands(when string, commands ...string) string {
 func (f importFlags) options() (keepalived.Options, error) {
 	opt := keepalived.Options{Cluster: f.cluster, Node: f.node, Lenient: f.lenient, Priority: f.priority, ConfigID: map[string]string{}}
 	if f.priority == 0 || f.priority == 255 {
-		return opt, &usageError{fmt.Sprintf("--vrrp-priority must be 1 to 254, got %d", f.priority)}
+		return opt, misuse("--vrrp-priority must be 1 to 254, got %d", f.priority)
 	}
 	switch f.election {
 	case config.ElectRaft.String():
@@ -125,18 +126,18 @@ func (f importFlags) options() (keepalived.Options, error) {
 	case config.ElectVRRP.String():
 		opt.Election = config.ElectVRRP
 	default:
-		return opt, &usageError{fmt.Sprintf("--election must be raft or vrrp, got %q", f.election)}
+		return opt, misuse("--election must be raft or vrrp, got %q", f.election)
 	}
 	if opt.Election == config.ElectVRRP && f.priority != config.DefaultPriority {
-		return opt, &usageError{"--vrrp-priority is for a cluster: with --election vrrp each router has its own, as keepalived had it"}
+		return opt, misuse("--vrrp-priority is for a cluster: with --election vrrp each router has its own, as keepalived had it")
 	}
 	if f.witness != "" {
 		line, text, do := values.Witness(f.witness)
 		switch {
 		case text != "":
-			return opt, &usageError{"--witness " + text + "; " + do}
+			return opt, misuse("--witness %s; %s", text, do)
 		case opt.Election == config.ElectVRRP:
-			return opt, &usageError{"--witness is for a cluster: with --election vrrp nobody votes"}
+			return opt, misuse("--witness is for a cluster: with --election vrrp nobody votes")
 		}
 		opt.Witness = line
 	}
@@ -169,7 +170,7 @@ func importPeer(s string) (p keepalived.Peer, err error) {
 	var wrong, do string
 	p.Address, wrong, do = values.AddrPort(values.WithPort(address))
 	if wrong != "" {
-		return p, &usageError{fmt.Sprintf("--peers %s: must be [NAME=]ADDRESS[:PORT]; %s", s, do)}
+		return p, misuse("--peers %s: must be [NAME=]ADDRESS[:PORT]; %s", s, do)
 	}
 	return p, nil
 }
@@ -177,7 +178,7 @@ func importPeer(s string) (p keepalived.Peer, err error) {
 // importSources reads the command line's [NAME=]FILE.
 func importSources(args []string) ([]keepalived.Source, error) {
 	if len(args) == 0 {
-		return nil, &usageError{"import takes the keepalived.conf of each node"}
+		return nil, misuse("import takes the keepalived.conf of each node")
 	}
 	var out []keepalived.Source
 	for _, a := range args {

@@ -21,9 +21,11 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/leftovers"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/setup"
 	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // A setUp is one run of `quorate init`.
@@ -88,7 +90,11 @@ func newInitCommand() *cobra.Command {
 					return err
 				}
 				return s.tellOthers(cmd, cfg)
-			case s.join != "":
+			}
+			if err := setup.Vacant(s.file, config.DefaultDataDir); err != nil {
+				return err
+			}
+			if s.join != "" {
 				return s.accept(cmd)
 			}
 			return s.first(cmd)
@@ -116,35 +122,29 @@ func newInitCommand() *cobra.Command {
 // check refuses flags that contradict each other.
 func (s *setUp) check(cmd *cobra.Command, args []string) error {
 	given := func(names ...string) string {
-		i := slices.IndexFunc(names, func(n string) bool { return cmd.Flags().Changed(n) })
-		if i < 0 {
-			return ""
-		}
-		return "--" + names[i]
+		name, _ := lists.Find(names, cmd.Flags().Changed)
+		return words.With("--", name)
 	}
 	first := given("cluster", "address", "peers", "vip", "interface")
 	switch {
 	case s.undo && (first != "" || given("join", "node", "witness", "no-start", "invite", "valid") != ""):
-		return &usageError{"--undo goes by the configuration that is there: give it at most --config"}
+		return misuse("--undo goes by the configuration that is there: give it at most --config")
 	case s.invite && (first != "" || given("join", "node", "witness", "no-start") != ""):
-		return &usageError{"--invite goes by the configuration that is there: give it at most --config and --valid"}
+		return misuse("--invite goes by the configuration that is there: give it at most --config and --valid")
 	case cmd.Flags().Changed("join") && first != "":
-		return &usageError{first + " is for the first node: with --join it comes from there"}
+		return misuse("%s is for the first node: with --join it comes from there", first)
 	case s.witness == isWitness && s.join == "" && len(args) == 0:
-		return &usageError{"--witness needs the line that `quorate witness` has printed on the witness's host, or --join: the first node is a member"}
+		return misuse("--witness needs the line that `quorate witness` has printed on the witness's host, or --join: the first node is a member")
 	case s.witness != "" && s.witness != isWitness && s.join != "":
-		return &usageError{"--witness takes no line with --join: the cluster knows its witness"}
+		return misuse("--witness takes no line with --join: the cluster knows its witness")
 	case s.valid < time.Second || s.valid > maxValid:
-		return &usageError{fmt.Sprintf("--valid must be 1s to %s, got %s", maxValid, s.valid)}
+		return misuse("--valid must be 1s to %s, got %s", maxValid, s.valid)
 	}
 	return nil
 }
 
 // first sets up the first node of a cluster.
 func (s *setUp) first(cmd *cobra.Command) error {
-	if err := setup.Vacant(s.file, config.DefaultDataDir); err != nil {
-		return err
-	}
 	links, err := preflight.Links(fsm.Document{})
 	if err != nil {
 		return err
@@ -182,9 +182,6 @@ func (s *setUp) first(cmd *cobra.Command) error {
 
 // accept joins by an invitation.
 func (s *setUp) accept(cmd *cobra.Command) error {
-	if err := setup.Vacant(s.file, config.DefaultDataDir); err != nil {
-		return err
-	}
 	line := s.join
 	if line == "-" {
 		var err error
@@ -245,16 +242,13 @@ func (s *setUp) tellOthers(cmd *cobra.Command, cfg *config.Config) error {
 	if err != nil {
 		return err
 	}
-	var where []string
-	for _, o := range others {
-		where = append(where, o.Addr().String())
-	}
+	where := lists.Map(others, func(o netip.AddrPort) string { return o.Addr().String() })
 	line := v.String()
 	if strings.Contains(line, "[") { // which some shells take for a pattern
 		line = "'" + line + "'"
 	}
-	return write(cmd.OutOrStdout(), fmt.Sprintf("\nNow run this on %s, until %s. Keep it secret: it gives away the cluster's key.\n\n  quorate init --join %s\n\n",
-		strings.Join(where, " and "), v.Until.Format("15:04"), line))
+	return printf(cmd, "\nNow run this on %s, until %s. Keep it secret: it gives away the cluster's key.\n\n  quorate init --join %s\n\n",
+		strings.Join(where, " and "), v.Until.Format("15:04"), line)
 }
 
 func readInvitation(cmd *cobra.Command) (string, error) {
@@ -293,11 +287,8 @@ func askCluster(ctx context.Context, cfg *config.Config) (c setup.Cluster) {
 			}
 		}
 	}
-	if snapshot, err := client.Snapshot(ctx); err == nil {
-		if state, err := snapshot.Open(); err == nil {
-			plain := state.Document.Only("")
-			c.Document = &plain
-		}
+	if state, err := client.State(ctx); err == nil {
+		c.Document = new(state.Document.Only(""))
 	}
 	return c
 }
@@ -323,10 +314,10 @@ func mayLeave(ctx context.Context, cfg *config.Config) error {
 // takeBack undoes what `quorate init` has done on this host.
 func (s *setUp) takeBack(cmd *cobra.Command) error {
 	cfg, err := config.Load(s.file)
-	if err != nil {
-		return fmt.Errorf("nothing was removed: %w", err)
+	if err == nil {
+		err = mayLeave(cmd.Context(), cfg)
 	}
-	if err := mayLeave(cmd.Context(), cfg); err != nil {
+	if err != nil {
 		return fmt.Errorf("nothing was removed: %w", err)
 	}
 	if err := setup.Stop(cmd.Context(), s.file, cfg); err != nil {
@@ -341,7 +332,7 @@ func (s *setUp) takeBack(cmd *cobra.Command) error {
 	}
 	removed, err := setup.Remove(s.file, cfg)
 	if len(removed) > 0 {
-		err = errors.Join(write(cmd.OutOrStdout(), "removed "+strings.Join(removed, ", ")+"\n"), err)
+		err = errors.Join(printf(cmd, "removed %s\n", words.All(removed)), err)
 	}
 	return err
 }

@@ -22,9 +22,9 @@ func newKeygenCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if out == "" {
 				if missing {
-					return &usageError{"--if-missing is about a file: name it by --out"}
+					return misuse("--if-missing is about a file: name it by --out")
 				}
-				return write(cmd.OutOrStdout(), string(peerlink.GenerateKey()))
+				return printf(cmd, "%s", peerlink.GenerateKey())
 			}
 			err := peerlink.WriteKey(out)
 			if missing && errors.Is(err, fs.ErrExist) {

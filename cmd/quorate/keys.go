@@ -3,12 +3,12 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/words"
 )
 
 func newKeysCommand() *cobra.Command {
@@ -46,7 +46,7 @@ func keysText(p *term.Page, all []api.NodeKeys) {
 	for _, n := range all {
 		sends, accepts := "-", "-"
 		if len(n.Keys) > 0 {
-			sends, accepts = n.Keys[0], cmp.Or(strings.Join(n.Keys[1:], ", "), "-")
+			sends, accepts = n.Keys[0], cmp.Or(words.All(n.Keys[1:]), "-")
 		}
 		rows.Add(n.Node, sends, accepts, n.Problem)
 	}

@@ -52,10 +52,9 @@ func execute(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	understood := false // the library reads the command line before it calls this
 	root.PersistentPreRun = func(*cobra.Command, []string) { understood = true }
 	cmd, err := root.ExecuteContextC(ctx)
-	if err == nil {
-		return exitDone
-	}
 	switch {
+	case err == nil:
+		return exitDone
 	case errors.Is(err, errSaid):
 		return exitFailed
 	case errors.Is(err, errElsewhere):
@@ -65,7 +64,7 @@ func execute(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		err = fmt.Errorf("%s%s; %s", notANode, defaultConfig, becomeNode)
 	}
 	fmt.Fprintf(stderr, "quorate: %s\n", words.Advice(err.Error()))
-	if usage := (*usageError)(nil); understood && !errors.As(err, &usage) {
+	if _, misused := errors.AsType[usageError](err); understood && !misused {
 		return exitFailed
 	}
 	fmt.Fprintf(stderr, "see: %s --help\n", cmd.CommandPath())
@@ -78,8 +77,8 @@ const notANode, becomeNode = "this host is no node yet: there is no ",
 // neverSetUp reports whether a command without flags failed because this host is no node yet.
 func neverSetUp(err error) bool {
 	_, missing := os.Stat(defaultConfig)
-	file := (*fs.PathError)(nil)
-	return errors.Is(missing, fs.ErrNotExist) && (errors.Is(err, api.ErrNoDaemon) || errors.As(err, &file) && file.Path == defaultConfig)
+	file, ofFile := errors.AsType[*fs.PathError](err)
+	return errors.Is(missing, fs.ErrNotExist) && (errors.Is(err, api.ErrNoDaemon) || ofFile && file.Path == defaultConfig)
 }
 
 func newRootCommand() *cobra.Command {
@@ -92,26 +91,22 @@ func newRootCommand() *cobra.Command {
 		Example:       "  quorate status\n  quorate explain web\n  quorate watch",
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		RunE:          func(*cobra.Command, []string) error { return &usageError{"no command given"} },
+		RunE:          func(*cobra.Command, []string) error { return misuse("no command given") },
 	}
-	for _, g := range []struct {
-		id, title string
-		commands  []*cobra.Command
-	}{
-		{"look", "Look:", []*cobra.Command{newStatusCommand(), newWatchCommand(), newMembersCommand(), newEventsCommand(), newExplainCommand(),
-			newVRRPCommand(), newDoctorCommand(), newDebugCommand(), newHistoryCommand(), newKeysCommand(), newVersionCommand()}},
-		{"act", "Act:", []*cobra.Command{newMoveCommand(), newDrainCommand(), newUndrainCommand(), newTryCommand(), newRemoveCommand(),
-			newDiffCommand(), newApplyCommand(), newRollbackCommand(), newSnapshotCommand()}},
-		{"setup", "Set up:", []*cobra.Command{newInitCommand(), newRunCommand(), newWitnessCommand(), newGuardCommand(), newCheckCommand(),
-			newKeygenCommand(), newImportCommand(), newShadowCommand()}},
-		{"emergency", "In an emergency:", []*cobra.Command{newReleaseCommand(), newRecoverCommand()}},
-	} {
-		root.AddGroup(&cobra.Group{ID: g.id, Title: g.title})
-		for _, c := range g.commands {
-			c.GroupID = g.id
+	group := func(id, title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: id, Title: title})
+		for _, c := range commands {
+			c.GroupID = id
 		}
-		root.AddCommand(g.commands...)
+		root.AddCommand(commands...)
 	}
+	group("look", "Look:", newStatusCommand(), newWatchCommand(), newMembersCommand(), newEventsCommand(), newExplainCommand(),
+		newVRRPCommand(), newDoctorCommand(), newDebugCommand(), newHistoryCommand(), newKeysCommand(), newVersionCommand())
+	group("act", "Act:", newMoveCommand(), newDrainCommand(), newUndrainCommand(), newTryCommand(), newRemoveCommand(),
+		newDiffCommand(), newApplyCommand(), newRollbackCommand(), newSnapshotCommand())
+	group("setup", "Set up:", newInitCommand(), newRunCommand(), newWitnessCommand(), newGuardCommand(), newCheckCommand(),
+		newKeygenCommand(), newImportCommand(), newShadowCommand())
+	group("emergency", "In an emergency:", newReleaseCommand(), newRecoverCommand())
 	root.AddCommand(newManCommand(), newServeInvitationCommand())
 	colourFlag(root)
 	return root
@@ -145,7 +140,7 @@ func finishCompletion(root *cobra.Command) {
 			c.Example = "  quorate completion bash > /etc/bash_completion.d/quorate"
 			c.Args = cobra.ArbitraryArgs
 			c.RunE = func(*cobra.Command, []string) error {
-				return &usageError{"completion takes a shell: bash, zsh, fish or powershell"}
+				return misuse("completion takes a shell: bash, zsh, fish or powershell")
 			}
 			for _, shell := range c.Commands() {
 				shell.Example = "  quorate completion " + shell.Name()
@@ -155,15 +150,16 @@ func finishCompletion(root *cobra.Command) {
 }
 
 // A usageError is one that a command finds in its own arguments.
-type usageError struct{ text string }
+type usageError struct{ error }
 
-func (e *usageError) Error() string { return e.text }
+// misuse returns a usageError with this text.
+func misuse(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
 
 // takes accepts exactly n arguments, named as in the usage line.
 func takes(n int, what string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) != n {
-			return &usageError{fmt.Sprintf("%s takes %s, got %s", c.Name(), what, words.Count(len(args), "argument"))}
+			return misuse("%s takes %s, got %s", c.Name(), what, words.Count(len(args), "argument"))
 		}
 		return nil
 	}
@@ -184,7 +180,7 @@ func takesAtMost(what string) cobra.PositionalArgs {
 // positive refuses a time to wait that is none.
 func positive(timeout time.Duration) error {
 	if timeout <= 0 {
-		return &usageError{fmt.Sprintf("--timeout must be more than 0, got %s", timeout)}
+		return misuse("--timeout must be more than 0, got %s", timeout)
 	}
 	return nil
 }

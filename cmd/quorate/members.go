@@ -30,7 +30,7 @@ func newMembersCommand() *cobra.Command {
 func membersText(p *term.Page, st core.Status) {
 	switch {
 	case st.Election == core.ElectionVRRP:
-		p.Say(term.Plain, "election: vrrp: there is no cluster, and so no members; quorate vrrp shows whom this node hears")
+		p.Line("election: vrrp: there is no cluster, and so no members; quorate vrrp shows whom this node hears")
 		return
 	case len(st.Members) == 0:
 		p.WriteString("the cluster is not formed yet\n")
@@ -50,7 +50,7 @@ func membersText(p *term.Page, st core.Status) {
 	// line for a node.
 	if head, _, _ := strings.Cut(term.Screen{}.Table(rows), "\n"); p.Width > 0 && len(head) > p.Width {
 		rows[0][len(rows[0])-1] = term.Cell{}
-		defer p.Say(term.Plain, "%s", versionText(st))
+		defer p.Line("%s", versionText(st))
 	}
 	p.Rows(rows)
 }

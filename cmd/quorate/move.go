@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/term"
 	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // pollEvery is how often a command looks whether what it asked for has happened.
@@ -83,12 +84,8 @@ func moveAndWait(ctx context.Context, client *api.Client, group, node string, ti
 		return opened(s, v, node, m.Epoch), nil
 	})
 	if errors.Is(err, errTimeout) {
-		why := ""
-		if last.Problem != "" {
-			why = ": " + last.Problem
-		}
 		return m, fmt.Errorf("%s is assigned to %s (epoch %d), which did not answer for it within %s%s; see quorate status on %s",
-			group, node, m.Epoch, timeout, why, node)
+			group, node, m.Epoch, timeout, words.With(": ", last.Problem), node)
 	}
 	return m, err
 }

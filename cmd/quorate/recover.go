@@ -19,6 +19,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/wake"
 )
 
@@ -70,10 +71,6 @@ func recoverCluster(cmd *cobra.Command, file string, lost []string) error {
 		return err
 	}
 	defer dir.Close()
-	return recoverIn(cmd, cfg, dir, lost)
-}
-
-func recoverIn(cmd *cobra.Command, cfg *config.Config, dir *raftnode.DataDir, lost []string) error {
 	log := slog.New(slog.DiscardHandler) // the library's; what matters comes back as an error
 	left, err := raftnode.ReadSurvivor(dir, log)
 	if err != nil {
@@ -84,7 +81,7 @@ func recoverIn(cmd *cobra.Command, cfg *config.Config, dir *raftnode.DataDir, lo
 	if err != nil {
 		return err
 	}
-	if err := write(cmd.OutOrStdout(), recoveryPlan(left, self, others)); err != nil {
+	if err := printf(cmd, "%s", recoveryPlan(left, self, others)); err != nil {
 		return err
 	}
 	if err := named(others, lost); err != nil {
@@ -94,8 +91,8 @@ func recoverIn(cmd *cobra.Command, cfg *config.Config, dir *raftnode.DataDir, lo
 		return err
 	}
 	wait := election.WithDrift(left.State.Document.MaxHold)
-	if err := write(cmd.OutOrStdout(), fmt.Sprintf("\nwaiting %s, until every lease that the lost nodes may have "+
-		"runs out\n", wait)); err != nil {
+	if err := printf(cmd, "\nwaiting %s, until every lease that the lost nodes may have "+
+		"runs out\n", wait); err != nil {
 		return err
 	}
 	if !wake.After(cmd.Context(), wait) {
@@ -108,8 +105,8 @@ func recoverIn(cmd *cobra.Command, cfg *config.Config, dir *raftnode.DataDir, lo
 	if err := raftnode.Recover(dir, self, cluster, log); err != nil {
 		return err
 	}
-	return write(cmd.OutOrStdout(), fmt.Sprintf("done: %s is a cluster of its own, formed as %s. "+
-		"Start the daemon here; then on each other host\nremove data_dir before its daemon is started again\n", self.Name, cluster.Short()))
+	return printf(cmd, "done: %s is a cluster of its own, formed as %s. "+
+		"Start the daemon here; then on each other host\nremove data_dir before its daemon is started again\n", self.Name, cluster.Short())
 }
 
 // othersOf are the nodes of the cluster that recovery gives up.
@@ -121,8 +118,7 @@ func othersOf(st *fsm.State, self fsm.Node) ([]fsm.Node, error) {
 	if _, known := st.Nodes[self.ID]; !known {
 		return nil, errors.New("this node never became one of the cluster's: recover another one")
 	}
-	others := fsm.ByName(st.Nodes)
-	others = slices.DeleteFunc(others, func(n fsm.Node) bool { return n.ID == self.ID })
+	others := slices.DeleteFunc(fsm.ByName(st.Nodes), func(n fsm.Node) bool { return n.ID == self.ID })
 	if len(others) == 0 {
 		return nil, errors.New("this node is the only one of its cluster: nothing is lost; start the daemon")
 	}
@@ -158,10 +154,7 @@ func recoveryPlan(left raftnode.Survivor, self fsm.Node, others []fsm.Node) stri
 
 // named asks that each node that is given up was named, and nothing else.
 func named(others []fsm.Node, lost []string) error {
-	var names []string
-	for _, n := range others {
-		names = append(names, n.Name)
-	}
+	names := lists.Map(others, func(n fsm.Node) string { return n.Name })
 	given := slices.Sorted(slices.Values(lost))
 	if slices.Equal(given, names) {
 		return nil

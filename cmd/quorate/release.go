@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,6 +20,7 @@ import (
 	"github.com/quorate/quorate/internal/guard"
 	"github.com/quorate/quorate/internal/leftovers"
 	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // releaseTime is how long a daemon that took the request has to let go.
@@ -57,8 +57,8 @@ func newReleaseCommand() *cobra.Command {
 	c.Flags().BoolVar(&unguard, "unguard", false, "with a dead daemon: let this host answer also for addresses of the cluster that somebody else has put "+
 		"here. Only if no node of the cluster runs")
 	asking(c, question[releasedReport]{
-		ask: func(ctx context.Context, client *api.Client, args []string) (releasedReport, error) {
-			r, err := askRelease(ctx, client, args)
+		ask: func(ctx context.Context, client *api.Client, _ []string) (releasedReport, error) {
+			r, err := askRelease(ctx, client)
 			if err == nil && unguard {
 				err = errors.New("the daemon runs, and guards the cluster's addresses: stop it first (systemctl disable --now quorate)")
 			}
@@ -70,9 +70,9 @@ func newReleaseCommand() *cobra.Command {
 		text: func(p *term.Page, r releasedReport) { // with nothing to do it is empty
 			switch {
 			case len(r.Groups) > 0:
-				fmt.Fprintf(p, "released %s\n", strings.Join(r.Groups, ", "))
+				fmt.Fprintf(p, "released %s\n", words.All(r.Groups))
 			case len(r.Removed) > 0:
-				fmt.Fprintf(p, "the daemon is dead; removed what it left: %s\n", strings.Join(r.Removed, ", "))
+				fmt.Fprintf(p, "the daemon is dead; removed what it left: %s\n", words.All(r.Removed))
 			}
 		},
 	})
@@ -103,7 +103,7 @@ func releaseGuard(cmd *cobra.Command, l guard.List, unguard bool) error {
 	cfg := &config.Config{Cluster: l.Cluster, Election: config.ElectRaft, Fence: config.BPF, Document: fsm.Document{Groups: []fsm.Group{g}}}
 	gone, err := leftovers.RemoveGuard(cfg, unguard, warner(cmd))
 	for _, what := range gone {
-		_ = write(cmd.OutOrStdout(), "removed "+what+"\n")
+		_ = printf(cmd, "removed %s\n", what)
 	}
 	return err
 }
@@ -127,7 +127,7 @@ func releaseAlone(t *target, asked error, unguard bool, warn func(error)) (relea
 }
 
 // askRelease asks the daemon to let go and waits until it has.
-func askRelease(ctx context.Context, client *api.Client, _ []string) (releasedReport, error) {
+func askRelease(ctx context.Context, client *api.Client) (releasedReport, error) {
 	r, err := client.Release(ctx)
 	if err != nil {
 		return releasedReport{}, err
@@ -145,7 +145,7 @@ func askRelease(ctx context.Context, client *api.Client, _ []string) (releasedRe
 		return len(held) == 0, nil
 	})
 	if errors.Is(err, errTimeout) {
-		err = fmt.Errorf("the daemon still holds %s after %s; see quorate status and its log", strings.Join(held, ", "),
+		err = fmt.Errorf("the daemon still holds %s after %s; see quorate status and its log", words.All(held),
 			releaseTime)
 	}
 	return releasedReport{Groups: append([]string{}, r.Groups...), Removed: []string{}}, err

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/daemon"
 	"github.com/quorate/quorate/internal/journal"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/preflight"
 	"github.com/quorate/quorate/internal/shadow"
 	"github.com/quorate/quorate/internal/term"
@@ -40,7 +41,7 @@ func newShadowCommand() *cobra.Command {
 	}
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if length < 0 {
-			return &usageError{fmt.Sprintf("--for %s: must not be negative; 0 is until it is stopped", length)}
+			return misuse("--for %s: must not be negative; 0 is until it is stopped", length)
 		}
 		cfg, err := config.Load(file)
 		if err != nil {
@@ -92,7 +93,7 @@ func shadowText(p *term.Page, r shadow.Report) {
 	if r.Election == core.ElectionVRRP {
 		whose = "a VRRP router of its own"
 	}
-	p.Say(term.Plain, "shadow of %s, %s: from %s for %s", r.Node, whose, r.From.Format(time.DateTime),
+	p.Line("shadow of %s, %s: from %s for %s", r.Node, whose, r.From.Format(time.DateTime),
 		lasting(r.From, r.Until))
 	if len(r.Groups) == 0 {
 		p.WriteString("nothing was compared\n")
@@ -105,7 +106,7 @@ func shadowText(p *term.Page, r shadow.Report) {
 	}
 	p.Rows(rows)
 	for _, g := range r.Groups {
-		p.WriteString("\n" + p.Paint(term.Strong, g.Group) + "  " + p.Wrap(strings.Join(g.Addresses, ", "), "  ") + "\n")
+		p.WriteString("\n" + p.Paint(term.Strong, g.Group) + "  " + p.Wrap(words.All(g.Addresses), "  ") + "\n")
 		for _, line := range shadowLines(r, g) {
 			p.Indented("      ", "  %s", line)
 		}
@@ -126,11 +127,7 @@ func shadowLines(r shadow.Report, g shadow.GroupReport) []string {
 		add(c.At, "really: %s -> %s; quorate: %s", cmp.Or(c.From, "nobody"), cmp.Or(c.To, "nobody"), would(r, c.Would))
 	}
 	for _, d := range g.Decisions {
-		why := ""
-		if d.Reason != "" {
-			why = " (" + d.Reason + ")"
-		}
-		add(d.At, "quorate: %s -> %s%s", would(r, d.From), would(r, d.To), why)
+		add(d.At, "quorate: %s -> %s%s", would(r, d.From), would(r, d.To), words.Aside(d.Reason))
 	}
 	for _, t := range g.TwoHosts {
 		add(t.At, "TWO HOSTS for %s: %s", lasting(t.At, t.Until), strings.Join(t.Who, " and "))
@@ -140,10 +137,7 @@ func shadowLines(r shadow.Report, g shadow.GroupReport) []string {
 			would(r, d.Would))
 	}
 	slices.SortStableFunc(all, func(a, b line) int { return a.at.Compare(b.at) })
-	var out []string
-	for _, l := range all {
-		out = append(out, l.text)
-	}
+	out := lists.Map(all, func(l line) string { return l.text })
 	if g.Left > 0 {
 		out = append(out, fmt.Sprintf("and %s, for which there was no room", words.Count(g.Left, "more note")))
 	}

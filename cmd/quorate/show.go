@@ -18,8 +18,8 @@ func jsonFlag(c *cobra.Command) {
 }
 
 func asJSON(cmd *cobra.Command) bool {
-	yes, err := cmd.Flags().GetBool("json")
-	return yes && err == nil
+	yes, _ := cmd.Flags().GetBool("json") // it is false for a command without this flag
+	return yes
 }
 
 // show prints what a command found: with --json the value, indented because people look at
@@ -32,7 +32,7 @@ func show(cmd *cobra.Command, value any, text func(*term.Page)) error {
 	if err != nil {
 		return fmt.Errorf("encode the output: %w", err)
 	}
-	return write(cmd.OutOrStdout(), string(b)+"\n")
+	return printf(cmd, "%s\n", b)
 }
 
 // say prints a text for people on one of the command's outputs.
@@ -58,6 +58,11 @@ func write(w io.Writer, text string) error {
 		return fmt.Errorf("write the output: %w", err)
 	}
 	return nil
+}
+
+// printf writes to the command's standard output.
+func printf(cmd *cobra.Command, format string, args ...any) error {
+	return write(cmd.OutOrStdout(), fmt.Sprintf(format, args...))
 }
 
 // warner prints errors that do not keep the command from its work.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/yamlfile"
 	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/words"
 )
 
 func newSnapshotCommand() *cobra.Command {
@@ -27,7 +27,7 @@ func newSnapshotCommand() *cobra.Command {
 					text += fmt.Sprintf("; did you mean snapshot %s?", near)
 				}
 			}
-			return &usageError{text}
+			return misuse("%s", text)
 		},
 	}
 	c.AddCommand(newSnapshotSaveCommand(), newSnapshotRestoreCommand(), newSnapshotPrintCommand())
@@ -99,18 +99,14 @@ func newSnapshotRestoreCommand() *cobra.Command {
 
 func restoredText(p *term.Page, r api.Restored) {
 	appliedText(p, r.Applied)
-	for _, list := range []struct {
-		nodes []string
-		what  string
-	}{
-		{r.Drained, "drained"},
-		{r.Undrained, "no longer drained"},
-		{r.Gone, "drained in the snapshot, and no longer in the cluster"},
-	} {
-		if len(list.nodes) > 0 {
-			p.WriteString(strings.Join(list.nodes, ", ") + ": " + list.what + "\n")
+	list := func(nodes []string, what string) {
+		if len(nodes) > 0 {
+			fmt.Fprintf(p, "%s: %s\n", words.All(nodes), what)
 		}
 	}
+	list(r.Drained, "drained")
+	list(r.Undrained, "no longer drained")
+	list(r.Gone, "drained in the snapshot, and no longer in the cluster")
 }
 
 func newSnapshotPrintCommand() *cobra.Command {
@@ -131,7 +127,7 @@ func newSnapshotPrintCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			return write(cmd.OutOrStdout(), string(config.RenderDocument(st.Document.Only(part))))
+			return printf(cmd, "%s", config.RenderDocument(st.Document.Only(part)))
 		},
 	}
 	partFlag(c, &part, "print this part of the document (default: what belongs to no part)")

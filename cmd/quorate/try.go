@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/events"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/term"
 	"github.com/quorate/quorate/internal/words"
 )
@@ -65,12 +65,12 @@ func (g *gameDay) request() (api.TryRequest, error) {
 	req := api.TryRequest{Group: g.move, To: g.to, ForMS: g.lasts.Milliseconds(), Force: g.force}
 	switch {
 	case (g.move == "") == (g.kill == ""):
-		return req, &usageError{"try takes one of --move GROUP and --kill GROUP"}
+		return req, misuse("try takes one of --move GROUP and --kill GROUP")
 	case g.kill != "":
 		req.Group, req.Kill = g.kill, true
 	}
 	if err := req.Check(); err != nil {
-		return req, &usageError{err.Error()}
+		return req, usageError{err}
 	}
 	return req, nil
 }
@@ -123,19 +123,19 @@ func planText(page *term.Page, p api.TryPlan) {
 	if p.Fault == "kill" {
 		page.Say(term.Strong, "FOR REAL: the daemon of %s is killed (SIGKILL). %s is to take %s over.", p.Owner,
 			cmp.Or(p.Next, "none"), p.Group)
-		page.Say(term.Plain, "Its service manager starts it again, or you have to: until then the cluster has one node less.")
+		page.Line("Its service manager starts it again, or you have to: until then the cluster has one node less.")
 	} else {
 		page.Say(term.Strong, "FOR REAL: %s moves from %s to %s.", p.Group, p.Owner, cmp.Or(p.Next, "none"))
 	}
 	if len(p.Groups) > 1 {
-		others := slices.DeleteFunc(slices.Clone(p.Groups), func(g string) bool { return g == p.Group })
-		page.Say(term.Plain, "With it go %s.", strings.Join(others, ", "))
+		others := lists.Minus(p.Groups, []string{p.Group})
+		page.Line("With it go %s.", words.All(others))
 	}
-	page.Say(term.Plain, "Nobody answers for up to %s (the configured worst case), and connections that are open may break.",
+	page.Line("Nobody answers for up to %s (the configured worst case), and connections that are open may break.",
 		words.Exact(p.WorstMS))
 	if p.Probes != nil {
-		page.Say(term.Plain, "Asked for %s, each 5 ms for at most %s: by %s.", p.Address,
-			time.Duration(p.ForMS)*time.Millisecond, cmp.Or(strings.Join(p.Probes, ", "), "none"))
+		page.Line("Asked for %s, each 5 ms for at most %s: by %s.", p.Address,
+			time.Duration(p.ForMS)*time.Millisecond, cmp.Or(words.All(p.Probes), "none"))
 	}
 	for _, a := range p.Against {
 		page.Say(term.Bad, "FORCED, although %s", a)
@@ -147,12 +147,12 @@ func tryText(p *term.Page, r api.TryReport) {
 	if r.Probe != "" {
 		p.Say(term.Strong, "outage: %s, as %s saw it; the configuration allows for %s", words.Exact(r.OutageMS),
 			r.Probe, words.Exact(r.WorstMS))
-		p.Say(term.Plain, "asked: %d times for %s, at least once in %s; answered: %d", r.Asked, r.Address,
+		p.Line("asked: %d times for %s, at least once in %s; answered: %d", r.Asked, r.Address,
 			words.Exact(r.ResolutionMS), r.Answered)
-		p.Say(term.Plain, "two owners: %s", words.Exact(r.TwoOwnersMS))
+		p.Line("two owners: %s", words.Exact(r.TwoOwnersMS))
 	}
 	if e := r.Event; e != nil {
-		p.Say(term.Plain, "history: %s → %s (%s): %s", cmp.Or(e.From, "nobody"), cmp.Or(e.To, "nobody"), e.Reason,
+		p.Line("history: %s → %s (%s): %s", cmp.Or(e.From, "nobody"), cmp.Or(e.To, "nobody"), e.Reason,
 			events.Outage(*e))
 	}
 	if len(r.Hosts) > 0 {
@@ -163,12 +163,12 @@ func tryText(p *term.Page, r api.TryReport) {
 		p.Rows(rows)
 	}
 	if r.Kept {
-		p.Say(term.Plain, "%s is on %s still: its daemon was back before another node had taken over", r.Group, r.NewOwner)
+		p.Line("%s is on %s still: its daemon was back before another node had taken over", r.Group, r.NewOwner)
 	} else {
-		p.Say(term.Plain, "%s is on %s now", r.Group, cmp.Or(r.NewOwner, "none"))
+		p.Line("%s is on %s now", r.Group, cmp.Or(r.NewOwner, "none"))
 	}
 	for _, n := range r.Notes {
-		p.Say(term.Plain, "note: %s", n)
+		p.Line("note: %s", n)
 	}
 	for _, f := range r.Failures {
 		p.Say(term.Bad, "FAILED: %s", f)

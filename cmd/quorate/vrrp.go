@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -34,7 +33,7 @@ func vrrpText(p *term.Page, v api.VRRP) {
 	for _, r := range v.Refused {
 		refused += r.Count
 	}
-	p.Say(term.Plain, "node: %s  heard: %s, %d refused", v.Node, words.Count(int(v.Accepted), "advert"), refused)
+	p.Line("node: %s  heard: %s, %d refused", v.Node, words.Count(int(v.Accepted), "advert"), refused)
 	problem := func(format string, args ...any) { p.Say(term.Bad, "PROBLEM: "+format, args...) }
 	for _, r := range v.Routers {
 		if !r.Listening {
@@ -47,24 +46,20 @@ func vrrpText(p *term.Page, v api.VRRP) {
 	if v.Crowded > 0 {
 		problem("%s from more routers than are remembered; forged sources do that", words.Count(int(v.Crowded), "packet"))
 	}
-	for _, part := range []struct {
-		title, none string
-		rows        term.Table
-	}{
-		{"here", "this node has no virtual router", routerRows(v)},
-		{"heard", "no other router was heard", neighbourRows(v)},
-		{"differences", "", differenceRows(v)},
-		{"refused", "", refusalRows(v)},
-	} {
-		if len(part.rows) < 2 {
-			if part.none == "" {
-				continue
+	part := func(title, none string, rows term.Table) {
+		if len(rows) < 2 {
+			if none == "" {
+				return
 			}
-			part.rows = term.Columns(part.none)
+			rows = term.Columns(none)
 		}
-		p.Heading(part.title + ":")
-		p.Rows(part.rows)
+		p.Heading(title)
+		p.Rows(rows)
 	}
+	part("here:", "this node has no virtual router", routerRows(v))
+	part("heard:", "no other router was heard", neighbourRows(v))
+	part("differences:", "", differenceRows(v))
+	part("refused:", "", refusalRows(v))
 }
 
 func routerRows(v api.VRRP) term.Table {
@@ -81,10 +76,7 @@ func routerRows(v api.VRRP) term.Table {
 		if r.Rival != nil && r.Rival.Held {
 			state += fmt.Sprintf(", though %s has %d", r.Rival.Address, r.Rival.Priority)
 		}
-		from := r.Source
-		if r.MAC != "" {
-			from += " " + r.MAC
-		}
+		from := r.Source + words.With(" ", r.MAC)
 		for i, to := range r.To {
 			row := term.Row(r.Group, r.Device, r.VRID, state, r.Version, r.Priority, words.Exact(r.IntervalMS),
 				cmp.Or(from, "none"), to.Address, checksum(to), strings.Join(r.Addresses, ","))
@@ -118,7 +110,7 @@ func neighbourRows(v api.VRRP) term.Table {
 		}
 		priority, every, refused := "-", "-", "-"
 		if n.Priority != nil {
-			priority = strconv.Itoa(int(*n.Priority))
+			priority = fmt.Sprint(*n.Priority)
 		}
 		if n.IntervalMS > 0 {
 			every = words.Exact(n.IntervalMS)

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/term"
 	"github.com/quorate/quorate/internal/verdict"
 	"github.com/quorate/quorate/internal/verdict/text"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // watchedEvents is how many events the view remembers.
@@ -132,7 +133,7 @@ func (w watching) text(p *term.Page) {
 		if w.heard {
 			what = "what follows is from before; trying again"
 		}
-		p.Say(term.Plain, "  %s", what)
+		p.Line("  %s", what)
 		p.WriteString("\n")
 	}
 	if w.difference != "" {
@@ -163,9 +164,8 @@ func (w watching) groupRows() term.Table {
 	for _, v := range w.status.VIPs {
 		lease := term.Cell{Text: "-"}
 		if v.State == core.GroupActive && w.status.LeaseMS > 0 && w.lost == nil {
-			lease = term.Cell{Text: bar(v.LeaseRemainingMS/w.status.LeaseMS, w.barWidth()) +
-				fmt.Sprintf(" %3.0f ms", v.LeaseRemainingMS),
-				Paint: text.LeasePaint(v.LeaseRemainingMS, w.status.LeaseMS)}
+			left, whole := v.LeaseRemainingMS, w.status.LeaseMS
+			lease = text.LeasePaint(left, whole).Cell(fmt.Sprintf("%s %3.0f ms", bar(left/whole, w.barWidth()), left))
 		}
 		rows.Add(v.Name, cmp.Or(v.Owner, "none"), text.StateCell(w.status, v), lease)
 	}
@@ -194,8 +194,7 @@ func eventRows(all []api.Event) term.Table {
 	rows := term.Columns("EVENT", "")
 	for _, e := range slices.Backward(all) {
 		row := events.Columns(e, e.At.Local())
-		what := slices.DeleteFunc(row[1:], func(part string) bool { return part == "" })
-		rows.Add(term.Cell{Text: row[0], Paint: term.Dim}, strings.Join(what, "  "))
+		rows.Add(term.Dim.Cell(row[0]), words.Joined("  ", row[1:]...))
 	}
 	return rows
 }

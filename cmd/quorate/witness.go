@@ -37,7 +37,7 @@ func newWitnessCommand() *cobra.Command {
 			"Who has the line may have another cluster served, and can neither read nor change anything of those that are.",
 		Example: "  quorate witness\n  quorate witness --address 198.51.100.7 --http 127.0.0.1:7951\n  quorate witness --line",
 		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return w.run(cmd) },
+		RunE:    w.run,
 	}
 	c.PersistentFlags().StringVar(&w.Dir, "dir", defaultWitnessDir, "where the votes are kept; it must never be replaced by an earlier copy")
 	c.AddCommand(newWitnessListCommand(&w.Dir), newWitnessForgetCommand(&w.Dir))
@@ -51,7 +51,7 @@ func newWitnessCommand() *cobra.Command {
 	return c
 }
 
-func (w *witnessing) run(cmd *cobra.Command) error {
+func (w *witnessing) run(cmd *cobra.Command, _ []string) error {
 	if w.line || w.renew {
 		line, err := server.LineOf(w.Dir)
 		if w.renew {
@@ -60,10 +60,10 @@ func (w *witnessing) run(cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
-		return write(cmd.OutOrStdout(), line.String()+"\n")
+		return printf(cmd, "%s\n", line.String())
 	}
 	if w.Most < 1 {
-		return &usageError{fmt.Sprintf("--most must be at least 1, got %d", w.Most)}
+		return misuse("--most must be at least 1, got %d", w.Most)
 	}
 	var err error
 	if w.Reached, w.Listen, err = setup.WitnessAt(w.address, w.listen); err != nil {
@@ -82,8 +82,8 @@ func (w *witnessing) run(cmd *cobra.Command) error {
 	stop, ended := stopSignals(ctx, cancel, w.Log, 0, syscall.SIGTERM, syscall.SIGINT)
 	defer ended()
 	go func() { <-stop; cancel() }()
-	if err := write(cmd.OutOrStdout(), fmt.Sprintf("This witness serves each cluster that has its line:\n\n  %s\n\n"+
-		"On the first host of a new cluster: quorate init --peers OTHER-HOST --vip ADDRESS --witness %[1]s\n", s.Line())); err != nil {
+	if err := printf(cmd, "This witness serves each cluster that has its line:\n\n  %s\n\n"+
+		"On the first host of a new cluster: quorate init --peers OTHER-HOST --vip ADDRESS --witness %[1]s\n", s.Line()); err != nil {
 		return err
 	}
 	return s.Run(ctx)
