@@ -105,10 +105,13 @@ const (
 	tryRoom  = 256 << 10              // bytes: more than the log grows by at once
 )
 
+// zeros is what is written. Nobody changes it, so it takes no memory.
+var zeros [tryRoom]byte
+
 // tryOut tries the disk until ctx ends. A disk that hangs may keep it for ever, so nobody may wait for it.
 func (w *diskWatch) tryOut(ctx context.Context, dir string) {
 	for pause := tryEvery; wake.After(ctx, pause); {
-		pause = tryEvery
+		pause = wake.Soon(tryEvery)
 		if w.run(func() error { return tryWrite(filepath.Join(dir, fileTry)) }, func(err error, _ time.Duration) { w.room = err }) != nil {
 			pause = tryAgain
 		}
@@ -119,7 +122,7 @@ func (w *diskWatch) tryOut(ctx context.Context, dir string) {
 func tryWrite(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err == nil {
-		_, err = f.Write(make([]byte, tryRoom))
+		_, err = f.Write(zeros[:])
 		err = cmp.Or(err, f.Truncate(1), f.Sync())
 		err = cmp.Or(err, f.Close(), os.Remove(path))
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/wake"
 )
 
 // leadEnqueue bounds how long the first command of a term waits for the library's loop. After that the node checks again whether
@@ -24,7 +25,6 @@ func (n *Node) observe(o *raft.Observation) bool {
 
 // watchLeader tells the sink who leads, whenever that changes.
 func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
-	tick := time.Tick(lookInterval)
 	for {
 		info := n.look(r)
 		if info.Self && n.led.Load() != info.Term {
@@ -38,7 +38,7 @@ func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
 		case <-ctx.Done():
 			return
 		case <-n.kick:
-		case <-tick:
+		case <-time.After(wake.Soon(lookInterval)):
 		}
 	}
 }

@@ -46,13 +46,12 @@ const noteEvery = 10 * time.Second
 // noteGuarded writes down what this host has to guard even without a daemon. As long as there is no document, the list of an
 // earlier process has more.
 func (n *node) noteGuarded(ctx context.Context) error {
-	tick := time.Tick(noteEvery)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-n.guarded:
-		case <-tick:
+		case <-time.After(wake.Soon(noteEvery)):
 		}
 		if n.fence == nil || n.Document().Revision == 0 {
 			continue

@@ -38,14 +38,13 @@ func (g *gauge) look() {
 // regular intervals. Another device may have come on top of that one, or more frames may be waiting than the queue's new limit
 // allows.
 func (g *gauge) run(ctx context.Context) error {
-	tick := time.Tick(coverEvery)
 	for {
 		always := false
 		select {
 		case <-g.queues:
 			always = true
 		case <-g.devices:
-		case <-tick:
+		case <-time.After(wake.Soon(coverEvery)):
 		case <-ctx.Done():
 			return nil
 		}

@@ -40,7 +40,7 @@ func (l *LAN) AskOthers(status func(context.Context) (core.Status, error)) func(
 			if h := l.hellos.Load(); err == nil && h != nil {
 				silent = h.askOthers(ctx, st, silent, turn)
 			}
-			if pause = askEvery; len(silent) > 0 {
+			if pause = wake.Soon(askEvery); len(silent) > 0 {
 				pause = askSoon
 			}
 		}

@@ -91,11 +91,10 @@ func (n *Member) failedCalls(ctx context.Context, to map[fsm.InstanceID]netip.Ad
 // callWitnesses opens the connections to witnesses that are missing, one after the other. After a start of this node all are missing,
 // and after an election some. Both bring a new state.
 func (n *Member) callWitnesses(ctx context.Context) error {
-	tick := time.Tick(reachEvery)
 	for {
 		select {
 		case <-n.ballots.applied:
-		case <-tick:
+		case <-time.After(wake.Soon(reachEvery)):
 		case <-ctx.Done():
 			return nil
 		}

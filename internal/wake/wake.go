@@ -29,6 +29,12 @@ func After(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
+// Soon returns when a chore is next due that is done at this interval of some seconds: between a half and one and a half of it from now.
+// All chores are due at whole seconds, so that the process wakes once for all of them.
+func Soon(every time.Duration) time.Duration {
+	return every + every/2 - time.Duration(time.Now().Add(every/2).UnixNano())%every
+}
+
 // Every is for a loop that looks at something at once, and then at regular intervals until ctx ends.
 func Every(ctx context.Context, d time.Duration) func(look func() bool) {
 	return func(look func() bool) {

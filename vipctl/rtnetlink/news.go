@@ -16,6 +16,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/wake"
 )
 
 // dumpTries is how often a list that was disturbed by changes is asked for again.
@@ -97,18 +99,16 @@ func (f Follower) round(ctx context.Context) (looked bool, err error) {
 	defer s.file.Close()
 	defer context.AfterFunc(ctx, func() { s.file.Close() })()
 	// The first look comes after subscribing, so that a change falls into the one or the other.
-	for next := time.Now(); ; {
-		var until time.Time // zero: for ever
+	for next := (time.Time{}); ; { // zero: never
 		if !looked || f.Every > 0 && !time.Now().Before(next) {
 			if err := f.In(f.Look); err != nil {
 				return looked, err
 			}
-			looked, next = true, time.Now().Add(f.Every)
+			if looked = true; f.Every > 0 {
+				next = time.Now().Add(wake.Soon(f.Every))
+			}
 		}
-		if f.Every > 0 {
-			until = next
-		}
-		news, err := s.receive(until)
+		news, err := s.receive(next)
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, unix.EINTR):
 			continue
