@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
@@ -42,9 +43,10 @@ const (
 const _ = uint(1500 - MaxPayload - maxOverhead) // does not compile if they do not fit
 
 const (
-	// gossipEvery is the time between two rounds of gossip. Each round wakes the process. A goodbye is sent with the next round.
-	gossipEvery   = 500 * time.Millisecond
-	leaveTimeout  = gossipEvery + 100*time.Millisecond
+	// gossipEvery is the time between two regular rounds of gossip, each of which wakes the process. News does not wait for them: see spread.
+	gossipEvery = 2 * time.Second
+	// gossipNodes is how many others are told in one round.
+	gossipNodes   = 4
 	streamTimeout = 2 * time.Second
 	// Missing peers are first looked for at short intervals, for a cluster that is about to form, and later at longer ones, for a
 	// peer that is off for days.
@@ -106,6 +108,7 @@ type Gossip struct {
 	udp     PacketConn
 	foreign *foreign
 	table   *table
+	news    wake.Signal              // memberlist has something that the others should know
 	witness atomic.Pointer[outsider] // nil if there is none; see SetWitness
 
 	list     atomic.Pointer[memberlist.Memberlist] // nil outside of Run
@@ -158,6 +161,7 @@ func Open(cfg Config) (*Gossip, error) {
 		cfg:      cfg,
 		keys:     keys,
 		udp:      cfg.Packets,
+		news:     wake.New(),
 		foreign:  newForeign(cfg.Log),
 		table:    newTable(Member{Meta: cfg.Meta, Address: cfg.Address}),
 		label:    append([]byte{labelType, byte(len(cfg.Cluster))}, cfg.Cluster...),
@@ -181,8 +185,7 @@ func PacketLength(cluster string, address netip.Addr, payload int) int {
 	return maxOverhead - 40 - maxEnvelope - MaxClusterName + header + envelope + len(cluster) + payload
 }
 
-// UpdateMeta changes what this node announces about itself. The instance must stay the same. The other nodes learn of the change
-// after about 500 ms.
+// UpdateMeta changes what this node announces about itself. The instance must stay the same.
 func (g *Gossip) UpdateMeta(m Meta) error {
 	g.metaMu.Lock()
 	defer g.metaMu.Unlock()
@@ -200,6 +203,7 @@ func (g *Gossip) UpdateMeta(m Meta) error {
 		// The only possible error is that the change was not sent often enough within the given time. memberlist continues to
 		// send it.
 		_ = list.UpdateNode(time.Nanosecond)
+		g.news.Send()
 	}
 	return nil
 }
@@ -258,14 +262,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	tasks.Go(func() error { g.rejoin(ctx, list); return nil })
 	tasks.Go(func() error { g.report(ctx); return nil })
 	tasks.Go(func() error {
-		var failed error
-		select {
-		case <-ctx.Done():
-			// An error means that not all nodes have heard the goodbye. They will notice the absence.
-			_ = list.Leave(leaveTimeout)
-		case failed = <-t.failed:
-			failed = fmt.Errorf("receive on UDP %s: %w", g.cfg.Address, failed)
-		}
+		failed := g.tell(ctx, list, t.failed)
 		g.list.Store(nil)
 		return errors.Join(failed, list.Shutdown())
 	})
@@ -275,6 +272,33 @@ func (g *Gossip) Run(ctx context.Context) error {
 	g.ended = true
 	g.sinkMu.Unlock()
 	return err
+}
+
+// tell spreads news until ctx ends, and then the goodbye of this node. It returns the error of the socket, if that fails before.
+func (g *Gossip) tell(ctx context.Context, list *memberlist.Memberlist, failed <-chan error) error {
+	for {
+		select {
+		case <-g.news:
+			g.spread(list)
+		case <-ctx.Done():
+			_ = list.Leave(time.Nanosecond) // the only error is that the goodbye has not been sent yet
+			g.spread(list)
+			return nil
+		case err := <-failed:
+			return fmt.Errorf("receive on UDP %s: %w", g.cfg.Address, err)
+		}
+	}
+}
+
+// spread makes a round of gossip at once. It pings some members, and memberlist adds to each ping what it has to say.
+func (g *Gossip) spread(list *memberlist.Memberlist) {
+	var pings sync.WaitGroup
+	all := g.Members()
+	for _, i := range rand.Perm(len(all))[:min(len(all), gossipNodes)] {
+		// Who does not answer hears it in a later round.
+		pings.Go(func() { _, _ = list.Ping(all[i].Instance.String(), net.UDPAddrFromAddrPort(all[i].Address)) })
+	}
+	pings.Wait()
 }
 
 // rejoin looks for missing peers again and again. memberlist itself forgets dead nodes, so it would never find them after a
@@ -289,6 +313,7 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 				if _, err := list.Join([]string{peer.String()}); err != nil {
 					g.cfg.Log.Debug("peer not found", "peer", peer, "error", err)
 				}
+				g.news.Send() // if the peer took this node for gone, memberlist has to contradict that
 			}
 		}
 		wake.After(ctx, pause)
@@ -302,6 +327,7 @@ func (g *Gossip) report(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-g.table.changed:
+			g.news.Send()
 			g.cfg.Sink.MembersChanged(g.table.take())
 		}
 	}
@@ -322,7 +348,7 @@ func (g *Gossip) memberlistConfig(t *transport) *memberlist.Config {
 	c.ProbeInterval, c.ProbeTimeout = 2*time.Second, 300*time.Millisecond
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 3, 2
 	c.AwarenessMaxMultiplier = 2
-	c.GossipInterval, c.GossipNodes = gossipEvery, 4
+	c.GossipInterval, c.GossipNodes = gossipEvery, gossipNodes
 	c.PushPullInterval = 30 * time.Second
 	c.DeadNodeReclaimTime = time.Second // an instance may come back at another address
 	c.HandoffQueueDepth = 4096          // a full queue drops leases, and the newest messages are taken first
