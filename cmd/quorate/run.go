@@ -6,8 +6,6 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
-	"runtime"
-	"runtime/debug"
 	"syscall"
 	"time"
 
@@ -50,29 +48,9 @@ func newRunCommand() *cobra.Command {
 	return c
 }
 
-// gcPercent has the garbage collector run when two fifths more is in use than was left: the daemon has
-// little to do and some megabytes of state, and is to be small beside what it serves.
-const gcPercent = 40
-
-// mostProcs is how many threads of the daemon run at the same time: one for the leases, and some beside
-// it for whatever takes longer. On a host with dozens of processors an idle daemon would else look through
-// as many queues each time that it wakes, which costs half as much again.
-const mostProcs = 4
-
-// timerSlack is by how much timers may fire late. So several of them fire together, and the monitor of the Go runtime wakes less often: this
-// saves a quarter of an idle node's wake-ups. The timer of the leases is exact all the same.
-const timerSlack = 500 * time.Microsecond
-
 // runDaemon ends the daemon in good order at the first signal, at once at the second.
 // SIGHUP has it read the file again.
 func runDaemon(ctx context.Context, file string, cfg *config.Config, log *journal.Logger) error {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-	}
-	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) > mostProcs {
-		runtime.GOMAXPROCS(mostProcs)
-	}
-	_, _, _ = syscall.AllThreadsSyscall(syscall.SYS_PRCTL, syscall.PR_SET_TIMERSLACK, uintptr(timerSlack), 0) // with cgo it is refused, which costs only that
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	hangups := make(chan os.Signal, 1) // one more that comes meanwhile is enough
@@ -83,7 +61,7 @@ func runDaemon(ctx context.Context, file string, cfg *config.Config, log *journa
 	leftovers.NoteEnd(cfg.DataDir, nil)
 	err := daemon.Run(ctx, daemon.Options{
 		Config: cfg, Version: version, Log: log.Logger, Guard: guard.MemoryOf(file, cfg), Links: preflight.Links, Stop: stop,
-		Reload: hangups, Load: func() (*config.Config, error) { return preflight.Load(file) }, SetLog: log.Set,
+		Reload: hangups, Load: func() (*config.Config, error) { return preflight.Load(file) }, SetLog: log.Set, Calm: thrift(cfg),
 	})
 	if !errors.Is(err, raftnode.ErrLocked) { // the other daemon runs on
 		leftovers.NoteEnd(cfg.DataDir, err)

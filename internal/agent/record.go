@@ -18,6 +18,11 @@ const Recorded = 10_000
 // bytesEach is how much room there is for the text of an event on average. If the texts are longer, fewer events are kept.
 const bytesEach = 500
 
+// calmAfter is how long nothing must have happened for a node to be calm.
+const calmAfter = 2 * time.Second
+
+const timeFormat = "2006-01-02 15:04:05.000000 "
+
 // A record has the last events, and what the core decided at each. They become text at once, and not when somebody asks, because
 // the core may change later what an event or an effect refers to, and an old state of the cluster would need much memory.
 //
@@ -28,9 +33,11 @@ type record struct {
 	wall func() time.Time
 	// lifetimes says that the fence is the lifetimes of addresses. Then the host is told of each renewal.
 	lifetimes bool
-	room      []byte     // for the text of the next event
-	mu        sync.Mutex // for what follows, which only the loop changes
-	state     *fsm.State // the last one that was applied
+	happened  election.Instant // when the last event was that did not only go on
+	calm      bool             // that is long ago
+	room      []byte           // for the text of the next event
+	mu        sync.Mutex       // for what follows, which only the loop changes
+	state     *fsm.State       // the last one that was applied
 	count     int
 	halves    [2]half
 }
@@ -43,6 +50,7 @@ type half struct {
 // An entry is the text of one event.
 type entry struct {
 	nth  int
+	at   int64 // microseconds since 1970
 	text string
 }
 
@@ -51,21 +59,25 @@ func (r *record) keep(now election.Instant, ev core.Event, did []core.Effect) {
 	if r.most == 0 {
 		return
 	}
-	w := writer{text: r.wall().UTC().AppendFormat(r.room[:0], "2006-01-02 15:04:05.000000 "), now: now, state: r.state}
+	h := &r.halves[1]
+	if !r.goesOn(ev, did) {
+		h, r.happened = &r.halves[0], now
+	}
+	if slices.ContainsFunc(did, isQuickAdvert) {
+		r.happened = now
+	}
+	r.calm = now.Sub(r.happened) > calmAfter
+	w := writer{text: r.room[:0], now: now, state: r.state, brief: r.calm}
 	w.step(ev, did)
 	r.room = w.text
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.state = w.state
 	r.count++
-	h := &r.halves[0]
-	if r.goesOn(ev, did) {
-		h = &r.halves[1]
-	}
-	h.entries = append(h.entries, entry{r.count, string(w.text)})
-	h.bytes += len(w.text)
+	h.entries = append(h.entries, entry{r.count, r.wall().UnixMicro(), string(w.text)})
+	h.bytes += len(timeFormat) + len(w.text)
 	for len(h.entries) > (r.most+1)/2 || h.bytes > r.most*bytesEach/2 {
-		h.bytes -= len(h.entries[0].text)
+		h.bytes -= len(timeFormat) + len(h.entries[0].text)
 		h.entries[0] = entry{}
 		h.entries = h.entries[1:]
 	}
@@ -79,7 +91,7 @@ func (r *record) goesOn(ev core.Event, did []core.Effect) bool {
 		if slices.ContainsFunc(ev.Events, func(one core.Event) bool { return !r.goesOn(one, nil) }) {
 			return false
 		}
-	case core.Woke, core.Datagram, core.Seen, core.Has, core.AdvertHeard, core.Told:
+	case core.Woke, core.Datagram, core.Seen, core.Has, core.AdvertHeard, core.Told, core.Troubled:
 	default:
 		return false
 	}
@@ -96,9 +108,16 @@ func (r *record) goesOn(ev core.Event, did []core.Effect) bool {
 	})
 }
 
+// isQuickAdvert reports whether an effect is an advert that routers outside would miss if it were some 20 ms late. A node that sends such
+// adverts is never calm.
+func isQuickAdvert(e core.Effect) bool {
+	a, ok := e.(core.Advertise)
+	return ok && a.VRRP.Interval < 50*time.Millisecond
+}
+
 const legend = `The last events of this node, the oldest first, and behind "->" what it decided at each. Times are UTC; a time with a sign
 counts from the event. Numbers that are zero and lists that are empty are left out. Leases that are only renewed, and adverts,
-are kept for a shorter time than the rest.
+are kept for a shorter time than the rest. While nothing else happens, renewals and their effects are only named.
 
 `
 
@@ -111,7 +130,7 @@ func (r *record) all() []byte {
 	var b bytes.Buffer
 	b.WriteString(legend)
 	for _, e := range entries {
-		b.WriteString(e.text)
+		b.WriteString(time.UnixMicro(e.at).UTC().Format(timeFormat) + e.text)
 	}
 	var hide secret.Hider
 	if state != nil { // an error may name the URL of a check

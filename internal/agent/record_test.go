@@ -60,3 +60,20 @@ func TestRecordIsBounded(t *testing.T) {
 		t.Errorf("%d bytes are kept, at most %d are right:\n%.3000s", len(text), most, text)
 	}
 }
+
+// A node is calm when only leases were renewed for a while. Then it only names the renewals.
+func TestCalm(t *testing.T) {
+	r, now := record{most: 10, wall: time.Now}, election.Instant(0)
+	step := func(after time.Duration, e core.Effect, calm bool, want string) {
+		now = now.Add(after)
+		r.keep(now, core.Datagram{Message: election.Renewal{Applied: 7}}, []core.Effect{e})
+		if text := string(r.all()); r.calm != calm || !strings.HasSuffix(text, want) {
+			t.Errorf("after %T: calm is %t, want %t and %q at the end of\n%s", e, r.calm, calm, want, text)
+		}
+	}
+	step(time.Minute, core.SetFence{Group: "web", Until: 1}, true, " Datagram Renewal From="+fsm.InstanceID{}.Short()+"\n    -> SetFence\n")
+	step(0, core.SetFence{Group: "web"}, false, "Applied=7}\n    -> SetFence Group=web Until=0\n")
+	step(calmAfter, core.Contact{Heard: 1}, false, "Heard=1ns\n")
+	step(1, core.Advertise{VRRP: fsm.VRRP{Interval: time.Second}}, true, "")
+	step(1, core.Advertise{VRRP: fsm.VRRP{Interval: 10 * time.Millisecond}}, false, "")
+}

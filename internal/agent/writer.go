@@ -28,6 +28,8 @@ type writer struct {
 	until int // how long the text may become
 	now   election.Instant
 	state *fsm.State // has the names of the nodes
+	// brief says that renewals, answers and what follows from them are only named. Their fields would cost an idle node a tenth more.
+	brief bool
 }
 
 // step writes what happened, and what was decided. If that fails, the text says so: no mistake here may end a daemon that has leases.
@@ -83,8 +85,28 @@ func (w *writer) add(words ...string) {
 func (w *writer) line(before string, of any) {
 	v := reflect.ValueOf(of)
 	w.add(before, v.Type().Name())
-	w.fields(v, true)
+	if !w.brief || !w.named(of) {
+		w.fields(v, true)
+	}
 	w.add("\n")
+}
+
+// named reports whether a value belongs to the renewal of leases, and then writes who has sent it, if it is a datagram.
+func (w *writer) named(of any) bool {
+	switch of := of.(type) {
+	case core.Send, core.Contact, core.SetFence:
+		return true
+	case core.Datagram:
+		switch m := of.Message.(type) {
+		case election.Renewal:
+			w.add(" Renewal From=", w.name(m.From))
+			return true
+		case election.Answer:
+			w.add(" Answer From=", w.name(m.From))
+			return true
+		}
+	}
+	return false
 }
 
 // applied writes what is new in a state.
