@@ -43,8 +43,13 @@ type Client struct {
 	http *http.Client
 }
 
-func newClient(l *Link) *Client {
-	return &Client{link: l, http: &http.Client{
+// newLink returns a Link without a port. It can only call others.
+func newLink(cfg Config) *Link {
+	if cfg.Network == nil {
+		cfg.Network = HostNetwork(cfg.Address.Addr())
+	}
+	l := &Link{cfg: cfg, tally: newTally(cfg.Log), live: newLive(cfg.Credentials), toWitness: newLive(Credentials{})}
+	l.client = &Client{link: l, http: &http.Client{
 		Transport: &http.Transport{
 			// There is no Proxy, because nodes always talk directly, even if the environment names a proxy.
 			DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -61,15 +66,11 @@ func newClient(l *Link) *Client {
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
+	return l
 }
 
 // NewCaller returns a client for a process that does not listen.
-func NewCaller(cfg Config) *Client {
-	if cfg.Network == nil {
-		cfg.Network = HostNetwork(cfg.Address.Addr())
-	}
-	return newClient(&Link{cfg: cfg, tally: newTally(cfg.Log), live: newLive(cfg.Credentials)})
-}
+func NewCaller(cfg Config) *Client { return newLink(cfg).client }
 
 // Failed tells a node why the daemon of another node does not run. Nodes of older versions answer with a *RemoteError.
 func (c *Client) Failed(ctx context.Context, to Peer, f Failure) error {
@@ -129,15 +130,14 @@ func (c *Client) Try(ctx context.Context, to Peer, question json.RawMessage) (js
 // Rekey asks a node to take one step in a change of the cluster's key. It returns the fingerprints of the keys that the node has
 // after the step.
 func (c *Client) Rekey(ctx context.Context, to Peer, step Rekeying) ([]string, error) {
-	if c.link.isWitness(to.Address) {
+	if live, _ := c.link.way(to.Address); live == c.link.toWitness {
 		return nil, fmt.Errorf("give the cluster's key to %s: it is a witness, which must not have it", to.Address)
 	}
 	request := rekeyRequest{Change: step.Change, Over: step.Over}
 	for _, k := range step.Keys {
 		request.Keys = append(request.Keys, k.secret[:])
 	}
-	var reply rekeyReply
-	err := c.call(ctx, to, pathRekey, rekeyTimeout, request, &reply)
+	reply, err := ask[rekeyReply](ctx, c, to, pathRekey, rekeyTimeout, request)
 	return reply.Keys, err
 }
 

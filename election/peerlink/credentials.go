@@ -174,33 +174,33 @@ func BareTLS(mine ed25519.PrivateKey, theirs func(ed25519.PublicKey) error) (*tl
 type TLSFiles struct{ CA, Cert, Key string }
 
 // Credentials reads and checks the files.
-func (t TLSFiles) Credentials() (Credentials, error) {
+func (t TLSFiles) Credentials() (none Credentials, err error) {
 	caText, err := os.ReadFile(t.CA)
 	if err != nil {
-		return Credentials{}, fmt.Errorf("read tls.ca: %w", err)
+		return none, fmt.Errorf("read tls.ca: %w", err)
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(caText) {
-		return Credentials{}, fmt.Errorf("tls.ca %s has no PEM certificate", t.CA)
+		return none, fmt.Errorf("tls.ca %s has no PEM certificate", t.CA)
 	}
 	certText, err := os.ReadFile(t.Cert)
 	if err != nil {
-		return Credentials{}, fmt.Errorf("read tls.cert: %w", err)
+		return none, fmt.Errorf("read tls.cert: %w", err)
 	}
 	keyText, err := readSecret(t.Key, "tls.key")
 	if err != nil {
-		return Credentials{}, err
+		return none, err
 	}
 	leaf, err := tls.X509KeyPair(certText, keyText)
 	if err != nil {
-		return Credentials{}, fmt.Errorf("tls.cert %s with tls.key %s: %w", t.Cert, t.Key, err)
+		return none, fmt.Errorf("tls.cert %s with tls.key %s: %w", t.Cert, t.Key, err)
 	}
 	c := Credentials{leaf: leaf, roots: roots, authority: "tls.ca", file: t.Cert, sum: sha256.Sum256(slices.Concat(caText, certText, keyText))}
 	// A wrong clock or an expired certificate is not an error of the files. InTime reports it.
 	at := whileValid(leaf.Leaf)
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if err := c.verify(leaf.Leaf, leaf.Certificate[1:], use, at); err != nil {
-			return Credentials{}, fmt.Errorf("tls.cert %s would be refused by the other nodes "+
+			return none, fmt.Errorf("tls.cert %s would be refused by the other nodes "+
 				"(it must be signed by tls.ca %s and allow client and server use): %w", t.Cert, t.CA, err)
 		}
 	}
@@ -217,9 +217,7 @@ func (c Credentials) config(server bool, protocols ...string) *tls.Config {
 		ClientAuth:             tls.RequireAnyClientCert,
 		InsecureSkipVerify:     true, // VerifyConnection below checks the certificate
 		SessionTicketsDisabled: true, // a resumed session would not check the certificate again
-		VerifyConnection: func(cs tls.ConnectionState) error {
-			return c.accepts(cs, server)
-		},
+		VerifyConnection:       func(cs tls.ConnectionState) error { return c.accepts(cs, server) },
 	}
 }
 
@@ -249,11 +247,10 @@ func (c Credentials) verify(leaf *x509.Certificate, chain [][]byte, use x509.Ext
 		}
 	}
 	_, err := leaf.Verify(x509.VerifyOptions{Roots: c.roots, Intermediates: between, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{use}})
-	var stranger x509.UnknownAuthorityError
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &stranger):
+	case errors.As(err, &x509.UnknownAuthorityError{}):
 		return &Refused{Reason: OtherKey, Detail: "its certificate does not come from this node's " + c.authority + ": it has another one"}
 	}
 	return &Refused{Reason: BadCertificate, Detail: err.Error()}

@@ -169,8 +169,7 @@ func newKey(secret []byte) (Key, error) {
 	if len(secret) != KeySize {
 		return Key{}, fmt.Errorf("the key has %d bytes, want %d", len(secret), KeySize)
 	}
-	k := Key{}
-	copy(k.secret[:], secret)
+	k := Key{[KeySize]byte(secret)}
 	if k == (Key{}) {
 		return Key{}, errors.New("the key is all zeros")
 	}

@@ -25,14 +25,10 @@ type liveConn struct {
 
 // Close ends the connection.
 func (c *liveConn) Close() error {
-	c.live.forget(c)
+	c.live.mu.Lock()
+	delete(c.live.all, c)
+	c.live.mu.Unlock()
 	return c.Conn.Close()
-}
-
-func (l *live) forget(c *liveConn) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.all, c)
 }
 
 func newLive(c Credentials) *live { return &live{now: c, all: map[*liveConn]bool{}} }

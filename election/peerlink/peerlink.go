@@ -103,21 +103,17 @@ func Listen(cfg Config) (*Link, error) {
 	if id.Instance.IsZero() {
 		return nil, errors.New("listen for nodes: this node's instance id is zero")
 	}
-	if cfg.Network == nil {
-		cfg.Network = HostNetwork(cfg.Address.Addr())
-	}
-	tcp, err := cfg.Network.Listen(cfg.Address)
-	if err != nil {
+	l := newLink(cfg)
+	var err error
+	if l.tcp, err = l.cfg.Network.Listen(cfg.Address); err != nil {
 		return nil, err
 	}
-	l := &Link{cfg: cfg, tcp: tcp, tally: newTally(cfg.Log), live: newLive(cfg.Credentials), toWitness: newLive(Credentials{})}
 	l.gate = strangers.Gate{Most: maxHandshakes, OfOne: maxHandshakesOfOne, Out: func(conn net.Conn) {
 		l.tally.note(&Refused{Reason: TooMany, Peer: AddrOf(conn), Detail: "too many unfinished handshakes at once"})
 	}}
 	for _, q := range []**strangers.Queue{&l.raft, &l.gossip, &l.rpc} {
-		*q = strangers.NewQueue(tcp, backlog)
+		*q = strangers.NewQueue(l.tcp, backlog)
 	}
-	l.client = newClient(l)
 	return l, nil
 }
 

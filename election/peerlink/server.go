@@ -46,7 +46,7 @@ func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 		ErrorLog:          slog.NewLogLogger(l.cfg.Log.Handler(), slog.LevelWarn),
 		BaseContext:       func(net.Listener) context.Context { return calls },
 	}
-	g := errgroup.Group{}
+	var g errgroup.Group
 	g.Go(func() error {
 		<-ctx.Done()
 		grace, cancel := context.WithTimeout(calls, answerGrace)
@@ -86,7 +86,7 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 		for _, secret := range in.Keys {
 			k, err := newKey(secret)
 			if err != nil {
-				return rekeyReply{}, &badRequest{err}
+				return rekeyReply{}, badRequest(err)
 			}
 			step.Keys = append(step.Keys, k)
 		}
@@ -99,14 +99,13 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 	})
 	handle(mux, pathPropose, func(ctx context.Context, from fsm.InstanceID, in json.RawMessage) (Proposed, error) {
 		if _, err := fsm.DecodeCommand(in); err != nil {
-			return Proposed{}, &badRequest{err}
+			return Proposed{}, badRequest(err)
 		}
 		return h.Propose(ctx, from, in)
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		peer, _ := netip.ParseAddrPort(r.RemoteAddr)
 		if refusal := l.judgeRequest(r); refusal != nil {
-			refusal.Peer = peer
+			refusal.Peer, _ = netip.ParseAddrPort(r.RemoteAddr)
 			l.tally.note(refusal)
 			writeError(w, refusal)
 			return
@@ -174,11 +173,10 @@ func silent[In any](do func(context.Context, fsm.InstanceID, In) error) func(con
 	}
 }
 
-// A badRequest is an error that the caller made.
-type badRequest struct{ err error }
+// errBadRequest is wrapped by the errors that the caller made.
+var errBadRequest = errors.New("the request is not understood")
 
-func (b *badRequest) Error() string { return "the request is not understood: " + b.err.Error() }
-func (b *badRequest) Unwrap() error { return b.err }
+func badRequest(err error) error { return fmt.Errorf("%w: %w", errBadRequest, err) }
 
 // readStrict decodes exactly one JSON value. Unknown fields are an error.
 func readStrict(r io.Reader, v any) error {
@@ -192,7 +190,7 @@ func readStrict(r io.Reader, v any) error {
 		err = d.Decode(v)
 	}
 	if err != nil {
-		return &badRequest{err}
+		return badRequest(err)
 	}
 	return nil
 }
@@ -200,7 +198,6 @@ func readStrict(r io.Reader, v any) error {
 func writeError(w http.ResponseWriter, err error) {
 	status, code := http.StatusInternalServerError, codeFailed
 	var refused *Refused
-	var bad *badRequest
 	var large *http.MaxBytesError
 	text, cluster := err.Error(), ""
 	switch {
@@ -210,7 +207,7 @@ func writeError(w http.ResponseWriter, err error) {
 	case errors.As(err, &large):
 		status, code = http.StatusRequestEntityTooLarge, codeTooLarge
 		text = fmt.Sprintf("the body is longer than %d bytes", large.Limit)
-	case errors.As(err, &bad):
+	case errors.Is(err, errBadRequest):
 		status, code = http.StatusBadRequest, codeBadRequest
 	default:
 		for _, c := range errorCodes {

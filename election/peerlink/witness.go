@@ -7,9 +7,7 @@ import "net/netip"
 // of the witness.
 func (ks Keys) ForWitness(id string) (all Keys) {
 	for _, k := range ks {
-		var w Key
-		copy(w.secret[:], k.derive("quorate 1 witness "+id, KeySize))
-		all = append(all, w)
+		all = append(all, Key{[KeySize]byte(k.derive("quorate 1 witness "+id, KeySize))})
 	}
 	return all
 }
@@ -26,12 +24,6 @@ func (l *Link) SetWitness(at netip.AddrPort, c Credentials, n Network) {
 	l.toWitness.change(c)
 	l.witness.Store(&witness{at: at, network: n})
 	l.client.http.CloseIdleConnections()
-}
-
-// isWitness reports whether an address is the one that SetWitness has set.
-func (l *Link) isWitness(at netip.AddrPort) bool {
-	w := l.witness.Load()
-	return w != nil && w.at == at
 }
 
 // way returns the connections and the network to use for an address.
