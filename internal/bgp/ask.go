@@ -1,6 +1,7 @@
 package bgp
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"maps"
@@ -8,25 +9,26 @@ import (
 	"sync"
 
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
+
+	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/wake"
 )
 
 // A question is what neighbours are asked for once: how long the paths to some addresses are that they know.
 type question struct {
+	of    map[netip.Addr]bool
 	mu    sync.Mutex
-	paths map[netip.Addr]int // zero: none was heard
-	all   chan struct{}      // closed when each address was heard
+	paths map[netip.Addr]int // of those that were heard
+	all   wake.Signal        // each address was heard
 }
 
 // PathLengths has the neighbours say again what they know (RFC 2918), until ctx ends, and returns how many ASes are in the path to each
 // of these addresses. Those are missing of which no neighbour says anything: some routers tell an AS nothing that came from there.
 func (s *Speaker) PathLengths(ctx context.Context, of []netip.Addr) map[netip.Addr]int {
-	q := &question{paths: map[netip.Addr]int{}, all: make(chan struct{})}
-	for _, a := range of {
-		q.paths[a] = 0
-	}
-	if len(q.paths) == 0 {
+	if len(of) == 0 {
 		return nil
 	}
+	q := &question{of: lists.Set(of), paths: map[netip.Addr]int{}, all: wake.New()}
 	s.asked.Store(q)
 	defer s.asked.CompareAndSwap(q, nil)
 	asked := false
@@ -45,9 +47,7 @@ func (s *Speaker) PathLengths(ctx context.Context, of []netip.Addr) map[netip.Ad
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	out := maps.Clone(q.paths)
-	maps.DeleteFunc(out, func(_ netip.Addr, length int) bool { return length == 0 })
-	return out
+	return maps.Clone(q.paths)
 }
 
 // heard takes an UPDATE of a neighbour.
@@ -55,30 +55,14 @@ func (q *question) heard(update []byte) {
 	length, to := readUpdate(update)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	missing := 0
 	for _, a := range to {
-		if was, wanted := q.paths[a]; wanted && length > 0 && (was == 0 || length < was) {
-			q.paths[a] = length
+		if q.of[a] && length > 0 {
+			q.paths[a] = min(length, cmp.Or(q.paths[a], length))
 		}
 	}
-	for _, l := range q.paths {
-		if l == 0 {
-			missing++
-		}
+	if len(q.paths) == len(q.of) {
+		q.all.Send()
 	}
-	select {
-	case <-q.all:
-	default:
-		if missing == 0 {
-			close(q.all)
-		}
-	}
-}
-
-// refresh asks a neighbour to say all routes again.
-func (c *conn) refresh(is4 bool) error {
-	f := family(is4)
-	return c.send(bgp.NewBGPRouteRefreshMessage(f.Afi(), 0, f.Safi()))
 }
 
 // readUpdate returns the single addresses that an UPDATE leads to, and the length of the path there, as far as the library understands it.

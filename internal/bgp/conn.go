@@ -51,7 +51,11 @@ func (n *session) dial(ctx context.Context) (*conn, error) {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
 	}
 	d.Control = func(_, _ string, raw syscall.RawConn) error {
-		return errors.Join(mark(raw, n.neighbor.Is4()), sign(raw, n.neighbor, n.of.cfg.Password))
+		var failed error
+		err := raw.Control(func(fd uintptr) {
+			failed = errors.Join(mark(int(fd), n.neighbor.Is4()), sign(int(fd), n.neighbor, n.of.cfg.Password))
+		})
+		return errors.Join(err, failed)
 	}
 	c, err := d.DialContext(ctx, "tcp", to)
 	if err != nil {
@@ -113,20 +117,16 @@ func discard(is4 bool) netip.Addr {
 
 // mark has each packet leave with a TTL of 255, by which many neighbours see that it comes from their own link (RFC 5082), and in the
 // traffic class of routing protocols, CS6 (RFC 4594).
-func mark(raw syscall.RawConn, is4 bool) error {
+func mark(fd int, is4 bool) error {
 	level, ttl, class := unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS
 	if !is4 {
 		level, ttl, class = unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS
 	}
-	var failed error
-	err := raw.Control(func(fd uintptr) {
-		failed = errors.Join(unix.SetsockoptInt(int(fd), level, ttl, 255), unix.SetsockoptInt(int(fd), level, class, 48<<2))
-	})
-	return errors.Join(err, failed)
+	return errors.Join(unix.SetsockoptInt(fd, level, ttl, 255), unix.SetsockoptInt(fd, level, class, 48<<2))
 }
 
 // sign has each segment bear an MD5 digest with the password, if there is one (RFC 2385).
-func sign(raw syscall.RawConn, to netip.Addr, password string) error {
+func sign(fd int, to netip.Addr, password string) error {
 	if password == "" {
 		return nil
 	}
@@ -142,9 +142,7 @@ func sign(raw syscall.RawConn, to netip.Addr, password string) error {
 		sig.Addr.Family = unix.AF_INET6
 		copy(sig.Addr.Data[6:], to.AsSlice())
 	}
-	var failed error
-	err := raw.Control(func(fd uintptr) { failed = unix.SetsockoptTCPMD5Sig(int(fd), unix.IPPROTO_TCP, unix.TCP_MD5SIG, &sig) })
-	return errors.Join(err, failed)
+	return unix.SetsockoptTCPMD5Sig(fd, unix.IPPROTO_TCP, unix.TCP_MD5SIG, &sig)
 }
 
 // send writes a message.
@@ -184,7 +182,7 @@ func family(is4 bool) bgp.Family {
 }
 
 // open exchanges the first messages, and gives up when ctx ends. restarted says that an earlier process may have left routes there.
-func (c *conn) open(ctx context.Context, cfg Config, restarted bool) (peer, error) {
+func (c *conn) open(ctx context.Context, cfg Config, restarted bool) (p peer, err error) {
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	f := family(c.local.Is4())
 	caps := []bgp.ParameterCapabilityInterface{
@@ -197,23 +195,23 @@ func (c *conn) open(ctx context.Context, cfg Config, restarted bool) (peer, erro
 	}
 	hello, err := bgp.NewBGPOpenMessage(short, uint16(HoldTime/time.Second), routerID(cfg.Address), []bgp.OptionParameterInterface{bgp.NewOptionParameterCapability(caps)})
 	if err != nil {
-		return peer{}, err
+		return p, err
 	}
 	if err := c.send(hello); err != nil {
-		return peer{}, c.lastWord(err)
+		return p, c.lastWord(err)
 	}
 	if err := c.SetReadDeadline(time.Now().Add(openTime)); err != nil {
-		return peer{}, errClosed
+		return p, errClosed
 	}
 	kind, body, err := c.read()
 	if err != nil {
-		return peer{}, fmt.Errorf("it said nothing of itself: %w", err)
+		return p, fmt.Errorf("it said nothing of itself: %w", err)
 	}
 	if kind != bgp.BGP_MSG_OPEN {
-		return peer{}, bgp.NewMessageError(bgp.BGP_ERROR_FSM_ERROR, bgp.BGP_ERROR_SUB_RECEIVE_UNEXPECTED_MESSAGE_IN_OPENSENT_STATE, nil,
+		return p, bgp.NewMessageError(bgp.BGP_ERROR_FSM_ERROR, bgp.BGP_ERROR_SUB_RECEIVE_UNEXPECTED_MESSAGE_IN_OPENSENT_STATE, nil,
 			fmt.Sprintf("its first message is of type %d, want an OPEN", kind))
 	}
-	p, err := parseOpen(body, f)
+	p, err = parseOpen(body, f)
 	switch {
 	case err != nil:
 		return p, err
@@ -301,9 +299,6 @@ func (c *conn) listen(hold time.Duration, again wake.Signal, asked *atomic.Point
 	}
 }
 
-// endOfRIB says that all routes of before were announced again. The neighbour drops the others (RFC 4724).
-func (c *conn) endOfRIB(is4 bool) error { return c.send(bgp.NewEndOfRib(family(is4))) }
-
 // update tells the neighbour the difference between what was said and what is wanted.
 func (c *conn) update(cfg Config, said, want map[netip.Addr]int) error {
 	var gone []netip.Addr
@@ -332,11 +327,7 @@ func (c *conn) update(cfg Config, said, want map[netip.Addr]int) error {
 	}
 	slices.SortFunc(gone, netip.Addr.Compare)
 	for some := range slices.Chunk(gone, perUpdate) {
-		m, err := unreach(some)
-		if err == nil {
-			err = c.send(m)
-		}
-		if err != nil {
+		if err := c.withdraw(some); err != nil {
 			return err
 		}
 	}
@@ -376,18 +367,18 @@ func reach(as uint32, next netip.Addr, times int, addrs []netip.Addr) (*bgp.BGPM
 	return bgp.NewBGPUpdateMessage(nil, append([]bgp.PathAttributeInterface{mp}, attrs...), nil), nil
 }
 
-// unreach is the message that these addresses are here no more.
-func unreach(addrs []netip.Addr) (*bgp.BGPMessage, error) {
+// withdraw says that these addresses are here no more.
+func (c *conn) withdraw(addrs []netip.Addr) error {
 	at, err := prefixes(addrs)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if addrs[0].Is4() {
-		return bgp.NewBGPUpdateMessage(at, nil, nil), nil
+		return c.send(bgp.NewBGPUpdateMessage(at, nil, nil))
 	}
 	mp, err := bgp.NewPathAttributeMpUnreachNLRI(bgp.RF_IPv6_UC, at)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return bgp.NewBGPUpdateMessage(nil, []bgp.PathAttributeInterface{mp}, nil), nil
+	return c.send(bgp.NewBGPUpdateMessage(nil, []bgp.PathAttributeInterface{mp}, nil))
 }

@@ -3,6 +3,7 @@
 package bgp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 
 	"github.com/quorate/quorate/internal/wake"
 )
@@ -84,9 +87,7 @@ type Route struct {
 
 // New returns a speaker that has no session yet.
 func New(cfg Config) *Speaker {
-	if cfg.Port == 0 {
-		cfg.Port = Port
-	}
+	cfg.Port = cmp.Or(cfg.Port, Port)
 	s := &Speaker{cfg: cfg, since: time.Now(), changed: wake.New(), routes: map[string]Route{}, parting: map[string]time.Time{}}
 	for _, n := range cfg.Neighbors {
 		s.sessions = append(s.sessions, &session{of: s, neighbor: n, news: wake.New(), ask: wake.New(), lost: wake.New(), state: State{Neighbor: n.String(), Problem: "not asked yet"}})
@@ -120,13 +121,12 @@ func (s *Speaker) wanted(is4 bool) map[netip.Addr]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := map[netip.Addr]int{}
-	maps.DeleteFunc(s.parting, func(group string, until time.Time) bool {
-		over := !time.Now().Before(until)
-		if over {
+	for group, until := range s.parting {
+		if !time.Now().Before(until) {
+			delete(s.parting, group)
 			delete(s.routes, group)
 		}
-		return over
-	})
+	}
 	for _, r := range s.routes {
 		for _, a := range r.Addrs {
 			if a.Is4() == is4 {
@@ -325,7 +325,7 @@ func (n *session) once(ctx context.Context) (err error) {
 
 // talk says what changes until the session ends, and everything when the neighbour wants to hear it again.
 func (n *session) talk(ctx context.Context, c *conn, peer peer, failed <-chan error, again wake.Signal) error {
-	said := map[netip.Addr]int{}
+	said, f := map[netip.Addr]int{}, family(n.neighbor.Is4())
 	alive, settled := time.Tick(peer.hold/3), time.After(settleTime-time.Since(n.of.since))
 	for {
 		want := n.of.wanted(n.neighbor.Is4())
@@ -343,13 +343,13 @@ func (n *session) talk(ctx context.Context, c *conn, peer peer, failed <-chan er
 		case <-ctx.Done():
 			return errors.Join(c.update(n.of.cfg, said, nil), c.goodbye())
 		case <-settled:
-			err = c.endOfRIB(n.neighbor.Is4())
+			err = c.send(bgp.NewEndOfRib(f)) // all routes of before were announced again, and the neighbour drops the others (RFC 4724)
 		case <-alive:
 			err = c.keepalive()
 		case <-again:
 			err = c.update(n.of.cfg, nil, said)
 		case <-n.ask:
-			err = c.refresh(n.neighbor.Is4())
+			err = c.send(bgp.NewBGPRouteRefreshMessage(f.Afi(), 0, f.Safi()))
 		case <-n.news:
 		}
 		if err != nil {
