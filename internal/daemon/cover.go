@@ -17,10 +17,10 @@ func (n *node) watchKernel(ctx context.Context) error {
 	return n.Kernel.Watch(ctx, func(l kernel.LinkChange) {
 		if _, above := n.macs.Below(l.Name); !above { // such a device is up only while it is needed
 			ev := core.Link{Name: l.Name, OK: l.Up && l.Carrier && !l.Gone, Gone: l.Gone, MAC: l.MAC.String()}
-			n.Agent.Post(ev)
+			n.post(ev)
 			for _, name := range called[l.Index] {
 				if !slices.Contains(l.AltNames, name) { // perhaps another device gets it
-					n.Agent.Post(core.Link{Name: name, Gone: true})
+					n.post(core.Link{Name: name, Gone: true})
 				}
 			}
 			called[l.Index] = l.AltNames
@@ -29,7 +29,7 @@ func (n *node) watchKernel(ctx context.Context) error {
 			}
 			ev.MAC = "" // a change of it is news by one name
 			for _, ev.Name = range l.AltNames {
-				n.Agent.Post(ev)
+				n.post(ev)
 			}
 		}
 		n.gauge.devices.Send()
@@ -41,7 +41,7 @@ func (n *node) watchKernel(ctx context.Context) error {
 		if below, above := n.macs.Below(a.Link); above {
 			a.Link = below
 		}
-		n.Agent.Post(core.AddressGone{Link: a.Link, Addr: a.Addr})
+		n.post(core.AddressGone{Link: a.Link, Addr: a.Addr})
 	})
 }
 
@@ -69,7 +69,7 @@ func (n *node) covered(news fence.News) {
 			"devices", news.Again, "kind", kind)
 	}
 	if news.Err != nil || n.bare != nil {
-		n.Agent.Post(core.Covered{Err: news.Err})
+		n.post(core.Covered{Err: news.Err})
 	}
 	n.bare = news.Err
 }

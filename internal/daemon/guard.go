@@ -57,7 +57,7 @@ func (n *node) noteGuarded(ctx context.Context) error {
 			continue
 		}
 		err := n.writeGuarded()
-		n.Agent.Post(core.Troubled{What: "cannot write down what this host must not answer for: if it is started anew and its daemon does not run, " +
+		n.post(core.Troubled{What: "cannot write down what this host must not answer for: if it is started anew and its daemon does not run, " +
 			"it answers for an address of the cluster that is in its own network settings", Err: err})
 	}
 }

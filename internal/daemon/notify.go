@@ -45,7 +45,7 @@ const (
 // stopping says that the daemon ends, and how long that may take: open connections that go on here end first. TimeoutStopSec would kill
 // it before. A second signal ends it at once.
 func stopping(doc fsm.Document) string {
-	longest := time.Duration(0)
+	var longest time.Duration
 	for _, g := range doc.Groups {
 		longest = max(longest, g.KeepFor)
 	}
@@ -86,25 +86,18 @@ func (n *notifier) finish(most time.Duration) {
 	}
 }
 
-// A watchdog feeds the watchdog of systemd, at most once in every third of its interval.
-type watchdog struct {
-	every time.Duration // zero if there is none
-	last  election.Instant
-}
-
-func newWatchdog(log *slog.Logger) *watchdog {
+// watchdog returns what is called in each round of the agent's loop. That feeds the watchdog of systemd, if there is one, at most once
+// in every third of its interval.
+func watchdog(log *slog.Logger) (beat func()) {
 	interval, err := sd.SdWatchdogEnabled(false)
 	if err != nil {
 		log.Warn("the service manager's watchdog is not fed", "error", err)
 	}
-	return &watchdog{every: interval / 3}
-}
-
-// beat is called in each round of the agent's loop.
-func (w *watchdog) beat() {
-	if w.every <= 0 || clock.Now().Sub(w.last) < w.every {
-		return
+	var last election.Instant
+	return func() {
+		if interval > 0 && clock.Now().Sub(last) >= interval/3 {
+			last = clock.Now()
+			notify(alive)
+		}
 	}
-	w.last = clock.Now()
-	notify(alive)
 }

@@ -17,10 +17,6 @@ type gauge struct {
 	some            bool // at the last look a queue held frames back
 }
 
-func newGauge(n *node) *gauge {
-	return &gauge{n: n, queues: wake.New(), devices: wake.New()}
-}
-
 // look looks at the queues of all devices. After the start only run calls it.
 func (g *gauge) look() {
 	waits, err := traffic.Waits(g.n.Kernel)
@@ -29,7 +25,7 @@ func (g *gauge) look() {
 		return
 	}
 	if len(waits) > 0 || g.some {
-		g.n.Agent.Post(core.Queued{Waits: waits})
+		g.n.post(core.Queued{Waits: waits})
 	}
 	g.some = len(waits) > 0
 }
@@ -39,16 +35,16 @@ func (g *gauge) look() {
 // allows.
 func (g *gauge) run(ctx context.Context) error {
 	for {
-		always := false
 		select {
 		case <-g.queues:
-			always = true
+			g.look()
+			continue
 		case <-g.devices:
 		case <-time.After(wake.Soon(coverEvery)):
 		case <-ctx.Done():
 			return nil
 		}
-		if always || g.some {
+		if g.some {
 			g.look()
 		}
 	}
@@ -57,7 +53,7 @@ func (g *gauge) run(ctx context.Context) error {
 // follow makes the kernel report changes of queues.
 func (g *gauge) follow(ctx context.Context) error {
 	for !g.n.alone() && ctx.Err() == nil { // nobody waits for a router of its own
-		err := traffic.FollowQueues(ctx, g.n.Kernel, func() { g.queues.Send() })
+		err := traffic.FollowQueues(ctx, g.n.Kernel, g.queues.Send)
 		if ctx.Err() != nil {
 			return nil
 		}

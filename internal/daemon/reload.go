@@ -122,15 +122,14 @@ func inWords(v any) string {
 		if v == nil {
 			return "none"
 		}
-		signed := ""
-		if v.Password != "" {
-			signed = ", with a password" // which is not for the log
-		}
-		from := ""
+		text := fmt.Sprintf("AS %d to %v", v.AS, v.Neighbors)
 		if len(v.Source) > 0 {
-			from = fmt.Sprintf(" from %v", v.Source)
+			text += fmt.Sprintf(" from %v", v.Source)
 		}
-		return fmt.Sprintf("AS %d to %v%s%s", v.AS, v.Neighbors, from, signed)
+		if v.Password != "" {
+			text += ", with a password" // which is not for the log
+		}
+		return text
 	case witness.Line:
 		if v.IsZero() {
 			return "none"
@@ -188,7 +187,7 @@ func (n *node) reload(ctx context.Context) {
 	if err == nil {
 		return
 	}
-	all := config.Errors(nil)
+	var all config.Errors
 	if errors.As(err, &all) {
 		for _, e := range all {
 			n.Log.Error("the configuration file has an error, and changes nothing", "error", e.Error())
@@ -207,7 +206,7 @@ func (n *node) reload(ctx context.Context) {
 // take brings a correct file into force. It begins with what can fail.
 func (n *node) take(ctx context.Context, cfg *config.Config) error {
 	f := n.file
-	changes := differences(&f.now, cfg, !n.alone() && n.Member.Raft().State().Formed(), len(n.web.Problems()) == 0)
+	changes := differences(&f.now, cfg, n.formed(), len(n.web.Problems()) == 0)
 	if slices.ContainsFunc(changes, func(d difference) bool { return d.key == "http" && d.do == "" }) {
 		if err := n.web.Move(ctx, cfg.HTTP); err != nil {
 			return err
@@ -252,7 +251,7 @@ func (n *node) take(ctx context.Context, cfg *config.Config) error {
 // and the status compares them with the file (asked). Those of a router of its own come from the file.
 func (n *node) compareDocument(cfg *config.Config) []string {
 	file, have := cfg.Document, n.Config.Document
-	if !n.alone() && n.Member.Raft().State().Formed() {
+	if n.formed() {
 		a := &asked{path: cfg.Path(), document: file}
 		n.file.asked.Store(a)
 		if text := a.problem(n.Document()); text != "" {
@@ -276,8 +275,6 @@ func (n *node) compareDocument(cfg *config.Config) []string {
 // monotonicMicros returns the time of CLOCK_MONOTONIC, which systemd wants with RELOADING=1 (sd_notify(3)).
 func monotonicMicros() int64 {
 	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
-		return 0 // every Linux has this clock
-	}
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts) // every Linux has this clock
 	return ts.Nano() / 1000
 }

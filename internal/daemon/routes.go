@@ -26,46 +26,44 @@ func (n *node) openRouters() agent.Router {
 	if b == nil {
 		return nil
 	}
-	n.routers = &routers{bgp.New(bgp.Config{
+	n.Routers = bgp.New(bgp.Config{
 		AS: b.AS, Address: n.Config.Address.Addr(), Neighbors: b.Neighbors, Password: b.Password, Log: n.Log,
 		Virtual: n.isVirtual, Source: b.Source,
 		Changed: func(r bgp.Reach) {
-			n.Agent.Post(core.Routed{V4: r.V4, V6: r.V6, Still4: r.Still4, Still6: r.Still6, Keep: r.Keep, Why: whyUnrouted(r.V4, r.V6)})
+			n.post(core.Routed{V4: r.V4, V6: r.V6, Still4: r.Still4, Still6: r.Still6, Keep: r.Keep, Why: whyUnrouted(r)})
 		},
-	})}
-	n.Routers = n.routers.Speaker
-	return n.routers
+	})
+	return routers{n.Routers}
 }
 
 // whyUnrouted says which neighbours have no session.
-func whyUnrouted(v4, v6 bool) string {
-	which := "BGP"
+func whyUnrouted(r bgp.Reach) string {
 	switch {
-	case v4 && v6:
+	case r.V4 && r.V6:
 		return ""
-	case v4:
-		which = "IPv6 BGP"
-	case v6:
-		which = "IPv4 BGP"
+	case r.V4:
+		return "there is no session with any IPv6 BGP neighbour"
+	case r.V6:
+		return "there is no session with any IPv4 BGP neighbour"
 	}
-	return fmt.Sprintf("there is no session with any %s neighbour", which)
+	return "there is no session with any BGP neighbour"
 }
 
 // runRouters returns the tasks that speak with them.
 func (n *node) runRouters() []member.Task {
-	if n.routers == nil {
-		n.Agent.Post(core.Routed{Why: "this node's file has no `bgp:`, by which routers would be told"})
+	if n.Routers == nil {
+		n.post(core.Routed{Why: "this node's file has no `bgp:`, by which routers would be told"})
 		return nil
 	}
-	return []member.Task{{Name: "bgp", Run: n.routers.Run}}
+	return []member.Task{{Name: "bgp", Run: n.Routers.Run}}
 }
 
 // routerProblems returns what a status has to say of them, if a group needs them.
 func (n *node) routerProblems() (out []string) {
-	if n.routers == nil || !slices.ContainsFunc(n.Document().Groups, fsm.Group.Routed) {
+	if n.Routers == nil || !slices.ContainsFunc(n.Document().Groups, fsm.Group.Routed) {
 		return nil
 	}
-	for _, s := range n.routers.Sessions() {
+	for _, s := range n.Routers.Sessions() {
 		if !s.Up {
 			out = append(out, fmt.Sprintf("there is no BGP session with %s: %s", s.Neighbor, s.Problem))
 		}

@@ -30,7 +30,7 @@ func Shadow(ctx context.Context, opt Options) (shadow.Report, error) {
 	opt.Config = ShadowConfig(opt.Config)
 	opt.Log = opt.Log.With("shadow", true)
 	n := newNode(opt)
-	n.onlyLook()
+	n.Shadow, n.shadow = true, observer.New(n.Node) // an observer takes the place of the host
 	err := n.open()
 	if err == nil {
 		err = n.run(ctx)
@@ -38,9 +38,6 @@ func Shadow(ctx context.Context, opt Options) (shadow.Report, error) {
 	n.close()
 	return n.shadow.Report(), err
 }
-
-// onlyLook puts an observer in the place of the host.
-func (n *node) onlyLook() { n.Shadow, n.shadow = true, observer.New(n.Node) }
 
 // ShadowConfig returns the configuration for a shadow of the node. It has its own name of the cluster, socket and data directory,
 // and lacks what others rely on.
@@ -65,7 +62,7 @@ func ShadowConfig(of *config.Config) *config.Config {
 // openObserver opens what can be opened on this host without changing anything.
 func (n *node) openObserver() (err error) {
 	n.Kernel.Virtual(n.isVirtual)
-	n.macs = host.NewMACs(nil, n.fenceTag(), n.Document, n.coverDevice, n.Log)
+	n.macs = host.NewMACs(nil, n.tag, n.Document, n.coverDevice, n.Log)
 	cfg := n.speakerConfig()
 	cfg.Overheard = n.shadow.Overheard
 	if !n.alone() {
@@ -74,7 +71,7 @@ func (n *node) openObserver() (err error) {
 		// for the quorate that would run in their place.
 		cfg.Post = func(ev core.Event) {
 			if _, advert := ev.(core.AdvertHeard); !advert {
-				n.Agent.Post(ev)
+				n.post(ev)
 			}
 		}
 	}
@@ -90,7 +87,7 @@ func (n *node) greetShadow() {
 	}
 	n.Log.Info("quorate runs in shadow: nothing is changed on this host, and nothing is sent but to the other shadows",
 		"version", n.Version, "cluster", n.Config.Cluster, "node", n.Config.Node, "address", n.Config.Address, "socket", n.Config.Socket, "data_dir", n.Config.DataDir)
-	if n.Member.Raft().State().Formed() {
+	if n.formed() {
 		n.compareDocument(n.Config)
 	}
 }
