@@ -53,12 +53,6 @@ func (w *watches) follow(held map[string][]netip.Addr) {
 	}
 }
 
-// end stops all watches, and returns when they have ended.
-func (w *watches) end() {
-	w.follow(nil)
-	w.all.Wait()
-}
-
 // watch listens on one device until ctx ends. If the device is gone, it tries again until the device is back.
 func (l *LAN) watch(ctx context.Context, link string, addrs []netip.Addr) {
 	for pause := watchSettles; wake.After(ctx, pause); pause = watchAgain {

@@ -124,7 +124,7 @@ func (h *hellos) turn() time.Duration {
 		if p.Gen == 0 {
 			continue
 		}
-		if now >= p.due-election.Instant(hello.Early) {
+		if now >= p.due.Add(-hello.Early) {
 			p.due = h.turnOn(p, now)
 		}
 		next = min(next, p.due)
@@ -141,11 +141,11 @@ func (h *hellos) turnOn(p *greeted, now election.Instant) (next election.Instant
 			}
 			p.Begin(now)
 			h.lan.post(core.Greeted{Link: p.Link, Gen: p.Gen}) // so the agent knows that nothing can be found out here
-			return now + election.Instant(openAgain)
+			return now.Add(openAgain)
 		}
 		p.greeter = g
 	}
-	many, err := p.greeter.Heard(func(ago time.Duration, said hello.Hello) { p.Hear(now-election.Instant(ago), said) })
+	many, err := p.greeter.Heard(func(ago time.Duration, said hello.Hello) { p.Hear(now.Add(-ago), said) })
 	if many {
 		p.Flooded(now)
 	}

@@ -64,18 +64,15 @@ func NewKeeper(f *fence.Fence, k *kernel.Kernel, tag string) *Keeper {
 }
 
 // Share makes this host pass on what belongs to connections of the last owner.
-func (r *Keeper) Share(at []vipctl.Address) error { return eachLink(at, r.fence.Share) }
+func (r *Keeper) Share(at []vipctl.Address) error { return eachLink(byLink(at), r.fence.Share) }
 
-func eachLink(at []vipctl.Address, do func(link string, addrs []netip.Addr) error) error {
+// byLink returns the addresses of each device.
+func byLink(at []vipctl.Address) map[string][]netip.Addr {
 	on := map[string][]netip.Addr{}
 	for _, a := range at {
 		on[a.Link] = append(on[a.Link], a.Prefix.Addr())
 	}
-	var errs []error
-	for link, addrs := range on {
-		errs = append(errs, do(link, addrs))
-	}
-	return errors.Join(errs...)
+	return on
 }
 
 // Hold is called when the addresses stand on their own devices, perhaps again.
@@ -97,7 +94,7 @@ func (r *Keeper) Keep(at []vipctl.Address, long time.Duration) error {
 	}
 	if err == nil {
 		until := clock.Read().Boot + clock.Boottime(long+fence.Greeted) // the resets in the end have to leave too
-		err = eachLink(at, func(link string, addrs []netip.Addr) error { return r.fence.KeepBehind(link, addrs, until) })
+		err = eachLink(byLink(at), func(link string, addrs []netip.Addr) error { return r.fence.KeepBehind(link, addrs, until) })
 	}
 	if err != nil {
 		err = errors.Join(err, r.show(r.hidden(at)))
@@ -202,7 +199,7 @@ func gone(err error) error {
 
 // Tend tells the owner that this host still has connections of the addresses, and returns how many.
 func (r *Keeper) Tend(at []vipctl.Address) (left int, err error) {
-	err = eachLink(at, lan.Of(r.k).FirstWord) // the fence makes a greeting of it
+	err = eachLink(byLink(at), lan.Of(r.k).FirstWord) // the fence makes a greeting of it
 	left, failed := r.count(r.hidden(at))
 	if errors.Is(err, unix.ENOBUFS) { // until the owner was heard, the fence drops that
 		err = nil

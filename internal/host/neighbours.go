@@ -163,7 +163,8 @@ func (l *LAN) holding() map[string][]netip.Addr {
 // Run listens for claims and looks at the neighbours while something is held, until ctx ends.
 func (l *LAN) Run(ctx context.Context) error {
 	w := watches{lan: l, ctx: ctx, on: map[string]*claimWatch{}}
-	defer w.end()
+	defer w.all.Wait()
+	defer w.follow(nil)
 	var look <-chan time.Time
 	for {
 		select {
@@ -198,7 +199,7 @@ func (l *LAN) look(now election.Instant) {
 		l.mu.Lock()
 		l.book.Learn(now, s)
 		d := l.on(link)
-		say := d.sharedAt == 0 || now-d.sharedAt >= election.Instant(shareAgain) || !vipctl.Same(d.shared, s.Neighbours)
+		say := d.sharedAt == 0 || now.Sub(d.sharedAt) >= shareAgain || !vipctl.Same(d.shared, s.Neighbours)
 		if say {
 			d.shared, d.sharedAt = s.Neighbours, now
 		}
@@ -218,7 +219,7 @@ func (l *LAN) table(link string, now election.Instant) (vipctl.Segment, error) {
 	d := l.on(link)
 	known, at := d.table, d.at
 	l.mu.Unlock()
-	if at != 0 && now-at < election.Instant(tableFor) {
+	if at != 0 && now.Sub(at) < tableFor {
 		return known, nil
 	}
 	s, err := l.kernel.Neighbours(link)
@@ -315,7 +316,7 @@ func (l *LAN) plan(t *telling, now election.Instant) error {
 	l.mu.Lock()
 	to := l.book.Near(now, own.Networks)
 	d := l.on(t.link)
-	meet := d.met == 0 || now-d.met > election.Instant(tellRest)
+	meet := d.met == 0 || now.Sub(d.met) > tellRest
 	d.met = now
 	l.mu.Unlock()
 	for _, n := range own.Neighbours {
@@ -337,13 +338,13 @@ func (l *LAN) plan(t *telling, now election.Instant) error {
 func (l *LAN) turn(t *telling, now election.Instant) []vipctl.Telling {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.each == nil || now-l.toldAt > election.Instant(tellRest) { // this is another takeover
+	if l.each == nil || now.Sub(l.toldAt) > tellRest { // this is another takeover
 		l.left, l.each = vipctl.MaxTold, map[netip.Addr]int{}
 	}
 	l.room = min(tellChunk, l.room+float64(now-l.toldAt)/float64(tellPace))
 	l.toldAt = now
 	for other := range l.telling {
-		if now-other.at > election.Instant(tellGone) {
+		if now.Sub(other.at) > tellGone {
 			delete(l.telling, other)
 		}
 	}
