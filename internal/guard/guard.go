@@ -65,7 +65,6 @@ func (l List) serve(f *fence.Fence, k *kernel.Kernel) error {
 
 // A post is the fence of a host without a running daemon.
 type post struct {
-	list   List
 	fence  *fence.Fence
 	kernel *kernel.Kernel
 	bare   error // names the devices on which there is no fence
@@ -73,7 +72,7 @@ type post struct {
 
 // open puts the fence on every device and guards the list.
 func open(l List) (p *post, err error) {
-	p = &post{list: l}
+	p = &post{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, p.close())
@@ -87,10 +86,8 @@ func open(l List) (p *post, err error) {
 		return p, err
 	}
 	_, p.bare = p.fence.Cover()
-	return p, p.enforce()
+	return p, l.Enforce(p.fence, p.kernel)
 }
-
-func (p *post) enforce() error { return p.list.Enforce(p.fence, p.kernel) }
 
 func (p *post) close() (err error) {
 	if p.fence != nil {
@@ -165,44 +162,34 @@ func Until(ctx context.Context, l List, ready func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)
+	news := wake.New() // while a host starts, many changes come at once, and they are handled together
+	g.Go(func() error { return followDevices(ctx, news) })
+	g.Go(func() error { return p.fence.Keep(ctx, lookEvery, func(fence.News) {}) })
 	g.Go(func() error {
 		defer cancel()
-		select {
-		case <-asked:
-		case <-ctx.Done():
+		for {
+			select {
+			case <-asked:
+				return nil
+			case <-ctx.Done():
+				return nil
+			case <-news: // the fence has to know each new device by which the host speaks to others
+				_ = l.Enforce(p.fence, p.kernel) // it fails if a device has just disappeared, and then there is more news
+			}
 		}
-		return nil
 	})
-	g.Go(func() error { return p.fence.Keep(ctx, lookEvery, func(fence.News) {}) })
-	g.Go(func() error { return p.follow(ctx) })
 	return errors.Join(g.Wait(), p.close())
 }
 
-// follow tells the fence about each new device by which the host speaks to others. While a host starts, many changes come at
-// once, and follow handles them together.
-func (p *post) follow(ctx context.Context) error {
-	news := wake.New()
+// followDevices signals when a device or an address may have changed, until ctx ends.
+func followDevices(ctx context.Context, news wake.Signal) error {
 	say := func() error {
 		news.Send()
 		return nil
 	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error {
-		return rtnetlink.Follower{
-			In:     func(do func() error) error { return do() },
-			Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
-			Look:   say, Every: lookEvery, Hear: func(syscall.NetlinkMessage) error { return say() },
-		}.Run(ctx)
-	})
-	g.Go(func() error {
-		for {
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-news:
-				_ = p.enforce() // it fails if a device has just disappeared, and then there is more news
-			}
-		}
-	})
-	return g.Wait()
+	return rtnetlink.Follower{
+		In:     func(do func() error) error { return do() },
+		Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
+		Look:   say, Every: lookEvery, Hear: func(syscall.NetlinkMessage) error { return say() },
+	}.Run(ctx)
 }
