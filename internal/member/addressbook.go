@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"net/netip"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/election/durable"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
 )
@@ -80,7 +80,7 @@ func (b addressBook) note(nodes []netip.AddrPort, cluster, key string) error {
 func (n *Member) noteNodes() {
 	st := n.raft.State()
 	_, in := st.Nodes[n.self.ID]
-	at := addressesOf(slices.Collect(maps.Values(st.Nodes)))
+	at := addressesOf(fsm.ByName(st.Nodes))
 	if s := n.superior.Load(); s != nil {
 		at, in = addressesOf(s.Nodes), len(s.Nodes) > 0
 	}
@@ -99,18 +99,13 @@ func (n *Member) describeBook(s *core.Status) {
 	if !n.noBook.Load() {
 		return
 	}
-	peers := *n.peers.Load()
-	var others []netip.AddrPort
-	for _, m := range n.raft.State().Nodes {
-		if slices.Contains(peers, m.Address) && m.ID != n.self.ID {
+	st := n.raft.State()
+	for _, m := range st.Nodes {
+		if slices.Contains(*n.peers.Load(), m.Address) && m.ID != n.self.ID {
 			return
 		}
-		if m.Address != n.witness.at() {
-			others = append(others, m.Address)
-		}
 	}
-	if len(others) > 1 {
-		slices.SortFunc(others, netip.AddrPort.Compare)
+	if others := addressesOf(n.keepers(st)); len(others) > 1 {
 		s.Problems = append(s.Problems, "`peers` in this node's file names no other node: should the host lose its data_dir, it could form a second cluster; "+
 			"write there: "+strings.TrimSpace(string(config.Render(config.Config{Peers: others}))))
 	}

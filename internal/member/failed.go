@@ -30,17 +30,14 @@ func TellFailed(ctx context.Context, cfg *config.Config, why error) {
 	if err != nil {
 		return
 	}
-	at := slices.Clone(cfg.Peers)
-	book := bookOf(cfg.KeyFile)
-	more, _ := book.recall(cfg.Cluster, secrets.keys.Fingerprints())
-	at = append(at, more...)
+	known, _ := bookOf(cfg.KeyFile).recall(cfg.Cluster, secrets.keys.Fingerprints())
 	c := peerlink.NewCaller(peerlink.Config{
 		Address: cfg.Address, Credentials: secrets.creds, Log: slog.New(slog.DiscardHandler),
 		Identity: func() peerlink.Identity { return peerlink.Identity{Cluster: cfg.Cluster, Instance: caller} },
 	})
 	ctx, cancel := context.WithTimeout(ctx, failedTime)
 	defer cancel()
-	callEach(at, cfg.Address, func(a netip.AddrPort) {
+	callEach(slices.Concat(cfg.Peers, known), cfg.Address, func(a netip.AddrPort) {
 		_ = c.Failed(ctx, peerlink.Peer{Address: a}, peerlink.Failure{Node: cfg.Node, Error: why.Error()})
 	})
 }

@@ -69,8 +69,7 @@ func (n *Member) recall() {
 	if n.raft.HasState() {
 		return
 	}
-	keys := n.secrets.Keys()
-	at, err := n.book.recall(n.cfg.Cluster, keys.Fingerprints())
+	at, err := n.book.recall(n.cfg.Cluster, n.secrets.Keys().Fingerprints())
 	if err != nil {
 		n.log.Warn("it is not known whether this host was in a cluster before", "error", err)
 	}

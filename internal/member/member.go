@@ -141,7 +141,7 @@ func (n *Member) open(cfg Config) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := n.witness.resume(); err != nil {
+	if n.witness.memory, err = n.dir.Witnessed(); err != nil { // what the witness showed to remember before this process started
 		return err
 	}
 	n.recall()
@@ -183,12 +183,10 @@ func Every(d time.Duration, do func(context.Context)) func(context.Context) erro
 // closes what Join has opened, except for the data directory. It may be called once.
 func (n *Member) Run(ctx context.Context, beside ...Task) error {
 	n.agent.Post(core.Voters{Log: n.raft.VoterLog()})
-	tasks := []Task{
+	rivals{n}.resume()
+	return RunAgent(ctx, n.agent, slices.Concat([]Task{
 		{"node link", func(ctx context.Context) error { return n.link.Run(ctx, handlers{n.operator, n}) }},
 		{"gossip", n.gossip.Run}, {"raft", n.raft.Run},
-	}
-	rivals{n}.resume()
-	return RunAgent(ctx, n.agent, slices.Concat(tasks, []Task{
 		{"formation", n.former.Run}, {"seek", Every(seekEvery, n.seek)}, {"witness", n.witness.run},
 		{"other voters", Every(reachEvery, n.reachVoters)},
 		{"witnesses", n.callWitnesses},

@@ -45,13 +45,7 @@ func (n *Member) meta() gossip.Meta {
 
 // peerAddresses returns where nodes should be: the peers in the file, and the nodes that the cluster knows.
 func (n *Member) peerAddresses() []netip.AddrPort {
-	out := slices.Clone(*n.peers.Load())
-	for _, m := range n.raft.State().Nodes {
-		if m.Address != n.witness.at() {
-			out = append(out, m.Address)
-		}
-	}
-	return out
+	return slices.Concat(*n.peers.Load(), addressesOf(n.keepers(n.raft.State())))
 }
 
 // remembers returns what this node's disk has of Raft.
@@ -206,27 +200,27 @@ func (p raftPort) Propose(ctx context.Context, cmd fsm.Command) error {
 	if err != nil {
 		return fmt.Errorf("encode the command: %w", err)
 	}
-	_, err = p.n.link.Client().Propose(ctx, to, b)
+	_, err = p.n.Client().Propose(ctx, to, b)
 	return err
 }
 
 func (p raftPort) AskCampaign(ctx context.Context, node fsm.Node) error {
-	return p.n.link.Client().Campaign(ctx, peerlink.Peer{Address: node.Address, Instance: node.ID})
+	return p.n.Client().Campaign(ctx, peerlink.Peer{Address: node.Address, Instance: node.ID})
 }
 
 // peers asks other nodes what the formation needs to know.
 type peers struct{ *Member }
 
 func (p peers) Hello(ctx context.Context, at netip.AddrPort) (election.Hello, error) {
-	return p.link.Client().Hello(ctx, peerlink.Peer{Address: at})
+	return p.Client().Hello(ctx, peerlink.Peer{Address: at})
 }
 
 func (p peers) Pledge(ctx context.Context, at netip.AddrPort, pledge election.Pledge) error {
-	return p.link.Client().Pledge(ctx, peerlink.Peer{Address: at}, pledge)
+	return p.Client().Pledge(ctx, peerlink.Peer{Address: at}, pledge)
 }
 
 func (p peers) Join(ctx context.Context, at netip.AddrPort, self fsm.Node) error {
-	return p.link.Client().Join(ctx, peerlink.Peer{Address: at}, self)
+	return p.Client().Join(ctx, peerlink.Peer{Address: at}, self)
 }
 
 // handlers answers the calls of other nodes.
@@ -275,10 +269,9 @@ func (h handlers) Join(ctx context.Context, _ fsm.InstanceID, node fsm.Node) err
 // formation notes how far the node has come on its way to a cluster, and tells the others when it belongs to one.
 func (n *Member) formation(f election.Formation) {
 	n.note.Store(&f)
-	if f.Step != election.StepDone {
-		return
+	if f.Step == election.StepDone {
+		n.tell("what this one is")
 	}
-	n.tell("what this one is")
 }
 
 func (n *Member) tell(what string) {

@@ -132,7 +132,7 @@ func (r *rekeying) tell(ctx context.Context, step peerlink.Rekeying) ([]api.Node
 			if node.ID == r.self.ID {
 				keys, err = r.secrets.rekey(step)
 			} else {
-				keys, err = r.link.Client().Rekey(ctx, peerlink.Peer{Address: node.Address, Instance: node.ID}, step)
+				keys, err = r.Client().Rekey(ctx, peerlink.Peer{Address: node.Address, Instance: node.ID}, step)
 			}
 			have[i] = api.NodeKeys{Node: node.Name, Keys: keys}
 			if err != nil {

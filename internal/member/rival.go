@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
@@ -111,7 +110,7 @@ func (n rivals) askEach(ctx context.Context, at []netip.AddrPort, asked []electi
 		if slices.ContainsFunc(asked, func(h election.Hello) bool { return h.Node.Address == a }) {
 			return
 		}
-		h, err := n.link.Client().Hello(ctx, peerlink.Peer{Address: a})
+		h, err := peers{n.Member}.Hello(ctx, a)
 		if err != nil {
 			return // without an answer nothing is known about that node
 		}

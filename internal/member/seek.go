@@ -55,9 +55,8 @@ func (n *Member) callOthers(ctx context.Context) {
 		}
 		return
 	}
-	others := n.peerAddresses()
-	callEach(others, n.self.Address, func(at netip.AddrPort) {
-		err := n.link.Client().Join(ctx, peerlink.Peer{Address: at}, n.self)
+	callEach(n.peerAddresses(), n.self.Address, func(at netip.AddrPort) {
+		err := peers{n}.Join(ctx, at, n.self)
 		if errors.Is(err, fsm.ErrRetired) || peerlink.ReasonOf(err) == peerlink.OtherFormation && n.leftBehind(ctx, at) {
 			n.learnRemoved()
 		} else if err != nil {
@@ -81,7 +80,7 @@ func callEach(all []netip.AddrPort, own netip.AddrPort, do func(netip.AddrPort))
 // leftBehind reports whether the cluster of another node was recovered from the one that this node belongs to, without this node. Such a
 // cluster has another id, and so it takes no request to join.
 func (n *Member) leftBehind(ctx context.Context, at netip.AddrPort) bool {
-	h, err := n.link.Client().Hello(ctx, peerlink.Peer{Address: at})
+	h, err := peers{n}.Hello(ctx, at)
 	return err == nil && slices.ContainsFunc(h.Removed, func(m fsm.Node) bool { return m.ID == n.self.ID })
 }
 

@@ -46,12 +46,6 @@ type bond struct {
 // at returns the address of the witness. It is not valid if the file names no witness.
 func (b *bond) at() netip.AddrPort { return b.cfg.Witness.At }
 
-// resume reads from the disk what the witness showed to remember before this process started.
-func (b *bond) resume() (err error) {
-	b.memory, err = b.dir.Witnessed()
-	return err
-}
-
 // tend introduces this cluster to the witness when that is due. On the leader it also adds the witness to the cluster.
 func (b *bond) tend(ctx context.Context) {
 	if !b.at().IsValid() || b.raft.Cluster().IsZero() {
@@ -83,10 +77,7 @@ func (b *bond) run(ctx context.Context) error {
 }
 
 // keysNow returns the keys that the nodes and the witness share now.
-func (b *bond) keysNow() peerlink.Keys {
-	keys := b.secrets.Keys()
-	return keys.ForWitness(b.cfg.Witness.ID())
-}
+func (b *bond) keysNow() peerlink.Keys { return b.secrets.Keys().ForWitness(b.cfg.Witness.ID()) }
 
 // introduce tells the witness about this node's cluster and its keys, and returns who the witness is there.
 func (b *bond) introduce(ctx context.Context, keys peerlink.Keys) (witness.Acquaintance, error) {
