@@ -38,7 +38,7 @@ func (c *Claims) Heard(now election.Instant, addr netip.Addr, n int) (count int,
 		c.of[addr] = a
 	}
 	a.silent += n
-	if now-a.since >= election.Instant(claimsEach) {
+	if now.Sub(a.since) >= claimsEach {
 		a.since, a.told = now, 0
 	}
 	if a.told == claimsMost {

@@ -19,59 +19,49 @@ import (
 // every other frame, such as a probe, ok is false.
 func ParseConflict(frame []byte) (addr netip.Addr, mac net.HardwareAddr, ok bool) {
 	var f ethernet.Frame
-	if f.UnmarshalBinary(frame) != nil {
+	switch {
+	case f.UnmarshalBinary(frame) != nil:
+	case f.EtherType == ethernet.EtherTypeARP:
+		addr, mac = parseARP(f.Payload)
+	case f.EtherType == ethernet.EtherTypeIPv6:
+		addr, mac = parseNA(f.Payload, f.Source)
+	}
+	if !addr.IsValid() || addr.IsUnspecified() || addr.IsMulticast() {
 		return netip.Addr{}, nil, false
 	}
-	switch f.EtherType {
-	case ethernet.EtherTypeARP:
-		return parseARP(f.Payload)
-	case ethernet.EtherTypeIPv6:
-		return parseNA(f.Payload, f.Source)
-	default:
-		return netip.Addr{}, nil, false
-	}
+	return addr, mac, true
 }
 
-func parseARP(b []byte) (netip.Addr, net.HardwareAddr, bool) {
+// parseARP returns the sender of a request or reply, or the zero address if b is neither.
+func parseARP(b []byte) (none netip.Addr, _ net.HardwareAddr) {
 	var p arp.Packet
 	if p.UnmarshalBinary(b) != nil || p.HardwareType != 1 || p.HardwareAddrLength != macLen ||
-		p.ProtocolType != uint16(ethernet.EtherTypeIPv4) || p.IPLength != 4 {
-		return netip.Addr{}, nil, false
+		p.ProtocolType != uint16(ethernet.EtherTypeIPv4) || p.IPLength != 4 ||
+		p.Operation != arp.OperationRequest && p.Operation != arp.OperationReply {
+		return none, nil
 	}
-	if p.Operation != arp.OperationRequest && p.Operation != arp.OperationReply {
-		return netip.Addr{}, nil, false
-	}
-	if p.SenderIP.IsUnspecified() || p.SenderIP.IsMulticast() {
-		return netip.Addr{}, nil, false
-	}
-	return p.SenderIP, p.SenderHardwareAddr, true
+	return p.SenderIP, p.SenderHardwareAddr
 }
 
-func parseNA(b []byte, source net.HardwareAddr) (netip.Addr, net.HardwareAddr, bool) {
-	no := func() (netip.Addr, net.HardwareAddr, bool) { return netip.Addr{}, nil, false }
+// parseNA returns the target of a valid advertisement, or the zero address if b is none.
+func parseNA(b []byte, source net.HardwareAddr) (none netip.Addr, _ net.HardwareAddr) {
 	if len(b) < ipv6HeaderLen || b[0]>>4 != 6 || b[6] != protocolICMPv6 || b[7] != ndpHopLimit {
-		return no()
+		return none, nil
 	}
 	n := int(binary.BigEndian.Uint16(b[4:]))
 	msg := b[ipv6HeaderLen:]
 	if n > len(msg) {
-		return no()
+		return none, nil
 	}
 	msg = msg[:n]                                                                   // the rest is Ethernet padding
 	sum := checksum.Sum(protocolICMPv6 + len(msg)).Add(b[8:ipv6HeaderLen]).Add(msg) // with the pseudo-header (RFC 8200, section 8.1)
 	if len(msg) < 24 || msg[1] != 0 || sum.Checksum() != 0 {
-		return no()
+		return none, nil
 	}
 	m, err := ndp.ParseMessage(msg)
-	if err != nil {
-		return no()
-	}
 	na, isNA := m.(*ndp.NeighborAdvertisement)
-	if !isNA || na.TargetAddress.IsMulticast() || na.TargetAddress.IsUnspecified() {
-		return no()
-	}
-	if b[24] == 0xff && na.Solicited {
-		return no()
+	if err != nil || !isNA || b[24] == 0xff && na.Solicited {
+		return none, nil
 	}
 	mac := slices.Clone(source)
 	for _, o := range na.Options {
@@ -79,5 +69,5 @@ func parseNA(b []byte, source net.HardwareAddr) (netip.Addr, net.HardwareAddr, b
 			mac = slices.Clone(l.Addr)
 		}
 	}
-	return na.TargetAddress, mac, true
+	return na.TargetAddress, mac
 }

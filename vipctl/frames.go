@@ -45,16 +45,19 @@ const (
 func (a Audience) String() string { return enum.Name(a, "audience", "all nodes", "all routers") }
 
 var (
-	noMAC        = make(net.HardwareAddr, macLen)
-	allNodes     = netip.MustParseAddr("ff02::1")
-	allNodesHW   = net.HardwareAddr{0x33, 0x33, 0, 0, 0, 1}
-	allRouters   = netip.MustParseAddr("ff02::2")
-	allRoutersHW = net.HardwareAddr{0x33, 0x33, 0, 0, 0, 2}
+	noMAC      = make(net.HardwareAddr, macLen)
+	allNodes   = netip.MustParseAddr("ff02::1")
+	allRouters = netip.MustParseAddr("ff02::2")
 )
 
 // AllNodesMAC returns the Ethernet address for ff02::1, to which Neighbor Advertisements for all nodes are sent (RFC 2464,
 // section 7).
-func AllNodesMAC() net.HardwareAddr { return slices.Clone(allNodesHW) }
+func AllNodesMAC() net.HardwareAddr { return groupMAC(allNodes) }
+
+// groupMAC returns the Ethernet address for an IPv6 multicast group.
+func groupMAC(group netip.Addr) net.HardwareAddr {
+	return append([]byte{0x33, 0x33}, group.AsSlice()[12:]...)
+}
 
 // GratuitousARP returns an Ethernet frame that tells everybody on the LAN that mac now has the IPv4 address. Sender and target
 // protocol address are both addr. The target hardware address is zero in a request (RFC 5227) and mac in a reply (RFC 5944). mac
@@ -118,9 +121,9 @@ func arpFrame(ether net.HardwareAddr, op arp.Operation, srcHW net.HardwareAddr, 
 func UnsolicitedNA(addr netip.Addr, mac net.HardwareAddr, router bool, to Audience) ([]byte, error) {
 	switch to {
 	case AllNodes:
-		return naFrame(allNodesHW, allNodes, addr, mac, router)
+		return naFrame(allNodes, addr, mac, router)
 	case AllRouters:
-		return naFrame(allRoutersHW, allRouters, addr, mac, router)
+		return naFrame(allRouters, addr, mac, router)
 	default:
 		return nil, fmt.Errorf("neighbor advertisement for %s: no such audience: %v", addr, to)
 	}
@@ -142,12 +145,12 @@ func TellNS(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error)
 	})
 }
 
-func naFrame(dstHW net.HardwareAddr, dst, addr netip.Addr, mac net.HardwareAddr, router bool) ([]byte, error) {
+func naFrame(dst, addr netip.Addr, mac net.HardwareAddr, router bool) ([]byte, error) {
 	if err := checkTarget(addr, mac); err != nil {
 		return nil, fmt.Errorf("neighbor advertisement for %s: %w", addr, err)
 	}
 	addr = addr.WithZone("")
-	return ndpFrame(dstHW, mac, addr, dst, &ndp.NeighborAdvertisement{
+	return ndpFrame(groupMAC(dst), mac, addr, dst, &ndp.NeighborAdvertisement{
 		Router:        router,
 		Override:      true,
 		TargetAddress: addr,
@@ -167,9 +170,7 @@ func NeighborSolicitation(addr netip.Addr, mac net.HardwareAddr) ([]byte, error)
 	if err != nil {
 		return nil, fmt.Errorf("neighbor solicitation for %s: %w", addr, err)
 	}
-	g := group.As16()
-	hw := net.HardwareAddr{0x33, 0x33, g[12], g[13], g[14], g[15]}
-	return ndpFrame(hw, mac, netip.IPv6Unspecified(), group, &ndp.NeighborSolicitation{TargetAddress: addr})
+	return ndpFrame(groupMAC(group), mac, netip.IPv6Unspecified(), group, &ndp.NeighborSolicitation{TargetAddress: addr})
 }
 
 const (
@@ -183,15 +184,8 @@ func ndpFrame(dstHW, srcHW net.HardwareAddr, src, dst netip.Addr, m ndp.Message)
 	if err != nil {
 		return nil, fmt.Errorf("encode neighbor discovery message: %w", err)
 	}
-	b := make([]byte, ipv6HeaderLen, ipv6HeaderLen+len(msg))
-	b[0] = 6 << 4
-	b[4], b[5] = byte(len(msg)>>8), byte(len(msg))
-	b[6] = protocolICMPv6
-	b[7] = ndpHopLimit
-	s, d := src.As16(), dst.As16()
-	copy(b[8:], s[:])
-	copy(b[24:], d[:])
-	return frame(dstHW, srcHW, ethernet.EtherTypeIPv6, append(b, msg...))
+	head := []byte{6 << 4, 0, 0, 0, byte(len(msg) >> 8), byte(len(msg)), protocolICMPv6, ndpHopLimit}
+	return frame(dstHW, srcHW, ethernet.EtherTypeIPv6, slices.Concat(head, src.AsSlice(), dst.AsSlice(), msg))
 }
 
 func frame(dst, src net.HardwareAddr, et ethernet.EtherType, payload []byte) ([]byte, error) {

@@ -2,6 +2,7 @@ package vipctl
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"net"
 	"net/netip"
@@ -20,7 +21,7 @@ func MACOf(hw net.HardwareAddr) (m MAC, ok bool) {
 	if len(hw) != macLen {
 		return m, false
 	}
-	copy(m[:], hw)
+	m = MAC(hw)
 	return m, m.unicast()
 }
 
@@ -64,17 +65,13 @@ func Newest(all []Neighbour, limit int) []Neighbour {
 		return cmp.Or(cmp.Compare(a.Age, b.Age), a.Addr.Compare(b.Addr), slices.Compare(a.MAC[:], b.MAC[:]))
 	})
 	seen := make(map[netip.Addr]bool, len(all))
-	var of4, of6 int
+	count := map[bool]int{} // by whether it is IPv4
 	return slices.DeleteFunc(all, func(n Neighbour) bool {
-		count := &of6
-		if n.Addr.Is4() {
-			count = &of4
-		}
-		if seen[n.Addr] || *count == limit {
+		if seen[n.Addr] || count[n.Addr.Is4()] == limit {
 			return true
 		}
 		seen[n.Addr] = true
-		*count++
+		count[n.Addr.Is4()]++
 		return false
 	})
 }
@@ -184,7 +181,7 @@ func (b *Book) Learn(now election.Instant, s Segment) {
 // left.
 func (b *Book) Forget(now election.Instant) int {
 	for k, e := range b.entries {
-		if now-e.told > election.Instant(bookAge) {
+		if now.Sub(e.told) > bookAge {
 			delete(b.entries, k)
 		}
 	}
@@ -195,7 +192,7 @@ func (b *Book) Forget(now election.Instant) int {
 func (b *Book) Near(now election.Instant, networks []netip.Prefix) []Neighbour {
 	var out []Neighbour
 	for k, e := range b.entries {
-		if now-e.told <= election.Instant(bookAge) && overlaps(e.networks, networks) {
+		if now.Sub(e.told) <= bookAge && overlaps(e.networks, networks) {
 			out = append(out, Neighbour{k.addr, k.mac, max(0, time.Duration(now-e.heard))})
 		}
 	}
@@ -235,13 +232,10 @@ func AppendSegment(out [][]byte, s Segment, size int) [][]byte {
 	for _, p := range s.Networks {
 		head = append(appendAddr(head, p.Addr()), byte(p.Bits()))
 	}
-	b := head
+	b := slices.Clone(head)
 	for _, n := range s.Neighbours {
 		if len(b) > len(head) && len(b)+1+16+macLen+2 > size {
-			out, b = append(out, b), head
-		}
-		if len(b) == len(head) {
-			b = slices.Clone(head)
+			out, b = append(out, b), slices.Clone(head)
 		}
 		age := min(max(n.Age, 0), maxAge) / time.Second
 		b = append(append(appendAddr(b, n.Addr), n.MAC[:]...), byte(age>>8), byte(age))
@@ -274,9 +268,8 @@ func DecodeSegment(b []byte) (s Segment, err error) {
 	}
 	for len(r.b) > 0 {
 		n := Neighbour{Addr: r.addr()}
-		copy(n.MAC[:], r.take(macLen))
-		age := r.take(2)
-		n.Age = time.Duration(int(age[0])<<8|int(age[1])) * time.Second
+		n.MAC = MAC(r.take(macLen))
+		n.Age = time.Duration(binary.BigEndian.Uint16(r.take(2))) * time.Second
 		if r.bad || !n.valid() {
 			return Segment{}, fmt.Errorf("a list of neighbours: number %d is none", len(s.Neighbours)+1)
 		}
@@ -302,13 +295,8 @@ func (r *segmentReader) take(n int) []byte {
 }
 
 func (r *segmentReader) addr() netip.Addr {
-	n := int(r.take(1)[0])
-	if n != 4 && n != 16 {
-		r.b, r.bad = nil, true
-		return netip.Addr{}
-	}
-	a, _ := netip.AddrFromSlice(r.take(n))
-	if a.Is4In6() {
+	a, ok := netip.AddrFromSlice(r.take(int(r.take(1)[0])))
+	if !ok || a.Is4In6() {
 		r.bad = true
 	}
 	return a

@@ -11,7 +11,6 @@
 package arpfilter
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -37,8 +36,11 @@ type Filter struct {
 // ErrUnavailable means that this kernel cannot have the table, so that there is no point in trying again.
 var ErrUnavailable = errors.New("the kernel lacks nftables for ARP (CONFIG_NF_TABLES and CONFIG_NF_TABLES_ARP)")
 
-// A content has the elements of the table's sets, by their keys in the kernel.
-type content struct{ addresses, devices map[[4]byte]bool }
+// keys are the elements of a set, as the kernel has them.
+type keys map[[4]byte]bool
+
+// A content has the elements of the table's sets.
+type content struct{ addresses, devices keys }
 
 // New returns the filter of the fence with the tag, and changes nothing.
 func New(tag string) *Filter {
@@ -95,7 +97,7 @@ func (f *Filter) Remove() error {
 }
 
 func contentOf(addrs []netip.Addr, devices []int) content {
-	c := content{map[[4]byte]bool{}, map[[4]byte]bool{}}
+	c := content{keys{}, keys{}}
 	for _, a := range addrs {
 		a = a.Unmap()
 		if a.Is4() {
@@ -103,9 +105,7 @@ func contentOf(addrs []netip.Addr, devices []int) content {
 		}
 	}
 	for _, d := range devices {
-		var key [4]byte
-		binary.NativeEndian.PutUint32(key[:], uint32(d))
-		c.devices[key] = true
+		c.devices[[4]byte(binaryutil.NativeEndian.PutUint32(uint32(d)))] = true
 	}
 	return c
 }
@@ -116,7 +116,8 @@ func (f *Filter) write(want content) error {
 	c.AddTable(f.table) // so that there is one to delete
 	c.DelTable(f.table)
 	c.AddTable(f.table)
-	if err := errors.Join(c.AddSet(f.addresses, nil), c.AddSet(f.devices, nil), add(c, f.addresses, want.addresses), add(c, f.devices, want.devices)); err != nil {
+	if err := errors.Join(c.AddSet(f.addresses, nil), c.AddSet(f.devices, nil),
+		eachChunk(c.SetAddElements, f.addresses, want.addresses), eachChunk(c.SetAddElements, f.devices, want.devices)); err != nil {
 		return err
 	}
 	const (
@@ -162,15 +163,13 @@ func (f *Filter) change(want content) error {
 	changed := false
 	for _, s := range []struct {
 		set        *nftables.Set
-		have, want map[[4]byte]bool
+		have, want keys
 	}{{f.addresses, f.have.addresses, want.addresses}, {f.devices, f.have.devices, want.devices}} {
 		gone, fresh := without(s.have, s.want), without(s.want, s.have)
-		if len(gone) > 0 {
-			if err := eachChunk(gone, func(e []nftables.SetElement) error { return c.SetDeleteElements(s.set, e) }); err != nil {
-				return err
-			}
+		if err := eachChunk(c.SetDeleteElements, s.set, gone); err != nil {
+			return err
 		}
-		if err := add(c, s.set, fresh); err != nil {
+		if err := eachChunk(c.SetAddElements, s.set, fresh); err != nil {
 			return err
 		}
 		changed = changed || len(gone)+len(fresh) > 0
@@ -199,27 +198,23 @@ func (f *Filter) stands() bool {
 	})
 }
 
-func add(c *nftables.Conn, s *nftables.Set, keys map[[4]byte]bool) error {
-	return eachChunk(keys, func(e []nftables.SetElement) error { return c.SetAddElements(s, e) })
-}
-
 // eachChunk calls do with as many elements at a time as one netlink attribute can hold.
-func eachChunk(keys map[[4]byte]bool, do func([]nftables.SetElement) error) error {
+func eachChunk(do func(*nftables.Set, []nftables.SetElement) error, s *nftables.Set, of keys) error {
 	const room = 1000
-	for part := range slices.Chunk(slices.Collect(maps.Keys(keys)), room) {
-		elements := make([]nftables.SetElement, 0, len(part))
+	for part := range slices.Chunk(slices.Collect(maps.Keys(of)), room) {
+		var elements []nftables.SetElement
 		for _, k := range part {
 			elements = append(elements, nftables.SetElement{Key: k[:]})
 		}
-		if err := do(elements); err != nil {
+		if err := do(s, elements); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func without(these, those map[[4]byte]bool) map[[4]byte]bool {
-	left := map[[4]byte]bool{}
+func without(these, those keys) keys {
+	left := keys{}
 	for k := range these {
 		if !those[k] {
 			left[k] = true

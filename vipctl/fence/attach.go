@@ -107,12 +107,7 @@ func (f *Fence) stand(d device) (s state, attached bool, err error) {
 // ensure puts the fence on a device, or takes it off one that is spared. attached is true if the device did not have it
 // before. The caller must hold f.mu.
 func (f *Fence) ensure(d device) (s state, attached bool, err error) {
-	s, attached, err = f.settle(d)
-	f.fresh.stands(d.index, s == covered || s == halved)
-	return s, attached, err
-}
-
-func (f *Fence) settle(d device) (s state, attached bool, err error) {
+	defer func() { f.fresh.stands(d.index, s == covered || s == halved) }()
 	if f.spared(d) {
 		return spare, false, f.uncover(d)
 	}
@@ -123,7 +118,7 @@ func (f *Fence) settle(d device) (s state, attached bool, err error) {
 		case errors.Is(err, errOneSided) && f.inside(d):
 			return halved, attached, nil
 		case errors.Is(err, errOneSided):
-			return 0, attached, fmt.Errorf("cover %s: %w", d.name, noRoom(d))
+			return 0, attached, noRoom(d)
 		case err != nil:
 			return 0, attached, fmt.Errorf("cover %s: %w", d.name, err)
 		}
@@ -235,11 +230,11 @@ func (f *Fence) coverSide(d device, dir direction) (bool, error) {
 		return false, err
 	}
 	name := programName(f.tag, dir, d.framing)
-	if err := f.hook.attach(d, dir, progs.by[dir][d.framing], name); err != nil {
-		if errors.Is(err, unix.ENODEV) {
-			return false, nil // it was deleted in the meantime, so there is nothing to cover
-		}
-		return false, fmt.Errorf("attach to %s (%s): %w", dir, f.hook.kind(), err)
+	switch err := f.hook.attach(d, dir, progs.by[dir][d.framing], name); {
+	case errors.Is(err, unix.ENODEV):
+		return false, nil // it was deleted in the meantime, so there is nothing to cover
+	case err != nil:
+		return false, fmt.Errorf("attach to %s (%s): %w", dir, f.Kind(), err)
 	}
 	older, err := f.ours(list)
 	if err != nil {
@@ -252,11 +247,7 @@ func (f *Fence) coverSide(d device, dir direction) (bool, error) {
 // second copy is needed to move ahead of others.
 func (f *Fence) unused(list []attached) (*programs, error) {
 	for _, p := range f.progs {
-		free := true
-		for _, a := range list {
-			free = free && p.ids[a.id] == 0
-		}
-		if free {
+		if !slices.ContainsFunc(list, func(a attached) bool { return p.ids[a.id] != 0 }) {
 			return p, nil
 		}
 	}

@@ -51,10 +51,15 @@ func (clsact) side(dir direction) uint32 {
 func (c clsact) attached(d device, dir direction) ([]attached, error) {
 	dev := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: d.index}}
 	all, err := rtnetlink.Dump("the filters at "+dir.String(), func() ([]netlink.Filter, error) { return netlink.FilterList(dev, c.side(dir)) })
-	if errors.Is(err, unix.ENODEV) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) {
-		return nil, nil // no such device, or no clsact on it
+	if noClsact(err) {
+		return nil, nil
 	}
 	return inOrder(all), err
+}
+
+// noClsact reports whether an error means that there is no such device, or no clsact on it.
+func noClsact(err error) bool {
+	return errors.Is(err, unix.ENODEV) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT)
 }
 
 // inOrder returns the BPF filters that always run, and are not only reached by a jump. A filter of classic BPF has no
@@ -93,9 +98,9 @@ func (c clsact) attach(d device, dir direction, prog *ebpf.Program, name string)
 
 // noRoom explains why a device with the queueing discipline ingress has no room, and what can be done.
 func noRoom(d device) error {
-	return fmt.Errorf("it has the queueing discipline ingress, which has no outgoing side and leaves no room for clsact, which has both; "+
+	return fmt.Errorf("cover %s: it has the queueing discipline ingress, which has no outgoing side and leaves no room for clsact, which has both; "+
 		"so this host could go on speaking there as an address that another has, and holds nothing. Where ingress is set up write clsact instead, "+
-		"and in its filters `ingress` instead of `parent ffff:`, and run `tc qdisc del dev %s ingress` now. From Linux 6.6 on there is room for both", d.name)
+		"and in its filters `ingress` instead of `parent ffff:`, and run `tc qdisc del dev %[1]s ingress` now. From Linux 6.6 on there is room for both", d.name)
 }
 
 func clsactQdisc(d device) *netlink.GenericQdisc {
@@ -125,8 +130,7 @@ func (c clsact) clear(d device) error {
 	req := nl.NewNetlinkRequest(unix.RTM_DELQDISC, unix.NLM_F_ACK)
 	req.AddData(&nl.TcMsg{Family: nl.FAMILY_ALL, Ifindex: int32(d.index), Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT})
 	req.AddData(nl.NewRtAttr(nl.TCA_KIND, nl.ZeroTerminated("clsact")))
-	if _, err := req.Execute(unix.NETLINK_ROUTE, 0); err != nil && !errors.Is(err, unix.ENODEV) &&
-		!errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EINVAL) {
+	if _, err := req.Execute(unix.NETLINK_ROUTE, 0); err != nil && !noClsact(err) {
 		return fmt.Errorf("remove the clsact queueing discipline: %w", err)
 	}
 	return nil

@@ -17,8 +17,6 @@ type (
 	calm  struct{ Since, Greeted uint64 }
 )
 
-func keyOf(p vipctl.Place) place { return place{uint32(p.Index), uint32(p.VLAN)} }
-
 // quiet is how long no node may have said hello on a device before it counts as one of another link (QUIET in
 // fence.bpf.c).
 const quiet = uint64(10 * time.Second)
@@ -35,7 +33,7 @@ func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	}
 	wanted := make(map[place]calm, len(places))
 	for p, inside := range places {
-		key := keyOf(p)
+		key := place{uint32(p.Index), uint32(p.VLAN)}
 		was, there := have[key]
 		if !there || inside != (was.Since == 0) { // else it stays, and the fence has written there when it last heard a hello
 			if was.Since = 0; !inside {
@@ -51,7 +49,7 @@ func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 // LAN of the cluster after all. It returns true if that cannot be known.
 func (f *Fence) Greeted(device int) bool {
 	var c calm
-	err := f.maps[elsewhere].Lookup(keyOf(vipctl.Place{Index: device}), &c)
+	err := f.maps[elsewhere].Lookup(place{Dev: uint32(device)}, &c)
 	if err != nil {
 		return !errors.Is(err, ebpf.ErrKeyNotExist)
 	}

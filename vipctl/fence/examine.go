@@ -37,12 +37,14 @@ func (f *Fence) obstructed() error {
 	}
 	taken := map[int]bool{}
 	for _, q := range all {
-		taken[q.Attrs().LinkIndex] = taken[q.Attrs().LinkIndex] || q.Type() == "ingress"
+		if q.Type() == "ingress" {
+			taken[q.Attrs().LinkIndex] = true
+		}
 	}
 	var errs []error
 	for _, d := range devices {
 		if taken[d.index] && d.up && !f.inside(d) {
-			errs = append(errs, fmt.Errorf("cover %s: %w", d.name, noRoom(d)))
+			errs = append(errs, noRoom(d))
 		}
 	}
 	return errors.Join(errs...)

@@ -46,11 +46,10 @@ func (f *Fence) Guard(addrs []netip.Addr) error {
 	f.fresh.guarded.Store(&listed)
 	var errs []error
 	for _, a := range have {
-		k := key(a.As16())
 		if wanted[a] {
 			continue
 		}
-		if err := f.maps[ours].Delete(&k); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
+		if err := f.maps[ours].Delete(a.As16()); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
 			errs = append(errs, fmt.Errorf("guard %s no more: %w", a, err))
 		}
 	}

@@ -74,9 +74,7 @@ type mapSet [mapKinds]*ebpf.Map
 func (m *mapSet) close() error {
 	var errs []error
 	for _, one := range m {
-		if one != nil {
-			errs = append(errs, one.Close())
-		}
+		errs = append(errs, one.Close()) // the library accepts nil
 	}
 	*m = mapSet{}
 	return errors.Join(errs...)
@@ -88,21 +86,21 @@ var sources = map[direction]map[framing]struct{ source, suffix string }{
 }
 
 func programName(tag string, d direction, fr framing) string {
-	return namePrefix + "_" + tag + "_" + sources[d][fr].suffix
+	return programPrefix(tag) + sources[d][fr].suffix
 }
 
 func programPrefix(tag string) string { return namePrefix + "_" + tag + "_" }
 
 // programs has one copy of the four programs, loaded into the kernel.
 type programs struct {
-	by  map[direction]map[framing]*ebpf.Program
+	by  [egress + 1][bare + 1]*ebpf.Program // by direction and framing
 	ids map[ebpf.ProgramID]direction
 }
 
 func (p *programs) close() {
 	for _, byFraming := range p.by {
 		for _, prog := range byFraming {
-			prog.Close()
+			prog.Close() // the library accepts nil
 		}
 	}
 }
@@ -141,10 +139,7 @@ func load(tag string, kind Kind, have mapSet) (_ *programs, all mapSet, err erro
 		return nil, all, fmt.Errorf("load the fence program: %w", err)
 	}
 	defer coll.Close() // this closes everything that was not taken out of it
-	p := &programs{
-		by:  map[direction]map[framing]*ebpf.Program{ingress: {}, egress: {}},
-		ids: map[ebpf.ProgramID]direction{},
-	}
+	p := &programs{ids: map[ebpf.ProgramID]direction{}}
 	for d, byFraming := range sources {
 		for fr, s := range byFraming {
 			prog := coll.DetachProgram(s.source)

@@ -24,7 +24,7 @@ import (
 // Ports of other kinds, such as a network card, are covered all the same. If one is taken out of its bridge while this
 // process is frozen, it leads to a LAN.
 func (f *Fence) spared(d device) bool {
-	return f.hook.kind() == Clsact && f.inside(d) && onBridge(d.index)
+	return f.Kind() == Clsact && f.inside(d) && onBridge(d.index)
 }
 
 // inside reports whether a device leads to a container or a virtual machine of this host, and has nothing to do with a

@@ -54,8 +54,7 @@ var ErrMalformed = errors.New("malformed hello")
 func (h Hello) Append(b []byte) []byte {
 	hears := h.Hears[:min(len(h.Hears), MaxHears)]
 	b = append(append(b, magic...), version, byte(len(hears)))
-	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(b, uint32(h.Cluster)), uint32(h.From))
-	for _, t := range hears {
+	for _, t := range append([]Tag{h.Cluster, h.From}, hears...) {
 		b = binary.BigEndian.AppendUint32(b, uint32(t))
 	}
 	if silent := h.Silent[:min(len(h.Silent), MaxSilent)]; len(silent) > 0 {

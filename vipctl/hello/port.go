@@ -106,7 +106,7 @@ type Deed struct {
 
 // Begin starts the port anew, because its device has just got a carrier.
 func (p *Port) Begin(now election.Instant) {
-	p.began, p.sayAt, p.askAt = now, now, now+election.Instant(askAfter)
+	p.began, p.sayAt, p.askAt = now, now, now.Add(askAfter)
 	p.words = map[Tag]word{}
 	p.heard, p.met, p.proved, p.paired, p.told = map[Tag]election.Instant{}, 0, 0, false, News{}
 }
@@ -116,7 +116,7 @@ func (p *Port) Hear(at election.Instant, h Hello) {
 	if h.From == p.Self || h.Cluster != p.Cluster || !slices.Contains(p.Nodes, h.From) {
 		return
 	}
-	if !p.hearsSince(at - election.Instant(doubtAfter)) {
+	if !p.hearsSince(at.Add(-doubtAfter)) {
 		p.met = at
 	}
 	p.heard[h.From] = max(at, p.heard[h.From])
@@ -130,7 +130,7 @@ func (p *Port) Hear(at election.Instant, h Hello) {
 // Pairs reports whether frames passed lately between this host and a node, both ways.
 func (p *Port) Pairs(with Tag, now election.Instant) bool {
 	w, ok := p.words[with]
-	return ok && now-w.at < election.Instant(doubtAfter)
+	return ok && now.Sub(w.at) < doubtAfter
 }
 
 // Misses returns which nodes have said lately that an address does not answer them.
@@ -163,21 +163,21 @@ func (p *Port) hearsSince(at election.Instant) bool {
 
 // Turn returns what to do now. Before that, Hear must have got everything that has come in.
 func (p *Port) Turn(now election.Instant) (d Deed) {
-	if now >= p.sayAt-election.Instant(Early) {
+	if now >= p.sayAt.Add(-Early) {
 		d.Say = p.hello(now)
-		p.sayAt = now + election.Instant(Every)
+		p.sayAt = now.Add(Every)
 	}
 	d.Next = p.sayAt
-	silent := now - max(p.proved, p.began)
-	if p.Asks && silent >= election.Instant(askAfter) && now >= p.askAt {
-		d.Ask, p.askAt = true, now+election.Instant(Every)
+	last := max(p.proved, p.began)
+	silent := now.Sub(last)
+	if p.Asks && silent >= askAfter && now >= p.askAt {
+		d.Ask, p.askAt = true, now.Add(Every)
 	}
 	if news := (News{p.judge(now), p.paired}); news != p.told {
 		p.told, d.News = news, &news
 	}
-	if silent > election.Instant(Every+Every/20) { // otherwise the next hellos of the others come first
-		last := now - silent
-		for _, due := range []election.Instant{last + election.Instant(askAfter), last + election.Instant(doubtAfter), max(last, p.met) + election.Instant(LostAfter)} {
+	if silent > Every+Every/20 { // otherwise the next hellos of the others come first
+		for _, due := range []election.Instant{last.Add(askAfter), last.Add(doubtAfter), max(last, p.met).Add(LostAfter)} {
 			if due > now {
 				d.Next = min(d.Next, due)
 			}
@@ -189,19 +189,19 @@ func (p *Port) Turn(now election.Instant) (d Deed) {
 // judge returns the state of the port, and keeps track of it.
 func (p *Port) judge(now election.Instant) State {
 	switch {
-	case p.proved != 0 && now-p.proved < election.Instant(doubtAfter):
+	case p.proved != 0 && now.Sub(p.proved) < doubtAfter:
 		if p.out {
-			p.out, p.lapsed, p.restUntil = false, now, now+election.Instant(rest<<(p.lapses-1))
+			p.out, p.lapsed, p.restUntil = false, now, now.Add(rest<<(p.lapses-1))
 		}
 		if now < p.restUntil {
 			return Rests
 		}
 		return Reached
-	case now-max(p.began, p.proved, p.met) < election.Instant(LostAfter):
+	case now.Sub(max(p.began, p.proved, p.met)) < LostAfter:
 		return Doubted
 	case p.proved != 0 && !p.out:
 		p.out = true
-		if now-p.lapsed > election.Instant(pardon) {
+		if now.Sub(p.lapsed) > pardon {
 			p.lapses = 0
 		}
 		p.lapses = min(p.lapses+1, mostRest+1)
@@ -214,9 +214,9 @@ func (p *Port) hello(now election.Instant) *Hello {
 	h := &Hello{Cluster: p.Cluster, From: p.Self, Silent: p.Silent}
 	for tag, at := range p.heard {
 		switch {
-		case now-at < election.Instant(listFor) && len(h.Hears) < MaxHears:
+		case now.Sub(at) < listFor && len(h.Hears) < MaxHears:
 			h.Hears = append(h.Hears, tag)
-		case now-at > election.Instant(LostAfter):
+		case now.Sub(at) > LostAfter:
 			delete(p.heard, tag)
 		}
 	}

@@ -26,6 +26,10 @@ type address struct {
 	protocol  uint8  // who has put it there; 0 if that is not known
 }
 
+func (a address) addr() netip.Addr { return a.prefix.Addr() }
+
+func (a address) held() held { return held{a.index, a.addr()} }
+
 // held identifies an address on a device, whatever its prefix length is.
 type held struct {
 	index int
@@ -55,17 +59,9 @@ const (
 	ifaProto = 11             // IFA_PROTO of include/uapi/linux/if_addr.h, from Linux 5.18
 )
 
-// addresses returns the addresses on the device with that index, or on all devices if it is 0.
-func (k *Kernel) addresses(index int) ([]address, error) {
-	return rtnetlink.Dump("addresses", func() (all []address, err error) {
-		list := rtnetlink.List(unix.RTM_GETADDR, make([]byte, unix.SizeofIfAddrmsg))
-		err = k.Ask(list, func(entry []byte) {
-			if a, ok := addressOf(entry); ok && (index == 0 || a.index == index) {
-				all = append(all, a)
-			}
-		})
-		return all, err
-	})
+// addresses returns the addresses on all devices.
+func (k *Kernel) addresses() ([]address, error) {
+	return dump(k, "addresses", rtnetlink.List(unix.RTM_GETADDR, make([]byte, unix.SizeofIfAddrmsg)), addressOf)
 }
 
 // addressOf reads struct ifaddrmsg and its attributes (rtnetlink(7)).
@@ -111,7 +107,7 @@ func addressOf(entry []byte) (a address, ok bool) {
 
 // request writes the part that adding and deleting an address have in common.
 func (a address) request(b *rtnetlink.Batch, kind, flags uint16) {
-	addr := a.prefix.Addr()
+	addr := a.addr()
 	// struct ifaddrmsg: family, prefix length, flags, scope, index
 	b.Add(kind, flags, binary.NativeEndian.AppendUint32(
 		[]byte{familyOf(addr), byte(a.prefix.Bits()), 0, a.scope}, uint32(a.index)))
@@ -129,7 +125,7 @@ func (a address) add(b *rtnetlink.Batch, flags uint16) {
 	}
 	valid := uint32(seconds(a.valid))
 	preferred := valid // IPv4 has no preference, and would only show the address as deprecated
-	if a.prefix.Addr().Is6() {
+	if a.addr().Is6() {
 		preferred = 0 // so that it is never chosen as a source
 	}
 	// struct ifa_cacheinfo: preferred, valid, and two instants that the kernel sets

@@ -35,7 +35,7 @@ type View struct {
 
 // Look takes one look at the host's addresses.
 func (k *Kernel) Look() (*View, error) {
-	all, err := k.addresses(0)
+	all, err := k.addresses()
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (v *View) of(addr netip.Addr) []int {
 	if v.where == nil {
 		v.where = make(map[netip.Addr][]int, len(v.addresses))
 		for i, a := range v.addresses {
-			v.where[a.prefix.Addr()] = append(v.where[a.prefix.Addr()], i)
+			v.where[a.addr()] = append(v.where[a.addr()], i)
 		}
 	}
 	return v.where[addr]
@@ -101,14 +101,14 @@ func (v *View) device(name string) (*device, error) {
 	}
 	d := &device{LinkInfo: l, ipv4: map[netip.Prefix]bool{}, ahead: v.ahead(l.Index)}
 	for _, a := range v.addresses {
-		if a.index == l.Index && a.prefix.Addr().Is4() {
+		if a.index == l.Index && a.addr().Is4() {
 			d.ipv4[a.prefix.Masked()] = true
 		}
-		below := l.VirtualOn != 0 && a.index == l.VirtualOn && !a.prefix.Addr().IsLinkLocalUnicast()
+		below := l.VirtualOn != 0 && a.index == l.VirtualOn && !a.addr().IsLinkLocalUnicast()
 		if (a.index == l.Index || below) && !v.virtual(a) {
 			d.networks = append(d.networks, a)
 		}
-		if l.Master != 0 && a.index == l.Master && !a.prefix.Addr().IsLinkLocalUnicast() && !v.virtual(a) {
+		if l.Master != 0 && a.index == l.Master && !a.addr().IsLinkLocalUnicast() && !v.virtual(a) {
 			d.master = append(d.master, a)
 		}
 	}

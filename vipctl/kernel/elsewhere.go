@@ -22,19 +22,19 @@ func (k *Kernel) LinkLocalOn(which func() map[netip.Addr][]string, greeted func(
 
 // ofOtherLink reports whether an address is on another link than the cluster's address with the same number.
 func (v *View) ofOtherLink(a address) bool {
-	if v.k.linkLocal == nil || !fsm.OneLink(a.prefix.Addr()) {
+	if v.k.linkLocal == nil || !fsm.OneLink(a.addr()) {
 		return false
 	}
 	if v.linkLocal == nil {
 		v.linkLocal = v.k.linkLocal()
 	}
-	if _, is := v.linkLocal[a.prefix.Addr()]; !is {
+	if _, is := v.linkLocal[a.addr()]; !is {
 		return false
 	}
 	places, _ := v.Elsewhere() // in doubt the address counts on every device
 	_, is := places[vipctl.Place{Index: a.index}]
 	v.apart = v.apart || is
-	return is && (v.k.greeted == nil || !v.k.greeted(a.index) || v.ofOthers(a.prefix.Addr()))
+	return is && (v.k.greeted == nil || !v.k.greeted(a.index) || v.ofOthers(a.addr()))
 }
 
 // OnOtherLinks reports whether Foreign has found one of the cluster's link-local addresses on another link.

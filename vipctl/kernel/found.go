@@ -19,7 +19,7 @@ type Found struct {
 // Leftovers returns the addresses on all devices that match and are ours, such as those that an earlier process has
 // left. Ours have a lifetime of at most two minutes and, if the kernel has marks, our mark.
 func (k *Kernel) Leftovers(match func(netip.Addr) bool) ([]Found, error) {
-	return k.find(func(v *View, a address) bool { return match(a.prefix.Addr()) && v.ours(a) })
+	return k.find(func(v *View, a address) bool { return match(a.addr()) && v.ours(a) })
 }
 
 // Foreign returns the addresses on all devices that match and are not ours. They belong to the host's own
@@ -32,10 +32,10 @@ func (k *Kernel) Foreign(match func(netip.Addr) bool) ([]Found, error) {
 		return nil, err
 	}
 	return k.find(func(v *View, a address) bool {
-		if a.index == loopback && (a.prefix.Addr().Is6() || !answers) {
+		if a.index == loopback && (a.addr().Is6() || !answers) {
 			return false
 		}
-		return match(a.prefix.Addr()) && !v.ours(a) && !v.ofOtherLink(a)
+		return match(a.addr()) && !v.ours(a) && !v.ofOtherLink(a)
 	})
 }
 
@@ -61,7 +61,7 @@ func (k *Kernel) LoopbackOnLAN() (answers, asks bool, err error) {
 
 // OnLoopback returns the addresses on the loopback device that others have put there.
 func (v *View) OnLoopback() []netip.Addr {
-	return v.foreign(func(a address) bool { return a.index == loopback && !a.prefix.Addr().IsLoopback() })
+	return v.foreign(func(a address) bool { return a.index == loopback && !a.addr().IsLoopback() })
 }
 
 // Foreign returns the addresses of the host that are not ours, except those on the loopback device and on other links.
@@ -74,7 +74,7 @@ func (v *View) foreign(match func(address) bool) (addrs []netip.Addr) {
 	defer v.k.addrs.Unlock()
 	for _, a := range v.addresses {
 		if !v.ours(a) && match(a) {
-			addrs = append(addrs, a.prefix.Addr())
+			addrs = append(addrs, a.addr())
 		}
 	}
 	return addrs
@@ -83,7 +83,7 @@ func (v *View) foreign(match func(address) bool) (addrs []netip.Addr) {
 // Others returns those of Foreign that match, with their devices.
 func (v *View) Others(match func(netip.Addr) bool) ([]Found, error) {
 	return v.find(func(a address) bool {
-		return a.index != loopback && match(a.prefix.Addr()) && !v.ours(a) && !v.ofOtherLink(a)
+		return a.index != loopback && match(a.addr()) && !v.ours(a) && !v.ofOtherLink(a)
 	})
 }
 
@@ -132,8 +132,7 @@ func (v *View) Strays(among []netip.Addr, at []vipctl.Address) ([]Found, error) 
 	}
 	wanted := lists.Set(among)
 	return v.find(func(a address) bool {
-		addr := a.prefix.Addr()
-		return wanted[addr] && !should[held{a.index, addr}] && v.ours(a)
+		return wanted[a.addr()] && !should[a.held()] && v.ours(a)
 	})
 }
 

@@ -2,12 +2,12 @@ package kernel
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"time"
-	"unsafe"
 
 	"github.com/mdlayher/packet"
 	"golang.org/x/net/bpf"
@@ -133,31 +133,26 @@ func (f Frames) Hear(ctx context.Context, take func(at time.Time, frame []byte) 
 		case failed != nil:
 			return fmt.Errorf("listen: %w", failed)
 		}
-		if err := take(arrival(control[:of]), frame[:n]); err != nil {
+		if err := take(arrivedWithin(control[:of], time.Second), frame[:n]); err != nil {
 			return err
 		}
 	}
 }
 
-// arrival returns when the kernel got a frame for which somebody was waiting, with a reading of the monotonic clock.
-func arrival(control []byte) time.Time { return arrivedWithin(control, time.Second) }
-
 // Since returns how long ago the kernel got a frame that came with these control messages, but ten seconds at most.
 func Since(control []byte) time.Duration { return time.Since(arrivedWithin(control, 10*time.Second)) }
 
-// arrivedWithin uses the kernel's stamp, which is a time of day. It ignores one that cannot be right.
+// arrivedWithin returns when the kernel got a frame, with a reading of the monotonic clock. It uses the kernel's stamp, which is a
+// time of day, and ignores one that cannot be right.
 func arrivedWithin(control []byte, most time.Duration) time.Time {
 	now := time.Now()
-	messages, err := unix.ParseSocketControlMessage(control)
-	if err != nil {
-		return now
-	}
+	messages, _ := unix.ParseSocketControlMessage(control) // after an error there are none
 	for _, m := range messages {
 		var stamp unix.Timespec
-		if m.Header.Level != unix.SOL_SOCKET || m.Header.Type != unix.SO_TIMESTAMPNS || len(m.Data) < int(unsafe.Sizeof(stamp)) {
+		_, err := binary.Decode(m.Data, binary.NativeEndian, &stamp)
+		if err != nil || m.Header.Level != unix.SOL_SOCKET || m.Header.Type != unix.SO_TIMESTAMPNS {
 			continue
 		}
-		copy(unsafe.Slice((*byte)(unsafe.Pointer(&stamp)), unsafe.Sizeof(stamp)), m.Data)
 		if age := now.Round(0).Sub(time.Unix(stamp.Unix())); age >= 0 && age < most {
 			return now.Add(-age)
 		}

@@ -21,7 +21,7 @@ func (v *View) ahead(index int) map[netip.Addr]bool {
 	rows := map[netip.Prefix]*row{}
 	out := map[netip.Addr]bool{}
 	for _, a := range v.addresses {
-		if a.index != index || !a.prefix.Addr().Is4() {
+		if a.index != index || !a.addr().Is4() {
 			continue
 		}
 		r := rows[a.prefix.Masked()]
@@ -32,7 +32,7 @@ func (v *View) ahead(index int) map[netip.Addr]bool {
 		switch {
 		case r.over:
 		case v.virtual(a):
-			r.ours = append(r.ours, a.prefix.Addr())
+			r.ours = append(r.ours, a.addr())
 		default:
 			r.over = true
 			for _, addr := range r.ours {

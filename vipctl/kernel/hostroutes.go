@@ -30,10 +30,10 @@ const routeMemory = time.Minute
 func (v *View) emptied(off []address) (devices []int) {
 	going, left := map[held]bool{}, map[int]bool{}
 	for _, a := range off {
-		going[held{a.index, a.prefix.Addr()}] = true
+		going[a.held()] = true
 	}
 	for _, a := range v.addresses {
-		if a.prefix.Addr().Is4() && !going[held{a.index, a.prefix.Addr()}] {
+		if a.addr().Is4() && !going[a.held()] {
 			left[a.index] = true
 		}
 	}
@@ -49,10 +49,11 @@ func (v *View) emptied(off []address) (devices []int) {
 // read, they are lost, because it is more important to remove the address.
 func (k *Kernel) remember(devices []int) {
 	for _, device := range devices {
-		routes, err := k.hostRoutes(device)
-		if err != nil {
-			continue
-		}
+		body := make([]byte, unix.SizeofRtMsg)
+		body[0] = unix.AF_INET
+		list := rtnetlink.List(unix.RTM_GETROUTE, body)
+		list.Attr32(unix.RTA_OIF, uint32(device)) // kernels before 4.20 do not filter
+		routes, _ := dump(k, "routes", list, func(entry []byte) (hostRoute, bool) { return hostRouteOf(entry, device) })
 		for _, r := range routes {
 			r.lost = time.Now()
 			k.lost = append(k.lost, r)
@@ -60,22 +61,7 @@ func (k *Kernel) remember(devices []int) {
 	}
 }
 
-// hostRoutes returns the routes of others by a device.
-func (k *Kernel) hostRoutes(device int) ([]hostRoute, error) {
-	return rtnetlink.Dump("routes", func() (all []hostRoute, err error) {
-		body := make([]byte, unix.SizeofRtMsg)
-		body[0] = unix.AF_INET
-		list := rtnetlink.List(unix.RTM_GETROUTE, body)
-		list.Attr32(unix.RTA_OIF, uint32(device)) // kernels before 4.20 do not filter
-		err = k.Ask(list, func(entry []byte) {
-			if r, ok := hostRouteOf(entry, device); ok {
-				all = append(all, r)
-			}
-		})
-		return all, err
-	})
-}
-
+// hostRouteOf reads a route. ok is true if it belongs to others, and may go by the device.
 func hostRouteOf(entry []byte, device int) (r hostRoute, ok bool) {
 	if len(entry) < unix.SizeofRtMsg || entry[0] != unix.AF_INET {
 		return r, false

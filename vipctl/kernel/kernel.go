@@ -53,22 +53,20 @@ func Open() (*Kernel, error) {
 	if err != nil {
 		return nil, err
 	}
-	var h *netlink.Handle
-	var c *rtnetlink.Conn
+	k := &Kernel{ns: ns, recent: MarksAddresses(), added: map[held]added{}, senders: map[string]sender{}}
 	err = ns.Do(func() (err error) {
-		if h, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
+		if k.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
 			return err
 		}
-		if c, err = rtnetlink.Open(unix.NETLINK_ROUTE); err != nil {
-			h.Close()
+		if k.conn, err = rtnetlink.Open(unix.NETLINK_ROUTE); err != nil {
+			k.nl.Close()
 		}
 		return err
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open netlink: %w", err), ns.Close())
 	}
-	k := &Kernel{ns: ns, nl: h, conn: c, recent: MarksAddresses(), added: map[held]added{}, senders: map[string]sender{}}
-	if err := h.SetSocketTimeout(rtnetlink.AnswerTime); err != nil {
+	if err := k.nl.SetSocketTimeout(rtnetlink.AnswerTime); err != nil {
 		return nil, errors.Join(fmt.Errorf("set netlink's timeout: %w", err), k.Close())
 	}
 	return k, nil
@@ -96,18 +94,29 @@ func (k *Kernel) Ask(list *rtnetlink.Batch, each func(entry []byte)) error {
 	return k.conn.Ask(list, time.Time{}, each)
 }
 
+// dump asks for a list until it comes complete, and returns the entries that read accepts.
+func dump[T any](k *Kernel, what string, list *rtnetlink.Batch, read func(entry []byte) (T, bool)) ([]T, error) {
+	return rtnetlink.Dump(what, func() (all []T, err error) {
+		err = k.Ask(list, func(entry []byte) {
+			if one, ok := read(entry); ok {
+				all = append(all, one)
+			}
+		})
+		return all, err
+	})
+}
+
 // Close closes all sockets. It leaves the addresses as they are. No other method may be running or be called later,
 // including Watch.
 func (k *Kernel) Close() error {
 	k.nl.Close()
-	connErr := k.conn.Close()
+	errs := []error{k.conn.Close()}
 	k.sending.Lock()
 	defer k.sending.Unlock()
-	errs := []error{connErr}
 	for _, s := range k.senders {
 		errs = append(errs, s.Close())
 	}
-	k.senders = map[string]sender{}
+	clear(k.senders)
 	return errors.Join(append(errs, k.ns.Close())...)
 }
 
@@ -129,9 +138,9 @@ type LinkInfo struct {
 }
 
 // HasNeighbours reports whether the kernel asks for neighbours on the device.
-func (l LinkInfo) HasNeighbours() bool { return len(l.MAC) == 6 && !zero(l.MAC) }
-
-func zero(mac net.HardwareAddr) bool { return mac.String() == "00:00:00:00:00:00" } // loopback
+func (l LinkInfo) HasNeighbours() bool {
+	return len(l.MAC) == 6 && [6]byte(l.MAC) != [6]byte{} // loopback has only zeros
+}
 
 // Link returns the state of a device. The error wraps ErrNoLink if there is no such device.
 func (k *Kernel) Link(name string) (LinkInfo, error) {
@@ -145,7 +154,7 @@ func (k *Kernel) Link(name string) (LinkInfo, error) {
 // Device does the same as Link, and returns everything that the library knows about the device.
 func (k *Kernel) Device(name string) (netlink.Link, error) {
 	l, err := k.nl.LinkByName(name)
-	if notFound := (netlink.LinkNotFoundError{}); errors.As(err, &notFound) || errors.Is(err, unix.ENODEV) {
+	if errors.As(err, &netlink.LinkNotFoundError{}) || errors.Is(err, unix.ENODEV) {
 		return nil, fmt.Errorf("device %s: %w", name, ErrNoLink)
 	}
 	if err != nil {

@@ -63,7 +63,7 @@ func remove(t *testing.T, k *Kernel, p netip.Prefix) {
 // find returns the address as it stands, nil if it does not.
 func find(t *testing.T, k *Kernel, p netip.Prefix) *address {
 	t.Helper()
-	all := must.Get(k.addresses(0))(t)
+	all := must.Get(k.addresses())(t)
 	for _, a := range all {
 		if a.prefix == p {
 			return &a

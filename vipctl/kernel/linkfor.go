@@ -100,8 +100,8 @@ func (v *View) Networks() (all []Network) {
 	v.k.addrs.Lock()
 	defer v.k.addrs.Unlock()
 	for _, a := range v.own() {
-		if n := (Network{a.index, a.prefix.Masked(), a.label}); !a.prefix.IsSingleIP() && !a.prefix.Addr().IsLinkLocalUnicast() {
-			all = append(all, n)
+		if !a.prefix.IsSingleIP() && !a.addr().IsLinkLocalUnicast() {
+			all = append(all, Network{a.index, a.prefix.Masked(), a.label})
 		}
 	}
 	slices.SortFunc(all, func(a, b Network) int {

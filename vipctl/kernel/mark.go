@@ -43,10 +43,10 @@ func MarksAddresses() bool {
 // address that this Kernel has put there is ours as long as it has a lifetime, even if another program's change has
 // removed the mark. The caller must hold k.addrs.
 func (v *View) ours(a address) bool {
-	if _, is := v.k.added[spot(a.index, a.prefix.Addr())]; is {
+	if _, is := v.k.added[spot(a.index, a.addr())]; is {
 		return !a.permanent
 	}
-	return v.marked(a) && !v.ofOthers(a.prefix.Addr())
+	return v.marked(a) && !v.ofOthers(a.addr())
 }
 
 // marked reports whether a daemon like this one has put the address there.
@@ -68,6 +68,6 @@ func (v *View) ofOthers(addr netip.Addr) bool {
 
 // virtual reports whether a is a virtual address and not the host's own. The caller must hold k.addrs.
 func (v *View) virtual(a address) bool {
-	_, added := v.k.added[spot(a.index, a.prefix.Addr())]
-	return added || a.protocol == Protocol && v.marked(a) || v.k.virtual != nil && v.k.virtual(a.prefix.Addr())
+	_, added := v.k.added[spot(a.index, a.addr())]
+	return added || a.protocol == Protocol && v.marked(a) || v.k.virtual != nil && v.k.virtual(a.addr())
 }

@@ -211,7 +211,7 @@ func (p *placing) plan(a vipctl.Address, valid time.Duration) error {
 			old = &have
 		default:
 			p.stale = append(p.stale, have)
-			if have.prefix.Addr().Is4() && have.flags&unix.IFA_F_SECONDARY == 0 {
+			if have.addr().Is4() && have.flags&unix.IFA_F_SECONDARY == 0 {
 				p.promote[a.Link] = true
 			}
 		}

@@ -37,7 +37,7 @@ func manyAt(n int) (at []vipctl.Address) {
 // standing returns the host's addresses but those of loopback, as text.
 func standing(t testing.TB, k *Kernel) (all []string) {
 	t.Helper()
-	have := must.Get(k.addresses(0))(t)
+	have := must.Get(k.addresses())(t)
 	for _, a := range have {
 		if a.index != 1 {
 			all = append(all, fmt.Sprintf("%s dev %d", a.prefix, a.index))

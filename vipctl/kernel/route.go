@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -23,10 +24,7 @@ type routeKey struct {
 
 // keyOf returns the key of a route, with the kernel's defaults where the route says nothing.
 func keyOf(r fsm.Route) routeKey {
-	key := routeKey{to: r.To.Masked(), table: r.Table, metric: r.Metric}
-	if key.table == 0 {
-		key.table = unix.RT_TABLE_MAIN
-	}
+	key := routeKey{to: r.To.Masked(), table: cmp.Or(r.Table, unix.RT_TABLE_MAIN), metric: r.Metric}
 	if key.metric == 0 && r.To.Addr().Is6() {
 		key.metric = ip6DefaultMetric
 	}
@@ -66,16 +64,9 @@ func familyOf(addr netip.Addr) byte {
 
 // routes returns the routes with our mark.
 func (k *Kernel) routes() ([]route, error) {
-	return rtnetlink.Dump("routes", func() (all []route, err error) {
-		body := make([]byte, unix.SizeofRtMsg)
-		body[5] = Protocol // where the kernel can, it returns no others
-		err = k.Ask(rtnetlink.List(unix.RTM_GETROUTE, body), func(entry []byte) {
-			if r, ok := routeOf(entry); ok {
-				all = append(all, r)
-			}
-		})
-		return all, err
-	})
+	body := make([]byte, unix.SizeofRtMsg)
+	body[5] = Protocol // where the kernel can, it returns no others
+	return dump(k, "routes", rtnetlink.List(unix.RTM_GETROUTE, body), routeOf)
 }
 
 // routeOf reads struct rtmsg and its attributes (rtnetlink(7)). ok is false if the route does not have our mark.
@@ -143,10 +134,8 @@ func (r route) delete(k *Kernel) error { return r.request(k, unix.RTM_DELROUTE, 
 
 // resolve returns the route with its device. The caller must hold k.addrs.
 func (v *View) resolve(r fsm.Route, at []vipctl.Address) (route, error) {
-	out := route{key: keyOf(r), via: r.Via, source: r.Source, onLink: r.OnLink}
-	var err error
-	out.device, err = v.deviceOf(r, at)
-	return out, err
+	device, err := v.deviceOf(r, at)
+	return route{key: keyOf(r), via: r.Via, source: r.Source, device: device, onLink: r.OnLink}, err
 }
 
 // deviceOf finds the device of a route. That is the device which the route names. Otherwise it is the device on which
@@ -236,7 +225,7 @@ func routeError(r fsm.Route, err error) error {
 			"remove that one, or give this one another metric: ", key.to, key.metric, key.table)
 	case errors.Is(err, unix.ENETUNREACH), errors.Is(err, unix.EHOSTUNREACH):
 		hint = fmt.Sprintf("no network of the device contains the next hop %s; if it is there all the same, say `onlink: true`: ", r.Via)
-	case errors.Is(err, unix.EINVAL) && strings.Contains(err.Error(), "source"), errors.Is(err, unix.EINVAL) && strings.Contains(err.Error(), "prefsrc"):
+	case errors.Is(err, unix.EINVAL) && (strings.Contains(err.Error(), "source") || strings.Contains(err.Error(), "prefsrc")):
 		hint = fmt.Sprintf("the source %s is no address of this host: ", r.Source)
 	case errors.Is(err, unix.ENETDOWN):
 		hint = "the device is down: "

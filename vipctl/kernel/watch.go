@@ -75,13 +75,13 @@ func (w *watch) resync() error {
 		return err
 	}
 	w.addOurs() // this comes before the look, because an address that is put there after it is not gone
-	addrs, err := w.k.addresses(0)
+	addrs, err := w.k.addresses()
 	if err != nil {
 		return err
 	}
 	now := map[held]bool{}
 	for _, a := range addrs {
-		now[held{a.index, a.prefix.Addr()}] = true
+		now[a.held()] = true
 	}
 	for h := range w.addrs {
 		if !now[h] {
@@ -171,7 +171,7 @@ func (w *watch) addrMessage(m syscall.NetlinkMessage) {
 	if !ok {
 		return
 	}
-	h := held{a.index, a.prefix.Addr()}
+	h := a.held()
 	if m.Header.Type == unix.RTM_NEWADDR {
 		w.addrs[h] = true
 		return

@@ -27,13 +27,13 @@ func Of(k *kernel.Kernel) LANs { return LANs{k} }
 // If the fence has shut an address, its frames are dropped on their way out. That is an error, and the others are
 // announced.
 func (on LANs) Announce(link string, addrs []netip.Addr) error {
-	return on.say(link, "announce "+named(addrs), func(l kernel.LinkInfo) ([][]byte, error) { return on.announcements(l, addrs, forms) })
+	return on.announce(link, addrs, forms)
 }
 
 // FirstWord sends only the first frame of Announce for each address. A thousand take some 10 ms. Who sends them announces the
 // addresses as a whole soon after, because a busy switch or host may drop some.
 func (on LANs) FirstWord(link string, addrs []netip.Addr) error {
-	return on.say(link, "announce "+named(addrs), func(l kernel.LinkInfo) ([][]byte, error) { return on.announcements(l, addrs, 1) })
+	return on.announce(link, addrs, 1)
 }
 
 // say sends frames on a device if there are any, and if the device has neighbours.
@@ -64,21 +64,23 @@ func named(addrs []netip.Addr) string {
 	}
 }
 
-// announcements returns the frames, first one for each address and then the next ones, so that all addresses are
+// announce sends the frames, first one for each address and then the next ones, so that all addresses are
 // announced once before any is announced twice.
-func (on LANs) announcements(l kernel.LinkInfo, addrs []netip.Addr, forms int) ([][]byte, error) {
-	router := slices.ContainsFunc(addrs, netip.Addr.Is6) && on.forwards(l.Name)
-	frames := make([][]byte, 0, forms*len(addrs))
-	for form := range forms {
-		for _, addr := range addrs {
-			f, err := announcement(addr, l.MAC, router, form)
-			if err != nil {
-				return nil, err
+func (on LANs) announce(link string, addrs []netip.Addr, forms int) error {
+	return on.say(link, "announce "+named(addrs), func(l kernel.LinkInfo) ([][]byte, error) {
+		router := slices.ContainsFunc(addrs, netip.Addr.Is6) && on.forwards(l.Name)
+		frames := make([][]byte, 0, forms*len(addrs))
+		for form := range forms {
+			for _, addr := range addrs {
+				f, err := announcement(addr, l.MAC, router, form)
+				if err != nil {
+					return nil, err
+				}
+				frames = append(frames, f)
 			}
-			frames = append(frames, f)
 		}
-	}
-	return frames, nil
+		return frames, nil
+	})
 }
 
 // forms is the number of frames that announce an address.

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/wake"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
@@ -51,8 +52,7 @@ func (on LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Addr,
 			g.Go(func() error { return err })
 			break
 		}
-		w := &claimWatch{own: ownMACs{kernel: on.kernel}, conn: conn, of: lists.Set(p.addrs), heard: heard}
-		g.Go(func() error { return w.run(within) })
+		g.Go(func() error { return on.hearClaims(within, conn, lists.Set(p.addrs), heard) })
 	}
 	if err := g.Wait(); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("watch %s for other owners: %w", link, err)
@@ -60,53 +60,33 @@ func (on LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Addr,
 	return nil
 }
 
-// A claimWatch reads one socket.
-type claimWatch struct {
-	own   ownMACs
-	conn  kernel.Frames
-	of    map[netip.Addr]bool
-	heard func(Claim)
-}
-
-func (w *claimWatch) run(ctx context.Context) error {
-	defer w.conn.Close()
+// hearClaims reads one socket, and closes it in the end.
+func (on LANs) hearClaims(ctx context.Context, conn kernel.Frames, of map[netip.Addr]bool, heard func(Claim)) error {
+	defer conn.Close()
+	macs := ownMACs{kernel: on.kernel}
 	began, read, dropped := time.Now(), 0, 0
-	return w.conn.Hear(ctx, func(_ time.Time, frame []byte) error {
-		told, err := w.take(frame, dropped)
-		if err != nil {
-			return err
-		}
-		if told {
-			dropped = 0
+	return conn.Hear(ctx, func(_ time.Time, frame []byte) error {
+		if addr, mac, ok := vipctl.ParseConflict(frame); ok && of[addr] {
+			own, err := macs.has(mac)
+			if err != nil {
+				return err
+			}
+			if !own {
+				heard(Claim{addr, mac, dropped})
+				dropped = 0
+			}
 		}
 		read++
 		if read < claimBurst {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(claimRest - time.Since(began)):
-		}
-		if s, err := w.conn.Stats(); err == nil {
+		wake.After(ctx, claimRest-time.Since(began))
+		if s, err := conn.Stats(); err == nil {
 			dropped += int(s.Drops)
 		}
 		began, read = time.Now(), 0
 		return nil
 	})
-}
-
-// take reports whether the frame was a claim of another host.
-func (w *claimWatch) take(frame []byte, dropped int) (told bool, err error) {
-	addr, mac, ok := vipctl.ParseConflict(frame)
-	if !ok || !w.of[addr] {
-		return false, nil
-	}
-	own, err := w.own.has(mac)
-	if own || err != nil {
-		return false, err
-	}
-	w.heard(Claim{addr, mac, dropped})
-	return true, nil
 }
 
 // ownMACs has this host's hardware addresses. They may be a second old, because claims can come fast.

@@ -45,7 +45,7 @@ func (on LANs) Greeter(link string, cluster hello.Tag) (*Greeter, error) {
 	if !l.HasNeighbours() {
 		return nil, fmt.Errorf("say hello on %s, which has no neighbours: %w", link, errors.ErrUnsupported)
 	}
-	g := &Greeter{mac: l.MAC}
+	g := &Greeter{mac: l.MAC, frame: make([]byte, 1024)}
 	if err := on.kernel.In(func() error { return g.open(l, cluster) }); err != nil {
 		return nil, fmt.Errorf("say hello on %s: %w", link, err)
 	}
@@ -104,9 +104,6 @@ func (g *Greeter) Say(h hello.Hello) error {
 // Heard calls take for each hello that has come in since the last time, with how long ago that was. many is true if
 // others may have been lost.
 func (g *Greeter) Heard(take func(ago time.Duration, h hello.Hello)) (many bool, err error) {
-	if g.frame == nil {
-		g.frame = make([]byte, 1024)
-	}
 	control := make([]byte, 64)
 	for i := range mostHeard {
 		n, of, _, _, err := unix.Recvmsg(g.socket, g.frame, control, 0)

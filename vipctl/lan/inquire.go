@@ -1,6 +1,7 @@
 package lan
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/internal/wake"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -52,7 +54,7 @@ func (on LANs) Inquire(ctx context.Context, link string, addr netip.Addr, every 
 		})
 	})
 	g.Go(func() error {
-		for tick := time.Tick(every); ; {
+		for range wake.Every(within, every) {
 			at := time.Now()
 			switch err := conn.Send(question); {
 			case err == nil:
@@ -60,12 +62,8 @@ func (on LANs) Inquire(ctx context.Context, link string, addr netip.Addr, every 
 			case !errors.Is(err, unix.ENOBUFS):
 				return err
 			}
-			select {
-			case <-tick:
-			case <-within.Done():
-				return nil
-			}
 		}
+		return nil
 	})
 	if err := g.Wait(); err != nil && ctx.Err() == nil {
 		return fail(err)
@@ -77,8 +75,5 @@ func (on LANs) Inquire(ctx context.Context, link string, addr netip.Addr, every 
 // address and, as the probe had no sender address, to none.
 func answersProbe(frame []byte, mac net.HardwareAddr) bool {
 	const operation, target = 14 + 6, 14 + 24
-	if len(frame) < target+4 || net.HardwareAddr(frame[:6]).String() != mac.String() {
-		return false
-	}
-	return frame[operation+1] == 2 && [4]byte(frame[target:target+4]) == [4]byte{}
+	return len(frame) >= target+4 && bytes.Equal(frame[:6], mac) && frame[operation+1] == 2 && [4]byte(frame[target:]) == [4]byte{}
 }

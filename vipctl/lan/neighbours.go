@@ -3,7 +3,6 @@ package lan
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"time"
 
@@ -23,16 +22,16 @@ const clockTick = 10 * time.Millisecond
 // Neighbours returns what the kernel knows about the LAN on a device. That is the networks in which this host has
 // addresses there, and the hosts that have talked with it, the latest first and at most vipctl.MaxNeighbours of each
 // family.
-func (on LANs) Neighbours(link string) (vipctl.Segment, error) {
+func (on LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 	l, err := on.kernel.Link(link)
 	if err != nil {
-		return vipctl.Segment{}, fmt.Errorf("list neighbours: %w", err)
+		return none, fmt.Errorf("list neighbours: %w", err)
 	}
 	addrs, err := rtnetlink.Dump("addresses of "+link, func() ([]netlink.Addr, error) {
 		return on.kernel.Netlink().AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: link, Index: l.Index}}, netlink.FAMILY_ALL)
 	})
 	if err != nil {
-		return vipctl.Segment{}, err
+		return none, err
 	}
 	var own []netip.Prefix
 	for _, a := range addrs {
@@ -42,7 +41,7 @@ func (on LANs) Neighbours(link string) (vipctl.Segment, error) {
 		return on.kernel.Netlink().NeighList(l.Index, netlink.FAMILY_ALL)
 	})
 	if err != nil {
-		return vipctl.Segment{}, err
+		return none, err
 	}
 	var known []vipctl.Neighbour
 	for _, n := range table {
@@ -68,7 +67,7 @@ func (on LANs) Acquaint(link string, with []vipctl.Neighbour) error {
 	var failed error
 	for _, n := range with {
 		err := on.kernel.Netlink().NeighAdd(&netlink.Neigh{
-			LinkIndex: l.Index, State: netlink.NUD_STALE, IP: n.Addr.AsSlice(), HardwareAddr: net.HardwareAddr(n.MAC[:]),
+			LinkIndex: l.Index, State: netlink.NUD_STALE, IP: n.Addr.AsSlice(), HardwareAddr: n.MAC[:],
 		})
 		if err != nil && !errors.Is(err, unix.EEXIST) && failed == nil {
 			failed = fmt.Errorf("get to know neighbour %s on %s: %w", n.Addr, link, err)

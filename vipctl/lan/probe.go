@@ -1,6 +1,7 @@
 package lan
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -57,10 +58,7 @@ func (on LANs) Probe(ctx context.Context, link string, addrs []netip.Addr, count
 			return p.taken, p.mac, true, nil
 		}
 	}
-	if ctx.Err() != nil {
-		err = ctx.Err()
-	}
-	if err != nil {
+	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return addr, nil, false, fmt.Errorf("probe %s on %s: %w", named(addrs), link, err)
 	}
 	return addr, nil, false, nil
@@ -228,8 +226,5 @@ func (p *probe) hear(ctx context.Context, conn kernel.Frames, within time.Durati
 		}
 		return err
 	})
-	if err == nil {
-		err = ctx.Err()
-	}
-	return err
+	return cmp.Or(err, ctx.Err())
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"iter"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,12 +19,12 @@ type message struct {
 func messages(b []byte) iter.Seq[message] {
 	return func(yield func(message) bool) {
 		for len(b) >= unix.SizeofNlMsghdr {
-			n := int(binary.NativeEndian.Uint32(b))
+			n := int(Uint32(b))
 			if n < unix.SizeofNlMsghdr || n > len(b) {
 				return
 			}
 			m := message{kind: binary.NativeEndian.Uint16(b[4:]), flags: binary.NativeEndian.Uint16(b[6:]),
-				seq: binary.NativeEndian.Uint32(b[8:]), data: b[unix.SizeofNlMsghdr:n]}
+				seq: Uint32(b[8:]), data: b[unix.SizeofNlMsghdr:n]}
 			if !yield(m) {
 				return
 			}
@@ -37,14 +36,11 @@ func messages(b []byte) iter.Seq[message] {
 func aligned(n int) int { return (n + unix.NLMSG_ALIGNTO - 1) &^ (unix.NLMSG_ALIGNTO - 1) }
 
 // sizeofNlMsgerr is that of struct nlmsgerr: the error, and the header of the request that it is about.
-const sizeofNlMsgerr = int(unsafe.Sizeof(unix.NlMsgerr{}))
+const sizeofNlMsgerr = 4 + unix.SizeofNlMsghdr
 
 // err is the outcome that an answer to a request or the end of a list tells, with the kernel's words if it has any.
 func (m message) err() error {
-	if len(m.data) < 4 {
-		return nil
-	}
-	code := int32(binary.NativeEndian.Uint32(m.data))
+	code := int32(Uint32(m.data))
 	if code == 0 {
 		return nil
 	}

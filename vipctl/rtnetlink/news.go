@@ -79,10 +79,8 @@ func (f Follower) Run(ctx context.Context) error {
 		if failed == failures {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.After(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"time"
@@ -59,7 +60,7 @@ func stateOf(stats []byte) (s vipctl.QueueState) {
 		case statsBasic:
 			s.Sent = uint64Of(value)
 		case statsQueue:
-			s.Frames, s.Waiting = rtnetlink.Uint32(value), uint64(rtnetlink.Uint32(from(value, 4)))
+			s.Frames, s.Waiting = rtnetlink.Uint32(value), word(value, 4)
 		}
 	}
 	return s
@@ -69,27 +70,25 @@ func stateOf(stats []byte) (s vipctl.QueueState) {
 func limits(q *vipctl.Queue, b []byte) {
 	switch q.Kind {
 	case "bfifo":
-		q.Bytes = uint64(rtnetlink.Uint32(b))
+		q.Bytes = word(b, 0)
 	case "pfifo", "pfifo_head_drop":
-		q.Packets = uint64(rtnetlink.Uint32(b))
+		q.Packets = word(b, 0)
 	case "sfq":
-		q.Packets = uint64(rtnetlink.Uint32(from(b, 8)))
+		q.Packets = word(b, 8)
 	case "netem":
 		netemLimits(q, b)
 	}
 	for kind, value := range rtnetlink.Attributes(b) {
-		limit := uint64(rtnetlink.Uint32(value))
-		switch of := (option{q.Kind, kind}); of {
+		limit := word(value, 0)
+		switch (option{q.Kind, kind}) {
 		case option{"tbf", 1}: // rate, peak rate, limit
-			q.Rate, q.Bytes = max(q.Rate, uint64(rtnetlink.Uint32(from(value, rateAt)))), uint64(rtnetlink.Uint32(from(value, 2*sizeofRate)))
+			q.Rate, q.Bytes = max(q.Rate, word(value, rateAt)), word(value, 2*sizeofRate)
 		case option{"tbf", 4}:
 			q.Rate = uint64Of(value)
-		case option{"red", 1}:
+		case option{"red", 1}, option{"fq_codel", 9}:
 			q.Bytes = limit
 		case option{"codel", 2}, option{"pie", 2}, option{"fq_codel", 2}, option{"fq_pie", 1}, option{"fq", 1}:
 			q.Packets = limit
-		case option{"fq_codel", 9}:
-			q.Bytes = limit
 		case option{"fq", 7}:
 			if limit != math.MaxUint32 { // of each flow
 				q.Rate = limit
@@ -114,34 +113,31 @@ const sizeofRate, rateAt = 12, 8
 func classLimits(q *vipctl.Queue, b []byte) {
 	var promised, shared uint64
 	for kind, value := range rtnetlink.Attributes(b) {
-		switch of := (option{q.Kind, kind}); of {
+		switch (option{q.Kind, kind}) {
 		case option{"htb", 1}:
-			promised = max(promised, uint64(rtnetlink.Uint32(from(value, rateAt))))
+			promised = max(promised, word(value, rateAt))
 		case option{"htb", 6}:
 			promised = uint64Of(value)
 		case option{"hfsc", 1}: // the rate at the end of the curve
-			promised = uint64(rtnetlink.Uint32(from(value, 8)))
+			promised = word(value, 8)
 		case option{"hfsc", 2}, option{"hfsc", 3}:
-			if r := uint64(rtnetlink.Uint32(from(value, 8))); r > 0 && (shared == 0 || r < shared) {
+			if r := word(value, 8); r > 0 && (shared == 0 || r < shared) {
 				shared = r
 			}
 		}
 	}
-	q.Rate = promised
-	if promised == 0 {
-		q.Rate = shared
-	}
+	q.Rate = cmp.Or(promised, shared)
 }
 
 // netemLimits reads struct tc_netem_qopt, which counts in ticks of 64 ns, and the attributes that follow it.
 func netemLimits(q *vipctl.Queue, b []byte) {
 	const size, tick = 24, 64
-	delay, jitter := uint64(rtnetlink.Uint32(b))*tick, uint64(rtnetlink.Uint32(from(b, 20)))*tick
-	q.Packets = uint64(rtnetlink.Uint32(from(b, 4)))
+	delay, jitter := word(b, 0)*tick, word(b, 20)*tick
+	q.Packets = word(b, 4)
 	for kind, value := range rtnetlink.Attributes(from(b, size)) {
 		switch kind {
 		case 6:
-			q.Rate = max(q.Rate, uint64(rtnetlink.Uint32(value)))
+			q.Rate = max(q.Rate, word(value, 0))
 		case 8:
 			q.Rate = uint64Of(value)
 		case 10:
@@ -165,9 +161,9 @@ func cakeLimits(q *vipctl.Queue, b []byte) {
 		case 2:
 			q.Rate = uint64Of(value)
 		case 7:
-			roundTrip = uint64(rtnetlink.Uint32(value))
+			roundTrip = word(value, 0)
 		case 10:
-			q.Bytes = uint64(rtnetlink.Uint32(value))
+			q.Bytes = word(value, 0)
 		}
 	}
 	if q.Bytes == 0 {
@@ -178,6 +174,9 @@ func cakeLimits(q *vipctl.Queue, b []byte) {
 
 // from returns what follows the first n bytes, if there is anything.
 func from(b []byte, n int) []byte { return b[min(n, len(b)):] }
+
+// word reads the number of 32 bits that follows the first n bytes. It is 0 if that is cut off.
+func word(b []byte, n int) uint64 { return uint64(rtnetlink.Uint32(from(b, n))) }
 
 func uint64Of(b []byte) uint64 {
 	if len(b) < 8 {

@@ -21,7 +21,7 @@ import (
 // Waits returns for each device how long a frame can wait on its way out, in the queues of this device and of those below it. It
 // computes that from their settings. It leaves out devices whose queues are emptied as fast as the device takes frames.
 func Waits(k *kernel.Kernel) (map[string]vipctl.Wait, error) {
-	queues, err := queues(k, true)
+	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, true)
 	if err != nil || !slices.ContainsFunc(queues, func(q queued) bool { return q.Rate > 0 || q.Delay > 0 || hasClasses(q.Queue) }) {
 		return nil, err
 	}
@@ -29,7 +29,7 @@ func Waits(k *kernel.Kernel) (map[string]vipctl.Wait, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, q := range slices.Clone(queues) {
+	for _, q := range queues {
 		if hasClasses(q.Queue) {
 			classes, err := listQueues(k, unix.RTM_GETTCLASS, q.device, false)
 			if err != nil {
@@ -56,11 +56,8 @@ type queued struct {
 	vipctl.Queue
 }
 
-// queues lists the disciplines of all devices. With all it includes those that the kernel has made by itself within others.
-func queues(k *kernel.Kernel, all bool) ([]queued, error) {
-	return listQueues(k, unix.RTM_GETQDISC, 0, all)
-}
-
+// listQueues lists the disciplines or classes of a device, or of all devices if that is 0. With all it includes those that the kernel
+// has made by itself within others.
 func listQueues(k *kernel.Kernel, kind uint16, device int, all bool) ([]queued, error) {
 	body := make([]byte, sizeofTcMsg)
 	binary.NativeEndian.PutUint32(body[4:], uint32(device))
@@ -95,10 +92,11 @@ func stacked(k *kernel.Kernel) (map[int]vipctl.QueuedDevice, error) {
 		}
 	}
 	for _, l := range list {
-		if a := l.Attrs(); a.MasterIndex != 0 {
+		a := l.Attrs()
+		if a.MasterIndex != 0 {
 			goesOnTo(a.MasterIndex, a.Index)
 		}
-		if a := l.Attrs(); a.ParentIndex != 0 && a.NetNsID < 0 && slices.Contains(standOn, l.Type()) {
+		if a.ParentIndex != 0 && a.NetNsID < 0 && slices.Contains(standOn, l.Type()) {
 			goesOnTo(a.Index, a.ParentIndex)
 		}
 	}
@@ -180,7 +178,7 @@ func allEmpty(outlets map[int]outlet) bool {
 
 // outermost returns the outermost queues of all devices.
 func outermost(k *kernel.Kernel) (map[int]outlet, error) {
-	queues, err := queues(k, false)
+	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, false)
 	if err != nil {
 		return nil, err
 	}

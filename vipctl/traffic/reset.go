@@ -147,7 +147,7 @@ func addrAt(b []byte, family byte) netip.Addr {
 }
 
 // device returns the number of the device to which the socket is bound, or 0. The kernel binds connections of link-local addresses.
-func (id socketID) device() int { return int(binary.NativeEndian.Uint32(id[36:40])) }
+func (id socketID) device() int { return int(rtnetlink.Uint32(id[36:])) }
 
 // diagRequest is struct inet_diag_req_v2.
 func diagRequest(family, protocol byte, states uint32, id socketID) []byte {

@@ -2,6 +2,7 @@
 package vmac
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -51,10 +52,16 @@ func (d Device) MAC() net.HardwareAddr {
 	return moved.Device(d).MAC()
 }
 
+// explain adds to an error what was to be done with the device.
+func (d Device) explain(verb string, err *error) {
+	if *err != nil {
+		*err = fmt.Errorf("%s the %v: %w", verb, d, *err)
+	}
+}
+
 func (d Device) check() error {
-	ok := len(d.Tag) >= 1 && len(d.Tag) <= 6 && strings.Trim(d.Tag, "0123456789abcdef") == ""
 	switch {
-	case !ok:
+	case d.Tag == "" || len(d.Tag) > 6 || strings.Trim(d.Tag, "0123456789abcdef") != "":
 		return fmt.Errorf("tag %q: want 1 to 6 characters of 0-9 and a-f", d.Tag)
 	case d.Family != vrrpcompat.IPv4 && d.Family != vrrpcompat.IPv6:
 		return fmt.Errorf("%v is neither %v nor %v", d.Family, vrrpcompat.IPv4, vrrpcompat.IPv6)
@@ -71,7 +78,7 @@ func (d Device) name(parent int) string {
 	if d.Family == vrrpcompat.IPv6 {
 		family = "6"
 	}
-	return "qv" + family + "-" + strconv.Itoa(int(d.VRID)) + "-" + strconv.FormatInt(int64(parent), 36)
+	return fmt.Sprintf("qv%s-%d-%s", family, d.VRID, strconv.FormatInt(int64(parent), 36))
 }
 
 var deviceName = regexp.MustCompile(`^qv[46]-[0-9]+-[0-9a-z]+$`)
@@ -100,45 +107,36 @@ func Of(k *kernel.Kernel) *Devices { return &Devices{kernel: k, made: &made{map[
 //
 // An error wraps kernel.ErrNoLink if there is no such parent. The others need an operator: the name is taken, the parent cannot
 // carry a macvlan, or there are settings that cannot be written or keep virtual addresses from answering.
-func (ds *Devices) Ensure(d Device) (kernel.LinkInfo, error) {
+func (ds *Devices) Ensure(d Device) (none kernel.LinkInfo, err error) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
-	l, err := ds.ensure(d)
-	if err != nil {
-		return kernel.LinkInfo{}, fmt.Errorf("make the %v: %w", d, err)
-	}
-	return l, nil
-}
-
-func (ds *Devices) ensure(d Device) (kernel.LinkInfo, error) {
+	defer d.explain("make", &err)
 	if err := d.check(); err != nil {
-		return kernel.LinkInfo{}, err
+		return none, err
 	}
 	parent, err := ds.carrier(d.Parent)
 	if err != nil {
-		return kernel.LinkInfo{}, err
+		return none, err
 	}
 	if err := ds.refuseSilence(d, parent); err != nil {
-		return kernel.LinkInfo{}, err
+		return none, err
 	}
 	all, err := ds.all()
 	if err != nil {
-		return kernel.LinkInfo{}, err
+		return none, err
 	}
 	name := d.name(parent.Index)
 	m, err := ds.existing(d, parent, name)
-	if err != nil {
-		return kernel.LinkInfo{}, err
+	if err == nil && m == nil {
+		m, err = ds.create(d, parent, name, all)
 	}
-	if m == nil {
-		if m, err = ds.create(d, parent, name, all); err != nil {
-			return kernel.LinkInfo{}, err
-		}
+	if err != nil {
+		return none, err
 	}
 	maps.DeleteFunc(ds.made.byName, func(_ string, of Device) bool { return of == d })
 	ds.made.byName[name] = d
 	if err := ds.tune(d, name); err != nil {
-		return kernel.LinkInfo{}, err
+		return none, err
 	}
 	return m.LinkInfo, nil
 }
@@ -155,17 +153,17 @@ func (ds *Devices) nameOf(d Device) (string, error) {
 }
 
 // carrier returns the parent if it can carry a virtual MAC.
-func (ds *Devices) carrier(name string) (kernel.LinkInfo, error) {
+func (ds *Devices) carrier(name string) (none kernel.LinkInfo, err error) {
 	l, err := ds.kernel.Device(name)
 	if err != nil {
-		return kernel.LinkInfo{}, err
+		return none, err
 	}
 	parent := kernel.InfoOf(l.Attrs())
 	if l.Type() == "macvlan" || l.Type() == "macvtap" {
-		return kernel.LinkInfo{}, fmt.Errorf("%s is a %s itself; use the device below it", name, l.Type())
+		return none, fmt.Errorf("%s is a %s itself; use the device below it", name, l.Type())
 	}
 	if !parent.HasNeighbours() {
-		return kernel.LinkInfo{}, fmt.Errorf("%s is no Ethernet device: it has no hardware address of 6 bytes", name)
+		return none, fmt.Errorf("%s is no Ethernet device: it has no hardware address of 6 bytes", name)
 	}
 	return parent, nil
 }
@@ -234,16 +232,10 @@ func (ds *Devices) create(d Device, parent kernel.LinkInfo, name string, all []f
 
 // Raise sets the device up. Only a node may call it that may hold the group now and has its fence in place. Raise checks the
 // settings first, because another program may have changed them since. udev does so after a device is made.
-func (ds *Devices) Raise(d Device) error {
+func (ds *Devices) Raise(d Device) (err error) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
-	if err := ds.raise(d); err != nil {
-		return fmt.Errorf("raise the %v: %w", d, err)
-	}
-	return nil
-}
-
-func (ds *Devices) raise(d Device) error {
+	defer d.explain("raise", &err)
 	if err := d.check(); err != nil {
 		return err
 	}
@@ -395,14 +387,7 @@ func linkOf(l kernel.LinkInfo) netlink.Link {
 // alias describes the device. Later versions read it again, so do not change it.
 func alias(d Device, before settings) string {
 	return fmt.Sprintf("%stag=%s family=%d vrid=%d arp_ignore=%s arp_announce=%s", kernel.VirtualMark, d.Tag, d.Family, d.VRID,
-		orNone(before.arpIgnore), orNone(before.arpAnnounce))
-}
-
-func orNone(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
+		cmp.Or(before.arpIgnore, "-"), cmp.Or(before.arpAnnounce, "-"))
 }
 
 // foundOf reads a device's alias. Its Parent's name is left empty.
@@ -413,7 +398,7 @@ func foundOf(l netlink.Link) (m found, ok bool) {
 		return m, false
 	}
 	m.LinkInfo = kernel.InfoOf(a)
-	for _, field := range strings.Fields(rest) {
+	for field := range strings.FieldsSeq(rest) {
 		key, value, _ := strings.Cut(field, "=")
 		n, err := strconv.ParseUint(value, 10, 8)
 		switch key {
