@@ -69,7 +69,7 @@ func verify(b []byte, v Version, m *Meta) (Checksum, error) {
 // own checksum. That leaves the sum that the sender should have taken.
 func wrongChecksum(b []byte, sum checksum.Sum) error {
 	got := binary.BigEndian.Uint16(b[6:])
-	return &Reject{Reason: ReasonChecksum, VRID: VRID(b[1]), Got: int(got), Want: int((sum + checksum.Sum(^got)).Checksum())}
+	return refusal(b, ReasonChecksum, int(got), int((sum + checksum.Sum(^got)).Checksum()))
 }
 
 // withPseudoHeader adds the pseudo-header (RFC 8200, section 8.1, and the similar one of IPv4) to a sum. One form serves both families:

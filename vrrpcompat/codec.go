@@ -60,48 +60,54 @@ func Decode(b []byte, m Meta, into []netip.Addr) (Advert, Checksum, error) {
 	} else {
 		a.Interval = Centis(binary.BigEndian.Uint16(b[4:])) & MaxCentis
 	}
-	if err := checkFields(&a); err != nil {
+	if err := checkFields(b, &a); err != nil {
 		return Advert{}, 0, err
 	}
 	a.Addresses = into[:0]
 	for i := HeaderLen; i < end; i += size {
-		a.Addresses = append(a.Addresses, readAddr(b[i:], size))
+		addr, _ := netip.AddrFromSlice(b[i : i+size]) // that is the length of one
+		a.Addresses = append(a.Addresses, addr)
 	}
 	return a, sum, nil
 }
 
-// checkEnvelope checks what has to be right before the fields of the message mean anything. If it returns nil, b has a whole
-// header, and its version exists for the family. The result is an error and not a *Reject, so that nil stays nil.
-func checkEnvelope(b []byte, m *Meta) error {
-	var vrid VRID
-	if len(b) > 1 {
-		vrid = VRID(b[1])
+// refusal returns the error for a message. It is an error and not a *Reject, so that nil stays nil for the callers.
+func refusal(message []byte, why Reason, got, want int) error {
+	r := &Reject{Reason: why, Got: got, Want: want}
+	if len(message) > 1 {
+		r.VRID = VRID(message[1])
 	}
+	return r
+}
+
+// checkEnvelope checks what has to be right before the fields of the message mean anything. If it returns nil, b has a whole
+// header, and its version exists for the family.
+func checkEnvelope(b []byte, m *Meta) error {
 	family := FamilyOf(m.Source)
 	if family == 0 || family != FamilyOf(m.Destination) {
-		return &Reject{Reason: ReasonFamilyMismatch, VRID: vrid, Got: int(FamilyOf(m.Destination)), Want: int(family)}
+		return refusal(b, ReasonFamilyMismatch, int(FamilyOf(m.Destination)), int(family))
 	}
 	if m.Destination == family.Group() {
 		if m.HopLimit != HopLimit {
-			return &Reject{Reason: ReasonHopLimit, VRID: vrid, Got: m.HopLimit, Want: HopLimit}
+			return refusal(b, ReasonHopLimit, m.HopLimit, HopLimit)
 		}
 	} else {
 		if m.Unicast == (Hops{}) || m.Destination.IsMulticast() || m.Destination == broadcast {
-			return &Reject{Reason: ReasonNotMulticast, VRID: vrid}
+			return refusal(b, ReasonNotMulticast, 0, 0)
 		}
 		if !m.Unicast.admits(m.HopLimit) {
-			return &Reject{Reason: ReasonHopLimit, VRID: vrid, Got: m.HopLimit, Want: int(m.Unicast.Min)}
+			return refusal(b, ReasonHopLimit, m.HopLimit, int(m.Unicast.Min))
 		}
 	}
 	switch {
 	case len(b) < HeaderLen:
-		return &Reject{Reason: ReasonTooShort, VRID: vrid, Got: len(b), Want: HeaderLen}
+		return refusal(b, ReasonTooShort, len(b), HeaderLen)
 	case isCARP(b):
-		return &Reject{Reason: ReasonCARP, VRID: vrid, Got: int(b[0] >> 4), Want: int(V3)}
+		return refusal(b, ReasonCARP, int(b[0]>>4), int(V3))
 	case !Version(b[0] >> 4).speaks(family):
-		return &Reject{Reason: ReasonVersion, VRID: vrid, Got: int(b[0] >> 4), Want: int(V3)}
+		return refusal(b, ReasonVersion, int(b[0]>>4), int(V3))
 	case b[0]&0x0f != typeAdvertisement:
-		return &Reject{Reason: ReasonType, VRID: vrid, Got: int(b[0] & 0x0f), Want: typeAdvertisement}
+		return refusal(b, ReasonType, int(b[0]&0x0f), typeAdvertisement)
 	}
 	return nil
 }
@@ -110,22 +116,19 @@ var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
 // checkLength compares the length with the address count, and returns where the addresses end.
 func checkLength(b []byte, v Version, size int) (end int, err error) {
-	vrid, count := VRID(b[1]), int(b[3])
+	count := int(b[3])
 	if count == 0 {
-		return 0, &Reject{Reason: ReasonNoAddresses, VRID: vrid, Got: 0, Want: 1}
+		return 0, refusal(b, ReasonNoAddresses, 0, 1)
 	}
 	end = HeaderLen + count*size
-	switch want := end + v.trailerLen(); len(b) {
-	case want:
+	want := end + v.trailerLen()
+	switch {
+	case len(b) == want:
 		return end, nil
-	case want + hmacLen:
-		if b[want] == hmacType {
-			return 0, &Reject{Reason: ReasonHMACTrailer, VRID: vrid, Got: len(b), Want: want}
-		}
-		fallthrough
-	default:
-		return 0, &Reject{Reason: ReasonLength, VRID: vrid, Got: len(b), Want: want}
+	case len(b) == want+hmacLen && b[want] == hmacType:
+		return 0, refusal(b, ReasonHMACTrailer, len(b), want)
 	}
+	return 0, refusal(b, ReasonLength, len(b), want)
 }
 
 // What keepalived 2.4 puts behind a packet with auth_hmac: 28 bytes that begin with a type.
@@ -135,22 +138,14 @@ const (
 )
 
 // checkFields checks the fields of an advert whose checksum was right.
-func checkFields(a *Advert) error {
+func checkFields(b []byte, a *Advert) error {
 	switch {
 	case a.VRID == 0:
-		return &Reject{Reason: ReasonVRIDZero, Got: 0, Want: 1}
+		return refusal(b, ReasonVRIDZero, 0, 1)
 	case a.Auth.Type > AuthAH:
-		return &Reject{Reason: ReasonAuthType, VRID: a.VRID, Got: int(a.Auth.Type), Want: int(AuthNone)}
+		return refusal(b, ReasonAuthType, int(a.Auth.Type), int(AuthNone))
 	case a.Interval == 0:
-		return &Reject{Reason: ReasonIntervalZero, VRID: a.VRID, Got: 0, Want: 1}
+		return refusal(b, ReasonIntervalZero, 0, 1)
 	}
 	return nil
-}
-
-// readAddr reads the first address of b, which has at least the bytes of one.
-func readAddr(b []byte, size int) netip.Addr {
-	if size == 4 {
-		return netip.AddrFrom4([4]byte(b))
-	}
-	return netip.AddrFrom16([16]byte(b))
 }

@@ -30,13 +30,18 @@ func (c *contest) mayAnswer(now election.Instant, own Centis) bool {
 	return true
 }
 
-// claimed notes a claim by a router with this interval, and reports whether it is the first. A claimant that has heard our answer
-// sends nothing more. That is certain when its next advert is half an interval late.
-func (c *contest) claimed(now election.Instant, theirs Centis) (first bool) {
-	first = !c.open
+// claimed notes a claim by a router with the interval theirs, and returns the answer of one that advertises with this priority and
+// interval. A claimant that has heard our answer sends nothing more. That is certain when its next advert is half an interval late.
+func (c *contest) claimed(now election.Instant, p Priority, own, theirs Centis) (out []Effect) {
+	if c.mayAnswer(now, own) {
+		out = append(out, Send{p})
+	}
+	if !c.open {
+		out = append(out, Announce{})
+	}
 	c.open = true
 	c.until = max(c.until, now.Add(theirs.Duration()*3/2))
-	return first
+	return out
 }
 
 // over reports once that the claims have ended.
@@ -47,9 +52,6 @@ func (c *contest) over(now election.Instant) bool {
 	*c = contest{answered: c.answered, next: c.next}
 	return true
 }
-
-// wake returns when over has to be called.
-func (c *contest) wake() (election.Instant, bool) { return c.until, c.open }
 
 // outranks reports whether a router with this priority and source address has the better claim (RFC 9568, section 6.4.3). With
 // equal priorities the addresses, which are of one family, are compared as unsigned numbers.

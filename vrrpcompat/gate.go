@@ -124,8 +124,7 @@ func (g *Gate) Outranked() (Rival, bool) {
 
 // Wake returns when the next Tick is due, and false if none is. It may change with every Step.
 func (g *Gate) Wake() (at election.Instant, have bool) {
-	at, have = g.contest.wake()
-	at, have = earliest(at, have, g.openAt, g.listening)
+	at, have = earliest(g.contest.until, g.contest.open, g.openAt, g.listening)
 	for _, r := range g.rivals {
 		at, have = earliest(at, have, r.until, true)
 	}
@@ -178,8 +177,10 @@ func (g *Gate) received(now election.Instant, ev Received) []Effect {
 		return g.released(now, from)
 	case ev.Unheard, claim{a.Priority, from}.outranks(claim{g.cfg.Priority, self}):
 		return g.settle(func() { g.claimed(now, from, a) })
+	case g.speaking: // it advertises although this node outranks it and is Active
+		return g.contest.claimed(now, g.cfg.Priority, g.cfg.Virtual.Interval, a.Interval)
 	}
-	return g.contradict(now, a)
+	return nil
 }
 
 // claimed begins a claim, or prolongs the one that there is.
@@ -227,21 +228,6 @@ func (g *Gate) released(now election.Instant, from netip.Addr) []Effect {
 		return []Effect{Send{g.cfg.Priority}}
 	}
 	return nil
-}
-
-// contradict answers a router that advertises although this node outranks it and is Active.
-func (g *Gate) contradict(now election.Instant, a Advert) []Effect {
-	if !g.speaking {
-		return nil
-	}
-	var out []Effect
-	if g.contest.mayAnswer(now, g.cfg.Virtual.Interval) {
-		out = append(out, Send{g.cfg.Priority})
-	}
-	if g.contest.claimed(now, a.Interval) {
-		out = append(out, Announce{})
-	}
-	return out
 }
 
 func (g *Gate) tick(now election.Instant) []Effect {

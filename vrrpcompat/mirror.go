@@ -1,6 +1,7 @@
 package vrrpcompat
 
 import (
+	"cmp"
 	"net/netip"
 	"time"
 
@@ -43,12 +44,7 @@ const (
 func (l Lesson) String() string { return enum.Name(l, "lesson", "known", "learned", "conflict") }
 
 // Form returns the form to send.
-func (m *Mirror) Form() Checksum {
-	if m.form == 0 {
-		return PseudoHeader
-	}
-	return m.form
-}
+func (m *Mirror) Form() Checksum { return cmp.Or(m.form, PseudoHeader) }
 
 // Teacher returns the router from which the form was learned, and false if none was heard yet.
 func (m *Mirror) Teacher() (netip.Addr, bool) { return m.from, m.form != 0 }

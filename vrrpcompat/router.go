@@ -108,8 +108,7 @@ func (r *Router) Wake() (election.Instant, bool) {
 	case Backup:
 		return r.downAt(), true
 	case Active:
-		at, have := r.contest.wake()
-		return earliest(r.advertAt, true, at, have)
+		return earliest(r.advertAt, true, r.contest.until, r.contest.open)
 	}
 	return 0, false
 }
@@ -321,12 +320,5 @@ func (r *Router) activeHears(now election.Instant, from, self netip.Addr, a Adve
 		r.follow(now, from, a)
 		return append([]Effect{Unbind{}}, r.enter(Backup, CauseOutranked)...)
 	}
-	var out []Effect
-	if r.contest.mayAnswer(now, v.Interval) {
-		out = append(out, Send{r.priority})
-	}
-	if r.contest.claimed(now, a.Interval) {
-		out = append(out, Announce{})
-	}
-	return out
+	return r.contest.claimed(now, r.priority, v.Interval, a.Interval)
 }

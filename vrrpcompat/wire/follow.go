@@ -247,10 +247,7 @@ func (t *Transport) followKernel(ctx context.Context) error {
 				news.Send() // this is tried again; if the trouble lasts, it also ends the follower, which asks the same
 			}
 			t.tellSources(told)
-			select {
-			case <-ctx.Done():
-			case <-time.After(settle):
-			}
+			wake.After(ctx, settle)
 		}
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/quorate/quorate/vrrpcompat"
 )
 
 // formerTime is for how long adverts still come from an address that the device has lost, if it has no other one. Routers outside
@@ -44,7 +42,7 @@ func passedBy(a hostAddr, now []hostAddr) bool {
 
 // tentative reports whether the check for duplicates of the address is still going on.
 func (a hostAddr) tentative() bool {
-	return vrrpcompat.FamilyOf(a.prefix.Addr()) == vrrpcompat.IPv6 &&
+	return a.prefix.Addr().Is6() &&
 		a.flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED|unix.IFA_F_OPTIMISTIC) == unix.IFA_F_TENTATIVE
 }
 

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"encoding/binary"
 	"net"
 	"net/netip"
@@ -99,28 +100,24 @@ type Peer struct {
 // Admit says how a virtual router with these peers has to decode the packet, or why it must not. Without peers it uses multicast,
 // and with peers unicast. A packet that came in the other way is not for it. A packet that has a Reason already keeps that.
 // Decode checks whether the hop limit is within the bounds of the Meta.
-func (p *Packet) Admit(peers []Peer) (vrrpcompat.Meta, Reason) {
+func (p *Packet) Admit(peers []Peer) (none vrrpcompat.Meta, why Reason) {
 	multicast := p.Destination == p.Family.Group()
 	switch {
 	case p.Reason != 0:
-		return vrrpcompat.Meta{}, p.Reason
+		return none, p.Reason
 	case multicast && len(peers) > 0:
-		return vrrpcompat.Meta{}, ReasonMulticast
+		return none, ReasonMulticast
 	case multicast:
 		return p.Meta(vrrpcompat.Hops{}), 0
 	case len(peers) == 0:
-		return vrrpcompat.Meta{}, ReasonUnicast
+		return none, ReasonUnicast
 	}
 	for _, peer := range peers {
-		if peer.Addr.WithZone("") != p.Source {
-			continue
+		if peer.Addr.WithZone("") == p.Source {
+			return p.Meta(cmp.Or(peer.Hops, vrrpcompat.Hops{Min: 1, Max: vrrpcompat.HopLimit})), 0
 		}
-		if peer.Hops == (vrrpcompat.Hops{}) {
-			peer.Hops = vrrpcompat.Hops{Min: 1, Max: vrrpcompat.HopLimit}
-		}
-		return p.Meta(peer.Hops), 0
 	}
-	return vrrpcompat.Meta{}, ReasonNotPeer
+	return none, ReasonNotPeer
 }
 
 const (
@@ -145,7 +142,8 @@ func (p *Packet) parseIPv4(b []byte, length int) Reason {
 		return ReasonIPHeader
 	}
 	header, total := int(b[0]&0x0f)*4, int(binary.BigEndian.Uint16(b[2:]))
-	if b[0]>>4 != 4 || header < ipv4HeaderLen || total < header || total > length || len(b) < header || !ipv4HeaderSound(b[:header]) {
+	if b[0]>>4 != 4 || header < ipv4HeaderLen || total < header || total > length || len(b) < header ||
+		checksum.Sum(0).Add(b[:header]).Checksum() != 0 { // the kernel has not verified that yet for packets that are read here
 		return ReasonIPHeader
 	}
 	p.Source, p.Destination = netip.AddrFrom4([4]byte(b[12:])), netip.AddrFrom4([4]byte(b[16:]))
@@ -176,11 +174,6 @@ func (p *Packet) skipAH() Reason {
 	}
 	p.Payload = b[(int(b[1])+2)*4:]
 	return ReasonAH
-}
-
-// ipv4HeaderSound verifies the header's checksum (RFC 791). The kernel has not done that yet for packets that are read here.
-func ipv4HeaderSound(header []byte) bool {
-	return checksum.Sum(0).Add(header).Checksum() == 0
 }
 
 func (p *Packet) parseIPv6(b []byte, length int) Reason {

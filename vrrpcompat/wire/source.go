@@ -40,16 +40,16 @@ func (t *Transport) source(device string, family vrrpcompat.Family, to netip.Add
 
 func (t *Transport) sourceNow(device string, family vrrpcompat.Family, to netip.Addr) (source netip.Addr, borrowed bool, err error) {
 	if family != vrrpcompat.FamilyOf(to) || family == 0 {
-		return netip.Addr{}, false, fmt.Errorf("find source address on %s: the destination %v is not of family %v", device, to, family)
+		return source, false, fmt.Errorf("find source address on %s: the destination %v is not of family %v", device, to, family)
 	}
 	host := t.host.Load()
 	link, ok := host.links[device]
 	if !ok {
-		return netip.Addr{}, false, fmt.Errorf("find %v source address on %s: %w", family, device, unix.ENODEV)
+		return source, false, fmt.Errorf("find %v source address on %s: %w", family, device, unix.ENODEV)
 	}
 	source, why := choose(host.speaking(link), family, to.WithZone(""), t.opts.IsVirtual)
 	if why != "" {
-		return netip.Addr{}, false, fmt.Errorf("find %v source address on %s: %s", family, device, why)
+		return source, false, fmt.Errorf("find %v source address on %s: %s", family, device, why)
 	}
 	return source, !host.has(link.index, source), nil
 }
