@@ -82,7 +82,7 @@ func ping(ctx context.Context, to netip.Addr) error {
 func (f family) echo(ctx context.Context, conn *icmp.PacketConn, to netip.Addr) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	nonce := make([]byte, nonceLen)
-	_, _ = rand.Read(nonce) // it never fails
+	rand.Read(nonce) // it never fails
 	request := icmp.Message{Type: f.request, Body: &icmp.Echo{ID: int(binary.BigEndian.Uint16(nonce)), Seq: 1, Data: nonce}}
 	b, err := request.Marshal(nil) // the kernel fills in the checksum of IPv6
 	if err != nil {

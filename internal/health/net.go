@@ -93,12 +93,9 @@ func judge(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r *http.R
 
 // tlsConfig reads the trusted certificates for each run, so that a new file takes effect.
 func tlsConfig(c fsm.HTTPCheck) (*tls.Config, error) {
-	config := &tls.Config{InsecureSkipVerify: c.Insecure, MinVersion: tls.VersionTLS12}
-	if c.Host != "" {
-		config.ServerName = c.Host
-		if host, _, err := net.SplitHostPort(c.Host); err == nil {
-			config.ServerName = host
-		}
+	config := &tls.Config{ServerName: c.Host, InsecureSkipVerify: c.Insecure, MinVersion: tls.VersionTLS12}
+	if host, _, err := net.SplitHostPort(c.Host); err == nil {
+		config.ServerName = host
 	}
 	if c.CA == "" {
 		return config, nil
@@ -117,7 +114,7 @@ func tlsConfig(c fsm.HTTPCheck) (*tls.Config, error) {
 // tcpProbe connects and closes the connection.
 func tcpProbe(address string) probe {
 	return func(ctx context.Context) error {
-		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 		if err != nil {
 			return netError(ctx, err)
 		}

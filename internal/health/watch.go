@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/quorate/quorate/internal/program"
@@ -21,15 +22,15 @@ const guardWait = 200 * time.Millisecond
 // maxWhy is the longest reason, in runes.
 const maxWhy = 300
 
-// A watch is one check at work. Only its goroutine uses the fields below done, until that is closed.
+// A watch is one check at work. Only its goroutine uses the fields below running, until it has ended.
 type watch struct {
-	c      *Checker
-	spec   spec
-	cancel context.CancelFunc
-	done   chan struct{}
+	c       *Checker
+	spec    spec
+	cancel  context.CancelFunc
+	running sync.WaitGroup
 
 	verdict verdict
-	attempt *attempt // nil: none runs
+	attempt attempt // zero while none runs, and then its channels are never ready
 }
 
 // An attempt is one run that has not returned.
@@ -44,19 +45,18 @@ type attempt struct {
 func (c *Checker) watch(ctx context.Context, s spec, v verdict) *watch {
 	ctx, cancel := context.WithCancel(ctx)
 	v.rise, v.fall = max(s.check.Rise, 1), max(s.check.Fall, 1)
-	w := &watch{c: c, spec: s, cancel: cancel, done: make(chan struct{}), verdict: v}
-	go func() {
-		defer close(w.done)
+	w := &watch{c: c, spec: s, cancel: cancel, verdict: v}
+	w.running.Go(func() {
 		defer cancel()
 		w.run(ctx)
-	}()
+	})
 	return w
 }
 
 // stop ends the watch and returns its verdict. The watch reports nothing after that.
 func (w *watch) stop() verdict {
 	w.cancel()
-	<-w.done
+	w.running.Wait()
 	return w.verdict
 }
 
@@ -67,21 +67,16 @@ func (w *watch) run(ctx context.Context) {
 	probe := w.c.build(w.spec, w.c.opt.Node)
 	began, wait := time.Now(), time.After(0)
 	for {
-		var result chan error
-		var late <-chan time.Time
-		if w.attempt != nil {
-			result, late = w.attempt.result, w.attempt.late
-		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-wait:
 			wait = time.After(time.Until(began.Add(due(time.Since(began), w.interval(), shift(w.spec.check.Name, w.interval())))))
 			w.turn(ctx, probe)
-		case <-late:
+		case <-w.attempt.late:
 			w.attempt.over = true
 			w.observe(fmt.Errorf("%w (timeout %s), and it cannot be stopped", errTimeout, w.timeout()))
-		case err := <-result:
+		case err := <-w.attempt.result:
 			if ctx.Err() == nil { // a run that was cut off says nothing about the service
 				w.ended(err)
 			}
@@ -91,14 +86,14 @@ func (w *watch) run(ctx context.Context) {
 
 // turn starts a run if the previous one has returned. One that does not return counts as a failure each time.
 func (w *watch) turn(ctx context.Context, probe probe) {
-	if a := w.attempt; a != nil {
+	if a := w.attempt; a.result != nil {
 		if a.over {
 			w.observe(fmt.Errorf("the run that began %s ago has not ended although it was told to: it hangs in the kernel, as on a "+
 				"network filesystem that does not answer", time.Since(a.began).Round(time.Second)))
 		}
 		return
 	}
-	a := &attempt{began: time.Now(), result: make(chan error, 1), late: time.After(w.timeout() + guardWait)}
+	a := attempt{began: time.Now(), result: make(chan error, 1), late: time.After(w.timeout() + guardWait)}
 	w.attempt = a
 	w.c.runs.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, w.timeout())
@@ -110,7 +105,7 @@ func (w *watch) turn(ctx context.Context, probe probe) {
 // ended handles the result of a run.
 func (w *watch) ended(err error) {
 	over := w.attempt.over
-	w.attempt = nil
+	w.attempt = attempt{}
 	if errors.Is(err, errTimeout) || errors.Is(err, program.ErrKilled) {
 		err = fmt.Errorf("%w (timeout %s)", err, w.timeout())
 	}

@@ -29,7 +29,7 @@ func (q *queue) add(j job) (skipped int) {
 		}
 		j.skipped = skipped
 		j.t.From = first.t.To // the state that the hooks heard of last
-		q.waiting = append(q.waiting[:0:0], first)
+		q.waiting = []job{first}
 	}
 	q.waiting = append(q.waiting, j)
 	return skipped

@@ -42,10 +42,9 @@ type Logger struct {
 
 	mu      sync.Mutex
 	waiting []entry
-	size    int // the number of bytes in waiting
-	lost    int // the number of records that were dropped
-	writing bool
-	idle    chan struct{} // closed when all that waited has been written
+	size    int           // the number of bytes in waiting
+	lost    int           // the number of records that were dropped
+	idle    chan struct{} // closed when all that waited has been written; nil while nothing is being written
 }
 
 // An entry is a record as a line, and in the form for journald.
@@ -109,10 +108,8 @@ func (h handler) WithGroup(name string) slog.Handler {
 
 // Handle puts the record into its final form at once, because its values may change later. Another goroutine writes it.
 func (h handler) Handle(_ context.Context, r slog.Record) error {
-	own := make([]slog.Attr, 0, r.NumAttrs())
-	r.Attrs(func(a slog.Attr) bool { own = append(own, a); return true })
-	e := h.log.entry(r.Time, r.Level, r.Message, h.all(own)...)
 	l := h.log
+	e := l.entry(r.Time, r.Level, r.Message, h.all(slices.Collect(r.Attrs))...)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	size := len(e.line) + len(e.fields)
@@ -121,8 +118,8 @@ func (h handler) Handle(_ context.Context, r slog.Record) error {
 		return nil
 	}
 	l.waiting, l.size = append(l.waiting, e), l.size+size
-	if !l.writing {
-		l.writing, l.idle = true, make(chan struct{})
+	if l.idle == nil {
+		l.idle = make(chan struct{})
 		go l.write()
 	}
 	return nil
@@ -135,8 +132,8 @@ func (l *Logger) write() {
 		entries, lost := l.waiting, l.lost
 		l.waiting, l.size, l.lost = nil, 0, 0
 		if len(entries) == 0 {
-			l.writing = false
 			close(l.idle)
+			l.idle = nil
 			l.mu.Unlock()
 			return
 		}
@@ -157,7 +154,6 @@ func (l *Logger) write() {
 func (l *Logger) send(e entry) (err error) {
 	if l.conn == nil {
 		if l.conn, err = net.Dial("unixgram", l.socket); err != nil {
-			l.conn = nil
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -47,15 +48,14 @@ var ErrKilled = errors.New("killed")
 // A process that hangs in the kernel cannot be killed until that ends, and Run waits for it. A caller that cannot wait must call
 // Run in a goroutine of its own. Run may be called concurrently.
 func Run(ctx context.Context, j Job) (output string, err error) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	var thread sync.WaitGroup
+	thread.Go(func() {
 		// The goroutine keeps its thread, and both end together, because the priority of the thread cannot be raised again.
 		runtime.LockOSThread()
 		beOrdinary()
 		output, err = run(ctx, j)
-	}()
-	<-done
+	})
+	thread.Wait()
 	return output, err
 }
 
@@ -69,7 +69,7 @@ func beOrdinary() {
 }
 
 func run(ctx context.Context, j Job) (string, error) {
-	if err := ctx.Err(); err != nil {
+	if ctx.Err() != nil {
 		return "", fmt.Errorf("%w before it began", ErrKilled)
 	}
 	cmd, err := command(j)
@@ -156,7 +156,7 @@ func killGroup(pid int) { _ = unix.Kill(-pid, unix.SIGKILL) }
 
 // Environment returns the environment of the daemon without the variables that systemd set for the daemon alone.
 func Environment(daemon []string) []string {
-	out := make([]string, 0, len(daemon))
+	var out []string
 	path := false
 	for _, kv := range daemon {
 		key, _, _ := strings.Cut(kv, "=")

@@ -29,13 +29,8 @@ func (t *tail) String() string { return string(t.b) }
 // OneLine makes a text fit for a log line or a status: one line without control
 // characters, of at most maxRunes runes, of which the last ones are kept.
 func OneLine(text string, maxRunes int) string {
-	text = strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) || unicode.IsSpace(r) {
-			return ' '
-		}
-		return r
-	}, strings.ToValidUTF8(text, "?"))
-	text = strings.Join(strings.Fields(text), " ")
+	blank := func(r rune) bool { return unicode.IsControl(r) || unicode.IsSpace(r) }
+	text = strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), blank), " ")
 	if r := []rune(text); len(r) > maxRunes {
 		return "…" + string(r[len(r)-maxRunes+1:])
 	}

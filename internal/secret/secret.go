@@ -10,6 +10,7 @@
 package secret
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"fmt"
@@ -84,11 +85,9 @@ func (h *Hider) url(text string) string {
 	for _, part := range append(strings.Split(u.Path, "/"), u.RawQuery) {
 		h.Name(part)
 	}
-	if u.User != nil {
-		password, _ := u.User.Password()
-		h.Name(u.User.Username())
-		h.Name(password)
-	}
+	password, _ := u.User.Password() // both are empty if there is no user
+	h.Name(u.User.Username())
+	h.Name(password)
 	for _, values := range u.Query() {
 		for _, v := range values {
 			h.Name(v)
@@ -141,7 +140,7 @@ func (h *Hider) copy(v reflect.Value) reflect.Value {
 // values that look like secrets, because an argument may be an ordinary word that often appears in the text.
 func (h *Hider) Scrub(text []byte) []byte {
 	h.mu.Lock()
-	var pairs []string
+	var pairs [][]string
 	for s, name := range h.names {
 		if !tellsMuch(s) {
 			continue
@@ -151,31 +150,21 @@ func (h *Hider) Scrub(text []byte) []byte {
 			continue
 		}
 		for _, form := range []string{s, string(quoted[1 : len(quoted)-1]), url.QueryEscape(s), url.PathEscape(s)} {
-			pairs = append(pairs, form, name)
+			pairs = append(pairs, []string{form, name})
 		}
 	}
 	h.mu.Unlock()
 	if len(pairs) == 0 {
 		return text
 	}
-	return []byte(strings.NewReplacer(longestFirst(pairs)...).Replace(string(text)))
-}
-
-// longestFirst sorts the pairs so that a secret is replaced before any shorter one that it contains.
-func longestFirst(pairs []string) []string {
-	both := slices.Collect(slices.Chunk(pairs, 2))
-	slices.SortFunc(both, func(a, b []string) int {
-		if len(a[0]) != len(b[0]) {
-			return len(b[0]) - len(a[0])
-		}
-		return strings.Compare(a[0], b[0])
-	})
-	return slices.Concat(both...)
+	// A secret is replaced before any shorter one that it contains.
+	slices.SortFunc(pairs, func(a, b []string) int { return cmp.Or(len(b[0])-len(a[0]), strings.Compare(a[0], b[0])) })
+	return []byte(strings.NewReplacer(slices.Concat(pairs...)...).Replace(string(text)))
 }
 
 // tellsMuch reports whether a value looks like a secret: it contains both letters and digits, or it is long and not a path.
 func tellsMuch(s string) bool {
 	digits := strings.ContainsAny(s, "0123456789")
-	letters := strings.IndexFunc(s, func(r rune) bool { return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' }) >= 0
+	letters := strings.ContainsFunc(s, func(r rune) bool { return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' })
 	return len(s) >= 6 && digits && letters || len(s) >= 16 && !strings.HasPrefix(s, "/")
 }

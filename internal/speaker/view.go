@@ -119,8 +119,7 @@ func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbo
 	}
 	switch n.Dialect {
 	case vrrpcompat.SpeaksVRRP:
-		priority := uint8(n.Priority)
-		out.Version, out.Priority, out.IntervalMS, out.Addresses = uint8(n.Version), &priority, election.Millis(n.Interval.Duration()), words.Texts(n.Addresses)
+		out.Version, out.Priority, out.IntervalMS, out.Addresses = uint8(n.Version), new(uint8(n.Priority)), election.Millis(n.Interval.Duration()), words.Texts(n.Addresses)
 		out.Checksum = n.Checksum.String()
 		if n.Version == vrrpcompat.V2 {
 			out.Auth = n.AuthType.String()
@@ -130,8 +129,7 @@ func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbo
 		out.IntervalMS = election.Millis(time.Duration(n.CARP.AdvBase)*time.Second + time.Duration(n.CARP.AdvSkew)*time.Second/256)
 	}
 	if n.Refused > 0 {
-		reject := n.Reject
-		out.LastRefusal = &api.VRRPWhy{Reason: reject.Reason.String(), Text: reject.Error(), AgoMS: election.Millis(now.Sub(n.RejectedAt))}
+		out.LastRefusal = &api.VRRPWhy{Reason: n.Reject.Reason.String(), Text: n.Reject.Error(), AgoMS: election.Millis(now.Sub(n.RejectedAt))}
 	}
 	return out
 }

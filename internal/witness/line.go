@@ -11,6 +11,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/internal/pasted"
@@ -67,7 +68,7 @@ func (l Line) String() string {
 	if l.IsZero() {
 		return ""
 	}
-	b := append(append([]byte{}, l.id[:]...), l.ticket[:]...)
+	b := slices.Concat(l.id[:], l.ticket[:])
 	return l.At.String() + "/" + letters.EncodeToString(pasted.Seal(l.At, b))
 }
 
@@ -89,10 +90,7 @@ func decode(at netip.AddrPort, token string) (l Line, ok bool) {
 	if err != nil || len(b) != lineSize || !bytes.Equal(b, pasted.Seal(at, b[:lineSize-4])) {
 		return l, false
 	}
-	l.At = at
-	copy(l.id[:], b)
-	copy(l.ticket[:], b[len(l.id):])
-	return l, true
+	return Line{At: at, id: [16]byte(b), ticket: Ticket(b[16:])}, true
 }
 
 // MarshalText returns the text of String.

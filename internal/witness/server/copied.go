@@ -93,11 +93,7 @@ func (t *trace) leave(at int64) {
 
 func (t *trace) path(at int64) string { return filepath.Join(t.dir, fmt.Sprint(traceName, at)) }
 
-// later returns an error that says nothing about what is in a file, because there are too many open ones, or the disk does not answer. It returns
-// nil for all others.
-func later(err error) error {
-	if errors.As(err, new(syscall.Errno)) && !errors.Is(err, fs.ErrNotExist) || errors.Is(err, bolterrors.ErrTimeout) || errors.Is(err, raftnode.ErrLocked) {
-		return err
-	}
-	return nil
+// mayPass reports whether an error says nothing about what is in a file, because there are too many open ones, or the disk does not answer.
+func mayPass(err error) bool {
+	return errors.As(err, new(syscall.Errno)) && !errors.Is(err, fs.ErrNotExist) || errors.Is(err, bolterrors.ErrTimeout) || errors.Is(err, raftnode.ErrLocked)
 }

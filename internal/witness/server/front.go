@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -110,7 +111,7 @@ func (f *front) read(ctx context.Context) error {
 		}
 		f.mu.RLock()
 		if d := f.doors[witness.ClusterOf(buf[:n])]; d != nil && n <= mostPacket {
-			d.put(&packet{append([]byte(nil), buf[:n]...), back})
+			d.put(&packet{bytes.Clone(buf[:n]), back})
 		}
 		f.mu.RUnlock()
 	}
@@ -134,11 +135,7 @@ type door struct {
 	ways map[netip.AddrPort]way // for each node's own address, the way back to the sender of its last packet
 }
 
-var (
-	_ peerlink.Network  = (*door)(nil)
-	_ gossip.PacketConn = (*door)(nil)
-	_ gossip.Learner    = (*door)(nil)
-)
+var _ gossip.Learner = (*door)(nil)
 
 // Close ends this part of the port. Connections that were accepted stay open until their users close them.
 func (d *door) Close() error {

@@ -100,10 +100,10 @@ func Open(opt Options) (w *Server, err error) {
 	if opt.Packets != nil {
 		w.journal.db.MaxBatchSize = 1 // the time of a simulation stands still while somebody waits for a lock, and a batch waits for time
 	}
-	if err := w.identify(); err != nil {
-		return nil, errors.Join(err, w.journal.close())
+	if err = w.identify(); err == nil {
+		w.front, err = openFront(opt, strangers)
 	}
-	if w.front, err = openFront(opt, strangers); err != nil {
+	if err != nil {
 		return nil, errors.Join(err, w.journal.close())
 	}
 	return w, nil

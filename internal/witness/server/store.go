@@ -91,8 +91,8 @@ func sound(path string) (err error) {
 			})
 		}), db.Close())
 	}
-	if err == nil || later(err) != nil {
-		return later(err)
+	if err == nil || mayPass(err) {
+		return err
 	}
 	return fmt.Errorf("%w: %w", errDamaged, err)
 }
