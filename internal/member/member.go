@@ -172,7 +172,7 @@ type Task struct {
 // Every returns a task that does something at regular intervals until its context ends.
 func Every(d time.Duration, do func(context.Context)) func(context.Context) error {
 	return func(ctx context.Context) error {
-		for wake.After(ctx, wake.Soon(d)) {
+		for pause := d; wake.After(ctx, pause); pause = wake.Soon(d) {
 			do(ctx)
 		}
 		return nil

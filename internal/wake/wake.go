@@ -3,6 +3,7 @@ package wake
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 )
 
@@ -29,10 +30,13 @@ func After(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// Soon returns when a chore is next due that is done at this interval of some seconds: between a half and one and a half of it from now.
-// All chores are due at whole seconds, so that the process wakes once for all of them.
+// phase differs from one process to the next, so that all hosts do not use a disk or call a witness at the same instant.
+var phase = rand.N(time.Minute)
+
+// Soon returns how long a chore waits that is done every few seconds, which is that interval at most. All such chores of a process are
+// due at the same point within a second, so that it wakes once for them.
 func Soon(every time.Duration) time.Duration {
-	return every + every/2 - time.Duration(time.Now().Add(every/2).UnixNano())%every
+	return every - time.Duration(time.Now().Add(phase).UnixNano())%every
 }
 
 // Every is for a loop that looks at something at once, and then at regular intervals until ctx ends.

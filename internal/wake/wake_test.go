@@ -44,13 +44,13 @@ func TestEvery(t *testing.T) {
 	})
 }
 
-// Chores of every interval are due at whole seconds, and keep their interval although they take time themselves.
+// Chores of every interval are due at the same point within a second, and keep their interval although they take time themselves.
 func TestSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, every := range []time.Duration{2 * time.Second, 5 * time.Second} {
-			for _, took := range []time.Duration{0, 1, 300 * time.Millisecond, every/2 - 1} {
+			for _, took := range []time.Duration{0, 1, 300 * time.Millisecond, every - 1} {
 				time.Sleep(Soon(every))
-				if time.Sleep(took); Soon(every) != every-took || time.Now().Add(-took).Nanosecond() != 0 {
+				if time.Sleep(took); Soon(every) != every-took || time.Now().Add(phase-took).Nanosecond() != 0 {
 					t.Errorf("at %v, after a chore of %v, one of every %v is due in %v", time.Now(), took, every, Soon(every))
 				}
 			}
