@@ -43,7 +43,8 @@ const (
 const _ = uint(1500 - MaxPayload - maxOverhead) // does not compile if they do not fit
 
 const (
-	// gossipEvery is the time between two regular rounds of gossip, each of which wakes the process. News does not wait for them: see spread.
+	// gossipEvery is the time between two regular rounds of gossip, each of which wakes the process. A node that
+	// comes, goes or changes does not wait for them: see tell. Suspicions and their denials do.
 	gossipEvery = 2 * time.Second
 	// gossipNodes is how many others are told in one round.
 	gossipNodes   = 4
@@ -276,29 +277,29 @@ func (g *Gossip) Run(ctx context.Context) error {
 
 // tell spreads news until ctx ends, and then the goodbye of this node. It returns the error of the socket, if that fails before.
 func (g *Gossip) tell(ctx context.Context, list *memberlist.Memberlist, failed <-chan error) error {
-	for {
+	var pings sync.WaitGroup
+	defer pings.Wait()
+	for leaves := false; !leaves; {
 		select {
 		case <-g.news:
-			g.spread(list)
 		case <-ctx.Done():
+			leaves = true
 			_ = list.Leave(time.Nanosecond) // the only error is that the goodbye has not been sent yet
-			g.spread(list)
-			return nil
 		case err := <-failed:
 			return fmt.Errorf("receive on UDP %s: %w", g.cfg.Address, err)
 		}
+		all := g.Members()
+		for _, i := range rand.Perm(len(all))[:min(len(all), gossipNodes)] {
+			pings.Go(func() { ping(list, all[i].Address) })
+		}
 	}
+	return nil
 }
 
-// spread makes a round of gossip at once. It pings some members, and memberlist adds to each ping what it has to say.
-func (g *Gossip) spread(list *memberlist.Memberlist) {
-	var pings sync.WaitGroup
-	all := g.Members()
-	for _, i := range rand.Perm(len(all))[:min(len(all), gossipNodes)] {
-		// Who does not answer hears it in a later round.
-		pings.Go(func() { _, _ = list.Ping(all[i].Instance.String(), net.UDPAddrFromAddrPort(all[i].Address)) })
-	}
-	pings.Wait()
+// ping exchanges news with a node at once, since memberlist adds what it has to say to each ping and each answer. A node that does not
+// answer hears it in a later round.
+func ping(list *memberlist.Memberlist, at netip.AddrPort) {
+	_, _ = list.Ping("", net.UDPAddrFromAddrPort(at))
 }
 
 // rejoin looks for missing peers again and again. memberlist itself forgets dead nodes, so it would never find them after a
@@ -312,8 +313,9 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 				}
 				if _, err := list.Join([]string{peer.String()}); err != nil {
 					g.cfg.Log.Debug("peer not found", "peer", peer, "error", err)
+				} else {
+					ping(list, peer) // each may have taken the other for gone, and has to deny that
 				}
-				g.news.Send() // if the peer took this node for gone, memberlist has to contradict that
 			}
 		}
 		wake.After(ctx, pause)
