@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/daemon"
+	"github.com/quorate/quorate/internal/doze"
 	"github.com/quorate/quorate/internal/guard"
 	"github.com/quorate/quorate/internal/journal"
 	"github.com/quorate/quorate/internal/leftovers"
@@ -51,6 +52,8 @@ func newRunCommand() *cobra.Command {
 // runDaemon ends the daemon in good order at the first signal, at once at the second.
 // SIGHUP has it read the file again.
 func runDaemon(ctx context.Context, file string, cfg *config.Config, log *journal.Logger) error {
+	// A router of its own must hear adverts on time, however quick they are.
+	doze.SetUp(cfg.Election != config.ElectVRRP && cfg.Lease >= doze.Lease, cfg.Renew)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	hangups := make(chan os.Signal, 1) // one more that comes meanwhile is enough
@@ -61,7 +64,7 @@ func runDaemon(ctx context.Context, file string, cfg *config.Config, log *journa
 	leftovers.NoteEnd(cfg.DataDir, nil)
 	err := daemon.Run(ctx, daemon.Options{
 		Config: cfg, Version: version, Log: log.Logger, Guard: guard.MemoryOf(file, cfg), Links: preflight.Links, Stop: stop,
-		Reload: hangups, Load: func() (*config.Config, error) { return preflight.Load(file) }, SetLog: log.Set, Calm: thrift(cfg),
+		Reload: hangups, Load: func() (*config.Config, error) { return preflight.Load(file) }, SetLog: log.Set,
 	})
 	if !errors.Is(err, raftnode.ErrLocked) { // the other daemon runs on
 		leftovers.NoteEnd(cfg.DataDir, err)

@@ -63,9 +63,6 @@ func (r *record) keep(now election.Instant, ev core.Event, did []core.Effect) {
 	if !r.goesOn(ev, did) {
 		h, r.happened = &r.halves[0], now
 	}
-	if slices.ContainsFunc(did, isQuickAdvert) {
-		r.happened = now
-	}
 	r.calm = now.Sub(r.happened) > calmAfter
 	w := writer{text: r.room[:0], now: now, state: r.state, brief: r.calm}
 	w.step(ev, did)
@@ -106,13 +103,6 @@ func (r *record) goesOn(ev core.Event, did []core.Effect) bool {
 		}
 		return true
 	})
-}
-
-// isQuickAdvert reports whether an effect is an advert that routers outside would miss if it were some 20 ms late. A node that sends such
-// adverts is never calm.
-func isQuickAdvert(e core.Effect) bool {
-	a, ok := e.(core.Advertise)
-	return ok && a.VRRP.Interval < 50*time.Millisecond
 }
 
 const legend = `The last events of this node, the oldest first, and behind "->" what it decided at each. Times are UTC; a time with a sign

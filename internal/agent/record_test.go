@@ -75,5 +75,4 @@ func TestCalm(t *testing.T) {
 	step(0, core.SetFence{Group: "web"}, false, "Applied=7}\n    -> SetFence Group=web Until=0\n")
 	step(calmAfter, core.Contact{Heard: 1}, false, "Heard=1ns\n")
 	step(1, core.Advertise{VRRP: fsm.VRRP{Interval: time.Second}}, true, "")
-	step(1, core.Advertise{VRRP: fsm.VRRP{Interval: 10 * time.Millisecond}}, false, "")
 }

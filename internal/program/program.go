@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/doze"
 )
 
 // MaxOutput is how many bytes of a program's output are kept. The last ones are kept.
@@ -48,6 +50,7 @@ var ErrKilled = errors.New("killed")
 // A process that hangs in the kernel cannot be killed until that ends, and Run waits for it. A caller that cannot wait must call
 // Run in a goroutine of its own. Run may be called concurrently.
 func Run(ctx context.Context, j Job) (output string, err error) {
+	doze.Stir() // the thread that starts a program counts as running until the kernel has loaded it, which can take long
 	var thread sync.WaitGroup
 	thread.Go(func() {
 		// The goroutine keeps its thread, and both end together, because the priority of the thread cannot be raised again.
