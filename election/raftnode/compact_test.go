@@ -12,7 +12,7 @@ import (
 // starts again is where it was.
 func TestCompaction(t *testing.T) {
 	changes := 100_000
-	if raced || testing.Short() {
+	if testing.Short() {
 		changes = 10_000
 	}
 	bubble(t, 1, func(t *testing.T, l *lan) {

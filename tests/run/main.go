@@ -186,7 +186,7 @@ func (p passed) without(s step) (calls []step) {
 			slices.Sort(tests)
 			alone := s
 			alone.packages = []string{pkg}
-			alone.args = append(slices.Clone(s.args), "-skip", "^("+strings.Join(tests, "|")+")$")
+			alone.skip = slices.Concat(s.skip, tests)
 			calls = append(calls, alone)
 		}
 	}

@@ -75,9 +75,9 @@ func TestFailures(t *testing.T) {
 	}
 	var left []string
 	for _, call := range before.without(s) {
-		left = append(left, strings.Join(append(call.args, call.packages...), " "))
+		left = append(left, strings.Join(append(call.skip, call.packages...), " "))
 	}
-	if want := []string{"-skip ^(TestGood)$ ./bad", "./panics ./cut ./ends ./broken"}; !slices.Equal(left, want) {
+	if want := []string{"TestGood ./bad", "./panics ./cut ./ends ./broken"}; !slices.Equal(left, want) {
 		t.Errorf("left are %q, want %q", left, want)
 	}
 }
@@ -115,7 +115,10 @@ func TestAffected(t *testing.T) {
 func TestEverything(t *testing.T) {
 	t.Chdir("../..")
 	all := must.Get(list())(t)
-	steps := map[string]int{"./election/raftnode": -1} // one test of it runs once more, without the race detector
+	steps := map[string]int{"./tests/sim/bubble": -1} // it has more seeds without the race detector
+	for _, p := range unraced {
+		steps[p] = -1
+	}
 	for _, s := range slices.Concat(everything(all, 1, true)...) {
 		for _, p := range s.packages {
 			steps[p]++

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path"
@@ -19,6 +20,7 @@ type step struct {
 	race     bool     // with the race detector
 	kind     bool     // leaves the processors to the others: it has no clock but a virtual one
 	args     []string // for go test
+	skip     []string // tests that are left out
 	packages []string // such as ./fsm
 	flags    []string // for the tests
 }
@@ -32,6 +34,15 @@ var (
 	// everything compiled once more: it runs only where several goroutines can meet.
 	raced = regexp.MustCompile(`^\./(cmd|election|fsm|internal|vipctl|vrrpcompat)(/|$)`)
 )
+
+// unraced are tests that the race detector makes slow by their size alone, with their packages. They run without it: where their
+// goroutines meet, those of other tests meet too.
+var unraced = map[string]string{
+	"TestCompaction": "./election/raftnode", "TestFloodDelaysNoAdvert": "./internal/speaker", "TestLargeDocuments": "./internal/witness/server",
+}
+
+// named is the pattern by which go test finds just these tests.
+func named(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$" }
 
 // everything returns the steps of make test, in lanes: those of one run one after the other, and beside them those of the others. Go's
 // cache answers for each package of which nothing has changed, neither its sources nor the program under test nor a file that it reads.
@@ -57,15 +68,16 @@ func everything(all []pkg, runs int, room bool) (lanes [][]step) {
 		{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/readme"}}, // it installs a package that make has made
 		{name: "vipctl", race: true, args: []string{"-p", "1"}, packages: vipctl},
 	}
+	large := slices.Sorted(maps.Keys(unraced))
 	computes := []step{
-		{name: "raced", race: true, args: []string{"-parallel", "8"}, packages: race}, // first, so that vipctl finds compiled what it needs
+		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: race}, // first, so that vipctl finds compiled what it needs
+		{name: "unraced", args: []string{"-run", named(large)}, packages: slices.Compact(slices.Sorted(maps.Values(unraced)))},
 		{name: "plain", packages: plain},
 		{name: "manifests", dir: "tests/manifests", packages: []string{"."}},
 		{name: "services", dir: "cmd/quorate-services", packages: []string{"."}},
 		{name: "lint", kind: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"lint"}},
-		{name: "seeds", kind: true, packages: []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants"}},
+		{name: "seeds", kind: true, packages: []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", "./tests/sim/bubble"}},
 		{name: "models", kind: true, packages: []string{"./tests/model"}},
-		{name: "compaction", kind: true, args: []string{"-run", "TestCompaction"}, packages: []string{"./election/raftnode"}},
 	}
 
 	if !room {
@@ -95,7 +107,7 @@ func brief(packages []string) (steps []step) {
 		steps = append(steps, step{name: "short", args: []string{"-short"}, packages: short})
 	}
 	if slices.Contains(packages, "./tests/sim") {
-		steps = append(steps, step{name: "seeds", args: []string{"-skip", "^TestAmbush$"}, packages: []string{"./tests/sim"}, flags: []string{"-seeds", "200"}})
+		steps = append(steps, step{name: "seeds", skip: []string{"TestAmbush"}, packages: []string{"./tests/sim"}, flags: []string{"-seeds", "200"}})
 	}
 	return steps
 }
@@ -109,6 +121,9 @@ func (s step) command() *exec.Cmd {
 	if tool == nil {
 		tool = slices.Concat([]string{"go", "test", "-json", "-vet=off", "-timeout", hangs}, s.detector())
 	}
+	if s.skip != nil {
+		tool = append(tool, "-skip", named(s.skip))
+	}
 	args := slices.Concat(tool, s.args, s.packages, s.flags)
 	if s.kind {
 		args = append([]string{"nice", "-n", "5"}, args...)
@@ -116,15 +131,18 @@ func (s step) command() *exec.Cmd {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = s.dir
 	cmd.Env = append(os.Environ(), s.environment())
-	if s.kind || s.race { // they make much garbage, and so does the compiler: this saves a fifth of their time
+	// Tests make much garbage, and so does the compiler: this saves a fifth of their time. A daemon that is measured must not inherit it.
+	if s.race || !slices.ContainsFunc(s.packages, measured.MatchString) {
 		cmd.Env = append(cmd.Env, "GOGC=400", "GOMEMLIMIT=2GiB")
 	}
 	return cmd
 }
 
+// detector turns the race detector on, but not for the arithmetic of TLS handshakes, whose numbers no two goroutines share. Watching
+// that would take a third of the time of whole nodes.
 func (s step) detector() []string {
 	if s.race {
-		return []string{"-race"}
+		return []string{"-race", "-gcflags=crypto/internal/fips140/edwards25519/...=-race=false", "-gcflags=crypto/internal/fips140/mlkem=-race=false"}
 	}
 	return nil
 }
@@ -146,7 +164,9 @@ func (s step) again(pkg, test string) string {
 		words = append(words, s.environment())
 	}
 	words = append(words, "go", "test")
-	words = append(words, s.detector()...)
+	if s.race {
+		words = append(words, "-race")
+	}
 	if slices.Contains(s.args, "-count") {
 		words = append(words, "-count", "1")
 	}

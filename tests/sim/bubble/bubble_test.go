@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	seeds = flag.Int("bubble.seeds", 10, "how many runs TestBubble makes")
+	seeds = flag.Int("bubble.seeds", usualSeeds, "how many runs TestBubble makes")
 	first = flag.Uint64("bubble.first", 0, "the seed of the first of them")
 	seed  = flag.Int64("bubble.seed", -1, "make only this run of TestBubble, and tell its story")
 )

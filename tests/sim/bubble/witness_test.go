@@ -24,6 +24,9 @@ func newSite(t *testing.T, seed uint64, way time.Duration) (c *cluster, witness 
 // A witness that is far away must not keep the address of a lost owner away for longer than the way there explains: a
 // lease, its grace, and an election, an entry of the log and a question that each go there and back.
 func TestTakeoverWithAFarWitness(t *testing.T) {
+	if *seeds < 10 {
+		t.Skip("the median of so few runs is a matter of chance; TestBubble has such takeovers too")
+	}
 	for _, far := range []struct{ way, median, longest time.Duration }{
 		{10 * time.Millisecond, 330 * time.Millisecond, 500 * time.Millisecond},
 		{25 * time.Millisecond, 480 * time.Millisecond, 650 * time.Millisecond},

@@ -1,5 +1,0 @@
-//go:build !race
-
-package raftnode
-
-const raced = false
