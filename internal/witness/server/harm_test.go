@@ -94,15 +94,16 @@ func (v *villain) header() raft.RPCHeader {
 
 // harm does what a cluster can do with a line, again and again.
 func (v *villain) harm(ctx context.Context) {
+	tooMuch, states := make([]byte, wire.MostRequest+1<<20), [][]byte{[]byte(`{"Nodes":{},"Document":{"Groups":[` + strings.Repeat("{},", 1<<20) + `{}]}}`),
+		[]byte(`{"Cluster":"66660000000000000000000000000000","Index":9,"Term":9,"Document":{"Groups":[{},{}]},"Assignments":{"":{}}}`)}
 	for ctx.Err() == nil {
 		v.says(ctx, 0, v.entries(1, &raft.Log{Type: raft.LogConfiguration, Data: []byte("x")}), nil)
 		v.says(ctx, 0, v.entries(1, &raft.Log{Type: raft.LogNoop}, &raft.Log{Type: raft.LogNoop, Index: 7}), nil)
-		v.says(ctx, 0, v.entries(1, &raft.Log{Type: raft.LogNoop, Data: make([]byte, wire.MostRequest+1<<20)}), nil)
-		for _, state := range []string{`{"Nodes":{},"Document":{"Groups":[` + strings.Repeat("{},", 1<<20) + `{}]}}`,
-			`{"Cluster":"66660000000000000000000000000000","Index":9,"Term":9,"Document":{"Groups":[{},{}]},"Assignments":{"":{}}}`} {
+		v.says(ctx, 0, v.entries(1, &raft.Log{Type: raft.LogNoop, Data: tooMuch}), nil)
+		for _, state := range states {
 			v.term++
 			v.says(ctx, 2, &raft.InstallSnapshotRequest{RPCHeader: v.header(), SnapshotVersion: 1, Term: v.term, LastLogTerm: v.term, LastLogIndex: v.term * 100,
-				Configuration: raft.EncodeConfiguration(raft.Configuration{}), Size: int64(len(state))}, []byte(state))
+				Configuration: raft.EncodeConfiguration(raft.Configuration{}), Size: int64(len(state))}, state)
 		}
 	}
 }
@@ -167,6 +168,7 @@ func TestVillains(t *testing.T) {
 // TestHarm has a host that serves alone with the witness's word, while others mean harm. They want more memory than there is for all. The host
 // must go on, and the other one must be able to come back.
 func TestHarm(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	w, end := serve(t, dir, freePort(t), 9)
 	defer end()
@@ -291,10 +293,7 @@ func TestEndedPart(t *testing.T) {
 	must.Do(t, w.journal.save(c.id, follower.Record{Term: 7}))
 	w.sites[c.id].end(errMemory)
 	<-w.sites[c.id].ended
-	unlock, err := raftnode.TryLock(w.dirOf(c.id)) // it passes, as a lack of file descriptors does
-	if err != nil {
-		t.Fatal(err)
-	}
+	unlock := must.Get(raftnode.TryLock(w.dirOf(c.id)))(t) // it passes, as a lack of file descriptors does
 	says := func(key peerlink.Key, want string) {
 		t.Helper()
 		if is, problem := c.says(witness.Introduction{}, key); !strings.Contains(problem, want) || want == "" && (is != was || problem != "") {

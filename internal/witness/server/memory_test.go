@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -15,6 +16,14 @@ import (
 // TestWitnessComesBack restarts the witness after many kinds of trouble: it has lost files, the cluster has another key, or an
 // operator removes it. Each time it must vote again without help. If it has lost votes, it must have a new identity.
 func TestWitnessComesBack(t *testing.T) {
+	t.Parallel()
+	for n := range 3 { // they share the troubles, since each takes seconds of waiting
+		t.Run(fmt.Sprint("pair ", n), func(t *testing.T) { comesBack(t, n) })
+	}
+}
+
+func comesBack(t *testing.T, n int) {
+	t.Parallel()
 	dir, at := t.TempDir(), freePort(t)
 	w, end := serve(t, dir, at, 9)
 	s := newPair(t, 0, w.Line())
@@ -48,6 +57,7 @@ func TestWitnessComesBack(t *testing.T) {
 		startAll(t, []*pair{s})
 	}
 	for _, tt := range []struct {
+		pair int
 		what string
 		do   func() // while the witness is away
 		then func()
@@ -55,12 +65,12 @@ func TestWitnessComesBack(t *testing.T) {
 	}{
 		{what: "nothing", same: true},
 		{what: "the file of the votes is lost", do: remove("clusters.db")},
-		{what: "all but its key is lost, and both hosts start anew after it", do: remove("clusters.db", "clusters"), then: func() { votes(was); again() }},
-		{what: "the key of the cluster is changed, and both hosts start anew", same: true, do: func() {
+		{pair: 1, what: "all but its key is lost, and both hosts start anew after it", do: remove("clusters.db", "clusters"), then: func() { votes(was); again() }},
+		{pair: 2, what: "the key of the cluster is changed, and both hosts start anew", same: true, do: func() {
 			s.keys = peerlink.Keys{peerlink.NewKey()}
 			again()
 		}},
-		{what: "an operator ends the cluster there, and it comes back", then: func() {
+		{pair: 2, what: "an operator ends the cluster there, and it comes back", then: func() {
 			s.kill()
 			w.mu.Lock() // nobody wants to wait until it counts as silent
 			w.began = w.began.Add(-silentAfter)
@@ -81,6 +91,9 @@ func TestWitnessComesBack(t *testing.T) {
 			}
 		}},
 	} {
+		if tt.pair != n {
+			continue
+		}
 		end()
 		if tt.do != nil {
 			tt.do()

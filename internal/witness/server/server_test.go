@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/ports"
 )
 
@@ -24,10 +25,7 @@ func freePort(t *testing.T) netip.AddrPort { return netip.AddrPortFrom(loopback,
 // serve runs a witness until end is called.
 func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, end func()) {
 	t.Helper()
-	w, err := Open(Options{Dir: dir, Listen: at, Reached: at, Most: most, Version: "1.2.3", Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	w = must.Get(Open(Options{Dir: dir, Listen: at, Reached: at, Most: most, Version: "1.2.3", Log: slog.New(slog.DiscardHandler)}))(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(ctx) }()
@@ -125,24 +123,14 @@ func TestStrangers(t *testing.T) {
 	defer end()
 	c := &cluster{t, w.Line(), fsm.ClusterID{1}}
 	for _, text := range []string{"", "GET / HTTP/1.1\r\n\r\n", "QRTW", "QRTW\x01\x00\x00\x00" + strings.Repeat("\x07", 16)} {
-		conn, err := net.Dial("tcp", w.opt.Listen.String())
-		if err != nil {
-			t.Fatal(err)
-		}
+		conn := must.Get(net.Dial("tcp", w.opt.Listen.String()))(t)
 		defer conn.Close()
-		if _, err := conn.Write([]byte(text)); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(conn.Write([]byte(text)))(t)
 	}
-	udp, err := net.Dial("udp", w.opt.Listen.String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	udp := must.Get(net.Dial("udp", w.opt.Listen.String()))(t)
 	defer udp.Close()
 	for _, text := range []string{"x", "\xf4\xff", "\xf4\x20" + witness.Label(fsm.ClusterID{1}) + "not sealed"} {
-		if _, err := udp.Write([]byte(text)); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(udp.Write([]byte(text)))(t)
 	}
 	if _, problem := c.says(witness.Introduction{}, peerlink.NewKey()); problem != "" {
 		t.Error(problem)
@@ -154,10 +142,7 @@ func TestStrangers(t *testing.T) {
 
 // TestEachHasItsLimit checks that a cluster which does not read what comes in its name loses packets, and that other clusters lose none.
 func TestEachHasItsLimit(t *testing.T) {
-	f, err := openFront(Options{Listen: freePort(t)}, mostStrangers)
-	if err != nil {
-		t.Fatal(err)
-	}
+	f := must.Get(openFront(Options{Listen: freePort(t)}, mostStrangers))(t)
 	defer f.close()
 	loud, quiet := f.open(fsm.ClusterID{1}, nil), f.open(fsm.ClusterID{2}, nil)
 	for range 2 * packetsWaiting {

@@ -16,10 +16,7 @@ func TestAnswersFromWhereItWasAsked(t *testing.T) {
 		{"0.0.0.0", "127.0.0.5"}, {"::", "127.0.0.5"}, {"::", "::1"}, {"127.0.0.5", "127.0.0.5"},
 	} {
 		t.Run(tt.listen+" "+tt.asked, func(t *testing.T) {
-			s, err := listenUDP(netip.AddrPortFrom(netip.MustParseAddr(tt.listen), freePort(t).Port()))
-			if err != nil {
-				t.Fatal(err)
-			}
+			s := must.Get(listenUDP(netip.AddrPortFrom(netip.MustParseAddr(tt.listen), freePort(t).Port())))(t)
 			defer s.Close()
 			port := s.(interface{ LocalAddr() net.Addr }).LocalAddr().(*net.UDPAddr).AddrPort().Port()
 			node, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(tt.asked), port)))
@@ -27,9 +24,7 @@ func TestAnswersFromWhereItWasAsked(t *testing.T) {
 				t.Skip("SKIPPED: this host has no such address: ", err)
 			}
 			defer node.Close()
-			if _, err := node.Write([]byte("question")); err != nil {
-				t.Fatal(err)
-			}
+			must.Get(node.Write([]byte("question")))(t)
 			b := make([]byte, 99)
 			n, back, err := receive(s, b)
 			if err != nil || string(b[:n]) != "question" || back.to != node.LocalAddr().(*net.UDPAddr).AddrPort() {
@@ -48,10 +43,7 @@ func TestAnswersFromWhereItWasAsked(t *testing.T) {
 
 // TestPortTaken has another process on the port. The error says how to find it.
 func TestPortTaken(t *testing.T) {
-	taken, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	taken := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	defer taken.Close()
 	if _, err := listenUDP(taken.LocalAddr().(*net.UDPAddr).AddrPort()); err == nil || !strings.Contains(err.Error(), "another process has this port") {
 		t.Errorf("%v", err)
