@@ -75,10 +75,11 @@ func schemaFile(command string) string {
 // TestSchemas compares the schemas in the tree with the types. With -update it writes them.
 func TestSchemas(t *testing.T) {
 	var known []string
+	w := schemaWriter{t: t, comments: map[string]map[string]string{}}
 	for command, v := range outputs {
 		file := schemaFile(command)
 		known = append(known, file)
-		want := schemaOf(t, command, reflect.TypeOf(v))
+		want := w.schema(command, reflect.TypeOf(v))
 		if *update {
 			must.Do(t, os.WriteFile(file, []byte(want), 0o644))
 		}
@@ -178,10 +179,8 @@ func compiled(t *testing.T, command string, allThere bool) *jsonschema.Schema {
 	return s
 }
 
-// schemaOf writes the schema of a command's output.
-func schemaOf(t *testing.T, command string, v reflect.Type) string {
-	t.Helper()
-	w := schemaWriter{t: t, comments: map[string]map[string]string{}}
+// schema writes the schema of a command's output.
+func (w schemaWriter) schema(command string, v reflect.Type) string {
 	return fmt.Sprintf("{\n  \"$schema\": \"https://json-schema.org/draft/2020-12/schema\",\n  \"$id\": %s,\n  \"title\": %s,\n  %s\n}\n",
 		quoted("https://raw.githubusercontent.com/quorate/quorate/main/deploy/schemas/"+filepath.Base(schemaFile(command))),
 		quoted("what quorate "+command+" --json prints"), w.value(v, "  "))
