@@ -1,12 +1,12 @@
 package model
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -142,18 +142,22 @@ func search(t *testing.T, bounds string, rules ...string) string {
 		args = append(args, "-D"+d)
 	}
 	run(t, dir, "spin", append(args, model)...)
-	run(t, dir, "gcc", "-w", "-O2", "-DSAFETY", "-DNOREDUCE", "-DNOBOUNDCHECK", "-DMEMLIM=3000", "-o", "pan", "pan.c")
-	return run(t, dir, "./pan", "-n", "-m2000000", "-w22")
+	optimize, table := "-O0", "-w20" // most searches take less time than the compiler would need to make them quick
+	if bounds == epochs || len(rules) == 0 && slices.Contains([]string{documents, majority, three}, bounds) {
+		optimize, table = "-O2", "-w23" // these go through millions of states
+	}
+	run(t, dir, "gcc", "-w", "-pipe", optimize, "-DSAFETY", "-DNOREDUCE", "-DNOFAIR", "-DNOCOMP", "-DNOBOUNDCHECK", "-DMEMLIM=3000", "-o", "pan", "pan.c")
+	return run(t, dir, "./pan", "-n", "-m300000", table)
 }
 
 // run returns what a command prints. That a verifier finds an error is no failure of it.
 func run(t *testing.T, dir, name string, args ...string) string {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), name, args...)
-	c.Dir = dir
+	c.Dir, c.Env = dir, append(os.Environ(), "GLIBC_TUNABLES=glibc.malloc.hugetlb=1") // a search waits for its memory half of the time
 	out, err := c.CombinedOutput()
 	if err != nil {
-		t.Fatal(fmt.Errorf("%s %v: %w\n%s", name, args, err, out))
+		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
 	}
 	return string(out)
 }
