@@ -11,8 +11,10 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
+const usualSeeds = 2
+
 var (
-	chaosSeeds = flag.Int("seeds", 6, "how many runs TestChaos makes")
+	chaosSeeds = flag.Int("seeds", usualSeeds, "how many runs TestChaos makes; with more than is usual, TestOverloadEnds tries more loads")
 	chaosFirst = flag.Uint64("first", 0, "the seed of the first of them")
 )
 

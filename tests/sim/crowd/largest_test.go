@@ -72,27 +72,28 @@ func faults(t *testing.T, doc fsm.Document) map[string]time.Duration {
 	t.Helper()
 	w := New(Env{Nodes: 3, Document: doc, Lease: lease, Level: fsm.Level, Drift: 0.004})
 	all, out := len(doc.Addrs()), map[string]time.Duration{}
-	served := func(what string) {
+	const short, long = time.Second, 3 * time.Second // after the long rest whoever was lost is there again, and knows everything
+	served := func(what string, rest time.Duration) {
 		t.Helper()
 		if took, ok := w.Until(30*time.Second, func() bool { return w.Served() == all }); !ok {
 			t.Fatalf("%s: after %v %d of %d addresses are served", what, took, w.Served(), all)
 		}
 		out[what] = w.Longest()
-		w.Run(3 * time.Second) // whoever was lost is there again, and knows everything
+		w.Run(rest)
 		w.Forget()
 	}
-	served("the start")
+	served("the start", short)
 	for i, n := range w.Nodes { // each has a source for its adverts on each VLAN
 		for k := range manyVLANs {
 			n.post(core.SourceChanged{Link: vlan(k), Family: vrrpcompat.IPv4, Addr: netip.AddrFrom4([4]byte{10, byte(3 + i), byte(k / 250), byte(k % 250)})})
 		}
 	}
-	served("other sources")
+	served("other sources", long)
 	first := doc.Addrs()[0]
 	lost := w.Owner(first)
 	lost.Kill()
 	w.Run(lease)
-	served("the owner is killed")
+	served("the owner is killed", short)
 	for _, n := range w.Nodes {
 		n.Kill()
 	}
@@ -101,15 +102,15 @@ func faults(t *testing.T, doc fsm.Document) map[string]time.Duration {
 		n.Start()
 	}
 	w.log.elect(w.Nodes[0]) // as Raft's own timer does, since nobody remembers a leader
-	served("all are started again")
+	served("all are started again", long)
 	w.Loss, w.Late = 0.02, lease/10
 	lost = w.Owner(first)
 	lost.Cut(true)
 	w.Run(lease)
-	served(cutWithLosses)
+	served(cutWithLosses, short)
 	w.Loss, w.Late = 0, 0
 	lost.Cut(false)
-	served("the cut is mended")
+	served("the cut is mended", long)
 	owner := w.Owner(first)
 	for _, on := range owner.greets.On {
 		if on.Link == doc.Groups[0].Interface {
@@ -117,7 +118,7 @@ func faults(t *testing.T, doc fsm.Document) map[string]time.Duration {
 		}
 	}
 	w.Run(lease)
-	served("a LAN is lost")
+	served("a LAN is lost", short)
 	if w.Owner(first) == owner {
 		t.Errorf("%d groups: the owner does not reach the LAN of the first one, and keeps it", len(doc.Groups))
 	}

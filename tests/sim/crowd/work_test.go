@@ -13,52 +13,44 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/must"
 )
 
 var (
-	scene       = flag.String("scene", "", "have TestScene play this one, so that its work is counted")
-	sceneBefore = flag.Bool("scene.before", false, "only what prepares it")
+	scene       = flag.Int("scene", -1, "have TestScene play so many scenes, so that their work is counted")
 	sceneNodes  = flag.Int("scene.nodes", 3, "on so many nodes")
 	sceneGroups = flag.Int("scene.groups", 1, "with so many groups")
 )
 
-// scenes are what may not take more for each node or group because there are many. What prepares them is not counted.
-var scenes = map[string]func(w *World, begin func()){
-	"idle": func(w *World, begin func()) {
-		begin()
-		w.Run(2 * time.Second)
-	},
-	"lose the owner": func(w *World, begin func()) {
-		begin()
+// scenes are what may not take more for each node or group because there are many. Each prepares the next.
+var scenes = []struct {
+	name string
+	play func(w *World)
+}{
+	{"apply", func(w *World) {
+		if *sceneGroups > 1 {
+			w.apply(Document(*sceneGroups))
+			w.Run(5 * time.Second)
+		}
+	}},
+	{"idle", func(w *World) { w.Run(2 * time.Second) }},
+	{"lose the owner", func(w *World) {
 		w.Owner(Address(0).Addr()).Kill()
 		w.Run(2 * time.Second)
-	},
-	"apply": func(w *World, begin func()) {
-		doc := w.env.Document
-		w.apply(fsm.Document{MaxHold: doc.MaxHold, Groups: doc.Groups[:1]})
-		w.Run(5 * time.Second)
-		begin()
-		w.apply(doc)
-		w.Run(5 * time.Second)
-	},
+	}},
 }
 
-// TestScene plays a scene in the program that counts.
+// TestScene plays the first scenes in the program that counts.
 func TestScene(t *testing.T) {
-	if *scene == "" {
+	if *scene < 0 {
 		t.Skip("for TestWork")
 	}
-	w := New(Env{Nodes: *sceneNodes, Document: Document(*sceneGroups), Lease: lease, Level: fsm.Level})
-	w.served(t, "after the start")
-	w.Run(5 * time.Second)
-	scenes[*scene](w, func() {
-		if *sceneBefore {
-			t.SkipNow()
-		}
-	})
-	w.served(t, "in the end")
+	w := formed(t, Env{Nodes: *sceneNodes, Document: Document(1)})
+	w.Run(3 * time.Second)
+	for _, s := range scenes[:*scene] {
+		s.play(w)
+		w.served(t, "after "+s.name)
+	}
 	w.fine(t)
 }
 
@@ -76,28 +68,33 @@ func (w work) sum() (n int) {
 func counted(t *testing.T) (program string) {
 	t.Helper()
 	program = filepath.Join(t.TempDir(), "crowd.test")
-	cmd := exec.Command("go", "test", "-c", "-cover", "-covermode=count", "-coverpkg=../../../fsm,../../../election,../../../internal/agent/...", "-o", program, ".")
+	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-covermode=count", "-coverpkg=../../../fsm,../../../election,../../../internal/agent/...", "-o", program, ".")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
 	}
 	return program
 }
 
-// play counts what a scene takes.
-func play(t *testing.T, program, scene string, nodes, groups int) work {
+// play counts what each of the scenes from first to last takes. A program tells its counts only when it ends, so each needs a run.
+func play(t *testing.T, program string, first, last, nodes, groups int) (each []work) {
 	t.Helper()
-	w := profile(t, program, scene, nodes, groups, false)
-	for at, n := range profile(t, program, scene, nodes, groups, true) {
-		w[at] -= n
+	before := profile(t, program, first, nodes, groups)
+	for i := first; i <= last; i++ {
+		after := profile(t, program, i+1, nodes, groups)
+		w := maps.Clone(after)
+		for at, n := range before {
+			w[at] -= n
+		}
+		each, before = append(each, w), after
 	}
-	return w
+	return each
 }
 
-func profile(t *testing.T, program, scene string, nodes, groups int, before bool) work {
+func profile(t *testing.T, program string, scenes, nodes, groups int) work {
 	t.Helper()
 	profile := filepath.Join(t.TempDir(), "profile")
-	cmd := exec.Command(program, "-test.run=^TestScene$", "-test.coverprofile="+profile, "-scene="+scene,
-		fmt.Sprint("-scene.nodes=", nodes), fmt.Sprint("-scene.groups=", groups), fmt.Sprint("-scene.before=", before))
+	cmd := exec.Command(program, "-test.run=^TestScene$", "-test.coverprofile="+profile,
+		fmt.Sprint("-scene=", scenes), fmt.Sprint("-scene.nodes=", nodes), fmt.Sprint("-scene.groups=", groups))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
 	}
@@ -118,16 +115,15 @@ func profile(t *testing.T, program, scene string, nodes, groups int, before bool
 // changes nothing.
 func TestWork(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes a minute")
+		t.Skip("takes long")
 	}
 	program := counted(t)
-	for _, name := range slices.Sorted(maps.Keys(scenes)) {
-		t.Run(name+", groups", func(t *testing.T) {
-			straight(t, 16, play(t, program, name, 3, 100), play(t, program, name, 3, 1000))
-		})
+	few, many := play(t, program, 0, len(scenes)-1, 3, 100), play(t, program, 0, len(scenes)-1, 3, 1000)
+	for i, s := range scenes {
+		t.Run(s.name+", groups", func(t *testing.T) { straight(t, 16, few[i], many[i]) })
 	}
 	t.Run("idle, nodes", func(t *testing.T) { // each of them looks through the list of all others now and then
-		straight(t, 25, play(t, program, "idle", 10, 1), play(t, program, "idle", 100, 1))
+		straight(t, 25, play(t, program, 1, 1, 10, 1)[0], play(t, program, 1, 1, 100, 1)[0])
 	})
 }
 
