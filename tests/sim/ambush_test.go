@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"flag"
 	"testing"
 	"time"
 
@@ -9,8 +8,6 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
-
-var ambushRuns = flag.Int("ambushes", 100, "how many runs TestAmbush makes of each of its scripts")
 
 // A script is an ambush for what chance hardly ever puts together: the few moves that
 // only one of the rules keeps from making two owners. What is left to chance is when.
@@ -34,8 +31,8 @@ func TestAmbush(t *testing.T) {
 	for _, m := range scripts {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
-			played := 0
-			for i := range *ambushRuns {
+			played, runs := 0, (*chaosSeeds+23)/24
+			for i := range runs {
 				seed := *chaosFirst + uint64(i)
 				a, ok := runAmbush(m, seed, false)
 				if ok {
@@ -49,8 +46,8 @@ func TestAmbush(t *testing.T) {
 					t.Fatalf("seed %d: %s", seed, v[0])
 				}
 			}
-			if *ambushRuns >= 20 && played < *ambushRuns/2 {
-				t.Fatalf("only %d of %d runs came to the ambush", played, *ambushRuns)
+			if runs >= 20 && played < runs/2 {
+				t.Fatalf("only %d of %d runs came to the ambush", played, runs)
 			}
 		})
 	}

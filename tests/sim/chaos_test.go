@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// usualSeeds is more than three times the first seed at which the last of the rules shows that TestChaos guards (mutants/testdata/seeds.txt).
-const usualSeeds = 2400 / slowdown
+// usualSeeds are for make test, which adds the later ones in which a rule shows (mutants/testdata/seeds.txt). make seeds asks for far more.
+const usualSeeds = 480
 
 var (
 	chaosSeeds = flag.Int("seeds", usualSeeds, "how many runs TestChaos makes; others make a part of that")
@@ -23,11 +23,30 @@ var (
 	chaosSeed  = flag.Int64("seed", -1, "make only this run of TestChaos, and tell its story")
 )
 
+// some is how many of its n runs a slow test makes: a fifth, and all when -seeds asks for more than is usual.
+func some(n int) int {
+	if *chaosSeeds > usualSeeds {
+		return n
+	}
+	return (n + 4) / 5
+}
+
 // TestChaos makes many runs in each of which everything fails, and asks: did two
 // hosts ever answer for one address, was an address open without a fence, did
 // anybody speak without holding, did an epoch step back, and is every address held
-// again when all is well?
-func TestChaos(t *testing.T) { manyRuns(t, *chaosSeeds, RunChaos) }
+// again when all is well? Processes that restart within their lease have to keep
+// their addresses often enough for it to say something of that.
+func TestChaos(t *testing.T) {
+	var kept atomic.Int64
+	manyRuns(t, *chaosSeeds, func(seed uint64, story bool) *Chaos {
+		x := RunChaos(seed, story)
+		kept.Add(int64(x.watch.carried))
+		return x
+	})
+	if t.Logf("%d addresses were kept over a restart", kept.Load()); *chaosSeed < 0 && *chaosSeeds == usualSeeds && kept.Load() < usualSeeds/25 {
+		t.Errorf("want %d at least", usualSeeds/25)
+	}
+}
 
 // TestPlanned asks the same while nodes are drained and removed, services fail, and the
 // placement moves groups for all of that.
@@ -101,23 +120,9 @@ func lateSeeds(t *testing.T, usual uint64) (seeds []uint64) {
 	return seeds
 }
 
-// Processes that restart within their lease keep their addresses often enough for TestChaos
-// to say something of that.
-func TestChaosKeepsAddresses(t *testing.T) {
-	t.Parallel()
-	kept := 0
-	const runs = 300 // few runs keep most of them
-	for seed := range uint64(runs) {
-		kept += RunChaos(seed, false).watch.carried
-	}
-	if t.Logf("%d addresses were kept over a restart in %d runs", kept, runs); kept < runs/25 {
-		t.Errorf("%d addresses were kept over a restart in %d runs, want %d at least", kept, runs, runs/25)
-	}
-}
-
 // The same seed is the same run: otherwise a failure could not be replayed.
 func TestChaosRepeats(t *testing.T) {
-	for i := range uint64(24 / slowdown) {
+	for i := range uint64(some(24)) {
 		seed, run := i, RunChaos
 		if i%3 == 0 {
 			run = RunPlanned

@@ -36,7 +36,7 @@ func formed(t *testing.T, n int, seed uint64) *cluster {
 // seeds makes the same test with many seeds. Each ends without a broken promise.
 func seeds(t *testing.T, n int, hosts int, test func(c *cluster)) {
 	t.Helper()
-	for seed := range uint64((n + slowdown - 1) / slowdown) {
+	for seed := range uint64(n) {
 		c := formed(t, hosts, seed)
 		test(c)
 		c.finish()

@@ -88,7 +88,7 @@ func TestClientsLAN(t *testing.T) {
 		}, nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range uint64(20) {
+			for seed := range uint64(some(20)) {
 				c := clients(t, tt.hosts, seed, 0)
 				began := c.index()
 				c.Run(c.jitter(0, time.Second))
@@ -116,7 +116,7 @@ func TestClientsLAN(t *testing.T) {
 // The preferred node's cable is back, and the switch passes nothing there for 15 s (spanning tree). Whoever serves goes on.
 func TestBlockedPort(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(40) {
+	for seed := range uint64(some(40)) {
 		c := clients(t, 2+int(seed%2), seed, time.Duration(seed%3)*time.Second)
 		c.hosts[0].carrier(false)
 		c.lan.off(0, true)
@@ -140,7 +140,7 @@ func TestBlockedPort(t *testing.T) {
 // Who serves is lost, and all others may be behind blocked ports: one of them has the group.
 func TestBlockedPortIsBetterThanNone(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(20) {
+	for seed := range uint64(some(20)) {
 		c := clients(t, 3, seed, 0)
 		c.lan.off(1, true)
 		c.lan.off(2, true)
@@ -157,7 +157,7 @@ func TestBlockedPortIsBetterThanNone(t *testing.T) {
 func TestFlappingPort(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ off, on time.Duration }{{6 * time.Second, 3 * time.Second}, {10 * time.Second, 10 * time.Second}, {5 * time.Second, 25 * time.Second}} {
-		for seed := range uint64(10) {
+		for seed := range uint64(some(10)) {
 			c := clients(t, 3, seed, 0)
 			began := c.index()
 			for range 10 {
@@ -178,7 +178,7 @@ func TestFlappingPort(t *testing.T) {
 // A person can have the group where the LAN is not reached. It stays for a minute, and then goes back.
 func TestMovedByHandIntoABlockedPort(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(10) {
+	for seed := range uint64(some(10)) {
 		c := clients(t, 3, seed, 0)
 		c.lan.off(1, true)
 		c.Run(10 * time.Second)
@@ -201,7 +201,7 @@ func TestMovedByHandIntoABlockedPort(t *testing.T) {
 // process, and comes back to the node that is preferred.
 func TestRestartsOnTheClientsLAN(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(20) {
+	for seed := range uint64(some(20)) {
 		c := clients(t, 3, seed, 3*time.Second)
 		c.lan.asks = seed%2 == 0
 		began := c.index()

@@ -10,7 +10,7 @@ import (
 // TestPlaced makes runs in which operators work on the cluster, services fail and
 // everything else fails too.
 func TestPlaced(t *testing.T) {
-	estateRuns(t, (*chaosSeeds+23)/24, RunPlaced, "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone", "check-failed", "drain",
+	estateRuns(t, (*chaosSeeds+7)/8, RunPlaced, "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone", "check-failed", "drain",
 		"preempt", "apart", "together", "all-fail", "restore", "removed", "joined", "refused")
 }
 
@@ -34,7 +34,7 @@ func estateRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos
 		t.Logf("%-14s %d", what, seen[what])
 	}
 	for _, what := range about {
-		if *chaosSeed < 0 && runs >= 50 && seen[what] == 0 {
+		if *chaosSeed < 0 && *chaosSeeds >= usualSeeds && seen[what] == 0 {
 			t.Errorf("in %d runs there was no %s: they are too tame", runs, what)
 		}
 	}
@@ -46,7 +46,7 @@ func TestStanding(t *testing.T) { manyRuns(t, (*chaosSeeds+79)/80, RunStanding) 
 
 // The same seed is the same run here too.
 func TestPlacedRepeats(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range uint64(some(6)) {
 		a, b := RunPlaced(seed, true), RunPlaced(seed, true)
 		if !slices.Equal(a.Story(), b.Story()) {
 			t.Fatalf("seed %d tells two stories, of %d and of %d lines", seed, len(a.Story()), len(b.Story()))

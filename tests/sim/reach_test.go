@@ -35,7 +35,7 @@ func (c *cluster) holdsExactly(h *host, addrs ...int) {
 // go, a whole virtual router among them, and the hooks hear nothing of it.
 func TestKeptAddress(t *testing.T) {
 	t.Parallel()
-	seeds(t, 40, 3, func(c *cluster) {
+	seeds(t, some(40), 3, func(c *cluster) {
 		h := c.owner()
 		if c.chance(0.5) {
 			_, h = c.movedOff()

@@ -57,7 +57,7 @@ func (u *upgrade) apply() {
 func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
 	t.Parallel()
 	both, refused, late := 0, 0, 0
-	for seed := range uint64(40 / slowdown) {
+	for seed := uint64(0); seed < uint64(some(40)) || seed < 40 && min(both, refused, late) == 0; seed++ { // on until each has happened
 		env := Quiet(3 + 2*int(seed%2))
 		env.Level, env.Probe = 1, time.Millisecond
 		env.Document.Groups[0].OnQuorumLoss = fsm.QuorumLossHold

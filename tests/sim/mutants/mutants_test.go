@@ -24,14 +24,14 @@ import (
 
 var (
 	mutantsFrom = flag.String("mutants", "near", "where TestMutants begins to look: near the seed in testdata/seeds.txt; "+
-		"full: at seed 0; update: at seed 0, and write what was found to testdata/seeds.txt")
+		"full: at seed 0; update: near, and write what was found to testdata/seeds.txt")
 	mutantsBudget = flag.Int("mutants-budget", 20000, "how many seeds a mutant is looked for in")
 )
 
 const (
 	seedsFile = "testdata/seeds.txt"
-	// mostRuns is how many one process makes: what a mutant keeps of each is lost then.
-	mostRuns = 1600
+	// mostRuns is how many one process makes. It makes them all, also when the first one has shown the mutant.
+	mostRuns = 50
 	// runPatience bounds one run of a mutated binary; one that takes longer hangs.
 	runPatience = 10 * time.Minute
 )
@@ -142,7 +142,7 @@ func (l *mutantLab) binary(t *testing.T, pkg string) string {
 	if build == nil {
 		to := filepath.Join(l.dir, fmt.Sprintf("%d.test", len(l.built)))
 		build = sync.OnceValues(func() (string, error) {
-			c := exec.Command("go", "test", "-c", "-overlay", l.overlay, "-ldflags", "-s -w", "-o", to, pkg)
+			c := exec.Command("go", "test", "-c", "-vet=off", "-overlay", l.overlay, "-ldflags", "-s -w", "-o", to, pkg)
 			c.Dir = l.top
 			if out, err := c.CombinedOutput(); err != nil {
 				return "", fmt.Errorf("build the mutants of %s: %w\n%s", pkg, err, out)
@@ -233,7 +233,7 @@ func (m mutant) proof() proof {
 		}
 		return proof{pkg, test, "", 0}
 	case m.script != "":
-		return proof{"./tests/sim", "TestAmbush/" + m.script, "-ambushes", 1}
+		return proof{"./tests/sim", "TestAmbush/" + m.script, "-seeds", 24}
 	}
 	return proof{"./tests/sim", "TestChaos", "-seeds", 1}
 }
@@ -263,7 +263,7 @@ func (l *mutantLab) hunt(t *testing.T, of proof, without []string, first uint64)
 		}
 		return 0, firstComplaint(out)
 	}
-	for tried, runs := 0, 1; tried < *mutantsBudget; tried, runs = tried+runs, min(max(25, 2*runs), mostRuns) { // mostly the first one shows it
+	for tried, runs := 0, 1; tried < *mutantsBudget; tried, runs = tried+runs, mostRuns { // mostly the first one shows it
 		out, passed := l.run(t, without, of, of.runs, strconv.Itoa(runs*of.part), "-first", strconv.FormatUint(first+uint64(tried), 10))
 		if passed {
 			continue
@@ -314,7 +314,7 @@ func (l *mutantLab) readSeeds(t *testing.T) {
 		}
 		if rule == failed {
 			l.failed = append(l.failed, line)
-		} else if *mutantsFrom == "near" {
+		} else if *mutantsFrom != "full" {
 			l.seeds[rule] = seed
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -101,7 +102,8 @@ func writeOverlay(t *testing.T, top string, rules map[string]rule, ways map[stri
 		must.Do(t, os.WriteFile(written, []byte(text), 0o600))
 	}
 	byFile, byDir := map[string][]rule{}, map[string][]rule{}
-	for _, r := range rules {
+	for _, name := range slices.Sorted(maps.Keys(rules)) { // the same text each time, so that Go's cache has what is compiled of it
+		r := rules[name]
 		byFile[r.file] = append(byFile[r.file], r)
 		byDir[filepath.Dir(r.file)] = append(byDir[filepath.Dir(r.file)], r)
 	}

@@ -122,7 +122,7 @@ var mutants = []mutant{
 	// The epoch and the clock.
 	{rule: "reach-is-epoch", body: `return true`},
 	{rule: "clock-read-after", body: `return a.cfg.Now().Add(-a.cfg.Core.Lease / 20)`},
-	{rule: "slowed-fence", body: `return d`},
+	{rule: "slowed-fence", body: `return d`, test: "./tests/sim TestStories/slew-after-a-kill"},
 
 	// The order of things on the host.
 	{rule: "sweep-first", body: `return true`},
@@ -146,10 +146,10 @@ var mutants = []mutant{
 	{rule: "gone-first", body: `return true`},
 	{rule: "drained-first", body: `return gone`},
 	{rule: "queue-stated", body: `return h.Grace`, test: queuedRuns},
-	{rule: "queue-outlasts", body: `return q.waits[link]`, test: queuedRuns},
+	{rule: "queue-outlasts", body: `return q.waits[link]`, test: "./tests/sim TestStories/moved-from-a-shortened-queue"},
 	{rule: "queue-of-routes", body: `return g.waitsAt(places)`, test: "./internal/agent/core/hold TestQueueOfRoutes"},
 	{rule: "queue-lengthened", body: `return false`, test: queuedRuns},
-	{rule: "queue-keeps-nothing", body: `return false`, test: queuedRuns},
+	{rule: "queue-keeps-nothing", body: `return false`, test: "./tests/sim TestStories/queue-grows-at-a-restart"},
 	{rule: "part-briefly", body: `return g.conns.until != 0`, test: "./internal/agent/core/hold TestPartingIsShort"},
 	{rule: "reset-over", body: `return true`},
 	{rule: "kept-gone-first", body: `return s.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
