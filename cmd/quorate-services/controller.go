@@ -26,7 +26,9 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/words"
 )
 
 const (
@@ -137,11 +139,11 @@ func (c *controller) blame(pl *plan, all []group, text string) (learned bool) {
 	}
 	for line := range strings.Lines(text) {
 		said := aboutGroup.FindStringSubmatch(line)
-		i := slices.IndexFunc(all, func(g group) bool { return said != nil && g.name == said[1] })
-		if i < 0 {
+		g, found := lists.Find(all, func(g group) bool { return said != nil && g.name == said[1] })
+		if !found {
 			continue
 		}
-		g, why := all[i], said[2]
+		why := said[2]
 		node, _, _ := strings.Cut(line, ":")
 		if !bar(spot{g.addr, g.device, node}, why) && !bar(g.addr, "is refused: "+why) {
 			bar(spot{addr: g.addr}, why) // a Service that has it already keeps it
@@ -253,7 +255,7 @@ func (c *controller) statuses(ctx context.Context, pl *plan, all []*corev1.Servi
 				c.refused[a] = refusal{why, time.Now().Add(again)}
 				c.tell(ctx, cl.svc, corev1.EventTypeWarning, "AddressRefused", fmt.Sprintf("%s %s", a, why))
 			} else if time.Since(waiting[a]) > patience && cl.reason == "" {
-				cl.lacks("Unanswered", fmt.Sprintf("%s %s", a, why))
+				cl.lacks("Unanswered", "%s %s", a, why)
 			}
 		}
 		next := cl.svc.DeepCopy()
@@ -293,9 +295,7 @@ func (c *controller) why(ctx context.Context, v core.VIPStatus) (why string, ref
 		return "is answered for by no node", false
 	}
 	for _, n := range e.Candidates {
-		if all := strings.Join(n.Why, ", "); all != "" {
-			why += fmt.Sprintf("; %s %s", n.Name, all)
-		}
+		why += words.With("; "+n.Name+" ", words.All(n.Why))
 	}
 	for _, u := range []election.Unfit{election.UnfitConflict, election.UnfitKernel} {
 		refused = refused || strings.Contains(why, core.InWords(u, fsm.Group{}))
@@ -304,9 +304,8 @@ func (c *controller) why(ctx context.Context, v core.VIPStatus) (why string, ref
 }
 
 func ingress(addrs []netip.Addr) (out []corev1.LoadBalancerIngress) {
-	mode := corev1.LoadBalancerIPModeVIP
 	for _, a := range addrs {
-		out = append(out, corev1.LoadBalancerIngress{IP: a.String(), IPMode: &mode})
+		out = append(out, corev1.LoadBalancerIngress{IP: a.String(), IPMode: new(corev1.LoadBalancerIPModeVIP)})
 	}
 	return out
 }

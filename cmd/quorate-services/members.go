@@ -48,7 +48,7 @@ func (c *controller) members(ctx context.Context, st core.Status) error {
 	at, gone := departed(st, c.nodesOf(st))
 	gone = slices.DeleteFunc(gone, func(m core.MemberStatus) bool { return c.refused[m.Instance].why != "" })
 	if text := strings.Join(at, ","); text != c.peers {
-		if err := c.put(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap", "quorate-members", map[string]any{}, "data", map[string]any{"peers": text}); err != nil {
+		if err := c.put(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap", "quorate-members", object{}, "data", object{"peers": text}); err != nil {
 			return err
 		}
 		c.peers = text
@@ -92,8 +92,8 @@ func (c *controller) announced(ctx context.Context, pl *plan) error {
 		}
 		g.Go(func() error {
 			return c.put(ctx, of, "ServiceL2Status", name,
-				map[string]any{"metallb.io/node": cl.owner, "metallb.io/service-name": cl.svc.Name, "metallb.io/service-namespace": cl.svc.Namespace},
-				"status", map[string]any{"node": cl.owner, "serviceName": cl.svc.Name, "serviceNamespace": cl.svc.Namespace})
+				object{"metallb.io/node": cl.owner, "metallb.io/service-name": cl.svc.Name, "metallb.io/service-namespace": cl.svc.Namespace},
+				"status", object{"node": cl.owner, "serviceName": cl.svc.Name, "serviceNamespace": cl.svc.Namespace})
 		})
 	}
 	for name, ours := range have {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/quorate/quorate/internal/lists"
 )
 
 // An addressPool is what is read of an IPAddressPool of MetalLB.
@@ -53,11 +56,11 @@ func (all selectors) match(set labels.Set, none bool) bool {
 }
 
 // parse reads lists of selectors, and returns an error if one is wrong.
-func parse(lists ...[]metav1.LabelSelector) (out []selectors, err error) {
-	for _, list := range lists {
+func parse(each ...[]metav1.LabelSelector) (out []selectors, err error) {
+	for _, list := range each {
 		var all selectors
-		for i := range list {
-			s, bad := metav1.LabelSelectorAsSelector(&list[i])
+		for _, one := range list {
+			s, bad := metav1.LabelSelectorAsSelector(&one)
 			all, err = append(all, s), errors.Join(err, bad)
 		}
 		out = append(out, all)
@@ -84,9 +87,7 @@ func (a *addressPool) pool(namespaces []*corev1.Namespace) (*pool, error) {
 		return p, err
 	}
 	by, err := parse(to.NamespaceSelectors, to.ServiceSelectors)
-	if p.rank = to.Priority; p.rank == 0 {
-		p.rank = math.MaxInt - 1
-	}
+	p.rank = cmp.Or(to.Priority, math.MaxInt-1)
 	in := map[string]bool{}
 	for _, n := range namespaces {
 		in[n.Name] = by[0].match(n.Labels, false)
@@ -102,8 +103,8 @@ func (a *addressPool) pool(namespaces []*corev1.Namespace) (*pool, error) {
 // announce adds to the pools that an L2Advertisement names how their addresses are announced. nodes are the cluster's, by their names there.
 func (a *advertisement) announce(from []addressPool, pools []*pool, nodes map[string]*corev1.Node) error {
 	by, err := parse(a.Spec.IPAddressPoolSelectors, a.Spec.NodeSelectors, a.Spec.ServiceSelectors)
-	if i := slices.IndexFunc(a.Spec.Interfaces, func(d string) bool { return d == "" || len(d) > 15 || strings.ContainsAny(d, "/: \t\n") }); i >= 0 {
-		err = errors.Join(err, fmt.Errorf("interfaces: %q is no name of a device", a.Spec.Interfaces[i]))
+	if name, bad := lists.Find(a.Spec.Interfaces, func(d string) bool { return d == "" || len(d) > 15 || strings.ContainsAny(d, "/: \t\n") }); bad {
+		err = errors.Join(err, fmt.Errorf("interfaces: %q is no name of a device", name))
 	}
 	if err != nil {
 		return err

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -113,7 +112,7 @@ func (pl *plan) wished(c *claim, v4 bool) {
 		why = "is in no pool that this Service may use"
 	}
 	if why != "" {
-		c.lacks("AddressRefused", fmt.Sprintf("%s %s", want, why))
+		c.lacks("AddressRefused", "%s %s", want, why)
 		return
 	}
 	pl.leave(c, v4)
@@ -125,14 +124,14 @@ func (pl *plan) wished(c *claim, v4 bool) {
 func (pl *plan) any(c *claim, v4 bool) {
 	has, pool := c.has(v4), poolOf(c.svc)
 	if text := wishText(c.svc); text != "" && len(wishes(c.svc)) == 0 {
-		c.lacks("AddressRefused", fmt.Sprintf("%q is no address: write one such as 10.0.0.210, and several with commas between them", text))
+		c.lacks("AddressRefused", "%q is no address: write one such as 10.0.0.210, and several with commas between them", text)
 		return
 	}
 	if ofFamily(wishes(c.svc), v4).IsValid() || has.IsValid() && (pool == "" || pl.pools.with(c.svc, has) != nil) {
 		return
 	}
 	if why := cmp.Or(pl.refused[c.svc.UID].why, pl.full()); why != "" {
-		c.lacks("AddressRefused", why)
+		c.lacks("AddressRefused", "%s", why)
 		return
 	}
 	for _, p := range pl.pools.of(c.svc) {
@@ -151,8 +150,8 @@ func (pl *plan) any(c *claim, v4 bool) {
 	if p := c.svc.Spec.IPFamilyPolicy; p != nil && *p == corev1.IPFamilyPolicyPreferDualStack && v4 != families(c.svc)[0] {
 		return // the first family will do
 	}
-	c.lacks("PoolEmpty", fmt.Sprintf("no pool has a free IPv%d address for this Service: make one larger, remove a Service, or name another pool by the annotation quorate/pool",
-		map[bool]int{true: 4, false: 6}[v4]))
+	c.lacks("PoolEmpty", "no pool has a free IPv%d address for this Service: make one larger, remove a Service, or name another pool by the annotation quorate/pool",
+		map[bool]int{true: 4, false: 6}[v4])
 }
 
 // full says that no address can be added.
@@ -281,7 +280,7 @@ func (pl *plan) keepFor(a netip.Addr) time.Duration {
 		text := c.svc.Annotations[annotation]
 		d, _ := time.ParseDuration(text)
 		if text != "" && (d < time.Second || d > longest) {
-			c.lacks("BadAnnotation", fmt.Sprintf("%s is %q, and connections are reset: write a time from 1s to 24h, such as 10m", annotation, text))
+			c.lacks("BadAnnotation", "%s is %q, and connections are reset: write a time from 1s to 24h, such as 10m", annotation, text)
 			d = 0
 		}
 		keep = min(keep, d)
@@ -322,9 +321,9 @@ func (pl *plan) place(g *group) bool {
 	why := pl.refused[spot{addr: g.addr}].why
 	for _, c := range pl.users[g.addr] {
 		if why != "" {
-			c.lacks("AddressRefused", fmt.Sprintf("%s is refused: %s", g.addr, why))
+			c.lacks("AddressRefused", "%s is refused: %s", g.addr, why)
 		} else if len(on) == 0 {
-			c.lacks("NotAnnounced", fmt.Sprintf("no L2Advertisement has a node announce %s for this Service", g.addr))
+			c.lacks("NotAnnounced", "no L2Advertisement has a node announce %s for this Service", g.addr)
 		}
 	}
 	return why == "" && len(on) > 0
@@ -334,12 +333,14 @@ func (pl *plan) place(g *group) bool {
 // longer together.
 func mark(s *corev1.Service) string {
 	sum := sha256.Sum256([]byte(key(s)))
-	return fmt.Sprintf("%.40s-%s", s.Name, hex.EncodeToString(sum[:4]))
+	return fmt.Sprintf("%.40s-%x", s.Name, sum[:4])
 }
 
 func (c *claim) has(v4 bool) netip.Addr { return ofFamily(c.addrs, v4) }
 
-func (c *claim) lacks(reason, message string) { c.reason, c.message = reason, message }
+func (c *claim) lacks(reason, format string, args ...any) {
+	c.reason, c.message = reason, fmt.Sprintf(format, args...)
+}
 
 func key(s *corev1.Service) string { return s.Namespace + "/" + s.Name }
 

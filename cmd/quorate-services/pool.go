@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/quorate/quorate/internal/lists"
 )
 
 // A span is a range of addresses of one family, with both ends.
@@ -89,7 +91,7 @@ func (p *pool) usable(a netip.Addr) bool {
 }
 
 func (p *pool) has(a netip.Addr) bool {
-	return p.usable(a) && slices.ContainsFunc(p.spans, func(s span) bool { return s.first.BitLen() == a.BitLen() && !a.Less(s.first) && !s.last.Less(a) })
+	return p.usable(a) && slices.ContainsFunc(p.spans, func(s span) bool { return !a.Less(s.first) && !s.last.Less(a) }) // all of IPv4 is less than all of IPv6
 }
 
 // free returns the first address of a family that may be taken, or none.
@@ -118,9 +120,6 @@ func (p pools) of(s *corev1.Service) (out []*pool) {
 
 // with returns the pool of a Service that has an address, or nil.
 func (p pools) with(s *corev1.Service, a netip.Addr) *pool {
-	all := p.of(s)
-	if i := slices.IndexFunc(all, func(p *pool) bool { return p.has(a) }); i >= 0 {
-		return all[i]
-	}
-	return nil
+	first, _ := lists.Find(p.of(s), func(p *pool) bool { return p.has(a) })
+	return first
 }

@@ -36,6 +36,9 @@ var (
 	read    = append([]string{"ipaddresspools", "l2advertisements", "servicel2statuses"}, byBGP...)
 )
 
+// An object is one of JSON.
+type object = map[string]any
+
 // A server is what Kubernetes' API server has.
 type server struct {
 	namespace  string
@@ -106,8 +109,8 @@ func (s *server) publish(ctx context.Context, all []write) (late bool, err error
 	for _, w := range all {
 		g.Go(func() error {
 			next := w.next.Status
-			patch, err := json.Marshal(map[string]any{"metadata": map[string]string{"resourceVersion": w.was.ResourceVersion}, // it is refused over another one
-				"status": map[string]any{"conditions": next.Conditions, "loadBalancer": map[string]any{"ingress": next.LoadBalancer.Ingress}}})
+			patch, err := json.Marshal(object{"metadata": map[string]string{"resourceVersion": w.was.ResourceVersion}, // it is refused over another one
+				"status": object{"conditions": next.Conditions, "loadBalancer": object{"ingress": next.LoadBalancer.Ingress}}})
 			if err == nil {
 				_, err = s.kube.CoreV1().Services(w.was.Namespace).Patch(ctx, w.was.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
 			}
@@ -199,8 +202,8 @@ func isNode(m core.MemberStatus, n *corev1.Node) bool {
 }
 
 // put writes an object of ours, whether it is there or not.
-func (s *server) put(ctx context.Context, of schema.GroupVersionResource, kind, name string, labels map[string]any, key string, value map[string]any) error {
-	o := &unstructured.Unstructured{Object: map[string]any{"apiVersion": of.GroupVersion().String(), "kind": kind, key: value, "metadata": map[string]any{"name": name, "labels": labels}}}
+func (s *server) put(ctx context.Context, of schema.GroupVersionResource, kind, name string, labels object, key string, value object) error {
+	o := &unstructured.Unstructured{Object: object{"apiVersion": of.GroupVersion().String(), "kind": kind, key: value, "metadata": object{"name": name, "labels": labels}}}
 	r, by := s.dynamic.Resource(of).Namespace(s.namespace), metav1.ApplyOptions{FieldManager: "quorate", Force: true}
 	_, err := r.Apply(ctx, name, o, by)
 	if err == nil && key == "status" {
