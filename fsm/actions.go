@@ -18,8 +18,7 @@ type Local string
 
 // Actions returns all programs that the document makes the nodes run, files that it makes them read, services that it makes them
 // ask, and routes and rules that it gives them.
-func (d Document) Actions() []Action {
-	var out []Action
+func (d Document) Actions() (out []Action) {
 	for _, c := range d.Checks {
 		for _, k := range c.kinds() {
 			out = append(out, Action{"checks." + c.Name + "." + k.key, k.does})

@@ -149,17 +149,15 @@ func (g Group) checkKept(s section) {
 		return
 	}
 	between(s, "keep_connections", g.KeepFor, time.Second, maxKept)
-	for _, other := range []struct {
-		is  bool
-		why string
-	}{
-		{g.KeepConnections, "reset_connections: false leaves them alone: choose one of the two"},
-		{g.Routed(), "needs a LAN that the hosts have in common, and the group is announced by bgp"},
-		{g.VMAC, "needs addresses on the hosts' own devices, and the group has vmac"},
-	} {
-		if other.is {
-			s.bad("keep_connections", g.KeepFor, "%s", other.why)
-		}
+	bad := func(why string) { s.bad("keep_connections", g.KeepFor, "%s", why) }
+	if g.KeepConnections {
+		bad("reset_connections: false leaves them alone: choose one of the two")
+	}
+	if g.Routed() {
+		bad("needs a LAN that the hosts have in common, and the group is announced by bgp")
+	}
+	if g.VMAC {
+		bad("needs addresses on the hosts' own devices, and the group has vmac")
 	}
 }
 

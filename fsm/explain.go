@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // An Explanation tells people why a group is where it is, and what would move it.
@@ -45,11 +48,9 @@ func Explain(s *State, v View, group string) (Explanation, error) {
 	var u *unit                // the one of the group
 	for one := range p.units { // each is where it was before the first step of the plan
 		to := &p.units[one]
-		if at := p.anchor(to); at != nowhere {
-			to.at, to.byHand = at, p.byHand(to, at)
-			p.load[at] += p.heft(to)
-		} else {
-			to.at = nowhere
+		if to.at = p.anchor(to); to.at != nowhere {
+			to.byHand = p.byHand(to, to.at)
+			p.load[to.at] += p.heft(to)
 		}
 		if slices.Contains(to.members, i) {
 			u = to
@@ -80,14 +81,12 @@ func (p *plan) candidates(u *unit, g *Group) []Candidate {
 		}
 		return cmp.Or(cmp.Compare(p.nodes[a.node].Role, p.nodes[b.node].Role), a.compare(b))
 	})
-	out := make([]Candidate, 0, len(order))
-	for _, c := range order {
-		out = append(out, Candidate{
+	return lists.Map(order, func(c offer) Candidate {
+		return Candidate{
 			Name: p.nodes[c.node].Name, Score: score(g, p.nodes[c.node], p.seen[c.node]),
 			Fit: c.harm <= triedInVain, Why: p.why(u, g, c),
-		})
-	}
-	return out
+		}
+	})
 }
 
 // why returns what speaks for and against a node.
@@ -111,10 +110,7 @@ func (p *plan) why(u *unit, g *Group, c offer) []string {
 		if name != g.Name {
 			it = name + ", which moves with it"
 		}
-		cause := seen.Cause[name]
-		if cause != "" {
-			cause = ": " + cause
-		}
+		cause := words.With(": ", seen.Cause[name])
 		say(p.groups[m].priority(node.Name) == 0, "has priority 0 for %s: never there", it)
 		say(seen.Unfit[name], "says that it cannot hold %s now%s", it, cause)
 		say(seen.Failing[name], "fails a check of %s%s", it, cause)
@@ -148,7 +144,7 @@ func (p *plan) next(u *unit, group int) []string {
 		}
 		return []string{fmt.Sprintf("it goes to %s now: %s", nameOf(p.s, a.Owner), reasonsWhy[a.Reason])}
 	}
-	if p.s.Assignments[g.Name].Owner.IsZero() {
+	if p.assigned(group).Owner.IsZero() {
 		return []string{"it goes to the first node that is fit for it; none is"}
 	}
 	first := p.gone(g)
@@ -172,13 +168,14 @@ func (p *plan) gone(g *Group) string {
 		lost.Leader = InstanceID{}
 	}
 	a, ok := assignOf(Place(p.s, lost), g.Name)
+	then := "nobody can take it"
 	switch {
 	case ok && g.placement() == PlacementLeader && lost.Leader.IsZero():
-		return fmt.Sprintf("if %s is lost, it goes to the node that leads then, or to %s", nameOf(p.s, owner), nameOf(p.s, a.Owner))
+		then = "it goes to the node that leads then, or to " + nameOf(p.s, a.Owner)
 	case ok:
-		return fmt.Sprintf("if %s is lost, it goes to %s", nameOf(p.s, owner), nameOf(p.s, a.Owner))
+		then = "it goes to " + nameOf(p.s, a.Owner)
 	}
-	return fmt.Sprintf("if %s is lost, nobody can take it", nameOf(p.s, owner))
+	return fmt.Sprintf("if %s is lost, %s", nameOf(p.s, owner), then)
 }
 
 // ofPolicy says when the group would move although its owner is well.
@@ -247,10 +244,7 @@ var reasonsWhy = map[Reason]string{
 }
 
 func assignOf(all []Assign, group string) (Assign, bool) {
-	if i := slices.IndexFunc(all, func(a Assign) bool { return a.Group == group }); i >= 0 {
-		return all[i], true
-	}
-	return Assign{}, false
+	return lists.Find(all, func(a Assign) bool { return a.Group == group })
 }
 
 // nameOf returns the node's name, also if the node was removed. It is empty if there is no node.

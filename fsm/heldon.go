@@ -79,8 +79,7 @@ func (s *State) anyMayHoldOn(index uint64) {
 			addrs = append(addrs, g.Addrs()...)
 		}
 	}
-	ids := slices.SortedFunc(maps.Keys(s.Nodes), InstanceID.Compare)
-	for _, id := range ids {
+	for _, id := range slices.SortedFunc(maps.Keys(s.Nodes), InstanceID.Compare) {
 		if s.Nodes[id].Role == Member {
 			s.listHeldOn(index, id, addrs)
 		}
@@ -96,32 +95,22 @@ func (s *State) mayHoldOn(id InstanceID) bool {
 	})
 }
 
-func (s *State) letGo(l LetGo) {
-	s.HeldOn = heldOnExcept(s.HeldOn, func(h HeldOn) bool { return h.Node == l.Node && h.Before <= l.Index })
-}
-
-// heldOnExcept returns the list without some entries, or nil if none is left, as in a snapshot.
-func heldOnExcept(all []HeldOn, which func(HeldOn) bool) []HeldOn {
-	all = slices.DeleteFunc(slices.Clone(all), which)
-	if len(all) == 0 {
-		return nil
+// unlistHeldOn removes some entries. If none is left the list is nil, as in a snapshot.
+func (s *State) unlistHeldOn(which func(HeldOn) bool) {
+	s.HeldOn = slices.DeleteFunc(slices.Clone(s.HeldOn), which)
+	if len(s.HeldOn) == 0 {
+		s.HeldOn = nil
 	}
-	return all
-}
-
-// why tells people for which node the group waits, and what to do.
-func (h HeldOn) why(s *State) string {
-	name := nameOf(s, h.Node)
-	return fmt.Sprintf("nobody opens it until %s has let go of %s, which it may hold on without proof by an earlier document (on_quorum_loss: hold): "+
-		"start %[1]s or mend its network, or stop its host for good and `quorate remove %[1]s --stopped`", name, h.Addresses[0])
 }
 
 // AwaitedWhy tells people why the owner of a group cannot open it yet. It is empty if nothing prevents that.
 func (s *State) AwaitedWhy(g *Group) string {
-	if by := s.Awaited(g, s.Assignments[g.Name].Owner); len(by) > 0 {
-		return by[0].why(s)
+	by := s.Awaited(g, s.Assignments[g.Name].Owner)
+	if len(by) == 0 {
+		return ""
 	}
-	return ""
+	return fmt.Sprintf("nobody opens it until %s has let go of %s, which it may hold on without proof by an earlier document (on_quorum_loss: hold): "+
+		"start %[1]s or mend its network, or stop its host for good and `quorate remove %[1]s --stopped`", nameOf(s, by[0].Node), by[0].Addresses[0])
 }
 
 // Awaited returns which other nodes may still hold addresses of the group without proof, if this node has to open it. A group

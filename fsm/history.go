@@ -167,8 +167,7 @@ func (s *State) find(group string, epoch uint64) int {
 }
 
 // EventsAfter returns the events after a log index, and those about which there was a report after it, the oldest first.
-func (s *State) EventsAfter(index uint64) []*Event {
-	var out []*Event
+func (s *State) EventsAfter(index uint64) (out []*Event) {
 	for _, e := range s.Events {
 		if max(e.Index, e.Updated) > index {
 			out = append(out, e)
@@ -195,12 +194,16 @@ func (s *State) darkBefore(e Event, seen uint64) time.Duration {
 func (s *State) report(index uint64, c Command) {
 	r := c.Report
 	s.Events = slices.Clone(s.Events)
+	update := func(i int) *Event { // earlier states have the same events, so a copy is changed
+		s.Events[i] = new(*s.Events[i])
+		s.Events[i].Updated = index
+		return s.Events[i]
+	}
 	for _, o := range r.Opened {
 		if i := s.find(o.Group, o.Epoch); i >= 0 && !s.Events[i].Opened {
-			e := *s.Events[i]
-			e.Updated, e.Opened = index, true
+			e := update(i)
+			e.Opened = true
 			e.Phases.Waited, e.Phases.Bound, e.Phases.Announced = max(0, o.Waited), max(0, o.Bound), max(0, o.Announced)
-			s.Events[i] = &e
 		}
 	}
 	for _, o := range r.Reopened {
@@ -210,16 +213,12 @@ func (s *State) report(index uint64, c Command) {
 	}
 	for _, f := range r.Failed {
 		if i := s.find(f.Group, f.Epoch); i >= 0 && s.Events[i].Why == "" && short(f.Why) != "" {
-			e := *s.Events[i]
-			e.Updated, e.Why = index, short(f.Why)
-			s.Events[i] = &e
+			update(i).Why = short(f.Why)
 		}
 	}
 	for _, c := range r.Committed {
 		if i := s.find(c.Group, c.Epoch); i >= 0 && s.Events[i].Phases.Committed == 0 {
-			e := *s.Events[i]
-			e.Updated, e.Phases.Committed = index, max(0, c.Took)
-			s.Events[i] = &e
+			update(i).Phases.Committed = max(0, c.Took)
 		}
 	}
 }

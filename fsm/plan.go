@@ -144,9 +144,12 @@ func (p *plan) makeRivals() {
 	}
 }
 
+// assigned returns what the state says of a group.
+func (p *plan) assigned(group int) Assignment { return p.s.Assignments[p.groups[group].Name] }
+
 // owner returns the node on which a group is now, or nowhere.
 func (p *plan) owner(group int) int {
-	if n, ok := p.number[p.s.Assignments[p.groups[group].Name].Owner]; ok {
+	if n, ok := p.number[p.assigned(group).Owner]; ok {
 		return n
 	}
 	return nowhere
@@ -156,7 +159,7 @@ func (p *plan) owner(group int) int {
 func (p *plan) anchor(u *unit) int {
 	at, newest := nowhere, uint64(0)
 	for _, g := range u.members {
-		a := p.s.Assignments[p.groups[g].Name]
+		a := p.assigned(g)
 		if n := p.owner(g); n != nowhere && a.Epoch >= newest {
 			at, newest = n, a.Epoch
 		}
@@ -217,8 +220,7 @@ func (p *plan) least(u *unit) int {
 
 // merit returns how good a node is by the policy. For several groups the lowest merit counts, so that the unit moves if one of
 // them has a reason.
-func (p *plan) merit(u *unit, n int) int {
-	lowest := 0
+func (p *plan) merit(u *unit, n int) (lowest int) {
 	for i, g := range u.able {
 		group := &p.groups[g]
 		m := p.seen[n].Adjust[group.Name]
@@ -336,9 +338,7 @@ func (p *plan) offer(u *unit, n int) offer {
 }
 
 // best returns the best of the nodes for which may returns true.
-func (p *plan) best(u *unit, may func(offer) bool) (offer, bool) {
-	var best offer
-	found := false
+func (p *plan) best(u *unit, may func(offer) bool) (best offer, found bool) {
 	for n := range p.nodes {
 		if n == u.at {
 			continue

@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"strings"
+
+	"github.com/quorate/quorate/internal/words"
 )
 
 // A Problem is a rule that a document breaks.
@@ -16,10 +18,7 @@ type Problem struct {
 
 // String is the problem on one line.
 func (p Problem) String() string {
-	s := p.Path + ": " + p.Text
-	if p.First != "" {
-		s += ", first at " + p.First
-	}
+	s := p.Path + ": " + p.Text + words.With(", first at ", p.First)
 	if p.Value != "" {
 		s += fmt.Sprintf(", got %.100q", p.Value)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // An AddressSpec has the settings of one address of a group on a host, besides its prefix. The zero value has the usual ones.
@@ -59,22 +60,8 @@ type Route struct {
 
 // String returns the route as ip-route(8) writes it.
 func (r Route) String() string {
-	s := r.To.String()
-	if r.Via.IsValid() {
-		s += " via " + r.Via.String()
-	}
-	if r.Interface != "" {
-		s += " dev " + r.Interface
-	}
-	if r.Source.IsValid() {
-		s += " src " + r.Source.String()
-	}
-	if r.Table != 0 {
-		s += fmt.Sprintf(" table %d", r.Table)
-	}
-	if r.Metric != 0 {
-		s += fmt.Sprintf(" metric %d", r.Metric)
-	}
+	s := r.To.String() + words.With(" via ", r.Via) + words.With(" dev ", r.Interface) + words.With(" src ", r.Source) +
+		words.With(" table ", r.Table) + words.With(" metric ", r.Metric)
 	if r.OnLink {
 		s += " onlink"
 	}
@@ -105,11 +92,7 @@ func (r Rule) String() string {
 	if r.Mark != 0 {
 		s += fmt.Sprintf("fwmark %#x ", r.Mark)
 	}
-	s += fmt.Sprintf("lookup %d", r.Table)
-	if r.Priority != 0 {
-		s += fmt.Sprintf(" priority %d", r.Priority)
-	}
-	return s
+	return s + fmt.Sprint("lookup ", r.Table) + words.With(" priority ", r.Priority)
 }
 
 const (

@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/quorate/quorate/internal/lists"
 )
 
 // RevisionsKept is how many documents the state remembers, including the present one.
@@ -44,12 +46,7 @@ type Revision struct {
 
 // Revision returns the document of that revision, if the state still remembers it.
 func (s *State) Revision(n uint64) (Revision, bool) {
-	for _, r := range s.Revisions {
-		if r.Revision == n {
-			return r, true
-		}
-	}
-	return Revision{}, false
+	return lists.Find(s.Revisions, func(r Revision) bool { return r.Revision == n })
 }
 
 // Formed reports whether the cluster exists.
@@ -105,7 +102,7 @@ func (s *State) Apply(index, term uint64, c Command) (*State, error) {
 	case c.Raise != nil:
 		err = next.raise(index, *c.Raise)
 	case c.LetGo != nil:
-		next.letGo(*c.LetGo)
+		next.unlistHeldOn(func(h HeldOn) bool { return h.Node == c.LetGo.Node && h.Before <= c.LetGo.Index })
 	}
 	if err != nil {
 		unchanged := *s
@@ -299,7 +296,7 @@ func (s *State) retire(r Retire) error {
 	}
 	s.Nodes, s.Drained, s.Retired = without(s.Nodes, id), without(s.Drained, id), cloned(s.Retired)
 	s.Retired[id] = n
-	s.HeldOn = heldOnExcept(s.HeldOn, func(h HeldOn) bool { return h.Node == id })
+	s.unlistHeldOn(func(h HeldOn) bool { return h.Node == id })
 	return nil
 }
 

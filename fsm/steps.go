@@ -69,7 +69,7 @@ func (p *plan) served(u *unit, at int) bool {
 
 func (p *plan) byHand(u *unit, at int) bool {
 	return slices.ContainsFunc(u.members, func(g int) bool {
-		return p.owner(g) == at && p.s.Assignments[p.groups[g].Name].Reason == ReasonMove
+		return p.owner(g) == at && p.assigned(g).Reason == ReasonMove
 	})
 }
 
@@ -123,39 +123,27 @@ func (p *plan) wayOut(u *unit) (offer, bool) {
 
 // improve moves units to nodes with a higher merit: at once if the present node is worse than usual, and otherwise if preempt
 // allows it.
-func (p *plan) improve() bool {
-	moved := false
+func (p *plan) improve() (moved bool) {
 	for i := range p.units {
 		u := &p.units[i]
-		if c, why := p.better(u); why != 0 {
+		if !p.movable(u) {
+			continue
+		}
+		down, why := p.down(u, u.at), ReasonPreempt
+		if down {
+			why = ReasonCheck
+		} else if g := p.policy(u); g.placement() != PlacementPriority || !g.Preempt.Yes || u.byHand {
+			continue
+		}
+		merit, rivals := p.merit(u, u.at), p.count(u.rival, u.at)
+		if c, ok := p.best(u, func(c offer) bool {
+			return c.merit > merit && c.harm == harmless && c.rivals <= rivals && (down || p.settled(u, c.node))
+		}); ok {
 			p.put(u, c.node, why)
 			moved = true
 		}
 	}
 	return moved
-}
-
-// better returns the node to which a unit has to go because of its higher merit, and the reason. The reason is zero if there is
-// none.
-func (p *plan) better(u *unit) (offer, Reason) {
-	if !p.movable(u) {
-		return offer{}, 0
-	}
-	down := p.down(u, u.at)
-	if g := p.policy(u); !down && (g.placement() != PlacementPriority || !g.Preempt.Yes || u.byHand) {
-		return offer{}, 0
-	}
-	merit, rivals := p.merit(u, u.at), p.count(u.rival, u.at)
-	c, ok := p.best(u, func(c offer) bool {
-		return c.merit > merit && c.harm == harmless && c.rivals <= rivals && (down || p.settled(u, c.node))
-	})
-	switch {
-	case !ok:
-		return offer{}, 0
-	case down:
-		return c, ReasonCheck
-	}
-	return c, ReasonPreempt
 }
 
 // balance moves units with placement spread and preempt away from the node that has most, and then from the next one. It moves
@@ -211,7 +199,7 @@ func (p *plan) assigns() []Assign {
 			if u.at != nowhere {
 				to = p.nodes[u.at].ID
 			}
-			a := p.s.Assignments[p.groups[g].Name]
+			a := p.assigned(g)
 			why := p.reason(u, g)
 			if u.at != nowhere && !slices.Contains(u.able, g) && p.givesUp(g, u.at) {
 				to, why = InstanceID{}, ReasonAllFail

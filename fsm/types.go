@@ -1,7 +1,7 @@
 // Package fsm has the replicated state of a cluster: the document, which node owns each group at which epoch, and which nodes
 // there are. It also has the pure function that decides which node should own what.
 //
-// It uses only the standard library, reads no clock, and is deterministic: the same log gives the same state on every node. Raft
+// It uses no other module, reads no clock, and is deterministic: the same log gives the same state on every node. Raft
 // feeds it (election/raftnode), and the agent reads it.
 package fsm
 
@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/lists"
 )
 
 // An InstanceID identifies the data directory of one node. It has sixteen random bytes, which are made when the directory is
@@ -47,14 +48,12 @@ func (id *InstanceID) UnmarshalText(b []byte) error {
 }
 
 // ParseInstanceID reads the form that String writes.
-func ParseInstanceID(s string) (InstanceID, error) {
-	var id InstanceID
+func ParseInstanceID(s string) (id InstanceID, _ error) {
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != len(id) {
 		return id, fmt.Errorf("instance id %q: want %d hexadecimal digits", s, 2*len(id))
 	}
-	copy(id[:], b)
-	return id, nil
+	return InstanceID(b), nil
 }
 
 // A ClusterID is a random number that identifies one cluster. It is made when the cluster is formed, and is in every lease
@@ -107,8 +106,7 @@ func (d Document) Group(name string) (Group, bool) {
 }
 
 // Addrs returns the addresses of all groups.
-func (d Document) Addrs() []netip.Addr {
-	var out []netip.Addr
+func (d Document) Addrs() (out []netip.Addr) {
 	for _, g := range d.Groups {
 		out = append(out, g.Addrs()...)
 	}
@@ -156,13 +154,7 @@ type Group struct {
 }
 
 // Addrs returns the group's addresses without their prefix lengths.
-func (g Group) Addrs() []netip.Addr {
-	out := make([]netip.Addr, 0, len(g.Addresses))
-	for _, p := range g.Addresses {
-		out = append(out, p.Addr())
-	}
-	return out
-}
+func (g Group) Addrs() []netip.Addr { return lists.Map(g.Addresses, netip.Prefix.Addr) }
 
 // OneLink reports whether an address belongs to one link, as an IPv6 link-local address does (RFC 4291, section 2.5.6). The same
 // number on another link is another address.
