@@ -77,12 +77,11 @@ func (p Pledge) IsZero() bool { return p.Former.IsZero() }
 
 // former returns the node that forms the cluster of the pledge.
 func (p Pledge) former() (fsm.Node, bool) {
-	i := slices.IndexFunc(p.Nodes, func(n fsm.Node) bool { return n.ID == p.Former })
-	if i < 0 {
-		return fsm.Node{}, false
-	}
-	return p.Nodes[i], true
+	return lists.Find(p.Nodes, func(n fsm.Node) bool { return n.ID == p.Former })
 }
+
+// toOtherThan reports whether the pledge was given, and to another instance than this one.
+func (p Pledge) toOtherThan(id fsm.InstanceID) bool { return !p.IsZero() && p.Former != id }
 
 // A FormationStep is what a node without a cluster does next.
 type FormationStep uint8
@@ -117,18 +116,10 @@ func (f Formation) String() string {
 		return fmt.Sprintf("forming a cluster of %d", len(f.Nodes))
 	case StepJoin:
 		return fmt.Sprintf("asking %s to be added to the cluster", f.To)
-	}
-	if f.Step == StepDone {
+	case StepDone:
 		return "this node is in the cluster"
 	}
-	out := f.Step.String()
-	if f.Reason != "" {
-		out += ": " + f.Reason
-	}
-	if f.Do != "" {
-		out += "; " + f.Do
-	}
-	return out
+	return f.Step.String() + words.With(": ", f.Reason) + words.With("; ", f.Do)
 }
 
 // then returns the formation with what a person has to do.
@@ -165,7 +156,7 @@ func DecideFormation(self Hello, others []Peer) Formation {
 	if f, ok := joinExisting(self, others); ok {
 		return f
 	}
-	if !self.Pledge.IsZero() && self.Pledge.Former != self.Node.ID {
+	if self.Pledge.toOtherThan(self.Node.ID) {
 		return pledged(self, others)
 	}
 	return formNew(self, others)
@@ -201,7 +192,7 @@ func contradiction(self Hello, others []Peer) (Formation, bool) {
 func joinExisting(self Hello, others []Peer) (Formation, bool) {
 	var member *Peer
 	var empty []string
-	for i, p := range others {
+	for _, p := range others {
 		if p.Hello == nil || !p.Hello.HasState {
 			continue
 		}
@@ -218,14 +209,14 @@ func joinExisting(self Hello, others []Peer) (Formation, bool) {
 				describe(*member), member.Hello.ClusterID, describe(p), p.Hello.ClusterID, self.Cluster).then("list the nodes of one cluster in `peers`"), true
 		}
 		if member == nil || p.Hello.Leader.IsValid() && !member.Hello.Leader.IsValid() {
-			member = &others[i]
+			member = &p
 		}
 	}
 	if member == nil {
 		if len(empty) == 0 {
 			return Formation{}, false
 		}
-		return wait("%s", strings.Join(empty, ", ")), true
+		return wait("%s", words.All(empty)), true
 	}
 	return joinTo(self, *member, others), true
 }
@@ -240,8 +231,7 @@ func joinTo(self Hello, p Peer, others []Peer) Formation {
 		}
 	}
 	// A node is not bound by its own plan: it has not bootstrapped, so nobody has.
-	bound := !self.Pledge.IsZero() && self.Pledge.Former != self.Node.ID
-	if bound && self.Pledge.Cluster != p.Hello.ClusterID {
+	if self.Pledge.toOtherThan(self.Node.ID) && self.Pledge.Cluster != p.Hello.ClusterID {
 		return refuse("this node pledged itself to cluster %s, and %s is in cluster %s", self.Pledge.Cluster, describe(p), p.Hello.ClusterID).
 			then("if the former was never formed, remove this node's data directory and start it again")
 	}
@@ -300,19 +290,15 @@ func formNew(self Hello, others []Peer) Formation {
 		if address == self.Node.Address {
 			continue
 		}
-		i := slices.IndexFunc(others, func(p Peer) bool { return p.Address == address })
-		if i < 0 || others[i].Hello == nil {
-			why := "not asked yet"
-			if i >= 0 && others[i].Problem != "" {
-				why = others[i].Problem
-			}
-			missing = append(missing, fmt.Sprintf("%s (%s)", address, why))
+		p, _ := lists.Find(others, func(p Peer) bool { return p.Address == address })
+		if p.Hello == nil {
+			missing = append(missing, fmt.Sprintf("%s (%s)", address, cmp.Or(p.Problem, "not asked yet")))
 			continue
 		}
-		if f, bad := disagrees(self, peers, others[i], others); bad {
+		if f, bad := disagrees(self, peers, p, others); bad {
 			return f
 		}
-		nodes = append(nodes, others[i].Hello.Node)
+		nodes = append(nodes, p.Hello.Node)
 	}
 	missing = append(missing, unheard(peers, others)...)
 	if len(missing) > 0 {
@@ -371,7 +357,7 @@ func disagrees(self Hello, peers []netip.AddrPort, p Peer, others []Peer) (Forma
 	if theirs := sortedPeers(h.Peers); !slices.Equal(theirs, peers) {
 		return otherPeers(self, peers, theirs, p, others), true
 	}
-	if !h.Pledge.IsZero() && h.Pledge.Former != self.Node.ID {
+	if h.Pledge.toOtherThan(self.Node.ID) {
 		former, _ := h.Pledge.former()
 		if former.Address != peers[0] || former.Address == self.Node.Address {
 			return refuse("%s pledged itself to %s (instance %s), which is none of the peers as they are now", describe(p), nameAt(former), h.Pledge.Former).
@@ -427,7 +413,7 @@ func AcceptPledge(self Hello, asked Pledge) error {
 	if asked.Name != self.Cluster {
 		return fmt.Errorf("%w: it is for cluster %q, this node belongs to %q", ErrBadPledge, asked.Name, self.Cluster)
 	}
-	if have := self.Pledge; !have.IsZero() && have.Former != asked.Former {
+	if have := self.Pledge; have.toOtherThan(asked.Former) {
 		return fmt.Errorf("%w: to instance %s for cluster %s, and now instance %s asks; if the first was never formed, remove this node's data directory",
 			ErrPledged, have.Former, have.Cluster, asked.Former)
 	}
@@ -452,9 +438,7 @@ func AcceptPledge(self Hello, asked Pledge) error {
 func byAddress(a, b fsm.Node) int { return a.Address.Compare(b.Address) }
 
 func sortedPeers(p []netip.AddrPort) []netip.AddrPort {
-	p = slices.Clone(p)
-	slices.SortFunc(p, netip.AddrPort.Compare)
-	return slices.Compact(p)
+	return slices.Compact(slices.SortedFunc(slices.Values(p), netip.AddrPort.Compare))
 }
 
 func describe(p Peer) string { return nameAt(fsm.Node{Name: p.Hello.Node.Name, Address: p.Address}) }
@@ -463,4 +447,4 @@ func nameAt(n fsm.Node) string {
 	return fmt.Sprintf("%s (%s)", cmp.Or(n.Name, "a node without a name"), n.Address)
 }
 
-func join(p []netip.AddrPort) string { return strings.Join(words.Texts(p), ", ") }
+func join(p []netip.AddrPort) string { return words.All(words.Texts(p)) }

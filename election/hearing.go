@@ -1,7 +1,6 @@
 package election
 
 import (
-	"bytes"
 	"math"
 	"slices"
 	"time"
@@ -95,7 +94,7 @@ func (h *Hearing) Hears(now Instant) []Hearsay {
 	for id, at := range h.heard {
 		out = append(out, Hearsay{Node: id, Ago: now.Sub(at)})
 	}
-	slices.SortFunc(out, func(a, b Hearsay) int { return bytes.Compare(a.Node[:], b.Node[:]) })
+	slices.SortFunc(out, func(a, b Hearsay) int { return a.Node.Compare(b.Node) })
 	return out[:min(len(out), maxVoters)]
 }
 
@@ -227,9 +226,7 @@ func (h *Hearing) early(leader fsm.InstanceID) time.Duration {
 // NextSilence returns the next instant at which a voter that this node hears now will have been silent for a lease, or
 // the leader for so long that it is missed. At that instant the node tells the others, so that they can judge without
 // waiting for its next renewal.
-func (h *Hearing) NextSilence(now Instant, leader fsm.InstanceID, voters VoterSet) (Instant, bool) {
-	var next Instant
-	found := false
+func (h *Hearing) NextSilence(now Instant, leader fsm.InstanceID, voters VoterSet) (next Instant, found bool) {
 	sooner := func(at Instant) {
 		if at.After(now) && (!found || at < next) {
 			next, found = at, true
@@ -272,7 +269,7 @@ func (h *Hearing) CampaignTurn(now Instant, leader fsm.InstanceID, voters VoterS
 		late = 2 * h.lease
 	}
 	for _, id := range voters.Voters {
-		before := bytes.Compare(id[:], h.self[:]) < 0
+		before := id.Compare(h.self) < 0
 		if isWitness(id) != isWitness(h.self) {
 			before = isWitness(h.self)
 		}

@@ -28,8 +28,7 @@ func (r Renewal) Digest() (d Digest) {
 		number(&w, 8, &began)
 	}
 	sum := sha256.Sum256(w.b)
-	copy(d[:], sum[:])
-	return d
+	return Digest(sum[:])
 }
 
 // Brief returns the renewal in the form for a voter that keeps its list.

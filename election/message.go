@@ -1,7 +1,6 @@
 package election
 
 import (
-	"fmt"
 	"net/netip"
 	"time"
 
@@ -156,14 +155,13 @@ const (
 // MayServe reports whether a node can hold the group in spite of this reason, and does so if there is no better node.
 func (u Unfit) MayServe() bool { return u == 0 || u == UnfitCheck || u == UnfitNoLAN }
 
-var unfitNames = [...]string{"", "no-device", "no-carrier", "address-conflict", "released-by-hand", "kernel-refused", "clock-slewed", "check-failed", "no-lan", "address-by-hand"}
-
 // String returns the reason as it is in logs and JSON. It is empty for zero.
 func (u Unfit) String() string {
-	if int(u) < len(unfitNames) {
-		return unfitNames[u]
+	if u == 0 {
+		return ""
 	}
-	return fmt.Sprintf("unfit(%d)", uint8(u))
+	return enum.Name(u, "unfit", "no-device", "no-carrier", "address-conflict", "released-by-hand", "kernel-refused", "clock-slewed",
+		"check-failed", "no-lan", "address-by-hand")
 }
 
 // An Answer is a voter's reply to one datagram of a renewal.
@@ -201,10 +199,10 @@ const (
 	Renewed           // the voter has applied a newer epoch with the same owner, which is the node that asks
 )
 
-var verdictNames = [...]string{"", "confirmed", "stale", "behind", "not-ready", "too-long", "repeated", "cloned", "clock-off", "renewed"}
-
 // String returns the verdict as it is in logs and JSON.
-func (v Verdict) String() string { return enum.Name(v, "verdict", verdictNames[1:]...) }
+func (v Verdict) String() string {
+	return enum.Name(v, "verdict", "confirmed", "stale", "behind", "not-ready", "too-long", "repeated", "cloned", "clock-off", "renewed")
+}
 
 // A Release says for each group that at the given stamp the fence was shut and the addresses were gone. It is repeated
 // for one lease with the same stamps.

@@ -5,6 +5,7 @@ import (
 	"log"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -92,22 +93,18 @@ func (b *logBridge) Write(line []byte) (int, error) {
 		}
 	}
 	text = strings.TrimPrefix(text, "memberlist: ")
+	begins := func(with string) bool { return strings.HasPrefix(text, with) }
 	switch {
-	case strings.HasPrefix(text, "Decrypt packet failed"):
+	case begins("Decrypt packet failed"):
 		b.foreign.note(ForeignKey, sender(text))
-		return len(line), nil
-	case strings.HasPrefix(text, endedStream): // logged below as noise
-	case strings.HasPrefix(text, "discarding stream with unacceptable label"):
+	case begins("discarding stream with unacceptable label") && !begins(endedStream):
 		b.foreign.note(ForeignCluster, sender(text))
-		return len(line), nil
+	case slices.ContainsFunc(noise, begins):
+		level = slog.LevelDebug
+		fallthrough
+	default:
+		b.log.Log(context.Background(), level, "memberlist: "+text)
 	}
-	for _, beginning := range noise {
-		if strings.HasPrefix(text, beginning) {
-			level = slog.LevelDebug
-			break
-		}
-	}
-	b.log.Log(context.Background(), level, "memberlist: "+text)
 	return len(line), nil
 }
 

@@ -11,14 +11,13 @@ import (
 // everything else that is done with a lease. The format of the packets is still that of memberlist.
 
 // ciphers returns a cipher for each key.
-func ciphers(keys [][]byte) ([]cipher.AEAD, error) {
-	var out []cipher.AEAD
+func ciphers(keys [][]byte) (out []cipher.AEAD, _ error) {
 	for _, key := range keys {
+		var c cipher.AEAD
 		block, err := aes.NewCipher(key)
-		if err != nil {
-			return nil, fmt.Errorf("use a key of %d bytes: %w", len(key), err)
+		if err == nil {
+			c, err = cipher.NewGCM(block)
 		}
-		c, err := cipher.NewGCM(block)
 		if err != nil {
 			return nil, fmt.Errorf("use a key of %d bytes: %w", len(key), err)
 		}

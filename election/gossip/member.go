@@ -2,11 +2,10 @@ package gossip
 
 import (
 	"bytes"
-	"crypto/rand"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"sync"
@@ -59,11 +58,7 @@ func (m Meta) encode() ([]byte, error) {
 	return b, nil
 }
 
-func newLife() uint64 {
-	var b [8]byte
-	rand.Read(b[:])
-	return binary.BigEndian.Uint64(b[:]) | 1
-}
+func newLife() uint64 { return rand.Uint64() | 1 }
 
 // A Member is another node, as it describes itself.
 type Member struct {
@@ -100,10 +95,10 @@ const (
 	InstanceClash            // Other claims the same instance at another address: a copied data_dir, or a node that moved
 )
 
-var changeNames = [...]string{"", "joined", "gone", "updated", "restarted", "name-clash", "instance-clash"}
-
 // String returns the kind as it appears in logs.
-func (k ChangeKind) String() string { return enum.Name(k, "change", changeNames[1:]...) }
+func (k ChangeKind) String() string {
+	return enum.Name(k, "change", "joined", "gone", "updated", "restarted", "name-clash", "instance-clash")
+}
 
 // A Change is one thing that happened to a member. It is only a hint.
 type Change struct {
@@ -231,7 +226,7 @@ func (t *table) cluster() fsm.ClusterID {
 func (t *table) members() []Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.SortedFunc(maps.Values(t.alive), func(a, b Member) int { return bytes.Compare(a.Instance[:], b.Instance[:]) })
+	return slices.SortedFunc(maps.Values(t.alive), func(a, b Member) int { return a.Instance.Compare(b.Instance) })
 }
 
 // missing returns the peers at whose address no member is known. While this node belongs to no cluster, those are all. The others may

@@ -30,21 +30,21 @@ func ListenUDP(addr netip.AddrPort) (PacketConn, error) {
 	if err != nil {
 		return nil, strangers.NoPort("udp", addr, err)
 	}
-	if err := enlargeBuffer(udp); err != nil {
+	conn, err := udp.SyscallConn()
+	if err == nil {
+		err = enlargeBuffer(udp, conn)
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("set up UDP %s: %w", addr, err), udp.Close())
 	}
-	return newQuietUDP(udp)
+	return &quietUDP{udp, conn}, nil
 }
 
 // enlargeBuffer sets the size of the receive buffer. With CAP_NET_ADMIN, it can exceed net.core.rmem_max; otherwise, that limit
 // applies.
-func enlargeBuffer(udp *net.UDPConn) error {
-	raw, err := udp.SyscallConn()
-	if err != nil {
-		return err
-	}
+func enlargeBuffer(udp *net.UDPConn, conn syscall.RawConn) error {
 	var refused error
-	err = raw.Control(func(fd uintptr) {
+	err := conn.Control(func(fd uintptr) {
 		refused = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, receiveBuffer)
 	})
 	if err == nil && refused != nil {
@@ -58,14 +58,6 @@ func enlargeBuffer(udp *net.UDPConn) error {
 type quietUDP struct {
 	*net.UDPConn
 	conn syscall.RawConn
-}
-
-func newQuietUDP(udp *net.UDPConn) (*quietUDP, error) {
-	conn, err := udp.SyscallConn()
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("set up UDP %s: %w", udp.LocalAddr(), err), udp.Close())
-	}
-	return &quietUDP{UDPConn: udp, conn: conn}, nil
 }
 
 // ReadFromUDPAddrPort waits for a packet.

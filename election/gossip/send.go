@@ -131,10 +131,14 @@ func apart(plain []byte) (messages [][]byte, ok bool) {
 	if len(plain) == 0 || plain[0] != compound {
 		return [][]byte{plain}, true
 	}
-	if len(plain) < 2 || len(plain) < 2+2*int(plain[1]) {
+	if len(plain) < 2 {
 		return nil, false
 	}
-	lengths, rest := plain[2:2+2*int(plain[1])], plain[2+2*int(plain[1]):]
+	first := 2 + 2*int(plain[1]) // where the first message begins
+	if len(plain) < first {
+		return nil, false
+	}
+	lengths, rest := plain[2:first], plain[first:]
 	for ; len(lengths) > 0; lengths = lengths[2:] {
 		n := int(binary.BigEndian.Uint16(lengths))
 		if n > len(rest) {

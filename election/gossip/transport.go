@@ -52,36 +52,22 @@ func (t *transport) receive() {
 			return
 		}
 		from = unmap(from)
-		if t.takeWitness(buf[:n]) {
-			continue
-		}
-		if why := t.judge(buf[:n]); why != 0 {
-			t.foreign.note(why, from)
-			continue
-		}
-		if t.takeLease(buf[len(t.label):n]) || t.cfg.Alone {
-			continue
-		}
-		// memberlist keeps the packet in its queue.
-		packet := &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}
-		select {
-		case t.packetCh <- packet:
-		case <-t.ctx.Done():
-			return
+		// The label is checked before memberlist does, so that the packet of a stranger costs only a comparison and no log line.
+		switch packet := buf[:n]; {
+		case t.takeWitness(packet):
+		case n < 2 || packet[0] != labelType:
+			t.foreign.note(ForeignFormat, from)
+		case !bytes.HasPrefix(packet, t.label):
+			t.foreign.note(ForeignCluster, from)
+		case t.takeLease(packet[len(t.label):]), t.cfg.Alone:
+		default:
+			select { // memberlist keeps the packet in its queue
+			case t.packetCh <- &memberlist.Packet{Buf: bytes.Clone(packet), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}:
+			case <-t.ctx.Done():
+				return
+			}
 		}
 	}
-}
-
-// judge checks the label of a packet before memberlist does, so that the packet of a stranger costs only a comparison and no log
-// line.
-func (t *transport) judge(packet []byte) ForeignReason {
-	switch {
-	case len(packet) < 2 || packet[0] != labelType:
-		return ForeignFormat
-	case !bytes.HasPrefix(packet, t.label):
-		return ForeignCluster
-	}
-	return 0
 }
 
 func (t *transport) accept() {

@@ -120,7 +120,7 @@ func (d *DataDir) load() error {
 		return err
 	default:
 		if d.id, err = fsm.ParseInstanceID(text); err != nil {
-			return fmt.Errorf("read %s: %w; %s", filepath.Join(d.path, fileInstance), err, anew)
+			return fmt.Errorf("read %s: %w; %s", d.file(fileInstance), err, anew)
 		}
 	}
 	switch text, err := d.read(fileLongest); {
@@ -130,7 +130,7 @@ func (d *DataDir) load() error {
 	default:
 		if d.longest, err = time.ParseDuration(text); err != nil || d.longest < 0 {
 			return fmt.Errorf("read %s: %q is no duration on a line of its own; it bounds how long others may still answer: write the longest lease plus fence grace that was ever used here, such as 2s",
-				filepath.Join(d.path, fileLongest), text)
+				d.file(fileLongest), text)
 		}
 	}
 	return d.readJSON(filePledge, &d.pledge)
@@ -138,6 +138,9 @@ func (d *DataDir) load() error {
 
 // Path returns where the directory is.
 func (d *DataDir) Path() string { return d.path }
+
+// file returns the path of a file in the directory.
+func (d *DataDir) file(name string) string { return filepath.Join(d.path, name) }
 
 // Instance returns the id of the directory.
 func (d *DataDir) Instance() fsm.InstanceID { return d.id }
@@ -187,9 +190,6 @@ func (d *DataDir) setPledge(p election.Pledge) error {
 	return nil
 }
 
-// hadState reports whether Raft has ever stored anything here.
-func (d *DataDir) hadState() bool { return HadState(d.path) }
-
 // HadState reports whether the node of a data directory ever belonged to a cluster.
 func HadState(path string) bool {
 	_, err := os.Stat(filepath.Join(path, fileState))
@@ -197,7 +197,7 @@ func HadState(path string) bool {
 }
 
 func (d *DataDir) markState() error {
-	if d.hadState() {
+	if HadState(d.path) {
 		return nil
 	}
 	return d.write(fileState, []byte("Raft has stored entries here. Do not bring this directory back without "+fileLog+".\n"))
@@ -205,7 +205,7 @@ func (d *DataDir) markState() error {
 
 // aloneBy returns the path of the file by which a person says that there is no other node. It is in this directory, so that it is
 // gone if the disk is lost, and does not count at a later time.
-func (d *DataDir) aloneBy() string { return filepath.Join(d.path, fileAlone) }
+func (d *DataDir) aloneBy() string { return d.file(fileAlone) }
 
 func (d *DataDir) alone() bool {
 	_, err := os.Stat(d.aloneBy())
@@ -220,7 +220,7 @@ func (d *DataDir) Close() { d.unlock() }
 
 // read returns a file of one line. The end of the line shows that the file is complete. A damaged disk may leave 1m of 1m5s.
 func (d *DataDir) read(name string) (string, error) {
-	b, err := os.ReadFile(filepath.Join(d.path, name))
+	b, err := os.ReadFile(d.file(name))
 	if err != nil {
 		return "", explain(d.path, "read "+name+" in the data directory", err)
 	}
@@ -241,7 +241,7 @@ func (d *DataDir) readJSON(name string, into any) error {
 		return err
 	}
 	if err := json.Unmarshal([]byte(text), into); err != nil {
-		return fmt.Errorf("read %s: %w; %s", filepath.Join(d.path, name), err, anew)
+		return fmt.Errorf("read %s: %w; %s", d.file(name), err, anew)
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func (d *DataDir) writeJSON(name string, what any) error {
 // write replaces a file, and returns when it is on the disk. After a crash the file has either the old or the new content, and is
 // complete.
 func (d *DataDir) write(name string, content []byte) error {
-	if err := durable.Replace(filepath.Join(d.path, name), content, 0o600); err != nil {
+	if err := durable.Replace(d.file(name), content, 0o600); err != nil {
 		return explain(d.path, "write "+name+" in the data directory", err)
 	}
 	return nil

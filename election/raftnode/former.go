@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -87,10 +88,7 @@ func (f *Former) Hello() election.Hello {
 		return h
 	}
 	h.ClusterID = state.Cluster
-	for _, m := range state.Nodes {
-		h.Members = append(h.Members, m)
-	}
-	slices.SortFunc(h.Members, func(a, b fsm.Node) int { return a.Address.Compare(b.Address) })
+	h.Members = slices.SortedFunc(maps.Values(state.Nodes), func(a, b fsm.Node) int { return a.Address.Compare(b.Address) })
 	for _, m := range state.Retired {
 		isAgain := func(now fsm.Node) bool { return now.Address == m.Address }
 		if state.Level > 0 && !slices.ContainsFunc(h.Members, isAgain) {
@@ -173,11 +171,11 @@ func (f *Former) step(ctx context.Context) election.Formation {
 	switch d.Step {
 	case election.StepForm:
 		if f.toListen() {
-			return election.Formation{Step: election.StepWait, Reason: "listening whether a cluster of this name is there already"}
+			return waiting("listening whether a cluster of this name is there already")
 		}
 		if self.Alone && !self.BeginsAlone() { // it tells the others before it looks once more, so of two such nodes one sees the other
 			_, err = f.plan(d.Nodes)
-			d = election.Formation{Step: election.StepWait, Reason: "about to begin by itself"}
+			d = waiting("about to begin by itself")
 			break
 		}
 		err = f.form(ctx, d.Nodes)
@@ -185,9 +183,13 @@ func (f *Former) step(ctx context.Context) election.Formation {
 		err = f.join(ctx, d.To)
 	}
 	if err != nil {
-		d = election.Formation{Step: election.StepWait, Reason: fmt.Sprintf("%s: %s", d, err)}
+		d = waiting(fmt.Sprintf("%s: %s", d, err))
 	}
 	return d
+}
+
+func waiting(reason string) election.Formation {
+	return election.Formation{Step: election.StepWait, Reason: reason}
 }
 
 // toListen reports whether the node still has to listen. The members of a cluster send to every address in its list,
@@ -317,7 +319,7 @@ func (f *Former) declare(ctx context.Context) election.Formation {
 		Cluster: plan.Cluster, Name: plan.Name, Nodes: plan.Nodes, Document: plan.Document,
 	}})
 	if err != nil && !errors.Is(err, fsm.ErrFormed) {
-		return election.Formation{Step: election.StepWait, Reason: "declare the cluster: " + err.Error()}
+		return waiting("declare the cluster: " + err.Error())
 	}
 	return election.Formation{Step: election.StepDone}
 }
@@ -325,8 +327,8 @@ func (f *Former) declare(ctx context.Context) election.Formation {
 // samePlan reports whether the servers in the log are the nodes of the plan. If a plan was made again before the cluster was
 // formed, another node may have an older version of it.
 func samePlan(plan election.Pledge, servers []raft.Server) bool {
-	same := func(s raft.Server) bool {
-		return slices.ContainsFunc(plan.Nodes, func(n fsm.Node) bool { return n.ID.String() == string(s.ID) })
+	unplanned := func(s raft.Server) bool {
+		return !slices.ContainsFunc(plan.Nodes, func(n fsm.Node) bool { return serverID(n.ID) == s.ID })
 	}
-	return len(plan.Nodes) == len(servers) && !slices.ContainsFunc(servers, func(s raft.Server) bool { return !same(s) })
+	return len(plan.Nodes) == len(servers) && !slices.ContainsFunc(servers, unplanned)
 }

@@ -35,12 +35,9 @@ func (b bridgeSink) Accept(_ string, level hclog.Level, msg string, args ...any)
 	if !b.log.Enabled(context.Background(), to) {
 		return
 	}
-	attrs := make([]any, 0, len(args))
-	for i, a := range args {
-		if i%2 == 1 {
-			a = plain(a)
-		}
-		attrs = append(attrs, a)
+	attrs := slices.Clone(args)
+	for i := 1; i < len(attrs); i += 2 { // the values, behind their keys
+		attrs[i] = plain(attrs[i])
 	}
 	b.log.Log(context.Background(), to, msg, attrs...)
 }

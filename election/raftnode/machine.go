@@ -48,9 +48,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 		m.state.Store(next)
 		m.sink.Applied(Applied{State: next, Command: row[len(row)-1].Command, Err: errs[len(errs)-1]})
 		for j, err := range errs {
-			if err != nil {
-				results[i-len(row)+j] = err
-			}
+			results[i-len(row)+j] = err
 		}
 		row = row[:0]
 	}

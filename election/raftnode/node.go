@@ -6,6 +6,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -146,12 +147,8 @@ func Open(cfg Config) (*Node, error) {
 	if cfg.Self.ID != cfg.Dir.Instance() {
 		return nil, fmt.Errorf("open Raft: this node is instance %s, and %s is that of instance %s", cfg.Self.ID, cfg.Dir.Path(), cfg.Dir.Instance())
 	}
-	if cfg.DiskStall == 0 {
-		cfg.DiskStall = defaultDiskStall
-	}
-	if cfg.CommitTimeout == 0 {
-		cfg.CommitTimeout = defaultCommitTimeout
-	}
+	cfg.DiskStall = cmp.Or(cfg.DiskStall, defaultDiskStall)
+	cfg.CommitTimeout = cmp.Or(cfg.CommitTimeout, defaultCommitTimeout)
 	s, err := openStores(cfg.Dir, cfg.Store, bridge(cfg.Log), newDiskWatch(cfg.DiskStall, cfg.Sink.Disk))
 	if err != nil {
 		return nil, err
@@ -164,8 +161,10 @@ func Open(cfg Config) (*Node, error) {
 
 // serverOf returns how the library knows a node that votes.
 func serverOf(node fsm.Node) raft.Server {
-	return raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(node.ID.String()), Address: raft.ServerAddress(node.Address.String())}
+	return raft.Server{Suffrage: raft.Voter, ID: serverID(node.ID), Address: raft.ServerAddress(node.Address.String())}
 }
+
+func serverID(id fsm.InstanceID) raft.ServerID { return raft.ServerID(id.String()) }
 
 func newNode(cfg Config, s *stores) *Node {
 	self := serverOf(cfg.Self)
@@ -367,7 +366,7 @@ func (n *Node) InstanceAt(addr raft.ServerAddress) (fsm.InstanceID, bool) {
 // A node also does not listen to an instance that was removed, once the configuration does not have it any more. Such an instance
 // goes on calling as long as it runs.
 func (n *Node) AcceptsFrom(id fsm.InstanceID) bool {
-	_, configured := n.addressOf(raft.ServerID(id.String()))
+	_, configured := n.addressOf(serverID(id))
 	if _, retired := n.State().Retired[id]; retired && !configured {
 		return false
 	}

@@ -190,7 +190,7 @@ func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, over electio
 	voters, found := 0, false
 	for _, s := range n.servers() {
 		switch {
-		case s.ID == raft.ServerID(id.String()):
+		case s.ID == serverID(id):
 			found = true
 		case s.Suffrage == raft.Voter:
 			voters++
@@ -204,7 +204,7 @@ func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, over electio
 	case id == n.cfg.Self.ID:
 		return fmt.Errorf("remove server %s: it leads, so hand the leadership over first: %w", id.Short(), ErrLeads)
 	}
-	return n.change(ctx, "remove server "+id.Short(), func() raft.IndexFuture { return r.RemoveServer(raft.ServerID(id.String()), last, enqueueWait) })
+	return n.change(ctx, "remove server "+id.Short(), func() raft.IndexFuture { return r.RemoveServer(serverID(id), last, enqueueWait) })
 }
 
 // change makes a change of the servers, and tells the others at once that it is committed. Until somebody knows that, a lease also

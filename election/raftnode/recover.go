@@ -106,7 +106,14 @@ func (s *stores) recover(self fsm.Node, cluster fsm.ClusterID) error {
 	if err := s.endIn(state, self, left); err != nil {
 		return err
 	}
-	return s.dropLog()
+	first, last, err := s.ends()
+	if err != nil {
+		return err
+	}
+	if err := s.log.LogStore.DeleteRange(first, last); err != nil {
+		return fmt.Errorf("drop the log that the snapshot takes the place of: %w", err)
+	}
+	return nil
 }
 
 func (s *stores) endIn(state *fsm.State, self fsm.Node, left Survivor) error {
@@ -120,24 +127,12 @@ func (s *stores) endIn(state *fsm.State, self fsm.Node, left Survivor) error {
 	return frozen{state}.Persist(sink)
 }
 
-func (s *stores) dropLog() error {
-	first, last, err := s.ends()
-	if err != nil {
-		return err
-	}
-	if err := s.log.LogStore.DeleteRange(first, last); err != nil {
-		return fmt.Errorf("drop the log that the snapshot takes the place of: %w", err)
-	}
-	return nil
-}
-
 // lastOne returns the state of a cluster of which one node is left. The assignments keep their epochs, because the log goes on
 // after them, and Place moves the groups of the other nodes.
 func lastOne(st *fsm.State, self fsm.Node, cluster fsm.ClusterID) (*fsm.State, error) {
 	by := "recover@" + self.Name
-	lost := slices.SortedFunc(maps.Keys(st.Nodes), fsm.InstanceID.Compare)
-	commands := []fsm.Command{}
-	for _, id := range lost {
+	var commands []fsm.Command
+	for _, id := range slices.SortedFunc(maps.Keys(st.Nodes), fsm.InstanceID.Compare) {
 		if id != self.ID {
 			commands = append(commands, fsm.Command{Retire: &fsm.Retire{Node: id, By: by}})
 		}

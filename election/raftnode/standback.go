@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 
 	"github.com/quorate/quorate/fsm"
 )
@@ -27,7 +26,7 @@ func (d *DataDir) Superior() (s *Superior, err error) {
 
 // ForgetSuperior notes that this node's cluster does not stand back any more.
 func (d *DataDir) ForgetSuperior() error {
-	if err := os.Remove(filepath.Join(d.path, fileSuperseded)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(d.file(fileSuperseded)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return explain(d.path, "remove "+fileSuperseded+" in the data directory", err)
 	}
 	return nil

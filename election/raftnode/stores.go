@@ -6,7 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -60,7 +59,7 @@ func openStores(d *DataDir, db Store, logger hclog.Logger, disk *diskWatch) (s *
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if fault := recover(); fault != nil {
-			s, err = nil, fmt.Errorf("read %s: %v; %s", filepath.Join(d.Path(), fileLog), fault, anew)
+			s, err = nil, fmt.Errorf("read %s: %v; %s", d.file(fileLog), fault, anew)
 		}
 	}()
 	return readStores(d, db, logger, disk)
@@ -98,15 +97,15 @@ func whole(path string) error {
 // openLog opens the file of the log in the data directory.
 func openLog(d *DataDir) (Store, error) {
 	var db *raftboltdb.BoltStore
-	err := whole(filepath.Join(d.Path(), fileLog))
+	err := whole(d.file(fileLog))
 	if err == nil {
-		db, err = raftboltdb.NewBoltStore(filepath.Join(d.Path(), fileLog))
+		db, err = raftboltdb.NewBoltStore(d.file(fileLog))
 	}
 	if damaged(err) {
-		return nil, fmt.Errorf("open %s: %w; %s", filepath.Join(d.Path(), fileLog), err, anew)
+		return nil, fmt.Errorf("open %s: %w; %s", d.file(fileLog), err, anew)
 	}
 	if err != nil {
-		return nil, explain(d.Path(), "open "+fileLog+" in the data directory", err)
+		return nil, explain(d.path, "open "+fileLog+" in the data directory", err)
 	}
 	return db, nil
 }
@@ -118,15 +117,15 @@ func readStores(d *DataDir, db Store, logger hclog.Logger, disk *diskWatch) (*st
 			return nil, err
 		}
 	}
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(d.Path(), snapshotsKept, logger)
+	snaps, err := raft.NewFileSnapshotStoreWithLogger(d.path, snapshotsKept, logger)
 	if err != nil {
-		return nil, errors.Join(explain(d.Path(), "open the snapshots in the data directory", err), db.Close())
+		return nil, errors.Join(explain(d.path, "open the snapshots in the data directory", err), db.Close())
 	}
 	s, err := newStores(db, db, snaps, disk)
 	if err != nil {
-		return nil, errors.Join(explain(d.Path(), "read the Raft log in the data directory", err), db.Close())
+		return nil, errors.Join(explain(d.path, "read the Raft log in the data directory", err), db.Close())
 	}
-	s.mark, s.close, s.path = d.markState, db.Close, d.Path()
+	s.mark, s.close, s.path = d.markState, db.Close, d.path
 	// Both this node and the witness had applied that entry. Earlier versions noted what the witness alone had applied.
 	if w, err := d.Witnessed(); err == nil && w.Term <= s.atStart.LastTerm {
 		s.confirmed = w.Index
@@ -134,9 +133,9 @@ func readStores(d *DataDir, db Store, logger hclog.Logger, disk *diskWatch) (*st
 	switch has := s.hasAny.Load(); {
 	case has:
 		err = d.markState()
-	case d.hadState():
+	case HadState(d.path):
 		err = fmt.Errorf("the Raft log in %s is gone, and its instance %s had one: a voter that forgot its votes must not come back as itself; "+
-			"remove the whole directory, and the node joins as a new instance", d.Path(), d.Instance())
+			"remove the whole directory, and the node joins as a new instance", d.path, d.Instance())
 	}
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
@@ -257,10 +256,10 @@ func (s *stores) unbroken(snapshot, first, last uint64) error {
 }
 
 // newestSnapshot returns the snapshot that Raft will restore when it starts, or zero if there is none.
-func newestSnapshot(snaps raft.SnapshotStore) (raft.SnapshotMeta, *fsm.State, error) {
+func newestSnapshot(snaps raft.SnapshotStore) (none raft.SnapshotMeta, _ *fsm.State, _ error) {
 	list, err := snaps.List()
 	if err != nil {
-		return raft.SnapshotMeta{}, nil, fmt.Errorf("list snapshots: %w", err)
+		return none, nil, fmt.Errorf("list snapshots: %w", err)
 	}
 	var errs []error
 	for _, m := range list {
@@ -269,17 +268,17 @@ func newestSnapshot(snaps raft.SnapshotStore) (raft.SnapshotMeta, *fsm.State, er
 			return *meta, state, nil
 		}
 		if errors.Is(err, fsm.ErrNewer) { // with an older one the node would go on as if nothing had been agreed since then
-			return raft.SnapshotMeta{}, nil, err
+			return none, nil, err
 		}
 		errs = append(errs, err)
 	}
 	if errs == nil {
-		return raft.SnapshotMeta{}, nil, nil
+		return none, nil, nil
 	}
-	if errno := syscall.Errno(0); errors.As(errs[0], &errno) { // the snapshot may be good, but could not be read
-		return raft.SnapshotMeta{}, nil, errs[0]
+	if _, unread := errors.AsType[syscall.Errno](errs[0]); unread { // the snapshot may be good, but could not be read
+		return none, nil, errs[0]
 	}
-	return raft.SnapshotMeta{}, nil, fmt.Errorf("no snapshot is whole: %w; %s", errs[0], anew)
+	return none, nil, fmt.Errorf("no snapshot is whole: %w; %s", errs[0], anew)
 }
 
 func readSnapshot(snaps raft.SnapshotStore, id string) (*raft.SnapshotMeta, *fsm.State, error) {

@@ -28,27 +28,27 @@ func (v *voterLog) stored(entries []*raft.Log) {
 	if len(entries) == 0 {
 		return
 	}
-	var sets []election.VoterSet
-	v.mu.Lock()
-	v.configs = slices.DeleteFunc(v.configs, func(i uint64) bool { return i >= entries[0].Index })
-	for _, e := range entries {
-		if e.Type == raft.LogConfiguration {
-			v.configs = append(v.configs, e.Index)
-			sets = append(sets, election.VoterSet{Term: e.Term, Index: e.Index, Voters: votersOf(raft.DecodeConfiguration(e.Data))})
+	v.update(func(t *election.VoterTrail) bool {
+		var sets []election.VoterSet
+		v.configs = slices.DeleteFunc(v.configs, func(i uint64) bool { return i >= entries[0].Index })
+		for _, e := range entries {
+			if e.Type == raft.LogConfiguration {
+				v.configs = append(v.configs, e.Index)
+				sets = append(sets, election.VoterSet{Term: e.Term, Index: e.Index, Voters: votersOf(raft.DecodeConfiguration(e.Data))})
+			}
 		}
-	}
-	v.mu.Unlock()
-	v.update(func(t *election.VoterTrail) bool { return t.Stored(entries[0].Index, sets...) })
+		return t.Stored(entries[0].Index, sets...)
+	})
 }
 
 // deleted notes entries that are not in the log any more.
 func (v *voterLog) deleted(first, last uint64) {
-	v.mu.Lock()
-	if last > v.snapped { // these were cut off; compacted ones stay in force
-		v.configs = slices.DeleteFunc(v.configs, func(i uint64) bool { return i >= first && i <= last })
-	}
-	v.mu.Unlock()
-	v.update(func(t *election.VoterTrail) bool { return t.Deleted(first, last) })
+	v.update(func(t *election.VoterTrail) bool {
+		if last > v.snapped { // these were cut off; compacted ones stay in force
+			v.configs = slices.DeleteFunc(v.configs, func(i uint64) bool { return i >= first && i <= last })
+		}
+		return t.Deleted(first, last)
+	})
 }
 
 // commit notes that all entries up to index are committed.
@@ -58,16 +58,15 @@ func (v *voterLog) commit(index uint64) {
 
 // snapshot notes a snapshot that is on the disk, made here or sent by the leader.
 func (v *voterLog) snapshot(meta raft.SnapshotMeta) {
-	v.mu.Lock()
-	v.snapped = max(v.snapped, meta.Index)
-	behind := slices.DeleteFunc(v.configs, func(i uint64) bool { return i <= meta.Index })
-	v.configs = slices.Insert(behind, 0, meta.ConfigurationIndex)
-	v.mu.Unlock()
-	set := election.VoterSet{Index: meta.ConfigurationIndex, Voters: votersOf(meta.Configuration)}
-	v.update(func(t *election.VoterTrail) bool { return t.Snapshot(meta.Term, meta.Index, set) })
+	v.update(func(t *election.VoterTrail) bool {
+		v.snapped = max(v.snapped, meta.Index)
+		behind := slices.DeleteFunc(v.configs, func(i uint64) bool { return i <= meta.Index })
+		v.configs = slices.Insert(behind, 0, meta.ConfigurationIndex)
+		return t.Snapshot(meta.Term, meta.Index, election.VoterSet{Index: meta.ConfigurationIndex, Voters: votersOf(meta.Configuration)})
+	})
 }
 
-// update changes the trail, and calls tell if its view has changed.
+// update changes the trail under the lock, and calls tell if its view has changed.
 func (v *voterLog) update(change func(*election.VoterTrail) bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -104,8 +103,7 @@ func (v *voterLog) inForce(over election.VoterSet) (index uint64, err error) {
 }
 
 // votersOf returns the voters of a configuration in order. It leaves out ids that this program could not have made.
-func votersOf(c raft.Configuration) []fsm.InstanceID {
-	var voters []fsm.InstanceID
+func votersOf(c raft.Configuration) (voters []fsm.InstanceID) {
 	for _, s := range c.Servers {
 		if id, err := fsm.ParseInstanceID(string(s.ID)); err == nil && s.Suffrage == raft.Voter {
 			voters = append(voters, id)
