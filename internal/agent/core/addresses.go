@@ -51,19 +51,11 @@ func Advertised(def fsm.Group, at []vipctl.Address) []vipctl.Address {
 
 // AddrsOf returns the addresses without their devices.
 func AddrsOf(at []vipctl.Address) []netip.Addr {
-	return ofEach(at, func(p vipctl.Address) netip.Addr { return p.Prefix.Addr() })
+	return lists.Map(at, func(p vipctl.Address) netip.Addr { return p.Prefix.Addr() })
 }
 
 // OnLinks returns them as a host tells them apart: see vipctl.Address.OnLink.
-func OnLinks(at []vipctl.Address) []netip.Addr { return ofEach(at, vipctl.Address.OnLink) }
-
-func ofEach(at []vipctl.Address, addr func(vipctl.Address) netip.Addr) []netip.Addr {
-	out := make([]netip.Addr, 0, len(at))
-	for _, p := range at {
-		out = append(out, addr(p))
-	}
-	return out
-}
+func OnLinks(at []vipctl.Address) []netip.Addr { return lists.Map(at, vipctl.Address.OnLink) }
 
 // First returns the earliest instant of those that are not zero, or zero if all are.
 func First(instants ...election.Instant) (first election.Instant) {

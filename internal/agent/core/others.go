@@ -1,24 +1,15 @@
 package core
 
-import (
-	"github.com/quorate/quorate/fsm"
-)
+import "github.com/quorate/quorate/fsm"
 
 // NobodyElse reports whether every other node has said that it cannot hold the group, because its process is ending or
 // because it lately was unfit. If a node is only silent, nothing is certain.
 func (s *Scene) NobodyElse(group string) bool {
-	for _, n := range s.Nodes() {
-		if n.ID == s.Self.ID || n.Role != fsm.Member {
-			continue
-		}
+	return !s.AnyOther(func(n fsm.Node) bool {
 		p := s.Peer(n.ID)
-		switch {
-		case p.Health.Stopping: // after a restart its next renewal replaces this
-		case s.Hearing.Silent(s.Now, n.ID), p.Groups[group].Unfit.MayServe():
-			return false
-		}
-	}
-	return true
+		// After a restart the next renewal of a node says that it is not stopping.
+		return n.Role == fsm.Member && !p.Health.Stopping && (!s.Hears(n.ID) || p.Groups[group].Unfit.MayServe())
+	})
 }
 
 // CouldServe reports whether another node is known to be able to take the group. What that node said before the present
@@ -29,5 +20,5 @@ func (s *Scene) CouldServe(g fsm.Group, n fsm.Node) bool {
 	p := s.Peer(n.ID)
 	return n.Role == fsm.Member && !s.State.Drained[n.ID] && (!said || priority > 0) &&
 		p.Applied >= s.State.Assignments[g.Name].Epoch &&
-		!p.Health.Stopping && !s.Hearing.Silent(s.Now, n.ID) && p.Groups[g.Name].Unfit == 0
+		!p.Health.Stopping && s.Hears(n.ID) && p.Groups[g.Name].Unfit == 0
 }

@@ -36,7 +36,7 @@ next:
 		}
 		r, err := newVirtual(v, addr)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("virtual router %d: %w", v.ID, err)
 		}
 		out = append(out, Virtual{Link: p.Link, Virtual: r})
 	}
@@ -50,21 +50,16 @@ next:
 
 // newVirtual returns the virtual router for the family of its first address. Version 2 and its password exist for IPv4
 // only.
-func newVirtual(v fsm.VRRP, addr netip.Addr) (vrrpcompat.Virtual, error) {
-	r := vrrpcompat.Virtual{
+func newVirtual(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.Virtual, err error) {
+	r = vrrpcompat.Virtual{
 		VRID: vrrpcompat.VRID(v.ID), Family: vrrpcompat.FamilyOf(addr), Version: vrrpcompat.Version(v.Version),
 		AlsoV2: v.AlsoV2 && addr.Is4(), Addresses: []netip.Addr{addr},
 	}
-	var err error
-	if r.Interval, err = vrrpcompat.IntervalOf(r.Version, v.Interval); err != nil {
-		return r, fmt.Errorf("virtual router %d: %w", v.ID, err)
+	r.Interval, err = vrrpcompat.IntervalOf(r.Version, v.Interval)
+	if err == nil && v.Password != "" && addr.Is4() {
+		r.Auth, err = vrrpcompat.SimplePassword(v.Password)
 	}
-	if v.Password != "" && addr.Is4() {
-		if r.Auth, err = vrrpcompat.SimplePassword(v.Password); err != nil {
-			return r, fmt.Errorf("virtual router %d: %w", v.ID, err)
-		}
-	}
-	return r, nil
+	return r, err
 }
 
 // SameVRRP reports whether the two settings are the same.
@@ -74,8 +69,7 @@ func SameVRRP(a, b fsm.VRRP) bool {
 }
 
 // AddressesOf returns the addresses that belong to the virtual router.
-func AddressesOf(at []vipctl.Address, v Virtual) []vipctl.Address {
-	var out []vipctl.Address
+func AddressesOf(at []vipctl.Address, v Virtual) (out []vipctl.Address) {
 	for _, p := range at {
 		if p.Link == v.Link && vrrpcompat.FamilyOf(p.Prefix.Addr()) == v.Family {
 			out = append(out, p)

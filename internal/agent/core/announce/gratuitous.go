@@ -121,23 +121,20 @@ func (a *Gratuitous) Leave(stay []vipctl.Address) {
 // Repeat announces these addresses once more, besides the schedule.
 func (a *Gratuitous) Repeat(at []vipctl.Address) {
 	left := a.again.left
-	a.again.left = append(left[:len(left):len(left)], lists.Minus(at, left)...)
+	a.again.left = append(slices.Clip(left), lists.Minus(at, left)...)
 }
 
 // due returns when round n begins, counted from the takeover, and over what time it is spread. The rounds that the configuration
 // counts are sent as fast as the pace allows. If a switch lets only some of that pass, others are left with the earlier owner's
 // hardware address. So a slow round follows, and the later ones are as slow.
 func due(n, repeat int, refresh time.Duration) (at, over time.Duration, ok bool) {
-	by := vipctl.Schedule(repeat, refresh)
-	if n < repeat {
-		at, ok = by.At(n)
-		return at, 0, ok
+	if n >= repeat {
+		n, over = n-1, spread
+		if refresh > 0 {
+			over = min(spread, refresh)
+		}
 	}
-	over = spread
-	if refresh > 0 {
-		over = min(spread, refresh)
-	}
-	at, ok = by.At(n - 1)
+	at, ok = vipctl.Schedule(repeat, refresh).At(n)
 	return at, over, ok
 }
 

@@ -39,9 +39,8 @@ func (r *Routes) announce(v View, m Moment) {
 	case Awaits:
 		r.say(v, v.Soon(), false)
 	case Opens:
-		first := !r.open
+		r.say(v, v.Bound, !r.open)
 		r.open = true
-		r.say(v, v.Bound, first)
 	case GoesOn:
 		r.say(v, v.Here(v.Bound), false)
 	case Shuts, IsGone:

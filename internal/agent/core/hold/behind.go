@@ -38,7 +38,7 @@ type former struct {
 // shares reports whether another node may have kept open connections of the group that is about to be opened here.
 func (g *situation) shares() bool {
 	f := &g.former
-	return g.def.KeepFor > 0 && g.Relays && g.Fenced() && !f.who.IsZero() && f.who != g.Self.ID && g.Now.Sub(f.since) < g.def.KeepFor
+	return g.def.KeepFor > 0 && g.Relays && g.Fenced() && !f.who.IsZero() && f.who != g.Self.ID && g.Since(f.since) < g.def.KeepFor
 }
 
 // keep lets the open connections of a group go on here that leaves by plan, and then shuts the group. It returns false if they have to
@@ -48,7 +48,7 @@ func (g *group) keep(why string) bool {
 	if g.def.KeepFor == 0 || g.former.who != g.Self.ID {
 		return false
 	}
-	next := g.State.Assignments[g.def.Name].Owner
+	next := g.assigned().Owner
 	cannot := ""
 	switch p := g.Peer(next); {
 	case g.speaksFreely():
@@ -57,7 +57,7 @@ func (g *group) keep(why string) bool {
 		cannot = "the document has just taken addresses out of the group"
 	case !p.Health.Relays:
 		cannot = "it cannot pass on what belongs to them: that takes Linux 5.10 and fence: bpf"
-	case !g.groups.LANs.Shared(g.def.Name, p):
+	case !g.groups.LANs.Shared(g.name, p):
 		cannot = "the two are not heard on the same LAN"
 	}
 	if cannot != "" {
@@ -86,12 +86,12 @@ func (g *group) whileBehind() {
 	}
 	if !g.goesOnBehind() {
 		b.gen = g.NextGen()
-		g.Do(core.Forsake{Group: g.def.Name, Gen: b.gen, At: b.at})
+		g.Do(core.Forsake{Group: g.name, Gen: b.gen, At: b.at})
 		return
 	}
 	if !g.Now.Before(b.tendAt) {
-		g.Do(core.Tend{Group: g.def.Name, At: b.at})
-		b.tendAt = g.Now.Add(min(tendEvery, max(firstTend, 2*g.Now.Sub(g.since))))
+		g.Do(core.Tend{Group: g.name, At: b.at})
+		b.tendAt = g.Now.Add(min(tendEvery, max(firstTend, 2*g.Since(g.since))))
 	}
 	g.WakeAt(min(b.tendAt, b.until))
 }
@@ -107,11 +107,10 @@ func (g *situation) goesOnBehind() bool {
 
 // forsaken notes that nothing of the connections is left here, or tries again.
 func (h *Groups) forsaken(ev core.Forsaken) {
-	g := h.roster.byName[ev.Group]
+	g := h.byName[ev.Group]
 	if g == nil || g.behind.gen != ev.Gen {
 		return
 	}
-	b := &g.behind
 	h.Trouble("connections of "+ev.Group+" that went on here cannot be ended, and the fence stays until they are", ev.Err)
 	if ev.Err == nil {
 		g.Say(core.Info, "no connection of the group goes on here any more")
@@ -119,6 +118,6 @@ func (h *Groups) forsaken(ev core.Forsaken) {
 		g.Touch()
 		return
 	}
-	b.gen, b.until = 0, h.Now
+	g.behind.gen, g.behind.until = 0, h.Now
 	g.WakeAt(h.Now.Add(unbindRetry))
 }

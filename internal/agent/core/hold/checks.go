@@ -1,8 +1,6 @@
 package hold
 
 import (
-	"fmt"
-
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 )
@@ -45,8 +43,7 @@ type condition struct {
 }
 
 // condition returns what the checks and tracked devices of the group say. A witness holds no group, and so it runs no checks.
-func (g *situation) condition() condition {
-	var out condition
+func (g *situation) condition() (out condition) {
 	if g.Self.Role == fsm.Witness {
 		return out
 	}
@@ -75,10 +72,9 @@ func (k *condition) add(weight int, pass bool, what, why string) {
 		if weight == 0 {
 			to = &k.failing
 		}
-		*to = append(*to, fmt.Sprintf("%s: %s", what, why))
+		*to = append(*to, what+": "+why)
 	}
-	switch {
-	case weight > 0 && pass, weight < 0 && !pass:
+	if weight > 0 && pass || weight < 0 && !pass {
 		k.adjust += weight
 	}
 }

@@ -60,8 +60,7 @@ func (c *claims) take(now election.Instant, ev core.Claimed, early bool) (defend
 }
 
 // status returns the claims in a fixed order.
-func (c claims) status(now election.Instant) []core.ClaimStatus {
-	var out []core.ClaimStatus
+func (c claims) status(now election.Instant) (out []core.ClaimStatus) {
 	for addr, cl := range c {
 		if cl.count > 0 {
 			out = append(out, core.ClaimStatus{Address: addr.String(), MAC: cl.mac, Count: cl.count, LastAgoMS: election.Millis(now.Sub(cl.last))})
@@ -75,12 +74,12 @@ func (c claims) status(now election.Instant) []core.ClaimStatus {
 // another node is meant to have it, and nothing follows. Otherwise this node announces the address again, because by the lease no
 // other node of the cluster holds it.
 func (h *Groups) claimed(ev core.Claimed) {
-	for _, g := range h.roster.all() {
+	for _, g := range h.all() {
 		i := slices.IndexFunc(g.bound, func(p vipctl.Address) bool { return p.Prefix.Addr() == ev.Addr && p.Link == ev.Link })
 		if i < 0 || g.phase != active {
 			continue
 		}
-		defend, tell := g.claims.take(h.Now, ev, h.Now.Sub(g.said.LAN.Complete()) < predecessorTime)
+		defend, tell := g.claims.take(h.Now, ev, h.Since(g.said.LAN.Complete()) < predecessorTime)
 		if defend {
 			g.Repeat(g.bound[i : i+1])
 		}
@@ -94,7 +93,7 @@ func (h *Groups) claimed(ev core.Claimed) {
 // reannounce announces everything again that is held on a device, or on all devices if the name is empty. Some host may have
 // missed the last announcement, or may have believed another host since then.
 func (h *Groups) reannounce(link string) {
-	for _, g := range h.roster.all() {
+	for _, g := range h.all() {
 		g.Repeat(slices.DeleteFunc(slices.Clone(g.bound), func(p vipctl.Address) bool { return link != "" && p.Link != link }))
 	}
 }

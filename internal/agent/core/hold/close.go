@@ -37,11 +37,11 @@ func (g *group) shut(why string) {
 		g.withdraw()
 		return
 	}
-	g.Say(core.Info, "vip released", "epoch", g.epoch, "reason", why, "held", g.Now.Sub(g.since))
+	g.Say(core.Info, "vip released", "epoch", g.epoch, "reason", why, "held", g.Since(g.since))
 	g.permit.endUnproven("the group that was held without proof is let go")
 	g.said.Adverts.Shut(g.deadline)
 	g.resign()
-	g.vrrp.Tell(g.vrrpView(), vrrpcompat.Speaking{})
+	g.vrrpView().Tell(vrrpcompat.Speaking{})
 	g.people.left = why
 	g.takeOff()
 	g.shutFence(g.bound)
@@ -78,7 +78,7 @@ func (g *group) shutFence(at []vipctl.Address) {
 }
 
 func (g *group) remove(r *removal) {
-	g.Do(core.Have{Group: g.def.Name, Gen: r.gen, Gone: r.Holding, Reset: r.reset && !r.unfenced, Keep: r.keep})
+	g.Do(core.Have{Group: g.name, Gen: r.gen, Gone: r.Holding, Reset: r.reset && !r.unfenced, Keep: r.keep})
 }
 
 // took notes how a removal went. When the addresses are gone, the voters may drop their notes of this node.
@@ -112,15 +112,11 @@ func (g *group) removed(r *removal) bool {
 		g.WakeAt(r.retryAt)
 		return false
 	}
-	if at := remains.DrainedAt(r.goneAt, r.shutAt, r.drainedAt, g.permit.queue.For); g.Now.Before(at) {
-		g.WakeAt(at)
-		return false
-	}
-	if !g.conns.resetsOver() {
+	if g.waitFor(remains.DrainedAt(r.goneAt, r.shutAt, r.drainedAt, g.permit.queue.For)) || !g.conns.resetsOver() {
 		return false
 	}
 	if len(r.At) > 0 {
-		g.groups.Guard.Forget(g.def.Name, core.OnLinks(r.At))
+		g.groups.Guard.Forget(g.name, core.OnLinks(r.At))
 		g.groups.Past.Outlived(r.At)
 	}
 	return true
@@ -135,7 +131,7 @@ func (g *group) released() {
 // fenceFailed lets go of a group whose entry in the fence could not be written.
 func (h *Groups) fenceFailed(ev core.FenceFailed) {
 	h.Say(core.Error, "the fence could not be written", "group", ev.Group, "error", ev.Err)
-	g := h.roster.byName[ev.Group]
+	g := h.byName[ev.Group]
 	if g == nil { // an earlier process left the group; its entries run out, and its addresses are removed all the same
 		h.Past.Unshut()
 		return
@@ -147,7 +143,7 @@ func (h *Groups) fenceFailed(ev core.FenceFailed) {
 		// is said only when that has happened.
 		g.permit.endUnproven("the group that was held without proof is let go")
 		g.takeOff()
-		g.vrrp.Tell(g.vrrpView(), vrrpcompat.Speaking{})
+		g.vrrpView().Tell(vrrpcompat.Speaking{})
 	case g.phase != closing:
 		return
 	}

@@ -66,9 +66,9 @@ func (h *Groups) converge() {
 	}
 	h.look = look{at: h.Now.Add(convergeEvery), held: map[string]uint64{}}
 	e := core.Look{VIPs: h.State.Document.Addrs()}
-	for _, g := range h.roster.all() {
+	for _, g := range h.all() {
 		if g.phase == active {
-			h.look.held[g.def.Name] = g.gen
+			h.look.held[g.name] = g.gen
 			renew := !h.LifetimeFence && g.upkeep.renew(h.Now)
 			e.Held = append(e.Held, core.Held{Have: g.having(g.Here(g.bound), g.gen), Renew: renew})
 		}
@@ -82,7 +82,7 @@ func (h *Groups) seen(ev core.Seen) {
 	h.look.held = nil
 	if ev.Err != nil {
 		h.Say(core.Warn, "cannot see what is on this host", "error", ev.Err)
-		for _, g := range h.roster.all() {
+		for _, g := range h.all() {
 			if g.phase == active {
 				g.keeps(core.Has{Err: ev.Err})
 			}
@@ -90,12 +90,12 @@ func (h *Groups) seen(ev core.Seen) {
 		return
 	}
 	if ev.Rebuilt {
-		for _, g := range h.roster.all() {
+		for _, g := range h.all() {
 			g.resolve()
 		}
 	}
 	for i, p := range ev.Standing { // the document may call the device by another name
-		for _, g := range h.roster.all() {
+		for _, g := range h.all() {
 			if at := slices.IndexFunc(g.resolved.at, p.Is); at >= 0 {
 				ev.Standing[i].Spec = g.resolved.at[at].Spec
 			}
@@ -115,7 +115,7 @@ func (h *Groups) seen(ev core.Seen) {
 
 // has takes what the host has of a group, or has no more.
 func (h *Groups) has(ev core.Has) {
-	g := h.roster.byName[ev.Group]
+	g := h.byName[ev.Group]
 	switch {
 	case ev.Group == "":
 		if h.Past.Removed(ev) {
@@ -162,9 +162,9 @@ func (h *Groups) strayed(p vipctl.Address, held map[string]uint64) {
 	if fsm.OneLink(addr) && h.handled(p) {
 		return // a group was opened since then, and others have the same number on other links
 	}
-	for _, g := range h.roster.all() {
+	for _, g := range h.all() {
 		switch {
-		case g.phase == active && held[g.def.Name] == g.gen && slices.ContainsFunc(g.bound, func(b vipctl.Address) bool { return b.Prefix.Addr() == addr && b.Link != p.Link }):
+		case g.phase == active && held[g.name] == g.gen && slices.ContainsFunc(g.bound, func(b vipctl.Address) bool { return b.Prefix.Addr() == addr && b.Link != p.Link }):
 			g.Say(core.Warn, "an address that is held stands on a second device, and is taken off there", "address", p.Prefix, "link", p.Link)
 			have := g.having(g.bound, g.gen) // the address may be removed from the right device too
 			have.Gone.At = []vipctl.Address{p}
@@ -176,7 +176,7 @@ func (h *Groups) strayed(p vipctl.Address, held map[string]uint64) {
 		g.Say(core.Warn, "an address that this host does not hold was there, and is taken off", "address", p.Prefix, "link", p.Link)
 		if g.phase == active { // the address has not joined the others yet, and its entry stays shut until it does
 			g.shutFence([]vipctl.Address{p})
-			h.Do(core.Have{Group: g.def.Name, Gone: core.Holding{At: []vipctl.Address{p}}})
+			h.Do(core.Have{Group: g.name, Gone: core.Holding{At: []vipctl.Address{p}}})
 		} else {
 			g.purge([]vipctl.Address{p})
 		}
@@ -187,7 +187,7 @@ func (h *Groups) strayed(p vipctl.Address, held map[string]uint64) {
 // handled reports whether a group has the address on this host, or is removing it.
 func (h *Groups) handled(at vipctl.Address) bool {
 	is := func(p vipctl.Address) bool { return p.Is(at) }
-	for _, o := range h.roster.byName {
+	for _, o := range h.byName {
 		if slices.ContainsFunc(o.bound, is) || slices.ContainsFunc(o.leaving.At, is) || o.phase == closing && slices.ContainsFunc(o.removal.At, is) {
 			return true
 		}
@@ -213,7 +213,7 @@ func (g *group) refresh() {
 
 // addressGone looks at the host at once if somebody has removed an address of a group that is held.
 func (h *Groups) addressGone(ev core.AddressGone) {
-	groups := h.roster.all()
+	groups := h.all()
 	if !fsm.OneLink(ev.Addr) {
 		groups = h.roster.sharing(ev.Addr)
 	}

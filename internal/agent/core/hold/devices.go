@@ -37,7 +37,7 @@ func (h *Groups) link(ev core.Link) {
 		return
 	}
 	h.adaptRouters()
-	for _, g := range h.roster.all() {
+	for _, g := range h.all() {
 		if !g.resolved.known || g.uses(ev.Name) {
 			g.resolve()
 		}
@@ -47,7 +47,7 @@ func (h *Groups) link(ev core.Link) {
 
 // concerns reports whether a group uses the device.
 func (h *Groups) concerns(link string) bool {
-	for _, g := range h.roster.byName {
+	for _, g := range h.byName {
 		if g.uses(link) {
 			return true
 		}
@@ -59,15 +59,19 @@ func (h *Groups) concerns(link string) bool {
 // by another name than the kernel.
 func (g *situation) uses(link string) bool {
 	return slices.ContainsFunc(g.resolved.at, func(p vipctl.Address) bool { return p.Link == link }) ||
-		slices.ContainsFunc(g.def.Addresses, func(p netip.Prefix) bool { return g.def.DeviceOf(p.Addr()) == link }) ||
+		g.names(link) ||
 		slices.ContainsFunc(g.def.TrackInterfaces, func(t fsm.Track) bool { return t.Interface == link })
+}
+
+// names reports whether the document names the device for an address of the group.
+func (g *situation) names(link string) bool {
+	return slices.ContainsFunc(g.def.Addresses, func(p netip.Prefix) bool { return g.def.DeviceOf(p.Addr()) == link })
 }
 
 // missed reports whether a group that has no device here names this one. Then the device is new, or has its name again.
 func (h *Groups) missed(link string) bool {
-	for _, g := range h.roster.byName {
-		named := func(p netip.Prefix) bool { return g.def.DeviceOf(p.Addr()) == link }
-		if !g.resolved.known && slices.ContainsFunc(g.def.Addresses, named) {
+	for _, g := range h.byName {
+		if !g.resolved.known && g.names(link) {
 			return true
 		}
 	}
@@ -80,7 +84,7 @@ func (h *Groups) resolveAgain() {
 		return
 	}
 	h.lookAt = h.Now.Add(resolveEvery)
-	for _, g := range h.roster.all() {
+	for _, g := range h.all() {
 		if !g.resolved.known {
 			g.resolve()
 		}
@@ -99,7 +103,7 @@ func (g *group) resolve() {
 
 // resolved takes the answer to that.
 func (h *Groups) resolved(ev core.Resolved) {
-	g := h.roster.byName[ev.Group]
+	g := h.byName[ev.Group]
 	if g == nil || ev.Gen != g.resolved.asked {
 		return // the answer is for an older version of the group
 	}
@@ -120,7 +124,7 @@ func (h *Groups) resolved(ev core.Resolved) {
 		g.resolved.err = ev.Stays.Error()
 	}
 	before := g.vrrp.All
-	g.vrrp.Take(g.vrrpView(), g.resolved.at)
+	g.vrrpView().Take(g.resolved.at)
 	if g.open() {
 		g.joins(before)
 	}

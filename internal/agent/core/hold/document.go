@@ -4,7 +4,7 @@ import "github.com/quorate/quorate/fsm"
 
 // TouchAll makes the step look at every group before it ends.
 func (h *Groups) TouchAll() {
-	for _, g := range h.roster.all() {
+	for _, g := range h.all() {
 		g.Touch()
 	}
 }
@@ -12,12 +12,12 @@ func (h *Groups) TouchAll() {
 // DocumentChanged takes over the groups of a new document.
 func (h *Groups) DocumentChanged() {
 	there := h.GroupNames()
-	for name, g := range h.roster.byName {
+	for name, g := range h.byName {
 		g.gone = !there[name]
 		g.Touch()
 	}
 	for _, def := range h.State.Document.Groups {
-		g := h.roster.byName[def.Name]
+		g := h.byName[def.Name]
 		switch {
 		case g == nil:
 			g = h.newGroup(def)
@@ -37,7 +37,7 @@ func (h *Groups) DocumentChanged() {
 // Owned starts to remove what an earlier process left, if that is due, and takes the owners and epochs from the applied state.
 func (h *Groups) Owned() {
 	h.Past.Begin()
-	for _, g := range h.roster.all() {
+	for _, g := range h.all() {
 		g.owned()
 	}
 }

@@ -29,17 +29,14 @@ type early struct {
 func (g *group) putEarly() {
 	start, known := g.permit.start()
 	g.WakeAt(start)
-	from := start.Add(-election.NoteOutlasts(g.Lease, g.Grace))
-	lost := g.State.Assignments[g.def.Name].Reason == fsm.ReasonLost && g.earlyIn != g.epoch && g.proof != g.epoch
-	switch {
-	case g.early.gen != 0, g.occupied(), !g.mayBeEarly(), !known && !lost:
-		return
-	case known && g.Now.Before(from):
-		g.WakeAt(from)
+	outlasts := election.NoteOutlasts(g.Lease, g.Grace)
+	from := start.Add(-outlasts)
+	lost := g.assigned().Reason == fsm.ReasonLost && g.earlyIn != g.epoch && g.proof != g.epoch
+	if g.early.gen != 0 || g.occupied() || !g.mayBeEarly() || !known && !lost || known && g.waitFor(from) {
 		return
 	}
-	g.bind()                                                              // the group has no deadline, so this shuts the fence first
-	until := g.Now.Add(election.NoteOutlasts(g.Lease, g.Grace) + g.Renew) // by then a lost question was asked again
+	g.bind()                               // the group has no deadline, so this shuts the fence first
+	until := g.Now.Add(outlasts + g.Renew) // by then a lost question was asked again
 	g.early, g.earlyIn = early{gen: g.gen, until: until}, g.epoch
 	g.WakeAt(until)
 }
@@ -53,7 +50,7 @@ func (g *situation) mayBeEarly() bool {
 
 // mayStandEarly reports whether what is on the host is still what has to be opened soon.
 func (g *group) mayStandEarly() bool {
-	g.WakeAt(core.Later(g.Now, g.early.until))
+	g.waitFor(g.early.until)
 	start, known := g.permit.start()
 	soon := g.Now.Before(g.early.until) || known && start.Sub(g.Now) <= election.NoteOutlasts(g.Lease, g.Grace)
 	return soon && !g.fault.until.After(g.Now) && g.resolved.known && g.mayBeEarly() &&

@@ -16,7 +16,7 @@ func (h *Groups) Transitions() {
 	if h.Self.Role == fsm.Witness { // a witness never has a group
 		return
 	}
-	h.roster.each(news, func(g *group) {
+	h.each(news, func(g *group) {
 		g.news = false
 		g.changed()
 		if g.phase == active && g.people.stood == core.GroupActive && !g.people.again { // nearly always
@@ -26,8 +26,8 @@ func (h *Groups) Transitions() {
 		if to == "" || to == g.people.stood && !g.people.again {
 			return
 		}
-		epoch := h.State.Assignments[g.def.Name].Epoch
-		h.Do(core.Transition{Group: g.def.Name, To: to, From: g.people.stood, Epoch: epoch, Reason: why, Addresses: g.def.Addresses})
+		epoch := g.assigned().Epoch
+		h.Do(core.Transition{Group: g.name, To: to, From: g.people.stood, Epoch: epoch, Reason: why, Addresses: g.def.Addresses})
 		g.people.stood, g.people.again = to, false
 	})
 }
@@ -42,7 +42,7 @@ func (g *situation) stands() (stood core.GroupState, why string) {
 		return "", "" // the process has just begun
 	case g.gone:
 		return core.GroupBackup, core.ReasonDeleted
-	case g.people.conflict.yes:
+	case g.conflict.yes:
 		return core.GroupFault, election.UnfitConflict.String()
 	case u != 0 && u != election.UnfitReleased:
 		return core.GroupFault, u.String()
@@ -58,7 +58,7 @@ func (g *situation) stands() (stood core.GroupState, why string) {
 
 // why returns the reason for which the group is where it is. It is empty if the group never had an owner.
 func (g *situation) why() string {
-	a := g.State.Assignments[g.def.Name]
+	a := g.assigned()
 	switch {
 	case g.vrrp.Cause != 0:
 		return g.vrrp.Cause.String()
@@ -74,7 +74,7 @@ type quorum struct{ had, lost bool }
 // WatchQuorum runs the hooks of all groups again when this node hears a majority again. What the hooks did during the cut may
 // have reached nobody, or somebody too late.
 func (h *Groups) WatchQuorum() {
-	has := h.Hearing.Quorum(h.Now, h.Log.Last)
+	has := h.HearsMost()
 	if has && h.quorum.lost {
 		h.repeat(func(*group) bool { return true })
 	}
@@ -91,7 +91,7 @@ func (h *Groups) CameBack(from fsm.InstanceID) {
 
 // repeat runs the hooks of some groups again, and announces everything again that is held here.
 func (h *Groups) repeat(which func(*group) bool) {
-	for _, g := range h.roster.byName {
+	for _, g := range h.byName {
 		if which(g) {
 			g.people.repeat()
 			g.Touch()

@@ -100,7 +100,7 @@ func (l *permit) mayHoldOn() bool {
 		return false
 	case l.Now.Before(l.holdOnAt()):
 		return false
-	case l.unproven == 0 && l.Now.Sub(l.groups.late) < l.Lease:
+	case l.unproven == 0 && l.Since(l.groups.late) < l.Lease:
 		return false
 	}
 	return !l.Reached()
@@ -130,13 +130,13 @@ func (l *permit) holdOnAt() election.Instant {
 func (l *permit) holdOn() {
 	if l.unproven == 0 {
 		l.unproven = l.Now
-	} else if l.Now.Sub(l.said) < unprovenEvery {
+	} else if l.Since(l.said) < unprovenEvery {
 		return
 	}
 	l.said = l.Now
 	l.Say(core.Error, "no majority of voters is heard, and the group is held WITHOUT PROOF (on_quorum_loss: hold): "+
 		"on the other side of a cut another node may answer for the same addresses", "epoch", l.epoch,
-		"addresses", l.def.Addresses, "for", l.Now.Sub(l.unproven))
+		"addresses", l.def.Addresses, "for", l.Since(l.unproven))
 }
 
 // endUnproven notes that the group is no longer held without proof, and tells people why. It returns false if the group was not
@@ -145,7 +145,7 @@ func (l *permit) endUnproven(why string) bool {
 	if l.unproven == 0 {
 		return false
 	}
-	l.Say(core.Warn, why, "epoch", l.epoch, "for", l.Now.Sub(l.unproven))
+	l.Say(core.Warn, why, "epoch", l.epoch, "for", l.Since(l.unproven))
 	l.unproven, l.said = 0, 0
 	return true
 }

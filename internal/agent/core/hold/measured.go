@@ -28,11 +28,11 @@ type measured struct {
 // Measure looks after a step at every group that the step has looked at. It returns for the history which of them have left this node since
 // their checks fail here.
 func (h *Groups) Measure() (r fsm.Report) {
-	h.roster.each(news, func(g *group) {
+	h.each(news, func(g *group) {
 		m := &g.measured
 		if m.mine && !g.owns() {
 			if why := g.failedChecks(); why != "" {
-				r.Failed = append(r.Failed, fsm.Failed{Group: g.def.Name, Epoch: g.epoch, Why: why})
+				r.Failed = append(r.Failed, fsm.Failed{Group: g.name, Epoch: g.epoch, Why: why})
 			}
 		}
 		if m.epoch != g.epoch || m.mine {
@@ -47,7 +47,7 @@ func (h *Groups) Measure() (r fsm.Report) {
 func (g *situation) failedChecks() string {
 	k := g.condition()
 	names := k.failing
-	switch g.State.Assignments[g.def.Name].Reason {
+	switch g.assigned().Reason {
 	case fsm.ReasonCheck, fsm.ReasonAllFail:
 	case fsm.ReasonPreempt:
 		names = k.lowered
@@ -95,19 +95,19 @@ func (m *measured) look(g *group) {
 
 // AnnouncedFirst is called when an open group was announced for the first time. It returns the report for the history.
 func (h *Groups) AnnouncedFirst(ev core.Said) (r fsm.Report) {
-	g := h.roster.byName[ev.Group]
+	g := h.byName[ev.Group]
 	if g == nil || !g.measured.held || g.measured.bound == 0 || g.measured.epoch != g.epoch {
 		return r
 	}
 	m := &g.measured
 	if m.first {
 		r.Opened = []fsm.Opened{{
-			Group: ev.Group, Epoch: m.epoch, Waited: m.may.Sub(m.named), Bound: m.bound.Sub(m.may), Announced: h.Now.Sub(m.bound),
+			Group: ev.Group, Epoch: m.epoch, Waited: m.may.Sub(m.named), Bound: m.bound.Sub(m.may), Announced: h.Since(m.bound),
 		}}
 	} else {
 		again := fsm.Reopened{Group: ev.Group, Epoch: m.epoch, Why: m.why}
 		if m.shut != 0 {
-			again.Dark = h.Now.Sub(m.shut)
+			again.Dark = h.Since(m.shut)
 		}
 		r.Reopened = []fsm.Reopened{again}
 	}

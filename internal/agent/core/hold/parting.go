@@ -56,7 +56,7 @@ func (g *group) leave(why string) {
 			longest = routedTime
 		}
 		c.why, c.until, c.resetting = why, min(g.deadline, g.Now.Add(longest)), g.NextGen()
-		g.Do(core.ResetConnections{Group: g.def.Name, Gen: c.resetting, Addrs: core.OnLinks(g.Here(g.bound))})
+		g.Do(core.ResetConnections{Group: g.name, Gen: c.resetting, Addrs: core.OnLinks(g.Here(g.bound))})
 	}
 	if g.parting() {
 		g.WakeAt(c.until)
@@ -83,7 +83,7 @@ func (g *situation) mayPart() bool {
 		return false
 	case g.phase != active, !g.Now.Before(g.deadline), g.permit.unproven != 0, g.outdated():
 		return false
-	case g.people.conflict.yes, g.heldOn():
+	case g.conflict.yes, g.heldOn():
 		return false
 	case g.epoch == 0: // the group was deleted, so no other node takes it over
 		return false
@@ -97,7 +97,7 @@ func (g *situation) mayPart() bool {
 // connectionsReset takes the answer to a core.ResetConnections. The fence need not stay open for it any longer, except where routers still
 // lead clients here.
 func (h *Groups) connectionsReset(ev core.ConnectionsReset) {
-	g := h.roster.byName[ev.Group]
+	g := h.byName[ev.Group]
 	if g == nil || g.conns.resetting != ev.Gen {
 		return
 	}

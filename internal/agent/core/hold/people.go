@@ -8,10 +8,9 @@ import (
 
 // people has what people were told about a group by hooks and the log, so that nothing is said twice.
 type people struct {
-	stood    core.GroupState // the state that hooks were told last; empty if they were not told any
-	again    bool            // hooks have to be told that once more
-	left     string          // why this host let go of the group; empty if the group was opened after that
-	conflict conflict
+	stood core.GroupState // the state that hooks were told last; empty if they were not told any
+	again bool            // hooks have to be told that once more
+	left  string          // why this host let go of the group; empty if the group was opened after that
 }
 
 // A conflict is an address of the group that another host was found to have.

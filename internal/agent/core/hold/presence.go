@@ -42,13 +42,13 @@ type presence struct {
 }
 
 // put notes that the whole group is being put on the host.
-func (p *presence) put(gen uint64, at []vipctl.Address, with []core.Companion) {
-	p.gen, p.bound, p.with = gen, at, with
+func (g *group) put(at []vipctl.Address) {
+	g.gen, g.bound, g.with = g.NextGen(), at, along(g.def, g.resolved.at)
 }
 
 // having returns the order to have these addresses on the host, with the routes and rules of the group.
 func (g *situation) having(at []vipctl.Address, gen uint64) core.Have {
-	return core.Have{Group: g.def.Name, Gen: gen, Holding: core.Holding{At: at, With: g.with}, Until: g.deadline, Keep: g.def.KeepFor}
+	return core.Have{Group: g.name, Gen: gen, Holding: core.Holding{At: at, With: g.with}, Until: g.deadline, Keep: g.def.KeepFor}
 }
 
 // Here returns those of the addresses that the group has on this host, and that stay there.
@@ -85,7 +85,7 @@ func (g *situation) unclaimed(with []core.Companion) []core.Companion {
 	if len(with) == 0 {
 		return nil
 	}
-	for _, o := range g.groups.roster.byName {
+	for _, o := range g.groups.byName {
 		if &o.situation != g && (o.open() || o.early.gen != 0) {
 			with = lists.Minus(with, core.Companions(o.def))
 		}

@@ -19,7 +19,7 @@ func (h *Groups) Gauge() {
 	}
 	h.queued = false
 	before := h.StatedGrace()
-	for _, g := range h.roster.all() {
+	for _, g := range h.all() {
 		was, wait := g.permit.queue, g.waits(g.resolved.at, g.bound, g.leaving.At)
 		if g.permit.gauge(wait) && g.deadline.After(h.Now) { // otherwise this step shuts it
 			g.writeDeadline(g.bound)
@@ -51,8 +51,7 @@ func (g *group) waits(places ...[]vipctl.Address) vipctl.Wait {
 }
 
 // waitsAt returns the longest wait of frames that leave by the devices of these addresses.
-func (g *group) waitsAt(places [][]vipctl.Address) vipctl.Wait {
-	var longest vipctl.Wait
+func (g *group) waitsAt(places [][]vipctl.Address) (longest vipctl.Wait) {
 	for _, at := range places {
 		for _, p := range at {
 			if w := g.groups.queues.Wait(g.Now, p.Link); w.For > longest.For {
@@ -75,13 +74,13 @@ func (g *group) drain(r *removal) {
 			links = g.groups.queues.Links()
 		}
 		slices.Sort(links)
-		g.Do(core.Drain{Group: g.def.Name, Gen: r.gen, Links: slices.Compact(links), For: wait})
+		g.Do(core.Drain{Group: g.name, Gen: r.gen, Links: slices.Compact(links), For: wait})
 	}
 }
 
 // drained notes that the queues have sent everything that they held when the fence was shut.
 func (h *Groups) drained(ev core.Drained) {
-	g := h.roster.byName[ev.Group]
+	g := h.byName[ev.Group]
 	if g == nil {
 		return
 	}

@@ -35,11 +35,6 @@ func (j *joining) keep(at []vipctl.Address) {
 	}
 }
 
-// answered notes that a Probe was answered.
-func (j *joining) answered(free bool, after election.Instant) {
-	j.gen, j.free, j.after = 0, free, after
-}
-
 // changeReach gives the group other addresses or devices. If possible, the addresses that stay are served on meanwhile. Otherwise
 // the whole group is shut first, and then the LAN is asked about the new addresses.
 func (g *group) changeReach(def fsm.Group) {
@@ -132,11 +127,7 @@ func (g *group) joins(before []*vrouter.VRouter) {
 // deadline as the others.
 func (g *group) whileJoining() {
 	j := &g.joining
-	if len(j.at) == 0 || j.gen != 0 {
-		return
-	}
-	if after := max(j.after, j.listen); g.Now.Before(after) {
-		g.WakeAt(after)
+	if len(j.at) == 0 || j.gen != 0 || g.waitFor(max(j.after, j.listen)) {
 		return
 	}
 	if d, ok := g.permit.allows(); !ok || !g.mayJoin(d) || g.permit.heldOn(j.at) || g.occupied() {
@@ -144,7 +135,7 @@ func (g *group) whileJoining() {
 	}
 	j.gen = g.NextGen()
 	if ask := g.unasked(j.at); !j.free && len(ask) > 0 {
-		g.Do(core.Probe{Group: g.def.Name, Gen: j.gen, At: ask})
+		g.Do(core.Probe{Group: g.name, Gen: j.gen, At: ask})
 		return
 	}
 	g.bound = slices.Concat(g.bound, j.at)
@@ -163,17 +154,17 @@ func (g *situation) mayJoin(allowed election.Instant) bool { return allowed == g
 func (g *group) joinProbed(ev core.Probed) {
 	g.Touch()
 	j := &g.joining
+	j.gen, j.free = 0, false
 	switch {
 	case ev.Err != nil:
 		g.Say(core.Error, "cannot ask the LAN whether the address is free", "error", ev.Err)
-		j.answered(false, g.Now.Add(kernelRetry))
+		j.after = g.Now.Add(kernelRetry)
 	case ev.MAC != "" && !slices.Contains(core.AddrsOf(g.unasked(j.at)), ev.Addr): // meanwhile a router was heard that advertises it
-		j.answered(false, j.after)
 	case ev.MAC != "":
-		j.answered(false, g.taken(ev, "it does not join the group"))
+		j.after = g.taken(ev, "it does not join the group")
 	default:
-		g.people.conflict = conflict{}
-		j.answered(true, j.after)
+		g.conflict = conflict{}
+		j.free = true
 	}
 }
 
@@ -187,7 +178,7 @@ func (g *group) joined(ev core.Has) {
 	}
 	g.Say(core.Info, "addresses joined the group", "epoch", g.epoch, "addresses", core.AddrsOf(g.joining.at))
 	g.said.LAN.Join(g.Now, g.joining.at)
-	g.people.conflict = conflict{}
+	g.conflict = conflict{}
 	g.joining.keep(nil)
 	if g.resolved.known {
 		g.joins(g.vrrp.All)
@@ -200,7 +191,7 @@ func (g *situation) openFor() time.Duration {
 	if !g.resolved.known || len(g.joining.at) > 0 {
 		return 0
 	}
-	return max(g.Now.Sub(g.since), time.Microsecond)
+	return max(g.Since(g.since), time.Microsecond)
 }
 
 // redefine takes over a definition in which the addresses stay where they are. The virtual routers are told if it changes
@@ -215,7 +206,7 @@ func (g *group) redefine(def fsm.Group) {
 		return
 	}
 	if g.resolved.known {
-		g.vrrp.Take(g.vrrpView(), g.resolved.at)
+		g.vrrpView().Take(g.resolved.at)
 	}
 	g.resolve()
 }

@@ -29,8 +29,8 @@ type block struct {
 
 const inBlock = 64
 
-func (r *roster) add(g *group)    { r.byName[g.def.Name], r.order = g, nil }
-func (r *roster) remove(g *group) { delete(r.byName, g.def.Name); r.order = nil }
+func (r *roster) add(g *group)    { r.byName[g.name], r.order = g, nil }
+func (r *roster) remove(g *group) { delete(r.byName, g.name); r.order = nil }
 
 // all returns the groups in order.
 func (r *roster) all() []*group {
@@ -96,8 +96,8 @@ func (r *roster) wake(now election.Instant) (at election.Instant) {
 	return at
 }
 
-// idle reports whether no group is on the host, on its way there, or being removed.
-func (r *roster) idle() bool {
+// Idle reports whether no group is on the host, on its way there, or being removed.
+func (r *roster) Idle() bool {
 	r.all()
 	return !slices.ContainsFunc(r.blocks, func(b *block) bool { return b.all().present() })
 }

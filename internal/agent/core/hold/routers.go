@@ -20,7 +20,7 @@ func (g *group) vrrpView() vrouter.View {
 
 // vrrpFacts returns the same for a question to them, which changes nothing.
 func (g *situation) vrrpFacts() vrouter.View {
-	return vrouter.View{Scene: g.Scene, Ports: g.groups.Ports, Def: g.def, Priority: g.priority(), Open: g.open(), Active: g.phase == active}
+	return vrouter.View{Set: &g.vrrp, Scene: g.Scene, Ports: g.groups.Ports, Def: g.def, Priority: g.priority(), Open: g.open(), Active: g.phase == active}
 }
 
 func (g *group) Answer(at []vipctl.Address) { g.said.Adverts.Answer(g.view(), at) }
@@ -38,16 +38,16 @@ func (g *group) Repeat(at []vipctl.Address) {
 // Competes is called when a router outside was heard to advertise these addresses. That router answers for them in competition
 // with this node, and this is no address conflict. So an earlier conflict about them is void.
 func (g *group) Competes(at []vipctl.Address) {
-	if g.fault.why == election.UnfitConflict && slices.Contains(core.AddrsOf(at), g.people.conflict.addr) {
+	if g.fault.why == election.UnfitConflict && slices.Contains(core.AddrsOf(at), g.conflict.addr) {
 		g.fault = fault{}
-		g.people.conflict = conflict{}
+		g.conflict = conflict{}
 		g.Touch()
 	}
 }
 
 // forbidden returns the reason why the routers that are heard do not let this node hold the group, or an empty text if they do.
 // That can only forbid what the lease allows.
-func (g *situation) forbidden() string { return g.vrrp.Forbid(g.vrrpFacts(), g.resolved.free) }
+func (g *situation) forbidden() string { return g.vrrpFacts().Forbid(g.resolved.free) }
 
 // unasked returns the addresses for which the LAN has to be asked whether another host has them.
 func (g *situation) unasked(at []vipctl.Address) []vipctl.Address {
@@ -70,8 +70,8 @@ func (g *situation) yielded() bool {
 
 // adaptRouters tells all virtual routers what they can send now.
 func (h *Groups) adaptRouters() {
-	for _, g := range h.roster.all() {
-		g.vrrp.Adapt(g.vrrpView())
+	for _, g := range h.all() {
+		g.vrrpView().Adapt()
 	}
 }
 
@@ -100,7 +100,7 @@ func (h *Groups) NameInsiders() {
 		return
 	}
 	h.Do(core.Insiders{From: from})
-	for _, g := range h.roster.all() {
-		g.vrrp.Tell(g.vrrpView(), vrrpcompat.Insiders{From: from})
+	for _, g := range h.all() {
+		g.vrrpView().Tell(vrrpcompat.Insiders{From: from})
 	}
 }

@@ -26,7 +26,7 @@ func (g *situation) priority() vrrpcompat.Priority {
 // resign decides, while the group is still open, which adverts are sent after it was closed.
 func (g *group) resign() {
 	if g.Unfenced {
-		g.vrrp.Rejoin(g.vrrpView())
+		g.vrrpView().Rejoin()
 	} else if g.def.VRRP.ID != 0 && g.forbidden() == "" && g.lastHolder() {
 		g.said.Adverts.Resign(g.bound)
 	}
@@ -37,9 +37,7 @@ func (g *group) askAhead() {
 	if !g.Unfenced || !g.toProbe() {
 		return
 	}
-	if at := g.vrrp.AskAt(g.Now); g.Now.Before(at) {
-		g.WakeAt(at)
-	} else if at != 0 {
+	if at := g.vrrp.AskAt(g.Now); !g.waitFor(at) && at != 0 {
 		g.probe()
 	}
 }
@@ -67,9 +65,9 @@ func (g *situation) lastHolder() bool {
 	if g.gone {
 		return !g.lives()
 	}
-	a := g.State.Assignments[g.def.Name]
+	a := g.assigned()
 	nobodyNamed := a.Epoch != 0 && a.Owner.IsZero()
-	return nobodyNamed || g.owns() && !g.outdated() && g.NobodyElse(g.def.Name)
+	return nobodyNamed || g.owns() && !g.outdated() && g.NobodyElse(g.name)
 }
 
 // lives reports whether another group of the document has an address of this one, or its virtual router id.

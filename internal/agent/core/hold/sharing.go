@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/vipctl"
 )
 
 // sharing returns the groups that can have an address on this host: by the document, or because they had it there before. It
@@ -15,9 +14,8 @@ func (r *roster) sharing(addr netip.Addr) []*group {
 		r.sharers = map[netip.Addr][]*group{}
 		for _, g := range r.all() {
 			r.share(g, g.def.OnLinks())
-			for _, there := range [...][]vipctl.Address{g.bound, g.leaving.At} {
-				r.share(g, core.OnLinks(there))
-			}
+			r.share(g, core.OnLinks(g.bound))
+			r.share(g, core.OnLinks(g.leaving.At))
 		}
 	}
 	return r.sharers[addr]

@@ -8,7 +8,6 @@ package lans
 
 import (
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"hash/fnv"
 	"maps"
@@ -187,7 +186,7 @@ func (l *LANs) nameOf(g core.Greeting) uint32 {
 	if fsm.OneLink(lowest) && l.State.Level >= 5 { // older nodes name it without
 		f.Write([]byte(g.Called))
 	}
-	return binary.BigEndian.Uint32(f.Sum(nil))
+	return f.Sum32()
 }
 
 // say tells the host on which devices to say hello.
@@ -218,7 +217,7 @@ func (l *LANs) judge() {
 			p.met = l.Now
 		}
 		cut := company && (state == hello.Doubted || state == hello.Rests || state == hello.Lost)
-		lost := cut && state == hello.Lost && l.Now.Sub(p.met) >= hello.LostAfter && l.anyOther(p, p.at.Add(-sinceHello))
+		lost := cut && state == hello.Lost && l.Since(p.met) >= hello.LostAfter && l.anyOther(p, p.at.Add(-sinceHello))
 		changed, asks = changed || cut != p.cut || lost != p.lost, asks || company != p.Asks
 		p.cut, p.lost, p.Asks = cut, lost, company
 		l.anyCut = l.anyCut || cut
@@ -244,15 +243,15 @@ const sinceHello = hello.LostAfter - 5*hello.Every/2
 // anyOther reports whether there is another node that has reached the LAN of the port and that was heard since the
 // given instant.
 func (l *LANs) anyOther(p *port, since election.Instant) bool {
-	return slices.ContainsFunc(l.Nodes(), func(n fsm.Node) bool {
+	return l.AnyOther(func(n fsm.Node) bool {
 		_, reaches := slices.BinarySearch(l.Peer(n.ID).Reaches, p.lan)
-		return reaches && n.ID != l.Self.ID && !l.Hearing.Silent(l.Now, n.ID) && l.Hearing.HeardWithin(l.Now, n.ID, l.Now.Sub(since))
+		return reaches && l.Hears(n.ID) && l.Hearing.HeardWithin(l.Now, n.ID, l.Since(since))
 	})
 }
 
 // led reports whether routers can be told of all addresses of the group. Its owner may also have told them before.
 func (l *LANs) led(g *fsm.Group) bool {
-	owner := l.State.Assignments[g.Name].Owner == l.Self.ID
+	owner := l.OwnerOf(g.Name) == l.Self.ID
 	four, six := l.routes.V4 || owner && l.routes.Still4, l.routes.V6 || owner && l.routes.Still6
 	return !slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool { return p.Addr().Is4() && !four || p.Addr().Is6() && !six })
 }
@@ -264,8 +263,8 @@ func (l *LANs) Unfit(g *fsm.Group) election.Unfit {
 	if g.Routed() && !l.led(g) {
 		return election.UnfitNoLAN
 	}
-	switch _, out := l.port(g); {
-	case !out:
+	switch {
+	case l.port(g) == nil:
 		return 0
 	case l.State.Level > 1:
 		return election.UnfitNoLAN
@@ -278,10 +277,8 @@ func (l *LANs) Unfit(g *fsm.Group) election.Unfit {
 // Shared reports whether this node and another are heard on the LAN of each address of a group. That is not so where hellos never pass.
 // A node that reaches no LAN at all has just started, and will be heard in a moment.
 func (l *LANs) Shared(group string, with core.Peer) bool {
-	if len(l.groups[group].at) == 0 {
-		return false
-	}
-	return !slices.ContainsFunc(l.groups[group].at, func(at vipctl.Address) bool {
+	all := l.groups[group].at
+	return len(all) > 0 && !slices.ContainsFunc(all, func(at vipctl.Address) bool {
 		p := l.ports[at.Link]
 		if p == nil || p.cut && p.news.State != hello.Rests || !p.news.Paired { // one that rests was cut off lately, and is heard again
 			return true
@@ -296,8 +293,8 @@ func (l *LANs) Problem(g *fsm.Group) string {
 	if g.Routed() && !l.led(g) {
 		return fmt.Sprintf("%s: %s", election.UnfitNoLAN, cmp.Or(l.routes.Why, "no BGP neighbour has answered yet"))
 	}
-	switch p, out := l.port(g); {
-	case !out:
+	switch p := l.port(g); {
+	case p == nil:
 		return ""
 	case p.news.State == hello.Rests:
 		return fmt.Sprintf("%s: this node reaches the LAN of %s again, and did not a while ago", election.UnfitNoLAN, p.Link)
@@ -306,21 +303,21 @@ func (l *LANs) Problem(g *fsm.Group) string {
 	}
 }
 
-// port returns a device of the group that does not reach its LAN. While this node owns the group, only a port counts
+// port returns a device of the group that does not reach its LAN, or nil. While this node owns the group, only a port counts
 // that has been cut for long.
-func (l *LANs) port(g *fsm.Group) (p *port, out bool) {
+func (l *LANs) port(g *fsm.Group) *port {
 	if !l.anyCut {
-		return nil, false
+		return nil
 	}
 	a := l.State.Assignments[g.Name]
 	for _, at := range l.groups[g.Name].at {
 		switch p := l.ports[at.Link]; {
 		case p == nil || !p.cut:
 		case a.Owner != l.Self.ID, p.lost && !l.wanted(g.Name, a, p):
-			return p, true
+			return p
 		}
 	}
-	return nil, false
+	return nil
 }
 
 // wanted reports whether a person has moved the group to this node lately, while the node did not reach the LAN.
@@ -331,5 +328,5 @@ func (l *LANs) wanted(group string, a fsm.Assignment, p *port) bool {
 	if h := l.byHand[group]; h.epoch != a.Epoch {
 		l.byHand[group] = handed{a.Epoch, l.Now}
 	}
-	return l.Now.Sub(l.byHand[group].at) < ownWill
+	return l.Since(l.byHand[group].at) < ownWill
 }

@@ -1,7 +1,6 @@
 package lead
 
 import (
-	"slices"
 	"time"
 
 	"github.com/quorate/quorate/election"
@@ -66,7 +65,7 @@ func (a *admission) Tick() {
 	case a.strained():
 		a.portion, a.rest = max(a.portion/2, leastPortion), min(max(2*a.rest, a.Lease), longestRest)
 		a.until = a.Now.Add(a.rest)
-	case a.Now.Sub(a.until) > 2*a.rest:
+	case a.Since(a.until) > 2*a.rest:
 		a.rest, a.until, a.patience = a.rest/2, a.Now, longestRest
 	}
 	a.ticked = a.Now
@@ -75,14 +74,14 @@ func (a *admission) Tick() {
 // strained reports whether this node is late with its own tick, or has missed a renewal of a node that is alive. A node that is alive and
 // not heard here at all is not late. The network between the two is cut, and that may last.
 func (a *admission) strained() bool {
-	return a.Now.Sub(a.ticked) > a.Renew*5/4 || slices.ContainsFunc(a.Nodes(), func(n fsm.Node) bool {
+	return a.Since(a.ticked) > a.Renew*5/4 || a.AnyOther(func(n fsm.Node) bool {
 		quiet, lease := a.Hearing.QuietFor(a.Now, n.ID), a.Hearing.LeaseOf(n.ID)
-		return n.ID != a.Self.ID && quiet >= lease*2/3 && quiet < 2*lease && a.Alive(n.ID)
+		return quiet >= lease*2/3 && quiet < 2*lease && a.Alive(n.ID)
 	})
 }
 
 // rests reports whether new groups have to wait now.
-func (a *admission) rests() bool { return a.Now.Before(a.until) && a.Now.Sub(a.begun) < a.patience }
+func (a *admission) rests() bool { return a.Now.Before(a.until) && a.Since(a.begun) < a.patience }
 
 // begin notes that new groups were given to owners.
 func (a *admission) begin() {
@@ -146,7 +145,7 @@ func (d *Duties) onItsWay(group string) bool {
 	if d.State.Assignments[group].Reason != fsm.ReasonFirst {
 		counts = d.Lease
 	}
-	return d.underWay(group) || o != nil && o.open == 0 && len(o.failed) == 0 && d.Now.Sub(o.from) < counts && !d.awaits(group)
+	return d.underWay(group) || o != nil && o.open == 0 && len(o.failed) == 0 && d.Since(o.from) < counts && !d.awaits(group)
 }
 
 // openTimes returns for each node how long it may take to ask the LAN about the addresses that it has still to open, and to put
@@ -155,7 +154,7 @@ func openTimes(d *Duties) map[fsm.InstanceID]time.Duration {
 	out := map[fsm.InstanceID]time.Duration{}
 	for _, def := range d.State.Document.Groups {
 		if o := d.opening[def.Name]; o != nil && o.open == 0 {
-			out[d.State.Assignments[def.Name].Owner] += time.Duration(len(def.Addresses)) * time.Millisecond
+			out[d.OwnerOf(def.Name)] += time.Duration(len(def.Addresses)) * time.Millisecond
 		}
 	}
 	return out

@@ -34,7 +34,7 @@ type Duties struct {
 	readySince election.Instant // since when a majority of the voters confirms leases; zero if none does
 
 	documentAt   uint64           // the index at which the present document was applied
-	documentSeen election.Instant // when the present document was applied
+	DocumentSeen election.Instant // when the present document was applied
 	newChecks    bool             // the present document has a new check
 	outrunSince  election.Instant // since when another node has applied more than the leader; zero if none has
 
@@ -113,10 +113,10 @@ func (d *Duties) Opened(group string, epoch uint64) {
 	o.from, o.tries = d.Now, 0
 	if o.open == 0 {
 		o.open = d.Now
-		d.Admission.openedBy(d.State.Assignments[group].Owner)
+		d.Admission.openedBy(d.OwnerOf(group))
 	}
-	if len(o.failed) > 0 && d.Now.Sub(o.open) >= forgiven*d.Lease {
-		delete(o.failed, d.State.Assignments[group].Owner)
+	if len(o.failed) > 0 && d.Since(o.open) >= forgiven*d.Lease {
+		delete(o.failed, d.OwnerOf(group))
 	}
 }
 
@@ -156,7 +156,7 @@ func (d *Duties) NewLeader(ev core.Leader) {
 // Decide does the leader's work. It is called when anything has changed, and at each tick.
 func (d *Duties) Decide() {
 	d.observeOpenings()
-	if !d.Leader.Self || !d.State.Formed() || !d.Hearing.MayJudge(d.Now) || !d.Hearing.Informed(d.Now, d.Log.Last) {
+	if !d.Leader.Self || !d.State.Formed() || !d.Judges(d.Now) {
 		return // a node that hears no majority may itself be the one that was away
 	}
 	if !d.Hearing.Audible(d.Now, d.Log.Last) {
@@ -176,11 +176,11 @@ func (d *Duties) Decide() {
 		v.Pending = v.Pending || d.underWay(name)
 	}
 	moves := slices.DeleteFunc(d.place(v), func(a fsm.Assign) bool { // these can wait; made now, a second move might soon follow
-		return (unsure || early) && a.Reason.Serves() || unsure && d.State.Assignments[a.Group].Owner.IsZero()
+		return (unsure || early) && a.Reason.Serves() || unsure && d.OwnerOf(a.Group).IsZero()
 	})
 	for _, a := range d.admit(moves) {
 		d.proposed[a.Group] = d.Now
-		d.Say(core.Info, "assigning", "group", a.Group, "from", d.Name(d.State.Assignments[a.Group].Owner),
+		d.Say(core.Info, "assigning", "group", a.Group, "from", d.Name(d.OwnerOf(a.Group)),
 			"to", d.Name(a.Owner), "reason", a.Reason.String())
 		d.timeChange(&a)
 		d.Do(core.Propose{Command: fsm.Command{Assign: &a}})
@@ -192,13 +192,13 @@ func (d *Duties) Decide() {
 // underWay reports whether an Assign for the group was proposed and has no answer yet.
 func (d *Duties) underWay(group string) bool {
 	at, ok := d.proposed[group]
-	return ok && d.Now.Sub(at) < proposalPatience
+	return ok && d.Since(at) < proposalPatience
 }
 
 // observeOpenings keeps track of how long each owner has had to open its group.
 func (d *Duties) observeOpenings() {
-	switch ready := d.votersReady(); {
-	case !ready:
+	switch {
+	case !d.votersReady():
 		d.readySince = 0
 	case d.readySince == 0:
 		d.readySince = d.Now
@@ -239,7 +239,7 @@ func (d *Duties) votersReady() bool {
 		if id == d.Self.ID {
 			return d.Voter.Ready(d.Now)
 		}
-		return d.Peer(id).Health.VoterReady && !d.Hearing.Silent(d.Now, id)
+		return d.Peer(id).Health.VoterReady && d.Hears(id)
 	})
 }
 
@@ -254,8 +254,8 @@ func (d *Duties) overdue(group string, owner fsm.InstanceID, o *opening, openTim
 	if d.readySince == 0 {
 		return false
 	}
-	waits := d.Now.Sub(max(o.from, d.readySince, d.Admission.judges, d.Admission.opened[owner]))
-	if d.Hearing.Silent(d.Now, owner) {
+	waits := d.Since(max(o.from, d.readySince, d.Admission.judges, d.Admission.opened[owner]))
+	if !d.Hears(owner) {
 		waits = d.toldDark(group, o.epoch)
 	}
 	lease := d.Hearing.LeaseOf(owner)
@@ -265,10 +265,9 @@ func (d *Duties) overdue(group string, owner fsm.InstanceID, o *opening, openTim
 
 // toldDark returns for how long the group has not been open, as the nodes say that hear its owner. It is zero if none
 // says so.
-func (d *Duties) toldDark(group string, epoch uint64) time.Duration {
-	var longest time.Duration
+func (d *Duties) toldDark(group string, epoch uint64) (longest time.Duration) {
 	for id, p := range d.Peers {
-		if dark, said := p.Dark[group]; said && dark.Epoch == epoch && !d.Hearing.Silent(d.Now, id) {
+		if dark, said := p.Dark[group]; said && dark.Epoch == epoch && d.Hears(id) {
 			longest = max(longest, dark.Since)
 		}
 	}
@@ -287,11 +286,8 @@ func (d *Duties) Committed(ev core.Proposed) {
 		d.committed(l, ev.Err)
 	}
 	a := ev.Command.Assign
-	if a == nil {
-		return
-	}
-	if ev.Err == nil {
-		return // it is under way until its state is applied here: see observeOpenings
+	if a == nil || ev.Err == nil {
+		return // an Assign is under way until its state is applied here: see observeOpenings
 	}
 	delete(d.proposed, a.Group)
 	if !errors.Is(ev.Err, fsm.ErrStale) {
@@ -301,35 +297,35 @@ func (d *Duties) Committed(ev core.Proposed) {
 }
 
 // Move checks a move by hand and returns the command for it.
-func (d *Duties) Move(group, node string) (fsm.Command, error) {
+func (d *Duties) Move(group, node string) (none fsm.Command, _ error) {
 	if _, ok := d.State.Document.Group(group); !ok {
-		return fsm.Command{}, fsm.UnknownGroup(d.State.Document, group)
+		return none, fsm.UnknownGroup(d.State.Document, group)
 	}
 	n, err := d.node(node)
 	if err != nil {
-		return fsm.Command{}, err
+		return none, err
 	}
 	v := d.nodeView(n.ID)
 	a := d.State.Assignments[group]
 	switch {
 	case n.Role != fsm.Member:
-		return fsm.Command{}, fmt.Errorf("node %s is a %s and never holds a VIP", node, n.Role)
+		return none, fmt.Errorf("node %s is a %s and never holds a VIP", node, n.Role)
 	case a.Owner == n.ID:
-		return fsm.Command{}, fmt.Errorf("group %s is on %s already", group, node)
-	case !v.Alive && d.Hearing.Silent(d.Now, n.ID):
-		return fsm.Command{}, fmt.Errorf("node %s is not heard by a majority", node)
+		return none, fmt.Errorf("group %s is on %s already", group, node)
+	case !v.Alive && !d.Hears(n.ID):
+		return none, fmt.Errorf("node %s is not heard by a majority", node)
 	case !v.Alive: // by this node it is, and the others may hear it in a moment
-		return fsm.Command{}, passing{fmt.Errorf("node %s is not heard by a majority", node)}
+		return none, passing{fmt.Errorf("node %s is not heard by a majority", node)}
 	case v.Stopping:
-		return fsm.Command{}, fmt.Errorf("node %s is stopping", node)
+		return none, fmt.Errorf("node %s is stopping", node)
 	case d.Unable(d.Now, n.ID) != "":
-		return fsm.Command{}, passing{fmt.Errorf("node %s could not do its part: %s", node, d.Unable(d.Now, n.ID))}
+		return none, passing{fmt.Errorf("node %s could not do its part: %s", node, d.Unable(d.Now, n.ID))}
 	case d.State.Drained[n.ID]:
-		return fsm.Command{}, fmt.Errorf("node %s is drained: `quorate undrain %s` first", node, node)
+		return none, fmt.Errorf("node %s is drained: `quorate undrain %s` first", node, node)
 	case fsm.Score(d.State, fsm.View{}, group, n.ID) == 0:
-		return fsm.Command{}, fmt.Errorf("node %s has priority 0 for group %s: it is never to hold it", node, group)
+		return none, fmt.Errorf("node %s has priority 0 for group %s: it is never to hold it", node, group)
 	case v.Unfit[group], v.Failing[group]:
-		return fsm.Command{}, passing{fmt.Errorf("node %s cannot hold group %s: %s; `quorate explain %[2]s` says more", node, group, d.Says(n.ID, group).Unfit)}
+		return none, passing{fmt.Errorf("node %s cannot hold group %s: %s; `quorate explain %[2]s` says more", node, group, d.Says(n.ID, group).Unfit)}
 	}
 	return fsm.Command{Assign: &fsm.Assign{Group: group, Owner: n.ID, Seen: a.Epoch, Reason: fsm.ReasonMove}}, nil
 }

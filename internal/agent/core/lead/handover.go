@@ -11,7 +11,7 @@ import (
 // no writes, if this node was removed from the cluster, if its messages do not reach an owner, or if it is a witness and
 // a member could lead.
 func (d *Duties) HandOver() {
-	if !d.Leader.Self || d.Now.Sub(d.abdicated) < time.Second || d.Disk == nil && !d.Retired() && !d.unreached() && !standsIn(d) {
+	if !d.Leader.Self || d.Since(d.abdicated) < time.Second || d.Disk == nil && !d.Retired() && !d.unreached() && !standsIn(d) {
 		return
 	}
 	if n, ok := d.Successor(); ok {
@@ -29,7 +29,7 @@ func (d *Duties) unreached() bool {
 		if o == nil || a.Owner == d.Self.ID || p.Applied >= a.Epoch || d.readySince == 0 || !d.Alive(a.Owner) {
 			continue
 		}
-		if d.Now.Sub(max(o.from, d.readySince, d.Members.termCommitted)) > patience {
+		if d.Since(max(o.from, d.readySince, d.Members.termCommitted)) > patience {
 			return true
 		}
 	}
@@ -40,7 +40,7 @@ func (d *Duties) unreached() bool {
 // members, and then each decision takes longer. It has to lead when the members lack an entry that it has confirmed, and
 // only until one of them has it. Two leases leave the new term the time to reach everybody.
 func standsIn(d *Duties) bool {
-	if !d.IsWitness(d.Self.ID) || d.readySince == 0 || d.Now.Sub(d.readySince) < 2*d.Lease {
+	if !d.IsWitness(d.Self.ID) || d.readySince == 0 || d.Since(d.readySince) < 2*d.Lease {
 		return false
 	}
 	n, ok := d.Successor()

@@ -15,7 +15,7 @@ import (
 // knows stands for all entries before it.
 func (d *Duties) free() {
 	for _, h := range slices.Backward(d.State.HeldOn) {
-		if at, underWay := d.freed[h.Node]; underWay && d.Now.Sub(at) < proposalPatience || !d.hasLetGo(h) {
+		if at, underWay := d.freed[h.Node]; underWay && d.Since(at) < proposalPatience || !d.hasLetGo(h) {
 			continue
 		}
 		d.freed[h.Node] = d.Now
@@ -50,7 +50,7 @@ func (d *Duties) awaits(group string) bool {
 		return false
 	}
 	g, _ := d.State.Document.Group(group)
-	return len(d.State.Awaited(&g, d.State.Assignments[group].Owner)) > 0
+	return len(d.State.Awaited(&g, d.OwnerOf(group))) > 0
 }
 
 // listed returns the state with its list of nodes that may hold addresses on. Below level 4 there is none, so any member

@@ -121,7 +121,7 @@ func (m *membership) removeVoter() bool {
 
 func (m *membership) removeFirst(fits func(fsm.InstanceID) bool) bool {
 	for _, id := range m.Log.Last.Voters {
-		if _, retired := m.State.Retired[id]; retired && fits(id) && m.mayRemove(id) {
+		if m.Removed(id) && fits(id) && m.mayRemove(id) {
 			m.Do(core.RemoveServer{ID: id, Over: m.Log.Last})
 			return true
 		}
@@ -219,7 +219,7 @@ func (m *membership) EnrolSelf() {
 	m.Trouble("this node has another address than the cluster knows", moved)
 	self := m.Self
 	self.Address = known.Address
-	if known == self || m.Leader.ID.IsZero() || m.Now.Sub(m.enrolled) < proposalPatience {
+	if known == self || m.Leader.ID.IsZero() || m.Since(m.enrolled) < proposalPatience {
 		return
 	}
 	m.enrolled = m.Now

@@ -1,6 +1,7 @@
 package lead
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,22 +11,23 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/words"
 )
 
 // node finds a node by its name.
-func (d *Duties) node(name string) (fsm.Node, error) {
+func (d *Duties) node(name string) (none fsm.Node, _ error) {
 	if !d.State.Formed() {
-		return fsm.Node{}, fsm.ErrNotFormed
+		return none, fsm.ErrNotFormed
 	}
 	if n, ok := d.State.NodeByName(name); ok {
 		return n, nil
 	}
 	for _, was := range d.State.Retired {
 		if was.Name == name {
-			return fsm.Node{}, fmt.Errorf("node %q was removed; `quorate members` lists those that there are", name)
+			return none, fmt.Errorf("node %q was removed; `quorate members` lists those that there are", name)
 		}
 	}
-	return fsm.Node{}, fmt.Errorf("there is no node %q; `quorate members` lists them", name)
+	return none, fmt.Errorf("there is no node %q; `quorate members` lists them", name)
 }
 
 // passing refuses an order for a reason that is often over in a moment: a node that has just started says that it can hold nothing, until it
@@ -36,13 +38,13 @@ type passing struct{ error }
 // for a lease, and an order that relies on it would be wrong if it had just died. So when a renewal is overdue, the order waits until it comes, or
 // until the node counts as lost. It also waits for a node that is about to say that it has let go of an address. That takes a lease at most.
 func (d *Duties) Sure(given election.Instant, refused error) bool {
-	if _, may := errors.AsType[passing](refused); may && d.Now.Sub(given) < core.Settling {
+	if _, may := errors.AsType[passing](refused); may && d.Since(given) < core.Settling {
 		return false
 	}
 	const late = 5.0 / 12 // a quarter more than the usual third of a lease
-	return !slices.ContainsFunc(d.Nodes(), func(n fsm.Node) bool {
+	return !d.AnyOther(func(n fsm.Node) bool {
 		p, lease := d.Peer(n.ID), d.Hearing.LeaseOf(n.ID)
-		if n.ID == d.Self.ID || d.Hearing.Silent(d.Now, n.ID) || d.Now.Sub(given) > lease {
+		if !d.Hears(n.ID) || d.Since(given) > lease {
 			return false
 		}
 		overdue := time.Duration(late * float64(lease))
@@ -52,23 +54,23 @@ func (d *Duties) Sure(given election.Instant, refused error) bool {
 }
 
 // Drain checks that a node can be drained, or undrained if yes is false, and returns the command for it.
-func (d *Duties) Drain(node string, yes bool, by string) (fsm.Command, error) {
+func (d *Duties) Drain(node string, yes bool, by string) (none fsm.Command, _ error) {
 	n, err := d.node(node)
 	if err != nil {
-		return fsm.Command{}, err
+		return none, err
 	}
 	return fsm.Command{Drain: &fsm.Drain{Node: n.ID, Drained: yes, By: by}}, nil
 }
 
 // Remove checks that a node can be removed, and returns the command for it. It never leaves a cluster without a voter, and
 // never has the others answer beside a node that may hold an address on.
-func (d *Duties) Remove(r core.Removal) (fsm.Command, error) {
+func (d *Duties) Remove(r core.Removal) (none fsm.Command, _ error) {
 	n, err := d.node(r.Node)
 	if err != nil {
-		return fsm.Command{}, err
+		return none, err
 	}
-	if len(d.State.Nodes) == 1 || !slices.ContainsFunc(d.Log.Last.Voters, func(id fsm.InstanceID) bool { return id != n.ID && d.stays(id) }) {
-		return fsm.Command{}, fmt.Errorf("node %s is the last voter: without one nothing can be decided any more, so not even --force removes it; "+
+	if len(d.State.Nodes) == 1 || !slices.ContainsFunc(d.Log.Last.Voters, func(id fsm.InstanceID) bool { return id != n.ID && !d.Removed(id) }) {
+		return none, fmt.Errorf("node %s is the last voter: without one nothing can be decided any more, so not even --force removes it; "+
 			"to end the cluster stop its daemon and remove its data_dir", n.Name)
 	}
 	if a, lost := d.mayHold(n.ID); a.IsValid() && !r.Stopped {
@@ -81,41 +83,33 @@ func (d *Duties) Remove(r core.Removal) (fsm.Command, error) {
 			may = "owns %[2]s, and would hold it on without proof if it were cut off now"
 			then = "move its groups away with `quorate drain " + n.Name + "`, and remove it then; if nobody else can take them, switch its host off"
 		}
-		return fsm.Command{}, fmt.Errorf("node %[1]s "+may+" (on_quorum_loss: hold). Once it is removed nobody waits for it any more, so two nodes could answer: "+
+		return none, fmt.Errorf("node %[1]s "+may+" (on_quorum_loss: hold). Once it is removed nobody waits for it any more, so two nodes could answer: "+
 			"%[3]s, and then `quorate remove %[1]s --stopped`", n.Name, a, then)
 	}
 	if !r.Force {
 		if err := d.removable(n); err != nil {
-			return fsm.Command{}, err
+			return none, err
 		}
 	}
 	return fsm.Command{Retire: &fsm.Retire{Node: n.ID, By: r.By, Running: !r.Stopped && d.State.Level >= 5}}, nil
-}
-
-// stays reports whether a voter was not removed.
-func (d *Duties) stays(id fsm.InstanceID) bool {
-	_, retired := d.State.Retired[id]
-	return !retired
 }
 
 // removable returns an error if the removal of the node would cost service now.
 func (d *Duties) removable(n fsm.Node) error {
 	// The voters are removed one by one, and each set on the way needs its majority. So there must be one without this
 	// node, and one without this node and those that were removed before it.
-	for _, gone := range []func(fsm.InstanceID) bool{
-		func(id fsm.InstanceID) bool { return id == n.ID },
-		func(id fsm.InstanceID) bool { return id == n.ID || !d.stays(id) },
-	} {
-		if err := d.enoughWithout(n, gone); err != nil {
-			return err
-		}
+	if err := cmp.Or(
+		d.enoughWithout(n, func(id fsm.InstanceID) bool { return id == n.ID }),
+		d.enoughWithout(n, func(id fsm.InstanceID) bool { return id == n.ID || d.Removed(id) }),
+	); err != nil {
+		return err
 	}
 	if !d.Alive(n.ID) {
 		return nil
 	}
 	var owned []string
 	for _, g := range d.State.Document.Groups {
-		if d.State.Assignments[g.Name].Owner == n.ID {
+		if d.OwnerOf(g.Name) == n.ID {
 			owned = append(owned, g.Name)
 		}
 	}
@@ -128,18 +122,18 @@ func (d *Duties) removable(n fsm.Node) error {
 
 // enoughWithout returns an error if this node does not hear a majority of the voters that are left.
 func (d *Duties) enoughWithout(n fsm.Node, gone func(fsm.InstanceID) bool) error {
-	left, alive := 0, 0
+	alive := 0
 	var silent []string
 	for _, id := range d.Log.Last.Voters {
 		switch {
 		case gone(id):
-		case !d.Hearing.Silent(d.Now, id):
-			left, alive = left+1, alive+1
+		case d.Hears(id):
+			alive++
 		default:
-			left++
 			silent = append(silent, d.Name(id))
 		}
 	}
+	left := alive + len(silent)
 	if need := left/2 + 1; alive < need {
 		return fmt.Errorf("without node %s the cluster has no majority: %d of the %d voters that are left are heard, and %d are needed (not heard: %s); "+
 			"start them first, or remove those that are lost; --force removes it all the same, and then nothing is held, or decided, before enough of them are back",
@@ -150,25 +144,26 @@ func (d *Duties) enoughWithout(n fsm.Node, gone func(fsm.InstanceID) bool) error
 
 // Apply checks a new version of a part of the document against the cluster, and returns the command that puts it in. Seen is the revision
 // for which it was made, and zero means the present one. Other parts may have changed since.
-func (d *Duties) Apply(doc fsm.Document, seen uint64, by string) (fsm.Command, error) {
+func (d *Duties) Apply(doc fsm.Document, seen uint64, by string) (none fsm.Command, _ error) {
 	if !d.State.Formed() {
-		return fsm.Command{}, fsm.ErrNotFormed
+		return none, fsm.ErrNotFormed
 	}
 	present := d.State.Document
 	if seen == 0 {
 		seen = present.Revision
 	}
 	if last := d.State.Changed(doc.Part); seen < last || seen > present.Revision {
-		return fsm.Command{}, fmt.Errorf("the document is at revision %d%s, and this change was made for revision %d: see what changed with `quorate diff`, and apply again: %w",
-			last, d.appliedBy(last), seen, fsm.ErrStale)
+		r, _ := d.State.Revision(last) // it may be forgotten
+		return none, fmt.Errorf("the document is at revision %d%s, and this change was made for revision %d: see what changed with `quorate diff`, and apply again: %w",
+			last, words.With(", applied by ", r.By), seen, fsm.ErrStale)
 	}
 	doc, err := present.With(doc)
 	if err != nil {
-		return fsm.Command{}, err
+		return none, err
 	}
 	for _, c := range doc.Checks {
 		if c.HTTP != nil && c.HTTP.OwnHost() && d.State.Level < 5 { // earlier versions would ask the loopback address
-			return fsm.Command{}, fmt.Errorf("checks.%s: a URL without a host takes level 5, and the cluster goes by level %d: install this version on every node first",
+			return none, fmt.Errorf("checks.%s: a URL without a host takes level 5, and the cluster goes by level %d: install this version on every node first",
 				c.Name, d.State.Level)
 		}
 	}
@@ -176,18 +171,10 @@ func (d *Duties) Apply(doc fsm.Document, seen uint64, by string) (fsm.Command, e
 	doc.MaxHold = max(doc.MaxHold, present.MaxHold) // MaxHold is never lowered, and a file that has only groups does not name one
 	// A node of an older version would stop at what it does not know, even if the others refuse it.
 	if err := d.State.Check(doc); err != nil {
-		return fsm.Command{}, err
+		return none, err
 	}
 	c := fsm.Command{Replace: &fsm.Replace{Seen: present.Revision, Document: doc, By: by}}
 	return c, d.promisable(c)
-}
-
-// appliedBy says who applied a revision, if that is known.
-func (d *Duties) appliedBy(revision uint64) string {
-	if r, ok := d.State.Revision(revision); ok && r.By != "" {
-		return ", applied by " + r.By
-	}
-	return ""
 }
 
 // Explain says why a group is where it is, and what would move it.
@@ -205,7 +192,7 @@ func (d *Duties) Explain(group string) (fsm.Explanation, error) {
 		v.Nodes[id] = n
 	}
 	e, err := fsm.Explain(d.State, v, group)
-	if err == nil && !d.Hearing.Quorum(d.Now, d.Log.Last) {
+	if err == nil && !d.HearsMost() {
 		e.Next = []string{"nothing moves it now: this node hears no majority of the voters, and without one no owner is named; quorate status says who is missing"}
 	}
 	return e, err

@@ -30,7 +30,7 @@ func waits(g fsm.Group) bool { return g.Preempt.Yes && g.Preempt.Delay > 0 }
 // DocumentChanged starts to count the time for groups that have begun to wait for a better node, and notes whether
 // there are new checks.
 func (d *Duties) DocumentChanged(was fsm.Document) {
-	d.documentAt, d.documentSeen = d.State.Index, d.Now
+	d.documentAt, d.DocumentSeen = d.State.Index, d.Now
 	for g := range d.patient() {
 		if old, known := was.Group(g.Name); !known || !waits(old) {
 			for id := range d.State.Nodes {
@@ -46,7 +46,7 @@ func (d *Duties) DocumentChanged(was fsm.Document) {
 // WatchFitness notes at each tick which nodes are not fit for which groups. A node that hears no majority does not
 // judge, because to it all others seem to be lost.
 func (d *Duties) WatchFitness() {
-	if !slices.ContainsFunc(d.State.Document.Groups, waits) || !d.Hearing.MayJudge(d.Now) || !d.Hearing.Informed(d.Now, d.Log.Last) {
+	if !slices.ContainsFunc(d.State.Document.Groups, waits) || !d.Judges(d.Now) {
 		return
 	}
 	v := d.View()
@@ -82,7 +82,7 @@ func (d *Duties) NoteBroken(id fsm.InstanceID) {
 // has been running.
 func (d *Duties) fitFor(id fsm.InstanceID, n *fsm.NodeView) {
 	for g := range d.patient() {
-		put(&n.FitFor, g.Name, d.Now.Sub(max(d.Started, d.broken[fitnessKey{id, g.Name}])))
+		put(&n.FitFor, g.Name, d.Since(max(d.Started, d.broken[fitnessKey{id, g.Name}])))
 	}
 }
 

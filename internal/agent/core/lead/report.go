@@ -13,10 +13,10 @@ import (
 
 // phases has the durations that are to be reported to the history.
 type phases struct {
-	proposed map[string]proposal // by group, what this leader has proposed
-	report   fsm.Report
-	at       election.Instant // when the next report may be proposed
-	underWay bool
+	proposed   map[string]proposal // by group, what this leader has proposed
+	fsm.Report                     // what the next reports will have
+	at         election.Instant    // when the next report may be proposed
+	underWay   bool
 }
 
 // A proposal is an assignment on its way into the log.
@@ -42,7 +42,7 @@ func (d *Duties) Measured(r fsm.Report) {
 	}
 	if len(r.Opened)+len(r.Reopened)+len(r.Failed) > 0 {
 		d.beginReport()
-		all := &d.phases.report
+		all := &d.phases
 		all.Opened, all.Reopened, all.Failed = append(all.Opened, r.Opened...), append(all.Reopened, r.Reopened...), append(all.Failed, r.Failed...)
 	}
 }
@@ -73,7 +73,7 @@ func (d *Duties) timeChange(a *fsm.Assign) {
 	default:
 		return
 	}
-	a.Detected, a.Elected = max(0, judged.Sub(from)), max(0, d.Now.Sub(judged))
+	a.Detected, a.Elected = max(0, judged.Sub(from)), max(0, d.Since(judged))
 }
 
 // lostFrom returns when a lost owner was last known to hold its group, and when it could be judged lost. A silent owner
@@ -83,7 +83,7 @@ func (d *Duties) lostFrom(owner fsm.InstanceID, o *opening) (from, judged electi
 	since, _ := d.Hearing.Lost(d.Now, owner, d.Log.Last)
 	heard, lease := d.Hearing.LastHeard(d.Now, owner, d.Log.Last), d.Hearing.LeaseOf(owner)
 	from = max(o.from, heard)
-	if d.Now.Sub(from) >= lease {
+	if d.Since(from) >= lease {
 		return from, min(since, from.Add(lease))
 	}
 	return o.from, since
@@ -118,7 +118,7 @@ func (d *Duties) MeasureProposals() {
 		delete(waiting, name)
 		if a.Owner == p.to && a.Reason == p.why && !a.Owner.IsZero() {
 			d.beginReport()
-			d.phases.report.Committed = append(d.phases.report.Committed, fsm.Committed{Group: name, Epoch: a.Epoch, Took: d.Now.Sub(p.at)})
+			d.phases.Committed = append(d.phases.Committed, fsm.Committed{Group: name, Epoch: a.Epoch, Took: d.Since(p.at)})
 		}
 	}
 }
@@ -131,7 +131,7 @@ func (d *Duties) Report() {
 	}
 	p.underWay = true
 	d.Do(core.Propose{Command: fsm.Command{Report: &fsm.Report{
-		Opened: part(p.report.Opened), Reopened: part(p.report.Reopened), Committed: part(p.report.Committed), Failed: part(p.report.Failed),
+		Opened: part(p.Opened), Reopened: part(p.Reopened), Committed: part(p.Committed), Failed: part(p.Failed),
 	}}})
 }
 
@@ -144,12 +144,12 @@ func (d *Duties) reported(r *fsm.Report, err error) {
 		return
 	}
 	p.at = d.Now
-	p.report.Opened, p.report.Committed = p.report.Opened[len(r.Opened):], p.report.Committed[len(r.Committed):]
-	p.report.Reopened, p.report.Failed = p.report.Reopened[len(r.Reopened):], p.report.Failed[len(r.Failed):]
+	p.Opened, p.Committed = p.Opened[len(r.Opened):], p.Committed[len(r.Committed):]
+	p.Reopened, p.Failed = p.Reopened[len(r.Reopened):], p.Failed[len(r.Failed):]
 }
 
 func (p *phases) empty() bool {
-	return len(p.report.Opened)+len(p.report.Reopened)+len(p.report.Committed)+len(p.report.Failed) == 0
+	return len(p.Opened)+len(p.Reopened)+len(p.Committed)+len(p.Failed) == 0
 }
 
 // part returns as much of a list as one report may have.

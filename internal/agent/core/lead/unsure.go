@@ -1,10 +1,6 @@
 package lead
 
-import (
-	"slices"
-
-	"github.com/quorate/quorate/fsm"
-)
+import "github.com/quorate/quorate/fsm"
 
 // This file decides how far the leader can trust what the other nodes say shortly after a new document.
 
@@ -29,18 +25,16 @@ func (d *Duties) outrun() bool {
 	if d.outrunSince == 0 {
 		d.outrunSince = d.Now
 	}
-	return d.Now.Sub(d.outrunSince) < unsurePatience*d.Lease
+	return d.Since(d.outrunSince) < unsurePatience*d.Lease
 }
 
 // anyPeer reports whether the condition is true for the state of any other living node.
 func (d *Duties) anyPeer(is func(applied uint64) bool) bool {
-	return slices.ContainsFunc(d.Nodes(), func(n fsm.Node) bool {
-		return n.ID != d.Self.ID && is(d.Peer(n.ID).Applied) && d.Alive(n.ID)
-	})
+	return d.AnyOther(func(n fsm.Node) bool { return is(d.Peer(n.ID).Applied) && d.Alive(n.ID) })
 }
 
 func (d *Duties) newDocument() bool {
-	return d.Now.Sub(d.documentSeen) < unsurePatience*d.Lease
+	return d.Since(d.DocumentSeen) < unsurePatience*d.Lease
 }
 
 // unchecked reports whether some nodes may still lack the first result of a new check. The nodes get it at different

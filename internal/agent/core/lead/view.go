@@ -12,7 +12,7 @@ func (d *Duties) View() fsm.View {
 	for id, n := range v.Nodes {
 		if id != d.Self.ID && n.Alive && d.Peer(id).Applied < d.documentAt {
 			for _, g := range d.State.Document.Groups { // it cannot have said yet for which it is fit, so it keeps its own and gets no others
-				if d.State.Assignments[g.Name].Owner != id {
+				if d.OwnerOf(g.Name) != id {
 					put(&n.Unfit, g.Name, true)
 				}
 			}
@@ -54,12 +54,12 @@ func (d *Duties) judgeOpenings(v fsm.View) {
 // CanServe reports whether the cluster could serve any of its groups if no other host had the addresses. What this node cannot know
 // yet does not speak against it.
 func (d *Duties) CanServe() bool {
-	sure := d.readySince != 0 && d.Now.Sub(d.readySince) > core.Settling
+	sure := d.readySince != 0 && d.Since(d.readySince) > core.Settling
 	for id := range d.State.Nodes {
 		v := fsm.View{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: !sure || d.Alive(id)}}}
 		for i := range d.State.Document.Groups {
 			g := &d.State.Document.Groups[i]
-			keeps := d.State.Assignments[g.Name].Owner == id && v.Nodes[id].Alive // a drained node does, until there is another one
+			keeps := d.OwnerOf(g.Name) == id && v.Nodes[id].Alive // a drained node does, until there is another one
 			u := d.Says(id, g.Name).Unfit
 			if (keeps || fsm.Fit(d.State, v, g, id)) && !(sure && (u == election.UnfitNoDevice || u == election.UnfitNoCarrier)) {
 				return true

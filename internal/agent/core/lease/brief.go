@@ -41,9 +41,7 @@ func (k *Keeper) ask(r election.Renewal) {
 	}
 	for _, n := range k.Nodes() {
 		switch {
-		case alone && k.wantsQuiet(n):
-			pass = append(pass, n.Address)
-		case !asks && !k.speaksTo(n.ID):
+		case alone && k.wantsQuiet(n), !asks && !k.speaksTo(n.ID):
 			pass = append(pass, n.Address)
 		case k.keeps(n.ID, r.List):
 			keep = append(keep, n.Address)
@@ -77,7 +75,7 @@ func (k *Keeper) keeps(id fsm.InstanceID, list election.Digest) bool {
 	if list == (election.Digest{}) || kept.digest != list {
 		return false
 	}
-	return kept.told || k.Now.Sub(kept.asked) <= 2*k.Renew && k.Peer(id).Health.VoterReady
+	return kept.told || k.Since(kept.asked) <= 2*k.Renew && k.Peer(id).Health.VoterReady
 }
 
 // Missing complains of a renewal that names a list which this node does not keep. The sender then sends the list again.
@@ -90,11 +88,12 @@ func (k *Keeper) Missing(r election.Renewal) {
 // Answered replaces a voter's short answer "yes to all" by one answer for each group, and notes whether the voter keeps
 // the list.
 func (k *Keeper) Answered(a election.Answer) election.Answer {
-	k.saidYes(a.From, a.Echo.At, a.Known.All && k.isOurs(a.Known) && a.Echo.Boot == k.Boot)
+	ours := k.isOurs(a.Known) && a.Echo.Boot == k.Boot
+	k.saidYes(a.From, a.Echo.At, a.Known.All && ours)
 	if complains := len(a.Groups) == 0 && a.Known == (election.Known{}); complains {
 		delete(k.list.kept, a.From)
 	}
-	if k.isOurs(a.Known) && a.Echo.Boot == k.Boot {
+	if ours {
 		k.list.kept[a.From] = keeping{digest: a.Known.List, asked: a.Echo.At}
 		if a.Known.All {
 			a.Groups = k.list.yes

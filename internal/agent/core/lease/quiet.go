@@ -29,16 +29,13 @@ func (k *Keeper) wantsQuiet(n fsm.Node) bool {
 // and a majority of every voter set must have just confirmed everything without it. Not to ask somebody is never a risk:
 // it is as if the question was lost.
 func (k *Keeper) needsNone(asks bool) bool {
-	if k.Now.Sub(k.quiet.told) >= QuietEvery || k.Leader.ID.IsZero() || k.Stopping {
+	if k.Since(k.quiet.told) >= QuietEvery || k.Leader.ID.IsZero() || k.Stopping {
 		return false
 	}
-	for _, n := range k.Nodes() {
-		if n.ID == k.Self.ID || n.Role == fsm.Witness {
-			continue
-		}
-		if !k.Peer(n.ID).Health.VoterReady || !k.Hearing.HeardWithin(k.Now, n.ID, k.Renew*3/2) {
-			return false
-		}
+	if k.AnyOther(func(n fsm.Node) bool {
+		return n.Role != fsm.Witness && (!k.Peer(n.ID).Health.VoterReady || !k.Hearing.HeardWithin(k.Now, n.ID, k.Renew*3/2))
+	}) {
+		return false
 	}
 	return !asks || k.backed(k.Log.Last) && (k.Log.Previous.IsZero() || k.backed(k.Log.Previous))
 }
@@ -47,7 +44,7 @@ func (k *Keeper) needsNone(asks bool) bool {
 func (k *Keeper) backed(set election.VoterSet) bool {
 	return set.Most(func(id fsm.InstanceID) bool {
 		at, said := k.quiet.all[id]
-		return said && k.State.Nodes[id].Role != fsm.Witness && k.Now.Sub(at) <= k.Renew*3/2
+		return said && k.State.Nodes[id].Role != fsm.Witness && k.Since(at) <= k.Renew*3/2
 	})
 }
 
@@ -64,7 +61,7 @@ func (k *Keeper) saidYes(id fsm.InstanceID, to election.Instant, all bool) {
 // members need it. If the sender is back after a lease, the last word of the witness may have been that it is lost. When
 // the members do not hear each other, both speak to the witness at the same time, and each needs to hear of the other.
 func (k *Keeper) Mirror(back bool) {
-	if k.Self.Role == fsm.Witness && k.Renew >= QuietEvery && (back || k.Now.Sub(k.lastStamp) > mirrorAfter) {
+	if k.Self.Role == fsm.Witness && k.Renew >= QuietEvery && (back || k.Since(k.lastStamp) > mirrorAfter) {
 		k.AskSoon()
 	}
 }

@@ -45,7 +45,7 @@ func (c *Clustered) stopStep() {
 	if !c.Stopping || s.done {
 		return
 	}
-	if !c.LettingGo && (c.Now.Sub(s.since) >= stopPatience || !c.someoneElse()) {
+	if !c.LettingGo && (c.Since(s.since) >= stopPatience || !c.someoneElse()) {
 		c.LetGo()
 		c.groups.TouchAll()
 		c.groups.TurnTouched()
@@ -80,11 +80,11 @@ func (c *Clustered) stopStep() {
 // takes no group, so it may be that nobody answers until it is back.
 func (c *Clustered) hurry() {
 	if !slices.ContainsFunc(c.State.Document.Groups, func(g fsm.Group) bool {
-		owner := c.State.Assignments[g.Name].Owner
+		owner := c.OwnerOf(g.Name)
 		return owner == c.Self.ID || !c.Alive(owner)
 	}) {
 		c.end.servedAt = c.Now
-	} else if c.Now.Sub(c.end.servedAt) > stopPatience+4*c.Lease && !c.groups.Hurries {
+	} else if c.Since(c.end.servedAt) > stopPatience+4*c.Lease && !c.groups.Hurries {
 		c.Say(core.Warn, "stopping now, because a group has no other owner: open connections are reset")
 		c.groups.Hurries = true
 		c.groups.TouchAll()
@@ -94,11 +94,8 @@ func (c *Clustered) hurry() {
 
 // someoneElse reports whether another node would get any of this node's groups.
 func (c *Clustered) someoneElse() bool {
-	if !c.Hearing.Quorum(c.Now, c.Log.Last) {
-		return false
-	}
-	return slices.ContainsFunc(fsm.Place(c.State, c.View()), func(a fsm.Assign) bool {
-		return c.State.Assignments[a.Group].Owner == c.Self.ID
+	return c.HearsMost() && slices.ContainsFunc(fsm.Place(c.State, c.View()), func(a fsm.Assign) bool {
+		return c.OwnerOf(a.Group) == c.Self.ID
 	})
 }
 

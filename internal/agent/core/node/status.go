@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -41,15 +40,14 @@ func (c *Clustered) Status(now election.Instant) core.Status {
 	s.Serves = c.groups.Guard.Serves()
 	for i := range s.VIPs {
 		v := &s.VIPs[i]
-		if owner := c.State.Assignments[v.Name].Owner; owner != c.Self.ID {
+		if owner := c.OwnerOf(v.Name); owner != c.Self.ID {
 			v.NotedMS = election.Millis(c.Voter.Noted(now, c.State, v.Name, owner))
 		}
 		v.NoLAN, v.ByHand = c.unfit(now, v.Name, election.UnfitNoLAN), c.unfit(now, v.Name, election.UnfitByHand)
 	}
-	for _, n := range c.Nodes() {
+	for _, n := range fsm.ByName(c.State.Nodes) {
 		s.Members = append(s.Members, c.memberStatus(now, n))
 	}
-	slices.SortFunc(s.Members, func(a, b core.MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
 	return s
 }
 
@@ -72,7 +70,7 @@ const settled = 5 * time.Second
 // reason, and an address put there by hand is named with its group.
 func (c *Clustered) saysUnfit(now election.Instant, n fsm.Node) map[string][]string {
 	p := c.Peer(n.ID)
-	if len(p.Groups) == 0 || c.Silent(now, n.ID) || c.State.Drained[n.ID] || now.Sub(c.document) < settled {
+	if len(p.Groups) == 0 || c.Silent(now, n.ID) || c.State.Drained[n.ID] || now.Sub(c.DocumentSeen) < settled {
 		return nil
 	}
 	out := map[string][]string{}
@@ -81,7 +79,7 @@ func (c *Clustered) saysUnfit(now election.Instant, n fsm.Node) map[string][]str
 		priority, named := g.Priority[n.Name]
 		switch {
 		case said.Unfit == 0, said.Unfit == election.UnfitReleased, said.Unfit == election.UnfitByHand, named && priority == 0:
-		case c.State.Assignments[g.Name].Owner != n.ID && said.Since+now.Sub(said.At) > settled:
+		case c.OwnerOf(g.Name) != n.ID && said.Since+now.Sub(said.At) > settled:
 			out[said.Unfit.String()] = append(out[said.Unfit.String()], g.Name)
 		}
 	}

@@ -79,10 +79,10 @@ func (g *GuardList) Look(foreign []netip.Addr, lo core.Loopback, standing []vipc
 			send = true
 		}
 	}
-	if g.lookForServed(lo) || send {
+	if g.lookForServed() || send {
 		g.sendGuard()
 	}
-	for _, a := range slices.SortedFunc(maps.Keys(g.taken), netip.Addr.Compare) {
+	for _, a := range sorted(g.taken) {
 		if _, before := had[a]; !before && g.on[a.WithZone("")] {
 			g.Say(core.Error, g.takenText(a))
 		}
@@ -129,11 +129,7 @@ func (g *GuardList) Unfit(def fsm.Group) election.Unfit {
 
 // TakenText names the addresses of the group that somebody else has put here, and says what to do.
 func (g *GuardList) TakenText(def fsm.Group) string {
-	var out []string
-	for _, a := range g.takenOf(def) {
-		out = append(out, g.takenText(a))
-	}
-	return strings.Join(out, "; ")
+	return strings.Join(lists.Map(g.takenOf(def), g.takenText), "; ")
 }
 
 func (g *GuardList) takenOf(def fsm.Group) (out []netip.Addr) {
@@ -226,10 +222,10 @@ func (g *GuardList) Forget(group string, addrs []netip.Addr) {
 // Problems returns a sentence for each address that somebody else has put on this host, and for each one on the
 // loopback device that does not serve well.
 func (g *GuardList) Problems() (out []string) {
-	for _, a := range slices.SortedFunc(maps.Keys(g.foreign), netip.Addr.Compare) {
+	for _, a := range sorted(g.foreign) {
 		out = append(out, foreignText(a))
 	}
-	for _, a := range slices.SortedFunc(maps.Keys(g.taken), netip.Addr.Compare) {
+	for _, a := range sorted(g.taken) {
 		if !g.foreign[a.WithZone("")] {
 			out = append(out, g.takenText(a))
 		}
@@ -237,9 +233,13 @@ func (g *GuardList) Problems() (out []string) {
 	return append(out, g.mute()...)
 }
 
+func sorted[V any](m map[netip.Addr]V) []netip.Addr {
+	return slices.SortedFunc(maps.Keys(m), netip.Addr.Compare)
+}
+
 func (g *GuardList) sendGuard() {
 	g.unsent = false
-	g.Do(core.Guard{Addrs: slices.SortedFunc(maps.Keys(g.on), netip.Addr.Compare), Serves: g.serves})
+	g.Do(core.Guard{Addrs: sorted(g.on), Serves: g.serves})
 }
 
 // Took notes whether the fence has taken the list. If not, it is sent again after the next look at the host.

@@ -39,7 +39,7 @@ func (q *Queues) WaitAnywhere(now election.Instant) (longest vipctl.Wait) {
 
 // Links returns the devices that hold frames back now, or did before.
 func (q *Queues) Links() []string {
-	all := slices.Concat(slices.Collect(maps.Keys(q.waits)), slices.Collect(maps.Keys(q.before)))
+	all := slices.AppendSeq(slices.Collect(maps.Keys(q.waits)), maps.Keys(q.before))
 	slices.Sort(all)
 	return slices.Compact(all)
 }

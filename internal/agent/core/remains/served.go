@@ -41,17 +41,17 @@ func led(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
 }
 
 // lookForServed notes for which guarded addresses this host is a real server, and reports whether they have changed.
-func (g *GuardList) lookForServed(lo core.Loopback) (changed bool) {
+func (g *GuardList) lookForServed() (changed bool) {
 	var serves []netip.Addr
-	for _, a := range lo.Addrs {
-		if _, taken := g.taken[a]; g.on[a] && !taken && OnPurpose(a, lo) {
+	for _, a := range g.loopback.Addrs {
+		if _, taken := g.taken[a]; g.on[a] && !taken && OnPurpose(a, g.loopback) {
 			serves = append(serves, a)
 		}
 	}
 	slices.SortFunc(serves, netip.Addr.Compare)
 	serves = slices.Compact(serves)
 	changed = !slices.Equal(serves, g.serves)
-	g.loopback, g.serves = lo, serves
+	g.serves = serves
 	if groups := g.Serves(); changed && len(groups) > 0 {
 		g.Say(core.Info, "this host serves as addresses that stand on its loopback device, as a real server behind a load balancer, "+
 			"also without owning them. Write speaks_for with these groups into its file once it will not go back to a version that refuses the key",

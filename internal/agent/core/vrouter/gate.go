@@ -13,7 +13,7 @@ import (
 
 // newGate returns the gate of a virtual router that replaces the one in before. If a router outside outranked that one, the new
 // gate listens before it allows anything.
-func newGate(v View, s, before *VRouter) (*vrrpcompat.Gate, error) {
+func (v View) newGate(s, before *VRouter) (*vrrpcompat.Gate, error) {
 	cfg := vrrpcompat.GateConfig{Virtual: s.Virtual.Virtual, Priority: vrrpcompat.Priority(v.Def.VRRP.Priority), Outranked: vrrpcompat.PolicyYield}
 	if v.Def.VRRP.Outranked == fsm.OutrankedHold {
 		cfg.Outranked = vrrpcompat.PolicyHold
@@ -28,7 +28,7 @@ func newGate(v View, s, before *VRouter) (*vrrpcompat.Gate, error) {
 
 // gateSaid tells people what a gate found. Forbid has what follows from it for the group, and the next renewal tells the other
 // nodes.
-func gateSaid(v View, s *VRouter, e vrrpcompat.Effect) {
+func (v View) gateSaid(s *VRouter, e vrrpcompat.Effect) {
 	switch e := e.(type) {
 	case vrrpcompat.Yield:
 		if e.To.From.IsValid() {
@@ -50,10 +50,10 @@ func gateSaid(v View, s *VRouter, e vrrpcompat.Effect) {
 }
 
 // Tell passes an event to all gates, such as whether this node sends the group's adverts.
-func (r *Set) Tell(v View, ev vrrpcompat.Event) {
-	for _, s := range r.All {
+func (v View) Tell(ev vrrpcompat.Event) {
+	for _, s := range v.All {
 		if s.Gate != nil {
-			r.play(v, s, ev)
+			v.play(s, ev)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func (r *Set) Tell(v View, ev vrrpcompat.Event) {
 
 // unheard reports whether another router cannot hear this one, although this one hears it. Then the other router stays Active,
 // and has the better claim whatever its priority is.
-func unheard(v View, s *VRouter, from netip.Addr) bool {
+func (v View) unheard(s *VRouter, from netip.Addr) bool {
 	to := s.Peers[0] // the group
 	if to.IsValid() {
 		to = from.WithZone("")
@@ -75,12 +75,12 @@ func unheard(v View, s *VRouter, from netip.Addr) bool {
 
 // MuteProblem tells people for which virtual routers no advert can be sent to anybody. It is empty if there are none, or if that
 // does not matter.
-func (r *Set) MuteProblem(v View) string {
+func (v View) MuteProblem() string {
 	if v.Unfenced || v.Def.VRRP.ID == 0 { // a Router that can send nothing is in Initialize
 		return ""
 	}
 	var where []string
-	for _, s := range r.All {
+	for _, s := range v.All {
 		if !slices.ContainsFunc(s.Peers, func(peer netip.Addr) bool { return !v.Ports.muted(v.Now, s, peer) }) {
 			where = append(where, fmt.Sprintf("%s on %s", s.Family, s.Link))
 		}
@@ -93,9 +93,9 @@ func (r *Set) MuteProblem(v View) string {
 }
 
 // TellMute tells people once when a group's adverts cannot be sent, and once when they can be sent again.
-func (r *Set) TellMute(v View) {
-	problem := r.MuteProblem(v)
-	if problem == r.muteSaid {
+func (v View) TellMute() {
+	problem := v.MuteProblem()
+	if problem == v.muteSaid {
 		return
 	}
 	if problem != "" {
@@ -103,7 +103,7 @@ func (r *Set) TellMute(v View) {
 	} else {
 		v.Say(core.Info, "VRRP adverts can be sent again")
 	}
-	r.muteSaid = problem
+	v.muteSaid = problem
 	v.Touch()
 	v.AskSoon()
 }
@@ -114,15 +114,15 @@ func (r *Set) TellMute(v View) {
 // An owner says so only as long as another node could take the group. If all nodes said so, a group with when_all_fail: release
 // would be released, although there may be no router outside that needs the adverts. For the same reason any node may get a group
 // that has no owner.
-func (r *Set) HandsOn(v View) bool {
-	if r.MuteProblem(v) == "" {
+func (v View) HandsOn() bool {
+	if v.MuteProblem() == "" {
 		return false
 	}
-	switch owner := v.State.Assignments[v.Def.Name].Owner; {
+	switch owner := v.OwnerOf(v.Def.Name); {
 	case owner.IsZero():
 		return false
 	case owner != v.Self.ID:
 		return true
 	}
-	return slices.ContainsFunc(v.Nodes(), func(n fsm.Node) bool { return n.ID != v.Self.ID && v.CouldServe(*v.Def, n) })
+	return v.AnyOther(func(n fsm.Node) bool { return v.CouldServe(*v.Def, n) })
 }

@@ -13,7 +13,7 @@ import (
 // whose time has come before the others' is Active for itself and says nothing. When one of them falls back, the others are
 // stopped with priority 0, so that whoever won that one takes them too, and begin again as Backup.
 
-func newRouter(v View, s *VRouter) (*vrrpcompat.Router, error) {
+func (v View) newRouter(s *VRouter) (*vrrpcompat.Router, error) {
 	return vrrpcompat.NewRouter(vrrpcompat.RouterConfig{
 		Virtual: s.Virtual.Virtual, Priority: vrrpcompat.Priority(v.Def.VRRP.Priority),
 		Preempt: v.Def.Preempt.Yes, PreemptDelay: v.Def.Preempt.Delay, Accept: true,
@@ -21,45 +21,45 @@ func newRouter(v View, s *VRouter) (*vrrpcompat.Router, error) {
 }
 
 // Call starts or stops the Routers, as this host can hold the group or not.
-func (r *Set) Call(v View, yes bool) {
-	if r.called == yes {
+func (v View) Call(yes bool) {
+	if v.called == yes {
 		return
 	}
-	r.called = yes
-	for _, s := range r.All {
+	v.called = yes
+	for _, s := range v.All {
 		switch {
 		case s.Router == nil:
 		case yes:
-			r.play(v, s, vrrpcompat.Startup{})
+			v.play(s, vrrpcompat.Startup{})
 		default:
-			r.play(v, s, vrrpcompat.Shutdown{})
+			v.play(s, vrrpcompat.Shutdown{})
 		}
 	}
 }
 
 // notActive returns the state of the first Router that is not Active, or an empty text if all are.
-func (r *Set) notActive(v View) string {
-	for _, s := range r.All {
+func (v View) notActive() string {
+	for _, s := range v.All {
 		if state := s.Router.State(); state != vrrpcompat.Active {
 			return strings.ToLower(state.String())
 		}
 	}
-	if v.Now.Before(r.RestUntil) {
+	if v.Now.Before(v.RestUntil) {
 		return "backup"
 	}
 	return ""
 }
 
 // contend tells a Router that another one has sent an advert.
-func (r *Set) contend(v View, i int, ev core.AdvertHeard) {
-	s := r.All[i]
+func (v View) contend(i int, ev core.AdvertHeard) {
+	s := v.All[i]
 	was := s.Router.State()
 	if was == vrrpcompat.Active && !v.Open && !v.Def.Preempt.Yes && s.Router.Priority() != vrrpcompat.Owner {
-		r.restart(v, s) // it waits for the others of its group and is not heard yet, so it must not preempt a router that is
+		v.restart(s) // it waits for the others of its group and is not heard yet, so it must not preempt a router that is
 	}
-	r.play(v, s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.Self(ev.From)})
+	v.play(s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.Self(ev.From)})
 	if v.Open && was == vrrpcompat.Active && s.Router.State() == vrrpcompat.Backup && ev.Advert.Priority == s.Router.Priority() {
-		r.RestUntil = s.restAfterTie(v.Now, i)
+		v.RestUntil = s.restAfterTie(v.Now, i)
 	}
 }
 
@@ -74,18 +74,18 @@ func (s *VRouter) restAfterTie(now election.Instant, i int) election.Instant {
 }
 
 // restart makes the Router Backup again, so that it listens anew.
-func (r *Set) restart(v View, s *VRouter) {
-	r.play(v, s, vrrpcompat.Shutdown{})
-	if r.called {
-		r.play(v, s, vrrpcompat.Startup{})
+func (v View) restart(s *VRouter) {
+	v.play(s, vrrpcompat.Shutdown{})
+	if v.called {
+		v.play(s, vrrpcompat.Startup{})
 	}
 }
 
 // Rejoin makes all Routers of a group Backup when the group is let go.
-func (r *Set) Rejoin(v View) {
-	for _, s := range r.All {
+func (v View) Rejoin() {
+	for _, s := range v.All {
 		if s.Router != nil && s.Router.State() == vrrpcompat.Active {
-			r.restart(v, s)
+			v.restart(s)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package vrouter
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -29,8 +28,9 @@ type Set struct {
 	muteSaid               string // what people were told about adverts that cannot be sent
 }
 
-// A View has what virtual routers decide by.
+// A View is a Set with what its virtual routers decide by.
 type View struct {
+	*Set
 	*core.Scene
 	Ports        *Ports
 	Def          *fsm.Group
@@ -59,53 +59,49 @@ type Group interface {
 }
 
 // Take makes the virtual routers for a group whose addresses are on these devices. It keeps those that have not changed.
-func (r *Set) Take(v View, at []vipctl.Address) {
-	old, was := r.All, r.made
-	r.All, r.made, r.Err = nil, *v.Def, ""
+func (v View) Take(at []vipctl.Address) {
+	old, was := v.All, v.made
+	v.All, v.made, v.Err = nil, *v.Def, ""
 	at = core.Advertised(*v.Def, at)
 	virtuals, err := core.Virtuals(v.Def.VRRP, at)
 	for _, one := range virtuals {
-		i := slices.IndexFunc(old, func(s *VRouter) bool { return s.Link == one.Link && s.Family == one.Family })
-		var before *VRouter
-		if i >= 0 {
-			before = old[i]
-		}
+		before, _ := lists.Find(old, func(s *VRouter) bool { return s.Link == one.Link && s.Family == one.Family })
 		if before != nil && slices.Equal(before.Addresses, one.Addresses) && core.SameVRRP(was.VRRP, v.Def.VRRP) && was.Preempt == v.Def.Preempt {
 			before.At = core.AddressesOf(at, one)
-			r.All = append(r.All, before)
+			v.All = append(v.All, before)
 			continue
 		}
 		s := &VRouter{Virtual: one, Made: v.Now, At: core.AddressesOf(at, one), Peers: core.PeersOf(v.Def.VRRP, one.Family)}
 		if before != nil {
 			s.Heard = before.Heard
 		}
-		if err = r.begin(v, s, before); err != nil {
+		if err = v.begin(s, before); err != nil {
 			break
 		}
-		r.All = append(r.All, s)
+		v.All = append(v.All, s)
 	}
 	if err != nil {
-		r.All, r.Err = nil, err.Error()
+		v.All, v.Err = nil, err.Error()
 		v.Say(core.Error, "the group cannot be a virtual router, and is not held", "error", err)
 	}
-	r.Adapt(v)
-	v.TickAt(r.wake())
+	v.Adapt()
+	v.TickAt(v.wake())
 	v.Touch()
 }
 
 // begin gives a new virtual router its Gate or Router, and tells that what this node is doing.
-func (r *Set) begin(v View, s, before *VRouter) (err error) {
+func (v View) begin(s, before *VRouter) (err error) {
 	if !v.Unfenced {
-		if s.Gate, err = newGate(v, s, before); err == nil {
+		if s.Gate, err = v.newGate(s, before); err == nil {
 			s.Step(v.Now, vrrpcompat.Insiders{From: v.Ports.insiders})
 			s.Step(v.Now, vrrpcompat.Speaking{Yes: v.Active})
 		}
 		return err
 	}
-	if s.Router, err = newRouter(v, s); err == nil {
-		r.weigh(v, s)
-		if r.called {
-			r.play(v, s, vrrpcompat.Startup{})
+	if s.Router, err = v.newRouter(s); err == nil {
+		v.weigh(s)
+		if v.called {
+			v.play(s, vrrpcompat.Startup{})
 		}
 	}
 	return err
@@ -113,14 +109,14 @@ func (r *Set) begin(v View, s, before *VRouter) (err error) {
 
 // Adapt tells the virtual routers from which addresses they can send adverts now, and Routers their present priority. A Backup adapts its
 // timer to that, and an Active Router states it in its next advert.
-func (r *Set) Adapt(v View) {
-	for _, s := range r.All {
-		r.supply(v, s)
-		r.weigh(v, s)
+func (v View) Adapt() {
+	for _, s := range v.All {
+		v.supply(s)
+		v.weigh(s)
 	}
 }
 
-func (r *Set) supply(v View, s *VRouter) {
+func (v View) supply(s *VRouter) {
 	source := map[netip.Addr]netip.Addr{}
 	for _, peer := range s.Peers {
 		if v.Ports.down[s.Link] {
@@ -128,7 +124,7 @@ func (r *Set) supply(v View, s *VRouter) {
 		}
 		at := route{s.Link, s.Family, peer}
 		if _, mute := v.Ports.mute[at]; mute {
-			r.listen(v) // a host that cannot send adverts there still hears them
+			v.listen() // a host that cannot send adverts there still hears them
 		}
 		if a, ok := v.Ports.from[at]; ok {
 			source[peer] = a
@@ -139,23 +135,23 @@ func (r *Set) supply(v View, s *VRouter) {
 	}
 	s.Source = source
 	if len(source) == 0 {
-		r.play(v, s, vrrpcompat.LinkDown{})
+		v.play(s, vrrpcompat.LinkDown{})
 		return
 	}
-	r.listen(v)
-	r.play(v, s, vrrpcompat.LinkUp{Source: s.Shown()})
+	v.listen()
+	v.play(s, vrrpcompat.LinkUp{Source: s.Shown()})
 }
 
 // listen begins to listen for a router outside that is Active already. Before that, nothing could be heard.
-func (r *Set) listen(v View) {
-	if r.ListenUntil == 0 {
-		r.ListenUntil = v.Now.Add(ListenFor(v.Def.VRRP.Interval))
+func (v View) listen() {
+	if v.ListenUntil == 0 {
+		v.ListenUntil = v.Now.Add(ListenFor(v.Def.VRRP.Interval))
 	}
 }
 
 // Heard takes an advert of another router.
-func (r *Set) Heard(v View, ev core.AdvertHeard) {
-	for i, s := range r.All {
+func (v View) Heard(ev core.AdvertHeard) {
+	for i, s := range v.All {
 		if s.Link != ev.Link || s.Family != vrrpcompat.FamilyOf(ev.From) || s.Refuse(ev.Advert, ev.From, s.Self(ev.From)) != nil {
 			continue
 		}
@@ -164,18 +160,18 @@ func (r *Set) Heard(v View, ev core.AdvertHeard) {
 			v.Competes(s.At)
 		}
 		if s.Router != nil {
-			r.contend(v, i, ev)
+			v.contend(i, ev)
 		} else {
-			r.play(v, s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.Self(ev.From), Unheard: unheard(v, s, ev.From)})
+			v.play(s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.Self(ev.From), Unheard: v.unheard(s, ev.From)})
 		}
 	}
 }
 
 // Tick gives every Gate and Router its time.
-func (r *Set) Tick(v View) {
-	for _, s := range r.All {
+func (v View) Tick() {
+	for _, s := range v.All {
 		if v.Due(s.Wake()) {
-			r.play(v, s, vrrpcompat.Tick{})
+			v.play(s, vrrpcompat.Tick{})
 		}
 	}
 }
@@ -188,24 +184,24 @@ func (r *Set) wake() (at election.Instant) {
 	return at
 }
 
-func (r *Set) weigh(v View, s *VRouter) {
+func (v View) weigh(s *VRouter) {
 	if s.Router != nil && s.Router.Priority() != v.Priority {
-		r.play(v, s, vrrpcompat.SetPriority{Priority: v.Priority})
+		v.play(s, vrrpcompat.SetPriority{Priority: v.Priority})
 		v.Touch()
 	}
 }
 
 // play tells the virtual router what happened, and does what follows.
-func (r *Set) play(v View, s *VRouter, ev vrrpcompat.Event) {
+func (v View) play(s *VRouter, ev vrrpcompat.Event) {
 	for _, e := range s.Step(v.Now, ev) {
-		r.carryOut(v, s, ev, e)
+		v.carryOut(s, ev, e)
 	}
-	v.TickAt(r.wake())
+	v.TickAt(v.wake())
 }
 
 // carryOut does what a Gate or Router says. It ignores Bind and Unbind, because the group decides about these by all of its
 // virtual routers.
-func (r *Set) carryOut(v View, s *VRouter, because vrrpcompat.Event, e vrrpcompat.Effect) {
+func (v View) carryOut(s *VRouter, because vrrpcompat.Event, e vrrpcompat.Effect) {
 	switch e := e.(type) {
 	case vrrpcompat.Send:
 		_, answer := because.(vrrpcompat.Received)
@@ -220,7 +216,7 @@ func (r *Set) carryOut(v View, s *VRouter, because vrrpcompat.Event, e vrrpcompa
 	case vrrpcompat.Announce:
 		v.Repeat(s.At)
 	case vrrpcompat.Changed:
-		r.Cause = e.Cause
+		v.Cause = e.Cause
 		v.Touch()
 		v.Say(core.Debug, "virtual router", "link", s.Link, "family", s.Family.String(),
 			"from", e.From.String(), "to", e.To.String(), "reason", e.Cause.String())
@@ -230,23 +226,23 @@ func (r *Set) carryOut(v View, s *VRouter, because vrrpcompat.Event, e vrrpcompa
 			v.Say(core.Error, "another router claims to own the addresses too (priority 255)", "link", s.Link, "router", e.From)
 		}
 	default:
-		gateSaid(v, s, e)
+		v.gateSaid(s, e)
 	}
 }
 
 // Forbid returns the reason why the routers that are heard do not let this node hold the group, or an empty text if they do. free
 // means that no other host has the addresses.
-func (r *Set) Forbid(v View, free bool) string {
+func (v View) Forbid(free bool) string {
 	switch {
-	case len(r.All) == 0 && v.Def.VRRP.ID != 0:
+	case len(v.All) == 0 && v.Def.VRRP.ID != 0:
 		return core.ReasonNoRouter
 	case v.Unfenced:
-		return r.notActive(v)
+		return v.notActive()
 	case v.Def.VRRP.ID == 0: // the group had virtual routers before, which go when its devices are found
 		return ""
-	case !free && v.Now.Before(r.ListenUntil): // no node of the cluster was seen to hold the group
+	case !free && v.Now.Before(v.ListenUntil): // no node of the cluster was seen to hold the group
 		return "listening"
-	case slices.ContainsFunc(r.All, func(s *VRouter) bool { return !s.Gate.Allows() }):
+	case slices.ContainsFunc(v.All, func(s *VRouter) bool { return !s.Gate.Allows() }):
 		return "outranked"
 	}
 	return ""
@@ -268,20 +264,16 @@ func (r *Set) Unasked(def *fsm.Group, at []vipctl.Address) []vipctl.Address {
 }
 
 // Outranked returns the strongest router outside that has a better claim than the cluster.
-func (r *Set) Outranked() (vrrpcompat.Rival, bool) {
-	var all []vrrpcompat.Rival
+func (r *Set) Outranked() (strongest vrrpcompat.Rival, found bool) {
 	for _, s := range r.All {
 		if s.Gate == nil {
 			continue
 		}
-		if rival, ok := s.Gate.Outranked(); ok {
-			all = append(all, rival)
+		if rival, ok := s.Gate.Outranked(); ok && (!found || rival.Priority > strongest.Priority) {
+			strongest, found = rival, true
 		}
 	}
-	if len(all) == 0 {
-		return vrrpcompat.Rival{}, false
-	}
-	return slices.MaxFunc(all, func(a, b vrrpcompat.Rival) int { return cmp.Compare(a.Priority, b.Priority) }), true
+	return strongest, found
 }
 
 // OutrankedProblem tells people about that router. It is empty if there is none.

@@ -38,8 +38,8 @@ func (s *VRouter) Step(now election.Instant, ev vrrpcompat.Event) []vrrpcompat.E
 }
 
 // Wake returns when the next Tick is due, or zero if none is.
-func (s *VRouter) Wake() election.Instant {
-	at, ok := election.Instant(0), false
+func (s *VRouter) Wake() (at election.Instant) {
+	var ok bool
 	if s.Router != nil {
 		at, ok = s.Router.Wake()
 	} else {
