@@ -61,21 +61,22 @@ func (a *Agent) order(ctx context.Context, check func() (fsm.Command, error)) er
 	return a.Commit(ctx, cmd)
 }
 
+// errUnsure stands in place of a judgement that came too early.
+var errUnsure = errors.New("this node does not know enough yet")
+
 // settled judges an order when this node knows enough for that: see lead.Duties.Sure.
-func settled(ctx context.Context, a *Agent, check func() (fsm.Command, error)) (cmd fsm.Command, err error) {
-	type judgement struct {
-		cmd  fsm.Command
-		err  error
-		sure bool
-	}
+func settled(ctx context.Context, a *Agent, check func() (fsm.Command, error)) (fsm.Command, error) {
 	given := a.cfg.Now()
 	for {
-		j, err := judged(ctx, a, func() (judgement, error) {
+		cmd, err := judged(ctx, a, func() (fsm.Command, error) {
 			cmd, err := check()
-			return judgement{cmd, err, a.cluster.Sure(given, err)}, nil
+			if !a.cluster.Sure(given, err) {
+				err = errUnsure
+			}
+			return cmd, err
 		})
-		if err != nil || j.sure {
-			return j.cmd, cmp.Or(err, j.err)
+		if !errors.Is(err, errUnsure) {
+			return cmd, err
 		}
 		if !wake.After(ctx, a.cfg.Core.Renew/16) {
 			return fsm.Command{}, ctx.Err()
@@ -85,9 +86,8 @@ func settled(ctx context.Context, a *Agent, check func() (fsm.Command, error)) (
 
 // judged runs f in the loop, for questions that only a cluster can answer. The error is that of f, or says why f could
 // not run.
-func judged[T any](ctx context.Context, a *Agent, f func() (T, error)) (T, error) {
+func judged[T any](ctx context.Context, a *Agent, f func() (T, error)) (none T, _ error) {
 	if a.cluster == nil {
-		var none T
 		return none, core.ErrNoCluster
 	}
 	type answer struct {
@@ -99,8 +99,5 @@ func judged[T any](ctx context.Context, a *Agent, f func() (T, error)) (T, error
 		out, err := f()
 		return answer{out, err}
 	})
-	if err == nil {
-		err = got.err
-	}
-	return got.out, err
+	return got.out, cmp.Or(err, got.err)
 }

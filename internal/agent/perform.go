@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -78,7 +79,11 @@ func (a *Agent) performOne(e core.Effect, failed unfenced) {
 		}
 	case core.Drain:
 		if !failed.has(e.Group) {
-			a.cfg.Stage.Task(e.For, func(ctx context.Context) { a.drain(ctx, e) })
+			a.cfg.Stage.Task(e.For, func(ctx context.Context) {
+				if a.cfg.Host.Drain(ctx, e.Links) == nil { // otherwise the core waits for the longest time that it can take
+					a.Post(core.Drained{Group: e.Group, Gen: e.Gen})
+				}
+			})
 		}
 	case core.FirstWord:
 		if !failed.has(e.Group) {
@@ -105,7 +110,11 @@ func (a *Agent) performOther(e core.Effect) {
 	case core.Share:
 		a.cannotKeep(e.Group, a.cfg.Keeper.Share(e.At))
 	case core.Tend:
-		a.cfg.Stage.Task(0, func(context.Context) { a.tend(e) })
+		a.cfg.Stage.Task(0, func(context.Context) {
+			left, err := a.cfg.Keeper.Tend(e.At)
+			a.cannotKeep(e.Group, err)
+			a.Post(core.Tended{Group: e.Group, Left: left})
+		})
 	case core.Forsake:
 		a.cfg.Stage.Task(0, func(context.Context) {
 			a.Post(core.Forsaken{Group: e.Group, Gen: e.Gen, Err: a.cfg.Keeper.Forsake(e.At)})
@@ -115,7 +124,10 @@ func (a *Agent) performOther(e core.Effect) {
 	case core.Look:
 		a.onHost(func() { a.Post(a.cfg.Host.Look(e.Held, e.VIPs, a.lifetime)) })
 	case core.ResetConnections:
-		a.cfg.Stage.Task(0, func(context.Context) { a.resetConnections(e) })
+		a.cfg.Stage.Task(0, func(context.Context) {
+			a.reset(e.Group, e.Addrs)
+			a.Post(core.ConnectionsReset{Group: e.Group, Gen: e.Gen})
+		})
 	case core.Unserve:
 		a.onHost(func() { a.unserve(e) })
 	case core.Insiders:
@@ -271,10 +283,8 @@ func (a *Agent) resolve(e core.Resolve) {
 // linkFor finds the device whose network contains the address. If there is none any more, the address stays on the device that it
 // has now, and stays says why none was found. The host may only have lost its own address there, and clients are still served.
 func (a *Agent) linkFor(addr netip.Addr, now []vipctl.Address) (link string, stays, err error) {
-	was := ""
-	if i := slices.IndexFunc(now, func(p vipctl.Address) bool { return p.Prefix.Addr() == addr }); i >= 0 {
-		was = now[i].Link
-	}
+	at, _ := lists.Find(now, func(p vipctl.Address) bool { return p.Prefix.Addr() == addr })
+	was := at.Link
 	link, err = a.cfg.Host.LinkFor(addr, was)
 	if err != nil && was != "" {
 		if _, gone := a.cfg.Host.LinkCalled(was, netip.Addr{}); gone == nil {

@@ -42,13 +42,13 @@ func (c *crew) start(ctx context.Context) {
 // end returns when everything that was given before it has been done.
 func (c *crew) end() {
 	c.cancel()
-	c.host.close()
-	c.lan.close()
+	close(c.host.stop)
+	close(c.lan.stop)
 	c.tasks.Wait()
 }
 
-func (c *crew) Host(job func()) { c.host.do(job) }
-func (c *crew) LAN(job func())  { c.lan.do(job) }
+func (c *crew) Host(job func()) { c.host.box.put(job) }
+func (c *crew) LAN(job func())  { c.lan.box.put(job) }
 func (c *crew) Disk(job func()) { go job() }
 func (c *crew) Wall() time.Time { return time.Now() }
 
@@ -71,9 +71,7 @@ type worker struct {
 
 func newWorker() *worker { return &worker{box: newMailbox(), stop: make(chan struct{})} }
 
-func (w *worker) do(job func()) { w.box.put(job) }
-
-// run works until close, and finishes what was given before that.
+// run works until stop is closed, and finishes what was given before that.
 func (w *worker) run() {
 	for {
 		select {
@@ -91,5 +89,3 @@ func (w *worker) drain() {
 		job.(func())()
 	}
 }
-
-func (w *worker) close() { close(w.stop) }

@@ -4,7 +4,6 @@ package events
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -40,13 +39,13 @@ func Columns(e api.Event, now time.Time) []string {
 			row[4] = words.Glance(*e.OutageMS) + " without an owner"
 		}
 	case fsm.EventDocument.String():
-		row[2] = "revision " + strconv.FormatUint(e.Revision, 10)
+		row[2] = fmt.Sprint("revision ", e.Revision)
 	case fsm.EventDrain.String():
 		row[2] = "drained"
 	case fsm.EventUndrain.String():
 		row[2] = "no longer drained"
 	case fsm.EventLeader.String():
-		row[2] = "leads, term " + strconv.FormatUint(e.Term, 10)
+		row[2] = fmt.Sprint("leads, term ", e.Term)
 	default: // what its kind says, also of a newer daemon
 		row[2] = e.Kind
 	}
@@ -68,14 +67,14 @@ func Outage(e api.Event) string {
 		if complete(e) {
 			return ""
 		}
-		return strings.TrimSuffix(fmt.Sprintf("no report of the new owner (%s ms)", strings.Join(parts, ", ")), " ( ms)")
+		return strings.TrimSuffix(fmt.Sprintf("no report of the new owner (%s ms)", words.All(parts)), " ( ms)")
 	}
 	add("waited", *e.Phases.WaitedMS)
 	if e.Phases.BoundMS != nil && e.Phases.AnnouncedMS != nil {
 		add("bound", *e.Phases.BoundMS)
 		add("announced", *e.Phases.AnnouncedMS)
 	}
-	text := "(" + strings.Join(parts, ", ") + " ms)"
+	text := "(" + words.All(parts) + " ms)"
 	if e.OutageMS != nil {
 		text = words.Glance(*e.OutageMS) + " without an owner " + text
 	}
