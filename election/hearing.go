@@ -228,7 +228,7 @@ func (h *Hearing) early(leader fsm.InstanceID) time.Duration {
 // waiting for its next renewal.
 func (h *Hearing) NextSilence(now Instant, leader fsm.InstanceID, voters VoterSet) (next Instant, found bool) {
 	sooner := func(at Instant) {
-		if at.After(now) && (!found || at < next) {
+		if at > now && (!found || at < next) {
 			next, found = at, true
 		}
 	}

@@ -167,14 +167,14 @@ func (h *Holder) NextStart(now Instant, own VoterLog) (Instant, bool) {
 	var starts []Instant
 	for _, kept := range h.answers {
 		for _, c := range kept {
-			if c.start.After(now) {
+			if c.start > now {
 				starts = append(starts, c.start)
 			}
 		}
 	}
 	slices.Sort(starts)
 	for _, at := range starts {
-		if d, ok := h.deadlineAt(now, at, own); ok && d.After(at) {
+		if d, ok := h.deadlineAt(now, at, own); ok && d > at {
 			return at, true
 		}
 	}

@@ -69,7 +69,7 @@ func First(instants ...election.Instant) (first election.Instant) {
 
 // Later returns the instant at if it is still to come, or else zero.
 func Later(now, at election.Instant) election.Instant {
-	if at.After(now) {
+	if at > now {
 		return at
 	}
 	return 0

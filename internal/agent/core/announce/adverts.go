@@ -25,19 +25,19 @@ func (a *Adverts) announce(v View, m Moment) {
 	case Begins:
 		a.next = v.Now
 	case GoesOn:
-		if !v.Now.Before(a.next) {
-			if !v.Now.Before(v.Quiet) {
+		if v.Now >= a.next {
+			if v.Now >= v.Quiet {
 				return
 			}
 			a.send(v, v.Advert, v.Bound, v.Quiet)
 			a.next = a.next.Add(v.Def.VRRP.Interval) // not from now, so that delays do not add up
-			if !a.next.After(v.Now) {
+			if a.next <= v.Now {
 				a.next = v.Now.Add(v.Def.VRRP.Interval)
 			}
 		}
 		v.WakeAt(a.next)
 	case IsGone:
-		if len(a.last) > 0 && v.Now.Before(a.quiet) {
+		if len(a.last) > 0 && v.Now < a.quiet {
 			advert := v.Def.VRRP
 			advert.Priority = uint8(vrrpcompat.Release)
 			a.send(v, advert, a.last, a.quiet)
@@ -48,7 +48,7 @@ func (a *Adverts) announce(v View, m Moment) {
 
 // Answer sends the adverts of these addresses at once, because another router has advertised them.
 func (a *Adverts) Answer(v View, at []vipctl.Address) {
-	if v.Now.Before(v.Quiet) {
+	if v.Now < v.Quiet {
 		a.send(v, v.Advert, v.Here(at), v.Quiet)
 	}
 }

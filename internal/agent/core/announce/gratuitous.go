@@ -141,7 +141,7 @@ func due(n, repeat int, refresh time.Duration) (at, over time.Duration, ok bool)
 // schedule sends what is due, and sets the time for the next call. A round ends before the next one begins.
 func (a *Gratuitous) schedule(v View) {
 	r, repeat, refresh := &a.all, max(v.Def.Announce.Repeat, 1), v.Def.Announce.Refresh
-	if at, over, ok := due(r.count, repeat, refresh); ok && len(r.left) == 0 && !v.Now.Before(a.since.Add(at)) {
+	if at, over, ok := due(r.count, repeat, refresh); ok && len(r.left) == 0 && v.Now >= a.since.Add(at) {
 		r.left, r.tell, r.from, r.over = v.Here(v.Bound), r.count == 0, v.Now, over
 		if r.count > 0 {
 			r.left = r.shuffled(r.left)
@@ -173,22 +173,22 @@ func (r *rounds) turn(at vipctl.Address, over time.Duration) election.Instant {
 // sendSome sends a part of the present round if it is the turn of this group. All groups share one pace.
 func (a *Gratuitous) sendSome(v View, r *rounds) {
 	r.left = v.Here(r.left)
-	if len(r.left) == 0 || !v.Now.Before(v.Quiet) {
+	if len(r.left) == 0 || v.Now >= v.Quiet {
 		r.slot = 0
 		return
 	}
-	if first := r.turn(r.left[0], r.over); first.After(v.Now) {
+	if first := r.turn(r.left[0], r.over); first > v.Now {
 		v.WakeAt(first)
 		return
 	}
 	if r.slot == 0 { // its turn comes when everything is sent that was to be sent before
 		r.slot = v.Pace.speak(v.Now, min(len(r.left), vipctl.AnnounceChunk))
 	}
-	if r == &a.all && !r.begun && !a.ahead && (r.slot.After(v.Now) || len(r.left) > vipctl.AnnounceChunk) {
+	if r == &a.all && !r.begun && !a.ahead && (r.slot > v.Now || len(r.left) > vipctl.AnnounceChunk) {
 		v.Do(core.FirstWord{Group: v.Def.Name, At: r.left, Until: v.Quiet})
 		r.begun = true
 	}
-	if r.slot.After(v.Now) {
+	if r.slot > v.Now {
 		v.WakeAt(r.slot)
 		return
 	}
@@ -215,13 +215,13 @@ func (a *Gratuitous) sendSome(v View, r *rounds) {
 // tell informs each neighbour that is known to have talked with the group, in portions.
 func (a *Gratuitous) tell(v View) {
 	t := &a.telling
-	if t.busy || len(t.what) == 0 && t.gen == 0 || !v.Now.Before(v.Quiet) {
+	if t.busy || len(t.what) == 0 && t.gen == 0 || v.Now >= v.Quiet {
 		return
 	}
 	if t.slot == 0 {
 		t.slot = v.Pace.tell(max(v.Now, t.after))
 	}
-	if t.slot.After(v.Now) {
+	if t.slot > v.Now {
 		v.WakeAt(t.slot)
 		return
 	}

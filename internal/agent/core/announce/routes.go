@@ -61,7 +61,7 @@ func (r *Routes) say(v View, at []vipctl.Address, first bool) {
 	}
 	times := r.short
 	if rest := r.since.Add(kept); times < fsm.LongestPath && len(at) > 0 {
-		if v.Now.Before(rest) {
+		if v.Now < rest {
 			v.WakeAt(rest)
 		} else {
 			times = fsm.LongestPath

@@ -89,7 +89,7 @@ func (g *group) whileBehind() {
 		g.Do(core.Forsake{Group: g.name, Gen: b.gen, At: b.at})
 		return
 	}
-	if !g.Now.Before(b.tendAt) {
+	if g.Now >= b.tendAt {
 		g.Do(core.Tend{Group: g.name, At: b.at})
 		b.tendAt = g.Now.Add(min(tendEvery, max(firstTend, 2*g.Since(g.since))))
 	}
@@ -101,8 +101,8 @@ func (g *situation) goesOnBehind() bool {
 	if _, away := core.Divide(b.at, *g.def); len(away) > 0 { // another group may get them, on this host too
 		return false
 	}
-	return b.left > 0 && g.Now.Before(b.until) && g.def.KeepFor > 0 && !g.gone && (g.former.who == g.Self.ID || g.owns()) &&
-		!g.groups.Hurries && !g.groups.uncovered() && !g.groups.handOff.After(g.Now)
+	return b.left > 0 && g.Now < b.until && g.def.KeepFor > 0 && !g.gone && (g.former.who == g.Self.ID || g.owns()) &&
+		!g.groups.Hurries && !g.groups.uncovered() && g.groups.handOff <= g.Now
 }
 
 // forsaken notes that nothing of the connections is left here, or tries again.

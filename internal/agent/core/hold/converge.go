@@ -31,7 +31,7 @@ type upkeep struct {
 
 // renew reports whether the next look at the host has to renew the lifetimes.
 func (u *upkeep) renew(now election.Instant) bool {
-	if now.Before(u.renewAt) {
+	if now < u.renewAt {
 		return false
 	}
 	u.renewAt = now.Add(refreshEvery)
@@ -61,7 +61,7 @@ type look struct {
 // converge has the host compared with what it should hold, all groups in one look. It also renews the lifetimes of addresses if
 // these are only the second line behind the fence.
 func (h *Groups) converge() {
-	if !h.mayBegin() || h.look.held != nil || h.Now.Before(h.look.at) {
+	if !h.mayBegin() || h.look.held != nil || h.Now < h.look.at {
 		return
 	}
 	h.look = look{at: h.Now.Add(convergeEvery), held: map[string]uint64{}}

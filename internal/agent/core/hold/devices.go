@@ -80,7 +80,7 @@ func (h *Groups) missed(link string) bool {
 
 // resolveAgain searches for devices again now and then for the groups that have none.
 func (h *Groups) resolveAgain() {
-	if h.Now.Before(h.lookAt) {
+	if h.Now < h.lookAt {
 		return
 	}
 	h.lookAt = h.Now.Add(resolveEvery)

@@ -52,8 +52,8 @@ func (g *situation) mayBeEarly() bool {
 func (g *group) mayStandEarly() bool {
 	g.waitFor(g.early.until)
 	start, known := g.permit.start()
-	soon := g.Now.Before(g.early.until) || known && start.Sub(g.Now) <= election.NoteOutlasts(g.Lease, g.Grace)
-	return soon && !g.fault.until.After(g.Now) && g.resolved.known && g.mayBeEarly() &&
+	soon := g.Now < g.early.until || known && start.Sub(g.Now) <= election.NoteOutlasts(g.Lease, g.Grace)
+	return soon && g.fault.until <= g.Now && g.resolved.known && g.mayBeEarly() &&
 		slices.Equal(g.bound, g.resolved.at) && slices.Equal(g.with, along(g.def, g.resolved.at))
 }
 
@@ -70,7 +70,7 @@ func (g *group) withdraw() {
 func (g *situation) Soon() []vipctl.Address {
 	until := g.since.Add(g.Lease)
 	_, wants := g.wants()
-	if g.phase != waiting || !wants || !g.Now.Before(until) || g.fault.until.After(g.Now) || !g.resolved.known || g.occupied() || !g.mayBeEarly() {
+	if g.phase != waiting || !wants || g.Now >= until || g.fault.until > g.Now || !g.resolved.known || g.occupied() || !g.mayBeEarly() {
 		return nil
 	}
 	g.WakeAt(until)

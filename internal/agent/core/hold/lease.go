@@ -65,7 +65,7 @@ func (l *permit) renamed(epoch uint64) bool {
 // document asks to hold the group without proof (mayHoldOn). A group whose deadline has passed is never opened again here.
 // regained means that the group was held without proof until now.
 func (l *permit) extend() (moved, regained bool) {
-	if !l.Now.Before(l.deadline) {
+	if l.Now >= l.deadline {
 		return false, false
 	}
 	var d election.Instant
@@ -74,7 +74,7 @@ func (l *permit) extend() (moved, regained bool) {
 		d, ok = l.allows()
 	}
 	switch {
-	case ok && d.After(l.deadline):
+	case ok && d > l.deadline:
 		l.prove()
 		regained = l.endUnproven("a majority confirms the group again that was held without proof")
 	case l.mayHoldOn():
@@ -98,7 +98,7 @@ func (l *permit) mayHoldOn() bool {
 		return false
 	case l.proof != l.epoch, l.outdated(): // an owner was named since then
 		return false
-	case l.Now.Before(l.holdOnAt()):
+	case l.Now < l.holdOnAt():
 		return false
 	case l.unproven == 0 && l.Since(l.groups.late) < l.Lease:
 		return false

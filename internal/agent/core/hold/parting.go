@@ -81,7 +81,7 @@ func (g *situation) mayPart() bool {
 	switch {
 	case g.def.KeepConnections, !g.Fenced():
 		return false
-	case g.phase != active, !g.Now.Before(g.deadline), g.permit.unproven != 0, g.outdated():
+	case g.phase != active, g.Now >= g.deadline, g.permit.unproven != 0, g.outdated():
 		return false
 	case g.conflict.yes, g.heldOn():
 		return false

@@ -21,7 +21,7 @@ func (h *Groups) Gauge() {
 	before := h.StatedGrace()
 	for _, g := range h.all() {
 		was, wait := g.permit.queue, g.waits(g.resolved.at, g.bound, g.leaving.At)
-		if g.permit.gauge(wait) && g.deadline.After(h.Now) { // otherwise this step shuts it
+		if g.permit.gauge(wait) && g.deadline > h.Now { // otherwise this step shuts it
 			g.writeDeadline(g.bound)
 		}
 		h.queued = h.queued || wait.For > 0

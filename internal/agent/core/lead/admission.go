@@ -81,12 +81,12 @@ func (a *admission) strained() bool {
 }
 
 // rests reports whether new groups have to wait now.
-func (a *admission) rests() bool { return a.Now.Before(a.until) && a.Since(a.begun) < a.patience }
+func (a *admission) rests() bool { return a.Now < a.until && a.Since(a.begun) < a.patience }
 
 // begin notes that new groups were given to owners.
 func (a *admission) begin() {
 	a.begun = a.Now
-	if a.Now.Before(a.until) {
+	if a.Now < a.until {
 		a.patience = min(2*a.patience, longestPatience)
 	}
 }

@@ -345,7 +345,7 @@ func (d *Duties) Campaign() {
 	if !ok || d.Stopping || d.Retired() {
 		return
 	}
-	if d.Now.Before(at) {
+	if d.Now < at {
 		d.CampaignAt = at
 		return
 	}

@@ -64,7 +64,7 @@ func (m *membership) SetVoters(log election.VoterLog) {
 // changes of the voters it keeps the spacing (lease.md, V6). A dead node loses its vote first, because that vote only
 // makes the majority larger. A living node loses its vote last, when the node that replaces it has one.
 func (m *membership) changeMembers() {
-	if m.changing || m.Now.Before(m.changeAt) {
+	if m.changing || m.Now < m.changeAt {
 		return
 	}
 	for _, step := range [...]func() bool{m.removeDeadVoter, m.addMember, m.removeVoter, m.removeStandby} {

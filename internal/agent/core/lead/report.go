@@ -96,7 +96,7 @@ func (d *Duties) letGoAt(group string, owner fsm.InstanceID, o *opening) electio
 	switch since := s.At.Add(-s.Since); {
 	case o.open == 0, s.Phase != election.PhaseIdle:
 		return 0
-	case since.Before(o.from): // that is before it was last heard to be open, so the owner is letting go of it only now
+	case since < o.from: // that is before it was last heard to be open, so the owner is letting go of it only now
 		return s.At
 	default:
 		return since
@@ -126,7 +126,7 @@ func (d *Duties) MeasureProposals() {
 // Report proposes to put the results into the history. Nothing else needs them, so they can wait.
 func (d *Duties) Report() {
 	p := &d.phases
-	if p.underWay || d.Now.Before(p.at) || d.Leader.ID.IsZero() || d.Stopping || p.empty() {
+	if p.underWay || d.Now < p.at || d.Leader.ID.IsZero() || d.Stopping || p.empty() {
 		return
 	}
 	p.underWay = true

@@ -55,7 +55,7 @@ func (k *Keeper) HeardFarewell(r election.Release) {
 func (k *Keeper) passOn() {
 	for _, n := range k.Nodes() {
 		f := k.farewells[n.ID]
-		if f == nil || !k.Now.Before(f.until) {
+		if f == nil || k.Now >= f.until {
 			continue
 		}
 		if p := k.Peer(n.ID); !p.Health.Stopping || p.Stamp.Boot != f.boot { // the node is back, and speaks for itself

@@ -63,7 +63,7 @@ func (a *Alone) Step(now election.Instant, ev core.Event) []core.Effect {
 	} else {
 		a.groups.Handle(ev)
 	}
-	if !a.Now.Before(a.nextTick) {
+	if a.Now >= a.nextTick {
 		a.groups.Tick(a.nextTick)
 		a.nextTick = a.Now.Add(aloneTick)
 		a.groups.Look()

@@ -64,8 +64,8 @@ func (c *Clustered) stopStep() {
 		}
 		s.handed = true
 	}
-	if c.Now.Before(c.lingerUntil()) {
-		if !c.Now.Before(s.sayAt) {
+	if c.Now < c.lingerUntil() {
+		if c.Now >= s.sayAt {
 			s.sayAt = c.Now.Add(lease.FarewellEvery)
 			c.groups.RepeatReleases()
 		}

@@ -44,7 +44,7 @@ func (v View) notActive() string {
 			return strings.ToLower(state.String())
 		}
 	}
-	if v.Now.Before(v.RestUntil) {
+	if v.Now < v.RestUntil {
 		return "backup"
 	}
 	return ""

@@ -240,7 +240,7 @@ func (v View) Forbid(free bool) string {
 		return v.notActive()
 	case v.Def.VRRP.ID == 0: // the group had virtual routers before, which go when its devices are found
 		return ""
-	case !free && v.Now.Before(v.ListenUntil): // no node of the cluster was seen to hold the group
+	case !free && v.Now < v.ListenUntil: // no node of the cluster was seen to hold the group
 		return "listening"
 	case slices.ContainsFunc(v.All, func(s *VRouter) bool { return !s.Gate.Allows() }):
 		return "outranked"
