@@ -38,7 +38,7 @@ unexport TMPDIR
 .NOTPARALLEL:
 
 build: ## bin/quorate, one static binary
-	$(GO) build -buildvcs=false -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/quorate
+	GOGC=400 $(GO) build -buildvcs=false -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/quorate
 
 # How often the lab does each fault.
 RUNS  := 1
@@ -59,7 +59,7 @@ quick: ## no root, no packages, a minute or two
 seeds: ## SEEDS (20000) runs in virtual time that nobody has made yet, for what few runs show
 	first=$$(date +%s)00000; \
 	$(GO) test -timeout 0 ./tests/sim -seeds $(SEEDS) -first $$first && \
-	$(GO) test -timeout 0 ./tests/sim/crowd -run Chaos -seeds $$(($(SEEDS) / 200)) -first $$first && \
+	$(GO) test -timeout 0 ./tests/sim/crowd -run 'Chaos|Overload' -seeds $$(($(SEEDS) / 200)) -first $$first && \
 	$(GO) test -timeout 0 ./tests/sim/bubble -bubble.seeds $$(($(SEEDS) / 200)) -bubble.first $$first
 
 changed: ## for every save, in seconds, the tests of what changed since the last commit or since SINCE

@@ -107,7 +107,7 @@ func brief(packages []string) (steps []step) {
 		steps = append(steps, step{name: "short", args: []string{"-short"}, packages: short})
 	}
 	if slices.Contains(packages, "./tests/sim") {
-		steps = append(steps, step{name: "seeds", skip: []string{"TestAmbush"}, packages: []string{"./tests/sim"}, flags: []string{"-seeds", "200"}})
+		steps = append(steps, step{name: "seeds", packages: []string{"./tests/sim"}, flags: []string{"-seeds", "200"}})
 	}
 	return steps
 }

@@ -45,6 +45,9 @@ func Pasted(s string) (what, meant string) {
 		return "is in backticks, as Markdown has them", inner
 	}
 	for _, r := range s {
+		if r <= unicode.MaxASCII {
+			continue
+		}
 		if plain := keyboard(string(r)); strings.TrimSpace(plain) == "" && r > ' ' {
 			return fmt.Sprintf("has the character U+%04X in it, which looks like a space or like nothing", r), keyboard(s)
 		} else if plain != string(r) {
