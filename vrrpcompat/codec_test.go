@@ -188,9 +188,7 @@ func TestCodecDoesNotAllocate(t *testing.T) {
 	for _, g := range byHand {
 		buf, into := make([]byte, 0, MaxLen), make([]netip.Addr, 0, MaxAddresses)
 		encode := testing.AllocsPerRun(100, func() {
-			if _, err := g.advert.AppendTo(buf, g.meta.Source, g.meta.Destination, g.sum); err != nil {
-				t.Fatal(err)
-			}
+			must.Get(g.advert.AppendTo(buf, g.meta.Source, g.meta.Destination, g.sum))(t)
 		})
 		decode := testing.AllocsPerRun(100, func() {
 			if _, _, err := Decode(g.message, g.meta, into); err != nil {

@@ -110,9 +110,7 @@ func asked(t *testing.T, address, path string) string {
 		return err.Error()
 	}
 	defer c.Close()
-	if _, err := fmt.Fprintf(c, "GET %s HTTP/1.0\r\n\r\n", path); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(fmt.Fprintf(c, "GET %s HTTP/1.0\r\n\r\n", path))(t)
 	line := must.Get(bufio.NewReader(c).ReadString('\n'))(t)
 	return strings.TrimSpace(line)
 }

@@ -41,9 +41,7 @@ func TestWitnessClusters(t *testing.T) {
 	w, end := runWitness(t, dir, at)
 	defer end()
 	keys := peerlink.Keys{peerlink.NewKey()}
-	if _, err := w.Line().Introduce(t.Context(), peerlink.HostNetwork(at.Addr()), witness.Introduction{Cluster: fsm.ClusterID{1}, Name: "shop", Keys: string(keys.Text())}); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(w.Line().Introduce(t.Context(), peerlink.HostNetwork(at.Addr()), witness.Introduction{Cluster: fsm.ClusterID{1}, Name: "shop", Keys: string(keys.Text())}))(t)
 	golden(t, "witness-list", dir, "witness", "list", "--dir", dir)
 	golden(t, "witness-list-json", dir, "witness", "list", "--json", "--dir", dir)
 	golden(t, "witness-forget-json", dir, "witness", "forget", "--json", "--dir", dir, damaged)

@@ -312,9 +312,7 @@ func TestForeignPacketsAreNamed(t *testing.T) {
 	udp := must.Get(net.Dial("udp", a.addr.String()))(t)
 	defer udp.Close()
 	for _, packet := range []string{"GET / HTTP/1.0", "", "\xf4", "\xf4\x04tes", "\xf4\x04test"} {
-		if _, err := udp.Write([]byte(packet)); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(udp.Write([]byte(packet)))(t)
 	}
 	want := map[ForeignReason]uint64{ForeignCluster: n + 1, ForeignKey: n + 1, ForeignFormat: 3}
 	for reason, count := range want {

@@ -42,9 +42,7 @@ func TestSendTogether(t *testing.T) {
 	leases, _ := enclose(a.envelope, b.addr, [][]byte{[]byte("five")})
 	others, _ := enclose(appendEnvelope(nil, survey, a.addr), b.addr, [][]byte{[]byte("a test")})
 	mixed := seal((*a.ciphers.Load())[0], a.label, cfg.Cluster, pack(slices.Concat(leases, others))[0])
-	if _, err := wire.WriteToUDPAddrPort(mixed, b.addr); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(wire.WriteToUDPAddrPort(mixed, b.addr))(t)
 	b.until(t, "both parts of the packet", func() bool { return b.received(6)() && len(surveys) == 1 })
 	if got := b.all()[5].payload; got != "five" {
 		t.Errorf("got %q, want five", got)

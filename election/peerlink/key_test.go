@@ -143,9 +143,7 @@ func credentials(t testing.TB, k Keys, n byte) Credentials {
 
 func TestTLSFiles(t *testing.T) {
 	good := writePEM(t, parse(t, GenerateKey()))
-	if _, err := good.Credentials(); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(good.Credentials())(t)
 	other := writePEM(t, parse(t, GenerateKey()))
 	mixed := TLSFiles{CA: other.CA, Cert: good.Cert, Key: good.Key}
 	if _, err := mixed.Credentials(); ReasonOf(err) != OtherKey || !strings.Contains(err.Error(), other.CA) {

@@ -127,9 +127,7 @@ func echo(t *testing.T, out net.Conn, l net.Listener) {
 	defer out.Close()
 	in := must.Get(l.Accept())(t)
 	defer in.Close()
-	if _, err := out.Write([]byte("ping")); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(out.Write([]byte("ping")))(t)
 	got := make([]byte, 4)
 	if _, err := io.ReadFull(in, got); err != nil || string(got) != "ping" {
 		t.Fatalf("received %q, %v", got, err)

@@ -29,9 +29,7 @@ func TestRotation(t *testing.T) {
 		go func() { c, _ := b.Raft().Accept(); accepted <- c }()
 		conn := must.Get(a.DialRaft(t.Context(), b.addr, fsm.InstanceID{15: 2}))(t)
 		<-accepted
-		if _, err := b.Client().Hello(t.Context(), a.peer()); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(b.Client().Hello(t.Context(), a.peer()))(t)
 		return conn
 	}
 	first := connect()

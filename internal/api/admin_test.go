@@ -234,9 +234,7 @@ func TestUserIsTheKernels(t *testing.T) {
 		defer seteuid(t, 0)
 		return dial(ctx, network, addr)
 	}
-	if _, err := c.Drain(t.Context(), "n2", true); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Drain(t.Context(), "n2", true))(t)
 	nobody, err := user.LookupId("65534")
 	if err != nil {
 		t.Skip("SKIPPED: this host has no user 65534:", err)

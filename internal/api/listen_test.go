@@ -69,9 +69,7 @@ func asNobody(t *testing.T, f func()) {
 	const nobody = 65534
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	if _, err := unix.SetfsuidRetUid(nobody); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(unix.SetfsuidRetUid(nobody))(t)
 	defer unix.SetfsuidRetUid(0)
 	f()
 }
@@ -81,9 +79,7 @@ func TestListenStale(t *testing.T) {
 	dead := must.Get(net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"}))(t)
 	dead.SetUnlinkOnClose(false) // as kill -9 leaves it
 	dead.Close()
-	if _, err := os.Stat(path); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(os.Stat(path))(t)
 	s := must.Get(Listen(path, &fakeAgent{}, options()))(t)
 	// A second one is refused and leaves the first one's socket alone.
 	if _, err := Listen(path, &fakeAgent{}, options()); !errors.Is(err, ErrInUse) {

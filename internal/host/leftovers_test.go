@@ -43,9 +43,7 @@ func TestKeptOfTheDead(t *testing.T) {
 		k := must.Get(kernel.Open())(t)
 		defer k.Close()
 		must.Do(t, NewKeeper(nil, k, tag).ready())
-		if _, err := k.Link(keptOn(tag)); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(k.Link(keptOn(tag)))(t)
 		for range 2 { // the second time there is nothing left
 			must.Do(t, RemoveDevices(k, tag))
 		}

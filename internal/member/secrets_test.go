@@ -120,9 +120,7 @@ func TestSecretsAreFollowed(t *testing.T) {
 		look(true, "")
 	}
 	// While the key is changed, a file that somebody puts back does not cut the node off.
-	if _, err := s.rekey(peerlink.Rekeying{Change: 1, Keys: peerlink.Keys{b, a}}); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(s.rekey(peerlink.Rekeying{Change: 1, Keys: peerlink.Keys{b, a}}))(t)
 	write(a)
 	look(false, "was changed while the cluster's key is")
 	if !slices.Equal(s.keys, peerlink.Keys{b, a}) || !s.busy() {

@@ -49,9 +49,7 @@ const (
 
 func start(t *testing.T, bin string) *kube {
 	t.Helper()
-	if _, err := lab.Sweep(); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(lab.Sweep())(t)
 	binary, err := tested.Build(buildDir)
 	must.Do(t, err)
 	k := &kube{t: t, bin: bin, program: filepath.Join(buildDir, "quorate-services"), beside: map[*lab.Node]*lab.Process{}}

@@ -91,9 +91,7 @@ func TestBareDevices(t *testing.T) {
 		} {
 			answers := func(within time.Duration) bool {
 				t.Helper()
-				if _, err := far.Write(echo(test.asker, test.vip)); err != nil {
-					t.Fatal(err)
-				}
+				must.Get(far.Write(echo(test.asker, test.vip)))(t)
 				must.Do(t, far.SetReadDeadline(time.Now().Add(within)))
 				b := make([]byte, 2048)
 				for {

@@ -69,9 +69,7 @@ func TestEndTranslated(t *testing.T) {
 			return err
 		})
 		t.Cleanup(func() { asks[a].Close() })
-		if _, err := asks[a].Write([]byte("?")); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(asks[a].Write([]byte("?")))(t)
 		_ = server.SetReadDeadline(time.Now().Add(long))
 		_, from, err := server.ReadFromUDPAddrPort(make([]byte, 9))
 		if err != nil {
@@ -82,9 +80,7 @@ func TestEndTranslated(t *testing.T) {
 	// hears says whether the container still reaches the client from the address: a connected socket
 	// takes nothing from another.
 	hears := func(a netip.Addr, within time.Duration) bool {
-		if _, err := server.WriteToUDPAddrPort([]byte("!"), peers[a]); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(server.WriteToUDPAddrPort([]byte("!"), peers[a]))(t)
 		_ = asks[a].SetReadDeadline(time.Now().Add(within))
 		_, err := asks[a].Read(make([]byte, 9))
 		return err == nil

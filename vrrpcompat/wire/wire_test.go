@@ -378,7 +378,5 @@ func (c tap) advert(t *testing.T, f vrrpcompat.Family) []byte {
 
 func (c tap) send(t *testing.T, frame []byte) {
 	t.Helper()
-	if _, err := c.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}))(t)
 }

@@ -363,9 +363,7 @@ func TestRenewLine(t *testing.T) {
 	if _, problem := (&cluster{t, line, late.id}).says(witness.Introduction{}, key); problem != "" {
 		t.Errorf("a new cluster with the new line: %s", problem)
 	}
-	if _, err := Forget(t.Context(), dir, known.id.String(), true); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(Forget(t.Context(), dir, known.id.String(), true))(t)
 	if _, problem := known.says(witness.Introduction{}, key); !strings.Contains(problem, "was changed since") {
 		t.Errorf("it was forgotten, and comes back with the old line: %q", problem)
 	}

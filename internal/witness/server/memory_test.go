@@ -78,9 +78,7 @@ func comesBack(t *testing.T, n int) {
 				site.heard.Store(&time.Time{})
 			}
 			w.mu.Unlock()
-			if _, err := Forget(t.Context(), dir, "shop", false); err != nil {
-				t.Fatal(err)
-			}
+			must.Get(Forget(t.Context(), dir, "shop", false))(t)
 			startAll(t, []*pair{s})
 		}},
 		{what: "an operator removes it", then: func() {

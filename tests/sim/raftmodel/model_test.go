@@ -103,9 +103,7 @@ func TestStoredNotAcknowledged(t *testing.T) {
 	}
 	for _, change := range []func(l, s int) (Position, error){c.AddNonvoter, c.AddVoter} {
 		c.spread(0)
-		if _, err := change(0, spare); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(change(0, spare))(t)
 	}
 	if sent := c.Replicate(0, 1, 0, false); sent != Accepted {
 		t.Fatalf("%s, want accepted", sent)
@@ -134,9 +132,7 @@ func TestLateSnapshot(t *testing.T) {
 	old := c.Snapshot(0)
 	more := func() {
 		t.Helper()
-		if _, err := c.Append(0, fsm.Command{Lead: &fsm.Lead{Node: c.ID(0)}}); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Append(0, fsm.Command{Lead: &fsm.Lead{Node: c.ID(0)}}))(t)
 		c.spread(0)
 	}
 	late := func() {
