@@ -13,13 +13,15 @@ import (
 // More is what a busy machine is given beyond the time that an idle one needs.
 const More = 3 * time.Minute
 
-// Until polls until something is so. The limit is for an idle machine.
+// Until polls until something is so. The limit is for an idle machine. A look that takes long, as one does that starts a program, is
+// followed by a longer pause.
 func Until(t testing.TB, what string, limit time.Duration, ok func() bool) {
 	t.Helper()
-	for begun := time.Now(); !ok(); time.Sleep(10 * time.Millisecond) {
+	for begun, looked := time.Now(), time.Now(); !ok(); looked = time.Now() {
 		if took := time.Since(begun); took > limit+More {
 			t.Fatalf("not within %v: %s", took.Round(time.Second), what)
 		}
+		time.Sleep(min(10*time.Millisecond+10*time.Since(looked), 200*time.Millisecond))
 	}
 }
 
