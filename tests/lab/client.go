@@ -147,7 +147,6 @@ func (c *Client) TraceBetween(from, to Instant) Trace {
 func (c *Client) ask() {
 	defer c.wg.Done()
 	to := netip.AddrPortFrom(c.trace.Target, EchoPort)
-	due := Now()
 	for n := 0; ; n++ {
 		select {
 		case <-c.cancel:
@@ -159,9 +158,8 @@ func (c *Client) ask() {
 		c.mu.Unlock()
 		// An address without an owner, or a cable that is out, is what a client sits through.
 		_, _ = c.conn.WriteToUDPAddrPort(binary.BigEndian.AppendUint64(nil, uint64(n)), to)
-		// Sleeping the ordinary way, as a client does: it is no measuring device.
-		due = max(due.Add(c.trace.Period), Now())
-		<-time.After(due.Sub(Now()))
+		// Sleeping the ordinary way, as a client does: it is no measuring device. All clients wake together, which costs less.
+		time.Sleep(rhythm{period: c.trace.Period}.next().Sub(Now()))
 	}
 }
 

@@ -76,8 +76,16 @@ func (h *Host) StartProbe(target netip.Addr, period time.Duration, index int) (*
 	if p.read, err = readFrames(p.conn); err != nil {
 		return nil, errors.Join(fmt.Errorf("prepare the probe's socket on %s: %w", h.Name, err), p.conn.Close())
 	}
-	moreProcs(1)
-	p.asker.Go(p.ask)
+	r := rhythm{period: period}
+	if (index == 1) != target.Is6() { // two probes of a cluster see more if they ask in turn
+		r.offset = period / 2
+	}
+	come, running := askers.LoadOrStore(r, make(chan *Probe, 64))
+	if !running {
+		go r.askFor(come.(chan *Probe))
+	}
+	p.asker.Add(1)
+	come.(chan *Probe) <- p
 	p.reader.Go(p.listen)
 	h.lab.onClose(p.Close)
 	return p, nil
@@ -87,10 +95,9 @@ func (h *Host) StartProbe(target netip.Addr, period time.Duration, index int) (*
 func (p *Probe) Close() {
 	p.once.Do(func() {
 		close(p.cancel)
-		p.asker.Wait()     // it uses the bare descriptor
+		p.asker.Wait()     // else it might be the one that closes the socket, which takes long, and the other probes would wait
 		_ = p.conn.Close() // ends the reader
 		p.reader.Wait()
-		moreProcs(-1)
 	})
 }
 
@@ -159,36 +166,55 @@ func (p *Probe) fail(err error) {
 	}
 }
 
-// ask sends the questions from a thread of its own on one processor, ahead of ordinary
+// ask sends the next question, and reports whether the probe goes on.
+func (p *Probe) ask() (more bool) {
+	select {
+	case <-p.cancel:
+	default:
+		n, errno := p.asked.len(), unix.Errno(0)
+		if !p.asked.add(Now()) {
+			p.fail(fmt.Errorf("asked %d times, which is all it can log", n))
+		} else if err := p.read.raw.Control(func(fd uintptr) { errno = send(fd, p.frames[n%senderIDs]) }); err != nil || errno != 0 && !carrierGone(errno) {
+			p.fail(fmt.Errorf("send question %d: %w", n, cmp.Or(err, error(errno))))
+		} else {
+			return true
+		}
+	}
+	p.asker.Done()
+	return false
+}
+
+// A rhythm is when probes ask: whenever the clock shows a multiple of the period, and the offset more.
+type rhythm struct{ period, offset time.Duration }
+
+// next returns its first instant after now.
+func (r rhythm) next() Instant {
+	now := Now()
+	return now.Add(r.period - time.Duration(now.Add(-r.offset))%r.period)
+}
+
+// askers has a channel for each rhythm, which takes new probes. Waking a thread costs more than a question, so all probes of
+// a rhythm share one.
+var askers sync.Map
+
+// askFor asks for the probes that come, from a thread of its own on one processor, ahead of ordinary
 // load. A veth handles a frame on the processor that sent it, so most frames of all
-// probes keep their order; the judge does not rely on it.
+// probes keep their order; the judge does not rely on it. Missed questions are not asked in a burst.
 //
 // Its system calls are raw ones: an ordinary one gives the goroutine's place in the
 // scheduler away, and on a busy machine it takes up to a second to get one back.
-func (p *Probe) ask() {
+func (r rhythm) askFor(come <-chan *Probe) {
 	runtime.LockOSThread() // never unlocked: the thread's priority must not be inherited
 	preferThread()
-	err := p.read.raw.Control(func(fd uintptr) {
-		due := Now()
-		for n := 0; ; n++ {
-			select {
-			case <-p.cancel:
-				return
-			default:
+	for first := range come {
+		moreProcs(1)
+		for probes := []*Probe{first}; len(probes) > 0; sleepUntil(r.next()) {
+			for len(come) > 0 {
+				probes = append(probes, <-come)
 			}
-			if !p.asked.add(Now()) {
-				p.fail(fmt.Errorf("asked %d times, which is all it can log", n))
-				return
-			}
-			if errno := send(fd, p.frames[n%senderIDs]); errno != 0 && !carrierGone(errno) {
-				p.fail(fmt.Errorf("send question %d: %w", n, errno))
-				return
-			}
-			due = nextTick(due, p.trace.Period)
+			probes = slices.DeleteFunc(probes, func(p *Probe) bool { return !p.ask() })
 		}
-	})
-	if err != nil {
-		p.fail(err)
+		moreProcs(-1)
 	}
 }
 
@@ -199,20 +225,11 @@ func send(fd uintptr, frame []byte) unix.Errno {
 	return errno
 }
 
-// nextTick sleeps until one period after due and returns that instant, or now's when
-// it has fallen behind: missed questions are not asked in a burst.
-func nextTick(due Instant, period time.Duration) Instant {
-	due = due.Add(period)
-	if now := Now(); due < now {
-		return now
-	}
+// sleepUntil sleeps by a raw system call.
+func sleepUntil(due Instant) {
 	ts := unix.NsecToTimespec(int64(due))
-	for {
-		_, _, errno := unix.RawSyscall6(unix.SYS_CLOCK_NANOSLEEP, unix.CLOCK_BOOTTIME, unix.TIMER_ABSTIME,
-			uintptr(unsafe.Pointer(&ts)), 0, 0, 0)
-		if errno != unix.EINTR {
-			return due
-		}
+	for errno := unix.EINTR; errno == unix.EINTR; {
+		_, _, errno = unix.RawSyscall6(unix.SYS_CLOCK_NANOSLEEP, unix.CLOCK_BOOTTIME, unix.TIMER_ABSTIME, uintptr(unsafe.Pointer(&ts)), 0, 0, 0)
 	}
 }
 
@@ -223,7 +240,7 @@ var scheduler struct {
 	gcPercent int // as it was before the first
 }
 
-// moreProcs gives the process's scheduler n more places, of which each probe takes one,
+// moreProcs gives the process's scheduler n more places, of which each thread that asks takes one,
 // and has it collect garbage seldom while probes run: a collection halts all threads,
 // also these, until the last one that lost its processor has got it back.
 func moreProcs(n int) {

@@ -123,7 +123,6 @@ func askRoll(ctx context.Context, control func(func(uintptr)) error, addrs []net
 	preferThread()
 	cerr := control(func(fd uintptr) {
 		left := append([]netip.Addr(nil), addrs...)
-		due := Now()
 		for next := 0; ; {
 			for range min(rollQuestions, len(left)) {
 				if next %= len(left); !missing(left[next]) {
@@ -143,7 +142,7 @@ func askRoll(ctx context.Context, control func(func(uintptr)) error, addrs []net
 				err = fmt.Errorf("%d of %d addresses are not answered for, %s among them: %w", len(left), len(addrs), left[0], context.Cause(ctx))
 				return
 			}
-			due = nextTick(due, rollPeriod)
+			sleepUntil(rhythm{period: rollPeriod}.next())
 		}
 	})
 	return errors.Join(cerr, err)

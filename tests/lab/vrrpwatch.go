@@ -5,16 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 	"sync"
-	"time"
 
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 )
-
-// holdPoll is how often a watch looks at a host's addresses.
-const holdPoll = 20 * time.Millisecond
 
 // An Advert is one VRRP advertisement (RFC 9568, section 5), as a host sent it.
 type Advert struct {
@@ -42,6 +39,7 @@ type Holding struct {
 type VRRPWatch struct {
 	host    *Host
 	capture *Capture
+	changes *os.File // where the kernel tells that an address has come or gone
 	cancel  chan struct{}
 	wg      sync.WaitGroup
 	once    sync.Once
@@ -63,9 +61,19 @@ func (h *Host) Watch(addrs ...netip.Addr) (*VRRPWatch, error) {
 	if w.capture, err = h.Capture(filter, w.take); err != nil {
 		return nil, err
 	}
-	w.wg.Add(1)
-	go w.poll(addrs)
+	err = h.Do(func() error {
+		fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
+		if err != nil {
+			return err
+		}
+		w.changes = os.NewFile(uintptr(fd), "netlink")
+		return unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR})
+	})
 	h.lab.onClose(w.Close)
+	if err != nil {
+		return nil, fmt.Errorf("follow the addresses of %s: %w", h.Name, err)
+	}
+	w.wg.Go(func() { w.fail(w.follow(addrs)) })
 	return w, nil
 }
 
@@ -99,6 +107,7 @@ func (w *VRRPWatch) Close() {
 	w.once.Do(func() {
 		close(w.cancel)
 		w.capture.Close()
+		_ = w.changes.Close() // ends follow
 		w.wg.Wait()
 	})
 }
@@ -202,17 +211,14 @@ func parseAdvert(frame []byte) (Advert, bool) {
 	return a, true
 }
 
-func (w *VRRPWatch) poll(addrs []netip.Addr) {
-	defer w.wg.Done()
+// follow looks at the host's addresses whenever they have changed, and returns why it cannot go on.
+func (w *VRRPWatch) follow(addrs []netip.Addr) error {
 	held := map[netip.Addr]bool{}
-	tick := time.NewTicker(holdPoll)
-	defer tick.Stop()
 	for {
 		list, err := w.host.Addresses()
 		at := Now()
 		if err != nil {
-			w.fail(err)
-			return
+			return err
 		}
 		for _, addr := range addrs {
 			i := slices.IndexFunc(list, func(a Address) bool { return a.Prefix.Addr() == addr })
@@ -228,10 +234,8 @@ func (w *VRRPWatch) poll(addrs []netip.Addr) {
 			w.holdings = append(w.holdings, change)
 			w.mu.Unlock()
 		}
-		select {
-		case <-w.cancel:
-			return
-		case <-tick.C:
+		if _, err := w.changes.Read(make([]byte, 1)); err != nil && !errors.Is(err, unix.ENOBUFS) { // too many changes are a change too
+			return err
 		}
 	}
 }
