@@ -9,7 +9,6 @@ import (
 	"github.com/mdlayher/arp"
 	"github.com/mdlayher/ethernet"
 	"github.com/mdlayher/ndp"
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -141,12 +140,10 @@ func sender6(index, n int) netip.Addr { return numbered6(0xa5+uint16(index), n) 
 
 // addSenders6 gives the host the sender addresses of an IPv6 probe.
 func (h *Host) addSenders6(index int) error {
-	link := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "eth0", Index: h.ifi.Index}}
+	eth0 := device("eth0")
 	for n := range senderIPs {
-		addr := &netlink.Addr{
-			IPNet: &net.IPNet{IP: sender6(index, n).AsSlice(), Mask: net.CIDRMask(64, 128)}, Flags: unix.IFA_F_NODAD,
-		}
-		if err := h.nl.AddrReplace(link, addr); err != nil {
+		addr := onLAN(sender6(index, n))
+		if err := h.nl.AddrReplace(eth0, addr); err != nil {
 			return fmt.Errorf("give %s the probe's sender address %v: %w", h.Name, addr.IPNet, err)
 		}
 	}

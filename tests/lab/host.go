@@ -106,31 +106,45 @@ func numbered6(group uint16, n int) netip.Addr {
 }
 
 func (h *Host) plug() error {
-	br, ns := h.lab.bridge.name, h.ns.name
-	if err := h.ns.do(quietIPv6); err != nil {
+	var thread int
+	if err := h.ns.do(func() error { thread = unix.Gettid(); return quietIPv6() }); err != nil {
 		return err
 	}
-	steps := [][]string{
-		{"link", "add", h.port, "netns", br, "type", "veth", "peer", "name", "eth0", "netns", ns},
-		{"-n", br, "link", "set", h.port, "master", "br0", "up"},
-		{"-n", ns, "link", "set", "lo", "up"},
-		{"-n", ns, "addr", "add", h.IPv4.String() + "/24", "brd", "+", "dev", "eth0"},
-		{"-n", ns, "addr", "add", h.IPv6.String() + "/64", "dev", "eth0", "nodad"},
-		{"-n", ns, "link", "set", "eth0", "up"},
-	}
-	for _, s := range steps {
-		if err := run("ip", s...); err != nil {
-			return err
-		}
+	err := h.lab.bridge.do(func() error {
+		cable := netlink.NewVeth(netlink.LinkAttrs{Name: h.port, Flags: net.FlagUp, TxQLen: -1})
+		cable.PeerName, cable.PeerNamespace = "eth0", netlink.NsPid(thread)
+		return errors.Join(netlink.LinkAdd(cable), netlink.LinkSetMaster(cable, device("br0")))
+	})
+	if err != nil {
+		return err
 	}
 	return h.ns.do(func() (err error) {
-		if h.ifi, err = net.InterfaceByName("eth0"); err != nil {
-			return fmt.Errorf("find eth0: %w", err)
+		if h.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
+			return err
 		}
-		h.MAC = toMAC(h.ifi.HardwareAddr)
-		h.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE)
+		eth0 := device("eth0")
+		err = errors.Join(h.nl.LinkSetUp(device("lo")), h.nl.AddrAdd(eth0, onLAN(h.IPv4)), h.nl.AddrAdd(eth0, onLAN(h.IPv6)), h.nl.LinkSetUp(eth0))
+		if err != nil {
+			return err
+		}
+		if h.ifi, err = net.InterfaceByName("eth0"); err == nil {
+			h.MAC = toMAC(h.ifi.HardwareAddr)
+		}
 		return err
 	})
+}
+
+// device names a device for netlink, which looks it up.
+func device(name string) netlink.Link {
+	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: name}}
+}
+
+// onLAN is an address with the prefix of the lab's LAN, which can be used at once.
+func onLAN(a netip.Addr) *netlink.Addr {
+	if a.Is4() {
+		return &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(24, 32)}}
+	}
+	return &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(64, 128)}, Flags: unix.IFA_F_NODAD}
 }
 
 // quietIPv6 spares the host's own link-local address the second of duplicate address

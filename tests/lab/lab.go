@@ -14,14 +14,17 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -111,32 +114,20 @@ func New(opt Options) (*Lab, error) {
 		return nil, err
 	}
 	l.bridge = br
-	if err := l.makeBridge(opt); err != nil {
-		return nil, errors.Join(err, l.Close())
+	if err := br.do(func() error { return makeBridge(opt) }); err != nil {
+		return nil, errors.Join(fmt.Errorf("make the bridge: %w", err), l.Close())
 	}
 	return l, nil
 }
 
-func (l *Lab) makeBridge(opt Options) error {
-	snoop := "0"
-	if opt.MulticastSnooping {
-		snoop = "1"
+// makeBridge makes it in the namespace of the calling thread.
+func makeBridge(opt Options) error {
+	// Where Docker has loaded br_netfilter, a bridge would take each frame through the filters of IP. No switch does that.
+	filters, _ := filepath.Glob("/proc/sys/net/bridge/bridge-nf-call-*")
+	for _, path := range filters {
+		_ = os.WriteFile(path, []byte("0"), 0) // it only saves time
 	}
-	err := run("ip", "-n", l.bridge.name, "link", "add", "br0", "type", "bridge",
-		"stp_state", "0", "forward_delay", "0", "mcast_snooping", snoop)
-	if err == nil {
-		err = run("ip", "-n", l.bridge.name, "link", "set", "br0", "up")
-	}
-	if err != nil {
-		return fmt.Errorf("make the bridge: %w", err)
-	}
-	// Cuts act in netdev hooks, ahead of the bridge, so that it learns no address
-	// from frames that a real switch would never have got. Partitions act inside it.
-	return l.nft(`table netdev lab {}
-table bridge lab {
-	set blocked { type ifname . ifname; }
-	chain between { type filter hook forward priority 0; meta iifname . meta oifname @blocked drop; }
-}`)
+	return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0", Flags: net.FlagUp, TxQLen: -1}, MulticastSnooping: &opt.MulticastSnooping})
 }
 
 // Dir returns the directory with logs and configurations.
@@ -205,11 +196,12 @@ func (l *Lab) Close() error {
 }
 
 // nft feeds a script to nft inside the bridge's namespace; it takes effect as a whole
-// or not at all.
+// or not at all. Cuts act in the table "netdev lab", ahead of the bridge, so that it learns no address
+// from frames that a real switch would never have got. Partitions act inside it.
 func (l *Lab) nft(script string) error {
 	var out bytes.Buffer
 	cmd := exec.Command("nft", "-f", "-")
-	cmd.Stdin = strings.NewReader(script)
+	cmd.Stdin = strings.NewReader("add table netdev lab\n" + script)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := l.bridge.do(cmd.Start); err != nil {
 		return fmt.Errorf("start nft: %w", err)

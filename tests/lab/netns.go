@@ -34,7 +34,7 @@ func newNetns(name string) (*netns, error) {
 	entered := make(chan error, 1)
 	go n.serve(entered)
 	if err := <-entered; err != nil {
-		return nil, errors.Join(fmt.Errorf("enter network namespace %s: %w", name, err), run("ip", "netns", "del", name))
+		return nil, errors.Join(fmt.Errorf("enter network namespace %s: %w", name, err), removeNetns(name))
 	}
 	return n, nil
 }
@@ -75,8 +75,15 @@ func (n *netns) do(f func() error) error {
 func (n *netns) close() error {
 	close(n.calls)
 	<-n.done
-	if err := run("ip", "netns", "del", n.name); err != nil {
-		return fmt.Errorf("remove network namespace %s: %w", n.name, err)
+	return removeNetns(n.name)
+}
+
+// removeNetns does what `ip netns del` does, without a process. It is no error that somebody else was quicker.
+func removeNetns(name string) error {
+	path := filepath.Join(netnsDir, name)
+	_ = unix.Unmount(path, unix.MNT_DETACH) // if it stays mounted, it cannot be removed
+	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("remove network namespace %s: %w", name, err)
 	}
 	return nil
 }
@@ -102,11 +109,8 @@ func Sweep() ([]string, error) {
 		if err := endProcessesIn(e.Name()); err != nil {
 			errs = append(errs, err)
 		}
-		if err := run("ip", "netns", "del", e.Name()); err != nil {
-			if _, gone := os.Stat(filepath.Join(netnsDir, e.Name())); errors.Is(gone, os.ErrNotExist) {
-				continue // another sweep was quicker
-			}
-			errs = append(errs, fmt.Errorf("remove left-over namespace %s: %w", e.Name(), err))
+		if err := removeNetns(e.Name()); err != nil {
+			errs = append(errs, err)
 			continue
 		}
 		swept = append(swept, e.Name())

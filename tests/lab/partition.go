@@ -64,6 +64,13 @@ func (l *Lab) block(pairs [][2]string, by int) error {
 		want[p] += by
 	}
 	var script strings.Builder
+	if len(l.blocked) == 0 && len(want) > 0 { // no sooner, for every frame has to pass it
+		script.WriteString(`table bridge lab {
+	set blocked { type ifname . ifname; }
+	chain between { type filter hook forward priority 0; meta iifname . meta oifname @blocked drop; }
+}
+`)
+	}
 	for p, by := range want {
 		before, after := l.blocked[p], l.blocked[p]+by
 		switch {
