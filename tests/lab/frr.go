@@ -1,10 +1,12 @@
 package lab
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"os/user"
@@ -113,7 +115,7 @@ func (f *FRR) StartDaemon(name string) (*Process, error) {
 		return nil, err
 	}
 	for deadline := Now().Add(vtyshLimit); ; {
-		_, err := f.Vtysh("-d", name, "-c", "show version")
+		_, err := f.Show(name, "version")
 		if err == nil {
 			return p, nil
 		}
@@ -122,6 +124,20 @@ func (f *FRR) StartDaemon(name string) (*Process, error) {
 		}
 		<-time.After(pollEvery)
 	}
+}
+
+// Show asks a daemon as FRR's shell does, which needs 40 ms of processor time to start. A command ends with a zero, and an answer with
+// three of them and a status.
+func (f *FRR) Show(daemon, what string) (string, error) {
+	conn, err := net.Dial("unix", filepath.Join(frrRun, f.space, daemon+".vty"))
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = conn.Close() }()
+	_, err = conn.Write([]byte("show " + what + "\x00"))
+	err = errors.Join(err, conn.SetDeadline(time.Now().Add(vtyshLimit)))
+	text, rerr := bufio.NewReader(conn).ReadString(0)
+	return strings.TrimSuffix(text, "\x00"), errors.Join(err, rerr)
 }
 
 // Vtysh runs FRR's shell and returns what it printed.

@@ -29,7 +29,7 @@ rm -rf /etc/quorate /var/lib/quorate
 rm -f /var/lib/man-db/auto-update # an index of all manual pages takes dpkg a while
 hostname "$1"
 touch "$2"
-while sleep 0.2; do :; done`
+while sleep 1d; do :; done`
 
 // A System is a host whose programs see files, processes and a host name of their own.
 type System struct {
