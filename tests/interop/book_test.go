@@ -199,7 +199,7 @@ func bookHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*boo
 // keepalived of both hosts. After each step the addresses are where the page's table says, and in the end one host may fail.
 func TestMigrationByTheBook(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := lab.For(t)
 	hosts, all := bookHosts(t, l, bookConf(1), bookConf(2), "")
 	w := watch(t, addHost(t, l, "judge", judgeNumber), all, []netip.Addr{shadowVIP4.Addr(), bookVIP.Addr(), bookVIP6.Addr(), bookExcluded.Addr()})
 	hosts["n1"].run(t, "systemctl enable --now keepalived")
@@ -271,7 +271,7 @@ func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 // TestPairInAMinute moves an ordinary pair of keepalived over at once: from the first command to the answer that one host may fail.
 func TestPairInAMinute(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := lab.For(t)
 	hosts, _ := bookHosts(t, l, bookConf(1), bookConf(2), "")
 	for _, n := range []string{"n1", "n2"} {
 		hosts[n].run(t, "systemctl enable --now keepalived")

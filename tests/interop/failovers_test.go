@@ -53,7 +53,7 @@ func testFailovers(t *testing.T, start func(*testing.T, *lab.Host) peer) {
 
 func failOver(t *testing.T, spoilt patience.Spoilt, start func(*testing.T, *lab.Host) peer) {
 	t.Helper()
-	l := newLab(t)
+	l := lab.For(t)
 	binary := must.Get(build())(t)
 	b := &beside{t: t, spoilt: spoilt, router: addHost(t, l, "outside", 104)}
 	b.watch = must.Get(b.router.Watch(lab.VIP4.Addr(), lab.VIP6.Addr()))(t)

@@ -43,24 +43,15 @@ func (f *frr) device(v virtual) error {
 		return nil
 	}
 	f.known[name] = true
-	ns := f.Host.Namespace()
-	steps := [][]string{
-		{"link", "add", name, "link", "eth0", "type", "macvlan", "mode", "bridge"},
-		// FRR wants a link-local address there, and the one made of the hardware address would be every router's.
-		{"link", "set", name, "addrgenmode", "random"},
-		{"link", "set", name, "address", fmt.Sprintf("00:00:5e:00:%02x:%02x", kind, v.vrid)},
-	}
+	// FRR wants a link-local address there, and the one made of the hardware address would be every router's.
+	steps := fmt.Sprintf("link add %s link eth0 type macvlan mode bridge\nlink set %[1]s addrgenmode random\nlink set %[1]s address 00:00:5e:00:%02x:%02x\n", name, kind, v.vrid)
 	for _, a := range v.addresses {
-		step := []string{"addr", "add", a.String(), "dev", name}
-		if v.is6() {
-			step = append(step, "nodad")
-		}
-		steps = append(steps, step)
+		steps += fmt.Sprintf("addr add %s dev %s%s\n", a, name, map[bool]string{true: " nodad"}[v.is6()])
 	}
-	for _, s := range append(steps, []string{"link", "set", name, "up"}) {
-		if out, err := exec.Command("ip", append([]string{"-n", ns}, s...)...).CombinedOutput(); err != nil {
-			return fmt.Errorf("ip %s: %w: %s", strings.Join(s, " "), err, out)
-		}
+	cmd := exec.Command("ip", "-n", f.Host.Namespace(), "-batch", "-")
+	cmd.Stdin = strings.NewReader(steps + "link set " + name + " up\n")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("make %s: %w: %s", name, err, out)
 	}
 	return nil
 }

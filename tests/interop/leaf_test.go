@@ -102,7 +102,7 @@ func startFRRouting(t *testing.T, h *lab.Host, name string, oldnew ...string) *l
 
 func frrRoutes(f *lab.FRR, names map[netip.Addr]string) (out []string, err error) {
 	for _, family := range []string{"ipv4", "ipv6"} {
-		text, err := f.Vtysh("-c", "show bgp "+family+" unicast json")
+		text, err := f.Show("bgpd", "bgp "+family+" unicast json")
 		if err != nil {
 			return nil, err
 		}
@@ -145,7 +145,7 @@ func TestLeaf(t *testing.T) {
 	}{{"bird", "leaf", startBIRD}, {"bird", "host", startBIRD}, {"frr", "leaf", startFRRouting}, {"frr", "host", startFRRouting}} {
 		t.Run(tt.by+" "+tt.way, func(t *testing.T) {
 			t.Parallel()
-			l := newLab(t)
+			l := lab.For(t)
 			leaf := addHost(t, l, "leaf", 9)
 			here := []string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254", leaf.IPv4.String(), "2001:db8:1::254", leaf.IPv6.String()}
 			section, more, signed := fmt.Sprintf("{as: 64512, neighbors: [%s, %q], password: lab}", leaf.IPv4, leaf.IPv6), 0, []string{"as 65001;", `as 65001; password "lab";`, "neighbor HOSTS passive\n", "neighbor HOSTS passive\n neighbor HOSTS password lab\n"}

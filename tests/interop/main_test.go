@@ -22,28 +22,6 @@ func TestMain(m *testing.M) {
 	os.Exit(lab.RunTests(m, 8, &buildDir))
 }
 
-// newLab makes a lab that goes with the test, after removing what killed runs left.
-func newLab(t *testing.T) *lab.Lab {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: this test makes network namespaces and needs root")
-	}
-	must.Get(lab.Sweep())(t)
-	dir := must.Get(os.MkdirTemp("", "quorate-interop-"))(t)
-	l := must.Get(lab.New(lab.Options{Dir: dir}))(t)
-	t.Cleanup(func() {
-		if err := l.Close(); err != nil {
-			t.Error(err)
-		}
-		if t.Failed() {
-			t.Logf("logs and configurations: %s", dir)
-		} else if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	return l
-}
-
 // needs skips a test for which a program is missing.
 func needs(t *testing.T, program, debian string) string {
 	t.Helper()

@@ -83,7 +83,7 @@ func assemble(t *testing.T, k kind, m mode, rows []*row, lease time.Duration) *n
 // assembleAt is assemble with other numbers for the hosts.
 func assembleAt(t *testing.T, k kind, m mode, at numbers, rows []*row, lease time.Duration) *network {
 	t.Helper()
-	l := newLab(t)
+	l := lab.For(t)
 	size := map[mode]int{cluster: 3, alone: 1}[m]
 	var hosts []*lab.Host
 	for i := range size {

@@ -70,7 +70,7 @@ func TestLeafSettings(t *testing.T) {
 	for what, s := range settings {
 		t.Run(s.by+" "+what, func(t *testing.T) {
 			t.Parallel()
-			l := newLab(t)
+			l := lab.For(t)
 			at, h := addHost(t, l, "leaf", 9), addHost(t, l, "n1", 1)
 			b := s.start(t, at, "fabric-leaf-"+s.by+".conf", slices.Concat(s.oldnew, named([]*lab.Host{h}),
 				[]string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254", at.IPv4.String()})...)

@@ -47,7 +47,7 @@ func TestShadowBesideKeepalived(t *testing.T) {
 func shadowed(t *testing.T, spoilt patience.Spoilt, m mode) {
 	t.Helper()
 	needs(t, "keepalived", "keepalived")
-	l := newLab(t)
+	l := lab.For(t)
 	hosts := []*lab.Host{addHost(t, l, "n1", 1), addHost(t, l, "n2", 2), addHost(t, l, "n3", 3)}
 	judge := addHost(t, l, "judge", judgeNumber)
 	w := watch(t, judge, hosts, []netip.Addr{shadowVIP4.Addr(), shadowVIP6.Addr()})

@@ -67,7 +67,7 @@ var badInputs = []badInput{
 		spoil: func(t *testing.T, _ *Host, dir string) {
 			data := filepath.Join(dir, "data")
 			mountTmpfs(t, data, 0, "size=16k")
-			fill(t, filepath.Join(data, "fill"))
+			must(t, fill(filepath.Join(data, "fill")))
 		},
 		want: []string{"DIR/data", "the disk is full"}},
 	{name: "port in use by TCP",
@@ -105,7 +105,7 @@ var badInputs = []badInput{
 // say why, and leave nothing on the host.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := For(t)
 	path := need(buildQuorate())(t)
 	for i, tt := range badInputs {
 		t.Run(strings.ReplaceAll(tt.name, " ", "_"), func(t *testing.T) {

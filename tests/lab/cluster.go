@@ -52,6 +52,7 @@ type ClusterOptions struct {
 	HTTP      bool          // each node serves `http` at HTTPPort
 	Nice      int           // of the daemons, as `nice -n` has it: see PackagedNice
 	Stable    time.Duration // one owner for as long as this is "stable"; 0: 2 s
+	Asks      time.Duration // how often the client sends a datagram; 0: DefaultPeriod
 	GroupKeys string        // more keys of the group, a line each
 	Groups    string        // more groups, as they stand under vips
 	Checks    string        // the checks section, as it stands in the file
@@ -241,7 +242,7 @@ func (c *Cluster) observe() error {
 	if err != nil {
 		return err
 	}
-	if c.Client, err = user.StartClient(VIP4.Addr(), DefaultPeriod); err != nil {
+	if c.Client, err = user.StartClient(VIP4.Addr(), cmp.Or(c.opt.Asks, DefaultPeriod)); err != nil {
 		return err
 	}
 	judge, err := c.Lab.AddHost("judge", 102)

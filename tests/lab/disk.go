@@ -86,8 +86,10 @@ func freezer(path string, request uint) error {
 }
 
 // Fill writes a file until there is no room left for anything.
-func (d *Disk) Fill() error {
-	f, err := os.OpenFile(d.filler(), os.O_CREATE|os.O_WRONLY, 0o600)
+func (d *Disk) Fill() error { return fill(d.filler()) }
+
+func fill(path string) error {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("fill a disk: %w", err)
 	}

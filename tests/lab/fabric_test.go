@@ -65,7 +65,7 @@ func TestFabric(t *testing.T) {
 // ever have answered.
 func newFabric(t *testing.T, bgp ...string) (f *Fabric, binary string) {
 	t.Helper()
-	l := newLab(t)
+	l := For(t)
 	binary, err := buildQuorate()
 	must(t, err)
 	f, err = l.NewFabric(binary, bgp...)

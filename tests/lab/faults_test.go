@@ -1,14 +1,13 @@
 package lab
 
 import (
-	"context"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/tests/patience"
 	"github.com/quorate/quorate/tests/tested"
 )
 
@@ -95,7 +94,9 @@ func TestKillAll(t *testing.T) {
 	}
 	wg.Wait()
 	killed := Now()
-	until(t, "the address is gone from every host", gone, func() bool { return !anyHolds(t, c) })
+	until(t, "the address is gone from every host", gone, func() bool {
+		return !slices.ContainsFunc(c.Nodes, func(n *Node) bool { return holds(t, n, VIP4.Addr()) || holds(t, n, VIP6.Addr()) })
+	})
 	t.Logf("the address was gone %v after the daemons", Now().Sub(killed))
 
 	end := killed.Add(lease + late)
@@ -114,23 +115,5 @@ func TestKillAll(t *testing.T) {
 	for _, n := range c.Nodes {
 		must(t, n.Start())
 	}
-	must(t, c.WaitHealthy(context.WithoutCancel(t.Context()), patience.More))
-	v := need(c.Judge(0, Now()))(t)
-	if v.TwoOwners != 0 {
-		t.Errorf("after all started again: %v with two owners at %v", v.TwoOwners, v.Overlaps)
-	}
-}
-
-func anyHolds(t *testing.T, c *Cluster) bool {
-	t.Helper()
-	for _, n := range c.Nodes {
-		for _, vip := range c.vipAddrs() {
-			_, held, err := n.Host.Holds(vip)
-			must(t, err)
-			if held {
-				return true
-			}
-		}
-	}
-	return false
+	healthy(t, c) // and the cluster is judged from start to end
 }

@@ -26,9 +26,10 @@ import (
 // ends, nobody may ever have seen two owners, and no daemon may have panicked.
 func newCluster(t *testing.T, opt ClusterOptions) *Cluster {
 	t.Helper()
-	l := newLab(t)
+	l := For(t)
 	path := need(buildQuorate())(t)
 	opt.Binary, opt.Nice, opt.Stable = path, PackagedNice, cmp.Or(opt.Stable, 500*time.Millisecond)
+	opt.Asks = 10 * DefaultPeriod // what the client notices is judged in seconds here, and two owners are seen by the probes
 	c := need(NewCluster(t.Context(), l, opt))(t)
 	t.Cleanup(func() { judgeWhole(t, c) })
 	return c
@@ -48,7 +49,7 @@ func formedCluster(t *testing.T, opt ClusterOptions) *Cluster {
 // hasDisks reports whether this machine can mount a file as a disk.
 func hasDisks(t *testing.T) bool {
 	t.Helper()
-	l := newLab(t)
+	l := For(t)
 	path := filepath.Join(l.dir, l.id+"-disks")
 	must(t, os.Mkdir(path, 0o700))
 	_, err := l.NewDisk(path)
@@ -270,21 +271,6 @@ func mountTmpfs(t *testing.T, path string, flags uintptr, options string) {
 			t.Error(err)
 		}
 	})
-}
-
-// fill writes a file until the file system is full.
-func fill(t *testing.T, path string) {
-	t.Helper()
-	f := need(os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600))(t)
-	defer func() { _ = f.Close() }()
-	for block := make([]byte, 1<<16); len(block) > 0; {
-		_, err := f.Write(block)
-		if errors.Is(err, unix.ENOSPC) {
-			block = block[:len(block)/2]
-		} else {
-			must(t, err)
-		}
-	}
 }
 
 // filter loads a script into the host's own packet filter.

@@ -2,8 +2,7 @@ package lab
 
 import (
 	"encoding/binary"
-	"net"
-	"net/netip"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -32,7 +31,7 @@ func testHostile(t *testing.T, spoilt patience.Spoilt) {
 	record := recordDatagrams(t, c)
 	var all sync.WaitGroup
 	for _, n := range c.Nodes {
-		all.Go(func() { talkNonsense(stranger, n.Host) })
+		all.Go(func() { talkNonsense(t, stranger, n.Host) })
 	}
 	all.Wait()
 	pause(time.Second)
@@ -42,8 +41,8 @@ func testHostile(t *testing.T, spoilt patience.Spoilt) {
 	if g, _ := now.Group(); g.Epoch != epoch || v.Outage > hiccup {
 		spoilt("the group was moved to %s; nobody answered for %v", g.Owner, v.Outage)
 	}
-	if now.Refused["too-many"] == 0 || now.Foreign["format"] == 0 || len(frames) < 50 {
-		t.Error("this was no flood, or the nodes have said nothing")
+	if now.Refused["too-many"] == 0 || now.Foreign["format"] == 0 {
+		t.Error("this was no flood")
 	}
 
 	healthy(t, c)
@@ -74,21 +73,24 @@ func testHostile(t *testing.T, spoilt patience.Spoilt) {
 	healthy(t, c)
 }
 
-// talkNonsense opens hundreds of connections to a node, keeps them, and sends datagrams besides.
-func talkNonsense(from, to *Host) {
+// talkNonsense opens hundreds of connections to a node, keeps them, and sends datagrams besides. It makes the system calls itself: on a
+// busy machine Go's sockets take so long that the first connections are over before there are many.
+func talkNonsense(t *testing.T, from, to *Host) {
 	words := []string{"", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "SSH-2.0-x\r\n", string(make([]byte, 5000))}
+	runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
+	if err := enter(from.ns.name); err != nil {
+		t.Error(err)
+		return
+	}
 	for i := range 400 {
-		_ = from.Do(func() error { // a node may refuse it
-			for _, network := range []string{"udp", "tcp"} {
-				conn, err := net.DialTimeout(network, netip.AddrPortFrom(to.IPv4, clusterPort).String(), time.Second)
-				if err != nil {
-					return err
-				}
-				time.AfterFunc(5*time.Second, func() { _ = conn.Close() })
-				_, _ = conn.Write([]byte(words[i%len(words)]))
+		for _, kind := range []int{unix.SOCK_DGRAM, unix.SOCK_STREAM} {
+			if fd, err := unix.Socket(unix.AF_INET, kind|unix.SOCK_CLOEXEC, 0); err == nil { // the node counts what came, and may refuse it
+				_ = unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &unix.Timeval{Sec: 1})
+				_ = unix.Connect(fd, &unix.SockaddrInet4{Addr: to.IPv4.As4(), Port: clusterPort})
+				_ = unix.Send(fd, []byte(words[i%len(words)]), unix.MSG_NOSIGNAL)
+				time.AfterFunc(5*time.Second, func() { _ = unix.Close(fd) })
 			}
-			return nil
-		})
+		}
 	}
 }
 
@@ -111,6 +113,7 @@ func recordDatagrams(t *testing.T, c *Cluster) (end func() [][]byte) {
 		}))(t))
 	}
 	return func() [][]byte {
+		until(t, "the nodes have said 50 things", 0, func() bool { mu.Lock(); defer mu.Unlock(); return len(frames) >= 50 })
 		for _, tap := range taps {
 			tap.Close()
 		}

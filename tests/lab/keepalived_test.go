@@ -26,7 +26,7 @@ func startPair(t *testing.T, interval time.Duration) *keepalivedPair {
 	if _, err := exec.LookPath("keepalived"); err != nil {
 		t.Skip("SKIPPED: keepalived is not installed (apt-get install keepalived)")
 	}
-	l := newLab(t)
+	l := For(t)
 	k := &keepalivedPair{lab: l}
 	judge, user := addHost(t, l, "judge", 12), addHost(t, l, "user", 13)
 	var err error

@@ -20,43 +20,9 @@ var until = patience.Until
 
 var testVIP = netip.MustParsePrefix("10.0.0.200/24")
 
-// newLab makes a lab that goes with the test, after removing what killed runs left.
-func newLab(t *testing.T) *Lab {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: this test makes network namespaces and needs root")
-	}
-	if _, err := Sweep(); err != nil {
-		t.Fatal(err)
-	}
-	dir, err := os.MkdirTemp("", "quorate-lab-test-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := New(Options{Dir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := l.Close(); err != nil {
-			t.Error(err)
-		}
-		if t.Failed() {
-			t.Logf("logs and configurations: %s", dir)
-		} else if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	return l
-}
-
 func addHost(t *testing.T, l *Lab, name string, n int) *Host {
 	t.Helper()
-	h, err := l.AddHost(name, n)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return h
+	return need(l.AddHost(name, n))(t)
 }
 
 func must(t *testing.T, err error) {
@@ -95,7 +61,7 @@ func silent(t *testing.T, what string, tr func() Trace) {
 }
 
 func TestFaults_atPort(t *testing.T) {
-	l := newLab(t)
+	l := For(t)
 	a, judge, user := addHost(t, l, "a", 1), addHost(t, l, "judge", 12), addHost(t, l, "user", 13)
 	must(t, a.ServeEcho())
 	p4 := need(judge.StartProbe(a.IPv4, DefaultPeriod, 0))(t)
@@ -199,7 +165,7 @@ func carrier(t *testing.T, h *Host) (up bool) {
 
 // Two hosts with one address: the plainest case of what the judge is for.
 func TestJudge_seesDuplicateAddress(t *testing.T) {
-	l := newLab(t)
+	l := For(t)
 	a, b, judge := addHost(t, l, "a", 1), addHost(t, l, "b", 2), addHost(t, l, "judge", 12)
 	vip6 := netip.MustParsePrefix("2001:db8::200/64")
 	p4 := need(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
@@ -231,7 +197,7 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 
 // Hand-overs as close as two calls of the kernel: never two owners, and none imagined.
 func TestJudge_seesHandOvers(t *testing.T) {
-	l := newLab(t)
+	l := For(t)
 	hosts := [2]*Host{addHost(t, l, "a", 1), addHost(t, l, "b", 2)}
 	judge := addHost(t, l, "judge", 12)
 	p := need(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
@@ -261,7 +227,7 @@ func TestJudge_seesHandOvers(t *testing.T) {
 // TestStepWall steps the time of day of a process that tells it, ahead and back, while its
 // other clock and everybody else's go on as they were.
 func TestStepWall(t *testing.T) {
-	l := newLab(t)
+	l := For(t)
 	self := need(os.Executable())(t)
 	p := need(addHost(t, l, "a", 1).Start(Command{Name: "time", Args: []string{self}, Env: []string{tellTime + "=1"}}))(t)
 	told := func() (wall time.Time, monotonic Instant) {
@@ -292,7 +258,7 @@ func TestStepWall(t *testing.T) {
 }
 
 func TestProcess(t *testing.T) {
-	l := newLab(t)
+	l := For(t)
 	a := addHost(t, l, "a", 1)
 	inode := func(c Command) string {
 		t.Helper()

@@ -31,7 +31,7 @@ func testJoinAndWipe(t *testing.T, spoilt patience.Spoilt) {
 		asked := Now()
 		until(t, n.Name+" votes, as every node sees", 30*time.Second, func() bool {
 			for _, m := range c.Nodes {
-				s, err := m.Status(t.Context())
+				s, err := m.Look(t.Context())
 				if err != nil || !votes(s, n.Name) {
 					return false
 				}

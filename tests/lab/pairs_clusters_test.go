@@ -6,13 +6,17 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/verdict"
 	"github.com/quorate/quorate/tests/patience"
 )
 
@@ -42,7 +46,7 @@ const firstTable = 100 // of the routes of the first group
 var trialGroups = []string{"web", "db"}
 
 func newTrial(t *testing.T, r row) *trial {
-	l := newLab(t)
+	l := For(t)
 	c := &trial{row: r, dir: l.Dir(), probes: map[string][]*Probe{}}
 	var err error
 	c.binary, err = buildQuorate()
@@ -257,8 +261,8 @@ func (c *trial) hostOf(who string, a netip.Addr) (name string) {
 		return who
 	}
 	for _, n := range c.nodes {
-		out, err := exec.Command("ip", "-n", n.Host.Namespace(), "-o", "addr", "show", "to", a.String()).Output()
-		if err == nil && len(out) > 0 && n.Process().Running() {
+		all, _ := n.Host.nl.AddrList(nil, netlink.FAMILY_ALL) // whoever asks, asks again
+		if slices.ContainsFunc(all, func(has netlink.Addr) bool { return has.IP.Equal(a.AsSlice()) }) && n.Process().Running() {
 			name = n.Name
 		}
 	}
@@ -279,11 +283,15 @@ func (c *trial) settle(t *testing.T) {
 	}
 }
 
+// settled asks the daemons themselves, and starts the command line only when all is well: that costs a process each time.
 func (c *trial) settled(ctx context.Context) error {
 	for _, n := range c.nodes {
-		out, err := quorate(ctx, c.binary, "status", "--socket", n.Socket)
-		if !strings.Contains(string(out), ", can lose 1") {
-			return fmt.Errorf("%s does not say that one may fail: %w\n%s", n.Name, err, out)
+		var s core.Status
+		if err := Ask(ctx, n.Socket, "/v1/status", &s); err != nil {
+			return err
+		}
+		if said := verdict.Summarize(s, verdict.Findings(s)); !strings.Contains(said.Basis, ", can lose 1") {
+			return fmt.Errorf("%s does not say that one may fail: %+v", n.Name, said)
 		}
 	}
 	owners := c.owners()
@@ -301,6 +309,9 @@ func (c *trial) settled(ctx context.Context) error {
 			return err
 		}
 	}
+	if out, err := quorate(ctx, c.binary, "status", "--socket", c.nodes[0].Socket); !strings.Contains(string(out), ", can lose 1") {
+		return fmt.Errorf("quorate status does not say that one may fail: %w\n%s", err, out)
+	}
 	return nil
 }
 
@@ -311,13 +322,13 @@ func (c *trial) routed(i int, owner string) error {
 	}
 	for _, n := range c.nodes {
 		for _, a := range c.addresses(i) {
-			family := map[bool]string{true: "-4", false: "-6"}[a.Addr().Is4()]
-			routes, _ := exec.Command("ip", "-n", n.Host.Namespace(), family, "route", "show", "table", fmt.Sprint(firstTable+i)).Output() // an error: there is no such table
-			rules, err := exec.Command("ip", "-n", n.Host.Namespace(), family, "rule").Output()
-			if err != nil {
+			family := nl.GetIPFamily(a.Addr().AsSlice())
+			routes, err := n.Host.nl.RouteListFiltered(family, &netlink.Route{Table: firstTable + i}, netlink.RT_FILTER_TABLE)
+			rules, err2 := n.Host.nl.RuleListFiltered(family, &netlink.Rule{Table: firstTable + i}, netlink.RT_FILTER_TABLE)
+			if err := errors.Join(err, err2); err != nil {
 				return err
 			}
-			route, rule := strings.TrimSpace(string(routes)) != "", strings.Contains(string(rules), fmt.Sprintf("lookup %d", firstTable+i))
+			route, rule := len(routes) > 0, len(rules) > 0
 			if has := n.Name == owner; route != has || rule != has {
 				return fmt.Errorf("%s answers for %v, and on %s its route is there: %v, its rule: %v", owner, a, n.Name, route, rule)
 			}

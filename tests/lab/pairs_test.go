@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/quorate/quorate/fsm"
@@ -91,7 +92,7 @@ func (r row) String() string {
 }
 
 // covering returns rows that have every pair of choices which is not refused. It is the same each time.
-func covering() []row {
+var covering = sync.OnceValue(func() []row {
 	var best []row
 	for seed := range uint64(20) {
 		if rows := coveringBy(rand.New(rand.NewPCG(seed, 0))); best == nil || len(rows) < len(best) {
@@ -99,7 +100,7 @@ func covering() []row {
 		}
 	}
 	return best
-}
+})
 
 func coveringBy(r *rand.Rand) (rows []row) {
 	todo := map[pair]bool{}
@@ -158,7 +159,11 @@ func completed(r *rand.Rand, todo map[pair]bool, begin pair) row {
 			continue
 		}
 		choice := ""
-		for _, c := range r.Perm(len(s.choices)) {
+		order := r.Perm(len(s.choices))
+		if s.name == "fence" { // a cluster with the second choice takes three times as long: it is taken only where it brings more
+			slices.Sort(order)
+		}
+		for _, c := range order {
 			out[s.name] = s.choices[c]
 			if n := news(out, todo); n > most {
 				choice, most = s.choices[c], n

@@ -122,25 +122,31 @@ func TestPlacementReplace(t *testing.T) {
 func testPlacementReplace(t *testing.T, spoilt patience.Spoilt) {
 	c := formedCluster(t, ClusterOptions{})
 	owner := ownerOf(t, c)
+	seen := func(n *Node, voting bool) {
+		until(t, fmt.Sprintf("%s votes: %v", n.Name, voting), time.Minute, func() bool {
+			s, err := owner.Look(t.Context())
+			return err == nil && votes(s, n.Name) == voting
+		})
+	}
 	dead := c.Other(owner)
 	from := Now()
 	must(t, dead.proc.Kill())
 	must(t, os.RemoveAll(dead.Data))
 	rest := c.without(dead)
-	until(t, dead.Name+" is seen dead", 10*time.Second, func() bool { return !votes(status(t, owner), dead.Name) })
+	seen(dead, false)
 	command(t, c, owner, "remove", dead.Name)
 
 	must(t, os.Mkdir(dead.Data, 0o700))
 	must(t, dead.Start())
-	until(t, dead.Name+" votes again", 60*time.Second, func() bool { return votes(status(t, owner), dead.Name) })
+	seen(dead, true)
 	healthy(t, c)
 
 	must(t, dead.proc.Kill())
-	until(t, dead.Name+" is seen dead", 10*time.Second, func() bool { return !votes(status(t, owner), dead.Name) })
+	seen(dead, false)
 	command(t, c, owner, "remove", dead.Name)
 	fresh := addNode(t, c, "n4", 4)
 	must(t, fresh.Start())
-	until(t, fresh.Name+" votes", 60*time.Second, func() bool { return votes(status(t, owner), fresh.Name) })
+	seen(fresh, true)
 	rest.Nodes = append(rest.Nodes, fresh)
 	must(t, rest.WaitHealthy(t.Context(), patience.More))
 	v := need(c.Judge(from, Now()))(t)

@@ -209,7 +209,7 @@ func (l lane) cluster(t *testing.T) *Cluster {
 	path := need(buildQuorate())(t)
 	l.opt.Binary, l.opt.Nice = path, PackagedNice
 	for {
-		c, err := StartCluster(t.Context(), newLab(t), l.opt)
+		c, err := StartCluster(t.Context(), For(t), l.opt)
 		switch {
 		case errors.Is(err, ErrNoDisks) && l.opt.Disks:
 			l.opt.Disks = false

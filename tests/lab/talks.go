@@ -79,17 +79,18 @@ func (c *Cluster) Talk(each, size int, every time.Duration) (*Talks, error) {
 // Talk opens so many connections to each address, and sends a block of that size over each of them again and again.
 func (h *Host) Talk(to []netip.Addr, each, size int, every time.Duration) (*Talks, error) {
 	t := &Talks{}
-	for i := range each * len(to) {
-		err := h.Do(func() error {
+	err := h.Do(func() error {
+		for i := range each * len(to) {
 			c, err := net.DialTimeout("tcp", netip.AddrPortFrom(to[i%len(to)], EchoPort).String(), 10*time.Second)
-			if err == nil {
-				t.conns = append(t.conns, c)
+			if err != nil {
+				return fmt.Errorf("connection %d: %w", i, err)
 			}
-			return err
-		})
-		if err != nil {
-			return t, errors.Join(fmt.Errorf("connection %d: %w", i, err), t.End())
+			t.conns = append(t.conns, c)
 		}
+		return nil
+	})
+	if err != nil {
+		return t, errors.Join(err, t.End())
 	}
 	for _, c := range t.conns {
 		t.wg.Go(func() {

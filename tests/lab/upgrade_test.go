@@ -2,10 +2,10 @@ package lab
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -21,22 +21,22 @@ type release struct {
 
 var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}}
 
-// buildRelease builds the quorate of an earlier commit of this repository. With -trimpath Go
-// compiles an earlier release once, and not each time.
+// built has a function for each commit that builds it once.
+var built sync.Map
+
+// buildRelease builds the quorate of an earlier commit of this repository. With -trimpath Go compiles an earlier release once, and not
+// each time. go run keeps also the linked program in its cache, which go build does not.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
-	dir := t.TempDir()
-	sources := filepath.Join(dir, "sources")
 	if out, err := exec.Command("git", "-C", "../..", "cat-file", "-e", commit).CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED, NOT TESTED: git does not give commit %s, which counts as released (a shallow clone? git fetch --unshallow): %v\n%s", commit, err, out)
 	}
-	must(t, os.Mkdir(sources, 0o755))
-	script := `git -C ../.. archive "$1" | tar -x -C "$2" && cd "$2" && CGO_ENABLED=0 go build -trimpath -buildvcs=false -o "$3" ./cmd/quorate`
-	binary := filepath.Join(dir, "quorate-"+commit)
-	if out, err := exec.Command("sh", "-ec", script, "sh", commit, sources, binary).CombinedOutput(); err != nil {
-		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
-	}
-	return binary
+	const script = `mkdir -p "$2/sources" && git -C ../.. archive "$1" | tar -x -C "$2/sources" && cd "$2/sources" &&
+		CGO_ENABLED=0 go run -trimpath -buildvcs=false -exec 'cp -t ..' ./cmd/quorate`
+	dir := filepath.Join(buildDir, commit)
+	build, _ := built.LoadOrStore(commit, sync.OnceValue(func() error { return run("sh", "-ec", script, "sh", commit, dir) }))
+	must(t, build.(func() error)())
+	return filepath.Join(dir, "quorate")
 }
 
 // agreed waits until the cluster goes by what all its nodes understand.

@@ -4,14 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/quorate/quorate/tests/lab"
 	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/patience"
 )
-
-// patience is for a busy machine: all that is waited for takes a second or two on an idle one.
-const patience = 2 * time.Minute
 
 // A host is one of a newcomer's.
 type host struct {
@@ -44,13 +41,11 @@ func (h *host) enter(args ...string) (string, error) {
 // until tries again until there is no error.
 func until(t *testing.T, what string, try func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		err := try()
-		if err == nil {
-			return
+	var err error
+	defer func() {
+		if err != nil {
+			t.Log(err)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s: %v", patience, what, err)
-		}
-	}
+	}()
+	patience.Until(t, what, 0, func() bool { err = try(); return err == nil })
 }

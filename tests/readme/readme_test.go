@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -140,19 +141,8 @@ func TestNamedTests(t *testing.T) {
 
 // TestCommands installs quorate on three hosts, and does all that the page says, word for word.
 func TestCommands(t *testing.T) {
-	if testing.Short() {
-		t.Skip("SKIPPED: it takes half a minute")
-	}
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: this test makes network namespaces and needs root")
-	}
-	if _, err := exec.LookPath("dpkg"); err != nil || runtime.GOARCH != "amd64" {
-		t.Skip("SKIPPED: the page installs the deb for amd64, which this machine cannot")
-	}
+	l, dist := packed(t)
 	p := mustRead(t, english)
-	l := newLab(t)
-	dist := filepath.Join(l.Dir(), "dist")
-	pack(t, dist)
 	n := &newcomer{}
 	for i := range 3 {
 		n.hosts = append(n.hosts, newHost(t, l, i+1, dist))
@@ -168,7 +158,7 @@ func TestCommands(t *testing.T) {
 	n.replace(t)
 
 	// The other way to begin asks nothing, and gives the same file.
-	alone := newHost(t, newLab(t), 1, dist)
+	alone := newHost(t, lab.For(t), 1, dist)
 	i := slices.IndexFunc(p.inline, func(line string) bool { return strings.HasPrefix(line, initByFlags) })
 	if i < 0 {
 		t.Fatalf("the page has no %s", initByFlags)
@@ -184,13 +174,31 @@ const initByFlags = "quorate init --peers "
 
 func isInstall(c command) bool { return strings.HasPrefix(c.line, "dpkg -i ") }
 
-// pack does `make package` for this processor, into a folder of the test's.
-func pack(t *testing.T, dist string) {
+// buildDir takes the package for the whole test run.
+var buildDir string
+
+func TestMain(m *testing.M) { os.Exit(lab.RunTests(m, 2, &buildDir)) }
+
+// pack does `make package` for this processor, once.
+var pack = sync.OnceValues(func() ([]byte, error) {
+	return exec.Command("make", "-C", "../..", "package", "ARCHES="+runtime.GOARCH, "DIST="+filepath.Join(buildDir, "dist")).CombinedOutput()
+})
+
+// packed begins a test that installs the package, beside the other one. It returns a lab, and the folder of the package.
+func packed(t *testing.T) (*lab.Lab, string) {
 	t.Helper()
-	out, err := exec.Command("make", "-C", "../..", "package", "ARCHES="+runtime.GOARCH, "DIST="+dist).CombinedOutput()
-	if err != nil {
+	if testing.Short() {
+		t.Skip("SKIPPED: it takes half a minute")
+	}
+	if _, err := exec.LookPath("dpkg"); err != nil || runtime.GOARCH != "amd64" {
+		t.Skip("SKIPPED: the page installs the deb for amd64, which this machine cannot")
+	}
+	t.Parallel()
+	l := lab.For(t)
+	if out, err := pack(); err != nil {
 		t.Fatalf("make package: %v\n%s", err, out)
 	}
+	return l, filepath.Join(buildDir, "dist")
 }
 
 // A newcomer has three hosts, and does what the page says.
@@ -342,14 +350,4 @@ func show(t *testing.T, h *host, line string, run func(string) (string, error)) 
 func mustRead(t *testing.T, file string) page {
 	t.Helper()
 	return must.Get(read(file))(t)
-}
-
-func newLab(t *testing.T) *lab.Lab {
-	t.Helper()
-	_, err := lab.Sweep()
-	must.Do(t, err)
-	l, err := lab.New(lab.Options{Dir: t.TempDir()})
-	must.Do(t, err)
-	t.Cleanup(func() { must.Do(t, l.Close()) })
-	return l
 }

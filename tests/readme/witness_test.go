@@ -4,10 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -20,23 +17,12 @@ const witnessPage = "../../docs/witness.md"
 // TestTwoHostsAndAWitness does the three commands of the page on three hosts. The address is served, either host may fail
 // afterwards, and the witness too.
 func TestTwoHostsAndAWitness(t *testing.T) {
-	if testing.Short() {
-		t.Skip("SKIPPED: it takes half a minute")
-	}
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: this test makes network namespaces and needs root")
-	}
-	if _, err := exec.LookPath("dpkg"); err != nil || runtime.GOARCH != "amd64" {
-		t.Skip("SKIPPED: it installs the deb for amd64, which this machine cannot")
-	}
+	l, dist := packed(t)
 	text := must.Get(os.ReadFile(witnessPage))(t)
 	commands := regexp.MustCompile(`(?m)^(?:witness|first|second) host +(quorate .*?)(?: {2,}#.*)?$`).FindAllStringSubmatch(string(text), -1)
 	if len(commands) != 3 {
 		t.Fatalf("%s has %d commands at its beginning, want 3", witnessPage, len(commands))
 	}
-	l := newLab(t)
-	dist := filepath.Join(l.Dir(), "dist")
-	pack(t, dist)
 	var hosts []*host
 	for i := range 3 {
 		h := newHost(t, l, i+1, dist)

@@ -1,7 +1,6 @@
 package services
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -48,20 +47,15 @@ type host struct{ *lab.System }
 // nobody may have seen two owners of the address.
 func newSite(t *testing.T, config string, programs ...string) *site {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: this test makes network namespaces and needs root")
-	}
+	l := lab.For(t)
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
 			t.Skipf("SKIPPED, NOT TESTED: %s is not installed (make needs)", p)
 		}
 	}
 	binary := must.Get(build())(t)
-	must.Get(lab.Sweep())(t)
-	dir := must.Get(os.MkdirTemp("", "quorate-services-"))(t)
-	l := must.Get(lab.New(lab.Options{Dir: dir}))(t)
 	s := &site{Lab: l}
-	t.Cleanup(func() { s.close(t, dir) })
+	t.Cleanup(func() { s.close(t) })
 	key := must.Get(exec.Command(binary, "keygen").Output())(t)
 	for i := range 3 {
 		h := must.Get(l.AddHost(fmt.Sprintf("n%d", i+1), i+1))(t)
@@ -105,7 +99,7 @@ func (h *host) own(text string) string {
 	return strings.ReplaceAll(text, "# role: witness ", map[bool]string{true: "role: witness ", false: "# role: witness "}[h.Name == "n3"])
 }
 
-func (s *site) close(t *testing.T, dir string) {
+func (s *site) close(t *testing.T) {
 	t.Helper()
 	if s.probe != nil {
 		if both := lab.Overlaps([]lab.Trace{s.probe.Trace()}); len(both) > 0 {
@@ -118,9 +112,6 @@ func (s *site) close(t *testing.T, dir string) {
 		if t.Failed() {
 			t.Logf("%s:\n%s", h.Name, logs)
 		}
-	}
-	if err := errors.Join(s.Close(), os.RemoveAll(dir)); err != nil {
-		t.Error(err)
 	}
 }
 
