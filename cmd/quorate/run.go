@@ -53,7 +53,7 @@ func newRunCommand() *cobra.Command {
 // SIGHUP has it read the file again.
 func runDaemon(ctx context.Context, file string, cfg *config.Config, log *journal.Logger) error {
 	// A router of its own must hear adverts on time, however quick they are.
-	doze.SetUp(cfg.Election != config.ElectVRRP && cfg.Lease >= doze.Lease, cfg.Renew)
+	doze.SetUp(cfg.Election != config.ElectVRRP && cfg.Lease-cfg.Renew >= doze.Lease*3/4, cfg.Renew)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	hangups := make(chan os.Signal, 1) // one more that comes meanwhile is enough

@@ -351,6 +351,7 @@ func (g *Gossip) memberlistConfig(t *transport) *memberlist.Config {
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 3, 2
 	c.AwarenessMaxMultiplier = 2
 	c.GossipInterval, c.GossipNodes = gossipEvery, gossipNodes
+	c.RetransmitMult = 2 * gossipNodes // news is sent so often: the pings of tell must leave some for the regular rounds
 	c.PushPullInterval = 30 * time.Second
 	c.DeadNodeReclaimTime = time.Second // an instance may come back at another address
 	c.HandoffQueueDepth = 4096          // a full queue drops leases, and the newest messages are taken first

@@ -1,8 +1,8 @@
-// Package doze sets up the Go runtime for a daemon that sleeps most of the time. While that has nothing to do but to renew leases, only one
-// of its threads may run: if more may, the runtime wakes a second one for each datagram, which finds no work.
+// Package doze sets up the Go runtime for a daemon that sleeps most of the time. While the daemon only renews leases, only one of its
+// threads may run: if more may, the runtime wakes a second one for each datagram, which finds no work.
 //
-// A renewal then has to wait for whatever else runs. So the daemon has all its threads when something happens, when its loop comes late,
-// and when somebody calls Stir.
+// A renewal then has to wait for whatever else runs. So the daemon gets all its threads after a round of its loop in which something
+// has happened or which came late, and when somebody calls Stir or Awake.
 package doze
 
 import (
@@ -34,15 +34,15 @@ const (
 )
 
 var (
-	// ballast counts as in use, but is never touched and so takes no memory. Without it the garbage of an idle node would be collected
-	// every three seconds, which is a tenth of what that node costs.
+	// ballast counts as in use, but is never touched. So some 3 MB more of garbage may gather. Without it the garbage of an idle node
+	// would be collected every three seconds, which is a tenth of what that node costs.
 	ballast []byte
 	// process is nil if this process never dozes.
 	process atomic.Pointer[dozer]
 )
 
-// SetUp is called once, at the start of the daemon. renew is the time between two renewals of its lease. GOGC and GOMAXPROCS
-// in the environment count for more.
+// SetUp is called once, at the start of the daemon. renew is the time between two renewals of its lease. GOGC and GOMAXPROCS in the
+// environment take precedence, and with GOMAXPROCS the daemon never dozes.
 func SetUp(mayDoze bool, renew time.Duration) {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
@@ -65,12 +65,22 @@ func Round(calm bool) {
 	}
 }
 
-// Stir returns when the process has all its threads, which it then keeps for a while.
+// Stir gives the process all its threads for a while, from the next round on. It never waits.
 func Stir() {
 	if d := process.Load(); d != nil {
 		d.stir()
+	}
+}
+
+// Awake calls f when the process has all its threads, and has it keep them until a while after f has returned.
+func Awake(f func() error) error {
+	if d := process.Load(); d != nil {
+		d.needed.Add(1)
+		defer d.needed.Add(-1)
+		defer d.stir()
 		d.follow()
 	}
+	return f()
 }
 
 type dozer struct {
@@ -80,6 +90,7 @@ type dozer struct {
 
 	last    time.Time // the last round; only the loop uses it
 	stirred atomic.Pointer[time.Time]
+	needed  atomic.Int32 // the calls of Awake that have not returned
 	calm    atomic.Bool
 	dozes   atomic.Bool // as the runtime was told
 	telling sync.Mutex
@@ -100,7 +111,7 @@ func (d *dozer) round(calm bool) {
 
 func (d *dozer) mayDoze() bool {
 	at := d.stirred.Load()
-	return d.calm.Load() && (at == nil || time.Since(*at) > awakeFor)
+	return d.calm.Load() && d.needed.Load() == 0 && (at == nil || time.Since(*at) > awakeFor)
 }
 
 // follow tells the runtime what is right by now.

@@ -27,9 +27,10 @@ func TestDoze(t *testing.T) {
 		rounds(1, time.Second+1, true, 4)
 		rounds(10, time.Second, true, 4)
 		rounds(1, 1, true, 1)
-		if Stir(); procs != 4 {
-			t.Errorf("Stir has returned, and %d threads may run", procs)
-		}
+		Stir()
+		rounds(10, time.Second, true, 4)
+		rounds(1, 1, true, 1)
+		_ = Awake(func() error { rounds(0, 0, true, 4); rounds(20, time.Second, true, 4); return nil })
 		rounds(10, time.Second, true, 4)
 		rounds(1, 1, true, 1)
 	})

@@ -50,7 +50,6 @@ var ErrKilled = errors.New("killed")
 // A process that hangs in the kernel cannot be killed until that ends, and Run waits for it. A caller that cannot wait must call
 // Run in a goroutine of its own. Run may be called concurrently.
 func Run(ctx context.Context, j Job) (output string, err error) {
-	doze.Stir() // the thread that starts a program counts as running until the kernel has loaded it, which can take long
 	var thread sync.WaitGroup
 	thread.Go(func() {
 		// The goroutine keeps its thread, and both end together, because the priority of the thread cannot be raised again.
@@ -81,7 +80,8 @@ func run(ctx context.Context, j Job) (string, error) {
 	}
 	var out tail
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Start(); err != nil {
+	// For the Go runtime the thread runs until the kernel has loaded the program, which can take long.
+	if err := doze.Awake(cmd.Start); err != nil {
 		return "", explain(j, err)
 	}
 	beExpendable(cmd.Process.Pid)

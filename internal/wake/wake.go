@@ -30,10 +30,10 @@ func After(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// phase differs from one process to the next, so that all hosts do not use a disk or call a witness at the same instant.
+// phase differs from one process to the next, so that not all hosts use a disk or call a witness at the same instant.
 var phase = rand.N(time.Minute)
 
-// Soon returns how long a chore waits that is done every few seconds, which is that interval at most. All such chores of a process are
+// Soon returns how long a chore waits that is done at an interval of whole seconds, which is that interval at most. All such chores of a process are
 // due at the same point within a second, so that it wakes once for them.
 func Soon(every time.Duration) time.Duration {
 	return every - time.Duration(time.Now().Add(phase).UnixNano())%every
