@@ -25,8 +25,10 @@ NEEDS := ip:iproute2 nft:nftables keepalived:keepalived sysctl:procps git:git gc
 QUIET := prometheus haproxy unbound conntrackd patroni etcd bird
 
 export PATH := $(PATH):/usr/local/go/bin:/usr/local/sbin:/usr/sbin:/sbin
-# What is compiled is of use to all that is built and tested here, and in every clone.
-export GOFLAGS := -trimpath $(GOFLAGS)
+# What is compiled is of use to all that is built and tested here, and in every clone. No program here keeps its tables for debuggers.
+export GOFLAGS := -trimpath -gcflags=all=-dwarf=false $(GOFLAGS)
+# With more room for its garbage the compiler is a fifth quicker. It is not exported, since the daemons that tests start would go by it.
+ROOMY := GOGC=400
 export CGO_ENABLED := 0
 # A program with the race detector sleeps for a second before it ends, and the tests start hundreds.
 export GORACE ?= atexit_sleep_ms=20
@@ -38,7 +40,7 @@ unexport TMPDIR
 .NOTPARALLEL:
 
 build: ## bin/quorate, one static binary
-	GOGC=400 $(GO) build -buildvcs=false -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/quorate
+	$(ROOMY) $(GO) build -buildvcs=false -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/quorate
 
 # How often the lab does each fault.
 RUNS  := 1
@@ -84,7 +86,7 @@ man: build ## out/man: the manual pages
 	$(BIN) man out/man
 
 package: ## deb and rpm for this machine's processor in dist/, without root; ARCHES="amd64 arm64" for others too
-	NFPM='$(GO) run $(NFPM)' VERSION='$(VERSION)' deploy/package/build.sh $(DIST)
+	$(ROOMY) NFPM='$(GO) run $(NFPM)' VERSION='$(VERSION)' deploy/package/build.sh $(DIST)
 
 release: NEEDS := jq:jq git:git
 release: VERSION = $(shell cat internal/release/VERSION)

@@ -36,6 +36,7 @@ const (
 var (
 	// ballast counts as in use, but is never touched. So some 3 MB more of garbage may gather. Without it the garbage of an idle node
 	// would be collected every three seconds, which is a tenth of what that node costs.
+	//lint:ignore U1000 it only has to be there
 	ballast []byte
 	// process is nil if this process never dozes.
 	process atomic.Pointer[dozer]

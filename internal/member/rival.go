@@ -110,7 +110,7 @@ func (n rivals) askEach(ctx context.Context, at []netip.AddrPort, asked []electi
 		if slices.ContainsFunc(asked, func(h election.Hello) bool { return h.Node.Address == a }) {
 			return
 		}
-		h, err := peers{n.Member}.Hello(ctx, a)
+		h, err := peers(n).Hello(ctx, a)
 		if err != nil {
 			return // without an answer nothing is known about that node
 		}

@@ -32,7 +32,7 @@ func buildRelease(t *testing.T, commit string) string {
 		t.Skipf("SKIPPED, NOT TESTED: git does not give commit %s, which counts as released (a shallow clone? git fetch --unshallow): %v\n%s", commit, err, out)
 	}
 	const script = `mkdir -p "$2/sources" && git -C ../.. archive "$1" | tar -x -C "$2/sources" && cd "$2/sources" &&
-		CGO_ENABLED=0 go run -trimpath -buildvcs=false -exec 'cp -t ..' ./cmd/quorate`
+		CGO_ENABLED=0 GOGC=400 go run -trimpath -buildvcs=false -exec 'cp -t ..' ./cmd/quorate`
 	dir := filepath.Join(buildDir, commit)
 	build, _ := built.LoadOrStore(commit, sync.OnceValue(func() error { return run("sh", "-ec", script, "sh", commit, dir) }))
 	must(t, build.(func() error)())

@@ -18,7 +18,7 @@ type step struct {
 	tool     []string // in the place of go test; it says by its exit code whether all is well
 	dir      string   // of a module of its own; "" for the one that we are in
 	race     bool     // with the race detector
-	kind     bool     // leaves the processors to the others: it has no clock but a virtual one
+	kind     bool     // leaves the processors to the others: it does not measure time
 	args     []string // for go test
 	skip     []string // tests that are left out
 	packages []string // such as ./fsm
@@ -73,17 +73,19 @@ func everything(all []pkg, runs int, room bool) (lanes [][]step) {
 		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: race}, // first, so that vipctl finds compiled what it needs
 		{name: "unraced", args: []string{"-run", named(large)}, packages: slices.Compact(slices.Sorted(maps.Values(unraced)))},
 		{name: "plain", packages: plain},
-		{name: "manifests", dir: "tests/manifests", packages: []string{"."}},
-		{name: "services", dir: "cmd/quorate-services", packages: []string{"."}},
-		{name: "lint", kind: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"lint"}},
-		{name: "seeds", kind: true, packages: []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", "./tests/sim/bubble"}},
 		{name: "models", kind: true, packages: []string{"./tests/model"}},
 	}
-
-	if !room {
-		return [][]step{append([]step{lab}, others...), computes}
+	// These take the processor time that the others leave while they wait. Those that compile Kubernetes follow each other, so it is done once.
+	fills := []step{
+		{name: "seeds", kind: true, packages: []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", "./tests/sim/bubble"}},
+		{name: "services", kind: true, dir: "cmd/quorate-services", packages: []string{"."}},
+		{name: "manifests", kind: true, dir: "tests/manifests", packages: []string{"."}},
+		{name: "lint", kind: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"lint"}},
 	}
-	return [][]step{{lab}, others, computes}
+	if !room {
+		return [][]step{append([]step{lab}, others...), computes, fills}
+	}
+	return [][]step{{lab}, others, computes, fills}
 }
 
 // hasRoom reports whether the hosts of two measured packages fit into the kernel's table of neighbours, which all namespaces share. Linux
