@@ -72,8 +72,8 @@ lint: ## gofmt, go vet, staticcheck, go.mod, and that exported functions are sti
 	$(GO) mod tidy -diff
 	$(GO) vet ./...
 	$(GO) run $(STATICCHECK) ./...
-	cd cmd/quorate-services && $(GO) mod tidy -diff && $(GO) vet . && $(GO) run $(STATICCHECK) .
 	tests/fixtures/api.sh
+	cd cmd/quorate-services && $(GO) mod tidy -diff && $(GO) vet . && $(GO) run $(STATICCHECK) .
 
 demo: NEEDS := ip:iproute2 nft:nftables keepalived:keepalived
 demo: root needs build ## three nodes and a keepalived, every fault once, a table and out/demo.html (root)

@@ -66,7 +66,7 @@ func shadowed(t *testing.T, spoilt patience.Spoilt, m mode) {
 	}
 	nodes[0].awaitStatus(t, "n1", "n1 (this host, on eth0)")
 	nodes[2].awaitStatus(t, "n1", "10.0.0.1")
-	pause(2 * time.Second) // in which all have looked
+	pause(3 * time.Second) // in which all have looked twice since n1 would be the master
 
 	stopped := lab.Now()
 	must.Do(t, pair[0].Stop(10*time.Second))

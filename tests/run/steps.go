@@ -63,29 +63,32 @@ func everything(all []pkg, runs int, room bool) (lanes [][]step) {
 	if runs > 1 {
 		lab.flags = []string{"-runs", fmt.Sprint(runs)}
 	}
+	large := slices.Sorted(maps.Keys(unraced))
+	first := []step{lab, {name: "unraced", args: []string{"-run", named(large)}, packages: slices.Compact(slices.Sorted(maps.Values(unraced)))}}
 	others := []step{
 		{name: "network", args: []string{"-p", "1"}, packages: []string{"./tests/interop", "./tests/services"}},
 		{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/readme"}}, // it installs a package that make has made
 		{name: "vipctl", race: true, args: []string{"-p", "1"}, packages: vipctl},
 	}
-	large := slices.Sorted(maps.Keys(unraced))
 	computes := []step{
 		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: race}, // first, so that vipctl finds compiled what it needs
-		{name: "unraced", args: []string{"-run", named(large)}, packages: slices.Compact(slices.Sorted(maps.Values(unraced)))},
 		{name: "plain", packages: plain},
+	}
+	// These two take the processor time that the others leave while they wait. The steps that need Kubernetes compiled follow each other,
+	// so that it is done once.
+	search := []step{
+		{name: "seeds", kind: true, packages: []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", "./tests/sim/bubble"}},
 		{name: "models", kind: true, packages: []string{"./tests/model"}},
 	}
-	// These take the processor time that the others leave while they wait. Those that compile Kubernetes follow each other, so it is done once.
-	fills := []step{
-		{name: "seeds", kind: true, packages: []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", "./tests/sim/bubble"}},
+	compile := []step{
 		{name: "services", kind: true, dir: "cmd/quorate-services", packages: []string{"."}},
 		{name: "manifests", kind: true, dir: "tests/manifests", packages: []string{"."}},
 		{name: "lint", kind: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"lint"}},
 	}
 	if !room {
-		return [][]step{append([]step{lab}, others...), computes, fills}
+		return [][]step{append(first, others...), computes, search, compile}
 	}
-	return [][]step{{lab}, others, computes, fills}
+	return [][]step{first, others, computes, search, compile}
 }
 
 // hasRoom reports whether the hosts of two measured packages fit into the kernel's table of neighbours, which all namespaces share. Linux
