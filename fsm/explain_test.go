@@ -138,10 +138,7 @@ func TestExplainUnknownGroup(t *testing.T) {
 }
 
 func TestExplanationInJSON(t *testing.T) {
-	e, err := Explain(newScene(t, 1, doc(web)).s, View{}, "web")
-	if err != nil {
-		t.Fatal(err)
-	}
+	e := must.Get(Explain(newScene(t, 1, doc(web)).s, View{}, "web"))(t)
 	data := must.Get(json.Marshal(e))(t)
 	want := `{"group":"web","placement":"leader","owner":"","epoch":0,"reason":"","candidates":[` +
 		`{"name":"n1","score":100,"fit":false,"why":["is not heard by a majority"]},` +

@@ -143,10 +143,7 @@ func TestReopened(t *testing.T) {
 // A snapshot keeps the history as it is.
 func TestHistoryInSnapshot(t *testing.T) {
 	s := applying(t, formed(t, web), assign("web", a, 0), report(Opened{"web", 2, ms, ms, ms}), Command{Drain: &Drain{Node: b, Drained: true}})
-	b, err := s.Encode()
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := must.Get(s.Encode())(t)
 	back := must.Get(DecodeState(b))(t)
 	if len(back.Events) != len(s.Events) {
 		t.Fatalf("%d events, had %d", len(back.Events), len(s.Events))

@@ -128,10 +128,7 @@ func TestBusyPart(t *testing.T) {
 // TestPartsLevel: a node of an earlier version stops at a part that it does not know.
 func TestPartsLevel(t *testing.T) {
 	s := applying(t, formed(t, web), raise(4))
-	next, err := s.Document.With(ofPart("k8s", "a"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	next := must.Get(s.Document.With(ofPart("k8s", "a")))(t)
 	replace := Command{Replace: &Replace{Seen: 1, Document: next}}
 	if _, err := s.Apply(9, 1, replace); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "take level 5") {
 		t.Errorf("at level 4 it was taken: %v", err)

@@ -36,10 +36,7 @@ func TestRank(t *testing.T) {
 			t.Errorf("owner %d, %v after the last: the AS is %d times in the path, want %d", i, step.after, got, step.want)
 		}
 		// Nodes that read a snapshot and those that apply entries together agree.
-		stored, err := s.Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		stored := must.Get(s.Encode())(t)
 		again := must.Get(DecodeState(stored))(t)
 		all, errs := again.ApplyAll([]Entry{{again.Index + 1, 1, c}})
 		if errs[0] != nil || all.Assignments["web"] != next.Assignments["web"] {

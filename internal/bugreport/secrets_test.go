@@ -149,10 +149,7 @@ func open(t *testing.T, archive []byte) map[string][]byte {
 // TestNoSecrets puts a secret into every field of the configuration, the state and the events that can have
 // one. Then it makes a report and looks for the secrets in all its files.
 func TestNoSecrets(t *testing.T) {
-	cfg, err := config.Load("testdata/all.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	cfg := must.Get(config.Load("testdata/all.yaml"))(t)
 	p := &planter{planted: map[string]bool{}}
 	p.plant(reflect.ValueOf(cfg).Elem())
 	dir := t.TempDir()

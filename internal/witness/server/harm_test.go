@@ -41,10 +41,7 @@ func newVillain(t testing.TB, line witness.Line, i int) *villain {
 	t.Helper()
 	v := &villain{id: fsm.ClusterID{0x66, 0x66, byte(i)}, self: fsm.InstanceID{9}, to: line.At}
 	key := peerlink.Keys{peerlink.NewKey()}
-	a, err := line.Introduce(t.Context(), peerlink.HostNetwork(loopback), witness.Introduction{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())})
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := must.Get(line.Introduce(t.Context(), peerlink.HostNetwork(loopback), witness.Introduction{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())}))(t)
 	v.is = a.Instance
 	creds, err := key.Credentials(v.self)
 	if err == nil {
