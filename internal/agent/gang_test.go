@@ -96,6 +96,26 @@ func TestNothingIsKeptOfWhatComes(t *testing.T) {
 	}
 }
 
+// A slowKeeper notes whether the core had its answer when it was told to prepare.
+type slowKeeper struct {
+	Keeper
+	prepare func()
+}
+
+func (slowKeeper) Hold([]vipctl.Address) error { return nil }
+func (k slowKeeper) Prepare() error            { k.prepare(); return nil }
+
+// A group is announced without waiting for what only its next move needs.
+func TestKeeperPreparesLast(t *testing.T) {
+	var a *Agent
+	worker, answered := &later{}, false
+	a = New(Config{Now: func() election.Instant { return 1 }, Host: Idle{}, Stage: worker, Keeper: slowKeeper{prepare: func() { answered = a.Pending() }}})
+	a.perform([]core.Effect{core.Have{Group: "web", Keep: time.Minute, Holding: core.Holding{At: make([]vipctl.Address, 1)}}})
+	if worker.jobs[0](); !answered {
+		t.Error("the keeper did not prepare, or did so before the core had its answer")
+	}
+}
+
 // A resetHost notes whose connections are reset.
 type resetHost struct {
 	Host

@@ -76,17 +76,11 @@ func byLink(at []vipctl.Address) map[string][]netip.Addr {
 }
 
 // Hold is called when the addresses stand on their own devices, perhaps again.
-func (r *Keeper) Hold(at []vipctl.Address, prepare bool) error {
-	err := r.show(r.hidden(at))
-	if prepare {
-		err = errors.Join(err, r.ready())
-	}
-	return err
-}
+func (r *Keeper) Hold(at []vipctl.Address) error { return r.show(r.hidden(at)) }
 
 // Keep lets the connections of addresses go on that are about to be taken off their devices.
 func (r *Keeper) Keep(at []vipctl.Address, long time.Duration) error {
-	err := r.ready()
+	err := r.Prepare()
 	for _, a := range at {
 		if err == nil {
 			err = r.hide(a)
@@ -102,8 +96,8 @@ func (r *Keeper) Keep(at []vipctl.Address, long time.Duration) error {
 	return err
 }
 
-// ready makes the device, if there is none.
-func (r *Keeper) ready() error {
+// Prepare makes the device, if there is none.
+func (r *Keeper) Prepare() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.link != nil {

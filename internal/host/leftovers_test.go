@@ -42,7 +42,7 @@ func TestKeptOfTheDead(t *testing.T) {
 	nstest.New(t).Run(t, func() error {
 		k := must.Get(kernel.Open())(t)
 		defer k.Close()
-		must.Do(t, NewKeeper(nil, k, tag).ready())
+		must.Do(t, NewKeeper(nil, k, tag).Prepare())
 		must.Get(k.Link(keptOn(tag)))(t)
 		for range 2 { // the second time there is nothing left
 			must.Do(t, RemoveDevices(k, tag))
@@ -67,7 +67,7 @@ func TestKeepersOfTwoClusters(t *testing.T) {
 		}
 		keepers := []*Keeper{NewKeeper(nil, k, "abc123"), NewKeeper(nil, k, "abc124")}
 		for i, r := range keepers {
-			must.Do(t, r.ready())
+			must.Do(t, r.Prepare())
 			for _, a := range []string{"192.0.2.7/24", "2001:db8::7/64"} {
 				must.Do(t, r.hide(vipctl.Address{Link: "lo", Prefix: netip.MustParsePrefix(a)}))
 			}
