@@ -134,6 +134,7 @@ type Node struct {
 	commits   latency                   // of Propose
 	notices   sync.Map                  // by follower: its *notice
 	contacts  sync.Map                  // by follower: its *contact
+	beating   atomic.Bool               // beatAgain is under way
 	heartbeat func(raft.RPC)            // the library's handler, for heartbeats that change nothing
 	met       atomic.Pointer[time.Time] // when the last message of a leader came
 
