@@ -62,7 +62,7 @@ func (b *run) startQuorate(ctx context.Context, heartbeat time.Duration, groups 
 		return nil, err
 	}
 	c, err := lab.StartCluster(ctx, l, lab.ClusterOptions{
-		Binary: b.binary, Lease: 3 * heartbeat, Nice: lab.PackagedNice, Stable: steady, Groups: groups,
+		Binary: b.binary, Lease: (3 * heartbeat).Round(time.Millisecond), Nice: lab.PackagedNice, Stable: steady, Groups: groups,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start quorate: %w", err), l.Close())
