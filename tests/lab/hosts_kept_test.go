@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -50,7 +51,10 @@ func TestHostsKept(t *testing.T) {
 			old := ownerOf(t, c)
 			owner := c.Other(old)
 			third := c.third(old, owner)
-			each := max(tt.each, 10)
+			stalls := func() int {
+				return strings.Count(output(t, old.proc)+output(t, owner.proc)+output(t, third.proc), "reason=not-open")
+			}
+			each, stalled := max(tt.each, 10), stalls()
 			talks, err := c.Talk(each, 100, 300*time.Millisecond)
 			must(t, err)
 			defer func() { _ = talks.End() }()
@@ -68,8 +72,11 @@ func TestHostsKept(t *testing.T) {
 				pause(3 * time.Second)
 				passed := talks.Passed.Load()
 				until(t, "they go on", patience.More, func() bool { return talks.Passed.Load() > passed || talks.Ended() > 0 })
+				if stalls() == stalled { // only an owner that did not open in time, and so lost the group, is an excuse
+					spoilt = t.Errorf
+				}
 				if err := talks.End(); err != nil {
-					spoilt("%d of %d connections are broken: %.300v", len(talks.Broken), 2*each, err) // an owner that stood still has lost the group
+					spoilt("%d of %d connections are broken: %.300v", len(talks.Broken), 2*each, err)
 				}
 			}
 			if tt.heal != nil {
