@@ -6,8 +6,9 @@ import (
 	"os"
 	"runtime"
 	"strconv"
-	"strings"
 	"testing"
+
+	"github.com/quorate/quorate/tests/patience"
 )
 
 // For makes a lab that goes with a test, after removing what killed runs left. Its directory stays if the test fails.
@@ -50,7 +51,7 @@ func RunTests(m interface{ Run() int }, atOnce int, dir *string) int {
 }
 
 func runTests(m interface{ Run() int }, atOnce int, dir *string) (code int, err error) {
-	if roomy("ipv4") && roomy("ipv6") {
+	if patience.HasRoom() {
 		atOnce += atOnce / 2
 	}
 	// On a busy machine each thread gets little. With few of them, all tests wait for one that has lost its processor.
@@ -65,11 +66,4 @@ func runTests(m interface{ Run() int }, atOnce int, dir *string) (code int, err 
 	}
 	code = m.Run()
 	return code, os.RemoveAll(*dir)
-}
-
-// roomy reports whether the table of neighbours, which the hosts of all namespaces share, is much larger than Linux makes it.
-func roomy(family string) bool {
-	text, _ := os.ReadFile("/proc/sys/net/" + family + "/neigh/default/gc_thresh3")
-	n, _ := strconv.Atoi(strings.TrimSpace(string(text)))
-	return n >= 4096
 }

@@ -6,6 +6,9 @@ package patience
 
 import (
 	"fmt"
+	"os"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 )
@@ -53,4 +56,16 @@ func Attempts(t *testing.T, run func(*testing.T, Spoilt)) {
 			return
 		}
 	}
+}
+
+// HasRoom reports whether the hosts of two packages of tests fit into the kernel's table of neighbours, which all namespaces share. Linux
+// has room for 1,024 unless it is told otherwise, and the hosts of one package have half of that. When it is full, frames are lost.
+func HasRoom() bool {
+	for _, family := range []string{"ipv4", "ipv6"} {
+		text, _ := os.ReadFile("/proc/sys/net/" + family + "/neigh/default/gc_thresh3")
+		if n, err := strconv.Atoi(strings.TrimSpace(string(text))); err != nil || n < 4096 {
+			return false
+		}
+	}
+	return true
 }

@@ -16,6 +16,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quorate/quorate/tests/patience"
 )
 
 // passedFile keeps what has passed, for make resume.
@@ -102,7 +104,7 @@ func (r *runner) everything(resume bool, all []pkg, runs int) (ok bool, err erro
 	defer f.Close()
 	r.passed = f
 	var wg sync.WaitGroup
-	for _, lane := range everything(all, runs, hasRoom()) {
+	for _, lane := range everything(all, runs, patience.HasRoom()) {
 		wg.Go(func() { r.inOrder(lane) })
 	}
 	wg.Wait()

@@ -8,7 +8,6 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -89,18 +88,6 @@ func everything(all []pkg, runs int, room bool) (lanes [][]step) {
 		return [][]step{append(first, others...), computes, search, compile}
 	}
 	return [][]step{first, others, computes, search, compile}
-}
-
-// hasRoom reports whether the hosts of two measured packages fit into the kernel's table of neighbours, which all namespaces share. Linux
-// has room for 1,024 unless it is told otherwise, and the hosts of one package have half of that. When it is full, frames are lost.
-func hasRoom() bool {
-	for _, family := range []string{"ipv4", "ipv6"} {
-		text, _ := os.ReadFile("/proc/sys/net/" + family + "/neigh/default/gc_thresh3")
-		if n, err := strconv.Atoi(strings.TrimSpace(string(text))); err != nil || n < 4096 {
-			return false
-		}
-	}
-	return true
 }
 
 // brief returns the steps that need neither root nor more than a minute. What needs root skips itself, and what takes long is left out.
