@@ -86,7 +86,7 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 			owner = ""
 			for _, lan := range lans {
 				g, ok := first.vip(lan)
-				if !ok || g.Owner == "" || owner != "" && g.Owner != owner || gateway(t, client, lan) == "" {
+				if !ok || !g.Open || owner != "" && g.Owner != owner || gateway(t, client, lan) == "" {
 					return false
 				}
 				owner = g.Owner
