@@ -17,7 +17,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
@@ -79,10 +78,7 @@ func (c *controller) turn(ctx context.Context) (pending bool, err error) {
 	if err != nil && c.theirs == nil {
 		return false, err
 	}
-	all, err := c.lister.List(labels.Everything())
-	if err != nil {
-		return false, err
-	}
+	all := stored[corev1.Service](c.allServices)
 	pl := c.plan(ctx, st, all)
 	if c.at != st.Revision || c.inLine != pl.document(pl.wanted()) {
 		// What the informer knows may be old. Only the API server itself can say which Services there are.

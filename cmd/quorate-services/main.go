@@ -17,7 +17,9 @@ import (
 	"syscall"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
@@ -70,7 +72,8 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	config.QPS, config.Burst = 200, 400 // the default, 5 a second, would take a minute for some hundred Services
+	config.QPS, config.Burst = 200, 400              // the default, 5 a second, would take a minute for some hundred Services
+	config.ContentType = runtime.ContentTypeProtobuf // it costs the server less than JSON
 	if c.kube, err = kubernetes.NewForConfig(config); err != nil {
 		return err
 	}
@@ -80,9 +83,10 @@ func run(ctx context.Context) error {
 	c.daemon = api.NewClient(*socket, "")
 	changed := wake.New()
 	poke := func(any) { changed.Send() }
-	if err := c.watch(ctx, cache.ResourceEventHandlerFuncs{AddFunc: poke, UpdateFunc: func(_, v any) { poke(v) }, DeleteFunc: poke}); err != nil {
-		return err
-	}
+	handler := cache.ResourceEventHandlerFuncs{AddFunc: poke, UpdateFunc: func(_, v any) { poke(v) }, DeleteFunc: poke}
+	c.allServices = c.watch(ctx, "services", &corev1.Service{}, handler)
+	c.nodes = c.watch(ctx, "nodes", &corev1.Node{}, handler)
+	c.namespaces = c.watch(ctx, "namespaces", &corev1.Namespace{}, handler)
 	ended := make(chan struct{})
 	go func() { c.elect(ctx); close(ended) }()
 	var beat atomic.Int64

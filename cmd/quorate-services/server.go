@@ -15,16 +15,16 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
-	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
-	listers "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/lists"
 )
 
 const atOnce = 16 // writes to the API server at a time
@@ -41,31 +41,31 @@ type object = map[string]any
 
 // A server is what Kubernetes' API server has.
 type server struct {
-	namespace  string
-	kube       kubernetes.Interface
-	dynamic    dynamic.Interface
-	lister     listers.ServiceLister
-	nodes      listers.NodeLister
-	namespaces listers.NamespaceLister
-	known      []cache.InformerSynced
-	theirs     map[string][]unstructured.Unstructured // objects of MetalLB, by their plural
-	asked      time.Time
-	said       map[types.UID]string // events about them
+	namespace   string
+	kube        kubernetes.Interface
+	dynamic     dynamic.Interface
+	allServices cache.Store
+	nodes       cache.Store
+	namespaces  cache.Store
+	known       []cache.InformerSynced
+	theirs      map[string][]unstructured.Unstructured // objects of MetalLB, by their plural
+	asked       time.Time
+	said        map[types.UID]string // events about them
 }
 
-// watch follows what is in the API server.
-func (s *server) watch(ctx context.Context, changed cache.ResourceEventHandler) error {
-	f := informers.NewSharedInformerFactory(s.kube, 0)
-	core := f.Core().V1()
-	s.lister, s.nodes, s.namespaces = core.Services().Lister(), core.Nodes().Lister(), core.Namespaces().Lister()
-	for _, i := range []cache.SharedIndexInformer{core.Services().Informer(), core.Nodes().Informer(), core.Namespaces().Informer()} {
-		s.known = append(s.known, i.HasSynced)
-		if _, err := i.AddEventHandler(changed); err != nil {
-			return err
-		}
-	}
-	f.Start(ctx.Done())
-	return nil
+// watch follows the objects of one kind in the API server. It does without the client's factory of informers, which brings the code
+// for all kinds: that takes a minute to compile.
+func (s *server) watch(ctx context.Context, plural string, kind runtime.Object, changed cache.ResourceEventHandler) cache.Store {
+	store, informer := cache.NewInformerWithOptions(cache.InformerOptions{ObjectType: kind, Handler: changed,
+		ListerWatcher: cache.NewListWatchFromClient(s.kube.CoreV1().RESTClient(), plural, metav1.NamespaceAll, fields.Everything())})
+	s.known = append(s.known, informer.HasSynced)
+	go informer.RunWithContext(ctx)
+	return store
+}
+
+// stored returns the objects that an informer knows.
+func stored[T any](s cache.Store) []*T {
+	return lists.Map(s.List(), func(o any) *T { return o.(*T) })
 }
 
 // look asks for the objects of MetalLB, whose definitions may come and go.
@@ -154,7 +154,7 @@ func (s *server) warn(ctx context.Context, about unstructured.Unstructured, text
 
 // theirPools returns the pools of MetalLB's objects. nodes are the cluster's, by their names there.
 func (s *server) theirPools(ctx context.Context, nodes map[string]*corev1.Node) (out []*pool) {
-	namespaces, _ := s.namespaces.List(labels.Everything())
+	namespaces := stored[corev1.Namespace](s.namespaces)
 	objects := s.theirs["ipaddresspools"]
 	from := decode[addressPool](objects)
 	for i := range from {
@@ -181,7 +181,7 @@ func (s *server) theirPools(ctx context.Context, nodes map[string]*corev1.Node) 
 
 // nodesOf returns Kubernetes' nodes by the names that they have in the cluster. One that Kubernetes does not have is empty.
 func (s *server) nodesOf(st core.Status) map[string]*corev1.Node {
-	all, _ := s.nodes.List(labels.Everything())
+	all := stored[corev1.Node](s.nodes)
 	out := map[string]*corev1.Node{}
 	for _, m := range st.Members {
 		if m.Role == "member" {
