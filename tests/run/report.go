@@ -136,14 +136,16 @@ func (r *report) endTest(s step, pkg string, p *running, test, how string, took 
 	p.said = slices.DeleteFunc(p.said, func(line spoken) bool { return of(line.test) })
 }
 
-// why is the last line that a failed test began with its place: what it said before were mostly notes.
+// why is the last lines that a failed test began with their place. What it said before were mostly notes, and the very last are often
+// those of its clean-up.
 func (p *running) why(test string) string {
-	for _, line := range slices.Backward(p.said) {
+	var lines []string
+	for _, line := range p.said {
 		if line.test == test && place.MatchString(line.text) {
-			return strings.TrimSpace(line.text)
+			lines = append(lines, strings.TrimSpace(line.text))
 		}
 	}
-	return ""
+	return strings.Join(lines[max(0, len(lines)-8):], "\n        ")
 }
 
 // place is the place in a source that package testing puts before what a test says.

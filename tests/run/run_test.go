@@ -57,7 +57,7 @@ func TestFailures(t *testing.T) {
 		t.Errorf("what a test said that passed:\n%s", said)
 	}
 	for _, want := range []string{
-		"./bad TestBad/it's_(odd)\n        a_test.go:6: the reason\nagain:  cd x && go test ./bad -run '^TestBad$/^it'\\''s_\\(odd\\)$'\n",
+		"./bad TestBad/it's_(odd)\n        a_test.go:6: a note\n        a_test.go:6: the reason\nagain:  cd x && go test ./bad -run '^TestBad$/^it'\\''s_\\(odd\\)$'\n",
 		"./panics TestPanic\n", "./cut TestCut/off\n", "./ends\n", "./broken\n",
 		"tool\n        exit status 1\nagain:  sh -c echo a finding; false\n",
 	} {

@@ -46,13 +46,15 @@ func named(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$
 // everything returns the steps of make test, in lanes: those of one run one after the other, and beside them those of the others. Go's
 // cache answers for each package of which nothing has changed, neither its sources nor the program under test nor a file that it reads.
 func everything(all []pkg, runs int, room bool) (lanes [][]step) {
-	var vipctl, race, plain []string
+	var vipctl, race, bubbles, plain []string
 	for _, p := range all {
 		switch name := "./" + p.Dir; {
 		case strings.HasPrefix(name, "./vipctl"):
 			vipctl = append(vipctl, name)
 		case measured.MatchString(name) || searches.MatchString(name):
-		case p.concurrent && raced.MatchString(name) || name == "./tests/sim/bubble":
+		case name == "./tests/sim/bubble", p.concurrent && raced.MatchString(name) && slices.Contains(append(p.TestImports, p.XTestImports...), "testing/synctest"):
+			bubbles = append(bubbles, name)
+		case p.concurrent && raced.MatchString(name):
 			race = append(race, name)
 		default:
 			plain = append(plain, name)
@@ -69,25 +71,25 @@ func everything(all []pkg, runs int, room bool) (lanes [][]step) {
 		{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/readme"}}, // it installs a package that make has made
 		{name: "vipctl", race: true, args: []string{"-p", "1"}, packages: vipctl},
 	}
+	// The kind steps take the processor time that the others leave while they wait. There are only two lanes that compute: with more, the
+	// kernel keeps the hosts of the lab waiting for a second at times.
 	computes := []step{
-		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: race}, // first, so that vipctl finds compiled what it needs
+		// The race detector crashes if two threads fire timers of virtual time at once (golang/go#78156). It sees races on one thread too.
+		{name: "bubbles", race: true, args: []string{"-cpu", "1", "-parallel", "8"}, skip: large, packages: bubbles}, // first, so that vipctl finds compiled what it needs
+		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: race},
 		{name: "plain", packages: plain},
-	}
-	// These two take the processor time that the others leave while they wait. The steps that need Kubernetes compiled follow each other,
-	// so that it is done once.
-	search := []step{
-		{name: "seeds", kind: true, packages: []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", "./tests/sim/bubble"}},
-		{name: "models", kind: true, packages: []string{"./tests/model"}},
-	}
-	compile := []step{
 		{name: "services", kind: true, dir: "cmd/quorate-services", packages: []string{"."}},
 		{name: "manifests", kind: true, dir: "tests/manifests", packages: []string{"."}},
 		{name: "lint", kind: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"lint"}},
 	}
-	if !room {
-		return [][]step{append(first, others...), computes, search, compile}
+	search := []step{
+		{name: "seeds", kind: true, packages: []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", "./tests/sim/bubble"}},
+		{name: "models", kind: true, packages: []string{"./tests/model"}},
 	}
-	return [][]step{first, others, computes, search, compile}
+	if !room {
+		return [][]step{append(first, others...), computes, search}
+	}
+	return [][]step{first, others, computes, search}
 }
 
 // brief returns the steps that need neither root nor more than a minute. What needs root skips itself, and what takes long is left out.
