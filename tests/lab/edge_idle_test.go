@@ -15,7 +15,9 @@ import (
 func TestEdgeIdle(t *testing.T) {
 	t.Parallel()
 	const most = 56 << 20 // a third more than usual
-	c := formedCluster(t, ClusterOptions{Groups: idleGroups(249)})
+	// With a short lease, three such nodes on one busy machine pass the groups round, and take the processors from all other tests.
+	const lease = 2 * time.Second
+	c := formedCluster(t, ClusterOptions{Groups: idleGroups(249), Lease: lease})
 	served := func(when string, from Instant, asked *Node) {
 		t.Helper()
 		until(t, "every group is served "+when, patience.More, func() bool {
@@ -44,7 +46,7 @@ func TestEdgeIdle(t *testing.T) {
 	for _, n := range c.Nodes {
 		must(t, n.proc.Kill())
 	}
-	pause(time.Second) // longer than any lease
+	pause(lease)
 	began := Now()
 	for _, n := range c.Nodes {
 		must(t, n.Start())

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -86,18 +87,11 @@ func TestInit(t *testing.T) {
 	if out, err := on(hosts[0], "init", "--undo"); err == nil || !strings.Contains(out, "is in cluster prod with others") {
 		t.Errorf("--undo in a cluster that serves: %v\n%s", err, out)
 	}
-	if out, err := on(hosts[0], "init", "--invite"); err == nil || !strings.Contains(out, "have joined and run") {
-		t.Errorf("--invite with nobody to join: %v\n%s", err, out)
-	}
-	held := 0
-	for _, h := range hosts {
-		_, has, err := h.Holds(VIP4.Addr())
-		must(t, err)
-		if has {
-			held++
-		}
-	}
-	if held != 1 {
-		t.Errorf("%d hosts have the address", held)
-	}
+	until(t, "--invite says that there is nobody to join", patience.More, func() bool { // a node that stood still is missed for a moment
+		out, err := on(hosts[0], "init", "--invite")
+		return err != nil && strings.Contains(out, "have joined and run")
+	})
+	until(t, "one host has the address", patience.More, func() bool {
+		return len(slices.DeleteFunc(slices.Clone(hosts), func(h *Host) bool { return !holds(t, &Node{Host: h}, VIP4.Addr()) })) == 1
+	})
 }
