@@ -25,14 +25,14 @@ var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef5
 var built sync.Map
 
 // buildRelease builds the quorate of an earlier commit of this repository. With -trimpath Go compiles an earlier release once, and not
-// each time. go run keeps also the linked program in its cache, which go build does not.
+// each time. go run keeps also the linked program in its cache, which go build does not. Without optimizing, that takes a quarter less time.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	if out, err := exec.Command("git", "-C", "../..", "cat-file", "-e", commit).CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED, NOT TESTED: git does not give commit %s, which counts as released (a shallow clone? git fetch --unshallow): %v\n%s", commit, err, out)
 	}
 	const script = `mkdir -p "$2/sources" && git -C ../.. archive "$1" | tar -x -C "$2/sources" && cd "$2/sources" &&
-		CGO_ENABLED=0 GOGC=400 go run -trimpath -buildvcs=false -exec 'cp -t ..' ./cmd/quorate`
+		CGO_ENABLED=0 GOGC=400 go run -trimpath -buildvcs=false -gcflags='./...=-N -l -dwarf=false' -exec 'cp -t ..' ./cmd/quorate`
 	dir := filepath.Join(buildDir, commit)
 	build, _ := built.LoadOrStore(commit, sync.OnceValue(func() error { return run("sh", "-ec", script, "sh", commit, dir) }))
 	must(t, build.(func() error)())
