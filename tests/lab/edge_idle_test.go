@@ -17,7 +17,7 @@ func TestEdgeIdle(t *testing.T) {
 	const most = 56 << 20 // a third more than usual
 	// With a short lease, three such nodes on one busy machine pass the groups round, and take the processors from all other tests.
 	const lease = 2 * time.Second
-	c := formedCluster(t, ClusterOptions{Groups: idleGroups(249), Lease: lease})
+	c := formedCluster(t, ClusterOptions{Groups: idleGroups(249), Lease: lease, Interval: lease})
 	served := func(when string, from Instant, asked *Node) {
 		t.Helper()
 		until(t, "every group is served "+when, patience.More, func() bool {

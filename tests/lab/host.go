@@ -163,6 +163,12 @@ func quietIPv6() error {
 
 func (h *Host) close() error {
 	if h.nl != nil {
+		// The kernel removes the devices of a namespace under one lock, which all namespaces share, and takes 12 ms or more for each that
+		// has the fence. With dozens of them the owners of other tests would not open in time.
+		links, _ := h.nl.LinkList()
+		for _, l := range links[min(2, len(links)):] {
+			_ = h.nl.LinkDel(l) // some go with others, and some only with the namespace
+		}
 		h.nl.Close()
 	}
 	return h.ns.close()

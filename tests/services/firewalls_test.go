@@ -122,7 +122,10 @@ func (g *gateway) other() *host { return g.hosts[1-slices.Index(g.hosts, g.owner
 
 func (g *gateway) move(t *testing.T) {
 	t.Helper()
-	g.owner.run(t, "quorate move gateway "+g.other().Name)
+	until(t, "the gateway moves", func() bool { // on a busy machine the next owner may not open in time, and the group stays
+		_, err := g.owner.Run("quorate move gateway " + g.other().Name)
+		return err == nil || strings.Contains(err.Error(), "already")
+	})
 }
 
 // fail does something after which the other firewall takes over, and the connections go on. It returns the earlier owner.
