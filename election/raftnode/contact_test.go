@@ -35,8 +35,8 @@ func TestRenewalsStandInForHeartbeats(t *testing.T) {
 		if now := l.hosts[0].Leader(); !now.Self || now.Term != term {
 			t.Errorf("after %d idle minutes %+v leads, want the first node by term %d", minutes, now, term)
 		}
-		if each := float64(sent.Load()-before) / (minutes * 60 * 2); each > 2 {
-			t.Errorf("%.1f messages a second to each follower, want at most two", each)
+		if each := float64(sent.Load()-before) / (minutes * 60 * 2); each > 1 {
+			t.Errorf("%.1f messages a second to each follower, want at most one", each)
 		}
 	})
 }
@@ -49,7 +49,7 @@ func TestRenewalsKeepNoLeader(t *testing.T) {
 		l.cut(0)
 		began := time.Now()
 		l.leaderBut(l.hosts[0])
-		if took := time.Since(began); took > 3*meetEvery {
+		if took := time.Since(began); took > meetEvery+2*time.Second {
 			t.Errorf("another leads after %v", took)
 		}
 		await1(t, "the first has given way", func() bool { return !l.hosts[0].Leader().Self })
