@@ -19,7 +19,7 @@ const (
 	// as long. Most of the time Raft uses connections only between the leader and each follower. So without this, a firewall that
 	// refuses new ones would only be noticed when the leader is dead.
 	reachEvery = 2 * time.Second
-	reachTurns = 5
+	reachTurns = 15
 	// reachAgain is when a failed attempt is repeated. Only then are others told of it.
 	reachAgain = time.Second
 	// mostUnreached is how many voters are named, because there is little room in gossip.

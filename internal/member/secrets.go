@@ -89,7 +89,10 @@ func (s *Secrets) look() (changed bool, err error) {
 	s.steps.Lock()
 	defer s.steps.Unlock()
 	keys, err := s.readKeys()
-	creds, wrong := s.credentials(keys)
+	creds, wrong := s.creds, error(nil)
+	if s.tls != nil || !slices.Equal(keys, s.keys) { // otherwise they would be made anew for nothing
+		creds, wrong = s.credentials(keys)
+	}
 	switch {
 	case wrong != nil:
 	case slices.Equal(keys, s.keys) && creds.Same(s.creds):
