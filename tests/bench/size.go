@@ -268,7 +268,7 @@ const (
 // usage measures some stretches, once what came with the start is over.
 func (b *run) usage(ctx context.Context, of Series, owner *lab.Process, others []*lab.Process) error {
 	const stretches, stretch = 5, 3 * time.Second
-	if err := lab.Sleep(ctx, 5*time.Second); err != nil {
+	if err := lab.Sleep(ctx, 12*time.Second); err != nil { // a node that was late stays awake for ten
 		return err
 	}
 	for range stretches {
