@@ -181,10 +181,7 @@ func TestHistoryIsBounded(t *testing.T) {
 
 func TestSnapshotRoundTrip(t *testing.T) {
 	s := applying(t, formed(t, web, db), assign("web", a, 0))
-	data, err := s.Encode()
-	if err != nil {
-		t.Fatal(err)
-	}
+	data := must.Get(s.Encode())(t)
 	got := must.Get(DecodeState(data))(t)
 	if !reflect.DeepEqual(got, s) {
 		t.Fatalf("got %+v, want %+v", got, s)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/tests/must"
 )
 
 func raise(level uint8) Command { return Command{Raise: &Raise{level}} }
@@ -77,17 +79,11 @@ func TestLevelRules(t *testing.T) {
 func TestSnapshotForms(t *testing.T) {
 	old := formed(t, web)
 	for _, s := range []*State{old, applying(t, old, raise(1))} {
-		b, err := s.Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		b := must.Get(s.Encode())(t)
 		if listed := b[0] == '['; listed != (s.Level > 0) {
 			t.Errorf("level %d: %.20s", s.Level, b)
 		}
-		again, err := DecodeState(b)
-		if err != nil {
-			t.Fatal(err)
-		}
+		again := must.Get(DecodeState(b))(t)
 		if c, err := again.Encode(); err != nil || !bytes.Equal(b, c) {
 			t.Errorf("level %d: written again it is\n%s\nand was\n%s", s.Level, c, b)
 		}
@@ -112,10 +108,7 @@ func FuzzDecodeState(f *testing.F) {
 		if err != nil {
 			return
 		}
-		first, err := s.Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		first := must.Get(s.Encode())(t)
 		again, err := DecodeState(first)
 		if err != nil {
 			t.Fatalf("%s is written as %s, and that is refused: %v", b, first, err)

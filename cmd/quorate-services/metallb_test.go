@@ -45,10 +45,7 @@ func TestMetalLB(t *testing.T) {
 	namespaces := []*corev1.Namespace{{ObjectMeta: metav1.ObjectMeta{Name: "b", Labels: map[string]string{"team": "x"}}}}
 	var all pools
 	for i := range from {
-		p, err := from[i].pool(namespaces)
-		if err != nil {
-			t.Fatal(err)
-		}
+		p := must.Get(from[i].pool(namespaces))(t)
 		all = append(all, p)
 	}
 	for _, a := range ads {

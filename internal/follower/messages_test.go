@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // from returns the header of a server's messages.
@@ -187,10 +188,7 @@ func TestWeight(t *testing.T) {
 // TestRefusedSnapshot has a leader send a state that is too large, again and again. What is refused takes nothing, so it must not count.
 func TestRefusedSnapshot(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
-	large, err := (&fsm.State{Cluster: fsm.ClusterID{1}, Document: fsm.Document{Groups: []fsm.Group{{Name: strings.Repeat("x", mostState)}}}}).Encode()
-	if err != nil {
-		t.Fatal(err)
-	}
+	large := must.Get((&fsm.State{Cluster: fsm.ClusterID{1}, Document: fsm.Document{Groups: []fsm.Group{{Name: strings.Repeat("x", mostState)}}}}).Encode())(t)
 	for range 2 {
 		s := &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5, Configuration: raft.EncodeConfiguration(raft.Configuration{})}
 		if _, _, err := f.Handle(time.Unix(0, 0), s, large); err == nil || !strings.Contains(err.Error(), "are allowed") || f.Weight() != 0 {

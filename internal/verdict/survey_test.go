@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/tests/must"
 )
 
 // well returns a survey of three healthy nodes with one device each.
@@ -315,10 +316,7 @@ func TestReportIsJSON(t *testing.T) {
 	s := surveyed()
 	lose(&s, 0, 1, doctor.Broadcast)
 	want := Examine(s)
-	b, err := json.Marshal(want)
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := must.Get(json.Marshal(want))(t)
 	var got doctor.Report
 	if err := json.Unmarshal(b, &got); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%v: %s", err, b)

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/tests/must"
 )
 
 // usualSeeds are for make test, which adds the later ones in which a rule shows (mutants/testdata/seeds.txt). make seeds asks for far more.
@@ -103,10 +105,7 @@ func manyRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos) 
 
 // lateSeeds are what a test makes besides its usual runs: those in which a rule shows late, or that failed once.
 func lateSeeds(t *testing.T, usual uint64) (seeds []uint64) {
-	text, err := os.ReadFile("mutants/testdata/seeds.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := must.Get(os.ReadFile("mutants/testdata/seeds.txt"))(t)
 	for line := range strings.Lines(string(text)) {
 		var rule, test string
 		var seed uint64
