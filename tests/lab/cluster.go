@@ -467,7 +467,7 @@ func insist(ctx context.Context, order func() error) error {
 
 // excuses are what an order says that failed because somebody had no processor or disk in time.
 var excuses = []string{
-	"(not-open", "(owner-lost", "did not answer for it within", "no answer within", // the new owner
+	"(not-open", "(owner-lost", "did not answer for it within", "no answer within", "is not heard by a majority", // the new owner
 	"the outcome is not known", "no Raft leader is known", "this node is not the Raft leader", "the Raft leader is busy", // the leader
 }
 

@@ -19,14 +19,12 @@ import (
 // within one hold time of BGP. The routers go on leading some clients to a lost owner. No two owners may ever answer.
 func TestFabric(t *testing.T) {
 	t.Parallel()
-	f, binary := newFabric(t)
+	f, _ := newFabric(t)
 	owner := ledTo(t, f, nil)
 
 	t.Log("moved on purpose")
 	next := f.Nodes[(slices.Index(f.Nodes, owner)+1)%3]
-	if code, out := call(t, owner.Host, binary, "move", Group, next.Name, "--socket", owner.Socket); code != 0 {
-		t.Fatalf("move: exit code %d\n%s", code, out)
-	}
+	must(t, owner.Move(t.Context(), next))
 	owner = ledTo(t, f, owner)
 	if owner != next {
 		t.Errorf("%s answers, and it was moved to %s", owner.Name, next.Name)

@@ -100,9 +100,7 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 	if other.Name == owner {
 		other = c.Nodes[1]
 	}
-	if code, out := call(t, other.Host, other.binary, "move", "green", other.Name, "--socket", other.Socket); code != 0 {
-		t.Fatalf("move: exit code %d\n%s", code, out)
-	}
+	must(t, insist(t.Context(), func() error { return run(other.binary, "move", "green", other.Name, "--socket", other.Socket) }))
 	owner = served("after one was moved", func(now string) bool { return now == other.Name })
 	ip(t, other.Host, "link", "set", "blue", "down")
 	owner = served("after the owner has lost one of them", func(now string) bool { return now != owner })

@@ -67,10 +67,8 @@ func TestHostsRealServer(t *testing.T) {
 	}
 	serve()
 	owner := ownerOf(t, c)
-	to := c.without(owner).Nodes[0]
-	if code, out := call(t, owner.Host, owner.binary, "move", Group, to.Name, "--socket", owner.Socket); code != 0 {
-		t.Fatalf("move: exit code %d\n%s", code, out)
-	}
+	to := c.Other(owner)
+	must(t, owner.Move(t.Context(), to))
 	healthy(t, c)
 	serve()
 

@@ -92,6 +92,10 @@ func TestInit(t *testing.T) {
 		return err != nil && strings.Contains(out, "have joined and run")
 	})
 	until(t, "one host has the address", patience.More, func() bool {
-		return len(slices.DeleteFunc(slices.Clone(hosts), func(h *Host) bool { return !holds(t, &Node{Host: h}, VIP4.Addr()) })) == 1
+		have := slices.DeleteFunc(slices.Clone(hosts), func(h *Host) bool { return !holds(t, &Node{Host: h}, VIP4.Addr()) })
+		if len(have) > 1 {
+			t.Fatalf("%d hosts have the address", len(have))
+		}
+		return len(have) == 1
 	})
 }

@@ -68,13 +68,11 @@ func (n *Node) ended() error {
 
 // Move asks the node's daemon to have the group moved to another.
 func (n *Node) Move(ctx context.Context, to *Node) error {
-	again := false
 	return insist(ctx, func() error {
 		err := n.move(ctx, to)
-		if again && err != nil && strings.Contains(err.Error(), "is on "+to.Name+" already") { // the first order was carried out after all
+		if err != nil && strings.Contains(err.Error(), "is on "+to.Name+" already") { // by an earlier order, or since the owner stood still
 			return nil
 		}
-		again = true
 		return err
 	})
 }

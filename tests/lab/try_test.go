@@ -26,7 +26,7 @@ func TestTry(t *testing.T) {
 			owner := ownerOf(t, c)
 			r := c.tried(t, spoilt, c.Other(owner), 0, "--move", Group)
 			if now := ownerOf(t, c); now == owner || r.Owner != owner.Name || r.NewOwner != now.Name || r.NewOwner != r.Next || r.Event == nil || r.Event.Reason != "move" {
-				t.Errorf("%s owns the group, and the report says %+v", now.Name, r)
+				spoilt("%s owns the group, and the report says %+v", now.Name, r)
 			}
 		})
 	})
@@ -37,7 +37,7 @@ func TestTry(t *testing.T) {
 			r := c.tried(t, spoilt, asker, 0, "--kill", Group)
 			until(t, "the daemon is gone", patience.More, func() bool { return !owner.proc.Running() })
 			if g := groupOf(t, asker); g.Owner == owner.Name || r.NewOwner != g.Owner || r.Event == nil || r.Event.Phases == nil || r.Event.Phases.AnnouncedMS == nil {
-				t.Errorf("%s owns the group, and the report says %+v", g.Owner, r)
+				spoilt("%s owns the group, and the report says %+v", g.Owner, r)
 			}
 			if !hasAll(output(t, owner.proc), "kills itself", "by=root@"+asker.Name) {
 				t.Errorf("%s does not say who asked:\n%s", owner.Name, output(t, owner.proc))

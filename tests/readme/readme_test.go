@@ -250,11 +250,11 @@ func (n *newcomer) do(t *testing.T, c command) {
 func (n *newcomer) look(t *testing.T, c command) {
 	t.Helper()
 	h := n.hosts[0]
-	if strings.HasPrefix(c.line, "quorate move web ") {
-		_, _ = h.run("quorate move web n1") // where the page has it
-	}
 	var out string
 	until(t, c.line, func() (err error) {
+		if strings.HasPrefix(c.line, "quorate move web ") {
+			_, _ = h.run("quorate move web n1") // where the page has it
+		}
 		out, err = h.run(c.line)
 		if d := cmp.Diff(alike(c.output), alike(out)); err != nil || d != "" {
 			return fmt.Errorf("%w (-page +host):\n%s\n%s", err, d, out)

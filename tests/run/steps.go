@@ -164,6 +164,9 @@ func (s step) again(pkg, test string) string {
 	if slices.Contains(s.args, "-count") {
 		words = append(words, "-count", "1")
 	}
+	if slices.Contains(s.args, "-cpu") {
+		words = append(words, "-cpu", "1")
+	}
 	words = append(words, pkg)
 	if test != "" {
 		var parts []string

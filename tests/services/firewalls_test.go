@@ -122,16 +122,21 @@ func (g *gateway) other() *host { return g.hosts[1-slices.Index(g.hosts, g.owner
 
 func (g *gateway) move(t *testing.T) {
 	t.Helper()
-	until(t, "the gateway moves", func() bool { // on a busy machine the next owner may not open in time, and the group stays
-		_, err := g.owner.Run("quorate move gateway " + g.other().Name)
-		return err == nil || strings.Contains(err.Error(), "already")
-	})
+	order := "quorate move gateway " + g.other().Name
+	if _, err := g.owner.Run(order); err != nil {
+		t.Logf("once more, since on a busy machine the next owner may not open in time: %v", err)
+		g.whole(t)
+		if g.answers(t) == g.owner {
+			g.owner.run(t, order)
+		}
+	}
 }
 
 // fail does something after which the other firewall takes over, and the connections go on. It returns the earlier owner.
 func (g *gateway) fail(t *testing.T, what string, do func()) *host {
 	t.Helper()
 	time.Sleep(time.Second)
+	g.owner = g.answers(t) // one that stood still has lost the group
 	from, last, next := lab.Now(), g.owner, g.other()
 	do()
 	until(t, what+": the other firewall answers", func() bool { return g.answers(t) == next })
@@ -169,9 +174,9 @@ func TestFirewalls(t *testing.T) {
 	g.whole(t)
 	cut := g.fail(t, "the firewall is cut off", func() { must.Do(t, g.owner.Cut()) })
 	must.Do(t, cut.Mend())
-	cable := "-n " + g.wan.Namespace() + " link set " + g.owner.Name
-	g.fail(t, "the outer cable is out", func() { ip(t, cable+" down") })
-	ip(t, cable+" up")
+	cable := "-n " + g.wan.Namespace() + " link set "
+	pulled := g.fail(t, "the outer cable is out", func() { ip(t, cable+g.owner.Name+" down") })
+	ip(t, cable+pulled.Name+" up")
 
 	n1, n2, n3 := g.hosts[0], g.hosts[1], g.hosts[2]
 	g.stay(t, "the firewalls do not hear each other", func() { must.Do(t, errors.Join(g.Block(n1.Host, n2.Host), g.Block(n2.Host, n1.Host))) })
