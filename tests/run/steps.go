@@ -71,8 +71,8 @@ func everything(all []pkg, runs int, room bool) (lanes [][]step) {
 		{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/readme"}}, // it installs a package that make has made
 		{name: "vipctl", race: true, args: []string{"-p", "1"}, packages: vipctl},
 	}
-	// The kind steps take the processor time that the others leave while they wait. There are only two lanes that compute: with more, the
-	// kernel keeps the hosts of the lab waiting for a second at times.
+	// The kind steps take the processor time that the others leave while they wait. Two lanes that compute keep the processors busy, and more
+	// would only make the hosts of the lab wait.
 	computes := []step{
 		// The race detector crashes if two threads fire timers of virtual time at once (golang/go#78156). It sees races on one thread too.
 		{name: "bubbles", race: true, args: []string{"-cpu", "1", "-parallel", "8"}, skip: large, packages: bubbles}, // first, so that vipctl finds compiled what it needs
