@@ -20,7 +20,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/doze"
 )
 
 // MaxOutput is how many bytes of a program's output are kept. The last ones are kept.
@@ -80,8 +79,7 @@ func run(ctx context.Context, j Job) (string, error) {
 	}
 	var out tail
 	cmd.Stdout, cmd.Stderr = &out, &out
-	// For the Go runtime the thread runs until the kernel has loaded the program, which can take long.
-	if err := doze.Awake(cmd.Start); err != nil {
+	if err := cmd.Start(); err != nil {
 		return "", explain(j, err)
 	}
 	beExpendable(cmd.Process.Pid)
