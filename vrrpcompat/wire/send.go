@@ -66,6 +66,7 @@ func (t *Transport) Send(p Path, messages ...Encode) error {
 		if host := t.host.Load(); host.has(host.links[p.Device].index, to) {
 			continue
 		}
+		key.peer = to
 		errs = append(errs, t.sendTo(p, key, to, messages))
 	}
 	return errors.Join(errs...)
@@ -153,6 +154,9 @@ type senderKey struct {
 	hops   uint8
 	// foreign means that the source is an address of another device, or one that this device had before.
 	foreign bool
+	// peer is the unicast destination, or zero for multicast. Each peer has its own socket, because
+	// adverts that wait for the MAC address of a dead peer would fill a shared send buffer.
+	peer netip.Addr
 }
 
 // A sender is a raw socket for one device. It receives nothing.

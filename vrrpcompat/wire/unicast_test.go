@@ -69,6 +69,24 @@ func TestUnicastGoesOn(t *testing.T) {
 	decoded(t, sb.next(t), Peer{Addr: a.source(t, vrrpcompat.IPv6)})
 }
 
+// Adverts to peers that do not reply to ARP stay in the kernel's queue. They must not displace the
+// adverts to a live peer, which would then take over.
+func TestUnicastPastDeadPeers(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	sa, sb := a.station(t, nil), b.station(t, nil)
+	p, message := a.path(vrrpcompat.IPv4), encoding(advert(vrrpcompat.IPv4), vrrpcompat.PseudoHeader)
+	for _, dead := range []string{"192.0.2.7", "192.0.2.8", "192.0.2.9"} {
+		p.Peers = append(p.Peers, Peer{Addr: netip.MustParseAddr(dead)})
+	}
+	for range 1000 {
+		_ = sa.Send(p, message) // these adverts may be dropped
+	}
+	p.Peers = []Peer{{Addr: netip.MustParseAddr("192.0.2.2")}}
+	must.Do(t, sa.Send(p, message))
+	decoded(t, sb.next(t), Peer{Addr: a.source(t, vrrpcompat.IPv4)})
+}
+
 // Via another device the hardware address is that device's, and the IP source still the first one's.
 func TestVia(t *testing.T) {
 	t.Parallel()
