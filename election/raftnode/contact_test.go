@@ -1,57 +1,102 @@
 package raftnode
 
 import (
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/internal/rafttiming"
 )
 
-// counting counts what a leader sends to its followers.
-type counting struct {
+// wrapTransports puts wrap in front of the transport of every node that starts afterwards.
+func (l *lan) wrapTransports(wrap func(*host, voteTransport) voteTransport) {
+	l.adjust = func(h *host, n *Node) {
+		open := n.newTransport
+		n.newTransport = func() voteTransport { return wrap(h, open()) }
+	}
+}
+
+// A countingTransport counts the heartbeats that are really sent.
+type countingTransport struct {
 	voteTransport
 	sent *atomic.Int64
 }
 
-func (c counting) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	c.sent.Add(1)
+func (c countingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if isHeartbeat(args) {
+		c.sent.Add(1)
+	}
 	return c.voteTransport.AppendEntries(id, to, args, resp)
 }
 
-// Where the renewals of the leases come through, an idle leader sends next to nothing, and stays the leader.
-func TestRenewalsStandInForHeartbeats(t *testing.T) {
+// A leader sends every heartbeat, even while lease renewals arrive, so that only real replies keep it
+// in office.
+func TestLeaderSendsEveryHeartbeat(t *testing.T) {
+	for _, lease := range []time.Duration{250 * time.Millisecond, time.Minute} {
+		bubble(t, 3, func(t *testing.T, l *lan) {
+			var sent atomic.Int64
+			l.lease = lease
+			l.wrapTransports(func(_ *host, inner voteTransport) voteTransport { return countingTransport{inner, &sent} })
+			l.form()
+			before := sent.Load()
+			time.Sleep(time.Minute)
+			const followers = 2
+			interval := followers * time.Minute / time.Duration(max(1, sent.Load()-before))
+			if want := min(Timeout(lease)/5, rafttiming.MaxHeartbeatInterval); interval > want {
+				t.Errorf("lease %v: a heartbeat every %v, want at most %v", lease, interval, want)
+			}
+		})
+	}
+}
+
+// A legacyTransport behaves like a leader of release 004fe3d9: it sends a follower a real heartbeat
+// only every LegacyHeartbeatInterval, and reports success for the others.
+type legacyTransport struct {
+	voteTransport
+	lastSent *sync.Map // by follower: a time.Time
+}
+
+func (l legacyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if last, ok := l.lastSent.Load(id); ok && isHeartbeat(args) && time.Since(last.(time.Time)) < rafttiming.LegacyHeartbeatInterval {
+		*resp = raft.AppendEntriesResponse{Term: args.Term, Success: true}
+		return nil
+	}
+	l.lastSent.Store(id, time.Now())
+	return l.voteTransport.AppendEntries(id, to, args, resp)
+}
+
+// Followers keep a leader of an earlier release, which sends lease renewals instead of most heartbeats.
+func TestFollowersKeepLegacyLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
-		var sent atomic.Int64
-		l.adjust = func(_ *host, n *Node) {
-			open := n.newTransport
-			n.newTransport = func() voteTransport { return counting{open(), &sent} }
-		}
+		l.wrapTransports(func(_ *host, inner voteTransport) voteTransport { return legacyTransport{inner, new(sync.Map)} })
 		l.form()
 		time.Sleep(time.Second)
-		before, term := sent.Load(), l.hosts[0].Leader().Term
-		const minutes = 10
-		time.Sleep(minutes * time.Minute)
-		if now := l.hosts[0].Leader(); !now.Self || now.Term != term {
-			t.Errorf("after %d idle minutes %+v leads, want the first node by term %d", minutes, now, term)
-		}
-		if each := float64(sent.Load()-before) / (minutes * 60 * 2); each > 1 {
-			t.Errorf("%.1f messages a second to each follower, want at most one", each)
+		_, _, before := l.hosts[1].sink.all()
+		time.Sleep(10 * time.Minute)
+		if _, _, after := l.hosts[1].sink.all(); len(after) != len(before) || !l.hosts[0].Leader().Self {
+			t.Errorf("in 10 idle minutes a follower saw these changes of leader: %+v", after[len(before):])
 		}
 	})
 }
 
-// Renewals may come through where Raft does not. A leader that can commit nothing gives way all the same.
+// Lease renewals can arrive where Raft's connections do not. A leader that cannot commit anything is
+// replaced all the same, and a leader of this release steps down by the library's own timeout.
 func TestRenewalsKeepNoLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
 		time.Sleep(time.Second)
 		l.cut(0)
 		began := time.Now()
+		await1(t, "the first has given way", func() bool { return !l.hosts[0].Leader().Self })
+		if took := time.Since(began); took > 2*Timeout(l.lease) {
+			t.Errorf("the leader stepped down after %v", took)
+		}
 		l.leaderBut(l.hosts[0])
-		if took := time.Since(began); took > meetEvery+2*time.Second {
+		if took := time.Since(began); took > 4*time.Second {
 			t.Errorf("another leads after %v", took)
 		}
-		await1(t, "the first has given way", func() bool { return !l.hosts[0].Leader().Self })
 	})
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/internal/rafttiming"
 )
 
 // shortcut is a transport whose heartbeats the test delivers.
@@ -69,7 +71,7 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 			t.Errorf("a heartbeat of the present term: %+v, answered %v", r, ok)
 		}
 		newer := beats.beat(leader, term+3)
-		if r, ok := within(leastTimeout-time.Millisecond, newer); ok {
+		if r, ok := within(rafttiming.MinTimeout-time.Millisecond, newer); ok {
 			t.Errorf("a heartbeat of a newer term passed the main loop: %+v", r)
 		}
 		if r, _ := within(2*time.Millisecond, newer); !errors.Is(r.Error, errHeldUp) {

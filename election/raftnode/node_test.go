@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/rafttiming"
 	"github.com/quorate/quorate/tests/must"
 )
 
@@ -116,7 +117,7 @@ func TestCampaignMovesLeadershipAtOnce(t *testing.T) {
 		before := time.Now()
 		must.Do(t, to.Campaign(t.Context()))
 		await1(t, "n3 leads", func() bool { return to.Leader().Self })
-		if took := time.Since(before); took > leastTimeout/2 {
+		if took := time.Since(before); took > rafttiming.MinTimeout/2 {
 			t.Errorf("in virtual time it took %v, so Raft's own timers did it", took)
 		}
 		term := to.Leader().Term
@@ -211,12 +212,12 @@ func TestLeaderThatIsBackAtOnceLeads(t *testing.T) {
 			term = h.State().Term
 			must.Do(t, h.stop())
 			l.start(0)
-			time.Sleep(leastTimeout / 5)
+			time.Sleep(rafttiming.MinTimeout / 5)
 			return term
 		}
 		before := back()
 		if now := h.Leader(); !now.Self || now.Term != before+1 || h.AppliedIndex() < h.AtStart().LastCommand {
-			t.Fatalf("%v after its start: %+v, applied %d of %d", leastTimeout/5, now, h.AppliedIndex(), h.AtStart().LastCommand)
+			t.Fatalf("%v after its start: %+v, applied %d of %d", rafttiming.MinTimeout/5, now, h.AppliedIndex(), h.AtStart().LastCommand)
 		}
 		must.Do(t, l.hosts[1].Campaign(t.Context()))
 		l.everywhere("n2 leads", func(h *host) bool { return h.Leader().ID == l.hosts[1].self.ID })
@@ -230,7 +231,7 @@ func TestLeaderThatIsBackAtOnceLeads(t *testing.T) {
 
 // The library does not stand while the voters take their turns: two candidates in one term may both lose.
 func TestTimeoutIsTheFallback(t *testing.T) {
-	for lease := 50 * time.Millisecond; lease <= mostTimeout*7/8; lease += 50 * time.Millisecond {
+	for lease := 50 * time.Millisecond; lease <= rafttiming.MaxTimeout*7/8; lease += 50 * time.Millisecond {
 		turns := lease + (election.MaxVoters-2)*election.CampaignStep
 		if got := Timeout(lease); got < turns {
 			t.Errorf("lease %v: the library stands after %v, and the last voter's turn is at %v", lease, got, turns)
@@ -248,7 +249,7 @@ func TestFollowerThatRestartsIsToldAtOnce(t *testing.T) {
 			time.Sleep(time.Second)
 			must.Do(t, h.stop())
 			l.cut(2) // a dead process refuses
-			time.Sleep(leastTimeout / 4)
+			time.Sleep(rafttiming.MinTimeout / 4)
 			began := time.Now()
 			l.start(2)
 			await1(t, "applied again", func() bool { return h.AppliedIndex() >= h.AtStart().LastCommand })

@@ -107,10 +107,10 @@ func TestElectionOutlivesDeadConnections(t *testing.T) {
 		},
 		"transfer": func(p patient) error { return p.TimeoutNow("n2", "", nil, nil) },
 	} {
-		if err := ask(patient{voteTransport: &staleTransport{dead: maxPool}}); err != nil {
+		if err := ask(patient{&staleTransport{dead: maxPool}, &Node{}}); err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
-		if err := ask(patient{voteTransport: &staleTransport{dead: 100}}); err == nil {
+		if err := ask(patient{&staleTransport{dead: 100}, &Node{}}); err == nil {
 			t.Errorf("%s: no error from a dead process", what)
 		}
 	}

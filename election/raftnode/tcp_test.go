@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -16,8 +17,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/rafttiming"
 	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/ports"
+	"github.com/quorate/quorate/tests/resident"
 )
 
 // plainTCP is a Stream without encryption.
@@ -39,7 +42,7 @@ func listen(t testing.TB, addr string) plainTCP {
 // runReal starts a node on TCP and on a real disk, and stops it with the test. By its long lease a leader outlasts the pauses of a busy machine.
 func runReal(t testing.TB, self fsm.Node, d *DataDir, s Stream, commit time.Duration) (*Node, func()) {
 	t.Helper()
-	n := must.Get(Open(Config{Self: self, Dir: d, Stream: s, Sink: &recorder{}, Log: quiet(), CommitTimeout: commit, Lease: mostTimeout}))(t)
+	n := must.Get(Open(Config{Self: self, Dir: d, Stream: s, Sink: &recorder{}, Log: quiet(), CommitTimeout: commit, Lease: rafttiming.MaxTimeout}))(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
@@ -135,5 +138,24 @@ func TestLogBridge(t *testing.T) {
 	}
 	if l := lines[1]; l["level"] != "INFO" {
 		t.Errorf("an election at level %v, want INFO", l["level"])
+	}
+}
+
+// The log file stays locked in memory as it grows, so that reading it never waits for the disk.
+func TestLogFileIsLockedInMemory(t *testing.T) {
+	d := must.Get(OpenDataDir(t.TempDir()))(t)
+	defer d.Close()
+	n := must.Get(Open(Config{Self: fsm.Node{ID: d.Instance()}, Dir: d, Sink: &recorder{}, Log: quiet()}))(t)
+	path := d.file(fileLog)
+	for index := uint64(1); index <= 3; index++ {
+		must.Do(t, n.stores.log.StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 100<<10)}))
+		size := must.Get(os.Stat(path))(t).Size()
+		if locked := resident.Locked(t, os.Getpid(), path); locked != size {
+			t.Errorf("after entry %d, %d of %d bytes are locked", index, locked, size)
+		}
+	}
+	must.Do(t, n.stores.close())
+	if locked := resident.Locked(t, os.Getpid(), path); locked != 0 {
+		t.Errorf("%d bytes are still locked after the stores were closed", locked)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/rafttiming"
 	"github.com/quorate/quorate/tests/must"
 )
 
@@ -166,7 +167,7 @@ func TestVotes(t *testing.T) {
 	if !ask(2, 8, enough, true) {
 		t.Error("who campaigns at once is refused for the leader's sake")
 	}
-	now = now.Add(leaderCounts)
+	now = now.Add(rafttiming.LeaderContactWindow)
 	if !ask(1, 9, enough, false) {
 		t.Error("a leader that is silent still counts")
 	}

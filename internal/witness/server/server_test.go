@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/tests/must"
 	"github.com/quorate/quorate/tests/ports"
+	"github.com/quorate/quorate/tests/resident"
 )
 
 var loopback = netip.MustParseAddr("127.0.0.1")
@@ -165,5 +168,16 @@ func TestEachHasItsLimit(t *testing.T) {
 	}
 	if _, err := quiet.Dial(t.Context(), netip.AddrPort{}); err == nil {
 		t.Error("it called somebody")
+	}
+}
+
+// The votes stay locked in memory, so that a stalled disk cannot pause the leases of every cluster.
+func TestVotesAreLockedInMemory(t *testing.T) {
+	dir := t.TempDir()
+	_, end := serve(t, dir, freePort(t), 1)
+	defer end()
+	path := filepath.Join(dir, fileVotes)
+	if locked, size := resident.Locked(t, os.Getpid(), path), stat(path).Size; locked != size {
+		t.Errorf("%d of %d bytes are locked", locked, size)
 	}
 }

@@ -30,7 +30,8 @@ func (c *Cluster) reached(from int, term uint64, to int, answered bool) Sent {
 	f := c.servers[to]
 	if term < f.term {
 		if l := c.servers[from]; answered && l.role == leader && l.term == term {
-			l.follow() // it does not take over the term: that comes with the next message
+			l.follow()
+			l.term = f.term // the library only steps down; raftnode makes it adopt the term
 		}
 		return NewerTerm
 	}

@@ -1,0 +1,43 @@
+package raftnode
+
+import (
+	"context"
+
+	"github.com/hashicorp/raft"
+)
+
+// Raft requires a server to adopt every higher term that it sees. A leader of hashicorp/raft that
+// finds one in a reply steps down but keeps its own term, and ignores the term in the reply to a
+// heartbeat. A voter that is far ahead and cannot win an election itself, such as one that
+// campaigned repeatedly during a partition, would then depose one leader after the other while the
+// cluster climbs by a single term per election.
+
+// reportHigherTerm asks adoptTerms to raise this node's term. It does not block.
+func (n *Node) reportHigherTerm(term uint64) {
+	for {
+		known := n.highestTerm.Load()
+		if term <= known || n.highestTerm.CompareAndSwap(known, term) {
+			break
+		}
+	}
+	n.termRose.Send()
+}
+
+// adoptTerms raises this node's term to the highest reported one, until ctx ends.
+//
+// The library has no call for that, so adoptTerms hands it a vote request of that term for a
+// candidate with an empty log. The library adopts the term and refuses the vote, because the log of
+// a node that has been a leader is not empty.
+func (n *Node) adoptTerms(ctx context.Context, r *raft.Raft, requests orderly) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.termRose:
+		}
+		if term := n.highestTerm.Load(); term > r.CurrentTerm() {
+			request := &raft.RequestVoteRequest{RPCHeader: n.headerOf(n.id, n.addr), Term: term, LeadershipTransfer: true}
+			requests.hand(ctx, raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package raftnode
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/must"
+)
+
+// A slowVoter transport delays the vote requests to one server, so that an election among the other
+// servers ends before that server's reply arrives.
+type slowVoter struct {
+	voteTransport
+	to raft.ServerID
+}
+
+func (s slowVoter) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if id == s.to {
+		time.Sleep(20 * time.Millisecond)
+	}
+	return s.voteTransport.RequestVote(id, to, args, resp)
+}
+
+func (s slowVoter) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if id == s.to {
+		time.Sleep(20 * time.Millisecond)
+	}
+	return s.voteTransport.RequestPreVote(id, to, args, resp)
+}
+
+// A voter returns with a much higher term and a log that is too old to win an election. The cluster
+// moves to that term at once instead of climbing by one term per election.
+func TestClusterAdoptsHigherTerm(t *testing.T) {
+	const ahead = 1000
+	for _, size := range []int{3, 5} {
+		bubble(t, size, func(t *testing.T, l *lan) {
+			late := l.hosts[size-1]
+			l.wrapTransports(func(_ *host, inner voteTransport) voteTransport { return slowVoter{inner, serverID(late.self.ID)} })
+			l.form()
+			must.Do(t, late.stop())
+			must.Do(t, late.term.SetUint64([]byte(keyCurrentTerm), ahead))
+			l.propose(l.hosts[0], fsm.Command{Drain: &fsm.Drain{Node: late.self.ID, Drained: true}})
+			l.start(size - 1)
+
+			time.Sleep(20 * Timeout(l.lease))
+			leader := l.leader()
+			elected := leader.Leader()
+			if elected.Term <= ahead || !late.State().Drained[late.self.ID] {
+				t.Fatalf("%d voters: the leader has term %d, and the returned voter has applied entry %d of %d; want a term above %d",
+					size, elected.Term, late.AppliedIndex(), leader.AppliedIndex(), ahead)
+			}
+			time.Sleep(time.Minute)
+			if now := leader.Leader(); now != elected {
+				t.Errorf("%d voters: the leadership changed again, from %+v to %+v", size, elected, now)
+			}
+		})
+	}
+}
