@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// reachEvery is how often a voter tries to connect to one that it did not reach. If it reaches all, it waits reachTurns times
-	// as long. Most of the time Raft uses connections only between the leader and each follower. So without this, a firewall that
-	// refuses new ones would only be noticed when the leader is dead.
+	// reachEvery is how often a voter tries to connect to the other voters while one of them is
+	// unreachable or no leader is known. Otherwise it waits reachTurns times as long. Raft normally
+	// connects only the leader with each follower, so without these attempts a firewall that blocks
+	// new connections would be noticed only when the leader has died.
 	reachEvery = 2 * time.Second
-	reachTurns = 15
+	reachTurns = 5
 	// reachAgain is when a failed attempt is repeated. Only then are others told of it.
 	reachAgain = time.Second
 	// mostUnreached is how many voters are named, because there is little room in gossip.
@@ -39,7 +40,8 @@ type ballots struct {
 // clusters to which a connection is kept.
 func (n *Member) reachVoters(ctx context.Context) {
 	n.ballots.turn++
-	if *n.ballots.unreached.Load() == "" && n.ballots.turn%reachTurns != 1 {
+	healthy := *n.ballots.unreached.Load() == "" && !n.raft.Leader().ID.IsZero()
+	if healthy && n.ballots.turn%reachTurns != 1 {
 		return
 	}
 	alive := map[fsm.InstanceID]bool{}
