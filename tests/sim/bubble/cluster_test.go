@@ -26,8 +26,9 @@ type cluster struct {
 	judge     *judge
 	net       *network
 	hosts     []*host
-	founders  int     // how many of them form the cluster; the others join it
-	shared    *shared // the witness of many clusters, if they have one
+	founders  int           // how many of them form the cluster; the others join it
+	shared    *shared       // the witness of many clusters, if they have one
+	lease     time.Duration // of the hosts; zero: the constants lease and renew
 	keys      peerlink.Keys
 	rekeys    bool // the hosts have key files, and the key is changed
 	slowDisks atomic.Bool

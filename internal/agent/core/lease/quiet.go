@@ -25,6 +25,14 @@ func (k *Keeper) wantsQuiet(n fsm.Node) bool {
 	return n.Role == fsm.Witness && k.Hearing.LeaseOf(n.ID) >= 3*QuietEvery && k.Renew < QuietEvery
 }
 
+// Reported tells failure detection if a renewal came from a witness that has to be polled. Call it
+// after Hearing.Reported.
+func (k *Keeper) Reported(from fsm.InstanceID) {
+	if k.wantsQuiet(k.State.Nodes[from]) {
+		k.Hearing.ReportedByWitness(from)
+	}
+}
+
 // needsNone reports whether this node can do without a far witness for now. All members must have been heard a moment ago,
 // and a majority of every voter set must have just confirmed everything without it. Not to ask somebody is never a risk:
 // it is as if the question was lost.
@@ -32,12 +40,17 @@ func (k *Keeper) needsNone(asks bool) bool {
 	if k.Since(k.quiet.told) >= QuietEvery || k.Leader.ID.IsZero() || k.Stopping {
 		return false
 	}
-	if k.AnyOther(func(n fsm.Node) bool {
-		return n.Role != fsm.Witness && (!k.Peer(n.ID).Health.VoterReady || !k.Hearing.HeardWithin(k.Now, n.ID, k.Renew*3/2))
-	}) {
+	if k.AnyOther(func(n fsm.Node) bool { return n.Role != fsm.Witness && !k.inContact(n.ID) }) {
 		return false
 	}
 	return !asks || k.backed(k.Log.Last) && (k.Log.Previous.IsZero() || k.backed(k.Log.Previous))
+}
+
+// inContact reports whether another node is ready to vote, and renewals pass in both directions. A
+// node that has stopped receiving still sends, and only the witness can help to replace it.
+func (k *Keeper) inContact(id fsm.InstanceID) bool {
+	peer, recently := k.Peer(id), k.Hearing.PollAfter()
+	return peer.Health.VoterReady && k.Hearing.HeardWithin(k.Now, id, recently) && peer.HeardUs < max(recently, k.Hearing.LeaseOf(id)/2)
 }
 
 // backed reports whether a majority of the set has just confirmed all that this node asks for, without a witness.
@@ -58,7 +71,7 @@ func (k *Keeper) saidYes(id fsm.InstanceID, to election.Instant, all bool) {
 }
 
 // Mirror has a witness of many clusters speak when it is spoken to. What it says of who is alive is then as new as the
-// members need it. If the sender is back after a lease, the last word of the witness may have been that it is lost. When
+// members need it. If the sender is back after half a lease, the last word of the witness may have been that it is lost. When
 // the members do not hear each other, both speak to the witness at the same time, and each needs to hear of the other.
 func (k *Keeper) Mirror(back bool) {
 	if k.Self.Role == fsm.Witness && k.Renew >= QuietEvery && (back || k.Since(k.lastStamp) > mirrorAfter) {

@@ -1,0 +1,85 @@
+package election
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+)
+
+// A shared witness states a long lease, and the nodes rarely contact it while they reach each other.
+// As soon as a node misses another one, it polls the witness with every renewal, and the witness
+// replies at once. This file applies that behaviour to failure detection. Without it, the long lease
+// of the witness would hide for seconds that a node has stopped receiving.
+
+// ReportedByWitness marks the last report of a node as coming from a witness that reports promptly
+// only when polled. Call it after Reported.
+func (h *Hearing) ReportedByWitness(from fsm.InstanceID) {
+	r := h.reports[from]
+	r.polled = true
+	h.reports[from] = r
+}
+
+// PollAfter returns how long another node must be silent before this node polls the witness. When
+// the link between two hosts fails, the leader's first poll must be reported to the other host
+// before that host campaigns, so the delay is only slightly longer than a renewal interval.
+func (h *Hearing) PollAfter() time.Duration { return h.renew * 5 / 4 }
+
+// Isolated reports whether this node has been listening for a lease and receives from no majority of
+// the voters. The other nodes conclude the same from this node's renewals, and consider it lost.
+func (h *Hearing) Isolated(now Instant, voters VoterSet) bool {
+	receives := func(v fsm.InstanceID) bool { return h.hears(now, h.self, v, h.maxSilence(v)) }
+	return h.MayJudge(now) && !voters.IsZero() && !voters.Most(receives)
+}
+
+// maxSilence returns how long a voter may be silent towards a node that needs it for a majority.
+// Such a node is polling the witness, so the witness's own long lease does not apply.
+func (h *Hearing) maxSilence(voter fsm.InstanceID) time.Duration {
+	if h.reports[voter].polled {
+		return h.lease
+	}
+	return h.LeaseOf(voter)
+}
+
+// pollDeadline returns when the silence of a voter next matters for polling: for a host, when this
+// node has to start polling the witness, and for the witness, when this node becomes isolated. It
+// returns zero if there is no such instant.
+func (h *Hearing) pollDeadline(now Instant, voter fsm.InstanceID, voters VoterSet) Instant {
+	isPolled := func(v fsm.InstanceID) bool { return h.reports[v].polled }
+	switch {
+	case !slices.ContainsFunc(voters.Voters, isPolled):
+		return 0
+	case !isPolled(voter):
+		return h.came[voter].Add(h.PollAfter())
+	case h.hearsMajorityWithoutWitness(now, voters):
+		return 0
+	}
+	return h.heard[voter].Add(h.maxSilence(voter))
+}
+
+// hearsMajorityWithoutWitness reports whether this node receives from a majority of the voters that
+// includes no polled witness.
+func (h *Hearing) hearsMajorityWithoutWitness(now Instant, voters VoterSet) bool {
+	return voters.Most(func(v fsm.InstanceID) bool { return !h.reports[v].polled && !h.Silent(now, v) })
+}
+
+// reportIsOutdated reports whether a witness's last report says nothing about the voters that are
+// silent now, because it is not a reply to the polling that their silence has started. To a node that
+// has stopped receiving, such a report would seem to confirm that the other nodes are gone.
+func (h *Hearing) reportIsOutdated(now Instant, witness fsm.InstanceID, voters VoterSet) bool {
+	r := h.reports[witness]
+	if !r.polled {
+		return false
+	}
+	for _, v := range voters.Voters {
+		if v == h.self || v == witness || h.reportIsRecent(now, v) {
+			continue
+		}
+		last, known := h.reports[v]
+		beforePolling := known && r.at.Sub(last.at) < h.PollAfter()
+		if beforePolling || now.Sub(r.at) >= h.lease {
+			return true
+		}
+	}
+	return false
+}

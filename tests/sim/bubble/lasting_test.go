@@ -1,0 +1,180 @@
+package bubble
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/verdict"
+)
+
+// The tests in this file keep a fault in place, to find failures that a short fault hides.
+
+// A topology builds a cluster of three voters, whose hosts have not started yet.
+type topology struct {
+	name  string
+	build func(t *testing.T, seed uint64) *cluster
+}
+
+var topologies = []topology{
+	{"three hosts", func(t *testing.T, seed uint64) *cluster { return newCluster(t, 3, seed) }},
+	{"own witness", func(t *testing.T, seed uint64) *cluster {
+		c := newCluster(t, 3, seed)
+		witness := c.hosts[2]
+		witness.role, c.net.far[witness.addr.Addr()] = fsm.Witness, 5*time.Millisecond
+		return c
+	}},
+	{"shared witness", func(t *testing.T, seed uint64) *cluster {
+		c, _ := newPair(t, seed)
+		return c
+	}},
+}
+
+// dropInbound makes a host stop receiving from every other node. Its own packets still arrive.
+func (c *cluster) dropInbound(h *host) {
+	c.deafen(h)
+	if c.shared != nil {
+		c.net.cut(c.shared.at.Addr(), h.addr.Addr(), true)
+	}
+}
+
+// otherHost returns a host other than h that can own a VIP. It relies on the witness coming last.
+func (c *cluster) otherHost(h *host) *host { return c.hosts[1-min(h.i, 1)] }
+
+// prepare waits until the cluster is idle under the given leader, and can tolerate a failure.
+func (c *cluster) prepare(leader *host) {
+	c.t.Helper()
+	c.settle(settleBound)
+	c.whole()
+	c.run(6 * time.Second) // a shared witness confirms no lease for 5 s after it joins
+	if err := leader.life.part.Raft().Campaign(context.Background()); err != nil {
+		c.fail("campaign on %s: %v", leader.name(), err)
+	}
+	c.run(c.jitter(2*time.Second, 3*time.Second))
+	if c.leader() != leader {
+		c.fail("%s did not become the leader", leader.name())
+	}
+}
+
+// An owner that stops receiving is replaced within the worst case that `quorate check` prints,
+// whether it is the leader or not, and its successor keeps the VIP for as long as the fault lasts.
+func TestOwnerStopsReceiving(t *testing.T) {
+	for _, topo := range topologies {
+		for _, lease := range []time.Duration{config.DefaultLease, time.Second, 4 * time.Second} {
+			t.Run(fmt.Sprintf("%s/%v", topo.name, lease), func(t *testing.T) {
+				var took []time.Duration
+				for s := range from(max(1, *seeds/3)) {
+					synctest.Test(t, func(t *testing.T) {
+						c := topo.build(t, s)
+						c.lease = lease
+						c.form()
+						took = append(took, c.replaceDeafOwner(true), c.replaceDeafOwner(false))
+						c.finish()
+					})
+				}
+				t.Logf("another host served after %s", spread(took))
+			})
+		}
+	}
+}
+
+func (c *cluster) replaceDeafOwner(ownerLeads bool) time.Duration {
+	c.t.Helper()
+	old := c.owner()
+	if ownerLeads {
+		c.prepare(old)
+	} else {
+		c.prepare(c.otherHost(old))
+	}
+	c.judge.tell("the owner %s stops receiving; it is the leader: %t", old.name(), ownerLeads)
+	c.dropInbound(old)
+	took := c.await("another owner", config.WorstFailover(c.lease, election.GraceBPF), func() bool {
+		k := c.judge.server(vips[0])
+		return k != nil && k != old.kernel
+	})
+	if gap := c.gap(5 * time.Second); gap > 5*time.Millisecond {
+		c.fail("the VIP was down again for %v", gap)
+	}
+	c.net.mendAll()
+	c.settle(settleBound)
+	return took
+}
+
+// A standby that stops receiving disturbs neither the leader nor the VIP.
+func TestStandbyStopsReceiving(t *testing.T) {
+	pairs(t, func(c *cluster, _ *shared) {
+		c.form()
+		owner := c.owner()
+		for range 3 {
+			c.prepare(owner)
+			c.dropInbound(c.otherHost(owner))
+			c.staysStable(owner, owner, 3*time.Second)
+			c.net.mendAll()
+		}
+	})
+}
+
+// The hosts lose each other for minutes, and both reach the witness. The witness keeps its leader, so
+// the host that survives the other one can still take over.
+func TestHostsStayPartitioned(t *testing.T) {
+	pairs(t, func(c *cluster, _ *shared) {
+		c.form()
+		owner := c.owner()
+		leader := c.otherHost(owner)
+		c.prepare(leader)
+		c.cutBoth(owner, leader)
+		c.staysStable(owner, leader, 2*time.Minute)
+		owner.life.kill(true)
+		c.await("the other host to take over", config.WorstFailover(lease, election.GraceBPF), func() bool {
+			return c.judge.server(vips[0]) == leader.kernel
+		})
+	})
+}
+
+// staysStable fails the test if the owner or the leader's term changes, or the VIP goes down, within d.
+func (c *cluster) staysStable(owner, leader *host, d time.Duration) {
+	c.t.Helper()
+	before := leader.life.part.Raft().Leader()
+	if gap := c.gap(d); gap > 5*time.Millisecond || c.owner() != owner {
+		c.fail("the VIP was down for %v, and %s holds it; want %s throughout", gap, c.owner().name(), owner.name())
+	}
+	if after := leader.life.part.Raft().Leader(); after != before {
+		c.fail("the leadership changed from %+v to %+v", before, after)
+	}
+}
+
+// finish ends every process and reports the safety violations of the run.
+func (c *cluster) finish() {
+	c.killAll()
+	for _, violation := range c.judge.verdict() {
+		c.t.Errorf("seed %d: %s", c.seed, violation)
+	}
+}
+
+// A firewall blocks the TCP connections of a standby and passes its datagrams. The status stops
+// claiming fault tolerance within 20 s, and claims it again when the firewall is fixed.
+func TestBlockedConnectionsAreReported(t *testing.T) {
+	for _, wait := range []time.Duration{0, 4 * time.Second, 8 * time.Second} { // the attempts to connect are periodic
+		inBubble(t, func(t *testing.T, c *cluster) {
+			leader := c.owner()
+			c.prepare(leader)
+			c.run(wait)
+			tolerant := func() bool { return verdict.MayFail(leader.status().Members) == 1 }
+			c.await("fault tolerance", settleBound, tolerant)
+			blocked := c.otherHost(leader)
+			c.others(blocked, func(o *host) { c.net.unlink(blocked.addr.Addr(), o.addr.Addr()) })
+			c.run(20 * time.Second)
+			if tolerant() {
+				c.fail("the status claims fault tolerance 20 s after %s lost its connections", blocked.name())
+			}
+			c.net.mendAll()
+			c.run(settleBound)
+			c.await("fault tolerance again", settleBound, tolerant)
+		})
+	}
+}
