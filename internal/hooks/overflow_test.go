@@ -1,0 +1,40 @@
+package hooks
+
+import (
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/patience"
+)
+
+// TestFullFIFOQueueDoesNotBlock checks that Transition drops and logs a line when the queue for
+// the FIFO is full. The lease loop calls Transition, so it must never wait for the writer.
+func TestFullFIFOQueueDoesNotBlock(t *testing.T) {
+	const excess = 5
+	var log strings.Builder
+	// Run is not started, so nothing drains the queue.
+	r := New(Options{
+		FIFO:     filepath.Join(t.TempDir(), "fifo"),
+		Priority: func(fsm.Group) uint8 { return 150 },
+		Log:      slog.New(slog.NewTextHandler(&log, nil)),
+	})
+	var done atomic.Bool
+	go func() {
+		for range maxLines - len(r.lines) + excess {
+			r.Transition(to("web", backup, active))
+		}
+		done.Store(true)
+	}()
+	patience.Until(t, "Transition returns although the queue for the FIFO is full", 0, done.Load)
+
+	if got := len(r.lines); got != maxLines {
+		t.Errorf("%d lines are queued, want %d", got, maxLines)
+	}
+	if got := strings.Count(log.String(), "level=WARN"); got != excess {
+		t.Errorf("logged %d warnings, want one for each of the %d dropped lines", got, excess)
+	}
+}
