@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/raftnode"
@@ -38,6 +39,12 @@ func (deafSink) Disk(raftnode.DiskHealth)    {}
 // lost the others. nobody is where one of them was, and somebody where another is.
 func lostNode(t *testing.T, others ...fsm.Node) (file, dir string) {
 	t.Helper()
+	return lostNodeWithMaxHold(t, 10*time.Millisecond, others...)
+}
+
+// lostNodeWithMaxHold is like lostNode, for a cluster whose leases may last up to maxHold.
+func lostNodeWithMaxHold(t *testing.T, maxHold time.Duration, others ...fsm.Node) (file, dir string) {
+	t.Helper()
 	dir = t.TempDir()
 	d := must.Get(raftnode.OpenDataDir(filepath.Join(dir, "data")))(t)
 	defer d.Close()
@@ -48,7 +55,7 @@ func lostNode(t *testing.T, others ...fsm.Node) (file, dir string) {
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
 	form := fsm.Command{Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "prod", Nodes: append([]fsm.Node{self}, others...),
-		Document: fsm.Document{MaxHold: 10 * time.Millisecond, Groups: savedState().Document.Groups}}}
+		Document: fsm.Document{MaxHold: maxHold, Groups: savedState().Document.Groups}}}
 	assign := fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: self.ID, Reason: fsm.ReasonFirst}}
 	if len(others) > 0 {
 		assign.Assign.Owner = others[0].ID
@@ -108,6 +115,58 @@ func TestRecoverCommand(t *testing.T) {
 	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "is the only one of its cluster: nothing is lost") {
 		t.Errorf("a second time: exit %d, %q", code, stderr)
 	}
+}
+
+// TestRecoverWaitsForOldLeases checks that recover changes nothing while a lease of the old cluster
+// may still be valid. Leases last an hour here, and the test interrupts the wait long before that.
+func TestRecoverWaitsForOldLeases(t *testing.T) {
+	lost := fsm.Node{ID: fsm.InstanceID{2}, Name: "n2", Address: refusingAddress(t), Role: fsm.Member}
+	file, dir := lostNodeWithMaxHold(t, time.Hour, lost)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	out := &triggerWriter{text: "waiting", trigger: func() { time.AfterFunc(300*time.Millisecond, cancel) }}
+
+	code := execute(ctx, []string{"recover", "--config", file, "--yes", "n2"}, out, out)
+
+	output := out.written.String()
+	if code != exitFailed || !strings.Contains(output, "nothing was changed") {
+		t.Errorf("exit %d, want %d and \"nothing was changed\":\n%s", code, exitFailed, output)
+	}
+	if want := "waiting 1h0m36s"; !strings.Contains(output, want) { // MaxHold plus 1% for clock drift
+		t.Errorf("output does not contain %q:\n%s", want, output)
+	}
+	d := must.Get(raftnode.OpenDataDir(filepath.Join(dir, "data")))(t)
+	defer d.Close()
+	state := must.Get(raftnode.ReadSurvivor(d, slog.New(slog.DiscardHandler)))(t).State
+	if state.Cluster != (fsm.ClusterID{9}) || len(state.Nodes) != 2 {
+		t.Error("recover replaced the cluster before the old leases expired")
+	}
+}
+
+// A triggerWriter collects output, and calls trigger for each write that contains text.
+type triggerWriter struct {
+	text    string
+	trigger func()
+	written strings.Builder
+}
+
+func (w *triggerWriter) Write(p []byte) (int, error) {
+	if strings.Contains(string(p), w.text) {
+		w.trigger()
+	}
+	return w.written.Write(p)
+}
+
+// refusingAddress returns a loopback address that refuses connections. The port is bound without
+// listening, so no other process can take it during the test.
+func refusingAddress(t *testing.T) netip.AddrPort {
+	t.Helper()
+	ip := [4]byte{127, 0, 0, 1}
+	fd := must.Get(unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0))(t)
+	t.Cleanup(func() { unix.Close(fd) })
+	must.Do(t, unix.Bind(fd, &unix.SockaddrInet4{Addr: ip}))
+	port := must.Get(unix.Getsockname(fd))(t).(*unix.SockaddrInet4).Port
+	return netip.AddrPortFrom(netip.AddrFrom4(ip), uint16(port))
 }
 
 // TestRecoverNotLost: a node that still listens is not lost.

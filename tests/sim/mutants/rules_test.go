@@ -24,6 +24,7 @@ const ruleMark = "//quorate:rule "
 type rule struct {
 	name string
 	file string // below the top of the tree
+	pkg  string // the name in the package clause
 	fn   string
 	body int  // offset in the file of what follows the opening brace
 	void bool // it returns nothing
@@ -64,7 +65,7 @@ func rulesOf(t *testing.T, file string) []rule {
 			continue
 		}
 		for _, name := range marks(fn.Doc) {
-			out = append(out, rule{name: name, fn: fn.Name.Name,
+			out = append(out, rule{name: name, pkg: parsed.Name.Name, fn: fn.Name.Name,
 				body: fset.Position(fn.Body.Lbrace).Offset + 1, void: fn.Type.Results == nil})
 		}
 	}
@@ -112,7 +113,7 @@ func writeOverlay(t *testing.T, top string, rules map[string]rule, ways map[stri
 		put(file, withWaysRound(string(source), in, ways))
 	}
 	for dir, in := range byDir {
-		put(filepath.Join(dir, "mutants_switch.go"), switches(filepath.Base(dir), in, ways))
+		put(filepath.Join(dir, "mutants_switch.go"), switches(in[0].pkg, in, ways))
 	}
 	text := must.Get(json.Marshal(map[string]any{"Replace": replace}))(t)
 	list := filepath.Join(dir, "overlay.json")

@@ -180,6 +180,7 @@ var mutants = []mutant{
 	// One cluster.
 	{rule: "known-must-answer", body: `return nil`, test: "./election TestDecideFormation"},
 	{rule: "listen-first", body: `return false`, test: "./election/raftnode TestFirstHostComesBackWithNothing"},
+	{rule: "recover-waits", body: `return 0`, test: "./cmd/quorate TestRecoverWaitsForOldLeases"},
 	{rule: "only-for-a-majority", body: `return true`, test: "./election TestStandsBackFor"},
 	{rule: "one-yields", body: `return false`, test: "./election TestStandsBackFor"},
 	{rule: "back-for-good", body: `return true`, test: "./election TestOneOfTwoStays"},
