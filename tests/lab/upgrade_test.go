@@ -19,7 +19,7 @@ type release struct {
 	level  uint8 // that its nodes agree on among themselves
 }
 
-var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}}
+var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}, {"004fe3d9", 6}}
 
 // built has a function for each commit that builds it once.
 var built sync.Map
