@@ -24,7 +24,8 @@ func TestStoredFields(t *testing.T) {
 	want := must.Get(os.ReadFile(file))(t)
 	if got != string(want) {
 		t.Errorf("what is stored has other fields than %s says. Nodes of an earlier version stop at a field that they do not know: "+
-			"raise fsm.Level, write the field only from then on (docs/maintainers/contributing.md, The formats), and run this test with -update.\nnow:\n%s", file, got)
+			"raise fsm.Level, write the field only from then on, add it to gates in tests/fixtures/gates_test.go "+
+			"(docs/maintainers/contributing.md, The formats), and run this test with -update.\nnow:\n%s", file, got)
 	}
 }
 
