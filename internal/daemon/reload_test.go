@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 )
 
@@ -72,6 +73,34 @@ func TestDifferences(t *testing.T) {
 		got := differences(&now, &file, tt.formed, true)
 		if len(got) != 1 || got[0].key != tt.key || (got[0].do == "") != (tt.do == "") || !strings.Contains(got[0].do, tt.do) || got[0].now == got[0].file || strings.Contains(got[0].file, "hush") {
 			t.Errorf("%s: %+v", tt.key, got)
+		}
+	}
+}
+
+// TestFileComparedOncePerRevision checks that a status request after a reload does not compare the
+// file with the cluster's document again, unless that document has changed.
+func TestFileComparedOncePerRevision(t *testing.T) {
+	web := fsm.Group{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}
+	db := fsm.Group{Name: "db", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.201/24")}}
+	file := &asked{path: "quorate.yaml", document: fsm.Document{Groups: []fsm.Group{web}}}
+	for i, step := range []struct {
+		cluster []fsm.Group
+		want    string // part of the problem; empty for none
+	}{
+		{nil, "quorate apply quorate.yaml"},
+		{[]fsm.Group{web}, ""},
+		{[]fsm.Group{db, web}, "write db into the file"},
+		{[]fsm.Group{web}, ""},
+	} {
+		have := fsm.Document{Revision: uint64(i + 1), Groups: step.cluster}
+		first := file.problem(have)
+		if (first == "") != (step.want == "") || !strings.Contains(first, step.want) {
+			t.Errorf("revision %d: problem = %q, want %q", have.Revision, first, step.want)
+		}
+		var again string
+		allocs := testing.AllocsPerRun(100, func() { again = file.problem(have) })
+		if allocs != 0 || again != first {
+			t.Errorf("revision %d: a repeated call allocates %v times and returns %q, want 0 and %q", have.Revision, allocs, again, first)
 		}
 	}
 }
