@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/quorate/quorate/fsm"
@@ -238,11 +239,52 @@ func TestApplyAsks(t *testing.T) {
 			root.SetArgs(append([]string{"apply", filepath.Join(dir, "f.yaml"), "--socket", socket}, tc.args...))
 			root.SetIn(slave)
 			root.SetErr(slave)
-			root.SetOut(&strings.Builder{})
+			root.SetOut(slave)
 			if err := root.ExecuteContext(t.Context()); (err == nil) != tc.done || len(a.asked) != tc.orders {
 				t.Errorf("%d orders, %v; want %d, done: %v", len(a.asked), err, tc.orders, tc.done)
 			}
 		})
+	}
+}
+
+// TestScriptsAreNotPrompted checks that apply and rollback prompt only if all standard streams are
+// terminals and --json is not given. The terminal holds a "no", so a prompt makes the command fail.
+func TestScriptsAreNotPrompted(t *testing.T) {
+	for name, tc := range map[string]struct {
+		adjust     func(root *cobra.Command)
+		flags      []string
+		wantPrompt bool
+	}{
+		"interactive":       {wantPrompt: true},
+		"--json":            {flags: []string{"--json"}},
+		"stdin redirected":  {adjust: func(root *cobra.Command) { root.SetIn(strings.NewReader("no\n")) }},
+		"stdout redirected": {adjust: func(root *cobra.Command) { root.SetOut(&strings.Builder{}) }},
+		"stderr redirected": {adjust: func(root *cobra.Command) { root.SetErr(&strings.Builder{}) }},
+	} {
+		for _, command := range []string{"apply", "rollback"} {
+			t.Run(command+" "+name, func(t *testing.T) {
+				a := &admin{applied: changed}
+				a.applied.Unanswered = []string{"10.0.0.200"}
+				dir, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: a})
+				writeFiles(t, dir)
+				master, slave := openTerminal(t)
+				defer master.Close()
+				defer slave.Close()
+				must.Get(master.WriteString("no\n"))(t)
+				arg := map[string]string{"apply": filepath.Join(dir, "f.yaml"), "rollback": "1"}[command]
+				root := newRootCommand()
+				root.SetArgs(append([]string{command, arg, "--socket", socket}, tc.flags...))
+				root.SetIn(slave)
+				root.SetOut(slave)
+				root.SetErr(slave)
+				if tc.adjust != nil {
+					tc.adjust(root)
+				}
+				if err := root.ExecuteContext(t.Context()); (err != nil) != tc.wantPrompt {
+					t.Errorf("error = %v, want a prompt: %v", err, tc.wantPrompt)
+				}
+			})
+		}
 	}
 }
 
