@@ -71,7 +71,7 @@ func (m *Metrics) node(out writer, st core.Status) {
 	for kind, n := range kinds {
 		out.gauge(findings, n, kind[:]...)
 	}
-	out.gauge(problems, float64(len(st.Problems)+len(st.Settings)))
+	out.gauge(problems, float64(len(st.Problems)))
 	if st.Election == core.ElectionVRRP { // the rest is meaningless without a cluster
 		return
 	}

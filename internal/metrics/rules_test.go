@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/verdict"
 	"github.com/quorate/quorate/tests/must"
 )
 
@@ -210,10 +211,7 @@ func TestKeptRules(t *testing.T) {
 		t.Fatalf("%d files, error %v", len(files), err)
 	}
 	all := families(t)
-	var series strings.Builder
-	for _, s := range sample.FindAllStringSubmatch(scrape(t, newFake().metrics()), -1) {
-		fmt.Fprintf(&series, "      - {series: '%s{job=\"quorate\", instance=\"n1\", %s}', values: '%sx40'}\n", s[1], s[2], s[3])
-	}
+	series := inputSeries(scrape(t, newFake().metrics()))
 	for _, file := range files {
 		text := must.Get(os.ReadFile(file))(t)
 		for line := range strings.Lines(string(text)) {
@@ -225,7 +223,11 @@ func TestKeptRules(t *testing.T) {
 		}
 		kept := must.Get(filepath.Abs(file))(t)
 		cases := filepath.Join(t.TempDir(), "cases.yaml")
-		must.Do(t, os.WriteFile(cases, fmt.Appendf(nil, keptCase, kept, series.String()), 0o644))
+		expected := fmt.Appendf(nil, keptCase, kept, series)
+		if strings.Contains(string(text), "alert: QuorateOutage") { // one alert for each id of a finding
+			expected = append(expected, `          - {labels: '{alertname="QuorateOutage"}', value: 3}`+"\n"...)
+		}
+		must.Do(t, os.WriteFile(cases, expected, 0o644))
 		promtool(t, nil, "test", "rules", cases)
 	}
 }
@@ -243,4 +245,60 @@ tests:
           - {labels: '{alertname="QuorateVIPUnheld"}', value: 1}
           - {labels: '{alertname="QuorateWithoutProof"}', value: 1}
           - {labels: '{alertname="QuorateProblem"}', value: 2}
+`
+
+// inputSeries converts a scrape to promtool input series that stay constant for ten minutes.
+func inputSeries(scraped string) string {
+	var series strings.Builder
+	for _, s := range sample.FindAllStringSubmatch(scraped, -1) {
+		fmt.Fprintf(&series, "      - {series: '%s{job=\"quorate\", instance=\"n1\", %s}', values: '%sx40'}\n", s[1], s[2], s[3])
+	}
+	return series.String()
+}
+
+// TestDerivedProblemsAlert checks that a missing standby and a blocking host setting are each
+// counted once, and fire QuorateProblem with the current rules and with those of earlier releases.
+func TestDerivedProblemsAlert(t *testing.T) {
+	files := append(must.Get(filepath.Glob("../../tests/fixtures/testdata/*/written/rules.yaml"))(t), rulesFile)
+	for id, change := range map[string]func(*core.Status){
+		"standby":    func(s *core.Status) { s.VIPs[0].Alone = true },
+		"arp-ignore": func(s *core.Status) { s.Settings = []core.SettingStatus{{ID: "arp-ignore", What: "arp_ignore is 8"}} },
+	} {
+		t.Run(id, func(t *testing.T) {
+			f := newFake()
+			f.status = core.Status{
+				Node: "n1", ClusterID: "fedc", Leader: "n1", State: core.NodeRunning, Election: core.ElectionRaft, Quorum: true, Ready: true,
+				VIPs: []core.VIPStatus{{Name: "web", Owner: "n1", State: core.GroupActive, Open: true}},
+			}
+			for _, name := range []string{"n1", "n2", "n3"} {
+				f.status.Members = append(f.status.Members, core.MemberStatus{Name: name, Voter: true, Alive: true, Ready: true})
+			}
+			change(&f.status)
+			f.status.Problems = verdict.DerivedProblems(f.status) // as the daemon does
+			scraped := scrape(t, f.metrics())
+			want(t, scraped, "quorate_problems 1", `quorate_findings{grade="warning",id="`+id+`"} 1`)
+			if n := strings.Count(scraped, "\nquorate_findings{"); n != 1 {
+				t.Errorf("%d kinds of findings, want 1", n)
+			}
+			for _, file := range files {
+				cases := filepath.Join(t.TempDir(), "cases.yaml")
+				rules := must.Get(filepath.Abs(file))(t)
+				must.Do(t, os.WriteFile(cases, fmt.Appendf(nil, problemCase, rules, inputSeries(scraped)), 0o644))
+				promtool(t, nil, "test", "rules", cases)
+			}
+		})
+	}
+}
+
+// problemCase expects QuorateProblem to be the only alert that fires.
+const problemCase = `rule_files: [%s]
+tests:
+  - interval: 15s
+    input_series:
+%s
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="QuorateProblem"}', value: 1}
 `

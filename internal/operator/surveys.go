@@ -158,7 +158,7 @@ func (n Surveys) examine(ctx context.Context, req doctor.Request) (*doctor.Facts
 		return nil, err
 	}
 	f, gathering := hostFacts(n.Config, n.Document(), n.Version, n.Kernel)
-	f.Instance, f.Problems = st.Instance, st.Problems
+	f.Instance, f.Problems = st.Instance, verdict.PrimaryProblems(st)
 	if req.Full {
 		f.Status = &st
 	}
