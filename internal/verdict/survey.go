@@ -49,6 +49,7 @@ func Examine(in doctor.Survey) doctor.Report {
 	j.leases()
 	j.summaries()
 	r := doctor.Report{Cluster: in.Cluster, Node: in.Node, Daemon: in.Daemon, TookMS: in.TookMS, Findings: lists.Map(j.findings, reported)}
+	r.Findings = append(r.Findings, aliases(j.findings)...)
 	r.Nodes = lists.Map(in.Answers, func(a doctor.Answer) doctor.Asked {
 		return doctor.Asked{Name: a.Name, Answered: a.Facts != nil, Problem: a.Problem}
 	})
@@ -65,6 +66,39 @@ func reported(f Finding) doctor.Finding {
 		out.Why, out.Mend = of.why, cmp.Or(f.Do, of.mend)
 	}
 	return out
+}
+
+// aliases returns a copy of each renamed finding under its former id.
+func aliases(all []Finding) []doctor.Finding {
+	var out []doctor.Finding
+	for _, f := range all {
+		if f.formerID != "" {
+			alias := reported(f)
+			alias.ID, alias.AliasOf = f.formerID, f.ID
+			out = append(out, alias)
+		}
+	}
+	return out
+}
+
+// inheritFormerID passes the former id of a status finding on to the measured findings that
+// replace it in the report.
+func (j *judge) inheritFormerID(replaced Finding) {
+	if replaced.formerID == "" {
+		return
+	}
+	for i := range j.findings {
+		if j.findings[i].ID == replaced.ID {
+			j.findings[i].formerID = replaced.formerID
+		}
+	}
+}
+
+// explainsNoCluster reports whether findings with this id can take the place of the finding
+// "quorum" on a node that has no cluster yet.
+func explainsNoCluster(id string) bool {
+	_, refused := strangers[core.LinkState(id)]
+	return refused || id == "address-gone" || id == "joining" || id == "starting"
 }
 
 // find adds a finding.
@@ -104,7 +138,11 @@ func (j *judge) summaries() {
 func (j *judge) status(st core.Status) {
 	var said []Finding
 	all, heard := st.Voters()
+	unformed := all == 0 && st.Election != core.ElectionVRRP
 	for _, f := range judged(st) {
+		if unformed && explainsNoCluster(f.ID) {
+			f.formerID = "quorum"
+		}
 		switch {
 		case f.ID == "problem": // those of other nodes are in their facts
 			f.at.node = st.Node
@@ -112,6 +150,7 @@ func (j *judge) status(st core.Status) {
 			f.Grade = Broken
 		case f.ID == "witness": // that it answers does not say that it votes
 		case j.looked[f.ID] > 0 || j.has(f.ID):
+			j.inheritFormerID(f)
 			continue
 		}
 		said = append(said, j.besideRouters(st, f))
@@ -130,7 +169,8 @@ func (j *judge) status(st core.Status) {
 	for id, text := range map[string]string{"group": "held by their owners: %s", "standby": "another node may take %s"} {
 		var well []string
 		for _, v := range st.VIPs {
-			if !slices.ContainsFunc(said, func(f Finding) bool { return f.ID == id && slices.Contains(f.groups, v.Name) }) && v.Served() {
+			concernsGroup := func(f Finding) bool { return (f.ID == id || f.formerID == id) && slices.Contains(f.groups, v.Name) }
+			if !slices.ContainsFunc(said, concernsGroup) && v.Served() {
 				well = append(well, v.Name)
 			}
 		}

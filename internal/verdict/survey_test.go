@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
@@ -213,7 +214,7 @@ func TestExamine(t *testing.T) {
 			[]string{"warning problem n1", "warning problem n2"}},
 		"a witness that answers, without a vote": {func(s *doctor.Survey) {
 			s.Status.Members, s.Status.Witness, facts(s, 0).Witness = s.Status.Members[:2], "198.51.100.7:7950", &doctor.Witness{}
-		}, []string{"broken witness "}},
+		}, []string{"broken witness ", "broken voters "}},
 		"no quorum at the start": {func(s *doctor.Survey) { s.Status.Quorum, s.Status.Starting = false, true }, []string{"broken quorum ", "warning starting "}},
 		"the last node":          {last, []string{"broken standby ", "broken voters "}},
 		"other addresses": {func(s *doctor.Survey) {
@@ -259,6 +260,73 @@ func TestExamine(t *testing.T) {
 			}
 			if broken := slices.ContainsFunc(want, func(w string) bool { return strings.HasPrefix(w, "broken") }); broken != (r.Broken > 0) {
 				t.Errorf("%d broken", r.Broken)
+			}
+		})
+	}
+}
+
+// TestFormerIDs checks that a finding whose id changed between releases is listed under both ids,
+// and is counted once.
+func TestFormerIDs(t *testing.T) {
+	web := func(s *doctor.Survey) *core.VIPStatus { return &s.Status.VIPs[0] }
+	for name, tc := range map[string]struct {
+		plant        func(*doctor.Survey)
+		id, formerID string
+	}{
+		"failing health check": {func(s *doctor.Survey) {
+			web(s).Failing, web(s).FailingWhy, web(s).Problem = true, []string{"http: refused"}, "check-failed: http: refused"
+		}, "check", "group"},
+		"failing weighted check": {func(s *doctor.Survey) { web(s).Lowered = []string{"http"} }, "check", ""},
+		"held without proof":     {func(s *doctor.Survey) { web(s).WithoutProof, web(s).Problem = true, "x" }, "without-proof", "group"},
+		"outranked": {func(s *doctor.Survey) {
+			web(s).Open, web(s).State, web(s).Problem = false, core.GroupYielded, "x"
+			web(s).VRRP = &core.VRRPStatus{Routers: []core.RouterStatus{{Outranked: &core.RivalStatus{}}}}
+		}, "outranked", "group"},
+		"address taken by another host": {func(s *doctor.Survey) {
+			web(s).Open, web(s).State = false, core.GroupFault
+			web(s).Taken = &core.TakenStatus{Address: "10.0.0.200", MAC: "0a:00:00:00:00:01"}
+			claim(s, "0a:00:00:00:00:01")
+		}, "duplicate-address", "group"},
+		"witness without a vote": {func(s *doctor.Survey) {
+			s.Status.Members, s.Status.Witness = s.Status.Members[:2], "198.51.100.7:7950"
+		}, "witness", "voters"},
+		"no cluster, wrong key": {func(s *doctor.Survey) {
+			*s.Status = core.Status{Around: core.Around{Links: []core.LinkStatus{{Address: "10.0.0.2:7950", State: "other-key"}}}}
+		}, "other-key", "quorum"},
+		"no cluster, address gone": {func(s *doctor.Survey) { *s.Status = core.Status{Around: core.Around{AddressGone: "x"}} }, "address-gone", "quorum"},
+		"no cluster, starting":     {func(s *doctor.Survey) { *s.Status = core.Status{Starting: true} }, "starting", "quorum"},
+		"no cluster, joining": {func(s *doctor.Survey) {
+			*s.Status = core.Status{Around: core.Around{Formation: &core.FormationStatus{Step: core.AtStep(election.StepJoin)}}}
+		}, "joining", "quorum"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := surveyed()
+			tc.plant(&s)
+			r := Examine(s)
+			byID := map[string][]doctor.Finding{}
+			for _, f := range r.Findings {
+				if f.Severity != doctor.OK || f.ID == tc.formerID {
+					byID[f.ID] = append(byID[f.ID], f)
+				}
+			}
+			if len(byID[tc.id]) != 1 {
+				t.Fatalf("findings = %+v, want one with the id %s", byID, tc.id)
+			}
+			current := byID[tc.id][0]
+			want := map[string][]doctor.Finding{tc.id: {current}}
+			if tc.formerID != "" {
+				alias := current
+				alias.ID, alias.AliasOf = tc.formerID, tc.id
+				want[tc.formerID] = []doctor.Finding{alias}
+			}
+			if !reflect.DeepEqual(byID, want) {
+				t.Errorf("findings = %+v, want %+v", byID, want)
+			}
+			if n := r.Broken + r.Warnings; n != 1 {
+				t.Errorf("the report counts %d findings, want 1", n)
+			}
+			if got := Findings(*s.Status); len(got) != 1 || got[0].ID != tc.id {
+				t.Errorf("status and metrics have %+v, want only %s", got, tc.id)
 			}
 		})
 	}

@@ -120,6 +120,7 @@ func voterFindings(s core.Status) (out findings) {
 		if s.Witness != "" {
 			f = found("witness", Broken, fmt.Sprintf("the witness at %s has no vote yet: when a host fails, the other is no majority and holds nothing", s.Witness),
 				"wait some ten seconds; if it is not reached, look at quorate witness on its host, and at TCP and UDP on the way there")
+			f.formerID = "voters"
 		}
 		out = append(out, f)
 	}

@@ -27,6 +27,9 @@ func Write(p *term.Page, r doctor.Report) {
 	}
 	var well []string
 	for _, f := range gathered(r.Findings) {
+		if f.AliasOf != "" {
+			continue
+		}
 		if f.Severity == doctor.OK {
 			well = append(well, findingLine(f))
 			continue
