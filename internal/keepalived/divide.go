@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -18,8 +19,9 @@ func (t *translation) divide(g *group) {
 		room = config.Room(vrrpcompat.IPv6)
 	}
 	all := t.withHome(g, union(m, func(in *instance) []vip { return in.vips }))
+	listed := lists.Set(lists.Map(all, vip.onLink))
 	excluded := slices.DeleteFunc(t.withHome(g, union(m, func(in *instance) []vip { return in.excluded })), func(v vip) bool {
-		return slices.ContainsFunc(all, func(w vip) bool { return v.onLink() == w.onLink() })
+		return listed[v.onLink()]
 	})
 	promoted := len(all) == 0 && len(excluded) > 0 // a group needs some that are advertised
 	if promoted {
@@ -27,12 +29,7 @@ func (t *translation) divide(g *group) {
 		t.say(all[0].s, Decision, "virtual_ipaddress_excluded: these are advertised here; "+
 			"choose: that, if all other routers are of this kind or keepalived 2.3.3 and later, or list them as virtual_ipaddress there")
 	}
-	if len(all) > 0 && !slices.ContainsFunc(all, func(v vip) bool { return v.spec.Interface == g.Interface && v.Addr().Is6() == six }) {
-		old := cmp.Or(g.Interface, "no device")
-		g.Interface = all[0].spec.Interface
-		t.say(m.first().s, Decision, "adverts on %s and addresses on %s: here both are on one device; "+
-			"choose: %s, as it is written, with the other routers' adverts there too, or no vrrp when none is left", old, g.Interface, g.Interface)
-	}
+	t.chooseAdvertDevice(g, all)
 	for _, v := range all {
 		switch {
 		case v.Addr().Is6() != six && !promoted:
@@ -52,7 +49,28 @@ func (t *translation) divide(g *group) {
 			t.place(g, v)
 		}
 	}
-	t.exclude(g, excluded, m.first().ID != 0)
+	t.exclude(g, excluded)
+}
+
+// chooseAdvertDevice moves the group to another device if none of the addresses to advertise is on
+// the instance's own. It also decides whether the group gets a virtual MAC address, which must
+// never appear on a LAN where keepalived did not use it.
+func (t *translation) chooseAdvertDevice(g *group, all []vip) {
+	f := g.from.first()
+	g.wantsVMAC = f.has("use_vmac") && f.ID != 0
+	candidates := slices.DeleteFunc(slices.Clone(all), func(v vip) bool { return v.Addr().Is6() != f.v6() })
+	if len(candidates) == 0 || slices.ContainsFunc(candidates, func(v vip) bool { return v.spec.Interface == g.Interface }) {
+		return
+	}
+	old := cmp.Or(g.Interface, "no device")
+	g.Interface = candidates[0].spec.Interface
+	t.say(f.s, Decision, "adverts on %s and addresses on %s: here both are on one device; "+
+		"choose: %s, as it is written, with the other routers' adverts there too, or no vrrp when none is left", old, g.Interface, g.Interface)
+	if g.wantsVMAC {
+		g.wantsVMAC = false
+		t.say(f.lines["use_vmac"], Lost, "the group moves to %s, where keepalived does not use the virtual MAC address; "+
+			"add vmac: true only if no other router on that LAN has id %d", g.Interface, f.ID)
+	}
 }
 
 // withHome gives the instance's device to the addresses that name none. They keep it even if the
@@ -75,36 +93,62 @@ func (t *translation) withHome(g *group, all []vip) []vip {
 	})
 }
 
-// exclude gives the group the addresses that its adverts do not name, if it has any. Some cannot be in it: of a family that has no
-// adverts, on a device that each node has to find, or with the same number on another link. These get a group beside it. With election:
-// vrrp nothing could keep the two together, so there they are lost.
-func (t *translation) exclude(g *group, all []vip, adverts bool) {
-	advertised := g.Addrs()
+// exclude adds the addresses that the group's adverts do not name. Those that cannot be in the
+// group go into companion groups. With election: vrrp nothing keeps two groups together, so they
+// are reported as lost.
+func (t *translation) exclude(g *group, all []vip) {
+	adverts := g.from.first().ID != 0
+	placed := lists.Set(g.Addrs())
+	advertised := lists.Set(lists.Map(g.Addrs(), netip.Addr.BitLen)) // the address families
 	var rest []vip
 	for _, v := range all {
-		sameFamily := func(a netip.Addr) bool { return a.Is4() == v.Addr().Is4() }
-		if v.found || adverts && !slices.ContainsFunc(advertised, sameFamily) || slices.Contains(g.Addrs(), v.Addr()) {
+		needsLookup := v.found || v.spec.Interface == "" && g.Interface != "" // each node finds the device
+		noAdverts := adverts && !advertised[v.Addr().BitLen()]
+		// vmac applies to every device of a group, but use_vmac only to the instance's own.
+		keepsOwnMAC := g.wantsVMAC && v.spec.Interface != g.Interface
+		switch {
+		case !needsLookup && !noAdverts && !keepsOwnMAC && !placed[v.Addr()]:
+			v.spec.Unadvertised = adverts
+			placed[v.Addr()] = true
+			t.place(g, v)
+		case !t.plain():
 			rest = append(rest, v)
-			continue
-		}
-		v.spec.Unadvertised = adverts
-		t.place(g, v)
-	}
-	if len(rest) == 0 {
-		return
-	}
-	if t.plain() {
-		for _, v := range rest {
+		case keepsOwnMAC:
+			t.say(v.s, Lost, "vmac: true would put the virtual MAC address on %s too, and election: vrrp cannot tie a second group to this one; "+
+				"move the address to its own instance, or remove use_vmac", v.spec.Interface)
+		default:
 			t.say(v.s, Lost, "a group has adverts for each family of its addresses, and with election: vrrp nothing ties two groups; choose: an instance of its own")
 		}
-		return
 	}
-	t.say(rest[0].s, Changed, "in a group of its own without vrrp, together with %s", g.from.name)
-	for i := range rest {
-		if rest[i].found {
-			rest[i].found, rest[i].spec.Interface = false, ""
+	t.addCompanions(g, rest)
+}
+
+// addCompanions puts addresses into groups without VRRP that move together with g. One group is
+// enough, unless a link-local address occurs on several devices: a group can have it only once.
+func (t *translation) addCompanions(g *group, all []vip) {
+	var parts [][]vip
+	occurrences := map[netip.Addr]int{}
+	for _, v := range all {
+		if v.found {
+			v.spec.Interface = ""
 		}
+		i := occurrences[v.Addr()]
+		occurrences[v.Addr()]++
+		if i == len(parts) {
+			parts = append(parts, nil)
+		}
+		parts[i] = append(parts[i], v)
 	}
-	g.beside = &group{from: g.from, Group: fsm.Group{Name: g.Name + "-excluded", Interface: rest[0].spec.Interface, Specs: map[netip.Addr]fsm.AddressSpec{}}}
-	t.exclude(g.beside, rest, false)
+	for _, part := range parts {
+		t.say(part[0].s, Changed, "in a group of its own without vrrp, together with %s", g.from.name)
+		c := &group{from: g.from, Group: fsm.Group{Name: g.Name + "-excluded", Specs: map[netip.Addr]fsm.AddressSpec{}}}
+		// An address without a device would inherit the group's.
+		if !slices.ContainsFunc(part, func(v vip) bool { return v.spec.Interface == "" }) {
+			c.Interface = part[0].spec.Interface
+		}
+		for _, v := range part {
+			t.place(c, v)
+		}
+		g.companions = append(g.companions, c)
+	}
 }

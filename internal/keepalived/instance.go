@@ -51,6 +51,12 @@ func (in *instance) v6() bool {
 	return in.has("native_ipv6")
 }
 
+// isVMACDevice reports whether name is the macvlan device that keepalived creates for use_vmac.
+func (in *instance) isVMACDevice(name string) bool {
+	defaultName := "vrrp." + in.lines["virtual_router_id"].arg(0)
+	return in.has("use_vmac") && name == cmp.Or(in.lines["use_vmac"].arg(0), defaultName)
+}
+
 const notRun = "keepalived does not run this instance"
 
 func (n *node) readInstance(s *statement) {
@@ -136,15 +142,16 @@ func (in *instance) read(s *statement) {
 func (in *instance) readPeers(s *statement) {
 	for _, e := range s.block {
 		p := fsm.Peer{Addr: in.address(e, e.keyword())}
-		for i := 1; i < len(e.words); i++ {
-			ttl, _ := strconv.ParseUint(e.arg(i), 10, 8)
-			switch w := e.words[i]; {
+		for line := e.words[1:]; len(line) > 0; {
+			switch w := line.next(); {
 			case w == "min_ttl":
-				p.MinTTL = uint8(ttl)
+				p.MinTTL = cmp.Or(in.readTTL(e, w, line.next()), p.MinTTL)
 			case w == "max_ttl":
-				p.MaxTTL = uint8(ttl)
+				p.MaxTTL = cmp.Or(in.readTTL(e, w, line.next()), p.MaxTTL)
 			case strings.ContainsAny(w, ".:"):
 				in.add(e.at, Lost, w, secondAddress)
+			default:
+				in.add(e.at, Trap, w, "not an option of a unicast peer, so it is ignored; the options are min_ttl and max_ttl")
 			}
 		}
 		if p.Addr.IsValid() {
@@ -154,6 +161,22 @@ func (in *instance) readPeers(s *statement) {
 	if len(s.block) == 0 {
 		in.say(s, Trap, "an empty list: keepalived speaks multicast then")
 	}
+}
+
+// readTTL parses the value of a peer's min_ttl or max_ttl option. It returns 0, which means no
+// limit, if the value is invalid.
+func (in *instance) readTTL(peer *statement, option, value string) uint8 {
+	subject := strings.TrimSpace(option + " " + value)
+	ttl, err := strconv.ParseUint(value, 10, 8)
+	switch {
+	case err != nil:
+		in.add(peer.at, Trap, subject, "must be a number from 0 to 255, so the option is left out")
+		return 0
+	case ttl == 0 && option == "max_ttl":
+		in.add(peer.at, Trap, subject, "keepalived discards every advert from this peer; max_ttl: 1, the lowest possible limit, is written")
+		return 1
+	}
+	return uint8(ttl)
 }
 
 func (in *instance) readAuth(s *statement) {

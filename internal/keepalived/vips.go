@@ -101,7 +101,8 @@ func (in *instance) vipOptions(v *vip) (why string) {
 			if why := reason(values.Device(arg)); why != "" {
 				return why
 			}
-			if arg != in.iface { // which may have another name on another node
+			// The instance's own device stays unnamed, because its name may differ between nodes.
+			if arg != in.iface && !in.isVMACDevice(arg) {
 				v.spec.Interface = arg
 			}
 		case v.Addr().Is6(): // the kernel keeps no label of an IPv6 address, and its number says the scope

@@ -82,25 +82,44 @@ func (r *reader) stop(at Pos) {
 
 // replace replaces the names in a text by their values, and reports whether there were any.
 func (r *reader) replace(text string, at Pos, vars map[string]string, depth int) (out string, changed bool) {
-	out = nameIn.ReplaceAllStringFunc(text, func(found string) string {
-		name := strings.TrimRight(found, " \t,)")
-		value, known := r.value(strings.Trim(name, "${}"), at, vars, depth)
-		switch {
-		case known:
-			changed = true
-			return value + found[len(name):]
-		case strings.Contains(text, `"`): // it may be a shell's
-		case strings.HasPrefix(name, "${"): // its brace would begin a block
-			r.placeholder(at, name, ", or define it above: $NAME=VALUE")
-		default:
-			r.trap(at, name, "not defined before this line, so it stays as it is written")
+	var b strings.Builder
+	quoted, done := false, 0
+	for _, m := range nameIn.FindAllStringSubmatchIndex(text, -1) {
+		start, end, name := m[0], m[1], ""
+		if m[2] >= 0 {
+			name = text[m[2]:m[3]]
+		} else {
+			name, end = text[m[4]:m[5]], m[5]
 		}
-		return found
-	})
-	if len(out) > maxText {
+		if before := text[done:start]; (strings.Count(before, `"`)-strings.Count(before, `\"`))%2 == 1 {
+			quoted = !quoted
+		}
+		value, known := r.value(name, at, vars, depth)
+		if !known {
+			value = text[start:end]
+			r.reportUndefined(at, value, quoted)
+		}
+		changed = changed || known
+		b.WriteString(text[done:start])
+		b.WriteString(value)
+		done = end
+	}
+	b.WriteString(text[done:])
+	if b.Len() > maxText {
 		r.stop(at)
 	}
-	return out, changed
+	return b.String(), changed
+}
+
+// reportUndefined reports a $NAME or ${NAME} that has no definition.
+func (r *reader) reportUndefined(at Pos, use string, quoted bool) {
+	switch {
+	case quoted: // it may be a shell variable
+	case strings.HasPrefix(use, "${"): // its brace would begin a block
+		r.placeholder(at, use, ", or define it above: $NAME=VALUE")
+	default:
+		r.trap(at, use, "not defined before this line, so it stays as it is written")
+	}
 }
 
 // value returns the text that a name stands for. Names in that text are replaced too.

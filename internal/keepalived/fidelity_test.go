@@ -1,0 +1,149 @@
+package keepalived
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/must"
+)
+
+// importTexts imports one file per node, and returns the resulting groups and the report.
+func importTexts(t *testing.T, election config.Election, texts ...string) ([]fsm.Group, string) {
+	t.Helper()
+	fsys := fstest.MapFS{}
+	var sources []Source
+	for i, text := range texts {
+		node := fmt.Sprint("n", i+1)
+		fsys[node+".conf"] = &fstest.MapFile{Data: []byte(text)}
+		sources = append(sources, Source{Node: node, Path: node + ".conf"})
+	}
+	opt := Options{Election: election, Cluster: "prod", Peers: peers("10.9.9.1", "10.9.9.2", "10.9.9.3")}
+	res := must.Get(Import(fsys, sources, opt))(t)
+	var report strings.Builder
+	must.Get(res.Report.WriteTo(&report))(t)
+	return must.Get(config.Parse("imported.yaml", res.YAML))(t).Document.Groups, report.String()
+}
+
+// instanceOn returns an instance with id 51 on a device, with further lines in its block.
+func instanceOn(device string, lines ...string) string {
+	return "vrrp_instance V {\ninterface " + device + "\nvirtual_router_id 51\n" + strings.Join(lines, "\n") + "\n}\n"
+}
+
+// Each address must be on the same device, behind the same MAC address, as with keepalived.
+func TestDeviceAndMACOfAddresses(t *testing.T) {
+	const (
+		own      = "virtual_ipaddress { 10.0.0.200/24 }"
+		other    = "virtual_ipaddress { 10.1.0.200/24 dev eth1 }"
+		excluded = "virtual_ipaddress_excluded { 10.1.0.200/24 dev eth1 }"
+		split    = "V: 10.0.0.200 eth0 vmac; V-excluded: 10.1.0.200 eth1"
+	)
+	for name, tc := range map[string]struct {
+		files        []string
+		election     config.Election
+		want, report string
+	}{
+		"other device":             {files: []string{instanceOn("eth0", "use_vmac", own, other)}, want: split},
+		"excluded on other device": {files: []string{instanceOn("eth0", "use_vmac", own, excluded)}, want: split},
+		"only excluded addresses": {want: split,
+			files: []string{instanceOn("eth0", "use_vmac", "virtual_ipaddress_excluded { 10.0.0.200/24 }", excluded)}},
+		"excluded on own device": {want: "V: 10.0.0.200 eth0 vmac; V: 10.0.0.201 eth0 vmac",
+			files: []string{instanceOn("eth0", "use_vmac", own, "virtual_ipaddress_excluded { 10.0.0.201/24 dev eth0 }")}},
+		"without use_vmac": {files: []string{instanceOn("eth0", own, other)}, want: "V: 10.0.0.200 eth0; V: 10.1.0.200 eth1"},
+		"only the other device": {files: []string{instanceOn("eth0", "use_vmac", other)}, want: "V: 10.1.0.200 eth1",
+			report: "n1.conf:4: lost: use_vmac: the group moves to eth1"},
+		"plain VRRP": {files: []string{instanceOn("eth0", "use_vmac", own, other)}, election: config.ElectVRRP,
+			want:   "V: 10.0.0.200 eth0 vmac",
+			report: "n1.conf:6: lost: 10.1.0.200/24 dev eth1: vmac: true would put the virtual MAC address on eth1"},
+		"named macvlan": {want: "V: 10.0.0.200 eth0 vmac",
+			files: []string{instanceOn("eth0", "virtual_ipaddress { 10.0.0.200/24 dev web0 }", "use_vmac web0")}},
+		"default macvlan": {want: "V: 10.0.0.200 eth0 vmac",
+			files: []string{instanceOn("eth0", "use_vmac", "virtual_ipaddress { 10.0.0.200/24 dev vrrp.51 }")}},
+		"device name differs between nodes": {want: "V: 10.0.0.200 eth0; V-excluded: 2001:db8::1 eth0; V-excluded: 10.1.0.200 any",
+			files: []string{
+				instanceOn("eth0", own, "virtual_ipaddress_excluded { 2001:db8::1/64\n10.1.0.200/24 dev eth1 }"),
+				instanceOn("eth0", own, "virtual_ipaddress_excluded { 2001:db8::1/64\n10.1.0.200/24 dev ens4 }"),
+			}},
+		"group moves away from an unnamed device": {want: "V: 10.1.0.200 eth1; V-excluded: 10.0.0.200 any",
+			files: []string{
+				instanceOn("eth0", other, "virtual_ipaddress_excluded { 10.0.0.200/24 }"),
+				instanceOn("ens3", other, "virtual_ipaddress_excluded { 10.0.0.200/24 }"),
+			}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if tc.election != config.ElectVRRP {
+				tc.election = config.ElectRaft
+			}
+			groups, report := importTexts(t, tc.election, tc.files...)
+			var got []string
+			for _, g := range groups {
+				for _, a := range g.Addrs() {
+					device := g.DeviceOf(a)
+					if device == "" {
+						device = "any"
+					}
+					if g.VMAC {
+						device += " vmac"
+					}
+					got = append(got, fmt.Sprintf("%s: %s %s", g.Name, a, device))
+				}
+			}
+			if got := strings.Join(got, "; "); got != tc.want {
+				t.Errorf("got  %s\nwant %s", got, tc.want)
+			}
+			if !strings.Contains(report, tc.report) {
+				t.Errorf("the report lacks %q:\n%s", tc.report, report)
+			}
+		})
+	}
+}
+
+func TestPeerTTL(t *testing.T) {
+	for _, tc := range []struct {
+		options  string
+		min, max uint8
+		trap     string // the subject of the expected finding
+	}{
+		{"min_ttl 254 max_ttl 254", 254, 254, ""},
+		{"min_ttl 0", 1, 255, ""},
+		{"min_ttl 300", 1, 255, "min_ttl 300"},
+		{"min_ttl 7 min_ttl x", 7, 255, "min_ttl x"},
+		{"max_ttl -1 min_ttl 7", 7, 255, "max_ttl -1"},
+		{"max_ttl", 1, 255, "max_ttl"},
+		{"max_ttl 0", 1, 1, "max_ttl 0"},
+		{"minttl 255", 1, 255, "minttl"},
+	} {
+		t.Run(tc.options, func(t *testing.T) {
+			text := instanceOn("eth0", "unicast_peer { 10.0.0.2 "+tc.options+" }", "virtual_ipaddress { 10.0.0.200/24 }")
+			groups, report := importTexts(t, config.ElectRaft, text)
+			if p := groups[0].VRRP.Unicast[0]; p.MinTTL != tc.min || p.MaxTTL != tc.max {
+				t.Errorf("TTL %d to %d, want %d to %d", p.MinTTL, p.MaxTTL, tc.min, tc.max)
+			}
+			if reported := strings.Contains(report, "n1.conf:4: trap: "+tc.trap); reported != (tc.trap != "") {
+				t.Errorf("want a trap for %q, got:\n%s", tc.trap, report)
+			}
+		})
+	}
+}
+
+func TestMinGARPKeepsConfiguredRepeat(t *testing.T) {
+	for globals, want := range map[string]int{
+		"vrrp_min_garp":                                 1,
+		"vrrp_min_garp false":                           5,
+		"vrrp_garp_master_repeat 3\nvrrp_min_garp":      3,
+		"vrrp_garp_master_repeat 5\nvrrp_min_garp true": 5,
+		"vrrp_min_garp\nvrrp_garp_master_repeat 5":      5,
+	} {
+		groups, report := importTexts(t, config.ElectRaft, "global_defs {\n"+globals+"\n}\n"+one)
+		if got := groups[0].Announce.Repeat; got != want {
+			t.Errorf("%q: repeat %d, want %d", globals, got, want)
+		}
+		differs := strings.HasPrefix(globals, "vrrp_garp_master_repeat 5")
+		if strings.Contains(report, "lowers it to 1") != differs {
+			t.Errorf("%q: report:\n%s", globals, report)
+		}
+	}
+}
