@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/internal/words"
 )
 
@@ -105,10 +106,8 @@ const (
 // checkReach checks the settings of the group's addresses, and what goes with them.
 func (g Group) checkReach(s section, before written) {
 	addrs := g.Addrs()
-	for _, a := range slices.SortedFunc(maps.Keys(g.Specs), netip.Addr.Compare) {
-		if !slices.Contains(addrs, a) {
-			s.bad("addresses", a, "must have the address of which it is said how it stands")
-		}
+	for _, a := range lists.Minus(slices.SortedFunc(maps.Keys(g.Specs), netip.Addr.Compare), addrs) {
+		s.bad("addresses", a, "must have the address of which it is said how it stands")
 	}
 	for i, a := range addrs {
 		g.Specs[a].check(s.item("addresses", i), a)
