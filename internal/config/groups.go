@@ -19,7 +19,11 @@ const (
 // groups checks each group by itself, and then against the others.
 func (c *checker) groups() {
 	vips, groups := c.top.at("vips"), c.cfg.Document.Groups
-	var routers []vridUse
+	var addresses []netip.Prefix
+	for _, g := range groups {
+		addresses = append(addresses, g.Addresses...)
+	}
+	routers := NewRouterIndex(addresses)
 	for i, v := range vips.items {
 		if !v.ok() {
 			continue
@@ -29,7 +33,7 @@ func (c *checker) groups() {
 		for j, item := range v.at("addresses").items {
 			c.standing(v, item, g.Addresses[j].Addr())
 		}
-		routers = c.vrrp(v, g, routers)
+		c.vrrp(v, g, routers)
 		c.hooks(v.at("hooks"), &g.Hooks)
 		if c.election != ElectVRRP {
 			c.placed(v, g)

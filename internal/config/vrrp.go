@@ -6,24 +6,26 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/lists"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
 // vrrp checks how a group appears to VRRP routers.
-func (c *checker) vrrp(group *value, g *fsm.Group, before []vridUse) []vridUse {
+func (c *checker) vrrp(group *value, g *fsm.Group, routers *RouterIndex) {
 	v := group.at("vrrp")
 	if !v.ok() {
-		return before
+		return
 	}
 	c.version(v, g)
+	own := lists.Set(g.Addrs())
 	for i, item := range v.at("unicast").items {
-		if address, _ := c.find(item.path + ".address"); address.ok() && slices.Contains(g.Addrs(), g.VRRP.Unicast[i].Addr) {
+		if address, _ := c.find(item.path + ".address"); address.ok() && own[g.VRRP.Unicast[i].Addr] {
 			c.bad(address, "is an address of the group itself, which moves", "write the router's own address")
 		}
 	}
 	c.interval(v, g.VRRP)
 	c.fits(group, g)
-	return c.router(v, g, before)
+	c.router(v, g, routers)
 }
 
 // version checks the keys that only one version of VRRP has.
@@ -156,41 +158,17 @@ func (c *checker) fits(group *value, g *fsm.Group) {
 	}
 }
 
-// A vridUse is one group's use of a virtual router id.
-type vridUse struct {
-	id    *value
-	group fsm.Group
-}
-
 // router checks that no group before this one has the same id on the same link and in the same family. If a group names no
 // interface, only its networks show which link it is on. CheckHost checks this again on the host itself.
-func (c *checker) router(v *value, g *fsm.Group, before []vridUse) []vridUse {
+func (c *checker) router(v *value, g *fsm.Group, routers *RouterIndex) {
 	id := v.at("id")
 	if !id.ok() {
-		return before
+		return
 	}
-	for _, b := range before {
-		if b.group.VRRP.ID == g.VRRP.ID && SameLink(b.group, *g) {
-			c.bad(id, "VRRP id used twice on one link, "+seeAlso(b.id),
-				"give each group its own id, or make one group of the two")
-			break
-		}
+	if name, used := routers.Find(g.VRRP.ID, *g); used {
+		first, _ := c.find("vips." + name + ".vrrp.id")
+		c.bad(id, "VRRP id used twice on one link, "+seeAlso(first),
+			"give each group its own id, or make one group of the two")
 	}
-	return append(before, vridUse{id, *g})
-}
-
-// SameLink reports whether two groups surely share a link in one family. Either they name the same device and have a family in
-// common, or they name no device and their networks overlap.
-func SameLink(a, b fsm.Group) bool {
-	if a.Interface != b.Interface {
-		return false
-	}
-	for _, p := range a.Addresses {
-		for _, q := range b.Addresses {
-			if a.Interface == "" && p.Overlaps(q) || a.Interface != "" && p.Addr().Is4() == q.Addr().Is4() {
-				return true
-			}
-		}
-	}
-	return false
+	routers.Add(*g)
 }

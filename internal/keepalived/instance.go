@@ -3,7 +3,6 @@ package keepalived
 import (
 	"cmp"
 	"net/netip"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -32,6 +31,12 @@ type instance struct {
 	announce       fsm.Announce
 	tracks         []use
 	hooks          []notify
+
+	// indexTracks derives these from tracks.
+	tracked  map[trackerKey]bool
+	weighted bool // whether an entry has a weight other than 0
+
+	group *group // the group that was made from the instance, if any
 }
 
 // has reports whether the instance has a keyword that takes a value.
@@ -42,8 +47,11 @@ func (in *instance) master() bool { return in.lines["state"].arg(0) == "MASTER" 
 
 // v6 reports whether the instance speaks VRRP for IPv6. Its first address decides that.
 func (in *instance) v6() bool {
-	if all := slices.Concat(in.vips, in.excluded); len(all) > 0 {
-		return all[0].Addr().Is6()
+	if len(in.vips) > 0 {
+		return in.vips[0].Addr().Is6()
+	}
+	if len(in.excluded) > 0 {
+		return in.excluded[0].Addr().Is6()
 	}
 	if len(in.Unicast) > 0 {
 		return in.Unicast[0].Addr.Is6()
@@ -65,7 +73,7 @@ func (n *node) readInstance(s *statement) {
 	case name == "":
 		n.refuse(s, "vrrp_instance without a name", "write one after it")
 		return
-	case slices.ContainsFunc(n.instances, func(in *instance) bool { return in.name == name }):
+	case n.instanceByName[name] != nil:
 		n.say(s, Lost, "a second instance of this name is not in the file; keepalived ignores it too")
 		return
 	case len(s.words) > 2:
@@ -94,6 +102,7 @@ func (n *node) readInstance(s *statement) {
 	}
 	in.finish()
 	n.instances = append(n.instances, in)
+	n.instanceByName[name] = in
 }
 
 // read reads a statement as far as it does not depend on others. finish does the rest.

@@ -77,8 +77,14 @@ func (j *job) parse(lines []conf.Line) []*statement {
 	root := &statement{}
 	open := []*statement{root}
 	damaged := false // true if a line could not be read, so that a brace may be missing
+	count := 0
 	for order, l := range lines {
 		places := tokens.FindAllStringIndex(l.Text, -1)
+		count += len(places)
+		if count > maxTokens {
+			j.wrong(l.Pos, fmt.Sprintf("the configuration expands beyond the limit of %d words and braces", maxTokens), importInParts)
+			return nil
+		}
 		if slices.ContainsFunc(places, func(m []int) bool { return l.Text[m[0]:m[1]] == `"` }) {
 			j.wrong(l.Pos, "a double quote is not closed", `close it on the same line, and write \" for a quote within`)
 			damaged = true

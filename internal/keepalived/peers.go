@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/lists"
 )
 
 // peers finds the cluster's nodes and writes them into the configuration. The caller may have named
@@ -83,10 +84,9 @@ func (t *translation) fromUnicast() []Peer {
 // cannot be found there. If a node's file does not say from which address it sends, that is the only
 // one of all nodes' addresses that it does not list as a peer.
 func (t *translation) peersOf(g *group) (out []Peer) {
-	known := func(a netip.Addr) bool {
-		return slices.ContainsFunc(out, func(p Peer) bool { return p.Address.Addr() == a })
-	}
+	known := map[netip.Addr]bool{}
 	add := func(name string, a netip.Addr) {
+		known[a] = true
 		out = append(out, Peer{name, netip.AddrPortFrom(a, config.DefaultPort)})
 	}
 	for _, n := range t.nodes {
@@ -95,19 +95,19 @@ func (t *translation) peersOf(g *group) (out []Peer) {
 			return nil
 		}
 		var own []netip.Addr
+		listed := lists.Set(lists.Map(in.Unicast, func(p fsm.Peer) netip.Addr { return p.Addr }))
 		for _, p := range g.VRRP.Unicast {
-			listed := slices.ContainsFunc(in.Unicast, func(o fsm.Peer) bool { return o.Addr == p.Addr })
-			if p.Addr == in.source || !in.source.IsValid() && !listed && p.Addr.Is6() == in.v6() {
+			if p.Addr == in.source || !in.source.IsValid() && !listed[p.Addr] && p.Addr.Is6() == in.v6() {
 				own = append(own, p.Addr)
 			}
 		}
-		if len(own) != 1 || known(own[0]) {
+		if len(own) != 1 || known[own[0]] {
 			return nil
 		}
 		add(n.name, own[0])
 	}
 	for _, p := range g.VRRP.Unicast {
-		if !known(p.Addr) && p.Addr.Is6() == g.from.first().v6() {
+		if !known[p.Addr] && p.Addr.Is6() == g.from.first().v6() {
 			add("", p.Addr)
 		}
 	}

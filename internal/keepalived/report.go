@@ -44,6 +44,7 @@ type Report struct {
 	Unknown bool
 
 	needless []string // the keywords that were left out because nothing here needs them
+	overflow *pos     // the place of the first finding beyond maxFindings, if any
 }
 
 // Loses reports whether anything in the old files is not in the new one.
@@ -52,8 +53,17 @@ func (r *Report) Loses() bool {
 }
 
 func (r *Report) add(at pos, c Class, subject, text string, values ...any) {
+	if len(r.Findings) == maxFindings {
+		if r.overflow == nil {
+			r.overflow = new(at)
+		}
+		return
+	}
 	if len(values) > 0 {
 		text = fmt.Sprintf(text, values...)
+	}
+	if len(text) > maxShown { // keep one byte more, so that printable marks the cut
+		text = strings.Clone(text[:maxShown+1])
 	}
 	r.Findings = append(r.Findings, Finding{at, c, subject, text})
 }

@@ -54,6 +54,8 @@ func (n *node) readUses(s *statement) []use {
 
 // track gives the group everything that at least one node tracks for it.
 func (t *translation) track(m *merged, g *group) {
+	checks, deviceWeights := map[string]bool{}, map[string]int{}
+	alone := false // whether the group tracks something without a weight
 	for _, in := range m.all {
 		for _, u := range in.tracks {
 			for _, o := range m.all {
@@ -63,21 +65,22 @@ func (t *translation) track(m *merged, g *group) {
 			}
 			switch {
 			case u.kind != "track_interface":
-				if name := t.check(in.node, u); name != "" && !slices.Contains(g.Checks, name) {
-					g.Checks = append(g.Checks, name)
+				if c := t.check(in.node, u); c.Name != "" && !checks[c.Name] {
+					checks[c.Name] = true
+					g.Checks = append(g.Checks, c.Name)
+					alone = alone || c.Weight == 0
 				}
 			case u.name == in.iface && (g.Interface == "" || g.Interface == in.iface) || u.name == g.Interface: // it counts anyway
 			case m.renamed(in, u):
 				t.say(u.s, Lost, deviceNeeded)
 			default:
-				t.trackDevice(g, u)
+				t.trackDevice(g, u, deviceWeights)
 			}
 		}
 	}
 	// In keepalived, something without a weight takes the address from a node even if it fails on
 	// all nodes. Then no node has the address, and it must be the same here.
-	alone := slices.ContainsFunc(g.TrackInterfaces, func(o fsm.Track) bool { return o.Weight == 0 }) ||
-		slices.ContainsFunc(t.checks, func(c fsm.Check) bool { return c.Weight == 0 && slices.Contains(g.Checks, c.Name) })
+	alone = alone || slices.ContainsFunc(g.TrackInterfaces, func(o fsm.Track) bool { return o.Weight == 0 })
 	if alone && !t.plain() {
 		g.WhenAllFail = fsm.AllFailRelease
 	}
@@ -86,22 +89,40 @@ func (t *translation) track(m *merged, g *group) {
 // renamed reports whether another node seems to have the same device under another name. It
 // assumes so if each of the two nodes tracks a device that the other does not track.
 func (m *merged) renamed(in *instance, u use) bool {
-	only := func(a, b *instance) bool { // a tracks what b does not
-		return slices.ContainsFunc(a.tracks, func(u use) bool { return u.kind == "track_interface" && u.name != a.iface && !b.follows(u) })
+	return slices.ContainsFunc(m.all, func(o *instance) bool { return !o.follows(u) && m.tracksExtraDevice(o, in) })
+}
+
+// tracksExtraDevice reports whether a tracks a device, other than its own, that b does not track.
+func (m *merged) tracksExtraDevice(a, b *instance) bool {
+	pair := [2]*instance{a, b}
+	extra, cached := m.extraDevice[pair]
+	if cached {
+		return extra
 	}
-	return slices.ContainsFunc(m.all, func(o *instance) bool { return !o.follows(u) && only(o, in) })
+	extra = slices.ContainsFunc(a.tracks, func(u use) bool { return u.kind == "track_interface" && u.name != a.iface && !b.follows(u) })
+	if m.extraDevice == nil {
+		m.extraDevice = map[[2]*instance]bool{}
+	}
+	m.extraDevice[pair] = extra
+	return extra
+}
+
+// indexTracks sets the fields that are derived from tracks, which must be complete.
+func (in *instance) indexTracks() {
+	in.tracked = lists.Set(lists.Map(in.tracks, func(u use) trackerKey { return u.trackerKey }))
+	in.weighted = slices.ContainsFunc(in.tracks, func(u use) bool { return u.written && u.weight != 0 })
 }
 
 // follows reports whether the instance tracks the same thing as the use.
-func (in *instance) follows(u use) bool {
-	return slices.ContainsFunc(in.tracks, func(o use) bool { return o.trackerKey == u.trackerKey })
-}
+func (in *instance) follows(u use) bool { return in.tracked[u.trackerKey] }
 
-func (t *translation) trackDevice(g *group, u use) {
-	before, had := lists.Find(g.TrackInterfaces, func(o fsm.Track) bool { return o.Interface == u.name })
+// trackDevice adds a tracked device to the group. weights has the devices that were added before.
+func (t *translation) trackDevice(g *group, u use, weights map[string]int) {
+	w, had := weights[u.name]
 	if !had {
+		weights[u.name] = u.weight
 		g.TrackInterfaces = append(g.TrackInterfaces, fsm.Track{Interface: u.name, Weight: u.weight})
-	} else if w := before.Weight; w != u.weight {
+	} else if w != u.weight {
 		t.say(u.s, Decision, "weight %d, and %d for the same device and group elsewhere in the files; choose: %d, as it is written, or the other", u.weight, w, w)
 	}
 }

@@ -3,7 +3,6 @@ package keepalived
 import (
 	"cmp"
 	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/fsm"
@@ -143,8 +142,10 @@ func (t *translation) place(g *group, v vip) {
 // dedupe returns the values without repeated ones.
 func dedupe[T comparable](all []T) []T {
 	var out []T
+	seen := map[T]bool{}
 	for _, v := range all {
-		if !slices.Contains(out, v) {
+		if !seen[v] {
+			seen[v] = true
 			out = append(out, v)
 		}
 	}

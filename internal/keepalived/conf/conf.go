@@ -18,16 +18,9 @@ import (
 	"github.com/quorate/quorate/internal/config/yamlfile"
 )
 
-// These bounds keep the reading short. Only maxLine is keepalived's own: it ignores a line of so
-// many bytes or more, or takes it for several lines, which depends on its version.
-const (
-	maxFile         = 4 << 20 // bytes of one file
-	maxLine         = 1024    // bytes of one line
-	maxLines        = 200_000 // lines of all files of a node, after ~SEQ and $NAME are replaced
-	maxSteps        = 4 * maxLines
-	maxAlternatives = 50      // file names that the braces of one pattern stand for
-	maxText         = 1 << 16 // bytes of one line, after $NAME is replaced
-)
+// maxLine is keepalived's own limit: it ignores a line of so many bytes or more, or takes it for
+// several lines, depending on its version.
+const maxLine = 1024
 
 // A Pos is a line of a file. The first line has the number 1, and 0 means the whole file.
 type Pos struct {
@@ -64,7 +57,7 @@ type Note struct {
 
 // A reader reads one node's files.
 type reader struct {
-	fsys fs.FS
+	fsys *lookupFS
 	id   string // the config-id
 
 	defs   map[string]definition
@@ -72,17 +65,20 @@ type reader struct {
 	notes  []Note
 	within []string // the paths of the files that are being read; each one includes the next
 	shown  []string // the names of the same files in messages
-	steps  int      // how often line was called
 	named  bool     // true if a line names the config-id
 	full   bool     // true if a bound was reached, so that nothing more is read
 	blank  bool     // true if there are placeholders that were never filled in
+
+	steps    int // counts against maxSteps
+	expanded int // counts against maxExpanded
+	input    int // counts against maxInput
 }
 
 // Read reads the file at a path as keepalived with the config-id id would. Notes call the file by name. It returns no lines if
 // a bound was reached, because the missing end would leave braces open. It also returns none if placeholders were not filled
 // in, because their braces would be taken for blocks.
 func Read(fsys fs.FS, path, name, id string) ([]Line, []Note) {
-	r := &reader{fsys: fsys, id: id, defs: map[string]definition{}}
+	r := &reader{fsys: &lookupFS{FS: fsys}, id: id, defs: map[string]definition{}}
 	r.file(path, name)
 	for i := range r.notes {
 		r.notes[i].Here = r.named
@@ -109,6 +105,7 @@ func (r *reader) file(name, shown string) {
 		return
 	}
 	saved, err := r.load(name)
+	r.input += len(saved)
 	text := yamlfile.Marked(saved)
 	wide, do := yamlfile.Wide(text)
 	switch {
@@ -129,17 +126,18 @@ func (r *reader) file(name, shown string) {
 	defer func() {
 		r.within, r.shown = r.within[:len(r.within)-1], r.shown[:len(r.shown)-1]
 	}()
-	lines := strings.Split(string(text), "\n")
+	lines, vars := strings.Split(string(text), "\n"), map[string]string{}
 	for i := 0; i < len(lines) && !r.full; i++ {
 		at.Line = i + 1
 		text := r.clean(lines[i], at)
 		m := definitionOf.FindStringSubmatch(text)
 		if m == nil {
-			r.line(text, at, nil, 0)
+			r.line(text, at, vars, 0)
 			continue
 		}
 		def := definition{strings.TrimSpace(m[2])}
-		for i+1 < len(lines) {
+		for i+1 < len(lines) && !r.full {
+			r.charge(Pos{shown, i + 1}, 0)
 			last := &def[len(def)-1]
 			more, ok := strings.CutSuffix(strings.TrimRight(*last, " \t"), `\`)
 			if !ok {
@@ -248,7 +246,7 @@ func (r *reader) include(pattern string, at Pos) {
 	}
 	dir, shownDir := path.Dir(r.within[len(r.within)-1]), path.Dir(r.shown[len(r.shown)-1])
 	found := false
-	for _, p := range braces(pattern) {
+	for _, p := range r.expandBraces(pattern, at) {
 		name := path.Join(dir, p)
 		if path.IsAbs(p) {
 			name = path.Clean(p)[1:]
@@ -258,9 +256,19 @@ func (r *reader) include(pattern string, at Pos) {
 			r.wrong(at, fmt.Sprintf("include %s: %v", pattern, err), "correct the pattern")
 			return
 		}
+		all = slices.DeleteFunc(all, func(m string) bool {
+			info, err := fs.Stat(r.fsys, m)
+			return err == nil && info.IsDir()
+		})
+		if r.fsys.exhausted() {
+			r.stop(at, lookupLimit)
+		}
 		for _, m := range all {
-			if info, err := fs.Stat(r.fsys, m); err == nil && info.IsDir() {
-				continue
+			if len(r.within) > maxNested {
+				r.stop(at, includeDepthLimit)
+			}
+			if r.full {
+				return
 			}
 			found = true
 			shown := "/" + m
@@ -268,10 +276,13 @@ func (r *reader) include(pattern string, at Pos) {
 				shown = path.Join(shownDir, rest)
 			}
 			r.file(m, shown)
+			if r.input > maxInput {
+				r.stop(at, inputLimit)
+			}
 		}
 	}
 	switch {
-	case found:
+	case found || r.full:
 	case strings.ContainsAny(pattern, "*?[{"):
 		r.trap(at, "include "+pattern, "there is no such file; keepalived goes on without, and so does this")
 	default:
@@ -280,16 +291,29 @@ func (r *reader) include(pattern string, at Pos) {
 	}
 }
 
-// braces returns the patterns that a pattern with {a,b} stands for.
-func braces(pattern string) (out []string) {
-	before, rest, open := strings.Cut(pattern, "{")
-	inner, after, closed := strings.Cut(rest, "}")
-	if !open || !closed {
-		return []string{pattern}
-	}
-	for alt := range strings.SplitSeq(inner, ",") {
-		if len(out) < maxAlternatives {
-			out = append(out, braces(before+alt+after)...)
+// expandBraces returns the patterns that a pattern with {a,b} stands for, or nil if it exceeds a
+// limit.
+func (r *reader) expandBraces(pattern string, at Pos) (out []string) {
+	pending := []string{pattern} // a stack; the next pattern is last
+	for len(pending) > 0 && !r.full {
+		p := pending[len(pending)-1]
+		pending = pending[:len(pending)-1]
+		before, rest, open := strings.Cut(p, "{")
+		inner, after, closed := strings.Cut(rest, "}")
+		if !open || !closed {
+			out = append(out, p)
+			continue
+		}
+		alternatives := strings.Split(inner, ",")
+		if len(out)+len(pending)+len(alternatives) > maxAlternatives {
+			r.stop(at, alternativesLimit)
+		}
+		r.charge(at, len(inner)+len(alternatives)*(len(before)+len(after)))
+		if r.full {
+			return nil
+		}
+		for _, alt := range slices.Backward(alternatives) {
+			pending = append(pending, before+alt+after)
 		}
 	}
 	return out

@@ -30,11 +30,15 @@ func TestRead(t *testing.T) {
 		"several lines": {"$A= \\\nx \\\ny\n$A", "x\ny"},
 		"a sequence":    {"~SEQ(I, 3) a$I\n~SEQx(I, 10, -5, 0) ${I}", "a1\na2\na3\na\n5\n0"},
 		"a list":        {"~LST({X, Y}, {1, 2}, {3, 4}) $X-$Y ${X}-${Y}", "$X-2 1-2\n$X-4 3-4"},
+		"nested loops":  {"~LST(I, a, b) ~LST(J, ${I}1, ${I}2) ~LST(I, x) ${J}${I}\n\"${I}\"", "a1x\na2x\nb1x\nb2x\n\"${I}\""},
+		"open list":     {"~LST(X, {a, b) $X", "! : cannot be repeated: ~LST(X, {a, b) $X"},
+		"wrong way":     {"~SEQ(I, 2, 5, 1) $I", "! : cannot be repeated: ~SEQ(I, 2, 5, 1) $I"},
+		"many braces":   {"include more/{" + strings.Repeat("x,", 60) + "2,1}.conf", "second\nfirst"},
 		"included":      {"a\ninclude more/*.conf\nb", "a\nfirst\nsecond\nb"},
 		"not there":     {"include gone.conf", "! include gone.conf: there is no such file"},
 		"in itself":     {"include n1.conf", "! : includes itself: n1.conf → n1.conf"},
-		"doubled":       {doubled + "${A30}", "! : more than 200000 lines come of the files, or names stand within names more than 32 deep"},
-		"without end":   {"$A=$A\n$A", "! : more than 200000 lines come of the files, or names stand within names more than 32 deep"},
+		"doubled":       {doubled + "${A30}", "! : expansion exceeds the limit of 800000 lines and substitutions"},
+		"without end":   {"$A=$A\n$A", "! : $NAME, ~SEQ and ~LST are nested deeper than the limit of 32 levels"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys := fstest.MapFS{"n1.conf": {Data: []byte(tc.text)}, "more/1.conf": {Data: []byte("first")}, "more/2.conf": {Data: []byte("second")}}

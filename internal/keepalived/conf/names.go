@@ -15,9 +15,6 @@ import (
 // A definition has the text that $NAME stands for. It may have several lines.
 type definition []string
 
-// maxNested is how deep definitions may use other definitions.
-const maxNested = 32
-
 var (
 	variable = regexp.MustCompile(`^[A-Za-z_]\w*$`)
 	// definitionOf matches $NAME=value. Only spaces and a condition may stand before the $, and nothing between the
@@ -33,9 +30,9 @@ var (
 // line handles the condition, the include, the repetition and the names of one line, and adds the
 // result to r.out. vars has the variables of the repetitions that the line stands in.
 func (r *reader) line(text string, at Pos, vars map[string]string, depth int) {
-	r.steps++
-	if depth > maxNested || r.steps > maxSteps || len(r.out) == maxLines {
-		r.stop(at)
+	r.charge(at, len(text))
+	if depth > maxNested {
+		r.stop(at, depthLimit)
 	}
 	if r.full {
 		return
@@ -47,7 +44,9 @@ func (r *reader) line(text string, at Pos, vars map[string]string, depth int) {
 	}
 	if word, rest, _ := strings.Cut(strings.ReplaceAll(text, "\t", " "), " "); slices.Contains(includes, word) {
 		name, _ := r.replace(strings.TrimSpace(rest), at, vars, depth)
-		r.include(name, at)
+		if !r.full {
+			r.include(name, at)
+		}
 		return
 	}
 	if strings.HasPrefix(text, "~SEQ") || strings.HasPrefix(text, "~LST") {
@@ -68,16 +67,10 @@ func (r *reader) line(text string, at Pos, vars map[string]string, depth int) {
 		r.line(replaced, at, vars, depth+1)
 		return
 	}
-	r.out = append(r.out, Line{replaced, at})
-}
-
-// stop ends the reading because a bound was reached. What comes after it could be larger still.
-func (r *reader) stop(at Pos) {
-	if !r.full {
-		r.full = true
-		r.wrong(at, fmt.Sprintf("more than %d lines come of the files, or names stand within names more than %d deep", maxLines, maxNested),
-			"see that no $NAME contains itself, or import a part of the instances at a time")
+	if len(r.out) == maxLines {
+		r.stop(at, linesLimit)
 	}
+	r.out = append(r.out, Line{replaced, at})
 }
 
 // replace replaces the names in a text by their values, and reports whether there were any.
@@ -103,10 +96,17 @@ func (r *reader) replace(text string, at Pos, vars map[string]string, depth int)
 		b.WriteString(text[done:start])
 		b.WriteString(value)
 		done = end
+		r.charge(at, len(value))
+		if b.Len() > maxText {
+			r.stop(at, textLimit)
+		}
+		if r.full {
+			return "", false
+		}
 	}
 	b.WriteString(text[done:])
 	if b.Len() > maxText {
-		r.stop(at)
+		r.stop(at, textLimit)
 	}
 	return b.String(), changed
 }
@@ -128,14 +128,15 @@ func (r *reader) value(name string, at Pos, vars map[string]string, depth int) (
 		return v, true
 	}
 	if d, ok := r.defs[name]; ok {
-		r.steps++
-		if depth >= maxNested || r.steps > maxSteps {
-			r.stop(at)
+		text := strings.Join(d, " ")
+		r.charge(at, len(text))
+		if depth >= maxNested {
+			r.stop(at, depthLimit)
 		}
 		if r.full {
 			return "", true
 		}
-		v, _ := r.replace(strings.Join(d, " "), at, vars, depth+1)
+		v, _ := r.replace(text, at, vars, depth+1)
 		return v, true
 	}
 	word, _, _ := strings.Cut(name, " ")
@@ -156,44 +157,83 @@ func (r *reader) value(name string, at Pos, vars map[string]string, depth int) (
 // repeated matches a line that begins with ~SEQ(…) or ~LST(…).
 var repeated = regexp.MustCompile(`^~(SEQx?|LST)\(([^)]*)\)(.*)$`)
 
-// repeat expands such a line.
+// A loop is a parsed ~SEQ or ~LST. The zero value stands for one that is invalid.
+type loop struct {
+	names  []string
+	rounds int64
+	values func(round int64) []string // one for each name
+}
+
+// repeat expands such a line. It sets the loop's variables in vars, and restores them afterwards.
 func (r *reader) repeat(text string, at Pos, vars map[string]string, depth int) {
-	var rounds []map[string]string
+	var l loop
 	m := repeated.FindStringSubmatch(text)
 	if m != nil {
 		inner, _ := r.replace(m[2], at, vars, depth)
-		parts := split(inner)
-		if m[1] != "LST" {
-			parts = sequence(parts, map[string]int{"SEQ": 10, "SEQx": 16}[m[1]])
+		if r.full {
+			return
 		}
-		rounds = listed(parts)
+		l = parseLoop(m[1], inner)
 	}
-	if len(rounds) == 0 {
+	if l.rounds <= 0 {
 		r.wrong(at, "cannot be repeated: "+text, "write ~SEQ(VARIABLE, 1, 10) or ~LST(VARIABLE, first, second)")
+		return
 	}
-	for _, round := range rounds {
-		all := maps.Clone(vars)
-		if all == nil {
-			all = round
+	if l.rounds > maxLines {
+		r.wrong(at, fmt.Sprintf("%s repeats %d times, beyond the limit of %d lines", text, l.rounds, maxLines), checkExpansion)
+		return
+	}
+	outer := map[string]string{}
+	for _, name := range l.names {
+		if v, ok := vars[name]; ok {
+			outer[name] = v
 		}
-		maps.Copy(all, round)
-		r.line(m[3], at, all, depth+1)
 	}
+	for round := int64(0); round < l.rounds && !r.full; round++ {
+		for i, v := range l.values(round) {
+			vars[l.names[i]] = v
+			r.expanded += len(l.names[i]) // hashing a long name is work too
+		}
+		r.line(m[3], at, vars, depth+1)
+	}
+	for _, name := range l.names {
+		delete(vars, name)
+	}
+	maps.Copy(vars, outer)
 }
 
-// sequence makes "var, first, second, …" from "var[, start[, step]], end". It writes the numbers in
-// the given base. It returns nothing if that is not possible.
-func sequence(parts []string, base int) []string {
+// parseLoop parses what stands between the parentheses. kind is SEQ, SEQx or LST.
+func parseLoop(kind, args string) loop {
+	if strings.Count(args, "{") != strings.Count(args, "}") {
+		return loop{}
+	}
+	parts := split(args)
+	names := members(parts[0])
+	switch {
+	case !slices.ContainsFunc(names, variable.MatchString):
+		return loop{}
+	case kind == "LST":
+		return parseList(names, parts[1:])
+	case len(names) != 1:
+		return loop{}
+	case kind == "SEQx":
+		return parseSequence(names[0], parts[1:], 16)
+	}
+	return parseSequence(names[0], parts[1:], 10)
+}
+
+// parseSequence parses "[start, [step,]] end". The loop's values are written in the given base.
+func parseSequence(name string, args []string, base int) loop {
 	var n []int64
-	for _, p := range parts[1:] {
+	for _, p := range args {
 		v, err := strconv.ParseInt(p, 0, 32) // as in C, 0x begins a hexadecimal number and 0 an octal one
 		if err != nil {
-			return nil
+			return loop{}
 		}
 		n = append(n, v)
 	}
 	if len(n) == 0 || len(n) > 3 {
-		return nil
+		return loop{}
 	}
 	start, step, end := int64(1), int64(1), n[len(n)-1]
 	if len(n) > 1 {
@@ -206,31 +246,21 @@ func sequence(parts []string, base int) []string {
 	} else if start > end {
 		step = -1
 	}
-	if step == 0 || (end-start)/step >= maxLines {
-		return nil
+	if step == 0 || end > start && step < 0 || end < start && step > 0 {
+		return loop{}
 	}
-	out := parts[:1]
-	for v := start; (end-v)*step >= 0; v += step {
-		out = append(out, strconv.FormatInt(v, base))
-	}
-	return out
+	return loop{[]string{name}, (end-start)/step + 1, func(round int64) []string {
+		return []string{strconv.FormatInt(start+round*step, base)}
+	}}
 }
 
-// listed reads the parts of "var, a, b" or "{x, y}, {1, 2}, {3, 4}". It returns the variables for each
-// repetition, or nothing if that is not possible.
-func listed(parts []string) (out []map[string]string) {
-	for i, p := range parts {
-		names, values := members(parts[0]), members(p)
-		if len(values) != len(names) || i == 0 && !slices.ContainsFunc(names, variable.MatchString) {
-			return nil
-		}
-		round := map[string]string{}
-		for i, n := range names {
-			round[n] = values[i]
-		}
-		out = append(out, round)
+// parseList parses "a, b" for one name, or "{1, 2}, {3, 4}" for several.
+func parseList(names, args []string) loop {
+	rows := lists.Map(args, members)
+	if slices.ContainsFunc(rows, func(row []string) bool { return len(row) != len(names) }) {
+		return loop{}
 	}
-	return out[min(len(out), 1):]
+	return loop{names, int64(len(rows)), func(round int64) []string { return rows[round] }}
 }
 
 func members(s string) []string {

@@ -1,0 +1,102 @@
+package config
+
+import (
+	"net/netip"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/lists"
+)
+
+// A RouterIndex finds groups that use the same VRRP id on the same link in the same address
+// family, without comparing every pair of addresses. Two groups surely share a link if they name
+// the same device, or if they name no device and their networks overlap.
+type RouterIndex struct {
+	names    []string
+	byDevice map[deviceRouter]int // the values of all maps are the first matching index in names
+
+	// Two networks overlap only if one contains the other.
+	known     map[netip.Prefix]bool // the networks that can be looked up
+	byNetwork map[networkRouter]int // groups with exactly this network
+	within    map[networkRouter]int // groups with a network inside this one
+}
+
+type deviceRouter struct {
+	id     uint8
+	device string
+	is4    bool
+}
+
+type networkRouter struct {
+	id      uint8
+	network netip.Prefix
+}
+
+// NewRouterIndex returns an empty index. addresses must contain the addresses of all groups that
+// will be added or looked up.
+func NewRouterIndex(addresses []netip.Prefix) *RouterIndex {
+	return &RouterIndex{
+		byDevice:  map[deviceRouter]int{},
+		known:     lists.Set(lists.Map(addresses, netip.Prefix.Masked)),
+		byNetwork: map[networkRouter]int{},
+		within:    map[networkRouter]int{},
+	}
+}
+
+// enclosing returns the known networks that contain p, including its own.
+func (x *RouterIndex) enclosing(p netip.Prefix) (out []netip.Prefix) {
+	for bits := range p.Bits() + 1 {
+		if network := netip.PrefixFrom(p.Addr(), bits).Masked(); x.known[network] {
+			out = append(out, network)
+		}
+	}
+	return out
+}
+
+// Add adds a group that has a VRRP id.
+func (x *RouterIndex) Add(g fsm.Group) {
+	i, id := len(x.names), g.VRRP.ID
+	x.names = append(x.names, g.Name)
+	for _, p := range g.Addresses {
+		if g.Interface != "" {
+			setIfAbsent(x.byDevice, deviceRouter{id, g.Interface, p.Addr().Is4()}, i)
+			continue
+		}
+		setIfAbsent(x.byNetwork, networkRouter{id, p.Masked()}, i)
+		for _, network := range x.enclosing(p) {
+			setIfAbsent(x.within, networkRouter{id, network}, i)
+		}
+	}
+}
+
+// Find returns the name of the first added group that uses id on a link of g.
+func (x *RouterIndex) Find(id uint8, g fsm.Group) (name string, found bool) {
+	first := len(x.names)
+	for _, p := range g.Addresses {
+		if g.Interface != "" {
+			first = lowerIndex(first, x.byDevice, deviceRouter{id, g.Interface, p.Addr().Is4()})
+			continue
+		}
+		first = lowerIndex(first, x.within, networkRouter{id, p.Masked()})
+		for _, network := range x.enclosing(p) {
+			first = lowerIndex(first, x.byNetwork, networkRouter{id, network})
+		}
+	}
+	if first == len(x.names) {
+		return "", false
+	}
+	return x.names[first], true
+}
+
+// lowerIndex returns m[key] if it exists and is less than i, and otherwise i.
+func lowerIndex[K comparable](i int, m map[K]int, key K) int {
+	if j, ok := m[key]; ok {
+		return min(i, j)
+	}
+	return i
+}
+
+func setIfAbsent[K comparable, V any](m map[K]V, key K, value V) {
+	if _, ok := m[key]; !ok {
+		m[key] = value
+	}
+}

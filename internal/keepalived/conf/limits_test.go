@@ -1,0 +1,66 @@
+package conf
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+// Each input describes far more text or work than its size. Read must stop at the responsible line,
+// name the limit, and allocate a bounded amount on the way.
+func TestLimits(t *testing.T) {
+	const maxAllocated = 400 << 20                                                          // in total, including garbage
+	wide := "$A=" + strings.Repeat("x", 1000) + "\n$B=" + strings.Repeat("${A}", 60) + "\n" // $B has 60 kB
+	// doubledLines returns n definitions of three lines, each of which uses the previous one twice.
+	doubledLines := func(first string, n int) string {
+		text := "$M0=\\\n" + first + "\\\n" + first + "\n"
+		for i := range n - 1 {
+			text += fmt.Sprintf("$M%d=\\\n$M%d\\\n$M%[2]d\n", i+1, i)
+		}
+		return text + fmt.Sprint("$M", n-1)
+	}
+	chain := map[string]string{}
+	for i := range 40 {
+		chain[fmt.Sprint("f", i)] = fmt.Sprint("include f", i+1)
+	}
+	for name, tc := range map[string]struct {
+		text  string
+		files map[string]string
+		at    string
+		want  limit
+	}{
+		"many long lines":        {text: wide + "~SEQ(I, 20000) $B", at: "main:3", want: expandedLimit},
+		"one very long line":     {text: wide + "$C=" + strings.Repeat(strings.Repeat("${B}", 250)+"\\\n", 20) + "\nx $C", at: "main:24", want: textLimit},
+		"long loop variable":     {text: wide + "~LST(V, $B) " + strings.Repeat("${V}", 200), at: "main:3", want: textLimit},
+		"multi-line definitions": {text: doubledLines("x", 25), at: "main:76", want: linesLimit},
+		"nested sequences":       {text: strings.Repeat("~SEQ(I, 199999) ", 30) + "x", at: "main:1", want: linesLimit},
+		"empty sequences":        {text: "\n~SEQ(I, 100000) ~SEQ(J, 100000)", at: "main:2", want: stepsLimit},
+		"repeated include": {text: "\n~SEQ(I, 1000) include big", at: "main:2", want: inputLimit,
+			files: map[string]string{"big": "#" + strings.Repeat("x", 1<<20)}},
+		"repeated pattern": {text: "~SEQ(I, 10000) include *.none", files: chain, at: "main:1", want: lookupLimit},
+		"include chain":    {text: "include f0", files: chain, at: "f31:1", want: includeDepthLimit},
+		"alternatives":     {text: "include " + strings.Repeat("{a,b}", 30), at: "main:1", want: alternativesLimit},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fsys := fstest.MapFS{"main": {Data: []byte(tc.text)}}
+			for name, text := range tc.files {
+				fsys[name] = &fstest.MapFile{Data: []byte(text)}
+			}
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			lines, notes := Read(fsys, "main", "main", "")
+			runtime.ReadMemStats(&after)
+			if len(lines) > 0 || len(notes) == 0 {
+				t.Fatalf("%d lines and %d notes, want only notes", len(lines), len(notes))
+			}
+			if last := notes[len(notes)-1]; last.Pos.String() != tc.at || last.Text != tc.want.text || last.Spare {
+				t.Errorf("got  %s: %s\nwant %s: %s", last.Pos, last.Text, tc.at, tc.want.text)
+			}
+			if n := after.TotalAlloc - before.TotalAlloc; n > maxAllocated {
+				t.Errorf("allocated %d MiB", n>>20)
+			}
+		})
+	}
+}

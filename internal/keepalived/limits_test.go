@@ -1,0 +1,104 @@
+package keepalived
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/must"
+)
+
+func importText(text string) (*Result, error) {
+	fsys, sources := files(text)
+	return Import(fsys, sources, Options{Election: config.ElectRaft, Cluster: "prod", Peers: peers("10.9.9.1", "10.9.9.2", "10.9.9.3"), Lenient: true})
+}
+
+// numberedLines repeats a line n times, with NUM replaced by its number and ADDR by an address.
+func numberedLines(n int, line string) string {
+	var b strings.Builder
+	for i := range n {
+		b.WriteString(strings.NewReplacer("NUM", fmt.Sprint(i), "ADDR", fmt.Sprintf("%d.%d", i/250, 1+i%250)).Replace(line) + "\n")
+	}
+	return b.String()
+}
+
+const (
+	firstVIP         = "virtual_ipaddress { 10.0.0.200/24 }"
+	numberedInstance = "vrrp_instance VNUM { interface eNUM\nvirtual_router_id 51\nvirtual_ipaddress { 10.1.ADDR/32 } }"
+)
+
+func TestTranslationLimits(t *testing.T) {
+	for name, tc := range map[string]struct{ text, want string }{
+		"words":    {"\n~SEQ(I, 2100) " + strings.Repeat("x ", 490), "n1.conf:2: the configuration expands beyond the limit of 1000000 words"},
+		"findings": {instanceOn("eth0", firstVIP, "track_interface {", "~SEQ(I, 500) "+strings.Repeat("x ", 490), "}"), "n1.conf:6: the report exceeds the limit of 200000 findings"},
+		"tracks of a sync group": {
+			"vrrp_sync_group G { group {\n~SEQ(I, 600) V$I\n}\ntrack_interface {\n~SEQ(I, 600) d$I\n} }\n" + numberedLines(600, numberedInstance),
+			"n1.conf:1: tracking settings, repeated for each group that they apply to, exceed the limit of 8 MiB"},
+		"output": {instanceOn("eth0", firstVIP, "virtual_ipaddress_excluded {", "~SEQ(I, 240) ~SEQ(J, 250) 10.1.${I}.${J}/32", "}"),
+			"n1.conf:1: the new file would exceed the limit of 400000 keys and values"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			res, err := importText(tc.text)
+			if err == nil || !strings.Contains(err.Error(), tc.want) || res.YAML != nil {
+				t.Errorf("%d bytes written, error %.300v, want %q", len(res.YAML), err, tc.want)
+			}
+		})
+	}
+}
+
+// Four times as many entries must take about four times the allocations, not sixteen times.
+func TestLongListsScaleLinearly(t *testing.T) {
+	for name, text := range map[string]func(n int) string{
+		"addresses": func(n int) string {
+			return instanceOn("eth0", "virtual_ipaddress {", numberedLines(n, "10.1.ADDR/32"), "}")
+		},
+		"excluded addresses": func(n int) string {
+			return instanceOn("eth0", firstVIP, "virtual_ipaddress_excluded {", numberedLines(n, "10.1.ADDR/32"), "}")
+		},
+		"one link-local address on many devices": func(n int) string {
+			return instanceOn("eth0", firstVIP, "virtual_ipaddress_excluded {", numberedLines(n, "fe80::1/64 dev eNUM"), "}")
+		},
+		"peers and addresses": func(n int) string {
+			return instanceOn("eth0", firstVIP, "unicast_peer {", numberedLines(n, "10.2.ADDR"), "}",
+				"virtual_ipaddress_excluded {", numberedLines(n, "10.1.ADDR/32"), "}")
+		},
+		"one instance in many sync groups": func(n int) string {
+			return numberedLines(n, numberedInstance) + numberedLines(n, "vrrp_sync_group GNUM { group { VNUM V0 } }")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			allocated := func(n int) uint64 {
+				var before, after runtime.MemStats
+				text := text(n)
+				runtime.ReadMemStats(&before)
+				must.Get(importText(text))(t)
+				runtime.ReadMemStats(&after)
+				return after.TotalAlloc - before.TotalAlloc
+			}
+			if small, large := allocated(400), allocated(1600); large > 7*small {
+				t.Errorf("%d kB for 400 entries, %d kB for 1600", small>>10, large>>10)
+			}
+		})
+	}
+}
+
+func TestFreshNames(t *testing.T) {
+	n := newNames()
+	n.fresh("a-3", "")
+	for _, want := range []string{"a", "a-2", "a-4"} {
+		if got := n.fresh("a", ""); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	long := strings.Repeat("x", fsm.MaxGroupName)
+	n.fresh(long, "")
+	for i := 2; i <= 120; i++ {
+		suffix := fmt.Sprint("-", i)
+		if got, want := n.fresh(long, ""), long[len(suffix):]+suffix; got != want {
+			t.Fatalf("got %q, want %q", got, want)
+		}
+	}
+}
