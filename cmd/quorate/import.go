@@ -77,7 +77,11 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 	if err := write(stdout, string(res.YAML)); err != nil {
 		return err
 	}
-	if _, err := config.Parse("the written file", res.YAML); err != nil {
+	cfg, err := config.Parse("the written file", res.YAML)
+	if err == nil {
+		err = config.CheckLimits(cfg)
+	}
+	if err != nil {
 		return fmt.Errorf("what was written needs a correction before quorate check accepts it:\n%w", err)
 	}
 	if f.strict && res.Report.Loses() {

@@ -86,3 +86,15 @@ func TestImportIsChecked(t *testing.T) {
 		t.Errorf("exit %d\n%s%s", code, stdout, stderr)
 	}
 }
+
+// A result that exceeds the limits of a cluster is written, so that it can be split, but is an error.
+func TestImportChecksClusterLimits(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "keepalived.conf")
+	text := "vrrp_instance V {\ninterface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.0.0.200/24 }\n" +
+		"virtual_ipaddress_excluded {\n~SEQ(I, 32) ~SEQ(J, 128) 10.1.${I}.${J}/32\n}\n}\n"
+	must.Do(t, os.WriteFile(file, []byte(text), 0o644))
+	code, stdout, stderr := quorate(t, "import", "n1="+file, "--peers", "10.0.0.1,10.0.0.2,10.0.0.3")
+	if code != 1 || !strings.Contains(stdout, "10.1.32.128/32") || !strings.Contains(stderr, "has 4097 addresses") {
+		t.Errorf("exit %d, %d bytes written\n%.1000s", code, len(stdout), stderr)
+	}
+}

@@ -175,7 +175,7 @@ func Warnings(doc fsm.Document) []Problem {
 		}
 		out = append(out, groupWarnings(g)...)
 	}
-	return out
+	return append(out, priorityWarnings(doc)...)
 }
 
 // asked returns the address that a check asks. It is not valid if the check asks a name, or nobody.

@@ -59,7 +59,11 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 	}
 	r.Notes, r.Warnings = cfg.Taken, append(r.Warnings, cfg.Warnings...)
 	if why := elsewhere(cfg, links); why != "" {
-		r.Valid, r.Plan, r.Notes = true, planOf(cfg, nil), append([]string{why}, cfg.Taken...)
+		r.Notes = append([]string{why}, cfg.Taken...)
+		if err := config.CheckLimits(cfg); err != nil {
+			return r, r.add(err)
+		}
+		r.Valid, r.Plan = true, planOf(cfg, nil)
 		return r, nil
 	}
 	if links, err = Links(cfg.Document); err != nil {

@@ -1,0 +1,57 @@
+package config
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+)
+
+// maxEncoded is the size of the largest document that nodes can send each other, in bytes of JSON.
+// They do so to form a cluster and on every apply. Package peerlink limits a request to 1 MiB, of
+// which 8 KiB are left for the rest of the request.
+const maxEncoded = 1<<20 - 8<<10
+
+// CheckLimits checks the limits that a cluster applies to its configuration, whatever the host.
+// Parse leaves them out, so that a node whose cluster already exists starts regardless. The error
+// is like that of CheckHost.
+func CheckLimits(cfg *Config) error { return cfg.found(limitProblems(cfg)).Err() }
+
+func limitProblems(cfg *Config) []Problem {
+	if cfg.Election == ElectVRRP {
+		return nil
+	}
+	if problems := TooLarge(&cfg.Document); len(problems) > 0 {
+		return problems
+	}
+	if len(cfg.Peers) == 1 { // a single node sends its document nowhere
+		return nil
+	}
+	encoded, err := json.Marshal(cfg.Document)
+	if err != nil {
+		return []Problem{{Path: "vips", Text: "cannot be encoded for the other nodes: " + err.Error()}}
+	}
+	if len(encoded) > maxEncoded {
+		return []Problem{{Path: "vips",
+			Text: fmt.Sprintf("takes %d bytes when encoded with checks and hooks, and nodes can send each other at most %d", len(encoded), maxEncoded),
+			Do:   "use fewer groups, move long commands into scripts, or put some groups into another cluster"}}
+	}
+	return nil
+}
+
+// priorityWarnings warns if the priorities name more nodes than a cluster can have. A cluster
+// forms with such a document, but apply refuses priorities for nodes that it does not have.
+func priorityWarnings(doc fsm.Document) []Problem {
+	nodes := map[string]bool{}
+	for _, g := range doc.Groups {
+		for name := range g.Priority {
+			nodes[name] = true
+		}
+	}
+	if len(nodes) <= election.MaxNodes {
+		return nil
+	}
+	return []Problem{{Path: "vips", Do: "remove the nodes that are not in the cluster",
+		Text: fmt.Sprintf("has priorities for %d nodes, and a cluster has at most %d, so quorate apply refuses this file", len(nodes), election.MaxNodes)}}
+}
