@@ -147,3 +147,13 @@ func TestMinGARPKeepsConfiguredRepeat(t *testing.T) {
 		}
 	}
 }
+
+// A member without a VRRP id must be found again after it was tied to another group.
+func TestSyncMemberWithoutID(t *testing.T) {
+	text := "vrrp_sync_group G { group { V W } }\n" + one + "vrrp_instance W { interface eth1\nvirtual_ipaddress { 10.1.0.200/24 } }\n"
+	second := text + "vrrp_sync_group H { group { W X } }\nvrrp_instance X { interface eth2\nvirtual_ipaddress { 10.2.0.200/24 } }\n"
+	groups, _ := importTexts(t, config.ElectRaft, text, second)
+	if got := fmt.Sprint(groups[1].Together, groups[2].Together); got != "[V] [W]" {
+		t.Errorf("W and X are together with %s, want [V] [W]", got)
+	}
+}

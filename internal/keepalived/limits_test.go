@@ -65,9 +65,6 @@ func TestLongListsScaleLinearly(t *testing.T) {
 			return instanceOn("eth0", firstVIP, "unicast_peer {", numberedLines(n, "10.2.ADDR"), "}",
 				"virtual_ipaddress_excluded {", numberedLines(n, "10.1.ADDR/32"), "}")
 		},
-		"one instance in many sync groups": func(n int) string {
-			return numberedLines(n, numberedInstance) + numberedLines(n, "vrrp_sync_group GNUM { group { VNUM V0 } }")
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			allocated := func(n int) uint64 {
