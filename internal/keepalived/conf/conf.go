@@ -115,6 +115,8 @@ func (r *reader) file(name, shown string) {
 		wide, do = "the file is empty", seeWhole
 	case wide == "" && bytes.IndexByte(text, 0) >= 0:
 		wide, do = "is not text: there is a zero byte", seeWhole
+	case wide == "" && endsLinesWithCR(text):
+		wide, do = "its lines end with a carriage return alone, so keepalived reads them as one line", `convert it with tr '\r' '\n'`
 	case !bytes.Equal(text, saved):
 		r.trap(at, "", "begins with a byte-order mark or is saved as UTF-16, which keepalived does not understand; save the file as UTF-8 without a mark")
 	}
@@ -151,6 +153,12 @@ func (r *reader) file(name, shown string) {
 			r.defs[m[1]] = def
 		}
 	}
+}
+
+// endsLinesWithCR reports whether text has several lines that are separated only by CR.
+func endsLinesWithCR(text []byte) bool {
+	text = bytes.TrimSpace(text)
+	return bytes.ContainsRune(text, '\r') && !bytes.ContainsRune(text, '\n')
 }
 
 const seeWhole = "see that it is the keepalived.conf, and whole"

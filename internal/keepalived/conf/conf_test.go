@@ -23,6 +23,7 @@ func TestRead(t *testing.T) {
 		"pasted":        {"a\u00a0b\u00a0", "a b\n! a\u00a0b: has the character U+00A0 in it, which looks like a space or like nothing; keepalived takes it for a letter of the value"},
 		"empty":         {" \n", "! : the file is empty"},
 		"without mark":  {"a\x00b\x00", "! : the file is text in UTF-16, and must be in UTF-8"},
+		"only CR":       {"a\rb\r", "! : its lines end with a carriage return alone, so keepalived reads them as one line"},
 		"a name":        {"$A=1 2\nx $A,${A}b $AB", "x 1 2,1 2b $AB\n! $AB: not defined before this line, so it stays as it is written"},
 		"after quotes":  {`x "a" $DEV`, `x "a" $DEV` + "\n! $DEV: not defined before this line, so it stays as it is written"},
 		"before quotes": {`x ${DEV} "a"`, "! : ${DEV} is a placeholder that was never filled in"},
