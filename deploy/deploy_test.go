@@ -23,7 +23,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/health"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // bare is a host that has nothing to give: an example that leaves a key to the
@@ -59,7 +59,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// The manifests for Kubernetes bring a configuration that one of its peers takes. tests/manifests checks the rest.
+// The manifests for Kubernetes bring a configuration that one of its peers takes. tests/e2e/manifests checks the rest.
 func TestKubernetes(t *testing.T) {
 	for name, address := range map[string]string{"control-plane-config.yaml": "10.0.0.12", "nodes/quorate.yaml": "10.0.0.22"} {
 		b := must.Get(os.ReadFile(filepath.Join("kubernetes", name)))(t)

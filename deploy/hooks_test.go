@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // What the commands of the clouds would do, as far as the hook goes: $STATE has who gets the packets of 10.9.0.200. Each refuses

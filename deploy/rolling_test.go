@@ -13,8 +13,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/standin"
+	"github.com/quorate/quorate/tests/testutil/fakecluster"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // run has a host carry out a command: quorate is the real one, which asks a cluster that stands in.
@@ -43,7 +43,7 @@ var looks = regexp.MustCompile(`: quorate (status|members)( --json)?$`)
 // roll runs the script on a cluster and returns what it did there.
 func roll(t *testing.T, f fleet, args ...string) (did []string, output string, err error) {
 	t.Helper()
-	cluster := standin.New(t, f.owners)
+	cluster := fakecluster.New(t, f.owners)
 	if f.sick != "" {
 		cluster.Sicken(f.sick)
 	}
@@ -102,7 +102,7 @@ func TestRollingRestart(t *testing.T) {
 
 // TestRollingRestartOfReleases: an upgrade begins with the programs of a release, which say what is kept of them.
 func TestRollingRestartOfReleases(t *testing.T) {
-	kept, err := filepath.Glob("../tests/fixtures/testdata/*/members.json")
+	kept, err := filepath.Glob("../tests/compat/testdata/*/members.json")
 	if err != nil || len(kept) < 3 {
 		t.Fatalf("%d releases, err %v", len(kept), err)
 	}

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Prints the version of what is built here. internal/release/VERSION names the release that is being made, or was made last.
+# Prints the version of what is built here. internal/util/release/VERSION names the release that is being made, or was made last.
 #
 #   1.0.0                                 its tag, v1.0.0 (v1.0.0-rc1 for 1.0.0~rc1)
 #   1.0.0~dev20261221.210500.0123abc      a commit before it: older than 1.0.0~rc1 and 1.0.0, to dpkg and to rpm
@@ -7,7 +7,7 @@
 #   … .dirty                              with changes that are not committed
 set -eu
 cd "$(dirname "$0")/.."
-version=$(cat internal/release/VERSION)
+version=$(cat internal/util/release/VERSION)
 if ! commit=$(TZ=UTC git log -1 --abbrev=7 --date=format-local:%Y%m%d.%H%M%S --format=%cd.%h 2>/dev/null); then
 	echo "$version~dev" # sources without their history
 	exit

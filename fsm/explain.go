@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // An Explanation tells people why a group is where it is, and what would move it.
@@ -81,7 +81,7 @@ func (p *plan) candidates(u *unit, g *Group) []Candidate {
 		}
 		return cmp.Or(cmp.Compare(p.nodes[a.node].Role, p.nodes[b.node].Role), a.compare(b))
 	})
-	return lists.Map(order, func(c offer) Candidate {
+	return slicesx.Map(order, func(c offer) Candidate {
 		return Candidate{
 			Name: p.nodes[c.node].Name, Score: score(g, p.nodes[c.node], p.seen[c.node]),
 			Fit: c.harm <= triedInVain, Why: p.why(u, g, c),
@@ -110,7 +110,7 @@ func (p *plan) why(u *unit, g *Group, c offer) []string {
 		if name != g.Name {
 			it = name + ", which moves with it"
 		}
-		cause := words.With(": ", seen.Cause[name])
+		cause := humanize.With(": ", seen.Cause[name])
 		say(p.groups[m].priority(node.Name) == 0, "has priority 0 for %s: never there", it)
 		say(seen.Unfit[name], "says that it cannot hold %s now%s", it, cause)
 		say(seen.Failing[name], "fails a check of %s%s", it, cause)
@@ -244,7 +244,7 @@ var reasonsWhy = map[Reason]string{
 }
 
 func assignOf(all []Assign, group string) (Assign, bool) {
-	return lists.Find(all, func(a Assign) bool { return a.Group == group })
+	return slicesx.Find(all, func(a Assign) bool { return a.Group == group })
 }
 
 // nameOf returns the node's name, also if the node was removed. It is empty if there is no node.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 var updateFields = flag.Bool("update", false, "write testdata/fields.txt anew, for the present level")
@@ -24,7 +24,7 @@ func TestStoredFields(t *testing.T) {
 	want := must.Get(os.ReadFile(file))(t)
 	if got != string(want) {
 		t.Errorf("what is stored has other fields than %s says. Nodes of an earlier version stop at a field that they do not know: "+
-			"raise fsm.Level, write the field only from then on, add it to gates in tests/fixtures/gates_test.go "+
+			"raise fsm.Level, write the field only from then on, add it to gates in tests/compat/gates_test.go "+
 			"(docs/maintainers/contributing.md, The formats), and run this test with -update.\nnow:\n%s", file, got)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/util/enum"
 )
 
 // DefaultNodePriority is a node's priority for a group whose Priority does not name it.

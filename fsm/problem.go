@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
 )
 
 // A Problem is a rule that a document breaks.
@@ -18,7 +18,7 @@ type Problem struct {
 
 // String is the problem on one line.
 func (p Problem) String() string {
-	s := p.Path + ": " + p.Text + words.With(", first at ", p.First)
+	s := p.Path + ": " + p.Text + humanize.With(", first at ", p.First)
 	if p.Value != "" {
 		s += fmt.Sprintf(", got %.100q", p.Value)
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // routed is a group that routers lead to.

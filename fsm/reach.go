@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/enum"
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/enum"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // An AddressSpec has the settings of one address of a group on a host, besides its prefix. The zero value has the usual ones.
@@ -61,8 +61,8 @@ type Route struct {
 
 // String returns the route as ip-route(8) writes it.
 func (r Route) String() string {
-	s := r.To.String() + words.With(" via ", r.Via) + words.With(" dev ", r.Interface) + words.With(" src ", r.Source) +
-		words.With(" table ", r.Table) + words.With(" metric ", r.Metric)
+	s := r.To.String() + humanize.With(" via ", r.Via) + humanize.With(" dev ", r.Interface) + humanize.With(" src ", r.Source) +
+		humanize.With(" table ", r.Table) + humanize.With(" metric ", r.Metric)
 	if r.OnLink {
 		s += " onlink"
 	}
@@ -93,7 +93,7 @@ func (r Rule) String() string {
 	if r.Mark != 0 {
 		s += fmt.Sprintf("fwmark %#x ", r.Mark)
 	}
-	return s + fmt.Sprint("lookup ", r.Table) + words.With(" priority ", r.Priority)
+	return s + fmt.Sprint("lookup ", r.Table) + humanize.With(" priority ", r.Priority)
 }
 
 const (
@@ -106,7 +106,7 @@ const (
 // checkReach checks the settings of the group's addresses, and what goes with them.
 func (g Group) checkReach(s section, before written) {
 	addrs := g.Addrs()
-	for _, a := range lists.Minus(slices.SortedFunc(maps.Keys(g.Specs), netip.Addr.Compare), addrs) {
+	for _, a := range slicesx.Minus(slices.SortedFunc(maps.Keys(g.Specs), netip.Addr.Compare), addrs) {
 		s.bad("addresses", a, "must have the address of which it is said how it stands")
 	}
 	for i, a := range addrs {

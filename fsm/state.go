@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // RevisionsKept is how many documents the state remembers, including the present one.
@@ -46,7 +46,7 @@ type Revision struct {
 
 // Revision returns the document of that revision, if the state still remembers it.
 func (s *State) Revision(n uint64) (Revision, bool) {
-	return lists.Find(s.Revisions, func(r Revision) bool { return r.Revision == n })
+	return slicesx.Find(s.Revisions, func(r Revision) bool { return r.Revision == n })
 }
 
 // Formed reports whether the cluster exists.

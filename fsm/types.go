@@ -13,8 +13,8 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/quorate/quorate/internal/enum"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/enum"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // An InstanceID identifies the data directory of one node. It has sixteen random bytes, which are made when the directory is
@@ -154,7 +154,7 @@ type Group struct {
 }
 
 // Addrs returns the group's addresses without their prefix lengths.
-func (g Group) Addrs() []netip.Addr { return lists.Map(g.Addresses, netip.Prefix.Addr) }
+func (g Group) Addrs() []netip.Addr { return slicesx.Map(g.Addresses, netip.Prefix.Addr) }
 
 // OneLink reports whether an address belongs to one link, as an IPv6 link-local address does (RFC 4291, section 2.5.6). The same
 // number on another link is another address.

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/util/enum"
 )
 
 // A VRRP says how the group appears to VRRP routers outside the cluster, and with election: vrrp what this node is there.

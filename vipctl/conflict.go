@@ -10,7 +10,7 @@ import (
 	"github.com/mdlayher/ethernet"
 	"github.com/mdlayher/ndp"
 
-	"github.com/quorate/quorate/internal/checksum"
+	"github.com/quorate/quorate/internal/util/checksum"
 )
 
 // ParseConflict parses a received Ethernet frame whose sender claims an address. It returns that address, and a copy of the

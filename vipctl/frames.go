@@ -10,7 +10,7 @@ import (
 	"github.com/mdlayher/ethernet"
 	"github.com/mdlayher/ndp"
 
-	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/util/enum"
 )
 
 // A Form is one of the two forms of a gratuitous ARP packet. Some receivers accept only one of them, so both are sent.

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"strconv"
 
-	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/util/enum"
 )
 
 // Specification constants (RFC 9568, sections 5.1.1, 5.1.2 and 5.2).

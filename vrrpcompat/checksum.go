@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"net/netip"
 
-	"github.com/quorate/quorate/internal/checksum"
-	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/util/checksum"
+	"github.com/quorate/quorate/internal/util/enum"
 )
 
 // A Checksum says what an advert's checksum covers. The forms differ only for version 3 over IPv4. With IPv6 it always covers the

@@ -6,9 +6,9 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/quorate/quorate/internal/enum"
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/enum"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A Field is something in which a neighbour differs from this node. String returns a kebab-case name that never changes. Zero is
@@ -103,7 +103,7 @@ func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Dif
 		"a backup learns it from who is Active, and so waits for longer or less long after a change")
 	differ(n.Version == V3 && n.Family == IPv4 && n.Checksum != sum && sum != 0, FieldChecksum, sum, n.Checksum, true,
 		"keepalived and FRR refuse what is not in their form: write checksum: auto here, or v3_checksum_as_v2 there")
-	differ(!all, FieldAddresses, only(lists.Minus(v.Addresses, n.Addresses)), only(lists.Minus(n.Addresses, v.Addresses)), true,
+	differ(!all, FieldAddresses, only(slicesx.Minus(v.Addresses, n.Addresses)), only(slicesx.Minus(n.Addresses, v.Addresses)), true,
 		"version 2, and keepalived before 2.3.3 in either, refuse another list: write the same in both files")
 	first, theirs := v.Addresses[0], n.Addresses[0]
 	differ(first.Is6() && first.IsLinkLocalUnicast() != theirs.IsLinkLocalUnicast(), FieldFirstAddress, first, theirs, false,
@@ -121,4 +121,6 @@ func only(addrs []netip.Addr) string {
 }
 
 // list writes addresses for people.
-func list(addrs []netip.Addr) string { return cmp.Or(strings.Join(words.Texts(addrs), ", "), "none") }
+func list(addrs []netip.Addr) string {
+	return cmp.Or(strings.Join(humanize.Texts(addrs), ", "), "none")
+}

@@ -3,7 +3,7 @@ package vrrpcompat
 import (
 	"net/netip"
 
-	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/util/enum"
 )
 
 // A State of a virtual router (RFC 9568, section 6.3). Zero is invalid.

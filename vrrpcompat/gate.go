@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/util/enum"
 )
 
 // A Policy says what the holder of a lease does when a router outside the cluster outranks it. Zero is invalid.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/util/enum"
 )
 
 // mirrorHold is how long the form of checksum of one router is kept against that of another one, from when the first was last

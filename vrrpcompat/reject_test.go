@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate/quorate/internal/checksum"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/internal/util/checksum"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // resum puts the right checksum over whatever b says, so that the refusal under test is not the checksum's.

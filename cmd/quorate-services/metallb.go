@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // An addressPool is what is read of an IPAddressPool of MetalLB.
@@ -103,7 +103,7 @@ func (a *addressPool) pool(namespaces []*corev1.Namespace) (*pool, error) {
 // announce adds to the pools that an L2Advertisement names how their addresses are announced. nodes are the cluster's, by their names there.
 func (a *advertisement) announce(from []addressPool, pools []*pool, nodes map[string]*corev1.Node) error {
 	by, err := parse(a.Spec.IPAddressPoolSelectors, a.Spec.NodeSelectors, a.Spec.ServiceSelectors)
-	if name, bad := lists.Find(a.Spec.Interfaces, func(d string) bool { return d == "" || len(d) > 15 || strings.ContainsAny(d, "/: \t\n") }); bad {
+	if name, bad := slicesx.Find(a.Spec.Interfaces, func(d string) bool { return d == "" || len(d) > 15 || strings.ContainsAny(d, "/: \t\n") }); bad {
 		err = errors.Join(err, fmt.Errorf("interfaces: %q is no name of a device", name))
 	}
 	if err != nil {

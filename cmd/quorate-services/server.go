@@ -24,7 +24,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 const atOnce = 16 // writes to the API server at a time
@@ -65,7 +65,7 @@ func (s *server) watch(ctx context.Context, plural string, kind runtime.Object, 
 
 // stored returns the objects that an informer knows.
 func stored[T any](s cache.Store) []*T {
-	return lists.Map(s.List(), func(o any) *T { return o.(*T) })
+	return slicesx.Map(s.List(), func(o any) *T { return o.(*T) })
 }
 
 // look asks for the objects of MetalLB, whose definitions may come and go.

@@ -18,11 +18,11 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // An admin is a cluster that does as it is told. What it is told is in asked.
-type admin struct {
+type adminCommand struct {
 	f       *fakeAgent // its status changes with the orders; nil: it stays
 	asked   []string
 	err     error
@@ -30,7 +30,7 @@ type admin struct {
 	explain fsm.Explanation
 }
 
-func (a *admin) Drain(_ context.Context, node string, yes bool, _ string) error {
+func (a *adminCommand) Drain(_ context.Context, node string, yes bool, _ string) error {
 	if a.err != nil {
 		return a.err
 	}
@@ -49,51 +49,53 @@ func (a *admin) Drain(_ context.Context, node string, yes bool, _ string) error 
 	return nil
 }
 
-func (a *admin) Remove(context.Context, api.NodeRequest, string) error { return a.err }
+func (a *adminCommand) Remove(context.Context, api.NodeRequest, string) error { return a.err }
 
-func (a *admin) Apply(_ context.Context, r api.ApplyRequest, _ string) (api.Applied, error) {
+func (a *adminCommand) Apply(_ context.Context, r api.ApplyRequest, _ string) (api.Applied, error) {
 	a.asked = append(a.asked, r.Text)
 	out := a.applied
 	out.DryRun = r.DryRun
 	return out, a.err
 }
 
-func (a *admin) Rollback(_ context.Context, r api.RollbackRequest, _ string) (api.Applied, error) {
+func (a *adminCommand) Rollback(_ context.Context, r api.RollbackRequest, _ string) (api.Applied, error) {
 	out := a.applied
 	out.DryRun = r.DryRun
 	return out, a.err
 }
 
-func (a *admin) History(context.Context) ([]api.Revision, error) {
+func (a *adminCommand) History(context.Context) ([]api.Revision, error) {
 	return []api.Revision{{Revision: 1, Groups: 1}, {Revision: 2, At: time.Date(2026, 11, 22, 21, 54, 40, 0, time.Local), By: "root@n2", Groups: 2}}, a.err
 }
 
-func (a *admin) Revision(_ context.Context, n uint64) (api.Revision, error) {
+func (a *adminCommand) Revision(_ context.Context, n uint64) (api.Revision, error) {
 	return api.Revision{Revision: n, By: "root@n2", Groups: 1, Document: "vips:\n  web:\n    addresses: [10.0.0.200/24]\n"}, a.err
 }
 
-func (a *admin) Events(after uint64) (api.Events, error) {
+func (a *adminCommand) Events(after uint64) (api.Events, error) {
 	e := happened()
 	e.Events = slices.DeleteFunc(e.Events, func(e api.Event) bool { return e.Index <= after })
 	return e, a.err
 }
 
-func (a *admin) Explain(context.Context, string) (fsm.Explanation, error) { return a.explain, a.err }
+func (a *adminCommand) Explain(context.Context, string) (fsm.Explanation, error) {
+	return a.explain, a.err
+}
 
-func (a *admin) Snapshot(context.Context) (api.Snapshot, error) {
+func (a *adminCommand) Snapshot(context.Context) (api.Snapshot, error) {
 	return api.TakeSnapshot(savedState(), "n1", time.Unix(1e9, 0))
 }
 
-func (a *admin) Keys(context.Context) ([]api.NodeKeys, error) {
+func (a *adminCommand) Keys(context.Context) ([]api.NodeKeys, error) {
 	return []api.NodeKeys{{Node: "n1", Keys: []string{"0a1b2c3d", "4e5f6071"}}, {Node: "n2", Keys: []string{"0a1b2c3d"}}, {Node: "n3", Problem: "it does not answer"}}, a.err
 }
 
-func (a *admin) RotateKey(context.Context) (api.KeyRotated, error) {
+func (a *adminCommand) RotateKey(context.Context) (api.KeyRotated, error) {
 	a.asked = append(a.asked, "rotate")
 	return api.KeyRotated{Key: "4e5f6071", Before: "0a1b2c3d"}, a.err
 }
 
-func (a *admin) Restore(_ context.Context, s api.Snapshot, _ string) (api.Restored, error) {
+func (a *adminCommand) Restore(_ context.Context, s api.Snapshot, _ string) (api.Restored, error) {
 	_, err := s.Open()
 	return api.Restored{Applied: a.applied, Drained: []string{"n2"}, Gone: []string{"n7"}}, errors.Join(err, a.err)
 }
@@ -117,43 +119,43 @@ var webExplained = fsm.Explanation{Group: "web", Placement: "priority", Owner: "
 func TestAdminCommands(t *testing.T) {
 	nothing := api.Applied{Before: 3, Revision: 3, Checked: []string{}, Effects: []string{}}
 	for name, tc := range map[string]struct {
-		admin admin
+		admin adminCommand
 		still bool // orders change nothing
 		args  []string
 	}{
 		"drain":            {args: []string{"drain"}},
 		"drain-idle":       {args: []string{"drain", "n3"}},
-		"drain-stays":      {still: true, admin: admin{explain: webExplained}, args: []string{"drain", "n1"}},
-		"drain-unknown":    {admin: admin{err: errors.New(`there is no node "n9"; quorate members lists them`)}, args: []string{"drain", "n9"}},
+		"drain-stays":      {still: true, admin: adminCommand{explain: webExplained}, args: []string{"drain", "n1"}},
+		"drain-unknown":    {admin: adminCommand{err: errors.New(`there is no node "n9"; quorate members lists them`)}, args: []string{"drain", "n9"}},
 		"move-json":        {args: []string{"move", "web", "n1", "--json"}},
 		"drain-json":       {args: []string{"drain", "--json"}},
 		"undrain-json":     {args: []string{"undrain", "n2", "--json"}},
 		"remove-json":      {args: []string{"remove", "n3", "--json"}},
-		"restore-json":     {admin: admin{applied: changed}, args: []string{"snapshot", "restore", "DIR/snap.json", "--json"}},
+		"restore-json":     {admin: adminCommand{applied: changed}, args: []string{"snapshot", "restore", "DIR/snap.json", "--json"}},
 		"undrain":          {args: []string{"undrain", "n2"}},
 		"remove":           {args: []string{"remove", "n3"}},
-		"remove-refused":   {admin: admin{err: errors.New("node n2 is alive and owns database")}, args: []string{"remove", "n2", "--force"}},
-		"apply":            {admin: admin{applied: changed}, args: []string{"apply", "DIR/f.yaml"}},
-		"apply-dry":        {admin: admin{applied: changed}, args: []string{"apply", "--dry-run", "DIR/f.yaml"}},
-		"apply-json":       {admin: admin{applied: changed}, args: []string{"apply", "--json", "DIR/f.yaml"}},
-		"apply-same":       {admin: admin{applied: nothing}, args: []string{"apply", "DIR/f.yaml"}},
-		"apply-refused":    {admin: admin{err: errors.New("the document is at revision 4, applied by bob@n2")}, args: []string{"apply", "--seen", "3", "DIR/f.yaml"}},
+		"remove-refused":   {admin: adminCommand{err: errors.New("node n2 is alive and owns database")}, args: []string{"remove", "n2", "--force"}},
+		"apply":            {admin: adminCommand{applied: changed}, args: []string{"apply", "DIR/f.yaml"}},
+		"apply-dry":        {admin: adminCommand{applied: changed}, args: []string{"apply", "--dry-run", "DIR/f.yaml"}},
+		"apply-json":       {admin: adminCommand{applied: changed}, args: []string{"apply", "--json", "DIR/f.yaml"}},
+		"apply-same":       {admin: adminCommand{applied: nothing}, args: []string{"apply", "DIR/f.yaml"}},
+		"apply-refused":    {admin: adminCommand{err: errors.New("the document is at revision 4, applied by bob@n2")}, args: []string{"apply", "--seen", "3", "DIR/f.yaml"}},
 		"apply-no-file":    {args: []string{"apply", "DIR/none.yaml"}},
 		"apply-empty":      {args: []string{"apply", "DIR/empty.yaml"}},
-		"diff":             {admin: admin{applied: changed}, args: []string{"diff", "DIR/f.yaml"}},
-		"diff-exit":        {admin: admin{applied: changed}, args: []string{"diff", "--exit-code", "DIR/f.yaml"}},
-		"diff-same":        {admin: admin{applied: nothing}, args: []string{"diff", "--exit-code", "DIR/f.yaml"}},
+		"diff":             {admin: adminCommand{applied: changed}, args: []string{"diff", "DIR/f.yaml"}},
+		"diff-exit":        {admin: adminCommand{applied: changed}, args: []string{"diff", "--exit-code", "DIR/f.yaml"}},
+		"diff-same":        {admin: adminCommand{applied: nothing}, args: []string{"diff", "--exit-code", "DIR/f.yaml"}},
 		"history":          {args: []string{"history"}},
 		"history-json":     {args: []string{"history", "1", "--json"}},
 		"history-one":      {args: []string{"history", "2"}},
-		"rollback":         {admin: admin{applied: changed}, args: []string{"rollback", "2"}},
+		"rollback":         {admin: adminCommand{applied: changed}, args: []string{"rollback", "2"}},
 		"keys":             {args: []string{"keys"}},
 		"keys-json":        {args: []string{"keys", "--json"}},
 		"keys-rotate":      {args: []string{"keys", "rotate"}},
-		"keys-refused":     {admin: admin{err: errors.New("user bob may not change the cluster's key: do it as root")}, args: []string{"keys", "rotate"}},
-		"explain":          {admin: admin{explain: webExplained}, args: []string{"explain", "web"}},
-		"explain-json":     {admin: admin{explain: webExplained}, args: []string{"explain", "web", "--json"}},
-		"snapshot-restore": {admin: admin{applied: changed}, args: []string{"snapshot", "restore", "DIR/snap.json"}},
+		"keys-refused":     {admin: adminCommand{err: errors.New("user bob may not change the cluster's key: do it as root")}, args: []string{"keys", "rotate"}},
+		"explain":          {admin: adminCommand{explain: webExplained}, args: []string{"explain", "web"}},
+		"explain-json":     {admin: adminCommand{explain: webExplained}, args: []string{"explain", "web", "--json"}},
+		"snapshot-restore": {admin: adminCommand{applied: changed}, args: []string{"snapshot", "restore", "DIR/snap.json"}},
 		"snapshot-damaged": {args: []string{"snapshot", "restore", "DIR/damaged.json"}},
 		"snapshot-other":   {args: []string{"snapshot", "restore", "DIR/f.yaml"}},
 	} {
@@ -200,7 +202,7 @@ func writeFiles(t *testing.T, dir string) {
 
 // TestApplyReadsInput: a document comes as it was written, also by a pipe.
 func TestApplyReadsInput(t *testing.T) {
-	a := &admin{applied: changed}
+	a := &adminCommand{applied: changed}
 	_, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: a})
 	root := newRootCommand()
 	root.SetArgs([]string{"apply", "-", "--socket", socket})
@@ -228,7 +230,7 @@ func TestApplyAsks(t *testing.T) {
 		"all answered": {would: changed, orders: 2, done: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := &admin{applied: tc.would}
+			a := &adminCommand{applied: tc.would}
 			dir, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: a})
 			writeFiles(t, dir)
 			master, slave := openTerminal(t)
@@ -263,7 +265,7 @@ func TestScriptsAreNotPrompted(t *testing.T) {
 	} {
 		for _, command := range []string{"apply", "rollback"} {
 			t.Run(command+" "+name, func(t *testing.T) {
-				a := &admin{applied: changed}
+				a := &adminCommand{applied: changed}
 				a.applied.Unanswered = []string{"10.0.0.200"}
 				dir, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: a})
 				writeFiles(t, dir)
@@ -290,7 +292,7 @@ func TestScriptsAreNotPrompted(t *testing.T) {
 
 // TestSnapshotFile: what was saved is whole, private, and can be read without a daemon.
 func TestSnapshotFile(t *testing.T) {
-	dir, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: &admin{}})
+	dir, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: &adminCommand{}})
 	file := filepath.Join(dir, "snap.json")
 	golden(t, "snapshot-save", dir, "snapshot", "save", file, "--socket", socket)
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/values"
-	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // Where a daemon is looked for when nothing is said. They are variables because the
@@ -67,7 +67,7 @@ type question[T any] struct {
 	// alone gets what can be said when no daemon answers, for the reason why; nil: only that.
 	alone func(ctx context.Context, t *target, why error) (T, error)
 	// text is the answer for people.
-	text func(p *term.Page, answer T)
+	text func(p *termui.Page, answer T)
 	// json is the answer for programs; nil: the answer itself.
 	json func(answer T) any
 	// verdict is an error when an answer, which has been shown, is a failure all the same;
@@ -99,7 +99,7 @@ func asking[T any](c *cobra.Command, q question[T]) *cobra.Command {
 		if q.json != nil {
 			value = q.json(answer)
 		}
-		if err := show(cmd, value, func(p *term.Page) { q.text(p, answer) }); err != nil || q.verdict == nil {
+		if err := show(cmd, value, func(p *termui.Page) { q.text(p, answer) }); err != nil || q.verdict == nil {
 			return err
 		}
 		return q.verdict(answer)

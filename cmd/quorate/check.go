@@ -6,10 +6,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/preflight"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newCheckCommand() *cobra.Command {
@@ -58,12 +58,12 @@ func newCheckCommand() *cobra.Command {
 // showCheck prints the errors like a compiler, to stderr unless they are in the JSON, and the
 // rest to stdout. It fails if there are any.
 func showCheck(cmd *cobra.Command, r preflight.Report) error {
-	err := show(cmd, r, func(p *term.Page) {
+	err := show(cmd, r, func(p *termui.Page) {
 		for _, n := range r.Notes {
 			fmt.Fprintln(p, "note:", n)
 		}
 		for _, w := range r.Warnings {
-			fmt.Fprintf(p, "%s %s\n", p.Paint(term.Warn, "warning:"), w)
+			fmt.Fprintf(p, "%s %s\n", p.Paint(termui.Warn, "warning:"), w)
 		}
 		switch {
 		case r.OK:
@@ -79,7 +79,7 @@ func showCheck(cmd *cobra.Command, r preflight.Report) error {
 		return errElsewhere
 	}
 	if !asJSON(cmd) {
-		err = say(cmd, cmd.ErrOrStderr(), func(p *term.Page) {
+		err = say(cmd, cmd.ErrOrStderr(), func(p *termui.Page) {
 			for _, e := range r.Errors {
 				fmt.Fprintln(p, e.On(p.Screen))
 			}
@@ -88,7 +88,7 @@ func showCheck(cmd *cobra.Command, r preflight.Report) error {
 			return err
 		}
 	}
-	text := r.File + ": " + words.Count(len(r.Errors), "error")
+	text := r.File + ": " + humanize.Count(len(r.Errors), "error")
 	if r.Starts {
 		text += "; the daemon runs all the same, and cannot serve here what they are about"
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // completeTime is how long the shell waits for names of the live cluster.
@@ -83,7 +83,7 @@ func memberNames(match func(core.MemberStatus) bool) naming {
 
 func revisions(ctx context.Context, client *api.Client) ([]string, error) {
 	all, err := client.History(ctx)
-	return lists.Map(all, func(r api.Revision) string {
-		return cobra.CompletionWithDesc(fmt.Sprint(r.Revision), term.Date(r.At)+" "+who(r))
+	return slicesx.Map(all, func(r api.Revision) string {
+		return cobra.CompletionWithDesc(fmt.Sprint(r.Revision), termui.Date(r.At)+" "+who(r))
 	}), err
 }

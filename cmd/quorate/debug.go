@@ -9,12 +9,12 @@ import (
 	"github.com/quorate/quorate/election/durable"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/bugreport"
+	"github.com/quorate/quorate/internal/cli/bugreport"
+	"github.com/quorate/quorate/internal/cli/statustext"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/verdict"
-	"github.com/quorate/quorate/internal/verdict/text"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newDebugCommand() *cobra.Command {
@@ -38,7 +38,7 @@ func newDebugCommand() *cobra.Command {
 			client := api.NewClient(socket, version)
 			defer client.Close()
 			r := bugreport.Gather(cmd.Context(), bugreport.Source{Client: client, Socket: socket, Config: file, Version: version,
-				Status: func(p *term.Page, st core.Status) { text.Status(p, st, verdict.Findings(st)) }})
+				Status: func(p *termui.Page, st core.Status) { statustext.Status(p, st, diagnose.Findings(st)) }})
 			name, where, err := cmp.Or(output, r.Name()), cmd.OutOrStdout(), error(nil)
 			if output == "-" {
 				name, where, err = "the archive", cmd.ErrOrStderr(), write(cmd.OutOrStdout(), string(r.Archive))
@@ -48,10 +48,10 @@ func newDebugCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("write %s: %w", name, err)
 			}
-			return say(cmd, where, func(p *term.Page) {
-				p.Say(term.Good, "wrote %s (%d kB): hand it on as it is", name, len(r.Archive)/1000+1)
+			return say(cmd, where, func(p *termui.Page) {
+				p.Say(termui.Good, "wrote %s (%d kB): hand it on as it is", name, len(r.Archive)/1000+1)
 				for _, m := range r.Missing {
-					p.Say(term.Warn, "without %s, or not all of it: %s", words.All(m.Files), m.Why)
+					p.Say(termui.Warn, "without %s, or not all of it: %s", humanize.All(m.Files), m.Why)
 				}
 			})
 		},

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // manual returns the pages that people read, by their paths.
@@ -105,7 +105,7 @@ func TestDocumentedJSON(t *testing.T) {
 
 // printed returns what a command printed: for a release if that was kept, else in another test.
 func printed(t *testing.T, command string) string {
-	if b, err := os.ReadFile("../../tests/fixtures/testdata/add7414/" + command + ".json"); err == nil {
+	if b, err := os.ReadFile("../../tests/compat/testdata/add7414/" + command + ".json"); err == nil {
 		return string(b)
 	}
 	b := must.Get(os.ReadFile("testdata/" + command + "-json.golden"))(t)

@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/admin"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/cli/doctortext"
 	"github.com/quorate/quorate/internal/doctor"
-	"github.com/quorate/quorate/internal/doctor/text"
-	"github.com/quorate/quorate/internal/operator"
 )
 
 func newDoctorCommand() *cobra.Command {
@@ -51,9 +51,9 @@ func newDoctorCommand() *cobra.Command {
 			if err != nil {
 				return doctor.Report{}, err
 			}
-			return only(operator.ExamineHost(ctx, cfg, version, why))
+			return only(admin.ExamineHost(ctx, cfg, version, why))
 		},
-		text:    text.Write,
+		text:    doctortext.Write,
 		verdict: func(r doctor.Report) error { return saidIf(r.Broken > 0) },
 	})
 	c.Flags().StringVar(&node, "node", "", "only what concerns this node")

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/events"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/cli/eventtext"
+	"github.com/quorate/quorate/internal/util/syncx"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // An eventsQuery is which events are wanted.
@@ -77,7 +77,7 @@ func (q eventsQuery) run(cmd *cobra.Command, client *api.Client) error {
 	if q.follow {
 		return q.tail(cmd, client, all)
 	}
-	return show(cmd, all, func(p *term.Page) {
+	return show(cmd, all, func(p *termui.Page) {
 		if len(all.Events) == 0 {
 			p.WriteString("no events\n")
 		}
@@ -118,7 +118,7 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 			return nil
 		}
 	}
-	f := events.Follower{After: first.Index}
+	f := eventtext.Follower{After: first.Index}
 	for news, unheard := first.Events, false; ; {
 		if err := tell(news); err != nil {
 			return err
@@ -135,7 +135,7 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 			fallthrough
 		case err != nil:
 			unheard = true
-			wake.After(ctx, reconnectEvery)
+			syncx.After(ctx, reconnectEvery)
 			continue
 		}
 		unheard = false
@@ -145,7 +145,7 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 			continue
 		}
 		if news = f.Take(got, time.Now()); f.After < got.Index {
-			wake.After(ctx, holdingWait)
+			syncx.After(ctx, holdingWait)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 // eventLines writes events as aligned lines. It keeps the widths of its columns, so that
 // what follows stays below what came before.
 type eventLines struct {
-	screen term.Screen
+	screen termui.Screen
 	wide   [4]int
 }
 
@@ -162,7 +162,7 @@ type eventLines struct {
 func (l *eventLines) text(all []api.Event, now time.Time) string {
 	var rows [][]string
 	for _, e := range all {
-		r := events.Columns(e, now)
+		r := eventtext.Columns(e, now)
 		rows = append(rows, r)
 		for i := range l.wide {
 			l.wide[i] = max(l.wide[i], utf8.RuneCountInString(r[i]))

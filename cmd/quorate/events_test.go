@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/tests/written"
+	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
 // A storied agent has a history.
@@ -116,7 +116,7 @@ func follow(t *testing.T, flags ...string) []string {
 		return behind(after, 19, story()), nil
 	}}
 	_, socket := startDaemon(t, &fakeAgent{Admin: agent})
-	var out, problems written.Text
+	var out, problems syncbuf.Text
 	if code := execute(ctx, append([]string{"events", "-f", "-n", "1", "--socket", socket, "--group", "web"}, flags...), &out, &problems); code != exitDone {
 		t.Errorf("exit %d", code)
 	}

@@ -21,8 +21,8 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/written"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
 // exampleRoot names the directory that stands for / when the tests run this program as
@@ -200,7 +200,7 @@ func (r *exampleRun) rename(from, to string) {
 
 // serve has a cluster of three answer on the default socket, which does as it is told.
 func (r *exampleRun) serve() {
-	a := &admin{applied: changed, explain: webExplained}
+	a := &adminCommand{applied: changed, explain: webExplained}
 	f := &fakeAgent{state: formed(), Admin: a, move: func(s *core.Status, _, node string) error {
 		s.VIPs[0].Owner, s.VIPs[0].Epoch, s.VIPs[0].State, s.VIPs[0].Open = node, 18, "backup", true
 		return nil
@@ -301,7 +301,7 @@ func TestWatchOnTerminal(t *testing.T) {
 }
 
 // A screenText is what was written to a terminal.
-type screenText struct{ written.Text }
+type screenText struct{ syncbuf.Text }
 
 // wait returns when a text was written so many times.
 func (s *screenText) wait(t *testing.T, want string, times int) {

@@ -12,10 +12,10 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/timing"
-	timingtext "github.com/quorate/quorate/internal/timing/text"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/cli/timing"
+	"github.com/quorate/quorate/internal/cli/timingtext"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // theTiming is the topic of `explain` that is no group.
@@ -32,7 +32,7 @@ func newExplainCommand() *cobra.Command {
 		Example:           "  quorate explain web\n  quorate explain timing",
 		Args:              takes(1, "a group, or timing"),
 		ValidArgsFunction: completing(topics),
-	}, question[any]{ask: askExplain, text: func(p *term.Page, answer any) {
+	}, question[any]{ask: askExplain, text: func(p *termui.Page, answer any) {
 		switch a := answer.(type) {
 		case *timing.Report:
 			timingtext.Write(p, a)
@@ -60,18 +60,18 @@ func askExplain(ctx context.Context, client *api.Client, args []string) (any, er
 	return timing.Of(st, state.Document), nil
 }
 
-func groupText(p *term.Page, e fsm.Explanation) {
+func groupText(p *termui.Page, e fsm.Explanation) {
 	head := e.Group + " is on " + cmp.Or(e.Owner, "no node")
 	if e.Epoch != 0 {
 		head += fmt.Sprintf(" since epoch %d (%s)", e.Epoch, e.Reason)
 	}
-	p.Say(term.Strong, "%s; placement: %s", head, e.Placement)
+	p.Say(termui.Strong, "%s; placement: %s", head, e.Placement)
 	if len(e.Together) > 0 {
-		p.Line("moves together with %s", words.All(e.Together))
+		p.Line("moves together with %s", humanize.All(e.Together))
 	}
-	rows := term.Columns("NODE", "SCORE", "FIT", "WHY")
+	rows := termui.Columns("NODE", "SCORE", "FIT", "WHY")
 	for _, c := range e.Candidates {
-		rows.Add(c.Name, c.Score, term.YesNo(c.Fit), strings.Join(c.Why, "; "))
+		rows.Add(c.Name, c.Score, termui.YesNo(c.Fit), strings.Join(c.Why, "; "))
 	}
 	p.WriteString("\n")
 	p.Rows(rows)

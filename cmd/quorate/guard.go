@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/guard"
+	"github.com/quorate/quorate/internal/host/guard"
 )
 
 func newGuardCommand() *cobra.Command {

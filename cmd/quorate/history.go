@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newHistoryCommand() *cobra.Command {
@@ -24,7 +24,7 @@ func newHistoryCommand() *cobra.Command {
 		ValidArgsFunction: completing(revisions),
 	}
 	partFlag(c, &part, "only of this part of the document")
-	return asking(c, question[any]{ask: askHistory, text: func(p *term.Page, answer any) { historyText(p, answer, part) }})
+	return asking(c, question[any]{ask: askHistory, text: func(p *termui.Page, answer any) { historyText(p, answer, part) }})
 }
 
 func askHistory(ctx context.Context, client *api.Client, args []string) (any, error) {
@@ -39,7 +39,7 @@ func askHistory(ctx context.Context, client *api.Client, args []string) (any, er
 }
 
 // historyText is the list, or the document of the one that was asked for. With a part it is that of this part.
-func historyText(p *term.Page, answer any, part string) {
+func historyText(p *termui.Page, answer any, part string) {
 	if one, is := answer.(api.Revision); is {
 		if part != "" {
 			one.Document = cmp.Or(one.Parts[part], "vips: {}\n")
@@ -47,12 +47,12 @@ func historyText(p *term.Page, answer any, part string) {
 		p.WriteString(one.Document)
 		return
 	}
-	rows := term.Columns("REVISION", "WHEN", "WHO", "GROUPS")
+	rows := termui.Columns("REVISION", "WHEN", "WHO", "GROUPS")
 	for _, r := range answer.([]api.Revision) {
 		if part != "" && r.Part != part {
 			continue
 		}
-		rows.Add(r.Revision, term.Date(r.At), who(r), r.Groups)
+		rows.Add(r.Revision, termui.Date(r.At), who(r), r.Groups)
 	}
 	p.Rows(rows)
 }

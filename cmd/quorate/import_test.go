@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/samples"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
 // importDir has the files of two nodes.

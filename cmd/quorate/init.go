@@ -19,13 +19,13 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/cli/preflight"
+	"github.com/quorate/quorate/internal/cli/setup"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/leftovers"
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/internal/preflight"
-	"github.com/quorate/quorate/internal/setup"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // A setUp is one run of `quorate init`.
@@ -122,8 +122,8 @@ func newInitCommand() *cobra.Command {
 // check refuses flags that contradict each other.
 func (s *setUp) check(cmd *cobra.Command, args []string) error {
 	given := func(names ...string) string {
-		name, _ := lists.Find(names, cmd.Flags().Changed)
-		return words.With("--", name)
+		name, _ := slicesx.Find(names, cmd.Flags().Changed)
+		return humanize.With("--", name)
 	}
 	first := given("cluster", "address", "peers", "vip", "interface")
 	switch {
@@ -159,7 +159,7 @@ func (s *setUp) first(cmd *cobra.Command) error {
 		s.Address = setup.Likeliest(own, s.Peers, setup.Towards)
 	}
 	if len(s.Peers) == 0 || len(s.VIPs) == 0 {
-		if !term.Is(cmd.InOrStdin()) {
+		if !termui.Is(cmd.InOrStdin()) {
 			return errors.New("nothing was written: there is no terminal to ask on; give --peers with the addresses of the other nodes, " +
 				"or " + setup.Alone + ", and --vip with the virtual address")
 		}
@@ -242,7 +242,7 @@ func (s *setUp) tellOthers(cmd *cobra.Command, cfg *config.Config) error {
 	if err != nil {
 		return err
 	}
-	where := lists.Map(others, func(o netip.AddrPort) string { return o.Addr().String() })
+	where := slicesx.Map(others, func(o netip.AddrPort) string { return o.Addr().String() })
 	line := v.String()
 	if strings.Contains(line, "[") { // which some shells take for a pattern
 		line = "'" + line + "'"
@@ -323,7 +323,7 @@ func (s *setUp) takeBack(cmd *cobra.Command) error {
 	if err := setup.Stop(cmd.Context(), s.file, cfg); err != nil {
 		return err
 	}
-	_, err = leftovers.Remove(cfg, false, warner(cmd))
+	_, err = stale.Remove(cfg, false, warner(cmd))
 	if errors.Is(err, raftnode.ErrLocked) {
 		return fmt.Errorf("no file was removed: a daemon that `quorate init` has not started runs with %s: stop it, and try again", s.file)
 	}
@@ -332,7 +332,7 @@ func (s *setUp) takeBack(cmd *cobra.Command) error {
 	}
 	removed, err := setup.Remove(s.file, cfg)
 	if len(removed) > 0 {
-		err = errors.Join(printf(cmd, "removed %s\n", words.All(removed)), err)
+		err = errors.Join(printf(cmd, "removed %s\n", humanize.All(removed)), err)
 	}
 	return err
 }

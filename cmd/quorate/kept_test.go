@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 var recordNames = flag.String("record", "", "have TestKeptNames write the names of this version to `file`, for a release")
@@ -23,7 +23,7 @@ func TestKeptNames(t *testing.T) {
 	if *recordNames != "" {
 		must.Do(t, os.WriteFile(*recordNames, []byte(strings.Join(now, "\n")+"\n"), 0o644))
 	}
-	files, err := filepath.Glob("../../tests/fixtures/testdata/*/written/names.txt")
+	files, err := filepath.Glob("../../tests/compat/testdata/*/written/names.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no names: %v", err)
 	}

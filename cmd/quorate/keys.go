@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newKeysCommand() *cobra.Command {
@@ -33,7 +33,7 @@ func newKeysCommand() *cobra.Command {
 		Args:    noArguments,
 	}, question[api.KeyRotated]{
 		ask: withoutArgs((*api.Client).RotateKey),
-		text: func(p *term.Page, r api.KeyRotated) {
+		text: func(p *termui.Page, r api.KeyRotated) {
 			fmt.Fprintf(p, "every node goes by the new key %s, and none accepts %s any more\n", r.Key, r.Before)
 		},
 	})
@@ -41,12 +41,12 @@ func newKeysCommand() *cobra.Command {
 	return c
 }
 
-func keysText(p *term.Page, all []api.NodeKeys) {
-	rows := term.Columns("NODE", "SENDS BY", "ACCEPTS TOO", "")
+func keysText(p *termui.Page, all []api.NodeKeys) {
+	rows := termui.Columns("NODE", "SENDS BY", "ACCEPTS TOO", "")
 	for _, n := range all {
 		sends, accepts := "-", "-"
 		if len(n.Keys) > 0 {
-			sends, accepts = n.Keys[0], cmp.Or(words.All(n.Keys[1:]), "-")
+			sends, accepts = n.Keys[0], cmp.Or(humanize.All(n.Keys[1:]), "-")
 		}
 		rows.Add(n.Node, sends, accepts, n.Problem)
 	}

@@ -24,8 +24,8 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/host"
-	"github.com/quorate/quorate/tests/background"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/background"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew; the diff is the review")

@@ -9,9 +9,9 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/verdict"
-	"github.com/quorate/quorate/internal/verdict/text"
+	"github.com/quorate/quorate/internal/cli/statustext"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newMembersCommand() *cobra.Command {
@@ -27,7 +27,7 @@ func newMembersCommand() *cobra.Command {
 	})
 }
 
-func membersText(p *term.Page, st core.Status) {
+func membersText(p *termui.Page, st core.Status) {
 	switch {
 	case st.Election == core.ElectionVRRP:
 		p.Line("election: vrrp: there is no cluster, and so no members; quorate vrrp shows whom this node hears")
@@ -36,20 +36,20 @@ func membersText(p *term.Page, st core.Status) {
 		p.WriteString("the cluster is not formed yet\n")
 		return
 	}
-	rows := term.Columns("NAME", "ADDRESS", "ROLE", "VOTER", "ALIVE", "READY", "APPLIED", "INSTANCE", versionText(st))
+	rows := termui.Columns("NAME", "ADDRESS", "ROLE", "VOTER", "ALIVE", "READY", "APPLIED", "INSTANCE", versionText(st))
 	for _, m := range st.Members {
 		instance := m.Instance[:min(8, len(m.Instance))] // as logs have it
 		applied := "-"                                   // of one that is not heard nobody knows how far it is in the log
 		if m.Alive {
 			applied = strconv.FormatUint(m.Applied, 10)
 		}
-		rows.Add(m.Name, m.Address, m.Role, term.YesNo(m.Voter).Text, term.YesNo(m.Alive), term.YesNo(verdict.Counts(st, m)), applied, instance,
-			text.MemberNote(st, m))
+		rows.Add(m.Name, m.Address, m.Role, termui.YesNo(m.Voter).Text, termui.YesNo(m.Alive), termui.YesNo(diagnose.Counts(st, m)), applied, instance,
+			statustext.MemberNote(st, m))
 	}
 	// The versions stand in the first line if there is room, as in a pipe: scripts of earlier releases take every later
 	// line for a node.
-	if head, _, _ := strings.Cut(term.Screen{}.Table(rows), "\n"); p.Width > 0 && len(head) > p.Width {
-		rows[0][len(rows[0])-1] = term.Cell{}
+	if head, _, _ := strings.Cut(termui.Screen{}.Table(rows), "\n"); p.Width > 0 && len(head) > p.Width {
+		rows[0][len(rows[0])-1] = termui.Cell{}
 		defer p.Line("%s", versionText(st))
 	}
 	p.Rows(rows)
@@ -61,7 +61,7 @@ func versionText(st core.Status) string {
 	for _, m := range st.Members {
 		highest = max(highest, m.Level)
 	}
-	text := fmt.Sprintf("%s; level %d", verdict.Versions(st), st.Level)
+	text := fmt.Sprintf("%s; level %d", diagnose.Versions(st), st.Level)
 	if highest > st.Level {
 		text += fmt.Sprintf(", and %d as soon as every node understands that: no older version can take part then", highest)
 	}

@@ -80,7 +80,7 @@ func TestMove(t *testing.T) {
 // TestTimeout: with --timeout a command ends by itself, whatever the daemon has said until then.
 func TestTimeout(t *testing.T) {
 	_, silent := answering(t, "")
-	_, busy := startDaemon(t, &fakeAgent{state: formed(), Admin: &admin{}})
+	_, busy := startDaemon(t, &fakeAgent{state: formed(), Admin: &adminCommand{}})
 	for args, want := range map[string]string{
 		"move web n2 --timeout 20ms --socket " + silent: "move web to n2: no answer within 20ms; it may still happen",
 		"drain n1 --timeout 20ms --socket " + busy:      "n1 is drained, but ",

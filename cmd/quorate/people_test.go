@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // TestUnknownCommands: the nearest is named.
@@ -115,7 +115,7 @@ func TestHangingDaemon(t *testing.T) {
 
 // TestCompletion: names come from the live cluster, and nothing else is ever said.
 func TestCompletion(t *testing.T) {
-	f := &fakeAgent{state: formed(), Admin: &admin{}}
+	f := &fakeAgent{state: formed(), Admin: &adminCommand{}}
 	f.state.Members[1].Drained = true
 	_, socket := startDaemon(t, f)
 	for args, want := range map[string][]string{
@@ -213,7 +213,7 @@ func eachCommand(visit func(*cobra.Command)) {
 
 // TestNarrow: at 40 columns nothing is wider, whatever is asked.
 func TestNarrow(t *testing.T) {
-	_, socket := startDaemon(t, &fakeAgent{state: formed(), vrrp: mixed(), Admin: &admin{explain: webExplained}})
+	_, socket := startDaemon(t, &fakeAgent{state: formed(), vrrp: mixed(), Admin: &adminCommand{explain: webExplained}})
 	t.Setenv("COLUMNS", "40")
 	for _, args := range []string{"status", "members", "vrrp", "history", "explain web", "explain timing"} {
 		code, out, stderr := quorate(t, append(strings.Fields(args), "--socket", socket)...)

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // A loopback is Raft on the port of one node.

@@ -17,10 +17,10 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/guard"
-	"github.com/quorate/quorate/internal/leftovers"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/host/guard"
+	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // releaseTime is how long a daemon that took the request has to let go.
@@ -67,12 +67,12 @@ func newReleaseCommand() *cobra.Command {
 		alone: func(_ context.Context, t *target, why error) (releasedReport, error) {
 			return releaseAlone(t, why, unguard, warner(c))
 		},
-		text: func(p *term.Page, r releasedReport) { // with nothing to do it is empty
+		text: func(p *termui.Page, r releasedReport) { // with nothing to do it is empty
 			switch {
 			case len(r.Groups) > 0:
-				fmt.Fprintf(p, "released %s\n", words.All(r.Groups))
+				fmt.Fprintf(p, "released %s\n", humanize.All(r.Groups))
 			case len(r.Removed) > 0:
-				fmt.Fprintf(p, "the daemon is dead; removed what it left: %s\n", words.All(r.Removed))
+				fmt.Fprintf(p, "the daemon is dead; removed what it left: %s\n", humanize.All(r.Removed))
 			}
 		},
 	})
@@ -101,7 +101,7 @@ func releaseGuard(cmd *cobra.Command, l guard.List, unguard bool) error {
 		g.Addresses = append(g.Addresses, netip.PrefixFrom(a, a.BitLen()))
 	}
 	cfg := &config.Config{Cluster: l.Cluster, Election: config.ElectRaft, Fence: config.BPF, Document: fsm.Document{Groups: []fsm.Group{g}}}
-	gone, err := leftovers.RemoveGuard(cfg, unguard, warner(cmd))
+	gone, err := stale.RemoveGuard(cfg, unguard, warner(cmd))
 	for _, what := range gone {
 		_ = printf(cmd, "removed %s\n", what)
 	}
@@ -118,7 +118,7 @@ func releaseAlone(t *target, asked error, unguard bool, warn func(error)) (relea
 	if err != nil {
 		return releasedReport{}, err
 	}
-	gone, err := leftovers.Remove(cfg, unguard, warn)
+	gone, err := stale.Remove(cfg, unguard, warn)
 	if errors.Is(err, raftnode.ErrLocked) {
 		err = fmt.Errorf("the daemon holds data_dir (%s) but does not answer; the kernel shuts its VIPs when the "+
 			"lease ends; kill it, then run this again", cfg.DataDir)
@@ -145,7 +145,7 @@ func askRelease(ctx context.Context, client *api.Client) (releasedReport, error)
 		return len(held) == 0, nil
 	})
 	if errors.Is(err, errTimeout) {
-		err = fmt.Errorf("the daemon still holds %s after %s; see quorate status and its log", words.All(held),
+		err = fmt.Errorf("the daemon still holds %s after %s; see quorate status and its log", humanize.All(held),
 			releaseTime)
 	}
 	return releasedReport{Groups: append([]string{}, r.Groups...), Removed: []string{}}, err

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/written"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
 // patience is for how long something of a process is waited for.
@@ -26,7 +26,7 @@ type daemonProcess struct {
 	t            *testing.T
 	cmd          *exec.Cmd
 	notify       *net.UnixConn // what it tells systemd
-	written.Text               // its log
+	syncbuf.Text               // its log
 }
 
 // said waits for a text in the log.

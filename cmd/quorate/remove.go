@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newRemoveCommand() *cobra.Command {
@@ -32,7 +32,7 @@ func newRemoveCommand() *cobra.Command {
 			req.Node = args[0]
 			return client.Remove(ctx, req)
 		},
-		text: func(p *term.Page, r api.Removed) {
+		text: func(p *termui.Page, r api.Removed) {
 			fmt.Fprintf(p, "%s is removed: its name and address are free\n%s\n", r.Node, votersLeft(r.Voters))
 		},
 	})

@@ -23,12 +23,12 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/cli/preflight"
+	"github.com/quorate/quorate/internal/cli/timing"
+	"github.com/quorate/quorate/internal/daemon/shadow"
 	"github.com/quorate/quorate/internal/doctor"
-	"github.com/quorate/quorate/internal/preflight"
-	"github.com/quorate/quorate/internal/shadow"
-	"github.com/quorate/quorate/internal/timing"
 	"github.com/quorate/quorate/internal/witness/server"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // outputs has the types of what the commands print with --json. A command that prints different things is there several
@@ -126,7 +126,7 @@ func TestOutputsFit(t *testing.T) {
 			check(file, commandOf(line), []byte(strings.ReplaceAll(printed, ": N", ": 1")), true) // N stands for a time
 		}
 	})
-	eachFile(t, "../../tests/fixtures/testdata/*/*.json", func(file string, text []byte) {
+	eachFile(t, "../../tests/compat/testdata/*/*.json", func(file string, text []byte) {
 		check(file, strings.TrimSuffix(filepath.Base(file), ".json"), text, false)
 	})
 	if len(checked) < 15 {

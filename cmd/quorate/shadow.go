@@ -13,14 +13,14 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/daemon"
-	"github.com/quorate/quorate/internal/journal"
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/internal/preflight"
-	"github.com/quorate/quorate/internal/shadow"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/daemon/logging"
+	"github.com/quorate/quorate/internal/daemon/shadow"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newShadowCommand() *cobra.Command {
@@ -59,7 +59,7 @@ func newShadowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		log := journal.NewLogger(cfg, cmd.ErrOrStderr())
+		log := logging.NewLogger(cfg, cmd.ErrOrStderr())
 		defer log.Close()
 		fmt.Fprintf(cmd.ErrOrStderr(), "ask this node with: quorate status --socket %s\n", daemon.ShadowConfig(cfg).Socket)
 		ctx, cancel := context.WithCancel(cmd.Context())
@@ -71,7 +71,7 @@ func newShadowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := show(cmd, report, func(p *term.Page) { shadowText(p, report) }); err != nil {
+		if err := show(cmd, report, func(p *termui.Page) { shadowText(p, report) }); err != nil {
 			return err
 		}
 		return write(cmd.ErrOrStderr(), afterShadow)
@@ -88,7 +88,7 @@ var afterShadow = nextCommands("next, if quorate would have had the groups where
 	"systemctl disable --now keepalived && systemctl enable --now quorate", "quorate status", "quorate vrrp")
 
 // shadowText is the summary for people.
-func shadowText(p *term.Page, r shadow.Report) {
+func shadowText(p *termui.Page, r shadow.Report) {
 	whose := "cluster " + r.Cluster
 	if r.Election == core.ElectionVRRP {
 		whose = "a VRRP router of its own"
@@ -99,14 +99,14 @@ func shadowText(p *term.Page, r shadow.Report) {
 		p.WriteString("nothing was compared\n")
 		return
 	}
-	rows := term.Columns("GROUP", "AGREED", "DIFFERED", "NOBODY HEARD", "NOW", "REALLY", "QUORATE")
+	rows := termui.Columns("GROUP", "AGREED", "DIFFERED", "NOBODY HEARD", "NOW", "REALLY", "QUORATE")
 	for _, g := range r.Groups {
 		rows.Add(g.Group, seconds(g.AgreedMS), seconds(g.DifferedMS), seconds(g.NobodyMS), g.Verdict,
 			cmp.Or(g.Really, "none"), would(r, g.Would))
 	}
 	p.Rows(rows)
 	for _, g := range r.Groups {
-		p.WriteString("\n" + p.Paint(term.Strong, g.Group) + "  " + p.Wrap(words.All(g.Addresses), "  ") + "\n")
+		p.WriteString("\n" + p.Paint(termui.Strong, g.Group) + "  " + p.Wrap(humanize.All(g.Addresses), "  ") + "\n")
 		for _, line := range shadowLines(r, g) {
 			p.Indented("      ", "  %s", line)
 		}
@@ -127,7 +127,7 @@ func shadowLines(r shadow.Report, g shadow.GroupReport) []string {
 		add(c.At, "really: %s -> %s; quorate: %s", cmp.Or(c.From, "nobody"), cmp.Or(c.To, "nobody"), would(r, c.Would))
 	}
 	for _, d := range g.Decisions {
-		add(d.At, "quorate: %s -> %s%s", would(r, d.From), would(r, d.To), words.Aside(d.Reason))
+		add(d.At, "quorate: %s -> %s%s", would(r, d.From), would(r, d.To), humanize.Aside(d.Reason))
 	}
 	for _, t := range g.TwoHosts {
 		add(t.At, "TWO HOSTS for %s: %s", lasting(t.At, t.Until), strings.Join(t.Who, " and "))
@@ -137,9 +137,9 @@ func shadowLines(r shadow.Report, g shadow.GroupReport) []string {
 			would(r, d.Would))
 	}
 	slices.SortStableFunc(all, func(a, b line) int { return a.at.Compare(b.at) })
-	out := lists.Map(all, func(l line) string { return l.text })
+	out := slicesx.Map(all, func(l line) string { return l.text })
 	if g.Left > 0 {
-		out = append(out, fmt.Sprintf("and %s, for which there was no room", words.Count(g.Left, "more note")))
+		out = append(out, fmt.Sprintf("and %s, for which there was no room", humanize.Count(g.Left, "more note")))
 	}
 	if len(g.Heard) > 0 {
 		top := g.Heard[0]
@@ -161,4 +161,4 @@ func lasting(from, until time.Time) string {
 	return until.Sub(from).Round(100 * time.Millisecond).String()
 }
 
-func seconds(ms float64) string { return words.Duration(ms).Round(100 * time.Millisecond).String() }
+func seconds(ms float64) string { return humanize.Duration(ms).Round(100 * time.Millisecond).String() }

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/shadow"
-	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/daemon/shadow"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // TestShadowText: the summary has what happened in order of time, and fits a screen.
@@ -29,6 +29,6 @@ func TestShadowText(t *testing.T) {
 		Changes: []shadow.Change{{At: at(1), To: "10.0.0.1 (priority 150)"}}}
 	router := shadow.Report{Node: "n2", Election: core.ElectionVRRP, From: at(0), Until: at(10), Groups: []shadow.GroupReport{own}}
 	empty := shadow.Report{Node: "n2", Election: core.ElectionVRRP, From: at(0), Until: at(1)}
-	text := func(r shadow.Report) string { return page(term.Screen{}, func(p *term.Page) { shadowText(p, r) }) }
+	text := func(r shadow.Report) string { return page(termui.Screen{}, func(p *termui.Page) { shadowText(p, r) }) }
 	goldenText(t, "shadow", text(r)+"\n"+text(router)+"\n"+text(empty))
 }

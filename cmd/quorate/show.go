@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // jsonHelp says where the fields are explained.
@@ -24,7 +24,7 @@ func asJSON(cmd *cobra.Command) bool {
 
 // show prints what a command found: with --json the value, indented because people look at
 // it too, and else the text.
-func show(cmd *cobra.Command, value any, text func(*term.Page)) error {
+func show(cmd *cobra.Command, value any, text func(*termui.Page)) error {
 	if !asJSON(cmd) {
 		return say(cmd, cmd.OutOrStdout(), text)
 	}
@@ -36,18 +36,18 @@ func show(cmd *cobra.Command, value any, text func(*term.Page)) error {
 }
 
 // say prints a text for people on one of the command's outputs.
-func say(cmd *cobra.Command, w io.Writer, text func(*term.Page)) error {
+func say(cmd *cobra.Command, w io.Writer, text func(*termui.Page)) error {
 	return write(w, page(screen(cmd, w), text))
 }
 
 // screen describes one of the command's outputs.
-func screen(cmd *cobra.Command, w io.Writer) term.Screen {
-	return term.Of(w, *cmd.Flag(colour).Value.(*term.When))
+func screen(cmd *cobra.Command, w io.Writer) termui.Screen {
+	return termui.Of(w, *cmd.Flag(colour).Value.(*termui.When))
 }
 
 // page is a text as it is on a screen.
-func page(s term.Screen, text func(*term.Page)) string {
-	p := &term.Page{Screen: s}
+func page(s termui.Screen, text func(*termui.Page)) string {
+	p := &termui.Page{Screen: s}
 	text(p)
 	return p.String()
 }
@@ -74,8 +74,8 @@ const colour = "color"
 
 // colourFlag is the root's, for all commands.
 func colourFlag(root *cobra.Command) {
-	when := term.Auto
+	when := termui.Auto
 	root.PersistentFlags().Var(&when, colour, "colours in the output; auto: on a terminal, unless NO_COLOR is set")
-	values := cobra.FixedCompletions(term.Whens, cobra.ShellCompDirectiveNoFileComp)
+	values := cobra.FixedCompletions(termui.Whens, cobra.ShellCompDirectiveNoFileComp)
 	_ = root.RegisterFlagCompletionFunc(colour, values) // it fails for a flag that is not there
 }

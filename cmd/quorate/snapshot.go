@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/yamlfile"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newSnapshotCommand() *cobra.Command {
@@ -51,7 +51,7 @@ func newSnapshotSaveCommand() *cobra.Command {
 			"mode 0600, as JSON with a checksum.",
 		Example: "  quorate snapshot save /var/backups/quorate.json",
 		Args:    takes(1, "a file"),
-	}, question[savedReport]{ask: saveSnapshot, text: func(p *term.Page, r savedReport) {
+	}, question[savedReport]{ask: saveSnapshot, text: func(p *termui.Page, r savedReport) {
 		fmt.Fprintf(p, "saved %s: cluster %s, revision %d, index %d\n", r.File, r.Cluster, r.Revision, r.Index)
 	}})
 }
@@ -97,11 +97,11 @@ func newSnapshotRestoreCommand() *cobra.Command {
 	})
 }
 
-func restoredText(p *term.Page, r api.Restored) {
+func restoredText(p *termui.Page, r api.Restored) {
 	appliedText(p, r.Applied)
 	list := func(nodes []string, what string) {
 		if len(nodes) > 0 {
-			fmt.Fprintf(p, "%s: %s\n", words.All(nodes), what)
+			fmt.Fprintf(p, "%s: %s\n", humanize.All(nodes), what)
 		}
 	}
 	list(r.Drained, "drained")

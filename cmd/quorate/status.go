@@ -11,25 +11,25 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/leftovers"
-	lefttext "github.com/quorate/quorate/internal/leftovers/text"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/verdict"
-	"github.com/quorate/quorate/internal/verdict/text"
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/cli/staletext"
+	"github.com/quorate/quorate/internal/cli/statustext"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/util/syncx"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // A statusReport is the JSON of `quorate status`.
 type statusReport struct {
 	// ok, warning (all is served, but somebody should look), outage (something is not served) or unsafe (two hosts may
 	// answer)
-	Verdict  verdict.Grade     `json:"verdict"`
-	Findings []verdict.Finding `json:"findings"` // what to look at, the gravest first
+	Verdict  diagnose.Grade     `json:"verdict"`
+	Findings []diagnose.Finding `json:"findings"` // what to look at, the gravest first
 	// for what to wait before a node is stopped, for an upgrade or another reason; absent if any node may be stopped now
 	Wait string `json:"wait,omitempty"`
 	// why the daemon did not answer; then host is there, and nothing from cluster on
-	Error string            `json:"error,omitempty"`
-	Host  *leftovers.Report `json:"host,omitempty"` // what is known about this host without the daemon
+	Error string        `json:"error,omitempty"`
+	Host  *stale.Report `json:"host,omitempty"` // what is known about this host without the daemon
 	*core.Status
 }
 
@@ -50,26 +50,26 @@ func newStatusCommand() *cobra.Command {
 	return asking(c, question[statusReport]{
 		ask: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
 			st, err := client.Status(ctx)
-			for end := time.Now().Add(wait); (err != nil || verdict.Wait(st) != "") && time.Now().Before(end) && ctx.Err() == nil; st, err = client.Status(ctx) {
-				wake.After(ctx, time.Second)
+			for end := time.Now().Add(wait); (err != nil || diagnose.Wait(st) != "") && time.Now().Before(end) && ctx.Err() == nil; st, err = client.Status(ctx) {
+				syncx.After(ctx, time.Second)
 			}
-			all := verdict.Findings(st)
-			return statusReport{Verdict: verdict.Worst(all), Findings: append([]verdict.Finding{}, all...), Wait: verdict.Wait(st), Status: &st}, err
+			all := diagnose.Findings(st)
+			return statusReport{Verdict: diagnose.Worst(all), Findings: append([]diagnose.Finding{}, all...), Wait: diagnose.Wait(st), Status: &st}, err
 		},
 		alone: func(_ context.Context, t *target, why error) (statusReport, error) {
-			host := leftovers.Look(cmp.Or(t.config, defaultConfig), t.socket)
-			f := lefttext.Finding(why, !errors.Is(why, api.ErrNoDaemon), host)
+			host := stale.Look(cmp.Or(t.config, defaultConfig), t.socket)
+			f := staletext.Finding(why, !errors.Is(why, api.ErrNoDaemon), host)
 			if neverSetUp(why) && t.socket+t.config == "" {
 				f.What, f.Do = notANode+host.Config, becomeNode
 			}
-			return statusReport{Verdict: f.Grade, Findings: []verdict.Finding{f}, Error: why.Error(), Host: &host}, nil
+			return statusReport{Verdict: f.Grade, Findings: []diagnose.Finding{f}, Error: why.Error(), Host: &host}, nil
 		},
-		text: func(p *term.Page, r statusReport) {
+		text: func(p *termui.Page, r statusReport) {
 			if r.Host != nil {
-				lefttext.Report(p, r.Findings[0], *r.Host)
+				staletext.Report(p, r.Findings[0], *r.Host)
 				return
 			}
-			text.Status(p, *r.Status, r.Findings)
+			statustext.Status(p, *r.Status, r.Findings)
 		},
 		verdict: func(r statusReport) error {
 			if wait > 0 && r.Wait != "" {

@@ -9,10 +9,10 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/timing"
-	timingtext "github.com/quorate/quorate/internal/timing/text"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/internal/cli/timing"
+	"github.com/quorate/quorate/internal/cli/timingtext"
+	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func timed() fsm.Document {
@@ -27,7 +27,7 @@ func TestExplainTiming(t *testing.T) {
 	st := formed()
 	r := timing.Of(st, timed())
 	text := func(width int) string {
-		return page(term.Screen{Width: width}, func(p *term.Page) { timingtext.Write(p, r) })
+		return page(termui.Screen{Width: width}, func(p *termui.Page) { timingtext.Write(p, r) })
 	}
 	for _, width := range []int{0, 40, 80, 120} {
 		goldenText(t, fmt.Sprintf("timing-%d", width), text(width))
@@ -41,7 +41,7 @@ func TestExplainTiming(t *testing.T) {
 
 // TestExplainTimingAsked: the command gets its figures from the daemon.
 func TestExplainTimingAsked(t *testing.T) {
-	f := &fakeAgent{state: formed(), Admin: &admin{}}
+	f := &fakeAgent{state: formed(), Admin: &adminCommand{}}
 	_, socket := startDaemon(t, f)
 	code, stdout, stderr := quorate(t, "explain", "timing", "--socket", socket)
 	if code != exitDone || !strings.Contains(stdout, "max-hold") || !strings.Contains(stdout, "5 s") {

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/events"
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/cli/eventtext"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // A gameDay is what the command line of `quorate try` says.
@@ -80,7 +80,7 @@ func (g *gameDay) run(ctx context.Context, cmd *cobra.Command, client *api.Clien
 	if err != nil {
 		return api.TryReport{}, err
 	}
-	if !g.yes && !term.Is(cmd.InOrStdin()) {
+	if !g.yes && !termui.Is(cmd.InOrStdin()) {
 		return api.TryReport{}, errors.New("nothing was done: there is no terminal to ask on whether to go on; with --yes it is not asked")
 	}
 	req.DryRun = true
@@ -91,7 +91,7 @@ func (g *gameDay) run(ctx context.Context, cmd *cobra.Command, client *api.Clien
 	if err := noteVersion(cmd, client); err != nil {
 		return plan, err
 	}
-	if err := say(cmd, cmd.ErrOrStderr(), func(p *term.Page) { planText(p, plan.TryPlan) }); err != nil {
+	if err := say(cmd, cmd.ErrOrStderr(), func(p *termui.Page) { planText(p, plan.TryPlan) }); err != nil {
 		return plan, err
 	}
 	if !g.yes {
@@ -119,46 +119,46 @@ func confirm(cmd *cobra.Command) error {
 }
 
 // planText says what will happen, and what may break.
-func planText(page *term.Page, p api.TryPlan) {
+func planText(page *termui.Page, p api.TryPlan) {
 	if p.Fault == "kill" {
-		page.Say(term.Strong, "FOR REAL: the daemon of %s is killed (SIGKILL). %s is to take %s over.", p.Owner,
+		page.Say(termui.Strong, "FOR REAL: the daemon of %s is killed (SIGKILL). %s is to take %s over.", p.Owner,
 			cmp.Or(p.Next, "none"), p.Group)
 		page.Line("Its service manager starts it again, or you have to: until then the cluster has one node less.")
 	} else {
-		page.Say(term.Strong, "FOR REAL: %s moves from %s to %s.", p.Group, p.Owner, cmp.Or(p.Next, "none"))
+		page.Say(termui.Strong, "FOR REAL: %s moves from %s to %s.", p.Group, p.Owner, cmp.Or(p.Next, "none"))
 	}
 	if len(p.Groups) > 1 {
-		others := lists.Minus(p.Groups, []string{p.Group})
-		page.Line("With it go %s.", words.All(others))
+		others := slicesx.Minus(p.Groups, []string{p.Group})
+		page.Line("With it go %s.", humanize.All(others))
 	}
 	page.Line("Nobody answers for up to %s (the configured worst case), and connections that are open may break.",
-		words.Exact(p.WorstMS))
+		humanize.Exact(p.WorstMS))
 	if p.Probes != nil {
 		page.Line("Asked for %s, each 5 ms for at most %s: by %s.", p.Address,
-			time.Duration(p.ForMS)*time.Millisecond, cmp.Or(words.All(p.Probes), "none"))
+			time.Duration(p.ForMS)*time.Millisecond, cmp.Or(humanize.All(p.Probes), "none"))
 	}
 	for _, a := range p.Against {
-		page.Say(term.Bad, "FORCED, although %s", a)
+		page.Say(termui.Bad, "FORCED, although %s", a)
 	}
 }
 
 // tryText is a report for people.
-func tryText(p *term.Page, r api.TryReport) {
+func tryText(p *termui.Page, r api.TryReport) {
 	if r.Probe != "" {
-		p.Say(term.Strong, "outage: %s, as %s saw it; the configuration allows for %s", words.Exact(r.OutageMS),
-			r.Probe, words.Exact(r.WorstMS))
+		p.Say(termui.Strong, "outage: %s, as %s saw it; the configuration allows for %s", humanize.Exact(r.OutageMS),
+			r.Probe, humanize.Exact(r.WorstMS))
 		p.Line("asked: %d times for %s, at least once in %s; answered: %d", r.Asked, r.Address,
-			words.Exact(r.ResolutionMS), r.Answered)
-		p.Line("two owners: %s", words.Exact(r.TwoOwnersMS))
+			humanize.Exact(r.ResolutionMS), r.Answered)
+		p.Line("two owners: %s", humanize.Exact(r.TwoOwnersMS))
 	}
 	if e := r.Event; e != nil {
 		p.Line("history: %s → %s (%s): %s", cmp.Or(e.From, "nobody"), cmp.Or(e.To, "nobody"), e.Reason,
-			events.Outage(*e))
+			eventtext.Outage(*e))
 	}
 	if len(r.Hosts) > 0 {
-		rows := term.Columns("WHO ANSWERED", "MAC", "ANSWERS", "FIRST", "LAST")
+		rows := termui.Columns("WHO ANSWERED", "MAC", "ANSWERS", "FIRST", "LAST")
 		for _, h := range r.Hosts {
-			rows.Add(cmp.Or(h.Node, "none"), h.MAC, h.Answers, words.Exact(h.FirstMS), words.Exact(h.LastMS))
+			rows.Add(cmp.Or(h.Node, "none"), h.MAC, h.Answers, humanize.Exact(h.FirstMS), humanize.Exact(h.LastMS))
 		}
 		p.Rows(rows)
 	}
@@ -171,9 +171,9 @@ func tryText(p *term.Page, r api.TryReport) {
 		p.Line("note: %s", n)
 	}
 	for _, f := range r.Failures {
-		p.Say(term.Bad, "FAILED: %s", f)
+		p.Say(termui.Bad, "FAILED: %s", f)
 	}
 	if r.Passed {
-		p.Say(term.Good, "passed: no longer than the configuration allows for, and never two owners")
+		p.Say(termui.Good, "passed: no longer than the configuration allows for, and never two owners")
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/try"
+	"github.com/quorate/quorate/internal/doctor/drill"
 )
 
 // survived is a fault that went as it should.
@@ -18,12 +18,12 @@ func survived(req api.TryRequest) (api.TryReport, error) {
 		r.Fault, r.Groups = "kill", []string{"web", "database", "mail"}
 	}
 	if r.Epoch = 17; req.DryRun {
-		r.Seen.Hosts = []try.Host{}
+		r.Seen.Hosts = []drill.Host{}
 		return r, nil
 	}
 	waited, bound, announced, outage := 251.2, 1.4, 0.3, 262.9
 	r.Passed, r.Probe, r.NewOwner, r.Epoch = true, "n3", "n2", 18
-	r.Seen = try.Seen{Asked: 360, Answered: 308, OutageMS: 265.1, AtLeastMS: 255, ResolutionMS: 5.2, AnsweredLast: true, Hosts: []try.Host{
+	r.Seen = drill.Seen{Asked: 360, Answered: 308, OutageMS: 265.1, AtLeastMS: 255, ResolutionMS: 5.2, AnsweredLast: true, Hosts: []drill.Host{
 		{MAC: "02:00:00:00:00:01", Node: "n1", Answers: 50, FirstMS: 0.1, LastMS: 245.1}, {MAC: "02:00:00:00:00:02", Node: "n2", Answers: 258, FirstMS: 510.2, LastMS: 1795.1}}}
 	r.Event = &api.Event{Index: 18, Kind: "owner", Group: req.Group, From: "n1", To: "n2", Reason: "lost", OutageMS: &outage,
 		Phases: &api.Phases{DetectedMS: 251, ElectedMS: 9.5, WaitedMS: &waited, BoundMS: &bound, AnnouncedMS: &announced}}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/release"
-	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/util/release"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func init() {
@@ -37,7 +37,7 @@ func newVersionCommand() *cobra.Command {
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := versionReport{version, runtime.Version(), runtime.GOOS, runtime.GOARCH}
-			return show(cmd, v, func(p *term.Page) { fmt.Fprintf(p, "quorate %s (%s %s/%s)\n", v.Version, v.Go, v.OS, v.Arch) })
+			return show(cmd, v, func(p *termui.Page) { fmt.Fprintf(p, "quorate %s (%s %s/%s)\n", v.Version, v.Go, v.OS, v.Arch) })
 		},
 	}
 	jsonFlag(c)

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -28,30 +28,30 @@ func newVRRPCommand() *cobra.Command {
 	})
 }
 
-func vrrpText(p *term.Page, v api.VRRP) {
+func vrrpText(p *termui.Page, v api.VRRP) {
 	var refused uint64
 	for _, r := range v.Refused {
 		refused += r.Count
 	}
-	p.Line("node: %s  heard: %s, %d refused", v.Node, words.Count(int(v.Accepted), "advert"), refused)
-	problem := func(format string, args ...any) { p.Say(term.Bad, "PROBLEM: "+format, args...) }
+	p.Line("node: %s  heard: %s, %d refused", v.Node, humanize.Count(int(v.Accepted), "advert"), refused)
+	problem := func(format string, args ...any) { p.Say(termui.Bad, "PROBLEM: "+format, args...) }
 	for _, r := range v.Routers {
 		if !r.Listening {
 			problem("%s cannot be listened on for %s at present; the daemon's log says why", r.Device, r.Family)
 		}
 	}
 	if v.Overruns > 0 {
-		problem("%s came faster than they could be read", words.Count(int(v.Overruns), "packet"))
+		problem("%s came faster than they could be read", humanize.Count(int(v.Overruns), "packet"))
 	}
 	if v.Crowded > 0 {
-		problem("%s from more routers than are remembered; forged sources do that", words.Count(int(v.Crowded), "packet"))
+		problem("%s from more routers than are remembered; forged sources do that", humanize.Count(int(v.Crowded), "packet"))
 	}
-	part := func(title, none string, rows term.Table) {
+	part := func(title, none string, rows termui.Table) {
 		if len(rows) < 2 {
 			if none == "" {
 				return
 			}
-			rows = term.Columns(none)
+			rows = termui.Columns(none)
 		}
 		p.Heading(title)
 		p.Rows(rows)
@@ -62,8 +62,8 @@ func vrrpText(p *term.Page, v api.VRRP) {
 	part("refused:", "", refusalRows(v))
 }
 
-func routerRows(v api.VRRP) term.Table {
-	rows := term.Columns("GROUP", "DEVICE", "ID", "STATE", "VERSION", "PRIORITY", "INTERVAL", "FROM", "TO",
+func routerRows(v api.VRRP) termui.Table {
+	rows := termui.Columns("GROUP", "DEVICE", "ID", "STATE", "VERSION", "PRIORITY", "INTERVAL", "FROM", "TO",
 		"CHECKSUM", "ADDRESSES")
 	for _, r := range v.Routers {
 		state := r.State
@@ -76,12 +76,12 @@ func routerRows(v api.VRRP) term.Table {
 		if r.Rival != nil && r.Rival.Held {
 			state += fmt.Sprintf(", though %s has %d", r.Rival.Address, r.Rival.Priority)
 		}
-		from := r.Source + words.With(" ", r.MAC)
+		from := r.Source + humanize.With(" ", r.MAC)
 		for i, to := range r.To {
-			row := term.Row(r.Group, r.Device, r.VRID, state, r.Version, r.Priority, words.Exact(r.IntervalMS),
+			row := termui.Row(r.Group, r.Device, r.VRID, state, r.Version, r.Priority, humanize.Exact(r.IntervalMS),
 				cmp.Or(from, "none"), to.Address, checksum(to), strings.Join(r.Addresses, ","))
 			if i > 0 {
-				row = term.Row("", "", "", "", "", "", "", "", to.Address, checksum(to))
+				row = termui.Row("", "", "", "", "", "", "", "", to.Address, checksum(to))
 			}
 			rows = append(rows, row)
 		}
@@ -100,8 +100,8 @@ func checksum(to api.VRRPDestination) string {
 	return to.Checksum + " (as " + to.Of + ")"
 }
 
-func neighbourRows(v api.VRRP) term.Table {
-	rows := term.Columns("DEVICE", "ID", "FROM", "SPEAKS", "STATE", "PRIORITY", "INTERVAL", "CHECKSUM", "HEARD",
+func neighbourRows(v api.VRRP) termui.Table {
+	rows := termui.Columns("DEVICE", "ID", "FROM", "SPEAKS", "STATE", "PRIORITY", "INTERVAL", "CHECKSUM", "HEARD",
 		"REFUSED", "MAC", "ADDRESSES")
 	for _, n := range v.Neighbours {
 		from := n.Address
@@ -113,13 +113,13 @@ func neighbourRows(v api.VRRP) term.Table {
 			priority = fmt.Sprint(*n.Priority)
 		}
 		if n.IntervalMS > 0 {
-			every = words.Exact(n.IntervalMS)
+			every = humanize.Exact(n.IntervalMS)
 		}
 		if n.LastRefusal != nil {
 			refused = fmt.Sprintf("%d (%s)", n.Refused, n.LastRefusal.Reason)
 		}
 		rows.Add(n.Device, n.VRID, from, speaks(n), neighbourState(n), priority, every, cmp.Or(n.Checksum, "-"),
-			words.Ago(n.LastAgoMS), refused, cmp.Or(n.MAC, "-"), cmp.Or(strings.Join(n.Addresses, ","), "-"))
+			humanize.Ago(n.LastAgoMS), refused, cmp.Or(n.MAC, "-"), cmp.Or(strings.Join(n.Addresses, ","), "-"))
 	}
 	return rows
 }
@@ -148,8 +148,8 @@ func neighbourState(n api.VRRPNeighbour) string {
 	return "silent"
 }
 
-func differenceRows(v api.VRRP) term.Table {
-	rows := term.Columns("GROUP", "ROUTER", "WHAT", "HERE", "THERE", "")
+func differenceRows(v api.VRRP) termui.Table {
+	rows := termui.Columns("GROUP", "ROUTER", "WHAT", "HERE", "THERE", "")
 	for _, n := range v.Neighbours {
 		for _, d := range n.Differences {
 			advice := d.Advice
@@ -162,10 +162,10 @@ func differenceRows(v api.VRRP) term.Table {
 	return rows
 }
 
-func refusalRows(v api.VRRP) term.Table {
-	rows := term.Columns("REASON", "PACKETS", "LAST", "DEVICE", "ID", "FROM", "")
+func refusalRows(v api.VRRP) termui.Table {
+	rows := termui.Columns("REASON", "PACKETS", "LAST", "DEVICE", "ID", "FROM", "")
 	for _, r := range v.Refused {
-		rows.Add(r.Reason, r.Count, words.Ago(r.AgoMS), r.Device, r.VRID, r.Address, r.Text)
+		rows.Add(r.Reason, r.Count, humanize.Ago(r.AgoMS), r.Device, r.VRID, r.Address, r.Text)
 	}
 	return rows
 }

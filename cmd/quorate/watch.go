@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 const (
@@ -39,7 +39,7 @@ func newWatchCommand() *cobra.Command {
 				return err
 			}
 			defer client.Close()
-			if !term.Is(cmd.OutOrStdout()) {
+			if !termui.Is(cmd.OutOrStdout()) {
 				return errors.New("watch needs a terminal; elsewhere quorate status --json and quorate events -f serve")
 			}
 			ctx, cancel := context.WithCancel(cmd.Context())

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // A script is a source whose answers are given by the test; it takes down what was asked.
@@ -37,7 +37,7 @@ type stage struct {
 
 func newStage(t *testing.T, width, height int) *stage {
 	s := &stage{t: t}
-	s.model = newWatching(term.Screen{}, script{&s.asked})
+	s.model = newWatching(termui.Screen{}, script{&s.asked})
 	s.model.Init()
 	s.say(tea.WindowSizeMsg{Width: width, Height: height})
 	return s

@@ -10,11 +10,11 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/events"
-	"github.com/quorate/quorate/internal/term"
-	"github.com/quorate/quorate/internal/verdict"
-	"github.com/quorate/quorate/internal/verdict/text"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/cli/eventtext"
+	"github.com/quorate/quorate/internal/cli/statustext"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // watchedEvents is how many events the view remembers.
@@ -24,7 +24,7 @@ const watchedEvents = 200
 // bubbletea's model: messages in, commands out.
 type watching struct {
 	source watched
-	screen term.Screen
+	screen termui.Screen
 	height int
 	scroll int // lines above the screen
 
@@ -36,7 +36,7 @@ type watching struct {
 	events     []api.Event // oldest first
 }
 
-func newWatching(s term.Screen, source watched) watching {
+func newWatching(s termui.Screen, source watched) watching {
 	return watching{source: source, screen: s, height: 24}
 }
 
@@ -91,7 +91,7 @@ func (w watching) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 func (w *watching) remember(more []api.Event) {
 	w.events = slices.Clone(w.events)
 	for _, e := range more {
-		if i := slices.IndexFunc(w.events, func(o api.Event) bool { return events.Same(o, e) }); i >= 0 {
+		if i := slices.IndexFunc(w.events, func(o api.Event) bool { return eventtext.Same(o, e) }); i >= 0 {
 			w.events[i] = e
 			continue
 		}
@@ -116,7 +116,7 @@ func (w watching) View() tea.View {
 	if more > 0 || w.scroll > 0 {
 		keys += fmt.Sprintf(", ↑↓ scroll (%d more)", more)
 	}
-	v := tea.NewView(strings.Join(append(lines, w.screen.Paint(term.Dim, keys)), "\n"))
+	v := tea.NewView(strings.Join(append(lines, w.screen.Paint(termui.Dim, keys)), "\n"))
 	v.AltScreen = true
 	v.WindowTitle = "quorate"
 	return v
@@ -126,9 +126,9 @@ func (w watching) lines() []string {
 	return strings.Split(strings.TrimRight(page(w.screen, w.text), "\n"), "\n")
 }
 
-func (w watching) text(p *term.Page) {
+func (w watching) text(p *termui.Page) {
 	if w.lost != nil {
-		p.Say(term.Bad, "DISCONNECTED: %v", w.lost)
+		p.Say(termui.Bad, "DISCONNECTED: %v", w.lost)
 		what := "trying again"
 		if w.heard {
 			what = "what follows is from before; trying again"
@@ -137,12 +137,12 @@ func (w watching) text(p *term.Page) {
 		p.WriteString("\n")
 	}
 	if w.difference != "" {
-		p.Say(term.Warn, "%s", w.difference)
+		p.Say(termui.Warn, "%s", w.difference)
 		p.WriteString("\n")
 	}
 	switch {
 	case w.heard && w.lost == nil:
-		text.Headline(p, w.status, verdict.Findings(w.status))
+		statustext.Headline(p, w.status, diagnose.Findings(w.status))
 	case !w.heard && w.lost == nil:
 		p.WriteString("asking the daemon …\n")
 	}
@@ -159,15 +159,15 @@ func (w watching) text(p *term.Page) {
 	}
 }
 
-func (w watching) groupRows() term.Table {
-	rows := term.Columns("GROUP", "OWNER", "STATE", "LEASE")
+func (w watching) groupRows() termui.Table {
+	rows := termui.Columns("GROUP", "OWNER", "STATE", "LEASE")
 	for _, v := range w.status.VIPs {
-		lease := term.Cell{Text: "-"}
+		lease := termui.Cell{Text: "-"}
 		if v.State == core.GroupActive && w.status.LeaseMS > 0 && w.lost == nil {
 			left, whole := v.LeaseRemainingMS, w.status.LeaseMS
-			lease = text.LeasePaint(left, whole).Cell(fmt.Sprintf("%s %3.0f ms", bar(left/whole, w.barWidth()), left))
+			lease = statustext.LeasePaint(left, whole).Cell(fmt.Sprintf("%s %3.0f ms", bar(left/whole, w.barWidth()), left))
 		}
-		rows.Add(v.Name, cmp.Or(v.Owner, "none"), text.StateCell(w.status, v), lease)
+		rows.Add(v.Name, cmp.Or(v.Owner, "none"), statustext.StateCell(w.status, v), lease)
 	}
 	return rows
 }
@@ -181,20 +181,20 @@ func bar(part float64, columns int) string {
 	return strings.Repeat("█", full) + strings.Repeat("·", columns-full)
 }
 
-func (w watching) nodeRows() term.Table {
-	rows := term.Columns("NODE", "ROLE", "HEARD", "READY", "")
+func (w watching) nodeRows() termui.Table {
+	rows := termui.Columns("NODE", "ROLE", "HEARD", "READY", "")
 	for _, m := range w.status.Members {
-		rows.Add(m.Name, m.Role, term.YesNo(m.Alive), term.YesNo(verdict.Counts(w.status, m)), text.MemberNote(w.status, m))
+		rows.Add(m.Name, m.Role, termui.YesNo(m.Alive), termui.YesNo(diagnose.Counts(w.status, m)), statustext.MemberNote(w.status, m))
 	}
 	return rows
 }
 
 // eventRows has the latest first.
-func eventRows(all []api.Event) term.Table {
-	rows := term.Columns("EVENT", "")
+func eventRows(all []api.Event) termui.Table {
+	rows := termui.Columns("EVENT", "")
 	for _, e := range slices.Backward(all) {
-		row := events.Columns(e, e.At.Local())
-		rows.Add(term.Dim.Cell(row[0]), words.Joined("  ", row[1:]...))
+		row := eventtext.Columns(e, e.At.Local())
+		rows.Add(termui.Dim.Cell(row[0]), humanize.Joined("  ", row[1:]...))
 	}
 	return rows
 }

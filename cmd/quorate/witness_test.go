@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/internal/witness/server"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // runWitness runs a witness until end is called.

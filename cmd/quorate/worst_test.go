@@ -8,7 +8,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // TestWorstWithoutDaemon: where the daemon does not run, the first line says why.

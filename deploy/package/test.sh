@@ -12,7 +12,7 @@ vip=10.0.0.200
 ls "$dist"/quorate_*_amd64.deb >/dev/null 2>&1 || { echo "$dist has no packages: run make package before" >&2; exit 1; }
 
 if [ "${INSIDE:-}" != yes ]; then
-	[ -e "$image/release" ] || tests/vm/image.sh "${DEBIAN:-bookworm}" "$image" # the one of make vm
+	[ -e "$image/release" ] || tests/tools/vm/image.sh "${DEBIAN:-bookworm}" "$image" # the one of make vm
 	# All that is started ends with the process namespace, and the mounts and devices with theirs.
 	INSIDE=yes exec unshare --mount --net --pid --fork --mount-proc "$0" "$dist"
 fi

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/quorate/quorate/internal/enum"
-	"github.com/quorate/quorate/internal/seldom"
+	"github.com/quorate/quorate/internal/util/enum"
+	"github.com/quorate/quorate/internal/util/loglimit"
 )
 
 // A ForeignReason says why this node does not accept a packet or stream.
@@ -38,7 +38,7 @@ var foreignDetails = [...]string{"",
 // foreign counts what this node does not accept, and logs it from time to time.
 type foreign struct {
 	log    *slog.Logger
-	seldom seldom.Log
+	seldom loglimit.Log
 	counts [len(foreignNames)]atomic.Uint64
 }
 
@@ -52,7 +52,7 @@ func (f *foreign) note(why ForeignReason, from netip.AddrPort) {
 }
 
 func (f *foreign) snapshot() map[ForeignReason]uint64 {
-	return seldom.Counts[ForeignReason](f.counts[:])
+	return loglimit.Counts[ForeignReason](f.counts[:])
 }
 
 // A logBridge passes the log lines of memberlist to slog.

@@ -19,9 +19,9 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/ports"
-	"github.com/quorate/quorate/tests/written"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/ports"
+	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
 // patience bounds every wait for real sockets. It is long: the machine may be busy.
@@ -38,7 +38,7 @@ type node struct {
 	got     []received
 	changes []Change
 	arrived chan struct{}
-	logs    *written.Text
+	logs    *syncbuf.Text
 	answer  bool // send each datagram back
 }
 
@@ -122,7 +122,7 @@ func prepare(t testing.TB, ip string, n byte, peers ...netip.AddrPort) (Config, 
 		t.Skipf("no address %s on this host: %v", ip, err)
 	}
 	t.Cleanup(func() { streams.Close() })
-	nd := &node{id: instance(n), arrived: make(chan struct{}, 1), logs: &written.Text{}}
+	nd := &node{id: instance(n), arrived: make(chan struct{}, 1), logs: &syncbuf.Text{}}
 	nd.addr = streams.Addr().(*net.TCPAddr).AddrPort()
 	return Config{
 		Address: nd.addr,

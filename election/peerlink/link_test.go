@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/ports"
-	"github.com/quorate/quorate/tests/written"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/ports"
+	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
 // patience bounds every wait for real sockets. It is long: the machine may be busy.
@@ -30,7 +30,7 @@ const patience = 20 * time.Second
 type node struct {
 	*Link
 	addr netip.AddrPort
-	logs *written.Text
+	logs *syncbuf.Text
 	stop func()
 }
 
@@ -39,7 +39,7 @@ func (n *node) peer() Peer { return Peer{Address: n.addr} }
 // serve starts a node on a loopback address.
 func serve(t testing.TB, ip string, creds Credentials, id Identity, h Handlers) *node {
 	t.Helper()
-	n := &node{logs: &written.Text{}}
+	n := &node{logs: &syncbuf.Text{}}
 	l := must.Get(Listen(Config{
 		Address:     netip.AddrPortFrom(netip.MustParseAddr(ip), ports.Reserve(t)),
 		Credentials: creds,

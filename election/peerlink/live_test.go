@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // While the key is changed in its three steps every new connection is made, whichever step either side has taken; when the old

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/strangers"
+	"github.com/quorate/quorate/internal/util/connlimit"
 )
 
 // The protocols on the port, by their ALPN names.
@@ -75,10 +75,10 @@ type Link struct {
 	tcp    net.Listener
 	tally  *tally
 	ways   ways
-	gate   strangers.Gate // the unfinished handshakes
-	raft   *strangers.Queue
-	gossip *strangers.Queue
-	rpc    *strangers.Queue
+	gate   connlimit.Gate // the unfinished handshakes
+	raft   *connlimit.Queue
+	gossip *connlimit.Queue
+	rpc    *connlimit.Queue
 	client *Client
 	live   *live
 	// witness is the one address that has credentials and a network of its own, or nil. See SetWitness.
@@ -108,11 +108,11 @@ func Listen(cfg Config) (*Link, error) {
 	if l.tcp, err = l.cfg.Network.Listen(cfg.Address); err != nil {
 		return nil, err
 	}
-	l.gate = strangers.Gate{Most: maxHandshakes, OfOne: maxHandshakesOfOne, Out: func(conn net.Conn) {
+	l.gate = connlimit.Gate{Most: maxHandshakes, OfOne: maxHandshakesOfOne, Out: func(conn net.Conn) {
 		l.tally.note(&Refused{Reason: TooMany, Peer: AddrOf(conn), Detail: "too many unfinished handshakes at once"})
 	}}
-	for _, q := range []**strangers.Queue{&l.raft, &l.gossip, &l.rpc} {
-		*q = strangers.NewQueue(l.tcp, backlog)
+	for _, q := range []**connlimit.Queue{&l.raft, &l.gossip, &l.rpc} {
+		*q = connlimit.NewQueue(l.tcp, backlog)
 	}
 	return l, nil
 }
@@ -160,7 +160,7 @@ func (l *Link) admit(ctx context.Context, conn net.Conn) {
 	peer := AddrOf(conn)
 	secure, err := l.handshake(ctx, conn)
 	if err == nil {
-		to := map[string]*strangers.Queue{ProtocolRaft: l.raft, ProtocolGossip: l.gossip, ProtocolRPC: l.rpc}
+		to := map[string]*connlimit.Queue{ProtocolRaft: l.raft, ProtocolGossip: l.gossip, ProtocolRPC: l.rpc}
 		q := to[secure.ConnectionState().NegotiatedProtocol]
 		if q != nil && q.Put(secure) {
 			return

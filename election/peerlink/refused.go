@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/quorate/quorate/internal/enum"
-	"github.com/quorate/quorate/internal/seldom"
+	"github.com/quorate/quorate/internal/util/enum"
+	"github.com/quorate/quorate/internal/util/loglimit"
 )
 
 // A Reason says why two nodes do not talk to each other.
@@ -101,7 +101,7 @@ func isCertificateAlert(err error) bool {
 // second for days.
 type tally struct {
 	log    *slog.Logger
-	seldom seldom.Log
+	seldom loglimit.Log
 	counts [len(reasonNames)]atomic.Uint64
 }
 
@@ -126,4 +126,4 @@ func (t *tally) noteError(err error) error {
 	return err
 }
 
-func (t *tally) snapshot() map[Reason]uint64 { return seldom.Counts[Reason](t.counts[:]) }
+func (t *tally) snapshot() map[Reason]uint64 { return loglimit.Counts[Reason](t.counts[:]) }

@@ -21,7 +21,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // A fakeNode answers with what it was given.

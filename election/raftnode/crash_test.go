@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // crashDir says in which data directory the child works, and crashLook that it is only to open it.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // DiskHealth describes the disk under data_dir. The zero value means that it works well.
@@ -110,8 +110,8 @@ var zeros [tryRoom]byte
 
 // tryOut tries the disk until ctx ends. A disk that hangs may keep it for ever, so nobody may wait for it.
 func (w *diskWatch) tryOut(ctx context.Context, dir string) {
-	for pause := tryEvery; wake.After(ctx, pause); {
-		pause = wake.Soon(tryEvery)
+	for pause := tryEvery; syncx.After(ctx, pause); {
+		pause = syncx.Soon(tryEvery)
 		if w.run(func() error { return tryWrite(filepath.Join(dir, fileTry)) }, func(err error, _ time.Duration) { w.room = err }) != nil {
 			pause = tryAgain
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate/quorate/internal/rafttiming"
+	"github.com/quorate/quorate/internal/util/rafttiming"
 )
 
 // shortcut is a transport whose heartbeats the test delivers.

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // leadEnqueue bounds how long the first command of a term waits for the library's loop. After that the node checks again whether
@@ -38,7 +38,7 @@ func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
 		case <-ctx.Done():
 			return
 		case <-n.kick:
-		case <-time.After(wake.Soon(lookInterval)):
+		case <-time.After(syncx.Soon(lookInterval)):
 		}
 	}
 }

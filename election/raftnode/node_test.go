@@ -14,8 +14,8 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/rafttiming"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/internal/util/rafttiming"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func bubble(t *testing.T, n int, f func(*testing.T, *lan)) {

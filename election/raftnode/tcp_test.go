@@ -17,10 +17,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/rafttiming"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/ports"
-	"github.com/quorate/quorate/tests/resident"
+	"github.com/quorate/quorate/internal/util/rafttiming"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/ports"
+	"github.com/quorate/quorate/tests/testutil/resident"
 )
 
 // plainTCP is a Stream without encryption.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // errNoMoves is the answer to a move by hand with election: vrrp.
@@ -78,7 +78,7 @@ func settled(ctx context.Context, a *Agent, check func() (fsm.Command, error)) (
 		if !errors.Is(err, errUnsure) {
 			return cmd, err
 		}
-		if !wake.After(ctx, a.cfg.Core.Renew/16) {
+		if !syncx.After(ctx, a.cfg.Core.Renew/16) {
 			return fsm.Command{}, ctx.Err()
 		}
 	}

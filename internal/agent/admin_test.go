@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // Orders are checked in the loop, committed with the time of day, and refused with the

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 var errStopped = errors.New("the agent has stopped")
@@ -12,13 +12,13 @@ var errStopped = errors.New("the agent has stopped")
 // A mailbox is a queue without a limit. Raft and gossip must never wait for the loop, and none of their events may be
 // lost. The queue stays short, because the loop does nothing that takes time.
 type mailbox struct {
-	ready wake.Signal // wakes the loop
+	ready syncx.Signal // wakes the loop
 	mu    sync.Mutex
 	items []any
 	shut  bool
 }
 
-func newMailbox() *mailbox { return &mailbox{ready: wake.New()} }
+func newMailbox() *mailbox { return &mailbox{ready: syncx.New()} }
 
 // put adds an item and wakes the loop. It returns false after close.
 func (m *mailbox) put(item any) bool {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/api/page"
+	"github.com/quorate/quorate/internal/api/webui"
 )
 
 // An access says who asks. Each value allows what the ones before it allow, and more. The table below has what that is, and
@@ -23,7 +23,7 @@ const (
 	// operator is a member of group quorate.
 	operator
 	// owner is root, or the daemon's own user. Which documents an operator may not apply depends on the document: see mayHave in
-	// internal/operator.
+	// internal/admin.
 	owner
 )
 
@@ -105,7 +105,7 @@ func (h *handler) raw() map[route]http.HandlerFunc {
 	out := map[route]http.HandlerFunc{toCore: h.core, toProfile: pprof.Profile, toTrace: pprof.Trace, toProfiles: pprof.Index}
 	if h.metrics != nil {
 		out[toMetrics], out[toLive] = h.metrics.ServeHTTP, h.live
-		for path, file := range page.Files() {
+		for path, file := range webui.Files() {
 			out[route{path: path}] = file
 		}
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
-	"github.com/quorate/quorate/tests/background"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/background"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // A fakeAgent answers with what it is given.

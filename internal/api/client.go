@@ -20,7 +20,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
 )
 
 // Errors of a Client that a caller may want to act on.
@@ -228,7 +228,7 @@ func (c *Client) read(resp *http.Response, answer []byte, out any) (err error) {
 		} else if err = json.Unmarshal(answer, out); err != nil {
 			err = fmt.Errorf("read the answer of the daemon at %s: %w", c.path, err)
 		} else if lacking := lacks(answer, out); lacking != nil {
-			what = "; its answer does not have " + words.All(lacking)
+			what = "; its answer does not have " + humanize.All(lacking)
 		}
 	case json.Unmarshal(answer, &p) != nil || p.Error == "":
 		err = fmt.Errorf("whoever listens on %s answers %s and gives no reason: is it quorate?", c.path, resp.Status)

@@ -3,12 +3,12 @@ package api
 import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // EventsAfter returns what is new in a cluster's history after an index.
 func EventsAfter(st *fsm.State, after uint64) Events {
-	return Events{Index: st.Index, Events: lists.Map(st.EventsAfter(after), func(e *fsm.Event) Event { return shown(st, e) })}
+	return Events{Index: st.Index, Events: slicesx.Map(st.EventsAfter(after), func(e *fsm.Event) Event { return shown(st, e) })}
 }
 
 // shown returns an event as the API has it, with the names that the nodes have now.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/verdict"
-	"github.com/quorate/quorate/internal/wake"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 const (
@@ -27,14 +27,14 @@ const (
 
 // A Live is the message `status` of GET /v1/live. It has what a person should know first, and from what that was judged.
 type Live struct {
-	At       time.Time         `json:"at"` // the time on this node's clock
-	Verdict  verdict.Grade     `json:"verdict"`
-	What     string            `json:"what"`
-	Do       string            `json:"do,omitempty"`
-	Basis    string            `json:"basis"`
-	Findings []verdict.Finding `json:"findings"` // the most serious first, which is also in What
-	Status   core.Status       `json:"status"`
-	Outside  []VRRPNeighbour   `json:"outside"` // VRRP routers that are not of this cluster
+	At       time.Time          `json:"at"` // the time on this node's clock
+	Verdict  diagnose.Grade     `json:"verdict"`
+	What     string             `json:"what"`
+	Do       string             `json:"do,omitempty"`
+	Basis    string             `json:"basis"`
+	Findings []diagnose.Finding `json:"findings"` // the most serious first, which is also in What
+	Status   core.Status        `json:"status"`
+	Outside  []VRRPNeighbour    `json:"outside"` // VRRP routers that are not of this cluster
 }
 
 // A LiveEvents is the message `events`. It has the events after After, like GET /v1/events.
@@ -71,7 +71,7 @@ func (h *handler) live(w http.ResponseWriter, r *http.Request) {
 	if v.wire.SetReadDeadline(time.Time{}) != nil { // the server's deadline is for requests, and would end this connection
 		return
 	}
-	for range wake.Every(r.Context(), liveEvery) {
+	for range syncx.Every(r.Context(), liveEvery) {
 		if v.look(r.Context()) != nil {
 			return
 		}
@@ -104,14 +104,14 @@ func (v *viewer) look(ctx context.Context) error {
 
 // judged returns a status with its verdict.
 func (v *viewer) judged(ctx context.Context, st core.Status) Live {
-	found := verdict.Findings(st)
+	found := diagnose.Findings(st)
 	for i := range found {
-		found[i].Do = words.Advice(found[i].Do)
+		found[i].Do = humanize.Advice(found[i].Do)
 	}
-	sum := verdict.Summarize(st, found)
+	sum := diagnose.Summarize(st, found)
 	out := Live{
 		At: time.Now(), Verdict: sum.Grade, What: sum.What, Do: sum.Do, Basis: sum.Basis,
-		Findings: append([]verdict.Finding{}, found...), Status: st, Outside: []VRRPNeighbour{},
+		Findings: append([]diagnose.Finding{}, found...), Status: st, Outside: []VRRPNeighbour{},
 	}
 	if heard, err := inTime(ctx, v.agent.VRRP); err == nil {
 		out.Outside = append(out.Outside, slices.DeleteFunc(heard.Neighbours, func(n VRRPNeighbour) bool { return n.Insider })...)
@@ -138,7 +138,7 @@ func (v *viewer) history() error {
 	}
 	out := LiveEvents{After: v.index, Events: e, Reasons: map[string]string{}}
 	for _, one := range e.Events {
-		if why := words.Reason(one.Reason); why != "" {
+		if why := humanize.Reason(one.Reason); why != "" {
 			out.Reasons[one.Reason] = why
 		}
 	}

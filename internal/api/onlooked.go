@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/program"
+	"github.com/quorate/quorate/internal/util/subprocess"
 )
 
 // statusShared is how long one status serves all clients that ask over TCP.
@@ -73,7 +73,7 @@ func (d discreet) Status(ctx context.Context) (core.Status, error) {
 		if v.Problem == strings.Join(v.FailingWhy, "; ") {
 			v.Problem = strings.Join(why, "; ")
 		}
-		v.Problem, v.FailingWhy, v.Lowered = program.WithoutOutput(v.Problem), why, withoutOutput(v.Lowered)
+		v.Problem, v.FailingWhy, v.Lowered = subprocess.WithoutOutput(v.Problem), why, withoutOutput(v.Lowered)
 	}
 	return st, err
 }
@@ -91,7 +91,7 @@ func (d discreet) Explain(ctx context.Context, group string) (fsm.Explanation, e
 func withoutOutput(texts []string) []string {
 	out := slices.Clone(texts)
 	for i, t := range out {
-		out[i] = program.WithoutOutput(t)
+		out[i] = subprocess.WithoutOutput(t)
 	}
 	return out
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/verdict"
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // maxBody bounds the body of a request, in bytes.
@@ -182,7 +182,7 @@ func (h *handler) ready(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if why := verdict.Unready(st); why != "" {
+	if why := diagnose.Unready(st); why != "" {
 		return nil, refusal(http.StatusServiceUnavailable, "%s", why)
 	}
 	return Ready{true}, nil
@@ -205,7 +205,7 @@ func (h *handler) move(r *http.Request, req MoveRequest) (any, error) {
 		return nil, fmt.Errorf("move %s to %s: %w", req.Group, req.Node, err)
 	}
 	after := before
-	for range wake.Every(ctx, applyPoll) { // a leader on another node may have committed it a moment before it is applied here
+	for range syncx.Every(ctx, applyPoll) { // a leader on another node may have committed it a moment before it is applied here
 		if st, err := h.status(r); err == nil {
 			after = GroupOf(st, req.Group)
 		}

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/quorate/quorate/internal/try"
+	"github.com/quorate/quorate/internal/doctor/drill"
 )
 
 // Bounds of how long a fault on purpose is watched for at most.
@@ -81,7 +81,7 @@ type TryReport struct {
 	Notes    []string `json:"notes,omitempty"`    // what a reader of the figures should know
 	// the node that measured the figures below; absent if no node could measure them
 	Probe string `json:"probe,omitempty"`
-	try.Seen
+	drill.Seen
 	NewOwner string `json:"new_owner,omitempty"` // the owner after the fault
 	Epoch    uint64 `json:"epoch"`               // the log index of the entry that named that owner
 	Kept     bool   `json:"kept,omitempty"`      // the killed daemon was back before another node took over

@@ -10,15 +10,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/try"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/internal/doctor/drill"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func TestTry(t *testing.T) {
 	outage := 12.5
 	want := TryReport{
 		TryPlan: TryPlan{Group: "web", Fault: "kill", Address: "10.0.0.200", Owner: "n2", Next: "n1", Groups: []string{"web"}, Probes: []string{"n3"}, ForMS: 2000, WorstMS: 857},
-		Probe:   "n3", Seen: try.Seen{Asked: 3, Answered: 2, OutageMS: 12.5, Hosts: []try.Host{{MAC: "02:00:00:00:00:01", Node: "n1", Answers: 2}}},
+		Probe:   "n3", Seen: drill.Seen{Asked: 3, Answered: 2, OutageMS: 12.5, Hosts: []drill.Host{{MAC: "02:00:00:00:00:01", Node: "n1", Answers: 2}}},
 		NewOwner: "n1", Epoch: 9, Event: &Event{Index: 9, Kind: "owner", OutageMS: &outage}, Passed: true,
 	}
 	var asked TryRequest

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate/quorate/tests/samples"
+	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
 // literal matches a value in an advice. It does not match words about a value.

@@ -6,7 +6,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/quorate/quorate/tests/samples"
+	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
 const goodFile = "cluster: prod\npeers: [10.0.0.1:7950]\nkey_file: /k\nvips:\n  web:\n    addresses: [10.0.0.200/24]\n"

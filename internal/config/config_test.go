@@ -13,8 +13,8 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/yamlfile"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/samples"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/samples"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 

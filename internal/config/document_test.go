@@ -16,8 +16,8 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/yamlfile"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/samples"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
 // renderRest returns what a document says about placement, health and hooks, in the form that the golden files have.

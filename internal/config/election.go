@@ -1,6 +1,6 @@
 package config
 
-import "github.com/quorate/quorate/internal/enum"
+import "github.com/quorate/quorate/internal/util/enum"
 
 // An Election says who decides which node owns a group.
 type Election uint8

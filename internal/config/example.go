@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
 )
 
 // exampleHead is the beginning of the commented file.
@@ -84,8 +84,8 @@ func (k *key) about() string {
 	if len(k.choices) > 0 {
 		choices = either(k.words())
 	}
-	facts := words.Joined("; ", need, choices, k.limits(), words.With("default: ", k.byDefault()))
-	return strings.ToUpper(k.doc[:1]) + k.doc[1:] + "." + words.Aside(facts)
+	facts := humanize.Joined("; ", need, choices, k.limits(), humanize.With("default: ", k.byDefault()))
+	return strings.ToUpper(k.doc[:1]) + k.doc[1:] + "." + humanize.Aside(facts)
 }
 
 // byDefault returns what a key is if it is not written. It is empty if there is no default.
@@ -104,7 +104,7 @@ func comment(b *strings.Builder, lead, text string) {
 			b.WriteString(lead + line + "\n")
 			line = ""
 		}
-		line = words.Joined(" ", line, word)
+		line = humanize.Joined(" ", line, word)
 	}
 	b.WriteString(lead + line + "\n")
 }

@@ -3,8 +3,8 @@ package config
 import (
 	"testing"
 
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/samples"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
 // FuzzParseDocument checks that ParseDocument never panics, that an error joins errors with a place and one line each, and that

@@ -8,13 +8,13 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // WithoutVIPs returns the devices without the document's own addresses that a running daemon has put there, because their
 // networks do not belong to the host. It keeps addresses that somebody configured on the host.
 func WithoutVIPs(doc fsm.Document, links []Link) []Link {
-	vips := lists.Set(doc.Addrs())
+	vips := slicesx.Set(doc.Addrs())
 	return Without(links, func(a LinkAddress) bool { return !a.Permanent && vips[a.Prefix.Addr()] })
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/config/yamlfile"
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A form says how many values a key has.
@@ -104,7 +104,7 @@ func (k *key) holds(e yamlfile.Entry) bool {
 }
 
 func (s *section) names() []string {
-	return lists.Map(s.keys, func(k key) string { return k.name })
+	return slicesx.Map(s.keys, func(k key) string { return k.name })
 }
 
 // unknown says what is wrong with a key that the section does not have, and what to write instead. If it is likely that another
@@ -120,7 +120,7 @@ func (s *section) unknown(name string) (text, do, meant string) {
 			return "unknown key", fmt.Sprintf("it is %s here", k.name), k.name
 		}
 		if k.in != nil && k.form == one {
-			if inner, ok := lists.Find(k.in.keys, called); ok {
+			if inner, ok := slicesx.Find(k.in.keys, called); ok {
 				return "unknown key", fmt.Sprintf("it is %s.%s here", k.name, inner.name), k.name
 			}
 		}
@@ -130,9 +130,9 @@ func (s *section) unknown(name string) (text, do, meant string) {
 	}
 	if where := elsewhere(name); len(where) > 0 {
 		return "unknown key here",
-			"it is a key of " + strings.Join(where, " and of ") + "; known here: " + words.All(s.names()), ""
+			"it is a key of " + strings.Join(where, " and of ") + "; known here: " + humanize.All(s.names()), ""
 	}
-	return "unknown key", "known here: " + words.All(s.names()), ""
+	return "unknown key", "known here: " + humanize.All(s.names()), ""
 }
 
 // elsewhere lists the sections that have a key with this name.
@@ -318,7 +318,7 @@ func (k *key) choose(word string) (_ any, wrong, do string) {
 // either joins words of which the user has to choose one.
 func either(choices []string) string {
 	last := len(choices) - 1
-	return words.All(choices[:last]) + " or " + choices[last]
+	return humanize.All(choices[:last]) + " or " + choices[last]
 }
 
 // A word is a choice that needs no type of its own.
@@ -328,13 +328,13 @@ type word string
 func (w word) String() string { return string(w) }
 
 func choose[T fmt.Stringer](choices ...T) []fmt.Stringer {
-	return lists.Map(choices, func(c T) fmt.Stringer { return c })
+	return slicesx.Map(choices, func(c T) fmt.Stringer { return c })
 }
 
-func (k *key) words() []string { return words.Texts(k.choices) }
+func (k *key) words() []string { return humanize.Texts(k.choices) }
 
 // limits returns the bounds of the value for people. It is empty if there are none.
-func (k *key) limits() string { return words.Joined("; ", k.span(), k.bounds) }
+func (k *key) limits() string { return humanize.Joined("; ", k.span(), k.bounds) }
 
 // span returns those bounds that are numbers or durations.
 func (k *key) span() string {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // A document that nodes cannot send each other must be refused, even if its file is small enough.
@@ -73,7 +73,7 @@ func TestRouterIndex(t *testing.T) {
 		}
 		index := NewRouterIndex(addresses)
 		for i, g := range groups {
-			want, wantFound := lists.Find(groups[:i], func(o fsm.Group) bool { return o.VRRP.ID == g.VRRP.ID && sameLink(o, g) })
+			want, wantFound := slicesx.Find(groups[:i], func(o fsm.Group) bool { return o.VRRP.ID == g.VRRP.ID && sameLink(o, g) })
 			if got, found := index.Find(g.VRRP.ID, g); got != want.Name || found != wantFound {
 				t.Fatalf("%v on %q: found group %q, want %q", g.Addresses, g.Interface, got, want.Name)
 			}

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // TestNetworkExamples checks that `quorate check` accepts each example in docs/network.md, on a host with the devices in that

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/config/yamlfile"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // These are the bounds of the timing keys.
@@ -286,7 +286,7 @@ func (c *checker) address(whole bool) {
 // amongPeers returns the first of peers that has an address of this host.
 func (c *checker) amongPeers() (netip.AddrPort, bool) {
 	all, err := c.host.Addresses()
-	return lists.Find(c.cfg.Peers, func(p netip.AddrPort) bool { return err == nil && slices.Contains(all, p.Addr()) })
+	return slicesx.Find(c.cfg.Peers, func(p netip.AddrPort) bool { return err == nil && slices.Contains(all, p.Addr()) })
 }
 
 // firstPrivate returns the default of the own address. It must not be an address of a group, which an earlier run of the daemon

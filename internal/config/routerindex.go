@@ -4,7 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A RouterIndex finds groups that use the same VRRP id on the same link in the same address
@@ -36,7 +36,7 @@ type networkRouter struct {
 func NewRouterIndex(addresses []netip.Prefix) *RouterIndex {
 	return &RouterIndex{
 		byDevice:  map[deviceRouter]int{},
-		known:     lists.Set(lists.Map(addresses, netip.Prefix.Masked)),
+		known:     slicesx.Set(slicesx.Map(addresses, netip.Prefix.Masked)),
 		byNetwork: map[networkRouter]int{},
 		within:    map[networkRouter]int{},
 	}

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/config/values"
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // An advice says what to write if a file breaks a rule between keys. All nodes check documents by these rules (fsm.Problem). The
@@ -22,7 +22,7 @@ type advice struct {
 }
 
 var advices = []advice{
-	{"tests nothing", strings.Join(checkKeys.some, " "), "write one of " + words.All(checkKeys.some)},
+	{"tests nothing", strings.Join(checkKeys.some, " "), "write one of " + humanize.All(checkKeys.some)},
 	{"a check tests one thing", "", "make a check of each; a group may name several, and all must pass"},
 	{"the URL is http: there is no", "url", "remove the key"},
 	{"is for https, and the URL is http", "url", "write https:// in the URL, or remove the key"},
@@ -59,7 +59,7 @@ var advices = []advice{
 // problems reports where the document breaks the rules that all nodes have.
 func (c *checker) problems() {
 	for _, p := range c.cfg.Document.Problems() {
-		a, _ := lists.Find(advices, func(a advice) bool { return strings.Contains(p.Text, a.said) })
+		a, _ := slicesx.Find(advices, func(a advice) bool { return strings.Contains(p.Text, a.said) })
 		if c.election == ElectVRRP && a.said == "move as one" {
 			continue // there each group elects alone, and nobody compares addresses without their links
 		}
@@ -150,12 +150,12 @@ func (c *checker) instead(v *value) string {
 
 // defined says where to define a name, or which defined name was probably meant.
 func defined(name string, in *value, do string) string {
-	known := lists.Map(in.items, func(v *value) string { return v.name })
+	known := slicesx.Map(in.items, func(v *value) string { return v.name })
 	if near, ok := values.Nearest(name, known); ok {
 		return "did you mean " + near + "?"
 	}
 	if len(known) > 0 {
-		do += "; there are " + words.All(known[:min(len(known), 10)])
+		do += "; there are " + humanize.All(known[:min(len(known), 10)])
 	}
 	return do
 }

@@ -17,8 +17,8 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/samples"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -17,7 +17,7 @@ func (c *checker) vrrp(group *value, g *fsm.Group, routers *RouterIndex) {
 		return
 	}
 	c.version(v, g)
-	own := lists.Set(g.Addrs())
+	own := slicesx.Set(g.Addrs())
 	for i, item := range v.at("unicast").items {
 		if address, _ := c.find(item.path + ".address"); address.ok() && own[g.VRRP.Unicast[i].Addr] {
 			c.bad(address, "is an address of the group itself, which moves", "write the router's own address")

@@ -7,9 +7,9 @@ import (
 
 	"github.com/quorate/quorate/internal/agent"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/guard"
 	"github.com/quorate/quorate/internal/host"
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/host/guard"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // resumeGuard makes the fence guard what an earlier process has guarded, before the node hears anything of its cluster. After a
@@ -30,7 +30,7 @@ func (n *node) resumeGuard() error {
 // A noted fence writes its list down.
 type noted struct {
 	agent.Fence
-	changed wake.Signal
+	changed syncx.Signal
 }
 
 func (f noted) Guard(addrs, serves []netip.Addr) error {
@@ -51,7 +51,7 @@ func (n *node) noteGuarded(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-n.guarded:
-		case <-time.After(wake.Soon(noteEvery)):
+		case <-time.After(syncx.Soon(noteEvery)):
 		}
 		if n.fence == nil || n.Document().Revision == 0 {
 			continue

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
@@ -13,7 +13,7 @@ import (
 type gauge struct {
 	n *node
 	// queues signals that somebody has changed a queue, and devices that a device has changed.
-	queues, devices wake.Signal
+	queues, devices syncx.Signal
 	some            bool // at the last look a queue held frames back
 }
 
@@ -40,7 +40,7 @@ func (g *gauge) run(ctx context.Context) error {
 			g.look()
 			continue
 		case <-g.devices:
-		case <-time.After(wake.Soon(coverEvery)):
+		case <-time.After(syncx.Soon(coverEvery)):
 		case <-ctx.Done():
 			return nil
 		}
@@ -58,7 +58,7 @@ func (g *gauge) follow(ctx context.Context) error {
 			return nil
 		}
 		g.n.Log.Warn("changes of queueing disciplines may be noticed late", "error", err)
-		wake.After(ctx, coverEvery)
+		syncx.After(ctx, coverEvery)
 	}
 	return nil
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/bgp"
-	"github.com/quorate/quorate/internal/member"
+	"github.com/quorate/quorate/internal/announce/bgp"
+	"github.com/quorate/quorate/internal/cluster"
 )
 
 // routers are those of the fabric that this node's file names.
@@ -50,12 +50,12 @@ func whyUnrouted(r bgp.Reach) string {
 }
 
 // runRouters returns the tasks that speak with them.
-func (n *node) runRouters() []member.Task {
+func (n *node) runRouters() []cluster.Task {
 	if n.Routers == nil {
 		n.post(core.Routed{Why: "this node's file has no `bgp:`, by which routers would be told"})
 		return nil
 	}
-	return []member.Task{{Name: "bgp", Run: n.Routers.Run}}
+	return []cluster.Task{{Name: "bgp", Run: n.Routers.Run}}
 }
 
 // routerProblems returns what a status has to say of them, if a group needs them.

@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/announce/vrrpspeaker"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/daemon/shadow"
+	"github.com/quorate/quorate/internal/daemon/shadow/observer"
 	"github.com/quorate/quorate/internal/host"
-	"github.com/quorate/quorate/internal/shadow"
-	"github.com/quorate/quorate/internal/shadow/observer"
-	"github.com/quorate/quorate/internal/speaker"
 	"github.com/quorate/quorate/internal/witness"
 )
 
@@ -75,7 +75,7 @@ func (n *node) openObserver() (err error) {
 			}
 		}
 	}
-	n.Speaker, err = speaker.New(cfg)
+	n.Speaker, err = vrrpspeaker.New(cfg)
 	return err
 }
 

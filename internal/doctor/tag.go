@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/util/enum"
 )
 
 // A Kind says what a test packet tests.

@@ -15,24 +15,24 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/program"
+	"github.com/quorate/quorate/internal/util/subprocess"
 )
 
 // commandProbe runs a program. The check passes if the program exits with 0.
 func commandProbe(s spec, node string) probe {
-	job := program.Job{
+	job := subprocess.Job{
 		Argv: s.check.Command.Argv, User: s.check.Command.User, Alone: true,
 		Env: []string{"QUORATE_CHECK=" + s.check.Name, "QUORATE_NODE=" + node, "QUORATE_GROUP=" + s.groups},
 	}
-	return func(ctx context.Context) error { return programError(program.Run(ctx, job)) }
+	return func(ctx context.Context) error { return programError(subprocess.Run(ctx, job)) }
 }
 
 // systemdProbe asks systemd through systemctl, which exists wherever systemd runs.
 func systemdProbe(unit string) probe {
-	job := program.Job{Argv: []string{"systemctl", "is-active", "--", unit}, Alone: true, Env: []string{"LC_ALL=C", "SYSTEMD_COLORS=0"}}
+	job := subprocess.Job{Argv: []string{"systemctl", "is-active", "--", unit}, Alone: true, Env: []string{"LC_ALL=C", "SYSTEMD_COLORS=0"}}
 	return func(ctx context.Context) error {
-		output, err := program.Run(ctx, job)
-		if state := strings.TrimSpace(output); err != nil && !errors.Is(err, program.ErrKilled) && state != "" {
+		output, err := subprocess.Run(ctx, job)
+		if state := strings.TrimSpace(output); err != nil && !errors.Is(err, subprocess.ErrKilled) && state != "" {
 			return fmt.Errorf("unit %s: %s", unit, state)
 		}
 		return programError(output, err)
@@ -41,10 +41,10 @@ func systemdProbe(unit string) probe {
 
 // programError adds the last output of the program to the error, if the output explains the failure.
 func programError(output string, err error) error {
-	if errors.Is(err, program.ErrKilled) {
+	if errors.Is(err, subprocess.ErrKilled) {
 		err = fmt.Errorf("it was still running and was %w", err)
 	}
-	return program.WithOutput(err, output, maxWhy-100)
+	return subprocess.WithOutput(err, output, maxWhy-100)
 }
 
 // maxComm is how many bytes of a program's name the kernel keeps (TASK_COMM_LEN without the final zero).

@@ -22,8 +22,8 @@ import (
 	"golang.org/x/net/ipv4"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/ports"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/ports"
 )
 
 // expectRun runs a check once, with a short timeout where it is meant to run out.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate/quorate/internal/program"
+	"github.com/quorate/quorate/internal/util/subprocess"
 )
 
 // Bounds for a check that came with less, from a node that allows it.
@@ -106,7 +106,7 @@ func (w *watch) turn(ctx context.Context, probe probe) {
 func (w *watch) ended(err error) {
 	over := w.attempt.over
 	w.attempt = attempt{}
-	if errors.Is(err, errTimeout) || errors.Is(err, program.ErrKilled) {
+	if errors.Is(err, errTimeout) || errors.Is(err, subprocess.ErrKilled) {
 		err = fmt.Errorf("%w (timeout %s)", err, w.timeout())
 	}
 	if !over {
@@ -118,7 +118,7 @@ func (w *watch) ended(err error) {
 func (w *watch) observe(err error) {
 	name := w.spec.check.Name
 	if err != nil {
-		w.verdict.why = program.OneLine(err.Error(), maxWhy)
+		w.verdict.why = subprocess.OneLine(err.Error(), maxWhy)
 		w.c.opt.Log.Debug("a run of a check failed", "check", name, "error", w.verdict.why)
 	}
 	was := w.verdict

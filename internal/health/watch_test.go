@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/background"
+	"github.com/quorate/quorate/tests/testutil/background"
 )
 
 // A bench is a Checker with made-up probes, in virtual time.

@@ -14,15 +14,15 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/tests/background"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/written"
+	"github.com/quorate/quorate/tests/testutil/background"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
 // A record is what programs wrote down, and what was logged.
 type record struct {
 	dir string
-	written.Text
+	syncbuf.Text
 }
 
 // argv is a program that runs a line of shell, with $OUT as the file of the record.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/patience"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 // TestFullFIFOQueueDoesNotBlock checks that Transition drops and logs a line when the queue for
@@ -29,7 +29,7 @@ func TestFullFIFOQueueDoesNotBlock(t *testing.T) {
 		}
 		done.Store(true)
 	}()
-	patience.Until(t, "Transition returns although the queue for the FIFO is full", 0, done.Load)
+	eventually.Until(t, "Transition returns although the queue for the FIFO is full", 0, done.Load)
 
 	if got := len(r.lines); got != maxLines {
 		t.Errorf("%d lines are queued, want %d", got, maxLines)

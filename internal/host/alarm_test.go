@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/clock"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // The alarm must not fire early, must fire each time that it was set, and must not fire after Close.

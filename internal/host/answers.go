@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
@@ -35,12 +35,12 @@ type question struct {
 func (l *LAN) AskOthers(status func(context.Context) (core.Status, error)) func(context.Context) error {
 	return func(ctx context.Context) error {
 		silent := map[question]int{} // in how many turns
-		for turn, pause := 0, askEvery; wake.After(ctx, pause); turn++ {
+		for turn, pause := 0, askEvery; syncx.After(ctx, pause); turn++ {
 			st, err := status(ctx)
 			if h := l.hellos.Load(); err == nil && h != nil {
 				silent = h.askOthers(ctx, st, silent, turn)
 			}
-			if pause = wake.Soon(askEvery); len(silent) > 0 {
+			if pause = syncx.Soon(askEvery); len(silent) > 0 {
 				pause = askSoon
 			}
 		}

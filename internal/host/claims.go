@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl/lan"
 )
 
@@ -55,7 +55,7 @@ func (w *watches) follow(held map[string][]netip.Addr) {
 
 // watch listens on one device until ctx ends. If the device is gone, it tries again until the device is back.
 func (l *LAN) watch(ctx context.Context, link string, addrs []netip.Addr) {
-	for pause := watchSettles; wake.After(ctx, pause); pause = watchAgain {
+	for pause := watchSettles; syncx.After(ctx, pause); pause = watchAgain {
 		err := l.kernel.WatchClaims(ctx, link, addrs, func(c lan.Claim) { l.claimed(link, c) })
 		if err != nil && l.seldom.Allow("claims "+link) {
 			l.log.Warn("cannot listen for others that say they have an address of ours; it is tried again", "link", link, "error", err)

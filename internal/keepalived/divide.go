@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -19,7 +19,7 @@ func (t *translation) divide(g *group) {
 		room = config.Room(vrrpcompat.IPv6)
 	}
 	all := t.withHome(g, union(m, func(in *instance) []vip { return in.vips }))
-	listed := lists.Set(lists.Map(all, vip.onLink))
+	listed := slicesx.Set(slicesx.Map(all, vip.onLink))
 	excluded := slices.DeleteFunc(t.withHome(g, union(m, func(in *instance) []vip { return in.excluded })), func(v vip) bool {
 		return listed[v.onLink()]
 	})
@@ -98,8 +98,8 @@ func (t *translation) withHome(g *group, all []vip) []vip {
 // are reported as lost.
 func (t *translation) exclude(g *group, all []vip) {
 	adverts := g.from.first().ID != 0
-	placed := lists.Set(g.Addrs())
-	advertised := lists.Set(lists.Map(g.Addrs(), netip.Addr.BitLen)) // the address families
+	placed := slicesx.Set(g.Addrs())
+	advertised := slicesx.Set(slicesx.Map(g.Addrs(), netip.Addr.BitLen)) // the address families
 	var rest []vip
 	for _, v := range all {
 		needsLookup := v.found || v.spec.Interface == "" && g.Interface != "" // each node finds the device

@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/witness"
-	"github.com/quorate/quorate/tests/samples"
+	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
 var update = flag.Bool("update", false, "write the expected texts in testdata anew; the diff is the review")

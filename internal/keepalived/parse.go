@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/keepalived/conf"
 	"github.com/quorate/quorate/internal/keepalived/grammar"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A statement is a keyword with its values, and its block if it has one. In a block that is a
@@ -164,6 +164,6 @@ func (s *statement) bare() *statement {
 // swallowed returns the first statement in the block that belongs to the top level of a file. There is one if the brace that
 // should close the block is missing.
 func (s *statement) swallowed() *statement {
-	first, _ := lists.Find(s.block, func(in *statement) bool { return in.braces && grammar.Root[in.keyword()].Shape != 0 })
+	first, _ := slicesx.Find(s.block, func(in *statement) bool { return in.braces && grammar.Root[in.keyword()].Shape != 0 })
 	return first
 }

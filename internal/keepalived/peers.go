@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // peers finds the cluster's nodes and writes them into the configuration. The caller may have named
@@ -95,7 +95,7 @@ func (t *translation) peersOf(g *group) (out []Peer) {
 			return nil
 		}
 		var own []netip.Addr
-		listed := lists.Set(lists.Map(in.Unicast, func(p fsm.Peer) netip.Addr { return p.Addr }))
+		listed := slicesx.Set(slicesx.Map(in.Unicast, func(p fsm.Peer) netip.Addr { return p.Addr }))
 		for _, p := range g.VRRP.Unicast {
 			if p.Addr == in.source || !in.source.IsValid() && !listed[p.Addr] && p.Addr.Is6() == in.v6() {
 				own = append(own, p.Addr)

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/samples"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
 // runReal starts keepalived with a file, in a network namespace with the devices that the file needs. It ends when keepalived has

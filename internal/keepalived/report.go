@@ -10,7 +10,7 @@ import (
 	"unicode"
 
 	"github.com/quorate/quorate/internal/keepalived/grammar"
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
 )
 
 // A Class says why a person has to know of a statement.
@@ -98,18 +98,18 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	var b strings.Builder
 	for _, f := range once {
 		at := places[f]
-		head := words.Joined(": ", at[0], string(f.Class), printable(f.Subject))
+		head := humanize.Joined(": ", at[0], string(f.Class), printable(f.Subject))
 		if len(at) > maxPlaces {
 			at = append(at[:maxPlaces:maxPlaces], fmt.Sprint(len(at)-maxPlaces, " more"))
 		}
 		b.WriteString(head + ": " + printable(f.Text))
 		if len(at) > 1 {
-			b.WriteString(" (also " + words.All(at[1:]) + ")")
+			b.WriteString(" (also " + humanize.All(at[1:]) + ")")
 		}
 		b.WriteString("\n")
 	}
 	if len(r.needless) > 0 {
-		b.WriteString("not needed here: " + words.All(slices.Compact(slices.Sorted(slices.Values(r.needless)))) + "\n")
+		b.WriteString("not needed here: " + humanize.All(slices.Compact(slices.Sorted(slices.Values(r.needless)))) + "\n")
 	}
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err

@@ -6,7 +6,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A use is one line of a track_ block.
@@ -109,7 +109,7 @@ func (m *merged) tracksExtraDevice(a, b *instance) bool {
 
 // indexTracks sets the fields that are derived from tracks, which must be complete.
 func (in *instance) indexTracks() {
-	in.tracked = lists.Set(lists.Map(in.tracks, func(u use) trackerKey { return u.trackerKey }))
+	in.tracked = slicesx.Set(slicesx.Map(in.tracks, func(u use) trackerKey { return u.trackerKey }))
 	in.weighted = slices.ContainsFunc(in.tracks, func(u use) bool { return u.written && u.weight != 0 })
 }
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/verdict"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
 )
 
 // descriptions has all families whose values are created for each scrape.
@@ -63,9 +63,9 @@ func (w writer) latency(d *prometheus.Desc, l raftnode.Latency) {
 }
 
 func (m *Metrics) node(out writer, st core.Status) {
-	out.gauge(ready, one(verdict.Unready(st) == ""))
+	out.gauge(ready, one(diagnose.Unready(st) == ""))
 	kinds := map[[2]string]float64{}
-	for _, f := range verdict.Findings(st) {
+	for _, f := range diagnose.Findings(st) {
 		kinds[[2]string{f.ID, f.Grade.String()}]++
 	}
 	for kind, n := range kinds {
@@ -76,7 +76,7 @@ func (m *Metrics) node(out writer, st core.Status) {
 		return
 	}
 	out.gauge(quorum, one(st.Quorum))
-	out.gauge(mayFail, float64(verdict.MayFail(st.Members)))
+	out.gauge(mayFail, float64(diagnose.MayFail(st.Members)))
 	if !st.CertificateEnds.IsZero() {
 		out.gauge(certificate, float64(st.CertificateEnds.Unix()))
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 const ms = time.Millisecond

@@ -16,8 +16,8 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/verdict"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 const (
@@ -206,7 +206,7 @@ var sample = regexp.MustCompile(`(?m)^(quorate_\w+)(?:\{(.*)\})? (\S+)$`)
 // TestKeptRules: rules that were written against a release still ask for metrics that there are, and raise their alerts by what a
 // node of this version shows.
 func TestKeptRules(t *testing.T) {
-	files, err := filepath.Glob("../../tests/fixtures/testdata/*/written/rules.yaml")
+	files, err := filepath.Glob("../../tests/compat/testdata/*/written/rules.yaml")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d files, error %v", len(files), err)
 	}
@@ -259,7 +259,7 @@ func inputSeries(scraped string) string {
 // TestDerivedProblemsAlert checks that a missing standby and a blocking host setting are each
 // counted once, and fire QuorateProblem with the current rules and with those of earlier releases.
 func TestDerivedProblemsAlert(t *testing.T) {
-	files := append(must.Get(filepath.Glob("../../tests/fixtures/testdata/*/written/rules.yaml"))(t), rulesFile)
+	files := append(must.Get(filepath.Glob("../../tests/compat/testdata/*/written/rules.yaml"))(t), rulesFile)
 	for id, change := range map[string]func(*core.Status){
 		"standby":    func(s *core.Status) { s.VIPs[0].Alone = true },
 		"arp-ignore": func(s *core.Status) { s.Settings = []core.SettingStatus{{ID: "arp-ignore", What: "arp_ignore is 8"}} },
@@ -274,7 +274,7 @@ func TestDerivedProblemsAlert(t *testing.T) {
 				f.status.Members = append(f.status.Members, core.MemberStatus{Name: name, Voter: true, Alive: true, Ready: true})
 			}
 			change(&f.status)
-			f.status.Problems = verdict.DerivedProblems(f.status) // as the daemon does
+			f.status.Problems = diagnose.DerivedProblems(f.status) // as the daemon does
 			scraped := scrape(t, f.metrics())
 			want(t, scraped, "quorate_problems 1", `quorate_findings{grade="warning",id="`+id+`"} 1`)
 			if n := strings.Count(scraped, "\nquorate_findings{"); n != 1 {

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/pasted"
+	"github.com/quorate/quorate/internal/token/tokentext"
 )
 
 // A Line says where a witness is, and has what a cluster needs to be served there. `quorate witness` prints it as text.
@@ -69,12 +69,12 @@ func (l Line) String() string {
 		return ""
 	}
 	b := slices.Concat(l.id[:], l.ticket[:])
-	return l.At.String() + "/" + letters.EncodeToString(pasted.Seal(l.At, b))
+	return l.At.String() + "/" + letters.EncodeToString(tokentext.Seal(l.At, b))
 }
 
 // ParseLine finds the text that String wrote in one that a user pasted.
 func ParseLine(text string) (Line, error) {
-	l, err := pasted.Line(text, lineLetters, decode)
+	l, err := tokentext.Line(text, lineLetters, decode)
 	if err != nil {
 		return l, fmt.Errorf("it %w: copy the whole line that `quorate witness` has printed", err)
 	}
@@ -87,7 +87,7 @@ func ParseLine(text string) (Line, error) {
 // decode reads a token, and checks that it belongs to the address.
 func decode(at netip.AddrPort, token string) (l Line, ok bool) {
 	b, err := letters.DecodeString(strings.ToLower(token))
-	if err != nil || len(b) != lineSize || !bytes.Equal(b, pasted.Seal(at, b[:lineSize-4])) {
+	if err != nil || len(b) != lineSize || !bytes.Equal(b, tokentext.Seal(at, b[:lineSize-4])) {
 		return l, false
 	}
 	return Line{At: at, id: [16]byte(b), ticket: Ticket(b[16:])}, true

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 const module = "github.com/quorate/quorate"
@@ -75,8 +75,8 @@ var small = []place{
 	{path: "in/core", floor: inside, pure: true},
 	{path: "in", floor: inside, edges: []string{"in/core"}},
 	{path: "cmd", floor: command},
-	{path: "tests/lab", floor: judge},
-	{path: "tests/run", floor: judge},
+	{path: "tests/e2e/lab", floor: judge},
+	{path: "tests/tools/run", floor: judge},
 }
 
 // house is a tree in which nothing is wrong.
@@ -104,9 +104,9 @@ func TestEachRuleIsKept(t *testing.T) {
 		{"down", "think/a.go", "package think\n" + imp("base"), ""},
 		{"up", "base/a.go", "package base\n" + imp("think"), "base (floor truth) imports think (floor pure): imports go down only"},
 		{"up to the edge", "think/a.go", "package think\n" + imp("think/do"), "imports go down only"},
-		{"up from cmd to tests", "cmd/a.go", "package main\n" + imp("tests/lab"), "cmd (floor command) imports tests/lab (floor tests)"},
-		{"tests of anything", "think/a_test.go", "package think\n" + imp("tests/lab") + imp("cmd"), ""},
-		{"tests among themselves", "tests/run/a.go", "package run\n" + imp("tests/lab"), ""},
+		{"up from cmd to tests", "cmd/a.go", "package main\n" + imp("tests/e2e/lab"), "cmd (floor command) imports tests/e2e/lab (floor tests)"},
+		{"tests of anything", "think/a_test.go", "package think\n" + imp("tests/e2e/lab") + imp("cmd"), ""},
+		{"tests among themselves", "tests/tools/run/a.go", "package run\n" + imp("tests/e2e/lab"), ""},
 		{"one floor", "think/a.go", "package think\n" + imp("think2"), "think and think2 are both on floor pure"},
 		{"one floor, named edge", "in/a.go", "package in\n" + imp("in/core"), ""},
 		{"one floor, named edge backwards", "in/core/a.go", "package core\n" + imp("in"), "both on floor internal"},

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // told has the errors that the log gets from outside the core, and where people find each in `quorate status`. What a person has to mend
@@ -20,12 +20,12 @@ var told = map[string]string{
 	"internal/daemon/reload.go: the configuration file has an error, and changes nothing":         "a problem until the file is read again",
 	"internal/daemon/reload.go: the configuration file cannot be taken over, and changes nothing": "a problem until the file is read again",
 	"internal/host/others.go: p": "Others.Problems",
-	"internal/member/ports.go: two nodes claim one identity: one of them is misconfigured or a copy":                           "Member.clashes",
-	"internal/member/rival.go: this node's cluster stands back for another, and it cannot be read for which":                   "the state superseded",
-	"internal/member/seek.go: this node was removed from the cluster; stop it, and remove its data_dir if it is to join again": "the state removed",
-	"internal/witness/server/site.go: a cluster is not served: the witness begins anew there if it has to, when a host calls":  "quorate witness list",
-	"internal/witness/server/server.go: this witness may soon be no help to its clusters":                                      "quorate witness list, and quorate status on the hosts",
-	"internal/witness/server/site.go: the witness cannot deal with what a cluster says":                                        "quorate witness list",
+	"internal/cluster/ports.go: two nodes claim one identity: one of them is misconfigured or a copy":                           "Member.clashes",
+	"internal/cluster/rival.go: this node's cluster stands back for another, and it cannot be read for which":                   "the state superseded",
+	"internal/cluster/seek.go: this node was removed from the cluster; stop it, and remove its data_dir if it is to join again": "the state removed",
+	"internal/witness/server/site.go: a cluster is not served: the witness begins anew there if it has to, when a host calls":   "quorate witness list",
+	"internal/witness/server/server.go: this witness may soon be no help to its clusters":                                       "quorate witness list, and quorate status on the hosts",
+	"internal/witness/server/site.go: the witness cannot deal with what a cluster says":                                         "quorate witness list",
 }
 
 // TestErrorsAreInTheStatus fails for an error that is in the log alone.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // usualSeeds are for make test, which adds the later ones in which a rule shows (mutants/testdata/seeds.txt). make seeds asks for far more.

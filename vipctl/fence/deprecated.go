@@ -4,7 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/internal/clock"
+	"github.com/quorate/quorate/internal/util/clock"
 )
 
 // Set allows this host to answer for the addresses until CLOCK_BOOTTIME shows the given instant. It is for programs whose leases are

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"github.com/quorate/quorate/internal/clock"
+	"github.com/quorate/quorate/internal/util/clock"
 	"github.com/quorate/quorate/vipctl"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/tests/nstest"
+	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
 // BenchmarkFrame is what the fence costs each frame: one that is none of its business, beside a thousand guarded addresses, and one of

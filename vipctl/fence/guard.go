@@ -10,7 +10,7 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // Guard sets the list of addresses as which nothing on this host may speak, unless Set has given them a deadline that
@@ -25,7 +25,7 @@ func (f *Fence) Guard(addrs []netip.Addr) error {
 	if err != nil {
 		return err
 	}
-	is := lists.Set(have)
+	is := slicesx.Set(have)
 	wanted := make(map[netip.Addr]bool, len(addrs))
 	var fresh []netip.Addr
 	for _, a := range addrs {

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/clock"
-	"github.com/quorate/quorate/tests/nstest"
+	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
 // TestKept moves both addresses from one host to another, and a connection to each goes on. Nobody but the new owner is

@@ -13,8 +13,8 @@ import (
 	"github.com/mdlayher/packet"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/nstest"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
 	"github.com/quorate/quorate/vipctl/lan"

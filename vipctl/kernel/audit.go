@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/networks"
+	"github.com/quorate/quorate/internal/util/subnets"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -127,7 +127,7 @@ func (v *View) routeless(a vipctl.Address, d *device) bool {
 
 // within reports whether one of the networks contains the address.
 func within(own []address, a vipctl.Address) bool {
-	return slices.ContainsFunc(own, func(n address) bool { return networks.Leads(n.prefix, a.Prefix.Addr()) })
+	return slices.ContainsFunc(own, func(n address) bool { return subnets.Leads(n.prefix, a.Prefix.Addr()) })
 }
 
 // asWanted reports whether the address has the settings on the device that it should have. The scope of an IPv6 address

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/links"
+	"github.com/quorate/quorate/internal/util/linktopo"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
@@ -55,6 +55,6 @@ func (v *View) Elsewhere() (map[vipctl.Place]bool, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.elsewhere = links.Elsewhere(list, names)
+	v.elsewhere = linktopo.Elsewhere(list, names)
 	return v.elsewhere, nil
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/netns"
+	"github.com/quorate/quorate/internal/util/netns"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 

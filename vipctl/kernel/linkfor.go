@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/networks"
+	"github.com/quorate/quorate/internal/util/subnets"
 )
 
 // A Network is a network on the device with this number.
@@ -53,7 +53,7 @@ func (v *View) LinkFor(addr netip.Addr, now string) (string, error) {
 		}
 	}
 	var names, there []string
-	for _, index := range networks.Narrowest(v.ownByDevice, addr) {
+	for _, index := range subnets.Narrowest(v.ownByDevice, addr) {
 		if l, ok := links[index]; ok {
 			names = append(names, l.Name)
 		}
@@ -82,7 +82,7 @@ func (v *View) LinkFor(addr netip.Addr, now string) (string, error) {
 // leadsTo reports whether the host itself has a network on the device that contains the address. The caller must hold
 // k.addrs.
 func (v *View) leadsTo(index int, addr netip.Addr) bool {
-	return slices.ContainsFunc(v.own(), func(a address) bool { return a.index == index && networks.Leads(a.prefix, addr) })
+	return slices.ContainsFunc(v.own(), func(a address) bool { return a.index == index && subnets.Leads(a.prefix, addr) })
 }
 
 // own returns the addresses that are not virtual ones, of which a host can have thousands. It leaves out those of the loopback device, which

@@ -7,8 +7,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/links"
-	"github.com/quorate/quorate/internal/networks"
+	"github.com/quorate/quorate/internal/util/linktopo"
+	"github.com/quorate/quorate/internal/util/subnets"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
@@ -35,7 +35,7 @@ func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
 	lan := map[int]bool{}
 	k.addrs.Lock()
 	for _, addr := range vips {
-		for _, index := range networks.Narrowest(v.ownByDevice, addr) {
+		for _, index := range subnets.Narrowest(v.ownByDevice, addr) {
 			lan[index] = true
 		}
 	}
@@ -44,7 +44,7 @@ func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
 	if err != nil {
 		return nil, err
 	}
-	inside := links.Inside(list)
+	inside := linktopo.Inside(list)
 	var out []Outlet
 	for _, l := range list {
 		a := l.Attrs()

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
@@ -294,7 +294,7 @@ func (k *Kernel) RemoveAddresses(at []vipctl.Address) error {
 // RemoveLeftovers removes what Leftovers returns for these addresses, and returns those that were seen to be gone.
 // After an error it goes on, and the error says what is left.
 func (k *Kernel) RemoveLeftovers(addrs []netip.Addr) (removed []Found, err error) {
-	these := lists.Set(addrs)
+	these := slicesx.Set(addrs)
 	among := func(a netip.Addr) bool { return these[a] }
 	found, err := k.Leftovers(among)
 	if err != nil || len(found) == 0 {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/networks"
+	"github.com/quorate/quorate/internal/util/subnets"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
@@ -144,7 +144,7 @@ func (v *View) deviceOf(r fsm.Route, at []vipctl.Address) (int, error) {
 	if r.Interface != "" {
 		return v.k.index(r.Interface)
 	}
-	switch indices := networks.Narrowest(v.ownByDevice, r.Via); len(indices) {
+	switch indices := subnets.Narrowest(v.ownByDevice, r.Via); len(indices) {
 	case 1:
 		return indices[0], nil
 	case 0:

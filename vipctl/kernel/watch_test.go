@@ -11,8 +11,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/nstest"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
 // watchOf follows a host, and returns a function that waits for a piece of news.

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quorate/quorate/internal/lists"
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
@@ -52,7 +52,7 @@ func (on LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Addr,
 			g.Go(func() error { return err })
 			break
 		}
-		g.Go(func() error { return on.hearClaims(within, conn, lists.Set(p.addrs), heard) })
+		g.Go(func() error { return on.hearClaims(within, conn, slicesx.Set(p.addrs), heard) })
 	}
 	if err := g.Wait(); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("watch %s for other owners: %w", link, err)
@@ -80,7 +80,7 @@ func (on LANs) hearClaims(ctx context.Context, conn kernel.Frames, of map[netip.
 		if read < claimBurst {
 			return nil
 		}
-		wake.After(ctx, claimRest-time.Since(began))
+		syncx.After(ctx, claimRest-time.Since(began))
 		if s, err := conn.Stats(); err == nil {
 			dropped += int(s.Drops)
 		}

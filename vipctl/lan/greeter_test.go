@@ -8,8 +8,8 @@ import (
 
 	"github.com/mdlayher/ethernet"
 
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/nstest"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl/hello"
 	"github.com/quorate/quorate/vipctl/kernel"
 )

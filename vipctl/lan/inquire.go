@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -54,7 +54,7 @@ func (on LANs) Inquire(ctx context.Context, link string, addr netip.Addr, every 
 		})
 	})
 	g.Go(func() error {
-		for range wake.Every(within, every) {
+		for range syncx.Every(within, every) {
 			at := time.Now()
 			switch err := conn.Send(question); {
 			case err == nil:

@@ -10,7 +10,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/quorate/quorate/tests/nstest"
+	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
 // TestInquire asks for an address that comes, goes to another hardware address and goes;

@@ -17,8 +17,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/net/bpf"
 
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/nstest"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl"
 )
 

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // dumpTries is how often a list that was disturbed by changes is asked for again.
@@ -79,7 +79,7 @@ func (f Follower) Run(ctx context.Context) error {
 		if failed == failures {
 			return err
 		}
-		if !wake.After(ctx, pause) {
+		if !syncx.After(ctx, pause) {
 			return nil
 		}
 	}
@@ -103,7 +103,7 @@ func (f Follower) round(ctx context.Context) (looked bool, err error) {
 				return looked, err
 			}
 			if looked = true; f.Every > 0 {
-				next = time.Now().Add(wake.Soon(f.Every))
+				next = time.Now().Add(syncx.Soon(f.Every))
 			}
 		}
 		news, err := s.receive(next)

@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl/kernel"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
@@ -33,7 +33,7 @@ var udpConnections = sockets{unix.IPPROTO_UDP, 1 << unix.BPF_TCP_ESTABLISHED, "U
 func EndConnections(k *kernel.Kernel, addrs []netip.Addr, outside func(device int) bool) (int, error) {
 	tcp, tcpErr := ResetConnections(k, addrs)
 	udp, udpErr := end(k, udpConnections, addrs)
-	wanted, reached := lists.Set(addrs), reachedBy(k, outside)
+	wanted, reached := slicesx.Set(addrs), reachedBy(k, outside)
 	translated, err := forgetTracked(k, addrs, func(f flow) bool {
 		peer, ok := f.spokenTo(wanted)
 		return ok && reached(peer)
@@ -105,7 +105,7 @@ func Connections(k *kernel.Kernel, addrs []netip.Addr, outside func(device int) 
 	if err != nil || len(addrs) == 0 {
 		return err
 	}
-	wanted, reached, until := lists.Set(addrs), reachedBy(k, outside), time.Now().Add(resetTime)
+	wanted, reached, until := slicesx.Set(addrs), reachedBy(k, outside), time.Now().Add(resetTime)
 	_, err = ask(k, unix.NETLINK_INET_DIAG, func(c *rtnetlink.Conn) (_ int, err error) {
 		for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 			found, failed := connections(c, tcpConnections, family, on, until)

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
@@ -150,7 +150,7 @@ func drainOne(ctx context.Context, k *kernel.Kernel, devices []int) error {
 		if !slices.ContainsFunc(devices, func(i int) bool { return !now[i].drained(then[i]) }) {
 			return nil
 		}
-		if !wake.After(ctx, drainStep) {
+		if !syncx.After(ctx, drainStep) {
 			return fmt.Errorf("wait for queues to drain: %w", ctx.Err())
 		}
 		if now, err = outermost(k); err != nil {

@@ -3,7 +3,7 @@ package vmac
 import (
 	"testing"
 
-	"github.com/quorate/quorate/tests/nstest"
+	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/vipctl/kernel"
 	"github.com/quorate/quorate/vrrpcompat"
 )

@@ -18,7 +18,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vrrpcompat"
 )
@@ -219,7 +219,7 @@ const (
 
 // followKernel converges whenever something has changed, and reports changed source addresses, until ctx ends.
 func (t *Transport) followKernel(ctx context.Context) error {
-	news := wake.New()
+	news := syncx.New()
 	kernel := rtnetlink.Follower{
 		In: t.opts.In, Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
 		Filter: rtnetlink.WithoutOurs(), Look: t.converge, Every: backstop,
@@ -247,7 +247,7 @@ func (t *Transport) followKernel(ctx context.Context) error {
 				news.Send() // this is tried again; if the trouble lasts, it also ends the follower, which asks the same
 			}
 			t.tellSources(told)
-			wake.After(ctx, settle)
+			syncx.After(ctx, settle)
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/internal/checksum"
-	"github.com/quorate/quorate/internal/enum"
+	"github.com/quorate/quorate/internal/util/checksum"
+	"github.com/quorate/quorate/internal/util/enum"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/wake"
+	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -50,7 +50,7 @@ type Transport struct {
 	opts Options
 	nl   *netlink.Handle
 	host atomic.Pointer[hostState]
-	wake wake.Signal // source addresses may have changed
+	wake syncx.Signal // source addresses may have changed
 
 	follow sync.Mutex // one convergence at a time, and none once nl is closed
 
@@ -88,7 +88,7 @@ func New(opts Options) (*Transport, error) {
 		opts.In = func(f func() error) error { return f() }
 	}
 	t := &Transport{opts: opts, listeners: map[portKey]*listener{}, peers: map[portKey][]netip.Addr{}, trouble: map[portKey]error{},
-		senders: map[senderKey]*sender{}, wake: wake.New()}
+		senders: map[senderKey]*sender{}, wake: syncx.New()}
 	err := opts.In(func() (err error) {
 		t.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE)
 		return err

@@ -6,7 +6,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -15,7 +15,7 @@ const LoopbackDevice = "lo"
 
 // Without returns what this holding has and the other has not.
 func (h Holding) Without(o Holding) Holding {
-	return Holding{At: lists.Minus(h.At, o.At), With: lists.Minus(h.With, o.With)}
+	return Holding{At: slicesx.Minus(h.At, o.At), With: slicesx.Minus(h.With, o.With)}
 }
 
 // Empty reports whether the holding has nothing in it.
@@ -51,11 +51,11 @@ func Advertised(def fsm.Group, at []vipctl.Address) []vipctl.Address {
 
 // AddrsOf returns the addresses without their devices.
 func AddrsOf(at []vipctl.Address) []netip.Addr {
-	return lists.Map(at, func(p vipctl.Address) netip.Addr { return p.Prefix.Addr() })
+	return slicesx.Map(at, func(p vipctl.Address) netip.Addr { return p.Prefix.Addr() })
 }
 
 // OnLinks returns them as a host tells them apart: see vipctl.Address.OnLink.
-func OnLinks(at []vipctl.Address) []netip.Addr { return lists.Map(at, vipctl.Address.OnLink) }
+func OnLinks(at []vipctl.Address) []netip.Addr { return slicesx.Map(at, vipctl.Address.OnLink) }
 
 // First returns the earliest instant of those that are not zero, or zero if all are.
 func First(instants ...election.Instant) (first election.Instant) {

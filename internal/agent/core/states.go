@@ -14,7 +14,7 @@ const (
 	GroupFault   GroupState = "fault"   // the node is its owner, and cannot hold it
 )
 
-// These are reasons why a group is not held that are said at more than one place. internal/words explains all reasons.
+// These are reasons why a group is not held that are said at more than one place. internal/util/humanize explains all reasons.
 const (
 	ReasonDeleted  = "group-deleted"
 	ReasonNoRouter = "no-virtual-router"

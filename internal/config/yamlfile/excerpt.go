@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mattn/go-runewidth"
-	"github.com/quorate/quorate/internal/term"
+	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // A source has the lines of a file, so that errors can show them.
@@ -35,16 +35,16 @@ const (
 )
 
 // On returns the error for a screen, with the line of the file that it is about and a mark below the place.
-func (e *Error) On(s term.Screen) string {
+func (e *Error) On(s termui.Screen) string {
 	whole := e.Error()
 	if place, rest, ok := strings.Cut(whole, e.Text); ok {
-		whole = s.Paint(term.Strong, place) + s.Paint(term.Bad, e.Text) + rest
+		whole = s.Paint(termui.Strong, place) + s.Paint(termui.Bad, e.Text) + rest
 	}
 	line, mark := e.excerpt(s.Width - len("      | …") - 1)
 	if mark == "" {
 		return whole
 	}
-	return fmt.Sprintf("%s\n%s%s\n%s%s", whole, s.Paint(term.Dim, fmt.Sprintf("%5d | ", e.Line)), line, s.Paint(term.Dim, "      | "), s.Paint(term.Bad, mark))
+	return fmt.Sprintf("%s\n%s%s\n%s%s", whole, s.Paint(termui.Dim, fmt.Sprintf("%5d | ", e.Line)), line, s.Paint(termui.Dim, "      | "), s.Paint(termui.Bad, mark))
 }
 
 // excerpt returns the line of the file that the error is about, and a second line that marks the place below it. Both are empty

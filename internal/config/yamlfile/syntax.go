@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
 )
 
 // A syntaxNote explains an error of the YAML parser in simpler words, and says what to do. If the parser notices a mistake late,
@@ -70,7 +70,7 @@ func (r *Report) syntax(err error) {
 	if r.likeSpaceIn(from, where.Line) {
 		return
 	}
-	text, do := le.Message+words.With(" ", le.ContextMsg), "correct the indentation (spaces only), quotes or brackets before this place"
+	text, do := le.Message+humanize.With(" ", le.ContextMsg), "correct the indentation (spaces only), quotes or brackets before this place"
 	for _, n := range syntaxNotes {
 		if strings.Contains(le.Message, n.said) {
 			text, do = n.text, n.do

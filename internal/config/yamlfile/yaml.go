@@ -14,7 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/quorate/quorate/internal/words"
+	"github.com/quorate/quorate/internal/util/humanize"
 )
 
 // A Pos is a place in the file. Lines and columns count from 1. The zero value is no place.
@@ -188,9 +188,9 @@ func Inline(n *yaml.Node) string {
 	}
 	switch n.Kind {
 	case yaml.MappingNode:
-		return "{" + words.All(parts) + "}"
+		return "{" + humanize.All(parts) + "}"
 	case yaml.SequenceNode:
-		return "[" + words.All(parts) + "]"
+		return "[" + humanize.All(parts) + "]"
 	}
 	return Printable(n.Value)
 }

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A definition has the text that $NAME stands for. It may have several lines.
@@ -256,7 +256,7 @@ func parseSequence(name string, args []string, base int) loop {
 
 // parseList parses "a, b" for one name, or "{1, 2}, {3, 4}" for several.
 func parseList(names, args []string) loop {
-	rows := lists.Map(args, members)
+	rows := slicesx.Map(args, members)
 	if slices.ContainsFunc(rows, func(row []string) bool { return len(row) != len(names) }) {
 		return loop{}
 	}
@@ -274,4 +274,4 @@ func members(s string) []string {
 var item = regexp.MustCompile(`(?:\{[^}]*\}|[^,])*`)
 
 // split splits a text at such commas.
-func split(s string) []string { return lists.Map(item.FindAllString(s, -1), strings.TrimSpace) }
+func split(s string) []string { return slicesx.Map(item.FindAllString(s, -1), strings.TrimSpace) }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 var (
@@ -71,7 +71,7 @@ func InTurn(argvs [][]string) []string {
 	case 1:
 		return argvs[0]
 	}
-	return []string{"/bin/sh", "-c", strings.Join(lists.Map(argvs, Quote), "; ")}
+	return []string{"/bin/sh", "-c", strings.Join(slicesx.Map(argvs, Quote), "; ")}
 }
 
 // shellWord matches a word that a shell does not change, so that it needs no quotes.

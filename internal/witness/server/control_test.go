@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/witness"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // TestForget ends clusters by the commands' socket: only those that are silent, and only the one that is meant.
@@ -27,7 +27,7 @@ func TestForget(t *testing.T) {
 	keys := peerlink.NewKey()
 	introduce := func(id fsm.ClusterID) fsm.InstanceID {
 		t.Helper()
-		is, problem := (&cluster{t, w.Line(), id}).says(witness.Introduction{}, keys)
+		is, problem := (&fakeCluster{t, w.Line(), id}).says(witness.Introduction{}, keys)
 		if problem != "" {
 			t.Fatal(problem)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/election/gossip"
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/strangers"
+	"github.com/quorate/quorate/internal/util/connlimit"
 	"github.com/quorate/quorate/internal/witness"
 )
 
@@ -41,7 +41,7 @@ type front struct {
 	tcp net.Listener
 	udp UDP
 
-	strangers strangers.Gate // the connections that have no preface yet, or introduce a cluster
+	strangers connlimit.Gate // the connections that have no preface yet, or introduce a cluster
 
 	mu    sync.RWMutex
 	doors map[fsm.ClusterID]*door
@@ -61,14 +61,14 @@ func openFront(opt Options, most int) (*front, error) {
 		}
 	}
 	return &front{log: opt.Log, tcp: tcp, udp: opt.Packets, doors: map[fsm.ClusterID]*door{},
-		strangers: strangers.Gate{Most: most, OfOne: most / 2}}, nil
+		strangers: connlimit.Gate{Most: most, OfOne: most / 2}}, nil
 }
 
 func (f *front) close() error { return errors.Join(f.tcp.Close(), f.udp.Close()) }
 
 // open makes a cluster's part of the port. It is told how many connections there are more, or fewer.
 func (f *front) open(cluster fsm.ClusterID, more func(int)) *door {
-	d := &door{front: f, cluster: cluster, more: more, conns: strangers.NewQueue(f.tcp, mostStreams), packets: make(chan *packet, packetsWaiting), ways: map[netip.AddrPort]way{}}
+	d := &door{front: f, cluster: cluster, more: more, conns: connlimit.NewQueue(f.tcp, mostStreams), packets: make(chan *packet, packetsWaiting), ways: map[netip.AddrPort]way{}}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.doors[cluster] = d
@@ -127,7 +127,7 @@ type door struct {
 	front   *front
 	cluster fsm.ClusterID
 	more    func(int)
-	conns   *strangers.Queue
+	conns   *connlimit.Queue
 	packets chan *packet // closed with the door; guarded by front.mu
 
 	last way // back to the sender of the packet that was read last; only the goroutine that reads uses it

@@ -21,10 +21,10 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/follower"
-	"github.com/quorate/quorate/internal/follower/wire"
 	"github.com/quorate/quorate/internal/witness"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/internal/witness/raftvoter"
+	"github.com/quorate/quorate/internal/witness/raftvoter/raftwire"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // A villain is a cluster that has nothing but a line, and means harm.
@@ -91,7 +91,7 @@ func (v *villain) header() raft.RPCHeader {
 
 // harm does what a cluster can do with a line, again and again.
 func (v *villain) harm(ctx context.Context) {
-	tooMuch, states := make([]byte, wire.MostRequest+1<<20), [][]byte{[]byte(`{"Nodes":{},"Document":{"Groups":[` + strings.Repeat("{},", 1<<20) + `{}]}}`),
+	tooMuch, states := make([]byte, raftwire.MostRequest+1<<20), [][]byte{[]byte(`{"Nodes":{},"Document":{"Groups":[` + strings.Repeat("{},", 1<<20) + `{}]}}`),
 		[]byte(`{"Cluster":"66660000000000000000000000000000","Index":9,"Term":9,"Document":{"Groups":[{},{}]},"Assignments":{"":{}}}`)}
 	for ctx.Err() == nil {
 		v.says(ctx, 0, v.entries(1, &raft.Log{Type: raft.LogConfiguration, Data: []byte("x")}), nil)
@@ -256,7 +256,7 @@ func (h *pairHost) serves() bool {
 func TestDamagedFiles(t *testing.T) {
 	dir, at, key := t.TempDir(), freePort(t), peerlink.NewKey()
 	w, end := serve(t, dir, at, 9)
-	all := []*cluster{{t, w.Line(), fsm.ClusterID{1}}, {t, w.Line(), fsm.ClusterID{2}}}
+	all := []*fakeCluster{{t, w.Line(), fsm.ClusterID{1}}, {t, w.Line(), fsm.ClusterID{2}}}
 	for _, c := range all {
 		if _, problem := c.says(witness.Introduction{}, key); problem != "" {
 			t.Fatal(problem)
@@ -282,12 +282,12 @@ func TestDamagedFiles(t *testing.T) {
 func TestEndedPart(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
-	c, key, other := &cluster{t, w.Line(), fsm.ClusterID{1}}, peerlink.NewKey(), peerlink.NewKey()
+	c, key, other := &fakeCluster{t, w.Line(), fsm.ClusterID{1}}, peerlink.NewKey(), peerlink.NewKey()
 	was, problem := c.says(witness.Introduction{}, key)
 	if problem != "" {
 		t.Fatal(problem)
 	}
-	must.Do(t, w.journal.save(c.id, follower.Record{Term: 7}))
+	must.Do(t, w.journal.save(c.id, raftvoter.Record{Term: 7}))
 	w.sites[c.id].end(errMemory)
 	<-w.sites[c.id].ended
 	unlock := must.Get(raftnode.TryLock(w.dirOf(c.id)))(t) // it passes, as a lack of file descriptors does
@@ -314,7 +314,7 @@ func TestPanic(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
 	key := peerlink.NewKey()
-	all := []*cluster{{t, w.Line(), fsm.ClusterID{1}}, {t, w.Line(), fsm.ClusterID{2}}}
+	all := []*fakeCluster{{t, w.Line(), fsm.ClusterID{1}}, {t, w.Line(), fsm.ClusterID{2}}}
 	for _, c := range all {
 		if _, problem := c.says(witness.Introduction{}, key); problem != "" {
 			t.Fatal(problem)
@@ -340,7 +340,7 @@ func TestPanic(t *testing.T) {
 func TestRenewLine(t *testing.T) {
 	dir, at, key := t.TempDir(), freePort(t), peerlink.NewKey()
 	w, end := serve(t, dir, at, 9)
-	known, late := &cluster{t, w.Line(), fsm.ClusterID{1}}, &cluster{t, w.Line(), fsm.ClusterID{2}}
+	known, late := &fakeCluster{t, w.Line(), fsm.ClusterID{1}}, &fakeCluster{t, w.Line(), fsm.ClusterID{2}}
 	was, problem := known.says(witness.Introduction{}, key)
 	line, err := Renew(t.Context(), dir)
 	if err != nil || problem != "" || line == known.line || line.ID() != known.line.ID() {
@@ -357,7 +357,7 @@ func TestRenewLine(t *testing.T) {
 		_, end = serve(t, dir, at, 9)
 	}
 	defer end()
-	if _, problem := (&cluster{t, line, late.id}).says(witness.Introduction{}, key); problem != "" {
+	if _, problem := (&fakeCluster{t, line, late.id}).says(witness.Introduction{}, key); problem != "" {
 		t.Errorf("a new cluster with the new line: %s", problem)
 	}
 	must.Get(Forget(t.Context(), dir, known.id.String(), true))(t)
@@ -371,7 +371,7 @@ func TestSameNames(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
 	for i := range byte(2) {
-		if _, problem := (&cluster{t, w.Line(), fsm.ClusterID{1, 1, 1, 1, i}}).says(witness.Introduction{}, peerlink.NewKey()); problem != "" {
+		if _, problem := (&fakeCluster{t, w.Line(), fsm.ClusterID{1, 1, 1, 1, i}}).says(witness.Introduction{}, peerlink.NewKey()); problem != "" {
 			t.Fatal(problem)
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/witness"
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/ports"
-	"github.com/quorate/quorate/tests/resident"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/ports"
+	"github.com/quorate/quorate/tests/testutil/resident"
 )
 
 var loopback = netip.MustParseAddr("127.0.0.1")
@@ -41,14 +41,14 @@ func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, en
 }
 
 // A cluster is a cluster that a test introduces to the witness.
-type cluster struct {
+type fakeCluster struct {
 	t    *testing.T
 	line witness.Line
 	id   fsm.ClusterID
 }
 
 // says introduces the cluster. It returns who the witness is there, or why it refuses the cluster.
-func (c *cluster) says(i witness.Introduction, keys ...peerlink.Key) (fsm.InstanceID, string) {
+func (c *fakeCluster) says(i witness.Introduction, keys ...peerlink.Key) (fsm.InstanceID, string) {
 	c.t.Helper()
 	i.Cluster, i.Name, i.Keys = c.id, "shop", string(peerlink.Keys(keys).Text())
 	a, err := c.line.Introduce(c.t.Context(), peerlink.HostNetwork(loopback), i)
@@ -64,7 +64,7 @@ func (c *cluster) says(i witness.Introduction, keys ...peerlink.Key) (fsm.Instan
 func TestIntroductions(t *testing.T) {
 	dir, at := t.TempDir(), freePort(t)
 	w, end := serve(t, dir, at, 1)
-	c := &cluster{t, w.Line(), fsm.ClusterID{1}}
+	c := &fakeCluster{t, w.Line(), fsm.ClusterID{1}}
 	old, next, last := peerlink.NewKey(), peerlink.NewKey(), peerlink.NewKey()
 	first, problem := c.says(witness.Introduction{}, old)
 	if problem != "" {
@@ -91,7 +91,7 @@ func TestIntroductions(t *testing.T) {
 			t.Errorf("%s: instance %s, %q, want %q", tt.what, id.Short(), problem, tt.refused)
 		}
 	}
-	other := &cluster{t, w.Line(), fsm.ClusterID{2}}
+	other := &fakeCluster{t, w.Line(), fsm.ClusterID{2}}
 	if _, problem := other.says(witness.Introduction{}, old); !strings.Contains(problem, "--most") {
 		t.Errorf("one cluster too many: %q", problem)
 	}
@@ -124,7 +124,7 @@ func TestIntroductions(t *testing.T) {
 func TestStrangers(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
-	c := &cluster{t, w.Line(), fsm.ClusterID{1}}
+	c := &fakeCluster{t, w.Line(), fsm.ClusterID{1}}
 	for _, text := range []string{"", "GET / HTTP/1.1\r\n\r\n", "QRTW", "QRTW\x01\x00\x00\x00" + strings.Repeat("\x07", 16)} {
 		conn := must.Get(net.Dial("tcp", w.opt.Listen.String()))(t)
 		defer conn.Close()

@@ -61,7 +61,7 @@ func TestMemory(t *testing.T) {
 func TestFiles(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
-	c, key := &cluster{t, w.Line(), fsm.ClusterID{1}}, peerlink.NewKey()
+	c, key := &fakeCluster{t, w.Line(), fsm.ClusterID{1}}, peerlink.NewKey()
 	if _, problem := c.says(witness.Introduction{}, key); problem != "" {
 		t.Fatal(problem)
 	}
@@ -88,7 +88,7 @@ func TestFiles(t *testing.T) {
 func TestWords(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
-	c, node := &cluster{t, w.Line(), fsm.ClusterID{1}}, fsm.InstanceID{9}
+	c, node := &fakeCluster{t, w.Line(), fsm.ClusterID{1}}, fsm.InstanceID{9}
 	is, _ := c.says(witness.Introduction{}, peerlink.NewKey())
 	form, err := fsm.Command{Form: &fsm.Form{Cluster: c.id, Name: "shop", Document: fsm.Document{MaxHold: time.Second},
 		Nodes: []fsm.Node{{ID: node, Name: "n1", Address: freePort(t)}, {ID: is, Name: "witness", Address: w.opt.Reached, Role: fsm.Witness}}}}.Encode()

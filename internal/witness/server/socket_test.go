@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // TestAnswersFromWhereItWasAsked writes to one of several addresses of this host. A connected socket takes the answer only from there.

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/follower"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/internal/witness/raftvoter"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func journalAt(t testing.TB, dir string) *journal {
@@ -28,7 +28,7 @@ func journalAt(t testing.TB, dir string) *journal {
 
 // TestVotes writes what the witness remembers of some clusters, opens the file again and again, and compares.
 func TestVotes(t *testing.T) {
-	dir, want := t.TempDir(), map[fsm.ClusterID]follower.Record{}
+	dir, want := t.TempDir(), map[fsm.ClusterID]raftvoter.Record{}
 	j := journalAt(t, dir)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for range 200 {
@@ -41,7 +41,7 @@ func TestVotes(t *testing.T) {
 			must.Do(t, (&Server{run: t.Context(), journal: j, opt: Options{Dir: dir}}).forget(id))
 			delete(want, id)
 		default:
-			want[id] = follower.Record{Term: rng.Uint64(), Vote: "10.0.0.1:7950", Last: follower.Position{Term: rng.Uint64(), Index: rng.Uint64()}}
+			want[id] = raftvoter.Record{Term: rng.Uint64(), Vote: "10.0.0.1:7950", Last: raftvoter.Position{Term: rng.Uint64(), Index: rng.Uint64()}}
 			must.Do(t, j.save(id, want[id]))
 		}
 		for n := range byte(5) {
@@ -110,7 +110,7 @@ func TestCopiedVotes(t *testing.T) {
 	} {
 		dir, id := t.TempDir(), fsm.ClusterID{1}
 		j := journalAt(t, dir)
-		must.Do(t, errors.Join(j.save(id, follower.Record{Term: 7}), j.close(), tt.do(dir, filepath.Join(dir, fileVotes))))
+		must.Do(t, errors.Join(j.save(id, raftvoter.Record{Term: 7}), j.close(), tt.do(dir, filepath.Join(dir, fileVotes))))
 		j = journalAt(t, dir)
 		r, err := j.load(id)
 		if lost := tt.want != ""; lost != errors.Is(err, errForgotten) || lost != (r.Term == 0) || lost && !strings.Contains(err.Error(), tt.want) {
@@ -190,7 +190,7 @@ func TestWritesTogether(t *testing.T) {
 	var all sync.WaitGroup
 	for i := range clusters {
 		all.Go(func() {
-			if err := j.save(fsm.ClusterID{byte(i + 1)}, follower.Record{Term: 2}); err != nil {
+			if err := j.save(fsm.ClusterID{byte(i + 1)}, raftvoter.Record{Term: 2}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -219,7 +219,7 @@ func TestDiskProblem(t *testing.T) {
 		if wrong {
 			must.Do(t, j.db.Close())
 		}
-		_ = j.save(fsm.ClusterID{1}, follower.Record{}) // the journal remembers the result
+		_ = j.save(fsm.ClusterID{1}, raftvoter.Record{}) // the journal remembers the result
 		if strings.Contains(j.problem(), "cannot write its votes") != wrong {
 			t.Errorf("the file is closed: %v, and it says %q", wrong, j.problem())
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/witness"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 var record = flag.String("record", "", "have TestStored write the directory of a witness with a cluster in it into `file`, for a release")
@@ -23,7 +23,7 @@ func TestStored(t *testing.T) {
 	if *record != "" {
 		keep(t, *record)
 	}
-	files, err := filepath.Glob("../../../tests/fixtures/testdata/*/witness.tar.gz")
+	files, err := filepath.Glob("../../../tests/compat/testdata/*/witness.tar.gz")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no directories: %v", err)
 	}
@@ -54,7 +54,7 @@ func openStored(t *testing.T, file string) {
 		t.Fatalf("it serves %+v", all)
 	}
 	site := w.sites[all[0].ID]
-	c := &cluster{t, w.Line(), all[0].ID}
+	c := &fakeCluster{t, w.Line(), all[0].ID}
 	if id, problem := c.says(witness.Introduction{}, site.keys...); problem != "" || id != site.dir.Instance() {
 		t.Errorf("the cluster is met as %s: %s", id, problem)
 	}

@@ -13,12 +13,12 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // A cluster is the hosts of one bubble and what is between them. It belongs to the
 // goroutine of its test, which does everything to it.
-type cluster struct {
+type testCluster struct {
 	t         *testing.T
 	seed      uint64
 	rng       *rand.Rand
@@ -53,8 +53,8 @@ type errand struct {
 }
 
 // newCluster makes n hosts and starts nothing. It must be called in a bubble.
-func newCluster(t *testing.T, n int, seed uint64) *cluster {
-	c := &cluster{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), judge: newJudge(), net: newNetwork(seed),
+func newCluster(t *testing.T, n int, seed uint64) *testCluster {
+	c := &testCluster{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), judge: newJudge(), net: newNetwork(seed),
 		founders: n, stats: stats{takeovers: map[string][]time.Duration{}}}
 	var err error
 	if c.keys, err = peerlink.ParseKeys(peerlink.GenerateKey()); err != nil {
@@ -84,7 +84,7 @@ func memoryDir(t *testing.T) string {
 }
 
 // peersOf is the founders, the host itself, and whom a person has added.
-func (c *cluster) peersOf(h *host) (peers []netip.AddrPort) {
+func (c *testCluster) peersOf(h *host) (peers []netip.AddrPort) {
 	for _, o := range c.hosts {
 		if o.i < c.founders || o == h || slices.Contains(h.knows, o) {
 			peers = append(peers, o.addr)
@@ -93,19 +93,19 @@ func (c *cluster) peersOf(h *host) (peers []netip.AddrPort) {
 	return peers
 }
 
-func (c *cluster) jitter(lo, hi time.Duration) time.Duration {
+func (c *testCluster) jitter(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(c.rng.Int64N(int64(hi-lo)))
 }
 
-func (c *cluster) chance(p float64) bool { return c.rng.Float64() < p }
+func (c *testCluster) chance(p float64) bool { return c.rng.Float64() < p }
 
 // later has the test do something after a while.
-func (c *cluster) later(d time.Duration, do func()) {
+func (c *testCluster) later(d time.Duration, do func()) {
 	c.due = append(c.due, errand{c.judge.now() + d, do})
 }
 
 // run lets d pass, and runs the errands that come due.
-func (c *cluster) run(d time.Duration) {
+func (c *testCluster) run(d time.Duration) {
 	end := c.judge.now() + d
 	for {
 		next, at := -1, end
@@ -128,7 +128,7 @@ func (c *cluster) run(d time.Duration) {
 
 // await lets time pass until ok, and returns how long that took; after the bound it
 // ends the test with the story.
-func (c *cluster) await(what string, bound time.Duration, ok func() bool) time.Duration {
+func (c *testCluster) await(what string, bound time.Duration, ok func() bool) time.Duration {
 	c.t.Helper()
 	began := c.judge.now()
 	for !ok() {
@@ -141,7 +141,7 @@ func (c *cluster) await(what string, bound time.Duration, ok func() bool) time.D
 }
 
 // fail ends the test with the story.
-func (c *cluster) fail(format string, args ...any) {
+func (c *testCluster) fail(format string, args ...any) {
 	c.t.Helper()
 	c.t.Logf("the story of seed %d:\n%s", c.seed, c.judge.text())
 	c.t.Errorf(format, args...)
@@ -151,7 +151,7 @@ func (c *cluster) fail(format string, args ...any) {
 
 // unsettled says what keeps each address from being served by one host, and nothing
 // of it left on another. Empty: nothing.
-func (c *cluster) unsettled() string {
+func (c *testCluster) unsettled() string {
 	c.judge.mu.Lock()
 	defer c.judge.mu.Unlock()
 	for _, a := range vips {
@@ -175,7 +175,7 @@ func (c *cluster) unsettled() string {
 
 // settle waits until all has been as it should for a second, and returns how long it
 // took until then.
-func (c *cluster) settle(bound time.Duration) time.Duration {
+func (c *testCluster) settle(bound time.Duration) time.Duration {
 	c.t.Helper()
 	began, since := c.judge.now(), c.judge.now()
 	for {
@@ -195,7 +195,7 @@ func (c *cluster) settle(bound time.Duration) time.Duration {
 }
 
 // form starts the founders and waits for the first owners.
-func (c *cluster) form() {
+func (c *testCluster) form() {
 	c.t.Helper()
 	for _, h := range c.hosts[:c.founders] {
 		h.start()
@@ -206,7 +206,7 @@ func (c *cluster) form() {
 }
 
 // agree waits until every host has a vote, and the same state as the others.
-func (c *cluster) agree() {
+func (c *testCluster) agree() {
 	c.t.Helper()
 	c.await("all hosts to vote and to have one state", settleBound, func() bool {
 		first, err := c.hosts[0].life.part.Raft().State().Encode()
@@ -226,7 +226,7 @@ func (c *cluster) agree() {
 }
 
 // killAll ends every process at once.
-func (c *cluster) killAll() {
+func (c *testCluster) killAll() {
 	c.slowDisks.Store(false)
 	for _, h := range c.hosts {
 		if h.life != nil {
@@ -237,7 +237,7 @@ func (c *cluster) killAll() {
 }
 
 // stopAll ends every process in good order and looks at what is left.
-func (c *cluster) stopAll() {
+func (c *testCluster) stopAll() {
 	c.t.Helper()
 	for _, h := range c.hosts {
 		h.life.stop()
@@ -261,7 +261,7 @@ func (c *cluster) stopAll() {
 }
 
 // wind ends what is made up, and lets the libraries' last goroutines end.
-func (c *cluster) wind() {
+func (c *testCluster) wind() {
 	for _, h := range c.hosts {
 		for _, l := range h.lives {
 			<-l.ended

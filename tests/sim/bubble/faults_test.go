@@ -12,34 +12,34 @@ import (
 type fault struct {
 	name   string
 	weight int
-	do     func(c *cluster, h *host)
+	do     func(c *testCluster, h *host)
 }
 
 var faults = []fault{
-	{"cut", 3, (*cluster).cutOff},
-	{"deaf", 2, (*cluster).deafen},
-	{"mute", 2, (*cluster).muteHost},
-	{"one way", 2, (*cluster).oneWay},
-	{"partition", 2, (*cluster).partition},
-	{"no connections", 3, (*cluster).unlink},
-	{"release", 2, (*cluster).release},
-	{"keys", 2, (*cluster).rotateKey},
-	{"mend", 5, func(c *cluster, _ *host) { c.net.mendAll() }},
-	{"freeze", 4, (*cluster).freeze},
-	{"kill", 4, func(c *cluster, h *host) { c.kill(h, false) }},
-	{"power", 2, func(c *cluster, h *host) { c.kill(h, true) }},
-	{"stop", 2, (*cluster).stopHost},
-	{"carrier", 2, (*cluster).carrier},
-	{"move", 5, (*cluster).move},
-	{"campaign", 4, (*cluster).campaign},
-	{"ambush", 8, (*cluster).ambush},
-	{"amnesia", 3, (*cluster).amnesia},
-	{"weather", 2, func(c *cluster, _ *host) { c.turnWeather() }},
+	{"cut", 3, (*testCluster).cutOff},
+	{"deaf", 2, (*testCluster).deafen},
+	{"mute", 2, (*testCluster).muteHost},
+	{"one way", 2, (*testCluster).oneWay},
+	{"partition", 2, (*testCluster).partition},
+	{"no connections", 3, (*testCluster).unlink},
+	{"release", 2, (*testCluster).release},
+	{"keys", 2, (*testCluster).rotateKey},
+	{"mend", 5, func(c *testCluster, _ *host) { c.net.mendAll() }},
+	{"freeze", 4, (*testCluster).freeze},
+	{"kill", 4, func(c *testCluster, h *host) { c.kill(h, false) }},
+	{"power", 2, func(c *testCluster, h *host) { c.kill(h, true) }},
+	{"stop", 2, (*testCluster).stopHost},
+	{"carrier", 2, (*testCluster).carrier},
+	{"move", 5, (*testCluster).move},
+	{"campaign", 4, (*testCluster).campaign},
+	{"ambush", 8, (*testCluster).ambush},
+	{"amnesia", 3, (*testCluster).amnesia},
+	{"weather", 2, func(c *testCluster, _ *host) { c.turnWeather() }},
 }
 
 // fault does one thing, to a host that is drawn; every second time to one that
 // serves an address.
-func (c *cluster) fault() {
+func (c *testCluster) fault() {
 	total := 0
 	for _, f := range faults {
 		total += f.weight
@@ -59,7 +59,7 @@ func (c *cluster) fault() {
 	}
 }
 
-func (c *cluster) others(h *host, f func(o *host)) {
+func (c *testCluster) others(h *host, f func(o *host)) {
 	for _, o := range c.hosts {
 		if o != h {
 			f(o)
@@ -67,29 +67,29 @@ func (c *cluster) others(h *host, f func(o *host)) {
 	}
 }
 
-func (c *cluster) cutBoth(a, b *host) {
+func (c *testCluster) cutBoth(a, b *host) {
 	c.net.cut(a.addr.Addr(), b.addr.Addr(), true)
 	c.net.cut(b.addr.Addr(), a.addr.Addr(), true)
 }
 
-func (c *cluster) cutOff(h *host) { c.others(h, func(o *host) { c.cutBoth(h, o) }) }
+func (c *testCluster) cutOff(h *host) { c.others(h, func(o *host) { c.cutBoth(h, o) }) }
 
-func (c *cluster) deafen(h *host) {
+func (c *testCluster) deafen(h *host) {
 	c.others(h, func(o *host) { c.net.cut(o.addr.Addr(), h.addr.Addr(), true) })
 }
 
-func (c *cluster) muteHost(h *host) {
+func (c *testCluster) muteHost(h *host) {
 	c.others(h, func(o *host) { c.net.cut(h.addr.Addr(), o.addr.Addr(), true) })
 }
 
-func (c *cluster) oneWay(h *host) {
+func (c *testCluster) oneWay(h *host) {
 	if o := c.hosts[c.rng.IntN(len(c.hosts))]; o != h {
 		c.net.cut(h.addr.Addr(), o.addr.Addr(), true)
 	}
 }
 
 // unlink lets only datagrams pass between a host and the others, or one of them.
-func (c *cluster) unlink(h *host) {
+func (c *testCluster) unlink(h *host) {
 	one := c.chance(0.5)
 	c.others(h, func(o *host) {
 		if !one || o == c.hosts[(h.i+1)%len(c.hosts)] {
@@ -99,7 +99,7 @@ func (c *cluster) unlink(h *host) {
 }
 
 // release is quorate release on a host.
-func (c *cluster) release(h *host) {
+func (c *testCluster) release(h *host) {
 	if h.up() {
 		h.life.part.Agent().Release()
 	}
@@ -107,7 +107,7 @@ func (c *cluster) release(h *host) {
 
 // rotateKey is quorate keys rotate on a host. Whatever fails meanwhile, all have to understand each other in the end. Who has yet to join
 // would need the new key from a person.
-func (c *cluster) rotateKey(h *host) {
+func (c *testCluster) rotateKey(h *host) {
 	if !h.up() || len(h.life.part.Raft().State().Nodes) < len(c.hosts) {
 		return
 	}
@@ -120,7 +120,7 @@ func (c *cluster) rotateKey(h *host) {
 	}()
 }
 
-func (c *cluster) partition(*host) {
+func (c *testCluster) partition(*host) {
 	side := map[*host]bool{}
 	for _, h := range c.hosts {
 		side[h] = c.chance(0.5)
@@ -135,7 +135,7 @@ func (c *cluster) partition(*host) {
 }
 
 // freeze stops the process for a while: it neither sees the world nor touches it.
-func (c *cluster) freeze(h *host) {
+func (c *testCluster) freeze(h *host) {
 	if !h.up() {
 		return
 	}
@@ -145,7 +145,7 @@ func (c *cluster) freeze(h *host) {
 }
 
 // kill ends the process, or the whole host, and starts it again after a while.
-func (c *cluster) kill(h *host, power bool) {
+func (c *testCluster) kill(h *host, power bool) {
 	if h.life == nil || h.life.over() {
 		return
 	}
@@ -155,7 +155,7 @@ func (c *cluster) kill(h *host, power bool) {
 
 // restart starts a host after a while, and not before a process that was told to end
 // has done so.
-func (c *cluster) restart(h *host, after time.Duration) {
+func (c *testCluster) restart(h *host, after time.Duration) {
 	l := h.life
 	c.later(after, func() {
 		switch {
@@ -168,7 +168,7 @@ func (c *cluster) restart(h *host, after time.Duration) {
 	})
 }
 
-func (c *cluster) stopHost(h *host) {
+func (c *testCluster) stopHost(h *host) {
 	if h.up() {
 		h.life.stop()
 		c.restart(h, c.jitter(time.Millisecond, time.Second))
@@ -176,7 +176,7 @@ func (c *cluster) stopHost(h *host) {
 }
 
 // carrier takes the link away from a host for a while: it knows, and is cut off.
-func (c *cluster) carrier(h *host) {
+func (c *testCluster) carrier(h *host) {
 	if !h.up() {
 		return
 	}
@@ -193,13 +193,13 @@ func (c *cluster) carrier(h *host) {
 }
 
 // move asks a node to have a group moved to the host.
-func (c *cluster) move(h *host) {
+func (c *testCluster) move(h *host) {
 	c.moveTo(c.hosts[c.rng.IntN(len(c.hosts))], groups[c.rng.IntN(len(groups))], h)
 }
 
 var groups = []string{"web", "db"} // of vips, in their order
 
-func (c *cluster) moveTo(asked *host, group string, to *host) {
+func (c *testCluster) moveTo(asked *host, group string, to *host) {
 	if !asked.up() {
 		return
 	}
@@ -215,7 +215,7 @@ func (c *cluster) moveTo(asked *host, group string, to *host) {
 
 // ambush takes the network or the processor away from an owner, and at the same time
 // names another: one that could hold at once, if it did not wait for the old lease.
-func (c *cluster) ambush(h *host) {
+func (c *testCluster) ambush(h *host) {
 	c.net.mendAll()
 	i := c.rng.IntN(len(vips))
 	if k := c.judge.server(vips[i]); k != nil {
@@ -227,7 +227,7 @@ func (c *cluster) ambush(h *host) {
 }
 
 // usurp makes a host the leader and then the owner.
-func (c *cluster) usurp(o *host, group string, soon time.Duration) {
+func (c *testCluster) usurp(o *host, group string, soon time.Duration) {
 	c.later(soon, func() { c.campaign(o) })
 	for range 3 { // one of them comes when it leads, and has not moved it yet
 		soon += c.jitter(10*time.Millisecond, 50*time.Millisecond)
@@ -237,7 +237,7 @@ func (c *cluster) usurp(o *host, group string, soon time.Duration) {
 
 // amnesia cuts an owner off and restarts all others at once: none of them remembers
 // in memory whom it confirmed.
-func (c *cluster) amnesia(h *host) {
+func (c *testCluster) amnesia(h *host) {
 	c.net.mendAll()
 	i := c.rng.IntN(len(vips))
 	if k := c.judge.server(vips[i]); k != nil {
@@ -253,17 +253,17 @@ func (c *cluster) amnesia(h *host) {
 	c.usurp(c.another(h), groups[i], 20*time.Millisecond)
 }
 
-func (c *cluster) hostOf(k *kernel) *host {
+func (c *testCluster) hostOf(k *kernel) *host {
 	return c.hosts[slices.IndexFunc(c.hosts, func(h *host) bool { return h.kernel == k })]
 }
 
 // another is any host but this one.
-func (c *cluster) another(h *host) *host {
+func (c *testCluster) another(h *host) *host {
 	return c.hosts[(h.i+1+c.rng.IntN(len(c.hosts)-1))%len(c.hosts)]
 }
 
 // campaign makes the host stand for leader.
-func (c *cluster) campaign(h *host) {
+func (c *testCluster) campaign(h *host) {
 	if !h.up() {
 		return
 	}
@@ -277,7 +277,7 @@ func (c *cluster) campaign(h *host) {
 	}()
 }
 
-func (c *cluster) turnWeather() {
+func (c *testCluster) turnWeather() {
 	w := weather{loss: c.oneOf(0, 0.02, 0.1), dup: c.oneOf(0, 0.1), late: c.oneOf(0, 0.02, 0.2), latest: 4 * lease, stall: c.oneOf(0, 0.002, 0.01)}
 	if c.chance(0.5) {
 		w.latest = lease
@@ -285,10 +285,10 @@ func (c *cluster) turnWeather() {
 	c.net.setWeather(w)
 }
 
-func (c *cluster) oneOf(of ...float64) float64 { return of[c.rng.IntN(len(of))] }
+func (c *testCluster) oneOf(of ...float64) float64 { return of[c.rng.IntN(len(of))] }
 
 // heal ends every fault, and has every host run.
-func (c *cluster) heal() {
+func (c *testCluster) heal() {
 	c.judge.tell("HEALED")
 	c.net.mendAll()
 	c.net.setWeather(weather{})

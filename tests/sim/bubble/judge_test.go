@@ -7,7 +7,7 @@ import (
 )
 
 // inBubble runs a test with a cluster of three that is up and well.
-func inBubble(t *testing.T, f func(t *testing.T, c *cluster)) {
+func inBubble(t *testing.T, f func(t *testing.T, c *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, 1)
 		c.form()
@@ -17,7 +17,7 @@ func inBubble(t *testing.T, f func(t *testing.T, c *cluster)) {
 }
 
 // owner is the host that serves the first address.
-func (c *cluster) owner() *host {
+func (c *testCluster) owner() *host {
 	c.t.Helper()
 	k := c.judge.server(vips[0])
 	if k == nil {
@@ -27,7 +27,7 @@ func (c *cluster) owner() *host {
 }
 
 // sees fails the test unless the judge saw something of the kind.
-func (c *cluster) sees(what string) {
+func (c *testCluster) sees(what string) {
 	c.t.Helper()
 	for _, v := range c.judge.verdict() {
 		if strings.Contains(v, what) {
@@ -40,7 +40,7 @@ func (c *cluster) sees(what string) {
 // A fence that forgets its deadlines lets a dead owner go on answering: the judge
 // must see two.
 func TestJudgeSeesAFenceThatSleeps(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	inBubble(t, func(t *testing.T, c *testCluster) {
 		old := c.owner()
 		c.judge.mu.Lock()
 		old.kernel.sleeps = true
@@ -54,7 +54,7 @@ func TestJudgeSeesAFenceThatSleeps(t *testing.T) {
 // A host whose clock runs far too slow, and says that it is well, is outside of what
 // the promise assumes: its lease lasts longer than the others think.
 func TestJudgeSeesASlowClock(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	inBubble(t, func(t *testing.T, c *testCluster) {
 		old := c.owner()
 		c.judge.mu.Lock()
 		now := old.kernel.clock()
@@ -70,7 +70,7 @@ func TestJudgeSeesASlowClock(t *testing.T) {
 
 // Without a majority nobody serves, and the test's idea of being well says so.
 func TestNobodyServesWithoutAMajority(t *testing.T) {
-	inBubble(t, func(t *testing.T, c *cluster) {
+	inBubble(t, func(t *testing.T, c *testCluster) {
 		if wrong := c.unsettled(); wrong != "" {
 			t.Errorf("a cluster that is well: %s", wrong)
 		}

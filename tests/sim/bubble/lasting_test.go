@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/verdict"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
 )
 
 // The tests in this file keep a fault in place, to find failures that a short fault hides.
@@ -18,25 +18,25 @@ import (
 // A topology builds a cluster of three voters, whose hosts have not started yet.
 type topology struct {
 	name  string
-	build func(t *testing.T, seed uint64) *cluster
+	build func(t *testing.T, seed uint64) *testCluster
 }
 
 var topologies = []topology{
-	{"three hosts", func(t *testing.T, seed uint64) *cluster { return newCluster(t, 3, seed) }},
-	{"own witness", func(t *testing.T, seed uint64) *cluster {
+	{"three hosts", func(t *testing.T, seed uint64) *testCluster { return newCluster(t, 3, seed) }},
+	{"own witness", func(t *testing.T, seed uint64) *testCluster {
 		c := newCluster(t, 3, seed)
 		witness := c.hosts[2]
 		witness.role, c.net.far[witness.addr.Addr()] = fsm.Witness, 5*time.Millisecond
 		return c
 	}},
-	{"shared witness", func(t *testing.T, seed uint64) *cluster {
+	{"shared witness", func(t *testing.T, seed uint64) *testCluster {
 		c, _ := newPair(t, seed)
 		return c
 	}},
 }
 
 // dropInbound makes a host stop receiving from every other node. Its own packets still arrive.
-func (c *cluster) dropInbound(h *host) {
+func (c *testCluster) dropInbound(h *host) {
 	c.deafen(h)
 	if c.shared != nil {
 		c.net.cut(c.shared.at.Addr(), h.addr.Addr(), true)
@@ -44,10 +44,10 @@ func (c *cluster) dropInbound(h *host) {
 }
 
 // otherHost returns a host other than h that can own a VIP. It relies on the witness coming last.
-func (c *cluster) otherHost(h *host) *host { return c.hosts[1-min(h.i, 1)] }
+func (c *testCluster) otherHost(h *host) *host { return c.hosts[1-min(h.i, 1)] }
 
 // prepare waits until the cluster is idle under the given leader, and can tolerate a failure.
-func (c *cluster) prepare(leader *host) {
+func (c *testCluster) prepare(leader *host) {
 	c.t.Helper()
 	c.settle(settleBound)
 	c.whole()
@@ -83,7 +83,7 @@ func TestOwnerStopsReceiving(t *testing.T) {
 	}
 }
 
-func (c *cluster) replaceDeafOwner(ownerLeads bool) time.Duration {
+func (c *testCluster) replaceDeafOwner(ownerLeads bool) time.Duration {
 	c.t.Helper()
 	old := c.owner()
 	if ownerLeads {
@@ -107,7 +107,7 @@ func (c *cluster) replaceDeafOwner(ownerLeads bool) time.Duration {
 
 // A standby that stops receiving disturbs neither the leader nor the VIP.
 func TestStandbyStopsReceiving(t *testing.T) {
-	pairs(t, func(c *cluster, _ *shared) {
+	pairs(t, func(c *testCluster, _ *shared) {
 		c.form()
 		owner := c.owner()
 		for range 3 {
@@ -122,7 +122,7 @@ func TestStandbyStopsReceiving(t *testing.T) {
 // The hosts lose each other for minutes, and both reach the witness. The witness keeps its leader, so
 // the host that survives the other one can still take over.
 func TestHostsStayPartitioned(t *testing.T) {
-	pairs(t, func(c *cluster, _ *shared) {
+	pairs(t, func(c *testCluster, _ *shared) {
 		c.form()
 		owner := c.owner()
 		leader := c.otherHost(owner)
@@ -137,7 +137,7 @@ func TestHostsStayPartitioned(t *testing.T) {
 }
 
 // staysStable fails the test if the owner or the leader's term changes, or the VIP goes down, within d.
-func (c *cluster) staysStable(owner, leader *host, d time.Duration) {
+func (c *testCluster) staysStable(owner, leader *host, d time.Duration) {
 	c.t.Helper()
 	before := leader.life.part.Raft().Leader()
 	if gap := c.gap(d); gap > 5*time.Millisecond || c.owner() != owner {
@@ -149,7 +149,7 @@ func (c *cluster) staysStable(owner, leader *host, d time.Duration) {
 }
 
 // finish ends every process and reports the safety violations of the run.
-func (c *cluster) finish() {
+func (c *testCluster) finish() {
 	c.killAll()
 	for _, violation := range c.judge.verdict() {
 		c.t.Errorf("seed %d: %s", c.seed, violation)
@@ -160,11 +160,11 @@ func (c *cluster) finish() {
 // claiming fault tolerance within 20 s, and claims it again when the firewall is fixed.
 func TestBlockedConnectionsAreReported(t *testing.T) {
 	for _, wait := range []time.Duration{0, 4 * time.Second, 8 * time.Second} { // the attempts to connect are periodic
-		inBubble(t, func(t *testing.T, c *cluster) {
+		inBubble(t, func(t *testing.T, c *testCluster) {
 			leader := c.owner()
 			c.prepare(leader)
 			c.run(wait)
-			tolerant := func() bool { return verdict.MayFail(leader.status().Members) == 1 }
+			tolerant := func() bool { return diagnose.MayFail(leader.status().Members) == 1 }
 			c.await("fault tolerance", settleBound, tolerant)
 			blocked := c.otherHost(leader)
 			c.others(blocked, func(o *host) { c.net.unlink(blocked.addr.Addr(), o.addr.Addr()) })

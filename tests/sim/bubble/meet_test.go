@@ -19,7 +19,7 @@ const silentBound = 3 * time.Second
 
 // A meeting is a cluster of which one host is recovered, so that there are two clusters.
 type meeting struct {
-	*cluster
+	*testCluster
 	witness *shared // of many clusters, if it has one
 	left    *host   // the one that is recovered
 	rest    []*host
@@ -109,7 +109,7 @@ var meetings = []struct {
 }
 
 // recover is `quorate recover` on a host whose process has ended.
-func (c *cluster) recover(h *host) {
+func (c *testCluster) recover(h *host) {
 	c.await("the end of "+h.name(), stopBound, h.life.over)
 	dir, err := raftnode.OpenDataDir(h.dir)
 	if err == nil {
@@ -174,7 +174,7 @@ func (m *meeting) fails() {
 }
 
 // servers returns who serves the first address.
-func (c *cluster) servers() (who []*host) {
+func (c *testCluster) servers() (who []*host) {
 	c.judge.mu.Lock()
 	defer c.judge.mu.Unlock()
 	for _, h := range c.hosts {
@@ -193,13 +193,13 @@ func TestTwoClustersMeet(t *testing.T) {
 			m := &meeting{}
 			switch k.hosts {
 			case 0:
-				m.cluster = newCluster(t, 3+2*int(s/uint64(len(meetings))%2), s)
+				m.testCluster = newCluster(t, 3+2*int(s/uint64(len(meetings))%2), s)
 			case 1:
-				m.cluster, m.witness = newPair(t, s)
+				m.testCluster, m.witness = newPair(t, s)
 			case 2:
-				m.cluster, _ = newSite(t, s, 10*time.Millisecond)
+				m.testCluster, _ = newSite(t, s, 10*time.Millisecond)
 			default:
-				m.cluster = newCluster(t, k.hosts, s)
+				m.testCluster = newCluster(t, k.hosts, s)
 			}
 			m.form()
 			if m.witness != nil {

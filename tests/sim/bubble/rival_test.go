@@ -36,7 +36,7 @@ func (h *host) status() core.Status {
 }
 
 // grown is a cluster whose first host was set up alone, and others joined. More hosts are beside it.
-func grown(t *testing.T, n, beside int, f func(c *cluster)) {
+func grown(t *testing.T, n, beside int, f func(c *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, n+beside, 1)
 		c.founders = 1
@@ -56,7 +56,7 @@ func grown(t *testing.T, n, beside int, f func(c *cluster)) {
 }
 
 // servedBy awaits that each address is served by exactly one host, of these, and stays so without anybody beside it.
-func (c *cluster) servedBy(bound time.Duration, hosts ...*host) {
+func (c *testCluster) servedBy(bound time.Duration, hosts ...*host) {
 	c.t.Helper()
 	took := c.await("one cluster to serve", bound, func() bool {
 		return c.unsettled() == "" && !slices.ContainsFunc(c.hosts, func(h *host) bool {
@@ -73,7 +73,7 @@ func (c *cluster) servedBy(bound time.Duration, hosts ...*host) {
 
 // The others are there when it comes back with nothing: it forms no cluster.
 func TestFirstHostLosesItsDisk(t *testing.T) {
-	grown(t, 3, 0, func(c *cluster) {
+	grown(t, 3, 0, func(c *testCluster) {
 		first := c.hosts[0]
 		first.life.kill(true)
 		c.run(time.Second)
@@ -92,7 +92,7 @@ func TestFirstHostLosesItsDisk(t *testing.T) {
 // It is cut off when it comes back, and begins anew. A new host joins it there, which the others never heard of. When the cut is
 // mended the cluster that was there before goes on, and the other one stands back, also after a restart.
 func TestYoungerClusterStandsBack(t *testing.T) {
-	grown(t, 4, 1, func(c *cluster) {
+	grown(t, 4, 1, func(c *testCluster) {
 		old, young := c.hosts[1:4], []*host{c.hosts[0], c.hosts[4]}
 		young[0].life.kill(true)
 		for _, o := range old {
@@ -140,7 +140,7 @@ func TestYoungerClusterStandsBack(t *testing.T) {
 // Two clusters stand back for each other, and one goes on while a host of it is away. That learns so from its own cluster, since nobody is
 // left of the other one.
 func TestAwayWhenItsClusterWentOn(t *testing.T) {
-	grown(t, 5, 0, func(c *cluster) {
+	grown(t, 5, 0, func(c *testCluster) {
 		young, old, away := c.hosts[0], c.hosts[1:4], c.hosts[4]
 		young.life.kill(true)
 		for _, h := range c.hosts[1:] {
@@ -176,7 +176,7 @@ func TestAwayWhenItsClusterWentOn(t *testing.T) {
 
 // An older cluster that has no majority silences nobody, however loud its last node is.
 func TestStrayNodeSilencesNobody(t *testing.T) {
-	grown(t, 3, 0, func(c *cluster) {
+	grown(t, 3, 0, func(c *testCluster) {
 		for _, h := range c.hosts {
 			h.life.kill(true)
 		}

@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/tested"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/testbin"
 )
 
 var (
@@ -127,7 +127,7 @@ func newMutantLab(t *testing.T, top string) *mutantLab {
 	for _, m := range mutants {
 		ways[m.rule], proofs[filepath.Join(top, m.proof().pkg)] = m, true
 	}
-	must.Get(tested.Sources(append([]string{"-deps", "-test"}, slices.Collect(maps.Keys(proofs))...)...))(t)
+	must.Get(testbin.Sources(append([]string{"-deps", "-test"}, slices.Collect(maps.Keys(proofs))...)...))(t)
 	l := &mutantLab{top: top, dir: t.TempDir(), overlay: writeOverlay(t, top, findRules(t, top), ways),
 		built: map[string]func() (string, error){}, seeds: map[string]uint64{}}
 	l.readSeeds(t)

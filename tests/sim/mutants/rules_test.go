@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate/quorate/tests/must"
-	"github.com/quorate/quorate/tests/tested"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/testbin"
 )
 
 // ruleMark ends the doc comment of each function that is one rule of safety.
@@ -34,7 +34,7 @@ type rule struct {
 func findRules(t *testing.T, top string) map[string]rule {
 	t.Helper()
 	rules := map[string]rule{}
-	for _, file := range must.Get(tested.Sources(top + "/..."))(t) {
+	for _, file := range must.Get(testbin.Sources(top + "/..."))(t) {
 		name := must.Get(filepath.Rel(top, file))(t)
 		if strings.HasPrefix(name, "tests/") || !strings.HasSuffix(name, ".go") {
 			continue

@@ -91,15 +91,15 @@ var mutants = []mutant{
 			a.Groups[i].Blocked = 0
 		}
 		k.Holder.Answered(a)`},
-	{rule: "shut-when-named-away", body: `return g.State.Assignments[g.def.Name].Owner == g.Self.ID || g.open()`, test: "./internal/agent/core/hold TestNamedAwayLetsGo"},
-	{rule: "shut-when-stale", body: `return false`, test: "./internal/agent/core/hold TestCalledStaleLetsGo"},
+	{rule: "shut-when-named-away", body: `return g.State.Assignments[g.def.Name].Owner == g.Self.ID || g.open()`, test: "./internal/agent/core/groups TestNamedAwayLetsGo"},
+	{rule: "shut-when-stale", body: `return false`, test: "./internal/agent/core/groups TestCalledStaleLetsGo"},
 	{rule: "hold-asked", body: `return true`},
-	{rule: "witness-remembers", body: `return nil`, test: "./internal/member TestWitnessRemembers"},
+	{rule: "witness-remembers", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
 	{rule: "one-history", body: `return nil`, test: "./election/raftnode TestTwoHistories"},
 	{rule: "held-on-listed", body: ``, test: "./tests/sim TestHeldOn"},
 	{rule: "held-on-awaited", body: `return nil`, test: "./tests/sim TestHeldOn"},
 	{rule: "held-on-known", body: `return true`, test: "./tests/sim TestHeldOn"},
-	{rule: "held-on-removed", body: `return a, false`, test: "./internal/agent/core/lead TestRemoveWhoMayHoldOn"},
+	{rule: "held-on-removed", body: `return a, false`, test: "./internal/agent/core/leader TestRemoveWhoMayHoldOn"},
 	{rule: "removed-by-state", body: `return false`, test: "./fsm TestRetireWhoMayHoldOn"},
 	{rule: "removed-holds-by-proof", body: `return true`, test: "./tests/sim TestRemovedNodeHoldsNothingOn"},
 	{rule: "held-on-over", body: `return true`, test: "./tests/sim TestHeldOnToTheDeadline"},
@@ -111,7 +111,7 @@ var mutants = []mutant{
 	{rule: "sets-of-answers", body: `return []VoterLog{own}`, script: "two changes past the owner's log"},
 	{rule: "spacing", body: `return true`},
 	{rule: "spacing-from-commit", body: `return termCommitted`},
-	{rule: "change-after-commit", body: `return true`, test: "./internal/agent/core/lead TestChangeWaitsForTheCommit"},
+	{rule: "change-after-commit", body: `return true`, test: "./internal/agent/core/leader TestChangeWaitsForTheCommit"},
 
 	// The release.
 	{rule: "release-order", body: `return boot == left.Boot`},
@@ -126,13 +126,13 @@ var mutants = []mutant{
 
 	// The order of things on the host.
 	{rule: "sweep-first", body: `return true`},
-	{rule: "inherit-by-log", body: `return false`, test: "./internal/agent/core/remains TestEmptyLogKeepsNothing"},
-	{rule: "inherit-in-place", body: `return true`, test: "./internal/agent/core/hold TestKeptIsLetGo"},
+	{rule: "inherit-by-log", body: `return false`, test: "./internal/agent/core/inherit TestEmptyLogKeepsNothing"},
+	{rule: "inherit-in-place", body: `return true`, test: "./internal/agent/core/groups TestKeptIsLetGo"},
 	{rule: "inherited-deadline", body: `return left[0].Until.Add(1e9)`},
-	{rule: "inherit-when-fit", body: ``, test: "./internal/agent/core/remains TestRenounced"},
+	{rule: "inherit-when-fit", body: ``, test: "./internal/agent/core/inherit TestRenounced"},
 	{rule: "release-outlives", body: `return true`, script: "addresses in other groups after a restart"},
-	{rule: "sweep-replayed", body: `return true`, test: "./internal/agent/core/remains TestSweepWaitsForTheLog"},
-	{rule: "sweep-all", body: `return true`, test: "./internal/agent/core/remains TestSweepFollowsTheDocument"},
+	{rule: "sweep-replayed", body: `return true`, test: "./internal/agent/core/inherit TestSweepWaitsForTheLog"},
+	{rule: "sweep-all", body: `return true`, test: "./internal/agent/core/inherit TestSweepFollowsTheDocument"},
 	{rule: "address-free", body: `return false`},
 	{rule: "own-replies", body: `return 1`},
 	{rule: "fence-first", body: `
@@ -147,22 +147,22 @@ var mutants = []mutant{
 	{rule: "drained-first", body: `return gone`},
 	{rule: "queue-stated", body: `return h.Grace`, test: queuedRuns},
 	{rule: "queue-outlasts", body: `return q.waits[link]`, test: "./tests/sim TestStories/moved-from-a-shortened-queue"},
-	{rule: "queue-of-routes", body: `return g.waitsAt(places)`, test: "./internal/agent/core/hold TestQueueOfRoutes"},
+	{rule: "queue-of-routes", body: `return g.waitsAt(places)`, test: "./internal/agent/core/groups TestQueueOfRoutes"},
 	{rule: "queue-lengthened", body: `return false`, test: queuedRuns},
 	{rule: "queue-keeps-nothing", body: `return false`, test: "./tests/sim TestStories/queue-grows-at-a-restart"},
-	{rule: "part-briefly", body: `return g.conns.until != 0`, test: "./internal/agent/core/hold TestPartingIsShort"},
+	{rule: "part-briefly", body: `return g.conns.until != 0`, test: "./internal/agent/core/groups TestPartingIsShort"},
 	{rule: "reset-over", body: `return true`},
 	{rule: "kept-gone-first", body: `return s.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
-	{rule: "kept-silent", body: `return false`, test: "./internal/agent/core/hold TestNotKeptBehind"},
+	{rule: "kept-silent", body: `return false`, test: "./internal/agent/core/groups TestNotKeptBehind"},
 	{rule: "last-word-first", body: `a.Post(ev)`},
 	{rule: "nothing-late", body: `return false`},
 	{rule: "announce-guard", body: `return deadline`},
-	{rule: "guard-by-document", body: `return nil`, test: "./internal/agent/core/remains TestGuardFollowsTheDocument"},
+	{rule: "guard-by-document", body: `return nil`, test: "./internal/agent/core/inherit TestGuardFollowsTheDocument"},
 	{rule: "guard-after-document", body: `return true`},
-	{rule: "guard-outlives", body: `return nil`, test: "./internal/agent/core/remains TestGuardOutlivesTheProcess"},
-	{rule: "serve-on-purpose", body: `return true`, test: "./internal/agent/core/remains TestGuardKnowsARealServer"},
-	{rule: "led-by-routes", body: `return nil`, test: "./internal/agent/core/remains TestNoRealServerOnAFabric"},
-	{rule: "guard-what-is-served", body: `return false`, test: "./internal/agent/core/remains TestGuardWhatIsServed"},
+	{rule: "guard-outlives", body: `return nil`, test: "./internal/agent/core/inherit TestGuardOutlivesTheProcess"},
+	{rule: "serve-on-purpose", body: `return true`, test: "./internal/agent/core/inherit TestGuardKnowsARealServer"},
+	{rule: "led-by-routes", body: `return nil`, test: "./internal/agent/core/inherit TestNoRealServerOnAFabric"},
+	{rule: "guard-what-is-served", body: `return false`, test: "./internal/agent/core/inherit TestGuardWhatIsServed"},
 	{rule: "one-node-on-all-links", body: `
 		alone := make([]int, len(d.Groups))
 		for i := range alone {
@@ -175,7 +175,7 @@ var mutants = []mutant{
 			out[vipctl.Place{Index: l.Attrs().Index}] = true
 		}
 		return out`, test: "./tests/sim TestStories/gateway-of-a-frozen-owner"},
-	{rule: "guard-newest", body: `return false`, test: "./internal/guard TestNewestCopyCounts"},
+	{rule: "guard-newest", body: `return false`, test: "./internal/host/guard TestNewestCopyCounts"},
 
 	// One cluster.
 	{rule: "known-must-answer", body: `return nil`, test: "./election TestDecideFormation"},
@@ -184,6 +184,6 @@ var mutants = []mutant{
 	{rule: "only-for-a-majority", body: `return true`, test: "./election TestStandsBackFor"},
 	{rule: "one-yields", body: `return false`, test: "./election TestStandsBackFor"},
 	{rule: "back-for-good", body: `return true`, test: "./election TestOneOfTwoStays"},
-	{rule: "younger-holds-nothing", body: `return false`, test: "./internal/agent/core/hold TestStandsBack"},
-	{rule: "younger-confirms-nothing", body: `return true`, test: "./internal/agent/core/hold TestStandsBack"},
+	{rule: "younger-holds-nothing", body: `return false`, test: "./internal/agent/core/groups TestStandsBack"},
+	{rule: "younger-confirms-nothing", body: `return true`, test: "./internal/agent/core/groups TestStandsBack"},
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/must"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 var seeds = flag.Int("seeds", 300, "how many runs of each kind are made")

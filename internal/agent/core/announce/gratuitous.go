@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -121,7 +121,7 @@ func (a *Gratuitous) Leave(stay []vipctl.Address) {
 // Repeat announces these addresses once more, besides the schedule.
 func (a *Gratuitous) Repeat(at []vipctl.Address) {
 	left := a.again.left
-	a.again.left = append(slices.Clip(left), lists.Minus(at, left)...)
+	a.again.left = append(slices.Clip(left), slicesx.Minus(at, left)...)
 }
 
 // due returns when round n begins, counted from the takeover, and over what time it is spread. The rounds that the configuration

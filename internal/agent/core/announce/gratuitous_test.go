@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	. "github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/tests/coretest"
+	"github.com/quorate/quorate/tests/testutil/coretest"
 	"github.com/quorate/quorate/vipctl"
 )
 

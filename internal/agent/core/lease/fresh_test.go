@@ -7,7 +7,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	. "github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/tests/coretest"
+	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
 // A datagram that somebody has recorded and sends again must not count as a sign of life. If it is from before a

@@ -9,7 +9,7 @@ import (
 	. "github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/agent/core/lease"
 	"github.com/quorate/quorate/internal/agent/core/node"
-	"github.com/quorate/quorate/tests/coretest"
+	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
 // Two members that do not hear each other any more speak to their far witness in the same moment, after a pause. What it says then must

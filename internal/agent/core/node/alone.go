@@ -6,15 +6,15 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/agent/core/hold"
-	"github.com/quorate/quorate/internal/agent/core/lans"
+	"github.com/quorate/quorate/internal/agent/core/groups"
+	"github.com/quorate/quorate/internal/agent/core/lanreach"
 )
 
 // An Alone decides for a node with election: vrrp. It is used in the same way as a Clustered, but gets no events of a
 // cluster. It belongs to one goroutine.
 type Alone struct {
 	*core.Scene
-	groups   *hold.Groups
+	groups   *groups.Groups
 	begun    bool
 	nextTick election.Instant
 }
@@ -38,7 +38,7 @@ func NewAlone(cfg core.AloneConfig) *Alone {
 		owned[g.Name] = fsm.Assignment{Owner: aloneID}
 	}
 	s.Applied(&fsm.State{Document: doc, Assignments: owned})
-	return &Alone{Scene: s, groups: hold.New(s, nobody{}, nobody{}, lans.New(s, nobody{})), nextTick: cfg.Started}
+	return &Alone{Scene: s, groups: groups.New(s, nobody{}, nobody{}, lanreach.New(s, nobody{})), nextTick: cfg.Started}
 }
 
 // nobody stands in for the voters and the leader, which a node without a cluster has not got.

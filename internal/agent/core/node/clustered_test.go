@@ -6,7 +6,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	. "github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/tests/coretest"
+	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
 // A node that holds nothing must send its renewal when it hears the one of its leader, and not by a timer of its own.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	. "github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/tests/coretest"
+	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
 // stopPatience is how long a stopping node waits for the others.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/verdict"
-	"github.com/quorate/quorate/tests/coretest"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
 // Status tells what people need to know of a node and the document.
@@ -27,7 +27,7 @@ func TestNewGroup(t *testing.T) {
 		t.Errorf("after two seconds without an owner it is not new: %+v", v)
 	}
 	s.Attend(2 * time.Second)
-	if found := verdict.Findings(s.Core.Status(s.Now)); s.VIP().New || verdict.Worst(found) != verdict.Outage {
+	if found := diagnose.Findings(s.Core.Status(s.Now)); s.VIP().New || diagnose.Worst(found) != diagnose.Outage {
 		t.Errorf("after four seconds without an owner: %v", found)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	. "github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/tests/coretest"
+	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
 // A voter that others hear may hear nobody itself, or may have no room on its disk. It says both in its renewals, and the others must not count on

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	. "github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/agent/core/node"
-	"github.com/quorate/quorate/tests/coretest"
+	"github.com/quorate/quorate/tests/testutil/coretest"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 

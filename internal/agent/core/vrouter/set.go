@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/lists"
+	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vrrpcompat"
 )
@@ -65,7 +65,7 @@ func (v View) Take(at []vipctl.Address) {
 	at = core.Advertised(*v.Def, at)
 	virtuals, err := core.Virtuals(v.Def.VRRP, at)
 	for _, one := range virtuals {
-		before, _ := lists.Find(old, func(s *VRouter) bool { return s.Link == one.Link && s.Family == one.Family })
+		before, _ := slicesx.Find(old, func(s *VRouter) bool { return s.Link == one.Link && s.Family == one.Family })
 		if before != nil && slices.Equal(before.Addresses, one.Addresses) && core.SameVRRP(was.VRRP, v.Def.VRRP) && was.Preempt == v.Def.Preempt {
 			before.At = core.AddressesOf(at, one)
 			v.All = append(v.All, before)
@@ -260,7 +260,7 @@ func (r *Set) Unasked(def *fsm.Group, at []vipctl.Address) []vipctl.Address {
 	if len(spoken) == 0 {
 		return at
 	}
-	return slices.DeleteFunc(lists.Minus(at, spoken), func(p vipctl.Address) bool { return def.Specs[p.Prefix.Addr()].Unadvertised })
+	return slices.DeleteFunc(slicesx.Minus(at, spoken), func(p vipctl.Address) bool { return def.Specs[p.Prefix.Addr()].Unadvertised })
 }
 
 // Outranked returns the strongest router outside that has a better claim than the cluster.

@@ -1,0 +1,148 @@
+package admin
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/aymanbagabas/go-udiff"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// Diff shows the differences between two documents as a unified diff of configuration files. It has one hunk for each group,
+// check or set of hooks that has changed, and is empty if nothing has.
+func Diff(a, b fsm.Document) string {
+	var out strings.Builder
+	before, after := sections(a), sections(b)
+	all := maps.Clone(before)
+	maps.Copy(all, after)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if before[name] != after[name] {
+			fmt.Fprintf(&out, "@@ %s @@\n%s", name, hunk(before[name], after[name]))
+		}
+	}
+	return out.String()
+}
+
+// sections returns the parts of a document by their keys, each as a file of its own would have it.
+func sections(d fsm.Document) map[string]string {
+	// There is no key for this. It is the longest lease of all files that were applied.
+	out := map[string]string{"lease": fmt.Sprintf("# the longest lease with the fence's grace that any node may have: %s\n", d.MaxHold)}
+	for _, g := range d.Groups {
+		out["vips."+g.Name] = string(config.RenderDocument(fsm.Document{Groups: []fsm.Group{g}}))
+	}
+	for _, c := range d.Checks {
+		out["checks."+c.Name] = string(config.Render(config.Config{Document: fsm.Document{Checks: []fsm.Check{c}}}))
+	}
+	if d.Hooks.Any() {
+		out["hooks"] = string(config.Render(config.Config{Document: fsm.Document{Hooks: d.Hooks}}))
+	}
+	return out
+}
+
+// hunk returns all lines of two texts that differ. Each line comes after a space, - or +.
+func hunk(a, b string) string {
+	text, _ := udiff.ToUnified("", "", a, udiff.Lines(a, b), len(a)) // it only fails for edits of another text
+	_, lines, _ := strings.Cut(text, " @@\n")
+	return lines
+}
+
+// effects says what a change of documents does to each group that it affects.
+func effects(a, b fsm.Document) []string {
+	out := []string{}
+	for _, g := range a.Groups {
+		if _, stays := b.Group(g.Name); !stays {
+			out = append(out, fmt.Sprintf("%s: goes, with %s", g.Name, prefixes(g.Addresses)))
+		}
+	}
+	for _, g := range b.Groups {
+		was, had := a.Group(g.Name)
+		switch {
+		case !had:
+			out = append(out, fmt.Sprintf("%s: new, with %s", g.Name, prefixes(g.Addresses)))
+		case !fsm.SameReach(was, g):
+			out = append(out, g.Name+": "+reach(was, g)+"; its owner stays, and proves its lease anew")
+		case !reflect.DeepEqual(was, g):
+			out = append(out, g.Name+": its addresses are not touched")
+		}
+	}
+	return out
+}
+
+// gone returns the addresses that some node answers for, and that the new document lacks.
+func gone(a, b fsm.Document, st core.Status) []string {
+	var answered []netip.Addr
+	for _, g := range a.Groups {
+		if api.GroupOf(st, g.Name).Open {
+			answered = append(answered, g.Addrs()...)
+		}
+	}
+	return humanize.Texts(slicesx.Minus(answered, b.Addrs()))
+}
+
+// outside says which routers outside the cluster get or lose a group because of its new VRRP priority, as far as this node hears
+// them.
+func outside(a, b fsm.Document, st core.Status) (out []string) {
+	for _, g := range b.Groups {
+		was, had := a.Group(g.Name)
+		if !had || was.VRRP.ID == 0 || g.VRRP.ID == 0 || was.VRRP.Priority == g.VRRP.Priority {
+			continue
+		}
+		text := fmt.Sprintf("%s: its adverts have priority %d in place of %d", g.Name, g.VRRP.Priority, was.VRRP.Priority)
+		switch rival := rivalOf(st, g.Name); {
+		case rival != nil && rival.Priority < g.VRRP.Priority:
+			text += fmt.Sprintf(", so the cluster takes its addresses from %s, a router outside it with priority %d", rival.From, rival.Priority)
+		case rival == nil && g.VRRP.Priority < was.VRRP.Priority:
+			text += fmt.Sprintf("; a router outside the cluster with a priority above %d takes its addresses over", g.VRRP.Priority)
+		}
+		out = append(out, text)
+	}
+	return out
+}
+
+// rivalOf returns the router outside the cluster that has a group's addresses now, or nil if none is heard.
+func rivalOf(st core.Status, group string) *core.RivalStatus {
+	v := api.GroupOf(st, group)
+	if v.VRRP == nil {
+		return nil
+	}
+	for _, r := range v.VRRP.Routers {
+		if r.Outranked != nil {
+			return r.Outranked
+		}
+	}
+	return nil
+}
+
+// reach says how two versions of a group differ in their addresses and devices.
+func reach(a, b fsm.Group) string {
+	var parts []string
+	if gone := slicesx.Minus(a.Addresses, b.Addresses); len(gone) > 0 {
+		parts = append(parts, prefixes(gone)+" goes")
+	}
+	if come := slicesx.Minus(b.Addresses, a.Addresses); len(come) > 0 {
+		parts = append(parts, prefixes(come)+" comes")
+	}
+	switch {
+	case a.Interface != b.Interface:
+		parts = append(parts, "the device changes")
+	case a.VMAC != b.VMAC || b.VMAC && a.VRRP.ID != b.VRRP.ID:
+		parts = append(parts, "the hardware address changes")
+	case len(parts) == 0 && slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool { return a.Standing(p.Addr()) != b.Standing(p.Addr()) }):
+		parts = append(parts, "how an address stands changes")
+	case len(parts) == 0:
+		parts = append(parts, "the order of its addresses changes")
+	}
+	return humanize.All(parts)
+}
+
+func prefixes(p []netip.Prefix) string { return humanize.All(humanize.Texts(p)) }

@@ -1,0 +1,123 @@
+package groups_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	. "github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/tests/testutil/coretest"
+)
+
+// The results of checks and tracked devices must be in each renewal, and in this node's own view of itself. A group
+// that has no problem must not be named.
+func TestConditionIsSaid(t *testing.T) {
+	s := coretest.NewSolo(t, time.Hour)
+	s.Form(coretest.CheckedDocument())
+	s.Attend(time.Second)
+	for _, tt := range []struct {
+		name   string
+		do     func()
+		unfit  election.Unfit
+		adjust int16
+	}{
+		{"no result yet, and no device", func() {}, election.UnfitCheck, -25},
+		{"a device up", func() { s.Step(Link{Name: "eth2", OK: true}) }, election.UnfitCheck, -20},
+		{"the other too", func() { s.Step(Link{Name: "eth1", OK: true}) }, election.UnfitCheck, -20},
+		{"the check passes", func() { s.Check("must", true) }, 0, -20},
+		{"one that adds passes", func() { s.Check("plus", true) }, 0, 10},
+		{"one that takes away fails", func() { s.Check("minus", false) }, 0, 10},
+		{"the check fails", func() { s.Check("must", false) }, election.UnfitCheck, 10},
+		{"and passes", func() { s.Check("must", true) }, 0, 10},
+		{"the tracked device is down", func() { s.Step(Link{Name: "eth1"}) }, election.UnfitCheck, 10},
+		{"so is the other", func() { s.Step(Link{Name: "eth2"}) }, election.UnfitCheck, 5},
+		{"what cannot be comes first", func() { s.Step(Link{Name: "eth0"}) }, election.UnfitNoCarrier, 5},
+	} {
+		tt.do()
+		if got := s.Said(); got.Unfit != tt.unfit || got.Adjust != tt.adjust || (got.Group != "" && got.Phase != election.PhaseIdle) {
+			t.Fatalf("%s: says %+v, want %v and %+d", tt.name, got, tt.unfit, tt.adjust)
+		}
+		v := s.Core.View().Nodes[s.Self.ID]
+		if v.Adjust["web"] != int(tt.adjust) || v.Failing["web"] != (tt.unfit == election.UnfitCheck) ||
+			v.Unfit["web"] != (tt.unfit != 0 && tt.unfit != election.UnfitCheck) {
+			t.Fatalf("%s: sees itself as %+v", tt.name, v)
+		}
+	}
+}
+
+// A witness runs no checks, and so it must not wait for their results. One of many clusters says nothing of groups at all.
+func TestWitnessHasNoChecks(t *testing.T) {
+	for _, enrolled := range []bool{false, true} {
+		s := coretest.NewSolo(t, time.Hour)
+		s.Core.Self.Role, s.Core.Enrolled = fsm.Witness, enrolled
+		s.Form(coretest.CheckedDocument())
+		s.Attend(time.Second)
+		if v := s.VIP(); v.Failing || v.Problem != "" {
+			t.Errorf("status %+v", v)
+		}
+		if got := s.Said(); got.Unfit == election.UnfitCheck || enrolled && got.Group != "" {
+			t.Errorf("a witness says %+v", got)
+		}
+	}
+}
+
+// An owner that fails a check must go on serving, and say that it fails. If a check has no result yet, that must not
+// count against an open group, but it must count for other groups.
+func TestFailingOwnerServesOn(t *testing.T) {
+	s := coretest.HoldingWeb(t)
+	doc := coretest.CheckedDocument()
+	doc.Groups[0].TrackInterfaces = nil
+	doc.Groups[0].VRRP = s.State.Document.Groups[0].VRRP
+	s.Replace(doc)
+	if got := s.Said(); got.Phase != election.PhaseOpen || got.Unfit != 0 {
+		t.Fatalf("with a new check it says %+v, want an open group and nothing amiss", got)
+	}
+	s.Check("must", false)
+	s.Serve(time.Second)
+	if got := s.Said(); got.Phase != election.PhaseOpen || got.Unfit != election.UnfitCheck {
+		t.Fatalf("with a check that fails it says %+v, want that it is open and fails", got)
+	}
+	v := s.VIP()
+	if v.State != "active" || !v.Failing || !slices.Equal(v.FailingWhy, []string{"check must: it is so"}) || v.Problem != "check must: it is so" {
+		t.Fatalf("status %+v", v)
+	}
+	s.Tell(election.Renewal{Health: election.Health{VoterReady: true}})
+	moved := coretest.Effects[Propose](s.Did)
+	if len(moved) == 0 || moved[0].Command.Assign == nil || moved[0].Command.Assign.Owner != s.Other.ID || moved[0].Command.Assign.Reason != fsm.ReasonCheck {
+		t.Fatalf("proposed %+v, want the group to go to the other node", moved)
+	}
+
+	s.Apply(fsm.Command{Raise: &fsm.Raise{Level: fsm.Level}})
+	s.Apply(moved[0].Command)
+	for _, r := range coretest.Reports(s.Since(func() { s.Attend(2 * coretest.ReportAfter) })) {
+		s.Apply(fsm.Command{Report: &r})
+	}
+	if e, ok := s.State.Change("web", s.State.Assignments["web"].Epoch); !ok || e.Why != "check must" {
+		t.Errorf("the history does not say which check moved the group: %+v", e)
+	}
+}
+
+// The result of a check that was removed must not count for a later check of the same name.
+func TestGoneCheckIsForgotten(t *testing.T) {
+	s := coretest.NewSolo(t, time.Hour)
+	doc := coretest.CheckedDocument()
+	doc.Groups[0].TrackInterfaces = nil
+	s.Form(doc)
+	s.Check("must", true)
+	s.Check("plus", true)
+	s.Attend(time.Second)
+	if got := s.Said(); got.Unfit != 0 || got.Adjust != 10 {
+		t.Fatalf("says %+v", got)
+	}
+	s.Replace(coretest.Document())
+	if got := s.Said(); got.Group != "" {
+		t.Fatalf("without checks it says %+v", got)
+	}
+	s.Replace(doc)
+	s.Attend(time.Second)
+	if got := s.Said(); got.Unfit != election.UnfitCheck || got.Adjust != -20 {
+		t.Fatalf("with the checks again, which have no result yet, it says %+v", got)
+	}
+}

@@ -1,0 +1,103 @@
+package groups_test
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	. "github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/tests/testutil/coretest"
+)
+
+// newEarly returns a node that has become the owner of its group, already has its addresses on the host, and waits
+// until the last owner's notes have run out.
+func newEarly(t *testing.T) *coretest.Crowd {
+	t.Helper()
+	p := coretest.NewPair(t, 0)
+	p.Succeed(fsm.ReasonMove, 100*time.Millisecond)
+	for len(coretest.Puts(p.Did)) == 0 && p.Now.Before(p.Blocked) {
+		p.Run(time.Millisecond)
+	}
+	if left := p.Blocked.Sub(p.Now); left <= 0 || left > 10*time.Millisecond {
+		t.Fatalf("%v before the notes end it has done %+v", left, p.Did)
+	}
+	p.MustBeSilent()
+	return p
+}
+
+// If the addresses are already there, one write to the fence must open them, and the group is held at once.
+func TestEarlyBehindTheFence(t *testing.T) {
+	p := newEarly(t)
+	p.Run(p.Blocked.Sub(p.Now) - 2*time.Millisecond)
+	p.MustHold(false, false)
+	p.MustBeSilent()
+	did := p.Since(func() { p.Run(5 * time.Millisecond) })
+	p.MustHold(true, false)
+	if _, moved := coretest.Shuts(did); moved == 0 || len(coretest.Puts(p.Did)) != 1 {
+		t.Fatalf("the fence was opened %d times, after %+v", moved, coretest.Puts(p.Did))
+	}
+}
+
+// After an owner was lost, the addresses must be put on the host without waiting for the first answer. If the notes
+// still run for long, the addresses must be removed again, and put there only when the notes are about to end.
+func TestEarlyAfterALostOwner(t *testing.T) {
+	p := coretest.NewPair(t, 0)
+	p.Silent = true
+	p.Succeed(fsm.ReasonLost, 200*time.Millisecond)
+	p.Run(3 * time.Millisecond)
+	if len(coretest.Puts(p.Did)) != 1 {
+		t.Fatalf("it waits for an answer: %+v", p.Did)
+	}
+	p.MustBeSilent()
+	p.Silent, p.Core.AskNow = false, true
+	p.Run(p.Blocked.Sub(p.Now) - 20*time.Millisecond)
+	if len(coretest.Removals(p.Did)) != 1 || len(coretest.Puts(p.Did)) != 1 {
+		t.Fatalf("the notes run on, and it does %+v", p.Did)
+	}
+	p.Run(15 * time.Millisecond)
+	if len(coretest.Puts(p.Did)) != 2 {
+		t.Fatal("it is not there when the notes are about to end")
+	}
+	p.Run(10 * time.Millisecond)
+	p.MustHold(true, false)
+}
+
+// If such a group is not opened in the end, its addresses must be removed, and they must never have been open.
+func TestEarlyIsTakenOff(t *testing.T) {
+	replace := func(change func(g *fsm.Group)) func(p *coretest.Crowd) {
+		return func(p *coretest.Crowd) {
+			doc := p.State.Document
+			doc.Groups = slices.Clone(doc.Groups)
+			change(&doc.Groups[0])
+			p.Replace(doc)
+		}
+	}
+	for name, end := range map[string]func(p *coretest.Crowd){
+		"another is named": func(p *coretest.Crowd) { p.NameOther() },
+		"it is named anew, and the notes run on": func(p *coretest.Crowd) {
+			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+		},
+		"the device is down": func(p *coretest.Crowd) { p.Step(Link{Name: "eth0"}) },
+		"the fence fails":    func(p *coretest.Crowd) { p.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel}) },
+		"the process ends":   func(p *coretest.Crowd) { p.Did = append(p.Did, p.Core.Abandon(p.Now)...) },
+		"another address":    replace(func(g *fsm.Group) { g.Addresses = []netip.Prefix{coretest.OtherAddr} }),
+		"a route is to come": replace(func(g *fsm.Group) {
+			g.Routes = []fsm.Route{{To: netip.MustParsePrefix("192.0.2.0/24"), Interface: "eth0"}}
+		}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newEarly(t)
+			p.Blocked = p.Blocked.Add(time.Hour) // for whoever asks again
+			end(p)
+			p.Run(coretest.Renew + 20*time.Millisecond)
+			if off := coretest.Removals(p.Did); len(off) == 0 || len(off[0].Gone.At) != 1 || off[0].Gone.At[0].Prefix != coretest.Addr {
+				t.Fatalf("taken off: %+v", off)
+			}
+			if _, moved := coretest.Shuts(p.Did); moved != 0 {
+				t.Fatal("it was open")
+			}
+		})
+	}
+}

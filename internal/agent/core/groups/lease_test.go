@@ -1,0 +1,154 @@
+package groups_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	. "github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/tests/testutil/coretest"
+)
+
+// A node that is cut off from the majority must let its group go at the end of the lease. Only the setting hold itself
+// may change that, and nothing else may count as it.
+func TestReleaseNeedsProof(t *testing.T) {
+	for _, loss := range []fsm.QuorumLoss{0, fsm.QuorumLossRelease} {
+		p := coretest.NewPair(t, loss)
+		p.Cut = true
+		p.Run(coretest.Lease + 5*time.Millisecond)
+		p.MustHold(false, false)
+	}
+}
+
+// With on_quorum_loss: hold, the node must keep the group for as long as it is cut off. It must not do that without
+// proof sooner than necessary, and must report it at once and repeatedly. After an answer everything is as usual.
+func TestHoldWithoutProof(t *testing.T) {
+	p := coretest.NewPair(t, fsm.QuorumLossHold)
+	p.Cut = true
+	deadline := p.Deadline
+	p.Run(deadline.Sub(p.Now) - coretest.Renew/2 - 3*time.Millisecond)
+	p.MustHold(true, false)
+	var loud []string
+	p.Run(coretest.Renew)
+	for range 25 * 4 {
+		p.MustHold(true, true)
+		p.Run(250 * time.Millisecond)
+	}
+	for _, e := range coretest.Effects[Log](p.Did) {
+		if e.Level == Error {
+			loud = append(loud, e.Text)
+		}
+	}
+	if len(loud) != 3 || !strings.Contains(loud[2], "WITHOUT PROOF") {
+		t.Fatalf("in 25 s the log says %q, want three errors", loud)
+	}
+	p.Cut = false
+	p.Run(3 * coretest.Lease)
+	p.MustHold(true, false)
+	p.Cut = true
+	p.Run(coretest.Lease)
+	p.MustHold(true, true)
+}
+
+// Each of these cases must end holding without proof for good. The group is shut, and nothing may open it again until a
+// majority confirms it.
+func TestHoldEnds(t *testing.T) {
+	for name, end := range map[string]func(p *coretest.Crowd){
+		"the process stood still":                          func(p *coretest.Crowd) { p.Freeze(2 * coretest.Lease) },
+		"a voter says stale":                               func(p *coretest.Crowd) { callStale(p.Solo) },
+		"a voter says stale, and connections are to go on": func(p *coretest.Crowd) { keepConnections(p.Solo, keepFor); callStale(p.Solo) },
+		"another asks by a newer epoch": func(p *coretest.Crowd) {
+			p.Tell(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: 99, Phase: election.PhaseWaiting}}})
+		},
+		"another is named": func(p *coretest.Crowd) {
+			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Other.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+		},
+		"a newer epoch": func(p *coretest.Crowd) {
+			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+		},
+		"the voters are heard and do not answer": func(p *coretest.Crowd) { p.Cut, p.Silent = false, true },
+		"the voters are heard and say no":        func(p *coretest.Crowd) { p.Cut, p.Verdict = false, election.NotReady },
+		"the device is down": func(p *coretest.Crowd) {
+			p.Step(Link{Name: "eth0"})
+			p.Run(coretest.Lease)
+			p.Step(Link{Name: "eth0", OK: true})
+		},
+		"the process is to end": func(p *coretest.Crowd) { p.Step(Stop{}) },
+		"the document says release": func(p *coretest.Crowd) {
+			doc := p.State.Document
+			doc.Groups = coretest.Document().Groups
+			doc.Groups[0].VRRP = fsm.VRRP{}
+			p.Replace(doc)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := coretest.NewPair(t, fsm.QuorumLossHold)
+			p.Cut = true
+			p.Run(2 * time.Second)
+			p.MustHold(true, true)
+			end(p)
+			p.Run(coretest.Lease + 50*time.Millisecond)
+			p.Cut = true
+			p.MustHold(false, false)
+			p.Run(2 * time.Second)
+			p.MustHold(false, false)
+		})
+	}
+}
+
+// If a process was late when its lease ran out, the answers may be there and not read yet. So it must not hold the
+// Group without proof.
+func TestLateProcessDoesNotHold(t *testing.T) {
+	p := coretest.NewPair(t, fsm.QuorumLossHold)
+	p.Cut = true
+	p.Freeze(coretest.Renew + 30*time.Millisecond)
+	p.Run(coretest.Lease)
+	p.MustHold(false, false)
+}
+
+// A process that has just started has never had a proof, and so must not hold on without one.
+func TestFreshStartDoesNotHold(t *testing.T) {
+	p := &coretest.Crowd{Solo: coretest.NewSolo(t, time.Hour), Cut: true}
+	set := election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{p.Self.ID, p.Other.ID}}
+	p.Step(Voters{Log: election.VoterLog{Last: set, LastCommitted: true}})
+	doc := coretest.Document()
+	doc.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
+	p.Form(doc)
+	p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Reason: fsm.ReasonFirst}})
+	p.Run(5 * time.Second)
+	p.MustHold(false, false)
+}
+
+// A Group that is held without proof must be shut at once, without a wait for the reset of its connections.
+func TestUnprovenLeavesAtOnce(t *testing.T) {
+	p := coretest.NewPair(t, fsm.QuorumLossHold)
+	p.Cut = true
+	p.Run(2 * coretest.Lease)
+	p.MustHold(true, true)
+	p.Busy = true
+	did := p.Since(p.NameOther)
+	if shut, _ := coretest.Shuts(did); shut != 1 || len(coretest.Effects[ResetConnections](did)) != 0 {
+		t.Errorf("shut %d times, and waits for %+v; want it shut at once", shut, coretest.Effects[ResetConnections](did))
+	}
+}
+
+// A node must also let go if a voter says that there is a newer owner, even if the node does not know that owner yet.
+func TestCalledStaleLetsGo(t *testing.T) {
+	s := coretest.HoldingWeb(t)
+	s.Did = nil
+	callStale(s)
+	if got := coretest.Effects[SetFence](s.Did); len(got) == 0 || got[len(got)-1].Until != 0 {
+		t.Fatalf("a voter knows a newer owner, and the fence is set to %v; want it shut", got)
+	}
+}
+
+// callStale has the other node, a voter, answer that it knows a newer owner of web.
+func callStale(s *coretest.Solo) {
+	s.Step(Datagram{Message: election.Answer{
+		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
+		Echo:   election.Stamp{Boot: election.BootID{1}, At: s.Now}, Lease: coretest.Lease,
+		Groups: []election.GroupAnswer{{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Verdict: election.Stale}},
+	}})
+}

@@ -1,0 +1,102 @@
+package groups_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	. "github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/tests/testutil/coretest"
+	"github.com/quorate/quorate/vipctl"
+)
+
+// If a queue holds frames back for longer than any lease can cover, the node must not hold groups on that device. It
+// must not tell the voters about that queue, because they would refuse everything that it asks for.
+func TestQueueBeyondEveryLease(t *testing.T) {
+	s := coretest.HoldingAll(t, coretest.Document().Groups[0].Addresses...)
+	const device = "eth0"
+	queued := func(d time.Duration) []Effect {
+		return s.Since(func() { s.Step(Queued{Waits: map[string]vipctl.Wait{device: {For: d, Device: device, Kind: "tbf"}}}) })
+	}
+	if got := coretest.Effects[SetFence](queued(10 * time.Second)); len(got) == 0 || got[0].Until != 0 {
+		t.Fatalf("the fence is set to %v; want it shut", got)
+	}
+	if problem := s.VIP().Problem; !strings.Contains(problem, "tbf on "+device) {
+		t.Errorf("the status names as the problem: %q", problem)
+	}
+	grace := func() float64 { return s.Core.Status(s.Now).GraceMS }
+	if got := grace(); got != election.Millis(s.Core.Grace) {
+		t.Errorf("a grace of %v ms is stated, want that of other devices", got)
+	}
+	queued(20 * time.Millisecond)
+	s.Attend(30 * time.Second) // the queue has sent what was in it
+	if v := s.VIP(); v.State != "active" {
+		t.Errorf("with a queue that a lease covers, the group is %s (%s)", v.State, v.Problem)
+	}
+	if got := grace(); got != 20 {
+		t.Errorf("a grace of %v ms is stated, want 20", got)
+	}
+}
+
+// What is sent from an address that routers lead to leaves by any device, so the queue of each counts, although the address is on lo.
+func TestQueueOfRoutes(t *testing.T) {
+	s := coretest.NewSolo(t, time.Hour)
+	s.Form(coretest.Routed())
+	s.Step(Routed{V4: true})
+	s.Step(Leader{ID: s.Other.ID, Term: 1})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonMove}})
+	s.Attend(time.Second)
+	if v := s.VIP(); v.State != "active" {
+		t.Fatalf("the group is %s (%s)", v.State, v.Problem)
+	}
+	queued := func(d time.Duration) []Effect {
+		return s.Since(func() { s.Step(Queued{Waits: map[string]vipctl.Wait{"eth7": {For: d, Device: "eth7", Kind: "tbf"}}}) })
+	}
+	queued(20 * time.Millisecond)
+	if got := s.Core.Status(s.Now).GraceMS; got != 20 {
+		t.Errorf("a grace of %v ms is stated, want 20", got)
+	}
+	if got := coretest.Effects[SetFence](queued(10 * time.Second)); len(got) == 0 || got[0].Until != 0 {
+		t.Errorf("the fence is set to %v; want it shut", got)
+	}
+	if got := coretest.Effects[Drain](s.Did); len(got) == 0 || !slices.Equal(got[0].Links, []string{"eth7"}) {
+		t.Errorf("watched until they are empty: %+v, want the queues of eth7", got)
+	}
+}
+
+// When a group is announced on a LAN from now on, what was sent before may still be in the queue of any device.
+func TestQueueOfRoutesOutlastsTheDocument(t *testing.T) {
+	for _, device := range []string{"eth0", "eth1"} { // of the group on the LAN; first it stays where it is
+		s := coretest.NewSolo(t, time.Hour)
+		doc := coretest.Routed()
+		doc.Groups[0].Interface = "eth0"
+		s.Form(doc)
+		s.Step(Routed{V4: true})
+		s.Step(Leader{ID: s.Other.ID, Term: 1})
+		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonMove}})
+		s.Step(Queued{Waits: map[string]vipctl.Wait{"eth7": {For: 100 * time.Millisecond, Device: "eth7", Kind: "tbf"}}})
+		s.Attend(time.Second)
+		if v := s.VIP(); v.State != "active" {
+			t.Fatalf("the group is %s (%s)", v.State, v.Problem)
+		}
+		doc.Groups = slices.Clone(doc.Groups)
+		doc.Groups[0].Announce.By, doc.Groups[0].Interface = fsm.ByLAN, device
+		changed, before := s.Now, len(s.Did)
+		s.Replace(doc)
+		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Index, Reason: fsm.ReasonMove}})
+		s.Attend(time.Second)
+		var released election.Instant
+		for _, e := range coretest.Effects[Send](s.Did[before:]) {
+			if r, ok := coretest.Decoded(t, e).(election.Release); ok && r.Groups[0].At.After(changed) {
+				released = r.Groups[0].At
+				break
+			}
+		}
+		if after := released.Sub(changed); after < 100*time.Millisecond {
+			t.Errorf("to %s: released %v after the change, want at least 100ms", device, after)
+		}
+	}
+}

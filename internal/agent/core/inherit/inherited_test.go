@@ -1,0 +1,18 @@
+package inherit
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// The fence may measure by a slow clock. So what was kept counts as open for longer than this process may hold it.
+func TestInheritedUntil(t *testing.T) {
+	over := election.Instant(time.Second)
+	p := Past{kept: []core.Leftover{{Until: over.Add(-25 * time.Millisecond), Over: over}, {Until: 1, Over: 2}}}
+	if got := p.InheritedUntil(); got != over.Add(election.GraceBPF) {
+		t.Errorf("%v, want the grace after %v", got, over)
+	}
+}

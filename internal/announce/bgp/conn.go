@@ -1,0 +1,384 @@
+package bgp
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/util/syncx"
+)
+
+const (
+	dialTime = 2 * time.Second
+	// openTime is for the neighbour's OPEN and first KEEPALIVE.
+	openTime = 10 * time.Second
+	// writeTime bounds one message. A neighbour that takes none for so long is dead.
+	writeTime = 2 * time.Second
+	// asTrans stands for an AS of four octets where there is room for two (RFC 6793).
+	asTrans = 23456
+	// perUpdate is how many addresses one message has. It may have 4,096 bytes.
+	perUpdate = 200
+)
+
+// marker begins each message (RFC 4271, section 4.1).
+var marker = bytes.Repeat([]byte{0xff}, 16)
+
+// A conn is a connection to a neighbour.
+type conn struct {
+	net.Conn
+	local netip.Addr
+}
+
+func (n *session) dial(ctx context.Context) (*conn, error) {
+	d := net.Dialer{Timeout: dialTime}
+	to := netip.AddrPortFrom(n.neighbor, n.of.cfg.Port).String()
+	if from, err := n.source(to); err != nil {
+		return nil, err
+	} else if from.IsValid() {
+		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
+	}
+	d.Control = func(_, _ string, raw syscall.RawConn) error {
+		var failed error
+		err := raw.Control(func(fd uintptr) {
+			failed = errors.Join(mark(int(fd), n.neighbor.Is4()), sign(int(fd), n.neighbor, n.of.cfg.Password))
+		})
+		return errors.Join(err, failed)
+	}
+	c, err := d.DialContext(ctx, "tcp", to)
+	if err != nil {
+		return nil, err
+	}
+	local := c.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
+	if local.IsLoopback() { // a routing daemon on this host
+		local = discard(local.Is4())
+	}
+	return &conn{Conn: c, local: local}, nil
+}
+
+// source returns the address to speak to a neighbour from, or none if that is left to the kernel. It takes one of the device on the way.
+// But where that has none, or for IPv6 only one for the link, it takes any that the host has, which may be a virtual IP.
+func (n *session) source(to string) (from netip.Addr, err error) {
+	for _, a := range n.of.cfg.Source {
+		switch {
+		case a.Is4() != n.neighbor.Is4():
+		case n.of.cfg.Virtual(a):
+			return from, fmt.Errorf("%s is a virtual IP, which moves from host to host: write another one as bgp.source", a)
+		default:
+			return a, nil
+		}
+	}
+	c, err := net.Dial("udp", to) // this sends nothing
+	if err != nil {
+		return from, nil // the session fails for the same reason, and says so
+	}
+	defer c.Close()
+	if !n.of.cfg.Virtual(c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()) {
+		return from, nil
+	}
+	own := []netip.Addr{n.of.cfg.Address}
+	all, err := net.InterfaceAddrs()
+	if err != nil {
+		return from, err
+	}
+	for _, a := range all {
+		if p, err := netip.ParsePrefix(a.String()); err == nil {
+			own = append(own, p.Addr())
+		}
+	}
+	for _, a := range own {
+		if a.Is4() == n.neighbor.Is4() && a.IsGlobalUnicast() && !n.of.cfg.Virtual(a) {
+			return a, nil
+		}
+	}
+	return from, errors.New("this host has only virtual IPs to speak to it from: give the device on the way, or lo, an address of the same family")
+}
+
+// discard is the next hop for a routing daemon on this host, which tells others its own. FRR refuses routes whose next hop is the host
+// itself. Where somebody passes this one on, packets are dropped, as is usual for these addresses (RFC 6666).
+func discard(is4 bool) netip.Addr {
+	if is4 {
+		return netip.AddrFrom4([4]byte{192, 0, 2, 1})
+	}
+	return netip.AddrFrom16([16]byte{0: 1, 15: 1}) // 100::1
+}
+
+// mark has each packet leave with a TTL of 255, by which many neighbours see that it comes from their own link (RFC 5082), and in the
+// traffic class of routing protocols, CS6 (RFC 4594).
+func mark(fd int, is4 bool) error {
+	level, ttl, class := unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS
+	if !is4 {
+		level, ttl, class = unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS
+	}
+	return errors.Join(unix.SetsockoptInt(fd, level, ttl, 255), unix.SetsockoptInt(fd, level, class, 48<<2))
+}
+
+// sign has each segment bear an MD5 digest with the password, if there is one (RFC 2385).
+func sign(fd int, to netip.Addr, password string) error {
+	if password == "" {
+		return nil
+	}
+	if len(password) > unix.TCP_MD5SIG_MAXKEYLEN {
+		return fmt.Errorf("the password has %d bytes, want at most %d", len(password), unix.TCP_MD5SIG_MAXKEYLEN)
+	}
+	sig := unix.TCPMD5Sig{Keylen: uint16(len(password))}
+	copy(sig.Key[:], password)
+	if to.Is4() { // behind the family there are a port, and for IPv6 a flow label
+		sig.Addr.Family = unix.AF_INET
+		copy(sig.Addr.Data[2:], to.AsSlice())
+	} else {
+		sig.Addr.Family = unix.AF_INET6
+		copy(sig.Addr.Data[6:], to.AsSlice())
+	}
+	return unix.SetsockoptTCPMD5Sig(fd, unix.IPPROTO_TCP, unix.TCP_MD5SIG, &sig)
+}
+
+// send writes a message.
+func (c *conn) send(m *bgp.BGPMessage) error {
+	b, err := m.Serialize()
+	if err != nil {
+		return fmt.Errorf("write a message: %w", err)
+	}
+	if err := c.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+		return errClosed
+	}
+	if _, err := c.Write(b); err != nil {
+		return fmt.Errorf("%w: %w", errClosed, err)
+	}
+	return nil
+}
+
+func (c *conn) keepalive() error { return c.send(bgp.NewBGPKeepAliveMessage()) }
+
+// goodbye has the neighbour drop the routes at once.
+func (c *conn) goodbye() error {
+	return c.send(bgp.NewBGPNotificationMessage(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN, nil))
+}
+
+// refuse tells the neighbour why the session ends, if that is an error of its own (RFC 4271, section 6).
+func (c *conn) refuse(err error) {
+	if why, ok := errors.AsType[*bgp.MessageError](err); ok {
+		_ = c.send(bgp.NewBGPNotificationMessage(why.TypeCode, why.SubTypeCode, why.Data)) // the session ends whether this arrives or not
+	}
+}
+
+func family(is4 bool) bgp.Family {
+	if is4 {
+		return bgp.RF_IPv4_UC
+	}
+	return bgp.RF_IPv6_UC
+}
+
+// open exchanges the first messages, and gives up when ctx ends. restarted says that an earlier process may have left routes there.
+func (c *conn) open(ctx context.Context, cfg Config, restarted bool) (p peer, err error) {
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+	f := family(c.local.Is4())
+	caps := []bgp.ParameterCapabilityInterface{
+		bgp.NewCapMultiProtocol(f), bgp.NewCapFourOctetASNumber(cfg.AS), bgp.NewCapRouteRefresh(),
+		bgp.NewCapGracefulRestart(restarted, false, uint16(restartTime/time.Second), []*bgp.CapGracefulRestartTuple{bgp.NewCapGracefulRestartTuple(f, true)}),
+	}
+	short := uint16(asTrans)
+	if cfg.AS < 1<<16 {
+		short = uint16(cfg.AS)
+	}
+	hello, err := bgp.NewBGPOpenMessage(short, uint16(HoldTime/time.Second), routerID(cfg.Address), []bgp.OptionParameterInterface{bgp.NewOptionParameterCapability(caps)})
+	if err != nil {
+		return p, err
+	}
+	if err := c.send(hello); err != nil {
+		return p, c.lastWord(err)
+	}
+	if err := c.SetReadDeadline(time.Now().Add(openTime)); err != nil {
+		return p, errClosed
+	}
+	kind, body, err := c.read()
+	if err != nil {
+		return p, fmt.Errorf("it said nothing of itself: %w", err)
+	}
+	if kind != bgp.BGP_MSG_OPEN {
+		return p, bgp.NewMessageError(bgp.BGP_ERROR_FSM_ERROR, bgp.BGP_ERROR_SUB_RECEIVE_UNEXPECTED_MESSAGE_IN_OPENSENT_STATE, nil,
+			fmt.Sprintf("its first message is of type %d, want an OPEN", kind))
+	}
+	p, err = parseOpen(body, f)
+	switch {
+	case err != nil:
+		return p, err
+	case p.as == cfg.AS:
+		return p, bgp.NewMessageError(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, bgp.BGP_ERROR_SUB_BAD_PEER_AS, nil,
+			fmt.Sprintf("it has the same AS %d: write another one for the hosts, such as 64512, since only a path between two ASes has a length", p.as))
+	}
+	if err := c.keepalive(); err != nil {
+		return p, c.lastWord(err)
+	}
+	for kind != bgp.BGP_MSG_KEEPALIVE {
+		if kind, _, err = c.read(); err != nil {
+			return p, fmt.Errorf("it did not agree: %w", err)
+		}
+	}
+	return p, nil
+}
+
+// routerID is this host's IPv4 address, or a number made of its IPv6 address.
+func routerID(a netip.Addr) netip.Addr {
+	if a.Is4() {
+		return a
+	}
+	b := a.As16()
+	return netip.AddrFrom4([4]byte{b[12] | 1, b[13], b[14], b[15]})
+}
+
+// read returns the next message. A NOTIFICATION is an error.
+func (c *conn) read() (kind uint8, body []byte, err error) {
+	var head [bgp.BGP_HEADER_LENGTH]byte
+	if _, err := io.ReadFull(c, head[:]); err != nil {
+		return 0, nil, err
+	}
+	n := int(binary.BigEndian.Uint16(head[16:]))
+	if !bytes.Equal(head[:16], marker) || n < len(head) || n > bgp.BGP_MAX_MESSAGE_LENGTH {
+		return 0, nil, bgp.NewMessageError(bgp.BGP_ERROR_MESSAGE_HEADER_ERROR, bgp.BGP_ERROR_SUB_CONNECTION_NOT_SYNCHRONIZED, nil, "what it sends is not BGP")
+	}
+	body = make([]byte, n-len(head))
+	if _, err := io.ReadFull(c, body); err != nil {
+		return 0, nil, err
+	}
+	kind = head[18]
+	if kind == bgp.BGP_MSG_NOTIFICATION {
+		return 0, nil, readFarewell(body)
+	}
+	return kind, body, nil
+}
+
+// lastWord returns why the neighbour takes nothing any more, if it has said so before it closed the connection, and else err.
+func (c *conn) lastWord(err error) error {
+	if c.SetReadDeadline(time.Now().Add(writeTime)) != nil {
+		return err
+	}
+	for {
+		if _, _, end := c.read(); end != nil {
+			if _, said := errors.AsType[farewell](end); said {
+				return end
+			}
+			return err
+		}
+	}
+}
+
+// listen reads until the session ends, and tells when the neighbour wants to hear all routes again (RFC 2918). What it says of its own
+// routes is of use only to who has asked.
+func (c *conn) listen(hold time.Duration, again syncx.Signal, asked *atomic.Pointer[question]) error {
+	ours := family(c.local.Is4())
+	for {
+		if err := c.SetReadDeadline(time.Now().Add(hold)); err != nil {
+			return errClosed
+		}
+		kind, body, err := c.read()
+		if err != nil {
+			if t := net.Error(nil); errors.As(err, &t) && t.Timeout() {
+				return bgp.NewMessageError(bgp.BGP_ERROR_HOLD_TIMER_EXPIRED, 0, nil, fmt.Sprintf("it has said nothing for %s", hold))
+			}
+			return err
+		}
+		if q := asked.Load(); q != nil && kind == bgp.BGP_MSG_UPDATE {
+			q.heard(body)
+		}
+		if kind == bgp.BGP_MSG_ROUTE_REFRESH && len(body) == 4 && bgp.NewFamily(binary.BigEndian.Uint16(body), body[3]) == ours {
+			again.Send()
+		}
+	}
+}
+
+// update tells the neighbour the difference between what was said and what is wanted.
+func (c *conn) update(cfg Config, said, want map[netip.Addr]int) error {
+	var gone []netip.Addr
+	changed := map[int][]netip.Addr{}
+	for a := range said {
+		if _, stays := want[a]; !stays {
+			gone = append(gone, a)
+		}
+	}
+	for a, times := range want {
+		if was, is := said[a]; !is || was != times {
+			changed[times] = append(changed[times], a)
+		}
+	}
+	for _, times := range slices.Sorted(maps.Keys(changed)) {
+		slices.SortFunc(changed[times], netip.Addr.Compare)
+		for some := range slices.Chunk(changed[times], perUpdate) {
+			m, err := reach(cfg.AS, c.local, times, some)
+			if err == nil {
+				err = c.send(m)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	slices.SortFunc(gone, netip.Addr.Compare)
+	for some := range slices.Chunk(gone, perUpdate) {
+		if err := c.withdraw(some); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func prefixes(addrs []netip.Addr) (out []bgp.PathNLRI, err error) {
+	for _, a := range addrs {
+		p, err := bgp.NewIPAddrPrefix(netip.PrefixFrom(a, a.BitLen()))
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, bgp.PathNLRI{NLRI: p})
+	}
+	return out, nil
+}
+
+// reach is the message that these addresses of one family are at the next hop.
+func reach(as uint32, next netip.Addr, times int, addrs []netip.Addr) (*bgp.BGPMessage, error) {
+	at, err := prefixes(addrs)
+	if err != nil {
+		return nil, err
+	}
+	path := bgp.NewAs4PathParam(bgp.BGP_ASPATH_ATTR_TYPE_SEQ, slices.Repeat([]uint32{as}, max(1, times)))
+	attrs := []bgp.PathAttributeInterface{bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP), bgp.NewPathAttributeAsPath([]bgp.AsPathParamInterface{path})}
+	if next.Is4() {
+		hop, err := bgp.NewPathAttributeNextHop(next)
+		if err != nil {
+			return nil, err
+		}
+		return bgp.NewBGPUpdateMessage(nil, append(attrs, hop), at), nil
+	}
+	mp, err := bgp.NewPathAttributeMpReachNLRI(bgp.RF_IPv6_UC, at, next)
+	if err != nil {
+		return nil, err
+	}
+	return bgp.NewBGPUpdateMessage(nil, append([]bgp.PathAttributeInterface{mp}, attrs...), nil), nil
+}
+
+// withdraw says that these addresses are here no more.
+func (c *conn) withdraw(addrs []netip.Addr) error {
+	at, err := prefixes(addrs)
+	if err != nil {
+		return err
+	}
+	if addrs[0].Is4() {
+		return c.send(bgp.NewBGPUpdateMessage(at, nil, nil))
+	}
+	mp, err := bgp.NewPathAttributeMpUnreachNLRI(bgp.RF_IPv6_UC, at)
+	if err != nil {
+		return err
+	}
+	return c.send(bgp.NewBGPUpdateMessage(nil, []bgp.PathAttributeInterface{mp}, nil))
+}

@@ -1,0 +1,222 @@
+package bgp
+
+import (
+	"context"
+	"encoding/hex"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/util/checksum"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// opens has OPEN messages behind their header, without spaces, and what is read there for IPv4.
+var opens = map[string]struct {
+	text string
+	want peer
+	err  string
+}{
+	"only the long AS":                {text: "04 fde8 0009 0a000001 08 0206 4104 0000fde8", want: peer{as: 65000, hold: 9 * time.Second}},
+	"each capability by itself":       {text: "04 fde8 0003 0a000001 0c 0202 0200 0206 4104 0000fde8", want: peer{as: 65000, hold: 3 * time.Second, refresh: true}},
+	"restart, of both families":       {text: "04 fde8 00b4 0a000001 14 0212 4104 0000fde8 400a 4078 00020180 00010180", want: peer{as: 65000, hold: HoldTime, restart: 2 * time.Minute}},
+	"restart, of IPv6 only":           {text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 4078 00020180", want: peer{as: 65000, hold: HoldTime}},
+	"restart for an hour":             {text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 0fff 00010100", want: peer{as: 65000, hold: HoldTime, restart: longestRestart}},
+	"it only helps others":            {text: "04 fde8 00b4 0a000001 0c 020a 4104 0000fde8 4002 0078", want: peer{as: 65000, hold: HoldTime}},
+	"a version of newer drafts":       {text: "04 fde8 0009 0a000001 0f 020d 4b05 4652522f39 4104 0000fde8", want: peer{as: 65000, hold: HoldTime}},
+	"a name that is none":             {text: "04 fde8 0009 0a000001 0b 0209 4901 ff 4104 0000fde8", want: peer{as: 65000, hold: HoldTime}},
+	"long lengths (RFC 9072)":         {text: "04 fde8 0009 0a000001 ff ff 0009 02 0006 4104 0000fde8", want: peer{as: 65000, hold: HoldTime}},
+	"long lengths, length not 255":    {text: "04 fde8 0009 0a000001 01 ff 0009 02 0006 4104 0000fde8", want: peer{as: 65000, hold: HoldTime}},
+	"another parameter":               {text: "04 fde8 0009 0a000001 0b 0101 00 0206 4104 0000fde8", want: peer{as: 65000, hold: HoldTime}},
+	"no capability":                   {text: "04 fde8 0009 0a000001 00", err: "four octets"},
+	"version 3":                       {text: "03 fde8 0009 0a000001 00", err: "version 3"},
+	"too short":                       {text: "04 fde8 0009 0a000001", err: "not complete"},
+	"a parameter beyond the end":      {text: "04 fde8 0009 0a000001 08 0207 4104 0000fde8", err: "not complete"},
+	"a capability beyond the end":     {text: "04 fde8 0009 0a000001 08 0206 4105 0000fde8", err: "not complete"},
+	"a hold time that it cannot have": {text: "04 fde8 0002 0a000001 08 0206 4104 0000fde8", err: "3 s at least"},
+}
+
+func unhex(t testing.TB, text string) []byte {
+	t.Helper()
+	return must.Get(hex.DecodeString(strings.ReplaceAll(text, " ", "")))(t)
+}
+
+func TestParseOpen(t *testing.T) {
+	for what, tt := range opens {
+		got, err := parseOpen(unhex(t, tt.text), bgp.RF_IPv4_UC)
+		if tt.err != "" {
+			if err == nil || !strings.Contains(err.Error(), tt.err) {
+				t.Errorf("%s: %v, want %q", what, err, tt.err)
+			}
+		} else if err != nil || got != tt.want {
+			t.Errorf("%s: %+v, want %+v (%v)", what, got, tt.want, err)
+		}
+	}
+}
+
+func FuzzParseOpen(f *testing.F) {
+	for _, o := range opens {
+		f.Add(unhex(f, o.text))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		p, err := parseOpen(b, bgp.RF_IPv4_UC)
+		if err == nil && (p.as == 0 || p.hold < 3*time.Second || p.hold > HoldTime || p.restart < 0 || p.restart > longestRestart) {
+			t.Errorf("%x: %+v", b, p)
+		}
+	})
+}
+
+// farewells has NOTIFICATION messages behind their header, and what is said of them.
+var farewells = []struct {
+	text, want string
+	lasts      bool
+}{
+	{"0602", "shutdown", true},
+	{"0602 04 72756e21", `"run!"`, true},
+	{"0604 04 72756e21", `"run!"`, false},
+	{"0602 04 1b5b4a0a", `"\x1b[J\n"`, true},
+	{"0602 ff 72756e21", "shutdown", true},
+	{"0609 0602 04 72756e21", `"run!"`, true},
+	{"0609 0604", "reset", false},
+	{"0601 0001 01 0000000a", "maximum", true},
+	{"0603", "deconfigured", true},
+	{"0206", "unacceptable hold time", false},
+	{"0400", "hold timer", false},
+	{"fffe", "", false},
+	{"06", "without a reason", false},
+	{"", "without a reason", false},
+}
+
+func TestFarewell(t *testing.T) {
+	for _, tt := range farewells {
+		f := readFarewell(unhex(t, tt.text))
+		if got := f.Error(); !strings.Contains(got, tt.want) || f.lasts() != tt.lasts {
+			t.Errorf("%s: %s, lasts: %v; want %q and %v", tt.text, got, f.lasts(), tt.want, tt.lasts)
+		}
+	}
+}
+
+func FuzzReadFarewell(f *testing.F) {
+	for _, n := range farewells {
+		f.Add(unhex(f, n.text))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		said := readFarewell(b).Error()
+		if len(said) > 1500 || strings.ContainsFunc(said, func(r rune) bool { return r < ' ' || r == 0x7f }) {
+			t.Errorf("%x: %q", b, said)
+		}
+	})
+}
+
+// What a person at the neighbour has said is shown until there is a session again, although each new connection is only closed. Such an
+// end is believed at once, and the end of a connection is not.
+func TestShutDown(t *testing.T) {
+	r := newRouter(t)
+	go func() {
+		c, err := r.l.Accept()
+		if err != nil {
+			return
+		}
+		n := &conn{Conn: c, local: netip.MustParseAddr("10.0.0.254")}
+		go r.serve(n)
+		r.expect("the first session", "+10.99.0.1/32")
+		_ = n.send(bgp.NewBGPNotificationMessage(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN, append([]byte{8}, "new disk"...)))
+		c.Close()
+		for {
+			if c, err = r.l.Accept(); err != nil {
+				return
+			}
+			_ = c.(*net.TCPConn).SetLinger(0) // so that it is reset
+			c.Close()
+		}
+	}()
+	s, changed, end := speakerTo(t, r)
+	defer end()
+	s.Announce("web", Route{[]netip.Addr{netip.MustParseAddr("10.99.0.1")}, 4})
+	began := time.Now()
+	for _, want := range [][2]bool{{true, false}, {false, false}} {
+		if got := <-changed; got != want {
+			t.Fatalf("it is said of IPv4 and IPv6: %v, want %v", got, want)
+		}
+	}
+	if took := time.Since(began); took >= HoldTime {
+		t.Errorf("it was believed after %s", took)
+	}
+	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+		got := s.Sessions()[0].Problem
+		if strings.Contains(got, "since then") && strings.Contains(got, `"new disk"`) {
+			break
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("after more attempts the problem is %q", got)
+		}
+	}
+}
+
+// A neighbour that does not offer to say its routes again is not asked, and nobody waits for it.
+func TestNoRefresh(t *testing.T) {
+	r := newRouter(t)
+	r.can = nil
+	go r.run()
+	s, changed, end := speakerTo(t, r)
+	defer end()
+	<-changed
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if got := s.PathLengths(ctx, []netip.Addr{netip.MustParseAddr("10.99.0.1")}); len(got) > 0 || ctx.Err() != nil {
+		t.Errorf("it says %v (%v)", got, ctx.Err())
+	}
+}
+
+// A neighbour can refuse packets that may have crossed a router (RFC 5082).
+func TestMark(t *testing.T) {
+	for _, tt := range []struct {
+		at                string
+		level, ttl, class int
+	}{{"127.0.0.1", unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS}, {"::1", unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS}} {
+		l, err := net.Listen("tcp", net.JoinHostPort(tt.at, "0"))
+		if err != nil {
+			t.Skip("SKIPPED, NOT TESTED: ", err)
+		}
+		defer l.Close()
+		s := New(Config{Port: l.Addr().(*net.TCPAddr).AddrPort().Port(), Virtual: virtual, Neighbors: []netip.Addr{netip.MustParseAddr(tt.at)}})
+		c, err := s.sessions[0].dial(t.Context())
+		if err != nil {
+			t.Fatalf("%s: %v", tt.at, err)
+		}
+		defer c.Close()
+		raw, err := c.Conn.(*net.TCPConn).SyscallConn()
+		must.Do(t, err)
+		err = raw.Control(func(fd uintptr) {
+			ttl, terr := unix.GetsockoptInt(int(fd), tt.level, tt.ttl)
+			class, cerr := unix.GetsockoptInt(int(fd), tt.level, tt.class)
+			if ttl != 255 || class != 0xc0 {
+				t.Errorf("%s: TTL %d (%v), traffic class %#x (%v), want 255 and CS6", tt.at, ttl, terr, class, cerr)
+			}
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// Packets that come back are known by their form: routers look at the header's checksum, and firewalls at both.
+func TestEchoPacket(t *testing.T) {
+	for _, a := range [][2]string{{"10.0.0.1", "10.99.0.1"}, {"2001:db8::1", "2001:db8:99::1"}} {
+		b := echoPacket(netip.MustParseAddr(a[0]), netip.MustParseAddr(a[1]), []byte("odd"))
+		pseudo, datagram := b[12:20], b[20:]
+		if b[0]>>4 == 6 {
+			pseudo, datagram = b[8:40], b[40:]
+		} else if sum := checksum.Sum(0).Add(b[:20]).Checksum(); sum != 0 {
+			t.Errorf("%x: the header's checksum is wrong by %x", b, sum)
+		}
+		if sum := checksum.Sum(17 + len(datagram)).Add(pseudo).Add(datagram).Checksum(); sum != 0 {
+			t.Errorf("%x: the datagram's checksum is wrong by %x", b, sum)
+		}
+	}
+}

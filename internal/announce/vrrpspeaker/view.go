@@ -1,0 +1,153 @@
+package vrrpspeaker
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/vipctl/vmac"
+	"github.com/quorate/quorate/vrrpcompat"
+)
+
+// View describes what was heard so far, together with what the agent knows about these groups.
+func (s *Speaker) View(now election.Instant, groups ...core.VIPStatus) api.VRRP {
+	overruns := s.transport.Overruns()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	v := api.VRRP{Routers: []api.VRRPRouter{}, Neighbours: []api.VRRPNeighbour{}, Refused: s.refusals(now), Overruns: overruns,
+		Crowded: s.listening.Counts().Crowded}
+	if t := s.heard[accepted]; t != nil {
+		v.Accepted = t.count
+	}
+	keys := slices.SortedFunc(maps.Keys(s.routers), func(a, b routerKey) int {
+		return cmp.Or(cmp.Compare(a.link, b.link), cmp.Compare(a.family, b.family), cmp.Compare(a.vrid, b.vrid))
+	})
+	for _, key := range keys {
+		r := s.viewRouter(key, s.routers[key])
+		fillState(&r, groups)
+		v.Routers = append(v.Routers, r)
+	}
+	for _, n := range s.listening.Neighbours(now) {
+		out := viewNeighbour(now, n)
+		for _, key := range keys {
+			if r := s.routers[key]; key.link == n.Interface && !s.insiders[n.From] {
+				for _, d := range r.virtual.Differences(&n, vrrpcompat.Priority(r.vrrp.Priority), r.sends(n.From)) {
+					out.Differences = append(out.Differences, api.VRRPDifference{
+						Group: r.group, Field: d.Field.String(), Here: d.Here, There: d.There, Breaks: d.Breaks, Advice: d.Advice})
+				}
+			}
+		}
+		out.Insider = s.insiders[n.From]
+		v.Neighbours = append(v.Neighbours, out)
+	}
+	return v
+}
+
+func (s *Speaker) viewRouter(key routerKey, r *served) api.VRRPRouter {
+	out := api.VRRPRouter{
+		Group: r.group, Device: key.link, Family: key.family.String(), VRID: uint8(key.vrid), Version: r.virtual.Version.String(),
+		Priority: r.vrrp.Priority, IntervalMS: election.Millis(r.virtual.Interval.Duration()), Addresses: humanize.Texts(r.virtual.Addresses),
+		Password: r.virtual.Auth.Type == vrrpcompat.AuthSimple, Listening: s.transport.Listening(key.link, key.family), To: []api.VRRPDestination{},
+	}
+	if r.virtual.AlsoV2 {
+		out.Version = "both"
+	}
+	if a := s.source(key.port, r); a.IsValid() {
+		out.Source = a.String()
+	}
+	if r.vmac {
+		out.MAC = vmac.Device{Family: key.family, VRID: key.vrid}.MAC().String()
+	}
+	if len(r.peers) == 0 {
+		out.To = append(out.To, r.destination(key.family.Group()))
+	}
+	for _, p := range r.peers {
+		out.To = append(out.To, r.destination(p.Addr))
+	}
+	return out
+}
+
+// fillState adds what the agent knows about a virtual router.
+func fillState(r *api.VRRPRouter, groups []core.VIPStatus) {
+	r.State = vrrpcompat.Initialize.String() // the agent does not know it yet
+	for _, g := range groups {
+		if g.Name != r.Group || g.VRRP == nil {
+			continue
+		}
+		for _, s := range g.VRRP.Routers {
+			if s.Link != r.Device || s.Family != r.Family {
+				continue
+			}
+			r.State = s.State
+			if o := s.Outranked; o != nil {
+				r.Rival = &api.VRRPRival{Address: o.From, Priority: o.Priority, Held: s.Alarm}
+			}
+		}
+	}
+}
+
+func (r *served) destination(to netip.Addr) api.VRRPDestination {
+	d := api.VRRPDestination{Address: to.String(), Checksum: r.sends(to).String()}
+	switch {
+	case r.virtual.Family == vrrpcompat.IPv6:
+		d.Checksum = vrrpcompat.PseudoHeader.String()
+	case r.virtual.Version == vrrpcompat.V2:
+		d.Checksum = vrrpcompat.Plain.String()
+	default:
+		d.Mirrored = r.vrrp.Checksum == fsm.ChecksumAuto
+	}
+	if m := r.mirror(to); d.Mirrored && m != nil {
+		if of, ok := m.Teacher(); ok {
+			d.Of = of.String()
+		}
+	}
+	return d
+}
+
+func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbour {
+	out := api.VRRPNeighbour{
+		Device: n.Interface, Family: n.Family.String(), VRID: uint8(n.VRID), Address: n.From.String(), MAC: n.MAC.String(),
+		Dialect: n.Dialect.String(), Speaking: n.Speaking(now), FirstAgoMS: election.Millis(now.Sub(n.First)), LastAgoMS: election.Millis(now.Sub(n.Last)),
+		Adverts: n.Adverts, Refused: n.Refused,
+	}
+	switch n.Dialect {
+	case vrrpcompat.SpeaksVRRP:
+		out.Version, out.Priority, out.IntervalMS, out.Addresses = uint8(n.Version), new(uint8(n.Priority)), election.Millis(n.Interval.Duration()), humanize.Texts(n.Addresses)
+		out.Checksum = n.Checksum.String()
+		if n.Version == vrrpcompat.V2 {
+			out.Auth = n.AuthType.String()
+		}
+	case vrrpcompat.SpeaksCARP:
+		out.VRID = uint8(n.CARP.VHID)
+		out.IntervalMS = election.Millis(time.Duration(n.CARP.AdvBase)*time.Second + time.Duration(n.CARP.AdvSkew)*time.Second/256)
+	}
+	if n.Refused > 0 {
+		out.LastRefusal = &api.VRRPWhy{Reason: n.Reject.Reason.String(), Text: n.Reject.Error(), AgoMS: election.Millis(now.Sub(n.RejectedAt))}
+	}
+	return out
+}
+
+// refusals lists why packets were refused, the most frequent reason first. The caller holds s.mu.
+func (s *Speaker) refusals(now election.Instant) []api.VRRPRefusal {
+	out := []api.VRRPRefusal{}
+	for result, t := range s.heard {
+		if result == accepted {
+			continue
+		}
+		out = append(out, api.VRRPRefusal{
+			Reason: result, Count: t.count, Device: t.last.key.link, VRID: uint8(t.last.key.vrid), Address: t.last.from.String(),
+			MAC: t.last.mac.String(), Text: t.last.err.Error(), AgoMS: election.Millis(now.Sub(t.last.at)),
+		})
+	}
+	slices.SortFunc(out, func(a, b api.VRRPRefusal) int {
+		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Reason, b.Reason))
+	})
+	return out
+}

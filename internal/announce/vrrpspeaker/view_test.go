@@ -1,0 +1,38 @@
+package vrrpspeaker
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/api"
+)
+
+// TestFillState: each virtual router is shown as the agent has it, with who outranks it;
+// one that the agent does not have yet has not begun.
+func TestFillState(t *testing.T) {
+	routers := []api.VRRPRouter{
+		{Group: "web", Device: "eth0", Family: "ipv4"}, {Group: "web", Device: "eth0", Family: "ipv6"},
+		{Group: "web", Device: "eth1", Family: "ipv4"}, {Group: "db", Device: "eth0", Family: "ipv4"},
+	}
+	groups := []core.VIPStatus{
+		{Name: "web", VRRP: &core.VRRPStatus{State: "Active", Routers: []core.RouterStatus{
+			{Link: "eth0", Family: "ipv4", State: "Active", Outranked: &core.RivalStatus{From: "10.0.0.9", Priority: 255}, Alarm: true},
+			{Link: "eth0", Family: "ipv6", State: "Backup", Outranked: &core.RivalStatus{From: "fe80::9", Priority: 254}},
+		}}},
+		{Name: "db"},
+	}
+	var got []string
+	for _, r := range routers {
+		fillState(&r, groups)
+		text := r.State
+		if r.Rival != nil {
+			text += fmt.Sprintf(" %s %d %v", r.Rival.Address, r.Rival.Priority, r.Rival.Held)
+		}
+		got = append(got, text)
+	}
+	if want := []string{"Active 10.0.0.9 255 true", "Backup fe80::9 254 false", "Initialize", "Initialize"}; !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
+	}
+}

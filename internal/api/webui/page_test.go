@@ -1,0 +1,50 @@
+package webui
+
+import (
+	"io/fs"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// Every file is served, and what one names is there: a browser asks nobody else, and runs nothing that stands in a page.
+func TestFiles(t *testing.T) {
+	mux := http.NewServeMux()
+	for path, serve := range Files() {
+		mux.HandleFunc(path, serve)
+	}
+	get := func(path string) *httptest.ResponseRecorder {
+		w := httptest.NewRecorder()
+		mux.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+		return w
+	}
+	all := must.Get(fs.ReadDir(files, "static"))(t)
+	types := map[string]string{"html": "text/html", "css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}
+	named := regexp.MustCompile(`(?:src|href)="([^"]*)"|from '\./([^']*)'`)
+	inline := regexp.MustCompile(`(?i)<script>|<style|\sstyle=|\son[a-z]+=|javascript:|https?://|innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(`)
+	for _, f := range all {
+		path := "/page/" + f.Name()
+		if f.Name() == "index.html" {
+			path = "/"
+		}
+		w := get(path)
+		kind := types[f.Name()[strings.LastIndex(f.Name(), ".")+1:]]
+		if w.Code != http.StatusOK || !strings.HasPrefix(w.Header().Get("Content-Type"), kind) ||
+			!strings.Contains(w.Header().Get("Content-Security-Policy"), "default-src 'none'") {
+			t.Errorf("%s: %d %v", path, w.Code, w.Header())
+		}
+		text := strings.ReplaceAll(w.Body.String(), "http://www.w3.org/2000/svg", "")
+		if found := inline.FindString(text); found != "" {
+			t.Errorf("%s has %q, which the policy forbids or which asks elsewhere", path, found)
+		}
+		for _, m := range named.FindAllStringSubmatch(text, -1) {
+			if at := "/page/" + strings.TrimPrefix(m[1]+m[2], "page/"); get(at).Code != http.StatusOK {
+				t.Errorf("%s names %s, which is not there", path, at)
+			}
+		}
+	}
+}

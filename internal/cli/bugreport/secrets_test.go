@@ -1,0 +1,258 @@
+package bugreport
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/netip"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/tests/testutil/background"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/vrrpcompat"
+)
+
+// A planter puts a different secret into each field that can have one, and remembers them.
+type planter struct {
+	secrets []string
+	planted map[string]bool // the fields that got one, as TYPE.FIELD
+}
+
+func (p *planter) next() string {
+	p.secrets = append(p.secrets, fmt.Sprintf("s3cr%04d", len(p.secrets)))
+	return p.secrets[len(p.secrets)-1]
+}
+
+// plant puts secrets into all fields of a value, and of the values inside it.
+func (p *planter) plant(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		if !v.IsNil() {
+			p.plant(v.Elem())
+		}
+	case reflect.Slice:
+		for i := range v.Len() {
+			p.plant(v.Index(i))
+		}
+	case reflect.Struct:
+		for i := range v.NumField() {
+			f := v.Type().Field(i)
+			if !f.IsExported() {
+				continue
+			}
+			tag := f.Tag.Get("secret")
+			if tag == "" {
+				p.plant(v.Field(i))
+				continue
+			}
+			if v.Field(i).IsZero() && tag != "all" {
+				continue // the field belongs to another kind of check
+			}
+			p.planted[v.Type().String()+"."+f.Name] = true
+			switch at := v.Field(i).Addr().Interface().(type) {
+			case *string:
+				*at = p.next()
+				if tag == "url" {
+					*at = fmt.Sprintf("http://%s:%s@127.0.0.1/%s?token=%s", *at, p.next(), p.next(), p.next())
+				}
+			case *[]string:
+				*at = append(*at, p.next(), "--token="+p.next())
+			case *[8]byte:
+				copy(at[:], p.next())
+			case *witness.Line:
+				_, token, _ := strings.Cut(at.String(), "/")
+				p.secrets = append(p.secrets, token)
+			default:
+				panic(fmt.Sprintf("plant a secret in %s.%s", v.Type(), f.Name))
+			}
+		}
+	}
+}
+
+// fields adds to out all fields of a type that can have a secret, and those of the types inside it.
+func fields(t reflect.Type, seen map[reflect.Type]bool, out map[string]bool) {
+	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
+		t = t.Elem()
+	}
+	if t.Kind() != reflect.Struct || seen[t] {
+		return
+	}
+	seen[t] = true
+	for i := range t.NumField() {
+		f := t.Field(i)
+		if f.Tag.Get("secret") != "" {
+			out[t.String()+"."+f.Name] = true
+		}
+		fields(f.Type, seen, out)
+	}
+}
+
+// A told is a daemon that answers with a given state.
+type told struct {
+	api.Agent
+	state *fsm.State
+}
+
+func (d told) Status(context.Context) (core.Status, error) {
+	return core.Status{Node: "n1", Cluster: "prod", State: "running", Problems: []string{"check page: " + d.state.Document.Checks[0].HTTP.URL}}, nil
+}
+func (told) VRRP(context.Context) (api.VRRP, error) { return api.VRRP{Node: "n1"}, nil }
+func (d told) Snapshot(context.Context) (api.Snapshot, error) {
+	return api.TakeSnapshot(d.state, "n1", time.Unix(1_800_000_000, 0))
+}
+func (d told) Doctor(context.Context, api.DoctorRequest) (doctor.Report, error) {
+	st, _ := d.Status(context.Background())
+	return doctor.Report{Node: "n1", Daemon: true, Answers: []doctor.Answer{
+		{Name: "n1", Facts: &doctor.Facts{Name: "n1", Status: &st}}, {Name: "n2", Problem: "connection refused"}}}, nil
+}
+
+// open returns the files of an archive by their names.
+func open(t *testing.T, archive []byte) map[string][]byte {
+	t.Helper()
+	z, err := gzip.NewReader(bytes.NewReader(archive))
+	must.Do(t, err)
+	out := map[string][]byte{}
+	for r := tar.NewReader(z); ; {
+		h, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return out
+		}
+		must.Do(t, err)
+		out[path.Base(h.Name)], err = io.ReadAll(r)
+		must.Do(t, err)
+	}
+}
+
+// TestNoSecrets puts a secret into every field of the configuration, the state and the events that can have
+// one. Then it makes a report and looks for the secrets in all its files.
+func TestNoSecrets(t *testing.T) {
+	cfg := must.Get(config.Load("testdata/all.yaml"))(t)
+	p := &planter{planted: map[string]bool{}}
+	p.plant(reflect.ValueOf(cfg).Elem())
+	dir := t.TempDir()
+	cfg.KeyFile, cfg.Socket = filepath.Join(dir, "cluster.key"), filepath.Join(dir, "s")
+	cfg.TLS = &config.TLSFiles{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "n1.pem"), Key: filepath.Join(dir, "n1.key")}
+	for _, file := range []string{cfg.KeyFile, cfg.TLS.CA, cfg.TLS.Cert, cfg.TLS.Key} {
+		must.Do(t, os.WriteFile(file, []byte(p.next()), 0o600))
+	}
+	file := filepath.Join(dir, "quorate.yaml")
+	must.Do(t, os.WriteFile(file, append([]byte("# "+p.next()+"\n"), config.Render(*cfg)...), 0o600))
+	if _, err := config.Load(file); err != nil {
+		t.Fatalf("the file with the secrets is not accepted: %v", err)
+	}
+
+	state := &fsm.State{Cluster: fsm.ClusterID{1}, Index: 7, Document: clone(t, cfg.Document), Revisions: []fsm.Revision{{Revision: 1, Document: clone(t, cfg.Document)}}}
+	p.plant(reflect.ValueOf(state).Elem()) // these secrets are different from those in the file
+	heard := core.AdvertHeard{Group: "web", Link: "eth0", From: netip.MustParseAddr("10.0.0.9"), Advert: vrrpcompat.Advert{Auth: vrrpcompat.Auth{Type: vrrpcompat.AuthSimple}}}
+	p.plant(reflect.ValueOf(&heard).Elem())
+	all := map[string]bool{}
+	fields(reflect.TypeOf(cfg), map[reflect.Type]bool{}, all)
+	fields(reflect.TypeOf(heard), map[reflect.Type]bool{}, all)
+	for name := range all {
+		if !p.planted[name] {
+			t.Errorf("%s can hold a secret, and none was put there: testdata/all.yaml must have it", name)
+		}
+	}
+
+	node := agent.New(agent.Config{Core: core.Config{Self: fsm.Node{ID: fsm.InstanceID{1}, Name: "n1"}, Lease: time.Second, Renew: time.Second / 3},
+		Now:   func() election.Instant { return election.Instant(time.Hour) },
+		Fence: agent.Idle{}, Host: agent.Idle{}, Speaker: agent.Idle{}, Recorded: 100, Log: slog.New(slog.DiscardHandler)})
+	for _, ev := range []core.Event{core.Applied{State: state}, heard, core.Proposed{Command: fsm.Command{Replace: &fsm.Replace{Document: state.Document}}},
+		core.Checked{Check: "page", Why: "GET " + state.Document.Checks[0].HTTP.URL + ": refused"}} {
+		node.Post(ev)
+		node.Turn(false)
+	}
+	s, err := api.Listen(cfg.Socket, told{state: state}, api.Options{Version: "1", Log: slog.New(slog.DiscardHandler), Record: node.Record})
+	must.Do(t, err)
+	defer background.Run(t, s.Run)()
+	client := api.NewClient(cfg.Socket, "1")
+	defer client.Close()
+
+	r := Gather(t.Context(), Source{Client: client, Socket: cfg.Socket, Config: file, Version: "1",
+		Status: func(p *termui.Page, st core.Status) { fmt.Fprintln(p, st.Problems) }})
+	files := open(t, r.Archive)
+	for _, name := range []string{"README.txt", "status.txt", "status.json", "nodes.json", "config.yaml", "document.yaml", "state.json", "events.txt", "stacks.txt", "host.txt"} {
+		if len(files[name]) == 0 {
+			t.Errorf("%s is not in the archive; missing are %v", name, r.Missing)
+		}
+	}
+	if !strings.Contains(string(files["README.txt"]), "n2 does not answer: connection refused") {
+		t.Errorf("the node that did not answer is not named:\n%s", files["README.txt"])
+	}
+	for name, text := range files {
+		for _, secret := range p.secrets {
+			if form := hidesIn(text, secret); form != "" {
+				t.Errorf("%s has the secret %s as %s", name, secret, form)
+			}
+		}
+	}
+	if text := string(files["events.txt"]); !strings.Contains(text, " AdvertHeard Group=web ") || !strings.Contains(text, " Checked Check=page ") {
+		t.Errorf("the last events are missing:\n%s", text)
+	}
+}
+
+// hidesIn looks for a secret in a text, also encoded in several ways. It returns the form that it found, or an empty text.
+func hidesIn(text []byte, secret string) string {
+	forms := []string{secret, hex.EncodeToString([]byte(secret)), strings.ToUpper(hex.EncodeToString([]byte(secret))), url.QueryEscape(secret)}
+	for before := range 3 { // in base64 a text can look in three ways, which depends on the length of what stands before it
+		whole := base64.StdEncoding.EncodeToString(append(make([]byte, before), secret...))
+		forms = append(forms, whole[(before*8+5)/6:len(whole)-4])
+	}
+	forms = append(forms, strings.Trim(strings.ReplaceAll(fmt.Sprint([]byte(secret)), " ", ","), "[]"))
+	for _, form := range forms {
+		if bytes.Contains(text, []byte(form)) {
+			return form
+		}
+	}
+	return ""
+}
+
+func clone(t *testing.T, d fsm.Document) fsm.Document {
+	b, err := (&fsm.State{Document: d}).Encode()
+	must.Do(t, err)
+	s, err := fsm.DecodeState(b)
+	must.Do(t, err)
+	return s.Document
+}
+
+// TestBrokenFile has a configuration that is not accepted, while no daemon runs. The errors would show its secrets.
+func TestBrokenFile(t *testing.T) {
+	dir := t.TempDir()
+	file, socket := filepath.Join(dir, "quorate.yaml"), filepath.Join(dir, "s")
+	must.Do(t, os.WriteFile(file, []byte("cluster: prod\nchecks:\n  page: {http: \"ftp://me:s3cr0001@127.0.0.1/\"}\n"), 0o600))
+	client := api.NewClient(socket, "1")
+	defer client.Close()
+	r := Gather(t.Context(), Source{Client: client, Socket: socket, Config: file, Version: "1"})
+	files := open(t, r.Archive)
+	for name, text := range files {
+		if bytes.Contains(text, []byte("s3cr0001")) {
+			t.Errorf("%s has the password of a URL:\n%s", name, text)
+		}
+	}
+	if !strings.Contains(string(files["README.txt"]), "cannot be understood") {
+		t.Errorf("it is not said that the configuration is wrong:\n%s", files["README.txt"])
+	}
+}

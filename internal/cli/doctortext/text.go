@@ -1,0 +1,95 @@
+// Package doctortext writes the findings of the doctor for people.
+package doctortext
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
+)
+
+// Write writes a report. First it explains each problem, and then it has a line for each check that found nothing wrong.
+func Write(p *termui.Page, r doctor.Report) {
+	asked, answered := len(r.Nodes), 0
+	for _, n := range r.Nodes {
+		if n.Answered {
+			answered++
+		}
+	}
+	fmt.Fprintf(p, "cluster: %s  asked by: %s  %d of %s answered  in %.0f ms\n", cmp.Or(r.Cluster, "none"), r.Node,
+		answered, humanize.Count(asked, "node"), r.TookMS)
+	if !r.Daemon {
+		p.WriteString(p.Paint(termui.Warn, p.Wrap("no daemon runs here: these are this host's own facts, and nothing "+
+			"between nodes was looked at", "")) + "\n")
+	}
+	var well []string
+	for _, f := range gathered(r.Findings) {
+		if f.AliasOf != "" {
+			continue
+		}
+		if f.Severity == doctor.OK {
+			well = append(well, findingLine(f))
+			continue
+		}
+		severity := strings.ToUpper(f.Severity.String())
+		line := p.Wrap(severity+"  "+findingLine(f), "  ")
+		p.WriteString("\n" + strings.Replace(line, severity, p.Paint(severityPaint(f.Severity), severity), 1) + "\n")
+		for _, part := range []struct{ name, text string }{{"why", f.Why}, {"mend", f.Mend}} {
+			if part.text != "" {
+				p.Indented("    ", "  %s: %s", part.name, part.text)
+			}
+		}
+	}
+	if len(well) > 0 {
+		p.WriteString("\n" + p.Paint(termui.Good, "well:") + "\n")
+		for _, line := range well {
+			p.Indented("    ", "  %s", line)
+		}
+	}
+	p.WriteString("\n")
+	switch {
+	case r.Broken > 0:
+		p.Say(termui.Bad, "%s would break a failover", humanize.Count(r.Broken, "finding"))
+	case r.Warnings > 0:
+		p.Say(termui.Warn, "nothing was found that would break a failover; %s", humanize.Count(r.Warnings, "warning"))
+	default:
+		p.Say(termui.Good, "nothing was found that would break a failover")
+	}
+}
+
+// gathered joins findings that say the same about several nodes.
+func gathered(all []doctor.Finding) []doctor.Finding {
+	var out []doctor.Finding
+	at := map[doctor.Finding]int{}
+	for _, f := range all {
+		same := f
+		same.Node = ""
+		i, known := at[same]
+		if !known || f.Node == "" || f.To != "" {
+			at[same] = len(out)
+			out = append(out, f)
+			continue
+		}
+		out[i].Node += ", " + f.Node
+	}
+	return out
+}
+
+// findingLine returns a finding in one line, without its reason and advice.
+func findingLine(f doctor.Finding) string {
+	where := f.Node + humanize.With(" → ", f.To) + humanize.Aside(f.Device)
+	return f.ID + humanize.With("  ", where) + ": " + f.What
+}
+
+func severityPaint(s doctor.Severity) termui.Paint {
+	switch s {
+	case doctor.Broken:
+		return termui.Bad
+	case doctor.Warning:
+		return termui.Warn
+	}
+	return termui.Dim
+}

@@ -1,0 +1,82 @@
+// Package eventtext describes the history of a cluster for people: what each event means, and when to show it.
+package eventtext
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/util/humanize"
+)
+
+// Columns returns what a person reads about an event: the time, the group or node, what happened, why, and more. Columns without
+// content are empty.
+func Columns(e api.Event, now time.Time) []string {
+	at := e.At.In(now.Location())
+	layout := "15:04:05.000"
+	if at.Format(time.DateOnly) != now.Format(time.DateOnly) {
+		layout = "2006-01-02 " + layout
+	}
+	row := []string{at.Format(layout), cmp.Or(e.Group, e.Node, "cluster"), "", e.Reason, ""}
+	if e.By != "" {
+		row[3] = "by " + e.By
+	}
+	switch e.Kind {
+	case fsm.EventOwner.String():
+		row[2], row[4] = cmp.Or(e.From, "nobody")+" → "+cmp.Or(e.To, "nobody"), Outage(e)
+		if e.Checks != "" {
+			row[3] += ": " + e.Checks
+		}
+		if e.From == e.To {
+			row[2] = "stays on " + e.To
+		}
+	case fsm.EventReopened.String():
+		row[2] = e.To + " again"
+		if e.OutageMS != nil {
+			row[4] = humanize.Glance(*e.OutageMS) + " without an owner"
+		}
+	case fsm.EventDocument.String():
+		row[2] = fmt.Sprint("revision ", e.Revision)
+	case fsm.EventDrain.String():
+		row[2] = "drained"
+	case fsm.EventUndrain.String():
+		row[2] = "no longer drained"
+	case fsm.EventLeader.String():
+		row[2] = fmt.Sprint("leads, term ", e.Term)
+	default: // what its kind says, also of a newer daemon
+		row[2] = e.Kind
+	}
+	return row
+}
+
+// Outage says how long nobody held a group, and which phases that time consists of.
+func Outage(e api.Event) string {
+	if e.Phases == nil {
+		return ""
+	}
+	var parts []string
+	add := func(what string, ms float64) { parts = append(parts, what+" "+humanize.Number(ms)) }
+	if e.Phases.DetectedMS+e.Phases.ElectedMS > 0 {
+		add("detected", e.Phases.DetectedMS)
+		add("elected", e.Phases.ElectedMS)
+	}
+	if e.Phases.WaitedMS == nil {
+		if complete(e) {
+			return ""
+		}
+		return strings.TrimSuffix(fmt.Sprintf("no report of the new owner (%s ms)", humanize.All(parts)), " ( ms)")
+	}
+	add("waited", *e.Phases.WaitedMS)
+	if e.Phases.BoundMS != nil && e.Phases.AnnouncedMS != nil {
+		add("bound", *e.Phases.BoundMS)
+		add("announced", *e.Phases.AnnouncedMS)
+	}
+	text := "(" + humanize.All(parts) + " ms)"
+	if e.OutageMS != nil {
+		text = humanize.Glance(*e.OutageMS) + " without an owner " + text
+	}
+	return text
+}

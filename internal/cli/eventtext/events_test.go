@@ -1,0 +1,62 @@
+package eventtext
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/internal/api"
+)
+
+func number(ms float64) *float64 { return &ms }
+
+// lines are events as people read them, a line each.
+func lines(all []api.Event, now time.Time) string {
+	var b strings.Builder
+	for _, e := range all {
+		b.WriteString(strings.TrimSpace(strings.Join(Columns(e, now), " ")) + "\n")
+	}
+	return b.String()
+}
+
+// TestFollower: an event that the new owner has not reported on yet is kept back for a while, and
+// what came after it with it; then it is shown as it is, and once more when the report comes.
+func TestFollower(t *testing.T) {
+	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
+	early := api.Event{Index: 6, At: now, Kind: "owner", Group: "web", From: "n1", To: "n2", Reason: "owner-lost", Phases: &api.Phases{DetectedMS: 250}}
+	whole := early
+	whole.Updated, whole.OutageMS = 9, number(263)
+	whole.Phases = &api.Phases{DetectedMS: 250, ElectedMS: 10, WaitedMS: number(1), BoundMS: number(1), AnnouncedMS: number(1)}
+	next := api.Event{Index: 7, At: now, Kind: "leader", Node: "n2", Term: 3}
+
+	after := func(all ...api.Event) api.Events { return api.Events{Index: 9, Events: all} }
+	f := Follower{After: 5}
+	if got := f.Take(after(early, next), now); len(got) > 0 || f.After != 5 {
+		t.Fatalf("shown at once: %v, and asks behind %d", got, f.After)
+	}
+	got := f.Take(after(whole, next), now.Add(time.Second))
+	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "263 ms without an owner") || !strings.HasSuffix(text, "leads, term 3\n") || f.After != 9 {
+		t.Fatalf("with the report: %q", text)
+	}
+
+	f = Follower{After: 5}
+	f.Take(after(early, next), now)
+	got = f.Take(after(early, next), now.Add(patience))
+	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "no report of the new owner (detected 250, elected 0 ms)") {
+		t.Fatalf("without a report: %q", text)
+	}
+	whole.Updated = 10
+	if got := f.Take(after(whole), now); len(got) != 1 || !strings.Contains(lines(got, now), "263 ms") {
+		t.Fatalf("the report came late: %v", got)
+	}
+
+	// What was shown before is not shown again with what comes after the one that is held back.
+	f = Follower{After: 4}
+	before := api.Event{Index: 5, Updated: 8, At: now, Kind: "owner", Group: "db", To: "n1", Phases: whole.Phases}
+	if got := f.Take(after(before, early), now); len(got) != 1 {
+		t.Fatal(got)
+	}
+	if got := f.Take(after(before, early), now.Add(time.Second)); len(got) != 0 {
+		t.Errorf("shown twice: %v", got)
+	}
+}

@@ -1,0 +1,41 @@
+package preflight
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/host"
+	"github.com/quorate/quorate/tests/testutil/nstest"
+	"github.com/quorate/quorate/vipctl/fence"
+)
+
+// TestAddressOfAnotherCluster: the daemon of another cluster guards fe80::1 on this host, and would keep this one from answering for it on
+// any link.
+func TestAddressOfAnotherCluster(t *testing.T) {
+	nstest.New(t).Run(t, func() error {
+		gateway := netip.MustParsePrefix("fe80::1/64")
+		f, err := fence.Open(fence.Options{Tag: host.FenceTag("first")})
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		if err := f.Guard([]netip.Addr{gateway.Addr()}); err != nil {
+			return err
+		}
+		if _, err := f.Cover(); err != nil {
+			return err
+		}
+		for cluster, warnings := range map[string]int{"first": 0, "second": 1} {
+			r := Report{Plan: &Plan{membership: &membership{}}}
+			r.fence(&config.Config{Cluster: cluster, Role: fsm.Member, Election: config.ElectRaft, Fence: config.BPF,
+				Document: fsm.Document{Groups: []fsm.Group{{Addresses: []netip.Prefix{gateway}}}}})
+			if len(r.Warnings) != warnings || warnings > 0 && !strings.Contains(r.Warnings[0], "one cluster can have it on several") {
+				t.Errorf("cluster %s: %q", cluster, r.Warnings)
+			}
+		}
+		return nil
+	})
+}

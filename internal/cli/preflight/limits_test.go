@@ -1,0 +1,47 @@
+package preflight
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// A machine that is not a node must not call a file valid that the cluster would refuse.
+func TestClusterLimitsApplyOnAnyMachine(t *testing.T) {
+	const head = "cluster: prod\nnode: n1\npeers: ['[2001:db8:7::1]:7950', '[2001:db8:7::2]:7950', '[2001:db8:7::3]:7950']\n" +
+		"key_file: /k\ndata_dir: /nowhere\nvips:\n"
+	for name, tc := range map[string]struct {
+		groups, addressesEach int
+		keys, want            string
+	}{
+		"at the limit": {config.MostGroups, 2, "", ""},
+		"groups":       {config.MostGroups + 1, 1, "", "has 2001 groups"},
+		"addresses":    {17, 241, "", "has 4097 addresses"},
+		"encoded size": {300, 1, "hooks: {active: [/h, " + strings.Repeat("x", 3200) + "]}", "nodes can send each other at most"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var b strings.Builder
+			b.WriteString(head)
+			for g := range tc.groups {
+				fmt.Fprintf(&b, "  g%d: {addresses: [", g)
+				for i := range tc.addressesEach {
+					fmt.Fprintf(&b, "10.%d.%d.%d/32, ", g/250, g%250, i+1)
+				}
+				b.WriteString("], " + tc.keys + "}\n")
+			}
+			r := must.Get(Check(t.Context(), strings.NewReader(b.String()), "-"))(t)
+			if len(r.Notes) == 0 || !strings.Contains(r.Notes[0], "no node of cluster prod") {
+				t.Errorf("notes %q do not say that this machine is not a node", r.Notes)
+			}
+			if valid := tc.want == ""; r.Valid != valid || (r.Plan != nil) != valid || r.OK || r.Starts {
+				t.Errorf("valid %v, plan %v, ok %v, starts %v", r.Valid, r.Plan != nil, r.OK, r.Starts)
+			}
+			if got := fmt.Sprint(r.Errors); !strings.Contains(got, tc.want) {
+				t.Errorf("errors %.300s, want %q", got, tc.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,137 @@
+package preflight
+
+import (
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// Text writes the plan for people.
+func (p *Plan) Text() string {
+	b := &strings.Builder{}
+	if m := p.membership; m != nil {
+		fmt.Fprintf(b, "node %s of cluster %s: %s, at %s, TCP and UDP\n", p.Node, p.Cluster, m.Role, m.Address)
+		fmt.Fprintf(b, "forms or finds the cluster with %s: %s\n", humanize.Count(len(m.Peers), "peer"),
+			humanize.All(m.Peers))
+		fmt.Fprintf(b, "votes are kept in %s; the API is on %s\n", m.DataDir, p.Socket)
+		fmt.Fprintf(b, "lease %s, asked for every %s, kept by fence %s; a lost owner is replaced within %s at worst\n",
+			humanize.Exact(m.LeaseMS), humanize.Exact(m.RenewMS), diagnose.Fence(m.Fence, m.FenceAttached),
+			humanize.Exact(math.Ceil(m.WorstFailoverMS*10)/10))
+		if m.Witness != nil {
+			b.WriteString(m.Witness.text() + "\n")
+		}
+	} else {
+		fmt.Fprintf(b, "node %s: a VRRP router of its own; the API is on %s\n", p.Node, p.Socket)
+		b.WriteString(diagnose.NoSingleOwner + "\n")
+	}
+	if p.HTTP != "" {
+		fmt.Fprintf(b, "metrics, health and the reading API are on http://%s\n", p.HTTP)
+	}
+	if len(p.VIPs) == 0 {
+		b.WriteString("no VIP groups\n")
+	}
+	for _, g := range p.VIPs {
+		p.groupText(b, g)
+	}
+	for _, c := range p.Checks {
+		b.WriteString(c.text() + "\n")
+	}
+	return b.String()
+}
+
+func (p *Plan) groupText(b *strings.Builder, g group) {
+	fmt.Fprintf(b, "group %s: %s%s", g.Name, humanize.All(slicesx.Map(g.Addresses, address.text)), humanize.With("; placement ", g.Placement))
+	if p.membership != nil && p.Role == fsm.Witness.String() {
+		b.WriteString("; never held here")
+	}
+	if g.VRRP == nil {
+		b.WriteString("; no VRRP adverts\n")
+	} else {
+		b.WriteString(g.VRRP.text() + "\n")
+	}
+	if c := g.choice(); c != "" {
+		b.WriteString("  " + c + "\n")
+	}
+	for _, r := range g.Routes {
+		b.WriteString("  " + r.text() + "\n")
+	}
+	for _, r := range g.Rules {
+		b.WriteString("  " + r.text() + "\n")
+	}
+	b.WriteString("  " + g.Announce.text())
+	if g.ResetConnections {
+		b.WriteString("; its TCP connections are reset when it is moved on purpose")
+	}
+	if g.KeepConnectionsMS > 0 {
+		fmt.Fprintf(b, "\n  after a planned move its open TCP connections go on at the old host for up to %s: two hosts serve clients meanwhile, which the "+
+			"primary of a database must not", humanize.Exact(g.KeepConnectionsMS))
+		if p.membership != nil && p.Fence == config.Lifetime.String() {
+			b.WriteString("; this node resets them, because of fence: lifetime")
+		}
+	}
+	b.WriteByte('\n')
+}
+
+func (a address) text() string {
+	odd := humanize.Joined(", ", humanize.With("scope ", a.Scope), humanize.With("label ", a.Label))
+	if a.NoPrefixRoute {
+		odd = humanize.Joined(", ", odd, "no route for its network")
+	}
+	return a.Address.String() + humanize.With(" on ", a.Device) + humanize.Aside(odd)
+}
+
+func (r route) text() string {
+	way := humanize.With(" via ", r.Via) + humanize.With(" on ", r.Interface)
+	if r.OnLink {
+		way += ", which is on the link"
+	}
+	return "route to " + r.To.String() + way + humanize.With(" from ", r.Source) + humanize.With(", table ", r.Table) +
+		humanize.With(", metric ", r.Metric)
+}
+
+func (r rule) text() string {
+	return "rule for traffic" + humanize.With(" from ", r.From) + humanize.With(" to ", r.To) + humanize.With(" in by ", r.Interface) +
+		humanize.With(" with mark ", r.Mark) + fmt.Sprintf(": table %d", r.Table) + humanize.With(", priority ", r.Priority)
+}
+
+func (a announce) text() string {
+	s := "announced " + humanize.Count(a.Repeat, "time") + " after a takeover"
+	if a.RefreshMS > 0 {
+		s += ", then every " + humanize.Exact(a.RefreshMS)
+	}
+	return s
+}
+
+func (v *vrrp) text() string {
+	s := fmt.Sprintf("; VRRP id %d, priority %d, an advert every %s", v.ID, v.Priority, humanize.Exact(v.IntervalMS))
+	switch v.Version {
+	case "both":
+		s += " in versions 3 and 2"
+	case "2":
+		s += " in version 2"
+	}
+	if v.Password {
+		s += " with a password"
+	}
+	s += humanize.With(" to ", humanize.All(v.Unicast))
+	if v.VMAC {
+		s += fmt.Sprintf(" from the virtual MAC address; what clients send to it comes in by a device qv4-%d-… or qv6-%[1]d-…, which a firewall has to let pass too", v.ID)
+	}
+	if v.Outranked == fsm.OutrankedHold.String() {
+		s += "; keeps the group beside a better router, so that both answer"
+	}
+	switch p := v.Preempt; {
+	case p == nil:
+	case !p.Yes:
+		s += "; leaves a worse router alone"
+	default:
+		s += "; takes over from a worse router" + humanize.With(" after ", p.after())
+	}
+	return s
+}

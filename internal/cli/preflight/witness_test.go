@@ -1,0 +1,45 @@
+package preflight
+
+import (
+	"crypto/ed25519"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// TestWayToTheWitness checks what is said about witnesses at several distances. A lease must last six ways.
+func TestWayToTheWitness(t *testing.T) {
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)).Public().(ed25519.PublicKey)
+	line := witness.NewLine(netip.MustParseAddrPort("198.51.100.7:7950"), key, witness.Ticket{})
+	text := "cluster: prod\nnode: n1\naddress: 10.0.0.1:7950\npeers: [10.0.0.1:7950, 10.0.0.2:7950]\nkey_file: /k\nwitness: " + line.String() + "\nvips: {web: {addresses: [10.0.0.200/24]}}\n"
+	for name, tc := range map[string]struct {
+		lease, plan, warning string
+		trip                 time.Duration // zero if it was not measured
+	}{
+		"not measured": {plan: "witness 198.51.100.7:7950: with this lease it may be up to 41.6 ms away, one way\n"},
+		"near":         {trip: 20 * time.Millisecond, plan: "witness 198.51.100.7:7950: 10 ms away, one way; the lease must last 60 ms at least\n"},
+		"the farthest": {lease: "lease: 300ms\n", trip: 100 * time.Millisecond, plan: "50 ms away, one way; the lease must last 300 ms at least\n"},
+		"too far": {lease: "lease: 300ms\n", trip: 101 * time.Millisecond, plan: "50.5 ms away, one way; the lease must last 303 ms at least\n",
+			warning: "a file:8:8: lease: is too short for the witness: a packet takes 50.5 ms to it, and a lease must last 6 such ways, got 300ms; write 310ms or more"},
+		"too far for the default": {trip: 101 * time.Millisecond, plan: "at least\n", warning: "a file: lease: is too short for the witness"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := must.Get(config.Parse("a file", []byte(text+tc.lease)))(t)
+			r := Report{Plan: planOf(cfg, nil)}
+			if tc.trip != 0 {
+				r.reaches(cfg, tc.trip)
+			}
+			if got := r.Plan.Text(); !strings.Contains(got, tc.plan) {
+				t.Errorf("the plan is\n%s\nwant %s", got, tc.plan)
+			}
+			if got := strings.Join(r.Warnings, "\n"); (got == "") != (tc.warning == "") || !strings.Contains(got, tc.warning) {
+				t.Errorf("warnings %q, want %q", got, tc.warning)
+			}
+		})
+	}
+}

@@ -1,0 +1,37 @@
+// Package staletext writes what a dead daemon left on a host for people.
+package staletext
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
+)
+
+// row is an address with its device, its fence, when it goes, and when this host reaches its owner.
+func row(a stale.Address) []termui.Cell {
+	guard := termui.Good.Cell(a.Fence)
+	switch {
+	case a.Fence == "open":
+		guard = termui.Warn.Cell("open for " + humanize.Exact(a.FenceMS))
+	case a.Fence == "none" && a.Device != "":
+		guard.Paint = termui.Bad
+	}
+	expires := "-"
+	switch {
+	case a.ExpiresMS > 0:
+		expires = "in " + humanize.Duration(a.ExpiresMS).Round(time.Second).String()
+	case a.Device != "":
+		expires = "never"
+	}
+	reached := termui.Cell{Text: "yes"}
+	switch {
+	case a.ReachedMS > 0:
+		reached.Text = "in " + humanize.Duration(a.ReachedMS).Round(time.Second).String()
+	case a.ReachedMS < 0:
+		reached = termui.Warn.Cell("after quorate release")
+	}
+	return termui.Row(a.Address, cmp.Or(a.Device, "-"), guard, expires, reached)
+}

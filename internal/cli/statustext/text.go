@@ -1,0 +1,189 @@
+// Package statustext is a node's status as people read it on a terminal.
+package statustext
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/vrrpcompat"
+)
+
+// Status is all of it: the headline, the groups, the nodes, and what is wrong besides.
+func Status(p *termui.Page, st core.Status, all []diagnose.Finding) {
+	if st.Shadow {
+		p.Line("SHADOW: this node only looks on; what it says of owners is what would be, and REALLY is what is")
+	}
+	Headline(p, st, all)
+	if len(st.VIPs) == 0 {
+		p.WriteString("no VIP groups\n")
+	} else {
+		p.Rows(groupRows(st))
+	}
+	if len(st.Members) > 0 {
+		p.WriteString("\n")
+		p.Rows(nodeRows(st))
+	}
+	if len(all) < 2 {
+		return
+	}
+	p.Heading("besides")
+	for _, f := range all[1:] { // the first is in the headline
+		Graded(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, f.What), f.Do)
+	}
+}
+
+// Headline is what a glance should say, and an empty line.
+func Headline(p *termui.Page, st core.Status, all []diagnose.Finding) {
+	v := diagnose.Summarize(st, all)
+	Graded(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.What, v.Do)
+	p.Line("%s", v.Basis)
+	p.WriteString("\n")
+}
+
+// Graded is a line that looks as bad as it is, and below it what to do.
+func Graded(p *termui.Page, g diagnose.Grade, line, do string) {
+	look := termui.Bad
+	switch g {
+	case diagnose.Fine:
+		look = termui.Good
+	case diagnose.Warning, diagnose.Broken:
+		look = termui.Warn
+	}
+	p.Say(look, "%s", line)
+	if do != "" {
+		p.Indented("      ", "  do: %s", do)
+	}
+}
+
+func groupRows(st core.Status) termui.Table {
+	rows := plainGroupRows(st)
+	if slices.ContainsFunc(st.VIPs, func(v core.VIPStatus) bool { return v.Part != "" }) {
+		addColumn(rows, st, "PART", func(v core.VIPStatus) string { return cmp.Or(v.Part, "-") })
+	}
+	if st.Shadow {
+		addColumn(rows, st, "REALLY", func(v core.VIPStatus) string { return cmp.Or(v.Really, "nobody") })
+	}
+	return rows
+}
+
+func addColumn(rows termui.Table, st core.Status, name string, text func(core.VIPStatus) string) {
+	rows[0] = append(rows[0], termui.Cell{Text: name})
+	for i, v := range st.VIPs {
+		rows[i+1] = append(rows[i+1], termui.Cell{Text: text(v)})
+	}
+}
+
+func plainGroupRows(st core.Status) termui.Table {
+	if st.Election == core.ElectionVRRP {
+		rows := termui.Columns("GROUP", "STATE", "ADDRESSES", "VRRP")
+		for _, v := range st.VIPs {
+			rows.Add(v.Name, StateCell(st, v), humanize.All(v.Addresses), vrrpCell(st, v))
+		}
+		return rows
+	}
+	rows := termui.Columns("GROUP", "OWNER", "STATE", "LEASE", "SINCE", "WHY", "ADDRESSES", "VRRP")
+	for _, v := range st.VIPs {
+		lease := termui.Cell{Text: "-"}
+		if v.State == core.GroupActive {
+			lease = LeasePaint(v.LeaseRemainingMS, st.LeaseMS).Cell(humanize.Tenths(v.LeaseRemainingMS))
+		}
+		rows.Add(v.Name, cmp.Or(v.Owner, "none"), StateCell(st, v), lease, termui.Date(v.Since), cmp.Or(v.Reason, "-"),
+			humanize.All(v.Addresses), vrrpCell(st, v))
+	}
+	return rows
+}
+
+// LeasePaint warns when half of the lease is gone: an answer comes each quarter of it.
+func LeasePaint(left, lease float64) termui.Paint {
+	switch {
+	case left >= lease/2:
+		return termui.Good
+	case left > 0:
+		return termui.Warn
+	}
+	return termui.Bad
+}
+
+// StateCell is the group's state on this node, and whether anybody answers for it.
+func StateCell(st core.Status, v core.VIPStatus) termui.Cell {
+	c := termui.Cell{Text: string(v.State)}
+	switch {
+	case v.WithoutProof:
+		c = termui.Bad.Cell(c.Text + ", WITHOUT PROOF")
+	case v.State == core.GroupActive:
+		c.Paint = termui.Good
+	case v.State == core.GroupFault || v.State == core.GroupUnowned:
+		c.Paint = termui.Bad
+	case st.Election == core.ElectionVRRP:
+	case diagnose.Outranked(v):
+		c.Paint = termui.Warn
+	case !v.Open && !v.Moving:
+		c = termui.Bad.Cell(c.Text + ", NOT SERVED")
+	}
+	if old := v.OldConnections; old != nil {
+		c.Text += ", " + humanize.Count(old.Count, "old connection")
+	}
+	return c
+}
+
+func nodeRows(st core.Status) termui.Table {
+	rows := termui.Columns("NODE", "ROLE", "HEARD", "READY", "ADDRESS", "")
+	for _, m := range st.Members {
+		role := m.Role
+		if !m.Voter {
+			role += ", no vote"
+		}
+		rows.Add(m.Name, role, termui.YesNo(m.Alive), termui.YesNo(diagnose.Counts(st, m)), m.Address, MemberNote(st, m))
+	}
+	return rows
+}
+
+func vrrpCell(st core.Status, v core.VIPStatus) string {
+	if v.Announce != "" {
+		return v.Announce + ", no conflict check"
+	}
+	if v.VRRP == nil {
+		return "-"
+	}
+	text := fmt.Sprintf("id %d %s", v.VRRP.ID, vrrpState(v.VRRP))
+	if v.VRRP.State == vrrpcompat.Active.String() {
+		text += " (master)"
+	}
+	if st.Election == core.ElectionVRRP { // in a cluster it matters to the holder only, and quorate vrrp has it
+		text += fmt.Sprintf(" priority %d", v.VRRP.Priority)
+	}
+	return text
+}
+
+// vrrpState is the state of the group's virtual routers: it moves as one.
+func vrrpState(v *core.VRRPStatus) string {
+	begun := func(r core.RouterStatus) bool { return r.State != vrrpcompat.Initialize.String() }
+	if len(v.Routers) > 0 && !slices.ContainsFunc(v.Routers, begun) {
+		return "Initialize"
+	}
+	return v.State
+}
+
+// MemberNote is what sets a member apart from the others.
+func MemberNote(s core.Status, m core.MemberStatus) string {
+	var notes []string
+	if m.Name == s.Leader {
+		notes = append(notes, "leader")
+	}
+	if m.Instance == s.Instance {
+		notes = append(notes, "this node")
+	}
+	if m.Drained {
+		notes = append(notes, "drained")
+	}
+	if m.Behind {
+		notes = append(notes, "catching up")
+	}
+	return humanize.All(notes)
+}

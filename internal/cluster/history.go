@@ -1,0 +1,22 @@
+package cluster
+
+import "github.com/quorate/quorate/election/raftnode"
+
+// tellChange logs a change of owner that brought a group here, when everything about it is known. The leader and the new owner
+// each report a part.
+func (n *Member) tellChange(a raftnode.Applied) {
+	if a.Command.Report == nil || a.State.Index <= n.raft.AtStart().LastCommand {
+		return
+	}
+	for _, e := range a.State.Events {
+		if e.Updated != a.State.Index || e.To != n.self.ID || e.From == e.To || !e.Opened || e.Phases.Committed == 0 {
+			continue
+		}
+		args := []any{"group", e.Group, "epoch", e.Index, "from", a.State.NameOf(e.From), "to", a.State.NameOf(e.To),
+			"reason", e.Reason.String(), "at", e.At}
+		if outage, known := e.Outage(); known {
+			args = append(args, "outage", outage)
+		}
+		n.log.Info("vip moved here", args...)
+	}
+}

@@ -1,0 +1,139 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/election/gossip"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// heard returns what another node says about itself, and whether it is heard.
+func (n *Member) heard(id fsm.InstanceID) (gossip.Meta, bool) {
+	if id == n.self.ID {
+		return n.meta(), true
+	}
+	for _, m := range n.gossip.Members() {
+		if m.Instance == id {
+			return m.Meta, true
+		}
+	}
+	return n.witness.meta(id)
+}
+
+// raiseLevel raises the cluster's level to the highest one that all its nodes understand.
+func (n *Member) raiseLevel(ctx context.Context) {
+	st := n.raft.State()
+	if !st.Formed() || st.Term != n.raft.Leader().Term || n.leaving(st) != nil {
+		return // the state may be out of date, or a node that still votes would be left behind
+	}
+	level := st.Agreed(func(id fsm.InstanceID) (uint8, bool) {
+		m, said := n.heard(id)
+		return m.Level, said
+	})
+	level = max(st.Level, min(level, n.witness.level()))
+	if level == st.Level {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, seekTime)
+	defer cancel()
+	if err := n.agent.Commit(ctx, fsm.Command{Raise: &fsm.Raise{Level: level}}); err != nil {
+		if !errors.Is(err, fsm.ErrStale) {
+			n.log.Warn("the cluster's level is not raised; it is tried again", "level", st.Level, "to", level, "error", err)
+		}
+		return
+	}
+	n.log.Info("all nodes understand a higher level, and the cluster goes by it: no older version can take part from here", "was", st.Level, "level", level)
+}
+
+// leaving names the nodes that were removed and still have their vote. They keep it until the earlier leases are over.
+func (n *Member) leaving(st *fsm.State) (names []string) {
+	for _, m := range n.raft.Stats().Members {
+		if _, there := st.Nodes[m.ID]; !there {
+			names = append(names, st.NameOf(m.ID))
+		}
+	}
+	return names
+}
+
+// understands refuses a node that would not understand what the cluster writes.
+func (n *Member) understands(st *fsm.State, node fsm.Node) error {
+	if st.Level == 0 {
+		return nil
+	}
+	switch m, said := n.heard(node.ID); {
+	case !said:
+		return fmt.Errorf("node %s has not said yet which version it runs (UDP between %s and %s): it is tried again", node.Name, node.Address, n.self.Address)
+	case m.Level < st.Level:
+		return fmt.Errorf("node %s runs version %s, which understands level %d, and the cluster goes by level %d: install version %s there", node.Name, m.Version, m.Level, st.Level, n.version)
+	}
+	return nil
+}
+
+// mostNamed is the largest number of nodes before level 4. Renewals then name at most 32 others, and nodes that are not named
+// count as lost.
+const mostNamed = 33
+
+// hasRoom refuses a new node if the cluster has as many as it can have.
+func (n *Member) hasRoom(st *fsm.State) error {
+	switch nodes := len(st.Nodes); {
+	case nodes >= election.MaxNodes:
+		return fmt.Errorf("the cluster has %d nodes, and more than %d it cannot have: remove one that is not needed with `quorate remove`, "+
+			"or let this one begin another cluster", nodes, election.MaxNodes)
+	case st.Level <= 1 && nodes >= mostNamed:
+		return fmt.Errorf("the cluster has %d nodes, and can have more when it goes by level 4: %w", nodes, n.goesBy(4))
+	}
+	return nil
+}
+
+// describeMembers adds what each node says about itself, or why one that is not heard does not run. On the leader it adds which hosts
+// lack something.
+func (n *Member) describeMembers(s *core.Status) {
+	names, unreached := map[string]string{}, make([]string, len(s.Members))
+	for i := range s.Members {
+		m := &s.Members[i]
+		id, _ := fsm.ParseInstanceID(m.Instance) // the core has written it
+		meta, _ := n.heard(id)
+		names[id.Short()], unreached[i] = m.Name, meta.Unreached
+		m.Version, m.Level = meta.Version, meta.Level
+		m.Behind = m.Behind || m.Role != fsm.Witness.String() && n.raft.Lacks(id)
+		if m.Alive {
+			n.failures.Delete(m.Name)
+			continue
+		}
+		m.Replaced = n.replacedAt(m.Address, id)
+		why, _ := n.failures.Load(m.Name)
+		m.Failed, _ = why.(string)
+	}
+	for i := range s.Members {
+		for short := range strings.FieldsSeq(unreached[i]) {
+			if name := names[short]; name != "" { // otherwise it was removed meanwhile
+				s.Members[i].Unreached = append(s.Members[i].Unreached, name)
+			}
+		}
+	}
+}
+
+// goesBy refuses what needs a level on which the cluster has not agreed yet, and names the nodes that prevent that.
+func (n *Member) goesBy(level uint8) error {
+	st := n.raft.State()
+	if st.Level >= level {
+		return nil
+	}
+	var behind []string
+	for id, node := range st.Nodes {
+		if m, _ := n.heard(id); m.Level < level {
+			behind = append(behind, node.Name)
+		}
+	}
+	if behind == nil {
+		return errors.New("all nodes have just come to understand this: try again in some seconds")
+	}
+	slices.Sort(behind)
+	return fmt.Errorf("every node must understand this, and %s does not, or is not heard: install version %s there", strings.Join(behind, ", "), n.version)
+}

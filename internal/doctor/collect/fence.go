@@ -1,0 +1,29 @@
+package collect
+
+import (
+	"errors"
+	"net/netip"
+
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/vipctl/arpfilter"
+	"github.com/quorate/quorate/vipctl/fence"
+)
+
+// nobody is an address that no ARP packet has, so that a filter for it drops nothing.
+var nobody = netip.AddrFrom4([4]byte{255, 255, 255, 255})
+
+// examineFence finds out whether this host can have the fence.
+func examineFence(out *doctor.Fence) {
+	kind, err := fence.Examine()
+	if kind != 0 {
+		out.Kind = kind.String()
+	}
+	if err != nil {
+		out.Problem = err.Error()
+		return
+	}
+	filter := arpfilter.New("doctor")
+	if err := errors.Join(filter.Set([]netip.Addr{nobody}, nil), filter.Remove()); err != nil {
+		out.NewDevices = err.Error()
+	}
+}

@@ -1,0 +1,158 @@
+// Package collect gathers the facts that the doctor judges. They are about this host by itself, and about what passes between its
+// devices and those of other nodes.
+//
+// It changes nothing that lasts. No program reacts to the addresses and protocols in the packets that it sends. It only adds
+// neighbour entries of its own, and removes them again.
+package collect
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/vipctl/fence"
+	"github.com/quorate/quorate/vipctl/kernel"
+)
+
+// Options say what this node uses of the host.
+type Options struct {
+	DataDir string // empty if the node stores nothing
+	Fence   string // bpf or lifetime; empty if there is no fence
+}
+
+// Gather finds out the facts about this host. On a healthy host it takes a second at most, and it always ends with ctx.
+func Gather(ctx context.Context, opt Options) doctor.Host {
+	h := doctor.Host{Missing: missing(), Kernel: kernel.Release(), Fabric: fabric(), NonlocalBind: -1}
+	h.Root, h.MACs = len(h.Missing) == 0, hardware()
+	if err := fence.CheckTimeNamespace(); err != nil {
+		h.TimeShifted = err.Error()
+	}
+	if v, err := sysctl("ipv4/ip_nonlocal_bind"); err == nil {
+		h.NonlocalBind = v
+	}
+	if v, err := sysctl("core/optmem_max"); err == nil { // only the first network namespace has it
+		h.OptmemMax = v
+	}
+	h.AddressProto = kernel.MarksAddresses()
+	h.SockDestroy = sockDestroy()
+	h.Fence = doctor.Fence{Want: opt.Fence}
+	var side sync.WaitGroup
+	if opt.DataDir != "" {
+		side.Go(func() { h.Disk = tryDisk(ctx, opt.DataDir) })
+	}
+	if opt.Fence == core.FenceBPF {
+		examineFence(&h.Fence)
+	}
+	side.Wait()
+	return h
+}
+
+// needed are the capabilities that the daemon uses, with their bits (capabilities(7)).
+var needed = []struct {
+	bit  uint
+	name string
+}{
+	{unix.CAP_NET_ADMIN, "CAP_NET_ADMIN"},
+	{unix.CAP_NET_RAW, "CAP_NET_RAW"},
+	{unix.CAP_SYS_ADMIN, "CAP_SYS_ADMIN"},
+}
+
+func missing() []string {
+	out := []string{}
+	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+	var data [2]unix.CapUserData
+	if err := unix.Capget(&header, &data[0]); err != nil {
+		return append(out, "what it has, which cannot be read: "+err.Error())
+	}
+	for _, n := range needed {
+		if data[n.bit/32].Effective&(1<<(n.bit%32)) == 0 {
+			out = append(out, n.name)
+		}
+	}
+	return out
+}
+
+// hardware returns all hardware addresses by which this host may answer.
+func hardware() []string {
+	out := []string{}
+	list, _ := net.Interfaces() // without them the facts still have the devices of the groups
+	for _, d := range list {
+		if len(d.HardwareAddr) > 0 {
+			out = append(out, d.HardwareAddr.String())
+		}
+	}
+	return out
+}
+
+// sysctl reads a number by the parts of its path below /proc/sys/net.
+func sysctl(path ...string) (int, error) {
+	text, err := os.ReadFile("/proc/sys/net/" + filepath.Join(path...))
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(string(text)))
+}
+
+// effective returns sysctls of a device as the kernel uses them. For these the kernel takes the greater value of "all" and the
+// device's own (Documentation/networking/ip-sysctl.rst).
+func effective(device string) map[string]int {
+	out := map[string]int{}
+	for _, name := range []string{"arp_ignore", "arp_announce", "rp_filter", "promote_secondaries", "drop_gratuitous_arp"} {
+		own, err := sysctl("ipv4/conf", device, name)
+		all, aerr := sysctl("ipv4/conf", "all", name)
+		if err == nil && aerr == nil {
+			out[name] = max(own, all)
+		}
+	}
+	if own, err := sysctl("ipv6/conf", device, "disable_ipv6"); err == nil {
+		out["disable_ipv6"] = own
+	}
+	return out
+}
+
+// clouds are the words by which a machine's firmware shows that it runs in a cloud. The networks of these clouds are no real
+// LANs.
+var clouds = []struct{ word, name string }{
+	{"amazon ec2", "Amazon EC2"}, {"google", "Google Cloud"}, {"7783-7084-3265-9085-8269-3286-77", "Microsoft Azure"},
+	{"alibaba", "Alibaba Cloud"}, {"oraclecloud", "Oracle Cloud"}, {"digitalocean", "DigitalOcean"}, {"hetzner", "Hetzner"},
+	{"tencent", "Tencent Cloud"}, {"scaleway", "Scaleway"}, {"linode", "Linode"}, {"vultr", "Vultr"},
+}
+
+func fabric() string {
+	for _, file := range []string{"sys_vendor", "bios_vendor", "product_name", "chassis_asset_tag"} {
+		text, err := os.ReadFile("/sys/class/dmi/id/" + file)
+		if err != nil {
+			continue
+		}
+		for _, c := range clouds {
+			if strings.Contains(strings.ToLower(string(text)), c.word) {
+				return c.name
+			}
+		}
+	}
+	return ""
+}
+
+// sockDestroy asks the kernel to destroy a connection that cannot exist. If the kernel is able to destroy connections, it answers
+// that it does not find this one.
+func sockDestroy() doctor.Has {
+	nobody := &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} // no connection has port 0
+	switch err := netlink.SocketDestroy(nobody, nobody); {
+	case errors.Is(err, unix.ENOENT):
+		return doctor.Yes
+	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EINVAL):
+		return doctor.No
+	}
+	return 0
+}

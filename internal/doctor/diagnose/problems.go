@@ -1,0 +1,42 @@
+package diagnose
+
+import (
+	"slices"
+
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/util/humanize"
+)
+
+// noStandbyReasons lists why a node may be unable to take over a group.
+const noStandbyReasons = "each is drained, not heard, a witness, of priority 0, or says that it cannot"
+
+// DerivedProblems returns the entries of Status.Problems that repeat other fields of the status:
+// one for each host setting that blocks clients, and one for all groups without a standby. The
+// daemon appends them because scripts read .problems and alert rules read quorate_problems.
+func DerivedProblems(s core.Status) []string {
+	var problems []string
+	for _, setting := range s.Settings {
+		problems = append(problems, setting.What+": "+setting.Do)
+	}
+	var groups []string
+	for _, v := range s.VIPs {
+		if lacksStandby(s, v) {
+			groups = append(groups, v.Name)
+		}
+	}
+	if len(groups) > 0 {
+		problems = append(problems, "no other node may take "+humanize.List(groups)+", should the owner fail: "+noStandbyReasons)
+	}
+	return problems
+}
+
+// PrimaryProblems returns Status.Problems without the DerivedProblems. Those have findings with
+// their own ids, and would otherwise be reported a second time under the id "problem".
+func PrimaryProblems(s core.Status) []string {
+	derived := DerivedProblems(s)
+	return slices.DeleteFunc(slices.Clone(s.Problems), func(p string) bool { return slices.Contains(derived, p) })
+}
+
+// lacksStandby reports whether no other node could take over the group. A node without quorum
+// cannot tell, because the nodes that it does not hear may be healthy.
+func lacksStandby(s core.Status, v core.VIPStatus) bool { return v.Alone && s.Quorum }

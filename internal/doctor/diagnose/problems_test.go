@@ -1,0 +1,54 @@
+package diagnose
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// TestDerivedProblems checks which conditions are listed in Status.Problems, and that listing them
+// there does not add a second finding.
+func TestDerivedProblems(t *testing.T) {
+	arpIgnore := core.SettingStatus{ID: "arp-ignore", What: "arp_ignore is 8", Do: "set it to 0"}
+	for name, tc := range map[string]struct {
+		change func(*core.Status)
+		want   []string // prefixes
+	}{
+		"healthy":    {func(*core.Status) {}, nil},
+		"no standby": {func(s *core.Status) { s.VIPs[1].Alone = true }, []string{"no other node may take database, should"}},
+		"no standby for two groups": {func(s *core.Status) { s.VIPs[0].Alone, s.VIPs[1].Alone = true, true },
+			[]string{"no other node may take web, database, should"}},
+		"no quorum":    {func(s *core.Status) { s.VIPs[0].Alone, s.Quorum = true, false }, nil},
+		"host setting": {func(s *core.Status) { s.Settings = []core.SettingStatus{arpIgnore} }, []string{"arp_ignore is 8: set it to 0"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := well()
+			s.Problems = []string{"the disk is full"}
+			tc.change(&s)
+			derived := DerivedProblems(s)
+			if !slices.EqualFunc(derived, tc.want, strings.HasPrefix) {
+				t.Errorf("DerivedProblems = %q, want prefixes %q", derived, tc.want)
+			}
+			want := Findings(s)
+			s.Problems = append(s.Problems, derived...)
+			if got := Findings(s); !reflect.DeepEqual(got, want) {
+				t.Errorf("Findings = %+v, want %+v", got, want)
+			}
+			if got := PrimaryProblems(s); !slices.Equal(got, []string{"the disk is full"}) {
+				t.Errorf("PrimaryProblems = %q", got)
+			}
+		})
+	}
+}
+
+// A daemon that does not set VIPStatus.Alone reports a missing standby only as a problem.
+func TestStandbyProblemFromOlderDaemon(t *testing.T) {
+	s := well()
+	s.Problems = []string{"no other node may take web, should the owner fail: each is drained, not heard, a witness, or of priority 0"}
+	if got := Findings(s); len(got) != 1 || got[0].What != s.Problems[0] {
+		t.Errorf("Findings = %+v, want the problem", got)
+	}
+}

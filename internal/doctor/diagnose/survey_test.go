@@ -1,0 +1,398 @@
+package diagnose
+
+import (
+	"encoding/json"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// well returns a survey of three healthy nodes with one device each.
+func surveyed() doctor.Survey {
+	s := doctor.Survey{Cluster: "demo", Node: "n1", Daemon: true, Status: &core.Status{ClusterID: "fedc", Node: "n1", State: "running", Quorum: true, Ready: true, Leader: "n1",
+		VIPs: []core.VIPStatus{{Name: "web", Addresses: []string{"10.0.0.200/24"}, Owner: "n1", State: "active", Open: true}}}}
+	names := []string{"n1", "n2", "n3"}
+	for i, name := range names {
+		f := &doctor.Facts{Name: name, Instance: "id-" + name, Version: "1", Role: "member", LeaseMS: 250, RenewMS: 83, Datagram: 1300,
+			Host: doctor.Host{Root: true, Missing: []string{}, Kernel: "6.18.1", AddressProto: true, SockDestroy: doctor.Yes, MACs: []string{"02:00:00:00:00:0" + name[1:]},
+				Fence: doctor.Fence{Want: "bpf", Kind: "tcx"}, Disk: doctor.Disk{Path: "/d", Writes: 9, MedianMS: 1, WorstMS: 4}},
+			Devices: []doctor.Device{{Name: "eth0", Index: 2 + i, MAC: "02:00:00:00:00:0" + name[1:], MTU: 1500, Up: true, Carrier: true,
+				Serves: []string{"10.0.0.200", "2001:db8::200"}, Adverts4: true, Adverts6: true, VMAC: true,
+				Sysctls: map[string]int{"arp_ignore": 1, "rp_filter": 2, "promote_secondaries": 1, "arp_announce": 0, "disable_ipv6": 0}}}}
+		for k, from := range names {
+			if from == name {
+				continue
+			}
+			id := "id-" + from
+			for _, kind := range []doctor.Kind{doctor.Broadcast, doctor.Full, doctor.Forged, doctor.Multicast4, doctor.Multicast6, doctor.Protocol4, doctor.Protocol6} {
+				f.Heard = append(f.Heard, doctor.Heard{Device: "eth0", From: id, Index: 2 + k, Kind: kind.String(), Count: 5})
+			}
+			for _, kind := range []doctor.Kind{doctor.Small, doctor.Large} {
+				f.Heard = append(f.Heard, doctor.Heard{From: id, Kind: kind.String(), Count: 5})
+			}
+			f.Learnt = append(f.Learnt, doctor.Learnt{Device: "eth0", From: id, Changed: true}, doctor.Learnt{Device: "eth0", From: id, IPv6: true, Changed: true})
+			f.Paths = append(f.Paths, doctor.PathTo{To: id, Sent: 25, Answered: 25, MedianMS: 0.3, HighMS: 0.5, WorstMS: 2, RatePPM: 3, RateErrPPM: 50, PathMTU: 1500})
+		}
+		s.Answers = append(s.Answers, doctor.Answer{Name: name, Instance: f.Instance, Facts: f})
+		s.Status.Members = append(s.Status.Members, core.MemberStatus{Name: name, Instance: f.Instance, Role: "member", Voter: true, Alive: true, Ready: true})
+	}
+	return s
+}
+
+// lose removes what one node has heard from another.
+func lose(s *doctor.Survey, from, to int, kinds ...doctor.Kind) {
+	f := s.Answers[to].Facts
+	f.Heard = slices.DeleteFunc(f.Heard, func(h doctor.Heard) bool {
+		return h.From == s.Answers[from].Instance && slices.ContainsFunc(kinds, func(k doctor.Kind) bool { return k.String() == h.Kind })
+	})
+}
+
+func TestHealthy(t *testing.T) {
+	r := Examine(surveyed())
+	for _, f := range r.Findings {
+		if f.Severity != doctor.OK || f.Why != "" || f.Mend != "" {
+			t.Errorf("in a healthy cluster: %+v", f)
+		}
+	}
+	for _, id := range []string{"udp", "tcp", "mtu", "rtt", "clock-rate", "clock-wall", "lan", "multicast", "protocol-112", "garp", "na", "forged-mac", "duplicate-address", "vrid-collision"} {
+		if !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return f.ID == id }) {
+			t.Errorf("nothing says that %s is well", id)
+		}
+	}
+	if r.Broken != 0 || r.Warnings != 0 || len(r.Nodes) != 3 {
+		t.Errorf("%+v", r)
+	}
+}
+
+// TestFindings changes one thing at a time, and wants exactly the findings that it causes.
+func TestExamine(t *testing.T) {
+	facts := func(s *doctor.Survey, i int) *doctor.Facts { return s.Answers[i].Facts }
+	path := func(s *doctor.Survey, do func(*doctor.PathTo)) { do(&facts(s, 0).Paths[0]) } // n1 to n2
+	device := func(s *doctor.Survey) *doctor.Device { return &facts(s, 1).Devices[0] }
+	silence := func(s *doctor.Survey, i int) {
+		s.Answers[i].Facts, s.Answers[i].Problem = nil, "connection refused"
+		s.Status.Members[i].Alive = false
+	}
+	for name, tc := range map[string]struct {
+		plant func(*doctor.Survey)
+		want  []string // "severity id node>to"
+	}{
+		"a node is silent": {func(s *doctor.Survey) { silence(s, 2) }, []string{"broken node-silent n3"}},
+		"a witness more is silent": {func(s *doctor.Survey) {
+			s.Status.Members[2].Voter = false
+			s.Status.Members = append(s.Status.Members, witnesses(2)...)
+			silence(s, 2)
+		}, []string{"warning node-silent n3", "note voters "}},
+		"alive and does not answer": {func(s *doctor.Survey) { silence(s, 2); s.Status.Members[2].Alive = true },
+			[]string{"broken node-silent n3"}},
+		"no quorum":         {func(s *doctor.Survey) { s.Status.Quorum = false }, []string{"broken quorum "}},
+		"not formed":        {func(s *doctor.Survey) { *s.Status = core.Status{State: "waiting"} }, []string{"broken quorum "}},
+		"no leader":         {func(s *doctor.Survey) { s.Status.Leader = "" }, []string{"broken quorum "}},
+		"two voters":        {func(s *doctor.Survey) { s.Status.Members[2].Voter = false }, []string{"broken voters "}},
+		"no owner":          {func(s *doctor.Survey) { s.Status.VIPs[0] = core.VIPStatus{Name: "web", State: "unowned", Epoch: 3} }, []string{"broken group "}},
+		"an owner asleep":   {func(s *doctor.Survey) { s.Status.VIPs[0].Open, s.Status.VIPs[0].State = false, "backup" }, []string{"broken group "}},
+		"a group's problem": {func(s *doctor.Survey) { s.Status.VIPs[0].Problem = "x" }, []string{"warning group "}},
+		"a claim that is over": {func(s *doctor.Survey) {
+			s.Status.VIPs[0].Problem, s.Status.VIPs[0].Claims = "10.0.0.200 is claimed", []core.ClaimStatus{{Address: "10.0.0.200"}}
+		}, nil},
+		"a claim, which the facts have": {func(s *doctor.Survey) {
+			s.Status.VIPs[0].Problem, s.Status.VIPs[0].Claims = "10.0.0.200 is claimed", []core.ClaimStatus{{Address: "10.0.0.200"}}
+			claim(s, "0a:00:00:00:00:01")
+		}, []string{"broken duplicate-address n1"}},
+		"no standby":                    {func(s *doctor.Survey) { s.Status.VIPs[0].Alone = true }, []string{"broken standby "}},
+		"a late voter":                  {func(s *doctor.Survey) { s.Status.Members[2].Ready = false }, []string{"warning not-ready "}},
+		"versions":                      {func(s *doctor.Survey) { s.Status.Members[0].Version, s.Status.Members[1].Version = "1", "2" }, []string{"warning versions "}},
+		"leases":                        {func(s *doctor.Survey) { facts(s, 1).LeaseMS = 500 }, []string{"note lease-differs n2"}},
+		"a problem":                     {func(s *doctor.Survey) { facts(s, 1).Problems = []string{"x"} }, []string{"warning problem n2"}},
+		"capabilities":                  {func(s *doctor.Survey) { facts(s, 1).Host.Missing = []string{"CAP_NET_RAW"} }, []string{"broken capabilities n2"}},
+		"time namespace":                {func(s *doctor.Survey) { facts(s, 1).Host.TimeShifted = "x" }, []string{"broken time-namespace n2"}},
+		"no address proto":              {func(s *doctor.Survey) { facts(s, 1).Host.AddressProto = false }, []string{"note address-proto n2"}},
+		"no destroying":                 {func(s *doctor.Survey) { facts(s, 1).Host.SockDestroy = doctor.No }, []string{"note sock-destroy n2"}},
+		"a cloud":                       {func(s *doctor.Survey) { facts(s, 1).Host.Fabric = "X" }, []string{"note fabric n2"}},
+		"not looked at":                 {func(s *doctor.Survey) { facts(s, 1).Unknown = []doctor.Unlooked{{ID: "garp", Why: "x"}} }, []string{"note unknown n2"}},
+		"no fence":                      {func(s *doctor.Survey) { facts(s, 1).Host.Fence.Problem = "x" }, []string{"broken fence n2"}},
+		"new devices":                   {func(s *doctor.Survey) { facts(s, 1).Host.Fence.NewDevices = "x" }, []string{"note new-devices n2"}},
+		"lifetime":                      {func(s *doctor.Survey) { facts(s, 1).Host.Fence.Want = "lifetime" }, []string{"warning fence n2"}},
+		"slow disk":                     {func(s *doctor.Survey) { facts(s, 1).Host.Disk.MedianMS = 120 }, []string{"warning disk n2"}},
+		"one slow write":                {func(s *doctor.Survey) { facts(s, 1).Host.Disk.WorstMS = 600 }, []string{"note disk n2"}},
+		"very slow disk":                {func(s *doctor.Survey) { facts(s, 1).Host.Disk.MedianMS = 600 }, []string{"broken disk n2"}},
+		"hanging disk":                  {func(s *doctor.Survey) { facts(s, 1).Host.Disk = doctor.Disk{Path: "/d", PendingMS: 1200} }, []string{"broken disk n2"}},
+		"failing disk":                  {func(s *doctor.Survey) { facts(s, 1).Host.Disk.Problem = "x" }, []string{"broken disk n2"}},
+		"no device":                     {func(s *doctor.Survey) { device(s).Index = 0 }, []string{"broken device n2"}},
+		"device down":                   {func(s *doctor.Survey) { device(s).Up = false }, []string{"broken device n2"}},
+		"no carrier":                    {func(s *doctor.Survey) { device(s).Carrier = false }, []string{"broken device n2"}},
+		"no ARP":                        {func(s *doctor.Survey) { device(s).NoARP = true }, []string{"broken device n2"}},
+		"InfiniBand":                    {func(s *doctor.Survey) { device(s).MAC = strings.Repeat("80:", 19) + "01" }, []string{"broken infiniband n2"}},
+		"arp_ignore":                    {func(s *doctor.Survey) { device(s).Sysctls["arp_ignore"] = 8 }, []string{"broken arp-ignore n2"}},
+		"arp_ignore, with a network":    {func(s *doctor.Survey) { device(s).Sysctls["arp_ignore"] = 2 }, nil},
+		"arp_ignore, without a network": {func(s *doctor.Survey) { device(s).Sysctls["arp_ignore"], device(s).Apart = 2, []string{"192.0.2.10"} }, []string{"broken arp-ignore n2"}},
+		"a long queue":                  {func(s *doctor.Survey) { device(s).QueueMS, device(s).Queue = 150, "tbf on eth0" }, []string{"warning queue n2"}},
+		"little room": {func(s *doctor.Survey) {
+			facts(s, 1).Host.OptmemMax, device(s).Serves = 20480, slices.Repeat([]string{"10.0.0.200"}, 700)
+		}, []string{"note claims-filter n2"}},
+		"a short queue": {func(s *doctor.Survey) { device(s).QueueMS, device(s).Queue = 4, "tbf on eth0" }, nil},
+		"rp_filter":     {func(s *doctor.Survey) { device(s).Refused = []string{"10.0.0.200"} }, []string{"broken rp-filter n2"}},
+		"secondaries":   {func(s *doctor.Survey) { device(s).Sysctls["promote_secondaries"] = 0 }, []string{"note promote-secondaries n2"}},
+		"no IPv6":       {func(s *doctor.Survey) { device(s).Sysctls["disable_ipv6"] = 1 }, []string{"broken ipv6-disabled n2"}},
+		"udp":           {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Small, doctor.Large) }, []string{"broken udp n1>n2"}},
+		"udp, long":     {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Large) }, []string{"broken mtu n1>n2"}},
+		"tcp":           {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.TCPProblem = "timeout" }) }, []string{"broken tcp n1>n2"}},
+		"tcp to one who does not answer": {func(s *doctor.Survey) { silence(s, 1); path(s, func(p *doctor.PathTo) { p.TCPProblem = "timeout" }) },
+			[]string{"broken node-silent n2", "broken tcp n1>n2"}},
+		"nobody can connect": {func(s *doctor.Survey) {
+			silence(s, 1)
+			path(s, func(p *doctor.PathTo) { p.TCPProblem = "refused" })
+			facts(s, 2).Paths[1].TCPProblem = "refused"
+		}, []string{"broken node-silent n2"}},
+		"witness": {func(s *doctor.Survey) { facts(s, 0).Witness = &doctor.Witness{Problem: "silent"} }, []string{"broken witness n1"}},
+		"a witness far away": {func(s *doctor.Survey) { facts(s, 0).Witness = &doctor.Witness{TripMS: facts(s, 0).LeaseMS / 2} },
+			[]string{"warning witness n1"}},
+		"a route": {func(s *doctor.Survey) {
+			facts(s, 0).Routes = []doctor.Route{{Address: "10.0.0.9"}, {Address: "10.0.0.8", Problem: "timeout"}}
+		},
+			[]string{"broken route n1"}},
+		"a path as announced": {func(s *doctor.Survey) {
+			facts(s, 0).Routes = []doctor.Route{{Address: "10.0.0.9", Path: fsm.LongestPath + 1}}
+		}, nil},
+		"a path made shorter": {func(s *doctor.Survey) { facts(s, 0).Routes = []doctor.Route{{Address: "10.0.0.9", Path: 2}} }, []string{"warning path n1"}},
+		"the hold time":       {func(s *doctor.Survey) { facts(s, 0).Sessions = []doctor.Session{{HoldMS: 9000}} }, nil},
+		"a short hold time":   {func(s *doctor.Survey) { facts(s, 0).Sessions = []doctor.Session{{HoldMS: 3000}} }, []string{"note hold-time n1"}},
+		"a hold time unseen":  {func(s *doctor.Survey) { facts(s, 0).Sessions = []doctor.Session{{HoldMS: 9000, Here: true}} }, []string{"note hold-time n1"}},
+		"fragments":           {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.PathMTU = 1280 }) }, []string{"warning fragments n1>n2"}},
+		"slow":                {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.MedianMS, p.HighMS = 100, 110 }) }, []string{"broken rtt n1>n2"}},
+		"jitter":              {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.HighMS = 130 }) }, []string{"warning rtt n1>n2"}},
+		"loss":                {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.Answered = 20 }) }, []string{"warning rtt n1>n2"}},
+		"much loss":           {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.Answered = 10 }) }, []string{"broken rtt n1>n2"}},
+		"clock":               {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.RatePPM = -1500 }) }, []string{"warning clock-rate n1>n2"}},
+		"clock, much":         {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.RatePPM = 9000 }) }, []string{"broken clock-rate n1>n2"}},
+		"time of day":         {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.WallMS = -5000 }) }, []string{"note clock-wall n1>n2"}},
+		"no LAN": {func(s *doctor.Survey) {
+			lose(s, 0, 1, doctor.Broadcast, doctor.Full, doctor.Multicast4, doctor.Protocol4)
+		}, []string{"broken lan n1>n2"}},
+		"frames, long": {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Full) }, []string{"broken mtu n1>n2"}},
+		"MTU":          {func(s *doctor.Survey) { device(s).MTU = 9000; lose(s, 1, 0, doctor.Full); lose(s, 1, 2, doctor.Full) }, []string{"warning mtu-differs n1>n2", "warning mtu-differs n2>n3"}},
+		"multicast":    {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Multicast4, doctor.Protocol4) }, []string{"broken multicast n1>n2"}},
+		"protocol 112": {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Protocol6) }, []string{"broken protocol-112 n1>n2"}},
+		"forged":       {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Forged) }, []string{"broken forged-mac n1>n2"}},
+		"garp":         {func(s *doctor.Survey) { facts(s, 1).Learnt[0].Changed = false }, []string{"broken garp n1>n2"}},
+		"na":           {func(s *doctor.Survey) { facts(s, 1).Learnt[1].Changed = false }, []string{"broken na n1>n2"}},
+		"duplicate":    {func(s *doctor.Survey) { claim(s, "0a:00:00:00:00:01") }, []string{"broken duplicate-address n1"}},
+		"unanswered":   {func(s *doctor.Survey) { s.Status.VIPs[0].Unanswered = []string{"n2"} }, []string{"broken unanswered "}},
+		"own claim":    {func(s *doctor.Survey) { claim(s, "02:00:00:00:00:02") }, nil},
+		"virtual MAC":  {func(s *doctor.Survey) { claim(s, "00:00:5e:00:01:33") }, nil},
+		"perhaps a duplicate": {func(s *doctor.Survey) { claim(s, "0a:00:00:00:00:01"); silence(s, 2) },
+			[]string{"broken node-silent n3", "warning duplicate-address n1"}},
+		"a backup of keepalived's": {func(s *doctor.Survey) { yield(s, "0a:00:00:00:00:01") },
+			[]string{"note keepalived ", "note standby ", "note voters "}},
+		"a backup of keepalived's, and a third host": {func(s *doctor.Survey) { yield(s, "0a:00:00:00:00:02") },
+			[]string{"broken duplicate-address n1", "note keepalived ", "note standby ", "note voters "}},
+		"an owner, and keepalived as its backup": {func(s *doctor.Survey) {
+			last(s)
+			rival(s, doctor.Rival{Dialect: "vrrp", Addresses: []string{"10.0.0.200"}, Ours: []string{"10.0.0.200"}})
+		}, []string{"note standby ", "note voters "}},
+		"an owner beside another": {func(s *doctor.Survey) {
+			claim(s, "0a:00:00:00:00:01")
+			rival(s, doctor.Rival{Dialect: "vrrp", Speaking: true, MAC: "0a:00:00:00:00:01", Addresses: []string{"10.0.0.200"}, Ours: []string{"10.0.0.200"}})
+		}, []string{"broken duplicate-address n1", "note vrrp-differs n2"}},
+		"two groups, and keepalived as their backup": {func(s *doctor.Survey) {
+			last(s)
+			rival(s, doctor.Rival{Dialect: "vrrp", Addresses: []string{"10.0.0.200"}, Ours: []string{"10.0.0.200"}})
+			s.Status.VIPs, facts(s, 1).Rivals = slices.Repeat(s.Status.VIPs, 2), slices.Repeat(facts(s, 1).Rivals, 2)
+			s.Status.VIPs[1].Name, facts(s, 1).Rivals[1].Group = "db", "db"
+		}, []string{"note standby ", "note voters "}},
+		"one node": {func(s *doctor.Survey) {
+			s.Status.Members, s.Answers, facts(s, 0).Paths = s.Status.Members[:1], s.Answers[:1], nil
+		}, []string{"broken voters "}},
+		"a problem here and there": {func(s *doctor.Survey) { s.Status.Problems, facts(s, 1).Problems = []string{"y"}, []string{"x"} },
+			[]string{"warning problem n1", "warning problem n2"}},
+		"a witness that answers, without a vote": {func(s *doctor.Survey) {
+			s.Status.Members, s.Status.Witness, facts(s, 0).Witness = s.Status.Members[:2], "198.51.100.7:7950", &doctor.Witness{}
+		}, []string{"broken witness ", "broken voters "}},
+		"no quorum at the start": {func(s *doctor.Survey) { s.Status.Quorum, s.Status.Starting = false, true }, []string{"broken quorum ", "warning starting "}},
+		"the last node":          {last, []string{"broken standby ", "broken voters "}},
+		"other addresses": {func(s *doctor.Survey) {
+			rival(s, doctor.Rival{Dialect: "vrrp", Addresses: []string{"10.0.0.9"}, Ours: []string{"10.0.0.200"}})
+		},
+			[]string{"broken vrid-collision n2"}},
+		"same router":    {func(s *doctor.Survey) { rival(s, doctor.Rival{Dialect: "vrrp", Speaking: true}) }, []string{"note vrrp-differs n2"}},
+		"router differs": {func(s *doctor.Survey) { rival(s, doctor.Rival{Dialect: "vrrp", Differs: []string{"x"}}) }, []string{"broken vrrp-differs n2"}},
+		"carp":           {func(s *doctor.Survey) { rival(s, doctor.Rival{Dialect: "carp"}) }, []string{"note vrid-collision n2"}},
+		"carp and vmac":  {func(s *doctor.Survey) { rival(s, doctor.Rival{Dialect: "carp", VMAC: true}) }, []string{"broken vrid-collision n2"}},
+		"no daemon": {func(s *doctor.Survey) {
+			s.Daemon, s.NoDaemon, s.Status, s.Answers = false, "x", nil, s.Answers[:1]
+			s.Answers[0].Facts.Paths = nil
+		}, []string{"broken daemon n1"}},
+		"no daemon, but keepalived": {func(s *doctor.Survey) {
+			s.Daemon, s.Keepalived, s.Status, s.Answers = false, []string{"10.0.0.200"}, nil, s.Answers[:1]
+			s.Answers[0].Facts.Paths = nil
+		}, []string{"note keepalived n1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := surveyed()
+			tc.plant(&s)
+			r := Examine(s)
+			var got []string
+			for _, f := range r.Findings {
+				if f.Severity == doctor.OK {
+					continue
+				}
+				line := f.Severity.String() + " " + f.ID + " " + f.Node
+				if f.To != "" {
+					line += ">" + f.To
+				}
+				got = append(got, line)
+				if f.What == "" || f.Why == "" || f.Mend == "" {
+					t.Errorf("%s does not say what, why and how to mend it: %+v", f.ID, f)
+				}
+			}
+			slices.Sort(got)
+			want := slices.Clone(tc.want)
+			slices.Sort(want)
+			if !slices.Equal(got, want) {
+				t.Errorf("found %q, want %q", got, want)
+			}
+			if broken := slices.ContainsFunc(want, func(w string) bool { return strings.HasPrefix(w, "broken") }); broken != (r.Broken > 0) {
+				t.Errorf("%d broken", r.Broken)
+			}
+		})
+	}
+}
+
+// TestFormerIDs checks that a finding whose id changed between releases is listed under both ids,
+// and is counted once.
+func TestFormerIDs(t *testing.T) {
+	web := func(s *doctor.Survey) *core.VIPStatus { return &s.Status.VIPs[0] }
+	for name, tc := range map[string]struct {
+		plant        func(*doctor.Survey)
+		id, formerID string
+	}{
+		"failing health check": {func(s *doctor.Survey) {
+			web(s).Failing, web(s).FailingWhy, web(s).Problem = true, []string{"http: refused"}, "check-failed: http: refused"
+		}, "check", "group"},
+		"failing weighted check": {func(s *doctor.Survey) { web(s).Lowered = []string{"http"} }, "check", ""},
+		"held without proof":     {func(s *doctor.Survey) { web(s).WithoutProof, web(s).Problem = true, "x" }, "without-proof", "group"},
+		"outranked": {func(s *doctor.Survey) {
+			web(s).Open, web(s).State, web(s).Problem = false, core.GroupYielded, "x"
+			web(s).VRRP = &core.VRRPStatus{Routers: []core.RouterStatus{{Outranked: &core.RivalStatus{}}}}
+		}, "outranked", "group"},
+		"address taken by another host": {func(s *doctor.Survey) {
+			web(s).Open, web(s).State = false, core.GroupFault
+			web(s).Taken = &core.TakenStatus{Address: "10.0.0.200", MAC: "0a:00:00:00:00:01"}
+			claim(s, "0a:00:00:00:00:01")
+		}, "duplicate-address", "group"},
+		"witness without a vote": {func(s *doctor.Survey) {
+			s.Status.Members, s.Status.Witness = s.Status.Members[:2], "198.51.100.7:7950"
+		}, "witness", "voters"},
+		"no cluster, wrong key": {func(s *doctor.Survey) {
+			*s.Status = core.Status{Around: core.Around{Links: []core.LinkStatus{{Address: "10.0.0.2:7950", State: "other-key"}}}}
+		}, "other-key", "quorum"},
+		"no cluster, address gone": {func(s *doctor.Survey) { *s.Status = core.Status{Around: core.Around{AddressGone: "x"}} }, "address-gone", "quorum"},
+		"no cluster, starting":     {func(s *doctor.Survey) { *s.Status = core.Status{Starting: true} }, "starting", "quorum"},
+		"no cluster, joining": {func(s *doctor.Survey) {
+			*s.Status = core.Status{Around: core.Around{Formation: &core.FormationStatus{Step: core.AtStep(election.StepJoin)}}}
+		}, "joining", "quorum"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := surveyed()
+			tc.plant(&s)
+			r := Examine(s)
+			byID := map[string][]doctor.Finding{}
+			for _, f := range r.Findings {
+				if f.Severity != doctor.OK || f.ID == tc.formerID {
+					byID[f.ID] = append(byID[f.ID], f)
+				}
+			}
+			if len(byID[tc.id]) != 1 {
+				t.Fatalf("findings = %+v, want one with the id %s", byID, tc.id)
+			}
+			current := byID[tc.id][0]
+			want := map[string][]doctor.Finding{tc.id: {current}}
+			if tc.formerID != "" {
+				alias := current
+				alias.ID, alias.AliasOf = tc.formerID, tc.id
+				want[tc.formerID] = []doctor.Finding{alias}
+			}
+			if !reflect.DeepEqual(byID, want) {
+				t.Errorf("findings = %+v, want %+v", byID, want)
+			}
+			if n := r.Broken + r.Warnings; n != 1 {
+				t.Errorf("the report counts %d findings, want 1", n)
+			}
+			if got := Findings(*s.Status); len(got) != 1 || got[0].ID != tc.id {
+				t.Errorf("status and metrics have %+v, want only %s", got, tc.id)
+			}
+		})
+	}
+}
+
+func witnesses(n int) (out []core.MemberStatus) {
+	for i := range n {
+		out = append(out, core.MemberStatus{Name: "w" + string(rune('1'+i)), Role: "witness", Voter: true, Alive: true, Ready: true})
+	}
+	return out
+}
+
+func claim(s *doctor.Survey, mac string) {
+	f := s.Answers[0].Facts
+	f.Claims = append(f.Claims, doctor.Claim{Device: "eth0", Address: "10.0.0.200", MAC: mac}, doctor.Claim{Device: "eth0", Address: "10.0.0.200", MAC: mac})
+}
+
+// last leaves the cluster with one node that may hold the group, and with two voters.
+func last(s *doctor.Survey) {
+	s.Status.Members[1].Role, s.Status.Members[2].Role, s.Status.Members[2].Voter = "witness", "witness", false
+	s.Status.VIPs[0].Alone = true
+}
+
+// yield gives the group to a router outside the cluster, as in the middle of a migration from keepalived. The router answers by
+// this hardware address.
+func yield(s *doctor.Survey, mac string) {
+	last(s)
+	v := &s.Status.VIPs[0]
+	v.Open, v.State, v.Problem = false, "yielded", "router 10.0.0.77 (priority 150) has the better claim"
+	claim(s, mac)
+	rival(s, doctor.Rival{Dialect: "vrrp", Speaking: true, MAC: "0a:00:00:00:00:01", Addresses: []string{"10.0.0.200"}, Ours: []string{"10.0.0.200"}})
+}
+
+func rival(s *doctor.Survey, r doctor.Rival) {
+	r.Device, r.Group, r.VRID, r.From = "eth0", "web", 51, "10.0.0.77"
+	s.Answers[1].Facts.Rivals = append(s.Answers[1].Facts.Rivals, r)
+}
+
+func TestOf(t *testing.T) {
+	s := surveyed()
+	lose(&s, 0, 1, doctor.Broadcast)
+	r := Examine(s)
+	if of, ok := r.Of("n2"); !ok || of.Broken != 1 || of.Findings[0].ID != "lan" {
+		t.Errorf("n2: %v %+v", ok, of)
+	}
+	if of, ok := r.Of("n3"); !ok || of.Broken != 0 {
+		t.Errorf("n3: %v %+v", ok, of)
+	}
+	if _, ok := r.Of("n4"); ok {
+		t.Error("a node that there is not")
+	}
+}
+
+func TestReportIsJSON(t *testing.T) {
+	s := surveyed()
+	lose(&s, 0, 1, doctor.Broadcast)
+	want := Examine(s)
+	b := must.Get(json.Marshal(want))(t)
+	var got doctor.Report
+	if err := json.Unmarshal(b, &got); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("%v: %s", err, b)
+	}
+	if !strings.Contains(string(b), `"id":"lan","severity":"broken","node":"n1","to":"n2","device":"eth0"`) {
+		t.Errorf("%s", b)
+	}
+	if err := json.Unmarshal([]byte(`{"findings":[{"severity":"bad"}]}`), &got); err == nil {
+		t.Error("an unknown severity passes")
+	}
+}

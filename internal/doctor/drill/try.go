@@ -1,0 +1,173 @@
+// Package drill judges what happened to an address when somebody caused a fault on purpose. An
+// observer asks for the address again and again. From its questions and the answers the package
+// finds out how long nobody answered, and whether two hosts answered at the same time.
+package drill
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+)
+
+const (
+	// Every is how often an observer asks.
+	Every = 5 * time.Millisecond
+	// Late is how late an answer may come, by the kernel's time stamp. An answer does not say which
+	// question it is for. So if two hosts answer at the same time for less than this, it could also
+	// be one late answer, and it is not counted.
+	Late = 20 * time.Millisecond
+	// runGap is the longest time between two answers of one run.
+	runGap = 3 * Every
+	// endTime is how old the last answer may be at the end of a record, if the address is still to
+	// count as answered.
+	endTime = 100 * time.Millisecond
+)
+
+// A Record has what one observer asked and heard. Its times count from any instant that the
+// observer chose.
+type Record struct {
+	Asked   []time.Duration // when each question was sent, in rising order
+	Answers []Answer
+}
+
+// An Answer is one answer for the address, from any host.
+type Answer struct {
+	At  time.Duration
+	MAC string
+}
+
+// A Seen is the result of a record. Its times are in milliseconds.
+type Seen struct {
+	Asked     int     `json:"asked"`       // how many questions were asked
+	Answered  int     `json:"answered"`    // how many of them were answered before the next one
+	OutageMS  float64 `json:"outage_ms"`   // the outage lasted no longer than this
+	AtLeastMS float64 `json:"at_least_ms"` // the outage lasted at least so long
+	// the longest time between two questions; a shorter outage can have gone unseen
+	ResolutionMS float64 `json:"resolution_ms"`
+	// for how long two hosts answered, by what all probes saw; it must be 0
+	TwoOwnersMS  float64 `json:"two_owners_ms"`
+	AnsweredLast bool    `json:"answered_last"` // the address was answered at the end
+	Hosts        []Host  `json:"hosts"`         // the hosts that answered, in the order of their first answers
+}
+
+// A Host is a host that answered for the address.
+type Host struct {
+	MAC     string  `json:"mac"`            // its hardware address
+	Node    string  `json:"node,omitempty"` // the node that has this hardware address, if that is known
+	Answers int     `json:"answers"`        // how many answers it sent
+	FirstMS float64 `json:"first_ms"`       // when its first answer came, since the first question
+	LastMS  float64 `json:"last_ms"`        // when its last answer came, since the first question
+}
+
+// Judge returns what a record shows. It does not change the record.
+//
+// The outage is the time between two answers in which the most questions went unanswered. A time without questions is only a pause
+// of the observer. The time before the first answer does not count, because the observer cannot know about it.
+func Judge(r Record) Seen {
+	s := Seen{Asked: len(r.Asked), Hosts: []Host{}}
+	if len(r.Asked) == 0 {
+		return s
+	}
+	r.Answers = slices.SortedStableFunc(slices.Values(r.Answers), func(a, b Answer) int { return cmp.Compare(a.At, b.At) })
+	first, last := r.Asked[0], r.Asked[len(r.Asked)-1]
+	from, open, most := first, 0, 0 // the last answer, the index of the next question, and how many went unanswered in the outage
+	look := func(to time.Duration, without []time.Duration) {
+		outage := election.Millis(max(0, to-from))
+		if len(without) < most || len(without) == most && outage <= s.OutageMS {
+			return
+		}
+		s.OutageMS, s.AtLeastMS, most = outage, 0, len(without)
+		if most > 0 {
+			s.AtLeastMS = election.Millis(without[most-1] - without[0])
+		}
+	}
+	for i, at := range r.Asked {
+		next := last + endTime
+		if i+1 < len(r.Asked) {
+			next = r.Asked[i+1]
+			s.ResolutionMS = max(s.ResolutionMS, election.Millis(next-at))
+		}
+		n, _ := slices.BinarySearchFunc(r.Answers, at, func(a Answer, at time.Duration) int { return cmp.Compare(a.At, at) })
+		if n == len(r.Answers) || r.Answers[n].At >= next {
+			continue
+		}
+		if s.Answered++; s.Answered > 1 {
+			look(r.Answers[n].At, r.Asked[open:i])
+		}
+		from, open = r.Answers[n].At, i+1
+	}
+	look(last, r.Asked[open:])
+	s.TwoOwnersMS = election.Millis(r.twoOwners())
+	at := map[string]int{}
+	for _, a := range r.Answers {
+		i, known := at[a.MAC]
+		if !known {
+			i = len(s.Hosts)
+			at[a.MAC] = i
+			s.Hosts = append(s.Hosts, Host{MAC: a.MAC, FirstMS: election.Millis(a.At - first)})
+		}
+		s.Hosts[i].Answers++
+		s.Hosts[i].LastMS = election.Millis(a.At - first)
+		s.AnsweredLast = a.At >= last-endTime
+	}
+	return s
+}
+
+// Steady reports whether there was always an answer in less than gap during the last part of a
+// record. over is the length of that part.
+func (r Record) Steady(over, gap time.Duration) bool {
+	if len(r.Asked) == 0 {
+		return false
+	}
+	last := r.Asked[len(r.Asked)-1]
+	before := last - over
+	if before < r.Asked[0] {
+		return false
+	}
+	for _, a := range r.Answers {
+		if a.At < before {
+			continue
+		}
+		if a.At-before >= gap {
+			return false
+		}
+		before = a.At
+	}
+	return last-before < gap
+}
+
+// A run is a time in which one host answered without a break.
+type run struct {
+	mac      string
+	from, to time.Duration
+}
+
+// twoOwners returns for how long two hosts certainly had the address. Each answer counts as the time of one question if another
+// host had the address then. That host had it from its first answer on, and until Late before its last one, because that one can
+// be for a question of then.
+func (r Record) twoOwners() (sum time.Duration) {
+	runs, until := r.runs(), time.Duration(0)
+	for _, a := range r.Answers {
+		if slices.ContainsFunc(runs, func(o run) bool { return o.mac != a.MAC && o.from <= a.At-Late && a.At <= o.to-Late }) {
+			sum += min(Every, a.At-until)
+			until = a.At
+		}
+	}
+	return sum
+}
+
+func (r Record) runs() (out []run) {
+	open := map[string]int{}
+	for _, a := range r.Answers {
+		i, known := open[a.MAC]
+		if !known || a.At-out[i].to > runGap {
+			open[a.MAC] = len(out)
+			out = append(out, run{a.MAC, a.At, a.At})
+			continue
+		}
+		out[i].to = a.At
+	}
+	return out
+}

@@ -1,0 +1,108 @@
+package guard
+
+import (
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+func addrs(all ...string) (out []netip.Addr) {
+	for _, a := range all {
+		out = append(out, netip.MustParseAddr(a))
+	}
+	return out
+}
+
+func listed(t *testing.T, m Memory) []netip.Addr {
+	t.Helper()
+	l := must.Get(m.Read())(t)
+	return l.Addresses
+}
+
+// TestNewestCopyCounts: each of the two places can be lost, damaged or not be written.
+func TestNewestCopyCounts(t *testing.T) {
+	dir := t.TempDir()
+	m := MemoryOf(filepath.Join(dir, "quorate.yaml"), &config.Config{DataDir: filepath.Join(dir, "data")})
+	if l, err := m.Read(); err != nil || !l.Empty() {
+		t.Fatalf("on a new host: %+v, %v", l, err)
+	}
+	one, two := addrs("192.0.2.1"), addrs("192.0.2.1", "2001:db8::1")
+	check := func(when string, want []netip.Addr) {
+		t.Helper()
+		if d := cmp.Diff(want, listed(t, m), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); d != "" {
+			t.Errorf("%s: -want +got\n%s", when, d)
+		}
+	}
+	write := func(a []netip.Addr) {
+		t.Helper()
+		must.Do(t, m.Write(List{Cluster: "c", Addresses: a}))
+	}
+	write(one) // there is no data directory
+	check("beside the file alone", one)
+	must.Do(t, os.Mkdir(filepath.Join(dir, "data"), 0o700))
+	write(one)
+	must.Do(t, os.Remove(m[0]))
+	check("in data_dir alone", one)
+	if err := os.Mkdir(m[0], 0o700); err != nil { // no file can take its place
+		t.Fatal(err)
+	}
+	write(two)
+	must.Do(t, os.Remove(m[0]))
+	must.Do(t, os.WriteFile(m[0], []byte(`{"serial":1,"cluster":"c","addresses":["192.0.2.1"]}`), 0o600))
+	check("with an earlier copy beside the file", two)
+	must.Do(t, os.WriteFile(m[1], []byte("{"), 0o600))
+	check("with a damaged copy in data_dir", one)
+	write(two)
+	for i := range m {
+		check("with both written anew", listed(t, m[i:i+1]))
+	}
+	must.Do(t, os.WriteFile(m[0], nil, 0o600))
+	must.Do(t, os.WriteFile(m[1], nil, 0o600))
+	if _, err := m.Read(); err == nil {
+		t.Error("two damaged copies are taken for none")
+	}
+}
+
+// TestListUnderAnotherName: with state in data_dir, a file that names another cluster takes nothing off the list.
+func TestListUnderAnotherName(t *testing.T) {
+	dir := t.TempDir()
+	own, written, inFile := netip.MustParsePrefix("192.0.2.9/24"), addrs("192.0.2.1", "192.0.2.9"), netip.MustParsePrefix("192.0.2.2/24")
+	cfg := &config.Config{Cluster: "other", DataDir: dir, Address: netip.AddrPortFrom(own.Addr(), 7950),
+		Document: fsm.Document{Groups: []fsm.Group{{Name: "web", Addresses: []netip.Prefix{inFile}}}}}
+	m := MemoryOf(filepath.Join(dir, "quorate.yaml"), cfg)
+	must.Do(t, m.Write(List{Cluster: "c", Addresses: written}))
+	check := func(when string, want []netip.Addr) {
+		t.Helper()
+		if l, err := m.Of(cfg); err != nil || !slices.Equal(l.Addresses, want) {
+			t.Errorf("%s: %v, %v, want %v", when, l.Addresses, err, want)
+		}
+	}
+	check("with a new data_dir", nil)
+	must.Do(t, os.WriteFile(filepath.Join(dir, "state"), nil, 0o600))
+	check("with that of a member", addrs("192.0.2.1", "192.0.2.2"))
+}
+
+// TestDirOfABrokenFile: where the file's own directory is read-only, the only list is in data_dir.
+func TestDirOfABrokenFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "quorate.yaml")
+	for text, want := range map[string]string{
+		"cluster: [c\ndata_dir: /srv/quorate\nnode: a\n":   "/srv/quorate",
+		"data_dir: \"/srv/my data\" # a disk\ncluster: [c": "/srv/my data",
+		"data_dir: /srv/quorate   # a disk\r\n":            "/srv/quorate",
+		"#data_dir: /srv/quorate\nvips:\n  data_dir: x\n":  config.DefaultDataDir,
+		"data_dir:\ncluster: c\n":                          config.DefaultDataDir,
+	} {
+		must.Do(t, os.WriteFile(file, []byte(text), 0o600))
+		if m := MemoryOf(file, nil); !slices.Equal(m, Memory{file + ".guarded", filepath.Join(want, "guarded")}) {
+			t.Errorf("%q: %q, want it in %s", text, m, want)
+		}
+	}
+}

@@ -1,0 +1,21 @@
+package connlimit
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"syscall"
+)
+
+// NoPort explains why a port between the nodes cannot be opened. network is tcp or udp.
+func NoPort(network string, at netip.AddrPort, err error) error {
+	advice := ""
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		advice = fmt.Sprintf("another process has this port (see `ss -ln%sp 'sport = :%d'`): stop it, or set another port in `address:` here and in `peers:` everywhere: ", network[:1], at.Port())
+	case errors.Is(err, syscall.EADDRNOTAVAIL):
+		advice = fmt.Sprintf("no device of this host has the address %s: correct `address:`, or bring the device up first: ", at.Addr())
+	}
+	return fmt.Errorf("listen on %s %s: %s%w", strings.ToUpper(network), at, advice, err)
+}

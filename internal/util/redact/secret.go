@@ -1,0 +1,170 @@
+// Package redact removes secrets from data that leaves a host and that others may read.
+//
+// The tag of a field, such as `secret:"all"`, says which part of its value may be secret:
+//
+//	all        the whole value
+//	url        everything but scheme and host
+//	arguments  everything but the first word, which is the program
+//
+// A test of internal/config demands the tag of each key whose value may be secret.
+package redact
+
+import (
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// A Hider replaces each secret by a name. The same secret always gets the same name, so that equal values stay equal. The zero
+// value is ready for use. It may be used concurrently.
+type Hider struct {
+	mu    sync.Mutex
+	names map[string]string
+}
+
+// Name returns the name for a secret, and has Scrub look for it. It is not longer than a VRRP password may be.
+func (h *Hider) Name(s string) string {
+	if s == "" {
+		return ""
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.names == nil {
+		h.names = map[string]string{}
+	}
+	if h.names[s] == "" {
+		number := fmt.Sprintf("%02d", len(h.names)+1)
+		h.names[strings.Clone(s)] = "hidden"[:8-min(len(number), 8)] + number
+	}
+	return h.names[s]
+}
+
+// field returns the value of a struct's field without its secret.
+func (h *Hider) field(f reflect.StructField, v reflect.Value) reflect.Value {
+	tag, ok := f.Tag.Lookup("secret")
+	if !ok || v.IsZero() {
+		return v
+	}
+	out := reflect.New(v.Type()).Elem()
+	switch {
+	case tag == "all" && v.Kind() == reflect.String:
+		out.SetString(h.Name(v.String()))
+	case tag == "all" && v.Kind() == reflect.Array && v.Type().Elem().Kind() == reflect.Uint8: // the text is filled up with zeros
+		text := make([]byte, v.Len())
+		reflect.Copy(reflect.ValueOf(text), v)
+		reflect.Copy(out, reflect.ValueOf([]byte(h.Name(strings.TrimRight(string(text), "\x00")))))
+	case tag == "url" && v.Kind() == reflect.String:
+		out.SetString(h.url(v.String()))
+	case tag == "arguments" && v.Type() == reflect.TypeFor[[]string]():
+		words := slices.Clone(v.Interface().([]string))
+		for i := 1; i < len(words); i++ {
+			words[i] = h.Name(words[i])
+		}
+		out.Set(reflect.ValueOf(words))
+	default: // the whole value is left out
+		if text, ok := v.Interface().(encoding.TextMarshaler); ok { // Scrub must know it all the same
+			b, _ := text.MarshalText()
+			h.Name(string(b))
+		}
+	}
+	return out
+}
+
+// url hides everything in a URL but scheme and host.
+func (h *Hider) url(text string) string {
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" {
+		return h.Name(text)
+	}
+	for _, part := range append(strings.Split(u.Path, "/"), u.RawQuery) {
+		h.Name(part)
+	}
+	password, _ := u.User.Password() // both are empty if there is no user
+	h.Name(u.User.Username())
+	h.Name(password)
+	for _, values := range u.Query() {
+		for _, v := range values {
+			h.Name(v)
+		}
+	}
+	origin := u.Scheme + "://" + u.Host + "/"
+	if rest := strings.TrimPrefix(text, origin); rest != "" && rest != text || u.User != nil {
+		return origin + h.Name(text)
+	}
+	return text
+}
+
+// Of returns a copy of a value, such as a configuration, without its secrets.
+func Of[T any](h *Hider, v T) T { return h.copy(reflect.ValueOf(&v).Elem()).Interface().(T) }
+
+func (h *Hider) copy(v reflect.Value) reflect.Value {
+	out := reflect.New(v.Type()).Elem()
+	out.Set(v)
+	switch v.Kind() {
+	case reflect.Struct:
+		for i := range v.NumField() {
+			if f := v.Type().Field(i); f.IsExported() {
+				out.Field(i).Set(h.copy(h.field(f, v.Field(i))))
+			}
+		}
+	case reflect.Pointer:
+		if !v.IsNil() {
+			out.Set(reflect.New(v.Type().Elem()))
+			out.Elem().Set(h.copy(v.Elem()))
+		}
+	case reflect.Slice:
+		if !v.IsNil() {
+			out.Set(reflect.MakeSlice(v.Type(), v.Len(), v.Len()))
+		}
+		for i := range v.Len() {
+			out.Index(i).Set(h.copy(v.Index(i)))
+		}
+	case reflect.Map:
+		if !v.IsNil() {
+			out.Set(reflect.MakeMapWithSize(v.Type(), v.Len()))
+		}
+		for k, e := range v.Seq2() {
+			out.SetMapIndex(k, h.copy(e))
+		}
+	}
+	return out
+}
+
+// Scrub replaces every secret that was hidden before in a text, such as a line of a log or an answer in JSON. It only looks for
+// values that look like secrets, because an argument may be an ordinary word that often appears in the text.
+func (h *Hider) Scrub(text []byte) []byte {
+	h.mu.Lock()
+	var pairs [][]string
+	for s, name := range h.names {
+		if !tellsMuch(s) {
+			continue
+		}
+		quoted, err := json.Marshal(s)
+		if err != nil {
+			continue
+		}
+		for _, form := range []string{s, string(quoted[1 : len(quoted)-1]), url.QueryEscape(s), url.PathEscape(s)} {
+			pairs = append(pairs, []string{form, name})
+		}
+	}
+	h.mu.Unlock()
+	if len(pairs) == 0 {
+		return text
+	}
+	// A secret is replaced before any shorter one that it contains.
+	slices.SortFunc(pairs, func(a, b []string) int { return cmp.Or(len(b[0])-len(a[0]), strings.Compare(a[0], b[0])) })
+	return []byte(strings.NewReplacer(slices.Concat(pairs...)...).Replace(string(text)))
+}
+
+// tellsMuch reports whether a value looks like a secret: it contains both letters and digits, or it is long and not a path.
+func tellsMuch(s string) bool {
+	digits := strings.ContainsAny(s, "0123456789")
+	letters := strings.ContainsFunc(s, func(r rune) bool { return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' })
+	return len(s) >= 6 && digits && letters || len(s) >= 16 && !strings.HasPrefix(s, "/")
+}

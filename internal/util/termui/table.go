@@ -1,0 +1,163 @@
+package termui
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A Cell is one field of a table: plain text and its look.
+type Cell struct {
+	Text  string
+	Paint Paint
+}
+
+// Row makes a cell from each field. A Cell stays as it is, and any other value becomes plain text.
+func Row(fields ...any) []Cell {
+	out := make([]Cell, len(fields))
+	for i, f := range fields {
+		if c, is := f.(Cell); is {
+			out[i] = c
+		} else {
+			out[i].Text = fmt.Sprint(f)
+		}
+	}
+	return out
+}
+
+// A Table has rows of cells. The first row has the names of the columns.
+type Table [][]Cell
+
+// Columns makes a table that has only the names of its columns.
+func Columns(names ...any) Table { return Table{Row(names...)} }
+
+// Add adds a row.
+func (t *Table) Add(fields ...any) { *t = append(*t, Row(fields...)) }
+
+// between is the space between columns.
+const between = "  "
+
+// Table writes a table in columns. If the screen is too narrow, long fields continue in further
+// lines. If that is not enough, each row becomes a block of lines: the first field, and then one
+// line for each other field with the name of its column.
+func (s Screen) Table(rows Table) string {
+	if len(rows) == 0 {
+		return ""
+	}
+	columns := 0
+	for _, r := range rows {
+		columns = max(columns, len(r))
+	}
+	wide, least := make([]int, columns), make([]int, columns)
+	for _, r := range rows {
+		for i, c := range r {
+			wide[i] = max(wide[i], width(c.Text))
+			least[i] = max(least[i], longest(c.Text))
+		}
+	}
+	if s.Width > 0 && !shrink(wide, least, s.Width-len(between)*(columns-1)) {
+		return s.records(rows)
+	}
+	var b strings.Builder
+	for i, r := range rows {
+		if i == 0 {
+			r = heading(r)
+		}
+		s.row(&b, r, wide)
+	}
+	return b.String()
+}
+
+func heading(r []Cell) []Cell {
+	out := slices.Clone(r)
+	for i := range out {
+		out[i].Paint = Strong
+	}
+	return out
+}
+
+// longest returns the width of the longest piece of a text that Table does not break: a word, or a
+// part of a word that ends with a comma.
+func longest(text string) int {
+	n := 0
+	for word := range strings.SplitSeq(text, " ") {
+		for piece := range strings.SplitAfterSeq(word, ",") {
+			n = max(n, width(piece))
+		}
+	}
+	return n
+}
+
+// shrink makes the widest columns narrower until all of them fit into the room. It returns false
+// if they cannot fit.
+func shrink(wide, least []int, room int) bool {
+	sum := 0
+	for _, w := range wide {
+		sum += w
+	}
+	for ; sum > room; sum-- {
+		widest := -1
+		for i, w := range wide {
+			if w > least[i] && (widest < 0 || w > wide[widest]) {
+				widest = i
+			}
+		}
+		if widest < 0 {
+			return false
+		}
+		wide[widest]--
+	}
+	return true
+}
+
+func (s Screen) row(b *strings.Builder, r []Cell, wide []int) {
+	parts := make([][]string, len(r))
+	height := 1
+	for i, c := range r {
+		parts[i] = fold(c.Text, wide[i], wide[i])
+		height = max(height, len(parts[i]))
+	}
+	for line := range height {
+		pending := "" // spaces that are written only if more text follows, so that no line ends with spaces
+		for i, c := range r {
+			text := ""
+			if line < len(parts[i]) {
+				text = parts[i][line]
+			}
+			if text != "" {
+				b.WriteString(pending + s.Paint(c.Paint, text))
+				pending = ""
+			}
+			pending += strings.Repeat(" ", wide[i]-width(text)) + between
+		}
+		b.WriteByte('\n')
+	}
+}
+
+func (s Screen) records(rows [][]Cell) string {
+	names, label := rows[0], 0
+	for _, n := range names[1:] {
+		label = max(label, width(n.Text))
+	}
+	var b strings.Builder
+	for _, r := range rows[1:] {
+		b.WriteString(s.Paint(Strong, strings.Join(fold(r[0].Text, s.Width, s.Width), "\n")) + "\n")
+		for i, c := range r[1:] {
+			if c.Text == "" || c.Text == "-" {
+				continue
+			}
+			lead := between + names[i+1].Text + strings.Repeat(" ", label-width(names[i+1].Text)) + between
+			if label == 0 {
+				lead = between
+			}
+			room := max(s.Width-width(lead), 1)
+			for j, l := range fold(c.Text, room, room) {
+				if j > 0 {
+					lead = strings.Repeat(" ", width(lead))
+				}
+				b.WriteString(lead + s.Paint(c.Paint, l) + "\n")
+			}
+		}
+	}
+	return b.String()
+}

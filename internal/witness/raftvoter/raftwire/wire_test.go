@@ -1,0 +1,102 @@
+package raftwire
+
+import (
+	"bytes"
+	"io"
+	"reflect"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// A conn is what comes by a connection, and what goes.
+type conn struct {
+	io.Reader
+	io.Writer
+}
+
+func request(t testing.TB, kind byte, what any) []byte {
+	t.Helper()
+	b := bytes.NewBuffer([]byte{kind})
+	handle := new(codec.MsgpackHandle)
+	handle.TimeNotBuiltin = true
+	must.Do(t, codec.NewEncoder(b, handle).Encode(what))
+	return b.Bytes()
+}
+
+var header = raft.RPCHeader{ProtocolVersion: 3, ID: []byte("id"), Addr: []byte("10.0.0.1:7950")}
+
+// TestRequests reads each request as the library's transport writes it.
+func TestRequests(t *testing.T) {
+	entry := &raft.Log{Index: 4, Term: 2, Type: raft.LogCommand, Data: []byte("x"), AppendedAt: time.Unix(7, 0).UTC()}
+	all := []struct {
+		kind byte
+		what any
+	}{
+		{0, &raft.AppendEntriesRequest{RPCHeader: header, Term: 2, PrevLogEntry: 3, PrevLogTerm: 1, Entries: []*raft.Log{entry}, LeaderCommitIndex: 3}},
+		{0, &raft.AppendEntriesRequest{RPCHeader: header, Term: 2}},
+		{1, &raft.RequestVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 4, LastLogTerm: 1, LeadershipTransfer: true}},
+		{2, &raft.InstallSnapshotRequest{RPCHeader: header, Term: 2, LastLogIndex: 9, Size: 5}},
+		{4, &raft.RequestPreVoteRequest{RPCHeader: header, Term: 2}},
+		{3, &raft.TimeoutNowRequest{RPCHeader: header}},
+	}
+	var sent bytes.Buffer
+	for _, r := range all {
+		sent.Write(request(t, r.kind, r.what))
+		if r.kind == 2 {
+			sent.WriteString("state")
+		}
+	}
+	s := New(conn{&sent, io.Discard})
+	for _, r := range all {
+		got, snapshot, err := s.Next()
+		if a, ok := got.(*raft.AppendEntriesRequest); ok && len(a.Entries) == 1 {
+			a.Entries[0].AppendedAt = a.Entries[0].AppendedAt.UTC()
+		}
+		if err != nil || !reflect.DeepEqual(got, r.what) || (string(snapshot) == "state") != (r.kind == 2) {
+			t.Errorf("%+v, %q, %v, want %+v", got, snapshot, err, r.what)
+		}
+	}
+}
+
+// TestBounds sends what would take much memory.
+func TestBounds(t *testing.T) {
+	many := append([]byte{0, 0x81, 0xa7}, "Entries\xdd\x00\xff\xff\xff"...)
+	for what, sent := range map[string][]byte{
+		"16 million empty entries": append(many, bytes.Repeat([]byte{0x80}, 0xffffff)...),
+		"a large snapshot":         request(t, 2, &raft.InstallSnapshotRequest{Size: MostSnapshot + 1}),
+		"a large entry":            request(t, 0, &raft.AppendEntriesRequest{Entries: []*raft.Log{{Data: make([]byte, MostRequest)}}}),
+		"a small one":              request(t, 2, &raft.InstallSnapshotRequest{Size: -1}),
+		"no request":               []byte("GET / HTTP/1.1"),
+		"deep":                     append([]byte{0}, bytes.Repeat([]byte{0x91}, 1<<20)...),
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		if r, _, err := New(conn{bytes.NewReader(sent), io.Discard}).Next(); err == nil {
+			t.Errorf("%s is taken for %.100v", what, r)
+		}
+		runtime.ReadMemStats(&after)
+		if took := after.TotalAlloc - before.TotalAlloc; took > 768<<20 {
+			t.Errorf("%s takes %d MB", what, took>>20)
+		}
+	}
+}
+
+func FuzzNext(f *testing.F) {
+	f.Add(request(f, 0, &raft.AppendEntriesRequest{RPCHeader: header, Entries: []*raft.Log{{Index: 1}}}))
+	f.Add([]byte(strings.Repeat("\x00", 9)))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		s := New(conn{bytes.NewReader(b), io.Discard})
+		for {
+			if _, _, err := s.Next(); err != nil {
+				return
+			}
+		}
+	})
+}

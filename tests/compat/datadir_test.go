@@ -1,0 +1,87 @@
+package compat
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/election/raftnode"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+type stream struct{ net.Listener }
+
+func (stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	return net.DialTimeout("tcp", string(to), timeout)
+}
+
+// sink has what was applied last.
+type sink chan *fsm.State
+
+func (s sink) Applied(a raftnode.Applied) {
+	select {
+	case <-s:
+	default:
+	}
+	s <- a.State
+}
+func (sink) VoterSets(election.VoterLog) {}
+func (sink) Leader(raftnode.LeaderInfo)  {}
+func (sink) Disk(raftnode.DiskHealth)    {}
+
+// TestFixtureDataDir starts on a data directory of each release that has a snapshot in it and a log behind that: a cluster of
+// one, whose group was given to it 40 times, the last time by entry 44.
+func TestFixtureDataDir(t *testing.T) {
+	t.Parallel()
+	files, err := filepath.Glob("testdata/*/snapshot.tar.gz")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no data directories: %v", err)
+	}
+	for _, file := range files {
+		t.Run(filepath.Base(filepath.Dir(file)), func(t *testing.T) {
+			dir := t.TempDir()
+			if out, err := exec.Command("tar", "-C", dir, "-xzf", file).CombinedOutput(); err != nil {
+				t.Fatalf("unpack %s: %v\n%s", file, err, out)
+			}
+			d := must.Get(raftnode.OpenDataDir(dir))(t)
+			defer d.Close()
+			if got := d.LongestHold(); got != 1234567890 {
+				t.Errorf("the longest hold is %v", got)
+			}
+			l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
+			applied := make(sink, 1)
+			n := must.Get(raftnode.Open(raftnode.Config{Dir: d, Stream: stream{l}, Sink: applied, Log: slog.New(slog.DiscardHandler),
+				Self: fsm.Node{ID: d.Instance(), Name: "n1", Role: fsm.Member, Address: netip.MustParseAddrPort(l.Addr().String())}}))(t)
+			ctx, cancel := context.WithCancel(t.Context())
+			ended := make(chan error, 1)
+			go func() { ended <- n.Run(ctx) }()
+			for limit := time.After(time.Minute); ; {
+				select {
+				case s := <-applied:
+					if s.Index < 44 {
+						continue
+					}
+					if a := s.Assignments["web"]; a.Epoch != 44 || a.Owner != d.Instance() || s.Name != "prod" || len(s.Events) < 40 { // the document is the first, and this start may be the last
+						t.Errorf("web is %+v in cluster %q, after %d changes", a, s.Name, len(s.Events))
+					}
+				case <-limit:
+					t.Error("it does not come to the end of its log")
+				}
+				break
+			}
+			cancel()
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

@@ -1,0 +1,172 @@
+// Package compat has what each released version wrote: entries of the log, the replicated state, lease datagrams, a
+// configuration file and whole data directories. Every later version has to open it all.
+package compat
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/netip"
+	"reflect"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+)
+
+// Emit writes what the version that it is compiled with writes in a cluster of that level, a line for each piece: its kind,
+// a space, and the piece. The configuration file is one that has every key.
+//
+// It is run in the sources of a release too (see docs/maintainers/contributing.md), so it uses only what was there at the last one.
+func Emit(out io.Writer, file string, level uint8) error {
+	cfg, err := config.Load(file)
+	if err != nil {
+		return err
+	}
+	state := &fsm.State{}
+	for i, c := range commands(cfg.Document, level) {
+		b, err := c.Encode()
+		if err != nil {
+			return fmt.Errorf("encode command %d: %w", i, err)
+		}
+		if _, err := fmt.Fprintf(out, "command %s\n", b); err != nil {
+			return err
+		}
+		if state, err = state.Apply(uint64(i+1), 2, c); err != nil {
+			return fmt.Errorf("apply command %d: %w", i, err)
+		}
+	}
+	b, err := state.Encode()
+	if err != nil {
+		return fmt.Errorf("encode the state: %w", err)
+	}
+	if _, err := fmt.Fprintf(out, "state %s\n", b); err != nil {
+		return err
+	}
+	b, err = json.Marshal(cfg.Document)
+	if err != nil {
+		return fmt.Errorf("encode the document: %w", err)
+	}
+	if _, err := fmt.Fprintf(out, "document %s\n", b); err != nil {
+		return err
+	}
+	for _, d := range datagrams(level) {
+		if _, err := fmt.Fprintf(out, "datagram %s\n", hex.EncodeToString(d)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// node is one of three, with a time that does not depend on when this runs.
+func node(n byte) fsm.Node {
+	return fsm.Node{ID: fsm.InstanceID{n, 1, 2, 3}, Name: fmt.Sprintf("n%d", n), Role: fsm.Member,
+		Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, n}), 7950)}
+}
+
+// commands has each kind of command, in an order in which all take effect.
+func commands(doc fsm.Document, level uint8) []fsm.Command {
+	doc.Revision = 0
+	group, next := doc.Groups[0], doc
+	next.Groups = append(doc.Groups[:len(doc.Groups):len(doc.Groups)], fsm.Group{Name: "later", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.250/24")}})
+	all := []fsm.Command{
+		{Form: &fsm.Form{Cluster: fsm.ClusterID{9, 8, 7}, Name: "prod", Nodes: []fsm.Node{node(1), node(2)}, Document: doc}},
+		{Lead: &fsm.Lead{Node: node(1).ID}},
+		{Enrol: &fsm.Enrol{Node: node(3)}},
+		{Assign: &fsm.Assign{Group: group.Name, Owner: node(1).ID, Reason: fsm.ReasonFirst}},
+		{Assign: &fsm.Assign{Group: group.Name, Owner: node(2).ID, Seen: 4, Reason: fsm.ReasonLost, Detected: 250 * time.Millisecond, Elected: 7 * time.Millisecond}},
+		{Drain: &fsm.Drain{Node: node(1).ID, Drained: true, By: "root@n1"}},
+		{Drain: &fsm.Drain{Node: node(1).ID, By: "root@n1"}},
+		{Replace: &fsm.Replace{Seen: 1, Document: next, By: "root@n2"}},
+		{Assign: &fsm.Assign{Group: "later", Owner: node(1).ID, Reason: fsm.ReasonFirst}},
+		{Retire: &fsm.Retire{Node: node(3).ID, By: "root@n2"}},
+	}
+	if level > 0 {
+		all = append(all, fsm.Command{Raise: &fsm.Raise{Level: level}})
+	}
+	if level > 1 {
+		routed := next
+		routed.Groups = append(next.Groups[:len(next.Groups):len(next.Groups)], fsm.Group{Name: "routed",
+			Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.0.1/32")}, Announce: fsm.Announce{By: fsm.ByBGP, Repeat: 1}})
+		all = append(all,
+			fsm.Command{LetGo: &fsm.LetGo{Node: node(1).ID, Index: 11}}, // node 2 may hold addresses on
+			fsm.Command{Replace: &fsm.Replace{Seen: 2, Document: routed, By: "root@n1"}},
+			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: node(1).ID, Reason: fsm.ReasonFirst}},
+			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: node(2).ID, Seen: 14, Reason: fsm.ReasonLost}})
+	}
+	for i := range all {
+		all[i].At = time.Date(2026, 12, 1, 10, 0, i, 123_000_000, time.UTC)
+	}
+	var report fsm.Report
+	fill(reflect.ValueOf(&report).Elem(), new(int))
+	report.Opened[0].Group, report.Opened[0].Epoch = group.Name, 5
+	report.Committed[0].Group, report.Committed[0].Epoch = group.Name, 5
+	return append(all, fsm.Command{Report: &report})
+}
+
+// datagrams has each kind, with every field set that a cluster of that level sends.
+func datagrams(level uint8) (out [][]byte) {
+	var renewal election.Renewal
+	var answer election.Answer
+	var release election.Release
+	n := 0
+	for _, v := range []any{&renewal, &answer, &release} {
+		fill(reflect.ValueOf(v).Elem(), &n)
+	}
+	if level > 0 {
+		renewal.Raft, renewal.List = election.RaftView{Role: election.RaftLeads, Term: 2}, election.Digest{1, 2}
+		answer.Known = election.Known{List: election.Digest{1, 2}, All: true}
+	}
+	if level > 1 {
+		renewal.Health.Proven, renewal.Reaches = true, []uint32{3, 4}
+		renewal.Others = election.Others{Say: election.HearsOnly, Nodes: []uint32{5}}
+	}
+	renewal.Health.Relays = level > 5
+	out = election.AppendRenewal(out, renewal)
+	out = election.AppendAnswer(out, answer)
+	return election.AppendRelease(out, release)
+}
+
+// fill sets everything below v, each number to another one where there is room.
+func fill(v reflect.Value, n *int) {
+	switch v.Type() {
+	case reflect.TypeFor[election.RaftView](), reflect.TypeFor[election.Digest](), reflect.TypeFor[election.Known](): // from level 1
+		return
+	}
+	*n++
+	switch v.Kind() {
+	case reflect.Struct:
+		if v.Type() == reflect.TypeFor[netip.Addr]() {
+			v.Set(reflect.ValueOf(netip.AddrFrom4([4]byte{192, 0, 2, byte(*n)})))
+			return
+		}
+		for i := range v.NumField() {
+			if name := v.Type().Field(i).Name; name != "Proven" && name != "Reaches" && name != "Others" && name != "Relays" && name != "Failed" { // from level 4, and 6
+				fill(v.Field(i), n)
+			}
+		}
+	case reflect.Array:
+		for i := range v.Len() {
+			fill(v.Index(i), n)
+		}
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		fill(v.Index(0), n)
+	case reflect.String:
+		v.SetString(fmt.Sprint("s", *n))
+	case reflect.Bool:
+		v.SetBool(true)
+	case reflect.Uint8: // a code, of which the first is always known
+		v.SetUint(1)
+	case reflect.Uint64:
+		v.SetUint(uint64(*n))
+	case reflect.Int16:
+		v.SetInt(int64(*n))
+	case reflect.Int64: // a time, in whole microseconds
+		v.SetInt(int64(*n) * 1000)
+	default:
+		panic(fmt.Sprintf("a %v in something that nodes exchange", v.Type()))
+	}
+}

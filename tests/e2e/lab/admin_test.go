@@ -1,0 +1,112 @@
+package lab
+
+import (
+	"errors"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// order gives a node an order on its own host; it must end with the code and say the words.
+func order(t *testing.T, c *Cluster, n *Node, code int, words []string, args ...string) string {
+	t.Helper()
+	var got int
+	var out string
+	_ = insist(t.Context(), func() error { // what it said is judged below
+		if got, out = call(t, n.Host, append([]string{c.opt.Binary}, args...)...); got != code {
+			return errors.New(out)
+		}
+		return nil
+	})
+	if got != code || !hasAll(out, words...) {
+		t.Fatalf("%s: quorate %s: exit %d, want %d with %q; it said:\n%s", n.Name, strings.Join(args, " "), got, code, words, out)
+	}
+	return out
+}
+
+// TestAdminDocuments applies documents: what one node cannot do changes nothing, what
+// was made for another revision is refused, and a group that does not change is not
+// touched.
+func TestAdminDocuments(t *testing.T) {
+	t.Parallel()
+	eventually.Attempts(t, testAdminDocuments)
+}
+
+func testAdminDocuments(t *testing.T, spoilt eventually.Spoilt) {
+	c := formedCluster(t, ClusterOptions{
+		Groups: "api:\n  addresses: [10.0.0.201/24]\n  interface: eth0\n",
+	})
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	file := filepath.Join(t.TempDir(), "vips.yaml")
+	write := func(text string) { must(t, os.WriteFile(file, []byte(text), 0o600)) }
+	present := order(t, c, n1, 0, nil, "history", "1", "--socket", n1.Socket)
+	web, _ := status(t, n1).Group()
+
+	must(t, run("ip", "-n", n3.Host.Namespace(), "link", "add", "extra", "type", "veth", "peer", "name", "extra-end"))
+	write(strings.Replace(present, "api:\n", "api:\n    track_interfaces: [extra]\n", 1))
+	where := ": " + file + ":8:24: vips.api.track_interfaces[extra]" // each refusal names the host and the line
+	out := order(t, c, n1, 1, []string{"nothing was changed", n1.Name + where, n2.Name + where}, "apply", file, "--socket", n1.Socket)
+	if strings.Contains(out, n3.Name+": ") {
+		t.Errorf("%s has the device, and is said to miss it:\n%s", n3.Name, out)
+	}
+
+	from := Now()
+	write(strings.Replace(present, "10.0.0.201/24", "10.0.0.202/24", 1))
+	order(t, c, n2, 0, []string{"api: 10.0.0.201/24 goes, 10.0.0.202/24 comes", "would become revision 2"}, "diff", file, "--socket", n2.Socket)
+	order(t, c, n2, 0, []string{"revision 1 → 2"}, "apply", file, "--socket", n2.Socket)
+	order(t, c, n1, 0, []string{"nothing to change"}, "apply", file, "--socket", n1.Socket)
+	order(t, c, n3, 1, []string{"at revision 2, applied by root@" + n2.Name, "made for revision 1"}, "apply", "--seen", "1", file, "--socket", n3.Socket)
+	until(t, "the new address is held", 10*time.Second, func() bool { return somebodyHolds(t, c, netip.MustParseAddr("10.0.0.202")) })
+	order(t, c, n3, 0, []string{"revision 2 → 3"}, "rollback", "1", "--socket", n3.Socket)
+	until(t, "the old address is held again", 10*time.Second, func() bool {
+		return somebodyHolds(t, c, netip.MustParseAddr("10.0.0.201")) && !somebodyHolds(t, c, netip.MustParseAddr("10.0.0.202"))
+	})
+	order(t, c, n1, 0, []string{"root@" + n2.Name, "root@" + n3.Name + " (rollback to 1)"}, "history", "--socket", n1.Socket)
+	if got, _ := status(t, n1).Group(); got.Owner != web.Owner || got.Epoch != web.Epoch {
+		spoilt("web was %+v and is %+v, and no document changed it", web, got)
+	}
+	v := need(c.Judge(from, Now()))(t)
+	if len(v.Owners) != 1 || v.Outage > hiccup {
+		spoilt("web: answered by %v, longest outage %v, while documents were applied that leave it alone", v.Owners, v.Outage)
+	}
+}
+
+func somebodyHolds(t *testing.T, c *Cluster, ip netip.Addr) bool {
+	t.Helper()
+	for _, n := range c.Nodes {
+		if holds(t, n, ip) {
+			return true
+		}
+	}
+	return false
+}
+
+// TestAdminDrain: a drained node owns nothing, also after it was restarted, and a node
+// that is needed or serves is not removed.
+func TestAdminDrain(t *testing.T) {
+	t.Parallel()
+	c := formedCluster(t, ClusterOptions{})
+	owner := ownerOf(t, c)
+	other := c.Other(owner)
+	order(t, c, other, 1, []string{owner.Name + " is alive and owns " + Group, "quorate drain"}, "remove", owner.Name, "--socket", other.Socket)
+	order(t, c, owner, 0, []string{owner.Name + " is drained; moved " + Group}, "drain", "--socket", owner.Socket)
+	order(t, c, other, 1, []string{"is drained"}, "move", Group, owner.Name, "--socket", other.Socket)
+	must(t, owner.proc.Stop(20*time.Second))
+	must(t, owner.Start())
+	healthy(t, c)
+	order(t, c, owner, 0, []string{"this node, drained"}, "members", "--socket", owner.Socket)
+	for _, n := range c.without(owner).Nodes {
+		order(t, c, other, 0, []string{n.Name + " is drained"}, "drain", n.Name, "--socket", other.Socket, "--timeout", "3s")
+		if ownerOf(t, c) == owner {
+			t.Fatalf("%s is drained and owns %s", owner.Name, Group)
+		}
+		order(t, c, other, 0, nil, "undrain", n.Name, "--socket", other.Socket)
+	}
+	order(t, c, other, 0, nil, "undrain", owner.Name, "--socket", other.Socket)
+	order(t, c, other, 0, []string{Group + ":"}, "move", Group, owner.Name, "--socket", other.Socket)
+}

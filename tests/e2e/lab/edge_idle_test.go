@@ -1,0 +1,63 @@
+package lab
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// TestEdgeIdle judges how much memory a node of a cluster takes that has nothing to do, with hundreds of groups. What it costs besides is
+// measured by tests/tools/bench. Then the owner is killed, and at last the power fails everywhere: each time every group is served again.
+func TestEdgeIdle(t *testing.T) {
+	t.Parallel()
+	const most = 56 << 20 // a third more than usual
+	// With a short lease, three such nodes on one busy machine pass the groups round, and take the processors from all other tests.
+	const lease = 2 * time.Second
+	c := formedCluster(t, ClusterOptions{Groups: idleGroups(249), Lease: lease, Interval: lease})
+	served := func(when string, from Instant, asked *Node) {
+		t.Helper()
+		until(t, "every group is served "+when, eventually.More, func() bool {
+			s, err := asked.Look(t.Context())
+			return err == nil && len(s.VIPs) == 250 && !slices.ContainsFunc(s.VIPs, func(v StatusVIP) bool {
+				owner := c.Node(v.Owner)
+				return !v.Open || owner == nil || !owner.proc.Running()
+			})
+		})
+		t.Logf("every group is served %v %s", Now().Sub(from), when)
+	}
+	served("after the first start", Now(), c.Nodes[0])
+	pause(5 * time.Second) // the announcements of the take-over are over
+	for _, n := range c.Nodes {
+		now := need(n.proc.Usage())(t)
+		if t.Logf("%s: %d MB", n.Name, now.Memory>>20); now.Memory > most {
+			t.Errorf("%s takes %d MB, want at most %d", n.Name, now.Memory>>20, most>>20)
+		}
+	}
+
+	owner, killed := ownerOf(t, c), Now()
+	must(t, owner.proc.Kill())
+	served("after the owner's end", killed, c.Other(owner))
+	must(t, owner.Start())
+	healthy(t, c)
+	for _, n := range c.Nodes {
+		must(t, n.proc.Kill())
+	}
+	pause(lease)
+	began := Now()
+	for _, n := range c.Nodes {
+		must(t, n.Start())
+	}
+	served("after a power cut", began, c.Nodes[0])
+}
+
+func idleGroups(n int) string {
+	var b strings.Builder
+	for i := range n {
+		fmt.Fprintf(&b, "g%d:\n  addresses: [10.1.%d.%d/32]\n  interface: eth0\n", i, i/250, 1+i%250)
+	}
+	return b.String()
+}

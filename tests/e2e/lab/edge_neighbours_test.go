@@ -1,0 +1,81 @@
+package lab
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/vipctl"
+)
+
+// deaf is a host that hears no ARP by broadcast and no Neighbor Advertisement by multicast.
+const deaf = `table netdev deaf { chain in { type filter hook ingress device "eth0" priority 0; policy accept;
+	ether type arp ether daddr ff:ff:ff:ff:ff:ff drop
+	ether daddr & ff:ff:00:00:00:00 == 33:33:00:00:00:00 icmpv6 type nd-neighbor-advert drop
+}
+}`
+
+// TestEdgeNeighbours has a client that hears no announcement, and reaches a new owner at once because it is told by itself. Beside it is a
+// host that has the addresses of another group: nobody holds them until it has given them up. When it claims the owner's, it is named.
+func TestEdgeNeighbours(t *testing.T) {
+	t.Parallel()
+	eventually.Attempts(t, testEdgeNeighbours)
+}
+
+func testEdgeNeighbours(t *testing.T, spoilt eventually.Spoilt) {
+	c := newCluster(t, ClusterOptions{IPv6: true, Groups: "taken: {addresses: [10.0.0.201/24, \"2001:db8::201/64\"], interface: eth0}\n"})
+	filter(t, c.Client.host, deaf)
+	clients := []*Client{c.Client, need(c.Client.host.StartClient(VIP6.Addr(), DefaultPeriod))(t)}
+	printer := addHost(t, c.Lab, "printer", 20)
+	addresses := func(verb string) {
+		for _, a := range []string{"10.0.0.201/24", "2001:db8::201/64"} {
+			ip(t, printer, "addr", verb, a, "dev", "eth0", "nodad")
+		}
+	}
+	addresses("add")
+	for _, n := range c.Nodes {
+		must(t, n.Start())
+	}
+	healthy(t, c)
+	taken := func(ok func(StatusVIP) bool) func() bool {
+		return func() bool {
+			return slices.ContainsFunc(c.Nodes, func(n *Node) bool {
+				s, err := n.Look(t.Context())
+				v, _ := s.vip("taken")
+				return err == nil && ok(v)
+			})
+		}
+	}
+	until(t, "a node says who has the addresses", 20*time.Second, taken(func(v StatusVIP) bool {
+		return v.State == "fault" && hasAll(v.Problem, "::201", printer.MAC.String()) || hasAll(v.Problem, "10.0.0.201", printer.MAC.String())
+	}))
+
+	next := c.Other(ownerOf(t, c))
+	until(t, "the next owner knows the neighbours", 15*time.Second, func() bool { return status(t, next).Neighbours >= 4 }) // two of the judge and two of the client
+	from := Now()
+	must(t, c.Move(t.Context(), next, next))
+	healthy(t, c)
+	pause(3 * time.Second)
+	for _, client := range clients {
+		away := Outage(client.TraceBetween(from, Now()).Answers, from, Now()).Length()
+		if t.Logf("the client does not reach %s for %v", client.trace.Target, away); away > 2*time.Second { // who is not told needs more than 3 s
+			spoilt("who hears no announcement does not reach %s for %v", client.trace.Target, away)
+		}
+	}
+
+	owner, send := ownerOf(t, c), sender(t, printer)
+	until(t, "who claims the owner's addresses is named", 15*time.Second, func() bool { // at first it may be a predecessor's last word
+		must(t, send(need(vipctl.GratuitousARP(VIP4.Addr(), printer.MAC[:], vipctl.Request))(t)))
+		must(t, send(need(vipctl.UnsolicitedNA(VIP6.Addr(), printer.MAC[:], false, vipctl.AllNodes))(t)))
+		g, _ := status(t, owner).Group()
+		return len(g.Claims) == 2 && g.Claims[0].MAC == printer.MAC.String() && g.Claims[1].MAC == printer.MAC.String()
+	})
+	for _, n := range c.Nodes {
+		if there := ip(t, n.Host, "addr", "show", "dev", "eth0"); hasAll(there, "10.0.0.201/") || hasAll(there, "::201/") {
+			t.Errorf("%s holds what another host has:\n%s", n.Name, there)
+		}
+	}
+	addresses("del")
+	until(t, "the addresses are held that nobody else has any more", eventually.More, taken(func(v StatusVIP) bool { return v.State == "active" }))
+}

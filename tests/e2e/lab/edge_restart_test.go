@@ -1,0 +1,96 @@
+package lab
+
+import (
+	"flag"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+var restartRounds = flag.Int("restart-rounds", 1, "how often TestEdgeRestart kills and starts each kind of owner")
+
+// TestEdgeRestart kills owners outright and starts them again at once. They are back within
+// their lease and keep the addresses: nobody outside sees anything of it, and nothing moves.
+func TestEdgeRestart(t *testing.T) {
+	t.Parallel()
+	const lease = 3 * time.Second
+	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, Interval: 3 * time.Second})
+	for _, of := range []struct {
+		name  string
+		leads bool
+	}{{"owner", false}, {"leader", true}} {
+		t.Run(of.name, func(t *testing.T) {
+			for range *restartRounds {
+				eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) {
+					must(t, c.Arrange(t.Context(), of.leads))
+					restartOwner(t, spoilt, c, lease)
+				})
+			}
+		})
+	}
+	t.Run("stopped", func(t *testing.T) { // it ends as soon as it has let go, and the next owner does not wait for the lease
+		eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) {
+			owner, from := ownerOf(t, c), Now()
+			must(t, owner.proc.Stop(20*time.Second))
+			took := Now().Sub(from)
+			healthy(t, c.without(owner))
+			if v := need(c.Judge(from, Now()))(t); max(took, v.Outage) >= lease {
+				spoilt("the stop took %v and nobody answered for %v, with a lease of %v", took, v.Outage, lease)
+			}
+			must(t, owner.Start())
+			healthy(t, c)
+		})
+	})
+	onlyOwnerHolds(t, c)
+}
+
+// restartOwner kills the owner, starts it again and watches for two leases.
+func restartOwner(t *testing.T, spoilt eventually.Spoilt, c *Cluster, lease time.Duration) {
+	t.Helper()
+	owner := ownerOf(t, c)
+	epoch := groupOf(t, owner).Epoch
+	from := Now()
+	const said = "the addresses are kept that an earlier life of the daemon held"
+	before := strings.Count(output(t, owner.proc), said)
+	must(t, owner.proc.Kill())
+	must(t, owner.Start())
+	kept := false
+	until(t, owner.Name+" keeps the addresses, or is ready without them", lease, func() bool {
+		kept = strings.Count(output(t, owner.proc), said) > before
+		s, err := owner.Look(t.Context())
+		return kept || err == nil && s.Ready
+	})
+	took := Now().Sub(from)
+	if !kept {
+		spoilt("%s was ready %v after the kill, and has kept nothing", owner.Name, took.Round(time.Millisecond))
+		return
+	}
+	until(t, "the lease is asked for", 2*lease, func() bool { return Now() > from.Add(lease) && groupOf(t, owner).State == "active" })
+	must(t, c.WaitHealthy(t.Context(), eventually.More))
+	v := need(c.Judge(from.Add(-20*DefaultPeriod), Now()))(t)
+	t.Logf("kept %v after the kill; the client got nothing for %v", took.Round(time.Millisecond), v.ClientOutage.Round(time.Millisecond))
+	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
+		tr := p.TraceBetween(v.From, v.To)
+		gap, blind := Outage(tr.Answers, v.From, v.To).Length(), Blind(tr, v.From, v.To).Length()
+		t.Logf("%s unanswered for %v at most, not asked for %v", tr.Target, gap.Round(time.Millisecond), blind.Round(time.Millisecond))
+		if gap > blind+4*DefaultPeriod {
+			spoilt("%s was unanswered for %v, and asked all the time but for %v", tr.Target, gap, blind)
+		}
+	}
+	if now := groupOf(t, owner); !slices.Equal(v.Owners, []string{owner.Host.Name}) || now.Epoch != epoch {
+		spoilt("answered by %v; owner %s by epoch %d, want %s by %d: it was moved", v.Owners, now.Owner, now.Epoch, owner.Name, epoch)
+	}
+}
+
+// groupOf is the group as a node sees it.
+func groupOf(t *testing.T, n *Node) StatusVIP {
+	t.Helper()
+	g, ok := status(t, n).Group()
+	if !ok {
+		t.Fatalf("%s knows no group %q", n.Name, Group)
+	}
+	return g
+}

@@ -1,0 +1,181 @@
+package lab
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// TestFabric moves a group between hosts that share no LAN, and takes its owners away in each way that there is, three of them
+// within one hold time of BGP. The routers go on leading some clients to a lost owner. No two owners may ever answer.
+func TestFabric(t *testing.T) {
+	t.Parallel()
+	f, _ := newFabric(t)
+	owner := ledTo(t, f, nil)
+
+	t.Log("moved on purpose")
+	next := f.Nodes[(slices.Index(f.Nodes, owner)+1)%3]
+	must(t, owner.Move(t.Context(), next))
+	owner = ledTo(t, f, owner)
+	if owner != next {
+		t.Errorf("%s answers, and it was moved to %s", owner.Name, next.Name)
+	}
+	for _, row := range []struct {
+		what     string
+		do, undo func(*Node) error
+	}{
+		{"its daemon killed", func(n *Node) error { return n.proc.Kill() }, (*Node).Start},
+		{"cut off", f.Cut, f.Mend},
+		{"frozen", func(n *Node) error { return n.proc.Freeze() }, func(n *Node) error { return n.proc.Thaw() }},
+	} {
+		t.Log(row.what)
+		lost := owner
+		must(t, row.do(lost))
+		owner = ledTo(t, f, lost)
+		must(t, row.undo(lost))
+		well(t, f)
+	}
+
+	t.Log("a leaf starts anew")
+	if owner != f.Nodes[1] { // whoever is at the other leaf is alone there, and cut off from the others by this
+		must(t, owner.Move(t.Context(), f.Nodes[1]))
+	}
+	before := well(t, f)
+	for _, p := range f.Leaves[1].Processes {
+		must(t, p.Kill())
+	}
+	must(t, f.Leaves[1].Start())
+	if after := well(t, f); before.Owner != f.Nodes[1] || after != before {
+		t.Errorf("%s was owner in epoch %d, and %s is in epoch %d", before.Owner.Name, before.Epoch, after.Owner.Name, after.Epoch)
+	}
+}
+
+// newFabric starts a fabric, its nodes and its clients. The routers can have more lines about BGP. However the test ends, no two owners may
+// ever have answered.
+func newFabric(t *testing.T, bgp ...string) (f *Fabric, binary string) {
+	t.Helper()
+	l := For(t)
+	binary, err := buildQuorate()
+	must(t, err)
+	f, err = l.NewFabric(binary, bgp...)
+	if errors.Is(err, fs.ErrNotExist) {
+		t.Skip("SKIPPED: ", err)
+	}
+	must(t, err)
+	for _, n := range f.Nodes {
+		must(t, n.Start())
+	}
+	must(t, f.StartClients(10*time.Millisecond))
+	from := Now()
+	t.Cleanup(func() {
+		if both := f.Judge(from, Now()).Overlaps; len(both) > 0 {
+			t.Errorf("two owners answered at %v", both)
+		}
+		for _, n := range f.Nodes {
+			noPanic(t, n.proc)
+		}
+	})
+	return f, binary
+}
+
+// The owner's leaf restarts BGP for longer than the hold time, and goes on forwarding meanwhile (RFC 4724): nothing may move. Then it does so
+// again and leads nowhere. BGP sees no difference, and the group has to go.
+func TestFabricLeafRestarts(t *testing.T) {
+	t.Parallel()
+	f, _ := newFabric(t, "bgp graceful-restart", "bgp graceful-restart preserve-fw-state")
+	first := f.Nodes[0] // alone at its leaf
+	leaf := f.LeafOf(first)
+	// When BGP is back on the leaf, FRR drops all ways for a moment, which is longer than a lease. That between the hosts is to stay.
+	ip(t, f.Spine.Host, "route", "add", first.Host.IPv4.String(), "via", "10.91.4.2")
+	ip(t, leaf.Host, "route", "add", "10.91.0.0/16", "via", "10.91.4.1")
+	if owner := well(t, f).Owner; owner != first {
+		must(t, owner.Move(t.Context(), first))
+	}
+	before := well(t, f)
+	bgpd := leaf.Processes[slices.IndexFunc(leaf.Processes, func(p *Process) bool { return strings.HasSuffix(p.Name, "bgpd") })]
+	must(t, bgpd.Kill())
+	pause(10 * time.Second) // the hold time is 9 s, and FRR waits for two minutes
+	bgpd = need(leaf.StartDaemon("bgpd"))(t)
+	if after := well(t, f); after != before || before.Owner != first {
+		t.Errorf("%s was owner in epoch %d, and %s is in epoch %d", before.Owner.Name, before.Epoch, after.Owner.Name, after.Epoch)
+	}
+	must(t, bgpd.Kill())
+	for _, vip := range []string{RoutedVIP4.String(), RoutedVIP6.String()} {
+		ip(t, leaf.Host, "route", "add", "blackhole", vip, "metric", "1")
+	}
+	until(t, "another node is owner", eventually.More, func() bool {
+		s, err := f.Nodes[2].Status(t.Context())
+		g, ok := s.Group()
+		return err == nil && ok && g.Owner != first.Name
+	})
+}
+
+// The doctor must see when routers take the hosts' AS out of the path. It has nothing to say of a fabric that leaves the path alone.
+func TestFabricDoctor(t *testing.T) {
+	t.Parallel()
+	f, binary := newFabric(t)
+	at := well(t, f)
+	other := f.Nodes[(slices.Index(f.Nodes, at.Owner)+1)%3]
+	<-time.After(2*fsm.RouteTime + time.Second) // until then the path may be short
+	found := func() (out []string) {
+		_, text := call(t, other.Host, binary, "doctor", "--json", "--time", "2s", "--socket", other.Socket)
+		var r doctor.Report
+		must(t, json.Unmarshal([]byte(text), &r))
+		for _, x := range r.Findings {
+			if x.Severity > doctor.OK && slices.Contains([]string{"route", "path", "hold-time"}, x.ID) {
+				t.Logf("%s: %s", x.Node, x.What)
+				out = append(out, x.ID+" "+x.Node)
+			}
+		}
+		slices.Sort(out)
+		return slices.Compact(out)
+	}
+	if got := found(); len(got) > 0 {
+		t.Errorf("all is well, and it finds %v", got)
+	}
+	leaf := f.LeafOf(at.Owner)
+	v4, v6 := ends(3 + slices.Index(f.Leaves, leaf) + 1) // the cable to the spine
+	_, err := leaf.Vtysh("-c", "configure terminal", "-c", "router bgp",
+		"-c", "address-family ipv4 unicast", "-c", fmt.Sprintf("neighbor %s remove-private-AS", v4[0]), "-c", "exit",
+		"-c", "address-family ipv6 unicast", "-c", fmt.Sprintf("neighbor %s remove-private-AS", v6[0]))
+	must(t, err)
+	var want []string
+	for _, n := range f.Nodes {
+		if f.LeafOf(n) != leaf {
+			want = append(want, "path "+n.Name)
+		}
+	}
+	until(t, "the doctor sees that the path is shorter", eventually.More, func() bool { return slices.Equal(found(), want) })
+}
+
+// well waits until all is well.
+func well(t *testing.T, f *Fabric) (to Lead) {
+	t.Helper()
+	until(t, "all is well", eventually.More, func() (yes bool) {
+		var err error
+		to, err = f.Look(t.Context())
+		return err == nil
+	})
+	return to
+}
+
+// ledTo waits until all clients are answered by one node, which is not the given one.
+func ledTo(t *testing.T, f *Fabric, not *Node) (owner *Node) {
+	t.Helper()
+	from := Now()
+	until(t, "one node answers all clients", eventually.More, func() bool {
+		owner = f.Answers()
+		return owner != nil && owner != not
+	})
+	t.Logf("%s answers all clients after %v", owner.Name, Now().Sub(from).Round(10*time.Millisecond))
+	return owner
+}

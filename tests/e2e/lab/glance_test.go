@@ -1,0 +1,111 @@
+package lab
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// A glance is the first line of `quorate status` at one instant, on the node that is asked first.
+type glance struct {
+	from, to Instant // when it was asked, and when the answer was there
+	node     string
+	diagnose.Summary
+}
+
+// watchStatus looks at the status several times a second, as a monitor would, until the returned function is called. It
+// asks the first node whose daemon answers.
+func (c *Cluster) watchStatus(t *testing.T) (end func() []glance) {
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan []glance, 1)
+	go func() {
+		var seen []glance
+		for Sleep(ctx, 200*time.Millisecond) == nil {
+			for _, n := range c.Nodes {
+				var s core.Status
+				from := Now()
+				if Ask(ctx, n.Socket, "/v1/status", &s) == nil {
+					agree(t, s)
+					seen = append(seen, glance{from, Now(), n.Name, diagnose.Summarize(s, diagnose.Findings(s))})
+					break
+				}
+			}
+		}
+		done <- seen
+	}()
+	return func() []glance { cancel(); return <-done }
+}
+
+// agree demands that all who judge a status say the same of it: the status itself, the doctor, and the answer to whether the next node may be
+// stopped.
+func agree(t *testing.T, s core.Status) {
+	found := diagnose.Findings(s)
+	worst, report := diagnose.Worst(found), diagnose.Examine(doctor.Survey{Node: s.Node, Daemon: true, Status: &s})
+	for _, f := range found {
+		if f.ID == "unanswered" { // no fault of this lab keeps an owner's answers away and lets its other frames pass
+			t.Errorf("%s says %q", s.Node, f.What)
+		}
+		if !slices.ContainsFunc(report.Findings, func(r doctor.Finding) bool { return r.ID == f.ID && r.Severity >= doctor.Warning }) {
+			t.Errorf("%s says %q, and its doctor nothing of %s: %+v", s.Node, f.What, f.ID, report.Findings)
+		}
+	}
+	voters, _ := s.Voters()
+	if broken := report.Broken > 0; worst >= diagnose.Outage && !broken || worst == diagnose.Fine && broken {
+		t.Errorf("%s says %s, and its doctor found %d that would break a failover", s.Node, worst, report.Broken)
+	} else if may := diagnose.MayFail(s.Members); voters > 2 && may < 1 && (diagnose.Wait(s) == "" || worst == diagnose.Fine && !slices.ContainsFunc(s.Members, behind)) {
+		t.Errorf("%s says %s and to wait %q, and %d may fail", s.Node, worst, diagnose.Wait(s), may)
+	}
+}
+
+// behind reports whether a node still lacks something that was decided. After each decision that is so for a moment, and nothing is wrong then.
+func behind(m core.MemberStatus) bool { return m.Behind }
+
+// wantNoFalseOK demands that no status was OK while a client had got no answer for longer than two leases and a second. An OK
+// is not false if the client has its answer within a second: an owner is there a moment before it is asked.
+func (c *Cluster) wantNoFalseOK(t *testing.T, seen []glance, from, to Instant) {
+	t.Helper()
+	late := 2*c.opt.Lease + time.Second
+	times := []Instant{from}
+	for _, a := range c.Client.TraceBetween(from, to).Answers {
+		times = append(times, a.At)
+	}
+	times = append(times, to)
+	slices.Sort(times)
+	for i, at := range times[1:] {
+		for _, g := range seen {
+			if g.Grade == diagnose.Fine && g.from > times[i].Add(late) && g.to.Add(time.Second) < at {
+				t.Errorf("%s says %q %v after the client had its last answer; the next one came %v later", g.node, g.What, g.from.Sub(times[i]), at.Sub(g.from))
+				return
+			}
+		}
+	}
+}
+
+// A firewall drops the TCP of one voter and passes UDP. Nothing is out of order yet, but nobody could take over from an
+// owner that fails: status says so before that happens.
+func TestVoterWithoutTCP(t *testing.T) {
+	t.Parallel()
+	c := formedCluster(t, ClusterOptions{})
+	owner := need(c.Owner(t.Context()))(t)
+	summary := func() diagnose.Summary {
+		var s core.Status
+		must(t, Ask(t.Context(), owner.Socket, "/v1/status", &s))
+		return diagnose.Summarize(s, diagnose.Findings(s))
+	}
+	until(t, "the status is OK", eventually.More, func() bool { return summary().Grade == diagnose.Fine })
+	cut := c.Other(owner)
+	filter(t, cut.Host, "table inet firewall { chain in { type filter hook input priority 0; meta l4proto tcp drop; }; }")
+	until(t, "the status names the voter", eventually.More, func() bool {
+		s := summary()
+		return s.Grade == diagnose.Warning && strings.Contains(s.What, "cannot connect by TCP") && strings.Contains(s.What, cut.Name) && strings.Contains(s.Basis, "can lose none")
+	})
+	filter(t, cut.Host, "delete table inet firewall")
+	until(t, "the status is OK again", eventually.More, func() bool { return summary().Grade == diagnose.Fine })
+}

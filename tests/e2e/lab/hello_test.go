@@ -1,0 +1,89 @@
+package lab
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// clientsCluster has the group edge on a second LAN, with a client that asks for it there. The nodes hear each other by the first.
+func clientsCluster(t *testing.T, keys string) (c *Cluster, client *Client) {
+	t.Helper()
+	c = newCluster(t, ClusterOptions{Lease: time.Second, Groups: "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n"})
+	br := c.Lab.bridge.name
+	must(t, run("ip", "-n", br, "link", "add", "clients", "type", "bridge", "stp_state", "0", "forward_delay", "0", "mcast_snooping", "0"))
+	must(t, run("ip", "-n", br, "link", "set", "clients", "up"))
+	outside := addHost(t, c.Lab, "outside", 40)
+	plug := func(h *Host) {
+		plugEdge(t, h)
+		must(t, run("ip", "-n", br, "link", "set", "e"+h.Name, "master", "clients"))
+	}
+	plug(outside)
+	for _, n := range c.Nodes {
+		plug(n.Host)
+		must(t, n.Start())
+	}
+	healthy(t, c)
+	edgeOwner(t, c)
+	client = need(outside.StartClient(edgeVIP.Addr(), DefaultPeriod))(t)
+	return c, client
+}
+
+// passes has the switch pass a node's frames on the clients' LAN, or none, as spanning tree does. The carrier stays.
+func passes(t *testing.T, n *Node, yes bool) {
+	t.Helper()
+	state := map[bool]string{true: "3", false: "0"}[yes]
+	must(t, run("bridge", "-n", n.Host.lab.bridge.name, "link", "set", "dev", "e"+n.Name, "state", state))
+}
+
+// greeted waits until every node has been heard on the clients' LAN. That has no sign, but begins when all have agreed on how they
+// speak with each other.
+func greeted(t *testing.T, c *Cluster) {
+	t.Helper()
+	until(t, "the cluster has its level", eventually.More, func() bool {
+		return strings.Contains(says(t, c, c.Nodes[0], "status", "--json"), fmt.Sprintf(`"level": %d`, fsm.Level))
+	})
+	time.Sleep(5 * time.Second)
+}
+
+// says is what a command prints that asks a node, or its error.
+func says(t *testing.T, c *Cluster, n *Node, args ...string) string {
+	t.Helper()
+	out, err := quorate(t.Context(), c.opt.Binary, append(args, "--socket", n.Socket)...)
+	if err != nil {
+		return err.Error()
+	}
+	return string(out)
+}
+
+// The owner's port passes nothing any more. Another node serves the clients, and the reason is said by its name.
+func TestDeadLANOfClients(t *testing.T) {
+	t.Parallel()
+	c, client := clientsCluster(t, "placement: leader")
+	greeted(t, c)
+	owner, since := edgeOwner(t, c), Now()
+	until(t, "the client is served", eventually.More, func() bool { return answering(client.Trace, since) })
+	died := Now()
+	passes(t, owner, false)
+	until(t, "another node serves the client", eventually.More, func() bool {
+		answers := client.Trace().Answers
+		return len(answers) > 0 && answers[len(answers)-1].Sent > died && answers[len(answers)-1].Host != owner.Name
+	})
+	for _, a := range client.Trace().Answers {
+		if a.Host != owner.Name && a.At > died {
+			t.Logf("no answer for %v", a.At.Sub(died))
+			break
+		}
+	}
+	next := edgeOwner(t, c)
+	if said := says(t, c, next, "events"); !strings.Contains(said, "no-lan") {
+		t.Errorf("the events do not say no-lan:\n%s", said)
+	}
+	if said := says(t, c, owner, "explain", edge); !strings.Contains(said, "does not reach the LAN") {
+		t.Errorf("explain does not say why %s is not chosen:\n%s", owner.Name, said)
+	}
+}

@@ -1,0 +1,63 @@
+package lab
+
+import (
+	"net"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/vipctl/fence"
+)
+
+// TestHostsDeadDaemon kills an owner for good. What it left in the kernel keeps its own host
+// from reaching the new owner only for a time that status says.
+func TestHostsDeadDaemon(t *testing.T) {
+	t.Parallel()
+	const backstop = 10 * time.Second // the lifetime of the addresses
+	c := formedCluster(t, ClusterOptions{IPv6: true})
+	dead := ownerOf(t, c)
+	must(t, dead.proc.Kill())
+	killed := Now()
+	_, out := call(t, dead.Host, dead.binary, "status", "--config", dead.Config)
+	if soon := Now().Sub(killed) < backstop; soon && !hasAll(out, VIP4.String(), VIP6.Addr().String(), "OWNER REACHED", "in ") {
+		t.Errorf("status on the host of the dead daemon:\n%s", out)
+	}
+	rest := c.without(dead)
+	healthy(t, rest)
+	for _, vip := range c.vipAddrs() {
+		until(t, dead.Name+" reaches "+vip.String()+" at its new owner", backstop+fence.Leftover+eventually.More, func() bool {
+			return servedBy(t, dead.Host, net.JoinHostPort(vip.String(), strconv.Itoa(EchoPort))) == ownerOf(t, rest).Host.Name
+		})
+	}
+	if _, out := call(t, dead.Host, dead.binary, "status", "--config", dead.Config); strings.Count(out, "yes") != len(c.vipAddrs()) {
+		t.Errorf("status when both are reached:\n%s", out)
+	}
+}
+
+// servedBy is the host whose echo service answers one datagram; empty: none.
+func servedBy(t *testing.T, from *Host, address string) string {
+	t.Helper()
+	const question = "who?"
+	var name string
+	must(t, from.Do(func() error {
+		conn, err := net.Dial("udp", address)
+		if err != nil {
+			return nil // no way to it for now
+		}
+		defer func() { _ = conn.Close() }()
+		if _, err := conn.Write([]byte(question)); err != nil {
+			return nil
+		}
+		if err := conn.SetReadDeadline(time.Now().Add(200 * time.Millisecond)); err != nil {
+			return err
+		}
+		b := make([]byte, 256)
+		if n, err := conn.Read(b); err == nil {
+			name = strings.TrimPrefix(string(b[:n]), question)
+		}
+		return nil
+	}))
+	return name
+}

@@ -1,0 +1,148 @@
+package lab
+
+import (
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// asRealServer puts the virtual address on the loopback device of a host, with the settings of LVS direct routing.
+func asRealServer(t *testing.T, h *Host) {
+	t.Helper()
+	must(t, h.Do(func() error {
+		for name, value := range map[string]string{"arp_ignore": "1", "arp_announce": "2"} {
+			if err := os.WriteFile("/proc/sys/net/ipv4/conf/all/"+name, []byte(value), 0); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+	onLoopback(t, h, "forever")
+}
+
+// onLoopback puts the virtual address on the loopback device of a host, or changes its lifetime there, in seconds.
+func onLoopback(t *testing.T, h *Host, lifetime string) {
+	t.Helper()
+	must(t, run("ip", "-n", h.Namespace(), "addr", "replace", VIP4.Addr().String()+"/32", "dev", "lo", "valid_lft", lifetime, "preferred_lft", lifetime))
+}
+
+// balance has a balancer send what is for the virtual address to one node.
+func balance(t *testing.T, balancer *Host, n *Node) {
+	t.Helper()
+	must(t, run("ip", "-n", balancer.Namespace(), "neigh", "replace", VIP4.Addr().String(), "lladdr", n.Host.MAC.String(), "dev", "eth0", "nud", "permanent"))
+}
+
+// TestHostsRealServer: every host has the virtual address on its loopback device too, as a real
+// server of LVS direct routing. Check says what that needs. One host answers ARP for the address,
+// before and after a move, and each serves what a balancer sends to it by its hardware address.
+func TestHostsRealServer(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, ClusterOptions{})
+	for _, n := range c.Nodes {
+		must(t, run("ip", "-n", n.Host.Namespace(), "addr", "add", VIP4.Addr().String()+"/32", "dev", "lo"))
+		if code, out := call(t, n.Host, n.binary, "check", n.Config); code != 1 || !hasAll(out, "add "+Group+" to speaks_for", "arp_ignore=1") {
+			t.Errorf("check with everything as it is by default: exit code %d\n%s", code, out)
+		}
+		edit(t, n, "vips:", "speaks_for: ["+Group+"]\nvips:")
+		asRealServer(t, n.Host)
+		if code, out := call(t, n.Host, n.binary, "check", n.Config); code != 0 {
+			t.Errorf("check: exit code %d\n%s", code, out)
+		}
+		must(t, n.Start())
+	}
+	healthy(t, c)
+	balancer := need(c.Lab.AddHost("balancer", 120))(t)
+	service := net.JoinHostPort(VIP4.Addr().String(), strconv.Itoa(EchoPort))
+	serve := func() {
+		t.Helper()
+		for _, n := range c.Nodes {
+			balance(t, balancer, n)
+			until(t, n.Name+" serves as a real server", eventually.More, func() bool { return servedBy(t, balancer, service) == n.Host.Name })
+		}
+	}
+	serve()
+	owner := ownerOf(t, c)
+	to := c.Other(owner)
+	must(t, owner.Move(t.Context(), to))
+	healthy(t, c)
+	serve()
+
+	// A crash leaves the address in the fence. That it is on loopback is no reason not to start.
+	must(t, to.proc.Kill())
+	healthy(t, c.without(to))
+	must(t, to.Start())
+	healthy(t, c)
+}
+
+// TestHostsRealServerUpgrade: real servers of the first release, which does not know the key speaks_for, are upgraded one
+// after the other, and one goes back. What the balancer sends to a host that does not own the group is answered all the
+// time, the address has one owner, and the status says what to write. A host that answers ARP for it is silent.
+func TestHostsRealServerUpgrade(t *testing.T) {
+	t.Parallel()
+	old := buildRelease(t, releases[0].commit)
+	c := newCluster(t, ClusterOptions{})
+	present := c.Nodes[0].binary
+	for _, n := range c.Nodes {
+		n.binary = old
+		must(t, n.Start())
+	}
+	healthy(t, c)
+	for _, n := range c.Nodes {
+		asRealServer(t, n.Host)
+	}
+	balancer := need(c.Lab.AddHost("balancer", 120))(t)
+	replace := func(n *Node, binary string) {
+		t.Helper()
+		if ownerOf(t, c) == n {
+			must(t, c.Move(t.Context(), n, c.Other(n)))
+			healthy(t, c)
+		}
+		balance(t, balancer, n)
+		client := need(balancer.StartClient(VIP4.Addr(), 20*time.Millisecond))(t)
+		defer client.Close()
+		until(t, n.Name+" serves as a real server", eventually.More, func() bool { return len(client.Trace().Answers) > 0 })
+		must(t, n.proc.Stop(20*time.Second))
+		n.binary = binary
+		if binary == old { // which does not start beside an address without a lifetime
+			onLoopback(t, n.Host, "3600")
+		}
+		must(t, n.Start())
+		healthy(t, c)
+		onLoopback(t, n.Host, "forever")
+		until(t, "its host is looked at", eventually.More, func() bool {
+			return binary == old || hasAll(statusText(t, n), "serves web from its loopback device", "speaks_for: [web]")
+		})
+		client.Close()
+		answers := client.Trace().Answers
+		for i, a := range answers[1:] {
+			if gap := a.At.Sub(answers[i].At); a.Host != n.Host.Name || gap > 200*time.Millisecond+hiccup {
+				t.Errorf("%s: an answer of %s after %v", n.Name, a.Host, gap)
+			}
+		}
+	}
+	replace(c.Nodes[0], present)
+	replace(c.Nodes[0], old)
+	for _, n := range c.Nodes {
+		replace(n, present)
+	}
+	judgeWhole(t, c)
+
+	n := c.Other(ownerOf(t, c))
+	must(t, n.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/conf/all/arp_ignore", []byte("0"), 0) }))
+	until(t, "the host that answers ARP is silent, and says so", eventually.More, func() bool {
+		return strings.Contains(statusText(t, n), "arp_ignore=1") && servedBy(t, balancer, net.JoinHostPort(VIP4.Addr().String(), strconv.Itoa(EchoPort))) != n.Host.Name
+	})
+	judgeWhole(t, c)
+}
+
+// statusText is what quorate status prints on a node, whatever its exit code.
+func statusText(t *testing.T, n *Node) string {
+	t.Helper()
+	_, out := call(t, n.Host, n.binary, "status", "--socket", n.Socket)
+	return out
+}

@@ -1,0 +1,320 @@
+package lab
+
+import (
+	"bytes"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/link"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// A sabotage keeps a member's daemon from running.
+type sabotage struct {
+	name    string
+	prepare func(t *testing.T, c *Cluster, n *Node)               // while the member is well; nil: nothing
+	spoil   func(t *testing.T, c *Cluster, n *Node) (mend func()) // while it is stopped
+	says    string                                                // how the daemon refuses to start; empty: it runs all the same
+	boots   bool                                                  // it runs after a reboot
+	bridge  bool                                                  // the network settings have eth0 in a bridge, which has the addresses
+	only4   bool                                                  // for IPv6 nothing keeps the host silent: docs/safety.md, section 1
+}
+
+var sabotages = []sabotage{
+	{name: "nothing broken", spoil: func(*testing.T, *Cluster, *Node) func() { return func() {} }},
+	{name: "a bridge since the boot", bridge: true, spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
+		return func() {
+			call(t, n.Host, "ip", "link", "del", "lan") // unless it failed before that
+			ownAddresses(t, n.Host, "eth0")
+		}
+	}},
+	{name: "configuration broken", says: "cluster", spoil: misconfigured("cluster: demo", "cluster: [demo]")},
+	{name: "list in data_dir alone", says: "cluster", spoil: func(t *testing.T, c *Cluster, n *Node) func() {
+		must(t, os.Remove(n.Config+".guarded"))
+		return misconfigured("cluster: demo", "cluster: [demo")(t, c, n)
+	}},
+	{name: "key gone", says: "no such file", spoil: misconfigured("cluster.key", "gone.key")},
+	{name: "data_dir read-only", says: "read-only", spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
+		must(t, unix.Mount(n.Data, n.Data, "", unix.MS_BIND, ""))
+		mend := func() { must(t, unix.Unmount(n.Data, unix.MNT_DETACH)) }
+		if err := unix.Mount("", n.Data, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
+			mend()
+			t.Fatal(err)
+		}
+		return mend
+	}},
+	{name: "data_dir full", spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
+		if n.disk == nil {
+			t.Skip("SKIPPED: this machine cannot mount a file as a disk")
+		}
+		must(t, n.disk.Fill())
+		return func() { must(t, n.disk.Empty()) }
+	}},
+	{name: "file of another cluster", spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
+		whole := need(os.ReadFile(n.Config))(t)
+		edit(t, n, "cluster: demo", "cluster: other")
+		edit(t, n, VIP4.String()+", "+VIP6.String(), "10.0.0.201/24")
+		return func() { must(t, os.WriteFile(n.Config, whole, 0o644)) }
+	}},
+	{name: "port taken", says: "another process has this port", spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
+		var l net.Listener
+		must(t, n.Host.Do(func() (err error) {
+			l, err = net.Listen("tcp", n.Host.IPv4.String()+":7950")
+			return err
+		}))
+		return func() { must(t, l.Close()) }
+	}},
+	{name: "no BPF", only4: true, says: "the BPF fence is not available", spoil: func(t *testing.T, c *Cluster, n *Node) func() {
+		whole := n.binary
+		n.binary = filepath.Join(c.Lab.dir, "quorate-without-bpf")
+		script := "#!/bin/sh\nexec setpriv --bounding-set=-sys_admin,-bpf,-perfmon " + whole + " \"$@\"\n"
+		must(t, os.WriteFile(n.binary, []byte(script), 0o755))
+		return func() { n.binary = whole }
+	}},
+	{name: "fence of another layout", says: "has maps of another layout", boots: true,
+		prepare: func(t *testing.T, c *Cluster, n *Node) {
+			must(t, n.proc.Stop(20*time.Second))
+			present := n.binary
+			n.binary = otherLayout(t, c, present)
+			must(t, n.Start())
+			healthy(t, c)
+			n.binary = present // from the next start on
+		},
+		spoil: func(*testing.T, *Cluster, *Node) func() { return func() {} }},
+	{name: "data_dir not mounted", spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
+		must(t, unix.Mount("quorate-lab", n.Data, "tmpfs", 0, "size=32m"))
+		return func() { must(t, unix.Unmount(n.Data, unix.MNT_DETACH)) }
+	}},
+}
+
+func misconfigured(old, with string) func(*testing.T, *Cluster, *Node) func() {
+	return func(t *testing.T, _ *Cluster, n *Node) func() {
+		edit(t, n, old, with)
+		return func() { edit(t, n, with, old) }
+	}
+}
+
+// otherLayout makes a quorate whose fence has room for half as many addresses, which is another layout of its maps.
+func otherLayout(t *testing.T, c *Cluster, binary string) string {
+	t.Helper()
+	program := need(os.ReadFile("../../../vipctl/fence/fence.bpf.o"))(t)
+	whole := need(os.ReadFile(binary))(t)
+	at := bytes.Index(whole, program)
+	if at < 0 {
+		t.Skip("SKIPPED: this quorate has another program for its fence than this source")
+	}
+	// The size of a map is that of an array type in BTF: no name, kind 3, no size, two types, 4096 elements.
+	sizes := regexp.MustCompile(`(?s)\x00{7}\x03\x00{4}.{8}\x00\x10\x00\x00`).FindAllIndex(program, -1)
+	if len(sizes) == 0 {
+		t.Fatal("no map of the fence has room for 4096 addresses")
+	}
+	for _, s := range sizes {
+		whole[at+s[1]-3] = 0x08
+	}
+	path := filepath.Join(c.Lab.dir, "quorate-other-layout")
+	must(t, os.WriteFile(path, whole, 0o755))
+	return path
+}
+
+// TestHostsSabotage has the cluster's address in the network settings of a member that does not own it, and something
+// that keeps its daemon from running. The member is stopped, started and rebooted. It never answers for the address, and
+// the others say that something is wrong with it.
+func TestHostsSabotage(t *testing.T) {
+	t.Parallel()
+	c := formedCluster(t, ClusterOptions{IPv6: true, Disks: hasDisks(t)})
+	for _, s := range sabotages {
+		t.Run(strings.ReplaceAll(s.name, " ", "_"), func(t *testing.T) { s.try(t, c) })
+	}
+}
+
+func (s sabotage) try(t *testing.T, c *Cluster) {
+	owner := ownerOf(t, c)
+	n := c.Other(owner)
+	if s.prepare != nil {
+		s.prepare(t, c, n)
+	}
+	until(t, "the status is OK", eventually.More, func() bool { return len(complaints(t, owner)) == 0 })
+	since := Now()
+	mend := func() {}
+	defer func() { // also after a failure, for the next row
+		must(t, n.proc.Kill())
+		for _, vip := range s.addresses() {
+			call(t, n.Host, "ip", "addr", "del", vip.String(), "dev", "eth0")
+		}
+		mend()
+		must(t, n.Start())
+		healthy(t, c)
+		must(t, c.Move(t.Context(), owner, n)) // it can serve again
+		healthy(t, c)
+	}()
+
+	s.configure(t, n.Host, "eth0")
+	must(t, n.proc.Stop(20*time.Second))
+	s.silent(t, c, n, since, "stopped", false)
+
+	mend = s.spoil(t, c, n)
+	must(t, n.Start())
+	s.silent(t, c, n, since, "started", s.says == "")
+	s.reboot(t, n)
+	s.silent(t, c, n, since, "rebooted", s.says == "" || s.boots)
+	must(t, n.proc.Stop(20*time.Second))
+	s.silent(t, c, n, since, "stopped again", false)
+}
+
+// addresses are those of the cluster that are in the host's own network settings.
+func (s sabotage) addresses() []netip.Prefix {
+	if s.only4 {
+		return []netip.Prefix{VIP4}
+	}
+	return []netip.Prefix{VIP4, VIP6}
+}
+
+// configure has the host bring them up, without a question whether somebody has them.
+func (s sabotage) configure(t *testing.T, h *Host, device string) {
+	t.Helper()
+	for _, vip := range s.addresses() {
+		ip(t, h, "addr", "add", vip.String(), "dev", device, "nodad")
+	}
+}
+
+func ownAddresses(t *testing.T, h *Host, device string) {
+	t.Helper()
+	ip(t, h, "addr", "replace", h.IPv4.String()+"/24", "brd", "+", "dev", device)
+	ip(t, h, "addr", "replace", h.IPv6.String()+"/64", "dev", device, "nodad")
+}
+
+// silent waits until the daemon runs or has ended, as it should, and another node names the member as one to look at.
+// The member must have answered nothing since it got the address, nor for a while after that.
+func (s sabotage) silent(t *testing.T, c *Cluster, n *Node, since Instant, when string, runs bool) {
+	t.Helper()
+	begun := Now()
+	if runs {
+		until(t, when+": "+n.Name+" runs", 10*time.Second, func() bool { _, err := n.Look(t.Context()); return err == nil })
+	} else {
+		until(t, when+": "+n.Name+" ends", 10*time.Second, func() bool { return !n.proc.Running() })
+	}
+	if when == "started" && !strings.Contains(output(t, n.proc), s.says) {
+		t.Errorf("%s: the log lacks %q:\n%s", when, s.says, output(t, n.proc))
+	}
+	other := c.Other(n)
+	until(t, when+": "+other.Name+" names "+n.Name, 10*time.Second, func() bool {
+		return strings.Contains(strings.Join(complaints(t, other), "\n"), n.Name)
+	})
+	named := Now()
+	until(t, when+": an owner has answered for a while", eventually.More, func() bool {
+		v := need(c.Judge(named, Now()))(t)
+		return Now().Sub(named) > c.opt.Stable && len(v.Owners) > 0
+	})
+	t.Logf("%s: named after %v", when, named.Sub(begun).Round(time.Millisecond))
+	for _, vip := range s.addresses() {
+		if out := ip(t, n.Host, "addr", "show", "to", vip.Addr().String()); !hasAll(out, vip.String(), "valid_lft forever") {
+			t.Errorf("%s: %v is not on the host any more as it was put there, so this proves nothing:\n%s", when, vip, out)
+		}
+	}
+	quietFrom(t, c, n.Host, since)
+}
+
+// complaints is what a node's status has to say.
+func complaints(t *testing.T, n *Node) (all []string) {
+	t.Helper()
+	var s core.Status
+	until(t, n.Name+" answers", eventually.More, func() bool { return Ask(t.Context(), n.Socket, "/v1/status", &s) == nil })
+	for _, f := range diagnose.Findings(s) {
+		if f.Grade > diagnose.Fine {
+			all = append(all, f.What)
+		}
+	}
+	return all
+}
+
+// reboot leaves a host as a boot does that has the cluster's address in its network settings: nothing of the time before
+// is in its kernel, and the unit quorate-guard is ready before the network is configured.
+func (s sabotage) reboot(t *testing.T, n *Node) {
+	t.Helper()
+	must(t, n.proc.Kill())
+	ip(t, n.Host, "addr", "flush", "dev", "eth0", "scope", "global")
+	must(t, n.Host.Do(unfence))
+	if code, out := call(t, n.Host, "nft", "flush", "ruleset"); code != 0 {
+		t.Fatal(out)
+	}
+	if on := fenced(t, n.Host); len(on) > 0 {
+		t.Fatalf("there is still a fence on %v", on)
+	}
+	path := filepath.Join(t.TempDir(), "notify")
+	ready, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
+	must(t, err)
+	defer func() { _ = ready.Close() }()
+	_, err = n.Host.Start(Command{
+		Name: "guard", Args: []string{n.binary, "guard", "--for", "1m", "--config", n.Config}, Env: []string{"NOTIFY_SOCKET=" + path},
+	})
+	must(t, err)
+	must(t, ready.SetReadDeadline(time.Now().Add(eventually.More)))
+	for b, said := make([]byte, 1024), ""; said != "READY=1"; {
+		said = string(b[:need(ready.Read(b))(t)])
+	}
+	device := "eth0"
+	if s.bridge {
+		device = "lan"
+		ip(t, n.Host, "link", "add", device, "address", n.Host.MAC.String(), "type", "bridge", "forward_delay", "0")
+		ip(t, n.Host, "link", "set", "eth0", "master", device)
+		ip(t, n.Host, "link", "set", device, "up")
+	}
+	ownAddresses(t, n.Host, device)
+	s.configure(t, n.Host, device)
+	must(t, n.Start())
+}
+
+// unfence takes every BPF program off the devices of a host.
+func unfence() error {
+	list, err := net.Interfaces()
+	if err != nil {
+		return err
+	}
+	for _, ifi := range list {
+		for _, side := range []ebpf.AttachType{ebpf.AttachTCXIngress, ebpf.AttachTCXEgress} {
+			r, err := link.QueryPrograms(link.QueryOptions{Target: ifi.Index, Attach: side})
+			if errors.Is(err, ebpf.ErrNotSupported) || errors.Is(err, unix.EINVAL) {
+				break
+			}
+			if err != nil {
+				return err
+			}
+			for _, on := range r.Programs {
+				p, err := ebpf.NewProgramFromID(on.ID)
+				if err != nil {
+					return err
+				}
+				err = link.RawDetachProgram(link.RawDetachProgramOptions{Target: ifi.Index, Program: p, Attach: side})
+				if err = errors.Join(err, p.Close()); err != nil {
+					return err
+				}
+			}
+		}
+		qdiscs, err := netlink.QdiscList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: ifi.Index}})
+		if err != nil {
+			return err
+		}
+		for _, q := range qdiscs {
+			if q.Type() != "clsact" || q.Attrs().LinkIndex != ifi.Index {
+				continue
+			}
+			if err := netlink.QdiscDel(q); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

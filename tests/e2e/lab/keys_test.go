@@ -1,0 +1,79 @@
+package lab
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// TestKeys changes the cluster's key while a client asks: nothing moves, and no question is lost. Who has the old key alone
+// is kept out from then on.
+func TestKeys(t *testing.T) {
+	t.Parallel()
+	eventually.Attempts(t, testKeys)
+}
+
+func testKeys(t *testing.T, spoilt eventually.Spoilt) {
+	c := newCluster(t, ClusterOptions{IPv6: true})
+	file := func(n *Node) string { return filepath.Join(filepath.Dir(n.Config), n.Name+".key") }
+	read := func(n *Node) []byte { return need(os.ReadFile(file(n)))(t) }
+	again := func(n *Node, key []byte) { // with this file
+		t.Helper()
+		must(t, n.proc.Kill())
+		must(t, os.WriteFile(file(n), key, 0o600))
+		must(t, n.Start())
+	}
+	for _, n := range c.Nodes {
+		must(t, os.WriteFile(file(n), need(os.ReadFile(c.key))(t), 0o600))
+		edit(t, n, "key_file: "+c.key, "key_file: "+file(n))
+		must(t, n.Start())
+	}
+	healthy(t, c)
+	owner := ownerOf(t, c)
+	epoch, third := groupOf(t, owner).Epoch, c.Other(owner)
+	agreed(t, c, fsm.Level)
+	rotate := func() {
+		t.Helper()
+		from := Now()
+		said := command(t, c, owner, "keys", "rotate")
+		var all []api.NodeKeys
+		must(t, json.Unmarshal([]byte(command(t, c, owner, "keys", "--json")), &all))
+		for _, n := range all {
+			if len(n.Keys) != 1 || !strings.HasPrefix(said, "every node goes by the new key "+n.Keys[0]+",") {
+				t.Errorf("%+v, and it said %s", n, said)
+			}
+		}
+		pause(2 * time.Second)
+		v := need(c.Judge(from, Now()))(t)
+		if len(v.Owners) != 1 || max(v.Outage, v.Outage6) > hiccup || groupOf(t, owner).Epoch != epoch {
+			spoilt("while the key was changed: %+v", v)
+		}
+	}
+	old := read(third)
+	rotate()
+
+	// One that is away would be cut off, so it is waited for; and what was begun is finished by the next.
+	must(t, third.proc.Stop(20*time.Second))
+	order(t, c, owner, 1, []string{third.Name, "run quorate keys rotate again"}, "keys", "rotate", "--socket", owner.Socket)
+	must(t, third.Start())
+	healthy(t, c)
+	again(third, append(read(owner), old...))
+	healthy(t, c)
+	rotate()
+
+	present := read(third)
+	again(third, old)
+	until(t, "the old key is refused", eventually.More, func() bool {
+		s, err := third.Look(t.Context())
+		return err == nil && s.Refused["other-key"] > 0
+	})
+	again(third, present)
+	healthy(t, c)
+}

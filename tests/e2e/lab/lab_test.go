@@ -1,0 +1,314 @@
+package lab
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+var until = eventually.Until
+
+var testVIP = netip.MustParsePrefix("10.0.0.200/24")
+
+func addHost(t *testing.T, l *Lab, name string, n int) *Host {
+	t.Helper()
+	return need(l.AddHost(name, n))(t)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// need returns the value of what a function returns: n := need(c.Owner(ctx))(t). The test ends if there is an error.
+func need[T any](v T, err error) func(*testing.T) T {
+	return func(t *testing.T) T {
+		t.Helper()
+		must(t, err)
+		return v
+	}
+}
+
+// answering says whether the observer got an answer sent after since.
+func answering(tr func() Trace, since Instant) bool {
+	a := tr().Answers
+	return len(a) > 0 && a[len(a)-1].Sent >= since
+}
+
+// silent waits for a stretch in which questions were asked and none was answered.
+func silent(t *testing.T, what string, tr func() Trace) {
+	t.Helper()
+	since := Now().Add(50 * time.Millisecond) // what is on its way may arrive
+	until(t, what+": 30 questions", 10*time.Second, func() bool {
+		asked := tr().Asked
+		return len(asked) > 30 && asked[len(asked)-30] > since
+	})
+	if answering(tr, since) {
+		t.Errorf("%s: answered all the same", what)
+	}
+}
+
+func TestFaults_atPort(t *testing.T) {
+	l := For(t)
+	a, judge, user := addHost(t, l, "a", 1), addHost(t, l, "judge", 12), addHost(t, l, "user", 13)
+	must(t, a.ServeEcho())
+	p4 := need(judge.StartProbe(a.IPv4, DefaultPeriod, 0))(t)
+	p6 := need(judge.StartProbe(a.IPv6, DefaultPeriod, 1))(t)
+	c4 := need(user.StartClient(a.IPv4, DefaultPeriod))(t)
+	c6 := need(user.StartClient(a.IPv6, DefaultPeriod))(t)
+
+	observers := map[string]func() Trace{"ARP": p4.Trace, "NDP": p6.Trace, "UDP4": c4.Trace, "UDP6": c6.Trace}
+	allAnswer := func(when string) {
+		t.Helper()
+		since := Now()
+		for name, tr := range observers {
+			until(t, name+" is answered "+when, 10*time.Second, func() bool { return answering(tr, since) })
+		}
+	}
+	noneAnswers := func(when string) {
+		t.Helper()
+		for name, tr := range observers {
+			silent(t, name+" "+when, tr)
+		}
+	}
+	allAnswer("at first")
+
+	must(t, a.Cut())
+	noneAnswers("in a cut")
+	if !carrier(t, a) {
+		t.Error("a silent cut took the carrier away")
+	}
+	must(t, a.Mend())
+	allAnswer("after mending")
+
+	must(t, a.CutOneWay(Inbound))
+	noneAnswers("with frames to the host lost")
+	must(t, a.CutOneWay(Outbound))
+	noneAnswers("with frames from the host lost")
+	must(t, a.Mend())
+	must(t, a.Mend())
+	allAnswer("after mending twice")
+
+	must(t, a.Lossy(50))
+	since := Now()
+	until(t, "200 questions", 10*time.Second, func() bool { return len(p4.Trace().Between(since, Now()).Asked) >= 200 })
+	// Each of question and answer gets through half the time: a quarter of 200 is 50.
+	if got := len(p4.Trace().Between(since, Now()).Answers); got < 10 || got > 120 {
+		t.Errorf("with half of the frames lost each way, %d of 200 questions were answered", got)
+	}
+	if err := a.Lossy(101); err == nil {
+		t.Error("a loss of 101 percent was accepted")
+	}
+	must(t, a.Mend())
+	allAnswer("after a lossy time")
+
+	must(t, a.Pull())
+	until(t, "carrier gone", 5*time.Second, func() bool { return !carrier(t, a) })
+	noneAnswers("with the cable out")
+	must(t, a.Replug())
+	until(t, "carrier back", 5*time.Second, func() bool { return carrier(t, a) })
+	allAnswer("after plugging in")
+
+	must(t, l.Partition(a, judge))
+	silent(t, "user across a partition", c4.Trace)
+	since = Now()
+	until(t, "judge inside the partition is answered", 5*time.Second, func() bool { return answering(p4.Trace, since) })
+	must(t, l.Heal())
+	allAnswer("after healing")
+
+	must(t, l.Block(a, user))
+	must(t, l.Block(a, user))
+	silent(t, "user, to whom a's frames are lost", c4.Trace)
+	since = Now()
+	until(t, "judge is answered beside that", 5*time.Second, func() bool { return answering(p4.Trace, since) })
+	must(t, l.Unblock(a, user))
+	silent(t, "user, with one of two blocks undone", c4.Trace)
+	must(t, l.Unblock(a, user))
+	if err := l.Unblock(a, user); err == nil {
+		t.Error("what is not blocked was unblocked")
+	}
+	allAnswer("after unblocking")
+
+	for _, ans := range p4.Trace().Answers {
+		if ans.MAC != a.MAC || ans.Host != "a" || ans.Seq < 0 {
+			t.Fatalf("ARP answer %+v: want one of host a (%v) with its question", ans, a.MAC)
+		}
+	}
+	for _, p := range []*Probe{p4, p6} {
+		must(t, p.Err())
+	}
+}
+
+func carrier(t *testing.T, h *Host) (up bool) {
+	t.Helper()
+	must(t, h.Do(func() error {
+		ifi, err := net.InterfaceByName("eth0")
+		if err == nil {
+			up = ifi.Flags&net.FlagRunning != 0
+		}
+		return err
+	}))
+	return up
+}
+
+// Two hosts with one address: the plainest case of what the judge is for.
+func TestJudge_seesDuplicateAddress(t *testing.T) {
+	l := For(t)
+	a, b, judge := addHost(t, l, "a", 1), addHost(t, l, "b", 2), addHost(t, l, "judge", 12)
+	vip6 := netip.MustParsePrefix("2001:db8::200/64")
+	p4 := need(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
+	p6 := need(judge.StartProbe(vip6.Addr(), DefaultPeriod, 0))(t)
+	give := func(h *Host, verb string) {
+		t.Helper()
+		must(t, run("ip", "-n", h.Namespace(), "addr", verb, testVIP.String(), "dev", "eth0"))
+		must(t, run("ip", "-n", h.Namespace(), "addr", verb, vip6.String(), "dev", "eth0", "nodad"))
+	}
+	give(a, "replace")
+	until(t, "a answers", 5*time.Second, func() bool { return len(p4.Trace().Answers) > 20 && len(p6.Trace().Answers) > 20 })
+	if got := Overlaps([]Trace{p4.Trace()}); len(got) != 0 {
+		t.Errorf("one owner: Overlaps = %v", got)
+	}
+	give(b, "replace")
+	at := Now()
+	until(t, "both answer for 200 ms", 5*time.Second, func() bool { return Now().Sub(at) > 200*time.Millisecond })
+	give(a, "del")
+	for name, p := range map[string]*Probe{"ARP": p4, "NDP": p6} {
+		since := Now()
+		until(t, name+": b answers", 5*time.Second, func() bool { return answering(p.Trace, since) })
+		tr := p.Trace()
+		if got := Total(Overlaps([]Trace{tr})); got < 150*time.Millisecond {
+			t.Errorf("%s: %v with two owners, want at least 150ms; owners %v", name, got, Owners(tr.Answers, 0, Now()))
+		}
+		must(t, p.Err())
+	}
+}
+
+// Hand-overs as close as two calls of the kernel: never two owners, and none imagined.
+func TestJudge_seesHandOvers(t *testing.T) {
+	l := For(t)
+	hosts := [2]*Host{addHost(t, l, "a", 1), addHost(t, l, "b", 2)}
+	judge := addHost(t, l, "judge", 12)
+	p := need(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
+	addr := need(netlink.ParseAddr(testVIP.String()))(t)
+	link := func(h *Host) netlink.Link {
+		return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "eth0", Index: h.ifi.Index}}
+	}
+	must(t, hosts[0].nl.AddrAdd(link(hosts[0]), addr))
+	for n := range 50 {
+		old, next := hosts[n%2], hosts[(n+1)%2]
+		since := Now()
+		until(t, old.Name+" answers", 5*time.Second, func() bool { return answering(p.Trace, since) })
+		pause(20*time.Millisecond + time.Duration(n)*100*time.Microsecond)
+		must(t, old.nl.AddrDel(link(old), addr))
+		must(t, next.nl.AddrAdd(link(next), addr))
+	}
+	must(t, p.Err())
+	tr := p.Trace()
+	if got := Overlaps([]Trace{tr}); len(got) != 0 {
+		t.Errorf("Overlaps = %v, want none", got)
+	}
+	if got := Owners(tr.Answers, 0, Now()); len(got) < 50 {
+		t.Errorf("%d owners one after the other, want at least 50", len(got))
+	}
+}
+
+// TestStepWall steps the time of day of a process that tells it, ahead and back, while its
+// other clock and everybody else's go on as they were.
+func TestStepWall(t *testing.T) {
+	l := For(t)
+	self := need(os.Executable())(t)
+	p := need(addHost(t, l, "a", 1).Start(Command{Name: "time", Args: []string{self}, Env: []string{tellTime + "=1"}}))(t)
+	told := func() (wall time.Time, monotonic Instant) {
+		lines := strings.Fields(output(t, p))
+		if len(lines) < 2 {
+			return wall, 0
+		}
+		unix, err1 := strconv.ParseInt(lines[len(lines)/2*2-2], 10, 64)
+		boot, err2 := strconv.ParseInt(lines[len(lines)/2*2-1], 10, 64)
+		must(t, errors.Join(err1, err2))
+		return time.Unix(unix, 0), Instant(boot)
+	}
+	for _, by := range []time.Duration{0, 40 * time.Hour, 10 * time.Hour, -50 * time.Hour} {
+		err := p.StepWall(by)
+		if errors.Is(err, ErrNoWallStep) {
+			t.Skip("SKIPPED: ", err)
+		}
+		must(t, err)
+		want := map[time.Duration]time.Duration{0: 0, 40 * time.Hour: 40 * time.Hour, 10 * time.Hour: 50 * time.Hour, -50 * time.Hour: 0}[by]
+		until(t, "the process is "+want.String()+" ahead", 5*time.Second, func() bool {
+			wall, boot := told()
+			ahead := time.Until(wall)
+			return ahead > want-time.Minute && ahead < want+time.Minute && Now().Sub(boot) < time.Minute
+		})
+	}
+	must(t, p.Kill())
+	must(t, p.StepWall(time.Hour))
+}
+
+func TestProcess(t *testing.T) {
+	l := For(t)
+	a := addHost(t, l, "a", 1)
+	inode := func(c Command) string {
+		t.Helper()
+		p := need(a.Start(c))(t)
+		must(t, p.Wait(10*time.Second))
+		out := need(os.ReadFile(p.Log))(t)
+		return strings.TrimSpace(string(out))
+	}
+	link := []string{"readlink", "/proc/self/ns/net", "/proc/self/ns/mnt"}
+	mine := need(exec.Command(link[0], link[1:]...).Output())(t)
+	own := strings.Fields(string(mine))
+	plain := strings.Fields(inode(Command{Name: "plain", Args: link}))
+	apart := strings.Fields(inode(Command{Name: "apart", Args: link, OwnMounts: true}))
+	if plain[0] == own[0] || plain[1] != own[1] {
+		t.Errorf("plain start: namespaces %v, the test's own %v; want another net and the same mnt", plain, own)
+	}
+	if apart[0] != plain[0] || apart[1] == own[1] {
+		t.Errorf("start with own mounts: namespaces %v; want net %s and another mnt than %s", apart, plain[0], own[1])
+	}
+
+	// A family: the shell's child leaves the group, and is to be reached all the same.
+	p := need(a.Start(Command{Name: "family", Args: []string{"sh", "-c", "setsid sleep 1000 & sleep 1000 & wait"}}))(t)
+	until(t, "the family is complete", 5*time.Second, func() bool { return len(descendants(p.Pid())) == 2 && len(p.strays()) == 1 })
+	family := append(descendants(p.Pid()), p.Pid())
+	states := func() string {
+		var s strings.Builder
+		for _, pid := range family {
+			s.WriteString(state(pid))
+		}
+		return s.String()
+	}
+	must(t, p.Freeze())
+	until(t, "all frozen", 5*time.Second, func() bool { return states() == "TTT" })
+	must(t, p.Thaw())
+	until(t, "all thawed", 5*time.Second, func() bool { return !strings.Contains(states(), "T") })
+	must(t, p.Freeze())
+	must(t, p.Kill())
+	until(t, "all gone", 5*time.Second, func() bool { return strings.Trim(states(), "-Z") == "" })
+	must(t, p.Kill())
+	must(t, p.Stop(time.Second))
+}
+
+// state gives the letter of /proc/PID/stat, or "-" when there is no such process.
+func state(pid int) string {
+	data, err := os.ReadFile("/proc/" + itoa(pid) + "/stat")
+	if err != nil {
+		return "-"
+	}
+	_, rest, _ := strings.Cut(string(data), ") ")
+	return rest[:1]
+}
+
+func itoa(n int) string { return strconv.Itoa(n) }

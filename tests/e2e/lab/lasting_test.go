@@ -1,0 +1,108 @@
+package lab
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// TestHostsStayOff powers off two of five hosts and leaves them off until the owner's kernel has
+// dropped their MAC addresses and failed to resolve them several times. Datagrams that wait for ARP
+// must never fill the owner's UDP socket. The ARP timers are shortened so that seconds stand for
+// minutes, and long group names make up for the longer lease.
+func TestHostsStayOff(t *testing.T) {
+	t.Parallel()
+	const groups, lease = 100, time.Second
+	longNames := strings.ReplaceAll(idleGroups(groups), ":\n  addresses", strings.Repeat("-x", 29)+":\n  addresses")
+	c := formedCluster(t, ClusterOptions{Nodes: 5, Groups: longNames, Lease: lease, Interval: 2 * lease})
+	owner := ownerOf(t, c)
+	served := func() bool {
+		s, err := owner.Look(t.Context())
+		return err == nil && len(s.VIPs) == groups+1 && !slices.ContainsFunc(s.VIPs, func(v StatusVIP) bool { return !v.Open })
+	}
+	until(t, "every group is served", eventually.More, served)
+	for name, value := range map[string]string{"base_reachable_time_ms": "1000", "delay_first_probe_time": "1", "ucast_solicit": "1"} {
+		must(t, owner.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/neigh/eth0/"+name, []byte(value), 0) }))
+	}
+
+	off := c.without(owner).Nodes[:2]
+	for _, n := range off {
+		must(t, n.Host.Cut())
+		must(t, n.proc.Kill())
+	}
+	for _, n := range off {
+		until(t, "the owner resolves the MAC address of "+n.Name+" again", eventually.More, func() bool { return isResolving(t, owner.Host, n.Host) })
+	}
+	pause(10 * time.Second) // three attempts to resolve the addresses
+	if full := sendBufferErrors(t, owner.Host); full != "0" {
+		t.Errorf("the owner's UDP socket was full %s times", full)
+	}
+	until(t, "every group is still served", eventually.More, served)
+}
+
+// isResolving reports whether h has no MAC address for peer and is sending ARP requests for it.
+func isResolving(t *testing.T, h, peer *Host) bool {
+	t.Helper()
+	var entries []netlink.Neigh
+	must(t, h.Do(func() (err error) { entries, err = netlink.NeighList(0, netlink.FAMILY_V4); return err }))
+	return slices.ContainsFunc(entries, func(n netlink.Neigh) bool {
+		return n.IP.String() == peer.IPv4.String() && n.State == netlink.NUD_INCOMPLETE
+	})
+}
+
+// sendBufferErrors returns the host's counter of UDP sends that found the send buffer full.
+func sendBufferErrors(t *testing.T, h *Host) string {
+	t.Helper()
+	var snmp []byte
+	must(t, h.Do(func() (err error) { snmp, err = os.ReadFile("/proc/thread-self/net/snmp"); return err }))
+	var rows [][]string // the names, then the values
+	for line := range strings.Lines(string(snmp)) {
+		if strings.HasPrefix(line, "Udp:") {
+			rows = append(rows, strings.Fields(line))
+		}
+	}
+	return rows[1][slices.Index(rows[0], "SndbufErrors")]
+}
+
+// TestMixedClusterKeepsLeader runs upgraded followers under a leader of release 004fe3d9, which
+// withholds heartbeats for up to 2 s. A pause of a busy machine can also cause an election, so one
+// attempt without an election is enough; followers that miss their leader have one in every attempt.
+func TestMixedClusterKeepsLeader(t *testing.T) {
+	t.Parallel()
+	old := buildRelease(t, "004fe3d9")
+	c := newCluster(t, ClusterOptions{})
+	upgraded := c.Nodes[0].binary
+	restart := func(n *Node, binary string) {
+		if n.proc != nil {
+			must(t, n.proc.Stop(20*time.Second))
+		}
+		n.binary = binary
+		must(t, n.Start())
+	}
+	var changes []string
+	for range 5 {
+		for _, n := range c.Nodes {
+			restart(n, old)
+		}
+		healthy(t, c)
+		leader := need(c.Leader(t.Context()))(t)
+		for _, n := range c.without(leader).Nodes {
+			restart(n, upgraded)
+			healthy(t, c)
+		}
+		pause(10 * time.Second)
+		now := need(c.Leader(t.Context()))(t)
+		if now == leader {
+			return
+		}
+		changes = append(changes, fmt.Sprintf("%s to %s", leader.Name, now.Name))
+	}
+	t.Errorf("the leadership moved in every attempt: %s", strings.Join(changes, ", "))
+}

@@ -1,0 +1,122 @@
+package lab
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// fenceLate is what the fence tells voters that it may be late by (design, section
+// 3.3), and the way to the probe.
+const fenceLate = 20 * time.Millisecond
+
+// TestKillInPrivateMountNamespace kills an owner whose mount namespace dies with it:
+// what it put into the kernel has to work on, and to be found again.
+func TestKillInPrivateMountNamespace(t *testing.T) {
+	t.Parallel()
+	const lease = 250 * time.Millisecond
+	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, OwnMounts: true})
+	owner := ownerOf(t, c)
+	must(t, owner.proc.Kill())
+	end := Now().Add(lease + fenceLate)
+	until(t, "the lease is over for a while", 5*time.Second, func() bool { return Now() > end.Add(lease) })
+	for _, vip := range c.vipAddrs() {
+		if !holds(t, owner, vip) {
+			t.Errorf("%v left %s already: this test proves nothing of the fence", vip, owner.Name)
+		}
+	}
+	if on := fenced(t, owner.Host); !slices.Contains(on, "eth0") {
+		t.Errorf("the fence of the dead daemon stands on %v, want eth0 too", on)
+	}
+	quietFrom(t, c, owner.Host, end)
+
+	must(t, owner.Start())
+	logged(t, owner, 5*time.Second, "removed what an earlier life of the daemon left", VIP4.String(), VIP6.String())
+	healthy(t, c)
+	onlyOwnerHolds(t, c)
+}
+
+// TestSecondSignal has the owner stop while nobody can take over, and loses patience.
+func TestSecondSignal(t *testing.T) {
+	t.Parallel()
+	const lease = time.Second
+	c := formedCluster(t, ClusterOptions{Lease: lease})
+	owner := ownerOf(t, c)
+	rest := c.without(owner).Nodes
+	frozen := Now()
+	for _, n := range rest {
+		must(t, n.proc.Freeze())
+	}
+	must(t, kill(owner.proc.Pid(), unix.SIGTERM))
+	logged(t, owner, lease, "stopping: groups go to other nodes first")
+	seen := Now()
+	if seen.Sub(frozen) < lease/2 { // else a busy machine took the rest of the lease for this
+		until(t, "the owner answers on while nobody can take over", lease/4, func() bool { return answering(c.Probes4[0].Trace, seen) })
+	}
+	must(t, kill(owner.proc.Pid(), unix.SIGTERM))
+	sent := Now()
+	held := sent.Sub(frozen) < lease*3/4
+	// Raft's own goroutines have two seconds to end; the addresses do not wait for them.
+	err := owner.proc.Wait(3 * time.Second)
+	if owner.proc.Running() {
+		t.Fatal(err)
+	}
+	t.Logf("it ended %v after the second signal: %v", Now().Sub(sent), err)
+	if held && !hasAll(output(t, owner.proc), "second signal: ending at once") {
+		t.Error("it does not log that a second signal came")
+	}
+	until(t, "the lease is over", 5*time.Second, func() bool { return Now() > sent.Add(lease+fenceLate) })
+	silent(t, "after the second signal", c.Probes4[0].Trace)
+	quietFrom(t, c, owner.Host, sent.Add(lease+fenceLate))
+	for _, n := range rest {
+		must(t, n.proc.Thaw())
+	}
+	must(t, c.without(owner).WaitHealthy(t.Context(), eventually.More))
+	must(t, owner.Start())
+	healthy(t, c)
+	onlyOwnerHolds(t, c)
+}
+
+// TestLifetimeFence kills an owner that has no fence but the lifetime of its addresses.
+// Freezing it is left out: docs/safety.md says why that may show two owners.
+func TestLifetimeFence(t *testing.T) {
+	t.Parallel()
+	const (
+		lease = 3 * time.Second
+		grace = 1500 * time.Millisecond
+	)
+	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, Fence: "lifetime", Interval: 3 * time.Second})
+	owner := ownerOf(t, c)
+	if on := fenced(t, owner.Host); len(on) > 0 {
+		t.Errorf("with fence: lifetime there are programs on %v", on)
+	}
+	must(t, owner.proc.Kill())
+	killed := Now()
+	until(t, "the addresses are gone", lease+grace, func() bool {
+		return !slices.ContainsFunc(c.vipAddrs(), func(vip netip.Addr) bool { return holds(t, owner, vip) })
+	})
+	t.Logf("the addresses were gone %v after the kill", Now().Sub(killed))
+	must(t, c.without(owner).WaitHealthy(t.Context(), eventually.More))
+	quietFrom(t, c, owner.Host, killed.Add(lease+grace))
+	v := need(c.Judge(killed.Add(-4*DefaultPeriod), Now()))(t)
+	t.Logf("outage %v, IPv6 %v, owners %v", v.Outage, v.Outage6, v.Owners)
+	// A lease, its grace, 1 % and a commit (docs/safety.md, section 4), and a busy machine.
+	if worst := max(v.Outage, v.Outage6); worst > lease+grace+hiccup {
+		t.Errorf("outage %v", worst)
+	}
+}
+
+// TestShortLease is five nodes with about the shortest lease that can be written.
+func TestShortLease(t *testing.T) {
+	t.Parallel()
+	c := formedCluster(t, ClusterOptions{Nodes: 5, Lease: 60 * time.Millisecond})
+	if _, err := testFault(t, c, Faults()[0]); err != nil {
+		t.FailNow()
+	}
+	onlyOwnerHolds(t, c)
+}

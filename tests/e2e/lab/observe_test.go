@@ -1,0 +1,100 @@
+package lab
+
+import (
+	"fmt"
+	"math"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/tests/e2e/browser"
+)
+
+// TestObserve kills an owner while its cluster is looked at. The page shows it as it happens, and page, events, metrics and
+// log agree on who has the group now, why, since when, and for how long nobody had it.
+func TestObserve(t *testing.T) {
+	t.Parallel()
+	path := browser.Find()
+	if path == "" {
+		t.Skip("no chromium here: apt-get install chromium")
+	}
+	c := formedCluster(t, ClusterOptions{HTTP: true})
+	owner := ownerOf(t, c)
+	rest := c.without(owner)
+	address, end, err := rest.Nodes[0].ServeWeb()
+	must(t, err)
+	t.Cleanup(end)
+	b, closeBrowser, err := browser.Open(t.Context(), path, address)
+	must(t, err)
+	t.Cleanup(closeBrowser)
+	const limit = time.Minute
+	must(t, b.Until(`/^OK /.test(document.querySelector('h1').innerText)`, limit))
+	must(t, b.Until(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, owner.Name), limit))
+
+	must(t, owner.Process().Kill())
+	must(t, b.Until(fmt.Sprintf(`/node %s .* is not heard/.test(document.querySelector('h1').innerText)`, owner.Name), limit))
+	must(t, b.Until(`/owner-lost.*without an owner/s.test(document.querySelector('.event[aria-label*=owner-lost]')?.innerText)`, limit))
+
+	var e api.Event
+	for _, one := range told(t, rest.Nodes[0], "--group", Group, "-n", "0").Events {
+		if one.Kind == "owner" && one.From == owner.Name {
+			e = one
+		}
+	}
+	if e.Reason != "owner-lost" || e.OutageMS == nil {
+		t.Fatalf("the history has %+v", e)
+	}
+	var heir *Node
+	for _, n := range rest.Nodes {
+		if n.Name == e.To {
+			heir = n
+		}
+	}
+
+	// The log has the same, once the leader and the new owner have both reported.
+	logged(t, heir, limit, "vip moved here", "from="+owner.Name)
+	line := regexp.MustCompile(`msg="vip moved here" .*from=` + owner.Name + ` .*`).FindString(output(t, heir.Process()))
+	at := regexp.MustCompile(` at=(\S+)`).FindStringSubmatch(line)
+	lasted := regexp.MustCompile(` outage=(\S+)`).FindStringSubmatch(line)
+	if at == nil || lasted == nil || !hasAll(line, "group="+Group, fmt.Sprintf("epoch=%d ", e.Index), "to="+e.To, "reason="+e.Reason) {
+		t.Fatalf("the log of %s has %q", heir.Name, line)
+	}
+	moment := need(time.Parse(time.RFC3339Nano, at[1]))(t)
+	outage := need(time.ParseDuration(lasted[1]))(t)
+	for _, one := range told(t, heir, "--group", Group, "-n", "0").Events { // another node may not have the last report yet
+		if one.Index == e.Index && one.Kind == e.Kind {
+			e = one // with all that was reported
+		}
+	}
+	ms := *e.OutageMS
+	if moment.Sub(e.At).Abs() >= time.Millisecond || math.Abs(outage.Seconds()*1000-ms) > 0.01 {
+		t.Errorf("the history has %v and %v ms, the log %v and %v", e.At, ms, moment, outage)
+	}
+
+	// The page: in its list, and in what it tells of the change.
+	shown := `document.querySelector('.event[aria-label*=owner-lost]').getAttribute('aria-label')`
+	must(t, b.Until(fmt.Sprintf(`%s.includes(%q)`, shown, humanize.Glance(ms)+" without an owner"), limit))
+	text := need(b.Text(shown))(t)
+	if want := []string{e.At.Local().Format("15:04:05.000"), Group, owner.Name + " → " + e.To, e.Reason}; !hasAll(text, want...) {
+		t.Errorf("the page has %q, want %q", text, want)
+	}
+	must(t, b.Until(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, e.To), limit))
+
+	fetch(t, heir, "/metrics") // a series of a counter begins with 0
+	code, scraped := fetch(t, heir, "/metrics")
+	sum := fmt.Sprintf("quorate_failover_outage_seconds_sum %v\n", outage.Seconds())
+	if code != http.StatusOK || !hasAll(scraped, "quorate_vip_active{vip=\""+Group+"\"} 1\n", "quorate_failover_outage_seconds_count 1\n",
+		`quorate_vip_transitions_total{reason="owner-lost",vip="`+Group+`"} 1`+"\n", sum) {
+		i := max(0, strings.Index(scraped, "quorate_failover_outage_seconds_sum"))
+		t.Errorf("%d; want %s the metrics have %.80s", code, sum, scraped[i:])
+	}
+	if said := b.Complaints(); len(said) > 0 {
+		t.Errorf("the browser complains: %q", said)
+	}
+	must(t, owner.Start())
+	healthy(t, c)
+}

@@ -1,0 +1,136 @@
+package lab
+
+import (
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// A device that sends 20 Mbit/s and holds back what comes faster, for up to 150 ms.
+var shaped = []string{"tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "20mbit", "burst", "5kb", "limit", "375000"}
+
+func shape(t *testing.T, h *Host) {
+	t.Helper()
+	if code, out := call(t, h, shaped...); code != 0 {
+		t.Fatalf("shape eth0 of %s: %s", h.Name, out)
+	}
+}
+
+// TestQueue has frames wait below the owner's fence while it loses the group. Everything that it
+// said of the address has left before the next owner says anything.
+func TestQueue(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, ClusterOptions{IPv6: true, Lease: 500 * time.Millisecond})
+	for _, n := range c.Nodes {
+		shape(t, n.Host)
+		must(t, n.Start())
+	}
+	healthy(t, c)
+	owner := ownerOf(t, c)
+	code, out := call(t, owner.Host, owner.binary, "doctor", "--socket", owner.Socket, "--node", owner.Name)
+	if !hasAll(out, "tbf on eth0", "150.0 ms") {
+		t.Errorf("the doctor (exit code %d) says nothing of the queue:\n%s", code, out)
+	}
+
+	t.Run("killed", func(t *testing.T) {
+		must(t, c.Arrange(t.Context(), false)) // who leads goes on, and names another as soon as it may
+		owner := ownerOf(t, c)
+		from := Now()
+		must(t, owner.proc.Kill())
+		stop := flood(t, owner.Host, c.Client) // after its last question, so that none is late
+		until(t, "another node answers", eventually.More, func() bool { return wordOf(c, owner.Host, from, false) > from })
+		pause(300 * time.Millisecond) // longer than a frame can wait
+		stop()
+		inTurn(t, c, owner.Host, from)
+		must(t, owner.Start())
+		healthy(t, c)
+	})
+	t.Run("moved", func(t *testing.T) {
+		owner := ownerOf(t, c)
+		stop := flood(t, owner.Host, c.Client)
+		from := Now()
+		must(t, c.Move(t.Context(), owner, c.Other(owner)))
+		until(t, "another node answers", eventually.More, func() bool { return wordOf(c, owner.Host, from, false) > from })
+		pause(300 * time.Millisecond)
+		stop()
+		inTurn(t, c, owner.Host, from)
+		healthy(t, c)
+	})
+}
+
+// inTurn compares the last word of the earlier owner with the first of another one.
+func inTurn(t *testing.T, c *Cluster, was *Host, from Instant) {
+	t.Helper()
+	var late time.Duration
+	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
+		must(t, p.Err())
+		for _, a := range p.TraceBetween(from, Now()).Answers {
+			if a.Host == was.Name && a.Seq >= 0 {
+				late = max(late, a.At.Sub(a.Sent))
+			}
+		}
+	}
+	last, next := wordOf(c, was, from, true), wordOf(c, was, from, false)
+	t.Logf("answers waited for up to %v; the last one of %s came %v before the first of the next owner",
+		late.Round(time.Millisecond), was.Name, next.Sub(last).Round(time.Millisecond))
+	if last >= next {
+		t.Errorf("%s was heard for %v beside the next owner", was.Name, last.Sub(next))
+	}
+}
+
+// wordOf is when the host was last heard to have an address of the group; or, of the others,
+// when one of them first was. Zero: never.
+func wordOf(c *Cluster, h *Host, from Instant, last bool) (at Instant) {
+	take := func(host string, when Instant) {
+		if (host == h.Name) == last && (at == 0 || (when > at) == last) {
+			at = when
+		}
+	}
+	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
+		tr := p.TraceBetween(from, Now())
+		for _, a := range tr.Answers {
+			take(a.Host, a.At)
+		}
+		for _, a := range tr.Announcements {
+			take(a.Host, a.At)
+		}
+	}
+	return at
+}
+
+// flood has the host send more than its device lets out, until stop is called. What waits is
+// bounded by the socket's buffer, so that there is room for other frames.
+func flood(t *testing.T, h *Host, to *Client) (stop func()) {
+	t.Helper()
+	const frame, waiting = 1400, 235 // some 135 ms
+	var conn *net.UDPConn
+	must(t, h.Do(func() (err error) {
+		conn, err = net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to.host.IPv4, 9)))
+		return err
+	}))
+	raw, err := conn.SyscallConn()
+	must(t, err)
+	must(t, raw.Control(func(fd uintptr) {
+		const perFrame = 2304 // of the buffer; the kernel doubles what is asked for
+		err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, waiting*perFrame/2)
+	}))
+	must(t, err)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		for b := make([]byte, frame); ; {
+			if _, err := conn.Write(b); err != nil && conn.SetWriteDeadline(time.Time{}) != nil {
+				return // closed
+			}
+		}
+	}()
+	return func() {
+		_ = conn.Close()
+		<-ended
+	}
+}

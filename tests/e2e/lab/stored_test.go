@@ -1,0 +1,140 @@
+package lab
+
+import (
+	"encoding/json"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+)
+
+var record = flag.String("record", "", "have TestStored build this `commit`, which counts as released, and write anew what its nodes store and say")
+
+// stored is where what the release stored and said is kept.
+func (r release) stored(file string) string {
+	return filepath.Join("../../compat/testdata", r.commit, file)
+}
+
+// asked are the commands whose JSON is kept, by the name of its file.
+var asked = map[string][]string{
+	"status": {"status"}, "members": {"members"}, "events": {"events"}, "explain": {"explain", Group}, "history": {"history"},
+}
+
+// TestStored starts this version on the data directories that the nodes of a release left. It knows all that they
+// knew, and its JSON has every field that theirs had.
+func TestStored(t *testing.T) {
+	t.Parallel()
+	for _, r := range releases {
+		t.Run(r.commit, func(t *testing.T) {
+			t.Parallel()
+			if *record == r.commit {
+				recordStored(t, r)
+			}
+			startStored(t, r)
+		})
+	}
+}
+
+func startStored(t *testing.T, r release) {
+	t.Helper()
+	c := newCluster(t, ClusterOptions{IPv6: true})
+	untar(t, r.stored("data.tar.gz"), c.Lab.Dir())
+	for _, n := range c.Nodes {
+		must(t, n.Start())
+	}
+	healthy(t, c)
+	for name, args := range asked {
+		var was, is any
+		b := need(os.ReadFile(r.stored(name + ".json")))(t)
+		must(t, json.Unmarshal(b, &was))
+		must(t, json.Unmarshal([]byte(command(t, c, c.Nodes[0], append(args, "--json")...)), &is))
+		for _, path := range lacking(was, is, name) {
+			if path == "status.fence_drops" || path == "status.vrrp_heard" {
+				continue // each is there when there was something to count
+			}
+			t.Errorf("quorate %v --json has no %s any more", args, path)
+		}
+	}
+	var before, after struct {
+		ClusterID string `json:"cluster_id"`
+	}
+	b := need(os.ReadFile(r.stored("status.json")))(t)
+	must(t, json.Unmarshal(b, &before))
+	must(t, json.Unmarshal([]byte(command(t, c, c.Nodes[1], "status", "--json")), &after))
+	if after.ClusterID != before.ClusterID || after.ClusterID == "" {
+		t.Errorf("this is cluster %q, and was %q", after.ClusterID, before.ClusterID)
+	}
+}
+
+// lacking are the fields that the one has and the other has not. A list has what any of its elements has.
+func lacking(was, is any, path string) (out []string) {
+	switch was := was.(type) {
+	case map[string]any:
+		is, _ := is.(map[string]any)
+		for key, v := range was {
+			if now, there := is[key]; there {
+				out = append(out, lacking(v, now, path+"."+key)...)
+			} else {
+				out = append(out, path+"."+key)
+			}
+		}
+	case []any:
+		is, _ := is.([]any)
+		for _, v := range was {
+			least := lacking(v, nil, path)
+			for _, now := range is {
+				if l := lacking(v, now, path); len(l) < len(least) {
+					least = l
+				}
+			}
+			out = append(out, least...)
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// recordStored has a cluster of the release go through all that its log can hold, and more than one snapshot takes.
+func recordStored(t *testing.T, r release) {
+	t.Helper()
+	old := buildRelease(t, r.commit)
+	c := newCluster(t, ClusterOptions{IPv6: true})
+	for _, n := range c.Nodes {
+		n.binary = old
+		must(t, n.Start())
+	}
+	healthy(t, c)
+	if r.level > 0 {
+		agreed(t, c, r.level)
+	}
+	const entries = 1100 // one more than the library compacts after
+	for range entries / 2 {
+		command(t, c, c.Nodes[0], "drain", c.Nodes[2].Name)
+		command(t, c, c.Nodes[0], "undrain", c.Nodes[2].Name)
+	}
+	owner := ownerOf(t, c)
+	must(t, c.Move(t.Context(), owner, c.Other(owner)))
+	healthy(t, c)
+	for name, args := range asked {
+		out := need(quorate(t.Context(), old, append(args, "--json", "--socket", c.Nodes[0].Socket)...))(t)
+		must(t, os.WriteFile(r.stored(name+".json"), out, 0o644))
+	}
+	args := []string{"-C", c.Lab.Dir(), "-czf", r.stored("data.tar.gz")}
+	for _, n := range c.Nodes {
+		must(t, n.proc.Stop(20*time.Second))
+		args = append(args, n.Name)
+	}
+	if out, err := exec.Command("tar", args...).CombinedOutput(); err != nil {
+		t.Fatalf("keep the data directories: %v\n%s", err, out)
+	}
+}
+
+func untar(t *testing.T, file, dir string) {
+	t.Helper()
+	if out, err := exec.Command("tar", "-C", dir, "-xzf", file).CombinedOutput(); err != nil {
+		t.Fatalf("unpack %s: %v\n%s", file, err, out)
+	}
+}

@@ -1,0 +1,85 @@
+package lab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// boot makes a host out of this machine's Debian: what is changed there is in its own memory, and it has no systemd.
+// Its first process goes on as a shell, which also buries the orphans of others.
+const boot = `set -e
+cd "$0"
+mount -t tmpfs host .
+cd "$0"
+for d in etc usr var; do
+	mkdir $d .$d
+	mount -t overlay -o lowerdir=/$d,upperdir=$0/$d,workdir=$0/.$d overlay /$d
+done
+mount -t tmpfs run /run
+mkdir -m 1777 /run/lock
+rm -rf /etc/quorate /var/lib/quorate
+rm -f /var/lib/man-db/auto-update # an index of all manual pages takes dpkg a while
+hostname "$1"
+touch "$2"
+while sleep 1d; do :; done`
+
+// A System is a host whose programs see files, processes and a host name of their own.
+type System struct {
+	*Host
+	init string // its first process
+}
+
+// Boot gives a host files, processes and a name of its own. They go with the lab.
+func (h *Host) Boot(ctx context.Context) (*System, error) {
+	own, up := filepath.Join(h.lab.dir, h.Name), filepath.Join(h.lab.dir, h.Name+".up")
+	if err := os.Mkdir(own, 0o755); err != nil {
+		return nil, fmt.Errorf("boot %s: %w", h.Name, err)
+	}
+	p, err := h.Start(Command{Name: "init", Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc",
+		"sh", "-c", boot, own, h.Name, up}})
+	if err != nil {
+		return nil, err
+	}
+	for deadline := Now().Add(eventually.More); ; {
+		if _, err := os.Stat(up); err == nil {
+			break
+		}
+		if !p.Running() || Now() > deadline {
+			log, _ := os.ReadFile(p.Log)
+			return nil, fmt.Errorf("boot %s: it is not up: %s", h.Name, log)
+		}
+		if err := Sleep(ctx, 10*time.Millisecond); err != nil {
+			return nil, err
+		}
+	}
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.Pid()))
+	if err != nil {
+		return nil, fmt.Errorf("boot %s: %w", h.Name, err)
+	}
+	return &System{h, strings.TrimSpace(string(b))}, nil
+}
+
+// Command is a program that is run there, with its arguments.
+func (s *System) Command(args ...string) *exec.Cmd {
+	cmd := exec.Command("nsenter", append([]string{"--target", s.init, "--mount", "--uts", "--pid", "--net"}, args...)...)
+	cmd.Env = append(os.Environ(), "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "TERM=xterm")
+	return cmd
+}
+
+// Run has a shell there run a line, and returns what it printed.
+func (s *System) Run(line string) (string, error) {
+	out, err := s.Command("sh", "-c", line).CombinedOutput()
+	var exit *exec.ExitError
+	if errors.As(err, &exit) {
+		err = fmt.Errorf("%s# %s: %w: %s", s.Name, line, err, strings.TrimSpace(string(out)))
+	}
+	return string(out), err
+}

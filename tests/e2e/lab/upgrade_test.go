@@ -1,0 +1,145 @@
+package lab
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// A release is a commit that counts as released: what it wrote and said is understood by every later version.
+type release struct {
+	commit string
+	level  uint8 // that its nodes agree on among themselves
+}
+
+var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}, {"004fe3d9", 6}}
+
+// built has a function for each commit that builds it once.
+var built sync.Map
+
+// buildRelease builds the quorate of an earlier commit of this repository. With -trimpath Go compiles an earlier release once, and not
+// each time. go run keeps also the linked program in its cache, which go build does not. Without optimizing, that takes a quarter less time.
+func buildRelease(t *testing.T, commit string) string {
+	t.Helper()
+	if out, err := exec.Command("git", "-C", "../../..", "cat-file", "-e", commit).CombinedOutput(); err != nil {
+		t.Skipf("SKIPPED, NOT TESTED: git does not give commit %s, which counts as released (a shallow clone? git fetch --unshallow): %v\n%s", commit, err, out)
+	}
+	const script = `mkdir -p "$2/sources" && git -C ../../.. archive "$1" | tar -x -C "$2/sources" && cd "$2/sources" &&
+		CGO_ENABLED=0 GOGC=400 go run -trimpath -buildvcs=false -gcflags='./...=-N -l -dwarf=false' -exec 'cp -t ..' ./cmd/quorate`
+	dir := filepath.Join(buildDir, commit)
+	build, _ := built.LoadOrStore(commit, sync.OnceValue(func() error { return run("sh", "-ec", script, "sh", commit, dir) }))
+	must(t, build.(func() error)())
+	return filepath.Join(dir, "quorate")
+}
+
+// agreed waits until the cluster goes by what all its nodes understand.
+func agreed(t *testing.T, c *Cluster, level uint8) {
+	t.Helper()
+	until(t, "the cluster goes by what all understand", eventually.More, func() bool {
+		return strings.Contains(command(t, c, c.Nodes[0], "members"), fmt.Sprintf("; level %d\n", level))
+	})
+}
+
+// TestUpgrade replaces the nodes of a cluster by this version, one at a time, as an operator does: with what they have
+// stored. One goes back once. All the time nodes of both versions work together.
+func TestUpgrade(t *testing.T) {
+	t.Parallel()
+	for _, r := range releases {
+		t.Run(r.commit, func(t *testing.T) {
+			t.Parallel()
+			upgrade(t, r)
+		})
+	}
+}
+
+func upgrade(t *testing.T, r release) {
+	t.Helper()
+	old := buildRelease(t, r.commit)
+	c := newCluster(t, ClusterOptions{IPv6: true, Keepalived: true})
+	present := c.Nodes[0].binary
+	for _, n := range c.Nodes {
+		n.binary = old
+		must(t, n.Start())
+	}
+	healthy(t, c)
+	if r.level > 0 {
+		agreed(t, c, r.level)
+	}
+	replace := func(n *Node, binary string) {
+		t.Helper()
+		from := Now()
+		owned := ownerOf(t, c) == n
+		must(t, n.proc.Stop(20*time.Second))
+		n.binary = binary
+		must(t, n.Start())
+		healthy(t, c)
+		v := need(c.Judge(from, Now()))(t)
+		t.Logf("%s is replaced, the owner: %v; nobody answered for %v", n.Name, owned, max(v.Outage, v.Outage6, v.ClientOutage))
+		if bound := HandOver.Bound(0) + hiccup; max(v.Outage, v.Outage6, v.ClientOutage) > bound {
+			t.Errorf("nobody answered for %v, %v and %v, want what a planned move costs", v.Outage, v.Outage6, v.ClientOutage)
+		}
+	}
+	// together has both versions do everything to one another.
+	together := func() {
+		t.Helper()
+		for range c.Nodes {
+			owner := ownerOf(t, c)
+			// A node that has just started does not know yet that it reaches the LAN. As long as there are nodes that
+			// do not know this reason, it says that a check fails.
+			until(t, "the other node can hold the group", eventually.More, func() bool {
+				err := c.Move(t.Context(), owner, c.Other(owner))
+				if err != nil && strings.Contains(err.Error(), "cannot hold group "+Group+": check-failed") {
+					return false
+				}
+				must(t, err)
+				return true
+			})
+			healthy(t, c)
+		}
+		for _, n := range c.Nodes {
+			command(t, c, n, "drain")
+			command(t, c, n, "undrain")
+		}
+		owner := ownerOf(t, c)
+		must(t, owner.proc.Kill())
+		healthy(t, c.without(owner))
+		must(t, owner.Start())
+		healthy(t, c)
+	}
+	replace(c.Nodes[0], present)
+	together()
+	replace(c.Nodes[1], present)
+	together()
+	replace(c.Nodes[1], old)
+	replace(c.Nodes[1], present)
+	if out := command(t, c, c.Nodes[0], "members"); r.level < fsm.Level && !strings.Contains(out, fmt.Sprintf("; level %d, and %d as soon as", r.level, fsm.Level)) {
+		t.Errorf("one node is of the release still, and this is said:\n%s", out)
+	}
+	replace(c.Nodes[2], present)
+	together()
+	agreed(t, c, fsm.Level)
+	together()
+	if r.level == fsm.Level {
+		return
+	}
+
+	// From here there is no way back, and nothing goes on as if there were.
+	last := c.Other(ownerOf(t, c))
+	must(t, last.proc.Stop(20*time.Second))
+	last.binary = old
+	must(t, last.Start())
+	until(t, "the release says that it is too old", eventually.More, func() bool {
+		return strings.Contains(output(t, last.proc), "a newer version of quorate wrote it: install that version here")
+	})
+	_ = last.proc.Stop(20 * time.Second) // it has ended by itself, or will
+	last.binary = present
+	must(t, last.Start())
+	healthy(t, c)
+}

@@ -1,0 +1,353 @@
+package readme
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"go.yaml.in/yaml/v4"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+const (
+	english    = "../../../README.md"
+	chinese    = "../../../README.zh.md"
+	operations = "../../../docs/operations.md"
+)
+
+// notRun are the commands that are only looked up in the Makefile, and why.
+var notRun = map[string]string{
+	"sudo make demo": "it takes minutes, and fails by itself when something is wrong",
+	"sudo make test": "it is what runs this test",
+}
+
+// places are where the comments of the commands say that they are to be run.
+var places = map[string][]int{"on each host": {1, 2, 3}, "on one:": {1}, "on the others:": {2, 3}}
+
+// The pages have the same commands. Those for Docker Compose, which only the Chinese one has, are those of the examples' own pages.
+func TestSameCommands(t *testing.T) {
+	en, zh := mustRead(t, english), mustRead(t, chinese)
+	if len(zh.commands) < len(en.commands) {
+		t.Fatalf("%s has %d commands, %s %d", chinese, len(zh.commands), english, len(en.commands))
+	}
+	for i, c := range en.commands {
+		if z := zh.commands[i]; z.line != c.line || z.output != c.output {
+			t.Errorf("%s: %s\n%s\n%s: %s\n%s", english, c.line, c.output, chinese, z.line, z.output)
+		}
+	}
+	if d := cmp.Diff(en.config, zh.config); d != "" {
+		t.Errorf("the configurations differ (-English +Chinese):\n%s", d)
+	}
+	for _, c := range en.inline {
+		if !slices.Contains(zh.inline, c) {
+			t.Errorf("%s lacks `%s`", chinese, c)
+		}
+	}
+	files := must.Get(filepath.Glob("../../../deploy/compose/*/README.md"))(t)
+	known := map[string]bool{}
+	for _, f := range files {
+		for _, c := range mustRead(t, f).commands {
+			known[c.line] = true
+		}
+	}
+	for _, c := range zh.commands[len(en.commands):] {
+		if !known[c.line] && !strings.HasPrefix(c.line, "cd deploy/compose/") {
+			t.Errorf("%s: no example has the command: %s", chinese, c.line)
+		}
+	}
+}
+
+// Every link from one page of the manual to another leads to a page and a heading that are there, also where the packages put them.
+func TestLinks(t *testing.T) {
+	installed := t.TempDir()
+	cmd := exec.Command("deploy/package/manual.sh", installed)
+	cmd.Dir = "../../.."
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	for name, root := range map[string]string{"sources": "../../..", "package": installed} {
+		t.Run(name, func(t *testing.T) { linked(t, root) })
+	}
+}
+
+func linked(t *testing.T, root string) {
+	var pages []string
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/maintainers/*.md", "deploy/*/*.md", "deploy/*/*/*.md"} {
+		found := must.Get(filepath.Glob(filepath.Join(root, pattern)))(t)
+		pages = append(pages, found...)
+	}
+	if len(pages) < 20 {
+		t.Errorf("only %d pages are there", len(pages))
+	}
+	for _, p := range pages {
+		text := must.Get(os.ReadFile(p))(t)
+		for _, l := range links(string(text)) {
+			if strings.Contains(l, "://") {
+				continue
+			}
+			file, anchor, _ := strings.Cut(l, "#")
+			to := p
+			if file != "" {
+				to = filepath.Join(filepath.Dir(p), file)
+			}
+			if _, err := os.Stat(to); err != nil {
+				t.Errorf("%s: %s: %v", p, l, err)
+			} else if anchor != "" && strings.HasSuffix(to, ".md") {
+				target := must.Get(os.ReadFile(to))(t)
+				if !anchors(string(target))[anchor] {
+					t.Errorf("%s: %s has no heading #%s", p, to, anchor)
+				}
+			}
+		}
+	}
+}
+
+// The argument for the promise names the tests of its steps. They are there.
+func TestNamedTests(t *testing.T) {
+	there := map[string]bool{}
+	must.Do(t, filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		for _, m := range regexp.MustCompile(`(?m)^func (Test\w+)\(`).FindAllStringSubmatch(string(text), -1) {
+			there[m[1]] = true
+		}
+		return err
+	}))
+	text := must.Get(os.ReadFile("../../../docs/maintainers/argument.md"))(t)
+	named := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(string(text), -1)
+	if len(named) < 50 {
+		t.Errorf("only %d tests are named", len(named))
+	}
+	for _, m := range named {
+		if !there[m[1]] {
+			t.Errorf("argument.md names %s, which is no test", m[1])
+		}
+	}
+}
+
+// TestCommands installs quorate on three hosts, and does all that the page says, word for word.
+func TestCommands(t *testing.T) {
+	l, dist := packed(t)
+	p := mustRead(t, english)
+	n := &newcomer{}
+	for i := range 3 {
+		n.hosts = append(n.hosts, newHost(t, l, i+1, dist))
+	}
+	for _, c := range p.commands {
+		n.do(t, c)
+	}
+	n.compareConfig(t, p.config)
+	for _, line := range p.inline {
+		n.doInline(t, line)
+	}
+
+	n.replace(t)
+
+	// The other way to begin asks nothing, and gives the same file.
+	alone := newHost(t, lab.For(t), 1, dist)
+	i := slices.IndexFunc(p.inline, func(line string) bool { return strings.HasPrefix(line, initByFlags) })
+	if i < 0 {
+		t.Fatalf("the page has no %s", initByFlags)
+	}
+	for _, line := range []string{p.commands[slices.IndexFunc(p.commands, isInstall)].line, p.inline[i]} {
+		show(t, alone, line, alone.run)
+	}
+	n.hosts = []*host{alone}
+	n.compareConfig(t, p.config)
+}
+
+const initByFlags = "quorate init --peers "
+
+func isInstall(c command) bool { return strings.HasPrefix(c.line, "dpkg -i ") }
+
+// buildDir takes the package for the whole test run.
+var buildDir string
+
+func TestMain(m *testing.M) { os.Exit(lab.RunTests(m, 2, &buildDir)) }
+
+// pack does `make package` for this processor, once.
+var pack = sync.OnceValues(func() ([]byte, error) {
+	return exec.Command("make", "-C", "../../..", "package", "ARCHES="+runtime.GOARCH, "DIST="+filepath.Join(buildDir, "dist")).CombinedOutput()
+})
+
+// packed begins a test that installs the package, beside the other one. It returns a lab, and the folder of the package.
+func packed(t *testing.T) (*lab.Lab, string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("SKIPPED: it takes half a minute")
+	}
+	if _, err := exec.LookPath("dpkg"); err != nil || runtime.GOARCH != "amd64" {
+		t.Skip("SKIPPED: the page installs the deb for amd64, which this machine cannot")
+	}
+	t.Parallel()
+	l := lab.For(t)
+	if out, err := pack(); err != nil {
+		t.Fatalf("make package: %v\n%s", err, out)
+	}
+	return l, filepath.Join(buildDir, "dist")
+}
+
+// A newcomer has three hosts, and does what the page says.
+type newcomer struct {
+	hosts []*host
+	token string // of the line that `quorate init` printed
+}
+
+func (n *newcomer) do(t *testing.T, c command) {
+	t.Helper()
+	if notRun[c.line] != "" {
+		out, err := exec.Command("make", "-C", "../../..", "--dry-run", strings.TrimPrefix(c.line, "sudo make ")).CombinedOutput()
+		if err != nil {
+			t.Errorf("%s: %v\n%s", c.line, err, out)
+		}
+		return
+	}
+	if c.output != "" {
+		n.look(t, c)
+		return
+	}
+	var where []int
+	for place, numbers := range places {
+		if strings.HasPrefix(c.note, place) {
+			where = numbers
+		}
+	}
+	if where == nil {
+		t.Fatalf("%s: the page does not say on which hosts", c.line)
+	}
+	for _, number := range where {
+		h := n.hosts[number-1]
+		if c.line != "quorate init" {
+			show(t, h, strings.Replace(c.line, "LINE", n.token, 1), h.run)
+			continue
+		}
+		out := show(t, h, c.line, func(line string) (string, error) {
+			return h.typed(line, `\n\n10.0.0.2, 10.0.0.3\n\n10.0.0.200/24\n`) // names and address are as proposed
+		})
+		m := invited.FindStringSubmatch(out)
+		if m == nil {
+			t.Fatal("it printed no line for the others")
+		}
+		n.token = m[1]
+	}
+}
+
+// look runs a command of which the page shows the output, until it is like that: the reader types more slowly than nodes start.
+func (n *newcomer) look(t *testing.T, c command) {
+	t.Helper()
+	h := n.hosts[0]
+	var out string
+	until(t, c.line, func() (err error) {
+		if strings.HasPrefix(c.line, "quorate move web ") {
+			_, _ = h.run("quorate move web n1") // where the page has it
+		}
+		out, err = h.run(c.line)
+		if d := cmp.Diff(alike(c.output), alike(out)); err != nil || d != "" {
+			return fmt.Errorf("%w (-page +host):\n%s\n%s", err, d, out)
+		}
+		return nil
+	})
+	t.Logf("n1# %s\n%s", c.line, out)
+}
+
+// alike takes from an output what differs from one time or kernel to the next: numbers, the width of columns, who leads and who owns.
+func alike(out string) string {
+	out = strings.ReplaceAll(out, "(clsact)", "(tcx)")
+	out = regexp.MustCompile(`,? *leader,? ?`).ReplaceAllString(out, " ")
+	out = regexp.MustCompile(`\d[\d.:-]*`).ReplaceAllString(out, "0")
+	return strings.TrimSpace(regexp.MustCompile(` *\n`).ReplaceAllString(regexp.MustCompile(` +`).ReplaceAllString(out, " "), "\n"))
+}
+
+// doInline runs a command of the text on the first host.
+func (n *newcomer) doInline(t *testing.T, line string) {
+	t.Helper()
+	h := n.hosts[0]
+	switch {
+	case strings.HasPrefix(line, initByFlags): // it is for a host that is no node yet
+	case line == "quorate watch":
+		show(t, h, line, func(line string) (string, error) { return h.typed(line, "q") })
+	default:
+		show(t, h, strings.Replace(line, "FILE", "/etc/quorate/quorate.yaml", 1), h.run)
+	}
+}
+
+// replace does what the manual says of a lost host: the third one loses its disk, and votes again in the end.
+func (n *newcomer) replace(t *testing.T) {
+	t.Helper()
+	text := must.Get(os.ReadFile(operations))(t)
+	_, section, _ := strings.Cut(string(text), "\n## Replace or remove a node\n")
+	commands := strings.Split(strings.TrimSpace(fence.FindStringSubmatch(section)[2]), "\n")
+	if len(commands) != 3 {
+		t.Fatalf("%s: %q: want three commands", operations, commands)
+	}
+	lost := n.hosts[2]
+	show(t, lost, "kill -9 $(cat /run/quorate/quorate.pid) && sleep 0.2 && quorate release && rm -rf /etc/quorate/* /var/lib/quorate/*", lost.run)
+	until(t, "n3 is missed", func() error {
+		_, err := n.hosts[0].run("quorate members --json | grep -q '\"alive\": false'")
+		return err
+	})
+	for i, line := range commands {
+		line = strings.TrimSpace(strings.Split(line, "#")[0])
+		if i == 2 {
+			show(t, lost, strings.Replace(line, "LINE", n.token, 1), lost.run)
+			continue
+		}
+		if m := invited.FindStringSubmatch(show(t, n.hosts[0], line, n.hosts[0].run)); m != nil {
+			n.token = m[1]
+		}
+	}
+	until(t, "one may fail again", func() error {
+		out, err := n.hosts[0].run("quorate status")
+		if !strings.Contains(out, "3 of 3 voters heard, can lose 1") {
+			return fmt.Errorf("%w: %s", errors.Join(err, errors.New("status says otherwise")), out)
+		}
+		return nil
+	})
+}
+
+// invited finds the line for the others in what `quorate init` prints.
+var invited = regexp.MustCompile(`(?m)^  quorate init --join (\S+)$`)
+
+// compareConfig: the hosts have the configuration of the page, each with its own name and address.
+func (n *newcomer) compareConfig(t *testing.T, text string) {
+	t.Helper()
+	for _, h := range n.hosts {
+		var want, got map[string]any
+		must.Do(t, yaml.Unmarshal([]byte(text), &want))
+		want["node"], want["address"] = h.Name, h.IPv4.String()+":7950"
+		file := must.Get(h.run("cat /etc/quorate/quorate.yaml"))(t)
+		must.Do(t, yaml.Unmarshal([]byte(file), &got))
+		if d := cmp.Diff(want, got); d != "" {
+			t.Errorf("%s has another configuration than the page (-page +host):\n%s", h.Name, d)
+		}
+	}
+}
+
+func show(t *testing.T, h *host, line string, run func(string) (string, error)) string {
+	t.Helper()
+	out, err := run(line)
+	t.Logf("%s# %s\n%s", h.Name, line, out)
+	if err != nil {
+		t.Fatalf("%s# %s: %v", h.Name, line, err)
+	}
+	return out
+}
+
+func mustRead(t *testing.T, file string) page {
+	t.Helper()
+	return must.Get(read(file))(t)
+}

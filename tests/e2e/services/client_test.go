@@ -1,0 +1,153 @@
+package services
+
+import (
+	"cmp"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// A client asks a service of the address again and again, and notes what it gets.
+type client struct {
+	mu      sync.Mutex
+	replies []reply
+}
+
+// A reply is what became of one question.
+type reply struct {
+	asked, at lab.Instant
+	who       string // that served it
+	err       error
+}
+
+// ask has a host ask a service every so often until the test ends. One question waits for the one before. What ask opens
+// is in the host's network, if it does so itself and not in another goroutine.
+func ask(t *testing.T, h *lab.Host, every time.Duration, ask func() (who string, err error)) *client {
+	t.Helper()
+	c := &client{}
+	entered, done, ended := make(chan error), make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(ended)
+		runtime.LockOSThread() // and never unlocked: the thread is of no use to others
+		fd, err := unix.Open("/run/netns/"+h.Namespace(), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		if err == nil {
+			err = unix.Setns(fd, unix.CLONE_NEWNET)
+			_ = unix.Close(fd)
+		}
+		entered <- err
+		for err == nil {
+			r := reply{asked: lab.Now()}
+			r.who, r.err = ask()
+			r.at = lab.Now()
+			c.mu.Lock()
+			c.replies = append(c.replies, r)
+			c.mu.Unlock()
+			select {
+			case <-done:
+				return
+			case <-time.After(every - r.at.Sub(r.asked)):
+			}
+		}
+	}()
+	must.Do(t, <-entered)
+	t.Cleanup(func() { close(done); <-ended })
+	return c
+}
+
+// A notice is what a client noticed in a while.
+type notice struct {
+	asked, failed int
+	outage        time.Duration // longest time from one good reply to the next
+	who           []string      // who served, in order
+	errors        []string      // each kind once
+}
+
+func (n notice) String() string {
+	return fmt.Sprintf("%d of %d failed, longest %v without; served by %s; %s", n.failed, n.asked, n.outage.Round(time.Millisecond),
+		strings.Join(n.who, " → "), strings.Join(n.errors, "; "))
+}
+
+// since is what the client noticed from an instant on.
+func (c *client) since(from lab.Instant) (n notice) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	good := from
+	for _, r := range c.replies {
+		if r.asked < from {
+			continue
+		}
+		n.asked++
+		if r.err != nil {
+			n.failed++
+			if text := r.err.Error(); !slices.Contains(n.errors, text) {
+				n.errors = append(n.errors, text)
+			}
+			continue
+		}
+		n.outage = max(n.outage, r.at.Sub(good))
+		good = r.at
+		if len(n.who) == 0 || n.who[len(n.who)-1] != r.who {
+			n.who = append(n.who, r.who)
+		}
+	}
+	n.outage = max(n.outage, lab.Now().Sub(good))
+	return n
+}
+
+// servedBy waits until a host alone has served a client for so many questions in a row.
+func (c *client) servedBy(t *testing.T, name string) {
+	t.Helper()
+	const enough = 5
+	from := lab.Now()
+	until(t, cmp.Or(name, "anybody")+" serves", func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		last := c.replies[max(0, len(c.replies)-enough):]
+		return len(last) == enough && !slices.ContainsFunc(last, func(r reply) bool {
+			return r.err != nil || r.asked < from || name != "" && r.who != name
+		})
+	})
+}
+
+// step does something to the services, waits until the client is served again, and returns what it noticed.
+func (c *client) step(t *testing.T, what string, do func()) notice {
+	t.Helper()
+	from := lab.Now()
+	do()
+	c.servedBy(t, "")
+	n := c.since(from)
+	t.Logf("%s: %v", what, n)
+	return n
+}
+
+func (n notice) nothingFailed(t *testing.T) {
+	t.Helper()
+	if n.failed > 0 {
+		t.Errorf("the client noticed it")
+	}
+}
+
+// movesFrom does something to the owner's host, after which another one is to serve. It returns that.
+func (c *client) movesFrom(t *testing.T, s *site, what string, owner *host, do func()) *host {
+	t.Helper()
+	from := lab.Now()
+	do()
+	until(t, what+": another host answers", func() bool {
+		n := lab.Now()
+		who := lab.Owners(s.probe.TraceBetween(from, n).Answers, from, n)
+		return len(who) > 0 && who[len(who)-1] != owner.Name
+	})
+	next := s.answers(t)
+	c.servedBy(t, next.Name)
+	t.Logf("%s: %v", what, c.since(from))
+	return next
+}

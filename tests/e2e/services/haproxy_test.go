@@ -1,0 +1,133 @@
+package services
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// get asks for a page on a connection of its own, and returns the header that says who served it.
+func get(address string) (string, error) {
+	conn, err := net.DialTimeout("tcp", address, 300*time.Millisecond)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = conn.Close() }()
+	_ = conn.SetDeadline(time.Now().Add(2 * time.Second))
+	if _, err := fmt.Fprintf(conn, "GET / HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n"); err != nil {
+		return "", err
+	}
+	r, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = r.Body.Close() }()
+	if r.StatusCode != http.StatusOK {
+		return "", fmt.Errorf("%s", r.Status)
+	}
+	who, err := io.ReadAll(r.Body)
+	return string(who), err
+}
+
+// serveWeb has the two web servers of haproxy.cfg say who asked them. end stops both.
+func (s *site) serveWeb(t *testing.T) (end func()) {
+	t.Helper()
+	var servers []*http.Server
+	for i := range 2 {
+		web := must.Get(s.AddHost(fmt.Sprintf("web%d", i+1), 21+i))(t)
+		var l net.Listener
+		must.Do(t, web.Do(func() (err error) {
+			l, err = net.Listen("tcp", ":80")
+			return err
+		}))
+		server := &http.Server{ReadHeaderTimeout: time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			from, _, _ := net.SplitHostPort(r.RemoteAddr)
+			_, _ = fmt.Fprintf(w, "n%s", strings.TrimPrefix(from, "10.0.0."))
+		})}
+		go func() { _ = server.Serve(l) }() // until it is closed
+		servers = append(servers, server)
+	}
+	end = func() {
+		for _, s := range servers {
+			_ = s.Close()
+		}
+	}
+	t.Cleanup(end)
+	return end
+}
+
+const startHAProxy = "haproxy -Ws -f /etc/haproxy/haproxy.cfg"
+
+func TestHAProxy(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "haproxy.yaml", "haproxy")
+	endWeb := s.serveWeb(t)
+	for _, h := range s.hosts {
+		h.example(t, "haproxy.cfg")
+		h.start(t, "haproxy", startHAProxy)
+	}
+	s.startQuorate(t)
+	first := s.answers(t)
+	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) { return get("10.0.0.200:80") })
+	c.servedBy(t, first.Name)
+
+	c.step(t, "HAProxy is reloaded", func() {
+		worker := first.run(t, "pgrep -P $(cat /run/haproxy.main)")
+		first.signal(t, "haproxy", "USR2")
+		until(t, "the earlier worker has ended", func() bool { _, err := first.Run("kill -0 " + worker); return err != nil })
+	}).nothingFailed(t)
+	if now := s.answers(t); now != first {
+		t.Errorf("a reload has moved the address to %s", now.Name)
+	}
+	second := c.movesFrom(t, s, "HAProxy is dead", first, func() { first.signal(t, "haproxy", "KILL") })
+	first.start(t, "haproxy", startHAProxy)
+	third := c.movesFrom(t, s, "HAProxy is frozen", second, func() { second.signal(t, "haproxy", "STOP") })
+	second.signal(t, "haproxy", "CONT")
+	fourth := c.movesFrom(t, s, "the host is cut off", third, func() { must.Do(t, third.Cut()) })
+	must.Do(t, third.Mend())
+	s.whole(t)
+	c.movesFrom(t, s, "quorate is dead", fourth, func() { fourth.signal(t, "quorate", "KILL") })
+	fourth.startQuorate(t)
+	s.whole(t)
+	s.listenAtAddress(t, c)
+
+	from := lab.Now()
+	endWeb()
+	until(t, "HAProxy says that no server is left", func() bool {
+		return strings.Contains(fmt.Sprint(c.since(lab.Now().Add(-time.Second))), "503")
+	})
+	for _, h := range s.hosts { // the address may have moved to the last of them
+		until(t, "the check fails on "+h.Name, func() bool {
+			out, _ := h.Run("quorate status --json") // whose exit code says that something is wrong
+			return strings.Contains(out, `"failing": true`)
+		})
+	}
+	last := s.answers(t)
+	time.Sleep(time.Second)
+	if now := s.answers(t); now != last {
+		t.Errorf("without servers the address moves on, from %s to %s", last.Name, now.Name)
+	}
+	t.Logf("no server is left: %v", c.since(from))
+}
+
+// listenAtAddress has HAProxy listen in the other way, which the comment in the file has.
+func (s *site) listenAtAddress(t *testing.T, c *client) {
+	t.Helper()
+	for _, h := range s.hosts {
+		h.signal(t, "haproxy", "TERM")
+		h.run(t, `cd /etc/haproxy && sed -i -e 's/^    bind :80$//' -e 's/^    #   bind/    bind/' haproxy.cfg && grep -q '^    bind 10.*transparent' haproxy.cfg`)
+		h.start(t, "haproxy", startHAProxy)
+	}
+	c.servedBy(t, "")
+	owner := s.answers(t)
+	c.movesFrom(t, s, "HAProxy is dead, and listens at the address alone", owner, func() { owner.signal(t, "haproxy", "KILL") })
+	owner.start(t, "haproxy", startHAProxy)
+}

@@ -1,0 +1,209 @@
+package services
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/testbin"
+)
+
+const examples = "../../../deploy/examples/"
+
+// vip is the address in all examples.
+var vip = netip.MustParseAddr("10.0.0.200")
+
+// buildDir takes the program under test for the whole test run.
+var buildDir string
+
+var build = sync.OnceValues(func() (string, error) { return testbin.Build(buildDir) })
+
+func TestMain(m *testing.M) {
+	os.Exit(lab.RunTests(m, 2, &buildDir))
+}
+
+// A site is the hosts n1, n2 and n3 of an example, and a client.
+type site struct {
+	*lab.Lab
+	hosts  []*host
+	client *lab.Host
+	wan    *lab.Host // where the firewalls lead to
+	probe  *lab.Probe
+}
+
+// A host is one of the site, with the services that run there.
+type host struct{ *lab.System }
+
+// newSite installs quorate with an example's configuration on three hosts, and starts nothing. However the test ends,
+// nobody may have seen two owners of the address.
+func newSite(t *testing.T, config string, programs ...string) *site {
+	t.Helper()
+	l := lab.For(t)
+	for _, p := range programs {
+		if _, err := exec.LookPath(p); err != nil {
+			t.Skipf("SKIPPED, NOT TESTED: %s is not installed (make needs)", p)
+		}
+	}
+	binary := must.Get(build())(t)
+	s := &site{Lab: l}
+	t.Cleanup(func() { s.close(t) })
+	key := must.Get(exec.Command(binary, "keygen").Output())(t)
+	for i := range 3 {
+		h := must.Get(l.AddHost(fmt.Sprintf("n%d", i+1), i+1))(t)
+		system := must.Get(h.Boot(t.Context()))(t)
+		n := &host{system}
+		s.hosts = append(s.hosts, n)
+		n.configure(t, config)
+		n.put(t, "/etc/quorate/cluster.key", string(key))
+		n.run(t, "chmod 600 /etc/quorate/cluster.key; mkdir -p /var/lib/quorate /run/quorate; cp "+binary+" /usr/bin/quorate")
+	}
+	s.client = must.Get(l.AddHost("client", 101))(t)
+	judge := must.Get(l.AddHost("judge", 102))(t)
+	s.probe = must.Get(judge.StartProbe(vip, lab.DefaultPeriod, 0))(t)
+	return s
+}
+
+// configure gives the host an example as its configuration.
+func (h *host) configure(t *testing.T, config string) {
+	t.Helper()
+	text := must.Get(os.ReadFile(examples + config))(t)
+	h.put(t, "/etc/quorate/quorate.yaml", h.own(string(text)))
+}
+
+// apply takes a cluster that runs to another example, as docs/services.md says.
+func (s *site) apply(t *testing.T, config string) {
+	t.Helper()
+	for _, h := range s.hosts {
+		h.configure(t, config)
+	}
+	s.hosts[0].run(t, "quorate apply /etc/quorate/quorate.yaml")
+}
+
+// own is a file of n1 as the comments in it say that it is to be on this host.
+func (h *host) own(text string) string {
+	for _, key := range []string{"node: ", "name: "} {
+		text = strings.ReplaceAll(text, key+"n1\n", key+h.Name+"\n")
+	}
+	for _, key := range []string{"address: ", "IPv4_interface ", "URLS=http://"} {
+		text = strings.ReplaceAll(text, key+"10.0.0.1", key+h.IPv4.String())
+	}
+	return strings.ReplaceAll(text, "# role: witness ", map[bool]string{true: "role: witness ", false: "# role: witness "}[h.Name == "n3"])
+}
+
+func (s *site) close(t *testing.T) {
+	t.Helper()
+	if s.probe != nil {
+		if both := lab.Overlaps([]lab.Trace{s.probe.Trace()}); len(both) > 0 {
+			t.Errorf("two hosts answered for %s at %v", vip, both)
+		}
+		must.Do(t, s.probe.Err())
+	}
+	for _, h := range s.hosts {
+		logs, _ := h.Run("tail -n 15 /run/log/*")
+		if t.Failed() {
+			t.Logf("%s:\n%s", h.Name, logs)
+		}
+	}
+}
+
+// put writes a file on the host.
+func (h *host) put(t *testing.T, path, text string) {
+	t.Helper()
+	cmd := h.Command("sh", "-c", `mkdir -p "$(dirname "$0")" && cat >"$0"`, path)
+	cmd.Stdin = strings.NewReader(text)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("write %s on %s: %v: %s", path, h.Name, err, out)
+	}
+}
+
+// example puts a file of deploy/examples where its first line says that it belongs.
+func (h *host) example(t *testing.T, name string) {
+	t.Helper()
+	b := must.Get(os.ReadFile(examples + name))(t)
+	path, _, ok := strings.Cut(strings.TrimPrefix(string(b), "# "), " on ")
+	if !ok || !filepath.IsAbs(path) {
+		t.Fatalf("%s does not begin with where it belongs: %q", name, path)
+	}
+	h.put(t, path, h.own(string(b)))
+}
+
+func (h *host) run(t *testing.T, line string) string {
+	t.Helper()
+	return must.Get(h.Run(line))(t)
+}
+
+// start starts a service: a program that stays in the foreground.
+func (h *host) start(t *testing.T, name, line string) {
+	t.Helper()
+	h.run(t, fmt.Sprintf(`mkdir -p /run/log; setsid nohup %s >>/run/log/%s 2>&1 </dev/null & echo $! >/run/%[2]s.main`, line, name))
+}
+
+// signal reaches a service with all its processes.
+func (h *host) signal(t *testing.T, name, signal string) {
+	t.Helper()
+	h.run(t, fmt.Sprintf("kill -%s -$(cat /run/%s.main)", signal, name))
+}
+
+// startQuorate starts it on all hosts.
+func (s *site) startQuorate(t *testing.T) {
+	t.Helper()
+	for _, h := range s.hosts {
+		h.startQuorate(t)
+	}
+}
+
+func (h *host) startQuorate(t *testing.T) {
+	t.Helper()
+	h.start(t, "quorate", fmt.Sprintf("nice -n %d quorate run", lab.PackagedNice))
+}
+
+// whole waits until every node hears every other.
+func (s *site) whole(t *testing.T) {
+	t.Helper()
+	until(t, "all nodes are there", func() bool {
+		for _, h := range s.hosts {
+			if _, err := h.Run("quorate status"); err != nil {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// answers waits until somebody has answered alone for a second, and returns who it is.
+func (s *site) answers(t *testing.T) *host {
+	t.Helper()
+	var name string
+	until(t, "one host answers for the address", func() bool {
+		now := lab.Now()
+		answers := s.probe.TraceBetween(now.Add(-time.Second), now).Answers
+		who := lab.Owners(answers, now.Add(-time.Second), now)
+		if len(who) != 1 || lab.Outage(answers, now.Add(-time.Second), now).Length() > 500*time.Millisecond {
+			return false
+		}
+		name = who[0]
+		return true
+	})
+	for _, h := range s.hosts {
+		if h.Name == name {
+			return h
+		}
+	}
+	t.Fatalf("%s answers for the address, and is no node", name)
+	return nil
+}
+
+// until polls for something that real programs do.
+func until(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	eventually.Until(t, what, time.Minute, ok)
+}

@@ -1,0 +1,119 @@
+// Package fakecluster is a cluster of three that is not there. The real command line asks it over a real socket, so that a test
+// of a script has the output that people get, without root and in no time.
+package fakecluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/tests/testutil/background"
+	"github.com/quorate/quorate/tests/testutil/testbin"
+)
+
+// A Cluster has nodes n1 to n3, which all have the same to say.
+type Cluster struct {
+	api.Agent // what has no method below is not asked
+
+	// Socket is where it answers. Program is the path of this version's quorate.
+	Socket, Program string
+	// Broken is a file that is not there. Once somebody has made it, n2 is not ready.
+	Broken string
+
+	mu      sync.Mutex
+	moves   uint64
+	owners  map[string]string
+	sick    map[string]bool
+	drained map[string]bool
+}
+
+// New serves a cluster with these owners, by group, until the test ends.
+func New(t *testing.T, owners map[string]string) *Cluster {
+	t.Helper()
+	dir := t.TempDir()
+	c := &Cluster{Socket: filepath.Join(dir, "s"), Program: filepath.Join(dir, "quorate"), Broken: filepath.Join(dir, "broken"), owners: owners, sick: map[string]bool{}, drained: map[string]bool{}}
+	program, err := build()
+	if err == nil {
+		err = os.Symlink(program, c.Program)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := api.Listen(c.Socket, c, api.Options{Version: "1.0.0", Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	background.Run(t, s.Run)
+	return c
+}
+
+// build compiles the program once for all tests of a process. It stays in the system's folder for temporary files, under
+// one name, so there is never more than one.
+var build = sync.OnceValues(func() (string, error) {
+	return testbin.Build(filepath.Join(os.TempDir(), fmt.Sprintf("quorate-standin-%d", os.Getuid())))
+})
+
+// Sicken has a node not be ready any more.
+func (c *Cluster) Sicken(node string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sick[node] = true
+}
+
+// Status is that of node n1.
+func (c *Cluster) Status(context.Context) (core.Status, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := core.Status{
+		Cluster: "prod", ClusterID: "fedcba9876543210fedcba9876543210", Node: "n1", Instance: "01", Leader: "n1", Quorum: true, Ready: true,
+		Fence: "bpf", LeaseMS: 600, RenewMS: 200, State: "running", Level: 1, Election: "raft", SingleOwner: true,
+	}
+	if _, err := os.Stat(c.Broken); err == nil {
+		c.sick["n2"] = true
+	}
+	for i, name := range []string{"n1", "n2", "n3"} {
+		s.Members = append(s.Members, core.MemberStatus{Name: name, Instance: fmt.Sprintf("%032d", i+1), Address: fmt.Sprintf("10.0.0.%d:7950", i+1),
+			Role: "member", Voter: true, Alive: true, Ready: !c.sick[name], Drained: c.drained[name], Version: "1.0.0", Level: 1})
+	}
+	for _, group := range c.groups() {
+		s.VIPs = append(s.VIPs, core.VIPStatus{Name: group, Addresses: []string{"10.0.0.200/24"}, Owner: c.owners[group], Epoch: 5 + c.moves, State: "backup", Open: true})
+	}
+	return s, nil
+}
+
+func (c *Cluster) groups() (names []string) {
+	for name := range c.owners {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Move gives a group to a node.
+func (c *Cluster) Move(_ context.Context, group, node string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.owners[group] = node
+	c.moves++
+	return nil
+}
+
+// Drain gives what a node has to the last of the others.
+func (c *Cluster) Drain(_ context.Context, node string, yes bool, _ string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.drained[node] = yes
+	for group, owner := range c.owners {
+		if yes && owner == node {
+			c.owners[group] = map[bool]string{true: "n2", false: "n3"}[node == "n3"]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,24 @@
+package ports
+
+import (
+	"net"
+	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// A port belongs to one test at a time, which can listen on it while others ask for ports.
+func TestReserve(t *testing.T) {
+	seen := map[uint16]bool{}
+	for range 100 {
+		port := Reserve(t)
+		if seen[port] {
+			t.Fatalf("port %d was given twice", port)
+		}
+		seen[port] = true
+		for _, ip := range []string{"127.0.0.1", "127.0.0.2"} {
+			l := must.Get(net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP(ip), Port: int(port)}))(t)
+			l.Close()
+		}
+	}
+}

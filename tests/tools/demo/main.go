@@ -1,0 +1,187 @@
+// Command demo freezes the master of two keepalived, and shows that two hosts answer. Then it forms three nodes of quorate in their
+// place, breaks their owner in every way of the table, and shows what the same probe, a client and a keepalived beside them saw.
+//
+// It needs root, keepalived, iproute2 and nftables, which make demo installs. Its exit
+// code is 0 only if nobody ever saw two owners, keepalived stayed Backup, and somebody
+// took over each time. An outage over its bound is marked: a busy machine makes it longer.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+)
+
+// options are the command line.
+type options struct {
+	binary string
+	out    string
+	lease  time.Duration
+	ipv6   bool
+}
+
+func main() {
+	var opt options
+	flag.StringVar(&opt.binary, "binary", "bin/quorate", "the quorate to be shown")
+	flag.StringVar(&opt.out, "out", "out", "directory for demo.json and demo.html")
+	flag.DurationVar(&opt.lease, "lease", 250*time.Millisecond, "lease of the cluster")
+	flag.BoolVar(&opt.ipv6, "ipv6", true, "give the group an IPv6 address too")
+	flag.Parse()
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := demo(ctx, opt)
+	stop()
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "\ndemo: %v\n", err)
+		os.Exit(1)
+	}
+}
+
+// demo runs the whole of it, and leaves nothing behind but its reports, and the logs
+// when something went wrong.
+func demo(ctx context.Context, opt options) (err error) {
+	if err := ready(opt.binary); err != nil {
+		return err
+	}
+	if _, err := lab.Sweep(); err != nil {
+		return err
+	}
+	l, err := lab.New(lab.Options{})
+	if err != nil {
+		return err
+	}
+	defer func() {
+		err = errors.Join(err, l.Close())
+		if err != nil {
+			err = fmt.Errorf("%w\nlogs and configurations of the daemons: %s", err, l.Dir())
+			return
+		}
+		err = os.RemoveAll(l.Dir())
+	}()
+	s, err := play(ctx, l, opt)
+	if err != nil && s == nil {
+		return err
+	}
+	r := newReport(s)
+	fmt.Print("\n", r.table())
+	return errors.Join(err, r.write(opt.out), r.failure())
+}
+
+// ready checks for what the demo cannot do without.
+func ready(binary string) error {
+	if os.Geteuid() != 0 {
+		return errors.New("the demo makes network namespaces and needs root: run it with sudo")
+	}
+	if info, err := os.Stat(binary); err != nil || info.IsDir() {
+		return fmt.Errorf("there is no program %s: run `make build` first, or name it by -binary", binary)
+	}
+	return nil
+}
+
+// A show is what happened.
+type show struct {
+	opt     options
+	cluster *lab.Cluster
+	began   lab.Instant // when the first keepalived was started
+	pair    lab.Row     // what two keepalived did
+	started lab.Instant // when the first daemon of quorate was started
+	formed  lab.Instant // when the group was first answered for
+	ended   lab.Instant
+	rows    []lab.Row
+	whole   lab.Verdict // of quorate, from the start to the end
+}
+
+// play forms the cluster and goes through the faults. It returns what it has also when
+// it fails on the way, and nil when there was nothing to see.
+func play(ctx context.Context, l *lab.Lab, opt options) (*show, error) {
+	binary, err := filepath.Abs(opt.binary)
+	if err != nil {
+		return nil, fmt.Errorf("find %s: %w", opt.binary, err)
+	}
+	s := &show{opt: opt, began: lab.Now()}
+	fmt.Printf("A probe asks every %v who has the address, and a client uses it.\n\n", lab.DefaultPeriod)
+	s.cluster, err = lab.NewCluster(ctx, l, lab.ClusterOptions{
+		Binary: binary, Lease: opt.lease, IPv6: opt.ipv6, Keepalived: true, Nice: lab.PackagedNice, GroupKeys: "keep_connections: 10s",
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.say("two keepalived, k1 and k2, with an advert every %v: the VRRP process of k1 is frozen", lab.PairInterval)
+	if s.pair, err = s.cluster.FrozenPair(ctx, frozenFor); err != nil {
+		return nil, err
+	}
+	s.say("  %s with two owners", ms(s.pair.Verdict.TwoOwners))
+	s.say("now three nodes of quorate, n1, n2 and n3, with a lease of %v, and a keepalived of priority 100 beside them", opt.lease)
+	s.started = lab.Now()
+	if err := s.cluster.Form(ctx); err != nil {
+		return nil, err
+	}
+	first := s.cluster.Probes4[0].TraceBetween(s.started, lab.Now()).Answers[0]
+	s.formed = first.At
+	s.say("formed: %s answered for %s first; keepalived came and is Backup", first.Host, lab.VIP4.Addr())
+	for _, f := range append(lab.Faults(), lab.MovedWhileTalking()) {
+		if err = s.try(ctx, f); err != nil {
+			break
+		}
+	}
+	s.ended = lab.Now()
+	whole, jerr := s.cluster.Judge(s.started, s.ended)
+	s.whole = whole
+	return s, errors.Join(err, jerr)
+}
+
+// frozenFor is how long the keepalived is frozen: as long as quorate is after it.
+const frozenFor = 5 * time.Second
+
+// attempts is how often a fault is tried when the machine disturbed the measurement.
+const attempts = 3
+
+// try does one fault and adds its row. It does it again when the probe itself paused
+// and the outage is over its bound; what such an attempt says of two owners and of
+// keepalived counts, since the whole run is judged as well.
+func (s *show) try(ctx context.Context, f lab.Fault) error {
+	s.say("%s", f.Title())
+	for n := 1; ; n++ {
+		row, err := s.cluster.RunFault(ctx, f)
+		if err == nil && n < attempts && row.Disturbed() && !row.Within() {
+			s.say("  the machine was too busy to measure (the probe paused for %s): once more", ms(row.Verdict.Blind))
+			continue
+		}
+		s.rows = append(s.rows, row)
+		if err == nil {
+			s.say("  at %s, %s took over: %s without an answer, %s with two owners",
+				row.Owner, row.After, ms(max(row.Verdict.Outage, row.Verdict.Outage6)), ms(row.Verdict.TwoOwners))
+		}
+		return err
+	}
+}
+
+// say prints a line with the time since the beginning.
+func (s *show) say(format string, args ...any) {
+	fmt.Printf("%6.1f s  %s\n", lab.Now().Sub(s.began).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// ms gives milliseconds as a reader wants them: whole ones.
+func ms(d time.Duration) string {
+	return fmt.Sprintf("%d ms", d.Round(time.Millisecond).Milliseconds())
+}
+
+// keepalivedDid says what keepalived did.
+func keepalivedDid(v lab.Verdict) string {
+	if v.Left {
+		return "LEFT BACKUP"
+	}
+	return "stayed Backup"
+}
+
+// owners gives the sequence of who answered.
+func owners(v lab.Verdict) string { return strings.Join(v.Owners, " → ") }

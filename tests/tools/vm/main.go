@@ -1,0 +1,321 @@
+// Command vm tries quorate on whole machines with the kernel, the systemd and the ifupdown of a Debian release, emulated by qemu without KVM.
+//
+// Three of them form a cluster with the package, time services correct all their clocks, and the owner is killed, frozen, restarted, rebooted, upgraded and cut off its
+// power, while a probe outside sees who answers. Then the tests of what a kernel matters to run on them. The exit code is 0 only if nobody ever
+// saw two owners, somebody took over each time, and no test failed.
+//
+// It needs root, and the packages that the Makefile names. The image is built once for each release: see image.sh.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+)
+
+// options are the command line.
+type options struct {
+	binary string
+	images string
+	out    string
+	debian string
+	lease  time.Duration
+	quick  bool
+	fault  string
+}
+
+// picks reports whether the fault is to be done.
+func (o options) picks(f fault) bool {
+	if o.fault != "" {
+		return strings.Contains(f.name, o.fault)
+	}
+	return f.quick || !o.quick
+}
+
+func main() {
+	var opt options
+	flag.StringVar(&opt.binary, "binary", "bin/quorate", "a quorate for this machine: it makes the cluster's key")
+	flag.StringVar(&opt.images, "images", ".cache/vm", "directory that keeps the images")
+	flag.StringVar(&opt.out, "out", "out/vm", "directory for logs and vm.json; emptied first")
+	flag.StringVar(&opt.debian, "debian", "bookworm", "release of Debian: bullseye has Linux 5.10, bookworm 6.1, trixie 6.12")
+	flag.DurationVar(&opt.lease, "lease", 10*time.Second, "lease of the cluster; emulated machines need a long one")
+	flag.BoolVar(&opt.quick, "quick", false, "only the time services, one kill, the package, a card in a bridge, and the fence's tests")
+	flag.StringVar(&opt.fault, "fault", "", "only the faults that have this in their name, and nothing else")
+	flag.Parse()
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, opt)
+	stop()
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "\nvm: %v\n", err)
+		os.Exit(1)
+	}
+}
+
+// run gets an image, and leaves nothing behind but that and the logs.
+func run(ctx context.Context, opt options) (err error) {
+	if os.Geteuid() != 0 {
+		return errors.New("the machines are plugged into a network namespace, which needs root: run it with sudo")
+	}
+	if !slices.ContainsFunc(faults, opt.picks) {
+		return fmt.Errorf("no fault has %q in its name; tests/tools/vm/faults.go has them all", opt.fault)
+	}
+	for _, path := range []*string{&opt.binary, &opt.images, &opt.out} {
+		if *path, err = filepath.Abs(*path); err != nil {
+			return fmt.Errorf("find %s: %w", *path, err)
+		}
+	}
+	r := &report{started: time.Now(), Debian: opt.debian}
+	image, err := r.image(ctx, opt)
+	if err != nil {
+		return err
+	}
+	if _, err := lab.Sweep(); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(opt.out); err != nil {
+		return fmt.Errorf("empty %s: %w", opt.out, err)
+	}
+	share := filepath.Join(opt.out, "share")
+	if err := os.MkdirAll(share, 0o755); err != nil {
+		return fmt.Errorf("make the machines' folder: %w", err)
+	}
+	l, err := lab.New(lab.Options{Dir: opt.out})
+	if err != nil {
+		return err
+	}
+	err = r.play(ctx, l, opt, image, share)
+	err = errors.Join(err, l.Close(), r.write(filepath.Join(opt.out, "vm.json")), r.failure())
+	if err != nil {
+		return fmt.Errorf("%w\nlogs, and the machines' disks: %s", err, opt.out)
+	}
+	disks, _ := filepath.Glob(filepath.Join(opt.out, "*.qcow2")) // fails only for a wrong pattern
+	for _, d := range append(disks, share) {
+		err = errors.Join(err, os.RemoveAll(d))
+	}
+	return err
+}
+
+// A report is what came of it all.
+type report struct {
+	started time.Time
+	Debian  string   `json:"debian"`
+	Linux   string   `json:"linux"`
+	Fence   string   `json:"fence"` // how it is attached
+	Faults  []row    `json:"faults"`
+	Whole   verdict  `json:"whole"` // from the first answer to the end of the last fault
+	Tests   []*suite `json:"tests"`
+}
+
+// image returns the folder of the release's image, which it builds when there is none that is whole.
+func (r *report) image(ctx context.Context, opt options) (string, error) {
+	dir := filepath.Join(opt.images, opt.debian)
+	release := filepath.Join(dir, "release")
+	if _, err := os.Stat(release); errors.Is(err, os.ErrNotExist) {
+		r.say("building the image of %s, once: some 5 minutes, most of them the mirror's and dpkg's", opt.debian)
+		cmd := exec.CommandContext(ctx, "tests/tools/vm/image.sh", opt.debian, dir)
+		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+		if err := cmd.Run(); err != nil {
+			return "", fmt.Errorf("build the image: %w", err)
+		}
+	}
+	b, err := os.ReadFile(release)
+	if err != nil {
+		return "", fmt.Errorf("read the image's release: %w", err)
+	}
+	r.Linux = strings.TrimSpace(string(b))
+	return dir, nil
+}
+
+// play boots the machines, and goes through the faults and the tests.
+func (r *report) play(ctx context.Context, l *lab.Lab, opt options, image, share string) error {
+	tree, err := os.Getwd()
+	if err != nil {
+		return fmt.Errorf("find the sources: %w", err)
+	}
+	r.say("booting %d machines with Linux %s", nodes, r.Linux)
+	var machines []*machine
+	names := map[lab.MAC]string{}
+	var g errgroup.Group
+	for n := 1; n <= nodes; n++ {
+		m, err := newMachine(l, n, image, opt.out, tree)
+		if err != nil {
+			return err
+		}
+		machines = append(machines, m)
+		names[m.mac()] = m.name
+		g.Go(func() error { return m.boot(ctx) })
+	}
+	packages := suites
+	switch {
+	case opt.fault != "":
+		packages = nil
+	case opt.quick:
+		packages = suites[:1]
+	}
+	g.Go(func() (err error) {
+		if r.Tests, err = compile(ctx, packages, share); err != nil {
+			return err
+		}
+		return pack(ctx, share)
+	})
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	if err := r.cluster(ctx, l, opt, machines, names, share); err != nil || opt.fault != "" {
+		return err
+	}
+	return r.tests(ctx, machines, opt.out)
+}
+
+// cluster forms one and does the faults.
+func (r *report) cluster(ctx context.Context, l *lab.Lab, opt options, machines []*machine, names map[lab.MAC]string, share string) error {
+	outside, err := l.AddHost("outside", lab.MaxHost)
+	if err != nil {
+		return err
+	}
+	p, err := startProbe(outside, lab.VIP4.Addr(), names)
+	if err != nil {
+		return err
+	}
+	defer p.close()
+	server, err := startTimeServer(outside)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = server.conn.Close() }() // the run is over
+	r.say("forming a cluster with a lease of %s", opt.lease)
+	from := lab.Now()
+	c, err := startCluster(ctx, machines, outside, p, share, opt)
+	if err != nil {
+		return err
+	}
+	r.Fence = c.kind
+	r.say("formed; the fence is attached with %s", c.kind)
+	services := timeServices
+	if opt.fault != "" {
+		services = nil
+	}
+	for _, s := range services {
+		r.say("%s corrects all clocks by %s", s.name, ahead)
+		result, err := c.correct(ctx, s, server)
+		if err != nil {
+			return err
+		}
+		r.Faults = append(r.Faults, result)
+		r.say("  %s", result.verdict)
+	}
+	for _, f := range faults {
+		if !opt.picks(f) {
+			continue
+		}
+		r.say("%s", f.name)
+		result, err := c.try(ctx, f)
+		if err != nil {
+			return err
+		}
+		r.Faults = append(r.Faults, result)
+		r.say("  %s", result.verdict)
+	}
+	r.Whole, err = p.judge(from, lab.Now())
+	return err
+}
+
+// tests runs the packages' tests, on two machines at once. The cluster is ended first: they would disturb each other.
+func (r *report) tests(ctx context.Context, machines []*machine, out string) error {
+	const atOnce = 2
+	for _, m := range machines[atOnce:] {
+		if err := m.cutPower(); err != nil {
+			return err
+		}
+	}
+	queue := make(chan *suite, len(r.Tests))
+	for _, s := range r.Tests {
+		queue <- s
+	}
+	close(queue)
+	r.say("running the tests of %d packages", len(r.Tests))
+	var g errgroup.Group
+	for _, m := range machines[:atOnce] {
+		g.Go(func() error {
+			if _, err := m.do(ctx, purge); err != nil {
+				return err
+			}
+			for s := range queue {
+				if err := s.run(ctx, m, filepath.Join(out, strings.ReplaceAll(s.Package, "/", "-")+".log")); err != nil {
+					return err
+				}
+				r.say("  %s", s)
+			}
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+// say prints a line with the time since the start.
+func (r *report) say(format string, args ...any) {
+	fmt.Printf("%5.0f s  %s\n", time.Since(r.started).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// String is the verdict for people.
+func (v verdict) String() string {
+	two := "never two owners"
+	if v.TwoOwners > 0 {
+		two = fmt.Sprintf("TWO OWNERS for %s", v.TwoOwners.Round(time.Millisecond))
+	}
+	return fmt.Sprintf("%s: %.1f s without an answer, %s", strings.Join(v.Owners, " → "), v.Outage.Seconds(), two)
+}
+
+// String is what came of the tests, for people.
+func (s *suite) String() string {
+	out := fmt.Sprintf("%s: %d passed, %d failed, %d skipped, in %.0f s", s.Package, s.Passed, len(s.Failed), s.Skipped, s.Took.Seconds())
+	for _, name := range s.Failed {
+		out += "\n         FAILED " + name
+	}
+	return out
+}
+
+func (r *report) write(file string) error {
+	b, err := json.MarshalIndent(r, "", "\t")
+	if err == nil {
+		err = os.WriteFile(file, append(b, '\n'), 0o644)
+	}
+	if err != nil {
+		return fmt.Errorf("write the report: %w", err)
+	}
+	return nil
+}
+
+// failure is what broke the promise, or a test.
+func (r *report) failure() error {
+	var errs []error
+	if r.Whole.TwoOwners > 0 {
+		errs = append(errs, fmt.Errorf("two owners for %s", r.Whole.TwoOwners))
+	}
+	for _, f := range r.Faults {
+		if f.TwoOwners > 0 {
+			errs = append(errs, fmt.Errorf("%s: two owners for %s", f.Fault, f.TwoOwners))
+		}
+	}
+	for _, s := range r.Tests {
+		if len(s.Failed) > 0 {
+			errs = append(errs, fmt.Errorf("%s: failed: %s", s.Package, strings.Join(s.Failed, ", ")))
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+)
+
+const (
+	talkers  = 50               // connections, each of which is a process on the machine
+	talkSize = 1 << 14          // of a block: its frames are cut up by the card, or by what stands for one
+	talkFor  = 20 * time.Second // after each step, longer than the unit's TimeoutStopSec
+)
+
+// moveTalking moves the group away from its owner while clients talk to a service there, and goes on with then.
+func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(context.Context, *machine, *lab.Talks) error) error {
+	serve := fmt.Sprintf(`
+		printf '[Socket]\nListenStream=%d\nAccept=yes\nMaxConnections=%d\n' >/run/systemd/system/echo.socket
+		printf '[Service]\nExecStart=/bin/cat\nStandardInput=socket\n' >/run/systemd/system/echo@.service
+		systemctl daemon-reload && systemctl start echo.socket`, lab.EchoPort, 2*talkers)
+	if _, err := c.everywhere(ctx, serve); err != nil {
+		return err
+	}
+	if err := c.settle(ctx); err != nil {
+		return err
+	}
+	if err := lab.Sleep(ctx, talkFor); err != nil { // the nodes say hello by a new device, and know then who can pass frames on
+		return err
+	}
+	if now, err := c.owner(); err != nil || now != owner { // the group may have left while the machine's devices changed
+		if _, err := owner.do(ctx, "quorate move web "+owner.name); err != nil {
+			return err
+		}
+	}
+	talks, err := c.outside.Talk([]netip.Addr{lab.VIP4.Addr()}, talkers, talkSize, time.Second)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = talks.End() }() // the reasons are in talks.Broken
+	_, err = owner.do(ctx, "quorate move web "+c.machines[owner.number%len(c.machines)].name)
+	if err == nil {
+		err = goesOn(ctx, talks)
+	}
+	if err == nil {
+		err = then(ctx, owner, talks)
+	}
+	if n := talks.Ended(); n > 0 {
+		err = errors.Join(err, fmt.Errorf("%d of %d connections broke, one by %w", n, talkers, talks.Broken[0]))
+	}
+	return err
+}
+
+// goesOn waits, and fails if nothing passes any more.
+func goesOn(ctx context.Context, talks *lab.Talks) error {
+	before := talks.Passed.Load()
+	if err := lab.Sleep(ctx, talkFor); err != nil {
+		return err
+	}
+	if talks.Passed.Load() == before {
+		return errors.New("nothing passes since the last step")
+	}
+	return nil
+}
+
+func moveBack(ctx context.Context, to *machine, talks *lab.Talks) error {
+	if _, err := to.do(ctx, "quorate move web "+to.name); err != nil {
+		return err
+	}
+	return goesOn(ctx, talks)
+}
+
+// stopTalking stops the daemon of the host where the connections go on. systemd must wait until they have ended, and then find that all went well.
+func stopTalking(ctx context.Context, old *machine, talks *lab.Talks) error {
+	var stop errgroup.Group
+	stop.Go(func() error {
+		_, err := old.do(ctx, "systemctl stop quorate\nsystemctl show -p Result quorate | grep -x Result=success")
+		return err
+	})
+	err := goesOn(ctx, talks)
+	if n := talks.Ended(); n == 0 {
+		_ = talks.End() // closes them
+	}
+	return errors.Join(err, stop.Wait())
+}
