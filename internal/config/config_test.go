@@ -324,3 +324,13 @@ func TestOwnAddressAmongPeers(t *testing.T) {
 		}
 	}
 }
+
+// An empty mapping in the place of any value is accepted or refused, and never causes a panic.
+func TestEmptyMappingAsValue(t *testing.T) {
+	for _, key := range []string{"addresses: {}", "routes: {}", "rules: {}", "track_interfaces: {}", "checks: {}", "vrrp: {id: 1, unicast: {}}"} {
+		text := "vips: {web: {" + key + "}}"
+		if _, err := ParseDocument("quorate.yaml", []byte(text)); err == nil {
+			t.Errorf("%s: a group without addresses is accepted", text)
+		}
+	}
+}

@@ -140,7 +140,7 @@ func oddValues(c Config) (out []Problem) {
 // items returns the values of a list that was written as a single value, or on one line with commas or spaces in between.
 func (k *key) items(n *yaml.Node) []*yaml.Node {
 	switch {
-	case n.Kind == yaml.MappingNode && k.in != nil && k.in.find(n.Content[0].Value) != nil:
+	case n.Kind == yaml.MappingNode && len(n.Content) > 0 && k.in != nil && k.in.find(n.Content[0].Value) != nil:
 		return []*yaml.Node{n}
 	case !isValue(n):
 		return nil
