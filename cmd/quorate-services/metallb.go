@@ -87,6 +87,9 @@ func (a *addressPool) pool(namespaces []*corev1.Namespace) (*pool, error) {
 		return p, err
 	}
 	by, err := parse(to.NamespaceSelectors, to.ServiceSelectors)
+	if err != nil {
+		return p, err
+	}
 	p.rank = cmp.Or(to.Priority, math.MaxInt-1)
 	in := map[string]bool{}
 	for _, n := range namespaces {
@@ -97,7 +100,7 @@ func (a *addressPool) pool(namespaces []*corev1.Namespace) (*pool, error) {
 	}
 	everywhere := len(to.Namespaces)+len(by[0]) == 0
 	p.whom = func(s *corev1.Service) bool { return (everywhere || in[s.Namespace]) && by[1].match(s.Labels, true) }
-	return p, err
+	return p, nil
 }
 
 // announce adds to the pools that an L2Advertisement names how their addresses are announced. nodes are the cluster's, by their names there.

@@ -77,8 +77,12 @@ func TestMetalLB(t *testing.T) {
 			t.Errorf("%s: %s %s, want %s", tt.name, got, pl.claims[0].message, tt.want)
 		}
 	}
-	for _, bad := range []string{`{spec: {addresses: [web]}}`, `{spec: {addresses: [], serviceAllocation: {serviceSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}}`} {
-		if _, err := decode[addressPool](objects(t, bad))[0].pool(nil); err == nil {
+	for _, bad := range []string{
+		`{spec: {addresses: [web]}}`,
+		`{spec: {addresses: [], serviceAllocation: {serviceSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}}`,
+		`{spec: {addresses: [], serviceAllocation: {namespaceSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}}`,
+	} {
+		if _, err := decode[addressPool](objects(t, bad))[0].pool(namespaces); err == nil {
 			t.Errorf("%s is taken", bad)
 		}
 	}
