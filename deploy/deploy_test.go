@@ -118,8 +118,8 @@ func TestAPIServerCheck(t *testing.T) {
 	}
 }
 
-// TestExamplesShow checks that each example is about what its name says.
-func TestExamplesShow(t *testing.T) {
+// TestExamplesMatchTheirNames checks that each example is about what its name says.
+func TestExamplesMatchTheirNames(t *testing.T) {
 	if c := parse(t, "witness.yaml"); c.Role != fsm.Witness {
 		t.Errorf("witness.yaml: role %s", c.Role)
 	}

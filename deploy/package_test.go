@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestPackageNeeds: who lacks what `make package` needs is told so, before anything is built or removed.
-func TestPackageNeeds(t *testing.T) {
+// TestPackagePrerequisites: who lacks what `make package` needs is told so, before anything is built or removed.
+func TestPackagePrerequisites(t *testing.T) {
 	for name, tt := range map[string]struct{ program, want string }{
 		"an older Go": {"go", "or later, and here is go version go1.20"},
 		"no Go":       {"", "or later, and here is "},

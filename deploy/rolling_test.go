@@ -45,12 +45,12 @@ func roll(t *testing.T, f fleet, args ...string) (did []string, output string, e
 	t.Helper()
 	cluster := fakecluster.New(t, f.owners)
 	if f.sick != "" {
-		cluster.Sicken(f.sick)
+		cluster.SetNotReady(f.sick)
 	}
 	dir := t.TempDir()
 	must.Do(t, os.WriteFile(filepath.Join(dir, "run"), []byte(run), 0o755))
 	c := exec.Command("sh", append([]string{"rolling-restart.sh"}, args...)...)
-	c.Env = append(os.Environ(), "RUN="+filepath.Join(dir, "run"), "PROGRAM="+cluster.Program, "SOCKET="+cluster.Socket, "BREAKS="+f.breaks, "BROKEN="+cluster.Broken,
+	c.Env = append(os.Environ(), "RUN="+filepath.Join(dir, "run"), "PROGRAM="+cluster.Program, "SOCKET="+cluster.Socket, "BREAKS="+f.breaks, "BROKEN="+cluster.BreakFile,
 		"REFUSED="+map[bool]string{true: " --json", false: "?nothing"}[f.tables])
 	out, err := c.CombinedOutput()
 	log, logErr := os.ReadFile(filepath.Join(dir, "log"))

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-func someRenewal(groups int) Renewal {
+func sampleRenewal(groups int) Renewal {
 	r := Renewal{
 		Sender: Sender{fsm.ClusterID{9}, n1}, Stamp: Stamp{boot, 123456789}, Lease: lease, Grace: grace, Applied: 77,
 		Health:  Health{VoterReady: true, Stopping: true},
@@ -30,7 +30,7 @@ func someRenewal(groups int) Renewal {
 	return r
 }
 
-func someAnswer(groups int) Answer {
+func sampleAnswer(groups int) Answer {
 	a := Answer{
 		Sender: Sender{fsm.ClusterID{9}, n0}, Echo: Stamp{boot, 5}, Lease: lease,
 		Log: VoterLog{Last: set(2, 7, n0, n1, n2, n3), Previous: trio, LastCommitted: true},
@@ -45,7 +45,7 @@ func someAnswer(groups int) Answer {
 // stands for itself, and together they have every group once.
 func TestDatagramRoundTrip(t *testing.T) {
 	for _, groups := range []int{0, 1, 300} {
-		want := someRenewal(groups)
+		want := sampleRenewal(groups)
 		var got Renewal
 		for i, d := range AppendRenewal(nil, want) {
 			m := decode(t, d).(Renewal)
@@ -61,14 +61,14 @@ func TestDatagramRoundTrip(t *testing.T) {
 				if !reflect.DeepEqual(m, want) {
 					t.Fatalf("part %d: %+v, want %+v", i, m, want)
 				}
-				want = someRenewal(groups)
+				want = sampleRenewal(groups)
 			}
 		}
 		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("%d groups: got %+v, want %+v", groups, got, want)
 		}
 
-		wantA := someAnswer(groups)
+		wantA := sampleAnswer(groups)
 		var gotA Answer
 		for i, d := range AppendAnswer(nil, wantA) {
 			m := decode(t, d).(Answer)
@@ -97,10 +97,10 @@ func decode(t *testing.T, d []byte) any {
 }
 
 // Every proper prefix of a datagram is refused. What stands behind a renewal from level 1 on can be missing.
-func TestDecodeRefusesWhatIsCutOff(t *testing.T) {
-	r := someRenewal(2)
+func TestDecodeRejectsTruncatedDatagram(t *testing.T) {
+	r := sampleRenewal(2)
 	r.Raft, r.Reaches, r.Others = RaftView{}, nil, Others{}
-	for _, d := range [][]byte{AppendRenewal(nil, r)[0], AppendAnswer(nil, someAnswer(2))[0], AppendRelease(nil, release(n1, 1))[0]} {
+	for _, d := range [][]byte{AppendRenewal(nil, r)[0], AppendAnswer(nil, sampleAnswer(2))[0], AppendRelease(nil, release(n1, 1))[0]} {
 		for n := range d {
 			if m, err := Decode(d[:n]); !errors.Is(err, ErrMalformed) {
 				t.Fatalf("%d of %d bytes: %+v, %v", n, len(d), m, err)
@@ -111,8 +111,8 @@ func TestDecodeRefusesWhatIsCutOff(t *testing.T) {
 
 // From level 1 on a later version may say more: at the end of a datagram, and by reasons and verdicts that this one does not
 // know.
-func TestDecodeLeavesRoom(t *testing.T) {
-	r, a := someRenewal(2), someAnswer(2)
+func TestDecodeIsForwardCompatible(t *testing.T) {
+	r, a := sampleRenewal(2), sampleAnswer(2)
 	r.Parts, r.Groups[1].Unfit, a.Groups[1].Verdict = 1, 200, 201
 	for _, want := range []any{r, a, release(n1, 1)} {
 		var d []byte
@@ -132,7 +132,7 @@ func TestDecodeLeavesRoom(t *testing.T) {
 
 // The largest renewal of the largest cluster still has room for its groups.
 func TestLargestRenewalFits(t *testing.T) {
-	r := someRenewal(0)
+	r := sampleRenewal(0)
 	r.Hears, r.Sources, r.Reaches, r.Others.Nodes = make([]Hearsay, MaxVoters), nil, make([]uint32, MaxReaches), make([]uint32, maxOthers)
 	for range MaxSources {
 		r.Sources = append(r.Sources, netip.MustParseAddr("fe80::1"))
@@ -152,7 +152,7 @@ func TestLargestRenewalFits(t *testing.T) {
 // The number of a part has one byte. As many groups as a document may have must arrive whole all the same, with the longest names and with
 // everything else that a renewal can say.
 func TestRenewalOfManyParts(t *testing.T) {
-	r := someRenewal(0)
+	r := sampleRenewal(0)
 	r.Hears, r.Reaches, r.Others.Nodes = make([]Hearsay, MaxVoters), make([]uint32, MaxReaches), make([]uint32, maxOthers)
 	r.Sources = slices.Repeat([]netip.Addr{netip.MustParseAddr("fe80::1")}, MaxSources)
 	for i := range 2000 {
@@ -178,8 +178,8 @@ func TestRenewalOfManyParts(t *testing.T) {
 
 // FuzzDecode: what is accepted can be sent again, and then reads the same.
 func FuzzDecode(f *testing.F) {
-	f.Add(AppendRenewal(nil, someRenewal(2))[0])
-	f.Add(AppendAnswer(nil, someAnswer(2))[0])
+	f.Add(AppendRenewal(nil, sampleRenewal(2))[0])
+	f.Add(AppendAnswer(nil, sampleAnswer(2))[0])
 	f.Add(AppendRelease(nil, release(n1, 1))[0])
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := Decode(b)
@@ -212,8 +212,8 @@ func FuzzDecode(f *testing.F) {
 }
 
 // A voter that keeps a list is told and tells less, and means the same.
-func TestBrief(t *testing.T) {
-	r := someRenewal(300)
+func TestBriefRenewal(t *testing.T) {
+	r := sampleRenewal(300)
 	r.Parts = 1
 	r.List = r.Digest()
 	var told List
@@ -257,8 +257,8 @@ func TestBrief(t *testing.T) {
 }
 
 // Whatever changes in a list gives it another digest, and a renewal that names another list is not spelled out.
-func TestAnotherList(t *testing.T) {
-	r := someRenewal(3)
+func TestDigestMismatch(t *testing.T) {
+	r := sampleRenewal(3)
 	r.Parts, r.List = 1, r.Digest()
 	var told List
 	told.Add(r)

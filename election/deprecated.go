@@ -25,7 +25,7 @@ func (h *Hearing) CampaignAt(now Instant, leader fsm.InstanceID, voters VoterSet
 // StandsBackFor returns the leader of the cluster for which the one of a node has to stand back, or nil if there is none.
 //
 // Deprecated: use Judge.
-func StandsBackFor(self Hello, heard []Hello) *Hello {
-	_, to := Judge(self, heard)
-	return to
+func StandsBackFor(self Hello, replies []Hello) *Hello {
+	_, winner := Judge(self, replies)
+	return winner
 }

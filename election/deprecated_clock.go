@@ -51,9 +51,9 @@ func RanOff(from, to Clocks) int64 {
 	if from == (Clocks{}) {
 		return 0
 	}
-	ran, least, most := to.Steered-from.Steered, to.Before-from.After, to.After-from.Before
-	off := max(ran-most, least-ran, 0)
-	ppm := int64(1e6 * off.Seconds() / max(most, 1).Seconds())
+	steered, minRaw, maxRaw := to.Steered-from.Steered, to.Before-from.After, to.After-from.Before
+	off := max(steered-maxRaw, minRaw-steered, 0)
+	ppm := int64(1e6 * off.Seconds() / max(maxRaw, 1).Seconds())
 	if ppm <= MaxClockDeviation {
 		return 0
 	}
@@ -64,18 +64,18 @@ const nominalTick = 10_000 // microseconds
 
 // These are the limits of what is believed. They are twice what the kernel allows, except for the constant.
 const (
-	mostFrequency = 1_000 << 16
-	mostTickOff   = 2_000
-	mostOffset    = int64(time.Second)
-	mostConstant  = 10
+	maxFrequency     = 1_000 << 16
+	maxTickDeviation = 2_000
+	maxOffset        = int64(time.Second)
+	maxTimeConstant  = 10
 )
 
 // plausible reports whether a kernel can have given this reading. Other values are not used in sums, which could
 // overflow or look well by chance.
-func (r ClockReading) plausible() bool {
-	within := func(v, middle, most int64) bool { return v >= middle-most && v <= middle+most }
-	return within(r.Frequency, 0, mostFrequency) && within(r.Tick, nominalTick, mostTickOff) &&
-		within(r.Offset, 0, mostOffset) && r.Constant >= 0 && r.Constant <= mostConstant
+func (r ClockReading) isPlausible() bool {
+	within := func(v, middle, limit int64) bool { return v >= middle-limit && v <= middle+limit }
+	return within(r.Frequency, 0, maxFrequency) && within(r.Tick, nominalTick, maxTickDeviation) &&
+		within(r.Offset, 0, maxOffset) && r.Constant >= 0 && r.Constant <= maxTimeConstant
 }
 
 // Steered returns how far frequency and tick length put the clock's rate off its nominal value, in nanoseconds per
@@ -97,7 +97,7 @@ func (r ClockReading) Steered() int64 {
 func (r ClockReading) Correction() int64 {
 	offset := max(r.Offset, -r.Offset)
 	switch {
-	case !r.plausible():
+	case !r.isPlausible():
 		return 0 // Deviation reports such a reading
 	case r.Pulse:
 		return offset
@@ -112,7 +112,7 @@ func (r ClockReading) Correction() int64 {
 // A correction is added to the rest as if both had the same direction. It may end at any instant, and another one may
 // follow in the other direction, so one must not count on the part that it cancels.
 func (r ClockReading) Deviation() int64 {
-	if !r.plausible() {
+	if !r.isPlausible() {
 		return 1e6
 	}
 	s := r.Steered()
@@ -142,14 +142,14 @@ func CheckClock(r ClockReading) error {
 func (r ClockReading) Lasts() (d time.Duration, ends bool) {
 	r.Ran = 0
 	s := r.Steered()
-	if !r.plausible() || max(s, -s) > MaxClockDeviation*1000 {
+	if !r.isPlausible() || max(s, -s) > MaxClockDeviation*1000 {
 		return 0, false
 	}
 	if r.Deviation() <= MaxClockDeviation {
 		return 0, true
 	}
 	r.Lately = 0
-	for d = runsOn; r.Deviation() > MaxClockDeviation; d += time.Second {
+	for d = maxCorrectionTail; r.Deviation() > MaxClockDeviation; d += time.Second {
 		if r.Pulse {
 			r.Offset = 0
 		}
@@ -168,28 +168,28 @@ func (r ClockReading) Lasts() (d time.Duration, ends bool) {
 //
 // Deprecated: see MaxClockDeviation.
 type Corrections struct {
-	since        Instant // when the present span began
-	this, before int64   // the largest correction of this span, and of the one before
-	last         int64
+	windowStart       Instant // when the present span began
+	current, previous int64   // the largest correction of this span, and of the one before
+	last              int64
 }
 
 // runsOn is how long a part can still run after its offset was replaced: a second, and a little more, because the
 // kernel's own tick may end it late.
-const runsOn = 1100 * time.Millisecond
+const maxCorrectionTail = 1100 * time.Millisecond
 
 // Lately notes a correction, and returns the largest one that may still run. The last reading counts as if it were made
 // now, because it may have been true until this instant.
 func (c *Corrections) Lately(now Instant, correction int64) int64 {
-	if over := now.Sub(c.since); over >= runsOn {
-		c.before = c.this
-		if over >= 2*runsOn {
-			c.before = 0
+	if elapsed := now.Sub(c.windowStart); elapsed >= maxCorrectionTail {
+		c.previous = c.current
+		if elapsed >= 2*maxCorrectionTail {
+			c.previous = 0
 		}
-		c.since, c.this = now, 0
+		c.windowStart, c.current = now, 0
 	}
-	c.this = max(c.this, c.last, correction)
+	c.current = max(c.current, c.last, correction)
 	c.last = correction
-	return max(c.this, c.before)
+	return max(c.current, c.previous)
 }
 
 // ClockMended tells the voter that its clock was slewed until now. Notes from that time may have run out too early, so
@@ -197,5 +197,5 @@ func (c *Corrections) Lately(now Instant, correction int64) int64 {
 //
 // Deprecated: see MaxClockDeviation.
 func (v *Voter) ClockMended(now Instant) {
-	v.readyAt = max(v.readyAt, now.Add(RestartWait(v.longest)))
+	v.readyAt = max(v.readyAt, now.Add(RestartWait(v.maxBound)))
 }

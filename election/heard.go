@@ -10,26 +10,26 @@ import (
 // node has heard itself and what the others have said last. Zero means that there was no such instant. A node always
 // hears itself.
 func (h *Hearing) LastHeard(now Instant, id fsm.InstanceID, voters VoterSet) Instant {
-	var at []Instant
+	var times []Instant
 	for _, v := range voters.Voters {
 		r, reported := h.reports[v]
-		ago, said := r.ago[id]
+		ago, listed := r.renewalAge[id]
 		switch {
 		case v == id:
-			at = append(at, now)
+			times = append(times, now)
 		case v == h.self:
-			at = append(at, h.heard[id])
-		case reported && said:
-			at = append(at, r.at.Add(-ago))
-		case reported && r.others.hears(id):
-			at = append(at, r.at)
+			times = append(times, h.lastRenewal[id])
+		case reported && listed:
+			times = append(times, r.received.Add(-ago))
+		case reported && r.others.receivesFrom(id):
+			times = append(times, r.received)
 		case reported && r.others.Say != 0:
-			at = append(at, r.at.Add(-h.LeaseOf(id)))
+			times = append(times, r.received.Add(-h.LeaseOf(id)))
 		}
 	}
-	if n := voters.Majority(); n >= 1 && len(at) >= n {
-		slices.Sort(at)
-		return at[len(at)-n]
+	if n := voters.Majority(); n >= 1 && len(times) >= n {
+		slices.Sort(times)
+		return times[len(times)-n]
 	}
 	return 0
 }

@@ -11,7 +11,7 @@ const renew = 30 * time.Millisecond
 
 // listening returns the hearing of n0 that has ticked in time until now and has
 // just heard everyone, who all hear each other.
-func listening(now Instant) *Hearing {
+func newReadyHearing(now Instant) *Hearing {
 	h := NewHearing(n0, now-Instant(10*lease), lease, renew)
 	for at := now - Instant(10*lease); at <= now; at += Instant(renew) {
 		h.Tick(at)
@@ -31,7 +31,7 @@ func isLost(h *Hearing, now Instant, id fsm.InstanceID) bool {
 
 // A node is lost when no majority hears it, which takes the others' word.
 func TestLostNeedsAMajority(t *testing.T) {
-	h := listening(0)
+	h := newReadyHearing(0)
 	now := Instant(lease)
 	h.Heard(now-msec, n2)
 	h.Reported(now-msec, n2, lease, []Hearsay{{n1, 50 * time.Millisecond}, {n0, 0}})
@@ -53,8 +53,8 @@ func TestLostNeedsAMajority(t *testing.T) {
 }
 
 // A node that says itself that it hears nobody is lost, although everyone hears it.
-func TestDeafNodeIsLost(t *testing.T) {
-	h := listening(0)
+func TestIsolatedNodeIsLost(t *testing.T) {
+	h := newReadyHearing(0)
 	if isLost(h, 0, n1) {
 		t.Fatal("n1 is lost at the start")
 	}
@@ -70,8 +70,8 @@ func TestDeafNodeIsLost(t *testing.T) {
 
 // A witness of many clusters is spoken to seldom, and states a lease that fits. Before it has a vote it must not count as deaf because of
 // that, or it would get none.
-func TestSeldomSpokenTo(t *testing.T) {
-	h := listening(0)
+func TestRarelyPolledWitnessIsNotLost(t *testing.T) {
+	h := newReadyHearing(0)
 	pair := VoterSet{Voters: []fsm.InstanceID{n0, n1}}
 	h.Heard(0, n2)
 	for ago, want := range map[time.Duration]bool{3 * lease: false, 6 * lease: true} {
@@ -83,8 +83,8 @@ func TestSeldomSpokenTo(t *testing.T) {
 }
 
 // A node that begins to listen has not been listening before.
-func TestBegin(t *testing.T) {
-	h := listening(0)
+func TestBeginResetsListeningPeriod(t *testing.T) {
+	h := newReadyHearing(0)
 	h.Begin(msec)
 	if h.MayJudge(msec) || h.MayJudge(Instant(lease)) {
 		t.Fatal("judges at once")
@@ -98,7 +98,7 @@ func TestBegin(t *testing.T) {
 
 // The word of a voter that is silent itself is worth nothing.
 func TestOldReportDoesNotCount(t *testing.T) {
-	h := listening(0)
+	h := newReadyHearing(0)
 	if !isLost(h, Instant(lease), n1) {
 		t.Fatal("a report as old as a lease keeps n1 alive")
 	}
@@ -106,7 +106,7 @@ func TestOldReportDoesNotCount(t *testing.T) {
 
 // A process that wakes from a pause hears nobody and must not judge.
 func TestPausedProcessDoesNotJudge(t *testing.T) {
-	h := listening(0)
+	h := newReadyHearing(0)
 	woke := Instant(time.Second)
 	if h.MayJudge(woke) {
 		t.Fatal("judges before its first tick after the pause")
@@ -129,7 +129,7 @@ func TestPausedProcessDoesNotJudge(t *testing.T) {
 
 // A tick that is late by two renewals is still in time.
 func TestTickLateness(t *testing.T) {
-	h := listening(0)
+	h := newReadyHearing(0)
 	h.Tick(Instant(3 * renew))
 	if !h.MayJudge(Instant(3 * renew)) {
 		t.Fatal("a tick late by two renewals counts as a pause")
@@ -182,7 +182,7 @@ func TestCampaignTurns(t *testing.T) {
 			t.Errorf("%s with %d silent: %v %v, want %v %v", tt.self.Short(), len(tt.silent), got, ok, tt.want, tt.ok)
 		}
 	}
-	h := listening(0)
+	h := newReadyHearing(0)
 	for at := now / 2; at <= now; at += now / 2 {
 		h.Tick(at)
 		h.Heard(at, n2)
@@ -194,7 +194,7 @@ func TestCampaignTurns(t *testing.T) {
 }
 
 // A witness stands for leader only when no other voter has won, whatever the order of the ids.
-func TestWitnessStandsLast(t *testing.T) {
+func TestWitnessCampaignsLast(t *testing.T) {
 	missed := Instant(lease - lease/5)
 	witness := func(id fsm.InstanceID) bool { return id == n0 }
 	for self, want := range map[fsm.InstanceID]Instant{
@@ -225,10 +225,10 @@ func TestWitnessStandsLast(t *testing.T) {
 
 // The voters stand for the place of a silent leader before it is lost, so that the next one is there when its
 // groups may move. Who was cut off does not: nobody tells it that others miss the leader too.
-func TestLeaderIsMissedEarly(t *testing.T) {
+func TestCampaignStartsBeforeLeaseExpires(t *testing.T) {
 	missed := Instant(lease - lease/5)
 	for _, alone := range []bool{false, true} {
-		h := listening(0)
+		h := newReadyHearing(0)
 		for at := Instant(renew); at <= missed; at += Instant(renew) {
 			h.Tick(at)
 			if !alone {
@@ -253,8 +253,8 @@ func TestLeaderIsMissedEarly(t *testing.T) {
 }
 
 // Who was cut off hears one voter again before the next. What a leader is worth it knows when all had their say.
-func TestListensAfterACut(t *testing.T) {
-	h := listening(0)
+func TestNoCampaignRightAfterPartition(t *testing.T) {
+	h := newReadyHearing(0)
 	for at := Instant(0); at <= Instant(4*lease); at += Instant(renew) {
 		h.Tick(at)
 	}
@@ -267,7 +267,7 @@ func TestListensAfterACut(t *testing.T) {
 }
 
 func TestNextSilence(t *testing.T) {
-	h := listening(0)
+	h := newReadyHearing(0)
 	h.Heard(20*msec, n2)
 	if at, ok := h.NextSilence(30*msec, n3, trio); !ok || at != Instant(lease) {
 		t.Fatalf("next silence %v %v, want n1's at %v", at, ok, lease)
@@ -283,11 +283,11 @@ func TestNextSilence(t *testing.T) {
 // Who asks for longer leases is silent for longer: by its own lease it is well, and that
 // is how all judge it, or a rolling restart with another lease in the file would move
 // its groups at each of its pauses.
-func TestJudgedByTheLongerLease(t *testing.T) {
+func TestSilenceUsesLongerLease(t *testing.T) {
 	h := NewHearing(n0, 0, lease, lease/3)
 	voters := VoterSet{Voters: []fsm.InstanceID{n0, n1, n2}}
 	tick := func(to Instant) {
-		for at := h.ticked; at < to; at = at.Add(lease / 3) {
+		for at := h.lastTick; at < to; at = at.Add(lease / 3) {
 			h.Tick(at)
 		}
 	}

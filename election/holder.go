@@ -9,7 +9,7 @@ import (
 
 // maxKept is how many confirmations of one voter a holder keeps. Normally each new one makes the older ones useless. If
 // the voter is blocked by other notes, a few matter side by side.
-const maxKept = 8
+const maxConfirmations = 8
 
 // A Holder keeps the answers that one node has got to its requests for one group. They alone decide whether the node
 // may answer for the group, and that is computed anew each time. Nothing is remembered as "started".
@@ -68,12 +68,12 @@ func (h *Holder) voidBefore(at Instant) { h.notBefore = max(h.notBefore, at) }
 // started or last released the group. A late or repeated answer does no harm, and never shortens what a newer one has
 // allowed.
 func (h *Holder) Confirm(receipt Instant, a Answer, g GroupAnswer) bool {
-	if !h.counts(receipt, a.Echo, g) {
+	if !h.isValidAnswer(receipt, a.Echo, g) {
 		return false
 	}
-	c := h.worth(receipt, a, g)
+	c := h.newConfirmation(receipt, a, g)
 	kept := slices.DeleteFunc(h.answers[a.From], func(o confirmation) bool { return o.deadline <= receipt || c.replaces(o, receipt) })
-	if len(kept) >= maxKept {
+	if len(kept) >= maxConfirmations {
 		kept = kept[1:]
 	}
 	h.answers[a.From], h.latest = append(kept, c), max(h.latest, c.deadline)
@@ -90,63 +90,63 @@ func (c confirmation) replaces(o confirmation, now Instant) bool {
 // answers of the same voter.
 //
 //quorate:rule one-answer
-func (h *Holder) worth(receipt Instant, a Answer, g GroupAnswer) confirmation {
+func (h *Holder) newConfirmation(receipt Instant, a Answer, g GroupAnswer) confirmation {
 	return confirmation{
-		start:    notBlockedUntil(claimFrom(a.Echo.At, receipt), g.Blocked),
-		deadline: holdUntil(letGoFrom(a.Echo.At, receipt), a.Lease),
+		start:    earliestStart(startBase(a.Echo.At, receipt), g.Blocked),
+		deadline: leaseDeadline(deadlineBase(a.Echo.At, receipt), a.Lease),
 		log:      a.Log,
 	}
 }
 
-func (h *Holder) counts(receipt Instant, asked Stamp, g GroupAnswer) bool {
-	return g.Verdict == Confirmed && h.epoch != 0 && h.ofThisEpoch(g.Epoch) &&
-		h.ofThisBoot(asked) && notOfTheFuture(asked, receipt) && h.askedSince(asked)
+func (h *Holder) isValidAnswer(receipt Instant, sent Stamp, g GroupAnswer) bool {
+	return g.Verdict == Confirmed && h.epoch != 0 && h.isCurrentEpoch(g.Epoch) &&
+		h.isCurrentBoot(sent) && isSentBeforeReceipt(sent, receipt) && h.isSentAfterCutoff(sent)
 }
 
 // ofThisEpoch reports whether an answer is for the present epoch. A yes to an earlier epoch says nothing about this
 // one.
 //
 //quorate:rule answer-epoch
-func (h *Holder) ofThisEpoch(epoch uint64) bool { return epoch == h.epoch }
+func (h *Holder) isCurrentEpoch(epoch uint64) bool { return epoch == h.epoch }
 
 // ofThisBoot reports whether an answer is to a question of this boot. Instants of another boot belong to another clock.
 //
 //quorate:rule answer-boot
-func (h *Holder) ofThisBoot(asked Stamp) bool { return asked.Boot == h.boot }
+func (h *Holder) isCurrentBoot(sent Stamp) bool { return sent.Boot == h.boot }
 
 // notOfTheFuture reports whether the question has been asked by now. Nobody can answer a question before.
 //
 //quorate:rule answer-not-of-the-future
-func notOfTheFuture(asked Stamp, receipt Instant) bool { return asked.At <= receipt }
+func isSentBeforeReceipt(sent Stamp, receipt Instant) bool { return sent.At <= receipt }
 
 // askedSince reports whether this process has asked the question, and has asked it since its last release.
 //
 //quorate:rule answer-since
-func (h *Holder) askedSince(asked Stamp) bool { return asked.At > h.notBefore }
+func (h *Holder) isSentAfterCutoff(sent Stamp) bool { return sent.At > h.notBefore }
 
 // letGoFrom returns the instant from which a holder counts the time until it must have let go. That is the earlier of
 // sending and receipt. Every voter counts from the arrival of the question, which is later.
 //
 //quorate:rule let-go-from-sending
-func letGoFrom(sent, receipt Instant) Instant { return min(sent, receipt) }
+func deadlineBase(sent, receipt Instant) Instant { return min(sent, receipt) }
 
 // claimFrom returns the instant from which a holder counts the time until it may start. That is the later of sending
 // and receipt. The voter has counted from the sending of its answer, which is earlier.
 //
 //quorate:rule claim-from-receipt
-func claimFrom(sent, receipt Instant) Instant { return max(sent, receipt) }
+func startBase(sent, receipt Instant) Instant { return max(sent, receipt) }
 
 // holdUntil returns when a holder must have let go. It uses the lease that the question stated, because the voter took
 // its note for that one. The lease may be another one by now.
 //
 //quorate:rule stated-lease
-func holdUntil(from Instant, stated time.Duration) Instant { return from.Add(stated) }
+func leaseDeadline(from Instant, stated time.Duration) Instant { return from.Add(stated) }
 
 // notBlockedUntil returns when a holder may start by an answer. That is when the longest note of anybody else has run
 // out.
 //
 //quorate:rule start-after-blocked
-func notBlockedUntil(from Instant, blocked time.Duration) Instant { return from.Add(blocked) }
+func earliestStart(from Instant, blocked time.Duration) Instant { return from.Add(blocked) }
 
 // Deadline returns the latest instant until which the answers allow the group to be held at clock reading now, and
 // whether that is later than now. own has the voters by the node's own log. Notes of others block at each renewal,
@@ -165,8 +165,8 @@ func (h *Holder) Latest() Instant { return h.latest }
 // will allow the group to be held, if there is one.
 func (h *Holder) NextStart(now Instant, own VoterLog) (Instant, bool) {
 	var starts []Instant
-	for _, kept := range h.answers {
-		for _, c := range kept {
+	for _, confirmations := range h.answers {
+		for _, c := range confirmations {
 			if c.start > now {
 				starts = append(starts, c.start)
 			}
@@ -184,33 +184,33 @@ func (h *Holder) NextStart(now Instant, own VoterLog) (Instant, bool) {
 // deadlineAt returns what the answers that are unexpired now will allow at the instant at.
 func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 	var (
-		roomForLogs  [MaxVoters + 1]VoterLog // and one for the own log
-		roomForVotes [MaxVoters]ballot
+		logBuf   [MaxVoters + 1]VoterLog // and one for the own log
+		grantBuf [MaxVoters]leaseGrant
 	)
-	logs, votes := roomForLogs[:0], roomForVotes[:0]
-	for id, kept := range h.answers {
-		best := ballot{of: id}
-		for _, c := range kept {
-			if c.expired(now) {
+	logs, grants := logBuf[:0], grantBuf[:0]
+	for id, confirmations := range h.answers {
+		best := leaseGrant{voter: id}
+		for _, c := range confirmations {
+			if c.isExpired(now) {
 				continue
 			}
 			logs = append(logs, c.log)
 			if c.start <= at {
-				best.until = max(best.until, c.deadline)
+				best.deadline = max(best.deadline, c.deadline)
 			}
 		}
-		if best.until != 0 {
-			votes = append(votes, best)
+		if best.deadline != 0 {
+			grants = append(grants, best)
 		}
 	}
-	newest, before := Required(knownLogs(own, logs))
+	newest, previous := Required(knownLogs(own, logs))
 	if newest.IsZero() {
 		return 0, false
 	}
-	deadline, ok := majorityDeadline(newest, votes)
-	if ok && !before.IsZero() {
+	deadline, ok := majorityDeadline(newest, grants)
+	if ok && !previous.IsZero() {
 		var earlier Instant
-		earlier, ok = majorityDeadline(before, votes)
+		earlier, ok = majorityDeadline(previous, grants)
 		deadline = min(deadline, earlier)
 	}
 	return deadline, ok
@@ -220,33 +220,33 @@ func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 // Otherwise a set that was rolled back would never be forgotten.
 //
 //quorate:rule unexpired
-func (c confirmation) expired(now Instant) bool { return c.deadline <= now }
+func (c confirmation) isExpired(now Instant) bool { return c.deadline <= now }
 
 // A ballot has the deadline that one voter allows.
-type ballot struct {
-	of    fsm.InstanceID
-	until Instant
+type leaseGrant struct {
+	voter    fsm.InstanceID
+	deadline Instant
 }
 
 // majorityDeadline returns the latest instant that a majority of the set allows.
-func majorityDeadline(set VoterSet, votes []ballot) (Instant, bool) {
-	var room [MaxVoters]Instant
-	given := room[:0]
-	for _, v := range votes {
-		if set.Has(v.of) {
-			given = append(given, v.until)
+func majorityDeadline(set VoterSet, grants []leaseGrant) (Instant, bool) {
+	var buf [MaxVoters]Instant
+	deadlines := buf[:0]
+	for _, v := range grants {
+		if set.Has(v.voter) {
+			deadlines = append(deadlines, v.deadline)
 		}
 	}
 	need := set.Majority()
-	if len(given) < need {
+	if len(deadlines) < need {
 		return 0, false
 	}
-	slices.Sort(given)
-	return latestOfAll(given, need), true
+	slices.Sort(deadlines)
+	return commonDeadline(deadlines, need), true
 }
 
 // latestOfAll returns the latest deadline that each of need voters allows. The most generous of them does not speak for
 // the others.
 //
 //quorate:rule every-member
-func latestOfAll(ascending []Instant, need int) Instant { return ascending[len(ascending)-need] }
+func commonDeadline(ascending []Instant, need int) Instant { return ascending[len(ascending)-need] }

@@ -18,16 +18,16 @@ func (r Renewal) Digest() (d Digest) {
 	if len(r.Groups) == 0 {
 		return d
 	}
-	w := wire{b: append(make([]byte, 0, 64*len(r.Groups)), r.Stamp.Boot[:]...)}
+	w := wireCodec{buf: append(make([]byte, 0, 64*len(r.Groups)), r.Stamp.Boot[:]...)}
 	for _, g := range r.Groups {
-		w.group(&g)
+		w.groupWithoutSince(&g)
 		began := ^uint64(0)
 		if g.Since != 0 {
 			began = uint64(r.Stamp.At.Add(-g.Since))
 		}
-		number(&w, 8, &began)
+		codeInt(&w, 8, &began)
 	}
-	sum := sha256.Sum256(w.b)
+	sum := sha256.Sum256(w.buf)
 	return Digest(sum[:])
 }
 
@@ -43,14 +43,14 @@ func (r Renewal) IsBrief() bool { return len(r.Groups) == 0 && r.List != Digest{
 // A List is what a node keeps of another node's renewal.
 type List struct {
 	digest Digest
-	at     Instant // of the renewal
+	stamp  Instant // of the renewal
 	groups []GroupState
 }
 
 // Add adds a part of a renewal that has its groups in full.
 func (l *List) Add(r Renewal) {
-	if l.at != r.Stamp.At || l.digest != r.List {
-		*l = List{digest: r.List, at: r.Stamp.At}
+	if l.stamp != r.Stamp.At || l.digest != r.List {
+		*l = List{digest: r.List, stamp: r.Stamp.At}
 	}
 	if r.List != (Digest{}) {
 		l.groups = append(l.groups, r.Groups...)
@@ -62,13 +62,13 @@ func (l *List) Is(d Digest) bool { return l.digest == d && d != Digest{} }
 
 // Spell returns a brief renewal with its groups. It returns false if they belong to another list.
 func (l *List) Spell(r Renewal) (Renewal, bool) {
-	if !l.isMeant(r) {
+	if !l.matches(r) {
 		return r, false
 	}
 	r.Groups = slices.Clone(l.groups)
 	for i := range r.Groups {
 		if g := &r.Groups[i]; g.Since != 0 {
-			g.Since += r.Stamp.At.Sub(l.at)
+			g.Since += r.Stamp.At.Sub(l.stamp)
 		}
 	}
 	return r, true
@@ -78,7 +78,7 @@ func (l *List) Spell(r Renewal) (Renewal, bool) {
 // nobody has asked.
 //
 //quorate:rule same-list
-func (l *List) isMeant(r Renewal) bool { return l.Is(r.List) }
+func (l *List) matches(r Renewal) bool { return l.Is(r.List) }
 
 // A Known is what an answer says about the list that the question named.
 type Known struct {
@@ -88,8 +88,8 @@ type Known struct {
 
 // About adds to the answer whether the voter keeps the renewal's list. If it does, and can say yes to all groups, the
 // answer says so in one word.
-func (a Answer) About(r Renewal, kept bool) Answer {
-	if !kept {
+func (a Answer) About(r Renewal, cached bool) Answer {
+	if !cached {
 		return a
 	}
 	a.Known.List = r.List

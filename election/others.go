@@ -30,39 +30,39 @@ const (
 	HearsOnly          // it hears these, and no other nodes
 )
 
-func (s Saying) known() bool { return s == HearsAllBut || s == HearsOnly }
+func (s Saying) isKnown() bool { return s == HearsAllBut || s == HearsOnly }
 
 // hears reports whether the sender says that it hears the node.
-func (o Others) hears(id fsm.InstanceID) bool {
-	return o.Say != 0 && slices.Contains(o.Nodes, short(id)) == (o.Say == HearsOnly)
+func (o Others) receivesFrom(id fsm.InstanceID) bool {
+	return o.Say != 0 && slices.Contains(o.Nodes, idPrefix(id)) == (o.Say == HearsOnly)
 }
 
-func short(id fsm.InstanceID) uint32 { return binary.BigEndian.Uint32(id[:]) }
+func idPrefix(id fsm.InstanceID) uint32 { return binary.BigEndian.Uint32(id[:]) }
 
 // Tells returns what this node says from level 4 on about whom it hears: when it last heard each voter, and whether it hears each
 // of the other nodes. Before level 4 every node is named with a time, and with more than 33 nodes that does not fit.
 func (h *Hearing) Tells(now Instant, voters VoterSet, nodes []fsm.Node) (hears []Hearsay, others Others) {
-	var heard, silent []uint32
+	var reachable, unreachable []uint32
 	for _, id := range voters.Voters {
-		if at, ok := h.heard[id]; ok {
+		if at, ok := h.lastRenewal[id]; ok {
 			hears = append(hears, Hearsay{Node: id, Ago: now.Sub(at)})
 		} else if id != h.self {
-			silent = append(silent, short(id)) // a voter that this process has never heard has no time
+			unreachable = append(unreachable, idPrefix(id)) // a voter that this process has never heard has no time
 		}
 	}
 	for _, n := range nodes {
 		switch {
 		case n.ID == h.self || voters.Has(n.ID):
 		case h.Silent(now, n.ID):
-			silent = append(silent, short(n.ID))
+			unreachable = append(unreachable, idPrefix(n.ID))
 		default:
-			heard = append(heard, short(n.ID))
+			reachable = append(reachable, idPrefix(n.ID))
 		}
 	}
-	if len(silent) <= len(heard) {
-		return hears, Others{HearsAllBut, silent}
+	if len(unreachable) <= len(reachable) {
+		return hears, Others{HearsAllBut, unreachable}
 	}
-	return hears, Others{HearsOnly, heard}
+	return hears, Others{HearsOnly, reachable}
 }
 
 // ReportedOthers notes what the same renewal says of other nodes. It follows Reported.
@@ -74,5 +74,5 @@ func (h *Hearing) ReportedOthers(from fsm.InstanceID, o Others) {
 
 // HeardByVoters reports whether a majority of the voters hears the node, as far as this node knows.
 func (h *Hearing) HeardByVoters(now Instant, id fsm.InstanceID, voters VoterSet) bool {
-	return h.audible(now, id, voters, h.LeaseOf(id))
+	return h.isReachable(now, id, voters, h.LeaseOf(id))
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // Of a cluster as large as it may be everybody is judged as it is, however many nodes are silent.
-func TestWhomAVoterHears(t *testing.T) {
+func TestReachabilityInLargestCluster(t *testing.T) {
 	var all []fsm.Node
 	for i := range MaxNodes {
 		all = append(all, fsm.Node{ID: fsm.InstanceID{2: byte(i), 15: 1}})
@@ -39,8 +39,8 @@ func TestWhomAVoterHears(t *testing.T) {
 }
 
 // A node that knows an earlier set of voters names others with a time. All the same it says that it hears those of now.
-func TestVotersOfAnEarlierSet(t *testing.T) {
-	h := listening(0)
+func TestReportWithOutdatedVoterSet(t *testing.T) {
+	h := newReadyHearing(0)
 	n := NewHearing(n3, 0, lease, renew)
 	for _, id := range []fsm.InstanceID{n0, n1, n2} {
 		n.Heard(0, id)
@@ -61,7 +61,7 @@ func TestVotersOfAnEarlierSet(t *testing.T) {
 }
 
 // A voter that has only started has never heard one that is dead since. Its word does not count for that one.
-func TestVoterThatWasNeverHeard(t *testing.T) {
+func TestNeverSeenVoterIsUnreachable(t *testing.T) {
 	voters, all := set(1, 1, n0, n1, n2), []fsm.Node{{ID: n0}, {ID: n1}, {ID: n2}}
 	at, judge, started := Instant(10*lease), NewHearing(n0, 0, lease, renew), NewHearing(n2, 0, lease, renew)
 	started.Heard(at-1, n0)

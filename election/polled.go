@@ -28,7 +28,7 @@ func (h *Hearing) PollAfter() time.Duration { return h.renew * 5 / 4 }
 // Isolated reports whether this node has been listening for a lease and receives from no majority of
 // the voters. The other nodes conclude the same from this node's renewals, and consider it lost.
 func (h *Hearing) Isolated(now Instant, voters VoterSet) bool {
-	receives := func(v fsm.InstanceID) bool { return h.hears(now, h.self, v, h.maxSilence(v)) }
+	receives := func(v fsm.InstanceID) bool { return h.receivesFrom(now, h.self, v, h.maxSilence(v)) }
 	return h.MayJudge(now) && !voters.IsZero() && !voters.Most(receives)
 }
 
@@ -50,16 +50,16 @@ func (h *Hearing) pollDeadline(now Instant, voter fsm.InstanceID, voters VoterSe
 	case !slices.ContainsFunc(voters.Voters, isPolled):
 		return 0
 	case !isPolled(voter):
-		return h.came[voter].Add(h.PollAfter())
-	case h.hearsMajorityWithoutWitness(now, voters):
+		return h.lastDatagram[voter].Add(h.PollAfter())
+	case h.hasQuorumWithoutWitness(now, voters):
 		return 0
 	}
-	return h.heard[voter].Add(h.maxSilence(voter))
+	return h.lastRenewal[voter].Add(h.maxSilence(voter))
 }
 
 // hearsMajorityWithoutWitness reports whether this node receives from a majority of the voters that
 // includes no polled witness.
-func (h *Hearing) hearsMajorityWithoutWitness(now Instant, voters VoterSet) bool {
+func (h *Hearing) hasQuorumWithoutWitness(now Instant, voters VoterSet) bool {
 	return voters.Most(func(v fsm.InstanceID) bool { return !h.reports[v].polled && !h.Silent(now, v) })
 }
 
@@ -76,8 +76,8 @@ func (h *Hearing) reportIsOutdated(now Instant, witness fsm.InstanceID, voters V
 			continue
 		}
 		last, known := h.reports[v]
-		beforePolling := known && r.at.Sub(last.at) < h.PollAfter()
-		if beforePolling || now.Sub(r.at) >= h.lease {
+		beforePolling := known && r.received.Sub(last.received) < h.PollAfter()
+		if beforePolling || now.Sub(r.received) >= h.lease {
 			return true
 		}
 	}

@@ -10,13 +10,13 @@ import (
 )
 
 // A town is nodes of several clusters of one name, and what each says when it is asked.
-type town []Hello
+type clusterFixture []Hello
 
 // lives adds a node: instance id, at an address, in a cluster with these members, which are instance and address in turn.
-func (w town) lives(cluster, id, at byte, leads bool, members ...byte) town {
-	h := Hello{Cluster: "prod", Node: rivalNode(id, at), HasState: true, ClusterID: fsm.ClusterID{cluster}}
+func (w clusterFixture) lives(cluster, id, at byte, leads bool, members ...byte) clusterFixture {
+	h := Hello{Cluster: "prod", Node: conflictNode(id, at), HasState: true, ClusterID: fsm.ClusterID{cluster}}
 	for i := 0; i < len(members); i += 2 {
-		h.Members = append(h.Members, rivalNode(members[i], members[i+1]))
+		h.Members = append(h.Members, conflictNode(members[i], members[i+1]))
 	}
 	if leads {
 		h.Leader = h.Node.Address
@@ -24,16 +24,16 @@ func (w town) lives(cluster, id, at byte, leads bool, members ...byte) town {
 	return append(w, h)
 }
 
-func rivalNode(id, at byte) fsm.Node {
+func conflictNode(id, at byte) fsm.Node {
 	n := formNode(at)
 	n.ID, n.Name = fsm.InstanceID{id}, fmt.Sprintf("i%d", id)
 	return n
 }
 
-func (w town) with(change func(*Hello)) town { change(&w[len(w)-1]); return w }
+func (w clusterFixture) with(change func(*Hello)) clusterFixture { change(&w[len(w)-1]); return w }
 
 // without has all nodes say which clusters can serve: all but one.
-func (w town) without(cannot byte) town {
+func (w clusterFixture) without(cannot byte) clusterFixture {
 	for i := range w {
 		w[i].Stance = &Stance{Serves: w[i].ClusterID != fsm.ClusterID{cannot}}
 	}
@@ -41,41 +41,41 @@ func (w town) without(cannot byte) town {
 }
 
 // Of two clusters that can serve exactly one stands back, whoever of their nodes is asked, and the right one.
-func TestStandsBackFor(t *testing.T) {
+func TestJudgeSupersedesExactlyOneCluster(t *testing.T) {
 	removed := func(id, at byte) func(*Hello) {
-		return func(h *Hello) { h.Removed = append(h.Removed, rivalNode(id, at)) }
+		return func(h *Hello) { h.Removed = append(h.Removed, conflictNode(id, at)) }
 	}
 	for name, tt := range map[string]struct {
-		town town
+		town clusterFixture
 		back byte // the cluster that stands back; zero: none
 	}{
-		"the first host lost its disk and began anew": {town{}.lives(9, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(9, 3, 3, false, 1, 1, 2, 2, 3, 3).lives(1, 11, 1, true, 11, 1), 1},
-		"and others joined it, more than are left of the old one": {town{}.lives(9, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(9, 3, 3, false, 1, 1, 2, 2, 3, 3).
+		"the first host lost its disk and began anew": {clusterFixture{}.lives(9, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(9, 3, 3, false, 1, 1, 2, 2, 3, 3).lives(1, 11, 1, true, 11, 1), 1},
+		"and others joined it, more than are left of the old one": {clusterFixture{}.lives(9, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(9, 3, 3, false, 1, 1, 2, 2, 3, 3).
 			lives(1, 11, 1, true, 11, 1, 14, 4, 15, 5, 16, 6).lives(1, 14, 4, false, 11, 1, 14, 4, 15, 5, 16, 6), 1},
-		"it was removed from the old one, which has one node": {town{}.lives(9, 2, 2, true, 2, 2).with(removed(1, 1)).lives(1, 11, 1, true, 11, 1), 1},
-		"the old one has no majority":                         {town{}.lives(9, 2, 2, false, 1, 1, 2, 2, 3, 3).lives(1, 11, 1, true, 11, 1), 0},
-		"the old one remembers a leader": {town{}.lives(9, 2, 2, false, 1, 1, 2, 2, 3, 3).with(func(h *Hello) { h.Leader = formNode(3).Address }).
+		"it was removed from the old one, which has one node": {clusterFixture{}.lives(9, 2, 2, true, 2, 2).with(removed(1, 1)).lives(1, 11, 1, true, 11, 1), 1},
+		"the old one has no majority":                         {clusterFixture{}.lives(9, 2, 2, false, 1, 1, 2, 2, 3, 3).lives(1, 11, 1, true, 11, 1), 0},
+		"the old one remembers a leader": {clusterFixture{}.lives(9, 2, 2, false, 1, 1, 2, 2, 3, 3).with(func(h *Hello) { h.Leader = formNode(3).Address }).
 			lives(1, 11, 1, true, 11, 1), 0},
-		"one old disk comes back to a cluster that was formed anew": {town{}.lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+		"one old disk comes back to a cluster that was formed anew": {clusterFixture{}.lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
 			lives(9, 11, 1, true, 11, 1, 12, 2, 13, 3).lives(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 0},
-		"one that was a cluster by itself, in its place": {town{}.lives(1, 1, 1, true, 1, 1).
+		"one that was a cluster by itself, in its place": {clusterFixture{}.lives(1, 1, 1, true, 1, 1).
 			lives(9, 12, 2, true, 11, 1, 12, 2, 13, 3).lives(9, 13, 3, false, 11, 1, 12, 2, 13, 3), 1},
-		"and at another address": {town{}.lives(1, 1, 7, true, 1, 7).
+		"and at another address": {clusterFixture{}.lives(1, 1, 7, true, 1, 7).
 			lives(9, 11, 1, true, 11, 1, 12, 2, 13, 3).lives(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 1},
-		"there, before its cluster has noticed that": {town{}.lives(1, 1, 7, true, 1, 1).with(func(h *Hello) { h.Leader = h.Node.Address }).
+		"there, before its cluster has noticed that": {clusterFixture{}.lives(1, 1, 7, true, 1, 1).with(func(h *Hello) { h.Leader = h.Node.Address }).
 			lives(9, 11, 1, true, 11, 1, 12, 2, 13, 3).lives(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 1},
-		"two lost nodes come back after a recover": {town{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+		"two lost nodes come back after a recover": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
 			lives(9, 1, 1, true, 1, 1).with(removed(2, 2)).with(removed(3, 3)), 1},
-		"it was recovered on a witness": {town{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+		"it was recovered on a witness": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
 			lives(9, 1, 1, true, 1, 1).with(removed(2, 2)).with(removed(3, 3)).without(9), 9},
-		"and one node is too old to ask for that": {town{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+		"and one node is too old to ask for that": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
 			lives(9, 1, 1, true, 1, 1).without(9).with(func(h *Hello) { h.Stance = nil }), 1},
-		"who was taken from the other one does not answer": {town{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).
+		"who was taken from the other one does not answer": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).
 			lives(9, 4, 4, true, 1, 1, 4, 4).with(removed(2, 2)).with(removed(3, 3)), 1},
-		"nothing tells which came later": {town{}.lives(9, 1, 1, true, 1, 1).lives(10, 2, 2, true, 2, 2), 10},
-		"one stands back already":        {town{}.lives(1, 1, 1, false, 1, 1).with(func(h *Hello) { h.StandsBack = true }).lives(10, 2, 2, true, 2, 2), 0},
-		"one cluster":                    {town{}.lives(9, 1, 1, true, 1, 1, 2, 2).lives(9, 2, 2, false, 1, 1, 2, 2), 0},
-		"another name":                   {town{}.lives(9, 1, 1, true, 1, 1).lives(10, 2, 2, true, 2, 2).with(func(h *Hello) { h.Cluster = "test" }), 0},
+		"nothing tells which came later": {clusterFixture{}.lives(9, 1, 1, true, 1, 1).lives(10, 2, 2, true, 2, 2), 10},
+		"one stands back already":        {clusterFixture{}.lives(1, 1, 1, false, 1, 1).with(func(h *Hello) { h.StandsBack = true }).lives(10, 2, 2, true, 2, 2), 0},
+		"one cluster":                    {clusterFixture{}.lives(9, 1, 1, true, 1, 1, 2, 2).lives(9, 2, 2, false, 1, 1, 2, 2), 0},
+		"another name":                   {clusterFixture{}.lives(9, 1, 1, true, 1, 1).lives(10, 2, 2, true, 2, 2).with(func(h *Hello) { h.Cluster = "test" }), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for i, self := range tt.town {
@@ -92,8 +92,8 @@ func TestStandsBackFor(t *testing.T) {
 }
 
 // Two clusters stand back for a third one, which is not heard for a moment. Neither may go on because the other stands back.
-func TestBackForAThird(t *testing.T) {
-	w := town{}.lives(1, 1, 1, true, 1, 1).lives(2, 2, 2, true, 2, 2).without(0)
+func TestSupersededByThirdCluster(t *testing.T) {
+	w := clusterFixture{}.lives(1, 1, 1, true, 1, 1).lives(2, 2, 2, true, 2, 2).without(0)
 	for i := range w {
 		w[i].StandsBack, w[i].Stance.Turns, w[i].Peers = true, 1, []netip.AddrPort{formNode(3).Address}
 	}
@@ -105,14 +105,14 @@ func TestBackForAThird(t *testing.T) {
 }
 
 // A feud is two clusters of three nodes that judge each other, while answers are lost and late, and what they judge by changes.
-type feud struct {
+type clusterConflict struct {
 	*rand.Rand
-	nodes town // the first three are in one cluster, the others in the second
+	nodes clusterFixture // the first three are in one cluster, the others in the second
 	lead  [2]int
 }
 
 // answers returns what a node hears, without what is lost.
-func (f *feud) answers(at int, lost float64) (self Hello, heard []Hello) {
+func (f *clusterConflict) answers(at int, lost float64) (self Hello, heard []Hello) {
 	for i, h := range f.nodes {
 		stance := *h.Stance
 		h.Stance, h.StandsBack = &stance, stance.Turns%2 == 1
@@ -130,14 +130,14 @@ func (f *feud) answers(at int, lost float64) (self Hello, heard []Hello) {
 }
 
 // judged does what the member does with the result.
-func (f *feud) judged(at int, self Hello, heard []Hello) {
+func (f *clusterConflict) judged(at int, self Hello, heard []Hello) {
 	if turns, to := Judge(self, heard); turns%2 == 0 || to != nil {
 		f.nodes[at].Stance.Turns = turns
 	}
 }
 
 // upset changes what the clusters judge by: who can serve, who leads, and what a node remembers.
-func (f *feud) upset() {
+func (f *clusterConflict) upset() {
 	c := f.IntN(2)
 	switch n := f.nodes[f.IntN(6)]; f.IntN(3) {
 	case 0:
@@ -153,7 +153,7 @@ func (f *feud) upset() {
 }
 
 // state says for each node whether it stands back.
-func (f *feud) state() (out string) {
+func (f *clusterConflict) state() (out string) {
 	for _, n := range f.nodes {
 		out += fmt.Sprint(n.Stance.Turns % 2)
 	}
@@ -162,9 +162,9 @@ func (f *feud) state() (out string) {
 
 // Whatever happens while two clusters judge each other: as soon as they hear each other and nothing changes, exactly one stays. That is
 // final, whatever changes then.
-func TestOneOfTwoStays(t *testing.T) {
+func TestExactlyOneClusterSurvives(t *testing.T) {
 	for seed := range uint64(300) {
-		f := &feud{Rand: rand.New(rand.NewPCG(seed, 0))}
+		f := &clusterConflict{Rand: rand.New(rand.NewPCG(seed, 0))}
 		for i := range byte(6) {
 			of := []byte{1, 1, 2, 2, 3, 3}
 			if i > 2 {
@@ -173,7 +173,7 @@ func TestOneOfTwoStays(t *testing.T) {
 			f.nodes = f.nodes.lives(i/3+1, i+1, i+1, false, of...)
 		}
 		if f.IntN(2) == 0 { // the second one was recovered from the first one
-			f.nodes[3+f.IntN(3)].Removed = []fsm.Node{rivalNode(1, 1)}
+			f.nodes[3+f.IntN(3)].Removed = []fsm.Node{conflictNode(1, 1)}
 		}
 		f.nodes.without(byte(f.IntN(4)))
 		var story []string

@@ -18,15 +18,15 @@ type VoterTrail struct {
 // order. They replace what was there, whether or not that was reported as deleted before. The voters of each set are
 // sorted.
 func (t *VoterTrail) Stored(first uint64, sets ...VoterSet) bool {
-	t.cut(first, ^uint64(0))
+	t.dropUncommitted(first, ^uint64(0))
 	for _, s := range sets {
-		t.append(s)
+		t.appendSet(s)
 	}
-	return t.changed()
+	return t.updateView()
 }
 
 // append adds a set unless the entry changed non-voters only.
-func (t *VoterTrail) append(s VoterSet) {
+func (t *VoterTrail) appendSet(s VoterSet) {
 	if n := len(t.sets); n > 0 && (t.sets[n-1].Index >= s.Index || slices.Equal(t.sets[n-1].Voters, s.Voters)) {
 		return
 	}
@@ -36,11 +36,11 @@ func (t *VoterTrail) append(s VoterSet) {
 // Deleted notes that the log no longer has the entries from first to last. If they are committed they stay in force,
 // because the log was compacted there. Otherwise they were cut off, because another leader has decided otherwise.
 func (t *VoterTrail) Deleted(first, last uint64) bool {
-	t.cut(first, last)
-	return t.changed()
+	t.dropUncommitted(first, last)
+	return t.updateView()
 }
 
-func (t *VoterTrail) cut(first, last uint64) {
+func (t *VoterTrail) dropUncommitted(first, last uint64) {
 	t.sets = slices.DeleteFunc(t.sets, func(s VoterSet) bool {
 		return s.Index > t.committed && s.Index >= first && s.Index <= last
 	})
@@ -52,7 +52,7 @@ func (t *VoterTrail) Commit(index uint64) bool {
 		return false
 	}
 	t.committed = index
-	return t.changed()
+	return t.updateView()
 }
 
 // Snapshot notes a durable snapshot whose last entry is at index, of that term, and whose configuration comes from the
@@ -74,25 +74,25 @@ func (t *VoterTrail) Snapshot(term, index uint64, set VoterSet) bool {
 	}
 	// A set that is behind the snapshot but has an earlier term is in a log that went another way before the snapshot's
 	// end. It can never be committed.
-	behind := slices.DeleteFunc(slices.Clone(t.sets[after:]), func(s VoterSet) bool { return s.Term < term })
+	later := slices.DeleteFunc(slices.Clone(t.sets[after:]), func(s VoterSet) bool { return s.Term < term })
 	before := t.sets[:after]
 	if n := len(before); !set.IsZero() && (n == 0 || !slices.Equal(before[n-1].Voters, set.Voters)) {
 		before = []VoterSet{{Term: term, Index: set.Index, Voters: set.Voters}}
 	}
-	t.sets = append(slices.Clip(before), behind...)
+	t.sets = append(slices.Clip(before), later...)
 	t.committed = index
-	return t.changed()
+	return t.updateView()
 }
 
 // View returns what the log says now about the voters. The caller must not change them.
 func (t *VoterTrail) View() VoterLog { return t.view }
 
 // changed forgets the sets that no rule needs any more, and reports whether the view has changed.
-func (t *VoterTrail) changed() bool {
+func (t *VoterTrail) updateView() bool {
 	for len(t.sets) > 2 && t.sets[1].Index <= t.committed && t.sets[2].Index <= t.committed {
 		t.sets = slices.Clone(t.sets[1:])
 	}
-	was := t.view
+	old := t.view
 	t.view = VoterLog{}
 	if n := len(t.sets); n > 0 {
 		t.view.Last, t.view.LastCommitted = t.sets[n-1], t.sets[n-1].Index <= t.committed
@@ -100,7 +100,7 @@ func (t *VoterTrail) changed() bool {
 			t.view.Previous = t.sets[n-2]
 		}
 	}
-	return !t.view.Equal(was)
+	return !t.view.Equal(old)
 }
 
 // Equal reports whether two logs say the same.

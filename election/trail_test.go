@@ -9,7 +9,7 @@ import (
 )
 
 // A plainLog is a log that forgets nothing, to compare a trail with.
-type plainLog struct {
+type referenceLog struct {
 	rng       *rand.Rand
 	term      uint64
 	terms     []uint64 // of the entries, by index - 1
@@ -17,10 +17,10 @@ type plainLog struct {
 	committed uint64
 }
 
-func (p *plainLog) end() uint64 { return uint64(len(p.terms)) }
+func (p *referenceLog) end() uint64 { return uint64(len(p.terms)) }
 
 // store appends some entries and returns the sets in them.
-func (p *plainLog) store() []VoterSet {
+func (p *referenceLog) store() []VoterSet {
 	var sets []VoterSet
 	for range 1 + p.rng.IntN(3) {
 		p.terms = append(p.terms, p.term)
@@ -33,13 +33,13 @@ func (p *plainLog) store() []VoterSet {
 }
 
 // someVoters returns one of few sets, so that some that follow each other are equal.
-func (p *plainLog) someVoters() []fsm.InstanceID {
+func (p *referenceLog) someVoters() []fsm.InstanceID {
 	return []fsm.InstanceID{{1}, {2}, {3}, {4}}[:2+p.rng.IntN(3)]
 }
 
 // cut goes on to a later term, whose leader lacks some of what is not committed, and
 // returns the first index that is cut off.
-func (p *plainLog) cut() uint64 {
+func (p *referenceLog) cut() uint64 {
 	p.term++
 	first := p.someOpen() + 1
 	p.terms = p.terms[:first-1]
@@ -48,10 +48,10 @@ func (p *plainLog) cut() uint64 {
 }
 
 // someOpen is an index from the committed one to the last.
-func (p *plainLog) someOpen() uint64 { return p.committed + p.rng.Uint64N(p.end()-p.committed+1) }
+func (p *referenceLog) someOpen() uint64 { return p.committed + p.rng.Uint64N(p.end()-p.committed+1) }
 
 // committedSet is the set in force at the end of what is committed.
-func (p *plainLog) committedSet() VoterSet {
+func (p *referenceLog) committedSet() VoterSet {
 	var set VoterSet
 	for _, s := range p.sets {
 		if s.Index <= p.committed {
@@ -62,7 +62,7 @@ func (p *plainLog) committedSet() VoterSet {
 }
 
 // view is the last two sets that differ, each where it was made.
-func (p *plainLog) view() VoterLog {
+func (p *referenceLog) view() VoterLog {
 	made := slices.CompactFunc(slices.Clone(p.sets), func(a, b VoterSet) bool { return slices.Equal(a.Voters, b.Voters) })
 	var l VoterLog
 	if n := len(made); n > 0 {
@@ -76,7 +76,7 @@ func (p *plainLog) view() VoterLog {
 
 // step does one thing to the log and to a trail, and says what, and whether the trail
 // reported a change.
-func (p *plainLog) step(trail *VoterTrail) (string, bool) {
+func (p *referenceLog) step(trail *VoterTrail) (string, bool) {
 	switch end := p.end(); p.rng.IntN(8) {
 	case 0:
 		return "cut off", trail.Deleted(p.cut(), end)
@@ -110,7 +110,7 @@ func (p *plainLog) step(trail *VoterTrail) (string, bool) {
 func TestVoterTrail(t *testing.T) {
 	for seed := range uint64(200) {
 		var trail VoterTrail
-		log := plainLog{rng: rand.New(rand.NewPCG(seed, 3)), term: 1}
+		log := referenceLog{rng: rand.New(rand.NewPCG(seed, 3)), term: 1}
 		for range 200 {
 			was := trail.View()
 			what, changed := log.step(&trail)

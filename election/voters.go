@@ -25,10 +25,10 @@ func (s VoterSet) Has(id fsm.InstanceID) bool { return slices.Contains(s.Voters,
 func (s VoterSet) Majority() int { return len(s.Voters)/2 + 1 }
 
 // Most reports whether a majority of the set is so. A set without voters has none.
-func (s VoterSet) Most(is func(fsm.InstanceID) bool) bool {
+func (s VoterSet) Most(match func(fsm.InstanceID) bool) bool {
 	n := 0
 	for _, id := range s.Voters {
-		if is(id) {
+		if match(id) {
 			n++
 		}
 	}
@@ -36,7 +36,7 @@ func (s VoterSet) Most(is func(fsm.InstanceID) bool) bool {
 }
 
 // newer reports whether the set is newer, in the order of Raft's log entries.
-func (s VoterSet) newer(o VoterSet) bool {
+func (s VoterSet) isNewerThan(o VoterSet) bool {
 	if s.Term != o.Term {
 		return s.Term > o.Term
 	}
@@ -53,16 +53,16 @@ type VoterLog struct {
 // Required returns the sets of which a holder needs a majority each. These are the newest set that its own log or an
 // unexpired answer names and, unless somebody knows that this one is committed, the set before it. A zero set is not
 // required. Without a newest set nobody knows of any voters.
-func Required(logs []VoterLog) (newest, before VoterSet) {
+func Required(logs []VoterLog) (newest, previous VoterSet) {
 	for _, l := range logs {
-		if l.Last.newer(newest) {
+		if l.Last.isNewerThan(newest) {
 			newest = l.Last
 		}
 	}
 	if newest.IsZero() {
-		return newest, before
+		return newest, previous
 	}
-	return newest, uncommittedOver(newest, logs)
+	return newest, requiredPredecessor(newest, logs)
 }
 
 // uncommittedOver returns the set before the newest one, unless somebody knows that the newest is committed, or nobody
@@ -70,19 +70,19 @@ func Required(logs []VoterLog) (newest, before VoterSet) {
 // voter in their majorities. So an uncommitted set never counts alone (lease.md, V5).
 //
 //quorate:rule predecessor
-func uncommittedOver(newest VoterSet, logs []VoterLog) (before VoterSet) {
+func requiredPredecessor(newest VoterSet, logs []VoterLog) (previous VoterSet) {
 	for _, l := range logs {
-		if l.Last.newer(newest) || newest.newer(l.Last) {
+		if l.Last.isNewerThan(newest) || newest.isNewerThan(l.Last) {
 			continue
 		}
 		if l.LastCommitted {
 			return VoterSet{}
 		}
 		if !l.Previous.IsZero() {
-			before = l.Previous
+			previous = l.Previous
 		}
 	}
-	return before
+	return previous
 }
 
 // knownLogs returns everything that is known about the voter sets: the own log, and what the unexpired answers say. The

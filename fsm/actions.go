@@ -21,11 +21,11 @@ type Local string
 func (d Document) Actions() (out []Action) {
 	for _, c := range d.Checks {
 		for _, k := range c.kinds() {
-			out = append(out, Action{"checks." + c.Name + "." + k.key, k.does})
+			out = append(out, Action{"checks." + c.Name + "." + k.key, k.action})
 		}
 	}
 	hooks := func(path string, h Hooks) {
-		h.each(func(key string, argv []string) {
+		h.forEach(func(key string, argv []string) {
 			out = append(out, Action{path + "hooks." + key, CommandCheck{Argv: argv}})
 		})
 	}
@@ -43,31 +43,31 @@ func (d Document) Actions() (out []Action) {
 }
 
 // A kind is one of the things that a check can test.
-type kind struct {
-	key   string
-	does  any
-	check func(section)
+type checkKind struct {
+	key      string
+	action   any
+	validate func(section)
 }
 
 // kinds returns what the check tests. That is one thing if the check is right.
-func (c Check) kinds() (out []kind) {
-	add := func(key string, set bool, does any, check func(section)) {
+func (c Check) kinds() (out []checkKind) {
+	add := func(key string, set bool, action any, validate func(section)) {
 		if set {
-			out = append(out, kind{key, does, check})
+			out = append(out, checkKind{key, action, validate})
 		}
 	}
 	if c.HTTP != nil {
-		add("http", true, *c.HTTP, c.HTTP.check)
+		add("http", true, *c.HTTP, c.HTTP.validate)
 	}
-	add("tcp", c.TCP != "", Target(c.TCP), func(s section) { s.hostPort(c.TCP) })
-	add("icmp", c.ICMP != "", Target(c.ICMP), func(s section) { s.word("", c.ICMP) })
+	add("tcp", c.TCP != "", Target(c.TCP), func(s section) { s.checkHostPort(c.TCP) })
+	add("icmp", c.ICMP != "", Target(c.ICMP), func(s section) { s.checkWord("", c.ICMP) })
 	if c.Command != nil {
-		add("command", true, *c.Command, c.Command.check)
+		add("command", true, *c.Command, c.Command.validate)
 	}
-	add("process", c.Process != "", Local(c.Process), func(s section) { s.text("", c.Process, "\r\n\x00") }) // it may have spaces
+	add("process", c.Process != "", Local(c.Process), func(s section) { s.checkText("", c.Process, "\r\n\x00") }) // it may have spaces
 	if c.File != nil {
-		add("file", true, *c.File, c.File.check)
+		add("file", true, *c.File, c.File.validate)
 	}
-	add("systemd", c.Systemd != "", Local(c.Systemd), func(s section) { s.word("", c.Systemd) })
+	add("systemd", c.Systemd != "", Local(c.Systemd), func(s section) { s.checkWord("", c.Systemd) })
 	return out
 }

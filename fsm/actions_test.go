@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestActionsKnowEveryField: only root may have the nodes do something new, and Actions says what they do. So each field of
+// TestActionsCoverEveryField: only root may have the nodes do something new, and Actions says what they do. So each field of
 // a document is known to it, or stands here, among those by which nodes do nothing but serve addresses.
-func TestActionsKnowEveryField(t *testing.T) {
+func TestActionsCoverEveryField(t *testing.T) {
 	for _, tt := range []struct {
 		of    any
 		serve string

@@ -85,7 +85,7 @@ func (c Command) Encode() ([]byte, error) { return json.Marshal(c) }
 // nodes would differ if one of them skipped it.
 func DecodeCommand(b []byte) (Command, error) {
 	var c Command
-	if err := decode("log entry", b, &c); err != nil {
+	if err := decodeStrict("log entry", b, &c); err != nil {
 		return Command{}, err
 	}
 	n := 0

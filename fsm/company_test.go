@@ -75,7 +75,7 @@ func TestTogetherSplit(t *testing.T) {
 }
 
 // A group that is served does not follow another to the only node that is fit for both, if that has just failed to open one.
-func TestTogetherNotInVain(t *testing.T) {
+func TestTogetherAvoidsNodeThatFailedToOpen(t *testing.T) {
 	one, two := web, db
 	one.Together = []string{"db"}
 	sc := newScene(t, 3, doc(one, two)).on("web=n3 db=n2", ReasonFirst)
@@ -112,7 +112,7 @@ func TestApartWaits(t *testing.T) {
 }
 
 // Two that say it of each other are apart as much as two of which one does.
-func TestApartBothWays(t *testing.T) {
+func TestApartIsSymmetric(t *testing.T) {
 	one, two, three := web, db, group("mail", "10.0.0.3/24")
 	one.Apart, two.Apart = []string{"db", "mail"}, []string{"web"}
 	sc := newScene(t, 2, doc(two, three, one)).on("db=n1 mail=n2", ReasonFirst)

@@ -14,18 +14,18 @@ const MaxGroupName = 63
 
 // Bounds of what a document says.
 const (
-	maxDelay    = time.Hour // of preempt, and the longest interval and hook
-	maxKept     = 24 * time.Hour
-	maxWeight   = 1000 // of a group, for placement spread
-	maxScore    = 254  // of a node for a group
-	maxCount    = 100  // of rise and fall
-	maxText     = 4096 // bytes of any one text, such as a path or an argument
-	maxArgs     = 256  // words of a program's argv
-	maxCompany  = 100  // groups that one names to be apart from, or together with
-	maxDevice   = 15   // bytes of a device's name, what Linux takes
-	minTimeout  = 10 * time.Millisecond
-	minInterval = 100 * time.Millisecond
-	maxTimeout  = 10 * time.Minute
+	maxDelay            = time.Hour // of preempt, and the longest interval and hook
+	maxKeepFor          = 24 * time.Hour
+	maxWeight           = 1000 // of a group, for placement spread
+	maxScore            = 254  // of a node for a group
+	maxRiseFall         = 100  // of rise and fall
+	maxTextLen          = 4096 // bytes of any one text, such as a path or an argument
+	maxArgs             = 256  // words of a program's argv
+	maxAffinityGroups   = 100  // groups that one names to be apart from, or together with
+	maxInterfaceNameLen = 15   // bytes of a device's name, what Linux takes
+	minTimeout          = 10 * time.Millisecond
+	minInterval         = 100 * time.Millisecond
+	maxTimeout          = 10 * time.Minute
 )
 
 // Check returns the first rule that the document breaks, as an ErrBadDocument.
@@ -41,47 +41,47 @@ func (d Document) Check() error {
 // (CheckNodes), nor whether programs and devices exist or regular expressions are valid, which may differ between hosts and
 // versions.
 func (d Document) Problems() []Problem {
-	var found []Problem
-	top := section{found: &found}
+	var problems []Problem
+	root := section{problems: &problems}
 	if d.MaxHold <= 0 {
-		top.bad("lease", d.MaxHold, "the bound on leases must be more than 0")
+		root.addProblem("lease", d.MaxHold, "the bound on leases must be more than 0")
 	}
 	checks, groups := map[string]int{}, map[string]int{}
 	for i, c := range d.Checks {
-		top.name("checks", c.Name, checks, i)
-		c.check(top.at("checks." + c.Name))
+		root.registerName("checks", c.Name, checks, i)
+		c.validate(root.child("checks." + c.Name))
 	}
 	for i, g := range d.Groups {
-		top.name("vips", g.Name, groups, i)
+		root.registerName("vips", g.Name, groups, i)
 	}
-	d.Hooks.check(top.at("hooks"))
-	before := written{} // of what must belong to one group only
+	d.Hooks.validate(root.child("hooks"))
+	seen := seenPaths{} // of what must belong to one group only
 	for _, g := range d.Groups {
-		s := top.at("vips." + g.Name)
-		g.check(s, before)
-		s.names("checks", g.Checks, checks, "check")
+		s := root.child("vips." + g.Name)
+		g.validate(s, seen)
+		s.checkRefs("checks", g.Checks, checks, "check")
 	}
-	d.checkCompany(top, groups)
-	return found
+	d.validateAffinity(root, groups)
+	return problems
 }
 
 // name notes where a group or check stands, by its name. No other one may have that name.
-func (s section) name(key, name string, places map[string]int, i int) {
-	if _, twice := places[name]; name == "" || len(name) > MaxGroupName || twice {
-		s.at(key).bad(name, "", "must have a name of its own, 1 to %d bytes long", MaxGroupName)
+func (s section) registerName(key, name string, indexes map[string]int, i int) {
+	if _, dup := indexes[name]; name == "" || len(name) > MaxGroupName || dup {
+		s.child(key).addProblem(name, "", "must have a name of its own, 1 to %d bytes long", MaxGroupName)
 	}
-	places[name] = i
+	indexes[name] = i
 }
 
 // names checks a list of names of groups or checks. Each of them must exist, and may be in the list only once.
-func (s section) names(key string, names []string, places map[string]int, what string) {
-	before := written{}
+func (s section) checkRefs(key string, names []string, indexes map[string]int, noun string) {
+	seen := seenPaths{}
 	for i, name := range names {
-		at := s.item(key, i)
-		if _, ok := places[name]; !ok {
-			at.bad("", name, "no %s of this name in the file", what)
+		item := s.item(key, i)
+		if _, ok := indexes[name]; !ok {
+			item.addProblem("", name, "no %s of this name in the file", noun)
 		}
-		at.once(before, name, what+" written twice")
+		item.checkUnique(seen, name, noun+" written twice")
 	}
 }
 
@@ -104,151 +104,151 @@ func (s *State) CheckNodes(d Document) error {
 }
 
 // check checks a group, and whatever no two groups may have in common.
-func (g Group) check(s section, before written) {
+func (g Group) validate(s section, seen seenPaths) {
 	if len(g.Addresses) == 0 {
-		s.bad("addresses", "", "must name at least one address")
+		s.addProblem("addresses", "", "must name at least one address")
 	}
 	for i, a := range g.OnLinks() {
-		s.item("addresses", i).at("address").once(before, a, "address written twice")
+		s.item("addresses", i).child("address").checkUnique(seen, a, "address written twice")
 	}
 	if g.VMAC && g.VRRP.ID == 0 {
-		s.bad("vmac", true, "a virtual MAC address is made of the VRRP id (RFC 9568, section 7.3), and the group has none")
+		s.addProblem("vmac", true, "a virtual MAC address is made of the VRRP id (RFC 9568, section 7.3), and the group has none")
 	}
 	if g.Routed() {
-		g.checkRouted(s)
+		g.validateRouted(s)
 	}
-	g.VRRP.check(s.at("vrrp"), g.Advertised())
-	g.checkKept(s)
-	choice(s, "placement", g.Placement, 0, PlacementSpread)
-	choice(s, "when_all_fail", g.WhenAllFail, 0, AllFailRelease)
-	choice(s, "on_quorum_loss", g.OnQuorumLoss, 0, QuorumLossHold)
-	between(s, "weight", g.Weight, 0, maxWeight)
-	between(s, "preempt", g.Preempt.Delay, 0, maxDelay)
+	g.VRRP.validate(s.child("vrrp"), g.Advertised())
+	g.validateKeepFor(s)
+	checkEnum(s, "placement", g.Placement, 0, PlacementSpread)
+	checkEnum(s, "when_all_fail", g.WhenAllFail, 0, AllFailRelease)
+	checkEnum(s, "on_quorum_loss", g.OnQuorumLoss, 0, QuorumLossHold)
+	checkRange(s, "weight", g.Weight, 0, maxWeight)
+	checkRange(s, "preempt", g.Preempt.Delay, 0, maxDelay)
 	if g.Preempt.Delay > 0 && !g.Preempt.Yes {
-		s.bad("preempt", g.Preempt.Delay, "is a delay of no preemption")
+		s.addProblem("preempt", g.Preempt.Delay, "is a delay of no preemption")
 	}
 	for _, name := range slices.Sorted(maps.Keys(g.Priority)) {
 		if name == "" || g.Priority[name] > maxScore {
-			s.bad("priority."+name, g.Priority[name], "must be a node's name and 0 to %d", maxScore)
+			s.addProblem("priority."+name, g.Priority[name], "must be a node's name and 0 to %d", maxScore)
 		}
 	}
-	devices := written{}
+	tracked := seenPaths{}
 	for i, t := range g.TrackInterfaces {
-		at := s.item("track_interfaces", i)
-		at.device("name", t.Interface)
-		between(at, "weight", t.Weight, -maxScore, maxScore)
-		at.at("name").once(devices, t.Interface, "device written twice")
+		item := s.item("track_interfaces", i)
+		item.checkInterfaceName("name", t.Interface)
+		checkRange(item, "weight", t.Weight, -maxScore, maxScore)
+		item.child("name").checkUnique(tracked, t.Interface, "device written twice")
 	}
-	g.checkReach(s, before)
-	g.Hooks.check(s.at("hooks"))
+	g.validateNetwork(s, seen)
+	g.Hooks.validate(s.child("hooks"))
 }
 
 // checkKept checks whether open connections can go on at the old host.
-func (g Group) checkKept(s section) {
+func (g Group) validateKeepFor(s section) {
 	if g.KeepFor == 0 {
 		return
 	}
-	between(s, "keep_connections", g.KeepFor, time.Second, maxKept)
-	bad := func(why string) { s.bad("keep_connections", g.KeepFor, "%s", why) }
+	checkRange(s, "keep_connections", g.KeepFor, time.Second, maxKeepFor)
+	reject := func(msg string) { s.addProblem("keep_connections", g.KeepFor, "%s", msg) }
 	if g.KeepConnections {
-		bad("reset_connections: false leaves them alone: choose one of the two")
+		reject("reset_connections: false leaves them alone: choose one of the two")
 	}
 	if g.Routed() {
-		bad("needs a LAN that the hosts have in common, and the group is announced by bgp")
+		reject("needs a LAN that the hosts have in common, and the group is announced by bgp")
 	}
 	if g.VMAC {
-		bad("needs addresses on the hosts' own devices, and the group has vmac")
+		reject("needs addresses on the hosts' own devices, and the group has vmac")
 	}
 }
 
 // checkRouted checks what a group that routers lead to cannot have.
-func (g Group) checkRouted(s section) {
+func (g Group) validateRouted(s section) {
 	if g.VRRP.ID != 0 {
-		s.bad("vrrp", g.VRRP.ID, "VRRP is for routers on one LAN, and the group is announced by bgp")
+		s.addProblem("vrrp", g.VRRP.ID, "VRRP is for routers on one LAN, and the group is announced by bgp")
 	}
 	for i, p := range g.Addresses {
 		if p.Bits() != p.Addr().BitLen() {
-			s.item("addresses", i).at("address").bad("", p.String(), "must be a single address, /%d, since it is a route of its own", p.Addr().BitLen())
+			s.item("addresses", i).child("address").addProblem("", p.String(), "must be a single address, /%d, since it is a route of its own", p.Addr().BitLen())
 		}
 	}
 }
 
 // check checks the programs of hooks.
-func (h Hooks) check(s section) {
-	h.each(s.program)
+func (h Hooks) validate(s section) {
+	h.forEach(s.checkArgv)
 	if h.Any() {
-		between(s, "timeout", h.Timeout, minTimeout, maxDelay)
+		checkRange(s, "timeout", h.Timeout, minTimeout, maxDelay)
 	}
 }
 
 // checkCompany checks which groups have to be apart or together. Groups that are together, directly or through others, are placed
 // as one unit. So they must not be apart, and must agree on how the unit is placed.
-func (d Document) checkCompany(top section, places map[string]int) {
-	head, tied := d.Heads(), d.tied()
+func (d Document) validateAffinity(top section, indexes map[string]int) {
+	roots, linkLocal := d.Heads(), d.linkLocalRoots()
 	for i, g := range d.Groups {
-		s, one, together := top.at("vips."+g.Name), d.Groups[head[i]], together
-		if tied[i] == tied[head[i]] {
-			together = sharing
+		s, first, format := top.child("vips."+g.Name), d.Groups[roots[i]], togetherMismatchFormat
+		if linkLocal[i] == linkLocal[roots[i]] {
+			format = linkLocalMismatchFormat
 		}
-		s.others("apart", g, g.Apart, places, "a group cannot be apart from itself")
-		s.others("together", g, g.Together, places, "a group is together with itself anyway")
+		s.checkGroupRefs("apart", g, g.Apart, indexes, "a group cannot be apart from itself")
+		s.checkGroupRefs("together", g, g.Together, indexes, "a group is together with itself anyway")
 		for j, name := range g.Apart {
-			if k, ok := places[name]; ok && k != i && head[k] == head[i] {
-				s.item("apart", j).bad("", name, "is to be together with %s as well, directly or by way of other groups", g.Name)
+			if k, ok := indexes[name]; ok && k != i && roots[k] == roots[i] {
+				s.item("apart", j).addProblem("", name, "is to be together with %s as well, directly or by way of other groups", g.Name)
 			}
 		}
-		if g.placement() != one.placement() {
-			s.bad("placement", g.placement(), together, one.Name, one.placement())
+		if g.placement() != first.placement() {
+			s.addProblem("placement", g.placement(), format, first.Name, first.placement())
 		}
-		if g.Preempt != one.Preempt {
-			s.bad("preempt", g.Preempt.word(), together, one.Name, one.Preempt.word())
+		if g.Preempt != first.Preempt {
+			s.addProblem("preempt", g.Preempt.configValue(), format, first.Name, first.Preempt.configValue())
 		}
 	}
 }
 
 const (
-	together = "must be as that of group %s, %s: the two are together and move as one"
-	sharing  = "must be as that of group %s, %s: the two have a link-local address in common, which one node has on all links, and move as one"
+	togetherMismatchFormat  = "must be as that of group %s, %s: the two are together and move as one"
+	linkLocalMismatchFormat = "must be as that of group %s, %s: the two have a link-local address in common, which one node has on all links, and move as one"
 )
 
 // others checks a list of groups to which another one refers.
-func (s section) others(key string, g Group, names []string, places map[string]int, self string) {
-	if len(names) > maxCompany {
-		s.bad(key, len(names), "must be at most %d groups", maxCompany)
+func (s section) checkGroupRefs(key string, g Group, names []string, indexes map[string]int, selfRefMsg string) {
+	if len(names) > maxAffinityGroups {
+		s.addProblem(key, len(names), "must be at most %d groups", maxAffinityGroups)
 	}
 	if i := slices.Index(names, g.Name); i >= 0 {
-		s.item(key, i).bad("", g.Name, "%s", self)
+		s.item(key, i).addProblem("", g.Name, "%s", selfRefMsg)
 	}
-	s.names(key, names, places, "group")
+	s.checkRefs(key, names, indexes, "group")
 }
 
 // Heads returns for each group the first of those groups with which it is together, directly or through others. A group that is
 // alone has itself. Names that no group has are skipped. Groups with a link-local address in common are always together: see tied.
-func (d Document) Heads() []int { return d.heads(true) }
+func (d Document) Heads() []int { return d.findRoots(true) }
 
 // tied returns the same for groups that have a link-local address in common, on different links. One node has to own all of them.
 // Voters compare addresses without their links, because two hosts may call one LAN by two names. If two nodes owned such groups,
 // each would wait until the other one has let go.
 //
 //quorate:rule one-node-on-all-links
-func (d Document) tied() []int { return d.heads(false) }
+func (d Document) linkLocalRoots() []int { return d.findRoots(false) }
 
-func (d Document) heads(together bool) []int {
-	head := make([]int, len(d.Groups))
-	place := make(map[string]int, len(d.Groups))
+func (d Document) findRoots(includeTogether bool) []int {
+	parent := make([]int, len(d.Groups))
+	indexes := make(map[string]int, len(d.Groups))
 	for i, g := range d.Groups {
-		head[i], place[g.Name] = i, i
+		parent[i], indexes[g.Name] = i, i
 	}
 	find := func(i int) int {
-		for head[i] != i {
-			head[i] = head[head[i]]
-			i = head[i]
+		for parent[i] != i {
+			parent[i] = parent[parent[i]]
+			i = parent[i]
 		}
 		return i
 	}
-	join := func(i, j int) {
+	union := func(i, j int) {
 		a, b := find(i), find(j)
-		head[max(a, b)] = min(a, b)
+		parent[max(a, b)] = min(a, b)
 	}
 	first := map[netip.Addr]int{}
 	for i, g := range d.Groups {
@@ -257,19 +257,19 @@ func (d Document) heads(together bool) []int {
 				if _, shared := first[a]; !shared {
 					first[a] = i
 				}
-				join(i, first[a])
+				union(i, first[a])
 			}
 		}
 		for _, name := range g.Together {
-			if j, ok := place[name]; ok && together {
-				join(i, j)
+			if j, ok := indexes[name]; ok && includeTogether {
+				union(i, j)
 			}
 		}
 	}
-	for i := range head {
-		head[i] = find(i)
+	for i := range parent {
+		parent[i] = find(i)
 	}
-	return head
+	return parent
 }
 
 // placement returns the group's policy, or the default.

@@ -61,7 +61,7 @@ func TestFullDocument(t *testing.T) {
 	must.Do(t, full().Check())
 }
 
-func TestCheckOfGroups(t *testing.T) {
+func TestValidateGroups(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(web, db, mail *Group)
 		want   string
@@ -111,7 +111,7 @@ func TestCheckOfGroups(t *testing.T) {
 	}
 }
 
-func TestCheckOfChecks(t *testing.T) {
+func TestValidateHealthChecks(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(*Check)
 		want   string
@@ -162,7 +162,7 @@ func TestCheckOfChecks(t *testing.T) {
 	}
 }
 
-func TestCheckOfHTTP(t *testing.T) {
+func TestValidateHTTPCheck(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(*HTTPCheck)
 		want   string

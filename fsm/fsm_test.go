@@ -86,7 +86,7 @@ func TestAssign(t *testing.T) {
 	}
 }
 
-func TestNothingBeforeForming(t *testing.T) {
+func TestCommandsRejectedBeforeForm(t *testing.T) {
 	s := &State{}
 	if _, err := s.Apply(1, 1, assign("web", a, 0)); !errors.Is(err, ErrNotFormed) {
 		t.Fatalf("error %v", err)
@@ -279,7 +279,7 @@ func TestPlace(t *testing.T) {
 }
 
 // Two nodes that are removed at once, each by the other's word: one stays.
-func TestRetireLeavesOne(t *testing.T) {
+func TestRetireKeepsLastNode(t *testing.T) {
 	n1 := Node{ID: InstanceID{1}, Name: "n1", Role: Member, Address: netip.MustParseAddrPort("10.0.0.1:7950")}
 	n2 := Node{ID: InstanceID{2}, Name: "n2", Role: Member, Address: netip.MustParseAddrPort("10.0.0.2:7950")}
 	s := &State{Cluster: ClusterID{9}, Nodes: map[InstanceID]Node{n1.ID: n1, n2.ID: n2}}

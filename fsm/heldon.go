@@ -26,13 +26,13 @@ type LetGo struct {
 
 // mostHeldOn bounds the list. A document that would make it longer is refused. A change of owner is never refused, because it
 // adds at most one entry for each node and group of the document.
-const mostHeldOn = 4096
+const maxHeldOn = 4096
 
 // listHeldOn notes that a node may still hold addresses that it has just lost. Nobody waits for a removed node, because the
 // person who removes it says that its host was stopped.
 //
 //quorate:rule held-on-listed
-func (s *State) listHeldOn(index uint64, node InstanceID, lost []netip.Addr) {
+func (s *State) addHeldOn(index uint64, node InstanceID, lost []netip.Addr) {
 	if _, removed := s.Retired[node]; s.Level <= 1 || removed || node.IsZero() || len(lost) == 0 {
 		return
 	}
@@ -41,38 +41,38 @@ func (s *State) listHeldOn(index uint64, node InstanceID, lost []netip.Addr) {
 }
 
 // ownerLeft notes which addresses the owner of a group may still hold when another owner is named.
-func (s *State) ownerLeft(index uint64, group string, to InstanceID) {
+func (s *State) trackOwnerChange(index uint64, group string, to InstanceID) {
 	if s.Level <= 1 {
 		return
 	}
 	owner := s.Assignments[group].Owner
 	if g, ok := s.Document.Group(group); ok && owner != to && g.OnQuorumLoss == QuorumLossHold {
-		s.listHeldOn(index, owner, g.Addrs())
+		s.addHeldOn(index, owner, g.Addrs())
 	}
 }
 
 // documentLeft notes which addresses the owners of groups may still hold because only the last document allowed it.
-func (s *State) documentLeft(index uint64, last Document, owners map[string]Assignment) error {
+func (s *State) trackDocumentChange(index uint64, prev Document, owners map[string]Assignment) error {
 	before := len(s.HeldOn)
-	for _, g := range last.Groups {
+	for _, g := range prev.Groups {
 		if g.OnQuorumLoss != QuorumLossHold {
 			continue
 		}
 		lost := g.Addrs()
-		if now, ok := s.Document.Group(g.Name); ok && now.OnQuorumLoss == QuorumLossHold {
-			lost = slices.DeleteFunc(lost, func(a netip.Addr) bool { return slices.Contains(now.Addrs(), a) })
+		if cur, ok := s.Document.Group(g.Name); ok && cur.OnQuorumLoss == QuorumLossHold {
+			lost = slices.DeleteFunc(lost, func(a netip.Addr) bool { return slices.Contains(cur.Addrs(), a) })
 		}
-		s.listHeldOn(index, owners[g.Name].Owner, lost)
+		s.addHeldOn(index, owners[g.Name].Owner, lost)
 	}
-	if n := len(s.HeldOn); n > mostHeldOn && n > before {
+	if n := len(s.HeldOn); n > maxHeldOn && n > before {
 		return fmt.Errorf("%w: nodes that have not been heard of lately may hold addresses of %d groups on by earlier documents, want at most %d; "+
-			"start those nodes, or stop their hosts and remove them with `quorate remove --stopped`", ErrBadDocument, n, mostHeldOn)
+			"start those nodes, or stop their hosts and remove them with `quorate remove --stopped`", ErrBadDocument, n, maxHeldOn)
 	}
 	return nil
 }
 
 // anyMayHoldOn is called for the entry that begins the list. Any member may still hold without proof what it has lost before.
-func (s *State) anyMayHoldOn(index uint64) {
+func (s *State) initHeldOn(index uint64) {
 	var addrs []netip.Addr
 	for _, g := range s.Document.Groups {
 		if g.OnQuorumLoss == QuorumLossHold {
@@ -81,7 +81,7 @@ func (s *State) anyMayHoldOn(index uint64) {
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(s.Nodes), InstanceID.Compare) {
 		if s.Nodes[id].Role == Member {
-			s.listHeldOn(index, id, addrs)
+			s.addHeldOn(index, id, addrs)
 		}
 	}
 }
@@ -89,15 +89,15 @@ func (s *State) anyMayHoldOn(index uint64) {
 // mayHoldOn reports whether a node may hold an address on without proof, or may as soon as it is cut off.
 //
 //quorate:rule removed-by-state
-func (s *State) mayHoldOn(id InstanceID) bool {
+func (s *State) mayHoldUnconfirmed(id InstanceID) bool {
 	return slices.ContainsFunc(s.HeldOn, func(h HeldOn) bool { return h.Node == id }) || slices.ContainsFunc(s.Document.Groups, func(g Group) bool {
 		return g.OnQuorumLoss == QuorumLossHold && s.Assignments[g.Name].Owner == id
 	})
 }
 
 // unlistHeldOn removes some entries. If none is left the list is nil, as in a snapshot.
-func (s *State) unlistHeldOn(which func(HeldOn) bool) {
-	s.HeldOn = slices.DeleteFunc(slices.Clone(s.HeldOn), which)
+func (s *State) removeHeldOn(match func(HeldOn) bool) {
+	s.HeldOn = slices.DeleteFunc(slices.Clone(s.HeldOn), match)
 	if len(s.HeldOn) == 0 {
 		s.HeldOn = nil
 	}
@@ -105,19 +105,19 @@ func (s *State) unlistHeldOn(which func(HeldOn) bool) {
 
 // AwaitedWhy tells people why the owner of a group cannot open it yet. It is empty if nothing prevents that.
 func (s *State) AwaitedWhy(g *Group) string {
-	by := s.Awaited(g, s.Assignments[g.Name].Owner)
-	if len(by) == 0 {
+	holders := s.Awaited(g, s.Assignments[g.Name].Owner)
+	if len(holders) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("nobody opens it until %s has let go of %s, which it may hold on without proof by an earlier document (on_quorum_loss: hold): "+
-		"start %[1]s or mend its network, or stop its host for good and `quorate remove %[1]s --stopped`", nameOf(s, by[0].Node), by[0].Addresses[0])
+		"start %[1]s or mend its network, or stop its host for good and `quorate remove %[1]s --stopped`", displayName(s, holders[0].Node), holders[0].Addresses[0])
 }
 
 // Awaited returns which other nodes may still hold addresses of the group without proof, if this node has to open it. A group
 // that promises a single owner is not opened before that is over. With QuorumLossHold the document allows a second owner.
 //
 //quorate:rule held-on-awaited
-func (s *State) Awaited(g *Group, node InstanceID) (by []HeldOn) {
+func (s *State) Awaited(g *Group, node InstanceID) (holders []HeldOn) {
 	if g.OnQuorumLoss == QuorumLossHold {
 		return nil
 	}
@@ -129,8 +129,8 @@ func (s *State) Awaited(g *Group, node InstanceID) (by []HeldOn) {
 			return !slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool { return p.Addr() == a })
 		})
 		if len(h.Addresses) > 0 {
-			by = append(by, h)
+			holders = append(holders, h)
 		}
 	}
-	return by
+	return holders
 }

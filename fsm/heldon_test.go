@@ -117,7 +117,7 @@ func TestHeldOnIsBounded(t *testing.T) {
 	t.Parallel()
 	s := applying(t, formed(t, holdsOn(web)), raise(4), assign("web", a, 0))
 	s.HeldOn = nil
-	for i := range mostHeldOn {
+	for i := range maxHeldOn {
 		s.HeldOn = append(s.HeldOn, HeldOn{Node: a, Before: s.Index, Addresses: []netip.Addr{netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(i % 250)})}})
 	}
 	if _, err := s.Apply(s.Index+1, 1, replaceBy(s, web)); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "quorate remove") {

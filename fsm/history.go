@@ -138,26 +138,26 @@ type Committed struct {
 }
 
 // maxWhy bounds how many bytes of a reason the history keeps.
-const maxWhy = 64
+const maxWhyLen = 64
 
-func short(why string) string { return strings.ToValidUTF8(why[:min(len(why), maxWhy)], "") }
+func truncateWhy(why string) string { return strings.ToValidUTF8(why[:min(len(why), maxWhyLen)], "") }
 
 // record adds an event, and forgets the oldest one if there are too many.
-func (s *State) record(e Event) {
+func (s *State) appendEvent(e Event) {
 	s.Events = append(slices.Clone(s.Events[max(0, len(s.Events)+1-HistoryLength):]), &e)
 }
 
 // Change returns the event by which a group got this epoch, if the history still has it.
 func (s *State) Change(group string, epoch uint64) (*Event, bool) {
-	if i := s.find(group, epoch); i >= 0 {
+	if i := s.findOwnerEvent(group, epoch); i >= 0 {
 		return s.Events[i], true
 	}
 	return nil, false
 }
 
 // find returns the place of that event, or -1 if there is none.
-func (s *State) find(group string, epoch uint64) int {
-	i, _ := slices.BinarySearchFunc(s.Events, epoch, func(e *Event, at uint64) int { return cmp.Compare(e.Index, at) })
+func (s *State) findOwnerEvent(group string, epoch uint64) int {
+	i, _ := slices.BinarySearchFunc(s.Events, epoch, func(e *Event, index uint64) int { return cmp.Compare(e.Index, index) })
 	for ; i < len(s.Events) && s.Events[i].Index == epoch; i++ {
 		if e := s.Events[i]; e.Kind == EventOwner && e.Group == group {
 			return i
@@ -177,8 +177,8 @@ func (s *State) EventsAfter(index uint64) (out []*Event) {
 }
 
 // darkBefore returns for how long nobody has held a group that gets another owner, besides what the phases of that change say.
-func (s *State) darkBefore(e Event, seen uint64) time.Duration {
-	last, ok := s.Change(e.Group, seen)
+func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
+	last, ok := s.Change(e.Group, prevEpoch)
 	switch {
 	case !ok:
 		return 0
@@ -191,7 +191,7 @@ func (s *State) darkBefore(e Event, seen uint64) time.Duration {
 }
 
 // report applies a Report. For each epoch only the first report counts.
-func (s *State) report(index uint64, c Command) {
+func (s *State) applyReport(index uint64, c Command) {
 	r := c.Report
 	s.Events = slices.Clone(s.Events)
 	update := func(i int) *Event { // earlier states have the same events, so a copy is changed
@@ -200,7 +200,7 @@ func (s *State) report(index uint64, c Command) {
 		return s.Events[i]
 	}
 	for _, o := range r.Opened {
-		if i := s.find(o.Group, o.Epoch); i >= 0 && !s.Events[i].Opened {
+		if i := s.findOwnerEvent(o.Group, o.Epoch); i >= 0 && !s.Events[i].Opened {
 			e := update(i)
 			e.Opened = true
 			e.Phases.Waited, e.Phases.Bound, e.Phases.Announced = max(0, o.Waited), max(0, o.Bound), max(0, o.Announced)
@@ -208,34 +208,34 @@ func (s *State) report(index uint64, c Command) {
 	}
 	for _, o := range r.Reopened {
 		if a := s.Assignments[o.Group]; a.Epoch == o.Epoch && !a.Owner.IsZero() {
-			s.record(Event{Index: index, At: c.At, Kind: EventReopened, Group: o.Group, To: a.Owner, Before: max(0, o.Dark), Why: short(o.Why)})
+			s.appendEvent(Event{Index: index, At: c.At, Kind: EventReopened, Group: o.Group, To: a.Owner, Before: max(0, o.Dark), Why: truncateWhy(o.Why)})
 		}
 	}
 	for _, f := range r.Failed {
-		if i := s.find(f.Group, f.Epoch); i >= 0 && s.Events[i].Why == "" && short(f.Why) != "" {
-			update(i).Why = short(f.Why)
+		if i := s.findOwnerEvent(f.Group, f.Epoch); i >= 0 && s.Events[i].Why == "" && truncateWhy(f.Why) != "" {
+			update(i).Why = truncateWhy(f.Why)
 		}
 	}
 	for _, c := range r.Committed {
-		if i := s.find(c.Group, c.Epoch); i >= 0 && s.Events[i].Phases.Committed == 0 {
+		if i := s.findOwnerEvent(c.Group, c.Epoch); i >= 0 && s.Events[i].Phases.Committed == 0 {
 			update(i).Phases.Committed = max(0, c.Took)
 		}
 	}
 }
 
 // note records what a command has done. assign and replace record that themselves.
-func (s *State) note(was *State, index uint64, c Command) {
+func (s *State) recordCommand(prev *State, index uint64, c Command) {
 	e := Event{Index: index, At: c.At}
 	switch {
 	case c.Form != nil:
 		e.Kind, e.Revision = EventFormed, s.Document.Revision
 	case c.Lead != nil:
-		if !s.Formed() || was.Term == s.Term { // this was said before in the same term
+		if !s.Formed() || prev.Term == s.Term { // this was said before in the same term
 			return
 		}
 		e.Kind, e.Node, e.Term = EventLeader, c.Lead.Node, s.Term
 	case c.Enrol != nil:
-		before, known := was.Nodes[c.Enrol.Node.ID]
+		before, known := prev.Nodes[c.Enrol.Node.ID]
 		if before == c.Enrol.Node {
 			return
 		}
@@ -244,7 +244,7 @@ func (s *State) note(was *State, index uint64, c Command) {
 			e.Kind = EventChanged
 		}
 	case c.Drain != nil:
-		if was.Drained[c.Drain.Node] == c.Drain.Drained {
+		if prev.Drained[c.Drain.Node] == c.Drain.Drained {
 			return
 		}
 		e.Kind, e.Node, e.By = EventUndrain, c.Drain.Node, c.Drain.By
@@ -252,14 +252,14 @@ func (s *State) note(was *State, index uint64, c Command) {
 			e.Kind = EventDrain
 		}
 	case c.Retire != nil:
-		if len(was.Retired) == len(s.Retired) {
+		if len(prev.Retired) == len(s.Retired) {
 			return
 		}
 		e.Kind, e.Node, e.By = EventRemoved, c.Retire.Node, c.Retire.By
 	default:
 		return
 	}
-	s.record(e)
+	s.appendEvent(e)
 }
 
 // Given returns for each group the change that brought it to its owner, as far as the history has it.

@@ -22,7 +22,7 @@ func kinds(s *State) (out []string) {
 
 // Everything that changes the cluster is in the history, once, and what changes nothing
 // is not.
-func TestHistoryOfEverything(t *testing.T) {
+func TestHistoryRecordsEveryChange(t *testing.T) {
 	s := formed(t, web)
 	s = applying(t, s,
 		Command{Lead: &Lead{Node: a}}, // of the term that the state is in already: said a second time
@@ -135,7 +135,7 @@ func TestReopened(t *testing.T) {
 		t.Fatalf("%v, want %v", kinds(s), want)
 	}
 	e := s.Events[3]
-	if out, known := e.Outage(); e.Group != "web" || e.To != b || e.Index != 4 || len(e.Why) != maxWhy || out != 5*time.Second || !known {
+	if out, known := e.Outage(); e.Group != "web" || e.To != b || e.Index != 4 || len(e.Why) != maxWhyLen || out != 5*time.Second || !known {
 		t.Errorf("%+v", e)
 	}
 }

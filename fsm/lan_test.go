@@ -53,7 +53,7 @@ func TestPlaceByLAN(t *testing.T) {
 }
 
 // Nobody is released for the LAN alone, and who passes its checks is better than nobody.
-func TestReleaseMindsChecksAlone(t *testing.T) {
+func TestAllFailReleaseIgnoresLAN(t *testing.T) {
 	g := group("web", "10.0.0.10/24")
 	g.WhenAllFail = AllFailRelease
 	sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirst)

@@ -76,7 +76,7 @@ func TestLevelRules(t *testing.T) {
 }
 
 // Each level's snapshot is read again as it was, and what cannot be understood is not passed over.
-func TestSnapshotForms(t *testing.T) {
+func TestSnapshotFormats(t *testing.T) {
 	old := formed(t, web)
 	for _, s := range []*State{old, applying(t, old, raise(1))} {
 		b := must.Get(s.Encode())(t)

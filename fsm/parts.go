@@ -9,11 +9,11 @@ import (
 )
 
 // partRevisions is how many revisions of a part with a name are kept at least, while it has changed so often.
-const partRevisions = 4
+const minPartRevisions = 4
 
 // Only returns what the document has in one part.
 func (d Document) Only(part string) Document {
-	d = d.in(func(p string) bool { return p == part })
+	d = d.filterParts(func(p string) bool { return p == part })
 	d.Part = part
 	if part != "" {
 		d.Hooks = Hooks{}
@@ -22,14 +22,14 @@ func (d Document) Only(part string) Document {
 }
 
 // in leaves out the groups and checks of other parts.
-func (d Document) in(part func(string) bool) Document {
-	d.Groups = slices.DeleteFunc(slices.Clone(d.Groups), func(g Group) bool { return !part(g.Part) })
-	d.Checks = slices.DeleteFunc(slices.Clone(d.Checks), func(c Check) bool { return !part(c.Part) })
+func (d Document) filterParts(include func(string) bool) Document {
+	d.Groups = slices.DeleteFunc(slices.Clone(d.Groups), func(g Group) bool { return !include(g.Part) })
+	d.Checks = slices.DeleteFunc(slices.Clone(d.Checks), func(c Check) bool { return !include(c.Part) })
 	return d
 }
 
 // partOf returns the part of each group and check, by its key.
-func (d Document) partOf() map[string]string {
+func (d Document) partsByKey() map[string]string {
 	part := map[string]string{}
 	for _, g := range d.Groups {
 		part["vips."+g.Name] = g.Part
@@ -42,11 +42,11 @@ func (d Document) partOf() map[string]string {
 
 // With returns the document with one part replaced, which is all that next has. Names are unique in the whole document.
 func (d Document) With(next Document) (Document, error) {
-	rest := d.in(func(p string) bool { return p != next.Part })
-	taken := rest.partOf()
-	for _, key := range slices.Sorted(maps.Keys(next.partOf())) {
-		switch part, is := taken[key]; {
-		case !is:
+	rest := d.filterParts(func(p string) bool { return p != next.Part })
+	taken := rest.partsByKey()
+	for _, key := range slices.Sorted(maps.Keys(next.partsByKey())) {
+		switch part, exists := taken[key]; {
+		case !exists:
 		case part == "":
 			return d, fmt.Errorf("%w: %s: the document has this outside of all parts: choose another name, or remove it there first, with an apply without --part", ErrBadDocument, key)
 		default:
@@ -64,7 +64,7 @@ func (d Document) With(next Document) (Document, error) {
 
 // Parts returns the names of the parts that the document has.
 func (d Document) Parts() []string {
-	parts := slices.Compact(slices.Sorted(maps.Values(d.partOf())))
+	parts := slices.Compact(slices.Sorted(maps.Values(d.partsByKey())))
 	return slices.DeleteFunc(parts, func(name string) bool { return name == "" })
 }
 
@@ -99,10 +99,10 @@ func (s *State) Changed(part string) uint64 {
 
 // surplus returns which revision is forgotten when there are too many: the oldest of a part with a name that has more than its share,
 // or else the oldest of all. So a program that changes its part every minute does not push out what people wrote.
-func surplus(all []Revision) int {
-	have := map[string]int{}
+func revisionToEvict(all []Revision) int {
+	counts := map[string]int{}
 	for _, r := range all {
-		have[r.Document.Part]++
+		counts[r.Document.Part]++
 	}
-	return max(0, slices.IndexFunc(all, func(r Revision) bool { return r.Document.Part != "" && have[r.Document.Part] > partRevisions }))
+	return max(0, slices.IndexFunc(all, func(r Revision) bool { return r.Document.Part != "" && counts[r.Document.Part] > minPartRevisions }))
 }

@@ -64,8 +64,8 @@ func TestWithPart(t *testing.T) {
 	}
 }
 
-// TestPartsApart: whoever writes a part, in any order, finds it as it was written last, and nobody else's changed.
-func TestPartsApart(t *testing.T) {
+// TestPartsAreIndependent: whoever writes a part, in any order, finds it as it was written last, and nobody else's changed.
+func TestPartsAreIndependent(t *testing.T) {
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := applying(t, formed(t, web), raise(5))
@@ -95,8 +95,8 @@ func TestPartsApart(t *testing.T) {
 	}
 }
 
-// TestBusyPart: a program that changes its part all the time costs people a few revisions of a full history, and no more.
-func TestBusyPart(t *testing.T) {
+// TestBusyPartDoesNotEvictRevisions: a program that changes its part all the time costs people a few revisions of a full history, and no more.
+func TestBusyPartDoesNotEvictRevisions(t *testing.T) {
 	s := applying(t, formed(t, web), raise(5))
 	apply := func(part, name string) {
 		doc := must.Get(s.Document.With(ofPart(part, name)))(t)
@@ -114,7 +114,7 @@ func TestBusyPart(t *testing.T) {
 			people++
 		}
 	}
-	if want := RevisionsKept - partRevisions; people != want {
+	if want := RevisionsKept - minPartRevisions; people != want {
 		t.Errorf("%d revisions of people are left, want %d", people, want)
 	}
 	if got := s.Changed(""); got != RevisionsKept+1 {

@@ -88,7 +88,7 @@ func (sc *scene) want(what string) {
 	for i, a := range all {
 		to := "-"
 		if !a.Owner.IsZero() {
-			to = nameOf(sc.s, a.Owner)
+			to = displayName(sc.s, a.Owner)
 		}
 		got = append(got, fmt.Sprintf("%s=%s:%s", a.Group, to, a.Reason))
 		sc.do(Command{Assign: &all[i]})
@@ -255,7 +255,7 @@ func TestChecks(t *testing.T) {
 }
 
 // A group that is served, though a check fails, is not given to a node that has just failed to open it.
-func TestServedIsNotTriedInVain(t *testing.T) {
+func TestServedGroupAvoidsNodeThatFailedToOpen(t *testing.T) {
 	sc := newScene(t, 3, doc(group("web", "10.0.0.1/24"))).on("web=n1", ReasonFirst)
 	sc.failing("web", "n1", "n3")
 	sc.node("n2", func(n *NodeView) { put(&n.Failed, "web", 1) })
@@ -357,7 +357,7 @@ func (sc *scene) counts() string {
 }
 
 // With preempt the node that comes back gets its part, with the fewest moves.
-func TestSpreadBack(t *testing.T) {
+func TestSpreadRebalancesOnReturn(t *testing.T) {
 	sc := newScene(t, 3, doc(spread(9, Preempt{Yes: true, Delay: time.Minute})...))
 	for i := range 9 {
 		sc.on(fmt.Sprintf("s%d=n%d", i, 1+i%2), ReasonLost)
@@ -391,7 +391,7 @@ func TestSpreadWeights(t *testing.T) {
 
 // What balance leaves alone: a difference that a move would not make much smaller, what a
 // person moved, and a node that was tried in vain.
-func TestSpreadStays(t *testing.T) {
+func TestSpreadAvoidsNeedlessMoves(t *testing.T) {
 	groups := spread(3, Preempt{Yes: true})
 	groups[0].Weight, groups[1].Weight = 2, 2
 	sc := newScene(t, 2, doc(groups...)).on("s0=n1 s1=n1 s2=n2", ReasonLost)
@@ -405,7 +405,7 @@ func TestSpreadStays(t *testing.T) {
 	sc.want("s2=n2:preempt")
 }
 
-func TestScoreAndObjection(t *testing.T) {
+func TestScoreAndExclusionReason(t *testing.T) {
 	g := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 150, "n3": 0}, Preempt{})
 	sc := newScene(t, 3, doc(g))
 	sc.adjust("n1", "web", 200)
@@ -435,7 +435,7 @@ func TestScoreAndObjection(t *testing.T) {
 func unopposed(s *State, v View, group string, id InstanceID) bool {
 	g, ok := s.Document.Group(group)
 	node, known := s.Nodes[id]
-	return ok && known && objection(s, node, v.Nodes[id], &g) == 0
+	return ok && known && exclusionReason(s, node, v.Nodes[id], &g) == 0
 }
 
 // Each thing that is known of a node makes another view.

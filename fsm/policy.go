@@ -20,7 +20,7 @@ type Preempt struct {
 }
 
 // word returns the policy as the configuration file has it.
-func (p Preempt) word() string {
+func (p Preempt) configValue() string {
 	if p.Yes && p.Delay != 0 {
 		return p.Delay.String()
 	}
@@ -69,10 +69,10 @@ type Hooks struct {
 func (h Hooks) Any() bool { return len(h.Active)+len(h.Backup)+len(h.Fault) > 0 }
 
 // each calls do for each program, with its key in the configuration file.
-func (h Hooks) each(do func(key string, argv []string)) {
+func (h Hooks) forEach(fn func(key string, argv []string)) {
 	for i, argv := range [][]string{h.Active, h.Backup, h.Fault} {
 		if len(argv) > 0 {
-			do([]string{"active", "backup", "fault"}[i], argv)
+			fn([]string{"active", "backup", "fault"}[i], argv)
 		}
 	}
 }

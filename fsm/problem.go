@@ -18,7 +18,7 @@ type Problem struct {
 
 // String is the problem on one line.
 func (p Problem) String() string {
-	s := p.Path + ": " + p.Text + humanize.With(", first at ", p.First)
+	s := p.Path + ": " + p.Text + humanize.Prefixed(", first at ", p.First)
 	if p.Value != "" {
 		s += fmt.Sprintf(", got %.100q", p.Value)
 	}
@@ -27,28 +27,30 @@ func (p Problem) String() string {
 
 // A section is a part of a document that is looked at, with all that was found so far.
 type section struct {
-	path  string
-	found *[]Problem
+	path     string
+	problems *[]Problem
 }
 
 // at is the section or value of a key; empty: the section itself.
-func (s section) at(key string) section { return section{strings.Trim(s.path+"."+key, "."), s.found} }
+func (s section) child(key string) section {
+	return section{strings.Trim(s.path+"."+key, "."), s.problems}
+}
 
-func (s section) item(key string, i int) section { return s.at(fmt.Sprintf("%s[%d]", key, i)) }
+func (s section) item(key string, i int) section { return s.child(fmt.Sprintf("%s[%d]", key, i)) }
 
 // bad notes that what stands at a key breaks a rule.
-func (s section) bad(key string, value any, text string, args ...any) {
-	*s.found = append(*s.found, Problem{Path: s.at(key).path, Text: fmt.Sprintf(text, args...), Value: fmt.Sprint(value)})
+func (s section) addProblem(key string, value any, format string, args ...any) {
+	*s.problems = append(*s.problems, Problem{Path: s.child(key).path, Text: fmt.Sprintf(format, args...), Value: fmt.Sprint(value)})
 }
 
 // written has what may be in a document, or in a list, only once, with the path where it is.
-type written map[any]string
+type seenPaths map[any]string
 
 // once notes what a section has, which must not be anywhere before.
-func (s section) once(before written, what any, text string) {
-	if first, twice := before[what]; twice {
-		*s.found = append(*s.found, Problem{Path: s.path, Text: text, Value: fmt.Sprint(what), First: first})
+func (s section) checkUnique(seen seenPaths, value any, text string) {
+	if first, dup := seen[value]; dup {
+		*s.problems = append(*s.problems, Problem{Path: s.path, Text: text, Value: fmt.Sprint(value), First: first})
 		return
 	}
-	before[what] = s.path
+	seen[value] = s.path
 }

@@ -74,7 +74,7 @@ func (m maker) state() *State {
 		nodes = append(nodes, n)
 		s.Nodes[n.ID] = n
 		if m.odds(10) {
-			s.Drained = cloned(s.Drained)
+			s.Drained = cloneMap(s.Drained)
 			s.Drained[n.ID] = true
 		}
 	}
@@ -158,7 +158,7 @@ func commit(t *testing.T, s *State, v View, a Assign) *State {
 }
 
 // What Place promises, for random states and views.
-func TestPlaceKeepsItsPromises(t *testing.T) {
+func TestPlaceInvariants(t *testing.T) {
 	for seed := range uint64(randomRuns) {
 		m := newMaker(seed)
 		s := m.state()
@@ -198,8 +198,8 @@ func checkAssign(t *testing.T, seed uint64, s *State, v View, a Assign) {
 			t.Fatalf("seed %d: nobody gets it, %+v", seed, a)
 		}
 	case unopposed(s, v, a.Group, a.Owner):
-	case !anyFit && objection(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) == ReasonNoLAN:
-	case anyFit, g.WhenAllFail == AllFailRelease, objection(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) != ReasonCheck:
+	case !anyFit && exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) == ReasonNoLAN:
+	case anyFit, g.WhenAllFail == AllFailRelease, exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) != ReasonCheck:
 		t.Fatalf("seed %d: %+v to a node that is not fit", seed, a)
 	}
 	well := had && unopposed(s, v, a.Group, was.Owner) && !v.Nodes[was.Owner].Overdue[a.Group]
@@ -234,11 +234,11 @@ func checkLeft(t *testing.T, seed uint64, s *State, v View) {
 	p := newPlan(s, v)
 	for i := range p.units {
 		u := &p.units[i]
-		if p.least(u) > triedInVain {
+		if p.minPenalty(u) > penaltyFailedOpen {
 			continue
 		}
 		for _, g := range u.members {
-			if at := p.owner(g); at == nowhere || at != p.anchor(u) || !p.fit(u, at) && !(p.served(u, at) && p.least(u) == triedInVain) {
+			if at := p.owner(g); at == noNode || at != p.currentNode(u) || !p.isEligible(u, at) && !(p.isServedBy(u, at) && p.minPenalty(u) == penaltyFailedOpen) {
 				t.Fatalf("seed %d: %s is left at %d", seed, p.groups[g].Name, at)
 			}
 		}
@@ -247,7 +247,7 @@ func checkLeft(t *testing.T, seed uint64, s *State, v View) {
 
 // The leader proposes all and decides anew as each is committed: meanwhile nothing may
 // move but what is under way.
-func TestPlaceOneByOne(t *testing.T) {
+func TestPlaceIsStableUnderPartialCommit(t *testing.T) {
 	for seed := range uint64(randomRuns) {
 		m := newMaker(seed)
 		s := m.state()
@@ -267,7 +267,7 @@ func TestPlaceOneByOne(t *testing.T) {
 
 // A change of one group moves no other that does not ask to be apart from or together
 // with something; with placement spread and preempt it may, that is what they ask for.
-func TestPlaceLeavesOthersAlone(t *testing.T) {
+func TestPlaceDoesNotMoveUnrelatedGroups(t *testing.T) {
 	for seed := range uint64(randomRuns) {
 		m := newMaker(seed)
 		s := m.state()

@@ -29,35 +29,35 @@ func (a Assignment) PathLength() int {
 // PathLength returns how often the owner of a group puts its AS into the path, where routers may keep the route of an earlier owner for
 // so long. Nodes know that from their leaves, and it is not replicated. If it is longer than RouteTime, the owners of that time are counted
 // anew.
-func (s *State) PathLength(group string, kept time.Duration) int {
+func (s *State) PathLength(group string, retention time.Duration) int {
 	length := s.Assignments[group].PathLength()
-	if kept <= RouteTime {
+	if retention <= RouteTime {
 		return length
 	}
-	least, last := LongestPath, time.Time{}
+	shortest, last := LongestPath, time.Time{}
 	for _, e := range slices.Backward(s.Events) {
 		if e.Kind != EventOwner || e.Group != group {
 			continue
 		}
-		if least < LongestPath && last.Sub(e.At) >= 2*kept {
+		if shortest < LongestPath && last.Sub(e.At) >= 2*retention {
 			break
 		}
-		least, last = least-pathStep, e.At
+		shortest, last = shortest-pathStep, e.At
 	}
-	return max(1, min(length, least))
+	return max(1, min(length, shortest))
 }
 
 // rank returns that of the next owner of a routed group: a step less than that of the last owner, as long as routers may still have
 // its route. So four owners may be lost within that time.
-func (s *State) rank(group string, now time.Time) uint8 {
+func (s *State) nextRank(group string, now time.Time) uint8 {
 	g, _ := s.Document.Group(group)
-	was, had := s.Assignments[group]
-	if !g.Routed() || !had {
+	prev, ok := s.Assignments[group]
+	if !g.Routed() || !ok {
 		return 0
 	}
 	last := LongestPath
-	if e, known := s.Change(group, was.Epoch); known && now.Sub(e.At) < 2*RouteTime { // it has the long path again after RouteTime by its own clock
-		last = was.PathLength()
+	if e, known := s.Change(group, prev.Epoch); known && now.Sub(e.At) < 2*RouteTime { // it has the long path again after RouteTime by its own clock
+		last = prev.PathLength()
 	}
 	return uint8(max(1, last-pathStep))
 }

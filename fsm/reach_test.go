@@ -21,7 +21,7 @@ func reaching(change func(*Group)) Document {
 	})
 }
 
-func TestCheckReach(t *testing.T) {
+func TestValidateNetwork(t *testing.T) {
 	network := netip.MustParsePrefix("192.0.2.0/24")
 	via := netip.MustParseAddr("10.0.0.254")
 	route := func(change func(*Route)) func(*Group) {
@@ -82,7 +82,7 @@ func TestCheckReach(t *testing.T) {
 }
 
 // What the kernel takes for one route or rule is of one group.
-func TestRoutesAreOfOneGroup(t *testing.T) {
+func TestRoutesAreUniqueAcrossGroups(t *testing.T) {
 	d := reaching(func(g *Group) {
 		g.Routes = []Route{{To: netip.MustParsePrefix("192.0.2.0/24"), Interface: "eth0"}}
 		g.Rules = []Rule{{Mark: 1, Table: 100}}

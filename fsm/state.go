@@ -84,36 +84,36 @@ func (s *State) Apply(index, term uint64, c Command) (*State, error) {
 	switch {
 	case c.Lead != nil: // this only changes Index and Term: see Lead
 	case c.Form != nil:
-		err = next.form(c)
+		err = next.applyForm(c)
 	case !s.Formed():
 		err = ErrNotFormed
 	case c.Assign != nil:
-		err = next.assign(index, c)
+		err = next.applyAssign(index, c)
 	case c.Replace != nil:
-		err = next.replace(index, c)
+		err = next.applyReplace(index, c)
 	case c.Enrol != nil:
-		err = next.enrol(c.Enrol.Node)
+		err = next.enrolNode(c.Enrol.Node)
 	case c.Drain != nil:
-		err = next.drain(c.Drain)
+		err = next.applyDrain(c.Drain)
 	case c.Retire != nil:
-		err = next.retire(*c.Retire)
+		err = next.applyRetire(*c.Retire)
 	case c.Report != nil:
-		next.report(index, c)
+		next.applyReport(index, c)
 	case c.Raise != nil:
-		err = next.raise(index, *c.Raise)
+		err = next.applyRaise(index, *c.Raise)
 	case c.LetGo != nil:
-		next.unlistHeldOn(func(h HeldOn) bool { return h.Node == c.LetGo.Node && h.Before <= c.LetGo.Index })
+		next.removeHeldOn(func(h HeldOn) bool { return h.Node == c.LetGo.Node && h.Before <= c.LetGo.Index })
 	}
 	if err != nil {
 		unchanged := *s
 		unchanged.Index, unchanged.Term = index, term
 		return &unchanged, err
 	}
-	next.note(s, index, c)
+	next.recordCommand(s, index, c)
 	return &next, nil
 }
 
-func (s *State) form(c Command) error {
+func (s *State) applyForm(c Command) error {
 	f := c.Form
 	if s.Formed() {
 		return ErrFormed
@@ -123,14 +123,14 @@ func (s *State) form(c Command) error {
 	}
 	s.Nodes = map[InstanceID]Node{}
 	for _, n := range f.Nodes {
-		if err := s.enrol(n); err != nil {
+		if err := s.enrolNode(n); err != nil {
 			return err
 		}
 	}
 	s.Cluster, s.Name = f.Cluster, f.Name
 	s.Document = f.Document
 	s.Document.Revision = 1
-	s.remember(c, "")
+	s.recordRevision(c, "")
 	s.Assignments = map[string]Assignment{}
 	return nil
 }
@@ -145,32 +145,32 @@ type Entry struct {
 // but copies only once what hundreds of changes of owner alter. A lost node may have owned that many groups.
 func (s *State) ApplyAll(entries []Entry) (next *State, errs []error) {
 	next, errs = s, make([]error, len(entries))
-	own := false // next has its own copy of the assignments and events
+	copied := false // next has its own copy of the assignments and events
 	for i, e := range entries {
-		if !own || e.Command.Assign == nil {
+		if !copied || e.Command.Assign == nil {
 			next, errs[i] = next.Apply(e.Index, e.Term, e.Command)
-			own = e.Command.Assign != nil && errs[i] == nil
+			copied = e.Command.Assign != nil && errs[i] == nil
 			continue
 		}
 		next.Index, next.Term = e.Index, e.Term
-		errs[i] = next.mayAssign(*e.Command.Assign)
+		errs[i] = next.validateAssign(*e.Command.Assign)
 		if errs[i] == nil {
-			next.putOwner(e.Index, *e.Command.Assign, e.Command)
+			next.setOwner(e.Index, *e.Command.Assign, e.Command)
 		}
 	}
 	return next, errs
 }
 
-func (s *State) assign(index uint64, c Command) error {
-	if err := s.mayAssign(*c.Assign); err != nil {
+func (s *State) applyAssign(index uint64, c Command) error {
+	if err := s.validateAssign(*c.Assign); err != nil {
 		return err
 	}
-	s.Assignments, s.Events = cloned(s.Assignments), slices.Clone(s.Events)
-	s.putOwner(index, *c.Assign, c)
+	s.Assignments, s.Events = cloneMap(s.Assignments), slices.Clone(s.Events)
+	s.setOwner(index, *c.Assign, c)
 	return nil
 }
 
-func (s *State) mayAssign(a Assign) error {
+func (s *State) validateAssign(a Assign) error {
 	if _, ok := s.Document.Group(a.Group); !ok {
 		return fmt.Errorf("assign %q: %w", a.Group, ErrUnknown)
 	}
@@ -184,13 +184,13 @@ func (s *State) mayAssign(a Assign) error {
 }
 
 // putOwner needs a state that has its own copy of the assignments and events.
-func (s *State) putOwner(index uint64, a Assign, c Command) {
-	s.ownerLeft(index, a.Group, a.Owner)
-	was := s.Assignments[a.Group]
-	s.Assignments[a.Group] = Assignment{Owner: a.Owner, Epoch: index, Reason: a.Reason, Rank: s.rank(a.Group, c.At)}
-	e := Event{Index: index, At: c.At, Kind: EventOwner, Group: a.Group, From: was.Owner, To: a.Owner, Reason: a.Reason,
+func (s *State) setOwner(index uint64, a Assign, c Command) {
+	s.trackOwnerChange(index, a.Group, a.Owner)
+	prev := s.Assignments[a.Group]
+	s.Assignments[a.Group] = Assignment{Owner: a.Owner, Epoch: index, Reason: a.Reason, Rank: s.nextRank(a.Group, c.At)}
+	e := Event{Index: index, At: c.At, Kind: EventOwner, Group: a.Group, From: prev.Owner, To: a.Owner, Reason: a.Reason,
 		Phases: Phases{Detected: max(0, a.Detected), Elected: max(0, a.Elected)}}
-	e.Before = s.darkBefore(e, was.Epoch)
+	e.Before = s.priorOutage(e, prev.Epoch)
 	s.Events = append(s.Events, &e)
 	s.Events = s.Events[max(0, len(s.Events)-HistoryLength):]
 }
@@ -199,7 +199,7 @@ func (s *State) putOwner(index uint64, a Assign, c Command) {
 // owner, so the voters know that they have confirmed other addresses before (lease.md, V7). A group that is gone loses its
 // assignment, but the voters' notes of it run on. So do holds by the old MaxHold, which determines the time between changes of
 // the voter set. Therefore MaxHold only grows.
-func (s *State) replace(index uint64, c Command) error {
+func (s *State) applyReplace(index uint64, c Command) error {
 	if c.Replace.Seen != s.Document.Revision {
 		return fmt.Errorf("replace the document: decided at revision %d, now at %d: %w", c.Replace.Seen, s.Document.Revision, ErrStale)
 	}
@@ -211,31 +211,31 @@ func (s *State) replace(index uint64, c Command) error {
 	doc.Revision = old.Revision + 1
 	doc.MaxHold = max(old.MaxHold, doc.MaxHold)
 	s.Document = doc
-	s.remember(c, c.Replace.By)
-	s.record(Event{Index: index, At: c.At, Kind: EventDocument, Revision: doc.Revision, By: c.Replace.By})
-	if err := s.documentLeft(index, old, s.Assignments); err != nil {
+	s.recordRevision(c, c.Replace.By)
+	s.appendEvent(Event{Index: index, At: c.At, Kind: EventDocument, Revision: doc.Revision, By: c.Replace.By})
+	if err := s.trackDocumentChange(index, old, s.Assignments); err != nil {
 		return err
 	}
-	s.Assignments = cloned(s.Assignments)
+	s.Assignments = cloneMap(s.Assignments)
 	for name := range s.Assignments {
 		if _, ok := doc.Group(name); !ok {
 			delete(s.Assignments, name)
 		}
 	}
 	for _, g := range doc.Groups {
-		was, had := old.Group(g.Name)
-		if a := s.Assignments[g.Name]; !a.Owner.IsZero() && had && !SameReach(was, g) {
-			s.putOwner(index, Assign{Group: g.Name, Owner: a.Owner, Reason: ReasonDocument}, c)
+		prev, existed := old.Group(g.Name)
+		if a := s.Assignments[g.Name]; !a.Owner.IsZero() && existed && !SameReach(prev, g) {
+			s.setOwner(index, Assign{Group: g.Name, Owner: a.Owner, Reason: ReasonDocument}, c)
 		}
 	}
 	return nil
 }
 
 // remember keeps the present document among the revisions.
-func (s *State) remember(c Command, by string) {
+func (s *State) recordRevision(c Command, by string) {
 	s.Revisions = append(slices.Clone(s.Revisions), Revision{Revision: s.Document.Revision, At: c.At, By: by, Document: s.Document})
 	if len(s.Revisions) > RevisionsKept {
-		i := surplus(s.Revisions)
+		i := revisionToEvict(s.Revisions)
 		s.Revisions = slices.Delete(s.Revisions, i, i+1)
 	}
 }
@@ -250,35 +250,35 @@ func SameReach(a, b Group) bool {
 		!slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool { return a.Standing(p.Addr()) != b.Standing(p.Addr()) })
 }
 
-func (s *State) enrol(n Node) error {
+func (s *State) enrolNode(n Node) error {
 	if n.ID.IsZero() || n.Name == "" || !n.Address.IsValid() {
 		return fmt.Errorf("enrol node %q (%s) at %s: %w", n.Name, n.ID.Short(), n.Address, ErrUnknown)
 	}
 	if other, ok := s.NodeByName(n.Name); ok && other.ID != n.ID {
 		return fmt.Errorf("enrol instance %s as %q: it belongs to instance %s: %w", n.ID.Short(), n.Name, other.ID.Short(), ErrNameTaken)
 	}
-	if was, ok := s.Retired[n.ID]; ok {
+	if retired, ok := s.Retired[n.ID]; ok {
 		return fmt.Errorf("enrol instance %s as %q: it was node %q and has been removed; start it with an empty data_dir to join as a new one: %w",
-			n.ID.Short(), n.Name, was.Name, ErrRetired)
+			n.ID.Short(), n.Name, retired.Name, ErrRetired)
 	}
-	s.Nodes = cloned(s.Nodes)
+	s.Nodes = cloneMap(s.Nodes)
 	s.Nodes[n.ID] = n
 	return nil
 }
 
-func (s *State) drain(d *Drain) error {
+func (s *State) applyDrain(d *Drain) error {
 	if _, ok := s.Nodes[d.Node]; !ok {
 		return fmt.Errorf("drain node %s: %w", d.Node.Short(), ErrUnknown)
 	}
-	s.Drained = without(s.Drained, d.Node)
+	s.Drained = withoutKey(s.Drained, d.Node)
 	if d.Drained {
-		s.Drained = cloned(s.Drained)
+		s.Drained = cloneMap(s.Drained)
 		s.Drained[d.Node] = true
 	}
 	return nil
 }
 
-func (s *State) retire(r Retire) error {
+func (s *State) applyRetire(r Retire) error {
 	id := r.Node
 	n, ok := s.Nodes[id]
 	if _, done := s.Retired[id]; done {
@@ -290,30 +290,30 @@ func (s *State) retire(r Retire) error {
 	if len(s.Nodes) == 1 { // two nodes may remove each other at the same time
 		return fmt.Errorf("remove node %q: it is the last one by now: %w", n.Name, ErrStale)
 	}
-	if r.Running && s.mayHoldOn(id) {
+	if r.Running && s.mayHoldUnconfirmed(id) {
 		return fmt.Errorf("remove node %q: by now it may hold an address on without proof (on_quorum_loss: hold): drain it first, or switch its host off and say --stopped: %w",
 			n.Name, ErrStale)
 	}
-	s.Nodes, s.Drained, s.Retired = without(s.Nodes, id), without(s.Drained, id), cloned(s.Retired)
+	s.Nodes, s.Drained, s.Retired = withoutKey(s.Nodes, id), withoutKey(s.Drained, id), cloneMap(s.Retired)
 	s.Retired[id] = n
-	s.unlistHeldOn(func(h HeldOn) bool { return h.Node == id })
+	s.removeHeldOn(func(h HeldOn) bool { return h.Node == id })
 	return nil
 }
 
 // decode reads one JSON value that has nothing that this version does not know.
-func decode(what string, b []byte, into any) error {
+func decodeStrict(name string, b []byte, into any) error {
 	if !json.Valid(b) {
-		return fmt.Errorf("decode %s: not one JSON value", what)
+		return fmt.Errorf("decode %s: not one JSON value", name)
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); err != nil {
-		return fmt.Errorf("decode %s: %w", what, err)
+		return fmt.Errorf("decode %s: %w", name, err)
 	}
 	return nil
 }
 
-func cloned[K comparable, V any](m map[K]V) map[K]V {
+func cloneMap[K comparable, V any](m map[K]V) map[K]V {
 	if m == nil {
 		return map[K]V{}
 	}
@@ -321,8 +321,8 @@ func cloned[K comparable, V any](m map[K]V) map[K]V {
 }
 
 // without returns the map without that key, or nil if nothing is left, as in a snapshot.
-func without[K comparable, V any](m map[K]V, key K) map[K]V {
-	out := cloned(m)
+func withoutKey[K comparable, V any](m map[K]V, key K) map[K]V {
+	out := cloneMap(m)
 	delete(out, key)
 	if len(out) == 0 {
 		return nil

@@ -10,7 +10,7 @@ import (
 
 func drain(id InstanceID, yes bool) Command { return Command{Drain: &Drain{Node: id, Drained: yes}} }
 
-func TestDrainIsRemembered(t *testing.T) {
+func TestDrainIsStored(t *testing.T) {
 	s := applying(t, formed(t, web), drain(a, true), drain(a, true), drain(w, true))
 	if !s.Drained[a] || !s.Drained[w] || s.Drained[b] {
 		t.Fatalf("drained %v", s.Drained)
@@ -53,7 +53,7 @@ func TestRetire(t *testing.T) {
 }
 
 // Nobody is an owner for one reason only.
-func TestNobodyOwns(t *testing.T) {
+func TestUnownedRequiresAllFail(t *testing.T) {
 	s := applying(t, formed(t, web, db), assign("web", a, 0))
 	for r := ReasonFirst; r <= ReasonRestore; r++ {
 		next, err := s.Apply(3, 1, Command{Assign: &Assign{Group: "web", Seen: 2, Reason: r}})
@@ -107,7 +107,7 @@ func TestRevisions(t *testing.T) {
 	}
 }
 
-func TestSnapshotOfEverything(t *testing.T) {
+func TestSnapshotOfFullState(t *testing.T) {
 	s := applying(t, formed(t, web), assign("web", a, 0), drain(b, true), Command{Retire: &Retire{Node: w}})
 	s = applying(t, s, Command{Replace: &Replace{Seen: 1, Document: full(), By: "root@n1"}}, Command{Assign: &Assign{Group: "web", Seen: 2, Reason: ReasonAllFail}})
 	data, err := s.Encode()

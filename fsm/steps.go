@@ -7,89 +7,89 @@ import (
 
 // settle finds a node for every unit that must leave its node or has none. It removes all of them first, so that none is in the
 // way of another where it does not stay.
-func (p *plan) settle() {
-	var lifted []*unit
+func (p *plan) placeDisplaced() {
+	var displaced []*unit
 	for i := range p.units {
 		u := &p.units[i]
-		u.at = nowhere
-		switch at, stays := p.stays(u); {
+		u.node = noNode
+		switch node, stays := p.shouldStay(u); {
 		case !stays:
-			lifted = append(lifted, u)
-		case at != nowhere:
-			p.load[at] += p.heft(u)
-			u.at, u.byHand = at, p.byHand(u, at)
+			displaced = append(displaced, u)
+		case node != noNode:
+			p.load[node] += p.spreadWeight(u)
+			u.node, u.manual = node, p.wasMovedManually(u, node)
 		}
 	}
-	for _, u := range lifted {
-		if c, ok := p.best(u, func(c offer) bool { return c.harm < impossible }); ok {
-			p.put(u, c.node, ReasonTogether)
+	for _, u := range displaced {
+		if c, ok := p.bestNode(u, func(c nodeRank) bool { return c.penalty < penaltyExcluded }); ok {
+			p.move(u, c.node, ReasonTogether)
 		}
 	}
 }
 
 // stays reports whether the unit stays where it is, and where that is. at is nowhere if no node should have it, or none can.
-func (p *plan) stays(u *unit) (at int, ok bool) {
-	at = p.anchor(u)
-	if p.fit(u, at) {
-		return at, true
+func (p *plan) shouldStay(u *unit) (node int, ok bool) {
+	node = p.currentNode(u)
+	if p.isEligible(u, node) {
+		return node, true
 	}
-	least := p.least(u)
-	if least <= triedInVain {
+	lowest := p.minPenalty(u)
+	if lowest <= penaltyFailedOpen {
 		// If all fit nodes have lately failed to open it, a move would only interrupt it, and it would come back.
-		return at, least == triedInVain && p.served(u, at)
+		return node, lowest == penaltyFailedOpen && p.isServedBy(u, node)
 	}
 	// From here on the unit has one group, or tied ones, because others are only one unit if a node is fit for them.
-	serving := slices.ContainsFunc(u.able, func(g int) bool { return p.objection(g, at).Serves() })
-	gives := serving && !slices.ContainsFunc(u.able, func(g int) bool { return !p.givesUp(g, at) })
-	if serving && !gives {
-		return at, true
+	serving := slices.ContainsFunc(u.servable, func(g int) bool { return p.exclusionReason(g, node).Serves() })
+	release := serving && !slices.ContainsFunc(u.servable, func(g int) bool { return !p.shouldRelease(g, node) })
+	if serving && !release {
+		return node, true
 	}
-	if least < impossible {
-		return nowhere, false
+	if lowest < penaltyExcluded {
+		return noNode, false
 	}
-	if gives {
+	if release {
 		u.reason = ReasonAllFail
-		return nowhere, true
+		return noNode, true
 	}
-	return at, true
+	return node, true
 }
 
 // givesUp reports whether a group has no owner rather than one that fails a check.
-func (p *plan) givesUp(group, at int) bool {
-	return p.groups[group].WhenAllFail == AllFailRelease && p.seen[at].Failing[p.groups[group].Name]
+func (p *plan) shouldRelease(group, node int) bool {
+	return p.groups[group].WhenAllFail == AllFailRelease && p.nodeViews[node].Failing[p.groups[group].Name]
 }
 
 // served reports whether one node serves the whole unit.
-func (p *plan) served(u *unit, at int) bool {
-	return !slices.ContainsFunc(u.able, func(g int) bool {
-		why := p.objection(g, at)
-		return p.owner(g) != at || why != 0 && !why.Serves()
+func (p *plan) isServedBy(u *unit, node int) bool {
+	return !slices.ContainsFunc(u.servable, func(g int) bool {
+		reason := p.exclusionReason(g, node)
+		return p.owner(g) != node || reason != 0 && !reason.Serves()
 	})
 }
 
-func (p *plan) byHand(u *unit, at int) bool {
+func (p *plan) wasMovedManually(u *unit, node int) bool {
 	return slices.ContainsFunc(u.members, func(g int) bool {
-		return p.owner(g) == at && p.assigned(g).Reason == ReasonMove
+		return p.owner(g) == node && p.assignment(g).Reason == ReasonMove
 	})
 }
 
 // movable reports whether a unit may be moved although it could stay. If its groups are separated from others for now, it stays,
 // because a move would only separate them further.
-func (p *plan) movable(u *unit) bool {
-	return len(u.split) == 0 && p.fit(u, u.at)
+func (p *plan) isMovable(u *unit) bool {
+	return len(u.siblings) == 0 && p.isEligible(u, u.node)
 }
 
 // separate moves units away from those from which they have to be apart, if a node with fewer of these is fit. Of two such units,
 // one that a person has put there moves last. After that the one moves first that gains more, and then the one that comes later
 // in the document.
-func (p *plan) separate() bool {
+func (p *plan) enforceApart() bool {
 	type mover struct{ byHand, gain, unit int }
 	var movers []mover
 	for i := range p.units {
 		u := &p.units[i]
-		if c, ok := p.wayOut(u); ok {
-			m := mover{gain: c.merit - p.merit(u, u.at), unit: i}
-			if u.byHand {
+		if c, ok := p.nodeWithFewerConflicts(u); ok {
+			m := mover{gain: c.score - p.unitScore(u, u.node), unit: i}
+			if u.manual {
 				m.byHand = 1
 			}
 			movers = append(movers, m)
@@ -100,46 +100,46 @@ func (p *plan) separate() bool {
 	})
 	for _, m := range movers {
 		u := &p.units[m.unit]
-		if c, ok := p.wayOut(u); ok { // this may have changed, because others have moved
-			p.put(u, c.node, ReasonApart)
+		if c, ok := p.nodeWithFewerConflicts(u); ok { // this may have changed, because others have moved
+			p.move(u, c.node, ReasonApart)
 		}
 	}
 	return len(movers) > 0
 }
 
 // wayOut returns where a unit can go to be with fewer of those from which it has to be apart.
-func (p *plan) wayOut(u *unit) (offer, bool) {
-	if len(u.rival) == 0 || !p.movable(u) {
-		return offer{}, false
+func (p *plan) nodeWithFewerConflicts(u *unit) (nodeRank, bool) {
+	if len(u.apart) == 0 || !p.isMovable(u) {
+		return nodeRank{}, false
 	}
-	now := p.count(u.rival, u.at)
-	if now == 0 {
-		return offer{}, false
+	conflicts := p.countOnNode(u.apart, u.node)
+	if conflicts == 0 {
+		return nodeRank{}, false
 	}
-	return p.best(u, func(c offer) bool {
-		return c.harm == harmless && c.rivals < now && p.settled(u, c.node)
+	return p.bestNode(u, func(c nodeRank) bool {
+		return c.penalty == penaltyNone && c.conflicts < conflicts && p.preemptDelayElapsed(u, c.node)
 	})
 }
 
 // improve moves units to nodes with a higher merit: at once if the present node is worse than usual, and otherwise if preempt
 // allows it.
-func (p *plan) improve() (moved bool) {
+func (p *plan) improveScores() (moved bool) {
 	for i := range p.units {
 		u := &p.units[i]
-		if !p.movable(u) {
+		if !p.isMovable(u) {
 			continue
 		}
-		down, why := p.down(u, u.at), ReasonPreempt
-		if down {
-			why = ReasonCheck
-		} else if g := p.policy(u); g.placement() != PlacementPriority || !g.Preempt.Yes || u.byHand {
+		degraded, reason := p.isDegraded(u, u.node), ReasonPreempt
+		if degraded {
+			reason = ReasonCheck
+		} else if g := p.policyGroup(u); g.placement() != PlacementPriority || !g.Preempt.Yes || u.manual {
 			continue
 		}
-		merit, rivals := p.merit(u, u.at), p.count(u.rival, u.at)
-		if c, ok := p.best(u, func(c offer) bool {
-			return c.merit > merit && c.harm == harmless && c.rivals <= rivals && (down || p.settled(u, c.node))
+		curScore, conflicts := p.unitScore(u, u.node), p.countOnNode(u.apart, u.node)
+		if c, ok := p.bestNode(u, func(c nodeRank) bool {
+			return c.score > curScore && c.penalty == penaltyNone && c.conflicts <= conflicts && (degraded || p.preemptDelayElapsed(u, c.node))
 		}); ok {
-			p.put(u, c.node, why)
+			p.move(u, c.node, reason)
 			moved = true
 		}
 	}
@@ -149,33 +149,33 @@ func (p *plan) improve() (moved bool) {
 // balance moves units with placement spread and preempt away from the node that has most, and then from the next one. It moves
 // one at a time, and only if the difference between the two nodes becomes smaller by more than the weight of the unit. A smaller
 // gain is not worth a move, because two nodes would exchange groups whenever one of them has a little more.
-func (p *plan) balance() bool {
-	of := make(map[int][]*unit)
+func (p *plan) balanceLoad() bool {
+	unitsByNode := make(map[int][]*unit)
 	for i := range p.units {
 		u := &p.units[i]
-		if g := p.policy(u); g.placement() == PlacementSpread && g.Preempt.Yes && !u.byHand && p.movable(u) {
-			of[u.at] = append(of[u.at], u)
+		if g := p.policyGroup(u); g.placement() == PlacementSpread && g.Preempt.Yes && !u.manual && p.isMovable(u) {
+			unitsByNode[u.node] = append(unitsByNode[u.node], u)
 		}
 	}
 	moved := false
-	for len(of) > 0 {
-		fullest := nowhere
+	for len(unitsByNode) > 0 {
+		busiest := noNode
 		for n := range p.nodes {
-			if len(of[n]) > 0 && (fullest == nowhere || p.load[n] > p.load[fullest]) {
-				fullest = n
+			if len(unitsByNode[n]) > 0 && (busiest == noNode || p.load[n] > p.load[busiest]) {
+				busiest = n
 			}
 		}
-		u := of[fullest][len(of[fullest])-1] // the one that comes later in the document goes first
-		of[fullest] = of[fullest][:len(of[fullest])-1]
-		if len(of[fullest]) == 0 {
-			delete(of, fullest)
+		u := unitsByNode[busiest][len(unitsByNode[busiest])-1] // the one that comes later in the document goes first
+		unitsByNode[busiest] = unitsByNode[busiest][:len(unitsByNode[busiest])-1]
+		if len(unitsByNode[busiest]) == 0 {
+			delete(unitsByNode, busiest)
 		}
-		here := p.offer(u, u.at)
-		if c, ok := p.best(u, func(c offer) bool {
+		current := p.rankNode(u, u.node)
+		if c, ok := p.bestNode(u, func(c nodeRank) bool {
 			// The difference goes from d to |d-2w|. It becomes smaller by more than w if 2d > 3w.
-			return 2*(here.tie-c.tie) > 3*p.heft(u) && c.harm == harmless && c.rivals <= here.rivals && c.merit >= here.merit && p.settled(u, c.node)
+			return 2*(current.tieBreak-c.tieBreak) > 3*p.spreadWeight(u) && c.penalty == penaltyNone && c.conflicts <= current.conflicts && c.score >= current.score && p.preemptDelayElapsed(u, c.node)
 		}); ok {
-			p.put(u, c.node, ReasonPreempt)
+			p.move(u, c.node, ReasonPreempt)
 			moved = true
 		}
 	}
@@ -184,51 +184,51 @@ func (p *plan) balance() bool {
 
 // assigns turns the plan into commands, in the order in which it was made. So if only some of them are committed, the rest is
 // still the same plan.
-func (p *plan) assigns() []Assign {
+func (p *plan) commands() []Assign {
 	order := make([]*unit, 0, len(p.units))
 	for i := range p.units {
-		if u := &p.units[i]; u.step > 0 || len(u.members) > 1 && u.at != nowhere || u.reason == ReasonAllFail {
+		if u := &p.units[i]; u.lastMove > 0 || len(u.members) > 1 && u.node != noNode || u.reason == ReasonAllFail {
 			order = append(order, u)
 		}
 	}
-	slices.SortStableFunc(order, func(a, b *unit) int { return cmp.Compare(a.step, b.step) })
+	slices.SortStableFunc(order, func(a, b *unit) int { return cmp.Compare(a.lastMove, b.lastMove) })
 	var out []Assign
 	for _, u := range order {
 		for _, g := range u.members {
 			var to InstanceID
-			if u.at != nowhere {
-				to = p.nodes[u.at].ID
+			if u.node != noNode {
+				to = p.nodes[u.node].ID
 			}
-			a := p.assigned(g)
-			why := p.reason(u, g)
-			if u.at != nowhere && !slices.Contains(u.able, g) && p.givesUp(g, u.at) {
-				to, why = InstanceID{}, ReasonAllFail
+			a := p.assignment(g)
+			reason := p.moveReason(u, g)
+			if u.node != noNode && !slices.Contains(u.servable, g) && p.shouldRelease(g, u.node) {
+				to, reason = InstanceID{}, ReasonAllFail
 			}
-			if a.Owner == to || p.v.Pending && why == ReasonTogether {
+			if a.Owner == to || p.view.Pending && reason == ReasonTogether {
 				continue // it is there already, or can wait
 			}
-			out = append(out, Assign{Group: p.groups[g].Name, Owner: to, Seen: a.Epoch, Reason: why})
+			out = append(out, Assign{Group: p.groups[g].Name, Owner: to, Seen: a.Epoch, Reason: reason})
 		}
 	}
 	return out
 }
 
 // reason returns why one group of the unit is moved.
-func (p *plan) reason(u *unit, group int) Reason {
-	a, had := p.s.Assignments[p.groups[group].Name]
+func (p *plan) moveReason(u *unit, group int) Reason {
+	a, ok := p.state.Assignments[p.groups[group].Name]
 	switch {
 	case u.reason == ReasonAllFail:
 		return ReasonAllFail
-	case !had, a.Owner.IsZero() && p.objection(group, u.at) != 0:
+	case !ok, a.Owner.IsZero() && p.exclusionReason(group, u.node) != 0:
 		return ReasonFirst
 	case a.Owner.IsZero():
 		return ReasonRestore
 	}
-	at := p.owner(group)
-	if why := p.objection(group, at); why != 0 {
-		return why
+	owner := p.owner(group)
+	if reason := p.exclusionReason(group, owner); reason != 0 {
+		return reason
 	}
-	if at == p.anchor(u) && u.reason != 0 {
+	if owner == p.currentNode(u) && u.reason != 0 {
 		return u.reason
 	}
 	return ReasonTogether

@@ -78,8 +78,8 @@ func TestTied(t *testing.T) {
 	}
 }
 
-// TestTiedAllFail: a group that is to have no owner rather than one that fails its check has none, and the others stay.
-func TestTiedAllFail(t *testing.T) {
+// TestSharedLinkLocalAllFail: a group that is to have no owner rather than one that fails its check has none, and the others stay.
+func TestSharedLinkLocalAllFail(t *testing.T) {
 	sc := newScene(t, 2, lans(func(_ int, g *Group) { g.WhenAllFail = AllFailRelease }))
 	sc.failing("red", "n1", "n2")
 	if got := sc.owners(); got != "nobody n1 n1" {
@@ -125,8 +125,8 @@ func TestSharedLinkLocal(t *testing.T) {
 	}
 }
 
-// TestTiedStayTogether: in random states and views, tied groups have one owner when all is committed that Place wants, and Place is content with that.
-func TestTiedStayTogether(t *testing.T) {
+// TestSharedLinkLocalGroupsStayTogether: in random states and views, tied groups have one owner when all is committed that Place wants, and Place is content with that.
+func TestSharedLinkLocalGroupsStayTogether(t *testing.T) {
 	vip := netip.MustParsePrefix("fe80::1/64")
 	split := 0
 	for seed := range uint64(randomRuns) {

@@ -73,59 +73,59 @@ const (
 func (o Outranked) String() string { return enum.Name(o, "outranked", "yield", "hold") }
 
 // check checks the VRRP section of a group that advertises these addresses.
-func (v VRRP) check(s section, addrs []netip.Addr) {
+func (v VRRP) validate(s section, addrs []netip.Addr) {
 	if v.ID == 0 {
 		return
 	}
-	choice(s, "version", v.Version, 2, 3)
+	checkEnum(s, "version", v.Version, 2, 3)
 	if v.AlsoV2 && v.Version != 3 {
-		s.bad("version", v.Version, "must be 3 where version 2 is spoken beside it")
+		s.addProblem("version", v.Version, "must be 3 where version 2 is spoken beside it")
 	}
-	choice(s, "priority", v.Priority, 1, 255)
-	choice(s, "checksum", v.Checksum, ChecksumAuto, ChecksumPlain)
-	choice(s, "outranked", v.Outranked, OutrankedYield, OutrankedHold)
+	checkEnum(s, "priority", v.Priority, 1, 255)
+	checkEnum(s, "checksum", v.Checksum, ChecksumAuto, ChecksumPlain)
+	checkEnum(s, "outranked", v.Outranked, OutrankedYield, OutrankedHold)
 	if len(v.Password) > MaxVRRPPassword {
-		s.bad("password", "", "must have at most %d bytes", MaxVRRPPassword)
+		s.addProblem("password", "", "must have at most %d bytes", MaxVRRPPassword)
 	}
 	if v.Password != "" && v.Version != 2 && !v.AlsoV2 {
-		s.bad("password", "", "version 3 has no authentication (RFC 9568, section 9)")
+		s.addProblem("password", "", "version 3 has no authentication (RFC 9568, section 9)")
 	}
-	v.checkInterval(s)
-	v.checkFamilies(s, addrs)
+	v.validateInterval(s)
+	v.validateFamilies(s, addrs)
 }
 
-func (v VRRP) checkInterval(s section) {
-	least, most, steps := vrrpTick, maxVRRPInterval, "10ms"
+func (v VRRP) validateInterval(s section) {
+	lo, hi, steps := vrrpTick, maxVRRPInterval, "10ms"
 	if v.Version == 2 {
-		least, most, steps = time.Second, maxVRRPIntervalV2, "seconds with version 2"
+		lo, hi, steps = time.Second, maxVRRPIntervalV2, "seconds with version 2"
 	}
-	if v.Interval < least || v.Interval > most || v.Interval%least != 0 {
-		s.bad("interval", v.Interval, "must be %s to %s in whole %s", least, most, steps)
+	if v.Interval < lo || v.Interval > hi || v.Interval%lo != 0 {
+		s.addProblem("interval", v.Interval, "must be %s to %s in whole %s", lo, hi, steps)
 	}
 }
 
 // checkFamilies refuses a family whose adverts could not be sent, because nobody would hear of that virtual router.
-func (v VRRP) checkFamilies(s section, addrs []netip.Addr) {
+func (v VRRP) validateFamilies(s section, addrs []netip.Addr) {
 	peers := map[bool]bool{} // by whether IPv4
-	before := written{}
+	seen := seenPaths{}
 	for i, p := range v.Unicast {
-		at := s.item("unicast", i)
+		item := s.item("unicast", i)
 		if !p.Addr.IsValid() || p.Addr.Zone() != "" || p.Addr.IsMulticast() || p.Addr.IsUnspecified() {
-			at.bad("address", p.Addr, "must be the address of one router")
+			item.addProblem("address", p.Addr, "must be the address of one router")
 		}
 		if p.MinTTL == 0 || p.MinTTL > p.MaxTTL {
-			at.bad("min_ttl", p.MinTTL, "must be at most max_ttl, which is %d", p.MaxTTL)
+			item.addProblem("min_ttl", p.MinTTL, "must be at most max_ttl, which is %d", p.MaxTTL)
 		}
-		at.at("address").once(before, p.Addr, "peer written twice")
+		item.child("address").checkUnique(seen, p.Addr, "peer written twice")
 		peers[p.Addr.Is4()] = true
 	}
 	for _, a := range addrs {
 		if !a.Is4() && v.Version == 2 {
-			s.bad("version", v.Version, "version 2 knows no IPv6 addresses, and the group has some")
+			s.addProblem("version", v.Version, "version 2 knows no IPv6 addresses, and the group has some")
 			return
 		}
 		if len(v.Unicast) > 0 && !peers[a.Is4()] {
-			s.bad("unicast", "", "names no peer of the family of %s, an address of the group: nobody would hear its adverts", a)
+			s.addProblem("unicast", "", "names no peer of the family of %s, an address of the group: nobody would hear its adverts", a)
 			return
 		}
 	}

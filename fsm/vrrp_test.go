@@ -89,7 +89,7 @@ func TestSameReachOfVirtualMAC(t *testing.T) {
 	}
 }
 
-func TestVRRPWords(t *testing.T) {
+func TestVRRPEnumStrings(t *testing.T) {
 	for got, want := range map[string]string{
 		ChecksumAuto.String(): "auto", ChecksumPseudoHeader.String(): "pseudo-header", ChecksumPlain.String(): "plain",
 		Checksum(9).String(): "checksum(9)", OutrankedYield.String(): "yield", OutrankedHold.String(): "hold", Outranked(0).String(): "outranked(0)",

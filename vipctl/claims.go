@@ -10,50 +10,50 @@ import (
 const (
 	// claimsEach is the time in which at most claimsMost claims to an address are reported. So ten thousand forged
 	// claims a second become ten events a second.
-	claimsEach = time.Second
-	claimsMost = 10
+	claimWindow        = time.Second
+	maxClaimsPerWindow = 10
 )
 
 // Claims counts the claims of others to our addresses, and decides which ones to report. The zero value is ready to
 // use. It belongs to one goroutine.
 type Claims struct {
-	of map[netip.Addr]*claimed
+	counters map[netip.Addr]*claimCounter
 }
 
-type claimed struct {
-	since  election.Instant // when the window began
-	told   int              // how many were reported in it
-	silent int              // how many claims there were since the last report
+type claimCounter struct {
+	windowStart election.Instant // when the window began
+	reported    int              // how many were reported in it
+	unreported  int              // how many claims there were since the last report
 }
 
 // Heard adds so many claims to an address, and returns whether to report them now. count is the number of claims since
 // the last report, including these.
-func (c *Claims) Heard(now election.Instant, addr netip.Addr, n int) (count int, tell bool) {
-	if c.of == nil {
-		c.of = map[netip.Addr]*claimed{}
+func (c *Claims) Heard(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
+	if c.counters == nil {
+		c.counters = map[netip.Addr]*claimCounter{}
 	}
-	a := c.of[addr]
-	if a == nil {
-		a = &claimed{since: now}
-		c.of[addr] = a
+	counter := c.counters[addr]
+	if counter == nil {
+		counter = &claimCounter{windowStart: now}
+		c.counters[addr] = counter
 	}
-	a.silent += n
-	if now.Sub(a.since) >= claimsEach {
-		a.since, a.told = now, 0
+	counter.unreported += n
+	if now.Sub(counter.windowStart) >= claimWindow {
+		counter.windowStart, counter.reported = now, 0
 	}
-	if a.told == claimsMost {
+	if counter.reported == maxClaimsPerWindow {
 		return 0, false
 	}
-	a.told++
-	count, a.silent = a.silent, 0
+	counter.reported++
+	count, counter.unreported = counter.unreported, 0
 	return count, true
 }
 
 // Keep forgets all addresses for which keep returns false.
 func (c *Claims) Keep(keep func(netip.Addr) bool) {
-	for a := range c.of {
+	for a := range c.counters {
 		if !keep(a) {
-			delete(c.of, a)
+			delete(c.counters, a)
 		}
 	}
 }

@@ -45,17 +45,17 @@ const (
 func (a Audience) String() string { return enum.Name(a, "audience", "all nodes", "all routers") }
 
 var (
-	noMAC      = make(net.HardwareAddr, macLen)
+	zeroMAC    = make(net.HardwareAddr, macLen)
 	allNodes   = netip.MustParseAddr("ff02::1")
 	allRouters = netip.MustParseAddr("ff02::2")
 )
 
 // AllNodesMAC returns the Ethernet address for ff02::1, to which Neighbor Advertisements for all nodes are sent (RFC 2464,
 // section 7).
-func AllNodesMAC() net.HardwareAddr { return groupMAC(allNodes) }
+func AllNodesMAC() net.HardwareAddr { return multicastMAC(allNodes) }
 
 // groupMAC returns the Ethernet address for an IPv6 multicast group.
-func groupMAC(group netip.Addr) net.HardwareAddr {
+func multicastMAC(group netip.Addr) net.HardwareAddr {
 	return append([]byte{0x33, 0x33}, group.AsSlice()[12:]...)
 }
 
@@ -65,7 +65,7 @@ func groupMAC(group netip.Addr) net.HardwareAddr {
 func GratuitousARP(addr netip.Addr, mac net.HardwareAddr, form Form) ([]byte, error) {
 	switch form {
 	case Request:
-		return arpFrame(ethernet.Broadcast, arp.OperationRequest, mac, addr, noMAC, addr)
+		return arpFrame(ethernet.Broadcast, arp.OperationRequest, mac, addr, zeroMAC, addr)
 	case Reply:
 		return arpFrame(ethernet.Broadcast, arp.OperationReply, mac, addr, mac, addr)
 	default:
@@ -76,7 +76,7 @@ func GratuitousARP(addr netip.Addr, mac net.HardwareAddr, form Form) ([]byte, er
 // ProbeARP returns an Ethernet frame that asks who has the IPv4 address, without a claim to it. The sender's protocol address is
 // 0.0.0.0, so no neighbour changes its ARP cache (RFC 5227, section 2.1.1). The answer goes to mac, which must have 6 bytes.
 func ProbeARP(addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
-	return arpFrame(ethernet.Broadcast, arp.OperationRequest, mac, netip.IPv4Unspecified(), noMAC, addr)
+	return arpFrame(ethernet.Broadcast, arp.OperationRequest, mac, netip.IPv4Unspecified(), zeroMAC, addr)
 }
 
 // TellARP returns an Ethernet frame that tells a single neighbour that mac now has the IPv4 address. The frame is an ARP request
@@ -90,10 +90,10 @@ func TellARP(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error
 	if !addr.Is4() || !to.Addr.Is4() {
 		return nil, fmt.Errorf("tell %s of %s: not two IPv4 addresses", to.Addr, addr)
 	}
-	return arpFrame(to.MAC[:], arp.OperationRequest, mac, addr, noMAC, to.Addr)
+	return arpFrame(to.MAC[:], arp.OperationRequest, mac, addr, zeroMAC, to.Addr)
 }
 
-func arpFrame(ether net.HardwareAddr, op arp.Operation, srcHW net.HardwareAddr, src netip.Addr, dstHW net.HardwareAddr, dst netip.Addr) ([]byte, error) {
+func arpFrame(frameDst net.HardwareAddr, op arp.Operation, srcHW net.HardwareAddr, src netip.Addr, dstHW net.HardwareAddr, dst netip.Addr) ([]byte, error) {
 	if !dst.Is4() {
 		return nil, fmt.Errorf("ARP frame for %s: not an IPv4 address", dst)
 	}
@@ -108,7 +108,7 @@ func arpFrame(ether net.HardwareAddr, op arp.Operation, srcHW net.HardwareAddr, 
 	if err != nil {
 		return nil, fmt.Errorf("encode ARP packet for %s: %w", dst, err)
 	}
-	return frame(ether, srcHW, ethernet.EtherTypeARP, payload)
+	return ethernetFrame(frameDst, srcHW, ethernet.EtherTypeARP, payload)
 }
 
 // UnsolicitedNA returns an Ethernet frame with a Neighbor Advertisement that tells an audience that mac now has the IPv6 address
@@ -150,7 +150,7 @@ func naFrame(dst, addr netip.Addr, mac net.HardwareAddr, router bool) ([]byte, e
 		return nil, fmt.Errorf("neighbor advertisement for %s: %w", addr, err)
 	}
 	addr = addr.WithZone("")
-	return ndpFrame(groupMAC(dst), mac, addr, dst, &ndp.NeighborAdvertisement{
+	return ndpFrame(multicastMAC(dst), mac, addr, dst, &ndp.NeighborAdvertisement{
 		Router:        router,
 		Override:      true,
 		TargetAddress: addr,
@@ -170,7 +170,7 @@ func NeighborSolicitation(addr netip.Addr, mac net.HardwareAddr) ([]byte, error)
 	if err != nil {
 		return nil, fmt.Errorf("neighbor solicitation for %s: %w", addr, err)
 	}
-	return ndpFrame(groupMAC(group), mac, netip.IPv6Unspecified(), group, &ndp.NeighborSolicitation{TargetAddress: addr})
+	return ndpFrame(multicastMAC(group), mac, netip.IPv6Unspecified(), group, &ndp.NeighborSolicitation{TargetAddress: addr})
 }
 
 const (
@@ -185,10 +185,10 @@ func ndpFrame(dstHW, srcHW net.HardwareAddr, src, dst netip.Addr, m ndp.Message)
 		return nil, fmt.Errorf("encode neighbor discovery message: %w", err)
 	}
 	head := []byte{6 << 4, 0, 0, 0, byte(len(msg) >> 8), byte(len(msg)), protocolICMPv6, ndpHopLimit}
-	return frame(dstHW, srcHW, ethernet.EtherTypeIPv6, slices.Concat(head, src.AsSlice(), dst.AsSlice(), msg))
+	return ethernetFrame(dstHW, srcHW, ethernet.EtherTypeIPv6, slices.Concat(head, src.AsSlice(), dst.AsSlice(), msg))
 }
 
-func frame(dst, src net.HardwareAddr, et ethernet.EtherType, payload []byte) ([]byte, error) {
+func ethernetFrame(dst, src net.HardwareAddr, et ethernet.EtherType, payload []byte) ([]byte, error) {
 	f := ethernet.Frame{Destination: dst, Source: src, EtherType: et, Payload: payload}
 	b, err := f.MarshalBinary()
 	if err != nil {

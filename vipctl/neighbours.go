@@ -22,10 +22,10 @@ func MACOf(hw net.HardwareAddr) (m MAC, ok bool) {
 		return m, false
 	}
 	m = MAC(hw)
-	return m, m.unicast()
+	return m, m.isUnicast()
 }
 
-func (m MAC) unicast() bool { return m != MAC{} && m[0]&1 == 0 }
+func (m MAC) isUnicast() bool { return m != MAC{} && m[0]&1 == 0 }
 
 // String gives the usual six pairs of digits.
 func (m MAC) String() string { return net.HardwareAddr(m[:]).String() }
@@ -38,10 +38,10 @@ type Neighbour struct {
 }
 
 // valid reports whether one host can be reached by it.
-func (n Neighbour) valid() bool {
+func (n Neighbour) isValid() bool {
 	a := n.Addr
 	return a.IsValid() && a.Zone() == "" && !a.Is4In6() && !a.IsUnspecified() && !a.IsMulticast() && !a.IsLoopback() &&
-		n.MAC.unicast() && n.Age >= 0
+		n.MAC.isUnicast() && n.Age >= 0
 }
 
 const (
@@ -60,7 +60,7 @@ const (
 // Newest returns what is known of neighbours in order of age, each address once and at
 // most limit of each family. What no host can be reached by is left out.
 func Newest(all []Neighbour, limit int) []Neighbour {
-	all = slices.DeleteFunc(slices.Clone(all), func(n Neighbour) bool { return !n.valid() })
+	all = slices.DeleteFunc(slices.Clone(all), func(n Neighbour) bool { return !n.isValid() })
 	slices.SortFunc(all, func(a, b Neighbour) int {
 		return cmp.Or(cmp.Compare(a.Age, b.Age), a.Addr.Compare(b.Addr), slices.Compare(a.MAC[:], b.MAC[:]))
 	})
@@ -121,13 +121,13 @@ func Networks(addrs []netip.Prefix) []netip.Prefix {
 	slices.SortFunc(out, func(a, b netip.Prefix) int {
 		return cmp.Or(cmp.Compare(a.Bits(), b.Bits()), a.Addr().Compare(b.Addr()))
 	})
-	var apart []netip.Prefix
+	var disjoint []netip.Prefix
 	for _, p := range out {
-		if !overlaps(apart, []netip.Prefix{p}) && len(apart) < maxNetworks {
-			apart = append(apart, p)
+		if !overlaps(disjoint, []netip.Prefix{p}) && len(disjoint) < maxNetworks {
+			disjoint = append(disjoint, p)
 		}
 	}
-	return apart
+	return disjoint
 }
 
 func overlaps(a, b []netip.Prefix) bool {
@@ -136,10 +136,10 @@ func overlaps(a, b []netip.Prefix) bool {
 
 // bookAge is how long a neighbour is remembered that nobody has spoken of. Hosts that
 // hold an address speak of theirs every minute.
-const bookAge = 20 * time.Minute
+const bookEntryTTL = 20 * time.Minute
 
 // maxBook bounds a Book: what some devices of seven nodes have at most.
-const maxBook = 8192
+const maxBookEntries = 8192
 
 // A Book has the neighbours that the hosts of a cluster told each other of. The zero
 // value is empty and ready to use. It belongs to one goroutine.
@@ -154,9 +154,9 @@ type bookKey struct {
 }
 
 type bookEntry struct {
-	networks []netip.Prefix   // shared by what came together
-	heard    election.Instant // when the neighbour was
-	told     election.Instant // when we were
+	networks  []netip.Prefix   // shared by what came together
+	lastSeen  election.Instant // when the neighbour was
+	learnedAt election.Instant // when we were
 }
 
 // Learn takes what a host said, or what this one knows itself.
@@ -164,13 +164,13 @@ func (b *Book) Learn(now election.Instant, s Segment) {
 	if b.entries == nil {
 		b.entries = map[bookKey]bookEntry{}
 	}
-	if len(b.entries)+len(s.Neighbours) > maxBook {
+	if len(b.entries)+len(s.Neighbours) > maxBookEntries {
 		b.Forget(now)
 	}
 	networks := slices.Clone(s.Networks)
 	for _, n := range s.Neighbours {
 		k := bookKey{n.Addr, n.MAC}
-		if _, known := b.entries[k]; !n.valid() || !known && len(b.entries) >= maxBook {
+		if _, known := b.entries[k]; !n.isValid() || !known && len(b.entries) >= maxBookEntries {
 			continue
 		}
 		b.entries[k] = bookEntry{networks, now - election.Instant(n.Age), now}
@@ -181,7 +181,7 @@ func (b *Book) Learn(now election.Instant, s Segment) {
 // left.
 func (b *Book) Forget(now election.Instant) int {
 	for k, e := range b.entries {
-		if now.Sub(e.told) > bookAge {
+		if now.Sub(e.learnedAt) > bookEntryTTL {
 			delete(b.entries, k)
 		}
 	}
@@ -192,8 +192,8 @@ func (b *Book) Forget(now election.Instant) int {
 func (b *Book) Near(now election.Instant, networks []netip.Prefix) []Neighbour {
 	var out []Neighbour
 	for k, e := range b.entries {
-		if now.Sub(e.told) <= bookAge && overlaps(e.networks, networks) {
-			out = append(out, Neighbour{k.addr, k.mac, max(0, time.Duration(now-e.heard))})
+		if now.Sub(e.learnedAt) <= bookEntryTTL && overlaps(e.networks, networks) {
+			out = append(out, Neighbour{k.addr, k.mac, max(0, time.Duration(now-e.lastSeen))})
 		}
 	}
 	return out
@@ -218,8 +218,8 @@ func Same(a, b []Neighbour) bool {
 //	…  neighbours to the end
 //	   each: length of its address (4 or 16), address, MAC (6), age in seconds (2, big endian)
 const (
-	maxNetworks = 16
-	maxAge      = 65535 * time.Second
+	maxNetworks   = 16
+	maxEncodedAge = 65535 * time.Second
 )
 
 // AppendSegment returns the segment as messages of at most size bytes, which is 400 at
@@ -237,7 +237,7 @@ func AppendSegment(out [][]byte, s Segment, size int) [][]byte {
 		if len(b) > len(head) && len(b)+1+16+macLen+2 > size {
 			out, b = append(out, b), slices.Clone(head)
 		}
-		age := min(max(n.Age, 0), maxAge) / time.Second
+		age := min(max(n.Age, 0), maxEncodedAge) / time.Second
 		b = append(append(appendAddr(b, n.Addr), n.MAC[:]...), byte(age>>8), byte(age))
 	}
 	if len(b) > len(head) {
@@ -260,17 +260,17 @@ func DecodeSegment(b []byte) (s Segment, err error) {
 	r := segmentReader{b: b[1:]}
 	for range b[0] {
 		a := r.addr()
-		p := netip.PrefixFrom(a, int(r.take(1)[0]))
-		if r.bad || !p.IsValid() || p != p.Masked() || a.IsLinkLocalUnicast() {
+		p := netip.PrefixFrom(a, int(r.next(1)[0]))
+		if r.malformed || !p.IsValid() || p != p.Masked() || a.IsLinkLocalUnicast() {
 			return Segment{}, fmt.Errorf("a list of neighbours: network %d of %d is none", len(s.Networks)+1, b[0])
 		}
 		s.Networks = append(s.Networks, p)
 	}
 	for len(r.b) > 0 {
 		n := Neighbour{Addr: r.addr()}
-		n.MAC = MAC(r.take(macLen))
-		n.Age = time.Duration(binary.BigEndian.Uint16(r.take(2))) * time.Second
-		if r.bad || !n.valid() {
+		n.MAC = MAC(r.next(macLen))
+		n.Age = time.Duration(binary.BigEndian.Uint16(r.next(2))) * time.Second
+		if r.malformed || !n.isValid() {
 			return Segment{}, fmt.Errorf("a list of neighbours: number %d is none", len(s.Neighbours)+1)
 		}
 		s.Neighbours = append(s.Neighbours, n)
@@ -280,13 +280,13 @@ func DecodeSegment(b []byte) (s Segment, err error) {
 
 // A segmentReader takes bytes off a message; past its end there are zeros, and it is bad.
 type segmentReader struct {
-	b   []byte
-	bad bool
+	b         []byte
+	malformed bool
 }
 
-func (r *segmentReader) take(n int) []byte {
+func (r *segmentReader) next(n int) []byte {
 	if len(r.b) < n {
-		r.b, r.bad = nil, true
+		r.b, r.malformed = nil, true
 		return make([]byte, n)
 	}
 	out := r.b[:n]
@@ -295,9 +295,9 @@ func (r *segmentReader) take(n int) []byte {
 }
 
 func (r *segmentReader) addr() netip.Addr {
-	a, ok := netip.AddrFromSlice(r.take(int(r.take(1)[0])))
+	a, ok := netip.AddrFromSlice(r.next(int(r.next(1)[0])))
 	if !ok || a.Is4In6() {
-		r.bad = true
+		r.malformed = true
 	}
 	return a
 }

@@ -28,8 +28,8 @@ func prefixes(text ...string) (out []netip.Prefix) {
 	return out
 }
 
-// TestTellFrames compares with frames put together by hand.
-func TestTellFrames(t *testing.T) {
+// TestUnicastAnnouncementFrames compares with frames put together by hand.
+func TestUnicastAnnouncementFrames(t *testing.T) {
 	pad18 := strings.Repeat("00", 18)
 	checks := sumOfHex("20010db8000000000000000000000200" + "20010db8000000000000000000000009" + "00000020" + "0000003a" +
 		"8700000000000000" + "20010db8000000000000000000000009" + "0101020000000001")
@@ -143,22 +143,22 @@ func TestBook(t *testing.T) {
 	if got := near("203.0.113.0/24"); got != nil {
 		t.Errorf("of another LAN: %v", got)
 	}
-	now += election.Instant(bookAge)
+	now += election.Instant(bookEntryTTL)
 	if got := near("192.0.2.0/24"); len(got) != 1 || got[0].Addr != host4(1).Addr {
 		t.Errorf("after twenty minutes: %v", got)
 	}
 	if n := b.Forget(now); n != 1 {
 		t.Errorf("%d are left, want 1", n)
 	}
-	for i := range 2 * maxBook / 256 {
+	for i := range 2 * maxBookEntries / 256 {
 		var list []Neighbour
 		for j := range 256 {
 			list = append(list, Neighbour{vip4, MAC{2, 0, 1, 0, byte(i), byte(j)}, 0})
 		}
 		b.Learn(now, Segment{lan, list})
 	}
-	if n := b.Forget(now); n != maxBook {
-		t.Errorf("%d in the book, want no more than %d", n, maxBook)
+	if n := b.Forget(now); n != maxBookEntries {
+		t.Errorf("%d in the book, want no more than %d", n, maxBookEntries)
 	}
 }
 
@@ -175,7 +175,7 @@ func TestSame(t *testing.T) {
 	}
 }
 
-func TestSegmentWire(t *testing.T) {
+func TestSegmentEncoding(t *testing.T) {
 	s := Segment{Networks: prefixes("192.0.2.0/24", "2001:db8::/64")}
 	for i := 1; i <= MaxNeighbours; i++ {
 		s.Neighbours = append(s.Neighbours, host4(i), host6(i))
@@ -205,7 +205,7 @@ func TestSegmentWire(t *testing.T) {
 	old.Age = 1000 * time.Hour
 	if p := AppendSegment(nil, Segment{s.Networks, []Neighbour{old}}, size); len(p) != 1 {
 		t.Error("an old one is not sent")
-	} else if d, err := DecodeSegment(p[0]); err != nil || d.Neighbours[0].Age != maxAge {
+	} else if d, err := DecodeSegment(p[0]); err != nil || d.Neighbours[0].Age != maxEncodedAge {
 		t.Errorf("%v, %v", d, err)
 	}
 	// Nothing that was cut off anywhere is read as a whole message with another content.
@@ -241,7 +241,7 @@ func FuzzDecodeSegment(f *testing.F) {
 			return
 		}
 		for _, n := range s.Neighbours {
-			if !n.valid() {
+			if !n.isValid() {
 				t.Fatalf("%v", n)
 			}
 		}
@@ -276,7 +276,7 @@ func TestClaims(t *testing.T) {
 		t.Errorf("another address: %d, %v", n, tell)
 	}
 	c.Keep(func(a netip.Addr) bool { return a == vip6 })
-	if len(c.of) != 1 {
-		t.Errorf("it remembers %v", c.of)
+	if len(c.counters) != 1 {
+		t.Errorf("it remembers %v", c.counters)
 	}
 }

@@ -45,11 +45,11 @@ func (s QueueState) Passed(earlier QueueState) bool {
 // KeepsOrder reports whether frames leave these queues of one device in the order in which they came. They do if the
 // queues follow one another, and no frame can overtake another one in any of them.
 func KeepsOrder(queues []Queue) bool {
-	return !slices.ContainsFunc(queues, func(q Queue) bool { return q.Class || !slices.Contains(inOrder, q.Kind) })
+	return !slices.ContainsFunc(queues, func(q Queue) bool { return q.Class || !slices.Contains(fifoKinds, q.Kind) })
 }
 
 // inOrder has the kinds of disciplines that have only one queue and keep its order.
-var inOrder = []string{"tbf", "bfifo", "pfifo", "codel", "pie", "red"}
+var fifoKinds = []string{"tbf", "bfifo", "pfifo", "codel", "pie", "red"}
 
 // A Wait says how long a frame may wait at most, and in which kind of queue.
 type Wait struct {
@@ -62,70 +62,70 @@ type Wait struct {
 // it takes to send what they can hold at the rate that they keep. Queues without a rate of their own do not count,
 // because they are emptied as fast as the device takes frames. frame is the length of the longest frame that the device
 // takes.
-func LongestWait(queues []Queue, frame uint64) Wait {
-	room := rooms(queues, frame)
-	var worst, held Wait
+func LongestWait(queues []Queue, maxFrameLen uint64) Wait {
+	capacity := capacities(queues, maxFrameLen)
+	var worst, delay Wait
 	for i, q := range queues {
-		held.For = added(held.For, q.Delay)
+		delay.For = addSaturating(delay.For, q.Delay)
 		if q.Delay > 0 {
-			held.Kind = q.Kind
+			delay.Kind = q.Kind
 		}
 		if q.Rate == 0 {
 			continue
 		}
-		if w := sendingTime(max(room[i], q.Waiting), q.Rate); w > worst.For {
+		if w := transmitTime(max(capacity[i], q.Waiting), q.Rate); w > worst.For {
 			worst = Wait{For: w, Kind: q.Kind}
 		}
 	}
-	if held.For > worst.For {
-		worst.Kind = held.Kind
+	if delay.For > worst.For {
+		worst.Kind = delay.Kind
 	}
-	worst.For = added(worst.For, held.For)
+	worst.For = addSaturating(worst.For, delay.For)
 	return worst
 }
 
 // sendingTime returns how long it takes to send so many bytes, rounded up, or longestTime if it takes for ever.
-func sendingTime(bytes, rate uint64) time.Duration {
+func transmitTime(bytes, rate uint64) time.Duration {
 	s := float64(bytes) / float64(rate)
-	if s >= longestTime.Seconds() {
-		return longestTime
+	if s >= maxWait.Seconds() {
+		return maxWait
 	}
 	return time.Duration(math.Ceil(s * float64(time.Second)))
 }
 
 // longestTime is longer than any lease, and can be added to others.
-const longestTime = 24 * time.Hour
+const maxWait = 24 * time.Hour
 
-func added(a, b time.Duration) time.Duration { return min(longestTime, a+min(b, longestTime)) }
+func addSaturating(a, b time.Duration) time.Duration { return min(maxWait, a+min(b, maxWait)) }
 
 // maxDepth is deeper than the kernel lets classes and devices be.
 const maxDepth = 16
 
 // rooms returns how many bytes each queue can hold together with those within it. A queue that has others within it
 // holds nothing itself.
-func rooms(queues []Queue, frame uint64) []uint64 {
-	parents := parentsOf(queues)
-	inner := make([]bool, len(queues))
+func capacities(queues []Queue, maxFrameLen uint64) []uint64 {
+	parents := parentIndexes(queues)
+	hasChildren := make([]bool, len(queues))
 	for _, p := range parents {
 		if p >= 0 {
-			inner[p] = true
+			hasChildren[p] = true
 		}
 	}
 	out := make([]uint64, len(queues))
 	for i, q := range queues {
-		if inner[i] {
+		if hasChildren[i] {
 			continue
 		}
-		for at, depth := i, 0; at >= 0 && depth < maxDepth; at, depth = parents[at], depth+1 {
-			out[at] += q.room(frame)
+		for idx, depth := i, 0; idx >= 0 && depth < maxDepth; idx, depth = parents[idx], depth+1 {
+			out[idx] += q.capacity(maxFrameLen)
 		}
 	}
 	return out
 }
 
 // room is the smaller of the queue's own limits.
-func (q Queue) room(frame uint64) uint64 {
-	packets := min(q.Packets, math.MaxUint32) * frame
+func (q Queue) capacity(maxFrameLen uint64) uint64 {
+	packets := min(q.Packets, math.MaxUint32) * maxFrameLen
 	if q.Bytes == 0 || packets == 0 {
 		return max(q.Bytes, packets)
 	}
@@ -134,7 +134,7 @@ func (q Queue) room(frame uint64) uint64 {
 
 // parentsOf returns for each queue the class or discipline in which it is, or -1 if there is none. If the classes of a
 // discipline are not listed, the discipline itself counts as the parent of the queues in them.
-func parentsOf(queues []Queue) []int {
+func parentIndexes(queues []Queue) []int {
 	const major = 0xffff0000
 	classes, disciplines := map[uint32]int{}, map[uint32]int{}
 	for i, q := range queues {
@@ -146,18 +146,18 @@ func parentsOf(queues []Queue) []int {
 	}
 	out := make([]int, len(queues))
 	for i, q := range queues {
-		named := q.Parent
-		if named == RootQueue {
-			named = q.Handle & major
+		parentHandle := q.Parent
+		if parentHandle == RootQueue {
+			parentHandle = q.Handle & major
 		}
-		at, ok := classes[named]
+		idx, ok := classes[parentHandle]
 		if !ok {
-			at, ok = disciplines[named&major]
+			idx, ok = disciplines[parentHandle&major]
 		}
-		if !ok || at == i || q.Parent == RootQueue && !q.Class {
-			at = -1
+		if !ok || idx == i || q.Parent == RootQueue && !q.Class {
+			idx = -1
 		}
-		out[i] = at
+		out[i] = idx
 	}
 	return out
 }
@@ -175,21 +175,21 @@ type QueuedDevice struct {
 func Waits(devices map[int]QueuedDevice) map[string]Wait {
 	out := map[string]Wait{}
 	for _, d := range devices {
-		if w := waitBy(devices, d, 0); w.For > 0 {
+		if w := egressWait(devices, d, 0); w.For > 0 {
 			out[d.Name] = w
 		}
 	}
 	return out
 }
 
-func waitBy(devices map[int]QueuedDevice, d QueuedDevice, depth int) Wait {
-	const link = 18 // bytes of the frame's header, with a VLAN tag
-	own := LongestWait(d.Queues, uint64(max(d.MTU, 0))+link)
+func egressWait(devices map[int]QueuedDevice, d QueuedDevice, depth int) Wait {
+	const linkHeaderLen = 18 // bytes of the frame's header, with a VLAN tag
+	own := LongestWait(d.Queues, uint64(max(d.MTU, 0))+linkHeaderLen)
 	own.Device = d.Name
 	var below Wait
 	for _, i := range d.Below {
 		if o, ok := devices[i]; ok && depth < maxDepth {
-			if w := waitBy(devices, o, depth+1); w.For > below.For {
+			if w := egressWait(devices, o, depth+1); w.For > below.For {
 				below = w
 			}
 		}
@@ -197,7 +197,7 @@ func waitBy(devices map[int]QueuedDevice, d QueuedDevice, depth int) Wait {
 	if below.For > own.For {
 		own, below = below, own
 	}
-	own.For = added(own.For, below.For)
+	own.For = addSaturating(own.For, below.For)
 	return own
 }
 

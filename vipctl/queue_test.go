@@ -46,7 +46,7 @@ func TestLongestWait(t *testing.T) {
 			{Kind: "bfifo", Handle: 0x30000, Parent: 0x10020, Bytes: 1_000_000},
 		}, 1600 * time.Millisecond},
 		"held back":           {[]Queue{root(Queue{Kind: "netem", Packets: 1000, Delay: 30 * time.Millisecond})}, 30 * time.Millisecond},
-		"a rate of next to 0": {[]Queue{root(Queue{Kind: "tbf", Bytes: 1 << 40, Rate: 1})}, longestTime},
+		"a rate of next to 0": {[]Queue{root(Queue{Kind: "tbf", Bytes: 1 << 40, Rate: 1})}, maxWait},
 		"its own parent":      {[]Queue{{Kind: "tbf", Handle: 0x10000, Parent: 0x10001, Bytes: 125_000, Rate: 10 * mbit}}, 100 * time.Millisecond},
 		"parents in a ring": {[]Queue{
 			{Kind: "htb", Class: true, Handle: 0x10001, Parent: 0x10002, Rate: mbit},
@@ -85,7 +85,7 @@ func TestWaitsOfStackedDevices(t *testing.T) {
 	}
 }
 
-func TestQueueIsPassed(t *testing.T) {
+func TestQueueStatePassed(t *testing.T) {
 	t.Parallel()
 	then := QueueState{Sent: 1000, Waiting: 500, Frames: 1}
 	for name, tt := range map[string]struct {

@@ -18,12 +18,12 @@ type Announcements struct {
 const (
 	// second is the time of the second announcement, for the case that the first one was lost on a switch port that was
 	// still learning or in a full queue. It comes soon, but not so soon that the same fault takes it too.
-	second = 100 * time.Millisecond
+	secondAnnounceDelay = 100 * time.Millisecond
 	// apart is the time between the later announcements. It is longer than the second for which Linux by default
 	// ignores a new hardware address of a neighbour that it has just updated (locktime). If the old owner was heard
 	// just before we began, everything that we send in the first second is ignored, and the announcement at 1.2 s is
 	// the first that counts.
-	apart = 1200 * time.Millisecond
+	announceInterval = 1200 * time.Millisecond
 )
 
 // Schedule returns when to announce, counted from becoming Active: repeat times
@@ -41,25 +41,25 @@ func (a Announcements) At(n int) (time.Duration, bool) {
 		return 0, false
 	}
 	if n < a.repeat {
-		return burst(n), true
+		return burstOffset(n), true
 	}
 	if a.refresh <= 0 {
 		return 0, false
 	}
-	last, k := burst(a.repeat-1), time.Duration(n-a.repeat+1)
+	last, k := burstOffset(a.repeat-1), time.Duration(n-a.repeat+1)
 	if k > (math.MaxInt64-last)/a.refresh {
 		return 0, false // in 292 years
 	}
 	return last + k*a.refresh, true
 }
 
-func burst(n int) time.Duration {
+func burstOffset(n int) time.Duration {
 	switch n {
 	case 0:
 		return 0
 	case 1:
-		return second
+		return secondAnnounceDelay
 	default:
-		return time.Duration(n-1) * apart
+		return time.Duration(n-1) * announceInterval
 	}
 }

@@ -82,7 +82,7 @@ func sumOfHex(text string) string {
 	return hex.EncodeToString([]byte{byte(^sum >> 8), byte(^sum)})
 }
 
-func TestFramesRefuse(t *testing.T) {
+func TestFramesRejectInvalidInput(t *testing.T) {
 	long := net.HardwareAddr(make([]byte, 20))
 	for name, build := range map[string]func() ([]byte, error){
 		"ARP for IPv6":          func() ([]byte, error) { return GratuitousARP(vip6, mac, Reply) },
@@ -234,9 +234,9 @@ func TestSchedule(t *testing.T) {
 	}
 }
 
-// TestPastLocktime: after a second in which Linux ignores new hardware addresses
+// TestScheduleOutlastsLocktime: after a second in which Linux ignores new hardware addresses
 // there comes another announcement, for any burst of three and more.
-func TestPastLocktime(t *testing.T) {
+func TestScheduleOutlastsLocktime(t *testing.T) {
 	for repeat := 3; repeat < 10; repeat++ {
 		at, ok := Schedule(repeat, 0).At(2)
 		if !ok || at <= 1100*time.Millisecond {

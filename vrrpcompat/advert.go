@@ -114,7 +114,7 @@ func (v Version) String() string {
 }
 
 // speaks reports whether adverts of the version exist for the family.
-func (v Version) speaks(f Family) bool { return v == V3 && f != 0 || v == V2 && f == IPv4 }
+func (v Version) supports(f Family) bool { return v == V3 && f != 0 || v == V2 && f == IPv4 }
 
 // trailerLen returns the bytes that stand after the last address.
 func (v Version) trailerLen() int {

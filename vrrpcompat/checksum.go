@@ -31,7 +31,7 @@ func (c Checksum) String() string {
 }
 
 // checksumOf returns the sum over a message whose checksum field is zero or has its own checksum.
-func checksumOf(b []byte, v Version, from, to netip.Addr, form Checksum) checksum.Sum {
+func computeChecksum(b []byte, v Version, from, to netip.Addr, form Checksum) checksum.Sum {
 	plain := checksum.Sum(0).Add(b)
 	if v == V2 || from.Is4() && form == Plain {
 		return plain
@@ -44,13 +44,13 @@ func checksumOf(b []byte, v Version, from, to netip.Addr, form Checksum) checksu
 
 // verify returns the form of checksum that b carries. Both encodings of a zero checksum pass. If two forms fit, it returns the one
 // that it tries first.
-func verify(b []byte, v Version, m *Meta) (Checksum, error) {
+func verifyChecksum(b []byte, v Version, m *Meta) (Checksum, error) {
 	plain := checksum.Sum(0).Add(b)
 	if v == V2 {
 		if plain.Checksum() == 0 {
 			return Plain, nil
 		}
-		return 0, wrongChecksum(b, plain)
+		return 0, checksumError(b, plain)
 	}
 	pseudo := withPseudoHeader(plain, m.Source, m.Destination, len(b))
 	switch {
@@ -62,14 +62,14 @@ func verify(b []byte, v Version, m *Meta) (Checksum, error) {
 	case withPseudoHeader(plain, m.Source, GroupIPv4, len(b)).Checksum() == 0:
 		return GroupPseudoHeader, nil
 	}
-	return 0, wrongChecksum(b, pseudo)
+	return 0, checksumError(b, pseudo)
 }
 
 // wrongChecksum returns the error for a message whose covered words have this sum. In one's complement ^got cancels the message's
 // own checksum. That leaves the sum that the sender should have taken.
-func wrongChecksum(b []byte, sum checksum.Sum) error {
+func checksumError(b []byte, sum checksum.Sum) error {
 	got := binary.BigEndian.Uint16(b[6:])
-	return refusal(b, ReasonChecksum, int(got), int((sum + checksum.Sum(^got)).Checksum()))
+	return newReject(b, ReasonChecksum, int(got), int((sum + checksum.Sum(^got)).Checksum()))
 }
 
 // withPseudoHeader adds the pseudo-header (RFC 8200, section 8.1, and the similar one of IPv4) to a sum. One form serves both families:

@@ -22,7 +22,7 @@ type Meta struct {
 type Hops struct{ Min, Max uint8 }
 
 // admits reports whether a packet that arrived with the hop limit is in the range.
-func (h Hops) admits(limit int) bool {
+func (h Hops) contains(limit int) bool {
 	return h != Hops{} && int(h.Min) <= limit && limit <= int(h.Max) && limit > 0
 }
 
@@ -48,12 +48,12 @@ func Decode(b []byte, m Meta, into []netip.Addr) (Advert, Checksum, error) {
 	if err != nil {
 		return Advert{}, 0, err
 	}
-	sum, err := verify(b, a.Version, &m)
+	sum, err := verifyChecksum(b, a.Version, &m)
 	if err != nil {
 		return Advert{}, 0, err
 	}
 	if a.Version == V2 {
-		a.Interval, a.Auth.Type = Centis(b[5])*perSecond, AuthType(b[4])
+		a.Interval, a.Auth.Type = Centis(b[5])*centisPerSecond, AuthType(b[4])
 		if a.Auth.Type != AuthNone {
 			copy(a.Auth.Data[:], b[end:])
 		}
@@ -72,8 +72,8 @@ func Decode(b []byte, m Meta, into []netip.Addr) (Advert, Checksum, error) {
 }
 
 // refusal returns the error for a message. It is an error and not a *Reject, so that nil stays nil for the callers.
-func refusal(message []byte, why Reason, got, want int) error {
-	r := &Reject{Reason: why, Got: got, Want: want}
+func newReject(message []byte, reason Reason, got, want int) error {
+	r := &Reject{Reason: reason, Got: got, Want: want}
 	if len(message) > 1 {
 		r.VRID = VRID(message[1])
 	}
@@ -85,29 +85,29 @@ func refusal(message []byte, why Reason, got, want int) error {
 func checkEnvelope(b []byte, m *Meta) error {
 	family := FamilyOf(m.Source)
 	if family == 0 || family != FamilyOf(m.Destination) {
-		return refusal(b, ReasonFamilyMismatch, int(FamilyOf(m.Destination)), int(family))
+		return newReject(b, ReasonFamilyMismatch, int(FamilyOf(m.Destination)), int(family))
 	}
 	if m.Destination == family.Group() {
 		if m.HopLimit != HopLimit {
-			return refusal(b, ReasonHopLimit, m.HopLimit, HopLimit)
+			return newReject(b, ReasonHopLimit, m.HopLimit, HopLimit)
 		}
 	} else {
 		if m.Unicast == (Hops{}) || m.Destination.IsMulticast() || m.Destination == broadcast {
-			return refusal(b, ReasonNotMulticast, 0, 0)
+			return newReject(b, ReasonNotMulticast, 0, 0)
 		}
-		if !m.Unicast.admits(m.HopLimit) {
-			return refusal(b, ReasonHopLimit, m.HopLimit, int(m.Unicast.Min))
+		if !m.Unicast.contains(m.HopLimit) {
+			return newReject(b, ReasonHopLimit, m.HopLimit, int(m.Unicast.Min))
 		}
 	}
 	switch {
 	case len(b) < HeaderLen:
-		return refusal(b, ReasonTooShort, len(b), HeaderLen)
+		return newReject(b, ReasonTooShort, len(b), HeaderLen)
 	case isCARP(b):
-		return refusal(b, ReasonCARP, int(b[0]>>4), int(V3))
-	case !Version(b[0] >> 4).speaks(family):
-		return refusal(b, ReasonVersion, int(b[0]>>4), int(V3))
+		return newReject(b, ReasonCARP, int(b[0]>>4), int(V3))
+	case !Version(b[0] >> 4).supports(family):
+		return newReject(b, ReasonVersion, int(b[0]>>4), int(V3))
 	case b[0]&0x0f != typeAdvertisement:
-		return refusal(b, ReasonType, int(b[0]&0x0f), typeAdvertisement)
+		return newReject(b, ReasonType, int(b[0]&0x0f), typeAdvertisement)
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 func checkLength(b []byte, v Version, size int) (end int, err error) {
 	count := int(b[3])
 	if count == 0 {
-		return 0, refusal(b, ReasonNoAddresses, 0, 1)
+		return 0, newReject(b, ReasonNoAddresses, 0, 1)
 	}
 	end = HeaderLen + count*size
 	want := end + v.trailerLen()
@@ -126,9 +126,9 @@ func checkLength(b []byte, v Version, size int) (end int, err error) {
 	case len(b) == want:
 		return end, nil
 	case len(b) == want+hmacLen && b[want] == hmacType:
-		return 0, refusal(b, ReasonHMACTrailer, len(b), want)
+		return 0, newReject(b, ReasonHMACTrailer, len(b), want)
 	}
-	return 0, refusal(b, ReasonLength, len(b), want)
+	return 0, newReject(b, ReasonLength, len(b), want)
 }
 
 // What keepalived 2.4 puts behind a packet with auth_hmac: 28 bytes that begin with a type.
@@ -141,11 +141,11 @@ const (
 func checkFields(b []byte, a *Advert) error {
 	switch {
 	case a.VRID == 0:
-		return refusal(b, ReasonVRIDZero, 0, 1)
+		return newReject(b, ReasonVRIDZero, 0, 1)
 	case a.Auth.Type > AuthAH:
-		return refusal(b, ReasonAuthType, int(a.Auth.Type), int(AuthNone))
+		return newReject(b, ReasonAuthType, int(a.Auth.Type), int(AuthNone))
 	case a.Interval == 0:
-		return refusal(b, ReasonIntervalZero, 0, 1)
+		return newReject(b, ReasonIntervalZero, 0, 1)
 	}
 	return nil
 }

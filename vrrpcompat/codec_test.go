@@ -28,7 +28,7 @@ func randomAddr(r *rand.Rand, f Family) netip.Addr {
 func randomAdvert(r *rand.Rand, f Family) Advert {
 	a := Advert{Version: V3, VRID: VRID(1 + r.IntN(255)), Priority: Priority(r.IntN(256)), Interval: Centis(1 + r.IntN(4095))}
 	if f == IPv4 && r.IntN(2) == 0 {
-		a.Version, a.Interval = V2, perSecond*Centis(1+r.IntN(255))
+		a.Version, a.Interval = V2, centisPerSecond*Centis(1+r.IntN(255))
 		if r.IntN(2) == 0 {
 			a.Auth.Type = AuthSimple
 			binary.BigEndian.PutUint64(a.Auth.Data[:], r.Uint64())
@@ -106,7 +106,7 @@ func firstForm(a Advert, m Meta, sum Checksum, length int) Checksum {
 }
 
 // For some pairs of addresses the pseudo-header adds nothing, and the two forms are the same bytes.
-func TestChecksumFormsCoincide(t *testing.T) {
+func TestChecksumVariantsCoincide(t *testing.T) {
 	a := Advert{V3, 7, Default, 100, Auth{}, addrs("192.0.2.10")}
 	from := netip.MustParseAddr("31.0.0.113") // 1f00+0071+e000+0012+0070+000c = ffff
 	plain, err := a.AppendTo(nil, from, GroupIPv4, Plain)

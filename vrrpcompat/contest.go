@@ -11,55 +11,55 @@ import (
 // because the claimant has announced them too, and hosts and switches may have believed it.
 //
 // The number of answers is bounded, so that a flood of claims does not become a flood of adverts.
-type contest struct {
-	open     bool
-	until    election.Instant // when the claimants count as silent, if none of them speaks again
-	answered bool
-	next     election.Instant // no answer before this, if answered
+type conflictState struct {
+	active      bool
+	endsAt      election.Instant // when the claimants count as silent, if none of them speaks again
+	replied     bool
+	nextReplyAt election.Instant // no answer before this, if answered
 }
 
 // answersPerInterval bounds the answers to claims in one of our intervals.
-const answersPerInterval = 10
+const maxRepliesPerInterval = 10
 
 // mayAnswer reports whether an advert may be sent in answer to a claim that came now, and notes that it was sent.
-func (c *contest) mayAnswer(now election.Instant, own Centis) bool {
-	if c.answered && now < c.next {
+func (c *conflictState) allowReply(now election.Instant, own Centis) bool {
+	if c.replied && now < c.nextReplyAt {
 		return false
 	}
-	c.answered, c.next = true, now.Add(own.Duration()/answersPerInterval)
+	c.replied, c.nextReplyAt = true, now.Add(own.Duration()/maxRepliesPerInterval)
 	return true
 }
 
 // claimed notes a claim by a router with the interval theirs, and returns the answer of one that advertises with this priority and
 // interval. A claimant that has heard our answer sends nothing more. That is certain when its next advert is half an interval late.
-func (c *contest) claimed(now election.Instant, p Priority, own, theirs Centis) (out []Effect) {
-	if c.mayAnswer(now, own) {
+func (c *conflictState) onLosingAdvert(now election.Instant, p Priority, own, theirs Centis) (out []Effect) {
+	if c.allowReply(now, own) {
 		out = append(out, Send{p})
 	}
-	if !c.open {
+	if !c.active {
 		out = append(out, Announce{})
 	}
-	c.open = true
-	c.until = max(c.until, now.Add(theirs.Duration()*3/2))
+	c.active = true
+	c.endsAt = max(c.endsAt, now.Add(theirs.Duration()*3/2))
 	return out
 }
 
 // over reports once that the claims have ended.
-func (c *contest) over(now election.Instant) bool {
-	if !c.open || now < c.until {
+func (c *conflictState) expire(now election.Instant) bool {
+	if !c.active || now < c.endsAt {
 		return false
 	}
-	*c = contest{answered: c.answered, next: c.next}
+	*c = conflictState{replied: c.replied, nextReplyAt: c.nextReplyAt}
 	return true
 }
 
 // outranks reports whether a router with this priority and source address has the better claim (RFC 9568, section 6.4.3). With
 // equal priorities the addresses, which are of one family, are compared as unsigned numbers.
-func (theirs claim) outranks(ours claim) bool {
-	if theirs.priority != ours.priority {
-		return theirs.priority > ours.priority
+func (c claim) outranks(other claim) bool {
+	if c.priority != other.priority {
+		return c.priority > other.priority
 	}
-	return theirs.from.Compare(ours.from) > 0
+	return c.from.Compare(other.from) > 0
 }
 
 // earliest returns the earlier of two instants. Each of them may be absent.
@@ -75,9 +75,9 @@ func earliest(a election.Instant, haveA bool, b election.Instant, haveB bool) (e
 
 // laterOf returns the next instant of a timer. It keeps the rhythm unless the caller woke so late that this instant has passed
 // already.
-func laterOf(due, now election.Instant, every time.Duration) election.Instant {
-	if next := due.Add(every); next > now {
+func nextTick(due, now election.Instant, interval time.Duration) election.Instant {
+	if next := due.Add(interval); next > now {
 		return next
 	}
-	return now.Add(every)
+	return now.Add(interval)
 }

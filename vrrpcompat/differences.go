@@ -70,8 +70,8 @@ func (d Difference) String() string {
 // family. Our adverts have this priority and form of checksum. The result is nil if everything matches. A neighbour with another
 // VRID only matters if it has one of our addresses.
 func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Difference) {
-	differ := func(does bool, f Field, here, there any, breaks bool, advice string) {
-		if does {
+	addIf := func(cond bool, f Field, here, there any, breaks bool, advice string) {
+		if cond {
 			out = append(out, Difference{f, fmt.Sprint(here), fmt.Sprint(there), breaks, advice})
 		}
 	}
@@ -80,47 +80,47 @@ func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Dif
 	case n.Family != v.Family:
 		return nil
 	case n.VRID != v.VRID:
-		differ(n.Dialect == SpeaksVRRP && same > 0, FieldVRID, v.VRID, n.VRID, true,
+		addIf(n.Dialect == SpeaksVRRP && same > 0, FieldVRID, v.VRID, n.VRID, true,
 			"it answers for some of our addresses and does not hear us: write the same id in both files, or take the addresses out of one")
 		return out
 	case n.Dialect == SpeaksCARP:
-		differ(true, FieldProtocol, "VRRP", "CARP", false, "both use one virtual MAC address and do not understand each other: give one of them another id")
+		addIf(true, FieldProtocol, "VRRP", "CARP", false, "both use one virtual MAC address and do not understand each other: give one of them another id")
 		return out
 	case n.Dialect == Unreadable:
-		differ(true, FieldPacket, "a VRRP advert", n.Reject.Reason, true, n.Reject.Error())
+		addIf(true, FieldPacket, "a VRRP advert", n.Reject.Reason, true, n.Reject.Error())
 		return out
 	case same == 0:
-		differ(true, FieldCollision, list(v.Addresses), list(n.Addresses), true, "another virtual router uses the VRID: give one of the two another")
+		addIf(true, FieldCollision, formatAddrs(v.Addresses), formatAddrs(n.Addresses), true, "another virtual router uses the VRID: give one of the two another")
 		return out
 	}
 	interval := v.Advert(n.Version, Default).Interval
 	onlyV2 := n.Version == V2 && v.Version == V2
-	differ(n.Version != v.Version && !(v.AlsoV2 && n.Version == V2), FieldVersion, v.Version, n.Version, true, "write the same version in both files")
-	differ(n.Version == V2 && n.AuthType != v.Auth.Type, FieldAuth, v.Auth, n.AuthType, true, "write the same in both files")
-	differ(n.Version == V2 && n.AuthType == v.Auth.Type && n.auth != v.Auth, FieldAuth, "our password", "another password", true, "write the same in both files")
-	differ(n.Interval != interval && onlyV2, FieldInterval, interval.Duration(), n.Interval.Duration(), true, "version 2 wants the same everywhere")
-	differ(n.Interval != interval && !onlyV2, FieldInterval, interval.Duration(), n.Interval.Duration(), false,
+	addIf(n.Version != v.Version && !(v.AlsoV2 && n.Version == V2), FieldVersion, v.Version, n.Version, true, "write the same version in both files")
+	addIf(n.Version == V2 && n.AuthType != v.Auth.Type, FieldAuth, v.Auth, n.AuthType, true, "write the same in both files")
+	addIf(n.Version == V2 && n.AuthType == v.Auth.Type && n.auth != v.Auth, FieldAuth, "our password", "another password", true, "write the same in both files")
+	addIf(n.Interval != interval && onlyV2, FieldInterval, interval.Duration(), n.Interval.Duration(), true, "version 2 wants the same everywhere")
+	addIf(n.Interval != interval && !onlyV2, FieldInterval, interval.Duration(), n.Interval.Duration(), false,
 		"a backup learns it from who is Active, and so waits for longer or less long after a change")
-	differ(n.Version == V3 && n.Family == IPv4 && n.Checksum != sum && sum != 0, FieldChecksum, sum, n.Checksum, true,
+	addIf(n.Version == V3 && n.Family == IPv4 && n.Checksum != sum && sum != 0, FieldChecksum, sum, n.Checksum, true,
 		"keepalived and FRR refuse what is not in their form: write checksum: auto here, or v3_checksum_as_v2 there")
-	differ(!all, FieldAddresses, only(slicesx.Minus(v.Addresses, n.Addresses)), only(slicesx.Minus(n.Addresses, v.Addresses)), true,
+	addIf(!all, FieldAddresses, formatExtraAddrs(slicesx.Difference(v.Addresses, n.Addresses)), formatExtraAddrs(slicesx.Difference(n.Addresses, v.Addresses)), true,
 		"version 2, and keepalived before 2.3.3 in either, refuse another list: write the same in both files")
 	first, theirs := v.Addresses[0], n.Addresses[0]
-	differ(first.Is6() && first.IsLinkLocalUnicast() != theirs.IsLinkLocalUnicast(), FieldFirstAddress, first, theirs, false,
+	addIf(first.Is6() && first.IsLinkLocalUnicast() != theirs.IsLinkLocalUnicast(), FieldFirstAddress, first, theirs, false,
 		"the first must be link-local (RFC 9568, section 5.2.9), and some routers ignore other adverts: write the same one first in both files")
-	differ(n.Priority == p, FieldPriority, p, n.Priority, false, "the higher source address decides who wins: give one of the two another priority")
+	addIf(n.Priority == p, FieldPriority, p, n.Priority, false, "the higher source address decides who wins: give one of the two another priority")
 	return out
 }
 
 // only describes the addresses that only one side has.
-func only(addrs []netip.Addr) string {
+func formatExtraAddrs(addrs []netip.Addr) string {
 	if len(addrs) == 0 {
 		return "nothing more"
 	}
-	return list(addrs) + " only"
+	return formatAddrs(addrs) + " only"
 }
 
 // list writes addresses for people.
-func list(addrs []netip.Addr) string {
-	return cmp.Or(strings.Join(humanize.Texts(addrs), ", "), "none")
+func formatAddrs(addrs []netip.Addr) string {
+	return cmp.Or(strings.Join(humanize.Strings(addrs), ", "), "none")
 }

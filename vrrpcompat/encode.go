@@ -17,13 +17,13 @@ func (a Advert) AppendTo(dst []byte, from, to netip.Addr, sum Checksum) ([]byte,
 	if sum < PseudoHeader || sum > GroupPseudoHeader {
 		return dst, fmt.Errorf("encode advert of vrid %d: checksum form %v is none of %v, %v and %v", a.VRID, sum, PseudoHeader, Plain, GroupPseudoHeader)
 	}
-	if err := a.check(family); err != nil {
+	if err := a.validate(family); err != nil {
 		return dst, fmt.Errorf("encode advert of vrid %d: %w", a.VRID, err)
 	}
 	start := len(dst)
 	dst = append(dst, byte(a.Version)<<4|typeAdvertisement, byte(a.VRID), byte(a.Priority), byte(len(a.Addresses)))
 	if a.Version == V2 {
-		dst = append(dst, byte(a.Auth.Type), byte(a.Interval/perSecond))
+		dst = append(dst, byte(a.Auth.Type), byte(a.Interval/centisPerSecond))
 	} else {
 		dst = binary.BigEndian.AppendUint16(dst, uint16(a.Interval)) // the four reserved bits are zero: Interval has 12
 	}
@@ -35,25 +35,25 @@ func (a Advert) AppendTo(dst []byte, from, to netip.Addr, sum Checksum) ([]byte,
 		dst = append(dst, a.Auth.Data[:]...)
 	}
 	message := dst[start:]
-	binary.BigEndian.PutUint16(message[6:], checksumOf(message, a.Version, from, to, sum).Checksum())
+	binary.BigEndian.PutUint16(message[6:], computeChecksum(message, a.Version, from, to, sum).Checksum())
 	return dst, nil
 }
 
 // check returns an error if the advert cannot be sent in the family.
-func (a Advert) check(family Family) error {
+func (a Advert) validate(family Family) error {
 	switch {
-	case !a.Version.speaks(family):
+	case !a.Version.supports(family):
 		return fmt.Errorf("there is no VRRP %v for %v: version 3 is for both families, version 2 for %v", a.Version, family, IPv4)
 	case a.VRID == 0:
 		return fmt.Errorf("vrid is 0, must be 1 to 255")
-	case a.Version == V2 && !a.Interval.fits(V2):
-		return fmt.Errorf("interval is %d cs, must be whole seconds of %d cs, 1 to %d", a.Interval, perSecond, MaxCentisV2/perSecond)
-	case !a.Interval.fits(a.Version):
+	case a.Version == V2 && !a.Interval.isValidFor(V2):
+		return fmt.Errorf("interval is %d cs, must be whole seconds of %d cs, 1 to %d", a.Interval, centisPerSecond, MaxCentisV2/centisPerSecond)
+	case !a.Interval.isValidFor(a.Version):
 		return fmt.Errorf("interval is %d cs, must be 1 to %d", a.Interval, MaxCentis)
 	case len(a.Addresses) == 0 || len(a.Addresses) > MaxAddresses:
 		return fmt.Errorf("%d virtual addresses, must be 1 to %d", len(a.Addresses), MaxAddresses)
 	}
-	if err := a.Auth.check(a.Version); err != nil {
+	if err := a.Auth.validate(a.Version); err != nil {
 		return err
 	}
 	for _, addr := range a.Addresses {
@@ -68,7 +68,7 @@ func (a Advert) check(family Family) error {
 }
 
 // check returns an error if the authentication cannot be sent in the version.
-func (a Auth) check(v Version) error {
+func (a Auth) validate(v Version) error {
 	switch {
 	case v != V2 && a != Auth{}:
 		return fmt.Errorf("version %v has no authentication, the advert says %v: leave it out, or use version 2", v, a.Type)

@@ -161,7 +161,7 @@ func (Refused) effect()       {}
 func (OwnerConflict) effect() {}
 
 // self returns this host's address in a tie with the sender.
-func (ev *Received) self(linkUp netip.Addr) netip.Addr {
+func (ev *Received) localAddr(linkUp netip.Addr) netip.Addr {
 	if ev.Self.IsValid() {
 		return ev.Self.WithZone("")
 	}

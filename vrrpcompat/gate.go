@@ -56,14 +56,14 @@ type GateConfig struct {
 // The adverts of the cluster's own nodes are no claims. Until the caller has named these nodes by Insiders, they look like
 // strangers. So name them before the first advert comes.
 type Gate struct {
-	cfg       GateConfig
-	source    netip.Addr
-	insiders  []netip.Addr
-	speaking  bool
-	listening bool
-	openAt    election.Instant // when listening ends
-	rivals    []rival          // the claims that stand, at most maxRivals
-	contest   contest
+	cfg            GateConfig
+	source         netip.Addr
+	clusterSources []netip.Addr
+	advertising    bool
+	listening      bool
+	listenUntil    election.Instant // when listening ends
+	rivals         []rivalState     // the claims that stand, at most maxRivals
+	conflict       conflictState
 }
 
 // A Rival is a router outside the cluster that outranks this node.
@@ -74,13 +74,13 @@ type Rival struct {
 }
 
 // A rival is a Rival's claim.
-type rival struct {
+type rivalState struct {
 	Rival
-	version Version
-	since   election.Instant // when it was first heard
-	heard   election.Instant // when it was last heard
-	until   election.Instant // when it ends
-	deaf    bool             // it was prolonged once because we woke late
+	version   Version
+	firstSeen election.Instant // when it was first heard
+	lastSeen  election.Instant // when it was last heard
+	expiresAt election.Instant // when it ends
+	extended  bool             // it was prolonged once because we woke late
 }
 
 // maxRivals bounds how many claims are kept apart. If more routers than that outrank this node, somebody forges them. Then the
@@ -100,7 +100,7 @@ func NewGate(now election.Instant, cfg GateConfig) (*Gate, error) {
 	case cfg.Listen < 0:
 		return nil, fmt.Errorf("virtual router %d: time to listen is %s, must not be negative", cfg.Virtual.VRID, cfg.Listen)
 	}
-	return &Gate{cfg: cfg, listening: cfg.Listen > 0, openAt: now.Add(cfg.Listen)}, nil
+	return &Gate{cfg: cfg, listening: cfg.Listen > 0, listenUntil: now.Add(cfg.Listen)}, nil
 }
 
 // Allows reports whether this node may answer for the addresses, as far as routers outside are concerned.
@@ -113,7 +113,7 @@ func (g *Gate) Outranked() (Rival, bool) {
 	if len(g.rivals) == 0 {
 		return Rival{}, false
 	}
-	best := slices.MaxFunc(g.rivals, func(a, b rival) int {
+	best := slices.MaxFunc(g.rivals, func(a, b rivalState) int {
 		if (claim{a.Priority, a.From}).outranks(claim{b.Priority, b.From}) {
 			return 1
 		}
@@ -123,12 +123,12 @@ func (g *Gate) Outranked() (Rival, bool) {
 }
 
 // Wake returns when the next Tick is due, and false if none is. It may change with every Step.
-func (g *Gate) Wake() (at election.Instant, have bool) {
-	at, have = earliest(g.contest.until, g.contest.open, g.openAt, g.listening)
+func (g *Gate) Wake() (at election.Instant, ok bool) {
+	at, ok = earliest(g.conflict.endsAt, g.conflict.active, g.listenUntil, g.listening)
 	for _, r := range g.rivals {
-		at, have = earliest(at, have, r.until, true)
+		at, ok = earliest(at, ok, r.expiresAt, true)
 	}
-	return at, have
+	return at, ok
 }
 
 // Step takes an event and returns what to do about it, in order. Instants must not go back. As with a Router, the adverts in the
@@ -140,33 +140,33 @@ func (g *Gate) Step(now election.Instant, ev Event) []Effect {
 	case LinkDown:
 		g.source = netip.Addr{}
 	case Insiders:
-		return g.setInsiders(ev.From)
+		return g.setClusterSources(ev.From)
 	case Speaking:
-		if ev.Yes != g.speaking {
-			g.speaking, g.contest = ev.Yes, contest{}
+		if ev.Yes != g.advertising {
+			g.advertising, g.conflict = ev.Yes, conflictState{}
 		}
 	case Received:
-		return g.received(now, ev)
+		return g.onAdvert(now, ev)
 	case Tick:
-		return g.tick(now)
+		return g.onTick(now)
 	}
 	return nil
 }
 
 // setInsiders drops the claims of the cluster's own nodes. A node that has just joined may have been heard before it was named.
-func (g *Gate) setInsiders(from []netip.Addr) []Effect {
-	g.insiders = g.insiders[:0]
+func (g *Gate) setClusterSources(from []netip.Addr) []Effect {
+	g.clusterSources = g.clusterSources[:0]
 	for _, a := range from {
-		g.insiders = append(g.insiders, a.WithZone(""))
+		g.clusterSources = append(g.clusterSources, a.WithZone(""))
 	}
-	return g.settle(func() {
-		g.rivals = slices.DeleteFunc(g.rivals, func(r rival) bool { return slices.Contains(g.insiders, r.From) })
+	return g.applyChange(func() {
+		g.rivals = slices.DeleteFunc(g.rivals, func(r rivalState) bool { return slices.Contains(g.clusterSources, r.From) })
 	})
 }
 
-func (g *Gate) received(now election.Instant, ev Received) []Effect {
-	from, self, a := ev.From.WithZone(""), ev.self(g.source), ev.Advert
-	if slices.Contains(g.insiders, from) {
+func (g *Gate) onAdvert(now election.Instant, ev Received) []Effect {
+	from, self, a := ev.From.WithZone(""), ev.localAddr(g.source), ev.Advert
+	if slices.Contains(g.clusterSources, from) {
 		return nil
 	}
 	if reject := g.cfg.Virtual.Refuse(a, from, self); reject != nil {
@@ -174,41 +174,41 @@ func (g *Gate) received(now election.Instant, ev Received) []Effect {
 	}
 	switch {
 	case a.Priority == Release:
-		return g.released(now, from)
+		return g.onRelease(now, from)
 	case ev.Unheard, claim{a.Priority, from}.outranks(claim{g.cfg.Priority, self}):
-		return g.settle(func() { g.claimed(now, from, a) })
-	case g.speaking: // it advertises although this node outranks it and is Active
-		return g.contest.claimed(now, g.cfg.Priority, g.cfg.Virtual.Interval, a.Interval)
+		return g.applyChange(func() { g.recordClaim(now, from, a) })
+	case g.advertising: // it advertises although this node outranks it and is Active
+		return g.conflict.onLosingAdvert(now, g.cfg.Priority, g.cfg.Virtual.Interval, a.Interval)
 	}
 	return nil
 }
 
 // claimed begins a claim, or prolongs the one that there is.
-func (g *Gate) claimed(now election.Instant, from netip.Addr, a Advert) {
-	i := slices.IndexFunc(g.rivals, func(r rival) bool { return r.From == from })
+func (g *Gate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
+	i := slices.IndexFunc(g.rivals, func(r rivalState) bool { return r.From == from })
 	if i < 0 {
-		i = g.place()
-		g.rivals[i] = rival{since: now}
+		i = g.allocRival()
+		g.rivals[i] = rivalState{firstSeen: now}
 	}
 	r := &g.rivals[i]
-	if a.Version == V2 && r.version == V3 && now.Sub(r.heard) < 2*r.Interval.Duration() {
+	if a.Version == V2 && r.version == V3 && now.Sub(r.lastSeen) < 2*r.Interval.Duration() {
 		return // this repeats a version 3 advert for older routers (RFC 9568, section 8.4.2)
 	}
-	*r = rival{
-		Rival: Rival{from, a.Priority, a.Interval}, version: a.Version, since: r.since,
-		heard: now, until: now.Add(a.Version.DownInterval(g.cfg.Priority, a.Interval)),
+	*r = rivalState{
+		Rival: Rival{from, a.Priority, a.Interval}, version: a.Version, firstSeen: r.firstSeen,
+		lastSeen: now, expiresAt: now.Add(a.Version.DownInterval(g.cfg.Priority, a.Interval)),
 	}
 }
 
 // place returns the index for a new claim. If there is no room, the new claim replaces the one that would end first.
-func (g *Gate) place() int {
+func (g *Gate) allocRival() int {
 	if len(g.rivals) < maxRivals {
-		g.rivals = append(g.rivals, rival{})
+		g.rivals = append(g.rivals, rivalState{})
 		return len(g.rivals) - 1
 	}
 	first := 0
 	for i, r := range g.rivals {
-		if r.until < g.rivals[first].until {
+		if r.expiresAt < g.rivals[first].expiresAt {
 			first = i
 		}
 	}
@@ -217,30 +217,30 @@ func (g *Gate) place() int {
 
 // released takes an advert with priority 0. An Active node answers it with an advert, because other backups count their Skew_Time
 // from here.
-func (g *Gate) released(now election.Instant, from netip.Addr) []Effect {
+func (g *Gate) onRelease(now election.Instant, from netip.Addr) []Effect {
 	for i := range g.rivals {
 		if r := &g.rivals[i]; r.From == from {
 			skew := now.Add(r.version.Skew(g.cfg.Priority, r.Interval))
-			r.until = min(r.until, max(skew, r.since.Add(r.Interval.Duration())))
+			r.expiresAt = min(r.expiresAt, max(skew, r.firstSeen.Add(r.Interval.Duration())))
 		}
 	}
-	if g.speaking && g.contest.mayAnswer(now, g.cfg.Virtual.Interval) {
+	if g.advertising && g.conflict.allowReply(now, g.cfg.Virtual.Interval) {
 		return []Effect{Send{g.cfg.Priority}}
 	}
 	return nil
 }
 
-func (g *Gate) tick(now election.Instant) []Effect {
-	out := g.settle(func() {
-		g.listening = g.listening && now < g.openAt
-		g.rivals = slices.DeleteFunc(g.rivals, func(r rival) bool { return now >= r.until && !late(r, now) })
+func (g *Gate) onTick(now election.Instant) []Effect {
+	out := g.applyChange(func() {
+		g.listening = g.listening && now < g.listenUntil
+		g.rivals = slices.DeleteFunc(g.rivals, func(r rivalState) bool { return now >= r.expiresAt && !expiredDuringPause(r, now) })
 		for i := range g.rivals {
-			if r := &g.rivals[i]; now >= r.until {
-				r.deaf, r.until = true, now.Add(r.Interval.Duration()+r.version.Skew(g.cfg.Priority, r.Interval))
+			if r := &g.rivals[i]; now >= r.expiresAt {
+				r.extended, r.expiresAt = true, now.Add(r.Interval.Duration()+r.version.Skew(g.cfg.Priority, r.Interval))
 			}
 		}
 	})
-	if g.contest.over(now) {
+	if g.conflict.expire(now) {
 		out = append(out, Announce{})
 	}
 	return out
@@ -248,12 +248,12 @@ func (g *Gate) tick(now election.Instant) []Effect {
 
 // late reports whether a claim has run out while this process did not run. In that time nothing was heard, so the Gate listens
 // for one more interval, once.
-func late(r rival, now election.Instant) bool {
-	return !r.deaf && now.Sub(r.until) > r.Interval.Duration()
+func expiredDuringPause(r rivalState, now election.Instant) bool {
+	return !r.extended && now.Sub(r.expiresAt) > r.Interval.Duration()
 }
 
 // settle makes a change, and returns what follows if that changes whether the Gate allows the group.
-func (g *Gate) settle(change func()) []Effect {
+func (g *Gate) applyChange(change func()) []Effect {
 	allowed, outranked := g.Allows(), len(g.rivals) > 0
 	change()
 	var out []Effect
@@ -262,7 +262,7 @@ func (g *Gate) settle(change func()) []Effect {
 			out = append(out, Alarm{by})
 		} else {
 			out = append(out, AlarmOver{})
-			if g.speaking {
+			if g.advertising {
 				out = append(out, Announce{}) // hosts and switches may have believed the other router
 			}
 		}

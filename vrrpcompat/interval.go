@@ -16,9 +16,9 @@ const (
 	// MaxCentis is the longest interval that the 12 bits of version 3 can carry.
 	MaxCentis Centis = 1<<12 - 1
 	// MaxCentisV2 is the longest interval that the byte of version 2 can carry.
-	MaxCentisV2 = 255 * perSecond
+	MaxCentisV2 = 255 * centisPerSecond
 
-	perSecond Centis = 100
+	centisPerSecond Centis = 100
 )
 
 // Duration returns the interval as a time.Duration. It is exact.
@@ -34,7 +34,7 @@ func IntervalOf(v Version, d time.Duration) (Centis, error) {
 	switch v {
 	case V3:
 	case V2:
-		step, longest = perSecond.Duration(), MaxCentisV2
+		step, longest = centisPerSecond.Duration(), MaxCentisV2
 	default:
 		return 0, fmt.Errorf("advert interval %s: there is no VRRP %v; use %v or %v", d, v, V2, V3)
 	}
@@ -48,9 +48,9 @@ func IntervalOf(v Version, d time.Duration) (Centis, error) {
 }
 
 // fits reports whether adverts of the version can carry the interval.
-func (c Centis) fits(v Version) bool {
+func (c Centis) isValidFor(v Version) bool {
 	if v == V2 {
-		return c != 0 && c <= MaxCentisV2 && c%perSecond == 0
+		return c != 0 && c <= MaxCentisV2 && c%centisPerSecond == 0
 	}
 	return c != 0 && c <= MaxCentis
 }
@@ -58,4 +58,6 @@ func (c Centis) fits(v Version) bool {
 // wholeSeconds returns the shortest interval of version 2 that is not shorter than this one. A router that sends both versions
 // sends the older one as often as the newer one (RFC 9568, section 8.4.2). If it sends more often than once a second, version 2
 // adverts still state a second. That does no harm: a backup that waits for three seconds hears more adverts than it expects.
-func (c Centis) wholeSeconds() Centis { return (c + perSecond - 1) / perSecond * perSecond }
+func (c Centis) roundUpToSeconds() Centis {
+	return (c + centisPerSecond - 1) / centisPerSecond * centisPerSecond
+}

@@ -18,8 +18,8 @@ const (
 	MaxNeighbours = 256
 	// keepFor is how long a router is remembered after it was last heard, so that a person who comes to look still finds it.
 	// keepOnceFor is the same for a router that was heard only once.
-	keepFor     = time.Hour
-	keepOnceFor = time.Minute
+	neighbourTTL    = time.Hour
+	singlePacketTTL = time.Minute
 )
 
 // An Origin says where a packet came from.
@@ -85,26 +85,26 @@ type Neighbour struct {
 // Speaking reports whether the neighbour counts as Active. Its last advert must not have priority 0, and the slowest backup must
 // still be waiting for the next one. For CARP that is three of its intervals.
 func (n *Neighbour) Speaking(now election.Instant) bool {
-	silent := now.Sub(n.Last)
+	idle := now.Sub(n.Last)
 	switch n.Dialect {
 	case SpeaksVRRP:
-		return n.Priority != Release && silent < n.Version.DownInterval(1, n.Interval)
+		return n.Priority != Release && idle < n.Version.DownInterval(1, n.Interval)
 	case SpeaksCARP:
-		return silent < downAdverts*(time.Duration(n.CARP.AdvBase)*time.Second+time.Duration(n.CARP.AdvSkew)*time.Second/256)
+		return idle < downAdverts*(time.Duration(n.CARP.AdvBase)*time.Second+time.Duration(n.CARP.AdvSkew)*time.Second/256)
 	}
 	return false
 }
 
 // heardOnce reports whether only one packet was heard. That is so for most forged sources, and never for long for a real router.
-func (n *Neighbour) heardOnce() bool { return n.Adverts+n.Refused <= 1 }
+func (n *Neighbour) seenOnce() bool { return n.Adverts+n.Refused <= 1 }
 
 // forgotten reports whether the neighbour was silent for so long that nobody needs it any more.
-func (n *Neighbour) forgotten(now election.Instant) bool {
-	keep := keepFor
-	if n.heardOnce() {
-		keep = keepOnceFor
+func (n *Neighbour) isExpired(now election.Instant) bool {
+	ttl := neighbourTTL
+	if n.seenOnce() {
+		ttl = singlePacketTTL
 	}
-	return now.Sub(n.Last) >= keep
+	return now.Sub(n.Last) >= ttl
 }
 
 // A neighbourKey has what two packets have in common if they come from the same neighbour.
@@ -121,37 +121,37 @@ type neighbourKey struct {
 // If there is none of these, the new one is not remembered. So forged sources, however many, neither make it grow nor push out a
 // router that was heard twice and still sends. But as long as thousands of them come in, no new router is remembered.
 type Listening struct {
-	own        map[netip.Addr]bool
+	ownAddrs   map[netip.Addr]bool
 	neighbours map[neighbourKey]*Neighbour
 	refused    [reasonEnd]uint64
 	accepted   uint64
-	crowded    uint64
-	replaced   uint64
+	untracked  uint64
+	evicted    uint64
 }
 
 // NewListening returns a Listening that has heard nobody.
 func NewListening() *Listening {
-	return &Listening{own: map[netip.Addr]bool{}, neighbours: make(map[neighbourKey]*Neighbour, MaxNeighbours)}
+	return &Listening{ownAddrs: map[netip.Addr]bool{}, neighbours: make(map[neighbourKey]*Neighbour, MaxNeighbours)}
 }
 
 // SetOwn says which addresses are this host's own. Packets from them are counted as ReasonOwnSource, and belong to no neighbour.
 func (l *Listening) SetOwn(addrs []netip.Addr) {
-	clear(l.own)
+	clear(l.ownAddrs)
 	for _, a := range addrs {
-		l.own[a.WithZone("")] = true
+		l.ownAddrs[a.WithZone("")] = true
 	}
 }
 
 // Heard notes an advert that Decode accepted, and the form of checksum that it had. err is what Virtual.Refuse returned for it,
 // or nil. a.Addresses are copied.
 func (l *Listening) Heard(now election.Instant, o Origin, a Advert, sum Checksum, refused *Reject) {
-	if l.own[o.From.WithZone("")] {
+	if l.ownAddrs[o.From.WithZone("")] {
 		l.refused[ReasonOwnSource]++
 		return
 	}
-	n := l.neighbour(now, o, a.VRID, a.Version)
+	n := l.findOrAdd(now, o, a.VRID, a.Version)
 	if refused != nil {
-		l.refuse(now, n, refused)
+		l.recordReject(now, n, refused)
 	} else {
 		l.accepted++
 	}
@@ -166,12 +166,12 @@ func (l *Listening) Heard(now election.Instant, o Origin, a Advert, sum Checksum
 
 // Undecoded notes an advert that Decode refused. payload is what Decode got, and is not kept.
 func (l *Listening) Undecoded(now election.Instant, o Origin, refused *Reject, payload []byte) {
-	if l.own[o.From.WithZone("")] {
+	if l.ownAddrs[o.From.WithZone("")] {
 		l.refused[ReasonOwnSource]++
 		return
 	}
-	n := l.neighbour(now, o, refused.VRID, 0)
-	l.refuse(now, n, refused)
+	n := l.findOrAdd(now, o, refused.VRID, 0)
+	l.recordReject(now, n, refused)
 	if n == nil {
 		return
 	}
@@ -182,25 +182,25 @@ func (l *Listening) Undecoded(now election.Instant, o Origin, refused *Reject, p
 }
 
 // refuse counts a refused packet, and notes it at the neighbour if there is one.
-func (l *Listening) refuse(now election.Instant, n *Neighbour, why *Reject) {
-	if why.Reason < reasonEnd {
-		l.refused[why.Reason]++
+func (l *Listening) recordReject(now election.Instant, n *Neighbour, reject *Reject) {
+	if reject.Reason < reasonEnd {
+		l.refused[reject.Reason]++
 	}
 	if n != nil {
 		n.Refused++
-		n.Reject, n.RejectedAt = *why, now
+		n.Reject, n.RejectedAt = *reject, now
 	}
 }
 
 // neighbour returns the neighbour of a packet. It makes a new one if necessary, and returns nil if there is no room.
-func (l *Listening) neighbour(now election.Instant, o Origin, vrid VRID, version Version) *Neighbour {
+func (l *Listening) findOrAdd(now election.Instant, o Origin, vrid VRID, version Version) *Neighbour {
 	from := o.From.WithZone("")
 	key := neighbourKey{o.Interface, vrid, version, from}
 	n := l.neighbours[key]
 	if n == nil {
-		n = l.room(now)
+		n = l.allocNeighbour(now)
 		if n == nil {
-			l.crowded++
+			l.untracked++
 			return nil
 		}
 		*n = Neighbour{
@@ -217,15 +217,15 @@ func (l *Listening) neighbour(now election.Instant, o Origin, vrid VRID, version
 }
 
 // room returns a place for a new neighbour, if necessary that of another one, which is dropped, or nil.
-func (l *Listening) room(now election.Instant) *Neighbour {
+func (l *Listening) allocNeighbour(now election.Instant) *Neighbour {
 	if len(l.neighbours) < MaxNeighbours {
 		return &Neighbour{}
 	}
-	for _, mayGo := range []func(*Neighbour) bool{(*Neighbour).heardOnce, func(n *Neighbour) bool { return !n.Speaking(now) }} {
+	for _, evictable := range []func(*Neighbour) bool{(*Neighbour).seenOnce, func(n *Neighbour) bool { return !n.Speaking(now) }} {
 		for key, n := range l.neighbours {
-			if mayGo(n) {
+			if evictable(n) {
 				delete(l.neighbours, key)
-				if l.replaced++; l.replaced%(MaxNeighbours/2) == 0 { // a map grows by what is deleted from it, so it is made anew
+				if l.evicted++; l.evicted%(MaxNeighbours/2) == 0 { // a map grows by what is deleted from it, so it is made anew
 					l.neighbours = maps.Collect(maps.All(l.neighbours))
 				}
 				return n
@@ -238,7 +238,7 @@ func (l *Listening) room(now election.Instant) *Neighbour {
 // Forget drops the neighbours that were silent for an hour, or for a minute if they were heard only once. It has to be called now
 // and then.
 func (l *Listening) Forget(now election.Instant) {
-	maps.DeleteFunc(l.neighbours, func(_ neighbourKey, n *Neighbour) bool { return n.forgotten(now) })
+	maps.DeleteFunc(l.neighbours, func(_ neighbourKey, n *Neighbour) bool { return n.isExpired(now) })
 }
 
 // Neighbours returns copies of all neighbours, ordered by interface, family, VRID, address and version.
@@ -271,7 +271,7 @@ type Counts struct {
 
 // Counts returns the present counters.
 func (l *Listening) Counts() Counts {
-	c := Counts{Accepted: l.accepted, Refused: make(map[Reason]uint64, reasonEnd), Crowded: l.crowded}
+	c := Counts{Accepted: l.accepted, Refused: make(map[Reason]uint64, reasonEnd), Crowded: l.untracked}
 	for _, r := range Reasons() {
 		c.Refused[r] = l.refused[r]
 	}

@@ -18,7 +18,7 @@ var eth0 = Origin{Interface: "eth0", From: highAddr, MAC: net.HardwareAddr{0, 0,
 
 func advert3(p Priority) Advert { v := virtual3(); return v.Advert(V3, p) }
 
-func TestListeningRemembersWhatItHears(t *testing.T) {
+func TestListeningRecordsNeighbours(t *testing.T) {
 	l := NewListening()
 	mac, list := slices.Clone(eth0.MAC), addrs("192.0.2.10", "192.0.2.11")
 	a := advert3(150)
@@ -49,7 +49,7 @@ func TestListeningRemembersWhatItHears(t *testing.T) {
 }
 
 // Each of the things that make another neighbour of one, and the order in which they are listed.
-func TestListeningTellsNeighboursApart(t *testing.T) {
+func TestListeningDistinguishesNeighbours(t *testing.T) {
 	l := NewListening()
 	hear := func(o Origin, a Advert) { l.Heard(1, o, a, Plain, nil) }
 	other := advert3(1)
@@ -76,7 +76,7 @@ func TestListeningTellsNeighboursApart(t *testing.T) {
 	}
 }
 
-func TestListeningIgnoresOurOwn(t *testing.T) {
+func TestListeningIgnoresOwnAddresses(t *testing.T) {
 	l := NewListening()
 	l.SetOwn([]netip.Addr{lowAddr})
 	l.SetOwn([]netip.Addr{ourAddr, ourAddr6.WithZone("eth0")})
@@ -121,7 +121,7 @@ func TestListeningUndecoded(t *testing.T) {
 	}
 }
 
-func TestParseCARPTakesNothingElse(t *testing.T) {
+func TestParseCARPRejectsOtherPackets(t *testing.T) {
 	five := Advert{V2, 7, Default, 100, Auth{}, addrs("192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5")}
 	b, err := five.AppendTo(nil, highAddr, GroupIPv4, Plain)
 	if err != nil || len(b) != carpLen {
@@ -148,7 +148,7 @@ func TestNeighbourSpeaking(t *testing.T) {
 	}
 }
 
-func TestListeningForgets(t *testing.T) {
+func TestListeningExpiresNeighbours(t *testing.T) {
 	l := NewListening()
 	l.Heard(0, eth0, advert3(200), Plain, nil)
 	l.Heard(0, eth0, advert3(200), Plain, nil)
@@ -163,7 +163,7 @@ func TestListeningForgets(t *testing.T) {
 	}
 }
 
-func TestListeningHearsAgainWhomItForgot(t *testing.T) {
+func TestListeningReaddsExpiredNeighbour(t *testing.T) {
 	l := NewListening()
 	l.Heard(0, eth0, advert3(200), Plain, nil)
 	l.Forget(election.Instant(time.Hour))
@@ -193,7 +193,7 @@ func TestListeningUnknownReason(t *testing.T) {
 }
 
 // When it is full, those that come in turn take one place each, and leave nothing of who was there.
-func TestListeningGivesEachItsOwnPlace(t *testing.T) {
+func TestListeningResetsReusedEntries(t *testing.T) {
 	l := NewListening()
 	flood(l, 0, MaxNeighbours, 0)
 	l.Heard(1, Origin{Interface: "eth0", From: highAddr}, advert3(1), Plain, nil)
@@ -263,7 +263,7 @@ func TestListeningFlood(t *testing.T) {
 }
 
 // Where every place is taken by somebody who speaks, the next is counted and not remembered.
-func TestListeningCrowded(t *testing.T) {
+func TestListeningTableFull(t *testing.T) {
 	l := NewListening()
 	flood(l, 0, MaxNeighbours, 0)
 	flood(l, 1, MaxNeighbours, 0) // all heard twice
@@ -279,7 +279,7 @@ func TestListeningCrowded(t *testing.T) {
 	}
 }
 
-func TestListeningDoesNotAllocateForWhomItKnows(t *testing.T) {
+func TestListeningDoesNotAllocateForKnownNeighbour(t *testing.T) {
 	l := NewListening()
 	a := advert3(200)
 	l.Heard(0, eth0, a, Plain, nil)

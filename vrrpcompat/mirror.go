@@ -11,7 +11,7 @@ import (
 
 // mirrorHold is how long the form of checksum of one router is kept against that of another one, from when the first was last
 // heard. If the form changed with each advert that is heard, neither router would accept ours.
-const mirrorHold = 10 * time.Second
+const checksumHoldTime = 10 * time.Second
 
 // A Mirror chooses the form of checksum for the version 3 adverts that one virtual router sends over IPv4. It is the form that
 // the routers outside use ("checksum: auto"). If a keepalived refuses our adverts because of their checksum, it soon claims to be
@@ -21,9 +21,9 @@ const mirrorHold = 10 * time.Second
 // The zero value is ready and uses PseudoHeader, the default of keepalived and FRR. With unicast there is one Mirror for each
 // peer.
 type Mirror struct {
-	form  Checksum
-	from  netip.Addr
-	heard election.Instant
+	form     Checksum
+	from     netip.Addr
+	lastSeen election.Instant
 }
 
 // A Lesson says what a Mirror has learned from an advert. Zero is invalid.
@@ -54,13 +54,13 @@ func (m *Mirror) Teacher() (netip.Addr, bool) { return m.from, m.form != 0 }
 func (m *Mirror) Learn(now election.Instant, from netip.Addr, form Checksum) Lesson {
 	switch {
 	case m.form == form:
-		m.from, m.heard = from, now
+		m.from, m.lastSeen = from, now
 		return LessonKnown
-	case m.form != 0 && m.from != from && now.Sub(m.heard) < mirrorHold:
+	case m.form != 0 && m.from != from && now.Sub(m.lastSeen) < checksumHoldTime:
 		return LessonConflict
 	}
 	known := m.Form() == form
-	m.form, m.from, m.heard = form, from, now
+	m.form, m.from, m.lastSeen = form, from, now
 	if known {
 		return LessonKnown
 	}

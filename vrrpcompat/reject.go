@@ -109,7 +109,7 @@ func (r *Reject) detail() string {
 	case ReasonIntervalMismatch:
 		got, want = Centis(r.Got).Duration(), Centis(r.Want).Duration()
 	}
-	text := cmp.Or(details[r.Reason], "got %[1]v, want %[2]v")
+	text := cmp.Or(rejectFormats[r.Reason], "got %[1]v, want %[2]v")
 	if !strings.Contains(text, "%") {
 		return text
 	}
@@ -117,7 +117,7 @@ func (r *Reject) detail() string {
 }
 
 // details has a text for each reason, with places for Got and Want.
-var details = map[Reason]string{
+var rejectFormats = map[Reason]string{
 	ReasonFamilyMismatch:   "source and destination must be addresses of one family",
 	ReasonNotMulticast:     "it was sent neither to 224.0.0.18 or ff02::12 nor to an address at which unicast is expected",
 	ReasonHopLimit:         "hop limit is %[1]v, must be %[2]v: it crossed a router, or its sender is not set up for VRRP",

@@ -17,7 +17,7 @@ import (
 // resum puts the right checksum over whatever b says, so that the refusal under test is not the checksum's.
 func resum(b []byte, m Meta) []byte {
 	b[6], b[7] = 0, 0
-	binary.BigEndian.PutUint16(b[6:], checksumOf(b, Version(b[0]>>4), m.Source, m.Destination, PseudoHeader).Checksum())
+	binary.BigEndian.PutUint16(b[6:], computeChecksum(b, Version(b[0]>>4), m.Source, m.Destination, PseudoHeader).Checksum())
 	return b
 }
 

@@ -38,22 +38,22 @@ type RouterConfig struct {
 type Router struct {
 	cfg      RouterConfig
 	priority Priority
-	wanted   bool
+	enabled  bool
 	source   netip.Addr // the zero address if no adverts can be sent
 	state    State
 
 	// In Backup the timer ends at since plus what wait says. That is computed when it is needed, so that a new priority counts at
 	// once.
-	since  election.Instant
-	wait   wait
-	active activeRouter
+	timerStart election.Instant
+	wait       waitKind
+	active     activeRouter
 
-	delaying     bool // a living router of a lower priority was heard
-	preemptAfter election.Instant
+	preemptPending bool // a living router of a lower priority was heard
+	preemptAfter   election.Instant
 
 	// In Active.
-	advertAt election.Instant
-	contest  contest
+	nextAdvertAt election.Instant
+	conflict     conflictState
 }
 
 // An activeRouter has what a Backup knows about the router that is Active.
@@ -67,13 +67,13 @@ type activeRouter struct {
 }
 
 // A wait says for what a Backup waits. Zero is invalid.
-type wait uint8
+type waitKind uint8
 
 const (
-	_        wait = iota
-	downWait      // the Active_Down_Interval
-	skewWait      // the Skew_Time, after a priority 0
-	deafWait      // one interval and the Skew_Time, after a Tick that came late
+	_         waitKind = iota
+	downWait           // the Active_Down_Interval
+	skewWait           // the Skew_Time, after a priority 0
+	pauseWait          // one interval and the Skew_Time, after a Tick that came late
 )
 
 // A claim has what decides between two routers.
@@ -106,9 +106,9 @@ func (r *Router) Priority() Priority { return r.priority }
 func (r *Router) Wake() (election.Instant, bool) {
 	switch r.state {
 	case Backup:
-		return r.downAt(), true
+		return r.downDeadline(), true
 	case Active:
-		return earliest(r.advertAt, true, r.contest.until, r.contest.open)
+		return earliest(r.nextAdvertAt, true, r.conflict.endsAt, r.conflict.active)
 	}
 	return 0, false
 }
@@ -117,27 +117,27 @@ func (r *Router) Wake() (election.Instant, bool) {
 func (r *Router) Step(now election.Instant, ev Event) []Effect {
 	switch ev := ev.(type) {
 	case Startup:
-		r.wanted = true
+		r.enabled = true
 		return r.start(now, CauseStartup)
 	case Shutdown:
-		r.wanted = false
+		r.enabled = false
 		return r.stop(CauseShutdown)
 	case LinkUp:
-		return r.linkUp(now, ev.Source.WithZone(""))
+		return r.onLinkUp(now, ev.Source.WithZone(""))
 	case LinkDown:
 		r.source = netip.Addr{}
 		return r.stop(CauseLinkDown)
 	case Received:
-		return r.received(now, ev)
+		return r.onAdvert(now, ev)
 	case SetPriority:
 		r.setPriority(ev.Priority)
 	case Tick:
-		return r.tick(now)
+		return r.onTick(now)
 	}
 	return nil
 }
 
-func (r *Router) linkUp(now election.Instant, source netip.Addr) []Effect {
+func (r *Router) onLinkUp(now election.Instant, source netip.Addr) []Effect {
 	if FamilyOf(source) != r.cfg.Virtual.Family || source.IsUnspecified() {
 		return r.Step(now, LinkDown{})
 	}
@@ -154,22 +154,22 @@ func (r *Router) setPriority(p Priority) {
 }
 
 // start does what section 6.4.1 says.
-func (r *Router) start(now election.Instant, why Cause) []Effect {
-	if r.state != Initialize || !r.wanted || !r.source.IsValid() {
+func (r *Router) start(now election.Instant, cause Cause) []Effect {
+	if r.state != Initialize || !r.enabled || !r.source.IsValid() {
 		return nil
 	}
 	if r.priority == Owner {
-		return r.becomeActive(now, why)
+		return r.becomeActive(now, cause)
 	}
 	v := &r.cfg.Virtual
 	r.active = activeRouter{version: v.Version, interval: v.Interval}
-	r.since, r.wait = now, downWait
-	return r.enter(Backup, why)
+	r.timerStart, r.wait = now, downWait
+	return r.transition(Backup, cause)
 }
 
 // stop is the Shutdown event of sections 6.4.2 and 6.4.3. It gives up the addresses before it sends the advert with priority 0.
 // If no advert can be sent, there is none.
-func (r *Router) stop(why Cause) []Effect {
+func (r *Router) stop(cause Cause) []Effect {
 	var out []Effect
 	switch r.state {
 	case Initialize:
@@ -180,54 +180,54 @@ func (r *Router) stop(why Cause) []Effect {
 			out = append(out, Send{Release})
 		}
 	}
-	return append(out, r.enter(Initialize, why)...)
+	return append(out, r.transition(Initialize, cause)...)
 }
 
 // enter changes the state and forgets what belonged to the old one.
-func (r *Router) enter(s State, why Cause) []Effect {
+func (r *Router) transition(s State, cause Cause) []Effect {
 	from := r.state
-	r.state, r.delaying, r.contest = s, false, contest{}
-	return []Effect{Changed{from, s, why}}
+	r.state, r.preemptPending, r.conflict = s, false, conflictState{}
+	return []Effect{Changed{from, s, cause}}
 }
 
 // becomeActive has what all ways to Active have in common. The advert comes first, so that another Active router falls silent
 // before this host answers.
-func (r *Router) becomeActive(now election.Instant, why Cause) []Effect {
-	r.advertAt = now.Add(r.cfg.Virtual.Interval.Duration())
+func (r *Router) becomeActive(now election.Instant, cause Cause) []Effect {
+	r.nextAdvertAt = now.Add(r.cfg.Virtual.Interval.Duration())
 	out := []Effect{Send{r.priority}, Bind{r.cfg.Accept || r.priority == Owner}, Announce{}}
-	return append(out, r.enter(Active, why)...)
+	return append(out, r.transition(Active, cause)...)
 }
 
 // downAt returns when the Active_Down_Timer fires.
-func (r *Router) downAt() election.Instant {
+func (r *Router) downDeadline() election.Instant {
 	v, interval := r.active.version, r.active.interval
 	d := v.Skew(r.priority, interval)
 	switch r.wait {
 	case downWait:
 		d = v.DownInterval(r.priority, interval)
-	case deafWait:
+	case pauseWait:
 		d += interval.Duration()
 	}
-	return r.since.Add(d)
+	return r.timerStart.Add(d)
 }
 
-func (r *Router) tick(now election.Instant) []Effect {
+func (r *Router) onTick(now election.Instant) []Effect {
 	switch r.state {
 	case Backup:
-		return r.tickBackup(now)
+		return r.onTickInBackup(now)
 	case Active:
-		return r.tickActive(now)
+		return r.onTickInActive(now)
 	}
 	return nil
 }
 
-func (r *Router) tickBackup(now election.Instant) []Effect {
-	due := r.downAt()
+func (r *Router) onTickInBackup(now election.Instant) []Effect {
+	due := r.downDeadline()
 	switch {
 	case now < due:
 		return nil
-	case r.wait != deafWait && now.Sub(due) > r.active.interval.Duration():
-		r.since, r.wait = now, deafWait
+	case r.wait != pauseWait && now.Sub(due) > r.active.interval.Duration():
+		r.timerStart, r.wait = now, pauseWait
 		return nil
 	case r.wait == skewWait:
 		return r.becomeActive(now, CauseReleased)
@@ -235,23 +235,23 @@ func (r *Router) tickBackup(now election.Instant) []Effect {
 	return r.becomeActive(now, CauseSilence)
 }
 
-func (r *Router) tickActive(now election.Instant) []Effect {
+func (r *Router) onTickInActive(now election.Instant) []Effect {
 	var out []Effect
-	if now >= r.advertAt {
-		r.advertAt = laterOf(r.advertAt, now, r.cfg.Virtual.Interval.Duration())
+	if now >= r.nextAdvertAt {
+		r.nextAdvertAt = nextTick(r.nextAdvertAt, now, r.cfg.Virtual.Interval.Duration())
 		out = append(out, Send{r.priority})
 	}
-	if r.contest.over(now) {
+	if r.conflict.expire(now) {
 		out = append(out, Announce{})
 	}
 	return out
 }
 
-func (r *Router) received(now election.Instant, ev Received) []Effect {
+func (r *Router) onAdvert(now election.Instant, ev Received) []Effect {
 	if r.state == Initialize {
 		return nil
 	}
-	from, self, a := ev.From.WithZone(""), ev.self(r.source), ev.Advert
+	from, self, a := ev.From.WithZone(""), ev.localAddr(r.source), ev.Advert
 	if reject := r.cfg.Virtual.Refuse(a, from, self); reject != nil {
 		return []Effect{Refused{from, reject}}
 	}
@@ -263,62 +263,62 @@ func (r *Router) received(now election.Instant, ev Received) []Effect {
 		out = append(out, OwnerConflict{from})
 	}
 	if r.state == Backup {
-		r.backupHears(now, from, a)
+		r.onAdvertInBackup(now, from, a)
 		return out
 	}
-	return append(out, r.activeHears(now, from, self, a)...)
+	return append(out, r.onAdvertInActive(now, from, self, a)...)
 }
 
 // backupHears handles the ADVERTISEMENT of section 6.4.2.
-func (r *Router) backupHears(now election.Instant, from netip.Addr, a Advert) {
+func (r *Router) onAdvertInBackup(now election.Instant, from netip.Addr, a Advert) {
 	switch {
 	case a.Priority == Release:
 		if r.wait != skewWait {
-			r.since, r.wait = now, skewWait
+			r.timerStart, r.wait = now, skewWait
 		}
 	case a.Priority >= r.priority:
-		r.delaying = false
-		r.follow(now, from, a)
-	case !r.preempts(now):
-		r.follow(now, from, a)
+		r.preemptPending = false
+		r.followActive(now, from, a)
+	case !r.shouldPreempt(now):
+		r.followActive(now, from, a)
 	}
 }
 
 // preempts reports whether an advert of a lower priority has to be ignored, so that the timer runs out.
-func (r *Router) preempts(now election.Instant) bool {
+func (r *Router) shouldPreempt(now election.Instant) bool {
 	switch {
 	case r.cfg.Priority == Owner:
 		return true
 	case !r.cfg.Preempt:
 		return false
-	case !r.delaying:
-		r.delaying, r.preemptAfter = true, now.Add(r.cfg.PreemptDelay)
+	case !r.preemptPending:
+		r.preemptPending, r.preemptAfter = true, now.Add(r.cfg.PreemptDelay)
 	}
 	return now >= r.preemptAfter
 }
 
 // follow notes that the sender is the Active router.
-func (r *Router) follow(now election.Instant, from netip.Addr, a Advert) {
+func (r *Router) followActive(now election.Instant, from netip.Addr, a Advert) {
 	r.active.version, r.active.interval = a.Version, a.Interval
-	r.since, r.wait = now, downWait
+	r.timerStart, r.wait = now, downWait
 	if a.Version == V3 && r.cfg.Virtual.AlsoV2 {
 		r.active.v3From, r.active.v3Until = from, now.Add(2*a.Interval.Duration())
 	}
 }
 
 // activeHears handles the ADVERTISEMENT of section 6.4.3.
-func (r *Router) activeHears(now election.Instant, from, self netip.Addr, a Advert) []Effect {
+func (r *Router) onAdvertInActive(now election.Instant, from, self netip.Addr, a Advert) []Effect {
 	v := &r.cfg.Virtual
 	switch {
 	case a.Priority == Release:
-		if !r.contest.mayAnswer(now, v.Interval) {
+		if !r.conflict.allowReply(now, v.Interval) {
 			return nil
 		}
-		r.advertAt = now.Add(v.Interval.Duration())
+		r.nextAdvertAt = now.Add(v.Interval.Duration())
 		return []Effect{Send{r.priority}}
 	case claim{a.Priority, from}.outranks(claim{r.priority, self}):
-		r.follow(now, from, a)
-		return append([]Effect{Unbind{}}, r.enter(Backup, CauseOutranked)...)
+		r.followActive(now, from, a)
+		return append([]Effect{Unbind{}}, r.transition(Backup, CauseOutranked)...)
 	}
-	return r.contest.claimed(now, r.priority, v.Interval, a.Interval)
+	return r.conflict.onLosingAdvert(now, r.priority, v.Interval, a.Interval)
 }

@@ -116,7 +116,7 @@ func TestActive_6_4_3_L775_LosingAdvertIsAnswered(t *testing.T) {
 }
 
 // When the loser has fallen silent the addresses are announced again: it had announced them too.
-func TestActive_AnnouncesAgainWhenTheLoserHasFallenSilent(t *testing.T) {
+func TestActive_AnnouncesAgainAfterLosingAdvertsStop(t *testing.T) {
 	g := active(t)
 	g.after(300*ms).step(g.advert(lowAddr, 99), Send{100}, Announce{})
 	g.after(500*ms).step(g.advert(lowAddr, 99), Send{100}) // it goes on: answered, and not announced again

@@ -17,7 +17,7 @@ const downAdverts = 3
 // section 6.1).
 func (v Version) Skew(p Priority, active Centis) time.Duration {
 	if v == V2 {
-		active = perSecond
+		active = centisPerSecond
 	}
 	return SkewTime(p, active)
 }
@@ -49,7 +49,7 @@ func (v Version) Outruns(p Priority, active Centis, worst time.Duration) bool {
 func (v Version) ShortestInterval(p Priority, worst time.Duration) (Centis, bool) {
 	step, longest := Centis(1), MaxCentis
 	if v == V2 {
-		step, longest = perSecond, MaxCentisV2
+		step, longest = centisPerSecond, MaxCentisV2
 	}
 	for c := step; c <= longest; c += step {
 		if !v.Outruns(p, c, worst) {

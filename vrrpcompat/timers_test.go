@@ -146,9 +146,9 @@ func TestShortestInterval(t *testing.T) {
 	}
 }
 
-func TestWholeSeconds(t *testing.T) {
+func TestRoundUpToSeconds(t *testing.T) {
 	for c, want := range map[Centis]Centis{1: 100, 99: 100, 100: 100, 101: 200, 4095: 4100} {
-		if got := c.wholeSeconds(); got != want || !got.fits(V2) {
+		if got := c.roundUpToSeconds(); got != want || !got.isValidFor(V2) {
 			t.Errorf("%d cs are %d cs in whole seconds, want %d", c, got, want)
 		}
 	}

@@ -26,14 +26,14 @@ type Virtual struct {
 
 // Validate returns an error that names the wrong field, the value and the bound.
 func (v *Virtual) Validate() error {
-	if !v.Version.speaks(v.Family) {
+	if !v.Version.supports(v.Family) {
 		return fmt.Errorf("virtual router %d: there is no VRRP %v for %v: version 3 is for both families, version 2 for %v", v.VRID, v.Version, v.Family, IPv4)
 	}
 	if v.AlsoV2 && (v.Version != V3 || v.Family != IPv4) {
 		return fmt.Errorf("virtual router %d: version 2 beside version %v for %v: only version 3 for %v can be accompanied by version 2", v.VRID, v.Version, v.Family, IPv4)
 	}
 	for _, version := range v.versions() {
-		if err := v.Advert(version, Default).check(v.Family); err != nil {
+		if err := v.Advert(version, Default).validate(v.Family); err != nil {
 			return fmt.Errorf("virtual router %d: %w", v.VRID, err)
 		}
 	}
@@ -68,7 +68,7 @@ func (v *Virtual) Advert(version Version, p Priority) Advert {
 	if version == V2 {
 		a.Auth = v.Auth
 		if v.AlsoV2 {
-			a.Interval = v.Interval.wholeSeconds()
+			a.Interval = v.Interval.roundUpToSeconds()
 		}
 	}
 	return a
@@ -125,7 +125,7 @@ func compareSets(a, b []netip.Addr) (same int, all bool) {
 		return len(a), true
 	}
 	var storeA, storeB [MaxAddresses]netip.Addr
-	a, b = sorted(storeA[:0], a), sorted(storeB[:0], b)
+	a, b = appendSortedUnique(storeA[:0], a), appendSortedUnique(storeB[:0], b)
 	for i, j := 0, 0; i < len(a) && j < len(b); {
 		switch c := a[i].Compare(b[j]); {
 		case c < 0:
@@ -142,7 +142,7 @@ func compareSets(a, b []netip.Addr) (same int, all bool) {
 }
 
 // sorted appends the addresses to dst in order, each of them once.
-func sorted(dst, addrs []netip.Addr) []netip.Addr {
+func appendSortedUnique(dst, addrs []netip.Addr) []netip.Addr {
 	dst = append(dst, addrs...)
 	slices.SortFunc(dst, netip.Addr.Compare)
 	return slices.Compact(dst)

@@ -97,7 +97,7 @@ func TestVirtualRefuses(t *testing.T) {
 }
 
 // A host without a source address of its own has no own adverts either.
-func TestVirtualRefusesNothingForWantOfASource(t *testing.T) {
+func TestVirtualAcceptsWithoutOwnSource(t *testing.T) {
 	v := virtual3()
 	if r := v.Refuse(v.Advert(V3, Default), netip.Addr{}, netip.Addr{}); r != nil {
 		t.Errorf("refused with %v", r)

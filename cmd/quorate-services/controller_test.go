@@ -13,28 +13,28 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-func TestClass(t *testing.T) {
+func TestLoadBalancerClassFilter(t *testing.T) {
 	c := &controller{class: "quorate/vip"}
 	other := "foo"
 	s := service("web", 1, "", "", 80)
 	s.Spec.Type = corev1.ServiceTypeLoadBalancer
 	for _, want := range []bool{false, true} {
-		c.unclassed = want
+		c.serveUnclassed = want
 		s.Spec.LoadBalancerClass = nil
-		if c.serves(s) != want {
+		if c.managesService(s) != want {
 			t.Errorf("without a class: %v", !want)
 		}
-		if s.Spec.LoadBalancerClass = &other; c.serves(s) {
+		if s.Spec.LoadBalancerClass = &other; c.managesService(s) {
 			t.Error("another controller's class")
 		}
-		if s.Spec.LoadBalancerClass = &c.class; !c.serves(s) {
+		if s.Spec.LoadBalancerClass = &c.class; !c.managesService(s) {
 			t.Error("our class")
 		}
 	}
 }
 
-// TestConfigure: a node that formed the cluster begins with its list, and one that joins later with the nodes that there are by now.
-func TestConfigure(t *testing.T) {
+// TestWriteDaemonConfig: a node that formed the cluster begins with its list, and one that joins later with the nodes that there are by now.
+func TestWriteDaemonConfig(t *testing.T) {
 	dir := t.TempDir()
 	from, known, to := "../../deploy/kubernetes/nodes/quorate.yaml", dir+"/peers", dir+"/quorate.yaml"
 	for _, tt := range []struct{ host, known, want string }{
@@ -48,29 +48,29 @@ func TestConfigure(t *testing.T) {
 		if tt.known != "" {
 			must.Do(t, os.WriteFile(known, []byte(tt.known), 0o600))
 		}
-		err := configure(from, known, to)
+		err := writeDaemonConfig(from, known, to)
 		if text, _ := os.ReadFile(to); (err != nil) != (tt.want == "") || !strings.Contains(string(text), tt.want) {
 			t.Errorf("%+v: %v\n%s", tt, err, text)
 		}
 	}
 }
 
-// TestPeersOf: people write the list in one line or in several.
-func TestPeersOf(t *testing.T) {
+// TestPeersPattern: people write the list in one line or in several.
+func TestPeersPattern(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("HOST_IP", "fd00::1")
 	for _, list := range []string{` ["[fd00::1]:7960", w2.example:7960]   # all`, " [\n  '[fd00::1]:7960',\n  w2.example:7960,\n]", "\n- '[fd00::1]:7960'\n- w2.example:7960",
 		"   # all\n  - \"[fd00::1]:7960\"   # w1\n  - w2.example:7960"} {
 		must.Do(t, os.WriteFile(dir+"/from", []byte("cluster: nodes\npeers:"+list+"\nkey_file: /key\n"), 0o600))
-		err := configure(dir+"/from", dir+"/none", dir+"/to")
+		err := writeDaemonConfig(dir+"/from", dir+"/none", dir+"/to")
 		if text, _ := os.ReadFile(dir + "/to"); err != nil || string(text) != "cluster: nodes\npeers: [\"[fd00::1]:7960\", \"w2.example:7960\"]\nkey_file: /key\n" {
 			t.Errorf("%s: %v\n%s", list, err, text)
 		}
 	}
 }
 
-// TestDeparted: a node leaves the cluster when it is not heard and Kubernetes does not have it, but never because nodes have other names there.
-func TestDeparted(t *testing.T) {
+// TestFindDepartedMembers: a node leaves the cluster when it is not heard and Kubernetes does not have it, but never because nodes have other names there.
+func TestFindDepartedMembers(t *testing.T) {
 	here, none := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "here"}}, &corev1.Node{}
 	for _, tt := range []struct {
 		nodes [3]*corev1.Node // n1 and n2 run, and n3 does not
@@ -84,7 +84,7 @@ func TestDeparted(t *testing.T) {
 				nodes[m.Name] = n
 			}
 		}
-		if _, gone := departed(st, nodes); len(gone) != tt.want {
+		if _, gone := findDepartedMembers(st, nodes); len(gone) != tt.want {
 			t.Errorf("%+v: %+v", tt, gone)
 		}
 	}

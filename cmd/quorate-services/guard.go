@@ -13,7 +13,7 @@ import (
 
 // guard refuses connections to these addresses that would reach the host itself. What belongs to a Service never does, since kube-proxy
 // has given it the address of a pod by then. Without addresses there is no table.
-func guard(addrs []netip.Addr) error {
+func rejectHostPorts(addrs []netip.Addr) error {
 	c := &nftables.Conn{}
 	t := &nftables.Table{Name: "quorate-services", Family: nftables.TableFamilyINet}
 	c.AddTable(t) // so that there is one to delete
@@ -39,8 +39,8 @@ func guard(addrs []netip.Addr) error {
 			}
 		}
 		err := c.AddSet(f.set, nil)
-		for some := range slices.Chunk(all, 500) { // a message has only so much room, and so has the answer to many messages
-			err = errors.Join(err, c.SetAddElements(f.set, some))
+		for chunk := range slices.Chunk(all, 500) { // a message has only so much room, and so has the answer to many messages
+			err = errors.Join(err, c.SetAddElements(f.set, chunk))
 		}
 		if err != nil {
 			return err

@@ -33,7 +33,7 @@ type addressPool struct {
 }
 
 // An advertisement is what is read of an L2Advertisement.
-type advertisement struct {
+type l2Advertisement struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct {
 		IPAddressPools, Interfaces                              []string
@@ -42,7 +42,7 @@ type advertisement struct {
 }
 
 // A way is how the addresses of a pool are announced.
-type way struct {
+type announceScope struct {
 	nodes, interfaces []string // an empty one means that the address says which
 	services          selectors
 }
@@ -51,17 +51,17 @@ type way struct {
 type selectors []labels.Selector
 
 // match reports whether one of them matches. none is the answer if there are no selectors.
-func (all selectors) match(set labels.Set, none bool) bool {
-	return len(all) == 0 && none || slices.ContainsFunc(all, func(s labels.Selector) bool { return s.Matches(set) })
+func (all selectors) match(set labels.Set, ifEmpty bool) bool {
+	return len(all) == 0 && ifEmpty || slices.ContainsFunc(all, func(s labels.Selector) bool { return s.Matches(set) })
 }
 
 // parse reads lists of selectors, and returns an error if one is wrong.
-func parse(each ...[]metav1.LabelSelector) (out []selectors, err error) {
-	for _, list := range each {
+func parseSelectors(lists ...[]metav1.LabelSelector) (out []selectors, err error) {
+	for _, list := range lists {
 		var all selectors
 		for _, one := range list {
-			s, bad := metav1.LabelSelectorAsSelector(&one)
-			all, err = append(all, s), errors.Join(err, bad)
+			s, parseErr := metav1.LabelSelectorAsSelector(&one)
+			all, err = append(all, s), errors.Join(err, parseErr)
 		}
 		out = append(out, all)
 	}
@@ -69,7 +69,7 @@ func parse(each ...[]metav1.LabelSelector) (out []selectors, err error) {
 }
 
 // decode returns what the program knows of objects. The API server holds them to their definition.
-func decode[T any](all []unstructured.Unstructured) []T {
+func decodeObjects[T any](all []unstructured.Unstructured) []T {
 	out := make([]T, len(all))
 	for i, o := range all {
 		text, _ := o.MarshalJSON()
@@ -79,52 +79,54 @@ func decode[T any](all []unstructured.Unstructured) []T {
 }
 
 // pool returns the pool that MetalLB would make of it.
-func (a *addressPool) pool(namespaces []*corev1.Namespace) (*pool, error) {
-	spans, err := parseSpans(a.Spec.Addresses, false)
-	p := &pool{name: a.Name, spans: spans, asked: a.Spec.AutoAssign != nil && !*a.Spec.AutoAssign, avoid: a.Spec.AvoidBuggyIPs, rank: math.MaxInt}
-	to := a.Spec.ServiceAllocation
-	if to == nil || err != nil {
+func (a *addressPool) toPool(namespaces []*corev1.Namespace) (*pool, error) {
+	spans, err := parseRanges(a.Spec.Addresses, false)
+	p := &pool{name: a.Name, ranges: spans, explicitOnly: a.Spec.AutoAssign != nil && !*a.Spec.AutoAssign, avoidBuggyIPs: a.Spec.AvoidBuggyIPs, priority: math.MaxInt}
+	alloc := a.Spec.ServiceAllocation
+	if alloc == nil || err != nil {
 		return p, err
 	}
-	by, err := parse(to.NamespaceSelectors, to.ServiceSelectors)
+	sels, err := parseSelectors(alloc.NamespaceSelectors, alloc.ServiceSelectors)
 	if err != nil {
 		return p, err
 	}
-	p.rank = cmp.Or(to.Priority, math.MaxInt-1)
-	in := map[string]bool{}
+	p.priority = cmp.Or(alloc.Priority, math.MaxInt-1)
+	allowed := map[string]bool{}
 	for _, n := range namespaces {
-		in[n.Name] = by[0].match(n.Labels, false)
+		allowed[n.Name] = sels[0].match(n.Labels, false)
 	}
-	for _, n := range to.Namespaces {
-		in[n] = true
+	for _, n := range alloc.Namespaces {
+		allowed[n] = true
 	}
-	everywhere := len(to.Namespaces)+len(by[0]) == 0
-	p.whom = func(s *corev1.Service) bool { return (everywhere || in[s.Namespace]) && by[1].match(s.Labels, true) }
+	anyNamespace := len(alloc.Namespaces)+len(sels[0]) == 0
+	p.allowsService = func(s *corev1.Service) bool {
+		return (anyNamespace || allowed[s.Namespace]) && sels[1].match(s.Labels, true)
+	}
 	return p, nil
 }
 
 // announce adds to the pools that an L2Advertisement names how their addresses are announced. nodes are the cluster's, by their names there.
-func (a *advertisement) announce(from []addressPool, pools []*pool, nodes map[string]*corev1.Node) error {
-	by, err := parse(a.Spec.IPAddressPoolSelectors, a.Spec.NodeSelectors, a.Spec.ServiceSelectors)
+func (a *l2Advertisement) applyToPools(specs []addressPool, pools []*pool, nodes map[string]*corev1.Node) error {
+	sels, err := parseSelectors(a.Spec.IPAddressPoolSelectors, a.Spec.NodeSelectors, a.Spec.ServiceSelectors)
 	if name, bad := slicesx.Find(a.Spec.Interfaces, func(d string) bool { return d == "" || len(d) > 15 || strings.ContainsAny(d, "/: \t\n") }); bad {
 		err = errors.Join(err, fmt.Errorf("interfaces: %q is no name of a device", name))
 	}
 	if err != nil {
 		return err
 	}
-	w := &way{interfaces: a.Spec.Interfaces, services: by[2]}
-	if len(w.interfaces) != 1 { // of several each node has that of the address's network, if there is one
-		w.interfaces = append(w.interfaces, "")
+	scope := &announceScope{interfaces: a.Spec.Interfaces, services: sels[2]}
+	if len(scope.interfaces) != 1 { // of several each node has that of the address's network, if there is one
+		scope.interfaces = append(scope.interfaces, "")
 	}
 	for name, n := range nodes {
-		if by[1].match(n.Labels, true) {
-			w.nodes = append(w.nodes, name)
+		if sels[1].match(n.Labels, true) {
+			scope.nodes = append(scope.nodes, name)
 		}
 	}
-	every := len(a.Spec.IPAddressPools)+len(by[0]) == 0
-	for i, p := range from {
-		if p.Namespace == a.Namespace && (every || slices.Contains(a.Spec.IPAddressPools, p.Name) || by[0].match(p.Labels, false)) {
-			pools[i].ways = append(pools[i].ways, w)
+	allPools := len(a.Spec.IPAddressPools)+len(sels[0]) == 0
+	for i, p := range specs {
+		if p.Namespace == a.Namespace && (allPools || slices.Contains(a.Spec.IPAddressPools, p.Name) || sels[0].match(p.Labels, false)) {
+			pools[i].scopes = append(pools[i].scopes, scope)
 		}
 	}
 	return nil

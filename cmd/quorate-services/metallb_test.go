@@ -27,7 +27,7 @@ func objects(t *testing.T, text string) (out []unstructured.Unstructured) {
 
 // TestMetalLB: which address a Service gets, by which device and on which nodes, by pools and advertisements with every field.
 func TestMetalLB(t *testing.T) {
-	from := decode[addressPool](objects(t, `{metadata: {name: cheap, namespace: m}, spec: {addresses: [10.0.0.0/30, "2001:db8::/126"], avoidBuggyIPs: true}}
+	from := decodeObjects[addressPool](objects(t, `{metadata: {name: cheap, namespace: m}, spec: {addresses: [10.0.0.0/30, "2001:db8::/126"], avoidBuggyIPs: true}}
 ---
 {metadata: {name: dear, namespace: m, labels: {kind: dear}}, spec: {addresses: ["192.0.2.0 - 192.0.2.1"], autoAssign: false}}
 ---
@@ -36,7 +36,7 @@ func TestMetalLB(t *testing.T) {
 {metadata: {name: soon, namespace: m}, spec: {addresses: [10.2.0.0/32], serviceAllocation: {priority: 9, namespaceSelectors: [{matchLabels: {team: x}}], serviceSelectors: [{matchExpressions: [{key: app, operator: In, values: [web]}]}]}}}
 ---
 {metadata: {name: silent, namespace: m}, spec: {addresses: [10.3.0.0/32], autoAssign: false}}`))
-	ads := decode[advertisement](objects(t, `{metadata: {name: one, namespace: m}, spec: {ipAddressPools: [cheap, late, soon], nodeSelectors: [{matchLabels: {rack: "1"}}], interfaces: [eth1]}}
+	ads := decodeObjects[l2Advertisement](objects(t, `{metadata: {name: one, namespace: m}, spec: {ipAddressPools: [cheap, late, soon], nodeSelectors: [{matchLabels: {rack: "1"}}], interfaces: [eth1]}}
 ---
 {metadata: {name: two, namespace: m}, spec: {ipAddressPoolSelectors: [{matchLabels: {kind: dear}}], serviceSelectors: [{matchLabels: {app: web}}]}}
 ---
@@ -45,11 +45,11 @@ func TestMetalLB(t *testing.T) {
 	namespaces := []*corev1.Namespace{{ObjectMeta: metav1.ObjectMeta{Name: "b", Labels: map[string]string{"team": "x"}}}}
 	var all pools
 	for i := range from {
-		p := must.Get(from[i].pool(namespaces))(t)
+		p := must.Get(from[i].toPool(namespaces))(t)
 		all = append(all, p)
 	}
 	for _, a := range ads {
-		must.Do(t, a.announce(from, all, racks))
+		must.Do(t, a.applyToPools(from, all, racks))
 	}
 	for _, tt := range []struct{ name, namespace, app, annotation, want string }{
 		{"without a word", "default", "", "", "10.0.0.1 eth1 [n2]"},
@@ -68,10 +68,10 @@ func TestMetalLB(t *testing.T) {
 		s.Namespace, s.Labels = tt.namespace, map[string]string{"app": tt.app}
 		key, value, _ := strings.Cut(tt.annotation, "=")
 		s.Annotations[key] = value
-		pl := newPlan(situation{members: nodes, room: 1, pools: all, services: []*corev1.Service{s}})
+		pl := newPlan(planInput{members: nodes, maxVIPs: 1, pools: all, services: []*corev1.Service{s}})
 		got := ""
-		for _, g := range pl.wanted() {
-			got = fmt.Sprint(g.addr, " ", g.device, " ", g.not)
+		for _, g := range pl.desiredGroups() {
+			got = fmt.Sprint(g.addr, " ", g.iface, " ", g.excludedNodes)
 		}
 		if got += pl.claims[0].reason; got != tt.want {
 			t.Errorf("%s: %s %s, want %s", tt.name, got, pl.claims[0].message, tt.want)
@@ -82,7 +82,7 @@ func TestMetalLB(t *testing.T) {
 		`{spec: {addresses: [], serviceAllocation: {serviceSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}}`,
 		`{spec: {addresses: [], serviceAllocation: {namespaceSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}}`,
 	} {
-		if _, err := decode[addressPool](objects(t, bad))[0].pool(namespaces); err == nil {
+		if _, err := decodeObjects[addressPool](objects(t, bad))[0].toPool(namespaces); err == nil {
 			t.Errorf("%s is taken", bad)
 		}
 	}
@@ -91,7 +91,7 @@ func TestMetalLB(t *testing.T) {
 // TestBadAdvertisement: what would spoil the document is refused before.
 func TestBadAdvertisement(t *testing.T) {
 	for _, bad := range []string{`{spec: {interfaces: ["eth0, checks: [x]"]}}`, `{spec: {interfaces: [""]}}`, `{spec: {nodeSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}`} {
-		if err := decode[advertisement](objects(t, bad))[0].announce(nil, nil, nil); err == nil {
+		if err := decodeObjects[l2Advertisement](objects(t, bad))[0].applyToPools(nil, nil, nil); err == nil {
 			t.Errorf("%s is taken", bad)
 		}
 	}
@@ -110,16 +110,16 @@ func TestSharing(t *testing.T) {
 		}
 		second.Namespace = tt.namespace
 		first.Annotations["quorate/share"], second.Annotations["metallb.universe.tf/allow-shared-ip"] = tt.mine, tt.its
-		got := after(newPlan(situation{members: nodes, room: 4, pools: poolsOf(t, "10.0.0.9"), services: []*corev1.Service{first, second}}))
+		got := after(newPlan(planInput{members: nodes, maxVIPs: 4, pools: poolsOf(t, "10.0.0.9"), services: []*corev1.Service{first, second}}))
 		if got["first"] != "10.0.0.9" || (got["second"] != "") != tt.want {
 			t.Errorf("%+v: %v", tt, got)
 		}
 	}
 }
 
-// TestBlame: what nodes refuse costs no other Service its address. The answers are the daemon's.
-func TestBlame(t *testing.T) {
-	c := &controller{situation: situation{refused: map[any]refusal{}}}
+// TestRecordRefusals: what nodes refuse costs no other Service its address. The answers are the daemon's.
+func TestRecordRefusals(t *testing.T) {
+	c := &controller{planInput: planInput{refusals: map[any]refusal{}}}
 	var all []*corev1.Service
 	for i, name := range []string{"good", "lonely", "bad", "own"} {
 		all = append(all, service(name, -i, "", fmt.Sprint("10.0.0.", i+1), 80))
@@ -127,16 +127,16 @@ func TestBlame(t *testing.T) {
 	all[3].Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "10.0.0.4"}} // as from another program, which left it on a host
 	room := 4
 	plan := func() *plan {
-		s := situation{members: nodes, room: room, pools: poolsOf(t, "10.0.0.1-10.0.0.9"), services: all, refused: c.refused}
+		s := planInput{members: nodes, maxVIPs: room, pools: poolsOf(t, "10.0.0.1-10.0.0.9"), services: all, refusals: c.refusals}
 		return newPlan(s)
 	}
-	for range attempts {
+	for range maxApplyAttempts {
 		pl := plan()
-		groups, refused := pl.wanted(), ""
+		groups, refused := pl.desiredGroups(), ""
 		for _, g := range groups {
 			for _, n := range nodes {
-				never := slices.Contains(g.not, n)
-				if n == "n2" && g.users[0].Name == "own" || !never && (g.users[0].Name == "bad" || g.users[0].Name == "lonely" && n != "n1") {
+				never := slices.Contains(g.excludedNodes, n)
+				if n == "n2" && g.services[0].Name == "own" || !never && (g.services[0].Name == "bad" || g.services[0].Name == "lonely" && n != "n1") {
 					refused += fmt.Sprintf("%s: services:2:3: vips.%s.addresses[%s]: is in no network of this host\n", n, g.name, g.addr)
 				}
 			}
@@ -144,15 +144,15 @@ func TestBlame(t *testing.T) {
 		if refused == "" {
 			break
 		}
-		if !c.blame(pl, groups, "nothing was changed, because not every node can do its part:\n"+refused) {
+		if !c.recordRefusals(pl, groups, "nothing was changed, because not every node can do its part:\n"+refused) {
 			t.Fatalf("nothing was learned from\n%s", refused)
 		}
 	}
 	pl := plan()
-	groups := pl.wanted()
+	groups := pl.desiredGroups()
 	var got []string
 	for _, g := range groups {
-		got = append(got, fmt.Sprint(g.users[0].Name, g.not))
+		got = append(got, fmt.Sprint(g.services[0].Name, g.excludedNodes))
 	}
 	if want := []string{"good[]", "lonely[n2 n3]"}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
@@ -163,7 +163,7 @@ func TestBlame(t *testing.T) {
 		}
 	}
 	all, room = append(all, service("fits", -8, "", "", 80), service("too-many", -9, "", "", 80)), 4
-	if pl = plan(); len(pl.wanted()) != 3 || !strings.Contains(pl.claims[len(all)-1].message, "at most") {
-		t.Errorf("too long: %v, %s", pl.wanted(), pl.claims[len(all)-1].message)
+	if pl = plan(); len(pl.desiredGroups()) != 3 || !strings.Contains(pl.claims[len(all)-1].message, "at most") {
+		t.Errorf("too long: %v, %s", pl.desiredGroups(), pl.claims[len(all)-1].message)
 	}
 }

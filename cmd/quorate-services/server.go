@@ -27,69 +27,69 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-const atOnce = 16 // writes to the API server at a time
+const maxConcurrentWrites = 16 // writes to the API server at a time
 
 // The definitions of MetalLB that are read, if the API server has them, and those of them that we do not do.
 var (
-	metallb = schema.GroupVersion{Group: "metallb.io", Version: "v1beta1"}
-	byBGP   = []string{"bgpadvertisements", "bgppeers", "bfdprofiles", "communities"}
-	read    = append([]string{"ipaddresspools", "l2advertisements", "servicel2statuses"}, byBGP...)
+	metalLBGroupVersion = schema.GroupVersion{Group: "metallb.io", Version: "v1beta1"}
+	bgpResources        = []string{"bgpadvertisements", "bgppeers", "bfdprofiles", "communities"}
+	metalLBResources    = append([]string{"ipaddresspools", "l2advertisements", "servicel2statuses"}, bgpResources...)
 )
 
 // An object is one of JSON.
-type object = map[string]any
+type jsonObject = map[string]any
 
 // A server is what Kubernetes' API server has.
-type server struct {
-	namespace   string
-	kube        kubernetes.Interface
-	dynamic     dynamic.Interface
-	allServices cache.Store
-	nodes       cache.Store
-	namespaces  cache.Store
-	known       []cache.InformerSynced
-	theirs      map[string][]unstructured.Unstructured // objects of MetalLB, by their plural
-	asked       time.Time
-	said        map[types.UID]string // events about them
+type kubeAPI struct {
+	namespace        string
+	kube             kubernetes.Interface
+	dynamic          dynamic.Interface
+	allServices      cache.Store
+	nodes            cache.Store
+	namespaces       cache.Store
+	informersSynced  []cache.InformerSynced
+	metalLBObjects   map[string][]unstructured.Unstructured // objects of MetalLB, by their plural
+	metalLBRefreshed time.Time
+	lastWarning      map[types.UID]string // events about them
 }
 
 // watch follows the objects of one kind in the API server. It does without the client's factory of informers, which brings the code
 // for all kinds: that takes a minute to compile.
-func (s *server) watch(ctx context.Context, plural string, kind runtime.Object, changed cache.ResourceEventHandler) cache.Store {
+func (s *kubeAPI) watch(ctx context.Context, plural string, kind runtime.Object, changed cache.ResourceEventHandler) cache.Store {
 	store, informer := cache.NewInformerWithOptions(cache.InformerOptions{ObjectType: kind, Handler: changed,
 		ListerWatcher: cache.NewListWatchFromClient(s.kube.CoreV1().RESTClient(), plural, metav1.NamespaceAll, fields.Everything())})
-	s.known = append(s.known, informer.HasSynced)
+	s.informersSynced = append(s.informersSynced, informer.HasSynced)
 	go informer.RunWithContext(ctx)
 	return store
 }
 
 // stored returns the objects that an informer knows.
-func stored[T any](s cache.Store) []*T {
+func listCached[T any](s cache.Store) []*T {
 	return slicesx.Map(s.List(), func(o any) *T { return o.(*T) })
 }
 
 // look asks for the objects of MetalLB, whose definitions may come and go.
-func (s *server) look(ctx context.Context) (fresh bool, err error) {
-	if time.Since(s.asked) < 2*time.Second {
+func (s *kubeAPI) refreshMetalLB(ctx context.Context) (refreshed bool, err error) {
+	if time.Since(s.metalLBRefreshed) < 2*time.Second {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	next := map[string][]unstructured.Unstructured{}
-	for _, plural := range read {
-		list, err := s.dynamic.Resource(metallb.WithResource(plural)).List(ctx, metav1.ListOptions{ResourceVersion: "0"}) // which costs the server little
+	for _, plural := range metalLBResources {
+		list, err := s.dynamic.Resource(metalLBGroupVersion.WithResource(plural)).List(ctx, metav1.ListOptions{ResourceVersion: "0"}) // which costs the server little
 		if err == nil {
 			next[plural] = append([]unstructured.Unstructured{}, list.Items...) // not nil
 		} else if !apierrors.IsNotFound(err) {
 			return false, err
 		}
 	}
-	s.theirs, s.asked = next, time.Now()
+	s.metalLBObjects, s.metalLBRefreshed = next, time.Now()
 	return true, nil
 }
 
-func (s *server) ask(ctx context.Context) (all []*corev1.Service, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (s *kubeAPI) listServices(ctx context.Context) (all []*corev1.Service, err error) {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	list, err := s.kube.CoreV1().Services("").List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -102,27 +102,27 @@ func (s *server) ask(ctx context.Context) (all []*corev1.Service, err error) {
 }
 
 // publish changes the status of Services, and says so in events. late reports whether one has changed meanwhile, and comes next time.
-func (s *server) publish(ctx context.Context, all []write) (late bool, err error) {
+func (s *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (conflicted bool, err error) {
 	var g errgroup.Group
 	var missed atomic.Bool
-	g.SetLimit(atOnce)
+	g.SetLimit(maxConcurrentWrites)
 	for _, w := range all {
 		g.Go(func() error {
-			next := w.next.Status
-			patch, err := json.Marshal(object{"metadata": map[string]string{"resourceVersion": w.was.ResourceVersion}, // it is refused over another one
-				"status": object{"conditions": next.Conditions, "loadBalancer": object{"ingress": next.LoadBalancer.Ingress}}})
+			next := w.desired.Status
+			patch, err := json.Marshal(jsonObject{"metadata": map[string]string{"resourceVersion": w.current.ResourceVersion}, // it is refused over another one
+				"status": jsonObject{"conditions": next.Conditions, "loadBalancer": jsonObject{"ingress": next.LoadBalancer.Ingress}}})
 			if err == nil {
-				_, err = s.kube.CoreV1().Services(w.was.Namespace).Patch(ctx, w.was.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
+				_, err = s.kube.CoreV1().Services(w.current.Namespace).Patch(ctx, w.current.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
 			}
 			if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
 				missed.Store(true)
 				return nil
 			}
-			if kind := corev1.EventTypeNormal; err == nil && w.says.Reason != "" {
-				if w.says.Status == metav1.ConditionFalse {
+			if kind := corev1.EventTypeNormal; err == nil && w.newCondition.Reason != "" {
+				if w.newCondition.Status == metav1.ConditionFalse {
 					kind = corev1.EventTypeWarning
 				}
-				s.tell(ctx, w.was, kind, w.says.Reason, w.says.Message)
+				s.recordEvent(ctx, w.current, kind, w.newCondition.Reason, w.newCondition.Message)
 			}
 			return err
 		})
@@ -132,9 +132,9 @@ func (s *server) publish(ctx context.Context, all []write) (late bool, err error
 }
 
 // tell writes an event about an object. One that is lost is no reason to do anything again.
-func (s *server) tell(ctx context.Context, about metav1.Object, kind, reason, note string) {
-	ref := corev1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: about.GetNamespace(), Name: about.GetName(), UID: about.GetUID()}
-	if u, ok := about.(*unstructured.Unstructured); ok {
+func (s *kubeAPI) recordEvent(ctx context.Context, obj metav1.Object, kind, reason, note string) {
+	ref := corev1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: obj.GetNamespace(), Name: obj.GetName(), UID: obj.GetUID()}
+	if u, ok := obj.(*unstructured.Unstructured); ok {
 		ref.APIVersion, ref.Kind = u.GetAPIVersion(), u.GetKind()
 	}
 	if _, err := s.kube.EventsV1().Events(ref.Namespace).Create(ctx, &eventsv1.Event{ObjectMeta: metav1.ObjectMeta{GenerateName: ref.Name + "-"},
@@ -145,49 +145,49 @@ func (s *server) tell(ctx context.Context, about metav1.Object, kind, reason, no
 }
 
 // warn says once what is wrong with an object of MetalLB's.
-func (s *server) warn(ctx context.Context, about unstructured.Unstructured, text string) {
-	if s.said[about.GetUID()] != text {
-		s.said[about.GetUID()] = text
-		s.tell(ctx, &about, corev1.EventTypeWarning, "NotDone", text)
+func (s *kubeAPI) warnOnce(ctx context.Context, obj unstructured.Unstructured, text string) {
+	if s.lastWarning[obj.GetUID()] != text {
+		s.lastWarning[obj.GetUID()] = text
+		s.recordEvent(ctx, &obj, corev1.EventTypeWarning, "NotDone", text)
 	}
 }
 
 // theirPools returns the pools of MetalLB's objects. nodes are the cluster's, by their names there.
-func (s *server) theirPools(ctx context.Context, nodes map[string]*corev1.Node) (out []*pool) {
-	namespaces := stored[corev1.Namespace](s.namespaces)
-	objects := s.theirs["ipaddresspools"]
-	from := decode[addressPool](objects)
-	for i := range from {
-		p, err := from[i].pool(namespaces)
+func (s *kubeAPI) metalLBPools(ctx context.Context, nodes map[string]*corev1.Node) (out []*pool) {
+	namespaces := listCached[corev1.Namespace](s.namespaces)
+	objects := s.metalLBObjects["ipaddresspools"]
+	specs := decodeObjects[addressPool](objects)
+	for i := range specs {
+		p, err := specs[i].toPool(namespaces)
 		if err != nil {
-			s.warn(ctx, objects[i], "is not used: "+err.Error())
+			s.warnOnce(ctx, objects[i], "is not used: "+err.Error())
 			p = &pool{}
 		}
 		out = append(out, p)
 	}
-	objects = s.theirs["l2advertisements"]
-	for i, a := range decode[advertisement](objects) {
-		if err := a.announce(from, out, nodes); err != nil {
-			s.warn(ctx, objects[i], "is not used: "+err.Error())
+	objects = s.metalLBObjects["l2advertisements"]
+	for i, a := range decodeObjects[l2Advertisement](objects) {
+		if err := a.applyToPools(specs, out, nodes); err != nil {
+			s.warnOnce(ctx, objects[i], "is not used: "+err.Error())
 		}
 	}
-	for _, plural := range byBGP {
-		for _, o := range s.theirs[plural] {
-			s.warn(ctx, o, "quorate announces Services on the nodes' LANs only, by L2Advertisements, and not by BGP")
+	for _, plural := range bgpResources {
+		for _, o := range s.metalLBObjects[plural] {
+			s.warnOnce(ctx, o, "quorate announces Services on the nodes' LANs only, by L2Advertisements, and not by BGP")
 		}
 	}
 	return out
 }
 
 // nodesOf returns Kubernetes' nodes by the names that they have in the cluster. One that Kubernetes does not have is empty.
-func (s *server) nodesOf(st core.Status) map[string]*corev1.Node {
-	all := stored[corev1.Node](s.nodes)
+func (s *kubeAPI) nodesByMemberName(st core.Status) map[string]*corev1.Node {
+	all := listCached[corev1.Node](s.nodes)
 	out := map[string]*corev1.Node{}
 	for _, m := range st.Members {
 		if m.Role == "member" {
 			out[m.Name] = &corev1.Node{}
 			for _, n := range all {
-				if isNode(m, n) {
+				if memberMatchesNode(m, n) {
 					out[m.Name] = n
 				}
 			}
@@ -196,18 +196,18 @@ func (s *server) nodesOf(st core.Status) map[string]*corev1.Node {
 	return out
 }
 
-func isNode(m core.MemberStatus, n *corev1.Node) bool {
-	at, _ := netip.ParseAddrPort(m.Address)
-	return n.Name == m.Name || slices.ContainsFunc(n.Status.Addresses, func(a corev1.NodeAddress) bool { return a.Address == at.Addr().String() })
+func memberMatchesNode(m core.MemberStatus, n *corev1.Node) bool {
+	addr, _ := netip.ParseAddrPort(m.Address)
+	return n.Name == m.Name || slices.ContainsFunc(n.Status.Addresses, func(a corev1.NodeAddress) bool { return a.Address == addr.Addr().String() })
 }
 
 // put writes an object of ours, whether it is there or not.
-func (s *server) put(ctx context.Context, of schema.GroupVersionResource, kind, name string, labels object, key string, value object) error {
-	o := &unstructured.Unstructured{Object: object{"apiVersion": of.GroupVersion().String(), "kind": kind, key: value, "metadata": object{"name": name, "labels": labels}}}
-	r, by := s.dynamic.Resource(of).Namespace(s.namespace), metav1.ApplyOptions{FieldManager: "quorate", Force: true}
-	_, err := r.Apply(ctx, name, o, by)
+func (s *kubeAPI) applyObject(ctx context.Context, resource schema.GroupVersionResource, kind, name string, labels jsonObject, key string, value jsonObject) error {
+	o := &unstructured.Unstructured{Object: jsonObject{"apiVersion": resource.GroupVersion().String(), "kind": kind, key: value, "metadata": jsonObject{"name": name, "labels": labels}}}
+	r, opts := s.dynamic.Resource(resource).Namespace(s.namespace), metav1.ApplyOptions{FieldManager: "quorate", Force: true}
+	_, err := r.Apply(ctx, name, o, opts)
 	if err == nil && key == "status" {
-		_, err = r.ApplyStatus(ctx, name, o, by)
+		_, err = r.ApplyStatus(ctx, name, o, opts)
 	}
 	return err
 }

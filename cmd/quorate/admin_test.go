@@ -92,12 +92,12 @@ func (a *adminCommand) Keys(context.Context) ([]api.NodeKeys, error) {
 
 func (a *adminCommand) RotateKey(context.Context) (api.KeyRotated, error) {
 	a.asked = append(a.asked, "rotate")
-	return api.KeyRotated{Key: "4e5f6071", Before: "0a1b2c3d"}, a.err
+	return api.KeyRotated{Key: "4e5f6071", OldKey: "0a1b2c3d"}, a.err
 }
 
 func (a *adminCommand) Restore(_ context.Context, s api.Snapshot, _ string) (api.Restored, error) {
-	_, err := s.Open()
-	return api.Restored{Applied: a.applied, Drained: []string{"n2"}, Gone: []string{"n7"}}, errors.Join(err, a.err)
+	_, err := s.DecodeState()
+	return api.Restored{Applied: a.applied, Drained: []string{"n2"}, Missing: []string{"n7"}}, errors.Join(err, a.err)
 }
 
 func savedState() *fsm.State {
@@ -106,8 +106,8 @@ func savedState() *fsm.State {
 			Announce: fsm.Announce{Repeat: 5, Refresh: time.Minute}}}}}
 }
 
-var changed = api.Applied{Before: 3, Revision: 4, Diff: "@@ vips.web @@\n vips:\n   web:\n-    addresses: [10.0.0.200/24]\n+    addresses: [10.0.0.201/24]\n",
-	Effects: []string{"web: 10.0.0.200/24 goes, 10.0.0.201/24 comes; its owner stays, and proves its lease anew"}, Checked: []string{"n1", "n2"}, Unheard: []string{"n3"},
+var changed = api.Applied{PrevRevision: 3, Revision: 4, Diff: "@@ vips.web @@\n vips:\n   web:\n-    addresses: [10.0.0.200/24]\n+    addresses: [10.0.0.201/24]\n",
+	Effects: []string{"web: 10.0.0.200/24 goes, 10.0.0.201/24 comes; its owner stays, and proves its lease anew"}, ValidatedBy: []string{"n1", "n2"}, Unreachable: []string{"n3"},
 	Warnings: []string{"n2: vips.web.vrrp.interval: too short"}}
 
 // webExplained is web on n1, which n2 could not take.
@@ -117,7 +117,7 @@ var webExplained = fsm.Explanation{Group: "web", Placement: "priority", Owner: "
 	Next: []string{"if n1 is lost, it stays without an owner"}}
 
 func TestAdminCommands(t *testing.T) {
-	nothing := api.Applied{Before: 3, Revision: 3, Checked: []string{}, Effects: []string{}}
+	nothing := api.Applied{PrevRevision: 3, Revision: 3, ValidatedBy: []string{}, Effects: []string{}}
 	for name, tc := range map[string]struct {
 		admin adminCommand
 		still bool // orders change nothing
@@ -213,10 +213,10 @@ func TestApplyReadsInput(t *testing.T) {
 	}
 }
 
-// TestApplyAsks: on a terminal nothing is changed that takes an address from clients, before somebody has said yes.
-func TestApplyAsks(t *testing.T) {
+// TestApplyPromptsBeforeRemovingVIP: on a terminal nothing is changed that takes an address from clients, before somebody has said yes.
+func TestApplyPromptsBeforeRemovingVIP(t *testing.T) {
 	takes := changed
-	takes.Unanswered = []string{"10.0.0.200"}
+	takes.RemovedVIPs = []string{"10.0.0.200"}
 	for name, tc := range map[string]struct {
 		would  api.Applied
 		answer string
@@ -266,7 +266,7 @@ func TestScriptsAreNotPrompted(t *testing.T) {
 		for _, command := range []string{"apply", "rollback"} {
 			t.Run(command+" "+name, func(t *testing.T) {
 				a := &adminCommand{applied: changed}
-				a.applied.Unanswered = []string{"10.0.0.200"}
+				a.applied.RemovedVIPs = []string{"10.0.0.200"}
 				dir, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: a})
 				writeFiles(t, dir)
 				master, slave := openTerminal(t)
@@ -312,9 +312,9 @@ func TestSnapshotFile(t *testing.T) {
 	}
 }
 
-func TestVotersLeft(t *testing.T) {
+func TestDescribeFaultTolerance(t *testing.T) {
 	for n, want := range map[int]string{1: "nobody takes over", 2: "when either fails", 3: "3 voters are left: the cluster can lose 1", 5: "can lose 2"} {
-		if got := votersLeft(n); !strings.Contains(got, want) {
+		if got := describeFaultTolerance(n); !strings.Contains(got, want) {
 			t.Errorf("%d: %q", n, got)
 		}
 	}

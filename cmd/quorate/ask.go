@@ -22,33 +22,33 @@ var (
 )
 
 // A target says which daemon of this host a command asks.
-type target struct {
-	socket, config string
-	cfg            *config.Config // what the file says, once it was read
+type daemonTarget struct {
+	socket, configFile string
+	cfg                *config.Config // what the file says, once it was read
 }
 
 // load reads the configuration file, once.
-func (t *target) load() (_ *config.Config, err error) {
+func (t *daemonTarget) loadConfig() (_ *config.Config, err error) {
 	if t.cfg == nil {
-		t.cfg, err = config.Load(cmp.Or(t.config, defaultConfig))
+		t.cfg, err = config.Load(cmp.Or(t.configFile, defaultConfig))
 	}
 	return t.cfg, err
 }
 
-func (t *target) flags(c *cobra.Command) {
+func (t *daemonTarget) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&t.socket, "socket", "", "socket of the daemon (default "+defaultSocket+")")
-	c.Flags().StringVar(&t.config, "config", "", "configuration file that names the daemon's socket")
+	c.Flags().StringVar(&t.configFile, "config", "", "configuration file that names the daemon's socket")
 }
 
-func (t *target) client() (*api.Client, error) {
+func (t *daemonTarget) newClient() (*api.Client, error) {
 	path := defaultSocket
 	switch {
-	case t.socket != "" && t.config != "":
-		return nil, misuse("--socket and --config both say which daemon is meant: give one of them")
+	case t.socket != "" && t.configFile != "":
+		return nil, usageErrorf("--socket and --config both say which daemon is meant: give one of them")
 	case t.socket != "":
 		path = t.socket
-	case t.config != "":
-		cfg, err := t.load()
+	case t.configFile != "":
+		cfg, err := t.loadConfig()
 		if err != nil {
 			return nil, err
 		}
@@ -58,69 +58,69 @@ func (t *target) client() (*api.Client, error) {
 }
 
 // An asker gets an answer from the daemon. args are those of the command line.
-type asker[T any] func(ctx context.Context, client *api.Client, args []string) (T, error)
+type requestFunc[T any] func(ctx context.Context, client *api.Client, args []string) (T, error)
 
 // A question is a command that has one answer: of the daemon, and for people or as
 // JSON.
-type question[T any] struct {
-	ask asker[T]
+type daemonCommand[T any] struct {
+	request requestFunc[T]
 	// alone gets what can be said when no daemon answers, for the reason why; nil: only that.
-	alone func(ctx context.Context, t *target, why error) (T, error)
+	offline func(ctx context.Context, t *daemonTarget, why error) (T, error)
 	// text is the answer for people.
-	text func(p *termui.Page, answer T)
+	render func(p *termui.Page, answer T)
 	// json is the answer for programs; nil: the answer itself.
-	json func(answer T) any
+	jsonValue func(answer T) any
 	// verdict is an error when an answer, which has been shown, is a failure all the same;
 	// nil: none is.
-	verdict func(answer T) error
+	exitErr func(answer T) error
 }
 
 // asking completes a command that asks the daemon: with the flags that say which daemon,
 // and --json.
-func asking[T any](c *cobra.Command, q question[T]) *cobra.Command {
-	var t target
+func bindDaemonCommand[T any](c *cobra.Command, dc daemonCommand[T]) *cobra.Command {
+	var t daemonTarget
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		client, err := t.client()
+		client, err := t.newClient()
 		if err != nil {
 			return err
 		}
 		defer client.Close()
-		answer, err := q.ask(cmd.Context(), client, args)
-		if noted := noteVersion(cmd, client); noted != nil {
-			return errors.Join(err, noted)
+		result, err := dc.request(cmd.Context(), client, args)
+		if warnErr := warnVersionMismatch(cmd, client); warnErr != nil {
+			return errors.Join(err, warnErr)
 		}
-		if q.alone != nil && (errors.Is(err, api.ErrNoDaemon) || errors.Is(err, api.ErrNoAnswer)) {
-			answer, err = q.alone(cmd.Context(), &t, err)
+		if dc.offline != nil && (errors.Is(err, api.ErrNoDaemon) || errors.Is(err, api.ErrNoResponse)) {
+			result, err = dc.offline(cmd.Context(), &t, err)
 		}
 		if err != nil {
 			return err
 		}
-		value := any(answer)
-		if q.json != nil {
-			value = q.json(answer)
+		value := any(result)
+		if dc.jsonValue != nil {
+			value = dc.jsonValue(result)
 		}
-		if err := show(cmd, value, func(p *termui.Page) { q.text(p, answer) }); err != nil || q.verdict == nil {
+		if err := printResult(cmd, value, func(p *termui.Page) { dc.render(p, result) }); err != nil || dc.exitErr == nil {
 			return err
 		}
-		return q.verdict(answer)
+		return dc.exitErr(result)
 	}
-	t.flags(c)
-	jsonFlag(c)
+	t.addFlags(c)
+	addJSONFlag(c)
 	return c
 }
 
 // withoutArgs is for a question that is the same whatever the command line says.
-func withoutArgs[T any](ask func(*api.Client, context.Context) (T, error)) asker[T] {
-	return func(ctx context.Context, client *api.Client, _ []string) (T, error) { return ask(client, ctx) }
+func ignoreArgs[T any](call func(*api.Client, context.Context) (T, error)) requestFunc[T] {
+	return func(ctx context.Context, client *api.Client, _ []string) (T, error) { return call(client, ctx) }
 }
 
 // noteVersion says once on stderr that the daemon is of another version, where that may
 // be why something failed or is missing.
-func noteVersion(cmd *cobra.Command, client *api.Client) error {
-	if note := client.Difference(); note != "" {
-		return write(cmd.ErrOrStderr(), "quorate: "+note+"\n")
+func warnVersionMismatch(cmd *cobra.Command, client *api.Client) error {
+	if note := client.VersionMismatch(); note != "" {
+		return writeOutput(cmd.ErrOrStderr(), "quorate: "+note+"\n")
 	}
 	return nil
 }
 
-var durationFlag = values.Flag // a duration on the command line may be typed as in the configuration file
+var durationFlag = values.NewDurationFlag // a duration on the command line may be typed as in the configuration file

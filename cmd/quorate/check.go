@@ -28,12 +28,12 @@ func newCheckCommand() *cobra.Command {
 			"  quorate check --json-schema > quorate.schema.json",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if example && schema {
-				return misuse("check takes --example or --json-schema, got both")
+				return usageErrorf("check takes --example or --json-schema, got both")
 			}
 			if example || schema {
-				return takes(0, "no file with --example and --json-schema")(cmd, args)
+				return exactArgs(0, "no file with --example and --json-schema")(cmd, args)
 			}
-			return takes(1, "a configuration file, or - for the standard input")(cmd, args)
+			return exactArgs(1, "a configuration file, or - for the standard input")(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
@@ -46,10 +46,10 @@ func newCheckCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return showCheck(cmd, r)
+			return printCheckReport(cmd, r)
 		},
 	}
-	jsonFlag(c)
+	addJSONFlag(c)
 	c.Flags().BoolVar(&example, "example", false, "print a commented file with every key")
 	c.Flags().BoolVar(&schema, "json-schema", false, "print the JSON Schema of the file (draft 2020-12)")
 	return c
@@ -57,13 +57,13 @@ func newCheckCommand() *cobra.Command {
 
 // showCheck prints the errors like a compiler, to stderr unless they are in the JSON, and the
 // rest to stdout. It fails if there are any.
-func showCheck(cmd *cobra.Command, r preflight.Report) error {
-	err := show(cmd, r, func(p *termui.Page) {
+func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
+	err := printResult(cmd, r, func(p *termui.Page) {
 		for _, n := range r.Notes {
 			fmt.Fprintln(p, "note:", n)
 		}
 		for _, w := range r.Warnings {
-			fmt.Fprintf(p, "%s %s\n", p.Paint(termui.Warn, "warning:"), w)
+			fmt.Fprintf(p, "%s %s\n", p.Render(termui.Warn, "warning:"), w)
 		}
 		switch {
 		case r.OK:
@@ -76,12 +76,12 @@ func showCheck(cmd *cobra.Command, r preflight.Report) error {
 	case err != nil || r.OK:
 		return err
 	case r.Valid:
-		return errElsewhere
+		return errNotANode
 	}
-	if !asJSON(cmd) {
-		err = say(cmd, cmd.ErrOrStderr(), func(p *termui.Page) {
+	if !wantsJSON(cmd) {
+		err = printPage(cmd, cmd.ErrOrStderr(), func(p *termui.Page) {
 			for _, e := range r.Errors {
-				fmt.Fprintln(p, e.On(p.Screen))
+				fmt.Fprintln(p, e.Render(p.Screen))
 			}
 		})
 		if err != nil {

@@ -50,18 +50,18 @@ func TestCheckExample(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
 	code, text, stderr := quorate(t, "check", "--example")
-	if code != exitDone || stderr != "" {
+	if code != exitOK || stderr != "" {
 		t.Fatalf("exit %d, %s", code, stderr)
 	}
 	key, file := filepath.Join(dir, "key"), filepath.Join(dir, "quorate.yaml")
-	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitDone {
+	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
 		t.Fatal(stderr)
 	}
 	must.Do(t, os.WriteFile(file, []byte(strings.Replace(text, "key_file: /etc/quorate/cluster.key", "key_file: "+key, 1)), 0o600))
-	if code, stdout, stderr := quorate(t, "check", file); code != exitDone || strings.Contains(stdout, "warning") || stderr != "" {
+	if code, stdout, stderr := quorate(t, "check", file); code != exitOK || strings.Contains(stdout, "warning") || stderr != "" {
 		t.Errorf("exit %d\n%s%s", code, stdout, stderr)
 	}
-	if code, text, _ := quorate(t, "check", "--json-schema"); code != exitDone || !json.Valid([]byte(text)) {
+	if code, text, _ := quorate(t, "check", "--json-schema"); code != exitOK || !json.Valid([]byte(text)) {
 		t.Errorf("--json-schema: exit %d\n%s", code, text)
 	}
 	for _, args := range [][]string{{"check", "--example", "--json-schema"}, {"check", "--example", file}} {
@@ -109,8 +109,8 @@ func TestCheckKey(t *testing.T) {
 	golden(t, "check-key-none", dir, "check", file)
 }
 
-// TestCheckElsewhere: on a machine that is no node the file alone counts, and what it leaves to the host is no error.
-func TestCheckElsewhere(t *testing.T) {
+// TestCheckOnNonNode: on a machine that is no node the file alone counts, and what it leaves to the host is no error.
+func TestCheckOnNonNode(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "quorate.yaml")
@@ -121,9 +121,9 @@ func TestCheckElsewhere(t *testing.T) {
 	golden(t, "check-elsewhere-json", dir, "check", "--json", file)
 }
 
-// TestCheckBesideKeepalived: an address that the keepalived of this host holds is no error, and that of an unknown
+// TestCheckWithKeepalivedRunning: an address that the keepalived of this host holds is no error, and that of an unknown
 // program is one.
-func TestCheckBesideKeepalived(t *testing.T) {
+func TestCheckWithKeepalivedRunning(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
 	file := configure(t, dir, "")
@@ -160,7 +160,7 @@ func TestCheckBesideKeepalived(t *testing.T) {
 		_, err = out.Read(make([]byte, 3))
 	}
 	must.Do(t, err)
-	look(exitDone, "keepalived holds 10.0.0.200/24 on eth0 of this host", "NOTE  keepalived  n1: keepalived runs here for 10.0.0.200")
+	look(exitOK, "keepalived holds 10.0.0.200/24 on eth0 of this host", "NOTE  keepalived  n1: keepalived runs here for 10.0.0.200")
 	if in.Close(); cmd.Wait() == nil {
 		t.Error("read(1) did not see the end of its input")
 	}
@@ -171,10 +171,10 @@ func TestCheckWitness(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
 	w, end := runWitness(t, filepath.Join(dir, "witness"), netip.MustParseAddrPort("10.0.0.1:7960"))
-	file := configure(t, dir, "witness: "+w.Line().String()+"\n")
+	file := configure(t, dir, "witness: "+w.Token().String()+"\n")
 	check := func(want string) {
 		t.Helper()
-		if code, stdout, stderr := quorate(t, "check", file); code != exitDone || stderr != "" || !regexp.MustCompile(want).MatchString(stdout) {
+		if code, stdout, stderr := quorate(t, "check", file); code != exitOK || stderr != "" || !regexp.MustCompile(want).MatchString(stdout) {
 			t.Errorf("exit %d, want %s\n%s%s", code, want, stdout, stderr)
 		}
 	}
@@ -193,12 +193,12 @@ func TestCheckNoFile(t *testing.T) {
 
 func TestKeygen(t *testing.T) {
 	code, stdout, _ := quorate(t, "keygen")
-	if _, err := peerlink.ParseKeys([]byte(stdout)); code != exitDone || err != nil {
+	if _, err := peerlink.ParseKeys([]byte(stdout)); code != exitOK || err != nil {
 		t.Errorf("exit %d, %v", code, err)
 	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "key")
-	if code, stdout, stderr := quorate(t, "keygen", "--out", path); code != exitDone || stdout+stderr != "" {
+	if code, stdout, stderr := quorate(t, "keygen", "--out", path); code != exitOK || stdout+stderr != "" {
 		t.Errorf("exit %d, %q, %q", code, stdout, stderr)
 	}
 	info, err := os.Stat(path)
@@ -211,7 +211,7 @@ func TestKeygen(t *testing.T) {
 	if code, _, stderr := quorate(t, "keygen", "--out", path); code != exitFailed || !strings.Contains(stderr, "it exists and is not replaced") {
 		t.Errorf("over an old one: exit %d, %q", code, stderr)
 	}
-	if code, _, stderr := quorate(t, "keygen", "--out", path, "--if-missing"); code != exitDone || stderr != "" {
+	if code, _, stderr := quorate(t, "keygen", "--out", path, "--if-missing"); code != exitOK || stderr != "" {
 		t.Errorf("--if-missing over an old one: exit %d, %q", code, stderr)
 	}
 	if code, _, _ := quorate(t, "keygen", "--if-missing"); code != exitUsage {

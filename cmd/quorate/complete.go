@@ -15,42 +15,42 @@ import (
 )
 
 // completeTime is how long the shell waits for names of the live cluster.
-const completeTime = 500 * time.Millisecond
+const completionTimeout = 500 * time.Millisecond
 
 // A naming lists what a word of the command line may be, as the daemon knows it, each
 // with a description behind a tab.
-type naming func(ctx context.Context, client *api.Client) ([]string, error)
+type completer func(ctx context.Context, client *api.Client) ([]string, error)
 
 // completing completes the command's words, the first by the first naming and so on. It
 // is silent about everything: the shell shows nothing else.
-func completing(words ...naming) cobra.CompletionFunc {
+func completeArgs(completers ...completer) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-		if len(args) < len(words) {
-			names = complete(cmd, words[len(args)])
+		if len(args) < len(completers) {
+			names = runCompleter(cmd, completers[len(args)])
 		}
 		return names, cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-func complete(cmd *cobra.Command, word naming) []string {
-	t := target{}
+func runCompleter(cmd *cobra.Command, list completer) []string {
+	t := daemonTarget{}
 	t.socket, _ = cmd.Flags().GetString("socket")
-	t.config, _ = cmd.Flags().GetString("config")
-	client, err := t.client()
+	t.configFile, _ = cmd.Flags().GetString("config")
+	client, err := t.newClient()
 	if err != nil {
 		return nil
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(cmd.Context(), completeTime)
+	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	names, err := word(ctx, client)
+	names, err := list(ctx, client)
 	if err != nil {
 		return nil
 	}
 	return names
 }
 
-func groupNames(ctx context.Context, client *api.Client) (out []string, err error) {
+func completeGroups(ctx context.Context, client *api.Client) (out []string, err error) {
 	s, err := client.Status(ctx)
 	for _, v := range s.VIPs {
 		out = append(out, cobra.CompletionWithDesc(v.Name, "on "+cmp.Or(v.Owner, "none")))
@@ -59,17 +59,17 @@ func groupNames(ctx context.Context, client *api.Client) (out []string, err erro
 }
 
 // topics are what `explain` explains.
-func topics(ctx context.Context, client *api.Client) ([]string, error) {
-	out, err := groupNames(ctx, client)
-	return append(out, cobra.CompletionWithDesc(theTiming, "the timeouts of the cluster")), err
+func completeExplainTopics(ctx context.Context, client *api.Client) ([]string, error) {
+	out, err := completeGroups(ctx, client)
+	return append(out, cobra.CompletionWithDesc(timingTopic, "the timeouts of the cluster")), err
 }
 
 var (
-	nodeNames    = memberNames(func(core.MemberStatus) bool { return true })
-	drainedNames = memberNames(func(m core.MemberStatus) bool { return m.Drained })
+	completeNodes        = memberCompleter(func(core.MemberStatus) bool { return true })
+	completeDrainedNodes = memberCompleter(func(m core.MemberStatus) bool { return m.Drained })
 )
 
-func memberNames(match func(core.MemberStatus) bool) naming {
+func memberCompleter(match func(core.MemberStatus) bool) completer {
 	return func(ctx context.Context, client *api.Client) (out []string, err error) {
 		s, err := client.Status(ctx)
 		for _, m := range s.Members {
@@ -81,9 +81,9 @@ func memberNames(match func(core.MemberStatus) bool) naming {
 	}
 }
 
-func revisions(ctx context.Context, client *api.Client) ([]string, error) {
+func completeRevisions(ctx context.Context, client *api.Client) ([]string, error) {
 	all, err := client.History(ctx)
 	return slicesx.Map(all, func(r api.Revision) string {
-		return cobra.CompletionWithDesc(fmt.Sprint(r.Revision), termui.Date(r.At)+" "+who(r))
+		return cobra.CompletionWithDesc(fmt.Sprint(r.Revision), termui.FormatTime(r.At)+" "+revisionAuthor(r))
 	}), err
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func newDebugCommand() *cobra.Command {
-	var t target
+	var t daemonTarget
 	var output string
 	c := &cobra.Command{
 		Use:   "debug",
@@ -28,35 +28,35 @@ func newDebugCommand() *cobra.Command {
 			"It takes some seconds, changes nothing, and works as far as it can when the daemon is down or hangs: README.txt in the\n" +
 			"archive names what is missing, and why. Secrets are left out.",
 		Example: "  quorate debug\n  quorate debug --output - > report.tar.gz",
-		Args:    noArguments,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			file := cmp.Or(t.config, defaultConfig)
+			file := cmp.Or(t.configFile, defaultConfig)
 			socket := cmp.Or(t.socket, defaultSocket)
 			if cfg, err := config.Load(file); err == nil && t.socket == "" {
 				socket = cfg.Socket
 			}
 			client := api.NewClient(socket, version)
 			defer client.Close()
-			r := bugreport.Gather(cmd.Context(), bugreport.Source{Client: client, Socket: socket, Config: file, Version: version,
-				Status: func(p *termui.Page, st core.Status) { statustext.Status(p, st, diagnose.Findings(st)) }})
-			name, where, err := cmp.Or(output, r.Name()), cmd.OutOrStdout(), error(nil)
+			r := bugreport.Gather(cmd.Context(), bugreport.Source{Client: client, Socket: socket, ConfigFile: file, Version: version,
+				RenderStatus: func(p *termui.Page, st core.Status) { statustext.WriteStatus(p, st, diagnose.Findings(st)) }})
+			name, summaryOut, err := cmp.Or(output, r.FileName()), cmd.OutOrStdout(), error(nil)
 			if output == "-" {
-				name, where, err = "the archive", cmd.ErrOrStderr(), write(cmd.OutOrStdout(), string(r.Archive))
+				name, summaryOut, err = "the archive", cmd.ErrOrStderr(), writeOutput(cmd.OutOrStdout(), string(r.Archive))
 			} else {
 				err = durable.Replace(name, r.Archive, 0o600)
 			}
 			if err != nil {
 				return fmt.Errorf("write %s: %w", name, err)
 			}
-			return say(cmd, where, func(p *termui.Page) {
-				p.Say(termui.Good, "wrote %s (%d kB): hand it on as it is", name, len(r.Archive)/1000+1)
+			return printPage(cmd, summaryOut, func(p *termui.Page) {
+				p.StyledLine(termui.Good, "wrote %s (%d kB): hand it on as it is", name, len(r.Archive)/1000+1)
 				for _, m := range r.Missing {
-					p.Say(termui.Warn, "without %s, or not all of it: %s", humanize.All(m.Files), m.Why)
+					p.StyledLine(termui.Warn, "without %s, or not all of it: %s", humanize.Join(m.Files), m.Reason)
 				}
 			})
 		},
 	}
-	t.flags(c)
+	t.addFlags(c)
 	c.Flags().StringVarP(&output, "output", "o", "", "file to write, - for standard output (default quorate-NODE-TIME.tar.gz)")
 	return c
 }

@@ -16,17 +16,17 @@ import (
 func newDoctorCommand() *cobra.Command {
 	var node string
 	var measure time.Duration
-	only := func(report doctor.Report, err error) (doctor.Report, error) {
+	filterByNode := func(report doctor.Report, err error) (doctor.Report, error) {
 		if err != nil || node == "" {
 			return report, err
 		}
-		report, known := report.Of(node)
+		report, known := report.ForNode(node)
 		if !known {
 			return report, fmt.Errorf("there is no node %s in this cluster; quorate members lists them", node)
 		}
 		return report, nil
 	}
-	c := asking(&cobra.Command{
+	c := bindDaemonCommand(&cobra.Command{
 		Use:   "doctor",
 		Short: "Find out whether a failover would work, before it has to",
 		Long: "Ask every node to look at itself and to measure what passes between it and the others: ports, multicast, VRRP, gratuitous\n" +
@@ -34,31 +34,31 @@ func newDoctorCommand() *cobra.Command {
 			"bears addresses of nobody. With the daemon down, this host is looked at by itself.\n\n" +
 			"Exit code 1 when something would break a failover; notes and warnings do not.",
 		Example: "  quorate doctor\n  quorate doctor --node n2\n  quorate doctor --json | jq '.findings[] | select(.severity == \"broken\")'",
-		Args:    noArguments,
-	}, question[doctor.Report]{
-		ask: func(ctx context.Context, client *api.Client, _ []string) (doctor.Report, error) {
-			if err := doctor.CheckMeasure(measure); err != nil {
-				return doctor.Report{}, misuse("--time: %v", err)
+		Args:    noArgs,
+	}, daemonCommand[doctor.Report]{
+		request: func(ctx context.Context, client *api.Client, _ []string) (doctor.Report, error) {
+			if err := doctor.ValidateProbeDuration(measure); err != nil {
+				return doctor.Report{}, usageErrorf("--time: %v", err)
 			}
 			s, err := client.Doctor(ctx, api.DoctorRequest{MeasureMS: measure.Milliseconds()})
-			return only(s.Report, err)
+			return filterByNode(s.Report, err)
 		},
-		alone: func(ctx context.Context, t *target, why error) (doctor.Report, error) {
-			cfg, err := t.load()
-			if err != nil && t.config == "" {
-				err = fmt.Errorf("%w; with --config this command finds what the daemon would need, and looks at this host by itself", why)
+		offline: func(ctx context.Context, t *daemonTarget, cause error) (doctor.Report, error) {
+			cfg, err := t.loadConfig()
+			if err != nil && t.configFile == "" {
+				err = fmt.Errorf("%w; with --config this command finds what the daemon would need, and looks at this host by itself", cause)
 			}
 			if err != nil {
 				return doctor.Report{}, err
 			}
-			return only(admin.ExamineHost(ctx, cfg, version, why))
+			return filterByNode(admin.DiagnoseHost(ctx, cfg, version, cause))
 		},
-		text:    doctortext.Write,
-		verdict: func(r doctor.Report) error { return saidIf(r.Broken > 0) },
+		render:  doctortext.Write,
+		exitErr: func(r doctor.Report) error { return errReportedIf(r.Broken > 0) },
 	})
 	c.Flags().StringVar(&node, "node", "", "only what concerns this node")
-	c.Flags().Var(durationFlag(&measure, doctor.DefaultMeasure), "time",
-		"how long to measure between the nodes, "+doctor.MinMeasure.String()+" to "+doctor.MaxMeasure.String())
-	_ = c.RegisterFlagCompletionFunc("node", completing(nodeNames)) // it fails for a flag that is not there
+	c.Flags().Var(durationFlag(&measure, doctor.DefaultProbeDuration), "time",
+		"how long to measure between the nodes, "+doctor.MinProbeDuration.String()+" to "+doctor.MaxProbeDuration.String())
+	_ = c.RegisterFlagCompletionFunc("node", completeArgs(completeNodes)) // it fails for a flag that is not there
 	return c
 }

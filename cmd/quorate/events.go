@@ -29,7 +29,7 @@ type eventsQuery struct {
 }
 
 func newEventsCommand() *cobra.Command {
-	var t target
+	var t daemonTarget
 	q := eventsQuery{last: 20}
 	c := &cobra.Command{
 		Use:   "events",
@@ -40,13 +40,13 @@ func newEventsCommand() *cobra.Command {
 			"that one was allowed to hold the group (waited), until its addresses were on (bound), and until the first\n" +
 			"announcement (announced). docs/observability.md says why each can be long.",
 		Example: "  quorate events\n  quorate events -n 5 --group web\n  quorate events --since 1h --json | jq '.events[].reason'",
-		Args:    noArguments,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if q.since < 0 || q.last < 0 {
-				return misuse("--since and -n count back and cannot be negative, got %s and %d",
+				return usageErrorf("--since and -n count back and cannot be negative, got %s and %d",
 					q.since, q.last)
 			}
-			client, err := t.client()
+			client, err := t.newClient()
 			if err != nil {
 				return err
 			}
@@ -54,39 +54,39 @@ func newEventsCommand() *cobra.Command {
 			return q.run(cmd, client)
 		},
 	}
-	t.flags(c)
+	t.addFlags(c)
 	f := c.Flags()
 	f.BoolVarP(&q.follow, "follow", "f", false, "go on with what happens next, until interrupted")
 	f.StringVar(&q.group, "group", "", "only changes of owner of this group")
 	f.Var(durationFlag(&q.since, 0), "since", "only what happened within this time, such as 1h")
 	f.IntVarP(&q.last, "last", "n", q.last, "only the last so many; 0: all that are remembered")
-	f.BoolVar(&q.asJSON, "json", false, jsonHelp+"; with -f one event in each line")
-	_ = c.RegisterFlagCompletionFunc("group", completing(groupNames)) // it fails for a flag that is not there
+	f.BoolVar(&q.asJSON, "json", false, jsonFlagUsage+"; with -f one event in each line")
+	_ = c.RegisterFlagCompletionFunc("group", completeArgs(completeGroups)) // it fails for a flag that is not there
 	return c
 }
 
 func (q eventsQuery) run(cmd *cobra.Command, client *api.Client) error {
 	all, err := client.Events(cmd.Context(), 0, 0)
-	if err := errors.Join(err, noteVersion(cmd, client)); err != nil {
+	if err := errors.Join(err, warnVersionMismatch(cmd, client)); err != nil {
 		return err
 	}
-	all.Events = q.wanted(all.Events, time.Now())
+	all.Events = q.filter(all.Events, time.Now())
 	if q.last > 0 {
 		all.Events = all.Events[max(0, len(all.Events)-q.last):]
 	}
 	if q.follow {
 		return q.tail(cmd, client, all)
 	}
-	return show(cmd, all, func(p *termui.Page) {
+	return printResult(cmd, all, func(p *termui.Page) {
 		if len(all.Events) == 0 {
 			p.WriteString("no events\n")
 		}
-		p.WriteString((&eventLines{screen: p.Screen}).text(all.Events, time.Now()))
+		p.WriteString((&eventFormatter{screen: p.Screen}).format(all.Events, time.Now()))
 	})
 }
 
 // wanted are the events that were asked for.
-func (q eventsQuery) wanted(all []api.Event, now time.Time) []api.Event {
+func (q eventsQuery) filter(all []api.Event, now time.Time) []api.Event {
 	return slices.DeleteFunc(slices.Clone(all), func(e api.Event) bool {
 		return q.group != "" && e.Group != q.group || q.since > 0 && now.Sub(e.At) > q.since
 	})
@@ -94,9 +94,9 @@ func (q eventsQuery) wanted(all []api.Event, now time.Time) []api.Event {
 
 const (
 	// reconnectEvery is between attempts to ask a daemon that does not answer.
-	reconnectEvery = time.Second
+	reconnectInterval = time.Second
 	// holdingWait is between two questions while an event is held back.
-	holdingWait = 500 * time.Millisecond
+	heldEventPollInterval = 500 * time.Millisecond
 )
 
 // tail shows what there is and then what comes, until it is interrupted. A daemon that is
@@ -106,10 +106,10 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 	defer stop()
 	q.since = 0 // that was about the past
 	out := cmd.OutOrStdout()
-	lines := eventLines{screen: screen(cmd, out)}
-	tell := func(all []api.Event) error { return write(out, lines.text(all, time.Now())) }
+	lines := eventFormatter{screen: outputScreen(cmd, out)}
+	emit := func(all []api.Event) error { return writeOutput(out, lines.format(all, time.Now())) }
 	if q.asJSON {
-		tell = func(all []api.Event) error {
+		emit = func(all []api.Event) error {
 			for _, e := range all {
 				if err := json.NewEncoder(out).Encode(e); err != nil {
 					return fmt.Errorf("write the output: %w", err)
@@ -119,73 +119,73 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 		}
 	}
 	f := eventtext.Follower{After: first.Index}
-	for news, unheard := first.Events, false; ; {
-		if err := tell(news); err != nil {
+	for batch, disconnected := first.Events, false; ; {
+		if err := emit(batch); err != nil {
 			return err
 		}
-		news = nil
-		got, err := client.Events(ctx, f.After, api.EventsWait)
+		batch = nil
+		got, err := client.Events(ctx, f.After, api.MaxEventsWait)
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case err != nil && !unheard:
-			if err := write(cmd.ErrOrStderr(), fmt.Sprintf("quorate: %v; trying again\n", err)); err != nil {
+		case err != nil && !disconnected:
+			if err := writeOutput(cmd.ErrOrStderr(), fmt.Sprintf("quorate: %v; trying again\n", err)); err != nil {
 				return err
 			}
 			fallthrough
 		case err != nil:
-			unheard = true
-			syncx.After(ctx, reconnectEvery)
+			disconnected = true
+			syncx.Sleep(ctx, reconnectInterval)
 			continue
 		}
-		unheard = false
-		got.Events = q.wanted(got.Events, time.Now())
+		disconnected = false
+		got.Events = q.filter(got.Events, time.Now())
 		if q.asJSON { // programs get every version at once
-			news, f.After = got.Events, got.Index
+			batch, f.After = got.Events, got.Index
 			continue
 		}
-		if news = f.Take(got, time.Now()); f.After < got.Index {
-			syncx.After(ctx, holdingWait)
+		if batch = f.Process(got, time.Now()); f.After < got.Index {
+			syncx.Sleep(ctx, heldEventPollInterval)
 		}
 	}
 }
 
 // eventLines writes events as aligned lines. It keeps the widths of its columns, so that
 // what follows stays below what came before.
-type eventLines struct {
+type eventFormatter struct {
 	screen termui.Screen
-	wide   [4]int
+	widths [4]int
 }
 
 // text is one line for each event; on a screen that is too narrow it goes on in further
 // lines, and where even the columns do not fit they are not aligned.
-func (l *eventLines) text(all []api.Event, now time.Time) string {
+func (f *eventFormatter) format(all []api.Event, now time.Time) string {
 	var rows [][]string
 	for _, e := range all {
 		r := eventtext.Columns(e, now)
 		rows = append(rows, r)
-		for i := range l.wide {
-			l.wide[i] = max(l.wide[i], utf8.RuneCountInString(r[i]))
+		for i := range f.widths {
+			f.widths[i] = max(f.widths[i], utf8.RuneCountInString(r[i]))
 		}
 	}
 	columns := 0
-	for _, w := range l.wide {
+	for _, w := range f.widths {
 		columns += w + 2
 	}
-	align := l.screen.Width == 0 || columns <= l.screen.Width
-	indent := strings.Repeat(" ", min(l.wide[0]+2, l.screen.Width/3))
+	align := f.screen.Width == 0 || columns <= f.screen.Width
+	indent := strings.Repeat(" ", min(f.widths[0]+2, f.screen.Width/3))
 	var b strings.Builder
 	for _, r := range rows {
 		line := ""
 		for i, cell := range r {
-			if align && i < len(l.wide) {
-				cell = fmt.Sprintf("%-*s", l.wide[i], cell)
+			if align && i < len(f.widths) {
+				cell = fmt.Sprintf("%-*s", f.widths[i], cell)
 			}
 			if cell != "" {
 				line += cell + "  "
 			}
 		}
-		b.WriteString(l.screen.Wrap(strings.TrimRight(line, " "), indent) + "\n")
+		b.WriteString(f.screen.Wrap(strings.TrimRight(line, " "), indent) + "\n")
 	}
 	return b.String()
 }

@@ -84,7 +84,7 @@ func TestEventsCommand(t *testing.T) {
         "announced_ms": 1
       },
       "outage_ms": 45006`
-	if code != exitDone || stderr != "" || !strings.Contains(stdout, want) || strings.Contains(stdout, `"index": 10`) {
+	if code != exitOK || stderr != "" || !strings.Contains(stdout, want) || strings.Contains(stdout, `"index": 10`) {
 		t.Errorf("exit %d, %s%s", code, stdout, stderr)
 	}
 	if code, _, stderr := quorate(t, "events", "-n", "-1", "--socket", socket); code != exitUsage || !strings.Contains(stderr, "cannot be negative") {
@@ -116,8 +116,8 @@ func follow(t *testing.T, flags ...string) []string {
 		return behind(after, 19, story()), nil
 	}}
 	_, socket := startDaemon(t, &fakeAgent{Admin: agent})
-	var out, problems syncbuf.Text
-	if code := execute(ctx, append([]string{"events", "-f", "-n", "1", "--socket", socket, "--group", "web"}, flags...), &out, &problems); code != exitDone {
+	var out, problems syncbuf.Buffer
+	if code := execute(ctx, append([]string{"events", "-f", "-n", "1", "--socket", socket, "--group", "web"}, flags...), &out, &problems); code != exitOK {
 		t.Errorf("exit %d", code)
 	}
 	if got := problems.String(); got != "quorate: events: restarting; trying again\n" {

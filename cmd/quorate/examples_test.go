@@ -46,7 +46,7 @@ type example struct{ command, line string }
 func examples(t *testing.T) []example {
 	t.Helper()
 	root := newRootCommand()
-	finishCompletion(root)
+	customizeBuiltinCommands(root)
 	var out []example
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -301,7 +301,7 @@ func TestWatchOnTerminal(t *testing.T) {
 }
 
 // A screenText is what was written to a terminal.
-type screenText struct{ syncbuf.Text }
+type screenText struct{ syncbuf.Buffer }
 
 // wait returns when a text was written so many times.
 func (s *screenText) wait(t *testing.T, want string, times int) {

@@ -19,10 +19,10 @@ import (
 )
 
 // theTiming is the topic of `explain` that is no group.
-const theTiming = "timing"
+const timingTopic = "timing"
 
 func newExplainCommand() *cobra.Command {
-	return asking(&cobra.Command{
+	return bindDaemonCommand(&cobra.Command{
 		Use:   "explain GROUP|timing",
 		Short: "Say why a VIP group is where it is and what would move it, or how long everything takes and why",
 		Long: "Say why a VIP group is where it is, how every node stands as a candidate, and what would move it.\n\n" +
@@ -30,20 +30,20 @@ func newExplainCommand() *cobra.Command {
 			"nodes cannot answer at once, and what another lease would cost or gain. (A group of that name has to be renamed to\n" +
 			"be explained.)",
 		Example:           "  quorate explain web\n  quorate explain timing",
-		Args:              takes(1, "a group, or timing"),
-		ValidArgsFunction: completing(topics),
-	}, question[any]{ask: askExplain, text: func(p *termui.Page, answer any) {
+		Args:              exactArgs(1, "a group, or timing"),
+		ValidArgsFunction: completeArgs(completeExplainTopics),
+	}, daemonCommand[any]{request: requestExplanation, render: func(p *termui.Page, answer any) {
 		switch a := answer.(type) {
 		case *timing.Report:
 			timingtext.Write(p, a)
 		case fsm.Explanation:
-			groupText(p, a)
+			renderExplanation(p, a)
 		}
 	}})
 }
 
-func askExplain(ctx context.Context, client *api.Client, args []string) (any, error) {
-	if args[0] != theTiming {
+func requestExplanation(ctx context.Context, client *api.Client, args []string) (any, error) {
+	if args[0] != timingTopic {
 		return client.Explain(ctx, args[0])
 	}
 	st, err := client.Status(ctx)
@@ -57,24 +57,24 @@ func askExplain(ctx context.Context, client *api.Client, args []string) (any, er
 	if err != nil {
 		return nil, err
 	}
-	return timing.Of(st, state.Document), nil
+	return timing.NewReport(st, state.Document), nil
 }
 
-func groupText(p *termui.Page, e fsm.Explanation) {
+func renderExplanation(p *termui.Page, e fsm.Explanation) {
 	head := e.Group + " is on " + cmp.Or(e.Owner, "no node")
 	if e.Epoch != 0 {
 		head += fmt.Sprintf(" since epoch %d (%s)", e.Epoch, e.Reason)
 	}
-	p.Say(termui.Strong, "%s; placement: %s", head, e.Placement)
+	p.StyledLine(termui.Strong, "%s; placement: %s", head, e.Placement)
 	if len(e.Together) > 0 {
-		p.Line("moves together with %s", humanize.All(e.Together))
+		p.Line("moves together with %s", humanize.Join(e.Together))
 	}
-	rows := termui.Columns("NODE", "SCORE", "FIT", "WHY")
+	rows := termui.NewTable("NODE", "SCORE", "FIT", "WHY")
 	for _, c := range e.Candidates {
 		rows.Add(c.Name, c.Score, termui.YesNo(c.Fit), strings.Join(c.Why, "; "))
 	}
 	p.WriteString("\n")
-	p.Rows(rows)
+	p.AddTable(rows)
 	if len(e.Next) > 0 {
 		p.Heading("what would move it")
 	}

@@ -15,7 +15,7 @@ import (
 
 func newGuardCommand() *cobra.Command {
 	file := defaultConfig
-	var length time.Duration
+	var duration time.Duration
 	c := &cobra.Command{
 		Use:   "guard",
 		Short: "Keep this host silent as the cluster's addresses until the daemon runs",
@@ -24,27 +24,27 @@ func newGuardCommand() *cobra.Command {
 			"configured, so that the host does not answer for it beside its owner. On a host that was never a member it does nothing.\n" +
 			"What it has put in the kernel stays when it ends; quorate release takes it off.",
 		Example: "  quorate guard --for 1s",
-		Args:    noArguments,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 			defer stop()
-			if length > 0 {
+			if duration > 0 {
 				var cancel func()
-				ctx, cancel = context.WithTimeout(ctx, length)
+				ctx, cancel = context.WithTimeout(ctx, duration)
 				defer cancel()
 			}
 			// If the file has an error, cfg is nil, and the daemon will say what it is.
 			cfg, _ := config.Load(file)
 			ready := func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) } // an error means that nobody listens
 			defer ready()                                                           // nobody is to wait for what did not succeed
-			l, err := guard.Known(file, cfg)
+			l, err := guard.Load(file, cfg)
 			if err != nil {
 				return err
 			}
-			return guard.Until(ctx, l, ready)
+			return guard.EnforceUntilDaemonStarts(ctx, l, ready)
 		},
 	}
 	c.Flags().StringVar(&file, "config", file, "configuration file")
-	c.Flags().Var(durationFlag(&length, 0), "for", "end after this time; 0: when the daemon wants to start")
+	c.Flags().Var(durationFlag(&duration, 0), "for", "end after this time; 0: when the daemon wants to start")
 	return c
 }

@@ -20,18 +20,18 @@ func newHistoryCommand() *cobra.Command {
 			"revision its document is printed as a configuration file has it, passwords of VRRP included: what belongs to no\n" +
 			"part, or with --part that part.",
 		Example:           "  quorate history\n  quorate history 3 > old.yaml",
-		Args:              takesAtMost("a revision"),
-		ValidArgsFunction: completing(revisions),
+		Args:              atMostOneArg("a revision"),
+		ValidArgsFunction: completeArgs(completeRevisions),
 	}
-	partFlag(c, &part, "only of this part of the document")
-	return asking(c, question[any]{ask: askHistory, text: func(p *termui.Page, answer any) { historyText(p, answer, part) }})
+	addPartFlag(c, &part, "only of this part of the document")
+	return bindDaemonCommand(c, daemonCommand[any]{request: requestHistory, render: func(p *termui.Page, answer any) { renderHistory(p, answer, part) }})
 }
 
-func askHistory(ctx context.Context, client *api.Client, args []string) (any, error) {
+func requestHistory(ctx context.Context, client *api.Client, args []string) (any, error) {
 	if len(args) == 0 {
 		return client.History(ctx)
 	}
-	n, err := revisionOf(args[0])
+	n, err := parseRevision(args[0])
 	if err != nil {
 		return nil, err
 	}
@@ -39,30 +39,30 @@ func askHistory(ctx context.Context, client *api.Client, args []string) (any, er
 }
 
 // historyText is the list, or the document of the one that was asked for. With a part it is that of this part.
-func historyText(p *termui.Page, answer any, part string) {
-	if one, is := answer.(api.Revision); is {
+func renderHistory(p *termui.Page, result any, part string) {
+	if one, ok := result.(api.Revision); ok {
 		if part != "" {
 			one.Document = cmp.Or(one.Parts[part], "vips: {}\n")
 		}
 		p.WriteString(one.Document)
 		return
 	}
-	rows := termui.Columns("REVISION", "WHEN", "WHO", "GROUPS")
-	for _, r := range answer.([]api.Revision) {
+	rows := termui.NewTable("REVISION", "WHEN", "WHO", "GROUPS")
+	for _, r := range result.([]api.Revision) {
 		if part != "" && r.Part != part {
 			continue
 		}
-		rows.Add(r.Revision, termui.Date(r.At), who(r), r.Groups)
+		rows.Add(r.Revision, termui.FormatTime(r.At), revisionAuthor(r), r.Groups)
 	}
-	p.Rows(rows)
+	p.AddTable(rows)
 }
 
-func revisionOf(text string) (uint64, error) {
+func parseRevision(text string) (uint64, error) {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || n == 0 {
-		return 0, misuse("%q is no revision: they are numbers from 1; `quorate history` lists them", text)
+		return 0, usageErrorf("%q is no revision: they are numbers from 1; `quorate history` lists them", text)
 	}
 	return n, nil
 }
 
-func who(r api.Revision) string { return cmp.Or(r.By, "the cluster was formed with it") }
+func revisionAuthor(r api.Revision) string { return cmp.Or(r.By, "the cluster was formed with it") }

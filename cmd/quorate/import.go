@@ -62,7 +62,7 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	sources, err := importSources(args)
+	sources, err := parseImportSources(args)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("nothing was written:\n%w", err)
 	}
-	if err := write(stdout, string(res.YAML)); err != nil {
+	if err := writeOutput(stdout, string(res.YAML)); err != nil {
 		return err
 	}
 	cfg, err := config.Parse("the written file", res.YAML)
@@ -84,14 +84,14 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("what was written needs a correction before quorate check accepts it:\n%w", err)
 	}
-	if f.strict && res.Report.Loses() {
+	if f.strict && res.Report.IsLossy() {
 		return errors.New("something is lost, or was not understood: see the report; without --strict that is no error")
 	}
-	return write(stderr, afterImport(opt.Election, savedAs(stdout)))
+	return writeOutput(stderr, importNextSteps(opt.Election, outputFileName(stdout)))
 }
 
 // savedAs is the file that standard output goes to, or the name that the documentation has.
-func savedAs(stdout io.Writer) string {
+func outputFileName(stdout io.Writer) string {
 	if f, ok := stdout.(*os.File); ok {
 		info, err := f.Stat()
 		name, linkErr := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", f.Fd()))
@@ -103,26 +103,26 @@ func savedAs(stdout io.Writer) string {
 }
 
 // afterImport are the commands that come next, for standard error: standard output is the file.
-func afterImport(election config.Election, file string) string {
+func importNextSteps(election config.Election, file string) string {
 	file = shell.Quote([]string{file})
 	check := "quorate check " + file
 	shadow := "quorate shadow --config " + file + " --for 24h    # on every node, beside keepalived"
 	if election == config.ElectVRRP {
-		return nextCommands("next", check, shadow,
+		return formatNextSteps("next", check, shadow,
 			"systemctl disable --now keepalived && systemctl enable --now quorate    # first where keepalived is Backup")
 	}
-	return nextCommands("next", "quorate keygen --out /etc/quorate/cluster.key    # once, and copy it to every node", check, shadow)
+	return formatNextSteps("next", "quorate keygen --out /etc/quorate/cluster.key    # once, and copy it to every node", check, shadow)
 }
 
 // nextCommands is a list of them for people.
-func nextCommands(when string, commands ...string) string {
-	return when + ":\n  " + strings.Join(commands, "\n  ") + "\n"
+func formatNextSteps(heading string, commands ...string) string {
+	return heading + ":\n  " + strings.Join(commands, "\n  ") + "\n"
 }
 
 func (f importFlags) options() (keepalived.Options, error) {
 	opt := keepalived.Options{Cluster: f.cluster, Node: f.node, Lenient: f.lenient, Priority: f.priority, ConfigID: map[string]string{}}
 	if f.priority == 0 || f.priority == 255 {
-		return opt, misuse("--vrrp-priority must be 1 to 254, got %d", f.priority)
+		return opt, usageErrorf("--vrrp-priority must be 1 to 254, got %d", f.priority)
 	}
 	switch f.election {
 	case config.ElectRaft.String():
@@ -130,20 +130,20 @@ func (f importFlags) options() (keepalived.Options, error) {
 	case config.ElectVRRP.String():
 		opt.Election = config.ElectVRRP
 	default:
-		return opt, misuse("--election must be raft or vrrp, got %q", f.election)
+		return opt, usageErrorf("--election must be raft or vrrp, got %q", f.election)
 	}
 	if opt.Election == config.ElectVRRP && f.priority != config.DefaultPriority {
-		return opt, misuse("--vrrp-priority is for a cluster: with --election vrrp each router has its own, as keepalived had it")
+		return opt, usageErrorf("--vrrp-priority is for a cluster: with --election vrrp each router has its own, as keepalived had it")
 	}
 	if f.witness != "" {
-		line, text, do := values.Witness(f.witness)
+		token, problem, hint := values.ParseWitnessToken(f.witness)
 		switch {
-		case text != "":
-			return opt, misuse("--witness %s; %s", text, do)
+		case problem != "":
+			return opt, usageErrorf("--witness %s; %s", problem, hint)
 		case opt.Election == config.ElectVRRP:
-			return opt, misuse("--witness is for a cluster: with --election vrrp nobody votes")
+			return opt, usageErrorf("--witness is for a cluster: with --election vrrp nobody votes")
 		}
-		opt.Witness = line
+		opt.Witness = token
 	}
 	for _, id := range f.configID {
 		name, value, ok := strings.Cut(id, "=")
@@ -153,7 +153,7 @@ func (f importFlags) options() (keepalived.Options, error) {
 		opt.ConfigID[name] = value
 	}
 	for _, s := range f.peers {
-		p, err := importPeer(s)
+		p, err := parseImportPeer(s)
 		if err != nil {
 			return opt, err
 		}
@@ -166,23 +166,23 @@ func (f importFlags) options() (keepalived.Options, error) {
 }
 
 // importPeer reads [NAME=]ADDRESS[:PORT].
-func importPeer(s string) (p keepalived.Peer, err error) {
+func parseImportPeer(s string) (p keepalived.Peer, err error) {
 	address := s
 	if name, rest, ok := strings.Cut(s, "="); ok {
 		p.Node, address = name, rest
 	}
-	var wrong, do string
-	p.Address, wrong, do = values.AddrPort(values.WithPort(address))
-	if wrong != "" {
-		return p, misuse("--peers %s: must be [NAME=]ADDRESS[:PORT]; %s", s, do)
+	var problem, hint string
+	p.Address, problem, hint = values.ParseAddrPort(values.WithDefaultPort(address))
+	if problem != "" {
+		return p, usageErrorf("--peers %s: must be [NAME=]ADDRESS[:PORT]; %s", s, hint)
 	}
 	return p, nil
 }
 
 // importSources reads the command line's [NAME=]FILE.
-func importSources(args []string) ([]keepalived.Source, error) {
+func parseImportSources(args []string) ([]keepalived.Source, error) {
 	if len(args) == 0 {
-		return nil, misuse("import takes the keepalived.conf of each node")
+		return nil, usageErrorf("import takes the keepalived.conf of each node")
 	}
 	var out []keepalived.Source
 	for _, a := range args {

@@ -60,7 +60,7 @@ func TestImportStrict(t *testing.T) {
 	for _, n1 := range pairs {
 		n2 := strings.Replace(n1, ".n1.", ".n2.", 1)
 		code, stdout, stderr := quorate(t, "import", "--strict", "n1="+n1, "n2="+n2, "--peers", "192.0.2.11,192.0.2.12,192.0.2.13")
-		if code != exitDone || !strings.HasSuffix(stderr, "# on every node, beside keepalived\n") || strings.Contains(stdout, "next:") {
+		if code != exitOK || !strings.HasSuffix(stderr, "# on every node, beside keepalived\n") || strings.Contains(stdout, "next:") {
 			t.Errorf("%s: exit %d\n%s%s", n1, code, stdout, stderr)
 		}
 	}
@@ -73,16 +73,16 @@ func TestImportIsChecked(t *testing.T) {
 	dir := importDir(t)
 	code, stdout, stderr := quorate(t, "import", filepath.Join(dir, "n1", "keepalived.conf"), filepath.Join(dir, "n2", "keepalived.conf"),
 		"--peers", "10.0.0.1,10.0.0.2,10.0.0.3")
-	if code != exitDone {
+	if code != exitOK {
 		t.Fatalf("exit %d: %s", code, stderr)
 	}
 	key := filepath.Join(dir, "key")
-	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitDone {
+	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
 		t.Fatal(stderr)
 	}
 	file := filepath.Join(dir, "quorate.yaml")
 	must.Do(t, os.WriteFile(file, []byte(strings.Replace(stdout, "/etc/quorate/cluster.key", key, 1)), 0o644))
-	if code, stdout, stderr := quorate(t, "check", file); code != exitDone {
+	if code, stdout, stderr := quorate(t, "check", file); code != exitOK {
 		t.Errorf("exit %d\n%s%s", code, stdout, stderr)
 	}
 }

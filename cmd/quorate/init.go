@@ -29,25 +29,25 @@ import (
 )
 
 // A setUp is one run of `quorate init`.
-type setUp struct {
+type initOptions struct {
 	setup.Answers
-	file    string
-	join    string
-	witness string // with join "yes": this node is a witness; else the line of one that serves many clusters
-	invite  bool
-	undo    bool
-	valid   time.Duration
-	noStart bool
+	file      string
+	joinToken string
+	witness   string // with join "yes": this node is a witness; else the line of one that serves many clusters
+	invite    bool
+	undo      bool
+	tokenTTL  time.Duration
+	noStart   bool
 }
 
 // isWitness is what --witness is without a line in the same word.
-const isWitness = "yes"
+const witnessFlagNoValue = "yes"
 
 // maxValid bounds how long the cluster's key can be fetched by a line that was pasted somewhere.
-const maxValid = 24 * time.Hour
+const maxJoinTokenTTL = 24 * time.Hour
 
 func newInitCommand() *cobra.Command {
-	s := &setUp{file: defaultConfig}
+	o := &initOptions{file: defaultConfig}
 	c := &cobra.Command{
 		Use:   "init",
 		Short: "Make this host a node: the first of a cluster, or one that joins",
@@ -62,196 +62,196 @@ func newInitCommand() *cobra.Command {
 			"  quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 --witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq\n" +
 			"  quorate init --join 10.0.0.1:7952/H5xPpN5l9MTV4yCFGXzFcWlHRqKTrHpV --witness",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if s.join != "" || s.witness == isWitness { // with spaces in it, a line is several arguments
+			if o.joinToken != "" || o.witness == witnessFlagNoValue { // with spaces in it, a line is several arguments
 				return nil
 			}
-			return noArguments(cmd, args)
+			return noArgs(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := s.check(cmd, args); err != nil {
+			if err := o.validateFlags(cmd, args); err != nil {
 				return err
 			}
-			path, err := filepath.Abs(s.file) // the processes that init starts have another directory
+			path, err := filepath.Abs(o.file) // the processes that init starts have another directory
 			if err != nil {
-				return fmt.Errorf("find where %s is: %w", s.file, err)
+				return fmt.Errorf("find where %s is: %w", o.file, err)
 			}
-			s.file = path
-			if s.join != "" {
-				s.join += strings.Join(args, "")
-			} else if s.witness == isWitness {
-				s.witness = strings.Join(args, "")
+			o.file = path
+			if o.joinToken != "" {
+				o.joinToken += strings.Join(args, "")
+			} else if o.witness == witnessFlagNoValue {
+				o.witness = strings.Join(args, "")
 			}
 			switch {
-			case s.undo:
-				return s.takeBack(cmd)
-			case s.invite:
-				cfg, err := config.Load(s.file)
+			case o.undo:
+				return o.undoInit(cmd)
+			case o.invite:
+				cfg, err := config.Load(o.file)
 				if err != nil {
 					return err
 				}
-				return s.tellOthers(cmd, cfg)
+				return o.issueJoinToken(cmd, cfg)
 			}
-			if err := setup.Vacant(s.file, config.DefaultDataDir); err != nil {
+			if err := setup.CheckUninitialized(o.file, config.DefaultDataDir); err != nil {
 				return err
 			}
-			if s.join != "" {
-				return s.accept(cmd)
+			if o.joinToken != "" {
+				return o.joinCluster(cmd)
 			}
-			return s.first(cmd)
+			return o.initFirstNode(cmd)
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&s.Cluster, "cluster", "", "name of the cluster (default prod)")
-	f.StringVar(&s.Node, "node", "", "name of this node (default the host name)")
-	f.StringVar(&s.Address, "address", "", "address by which the others reach this node")
-	f.StringSliceVar(&s.Peers, "peers", nil, "addresses of the other nodes, or "+setup.Alone)
-	f.StringSliceVar(&s.VIPs, "vip", nil, "virtual `[GROUP=]ADDRESS`; those of one group move together (default group "+setup.DefaultGroup+")")
-	f.StringVar(&s.Interface, "interface", "", "device of the virtual addresses (default found by their network)")
-	f.StringVar(&s.join, "join", "", "join by the `LINE` that the first node has printed; - reads it from the standard input")
-	f.StringVar(&s.witness, "witness", "", "the `LINE` that quorate witness has printed: it is the third vote of two nodes.\n"+
+	f.StringVar(&o.Cluster, "cluster", "", "name of the cluster (default prod)")
+	f.StringVar(&o.Node, "node", "", "name of this node (default the host name)")
+	f.StringVar(&o.Address, "address", "", "address by which the others reach this node")
+	f.StringSliceVar(&o.Peers, "peers", nil, "addresses of the other nodes, or "+setup.NoneAnswer)
+	f.StringSliceVar(&o.VIPs, "vip", nil, "virtual `[GROUP=]ADDRESS`; those of one group move together (default group "+setup.DefaultGroup+")")
+	f.StringVar(&o.Interface, "interface", "", "device of the virtual addresses (default found by their network)")
+	f.StringVar(&o.joinToken, "join", "", "join by the `LINE` that the first node has printed; - reads it from the standard input")
+	f.StringVar(&o.witness, "witness", "", "the `LINE` that quorate witness has printed: it is the third vote of two nodes.\n"+
 		"With --join, and without a line: this node votes and never holds an address")
-	f.Lookup("witness").NoOptDefVal = isWitness
-	f.BoolVar(&s.invite, "invite", false, "print a new line for others to join")
-	f.BoolVar(&s.undo, "undo", false, "make this host no node again: stop the daemon, and remove its votes, the key and the configuration")
-	f.Var(durationFlag(&s.valid, 15*time.Minute), "valid", "how long others may join by the line")
-	f.BoolVar(&s.noStart, "no-start", false, "write the files and do not start the daemon")
-	f.StringVar(&s.file, "config", s.file, "configuration file to write")
+	f.Lookup("witness").NoOptDefVal = witnessFlagNoValue
+	f.BoolVar(&o.invite, "invite", false, "print a new line for others to join")
+	f.BoolVar(&o.undo, "undo", false, "make this host no node again: stop the daemon, and remove its votes, the key and the configuration")
+	f.Var(durationFlag(&o.tokenTTL, 15*time.Minute), "valid", "how long others may join by the line")
+	f.BoolVar(&o.noStart, "no-start", false, "write the files and do not start the daemon")
+	f.StringVar(&o.file, "config", o.file, "configuration file to write")
 	return c
 }
 
 // check refuses flags that contradict each other.
-func (s *setUp) check(cmd *cobra.Command, args []string) error {
-	given := func(names ...string) string {
+func (o *initOptions) validateFlags(cmd *cobra.Command, args []string) error {
+	firstChanged := func(names ...string) string {
 		name, _ := slicesx.Find(names, cmd.Flags().Changed)
-		return humanize.With("--", name)
+		return humanize.Prefixed("--", name)
 	}
-	first := given("cluster", "address", "peers", "vip", "interface")
+	firstNodeFlag := firstChanged("cluster", "address", "peers", "vip", "interface")
 	switch {
-	case s.undo && (first != "" || given("join", "node", "witness", "no-start", "invite", "valid") != ""):
-		return misuse("--undo goes by the configuration that is there: give it at most --config")
-	case s.invite && (first != "" || given("join", "node", "witness", "no-start") != ""):
-		return misuse("--invite goes by the configuration that is there: give it at most --config and --valid")
-	case cmd.Flags().Changed("join") && first != "":
-		return misuse("%s is for the first node: with --join it comes from there", first)
-	case s.witness == isWitness && s.join == "" && len(args) == 0:
-		return misuse("--witness needs the line that `quorate witness` has printed on the witness's host, or --join: the first node is a member")
-	case s.witness != "" && s.witness != isWitness && s.join != "":
-		return misuse("--witness takes no line with --join: the cluster knows its witness")
-	case s.valid < time.Second || s.valid > maxValid:
-		return misuse("--valid must be 1s to %s, got %s", maxValid, s.valid)
+	case o.undo && (firstNodeFlag != "" || firstChanged("join", "node", "witness", "no-start", "invite", "valid") != ""):
+		return usageErrorf("--undo goes by the configuration that is there: give it at most --config")
+	case o.invite && (firstNodeFlag != "" || firstChanged("join", "node", "witness", "no-start") != ""):
+		return usageErrorf("--invite goes by the configuration that is there: give it at most --config and --valid")
+	case cmd.Flags().Changed("join") && firstNodeFlag != "":
+		return usageErrorf("%s is for the first node: with --join it comes from there", firstNodeFlag)
+	case o.witness == witnessFlagNoValue && o.joinToken == "" && len(args) == 0:
+		return usageErrorf("--witness needs the line that `quorate witness` has printed on the witness's host, or --join: the first node is a member")
+	case o.witness != "" && o.witness != witnessFlagNoValue && o.joinToken != "":
+		return usageErrorf("--witness takes no line with --join: the cluster knows its witness")
+	case o.tokenTTL < time.Second || o.tokenTTL > maxJoinTokenTTL:
+		return usageErrorf("--valid must be 1s to %s, got %s", maxJoinTokenTTL, o.tokenTTL)
 	}
 	return nil
 }
 
 // first sets up the first node of a cluster.
-func (s *setUp) first(cmd *cobra.Command) error {
+func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 	links, err := preflight.Links(fsm.Document{})
 	if err != nil {
 		return err
 	}
-	own, err := setup.OwnAddresses(links)
+	localAddrs, err := setup.LocalAddrs(links)
 	if err != nil {
 		return err
 	}
 	name, _ := os.Hostname() // without one it is asked for, or refused
-	s.Cluster, s.Node, s.Witness = cmp.Or(s.Cluster, "prod"), cmp.Or(s.Node, name), s.witness
-	if s.Address == "" && len(s.Peers) > 0 {
-		s.Address = setup.Likeliest(own, s.Peers, setup.Towards)
+	o.Cluster, o.Node, o.Witness = cmp.Or(o.Cluster, "prod"), cmp.Or(o.Node, name), o.witness
+	if o.Address == "" && len(o.Peers) > 0 {
+		o.Address = setup.GuessNodeAddress(localAddrs, o.Peers, setup.RouteSource)
 	}
-	if len(s.Peers) == 0 || len(s.VIPs) == 0 {
-		if !termui.Is(cmd.InOrStdin()) {
+	if len(o.Peers) == 0 || len(o.VIPs) == 0 {
+		if !termui.IsTerminal(cmd.InOrStdin()) {
 			return errors.New("nothing was written: there is no terminal to ask on; give --peers with the addresses of the other nodes, " +
-				"or " + setup.Alone + ", and --vip with the virtual address")
+				"or " + setup.NoneAnswer + ", and --vip with the virtual address")
 		}
-		if err := s.Ask(cmd.InOrStdin(), cmd.OutOrStdout(), setup.Here{Links: links, Own: own, Towards: setup.Towards}); err != nil {
+		if err := o.Prompt(cmd.InOrStdin(), cmd.OutOrStdout(), setup.HostNetwork{Links: links, LocalAddrs: localAddrs, RouteSource: setup.RouteSource}); err != nil {
 			return err
 		}
 	}
-	files, err := setup.First(s.Answers, s.file, links)
+	files, err := setup.FirstNodeFiles(o.Answers, o.file, links)
 	if err != nil {
 		return fmt.Errorf("nothing was written:\n%w", err)
 	}
-	if err := files.Write(s.file); err != nil {
+	if err := files.Write(o.file); err != nil {
 		return err
 	}
-	if err := s.start(cmd, files); err != nil || len(files.Config.Peers) == 1 {
+	if err := o.checkAndStartDaemon(cmd, files); err != nil || len(files.Config.Peers) == 1 {
 		return err
 	}
-	return s.tellOthers(cmd, files.Config)
+	return o.issueJoinToken(cmd, files.Config)
 }
 
 // accept joins by an invitation.
-func (s *setUp) accept(cmd *cobra.Command) error {
-	line := s.join
-	if line == "-" {
+func (o *initOptions) joinCluster(cmd *cobra.Command) error {
+	text := o.joinToken
+	if text == "-" {
 		var err error
-		if line, err = readInvitation(cmd); err != nil {
+		if text, err = readJoinToken(cmd); err != nil {
 			return err
 		}
 	}
-	v, err := setup.ParseInvitation(line)
+	token, err := setup.ParseJoinToken(text)
 	if err != nil {
 		return err
 	}
-	me, err := setup.Joining(s.Node, s.witness != "")
+	req, err := setup.NewJoinRequest(o.Node, o.witness != "")
 	if err != nil {
 		return err
 	}
 	var files setup.Files
-	err = setup.Join(cmd.Context(), v, me, func(got setup.Files) error {
+	err = setup.Join(cmd.Context(), token, req, func(got setup.Files) error {
 		files = got
-		return got.Write(s.file)
+		return got.Write(o.file)
 	})
 	if err != nil {
 		return err
 	}
-	return s.start(cmd, files)
+	return o.checkAndStartDaemon(cmd, files)
 }
 
 // start says what the files will do here, and has the daemon do it.
-func (s *setUp) start(cmd *cobra.Command, files setup.Files) error {
+func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files) error {
 	out := cmd.OutOrStdout()
-	fmt.Fprintf(out, "wrote %s and %s\n", s.file, files.Config.KeyFile)
-	r, err := preflight.Check(cmd.Context(), nil, s.file)
+	fmt.Fprintf(out, "wrote %s and %s\n", o.file, files.Config.KeyFile)
+	r, err := preflight.Check(cmd.Context(), nil, o.file)
 	if err != nil {
 		return err
 	}
-	if err := showCheck(cmd, r); err != nil && !r.Starts {
+	if err := printCheckReport(cmd, r); err != nil && !r.Starts {
 		return fmt.Errorf("%w: correct it, then start the daemon: systemctl enable --now quorate", err)
 	}
-	if s.noStart {
+	if o.noStart {
 		return nil
 	}
-	how, err := setup.Start(cmd.Context(), s.file, files.Config)
+	how, err := setup.StartDaemon(cmd.Context(), o.file, files.Config)
 	if err != nil {
 		return err
 	}
-	return write(out, "the daemon runs "+how+"\n")
+	return writeOutput(out, "the daemon runs "+how+"\n")
 }
 
 // tellOthers prints the line by which the other nodes join.
-func (s *setUp) tellOthers(cmd *cobra.Command, cfg *config.Config) error {
-	others := askCluster(cmd.Context(), cfg).Missing(cfg)
+func (o *initOptions) issueJoinToken(cmd *cobra.Command, cfg *config.Config) error {
+	missing := queryClusterInfo(cmd.Context(), cfg).MissingPeers(cfg)
 	switch {
-	case len(setup.Others(cfg)) == 0:
-		return fmt.Errorf("%s names no other node: add at least two to peers: first", s.file)
-	case len(others) == 0:
-		return fmt.Errorf("all nodes that %s names have joined and run: add the new one to peers: first", s.file)
+	case len(setup.OtherPeers(cfg)) == 0:
+		return fmt.Errorf("%s names no other node: add at least two to peers: first", o.file)
+	case len(missing) == 0:
+		return fmt.Errorf("all nodes that %s names have joined and run: add the new one to peers: first", o.file)
 	}
-	v, err := setup.Invite(s.file, cfg, s.valid)
+	token, err := setup.IssueJoinToken(o.file, cfg, o.tokenTTL)
 	if err != nil {
 		return err
 	}
-	where := slicesx.Map(others, func(o netip.AddrPort) string { return o.Addr().String() })
-	line := v.String()
-	if strings.Contains(line, "[") { // which some shells take for a pattern
-		line = "'" + line + "'"
+	hosts := slicesx.Map(missing, func(o netip.AddrPort) string { return o.Addr().String() })
+	arg := token.String()
+	if strings.Contains(arg, "[") { // which some shells take for a pattern
+		arg = "'" + arg + "'"
 	}
 	return printf(cmd, "\nNow run this on %s, until %s. Keep it secret: it gives away the cluster's key.\n\n  quorate init --join %s\n\n",
-		strings.Join(where, " and "), v.Until.Format("15:04"), line)
+		strings.Join(hosts, " and "), token.Expires.Format("15:04"), arg)
 }
 
-func readInvitation(cmd *cobra.Command) (string, error) {
+func readJoinToken(cmd *cobra.Command) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 4096))
 	if err != nil {
 		return "", fmt.Errorf("read the invitation: %w", err)
@@ -260,30 +260,30 @@ func readInvitation(cmd *cobra.Command) (string, error) {
 }
 
 // newServeInvitationCommand is what `quorate init` leaves running while others may join.
-func newServeInvitationCommand() *cobra.Command {
+func newServeJoinTokenCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: setup.ServeCommand + " FILE", Hidden: true, Args: takes(1, "a configuration file"),
+		Use: setup.ServeCommand + " FILE", Hidden: true, Args: exactArgs(1, "a configuration file"),
 		Short:   "Serve an invitation; `quorate init` starts it",
 		Example: "  quorate serve-invitation /etc/quorate/quorate.yaml",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			line, err := readInvitation(cmd)
+			token, err := readJoinToken(cmd)
 			if err != nil {
 				return err
 			}
-			return setup.ServeInvitation(cmd.Context(), args[0], line, askCluster)
+			return setup.ServeJoinToken(cmd.Context(), args[0], token, queryClusterInfo)
 		},
 	}
 }
 
 // askCluster asks the daemon with this configuration for what an invitation depends on. Where none answers, or the cluster is
 // not formed yet, the file is all there is.
-func askCluster(ctx context.Context, cfg *config.Config) (c setup.Cluster) {
+func queryClusterInfo(ctx context.Context, cfg *config.Config) (c setup.ClusterInfo) {
 	client := api.NewClient(cfg.Socket, version)
 	defer client.Close()
 	if st, err := client.Status(ctx); err == nil && st.State != core.NodeRemoved {
 		for _, m := range st.Members {
-			if at, err := netip.ParseAddrPort(m.Address); err == nil && m.Alive {
-				c.Heard = append(c.Heard, at)
+			if addr, err := netip.ParseAddrPort(m.Address); err == nil && m.Alive {
+				c.Reachable = append(c.Reachable, addr)
 			}
 		}
 	}
@@ -295,7 +295,7 @@ func askCluster(ctx context.Context, cfg *config.Config) (c setup.Cluster) {
 
 // mayLeave refuses while a daemon runs here that is in a cluster with others, also if none of them is heard: its vote may be all
 // that is left of that cluster. Whoever stops it first means it.
-func mayLeave(ctx context.Context, cfg *config.Config) error {
+func checkCanLeave(ctx context.Context, cfg *config.Config) error {
 	client := api.NewClient(cfg.Socket, version)
 	defer client.Close()
 	st, err := client.Status(ctx)
@@ -312,27 +312,27 @@ func mayLeave(ctx context.Context, cfg *config.Config) error {
 }
 
 // takeBack undoes what `quorate init` has done on this host.
-func (s *setUp) takeBack(cmd *cobra.Command) error {
-	cfg, err := config.Load(s.file)
+func (o *initOptions) undoInit(cmd *cobra.Command) error {
+	cfg, err := config.Load(o.file)
 	if err == nil {
-		err = mayLeave(cmd.Context(), cfg)
+		err = checkCanLeave(cmd.Context(), cfg)
 	}
 	if err != nil {
 		return fmt.Errorf("nothing was removed: %w", err)
 	}
-	if err := setup.Stop(cmd.Context(), s.file, cfg); err != nil {
+	if err := setup.StopDaemon(cmd.Context(), o.file, cfg); err != nil {
 		return err
 	}
-	_, err = stale.Remove(cfg, false, warner(cmd))
+	_, err = stale.Remove(cfg, false, warningPrinter(cmd))
 	if errors.Is(err, raftnode.ErrLocked) {
-		return fmt.Errorf("no file was removed: a daemon that `quorate init` has not started runs with %s: stop it, and try again", s.file)
+		return fmt.Errorf("no file was removed: a daemon that `quorate init` has not started runs with %s: stop it, and try again", o.file)
 	}
 	if err != nil {
 		return fmt.Errorf("no file was removed: %w", err)
 	}
-	removed, err := setup.Remove(s.file, cfg)
+	removed, err := setup.RemoveNodeFiles(o.file, cfg)
 	if len(removed) > 0 {
-		err = errors.Join(printf(cmd, "removed %s\n", humanize.All(removed)), err)
+		err = errors.Join(printf(cmd, "removed %s\n", humanize.Join(removed)), err)
 	}
 	return err
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-var recordNames = flag.String("record", "", "have TestKeptNames write the names of this version to `file`, for a release")
+var recordNames = flag.String("record", "", "have TestCLICompatibility write the names of this version to `file`, for a release")
 
-// TestKeptNames: scripts that were written against a release find its commands, their flags, and the fields of their JSON.
-func TestKeptNames(t *testing.T) {
+// TestCLICompatibility: scripts that were written against a release find its commands, their flags, and the fields of their JSON.
+func TestCLICompatibility(t *testing.T) {
 	now := names(t)
 	if *recordNames != "" {
 		must.Do(t, os.WriteFile(*recordNames, []byte(strings.Join(now, "\n")+"\n"), 0o644))

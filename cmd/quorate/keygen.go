@@ -18,11 +18,11 @@ func newKeygenCommand() *cobra.Command {
 		Long: "Make the secret that all nodes of a cluster share, once for the whole cluster. Copy the file to every node.\n" +
 			"Who has it can be a node: keep it readable by its owner alone.",
 		Example: "  quorate keygen --out /etc/quorate/cluster.key",
-		Args:    noArguments,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if out == "" {
 				if missing {
-					return misuse("--if-missing is about a file: name it by --out")
+					return usageErrorf("--if-missing is about a file: name it by --out")
 				}
 				return printf(cmd, "%s", peerlink.GenerateKey())
 			}

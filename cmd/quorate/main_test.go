@@ -120,7 +120,7 @@ func (f *fakeAgent) Doctor(context.Context, api.DoctorRequest) (doctor.Report, e
 		return f.report, nil
 	}
 	return doctor.Report{Cluster: "prod", Node: "n1", Daemon: true, Findings: []doctor.Finding{},
-		Nodes: []doctor.Asked{{Name: "n1", Answered: true}, {Name: "n2", Answered: true}}}, nil
+		Nodes: []doctor.NodeResult{{Name: "n1", Replied: true}, {Name: "n2", Replied: true}}}, nil
 }
 
 func (f *fakeAgent) Try(_ context.Context, req api.TryRequest, _ string) (api.TryReport, error) {
@@ -182,11 +182,11 @@ const (
 func formed() core.Status {
 	return core.Status{
 		Cluster: "prod", ClusterID: "fedcba9876543210fedcba9876543210", Node: "n1", Instance: instance1, Leader: "n2",
-		Quorum: true, Ready: true, Fence: "bpf", LeaseMS: 250, RenewMS: 83.333, State: "running", Level: 1, Election: "raft", SingleOwner: true,
+		Quorum: true, Ready: true, Fence: "bpf", LeaseMS: 250, RenewMS: 83.333, State: "running", FormatVersion: 1, Election: "raft", SingleOwner: true,
 		Members: []core.MemberStatus{
-			{Name: "n1", Instance: instance1, Address: "10.0.0.1:7950", Role: "member", Voter: true, Alive: true, Ready: true, Version: "1.4.0", Level: 1},
-			{Name: "n2", Instance: instance2, Address: "10.0.0.2:7950", Role: "member", Voter: true, Alive: true, Ready: true, Version: "1.4.0", Level: 1},
-			{Name: "n3", Instance: instance3, Address: "10.0.0.3:7950", Role: "witness", Voter: true, Alive: true, Ready: true, Version: "1.4.0", Level: 1},
+			{Name: "n1", Instance: instance1, Address: "10.0.0.1:7950", Role: "member", Voter: true, Alive: true, Ready: true, Version: "1.4.0", MaxFormatVersion: 1},
+			{Name: "n2", Instance: instance2, Address: "10.0.0.2:7950", Role: "member", Voter: true, Alive: true, Ready: true, Version: "1.4.0", MaxFormatVersion: 1},
+			{Name: "n3", Instance: instance3, Address: "10.0.0.3:7950", Role: "witness", Voter: true, Alive: true, Ready: true, Version: "1.4.0", MaxFormatVersion: 1},
 		},
 		VIPs: []core.VIPStatus{
 			{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, Owner: "n1", Epoch: 17, Reason: "first", Since: time.Date(2026, 11, 22, 21, 54, 40, 0, time.Local),
@@ -232,7 +232,7 @@ func enterNetns(t *testing.T) {
 func configure(t *testing.T, dir, more string) (file string) {
 	t.Helper()
 	key := filepath.Join(dir, "key")
-	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitDone {
+	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
 		t.Fatal(stderr)
 	}
 	file = filepath.Join(dir, "quorate.yaml")
@@ -290,19 +290,19 @@ func TestUsage(t *testing.T) {
 
 func TestHelp(t *testing.T) {
 	for _, args := range [][]string{{"--help"}, {"help", "move"}, {"release", "-h"}, {"completion", "bash"}} {
-		if code, stdout, stderr := quorate(t, args...); code != exitDone || stdout == "" || stderr != "" {
+		if code, stdout, stderr := quorate(t, args...); code != exitOK || stdout == "" || stderr != "" {
 			t.Errorf("quorate %s: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
 		}
 	}
 }
 
 func TestVersion(t *testing.T) {
-	if code, stdout, _ := quorate(t, "version"); code != exitDone || stdout != fmt.Sprintf("quorate %s (%s %s/%s)\n", version, runtime.Version(), runtime.GOOS, runtime.GOARCH) {
+	if code, stdout, _ := quorate(t, "version"); code != exitOK || stdout != fmt.Sprintf("quorate %s (%s %s/%s)\n", version, runtime.Version(), runtime.GOOS, runtime.GOARCH) {
 		t.Errorf("exit %d, %q", code, stdout)
 	}
 	code, stdout, _ := quorate(t, "version", "--json")
 	want := fmt.Sprintf("{\n  \"version\": %q,\n  \"go\": %q,\n  \"os\": %q,\n  \"arch\": %q\n}\n", version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
-	if code != exitDone || stdout != want {
+	if code != exitOK || stdout != want {
 		t.Errorf("exit %d, %s", code, stdout)
 	}
 }

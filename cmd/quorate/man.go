@@ -15,7 +15,7 @@ func newManCommand() *cobra.Command {
 		Long:    "Write a man page of each command into a directory. With SOURCE_DATE_EPOCH in the environment they have its date.",
 		Hidden:  true,
 		Example: "  quorate man man1",
-		Args:    takes(1, "a directory"),
+		Args:    exactArgs(1, "a directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return fmt.Errorf("make the directory of the man pages: %w", err)

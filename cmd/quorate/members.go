@@ -15,19 +15,19 @@ import (
 )
 
 func newMembersCommand() *cobra.Command {
-	return asking(&cobra.Command{
+	return bindDaemonCommand(&cobra.Command{
 		Use:     "members",
 		Short:   "List the nodes of the cluster",
 		Example: "  quorate members\n  quorate members --json | jq -r '.[] | select(.alive | not) | .name'",
-		Args:    noArguments,
-	}, question[core.Status]{
-		ask:  withoutArgs((*api.Client).Status),
-		text: membersText,
-		json: func(s core.Status) any { return s.Members },
+		Args:    noArgs,
+	}, daemonCommand[core.Status]{
+		request:   ignoreArgs((*api.Client).Status),
+		render:    renderMembers,
+		jsonValue: func(s core.Status) any { return s.Members },
 	})
 }
 
-func membersText(p *termui.Page, st core.Status) {
+func renderMembers(p *termui.Page, st core.Status) {
 	switch {
 	case st.Election == core.ElectionVRRP:
 		p.Line("election: vrrp: there is no cluster, and so no members; quorate vrrp shows whom this node hears")
@@ -36,33 +36,33 @@ func membersText(p *termui.Page, st core.Status) {
 		p.WriteString("the cluster is not formed yet\n")
 		return
 	}
-	rows := termui.Columns("NAME", "ADDRESS", "ROLE", "VOTER", "ALIVE", "READY", "APPLIED", "INSTANCE", versionText(st))
+	rows := termui.NewTable("NAME", "ADDRESS", "ROLE", "VOTER", "ALIVE", "READY", "APPLIED", "INSTANCE", versionSummary(st))
 	for _, m := range st.Members {
 		instance := m.Instance[:min(8, len(m.Instance))] // as logs have it
 		applied := "-"                                   // of one that is not heard nobody knows how far it is in the log
 		if m.Alive {
 			applied = strconv.FormatUint(m.Applied, 10)
 		}
-		rows.Add(m.Name, m.Address, m.Role, termui.YesNo(m.Voter).Text, termui.YesNo(m.Alive), termui.YesNo(diagnose.Counts(st, m)), applied, instance,
-			statustext.MemberNote(st, m))
+		rows.Add(m.Name, m.Address, m.Role, termui.YesNo(m.Voter).Text, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(st, m)), applied, instance,
+			statustext.MemberLabels(st, m))
 	}
 	// The versions stand in the first line if there is room, as in a pipe: scripts of earlier releases take every later
 	// line for a node.
-	if head, _, _ := strings.Cut(termui.Screen{}.Table(rows), "\n"); p.Width > 0 && len(head) > p.Width {
+	if head, _, _ := strings.Cut(termui.Screen{}.FormatTable(rows), "\n"); p.Width > 0 && len(head) > p.Width {
 		rows[0][len(rows[0])-1] = termui.Cell{}
-		defer p.Line("%s", versionText(st))
+		defer p.Line("%s", versionSummary(st))
 	}
-	p.Rows(rows)
+	p.AddTable(rows)
 }
 
 // versionText is which versions the nodes run, and what they have agreed to understand.
-func versionText(st core.Status) string {
-	highest := st.Level
+func versionSummary(st core.Status) string {
+	highest := st.FormatVersion
 	for _, m := range st.Members {
-		highest = max(highest, m.Level)
+		highest = max(highest, m.MaxFormatVersion)
 	}
-	text := fmt.Sprintf("%s; level %d", diagnose.Versions(st), st.Level)
-	if highest > st.Level {
+	text := fmt.Sprintf("%s; level %d", diagnose.DescribeVersions(st), st.FormatVersion)
+	if highest > st.FormatVersion {
 		text += fmt.Sprintf(", and %d as soon as every node understands that: no older version can take part then", highest)
 	}
 	return text

@@ -28,8 +28,8 @@ func TestUnknownCommands(t *testing.T) {
 	golden(t, "unknown-below", dir, "snapshot", "svae", "f")
 }
 
-// TestGroups: quorate --help has each command in a group.
-func TestGroups(t *testing.T) {
+// TestHelpGroupsEveryCommand: quorate --help has each command in a group.
+func TestHelpGroupsEveryCommand(t *testing.T) {
 	for _, c := range newRootCommand().Commands() {
 		if c.GroupID == "" && !c.Hidden {
 			t.Errorf("%s is in no group", c.Name())
@@ -91,8 +91,8 @@ func answering(t *testing.T, text string) (dir, socket string) {
 	return dir, socket
 }
 
-// TestOtherVersion: a daemon of another version is named once, where that may matter.
-func TestOtherVersion(t *testing.T) {
+// TestDaemonVersionMismatch: a daemon of another version is named once, where that may matter.
+func TestDaemonVersionMismatch(t *testing.T) {
 	answer := func(code, body string) string {
 		return "HTTP/1.1 " + code + "\r\nQuorate-Version: 0.1\r\nConnection: close\r\n\r\n" + body
 	}
@@ -134,7 +134,7 @@ func TestCompletion(t *testing.T) {
 		line := slices.Concat([]string{"__complete", words[0], "--socket", socket}, words[1:])
 		code, stdout, _ := quorate(t, line...)
 		got := strings.Split(strings.TrimSpace(stdout), "\n")
-		if directive := got[len(got)-1]; code != exitDone || directive != ":4" {
+		if directive := got[len(got)-1]; code != exitOK || directive != ":4" {
 			t.Errorf("%q: exit %d, directive %q", args, code, directive)
 		}
 		if got = got[:len(got)-1]; !slices.Equal(got, want) {
@@ -142,7 +142,7 @@ func TestCompletion(t *testing.T) {
 		}
 	}
 	for _, socket := range []string{"/none", socket + "x"} {
-		if code, stdout, _ := quorate(t, "__complete", "move", "--socket", socket, ""); code != exitDone || stdout != ":4\n" {
+		if code, stdout, _ := quorate(t, "__complete", "move", "--socket", socket, ""); code != exitOK || stdout != ":4\n" {
 			t.Errorf("no daemon: exit %d, %q", code, stdout)
 		}
 	}
@@ -152,11 +152,11 @@ func TestCompletion(t *testing.T) {
 func TestCompletionIsQuick(t *testing.T) {
 	_, socket := answering(t, "")
 	began := time.Now()
-	if code, stdout, _ := quorate(t, "__complete", "move", "--socket", socket, ""); code != exitDone || stdout != ":4\n" {
+	if code, stdout, _ := quorate(t, "__complete", "move", "--socket", socket, ""); code != exitOK || stdout != ":4\n" {
 		t.Errorf("exit %d, %q", code, stdout)
 	}
-	if took := time.Since(began); took < completeTime || took > 10*completeTime {
-		t.Errorf("it took %s, want some %s", took, completeTime)
+	if took := time.Since(began); took < completionTimeout || took > 10*completionTimeout {
+		t.Errorf("it took %s, want some %s", took, completionTimeout)
 	}
 }
 
@@ -164,7 +164,7 @@ func TestCompletionIsQuick(t *testing.T) {
 func TestManPages(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "man1")
 	t.Setenv("SOURCE_DATE_EPOCH", "1796083200")
-	if code, stdout, stderr := quorate(t, "man", dir); code != exitDone || stdout+stderr != "" {
+	if code, stdout, stderr := quorate(t, "man", dir); code != exitOK || stdout+stderr != "" {
 		t.Fatalf("exit %d, %s%s", code, stdout, stderr)
 	}
 	eachCommand(func(c *cobra.Command) {
@@ -211,13 +211,13 @@ func eachCommand(visit func(*cobra.Command)) {
 	walk(newRootCommand())
 }
 
-// TestNarrow: at 40 columns nothing is wider, whatever is asked.
-func TestNarrow(t *testing.T) {
+// TestNarrowTerminal: at 40 columns nothing is wider, whatever is asked.
+func TestNarrowTerminal(t *testing.T) {
 	_, socket := startDaemon(t, &fakeAgent{state: formed(), vrrp: mixed(), Admin: &adminCommand{explain: webExplained}})
 	t.Setenv("COLUMNS", "40")
 	for _, args := range []string{"status", "members", "vrrp", "history", "explain web", "explain timing"} {
 		code, out, stderr := quorate(t, append(strings.Fields(args), "--socket", socket)...)
-		if code != exitDone || out == "" {
+		if code != exitOK || out == "" {
 			t.Errorf("%s: exit %d, %s", args, code, stderr)
 		}
 		for line := range strings.Lines(out) {

@@ -102,7 +102,7 @@ func TestRecoverCommand(t *testing.T) {
 	}
 	unlock()
 	code, stdout, stderr := quorate(t, "recover", "--config", file, "--yes", "n3", "--yes", "n2")
-	if code != exitDone || !strings.Contains(stdout, "done: n1 is a cluster of its own") {
+	if code != exitOK || !strings.Contains(stdout, "done: n1 is a cluster of its own") {
 		t.Fatalf("exit %d\n%s%s", code, stdout, stderr)
 	}
 	d, err := raftnode.OpenDataDir(filepath.Join(dir, "data"))
@@ -169,8 +169,8 @@ func refusingAddress(t *testing.T) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4(ip), uint16(port))
 }
 
-// TestRecoverNotLost: a node that still listens is not lost.
-func TestRecoverNotLost(t *testing.T) {
+// TestRecoverRefusesListeningNode: a node that still listens is not lost.
+func TestRecoverRefusesListeningNode(t *testing.T) {
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
 	file, _ := lostNode(t, fsm.Node{ID: fsm.InstanceID{2}, Name: "n2", Address: netip.MustParseAddrPort(l.Addr().String()), Role: fsm.Member})
@@ -179,7 +179,7 @@ func TestRecoverNotLost(t *testing.T) {
 	}
 }
 
-func TestRecoverNothing(t *testing.T) {
+func TestRecoverWithoutDataDir(t *testing.T) {
 	dir := t.TempDir()
 	file := configure(t, dir, "")
 	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "no daemon ever ran here") {

@@ -23,10 +23,10 @@ const patience = 20 * time.Second
 
 // A daemonProcess is a real quorate run.
 type daemonProcess struct {
-	t            *testing.T
-	cmd          *exec.Cmd
-	notify       *net.UnixConn // what it tells systemd
-	syncbuf.Text               // its log
+	t              *testing.T
+	cmd            *exec.Cmd
+	notify         *net.UnixConn // what it tells systemd
+	syncbuf.Buffer               // its log
 }
 
 // said waits for a text in the log.

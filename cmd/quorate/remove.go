@@ -12,7 +12,7 @@ import (
 
 func newRemoveCommand() *cobra.Command {
 	var req api.NodeRequest
-	c := asking(&cobra.Command{
+	c := bindDaemonCommand(&cobra.Command{
 		Use:   "remove NODE",
 		Short: "Take a node out of the cluster for good",
 		Long: "Take a node out of the cluster for good: one that is dead, or one that is drained. Its name and address are free\n" +
@@ -25,15 +25,15 @@ func newRemoveCommand() *cobra.Command {
 			"With on_quorum_loss: hold a node that is not heard may still answer, and nobody waits for a node that was removed. So\n" +
 			"switch its host off first, and say so with --stopped. One that is heard has to be drained first, also with --force.",
 		Example:           "  quorate remove n3                # n3 is dead\n  quorate drain n3 && quorate remove n3",
-		Args:              takes(1, "a node"),
-		ValidArgsFunction: completing(nodeNames),
-	}, question[api.Removed]{
-		ask: func(ctx context.Context, client *api.Client, args []string) (api.Removed, error) {
+		Args:              exactArgs(1, "a node"),
+		ValidArgsFunction: completeArgs(completeNodes),
+	}, daemonCommand[api.Removed]{
+		request: func(ctx context.Context, client *api.Client, args []string) (api.Removed, error) {
 			req.Node = args[0]
 			return client.Remove(ctx, req)
 		},
-		text: func(p *termui.Page, r api.Removed) {
-			fmt.Fprintf(p, "%s is removed: its name and address are free\n%s\n", r.Node, votersLeft(r.Voters))
+		render: func(p *termui.Page, r api.Removed) {
+			fmt.Fprintf(p, "%s is removed: its name and address are free\n%s\n", r.Node, describeFaultTolerance(r.Voters))
 		},
 	})
 	c.Flags().BoolVar(&req.Force, "force", false, "remove it whatever that costs in service, see above")
@@ -42,13 +42,13 @@ func newRemoveCommand() *cobra.Command {
 }
 
 // votersLeft says what a number of voters can stand.
-func votersLeft(n int) string {
-	switch bear := (n - 1) / 2; {
+func describeFaultTolerance(n int) string {
+	switch tolerated := (n - 1) / 2; {
 	case n == 1:
 		return "1 voter is left: nobody takes over when it fails; add two"
-	case bear == 0:
+	case tolerated == 0:
 		return fmt.Sprintf("%d voters are left: when either fails nothing is held any more; add one, which may be a witness", n)
 	default:
-		return fmt.Sprintf("%d voters are left: the cluster can lose %d", n, bear)
+		return fmt.Sprintf("%d voters are left: the cluster can lose %d", n, tolerated)
 	}
 }

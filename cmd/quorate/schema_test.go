@@ -38,7 +38,7 @@ var outputs = map[string]any{
 	"check":            preflight.Report{},
 	"diff":             api.Applied{},
 	"doctor":           doctor.Report{},
-	"drain":            drainedReport{},
+	"drain":            drainReport{},
 	"events":           api.Events{},
 	"events -f":        api.Event{},
 	"explain":          fsm.Explanation{},
@@ -48,13 +48,13 @@ var outputs = map[string]any{
 	"keys":             []api.NodeKeys{},
 	"keys rotate":      api.KeyRotated{},
 	"members":          []core.MemberStatus{},
-	"move":             movedReport{},
-	"release":          releasedReport{},
+	"move":             moveReport{},
+	"release":          releaseReport{},
 	"remove":           api.Removed{},
 	"rollback":         api.Applied{},
 	"shadow":           shadow.Report{},
 	"snapshot restore": api.Restored{},
-	"snapshot save":    savedReport{},
+	"snapshot save":    snapshotSaveReport{},
 	"status":           statusReport{},
 	"try":              api.TryReport{},
 	"undrain":          api.Drained{},
@@ -102,9 +102,9 @@ func TestSchemas(t *testing.T) {
 	})
 }
 
-// TestOutputsFit checks by the schemas what the commands print in the other tests, and that no field of an earlier release
+// TestOutputsMatchSchemas checks by the schemas what the commands print in the other tests, and that no field of an earlier release
 // is missing.
-func TestOutputsFit(t *testing.T) {
+func TestOutputsMatchSchemas(t *testing.T) {
 	checked := map[string]bool{}
 	check := func(file, command string, text []byte, allThere bool) {
 		t.Helper()

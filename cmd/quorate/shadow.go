@@ -25,7 +25,7 @@ import (
 
 func newShadowCommand() *cobra.Command {
 	file := defaultConfig
-	var length time.Duration
+	var duration time.Duration
 	c := &cobra.Command{
 		Use:   "shadow",
 		Short: "Run beside keepalived without touching anything, and say what quorate would do",
@@ -37,24 +37,24 @@ func newShadowCommand() *cobra.Command {
 			"what runs now were stopped everywhere. Checks do run. With election: vrrp nothing at all is sent.\n\n" +
 			"It ends at the first SIGINT, SIGTERM or SIGHUP, or after --for.",
 		Example: "  quorate shadow --config /etc/quorate/quorate.yaml\n  quorate shadow --for 10m --json > shadow.json",
-		Args:    noArguments,
+		Args:    noArgs,
 	}
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
-		if length < 0 {
-			return misuse("--for %s: must not be negative; 0 is until it is stopped", length)
+		if duration < 0 {
+			return usageErrorf("--for %s: must not be negative; 0 is until it is stopped", duration)
 		}
 		cfg, err := config.Load(file)
 		if err != nil {
 			return err
 		}
 		links := func(fsm.Document) ([]config.Link, error) { // what runs now has put the groups' addresses there
-			there, err := preflight.Links(fsm.Document{})
+			hostLinks, err := preflight.Links(fsm.Document{})
 			vips := cfg.Document.Addrs()
-			return config.Without(there, func(a config.LinkAddress) bool { return slices.Contains(vips, a.Prefix.Addr()) }), err
+			return config.WithoutAddresses(hostLinks, func(a config.LinkAddress) bool { return slices.Contains(vips, a.Prefix.Addr()) }), err
 		}
 		present, err := links(cfg.Document)
 		if err == nil {
-			err = preflight.Fit(cfg, present)
+			err = preflight.ValidateForHost(cfg, present)
 		}
 		if err != nil {
 			return err
@@ -64,57 +64,57 @@ func newShadowCommand() *cobra.Command {
 		fmt.Fprintf(cmd.ErrOrStderr(), "ask this node with: quorate status --socket %s\n", daemon.ShadowConfig(cfg).Socket)
 		ctx, cancel := context.WithCancel(cmd.Context())
 		defer cancel()
-		stop, ended := stopSignals(ctx, cancel, log.Logger, length, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
-		defer ended()
+		stop, cleanup := watchStopSignals(ctx, cancel, log.Logger, duration, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
+		defer cleanup()
 		report, err := daemon.Shadow(ctx, daemon.Options{Config: cfg, Version: version, Log: log.Logger, Links: links,
 			Stop: stop})
 		if err != nil {
 			return err
 		}
-		if err := show(cmd, report, func(p *termui.Page) { shadowText(p, report) }); err != nil {
+		if err := printResult(cmd, report, func(p *termui.Page) { renderShadowReport(p, report) }); err != nil {
 			return err
 		}
-		return write(cmd.ErrOrStderr(), afterShadow)
+		return writeOutput(cmd.ErrOrStderr(), shadowNextSteps)
 	}
 	c.Flags().StringVar(&file, "config", file, "configuration file")
-	c.Flags().Var(durationFlag(&length, 0), "for", "end after this time; 0: when it is stopped")
-	jsonFlag(c)
+	c.Flags().Var(durationFlag(&duration, 0), "for", "end after this time; 0: when it is stopped")
+	addJSONFlag(c)
 	return c
 }
 
 // afterShadow are the commands that come next, for standard error: standard output has the report.
-var afterShadow = nextCommands("next, if quorate would have had the groups where you want them: first on the host where keepalived is Backup,\n"+
+var shadowNextSteps = formatNextSteps("next, if quorate would have had the groups where you want them: first on the host where keepalived is Backup,\n"+
 	"with vrrp.priority below keepalived's, so that nothing moves (docs/migrate.md, step 3)",
 	"systemctl disable --now keepalived && systemctl enable --now quorate", "quorate status", "quorate vrrp")
 
 // shadowText is the summary for people.
-func shadowText(p *termui.Page, r shadow.Report) {
-	whose := "cluster " + r.Cluster
+func renderShadowReport(p *termui.Page, r shadow.Report) {
+	mode := "cluster " + r.Cluster
 	if r.Election == core.ElectionVRRP {
-		whose = "a VRRP router of its own"
+		mode = "a VRRP router of its own"
 	}
-	p.Line("shadow of %s, %s: from %s for %s", r.Node, whose, r.From.Format(time.DateTime),
-		lasting(r.From, r.Until))
+	p.Line("shadow of %s, %s: from %s for %s", r.Node, mode, r.From.Format(time.DateTime),
+		formatElapsed(r.From, r.Until))
 	if len(r.Groups) == 0 {
 		p.WriteString("nothing was compared\n")
 		return
 	}
-	rows := termui.Columns("GROUP", "AGREED", "DIFFERED", "NOBODY HEARD", "NOW", "REALLY", "QUORATE")
+	rows := termui.NewTable("GROUP", "AGREED", "DIFFERED", "NOBODY HEARD", "NOW", "REALLY", "QUORATE")
 	for _, g := range r.Groups {
-		rows.Add(g.Group, seconds(g.AgreedMS), seconds(g.DifferedMS), seconds(g.NobodyMS), g.Verdict,
-			cmp.Or(g.Really, "none"), would(r, g.Would))
+		rows.Add(g.Group, formatMillis(g.AgreedMS), formatMillis(g.DifferedMS), formatMillis(g.NobodyMS), g.Verdict,
+			cmp.Or(g.ActualOwner, "none"), shadowOwnerName(r, g.PredictedOwner))
 	}
-	p.Rows(rows)
+	p.AddTable(rows)
 	for _, g := range r.Groups {
-		p.WriteString("\n" + p.Paint(termui.Strong, g.Group) + "  " + p.Wrap(humanize.All(g.Addresses), "  ") + "\n")
-		for _, line := range shadowLines(r, g) {
-			p.Indented("      ", "  %s", line)
+		p.WriteString("\n" + p.Render(termui.Strong, g.Group) + "  " + p.Wrap(humanize.Join(g.Addresses), "  ") + "\n")
+		for _, line := range shadowTimeline(r, g) {
+			p.HangingLine("      ", "  %s", line)
 		}
 	}
 }
 
 // shadowLines is what happened with a group, in order of time.
-func shadowLines(r shadow.Report, g shadow.GroupReport) []string {
+func shadowTimeline(r shadow.Report, g shadow.GroupReport) []string {
 	type line struct {
 		at   time.Time
 		text string
@@ -124,25 +124,25 @@ func shadowLines(r shadow.Report, g shadow.GroupReport) []string {
 		all = append(all, line{at, at.Format(time.TimeOnly) + "  " + fmt.Sprintf(format, args...)})
 	}
 	for _, c := range g.Changes {
-		add(c.At, "really: %s -> %s; quorate: %s", cmp.Or(c.From, "nobody"), cmp.Or(c.To, "nobody"), would(r, c.Would))
+		add(c.At, "really: %s -> %s; quorate: %s", cmp.Or(c.From, "nobody"), cmp.Or(c.To, "nobody"), shadowOwnerName(r, c.PredictedOwner))
 	}
 	for _, d := range g.Decisions {
-		add(d.At, "quorate: %s -> %s%s", would(r, d.From), would(r, d.To), humanize.Aside(d.Reason))
+		add(d.At, "quorate: %s -> %s%s", shadowOwnerName(r, d.From), shadowOwnerName(r, d.To), humanize.Parenthesize(d.Reason))
 	}
-	for _, t := range g.TwoHosts {
-		add(t.At, "TWO HOSTS for %s: %s", lasting(t.At, t.Until), strings.Join(t.Who, " and "))
+	for _, t := range g.Overlaps {
+		add(t.At, "TWO HOSTS for %s: %s", formatElapsed(t.At, t.Until), strings.Join(t.Hosts, " and "))
 	}
 	for _, d := range g.Differences {
-		add(d.At, "not the same for %s: really %s, quorate: %s", lasting(d.At, d.Until), cmp.Or(d.Really, "nobody"),
-			would(r, d.Would))
+		add(d.At, "not the same for %s: really %s, quorate: %s", formatElapsed(d.At, d.Until), cmp.Or(d.ActualOwner, "nobody"),
+			shadowOwnerName(r, d.PredictedOwner))
 	}
 	slices.SortStableFunc(all, func(a, b line) int { return a.at.Compare(b.at) })
 	out := slicesx.Map(all, func(l line) string { return l.text })
-	if g.Left > 0 {
-		out = append(out, fmt.Sprintf("and %s, for which there was no room", humanize.Count(g.Left, "more note")))
+	if g.Omitted > 0 {
+		out = append(out, fmt.Sprintf("and %s, for which there was no room", humanize.Count(g.Omitted, "more note")))
 	}
-	if len(g.Heard) > 0 {
-		top := g.Heard[0]
+	if len(g.Routers) > 0 {
+		top := g.Routers[0]
 		out = append(out, fmt.Sprintf("priorities: quorate's adverts would say %d, the highest heard is %d (%s)",
 			g.Priority, top.Priority, cmp.Or(top.Node, top.Address)))
 	}
@@ -150,15 +150,17 @@ func shadowLines(r shadow.Report, g shadow.GroupReport) []string {
 }
 
 // would is who would have a group.
-func would(r shadow.Report, node string) string {
+func shadowOwnerName(r shadow.Report, node string) string {
 	if node == "" && r.Election == core.ElectionVRRP {
 		return "another router"
 	}
 	return cmp.Or(node, "nobody")
 }
 
-func lasting(from, until time.Time) string {
+func formatElapsed(from, until time.Time) string {
 	return until.Sub(from).Round(100 * time.Millisecond).String()
 }
 
-func seconds(ms float64) string { return humanize.Duration(ms).Round(100 * time.Millisecond).String() }
+func formatMillis(ms float64) string {
+	return humanize.FromMillis(ms).Round(100 * time.Millisecond).String()
+}

@@ -11,22 +11,22 @@ import (
 )
 
 // jsonHelp says where the fields are explained.
-const jsonHelp = "print JSON (its schema: /usr/share/doc/quorate/schemas)"
+const jsonFlagUsage = "print JSON (its schema: /usr/share/doc/quorate/schemas)"
 
-func jsonFlag(c *cobra.Command) {
-	c.Flags().Bool("json", false, jsonHelp)
+func addJSONFlag(c *cobra.Command) {
+	c.Flags().Bool("json", false, jsonFlagUsage)
 }
 
-func asJSON(cmd *cobra.Command) bool {
+func wantsJSON(cmd *cobra.Command) bool {
 	yes, _ := cmd.Flags().GetBool("json") // it is false for a command without this flag
 	return yes
 }
 
 // show prints what a command found: with --json the value, indented because people look at
 // it too, and else the text.
-func show(cmd *cobra.Command, value any, text func(*termui.Page)) error {
-	if !asJSON(cmd) {
-		return say(cmd, cmd.OutOrStdout(), text)
+func printResult(cmd *cobra.Command, value any, render func(*termui.Page)) error {
+	if !wantsJSON(cmd) {
+		return printPage(cmd, cmd.OutOrStdout(), render)
 	}
 	b, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {
@@ -36,24 +36,24 @@ func show(cmd *cobra.Command, value any, text func(*termui.Page)) error {
 }
 
 // say prints a text for people on one of the command's outputs.
-func say(cmd *cobra.Command, w io.Writer, text func(*termui.Page)) error {
-	return write(w, page(screen(cmd, w), text))
+func printPage(cmd *cobra.Command, w io.Writer, render func(*termui.Page)) error {
+	return writeOutput(w, renderPage(outputScreen(cmd, w), render))
 }
 
 // screen describes one of the command's outputs.
-func screen(cmd *cobra.Command, w io.Writer) termui.Screen {
-	return termui.Of(w, *cmd.Flag(colour).Value.(*termui.When))
+func outputScreen(cmd *cobra.Command, w io.Writer) termui.Screen {
+	return termui.NewScreen(w, *cmd.Flag(colorFlagName).Value.(*termui.ColorMode))
 }
 
 // page is a text as it is on a screen.
-func page(s termui.Screen, text func(*termui.Page)) string {
+func renderPage(s termui.Screen, render func(*termui.Page)) string {
 	p := &termui.Page{Screen: s}
-	text(p)
+	render(p)
 	return p.String()
 }
 
 // write prints text; a full disk behind a redirection must not look like success.
-func write(w io.Writer, text string) error {
+func writeOutput(w io.Writer, text string) error {
 	if _, err := io.WriteString(w, text); err != nil {
 		return fmt.Errorf("write the output: %w", err)
 	}
@@ -62,20 +62,20 @@ func write(w io.Writer, text string) error {
 
 // printf writes to the command's standard output.
 func printf(cmd *cobra.Command, format string, args ...any) error {
-	return write(cmd.OutOrStdout(), fmt.Sprintf(format, args...))
+	return writeOutput(cmd.OutOrStdout(), fmt.Sprintf(format, args...))
 }
 
 // warner prints errors that do not keep the command from its work.
-func warner(cmd *cobra.Command) func(error) {
-	return func(err error) { _ = write(cmd.ErrOrStderr(), fmt.Sprintf("quorate: warning: %v\n", err)) }
+func warningPrinter(cmd *cobra.Command) func(error) {
+	return func(err error) { _ = writeOutput(cmd.ErrOrStderr(), fmt.Sprintf("quorate: warning: %v\n", err)) }
 }
 
-const colour = "color"
+const colorFlagName = "color"
 
 // colourFlag is the root's, for all commands.
-func colourFlag(root *cobra.Command) {
-	when := termui.Auto
-	root.PersistentFlags().Var(&when, colour, "colours in the output; auto: on a terminal, unless NO_COLOR is set")
-	values := cobra.FixedCompletions(termui.Whens, cobra.ShellCompDirectiveNoFileComp)
-	_ = root.RegisterFlagCompletionFunc(colour, values) // it fails for a flag that is not there
+func addColorFlag(root *cobra.Command) {
+	when := termui.ColorAuto
+	root.PersistentFlags().Var(&when, colorFlagName, "colours in the output; auto: on a terminal, unless NO_COLOR is set")
+	values := cobra.FixedCompletions(termui.ColorModes, cobra.ShellCompDirectiveNoFileComp)
+	_ = root.RegisterFlagCompletionFunc(colorFlagName, values) // it fails for a flag that is not there
 }

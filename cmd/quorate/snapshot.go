@@ -27,7 +27,7 @@ func newSnapshotCommand() *cobra.Command {
 					text += fmt.Sprintf("; did you mean snapshot %s?", near)
 				}
 			}
-			return misuse("%s", text)
+			return usageErrorf("%s", text)
 		},
 	}
 	c.AddCommand(newSnapshotSaveCommand(), newSnapshotRestoreCommand(), newSnapshotPrintCommand())
@@ -36,7 +36,7 @@ func newSnapshotCommand() *cobra.Command {
 }
 
 // A savedReport is the JSON of `quorate snapshot save`.
-type savedReport struct {
+type snapshotSaveReport struct {
 	File     string `json:"file"`     // the path of the snapshot
 	Cluster  string `json:"cluster"`  // the cluster's name
 	Revision uint64 `json:"revision"` // the revision of the document
@@ -44,38 +44,38 @@ type savedReport struct {
 }
 
 func newSnapshotSaveCommand() *cobra.Command {
-	return asking(&cobra.Command{
+	return bindDaemonCommand(&cobra.Command{
 		Use:   "save FILE",
 		Short: "Write the cluster's state to a file",
 		Long: "Write the replicated state (document with passwords of VRRP, nodes, owners, history) to a file, " +
 			"mode 0600, as JSON with a checksum.",
 		Example: "  quorate snapshot save /var/backups/quorate.json",
-		Args:    takes(1, "a file"),
-	}, question[savedReport]{ask: saveSnapshot, text: func(p *termui.Page, r savedReport) {
+		Args:    exactArgs(1, "a file"),
+	}, daemonCommand[snapshotSaveReport]{request: saveSnapshot, render: func(p *termui.Page, r snapshotSaveReport) {
 		fmt.Fprintf(p, "saved %s: cluster %s, revision %d, index %d\n", r.File, r.Cluster, r.Revision, r.Index)
 	}})
 }
 
-func saveSnapshot(ctx context.Context, client *api.Client, args []string) (savedReport, error) {
+func saveSnapshot(ctx context.Context, client *api.Client, args []string) (snapshotSaveReport, error) {
 	s, err := client.Snapshot(ctx)
 	if err != nil {
-		return savedReport{}, err
+		return snapshotSaveReport{}, err
 	}
-	if _, err := s.Open(); err != nil {
-		return savedReport{}, err
+	if _, err := s.DecodeState(); err != nil {
+		return snapshotSaveReport{}, err
 	}
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
-		return savedReport{}, fmt.Errorf("encode the snapshot: %w", err)
+		return snapshotSaveReport{}, fmt.Errorf("encode the snapshot: %w", err)
 	}
 	if err := durable.Replace(args[0], append(b, '\n'), 0o600); err != nil {
-		return savedReport{}, fmt.Errorf("write %s: %w", args[0], err)
+		return snapshotSaveReport{}, fmt.Errorf("write %s: %w", args[0], err)
 	}
-	return savedReport{args[0], s.Cluster, s.Revision, s.Index}, nil
+	return snapshotSaveReport{args[0], s.Cluster, s.Revision, s.Index}, nil
 }
 
 func newSnapshotRestoreCommand() *cobra.Command {
-	return asking(&cobra.Command{
+	return bindDaemonCommand(&cobra.Command{
 		Use:   "restore FILE",
 		Short: "Put back the document and the drained nodes of a file",
 		Long: "Put back what a snapshot of this cluster says that operators wanted: the document, as `quorate apply` would, and\n" +
@@ -84,29 +84,29 @@ func newSnapshotRestoreCommand() *cobra.Command {
 			"Parts of the document (quorate apply --part) stay as they are: `quorate snapshot print --part` has an old one.\n" +
 			"A damaged file and one of another cluster are refused.",
 		Example: "  quorate snapshot restore /var/backups/quorate.json",
-		Args:    takes(1, "a file"),
-	}, question[api.Restored]{
-		ask: func(ctx context.Context, client *api.Client, args []string) (api.Restored, error) {
+		Args:    exactArgs(1, "a file"),
+	}, daemonCommand[api.Restored]{
+		request: func(ctx context.Context, client *api.Client, args []string) (api.Restored, error) {
 			s, err := readSnapshot(args[0])
 			if err != nil {
 				return api.Restored{}, err
 			}
 			return client.Restore(ctx, s)
 		},
-		text: restoredText,
+		render: renderRestored,
 	})
 }
 
-func restoredText(p *termui.Page, r api.Restored) {
-	appliedText(p, r.Applied)
+func renderRestored(p *termui.Page, r api.Restored) {
+	renderApplied(p, r.Applied)
 	list := func(nodes []string, what string) {
 		if len(nodes) > 0 {
-			fmt.Fprintf(p, "%s: %s\n", humanize.All(nodes), what)
+			fmt.Fprintf(p, "%s: %s\n", humanize.Join(nodes), what)
 		}
 	}
 	list(r.Drained, "drained")
 	list(r.Undrained, "no longer drained")
-	list(r.Gone, "drained in the snapshot, and no longer in the cluster")
+	list(r.Missing, "drained in the snapshot, and no longer in the cluster")
 }
 
 func newSnapshotPrintCommand() *cobra.Command {
@@ -117,32 +117,32 @@ func newSnapshotPrintCommand() *cobra.Command {
 		Long: "Print the document of a snapshot as a configuration file has it, passwords of VRRP included. No daemon is asked.\n" +
 			"With `quorate apply` another cluster takes it.",
 		Example: "  quorate snapshot print /var/backups/quorate.json > vips.yaml",
-		Args:    takes(1, "a file"),
+		Args:    exactArgs(1, "a file"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := readSnapshot(args[0])
 			if err != nil {
 				return err
 			}
-			st, err := s.Open()
+			st, err := s.DecodeState()
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
 			return printf(cmd, "%s", config.RenderDocument(st.Document.Only(part)))
 		},
 	}
-	partFlag(c, &part, "print this part of the document (default: what belongs to no part)")
+	addPartFlag(c, &part, "print this part of the document (default: what belongs to no part)")
 	return c
 }
 
 // maxSnapshot bounds the file that is read, in bytes.
-const maxSnapshot = 16 << 20
+const maxSnapshotBytes = 16 << 20
 
 func readSnapshot(file string) (s api.Snapshot, err error) {
-	b, err := config.ReadFile(nil, "the snapshot", file, maxSnapshot)
+	b, err := config.ReadFile(nil, "the snapshot", file, maxSnapshotBytes)
 	if err != nil {
 		return s, err
 	}
-	if err := json.Unmarshal(yamlfile.Marked(b), &s); err != nil {
+	if err := json.Unmarshal(yamlfile.DecodeBOM(b), &s); err != nil {
 		return s, fmt.Errorf("read the snapshot: %s is no snapshot, or is damaged or was edited: %w; take another copy", file, err)
 	}
 	return s, nil

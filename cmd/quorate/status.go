@@ -44,38 +44,38 @@ func newStatusCommand() *cobra.Command {
 			"When the daemon does not answer, it says what that left on this host (as root). The exit code is then 1, and also\n" +
 			"when this node has no quorum.",
 		Example: "  quorate status\n  quorate status --json | jq '.vips[].owner'\n  quorate status --wait 2m    # after a restart, before the next one",
-		Args:    noArguments,
+		Args:    noArgs,
 	}
 	c.Flags().Var(durationFlag(&wait, 0), "wait", "look until any node may be stopped, for so long at most; the exit code is 1 if none may be by then")
-	return asking(c, question[statusReport]{
-		ask: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
+	return bindDaemonCommand(c, daemonCommand[statusReport]{
+		request: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
 			st, err := client.Status(ctx)
-			for end := time.Now().Add(wait); (err != nil || diagnose.Wait(st) != "") && time.Now().Before(end) && ctx.Err() == nil; st, err = client.Status(ctx) {
-				syncx.After(ctx, time.Second)
+			for deadline := time.Now().Add(wait); (err != nil || diagnose.WaitReason(st) != "") && time.Now().Before(deadline) && ctx.Err() == nil; st, err = client.Status(ctx) {
+				syncx.Sleep(ctx, time.Second)
 			}
 			all := diagnose.Findings(st)
-			return statusReport{Verdict: diagnose.Worst(all), Findings: append([]diagnose.Finding{}, all...), Wait: diagnose.Wait(st), Status: &st}, err
+			return statusReport{Verdict: diagnose.WorstGrade(all), Findings: append([]diagnose.Finding{}, all...), Wait: diagnose.WaitReason(st), Status: &st}, err
 		},
-		alone: func(_ context.Context, t *target, why error) (statusReport, error) {
-			host := stale.Look(cmp.Or(t.config, defaultConfig), t.socket)
-			f := staletext.Finding(why, !errors.Is(why, api.ErrNoDaemon), host)
-			if neverSetUp(why) && t.socket+t.config == "" {
-				f.What, f.Do = notANode+host.Config, becomeNode
+		offline: func(_ context.Context, t *daemonTarget, cause error) (statusReport, error) {
+			host := stale.Inspect(cmp.Or(t.configFile, defaultConfig), t.socket)
+			f := staletext.DaemonDownFinding(cause, !errors.Is(cause, api.ErrNoDaemon), host)
+			if isUninitializedHost(cause) && t.socket+t.configFile == "" {
+				f.Message, f.Advice = notANodeMessage+host.Config, becomeNodeHint
 			}
-			return statusReport{Verdict: f.Grade, Findings: []diagnose.Finding{f}, Error: why.Error(), Host: &host}, nil
+			return statusReport{Verdict: f.Grade, Findings: []diagnose.Finding{f}, Error: cause.Error(), Host: &host}, nil
 		},
-		text: func(p *termui.Page, r statusReport) {
+		render: func(p *termui.Page, r statusReport) {
 			if r.Host != nil {
-				staletext.Report(p, r.Findings[0], *r.Host)
+				staletext.WriteReport(p, r.Findings[0], *r.Host)
 				return
 			}
-			statustext.Status(p, *r.Status, r.Findings)
+			statustext.WriteStatus(p, *r.Status, r.Findings)
 		},
-		verdict: func(r statusReport) error {
+		exitErr: func(r statusReport) error {
 			if wait > 0 && r.Wait != "" {
 				return fmt.Errorf("stop no other node yet: %s", r.Wait)
 			}
-			return saidIf(r.Host != nil || r.Election != core.ElectionVRRP && r.State != core.NodeRemoved && !r.Quorum)
+			return errReportedIf(r.Host != nil || r.Election != core.ElectionVRRP && r.State != core.NodeRemoved && !r.Quorum)
 		},
 	})
 }

@@ -50,7 +50,7 @@ func TestStatus(t *testing.T) {
 				{Address: "2001:db8::200", MAC: "02:00:00:00:00:09", Count: 1, LastAgoMS: 3_600_000}}
 		},
 		"status-shadow": func(s *core.Status) {
-			s.Cluster, s.Shadow, s.VIPs[0].Really = "prod-shadow", true, "n2 (10.0.0.2, priority 100)"
+			s.Cluster, s.Shadow, s.VIPs[0].ActualHolder = "prod-shadow", true, "n2 (10.0.0.2, priority 100)"
 		},
 		"status-problems": func(s *core.Status) {
 			s.Ready, s.Leader, s.State = false, "", "stopping"
@@ -85,7 +85,7 @@ func TestMembers(t *testing.T) {
 	f.state.Leader = "n1"
 	f.state.Members[2] = core.MemberStatus{Name: "n3", Instance: instance3, Address: "10.0.0.3:7950", Role: "member", Drained: true}
 	golden(t, "members-lost", dir, "members", "--socket", socket)
-	f.state.Members[2].Version, f.state.Level = "1.3.2", 0
+	f.state.Members[2].Version, f.state.FormatVersion = "1.3.2", 0
 	f.state.Members[2].Alive = true
 	golden(t, "members-upgrade", dir, "members", "--socket", socket)
 	golden(t, "status-upgrade", dir, "status", "--socket", socket)
@@ -155,7 +155,7 @@ func TestNoDaemon(t *testing.T) {
 func TestConfigNamesSocket(t *testing.T) {
 	dir, _ := startDaemon(t, &fakeAgent{state: formed()})
 	file := configure(t, dir, "")
-	if code, stdout, stderr := quorate(t, "members", "--config", file); code != exitDone || stdout == "" {
+	if code, stdout, stderr := quorate(t, "members", "--config", file); code != exitOK || stdout == "" {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 }

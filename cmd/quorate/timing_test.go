@@ -25,9 +25,9 @@ func timed() fsm.Document {
 
 func TestExplainTiming(t *testing.T) {
 	st := formed()
-	r := timing.Of(st, timed())
+	r := timing.NewReport(st, timed())
 	text := func(width int) string {
-		return page(termui.Screen{Width: width}, func(p *termui.Page) { timingtext.Write(p, r) })
+		return renderPage(termui.Screen{Width: width}, func(p *termui.Page) { timingtext.Write(p, r) })
 	}
 	for _, width := range []int{0, 40, 80, 120} {
 		goldenText(t, fmt.Sprintf("timing-%d", width), text(width))
@@ -35,16 +35,16 @@ func TestExplainTiming(t *testing.T) {
 	b := must.Get(json.MarshalIndent(r, "", "  "))(t)
 	goldenText(t, "timing-json", string(b)+"\n")
 	st.Fence, st.LeaseMS, st.RenewMS = "lifetime", 3000, 1000
-	r = timing.Of(st, timed())
+	r = timing.NewReport(st, timed())
 	goldenText(t, "timing-lifetime", text(0))
 }
 
-// TestExplainTimingAsked: the command gets its figures from the daemon.
-func TestExplainTimingAsked(t *testing.T) {
+// TestExplainTimingQueriesDaemon: the command gets its figures from the daemon.
+func TestExplainTimingQueriesDaemon(t *testing.T) {
 	f := &fakeAgent{state: formed(), Admin: &adminCommand{}}
 	_, socket := startDaemon(t, f)
 	code, stdout, stderr := quorate(t, "explain", "timing", "--socket", socket)
-	if code != exitDone || !strings.Contains(stdout, "max-hold") || !strings.Contains(stdout, "5 s") {
+	if code != exitOK || !strings.Contains(stdout, "max-hold") || !strings.Contains(stdout, "5 s") {
 		t.Errorf("exit %d, %s%s", code, stdout, stderr)
 	}
 	f.state.Election = core.ElectionVRRP

@@ -18,14 +18,14 @@ import (
 )
 
 // A gameDay is what the command line of `quorate try` says.
-type gameDay struct {
+type drillOptions struct {
 	move, kill, to string
 	yes, force     bool
-	lasts          time.Duration
+	duration       time.Duration
 }
 
 func newTryCommand() *cobra.Command {
-	var g gameDay
+	var opts drillOptions
 	c := &cobra.Command{
 		Use:   "try --move GROUP|--kill GROUP",
 		Short: "Make a fault on purpose, and measure what it does",
@@ -38,49 +38,49 @@ func newTryCommand() *cobra.Command {
 			"Exit code 1 when nothing was done, the address was unanswered for longer than the configuration allows for\n" +
 			"(quorate explain timing), two hosts answered, or nobody took over.",
 		Example: "  quorate try --move web\n  quorate try --move web --to n2 --yes\n  quorate try --kill database --yes --json | jq .outage_ms",
-		Args:    noArguments,
+		Args:    noArgs,
 	}
-	asking(c, question[api.TryReport]{
-		ask: func(ctx context.Context, client *api.Client, _ []string) (api.TryReport, error) {
-			return g.run(ctx, c, client)
+	bindDaemonCommand(c, daemonCommand[api.TryReport]{
+		request: func(ctx context.Context, client *api.Client, _ []string) (api.TryReport, error) {
+			return opts.run(ctx, c, client)
 		},
-		text:    tryText,
-		verdict: func(r api.TryReport) error { return saidIf(!r.Passed) },
+		render:  renderDrillReport,
+		exitErr: func(r api.TryReport) error { return errReportedIf(!r.Passed) },
 	})
 	f := c.Flags()
-	f.StringVar(&g.move, "move", "", "move this group")
-	f.StringVar(&g.kill, "kill", "", "kill the daemon of this group's owner")
-	f.StringVar(&g.to, "to", "", "the node to move it to; default: the one that is next")
-	f.Var(durationFlag(&g.lasts, api.DefaultTry), "for", "how long to ask at most, "+api.MinTry.String()+" to "+api.MaxTry.String()+
+	f.StringVar(&opts.move, "move", "", "move this group")
+	f.StringVar(&opts.kill, "kill", "", "kill the daemon of this group's owner")
+	f.StringVar(&opts.to, "to", "", "the node to move it to; default: the one that is next")
+	f.Var(durationFlag(&opts.duration, api.DefaultTryDuration), "for", "how long to ask at most, "+api.MinTryDuration.String()+" to "+api.MaxTryDuration.String()+
 		"; it ends when a new owner has answered steadily for 1s")
-	f.BoolVar(&g.yes, "yes", false, "do not ask whether to go on")
-	f.BoolVar(&g.force, "force", false, "do it whatever speaks against it")
-	for name, names := range map[string]naming{"move": groupNames, "kill": groupNames, "to": nodeNames} {
-		_ = c.RegisterFlagCompletionFunc(name, completing(names)) // it fails for a flag that is not there
+	f.BoolVar(&opts.yes, "yes", false, "do not ask whether to go on")
+	f.BoolVar(&opts.force, "force", false, "do it whatever speaks against it")
+	for name, names := range map[string]completer{"move": completeGroups, "kill": completeGroups, "to": completeNodes} {
+		_ = c.RegisterFlagCompletionFunc(name, completeArgs(names)) // it fails for a flag that is not there
 	}
 	return c
 }
 
-func (g *gameDay) request() (api.TryRequest, error) {
-	req := api.TryRequest{Group: g.move, To: g.to, ForMS: g.lasts.Milliseconds(), Force: g.force}
+func (o *drillOptions) buildRequest() (api.TryRequest, error) {
+	req := api.TryRequest{Group: o.move, To: o.to, DurationMS: o.duration.Milliseconds(), Force: o.force}
 	switch {
-	case (g.move == "") == (g.kill == ""):
-		return req, misuse("try takes one of --move GROUP and --kill GROUP")
-	case g.kill != "":
-		req.Group, req.Kill = g.kill, true
+	case (o.move == "") == (o.kill == ""):
+		return req, usageErrorf("try takes one of --move GROUP and --kill GROUP")
+	case o.kill != "":
+		req.Group, req.Kill = o.kill, true
 	}
-	if err := req.Check(); err != nil {
+	if err := req.Validate(); err != nil {
 		return req, usageError{err}
 	}
 	return req, nil
 }
 
-func (g *gameDay) run(ctx context.Context, cmd *cobra.Command, client *api.Client) (api.TryReport, error) {
-	req, err := g.request()
+func (o *drillOptions) run(ctx context.Context, cmd *cobra.Command, client *api.Client) (api.TryReport, error) {
+	req, err := o.buildRequest()
 	if err != nil {
 		return api.TryReport{}, err
 	}
-	if !g.yes && !termui.Is(cmd.InOrStdin()) {
+	if !o.yes && !termui.IsTerminal(cmd.InOrStdin()) {
 		return api.TryReport{}, errors.New("nothing was done: there is no terminal to ask on whether to go on; with --yes it is not asked")
 	}
 	req.DryRun = true
@@ -88,18 +88,18 @@ func (g *gameDay) run(ctx context.Context, cmd *cobra.Command, client *api.Clien
 	if err != nil {
 		return plan, err
 	}
-	if err := noteVersion(cmd, client); err != nil {
+	if err := warnVersionMismatch(cmd, client); err != nil {
 		return plan, err
 	}
-	if err := say(cmd, cmd.ErrOrStderr(), func(p *termui.Page) { planText(p, plan.TryPlan) }); err != nil {
+	if err := printPage(cmd, cmd.ErrOrStderr(), func(p *termui.Page) { renderDrillPlan(p, plan.TryPlan) }); err != nil {
 		return plan, err
 	}
-	if !g.yes {
+	if !o.yes {
 		if err := confirm(cmd); err != nil {
 			return plan, err
 		}
 	}
-	req.DryRun, req.Seen = false, plan.Epoch // what was agreed to, and nothing else
+	req.DryRun, req.ExpectedEpoch = false, plan.Epoch // what was agreed to, and nothing else
 	if !req.Kill {
 		req.To = plan.Next
 	}
@@ -108,7 +108,7 @@ func (g *gameDay) run(ctx context.Context, cmd *cobra.Command, client *api.Clien
 
 // confirm asks whether to go on. Whatever is not yes is no.
 func confirm(cmd *cobra.Command) error {
-	if err := write(cmd.ErrOrStderr(), "\nType yes to go on: "); err != nil {
+	if err := writeOutput(cmd.ErrOrStderr(), "\nType yes to go on: "); err != nil {
 		return err
 	}
 	line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n') // an end without a line is no
@@ -119,50 +119,50 @@ func confirm(cmd *cobra.Command) error {
 }
 
 // planText says what will happen, and what may break.
-func planText(page *termui.Page, p api.TryPlan) {
+func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 	if p.Fault == "kill" {
-		page.Say(termui.Strong, "FOR REAL: the daemon of %s is killed (SIGKILL). %s is to take %s over.", p.Owner,
+		page.StyledLine(termui.Strong, "FOR REAL: the daemon of %s is killed (SIGKILL). %s is to take %s over.", p.Owner,
 			cmp.Or(p.Next, "none"), p.Group)
 		page.Line("Its service manager starts it again, or you have to: until then the cluster has one node less.")
 	} else {
-		page.Say(termui.Strong, "FOR REAL: %s moves from %s to %s.", p.Group, p.Owner, cmp.Or(p.Next, "none"))
+		page.StyledLine(termui.Strong, "FOR REAL: %s moves from %s to %s.", p.Group, p.Owner, cmp.Or(p.Next, "none"))
 	}
 	if len(p.Groups) > 1 {
-		others := slicesx.Minus(p.Groups, []string{p.Group})
-		page.Line("With it go %s.", humanize.All(others))
+		others := slicesx.Difference(p.Groups, []string{p.Group})
+		page.Line("With it go %s.", humanize.Join(others))
 	}
 	page.Line("Nobody answers for up to %s (the configured worst case), and connections that are open may break.",
-		humanize.Exact(p.WorstMS))
+		humanize.PreciseDuration(p.WorstFailoverMS))
 	if p.Probes != nil {
 		page.Line("Asked for %s, each 5 ms for at most %s: by %s.", p.Address,
-			time.Duration(p.ForMS)*time.Millisecond, cmp.Or(humanize.All(p.Probes), "none"))
+			time.Duration(p.DurationMS)*time.Millisecond, cmp.Or(humanize.Join(p.Probes), "none"))
 	}
-	for _, a := range p.Against {
-		page.Say(termui.Bad, "FORCED, although %s", a)
+	for _, a := range p.Objections {
+		page.StyledLine(termui.Bad, "FORCED, although %s", a)
 	}
 }
 
 // tryText is a report for people.
-func tryText(p *termui.Page, r api.TryReport) {
+func renderDrillReport(p *termui.Page, r api.TryReport) {
 	if r.Probe != "" {
-		p.Say(termui.Strong, "outage: %s, as %s saw it; the configuration allows for %s", humanize.Exact(r.OutageMS),
-			r.Probe, humanize.Exact(r.WorstMS))
-		p.Line("asked: %d times for %s, at least once in %s; answered: %d", r.Asked, r.Address,
-			humanize.Exact(r.ResolutionMS), r.Answered)
-		p.Line("two owners: %s", humanize.Exact(r.TwoOwnersMS))
+		p.StyledLine(termui.Strong, "outage: %s, as %s saw it; the configuration allows for %s", humanize.PreciseDuration(r.OutageMS),
+			r.Probe, humanize.PreciseDuration(r.WorstFailoverMS))
+		p.Line("asked: %d times for %s, at least once in %s; answered: %d", r.Requests, r.Address,
+			humanize.PreciseDuration(r.ResolutionMS), r.Answered)
+		p.Line("two owners: %s", humanize.PreciseDuration(r.TwoOwnersMS))
 	}
 	if e := r.Event; e != nil {
 		p.Line("history: %s → %s (%s): %s", cmp.Or(e.From, "nobody"), cmp.Or(e.To, "nobody"), e.Reason,
-			eventtext.Outage(*e))
+			eventtext.DescribeOutage(*e))
 	}
 	if len(r.Hosts) > 0 {
-		rows := termui.Columns("WHO ANSWERED", "MAC", "ANSWERS", "FIRST", "LAST")
+		rows := termui.NewTable("WHO ANSWERED", "MAC", "ANSWERS", "FIRST", "LAST")
 		for _, h := range r.Hosts {
-			rows.Add(cmp.Or(h.Node, "none"), h.MAC, h.Answers, humanize.Exact(h.FirstMS), humanize.Exact(h.LastMS))
+			rows.Add(cmp.Or(h.Node, "none"), h.MAC, h.Replies, humanize.PreciseDuration(h.FirstMS), humanize.PreciseDuration(h.LastMS))
 		}
-		p.Rows(rows)
+		p.AddTable(rows)
 	}
-	if r.Kept {
+	if r.OwnerRecovered {
 		p.Line("%s is on %s still: its daemon was back before another node had taken over", r.Group, r.NewOwner)
 	} else {
 		p.Line("%s is on %s now", r.Group, cmp.Or(r.NewOwner, "none"))
@@ -171,9 +171,9 @@ func tryText(p *termui.Page, r api.TryReport) {
 		p.Line("note: %s", n)
 	}
 	for _, f := range r.Failures {
-		p.Say(termui.Bad, "FAILED: %s", f)
+		p.StyledLine(termui.Bad, "FAILED: %s", f)
 	}
 	if r.Passed {
-		p.Say(termui.Good, "passed: no longer than the configuration allows for, and never two owners")
+		p.StyledLine(termui.Good, "passed: no longer than the configuration allows for, and never two owners")
 	}
 }

@@ -13,18 +13,18 @@ import (
 // survived is a fault that went as it should.
 func survived(req api.TryRequest) (api.TryReport, error) {
 	r := api.TryReport{TryPlan: api.TryPlan{Group: req.Group, Fault: "move", Address: "10.0.0.200", Owner: "n1", Next: "n2",
-		Groups: []string{req.Group}, Probes: []string{"n3", "n2"}, ForMS: req.ForMS, WorstMS: 857.6}}
+		Groups: []string{req.Group}, Probes: []string{"n3", "n2"}, DurationMS: req.DurationMS, WorstFailoverMS: 857.6}}
 	if req.Kill {
 		r.Fault, r.Groups = "kill", []string{"web", "database", "mail"}
 	}
 	if r.Epoch = 17; req.DryRun {
-		r.Seen.Hosts = []drill.Host{}
+		r.Analysis.Hosts = []drill.Host{}
 		return r, nil
 	}
 	waited, bound, announced, outage := 251.2, 1.4, 0.3, 262.9
 	r.Passed, r.Probe, r.NewOwner, r.Epoch = true, "n3", "n2", 18
-	r.Seen = drill.Seen{Asked: 360, Answered: 308, OutageMS: 265.1, AtLeastMS: 255, ResolutionMS: 5.2, AnsweredLast: true, Hosts: []drill.Host{
-		{MAC: "02:00:00:00:00:01", Node: "n1", Answers: 50, FirstMS: 0.1, LastMS: 245.1}, {MAC: "02:00:00:00:00:02", Node: "n2", Answers: 258, FirstMS: 510.2, LastMS: 1795.1}}}
+	r.Analysis = drill.Analysis{Requests: 360, Answered: 308, OutageMS: 265.1, MinOutageMS: 255, ResolutionMS: 5.2, UpAtEnd: true, Hosts: []drill.Host{
+		{MAC: "02:00:00:00:00:01", Node: "n1", Replies: 50, FirstMS: 0.1, LastMS: 245.1}, {MAC: "02:00:00:00:00:02", Node: "n2", Replies: 258, FirstMS: 510.2, LastMS: 1795.1}}}
 	r.Event = &api.Event{Index: 18, Kind: "owner", Group: req.Group, From: "n1", To: "n2", Reason: "lost", OutageMS: &outage,
 		Phases: &api.Phases{DetectedMS: 251, ElectedMS: 9.5, WaitedMS: &waited, BoundMS: &bound, AnnouncedMS: &announced}}
 	return r, nil
@@ -44,7 +44,7 @@ func TestTry(t *testing.T) {
 		}},
 		"failed": {[]string{"--move", "web", "--force", "--yes"}, func(req api.TryRequest) (api.TryReport, error) {
 			r, err := survived(req)
-			r.Against = []string{"no other node could take web: n2 does not pass its checks"}
+			r.Objections = []string{"no other node could take web: n2 does not pass its checks"}
 			if !req.DryRun {
 				r.Passed, r.TwoOwnersMS, r.Event = false, 105, nil
 				r.Failures, r.Notes = []string{"two hosts answered for 10.0.0.200 at once, for 105 ms: find out at once which they are"}, []string{"n2 could not measure: gone"}
@@ -54,7 +54,7 @@ func TestTry(t *testing.T) {
 		"kept": {[]string{"--kill", "web", "--yes"}, func(req api.TryRequest) (api.TryReport, error) {
 			r, err := survived(req)
 			if !req.DryRun {
-				r.Kept, r.NewOwner, r.Event, r.OutageMS, r.AtLeastMS, r.Hosts = true, "n1", nil, 5.1, 0, r.Hosts[:1]
+				r.OwnerRecovered, r.NewOwner, r.Event, r.OutageMS, r.MinOutageMS, r.Hosts = true, "n1", nil, 5.1, 0, r.Hosts[:1]
 			}
 			return r, err
 		}},
@@ -82,12 +82,12 @@ func TestTryArguments(t *testing.T) {
 	}
 }
 
-// TestTryAsks has the prompt on a terminal answered.
-func TestTryAsks(t *testing.T) {
+// TestTryPrompts has the prompt on a terminal answered.
+func TestTryPrompts(t *testing.T) {
 	for typed, want := range map[string]struct {
 		code int
 		text string
-	}{"yes\n": {exitDone, "passed:"}, "y\n": {exitFailed, "nothing was done"}, "\n": {exitFailed, "nothing was done"}} {
+	}{"yes\n": {exitOK, "passed:"}, "y\n": {exitFailed, "nothing was done"}, "\n": {exitFailed, "nothing was done"}} {
 		r := newExampleRun(t, example{"quorate try", "quorate try --move web"})
 		seen, master := r.startOnTerminal()
 		seen.wait(t, "Type yes to go on: ", 1)
@@ -102,21 +102,21 @@ func TestTryAsks(t *testing.T) {
 	}
 }
 
-// TestTryForLength: what is asked for on the command line arrives.
-func TestTryForLength(t *testing.T) {
+// TestTryForwardsFlags: what is asked for on the command line arrives.
+func TestTryForwardsFlags(t *testing.T) {
 	var asked []api.TryRequest
 	_, socket := startDaemon(t, &fakeAgent{state: formed(), try: func(req api.TryRequest) (api.TryReport, error) {
 		asked = append(asked, req)
 		return survived(req)
 	}})
-	if code, _, stderr := quorate(t, "try", "--socket", socket, "--move", "web", "--to", "n2", "--for", "3s", "--force", "--yes"); code != exitDone {
+	if code, _, stderr := quorate(t, "try", "--socket", socket, "--move", "web", "--to", "n2", "--for", "3s", "--force", "--yes"); code != exitOK {
 		t.Fatal(stderr)
 	}
-	want := api.TryRequest{Group: "web", To: "n2", ForMS: (3 * time.Second).Milliseconds(), Force: true, DryRun: true}
+	want := api.TryRequest{Group: "web", To: "n2", DurationMS: (3 * time.Second).Milliseconds(), Force: true, DryRun: true}
 	if len(asked) != 2 || asked[0] != want {
 		t.Fatalf("asked for %+v, want first %+v", asked, want)
 	}
-	if want.DryRun, want.Seen = false, 17; asked[1] != want {
+	if want.DryRun, want.ExpectedEpoch = false, 17; asked[1] != want {
 		t.Errorf("asked for %+v, want %+v", asked[1], want)
 	}
 }

@@ -15,10 +15,10 @@ import (
 func init() {
 	if version == "" {
 		if b, ok := debug.ReadBuildInfo(); ok {
-			version = release.Of(b)
+			version = release.FromBuildInfo(b)
 		}
 	}
-	version = cmp.Or(version, release.Next()+"~dev")
+	version = cmp.Or(version, release.BaseVersion()+"~dev")
 }
 
 // A versionReport is the JSON of `quorate version`.
@@ -34,12 +34,12 @@ func newVersionCommand() *cobra.Command {
 		Use:     "version",
 		Short:   "Print the version of this program",
 		Example: "  quorate version",
-		Args:    noArguments,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := versionReport{version, runtime.Version(), runtime.GOOS, runtime.GOARCH}
-			return show(cmd, v, func(p *termui.Page) { fmt.Fprintf(p, "quorate %s (%s %s/%s)\n", v.Version, v.Go, v.OS, v.Arch) })
+			return printResult(cmd, v, func(p *termui.Page) { fmt.Fprintf(p, "quorate %s (%s %s/%s)\n", v.Version, v.Go, v.OS, v.Arch) })
 		},
 	}
-	jsonFlag(c)
+	addJSONFlag(c)
 	return c
 }

@@ -14,27 +14,27 @@ import (
 )
 
 func newVRRPCommand() *cobra.Command {
-	return asking(&cobra.Command{
+	return bindDaemonCommand(&cobra.Command{
 		Use:   "vrrp",
 		Short: "Show which VRRP routers this node hears, and what about them does not fit",
 		Long: "Show this node's own virtual routers, those of other hosts that it hears on the same devices, what about the two\n" +
 			"does not go together, and which packets were refused and why: the first thing to look at where keepalived,\n" +
 			"routers or switches share a VRRP id with this node. A difference marked BREAKS makes both sides Active.",
 		Example: "  quorate vrrp\n  quorate vrrp --json | jq '.neighbours[] | select(.speaking) | .address'",
-		Args:    noArguments,
-	}, question[api.VRRP]{
-		ask:  withoutArgs((*api.Client).VRRP),
-		text: vrrpText,
+		Args:    noArgs,
+	}, daemonCommand[api.VRRP]{
+		request: ignoreArgs((*api.Client).VRRP),
+		render:  renderVRRP,
 	})
 }
 
-func vrrpText(p *termui.Page, v api.VRRP) {
+func renderVRRP(p *termui.Page, v api.VRRP) {
 	var refused uint64
 	for _, r := range v.Refused {
 		refused += r.Count
 	}
 	p.Line("node: %s  heard: %s, %d refused", v.Node, humanize.Count(int(v.Accepted), "advert"), refused)
-	problem := func(format string, args ...any) { p.Say(termui.Bad, "PROBLEM: "+format, args...) }
+	problem := func(format string, args ...any) { p.StyledLine(termui.Bad, "PROBLEM: "+format, args...) }
 	for _, r := range v.Routers {
 		if !r.Listening {
 			problem("%s cannot be listened on for %s at present; the daemon's log says why", r.Device, r.Family)
@@ -43,27 +43,27 @@ func vrrpText(p *termui.Page, v api.VRRP) {
 	if v.Overruns > 0 {
 		problem("%s came faster than they could be read", humanize.Count(int(v.Overruns), "packet"))
 	}
-	if v.Crowded > 0 {
-		problem("%s from more routers than are remembered; forged sources do that", humanize.Count(int(v.Crowded), "packet"))
+	if v.SenderOverflows > 0 {
+		problem("%s from more routers than are remembered; forged sources do that", humanize.Count(int(v.SenderOverflows), "packet"))
 	}
-	part := func(title, none string, rows termui.Table) {
+	section := func(title, ifEmpty string, rows termui.Table) {
 		if len(rows) < 2 {
-			if none == "" {
+			if ifEmpty == "" {
 				return
 			}
-			rows = termui.Columns(none)
+			rows = termui.NewTable(ifEmpty)
 		}
 		p.Heading(title)
-		p.Rows(rows)
+		p.AddTable(rows)
 	}
-	part("here:", "this node has no virtual router", routerRows(v))
-	part("heard:", "no other router was heard", neighbourRows(v))
-	part("differences:", "", differenceRows(v))
-	part("refused:", "", refusalRows(v))
+	section("here:", "this node has no virtual router", routerRows(v))
+	section("heard:", "no other router was heard", neighbourRows(v))
+	section("differences:", "", differenceRows(v))
+	section("refused:", "", refusalRows(v))
 }
 
 func routerRows(v api.VRRP) termui.Table {
-	rows := termui.Columns("GROUP", "DEVICE", "ID", "STATE", "VERSION", "PRIORITY", "INTERVAL", "FROM", "TO",
+	rows := termui.NewTable("GROUP", "DEVICE", "ID", "STATE", "VERSION", "PRIORITY", "INTERVAL", "FROM", "TO",
 		"CHECKSUM", "ADDRESSES")
 	for _, r := range v.Routers {
 		state := r.State
@@ -76,12 +76,12 @@ func routerRows(v api.VRRP) termui.Table {
 		if r.Rival != nil && r.Rival.Held {
 			state += fmt.Sprintf(", though %s has %d", r.Rival.Address, r.Rival.Priority)
 		}
-		from := r.Source + humanize.With(" ", r.MAC)
+		from := r.Source + humanize.Prefixed(" ", r.MAC)
 		for i, to := range r.To {
-			row := termui.Row(r.Group, r.Device, r.VRID, state, r.Version, r.Priority, humanize.Exact(r.IntervalMS),
-				cmp.Or(from, "none"), to.Address, checksum(to), strings.Join(r.Addresses, ","))
+			row := termui.Row(r.Group, r.Device, r.VRID, state, r.Version, r.Priority, humanize.PreciseDuration(r.IntervalMS),
+				cmp.Or(from, "none"), to.Address, describeChecksum(to), strings.Join(r.Addresses, ","))
 			if i > 0 {
-				row = termui.Row("", "", "", "", "", "", "", "", to.Address, checksum(to))
+				row = termui.Row("", "", "", "", "", "", "", "", to.Address, describeChecksum(to))
 			}
 			rows = append(rows, row)
 		}
@@ -90,41 +90,41 @@ func routerRows(v api.VRRP) termui.Table {
 }
 
 // checksum says where the form comes from, unless it was written in the file.
-func checksum(to api.VRRPDestination) string {
+func describeChecksum(to api.VRRPDestination) string {
 	switch {
 	case !to.Mirrored:
 		return to.Checksum
-	case to.Of == "":
+	case to.LearnedFrom == "":
 		return to.Checksum + " (nobody heard yet)"
 	}
-	return to.Checksum + " (as " + to.Of + ")"
+	return to.Checksum + " (as " + to.LearnedFrom + ")"
 }
 
 func neighbourRows(v api.VRRP) termui.Table {
-	rows := termui.Columns("DEVICE", "ID", "FROM", "SPEAKS", "STATE", "PRIORITY", "INTERVAL", "CHECKSUM", "HEARD",
+	rows := termui.NewTable("DEVICE", "ID", "FROM", "SPEAKS", "STATE", "PRIORITY", "INTERVAL", "CHECKSUM", "HEARD",
 		"REFUSED", "MAC", "ADDRESSES")
 	for _, n := range v.Neighbours {
 		from := n.Address
-		if n.Insider {
+		if n.InCluster {
 			from += " (node)"
 		}
-		priority, every, refused := "-", "-", "-"
+		priority, interval, refused := "-", "-", "-"
 		if n.Priority != nil {
 			priority = fmt.Sprint(*n.Priority)
 		}
 		if n.IntervalMS > 0 {
-			every = humanize.Exact(n.IntervalMS)
+			interval = humanize.PreciseDuration(n.IntervalMS)
 		}
 		if n.LastRefusal != nil {
 			refused = fmt.Sprintf("%d (%s)", n.Refused, n.LastRefusal.Reason)
 		}
-		rows.Add(n.Device, n.VRID, from, speaks(n), neighbourState(n), priority, every, cmp.Or(n.Checksum, "-"),
+		rows.Add(n.Device, n.VRID, from, describeProtocol(n), neighbourState(n), priority, interval, cmp.Or(n.Checksum, "-"),
 			humanize.Ago(n.LastAgoMS), refused, cmp.Or(n.MAC, "-"), cmp.Or(strings.Join(n.Addresses, ","), "-"))
 	}
 	return rows
 }
 
-func speaks(n api.VRRPNeighbour) string {
+func describeProtocol(n api.VRRPNeighbour) string {
 	switch {
 	case n.Dialect == vrrpcompat.SpeaksCARP.String():
 		return "CARP"
@@ -138,7 +138,7 @@ func speaks(n api.VRRPNeighbour) string {
 
 func neighbourState(n api.VRRPNeighbour) string {
 	switch {
-	case n.Speaking:
+	case n.Active:
 		return "Active"
 	case n.Priority != nil && *n.Priority == 0:
 		return "let go"
@@ -149,21 +149,21 @@ func neighbourState(n api.VRRPNeighbour) string {
 }
 
 func differenceRows(v api.VRRP) termui.Table {
-	rows := termui.Columns("GROUP", "ROUTER", "WHAT", "HERE", "THERE", "")
+	rows := termui.NewTable("GROUP", "ROUTER", "WHAT", "HERE", "THERE", "")
 	for _, n := range v.Neighbours {
 		for _, d := range n.Differences {
 			advice := d.Advice
-			if d.Breaks {
+			if d.Incompatible {
 				advice = "BREAKS: " + advice
 			}
-			rows.Add(d.Group, fmt.Sprintf("%s on %s", n.Address, n.Device), d.Field, d.Here, d.There, advice)
+			rows.Add(d.Group, fmt.Sprintf("%s on %s", n.Address, n.Device), d.Field, d.Local, d.Remote, advice)
 		}
 	}
 	return rows
 }
 
 func refusalRows(v api.VRRP) termui.Table {
-	rows := termui.Columns("REASON", "PACKETS", "LAST", "DEVICE", "ID", "FROM", "")
+	rows := termui.NewTable("REASON", "PACKETS", "LAST", "DEVICE", "ID", "FROM", "")
 	for _, r := range v.Refused {
 		rows.Add(r.Reason, r.Count, humanize.Ago(r.AgoMS), r.Device, r.VRID, r.Address, r.Text)
 	}

@@ -16,15 +16,15 @@ import (
 const (
 	// watchEvery is between two looks at the status: often enough that leases are seen to
 	// run.
-	watchEvery = 150 * time.Millisecond
+	watchInterval = 150 * time.Millisecond
 	// watchAgain is how long to wait before asking a daemon again that did not answer.
-	watchAgain = 500 * time.Millisecond
+	watchRetryInterval = 500 * time.Millisecond
 	// watchPatience is how long a daemon may take before the view says that it is silent.
-	watchPatience = time.Second
+	watchStatusTimeout = time.Second
 )
 
 func newWatchCommand() *cobra.Command {
-	var t target
+	var t daemonTarget
 	c := &cobra.Command{
 		Use:   "watch",
 		Short: "Watch the cluster live: groups, leases, nodes, events",
@@ -32,19 +32,19 @@ func newWatchCommand() *cobra.Command {
 			"happens. It goes on over restarts of the daemon.\n\n" +
 			"Keys: up and down (or k and j), page up and page down scroll; q or ctrl-c ends it.",
 		Example: "  quorate watch",
-		Args:    noArguments,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := t.client()
+			client, err := t.newClient()
 			if err != nil {
 				return err
 			}
 			defer client.Close()
-			if !termui.Is(cmd.OutOrStdout()) {
+			if !termui.IsTerminal(cmd.OutOrStdout()) {
 				return errors.New("watch needs a terminal; elsewhere quorate status --json and quorate events -f serve")
 			}
 			ctx, cancel := context.WithCancel(cmd.Context())
 			defer cancel()
-			w := newWatching(screen(cmd, cmd.OutOrStdout()), watchedClient{ctx, client})
+			w := newWatchModel(outputScreen(cmd, cmd.OutOrStdout()), daemonWatchSource{ctx, client})
 			_, err = tea.NewProgram(w, tea.WithContext(ctx), tea.WithOutput(cmd.OutOrStdout())).Run()
 			if errors.Is(err, tea.ErrInterrupted) || errors.Is(err, tea.ErrProgramKilled) && cmd.Context().Err() != nil {
 				return nil // that is how one ends it
@@ -52,51 +52,51 @@ func newWatchCommand() *cobra.Command {
 			return err
 		},
 	}
-	t.flags(c)
+	t.addFlags(c)
 	return c
 }
 
 // A watched is where the view comes from.
-type watched interface {
+type watchSource interface {
 	// look returns the status after a while.
-	look(after time.Duration) tea.Cmd
+	fetchStatus(after time.Duration) tea.Cmd
 	// follow returns what happens behind an index, after a while.
-	follow(index uint64, after time.Duration) tea.Cmd
+	fetchEvents(index uint64, after time.Duration) tea.Cmd
 }
 
 // A looked is the answer of look, and followed that of follow.
-type looked struct {
-	status     core.Status
-	difference string // of the versions; empty: none that matters
-	err        error
+type statusMsg struct {
+	status          core.Status
+	versionMismatch string // of the versions; empty: none that matters
+	err             error
 }
 
-type followed struct {
+type eventsMsg struct {
 	events api.Events
 	err    error
 }
 
 // A watchedClient asks a daemon.
-type watchedClient struct {
+type daemonWatchSource struct {
 	ctx    context.Context
 	client *api.Client
 }
 
-func (w watchedClient) look(after time.Duration) tea.Cmd {
-	return tea.Tick(after, func(time.Time) tea.Msg {
-		ctx, cancel := context.WithTimeout(w.ctx, watchPatience)
+func (w daemonWatchSource) fetchStatus(delay time.Duration) tea.Cmd {
+	return tea.Tick(delay, func(time.Time) tea.Msg {
+		ctx, cancel := context.WithTimeout(w.ctx, watchStatusTimeout)
 		defer cancel()
 		st, err := w.client.Status(ctx)
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("the daemon takes the connection and does not answer: it is frozen or overloaded")
 		}
-		return looked{st, w.client.Difference(), err}
+		return statusMsg{st, w.client.VersionMismatch(), err}
 	})
 }
 
-func (w watchedClient) follow(index uint64, after time.Duration) tea.Cmd {
-	return tea.Tick(after, func(time.Time) tea.Msg {
-		e, err := w.client.Events(w.ctx, index, api.EventsWait)
-		return followed{e, err}
+func (w daemonWatchSource) fetchEvents(index uint64, delay time.Duration) tea.Cmd {
+	return tea.Tick(delay, func(time.Time) tea.Msg {
+		e, err := w.client.Events(w.ctx, index, api.MaxEventsWait)
+		return eventsMsg{e, err}
 	})
 }

@@ -18,12 +18,12 @@ import (
 // A script is a source whose answers are given by the test; it takes down what was asked.
 type script struct{ asked *[]string }
 
-func (s script) look(after time.Duration) tea.Cmd {
+func (s script) fetchStatus(after time.Duration) tea.Cmd {
 	*s.asked = append(*s.asked, fmt.Sprintf("look in %s", after))
 	return func() tea.Msg { return nil }
 }
 
-func (s script) follow(index uint64, after time.Duration) tea.Cmd {
+func (s script) fetchEvents(index uint64, after time.Duration) tea.Cmd {
 	*s.asked = append(*s.asked, fmt.Sprintf("follow %d in %s", index, after))
 	return func() tea.Msg { return nil }
 }
@@ -37,7 +37,7 @@ type stage struct {
 
 func newStage(t *testing.T, width, height int) *stage {
 	s := &stage{t: t}
-	s.model = newWatching(termui.Screen{}, script{&s.asked})
+	s.model = newWatchModel(termui.Screen{}, script{&s.asked})
 	s.model.Init()
 	s.say(tea.WindowSizeMsg{Width: width, Height: height})
 	return s
@@ -59,7 +59,7 @@ func (s *stage) say(msg tea.Msg) (quits bool) {
 // view is the screen without the spaces at the end, after its size was checked.
 func (s *stage) view() string {
 	s.t.Helper()
-	w := s.model.(watching)
+	w := s.model.(watchModel)
 	lines := strings.Split(s.model.View().Content, "\n")
 	if len(lines) != w.height {
 		s.t.Errorf("%d lines on a screen of %d", len(lines), w.height)
@@ -89,20 +89,20 @@ func TestWatchViews(t *testing.T) {
 	for _, size := range []struct{ width, height int }{{40, 30}, {80, 30}, {120, 40}, {80, 8}} {
 		s := newStage(t, size.width, size.height)
 		out := "before anything is known\n" + s.view()
-		s.say(looked{status: formed()})
-		s.say(followed{events: happened()})
+		s.say(statusMsg{status: formed()})
+		s.say(eventsMsg{events: happened()})
 		out += "\nall well\n" + s.view()
 		st := formed()
 		st.VIPs[0].LeaseRemainingMS, st.VIPs[1].Open, st.Members[2].Alive = 80, false, false
-		s.say(looked{status: st})
+		s.say(statusMsg{status: st})
 		out += "\nnot well\n" + s.view()
-		s.say(looked{err: errors.New("there is no socket /run/quorate/quorate.sock: is the daemon running?")})
+		s.say(statusMsg{err: errors.New("there is no socket /run/quorate/quorate.sock: is the daemon running?")})
 		out += "\nthe daemon is gone\n" + s.view()
 		goldenText(t, fmt.Sprintf("watch-%dx%d", size.width, size.height), out)
 	}
 }
 
-func TestWatchGoesOn(t *testing.T) {
+func TestWatchSurvivesDisconnect(t *testing.T) {
 	s := newStage(t, 80, 24)
 	expect := func(msg tea.Msg, want string) {
 		t.Helper()
@@ -111,48 +111,48 @@ func TestWatchGoesOn(t *testing.T) {
 			t.Errorf("%T: asked %q, want %q", msg, got, want)
 		}
 	}
-	expect(looked{status: formed()}, "look in 150ms")
-	expect(looked{err: errors.New("gone")}, "look in 500ms")
+	expect(statusMsg{status: formed()}, "look in 150ms")
+	expect(statusMsg{err: errors.New("gone")}, "look in 500ms")
 	if v := s.view(); !strings.Contains(v, "DISCONNECTED: gone") || !strings.Contains(v, "web") {
 		t.Errorf("disconnected:\n%s", v)
 	}
-	expect(looked{status: formed(), difference: "the daemon is of version 9"}, "look in 150ms")
+	expect(statusMsg{status: formed(), versionMismatch: "the daemon is of version 9"}, "look in 150ms")
 	if v := s.view(); strings.Contains(v, "DISCONNECTED") || !strings.Contains(v, "of version 9") {
 		t.Errorf("connected again:\n%s", v)
 	}
-	expect(followed{events: happened()}, "follow 31 in 0s")
-	expect(followed{err: errors.New("gone")}, "follow 31 in 500ms")
+	expect(eventsMsg{events: happened()}, "follow 31 in 0s")
+	expect(eventsMsg{err: errors.New("gone")}, "follow 31 in 500ms")
 
 	// The report on an owner takes the place of what was there.
 	again := happened().Events[2]
 	waited := 5.0
 	again.Updated, again.Phases = 32, &api.Phases{WaitedMS: &waited}
-	expect(followed{events: api.Events{Index: 32, Events: []api.Event{again}}}, "follow 32 in 0s")
-	if w := s.model.(watching); len(w.events) != 4 || w.events[2].Updated != 32 {
+	expect(eventsMsg{events: api.Events{Index: 32, Events: []api.Event{again}}}, "follow 32 in 0s")
+	if w := s.model.(watchModel); len(w.events) != 4 || w.events[2].Updated != 32 {
 		t.Errorf("events: %+v", w.events)
 	}
 	// An older index is another cluster's: what was there before was not of it.
-	expect(followed{events: api.Events{Index: 3, Events: happened().Events[:1]}}, "follow 3 in 0s")
-	if w := s.model.(watching); len(w.events) != 1 {
+	expect(eventsMsg{events: api.Events{Index: 3, Events: happened().Events[:1]}}, "follow 3 in 0s")
+	if w := s.model.(watchModel); len(w.events) != 1 {
 		t.Errorf("events: %+v", w.events)
 	}
 }
 
-func TestWatchRemembersSoMany(t *testing.T) {
+func TestWatchLimitsEventHistory(t *testing.T) {
 	s := newStage(t, 80, 24)
 	var e api.Events
-	for i := range uint64(3 * watchedEvents) {
+	for i := range uint64(3 * maxWatchEvents) {
 		e.Events = append(e.Events, api.Event{Index: i, Kind: "leader", Node: "n1"})
 	}
-	s.say(followed{events: e})
-	if w := s.model.(watching); len(w.events) != watchedEvents || w.events[watchedEvents-1].Index != 3*watchedEvents-1 {
+	s.say(eventsMsg{events: e})
+	if w := s.model.(watchModel); len(w.events) != maxWatchEvents || w.events[maxWatchEvents-1].Index != 3*maxWatchEvents-1 {
 		t.Errorf("%d events", len(w.events))
 	}
 }
 
 func TestWatchKeys(t *testing.T) {
 	s := newStage(t, 80, 8)
-	s.say(looked{status: formed()})
+	s.say(statusMsg{status: formed()})
 	press := func(code rune, mod tea.KeyMod) bool {
 		return s.say(tea.KeyPressMsg{Code: code, Mod: mod, Text: textOf(code, mod)})
 	}
@@ -195,9 +195,9 @@ func textOf(code rune, mod tea.KeyMod) string {
 	return ""
 }
 
-func TestBar(t *testing.T) {
+func TestProgressBar(t *testing.T) {
 	for part, want := range map[float64]string{-1: "····", 0: "····", 0.26: "█···", 0.3: "█···", 0.5: "██··", 0.99: "████", 1: "████", 7: "████"} {
-		if got := bar(part, 4); got != want {
+		if got := progressBar(part, 4); got != want {
 			t.Errorf("bar(%v) = %q, want %q", part, got, want)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 // runWitness runs a witness until end is called.
 func runWitness(t *testing.T, dir string, at netip.AddrPort) (w *server.Server, end func()) {
 	t.Helper()
-	w = must.Get(server.Open(server.Options{Dir: dir, Listen: at, Reached: at, Most: 9, Version: version, Log: slog.New(slog.DiscardHandler)}))(t)
+	w = must.Get(server.Open(server.Options{Dir: dir, Listen: at, Advertise: at, MaxClusters: 9, Version: version, Log: slog.New(slog.DiscardHandler)}))(t)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- w.Run(ctx) }()
@@ -41,7 +41,7 @@ func TestWitnessClusters(t *testing.T) {
 	w, end := runWitness(t, dir, at)
 	defer end()
 	keys := peerlink.Keys{peerlink.NewKey()}
-	must.Get(w.Line().Introduce(t.Context(), peerlink.HostNetwork(at.Addr()), witness.Introduction{Cluster: fsm.ClusterID{1}, Name: "shop", Keys: string(keys.Text())}))(t)
+	must.Get(w.Token().Register(t.Context(), peerlink.HostNetwork(at.Addr()), witness.RegisterRequest{Cluster: fsm.ClusterID{1}, Name: "shop", Keys: string(keys.Text())}))(t)
 	golden(t, "witness-list", dir, "witness", "list", "--dir", dir)
 	golden(t, "witness-list-json", dir, "witness", "list", "--json", "--dir", dir)
 	golden(t, "witness-forget-json", dir, "witness", "forget", "--json", "--dir", dir, damaged)
@@ -49,7 +49,7 @@ func TestWitnessClusters(t *testing.T) {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 	golden(t, "witness-forget-unknown", dir, "witness", "forget", "--dir", dir, "web")
-	if code, stdout, _ := quorate(t, "__complete", "witness", "forget", "--dir", dir, ""); code != exitDone || !strings.HasPrefix(stdout, "01000000\tshop, heard: not since the start\n:4") {
+	if code, stdout, _ := quorate(t, "__complete", "witness", "forget", "--dir", dir, ""); code != exitOK || !strings.HasPrefix(stdout, "01000000\tshop, heard: not since the start\n:4") {
 		t.Errorf("completion: exit %d, %q", code, stdout)
 	}
 }

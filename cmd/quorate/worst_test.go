@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestWorstWithoutDaemon: where the daemon does not run, the first line says why.
-func TestWorstWithoutDaemon(t *testing.T) {
+// TestHeadlineWithoutDaemon: where the daemon does not run, the first line says why.
+func TestHeadlineWithoutDaemon(t *testing.T) {
 	begins := func(t *testing.T, file, line, more, do string) {
 		t.Helper()
 		before, socket := defaultConfig, defaultSocket
@@ -33,7 +33,7 @@ func TestWorstWithoutDaemon(t *testing.T) {
 		defaultConfig, defaultSocket = t.TempDir()+"/quorate.yaml", t.TempDir()+"/s"
 		defer func() { defaultConfig, defaultSocket = before, socket }()
 		for _, args := range [][]string{{"doctor"}, {"members"}, {"move", "web", "n2"}, {"run"}, {"init", "--invite"}, {"shadow", "--for", "1s"}} {
-			if code, _, errs := quorate(t, args...); code != exitFailed || !strings.Contains(errs, notANode+defaultConfig+"; "+becomeNode) {
+			if code, _, errs := quorate(t, args...); code != exitFailed || !strings.Contains(errs, notANodeMessage+defaultConfig+"; "+becomeNodeHint) {
 				t.Errorf("%v: code %d, and %s", args, code, errs)
 			}
 		}

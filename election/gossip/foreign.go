@@ -36,47 +36,47 @@ var foreignDetails = [...]string{"",
 	"a node of a later version says something that this one does not know; it is ignored"}
 
 // foreign counts what this node does not accept, and logs it from time to time.
-type foreign struct {
-	log    *slog.Logger
-	seldom loglimit.Log
-	counts [len(foreignNames)]atomic.Uint64
+type foreignCounter struct {
+	log     *slog.Logger
+	limiter loglimit.Limiter
+	counts  [len(foreignNames)]atomic.Uint64
 }
 
-func newForeign(log *slog.Logger) *foreign { return &foreign{log: log} }
+func newForeignCounter(log *slog.Logger) *foreignCounter { return &foreignCounter{log: log} }
 
-func (f *foreign) note(why ForeignReason, from netip.AddrPort) {
-	n := f.counts[why].Add(1)
-	if f.seldom.Allow(why.String()) {
-		f.log.Warn("foreign gossip refused", "from", from, "reason", why, "detail", foreignDetails[why], "count", n)
+func (f *foreignCounter) record(reason ForeignReason, from netip.AddrPort) {
+	n := f.counts[reason].Add(1)
+	if f.limiter.Allow(reason.String()) {
+		f.log.Warn("foreign gossip refused", "from", from, "reason", reason, "detail", foreignDetails[reason], "count", n)
 	}
 }
 
-func (f *foreign) snapshot() map[ForeignReason]uint64 {
-	return loglimit.Counts[ForeignReason](f.counts[:])
+func (f *foreignCounter) snapshot() map[ForeignReason]uint64 {
+	return loglimit.SnapshotCounts[ForeignReason](f.counts[:])
 }
 
 // A logBridge passes the log lines of memberlist to slog.
 type logBridge struct {
 	log     *slog.Logger
-	foreign *foreign
+	foreign *foreignCounter
 }
 
-func newLogBridge(l *slog.Logger, f *foreign) *log.Logger {
+func newLogBridge(l *slog.Logger, f *foreignCounter) *log.Logger {
 	return log.New(&logBridge{log: l, foreign: f}, "", 0)
 }
 
 // noise lists the beginnings of log lines that do not help the operator. Most of them come from a node that is down or cut off,
 // and MembersChanged reports that once.
-var noise = []string{
+var noisyPrefixes = []string{
 	"Stream connection", "Initiating push/pull", "Failed UDP ping", "Failed to send UDP", "Failed to send indirect",
 	"Failed fallback TCP ping", "Suspect ", "Marking ", "Refuting ", "Push/Pull with", "failed to receive", "Failed to send gossip",
 	"Failed to send ack", "Failed to send nack", "Failed to forward ack", "failed to join", "Conflicting address", "Got ping for unexpected node",
-	"Failed to push local state", "Updating address for", endedStream,
+	"Failed to push local state", "Updating address for", emptyStreamMessage,
 }
 
 // endedStream is what memberlist logs for a connection that ended before its first byte, for example because a node ran out of
 // time. Every node that does send something sends a label.
-const endedStream = `discarding stream with unacceptable label ""`
+const emptyStreamMessage = `discarding stream with unacceptable label ""`
 
 // Write logs one line. memberlist only provides hints, so none of its lines gets a higher level than warning.
 func (b *logBridge) Write(line []byte) (int, error) {
@@ -93,13 +93,13 @@ func (b *logBridge) Write(line []byte) (int, error) {
 		}
 	}
 	text = strings.TrimPrefix(text, "memberlist: ")
-	begins := func(with string) bool { return strings.HasPrefix(text, with) }
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(text, prefix) }
 	switch {
-	case begins("Decrypt packet failed"):
-		b.foreign.note(ForeignKey, sender(text))
-	case begins("discarding stream with unacceptable label") && !begins(endedStream):
-		b.foreign.note(ForeignCluster, sender(text))
-	case slices.ContainsFunc(noise, begins):
+	case hasPrefix("Decrypt packet failed"):
+		b.foreign.record(ForeignKey, parseSender(text))
+	case hasPrefix("discarding stream with unacceptable label") && !hasPrefix(emptyStreamMessage):
+		b.foreign.record(ForeignCluster, parseSender(text))
+	case slices.ContainsFunc(noisyPrefixes, hasPrefix):
 		level = slog.LevelDebug
 		fallthrough
 	default:
@@ -109,7 +109,7 @@ func (b *logBridge) Write(line []byte) (int, error) {
 }
 
 // sender returns the address at the end of a line of memberlist.
-func sender(text string) netip.AddrPort {
+func parseSender(text string) netip.AddrPort {
 	_, addr, _ := strings.Cut(text, "from=")
 	from, _ := netip.ParseAddrPort(addr)
 	return unmap(from)

@@ -25,7 +25,7 @@ func TestLogBridge(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		l := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))
-		newLogBridge(l, newForeign(l)).Print(tt.line)
+		newLogBridge(l, newForeignCounter(l)).Print(tt.line)
 		if !strings.Contains(out.String(), tt.want) || strings.Count(out.String(), "\n") != 1 {
 			t.Errorf("%s\ngives %q\nwant %s", tt.line, &out, tt.want)
 		}
@@ -38,10 +38,10 @@ func TestLogBridge(t *testing.T) {
 func TestForeignIsLoggedOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		f := newForeign(slog.New(slog.NewTextHandler(&out, nil)))
+		f := newForeignCounter(slog.New(slog.NewTextHandler(&out, nil)))
 		from := netip.MustParseAddrPort("10.0.0.9:7950")
 		for range 180 {
-			f.note(ForeignKey, from)
+			f.record(ForeignKey, from)
 			time.Sleep(time.Second) // virtual
 		}
 		if lines := strings.Count(out.String(), "\n"); lines != 3 {

@@ -38,7 +38,7 @@ type node struct {
 	got     []received
 	changes []Change
 	arrived chan struct{}
-	logs    *syncbuf.Text
+	logs    *syncbuf.Buffer
 	answer  bool // send each datagram back
 }
 
@@ -122,7 +122,7 @@ func prepare(t testing.TB, ip string, n byte, peers ...netip.AddrPort) (Config, 
 		t.Skipf("no address %s on this host: %v", ip, err)
 	}
 	t.Cleanup(func() { streams.Close() })
-	nd := &node{id: instance(n), arrived: make(chan struct{}, 1), logs: &syncbuf.Text{}}
+	nd := &node{id: instance(n), arrived: make(chan struct{}, 1), logs: &syncbuf.Buffer{}}
 	nd.addr = streams.Addr().(*net.TCPAddr).AddrPort()
 	return Config{
 		Address: nd.addr,
@@ -227,7 +227,7 @@ func TestUpdateLeaveAndRestart(t *testing.T) {
 }
 
 // What a node says of itself may change just while gossip starts. The others have to hear of that too, so the change waits.
-func TestUpdateWhileItStarts(t *testing.T) {
+func TestUpdateMetaDuringStartup(t *testing.T) {
 	cfg, nd := prepare(t, "127.0.0.1", 1)
 	g := must.Get(Open(cfg))(t)
 	nd.Gossip = g
@@ -247,7 +247,7 @@ func TestUpdateWhileItStarts(t *testing.T) {
 	go func() { updated <- g.UpdateMeta(now) }()
 	g.table.mu.Unlock()
 	must.Do(t, <-updated)
-	if said, err := memberOf(g.list.Load().LocalNode()); err != nil || !said.HasState {
+	if said, err := parseMember(g.list.Load().LocalNode()); err != nil || !said.HasState {
 		t.Errorf("the others hear %+v: %v", said, err)
 	}
 	stop()
@@ -290,12 +290,12 @@ func TestBurst(t *testing.T) {
 	if len(seen) != rounds*burst {
 		t.Errorf("%d different datagrams of %d arrived", len(seen), rounds*burst)
 	}
-	if err := a.Send(b.addr, make([]byte, longest+1)); err == nil {
+	if err := a.Send(b.addr, make([]byte, hardMaxPayload+1)); err == nil {
 		t.Error("a payload above the bound was sent")
 	}
 }
 
-func TestForeignPacketsAreNamed(t *testing.T) {
+func TestForeignPacketsAreClassified(t *testing.T) {
 	a := start(t, "127.0.0.1", 1)
 	wrongKey, k := prepare(t, "127.0.0.1", 2)
 	wrongKey.Keys = [][]byte{bytes.Repeat([]byte{8}, 32)}
@@ -381,26 +381,26 @@ func TestOpenRefuses(t *testing.T) {
 			t.Errorf("%s: accepted", name)
 		}
 	}
-	longest := Meta{Instance: instance(1), Name: strings.Repeat("x", 63), Version: strings.Repeat("v", 32), life: ^uint64(0)}
+	longest := Meta{Instance: instance(1), Name: strings.Repeat("x", 63), Version: strings.Repeat("v", 32), processID: ^uint64(0)}
 	if _, err := longest.encode(); err != nil {
 		t.Errorf("the documented lengths do not fit: %v", err)
 	}
 }
 
 func FuzzEnvelope(f *testing.F) {
-	f.Add(appendEnvelope(nil, lease, netip.MustParseAddrPort("10.0.0.1:7950")))
-	f.Add(append(appendEnvelope(nil, neighbours, netip.MustParseAddrPort("[2001:db8::1]:1")), "payload"...))
+	f.Add(appendEnvelope(nil, kindLease, netip.MustParseAddrPort("10.0.0.1:7950")))
+	f.Add(append(appendEnvelope(nil, kindNeighbours, netip.MustParseAddrPort("[2001:db8::1]:1")), "payload"...))
 	f.Add([]byte{1, 4, 0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		k, from, payload, ok := openEnvelope(b)
+		k, from, payload, ok := parseEnvelope(b)
 		if ok && !bytes.Equal(append(appendEnvelope(nil, k, from), payload...), b) {
 			t.Fatalf("%x reads as %v from %v with %x", b, k, from, payload)
 		}
 	})
 }
 
-// TestKinds: what is about neighbours goes where it belongs, and what only a later version knows is counted.
-func TestKinds(t *testing.T) {
+// TestPayloadKinds: what is about neighbours goes where it belongs, and what only a later version knows is counted.
+func TestPayloadKinds(t *testing.T) {
 	heard := make(chan string, 10)
 	cfg, n := prepare(t, "127.0.0.1", 1)
 	cfg.Neighbours = func(from netip.AddrPort, payload []byte) { heard <- from.String() + " " + string(payload) }
@@ -419,13 +419,13 @@ func TestKinds(t *testing.T) {
 
 // FuzzMember: what another node says of itself is refused, or can be said again.
 func FuzzMember(f *testing.F) {
-	for _, m := range []Meta{{Instance: fsm.InstanceID{1}, Name: "n1", Role: fsm.Member}, {Instance: fsm.InstanceID{1}, Name: "n1", Version: "1.4.0", Level: 1, life: 7}} {
+	for _, m := range []Meta{{Instance: fsm.InstanceID{1}, Name: "n1", Role: fsm.Member}, {Instance: fsm.InstanceID{1}, Name: "n1", Version: "1.4.0", Level: 1, processID: 7}} {
 		b := must.Get(m.encode())(f)
 		f.Add(b)
 	}
 	f.Add([]byte(`{"i":"01000000000000000000000000000000","n":"n1","later":[1]}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m, err := memberOf(&memberlist.Node{Name: fsm.InstanceID{1}.String(), Addr: net.IP{10, 0, 0, 1}, Port: 7950, Meta: b})
+		m, err := parseMember(&memberlist.Node{Name: fsm.InstanceID{1}.String(), Addr: net.IP{10, 0, 0, 1}, Port: 7950, Meta: b})
 		if err != nil {
 			return
 		}
@@ -433,7 +433,7 @@ func FuzzMember(f *testing.F) {
 		if err != nil {
 			return // it is longer than memberlist carries
 		}
-		if same, err := memberOf(&memberlist.Node{Name: fsm.InstanceID{1}.String(), Addr: net.IP{10, 0, 0, 1}, Port: 7950, Meta: again}); err != nil || same != m {
+		if same, err := parseMember(&memberlist.Node{Name: fsm.InstanceID{1}.String(), Addr: net.IP{10, 0, 0, 1}, Port: 7950, Meta: again}); err != nil || same != m {
 			t.Fatalf("%s reads %+v, and said again %+v (%v)", b, m, same, err)
 		}
 	})

@@ -16,7 +16,7 @@ import (
 // Packets to hosts that do not reply to ARP stay in the send buffer. They must neither block the
 // sender nor displace packets to a live peer, even with the small buffer of an unprivileged process.
 func TestUnreachablePeersDoNotDelayOthers(t *testing.T) {
-	nstest.NeedRoot(t)
+	nstest.RequireRoot(t)
 	for _, family := range []struct{ name, self, peer, bits string }{
 		{"IPv4", "10.0.0.1", "10.0.0.2", "/24"},
 		{"IPv6", "fd00::1", "fd00::2", "/64"},
@@ -24,8 +24,8 @@ func TestUnreachablePeersDoNotDelayOthers(t *testing.T) {
 		t.Run(family.name, func(t *testing.T) {
 			a, b := nstest.New(t), nstest.New(t)
 			nstest.Connect(t, a, "eth0", b, "eth0")
-			a.Addr(t, "eth0", family.self+family.bits)
-			b.Addr(t, "eth0", family.peer+family.bits)
+			a.AddAddr(t, "eth0", family.self+family.bits)
+			b.AddAddr(t, "eth0", family.peer+family.bits)
 			self := netip.AddrPortFrom(netip.MustParseAddr(family.self), 7950)
 			live := netip.AddrPortFrom(netip.MustParseAddr(family.peer), 7950)
 			var port PacketConn
@@ -69,10 +69,10 @@ func TestUnreachablePeersDoNotDelayOthers(t *testing.T) {
 // A peer whose packets arrive may still ignore ARP and fill the whole send buffer. A write then
 // fails instead of blocking.
 func TestWriteDoesNotBlockOnFullBuffer(t *testing.T) {
-	nstest.NeedRoot(t)
+	nstest.RequireRoot(t)
 	a, b := nstest.New(t), nstest.New(t)
 	nstest.Connect(t, a, "eth0", b, "eth0")
-	a.Addr(t, "eth0", "10.0.0.1/24")
+	a.AddAddr(t, "eth0", "10.0.0.1/24")
 	var port PacketConn
 	a.Run(t, func() (err error) {
 		port, err = listenUDP(netip.MustParseAddrPort("10.0.0.1:7950"), 8<<10)

@@ -39,9 +39,9 @@ func TestSendTogether(t *testing.T) {
 	}
 
 	// A packet that contains something else than leases goes through memberlist.
-	leases, _ := enclose(a.envelope, b.addr, [][]byte{[]byte("five")})
-	others, _ := enclose(appendEnvelope(nil, survey, a.addr), b.addr, [][]byte{[]byte("a test")})
-	mixed := seal((*a.ciphers.Load())[0], a.label, cfg.Cluster, pack(slices.Concat(leases, others))[0])
+	leases, _ := wrapPayloads(a.envelope, b.addr, [][]byte{[]byte("five")})
+	others, _ := wrapPayloads(appendEnvelope(nil, kindSurvey, a.addr), b.addr, [][]byte{[]byte("a test")})
+	mixed := seal((*a.ciphers.Load())[0], a.label, cfg.Cluster, packMessages(slices.Concat(leases, others))[0])
 	must.Get(wire.WriteToUDPAddrPort(mixed, b.addr))(t)
 	b.until(t, "both parts of the packet", func() bool { return b.received(6)() && len(surveys) == 1 })
 	if got := b.all()[5].payload; got != "five" {
@@ -49,37 +49,37 @@ func TestSendTogether(t *testing.T) {
 	}
 }
 
-func TestSendTooMuch(t *testing.T) {
+func TestSendRejectsOversizedPayload(t *testing.T) {
 	cfg, a := prepare(t, "127.0.0.1", 1)
 	run(t, cfg, a)
-	err := a.SendTogether(a.addr, [][]byte{make([]byte, longest+1), []byte("fits"), make([]byte, longest)})
+	err := a.SendTogether(a.addr, [][]byte{make([]byte, hardMaxPayload+1), []byte("fits"), make([]byte, hardMaxPayload)})
 	if err == nil || !strings.Contains(err.Error(), "at most 5120 fit a datagram") {
 		t.Errorf("the error is %v", err)
 	}
 	a.until(t, "the payloads that fit", a.received(2))
 }
 
-// FuzzApart: whatever a packet contains, reading it gives parts of it or fails, and messages that were put together come out as
+// FuzzDecodeCompound: whatever a packet contains, reading it gives parts of it or fails, and messages that were put together come out as
 // they were.
-func FuzzApart(f *testing.F) {
-	f.Add([]byte{compound, 2, 0, 1, 0, 2, 8, 8, 1}, uint8(1))
-	f.Add([]byte{compound, 2, 0, 1}, uint8(3))
-	f.Add([]byte{userMessage, 1, 2, 3}, uint8(0))
+func FuzzDecodeCompound(f *testing.F) {
+	f.Add([]byte{msgTypeCompound, 2, 0, 1, 0, 2, 8, 8, 1}, uint8(1))
+	f.Add([]byte{msgTypeCompound, 2, 0, 1}, uint8(3))
+	f.Add([]byte{msgTypeUser, 1, 2, 3}, uint8(0))
 	f.Fuzz(func(t *testing.T, b []byte, size uint8) {
-		messages, ok := apart(b)
+		messages, ok := decodeCompound(b)
 		if total := len(slices.Concat(messages...)); ok && total > len(b) {
 			t.Errorf("%d bytes came out of %d", total, len(b))
 		}
 		var given [][]byte
 		for part := range slices.Chunk(b, int(size)+1) {
-			given = append(given, append([]byte{userMessage}, part...))
+			given = append(given, append([]byte{msgTypeUser}, part...))
 		}
 		var got [][]byte
-		for _, plain := range pack(given) {
-			if len(plain) > max(mostTogether, int(size)+2) {
+		for _, plain := range packMessages(given) {
+			if len(plain) > max(maxCompoundSize, int(size)+2) {
 				t.Errorf("a packet has %d bytes", len(plain))
 			}
-			parts, ok := apart(plain)
+			parts, ok := decodeCompound(plain)
 			if !ok {
 				t.Fatalf("%x cannot be taken apart", plain)
 			}

@@ -26,7 +26,7 @@ type Witness struct {
 type Learner interface{ Learn(from netip.AddrPort) }
 
 // An outsider is a Witness with everything that its packets need.
-type outsider struct {
+type witnessPeer struct {
 	Witness
 	label   []byte // precedes each packet
 	ciphers []cipher.AEAD
@@ -34,20 +34,20 @@ type outsider struct {
 
 // SetWitness sets the witness. Packets to and from it use its own keys from now on.
 func (g *Gossip) SetWitness(w Witness) error {
-	sealed, err := ciphers(w.Keys)
+	aeads, err := newCiphers(w.Keys)
 	if err != nil {
 		return fmt.Errorf("speak with the witness at %s: %w", w.Address, err)
 	}
-	if n := len(w.Label); len(sealed) == 0 || n == 0 || n > MaxClusterName {
-		return fmt.Errorf("speak with the witness at %s: it has %d keys, and a label of %d bytes, want 1 to %d", w.Address, len(sealed), n, MaxClusterName)
+	if n := len(w.Label); len(aeads) == 0 || n == 0 || n > MaxClusterName {
+		return fmt.Errorf("speak with the witness at %s: it has %d keys, and a label of %d bytes, want 1 to %d", w.Address, len(aeads), n, MaxClusterName)
 	}
 	w.Address = unmap(w.Address)
-	g.witness.Store(&outsider{w, append([]byte{labelType, byte(len(w.Label))}, w.Label...), sealed})
+	g.witness.Store(&witnessPeer{w, append([]byte{labelType, byte(len(w.Label))}, w.Label...), aeads})
 	return nil
 }
 
 // takeWitness handles a packet of the witness, and reports whether the packet has the label of a witness.
-func (g *Gossip) takeWitness(packet []byte) bool {
+func (g *Gossip) handleWitnessPacket(packet []byte) bool {
 	w := g.witness.Load()
 	if g.cfg.Alone { // this is the witness, and its cluster has that label
 		return false
@@ -67,18 +67,18 @@ func (g *Gossip) takeWitness(packet []byte) bool {
 	}
 	plain := unseal(nil, packet, w.Label, w.ciphers)
 	if plain == nil {
-		g.foreign.note(ForeignKey, w.Address)
+		g.foreign.record(ForeignKey, w.Address)
 		return true
 	}
-	message, ok := bytes.CutPrefix(plain, []byte{userMessage})
-	k, _, payload, whole := openEnvelope(message)
-	if !ok || !whole || k != lease {
-		g.foreign.note(ForeignKind, w.Address)
+	message, ok := bytes.CutPrefix(plain, []byte{msgTypeUser})
+	k, _, payload, valid := parseEnvelope(message)
+	if !ok || !valid || k != kindLease {
+		g.foreign.record(ForeignKind, w.Address)
 		return true
 	}
 	g.sinkMu.RLock()
 	defer g.sinkMu.RUnlock()
-	if !g.ended {
+	if !g.stopped {
 		w.Take(payload)
 	}
 	return true

@@ -14,18 +14,18 @@ import (
 )
 
 // A taker is a sink that keeps the leases. What is more than it has room for was sent several times.
-type taker chan string
+type recordingSink chan string
 
-func (t taker) Datagram(_ netip.AddrPort, payload []byte) {
+func (t recordingSink) Datagram(_ netip.AddrPort, payload []byte) {
 	select {
 	case t <- string(payload):
 	default:
 	}
 }
-func (taker) MembersChanged([]Change) {}
+func (recordingSink) MembersChanged([]Change) {}
 
 // open returns a running node with that name of a cluster.
-func openNamed(t *testing.T, cluster string, key byte, alone bool, to taker) *Gossip {
+func openNamed(t *testing.T, cluster string, key byte, alone bool, to recordingSink) *Gossip {
 	t.Helper()
 	udp := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	streams := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
@@ -51,11 +51,11 @@ func keyOf(b byte) []byte { return []byte(strings.Repeat(string(rune('a'+b)), 32
 // A node and the witness of many clusters send each other leases by a key that the other nodes' datagrams do not have.
 func TestWitnessHasItsOwnKey(t *testing.T) {
 	const label = "c53cce7c47c6d75d499575814cc0ba8c"
-	node, fromWitness, atWitness := make(taker, 9), make(taker, 9), make(taker, 9)
+	node, fromWitness, atWitness := make(recordingSink, 9), make(recordingSink, 9), make(recordingSink, 9)
 	n := openNamed(t, "shop", 1, false, node)
 	w := openNamed(t, label, 2, true, atWitness)
 	must.Do(t, n.SetWitness(Witness{Address: w.cfg.Address, Label: label, Keys: [][]byte{keyOf(2)}, Take: func(b []byte) { fromWitness.Datagram(w.cfg.Address, b) }}))
-	exchange := func(what string, send func() error, to taker, want string) {
+	exchange := func(what string, send func() error, to recordingSink, want string) {
 		t.Helper()
 		for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); {
 			if err := send(); err != nil && !strings.Contains(err.Error(), ErrNotRunning.Error()) {
@@ -96,7 +96,7 @@ func TestWitnessHasItsOwnKey(t *testing.T) {
 }
 
 // A process knows neither its cluster nor the witness at first. What the witness sends then is not of a stranger.
-func TestWitnessIsHeardFirst(t *testing.T) {
+func TestEarlyWitnessPacketsAreNotForeign(t *testing.T) {
 	for _, tt := range []struct {
 		cluster fsm.ClusterID
 		label   string
@@ -105,8 +105,8 @@ func TestWitnessIsHeardFirst(t *testing.T) {
 		{fsm.ClusterID{}, fsm.ClusterID{1}.String(), true}, {fsm.ClusterID{1}, fsm.ClusterID{1}.String(), true},
 		{fsm.ClusterID{2}, fsm.ClusterID{1}.String(), false}, {fsm.ClusterID{}, "shop", false}, {fsm.ClusterID{}, "", false},
 	} {
-		g := &Gossip{table: newTable(Member{Meta: Meta{Cluster: tt.cluster}})}
-		if got := g.takeWitness(append([]byte{labelType, byte(len(tt.label))}, tt.label...)); got != tt.witness {
+		g := &Gossip{table: newMemberTable(Member{Meta: Meta{Cluster: tt.cluster}})}
+		if got := g.handleWitnessPacket(append([]byte{labelType, byte(len(tt.label))}, tt.label...)); got != tt.witness {
 			t.Errorf("label %q in cluster %s: taken for the witness's %v", tt.label, tt.cluster.Short(), got)
 		}
 	}

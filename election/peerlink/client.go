@@ -48,7 +48,7 @@ func newLink(cfg Config) *Link {
 	if cfg.Network == nil {
 		cfg.Network = HostNetwork(cfg.Address.Addr())
 	}
-	l := &Link{cfg: cfg, tally: newTally(cfg.Log), live: newLive(cfg.Credentials), toWitness: newLive(Credentials{})}
+	l := &Link{cfg: cfg, refusals: newRefusalCounter(cfg.Log), conns: newConnTracker(cfg.Credentials), witnessConns: newConnTracker(Credentials{})}
 	l.client = &Client{link: l, http: &http.Client{
 		Transport: &http.Transport{
 			// There is no Proxy, because nodes always talk directly, even if the environment names a proxy.
@@ -78,14 +78,14 @@ func (c *Client) Failed(ctx context.Context, to Peer, f Failure) error {
 }
 
 // ask is call for an answer of type T.
-func ask[T any](ctx context.Context, c *Client, to Peer, path string, timeout time.Duration, question any) (answer T, err error) {
-	err = c.call(ctx, to, path, timeout, question, &answer)
-	return answer, err
+func callTyped[T any](ctx context.Context, c *Client, to Peer, path string, timeout time.Duration, request any) (reply T, err error) {
+	err = c.call(ctx, to, path, timeout, request, &reply)
+	return reply, err
 }
 
 // Hello asks a node who it is.
 func (c *Client) Hello(ctx context.Context, to Peer) (election.Hello, error) {
-	return ask[election.Hello](ctx, c, to, pathHello, helloTimeout, struct{}{})
+	return callTyped[election.Hello](ctx, c, to, pathHello, helloTimeout, struct{}{})
 }
 
 // Pledge asks a node to take part in a formation. If it returns nil, the node has agreed and has written that to its disk.
@@ -96,7 +96,7 @@ func (c *Client) Pledge(ctx context.Context, to Peer, p election.Pledge) error {
 // Propose sends an encoded fsm.Command to the leader. After a *RemoteError, the command has changed nothing, except if its code
 // is “timeout” or “failed”. After those two, and after an error of the network, the command may still be applied.
 func (c *Client) Propose(ctx context.Context, to Peer, command []byte) (Proposed, error) {
-	return ask[Proposed](ctx, c, to, pathPropose, proposeTimeout, json.RawMessage(command))
+	return callTyped[Proposed](ctx, c, to, pathPropose, proposeTimeout, json.RawMessage(command))
 }
 
 // Campaign asks a node to become leader now.
@@ -112,32 +112,32 @@ func (c *Client) Join(ctx context.Context, to Peer, node fsm.Node) error {
 // Validate asks a node for its objections to a document. A node of an older version that does not know a part of the document
 // answers with a *RemoteError.
 func (c *Client) Validate(ctx context.Context, to Peer, d fsm.Document) (Validation, error) {
-	return ask[Validation](ctx, c, to, pathValidate, validateTimeout, d)
+	return callTyped[Validation](ctx, c, to, pathValidate, validateTimeout, d)
 }
 
 // Doctor asks a node to take part in a survey, and returns the node's answer when the survey is over. Nodes of older versions
 // without a doctor answer with a *RemoteError.
-func (c *Client) Doctor(ctx context.Context, to Peer, question json.RawMessage) (json.RawMessage, error) {
-	return ask[json.RawMessage](ctx, c, to, pathDoctor, doctorTimeout, question)
+func (c *Client) Doctor(ctx context.Context, to Peer, request json.RawMessage) (json.RawMessage, error) {
+	return callTyped[json.RawMessage](ctx, c, to, pathDoctor, doctorTimeout, request)
 }
 
 // Try asks a node to do its part of a deliberate fault, and returns its answer. Nodes of older versions without that call answer
 // with a *RemoteError.
-func (c *Client) Try(ctx context.Context, to Peer, question json.RawMessage) (json.RawMessage, error) {
-	return ask[json.RawMessage](ctx, c, to, pathTry, tryTimeout, question)
+func (c *Client) Try(ctx context.Context, to Peer, request json.RawMessage) (json.RawMessage, error) {
+	return callTyped[json.RawMessage](ctx, c, to, pathTry, tryTimeout, request)
 }
 
 // Rekey asks a node to take one step in a change of the cluster's key. It returns the fingerprints of the keys that the node has
 // after the step.
 func (c *Client) Rekey(ctx context.Context, to Peer, step Rekeying) ([]string, error) {
-	if live, _ := c.link.way(to.Address); live == c.link.toWitness {
+	if conns, _ := c.link.route(to.Address); conns == c.link.witnessConns {
 		return nil, fmt.Errorf("give the cluster's key to %s: it is a witness, which must not have it", to.Address)
 	}
 	request := rekeyRequest{Change: step.Change, Over: step.Over}
 	for _, k := range step.Keys {
 		request.Keys = append(request.Keys, k.secret[:])
 	}
-	reply, err := ask[rekeyReply](ctx, c, to, pathRekey, rekeyTimeout, request)
+	reply, err := callTyped[rekeyReply](ctx, c, to, pathRekey, rekeyTimeout, request)
 	return reply.Keys, err
 }
 
@@ -148,8 +148,8 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 	if err != nil {
 		return fmt.Errorf("call %s of node %s: encode: %w", path, to.Address, err)
 	}
-	if len(body) > maxBody {
-		return fmt.Errorf("call %s of node %s: the request has %d bytes, at most %d can be sent", path, to.Address, len(body), maxBody)
+	if len(body) > maxBodySize {
+		return fmt.Errorf("call %s of node %s: the request has %d bytes, at most %d can be sent", path, to.Address, len(body), maxBodySize)
 	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to.Address.String()+path, bytes.NewReader(body))
 	if err != nil {
@@ -170,19 +170,19 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 	resp, err := c.http.Do(r)
 	if err != nil {
 		err = c.callError(err, to.Address)
-		c.link.ways.note(to.Address, err, false)
+		c.link.dialResults.record(to.Address, err, false)
 		return fmt.Errorf("call %s of node %s: %w", path, to.Address, err)
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
+	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxBodySize))
 	if err != nil {
 		return fmt.Errorf("call %s of node %s: read its answer: %w", path, to.Address, err)
 	}
 	if resp.StatusCode != http.StatusOK {
-		return c.remoteError(answer, to.Address, path, resp.Status)
+		return c.remoteError(respBody, to.Address, path, resp.Status)
 	}
-	c.link.ways.note(to.Address, nil, true)
-	if err := json.Unmarshal(answer, out); err != nil { // not strict: a later version may send more fields
+	c.link.dialResults.record(to.Address, nil, true)
+	if err := json.Unmarshal(respBody, out); err != nil { // not strict: a later version may send more fields
 		return fmt.Errorf("call %s of node %s: understand its answer: %w", path, to.Address, err)
 	}
 	return nil
@@ -198,18 +198,18 @@ func (c *Client) callError(err error, to netip.AddrPort) error {
 	if ReasonOf(err) != 0 {
 		return err // dial has counted it
 	}
-	return c.link.tally.noteError(handshakeError(err, to, c.link.live.credentials().authority))
+	return c.link.refusals.recordError(handshakeError(err, to, c.link.conns.credentials().authoritySetting))
 }
 
-func (c *Client) remoteError(answer []byte, peer netip.AddrPort, path, status string) error {
+func (c *Client) remoteError(respBody []byte, peer netip.AddrPort, path, status string) error {
 	var body errorBody
-	if err := json.Unmarshal(answer, &body); err != nil || body.Code == "" {
+	if err := json.Unmarshal(respBody, &body); err != nil || body.Code == "" {
 		return &RemoteError{Peer: peer, Code: codeFailed, Text: fmt.Sprintf("%s: answer %q without an explanation", path, status)}
 	}
-	if reason, ok := reasonNamed(body.Code); ok {
+	if reason, ok := parseReason(body.Code); ok {
 		refused := &Refused{Reason: reason, Peer: peer, ByPeer: true, Detail: "it says: " + body.Error, Cluster: body.Cluster}
-		c.link.ways.note(peer, refused, true)
-		return c.link.tally.noteError(refused)
+		c.link.dialResults.record(peer, refused, true)
+		return c.link.refusals.recordError(refused)
 	}
 	return &RemoteError{Peer: peer, Code: body.Code, Text: body.Error}
 }

@@ -32,33 +32,33 @@ const instanceURN = "urn:quorate:instance:"
 
 // Credentials are the TLS identity of a node, together with the authority that it accepts. The zero value is not usable.
 type Credentials struct {
-	leaf      tls.Certificate
-	roots     *x509.CertPool
-	authority string   // the setting that names the authority, for error messages
-	file      string   // path of the operator's certificate; empty if the certificate is derived from the key
-	sum       [32]byte // checksum of all files; zero if there are none
+	leaf             tls.Certificate
+	roots            *x509.CertPool
+	authoritySetting string   // the setting that names the authority, for error messages
+	certFile         string   // path of the operator's certificate; empty if the certificate is derived from the key
+	checksum         [32]byte // checksum of all files; zero if there are none
 }
 
 // Same reports whether both were read from files with the same content.
-func (c Credentials) Same(o Credentials) bool { return c.sum == o.sum }
+func (c Credentials) Same(o Credentials) bool { return c.checksum == o.checksum }
 
 // MayFollow reports whether a running node may replace its present credentials by these. Nodes that still use the present
 // credentials must accept the new ones, and must be accepted by them.
-func (c Credentials) MayFollow(now Credentials) bool {
-	if now.InTime(time.Now()) != nil {
+func (c Credentials) MayFollow(current Credentials) bool {
+	if current.InTime(time.Now()) != nil {
 		return true // other nodes refuse the present certificate anyway
 	}
-	return now.trusts(c) && c.trusts(now)
+	return current.trusts(c) && c.trusts(current)
 }
 
 // trusts reports whether these credentials accept the certificate of the others. A certificate that is not valid now is judged as
 // of a time when it is.
 func (c Credentials) trusts(o Credentials) bool {
-	return c.verify(o.leaf.Leaf, o.leaf.Certificate[1:], x509.ExtKeyUsageClientAuth, whileValid(o.leaf.Leaf)) == nil
+	return c.verifyChain(o.leaf.Leaf, o.leaf.Certificate[1:], x509.ExtKeyUsageClientAuth, timeWithinValidity(o.leaf.Leaf)) == nil
 }
 
 // whileValid returns the present time if the certificate is valid now, and otherwise a time at which it is valid.
-func whileValid(leaf *x509.Certificate) time.Time {
+func timeWithinValidity(leaf *x509.Certificate) time.Time {
 	if now := time.Now(); !now.Before(leaf.NotBefore) && !now.After(leaf.NotAfter) {
 		return now
 	}
@@ -67,7 +67,7 @@ func whileValid(leaf *x509.Certificate) time.Time {
 
 // Ends returns when the operator's certificate expires. It returns zero for a certificate that is derived from the key.
 func (c Credentials) Ends() time.Time {
-	if c.file == "" {
+	if c.certFile == "" {
 		return time.Time{}
 	}
 	return c.leaf.Leaf.NotAfter
@@ -78,9 +78,9 @@ func (c Credentials) InTime(now time.Time) error {
 	const day = time.DateOnly + " 15:04 MST"
 	switch from, until := c.leaf.Leaf.NotBefore, c.leaf.Leaf.NotAfter; {
 	case now.Before(from):
-		return fmt.Errorf("tls.cert %s is valid from %s on, and this host's clock says %s: no other node is reached before; set the clock if it is wrong", c.file, from.Format(day), now.Format(day))
+		return fmt.Errorf("tls.cert %s is valid from %s on, and this host's clock says %s: no other node is reached before; set the clock if it is wrong", c.certFile, from.Format(day), now.Format(day))
 	case now.After(until):
-		return fmt.Errorf("tls.cert %s was valid until %s, and this host's clock says %s: no other node is reached; put a new certificate in its place, which is taken up within %s", c.file, until.Format(day), now.Format(day), FilesEvery)
+		return fmt.Errorf("tls.cert %s was valid until %s, and this host's clock says %s: no other node is reached; put a new certificate in its place, which is taken up within %s", c.certFile, until.Format(day), now.Format(day), FilesEvery)
 	}
 	return nil
 }
@@ -95,7 +95,7 @@ func (ks Keys) Credentials(id fsm.InstanceID) (c Credentials, err error) {
 	var ca *x509.Certificate
 	var caKey ed25519.PrivateKey
 	for _, k := range slices.Backward(ks) { // the first one comes last, and signs
-		if ca, caKey, err = k.ca(); err != nil {
+		if ca, caKey, err = k.deriveCA(); err != nil {
 			return c, fmt.Errorf("make the certificate authority: %w", err)
 		}
 		roots.AddCert(ca)
@@ -104,7 +104,7 @@ func (ks Keys) Credentials(id fsm.InstanceID) (c Credentials, err error) {
 	if err != nil {
 		return c, fmt.Errorf("make this node's TLS key: %w", err)
 	}
-	leaf, err := sign(&x509.Certificate{
+	leaf, err := signCertificate(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: "quorate node " + id.Short()},
 		NotBefore:   validFrom,
 		NotAfter:    validUntil,
@@ -116,14 +116,14 @@ func (ks Keys) Credentials(id fsm.InstanceID) (c Credentials, err error) {
 		return c, fmt.Errorf("make this node's certificate: %w", err)
 	}
 	return Credentials{
-		leaf:      tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: private, Leaf: leaf},
-		roots:     roots,
-		authority: "key_file",
+		leaf:             tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: private, Leaf: leaf},
+		roots:            roots,
+		authoritySetting: "key_file",
 	}, nil
 }
 
 // ca derives the certificate of the authority. It is the same on every node, byte for byte.
-func (k Key) ca() (*x509.Certificate, ed25519.PrivateKey, error) {
+func (k Key) deriveCA() (*x509.Certificate, ed25519.PrivateKey, error) {
 	key := ed25519.NewKeyFromSeed(k.derive("quorate 1 certificate authority", ed25519.SeedSize))
 	template := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
@@ -134,12 +134,12 @@ func (k Key) ca() (*x509.Certificate, ed25519.PrivateKey, error) {
 		IsCA:                  true,
 		BasicConstraintsValid: true,
 	}
-	cert, err := sign(template, template, key.Public(), key)
+	cert, err := signCertificate(template, template, key.Public(), key)
 	return cert, key, err
 }
 
-func sign(template, parent *x509.Certificate, public any, by ed25519.PrivateKey) (*x509.Certificate, error) {
-	der, err := x509.CreateCertificate(rand.Reader, template, parent, public, by)
+func signCertificate(template, parent *x509.Certificate, public any, signer ed25519.PrivateKey) (*x509.Certificate, error) {
+	der, err := x509.CreateCertificate(rand.Reader, template, parent, public, signer)
 	if err != nil {
 		return nil, err
 	}
@@ -148,21 +148,21 @@ func sign(template, parent *x509.Certificate, public any, by ed25519.PrivateKey)
 
 // BareTLS returns the settings of one side of a connection on which only keys count. The names and dates in the certificates are not checked. This
 // side proves that it has the key mine, and theirs judges the key that the other side proves to have. One of the two may be nil on each side.
-func BareTLS(mine ed25519.PrivateKey, theirs func(ed25519.PublicKey) error) (*tls.Config, error) {
+func BareTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) error) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true}
-	if mine != nil {
+	if ownKey != nil {
 		template := &x509.Certificate{NotAfter: validUntil}
-		cert, err := sign(template, template, mine.Public(), mine)
+		cert, err := signCertificate(template, template, ownKey.Public(), ownKey)
 		if err != nil {
 			return nil, fmt.Errorf("make a certificate: %w", err)
 		}
-		c.Certificates = []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: mine}}
+		c.Certificates = []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: ownKey}}
 	}
-	if theirs != nil {
+	if verifyPeer != nil {
 		c.ClientAuth, c.InsecureSkipVerify = tls.RequireAnyClientCert, true // VerifyConnection does it
 		c.VerifyConnection = func(cs tls.ConnectionState) error {
 			key, _ := cs.PeerCertificates[0].PublicKey.(ed25519.PublicKey)
-			return theirs(key)
+			return verifyPeer(key)
 		}
 	}
 	return c, nil
@@ -195,11 +195,11 @@ func (t TLSFiles) Credentials() (none Credentials, err error) {
 	if err != nil {
 		return none, fmt.Errorf("tls.cert %s with tls.key %s: %w", t.Cert, t.Key, err)
 	}
-	c := Credentials{leaf: leaf, roots: roots, authority: "tls.ca", file: t.Cert, sum: sha256.Sum256(slices.Concat(caText, certText, keyText))}
+	c := Credentials{leaf: leaf, roots: roots, authoritySetting: "tls.ca", certFile: t.Cert, checksum: sha256.Sum256(slices.Concat(caText, certText, keyText))}
 	// A wrong clock or an expired certificate is not an error of the files. InTime reports it.
-	at := whileValid(leaf.Leaf)
+	at := timeWithinValidity(leaf.Leaf)
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if err := c.verify(leaf.Leaf, leaf.Certificate[1:], use, at); err != nil {
+		if err := c.verifyChain(leaf.Leaf, leaf.Certificate[1:], use, at); err != nil {
 			return none, fmt.Errorf("tls.cert %s would be refused by the other nodes "+
 				"(it must be signed by tls.ca %s and allow client and server use): %w", t.Cert, t.CA, err)
 		}
@@ -209,7 +209,7 @@ func (t TLSFiles) Credentials() (none Credentials, err error) {
 
 // config returns the TLS settings of one side. Nodes are known by their instance id and not by a name in the certificate. So
 // VerifyConnection checks the certificate chain, and the check of crypto/tls, which requires a host name, is off.
-func (c Credentials) config(server bool, protocols ...string) *tls.Config {
+func (c Credentials) tlsConfig(server bool, protocols ...string) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		Certificates:           []tls.Certificate{c.leaf},
@@ -217,13 +217,13 @@ func (c Credentials) config(server bool, protocols ...string) *tls.Config {
 		ClientAuth:             tls.RequireAnyClientCert,
 		InsecureSkipVerify:     true, // VerifyConnection below checks the certificate
 		SessionTicketsDisabled: true, // a resumed session would not check the certificate again
-		VerifyConnection:       func(cs tls.ConnectionState) error { return c.accepts(cs, server) },
+		VerifyConnection:       func(cs tls.ConnectionState) error { return c.verifyConnection(cs, server) },
 	}
 }
 
 // accepts returns nil if the other side of a connection may be trusted, and otherwise a *Refused. server says whether this node
 // is the server of the connection.
-func (c Credentials) accepts(cs tls.ConnectionState, server bool) error {
+func (c Credentials) verifyConnection(cs tls.ConnectionState, server bool) error {
 	if len(cs.PeerCertificates) == 0 { // ClientAuth prevents this already
 		return &Refused{Reason: BadCertificate, Detail: "it has none"}
 	}
@@ -235,30 +235,30 @@ func (c Credentials) accepts(cs tls.ConnectionState, server bool) error {
 	for _, cert := range cs.PeerCertificates[1:] {
 		chain = append(chain, cert.Raw)
 	}
-	return c.verify(cs.PeerCertificates[0], chain, use, time.Now())
+	return c.verifyChain(cs.PeerCertificates[0], chain, use, time.Now())
 }
 
 // verify returns nil if the certificate is valid, and otherwise a *Refused.
-func (c Credentials) verify(leaf *x509.Certificate, chain [][]byte, use x509.ExtKeyUsage, at time.Time) error {
-	between := x509.NewCertPool()
+func (c Credentials) verifyChain(leaf *x509.Certificate, chain [][]byte, use x509.ExtKeyUsage, at time.Time) error {
+	intermediates := x509.NewCertPool()
 	for _, der := range chain {
 		if cert, err := x509.ParseCertificate(der); err == nil {
-			between.AddCert(cert)
+			intermediates.AddCert(cert)
 		}
 	}
-	_, err := leaf.Verify(x509.VerifyOptions{Roots: c.roots, Intermediates: between, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{use}})
+	_, err := leaf.Verify(x509.VerifyOptions{Roots: c.roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{use}})
 	switch {
 	case err == nil:
 		return nil
 	case errors.As(err, &x509.UnknownAuthorityError{}):
-		return &Refused{Reason: OtherKey, Detail: "its certificate does not come from this node's " + c.authority + ": it has another one"}
+		return &Refused{Reason: OtherKey, Detail: "its certificate does not come from this node's " + c.authoritySetting + ": it has another one"}
 	}
 	return &Refused{Reason: BadCertificate, Detail: err.Error()}
 }
 
 // certified returns the instance that the peer's certificate names, and whether it names one. Certificates from TLSFiles need not
 // name one.
-func certified(cs tls.ConnectionState) (fsm.InstanceID, bool) {
+func certInstance(cs tls.ConnectionState) (fsm.InstanceID, bool) {
 	for _, u := range cs.PeerCertificates[0].URIs {
 		if rest, ok := strings.CutPrefix(u.String(), instanceURN); ok {
 			id, err := fsm.ParseInstanceID(rest)

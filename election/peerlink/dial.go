@@ -13,15 +13,15 @@ import (
 // DialRaft opens a Raft stream to the node at an address and exchanges the hello. If expect is not zero, DialRaft fails if
 // another instance is there. It takes two seconds at most.
 func (l *Link) DialRaft(ctx context.Context, to netip.AddrPort, expect fsm.InstanceID) (net.Conn, error) {
-	judge := func(Memory) error { return nil }
+	checkMemory := func(Memory) error { return nil }
 	if l.cfg.Recall != nil {
-		judge = l.cfg.Recall(expect)
+		checkMemory = l.cfg.Recall(expect)
 	}
 	return l.dial(ctx, to, ProtocolRaft, func(c *tls.Conn) error {
-		id, ok := certified(c.ConnectionState())
+		id, ok := certInstance(c.ConnectionState())
 		m, err := dialHello(c, l.cfg.Identity(), expect, id, ok)
 		if err == nil {
-			err = judge(m)
+			err = checkMemory(m)
 		}
 		return err
 	})
@@ -34,31 +34,31 @@ func (l *Link) DialGossip(ctx context.Context, to netip.AddrPort) (net.Conn, err
 
 // dial connects, does the TLS handshake and calls greet. It counts refusals and logs them from time to time, so the caller need
 // not log a *Refused.
-func (l *Link) dial(ctx context.Context, to netip.AddrPort, protocol string, greet func(*tls.Conn) error) (net.Conn, error) {
+func (l *Link) dial(ctx context.Context, to netip.AddrPort, protocol string, hello func(*tls.Conn) error) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	live, network := l.way(to)
+	conns, network := l.route(to)
 	conn, err := network.Dial(ctx, to)
 	if err != nil {
-		l.ways.note(to, err, false)
+		l.dialResults.record(to, err, false)
 		return nil, fmt.Errorf("connect to node %s: %w", to, err)
 	}
-	under := &liveConn{Conn: conn, live: live}
-	secure := tls.Client(under, live.credentials().config(false, protocol))
-	err = under.greet(ctx, secure, func(state tls.ConnectionState) error {
+	tracked := &trackedConn{Conn: conn, tracker: conns}
+	secure := tls.Client(tracked, conns.credentials().tlsConfig(false, protocol))
+	err = tracked.handshake(ctx, secure, func(state tls.ConnectionState) error {
 		switch {
 		case state.NegotiatedProtocol != protocol:
 			return &Refused{Reason: BadHello, Detail: "it does not speak " + protocol}
-		case greet == nil:
+		case hello == nil:
 			return nil
 		}
-		return greet(secure)
+		return hello(secure)
 	})
 	if err == nil {
-		l.ways.note(to, nil, greet != nil)
+		l.dialResults.record(to, nil, hello != nil)
 		return secure, nil
 	}
-	err = l.tally.noteError(handshakeError(err, to, live.credentials().authority))
-	l.ways.note(to, err, false)
+	err = l.refusals.recordError(handshakeError(err, to, conns.credentials().authoritySetting))
+	l.dialResults.record(to, err, false)
 	return nil, fmt.Errorf("connect to node %s: %w", to, err)
 }

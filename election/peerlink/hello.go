@@ -25,7 +25,7 @@ type Identity struct {
 // a node as that of the node it knows (lease.md, section 3, wording 11).
 //
 // The fields travel in this order. Every version of a frame has as many bytes, and begins with the same three fields.
-type frame struct {
+type helloFrame struct {
 	Magic     [4]byte
 	Version   byte
 	Verdict   Reason // why the sender refuses; zero if it does not
@@ -49,13 +49,13 @@ type Memory struct {
 // Lacks reports whether m is behind an earlier Memory of the same node.
 func (m Memory) Lacks(before Memory) bool { return m.Term < before.Term || m.Index < before.Index }
 
-func (m Memory) bytes() (b fsm.InstanceID) {
+func (m Memory) encode() (b fsm.InstanceID) {
 	binary.BigEndian.PutUint64(b[:8], m.Term)
 	binary.BigEndian.PutUint64(b[8:], m.Index)
 	return b
 }
 
-func memoryOf(b fsm.InstanceID) Memory {
+func decodeMemory(b fsm.InstanceID) Memory {
 	return Memory{binary.BigEndian.Uint64(b[:8]), binary.BigEndian.Uint64(b[8:])}
 }
 
@@ -64,14 +64,14 @@ var frameMagic = [4]byte([]byte("QRTE"))
 const frameVersion = 1
 
 // say sends a frame.
-func (id Identity) say(w io.Writer, verdict Reason, expects fsm.InstanceID) error {
-	f := frame{Magic: frameMagic, Version: frameVersion, Verdict: verdict, Length: byte(len(id.Cluster)), ClusterID: id.ClusterID, Instance: id.Instance, Expects: expects}
+func (id Identity) writeFrame(w io.Writer, verdict Reason, expects fsm.InstanceID) error {
+	f := helloFrame{Magic: frameMagic, Version: frameVersion, Verdict: verdict, Length: byte(len(id.Cluster)), ClusterID: id.ClusterID, Instance: id.Instance, Expects: expects}
 	copy(f.Name[:], id.Cluster)
 	return binary.Write(w, binary.BigEndian, f)
 }
 
 // readFrame reads a frame. Of one of another version, only the version and the verdict have a meaning.
-func readFrame(r io.Reader) (f frame, err error) {
+func readFrame(r io.Reader) (f helloFrame, err error) {
 	if err := binary.Read(r, binary.BigEndian, &f); err != nil {
 		return f, fmt.Errorf("read the hello: %w", err)
 	}
@@ -84,10 +84,10 @@ func readFrame(r io.Reader) (f frame, err error) {
 
 // judge compares this node (local) with the other one (remote). wanted is the instance that one side expects, and found is the
 // instance that is there. judge returns nil if the two may talk to each other.
-func judge(local, remote Identity, wanted, found fsm.InstanceID) *Refused {
+func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refused {
 	switch {
 	case remote.Cluster != local.Cluster:
-		return &Refused{Reason: OtherCluster, Cluster: remote.Cluster, here: local.Cluster, Detail: fmt.Sprintf(
+		return &Refused{Reason: OtherCluster, Cluster: remote.Cluster, localCluster: local.Cluster, Detail: fmt.Sprintf(
 			"it belongs to cluster %q and this node to %q: see `cluster:` and `peers:` on both", remote.Cluster, local.Cluster)}
 	case !remote.ClusterID.IsZero() && !local.ClusterID.IsZero() && remote.ClusterID != local.ClusterID:
 		return &Refused{Reason: OtherFormation, Detail: fmt.Sprintf(
@@ -101,39 +101,39 @@ func judge(local, remote Identity, wanted, found fsm.InstanceID) *Refused {
 }
 
 // judgeFrame calls judge for a frame. It refuses a frame of another version.
-func judgeFrame(local Identity, f frame, wanted, found fsm.InstanceID) *Refused {
+func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *Refused {
 	if f.Version != frameVersion {
 		return &Refused{Reason: OtherVersion, Detail: fmt.Sprintf(
 			"it speaks version %d of the node protocol and this node %d: bring both to the same release", f.Version, frameVersion)}
 	}
-	return judge(local, Identity{string(f.Name[:f.Length]), f.ClusterID, f.Instance}, wanted, found)
+	return checkIdentity(local, Identity{string(f.Name[:f.Length]), f.ClusterID, f.Instance}, wanted, found)
 }
 
 // acceptHello handles the hello on the accepting side: it reads a frame, judges it and answers.
-func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, hasCert bool, admit func(fsm.InstanceID) bool, remembers Memory) error {
+func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, hasCert bool, admit func(fsm.InstanceID) bool, memory Memory) error {
 	f, err := readFrame(conn)
 	if err != nil {
 		return err
 	}
-	refusal := judgeFrame(local, f, f.Expects, local.Instance)
+	refusal := checkFrame(local, f, f.Expects, local.Instance)
 	if refusal == nil && hasCert && certified != f.Instance {
-		refusal = contradiction(certified, f.Instance)
+		refusal = certMismatch(certified, f.Instance)
 	}
 	if refusal == nil && admit != nil && !admit(f.Instance) {
 		refusal = &Refused{Reason: NotAdmitted, Detail: fmt.Sprintf(
 			"this node gave its word to a cluster that instance %s is not of", f.Instance.Short())}
 	}
 	if refusal != nil {
-		_ = local.say(conn, refusal.Reason, remembers.bytes()) // it is refused, whether it hears that or not
+		_ = local.writeFrame(conn, refusal.Reason, memory.encode()) // it is refused, whether it hears that or not
 		return refusal
 	}
-	return local.say(conn, 0, remembers.bytes())
+	return local.writeFrame(conn, 0, memory.encode())
 }
 
 // dialHello handles the hello on the dialling side: it sends a frame, reads the answer and judges that. It returns the Memory of
 // the other side.
 func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.InstanceID, hasCert bool) (Memory, error) {
-	if err := local.say(conn, 0, expects); err != nil {
+	if err := local.writeFrame(conn, 0, expects); err != nil {
 		return Memory{}, fmt.Errorf("say hello: %w", err)
 	}
 	f, err := readFrame(conn)
@@ -141,18 +141,18 @@ func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.Instan
 		return Memory{}, err
 	}
 	// This node's own judgement comes first. Its explanation is better, and it counts even if the other side accepts.
-	if refusal := judgeFrame(local, f, expects, f.Instance); refusal != nil {
+	if refusal := checkFrame(local, f, expects, f.Instance); refusal != nil {
 		return Memory{}, refusal
 	}
 	if hasCert && certified != f.Instance {
-		return Memory{}, contradiction(certified, f.Instance)
+		return Memory{}, certMismatch(certified, f.Instance)
 	}
 	if f.Verdict != 0 {
 		return Memory{}, &Refused{Reason: f.Verdict, ByPeer: true, Detail: "see its log"}
 	}
-	return memoryOf(f.Expects), nil
+	return decodeMemory(f.Expects), nil
 }
 
-func contradiction(certified, said fsm.InstanceID) *Refused {
-	return &Refused{Reason: BadHello, Detail: fmt.Sprintf("it says that it is instance %s and its certificate says %s", said.Short(), certified.Short())}
+func certMismatch(certified, claimed fsm.InstanceID) *Refused {
+	return &Refused{Reason: BadHello, Detail: fmt.Sprintf("it says that it is instance %s and its certificate says %s", claimed.Short(), certified.Short())}
 }

@@ -28,7 +28,7 @@ type readWriter struct {
 // said returns the frame of a node.
 func said(id Identity, verdict Reason) []byte {
 	var b bytes.Buffer
-	_ = id.say(&b, verdict, fsm.InstanceID{15: 2})
+	_ = id.writeFrame(&b, verdict, fsm.InstanceID{15: 2})
 	return b.Bytes()
 }
 
@@ -132,7 +132,7 @@ func FuzzReadFrame(f *testing.F) {
 		}
 		var again bytes.Buffer
 		id := Identity{string(got.Name[:got.Length]), got.ClusterID, got.Instance}
-		if must.Do(t, id.say(&again, got.Verdict, got.Expects)); !bytes.Equal(again.Bytes()[8:], b[8:again.Len()]) {
+		if must.Do(t, id.writeFrame(&again, got.Verdict, got.Expects)); !bytes.Equal(again.Bytes()[8:], b[8:again.Len()]) {
 			t.Fatalf("%x reads as %+v, which writes %x", b, got, again.Bytes())
 		}
 	})

@@ -30,7 +30,7 @@ const patience = 20 * time.Second
 type node struct {
 	*Link
 	addr netip.AddrPort
-	logs *syncbuf.Text
+	logs *syncbuf.Buffer
 	stop func()
 }
 
@@ -39,7 +39,7 @@ func (n *node) peer() Peer { return Peer{Address: n.addr} }
 // serve starts a node on a loopback address.
 func serve(t testing.TB, ip string, creds Credentials, id Identity, h Handlers) *node {
 	t.Helper()
-	n := &node{logs: &syncbuf.Text{}}
+	n := &node{logs: &syncbuf.Buffer{}}
 	l := must.Get(Listen(Config{
 		Address:     netip.AddrPortFrom(netip.MustParseAddr(ip), ports.Reserve(t)),
 		Credentials: creds,
@@ -83,7 +83,7 @@ func until(t testing.TB, what string, cond func() bool) {
 func writePEM(t testing.TB, k Keys) TLSFiles {
 	t.Helper()
 	c := credentials(t, k, 1)
-	ca, _, err := k[0].ca()
+	ca, _, err := k[0].deriveCA()
 	must.Do(t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(c.leaf.PrivateKey)
 	must.Do(t, err)
@@ -142,11 +142,11 @@ func TestSocketOptions(t *testing.T) {
 	in := must.Get(a.Raft().Accept())(t)
 	defer in.Close()
 	for name, conn := range map[string]net.Conn{"dialled": out, "accepted": in} {
-		if ms := userTimeout(t, conn); ms != int(deadPeer.Milliseconds()) {
+		if ms := userTimeout(t, conn); ms != int(deadPeerTimeout.Milliseconds()) {
 			t.Errorf("%s connection: TCP_USER_TIMEOUT is %d ms", name, ms)
 		}
-		if most := segment(t, conn); most > maxSegment {
-			t.Errorf("%s connection: a segment carries up to %d bytes, want at most %d, which pass where large frames are lost", name, most, maxSegment)
+		if most := segment(t, conn); most > maxSegmentSize {
+			t.Errorf("%s connection: a segment carries up to %d bytes, want at most %d, which pass where large frames are lost", name, most, maxSegmentSize)
 		}
 	}
 }
@@ -208,10 +208,10 @@ func TestRefusedAfterOwnHandshake(t *testing.T) {
 }
 
 // Who has no certificate, or asks for no protocol of ours, gets no further than TLS.
-func TestStrangersGetNothing(t *testing.T) {
+func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
-	knows := credentials(t, key, 1).config(false)
+	knows := credentials(t, key, 1).tlsConfig(false)
 	anonymous := knows.Clone()
 	anonymous.Certificates = nil
 	old := knows.Clone()
@@ -268,7 +268,7 @@ func TestSlowHandshakes(t *testing.T) {
 	a := serve(t, "127.0.0.1", credentials(t, key, 1), identity("prod", 9, 1), &fakeNode{})
 	stranger := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	var silent []net.Conn
-	for range maxHandshakesOfOne + 10 {
+	for range maxHandshakesPerAddr + 10 {
 		conn := must.Get(stranger.Dial("tcp", b.addr.String()))(t)
 		defer conn.Close()
 		silent = append(silent, conn)
@@ -281,7 +281,7 @@ func TestSlowHandshakes(t *testing.T) {
 	conn.Close()
 	until(t, "all thrown out", func() bool {
 		r := b.Refusals()
-		return r[TooSlow] >= maxHandshakesOfOne && int(r[TooSlow]+r[TooMany]) == len(silent)
+		return r[TooSlow] >= maxHandshakesPerAddr && int(r[TooSlow]+r[TooMany]) == len(silent)
 	})
 	for _, conn := range silent {
 		conn.SetReadDeadline(time.Now().Add(patience))
@@ -295,7 +295,7 @@ func TestSlowHandshakes(t *testing.T) {
 func TestSlowHello(t *testing.T) {
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
-	conn := must.Get(tls.Dial("tcp", b.addr.String(), credentials(t, key, 1).config(false, ProtocolRaft)))(t)
+	conn := must.Get(tls.Dial("tcp", b.addr.String(), credentials(t, key, 1).tlsConfig(false, ProtocolRaft)))(t)
 	defer conn.Close()
 	until(t, "thrown out", func() bool { return b.Refusals()[TooSlow] == 1 })
 }

@@ -33,7 +33,7 @@ func TestRotation(t *testing.T) {
 		return conn
 	}
 	first := connect()
-	if n := len(a.live.all); n != 2 {
+	if n := len(a.conns.conns); n != 2 {
 		t.Errorf("%d connections are known, want 2", n)
 	}
 	for _, step := range []Keys{{old, next}, {next, old}, {next}} {
@@ -89,7 +89,7 @@ func TestMayFollow(t *testing.T) {
 // A certificate out of its time is no reason not to start: the clock may be wrong, or a new one on its way.
 func TestCertificateTimes(t *testing.T) {
 	keys := Keys{NewKey()}
-	ca, caKey, err := keys[0].ca()
+	ca, caKey, err := keys[0].deriveCA()
 	must.Do(t, err)
 	now := time.Now()
 	for _, tt := range []struct {
@@ -105,7 +105,7 @@ func TestCertificateTimes(t *testing.T) {
 			files := writePEM(t, keys)
 			public, private, err := ed25519.GenerateKey(rand.Reader)
 			must.Do(t, err)
-			leaf, err := sign(&x509.Certificate{SerialNumber: big.NewInt(2), NotBefore: tt.from, NotAfter: tt.until,
+			leaf, err := signCertificate(&x509.Certificate{SerialNumber: big.NewInt(2), NotBefore: tt.from, NotAfter: tt.until,
 				ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}, ca, public, caKey)
 			must.Do(t, err)
 			der, err := x509.MarshalPKCS8PrivateKey(private)

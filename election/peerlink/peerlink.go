@@ -34,12 +34,12 @@ const (
 	// milliseconds.
 	handshakeTimeout = 2 * time.Second
 	// deadPeer is how long the kernel waits for a peer that does not answer at all.
-	deadPeer = 2 * time.Second
+	deadPeerTimeout = 2 * time.Second
 	// backlog is how many ready connections may wait to be accepted.
 	backlog = 16
 	// These are how many unfinished handshakes there may be, and how many of one address.
-	maxHandshakes      = 128
-	maxHandshakesOfOne = 16
+	maxHandshakes        = 128
+	maxHandshakesPerAddr = 16
 )
 
 // Config contains what Listen needs. A field is required unless its comment says what happens without it.
@@ -71,27 +71,27 @@ type Config struct {
 
 // A Link is this node's side of all connections between the nodes. Its methods may be called concurrently.
 type Link struct {
-	cfg    Config
-	tcp    net.Listener
-	tally  *tally
-	ways   ways
-	gate   connlimit.Gate // the unfinished handshakes
-	raft   *connlimit.Queue
-	gossip *connlimit.Queue
-	rpc    *connlimit.Queue
-	client *Client
-	live   *live
+	cfg         Config
+	tcp         net.Listener
+	refusals    *refusalCounter
+	dialResults dialResults
+	handshakes  connlimit.Limiter // the unfinished handshakes
+	raft        *connlimit.Queue
+	gossip      *connlimit.Queue
+	rpc         *connlimit.Queue
+	client      *Client
+	conns       *connTracker
 	// witness is the one address that has credentials and a network of its own, or nil. See SetWitness.
-	witness   atomic.Pointer[witness]
-	toWitness *live // the connections to it, those with earlier credentials too
+	witness      atomic.Pointer[witnessRoute]
+	witnessConns *connTracker // the connections to it, those with earlier credentials too
 }
 
 // SetCredentials replaces the credentials. Connections whose other side is no longer accepted end soon after. SetCredentials
 // returns how many these are.
-func (l *Link) SetCredentials(c Credentials) (ended int) {
-	ended = l.live.change(c)
+func (l *Link) SetCredentials(c Credentials) (revoked int) {
+	revoked = l.conns.setCredentials(c)
 	l.client.http.CloseIdleConnections() // the next call makes a new one
-	return ended
+	return revoked
 }
 
 // Listen opens the port. Connections are accepted only after a call of Run.
@@ -108,8 +108,8 @@ func Listen(cfg Config) (*Link, error) {
 	if l.tcp, err = l.cfg.Network.Listen(cfg.Address); err != nil {
 		return nil, err
 	}
-	l.gate = connlimit.Gate{Most: maxHandshakes, OfOne: maxHandshakesOfOne, Out: func(conn net.Conn) {
-		l.tally.note(&Refused{Reason: TooMany, Peer: AddrOf(conn), Detail: "too many unfinished handshakes at once"})
+	l.handshakes = connlimit.Limiter{MaxTotal: maxHandshakes, MaxPerAddr: maxHandshakesPerAddr, OnDrop: func(conn net.Conn) {
+		l.refusals.record(&Refused{Reason: TooMany, Peer: AddrOf(conn), Detail: "too many unfinished handshakes at once"})
 	}}
 	for _, q := range []**connlimit.Queue{&l.raft, &l.gossip, &l.rpc} {
 		*q = connlimit.NewQueue(l.tcp, backlog)
@@ -132,7 +132,7 @@ func (l *Link) Gossip() net.Listener { return l.gossip }
 func (l *Link) Client() *Client { return l.client }
 
 // Refusals returns how many connections and calls were refused so far, in both directions, by reason.
-func (l *Link) Refusals() map[Reason]uint64 { return l.tally.snapshot() }
+func (l *Link) Refusals() map[Reason]uint64 { return l.refusals.snapshot() }
 
 // Close closes the port. Only a Link that never runs needs it, because Run closes the port at its end.
 func (l *Link) Close() error {
@@ -144,7 +144,7 @@ func (l *Link) Close() error {
 func (l *Link) Run(ctx context.Context, h Handlers) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		return l.gate.Serve(ctx, l.tcp, l.cfg.Log, func(conn net.Conn, _ func()) { l.admit(ctx, conn) })
+		return l.handshakes.Serve(ctx, l.tcp, l.cfg.Log, func(conn net.Conn, _ func()) { l.handleConn(ctx, conn) })
 	})
 	g.Go(func() error { return l.serveRPC(ctx, h) })
 	g.Go(func() error {
@@ -156,7 +156,7 @@ func (l *Link) Run(ctx context.Context, h Handlers) error {
 }
 
 // admit does the handshake of an accepted connection and puts the connection into the queue of its protocol.
-func (l *Link) admit(ctx context.Context, conn net.Conn) {
+func (l *Link) handleConn(ctx context.Context, conn net.Conn) {
 	peer := AddrOf(conn)
 	secure, err := l.handshake(ctx, conn)
 	if err == nil {
@@ -178,7 +178,7 @@ func (l *Link) admit(ctx context.Context, conn net.Conn) {
 	if ReasonOf(err) == 0 && errors.Is(err, context.DeadlineExceeded) {
 		err = &Refused{Reason: TooSlow, Detail: fmt.Sprintf("its handshake was not done after %s", handshakeTimeout)}
 	}
-	if err = l.tally.noteError(handshakeError(err, peer, l.live.credentials().authority)); ReasonOf(err) == 0 {
+	if err = l.refusals.recordError(handshakeError(err, peer, l.conns.credentials().authoritySetting)); ReasonOf(err) == 0 {
 		l.cfg.Log.Debug("handshake with a peer failed", "peer", peer, "error", err)
 	}
 }
@@ -187,18 +187,18 @@ func (l *Link) admit(ctx context.Context, conn net.Conn) {
 func (l *Link) handshake(ctx context.Context, conn net.Conn) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	under := &liveConn{Conn: conn, live: l.live, server: true}
-	secure := tls.Server(under, l.live.credentials().config(true, ProtocolRaft, ProtocolGossip, ProtocolRPC))
-	return secure, under.greet(ctx, secure, func(state tls.ConnectionState) error {
+	tracked := &trackedConn{Conn: conn, tracker: l.conns, server: true}
+	secure := tls.Server(tracked, l.conns.credentials().tlsConfig(true, ProtocolRaft, ProtocolGossip, ProtocolRPC))
+	return secure, tracked.handshake(ctx, secure, func(state tls.ConnectionState) error {
 		if state.NegotiatedProtocol != ProtocolRaft {
 			return nil
 		}
-		id, ok := certified(state)
-		remembers := Memory{}
+		id, ok := certInstance(state)
+		memory := Memory{}
 		if l.cfg.Memory != nil {
-			remembers = l.cfg.Memory()
+			memory = l.cfg.Memory()
 		}
-		err := acceptHello(secure, l.cfg.Identity(), id, ok, l.cfg.Admit, remembers)
+		err := acceptHello(secure, l.cfg.Identity(), id, ok, l.cfg.Admit, memory)
 		if err != nil {
 			secure.CloseWrite() // so that the refusal arrives before the connection ends
 		}
@@ -207,12 +207,12 @@ func (l *Link) handshake(ctx context.Context, conn net.Conn) (*tls.Conn, error) 
 }
 
 // greet does the TLS handshake of a connection, and then hello. After an error it closes the connection; a TLS alert has been sent by then.
-func (c *liveConn) greet(ctx context.Context, secure *tls.Conn, hello func(tls.ConnectionState) error) error {
+func (c *trackedConn) handshake(ctx context.Context, secure *tls.Conn, hello func(tls.ConnectionState) error) error {
 	stop := context.AfterFunc(ctx, func() { c.Conn.Close() })
 	defer stop()
 	err := secure.HandshakeContext(ctx)
 	if err == nil {
-		err = c.live.secured(c, secure.ConnectionState())
+		err = c.tracker.register(c, secure.ConnectionState())
 	}
 	if err == nil {
 		err = hello(secure.ConnectionState())

@@ -39,7 +39,7 @@ var reasonNames = [...]string{"", "other-key", "bad-certificate", "other-version
 // String returns the reason as it appears in logs, metrics and JSON.
 func (r Reason) String() string { return enum.Name(r, "reason", reasonNames[1:]...) }
 
-func reasonNamed(name string) (Reason, bool) {
+func parseReason(name string) (Reason, bool) {
 	i := max(0, slices.Index(reasonNames[:], name))
 	return Reason(i), i > 0
 }
@@ -52,8 +52,8 @@ type Refused struct {
 	Peer   netip.AddrPort // the other side; if it dialled, its port is arbitrary
 	ByPeer bool           // true if the other side refused this node, false if this node refused it
 	// Cluster is the name of the other side's cluster, if the reason is OtherCluster and the name is known.
-	Cluster string
-	here    string // the name of this node's cluster in that case
+	Cluster      string
+	localCluster string // the name of this node's cluster in that case
 }
 
 // Error returns who refused whom, and why.
@@ -99,31 +99,33 @@ func isCertificateAlert(err error) bool {
 
 // A tally counts refusals, and logs each kind only from time to time, because a node with the wrong key may try several times a
 // second for days.
-type tally struct {
-	log    *slog.Logger
-	seldom loglimit.Log
-	counts [len(reasonNames)]atomic.Uint64
+type refusalCounter struct {
+	log     *slog.Logger
+	limiter loglimit.Limiter
+	counts  [len(reasonNames)]atomic.Uint64
 }
 
-func newTally(log *slog.Logger) *tally { return &tally{log: log} }
+func newRefusalCounter(log *slog.Logger) *refusalCounter { return &refusalCounter{log: log} }
 
 // note counts a refusal. It may be called concurrently.
-func (t *tally) note(r *Refused) {
+func (t *refusalCounter) record(r *Refused) {
 	if int(r.Reason) < len(t.counts) {
 		t.counts[r.Reason].Add(1)
 	}
-	if t.seldom.Allow(fmt.Sprint(r.Reason, r.Peer.Addr(), r.ByPeer)) {
+	if t.limiter.Allow(fmt.Sprint(r.Reason, r.Peer.Addr(), r.ByPeer)) {
 		t.log.Warn("node refused", "peer", r.Peer, "reason", r.Reason, "by_peer", r.ByPeer, "detail", r.Detail)
 	}
 }
 
 // noteError counts err if it is a refusal, and returns err.
-func (t *tally) noteError(err error) error {
+func (t *refusalCounter) recordError(err error) error {
 	var r *Refused
 	if errors.As(err, &r) {
-		t.note(r)
+		t.record(r)
 	}
 	return err
 }
 
-func (t *tally) snapshot() map[Reason]uint64 { return loglimit.Counts[Reason](t.counts[:]) }
+func (t *refusalCounter) snapshot() map[Reason]uint64 {
+	return loglimit.SnapshotCounts[Reason](t.counts[:])
+}

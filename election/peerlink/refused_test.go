@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-func TestTallyLogsOnceInAWhile(t *testing.T) {
+func TestRefusalLogIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		tally := newTally(slog.New(slog.NewTextHandler(&out, nil)))
+		tally := newRefusalCounter(slog.New(slog.NewTextHandler(&out, nil)))
 		for i := range 120 {
 			for _, ip := range []byte{1, 2} { // ports differ from attempt to attempt
-				tally.note(&Refused{Reason: OtherKey, Peer: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, ip}), uint16(40000+i))})
+				tally.record(&Refused{Reason: OtherKey, Peer: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, ip}), uint16(40000+i))})
 			}
 			time.Sleep(time.Second) // virtual
 		}
@@ -36,12 +36,12 @@ func TestReasonNames(t *testing.T) {
 		seen[c.code] = true
 	}
 	for r := OtherKey; r <= TooMany; r++ {
-		if back, ok := reasonNamed(r.String()); !ok || back != r || seen[r.String()] {
+		if back, ok := parseReason(r.String()); !ok || back != r || seen[r.String()] {
 			t.Errorf("%d is %q, which reads as %d", r, r, back)
 		}
 		seen[r.String()] = true
 	}
-	if _, ok := reasonNamed(""); ok {
+	if _, ok := parseReason(""); ok {
 		t.Error("the empty code is a reason")
 	}
 }

@@ -94,7 +94,7 @@ type (
 )
 
 // maxBody is the size limit for requests and answers. A document with a thousand groups has about 300 KiB.
-const maxBody = 1 << 20
+const maxBodySize = 1 << 20
 
 // The paths contain the version of the calls.
 const (

@@ -105,7 +105,7 @@ func pair(t *testing.T, h Handlers) (caller, callee *node) {
 	return serve(t, "127.0.0.1", credentials(t, key, 1), identity("prod", 9, 1), &fakeNode{}), callee
 }
 
-func TestCallsCarryEverything(t *testing.T) {
+func TestRPCRoundTrip(t *testing.T) {
 	addr := netip.MustParseAddrPort("[2001:db8::1]:7950")
 	node := fsm.Node{ID: fsm.InstanceID{15: 3}, Name: "n3", Address: addr, Role: fsm.Member}
 	p := election.Pledge{Cluster: fsm.ClusterID{9}, Name: "prod", Former: fsm.InstanceID{15: 1}, Nodes: []fsm.Node{node},
@@ -177,7 +177,7 @@ func TestErrorsCrossTheNetwork(t *testing.T) {
 }
 
 // A process that takes no port, and is in no cluster yet, tells why its daemon does not run.
-func TestCaller(t *testing.T) {
+func TestCallerWithoutListener(t *testing.T) {
 	f := &fakeNode{}
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), f)
@@ -189,7 +189,7 @@ func TestCaller(t *testing.T) {
 	}
 }
 
-func TestCallsOfStrangersAreRefused(t *testing.T) {
+func TestCallsWithWrongIdentityAreRefused(t *testing.T) {
 	key := parse(t, GenerateKey())
 	f := &fakeNode{}
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), f)
@@ -244,7 +244,7 @@ func TestBadRequests(t *testing.T) {
 		{"two values", pathCampaign, `{} {}`, 400, codeBadRequest},
 		{"not JSON", pathHello, `hello`, 400, codeBadRequest},
 		{"empty", pathHello, ``, 400, codeBadRequest},
-		{"too long", pathPropose, `"` + strings.Repeat("x", maxBody) + `"`, 413, codeTooLarge},
+		{"too long", pathPropose, `"` + strings.Repeat("x", maxBodySize) + `"`, 413, codeTooLarge},
 		{"no command", pathPropose, `{}`, 400, codeBadRequest},
 		{"two commands", pathPropose, `{"Lead":{},"Enrol":{}}`, 400, codeBadRequest},
 		{"command with an unknown field", pathPropose, `{"Lead":{"Node":"00000000000000000000000000000003","Why":1}}`, 400, codeBadRequest},
@@ -258,7 +258,7 @@ func TestBadRequests(t *testing.T) {
 	if f.command != nil || f.campaign != 0 {
 		t.Error("a bad request reached its handler")
 	}
-	if err := a.Client().Join(t.Context(), b.peer(), fsm.Node{Name: strings.Repeat("x", maxBody)}); err == nil || !strings.Contains(err.Error(), "at most") {
+	if err := a.Client().Join(t.Context(), b.peer(), fsm.Node{Name: strings.Repeat("x", maxBodySize)}); err == nil || !strings.Contains(err.Error(), "at most") {
 		t.Errorf("a request above the bound: %v", err)
 	}
 }
@@ -301,7 +301,7 @@ func segment(t *testing.T, conn net.Conn) int {
 
 func tcpOption(t *testing.T, conn net.Conn, option int) (value int) {
 	t.Helper()
-	inner := conn.(interface{ NetConn() net.Conn }).NetConn().(*liveConn).Conn.(*net.TCPConn)
+	inner := conn.(interface{ NetConn() net.Conn }).NetConn().(*trackedConn).Conn.(*net.TCPConn)
 	raw, err := inner.SyscallConn()
 	must.Do(t, err)
 	var failed error

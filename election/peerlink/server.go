@@ -23,19 +23,19 @@ import (
 
 // answerGrace is how long running calls may continue when this node stops. Without it, the proposer of a committed command might
 // get no answer.
-const answerGrace = 200 * time.Millisecond
+const shutdownGracePeriod = 200 * time.Millisecond
 
 // serveRPC answers calls until ctx ends. It returns when no call is running any more.
 func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 	calls, cancelCalls := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelCalls()
 	var running sync.RWMutex // held for reading by each call, because http.Server.Close does not wait for them
-	answer := l.rpcHandler(h)
+	handler := l.rpcHandler(h)
 	server := &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if running.TryRLock() {
 				defer running.RUnlock()
-				answer.ServeHTTP(w, r)
+				handler.ServeHTTP(w, r)
 			}
 		}),
 		ReadHeaderTimeout: 2 * time.Second,
@@ -49,7 +49,7 @@ func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 	var g errgroup.Group
 	g.Go(func() error {
 		<-ctx.Done()
-		grace, cancel := context.WithTimeout(calls, answerGrace)
+		grace, cancel := context.WithTimeout(calls, shutdownGracePeriod)
 		defer cancel()
 		err := server.Shutdown(grace)
 		cancelCalls()
@@ -71,17 +71,17 @@ func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 
 func (l *Link) rpcHandler(h Handlers) http.Handler {
 	mux := http.NewServeMux()
-	handle(mux, pathHello, func(ctx context.Context, _ fsm.InstanceID, _ struct{}) (election.Hello, error) { return h.Hello(ctx) })
-	handle(mux, pathPledge, silent(h.Pledge))
-	handle(mux, pathCampaign, silent(func(ctx context.Context, from fsm.InstanceID, _ struct{}) error { return h.Campaign(ctx, from) }))
-	handle(mux, pathJoin, silent(h.Join))
-	handle(mux, pathValidate, h.Validate)
-	handle(mux, pathDoctor, h.Doctor)
-	handle(mux, pathTry, h.Try)
+	registerCall(mux, pathHello, func(ctx context.Context, _ fsm.InstanceID, _ struct{}) (election.Hello, error) { return h.Hello(ctx) })
+	registerCall(mux, pathPledge, withEmptyReply(h.Pledge))
+	registerCall(mux, pathCampaign, withEmptyReply(func(ctx context.Context, from fsm.InstanceID, _ struct{}) error { return h.Campaign(ctx, from) }))
+	registerCall(mux, pathJoin, withEmptyReply(h.Join))
+	registerCall(mux, pathValidate, h.Validate)
+	registerCall(mux, pathDoctor, h.Doctor)
+	registerCall(mux, pathTry, h.Try)
 	if f, ok := h.(FailureHandlers); ok {
-		handle(mux, pathFailed, silent(func(ctx context.Context, _ fsm.InstanceID, in Failure) error { return f.Failed(ctx, in) }))
+		registerCall(mux, pathFailed, withEmptyReply(func(ctx context.Context, _ fsm.InstanceID, in Failure) error { return f.Failed(ctx, in) }))
 	}
-	handle(mux, pathRekey, func(ctx context.Context, from fsm.InstanceID, in rekeyRequest) (rekeyReply, error) {
+	registerCall(mux, pathRekey, func(ctx context.Context, from fsm.InstanceID, in rekeyRequest) (rekeyReply, error) {
 		step := Rekeying{Change: in.Change, Over: in.Over}
 		for _, secret := range in.Keys {
 			k, err := newKey(secret)
@@ -90,29 +90,29 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 			}
 			step.Keys = append(step.Keys, k)
 		}
-		r, can := h.(Rekeyer)
-		if !can {
+		r, ok := h.(Rekeyer)
+		if !ok {
 			return rekeyReply{}, errors.New("this node cannot change its key")
 		}
 		all, err := r.Rekey(ctx, from, step)
 		return rekeyReply{all}, err
 	})
-	handle(mux, pathPropose, func(ctx context.Context, from fsm.InstanceID, in json.RawMessage) (Proposed, error) {
+	registerCall(mux, pathPropose, func(ctx context.Context, from fsm.InstanceID, in json.RawMessage) (Proposed, error) {
 		if _, err := fsm.DecodeCommand(in); err != nil {
 			return Proposed{}, badRequest(err)
 		}
 		return h.Propose(ctx, from, in)
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if refusal := l.judgeRequest(r); refusal != nil {
+		if refusal := l.checkRequest(r); refusal != nil {
 			refusal.Peer, _ = netip.ParseAddrPort(r.RemoteAddr)
-			l.tally.note(refusal)
+			l.refusals.record(refusal)
 			writeError(w, refusal)
 			return
 		}
-		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
-		if own, can := h.(http.Handler); can { // it answers without having read what a stranger may have made large
-			own.ServeHTTP(w, r)
+		r.Body = http.MaxBytesReader(w, r.Body, maxBodySize)
+		if custom, ok := h.(http.Handler); ok { // it answers without having read what a stranger may have made large
+			custom.ServeHTTP(w, r)
 			return
 		}
 		mux.ServeHTTP(w, r)
@@ -120,19 +120,19 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 }
 
 // judgeRequest checks a call in the same way as the hello of a Raft stream is checked.
-func (l *Link) judgeRequest(r *http.Request) *Refused {
-	remote, expect, err := identityOf(r.Header)
+func (l *Link) checkRequest(r *http.Request) *Refused {
+	remote, expect, err := parseIdentityHeaders(r.Header)
 	if err != nil {
 		return &Refused{Reason: BadHello, Detail: err.Error()}
 	}
-	if id, ok := certified(*r.TLS); ok && id != remote.Instance {
-		return contradiction(id, remote.Instance)
+	if id, ok := certInstance(*r.TLS); ok && id != remote.Instance {
+		return certMismatch(id, remote.Instance)
 	}
 	local := l.cfg.Identity()
-	return judge(local, remote, expect, local.Instance)
+	return checkIdentity(local, remote, expect, local.Instance)
 }
 
-func identityOf(h http.Header) (remote Identity, expect fsm.InstanceID, err error) {
+func parseIdentityHeaders(h http.Header) (remote Identity, expect fsm.InstanceID, err error) {
 	if remote.Cluster, err = url.QueryUnescape(h.Get(headerCluster)); err != nil {
 		return remote, expect, fmt.Errorf("header %s: %w", headerCluster, err)
 	}
@@ -147,7 +147,7 @@ func identityOf(h http.Header) (remote Identity, expect fsm.InstanceID, err erro
 }
 
 // handle registers one call. Its request must be strict JSON.
-func handle[In, Out any](mux *http.ServeMux, path string, do func(context.Context, fsm.InstanceID, In) (Out, error)) {
+func registerCall[In, Out any](mux *http.ServeMux, path string, fn func(context.Context, fsm.InstanceID, In) (Out, error)) {
 	mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
 		from, err := fsm.ParseInstanceID(r.Header.Get(headerInstance))
 		var in In
@@ -156,7 +156,7 @@ func handle[In, Out any](mux *http.ServeMux, path string, do func(context.Contex
 		}
 		var out Out
 		if err == nil {
-			out, err = do(r.Context(), from, in)
+			out, err = fn(r.Context(), from, in)
 		}
 		if err != nil {
 			writeError(w, err)
@@ -167,9 +167,9 @@ func handle[In, Out any](mux *http.ServeMux, path string, do func(context.Contex
 }
 
 // silent is a call whose answer is empty.
-func silent[In any](do func(context.Context, fsm.InstanceID, In) error) func(context.Context, fsm.InstanceID, In) (struct{}, error) {
+func withEmptyReply[In any](fn func(context.Context, fsm.InstanceID, In) error) func(context.Context, fsm.InstanceID, In) (struct{}, error) {
 	return func(ctx context.Context, from fsm.InstanceID, in In) (none struct{}, err error) {
-		return none, do(ctx, from, in)
+		return none, fn(ctx, from, in)
 	}
 }
 
@@ -203,7 +203,7 @@ func writeError(w http.ResponseWriter, err error) {
 	switch {
 	case errors.As(err, &refused):
 		status, code, text = http.StatusForbidden, refused.Reason.String(), refused.Detail
-		cluster = refused.here
+		cluster = refused.localCluster
 	case errors.As(err, &large):
 		status, code = http.StatusRequestEntityTooLarge, codeTooLarge
 		text = fmt.Sprintf("the body is longer than %d bytes", large.Limit)

@@ -14,24 +14,24 @@ func (ks Keys) ForWitness(id string) (all Keys) {
 
 // A witness is an address that is called with its own credentials and over its own network. Nobody can call this node with these
 // credentials.
-type witness struct {
-	at      netip.AddrPort
+type witnessRoute struct {
+	addr    netip.AddrPort
 	network Network
 }
 
 // SetWitness sets the address of the witness, and the credentials and the network for calls to it.
-func (l *Link) SetWitness(at netip.AddrPort, c Credentials, n Network) {
-	l.toWitness.change(c)
-	l.witness.Store(&witness{at: at, network: n})
+func (l *Link) SetWitness(addr netip.AddrPort, c Credentials, n Network) {
+	l.witnessConns.setCredentials(c)
+	l.witness.Store(&witnessRoute{addr: addr, network: n})
 	l.client.http.CloseIdleConnections()
 }
 
 // way returns the connections and the network to use for an address.
-func (l *Link) way(to netip.AddrPort) (*live, Network) {
-	if w := l.witness.Load(); w != nil && w.at == to {
-		return l.toWitness, w.network
+func (l *Link) route(to netip.AddrPort) (*connTracker, Network) {
+	if w := l.witness.Load(); w != nil && w.addr == to {
+		return l.witnessConns, w.network
 	}
-	return l.live, l.cfg.Network
+	return l.conns, l.cfg.Network
 }
 
 // Network returns the network that this link uses.

@@ -84,17 +84,17 @@ func TestFollowersKeepLegacyLeader(t *testing.T) {
 
 // Lease renewals can arrive where Raft's connections do not. A leader that cannot commit anything is
 // replaced all the same, and a leader of this release steps down by the library's own timeout.
-func TestRenewalsKeepNoLeader(t *testing.T) {
+func TestRenewalsAloneDoNotKeepLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
 		time.Sleep(time.Second)
-		l.cut(0)
+		l.partition(0)
 		began := time.Now()
 		await1(t, "the first has given way", func() bool { return !l.hosts[0].Leader().Self })
 		if took := time.Since(began); took > 2*Timeout(l.lease) {
 			t.Errorf("the leader stepped down after %v", took)
 		}
-		l.leaderBut(l.hosts[0])
+		l.leaderExcept(l.hosts[0])
 		if took := time.Since(began); took > 4*time.Second {
 			t.Errorf("another leads after %v", took)
 		}

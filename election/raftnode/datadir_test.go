@@ -25,7 +25,7 @@ func openDir(t *testing.T, path string) *DataDir {
 	return d
 }
 
-func TestDataDirRemembers(t *testing.T) {
+func TestDataDirPersistsAcrossReopen(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a", "b")
 	d := openDir(t, path)
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o700 {
@@ -80,8 +80,8 @@ func TestDataDirLock(t *testing.T) {
 func TestDataDirRefuses(t *testing.T) {
 	tests := []struct{ file, content, want string }{
 		{fileInstance, "xyz", "32 hexadecimal digits"},
-		{fileLongest, "soon", "write the longest lease"},
-		{fileLongest, "-1s", "write the longest lease"},
+		{fileMaxBound, "soon", "write the longest lease"},
+		{fileMaxBound, "-1s", "write the longest lease"},
 		{filePledge, "{", "pledge"},
 	}
 	for _, tt := range tests {
@@ -159,12 +159,12 @@ func TestDataDirDiskFullAndReadOnly(t *testing.T) {
 	})
 }
 
-// TestWitnessedIsDamaged: the node cannot tell any more whether the witness has forgotten votes, and says what to do.
-func TestWitnessedIsDamaged(t *testing.T) {
+// TestCorruptWitnessedFile: the node cannot tell any more whether the witness has forgotten votes, and says what to do.
+func TestCorruptWitnessedFile(t *testing.T) {
 	d := must.Get(OpenDataDir(t.TempDir()))(t)
 	defer d.Close()
 	must.Do(t, os.WriteFile(filepath.Join(d.Path(), fileWitnessed), []byte("{\n"), 0o600))
-	if _, err := d.Witnessed(); err == nil || !strings.Contains(err.Error(), anew) {
+	if _, err := d.Witnessed(); err == nil || !strings.Contains(err.Error(), damagedAdvice) {
 		t.Errorf("a damaged file: %v", err)
 	}
 }

@@ -24,105 +24,105 @@ type DiskHealth struct {
 func (h DiskHealth) Well() bool { return h.StalledSince.IsZero() && h.Err == nil }
 
 // A diskWatch times the writes in progress, and remembers whether the last one failed.
-type diskWatch struct {
-	limit  time.Duration
-	report func(DiskHealth) // called under the lock, so that order is kept
+type diskMonitor struct {
+	stallThreshold time.Duration
+	onChange       func(DiskHealth) // called under the lock, so that order is kept
 
-	mu    sync.Mutex
-	next  int
-	began map[int]time.Time // when each write in progress began
-	now   DiskHealth
-	took  latency // how long the others took
-	last  error   // of the last write
-	room  error   // why there was no room when it was last looked for
+	mu           sync.Mutex
+	nextID       int
+	inflight     map[int]time.Time // when each write in progress began
+	health       DiskHealth
+	writeLatency latencyRecorder // how long the others took
+	writeErr     error           // of the last write
+	probeErr     error           // why there was no room when it was last looked for
 }
 
-func newDiskWatch(limit time.Duration, report func(DiskHealth)) *diskWatch {
-	return &diskWatch{limit: limit, report: report, began: map[int]time.Time{}}
+func newDiskMonitor(stallThreshold time.Duration, onChange func(DiskHealth)) *diskMonitor {
+	return &diskMonitor{stallThreshold: stallThreshold, onChange: onChange, inflight: map[int]time.Time{}}
 }
 
 // do runs one write of the library.
-func (w *diskWatch) do(write func() error) error {
-	return w.run(write, func(err error, took time.Duration) {
-		w.took.add(took)
-		w.last = err
+func (w *diskMonitor) trackWrite(write func() error) error {
+	return w.track(write, func(err error, elapsed time.Duration) {
+		w.writeLatency.add(elapsed)
+		w.writeErr = err
 	})
 }
 
 // run runs one write, and notes its result under the lock.
-func (w *diskWatch) run(write func() error, note func(error, time.Duration)) error {
+func (w *diskMonitor) track(write func() error, record func(error, time.Duration)) error {
 	w.mu.Lock()
-	id := w.next
-	w.next++
-	w.began[id] = time.Now()
+	id := w.nextID
+	w.nextID++
+	w.inflight[id] = time.Now()
 	w.mu.Unlock()
-	late := time.AfterFunc(w.limit, w.check)
+	stallTimer := time.AfterFunc(w.stallThreshold, w.checkStalls)
 	err := write()
-	late.Stop()
+	stallTimer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	note(err, time.Since(w.began[id]))
-	delete(w.began, id)
-	w.judge()
+	record(err, time.Since(w.inflight[id]))
+	delete(w.inflight, id)
+	w.updateHealthLocked()
 	return err
 }
 
 // failed notes a failed write that was not timed.
-func (w *diskWatch) failed(err error) {
+func (w *diskMonitor) recordFailure(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.last = err
-	w.judge()
+	w.writeErr = err
+	w.updateHealthLocked()
 }
 
 // check looks for writes that take too long.
-func (w *diskWatch) check() {
+func (w *diskMonitor) checkStalls() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.judge()
+	w.updateHealthLocked()
 }
 
-func (w *diskWatch) judge() {
-	h := DiskHealth{Err: cmp.Or(w.last, w.room)}
-	for _, at := range w.began {
-		if time.Since(at) >= w.limit && (h.StalledSince.IsZero() || at.Before(h.StalledSince)) {
-			h.StalledSince = at
+func (w *diskMonitor) updateHealthLocked() {
+	h := DiskHealth{Err: cmp.Or(w.writeErr, w.probeErr)}
+	for _, start := range w.inflight {
+		if time.Since(start) >= w.stallThreshold && (h.StalledSince.IsZero() || start.Before(h.StalledSince)) {
+			h.StalledSince = start
 		}
 	}
-	same := h.StalledSince.Equal(w.now.StalledSince) && fmt.Sprint(h.Err) == fmt.Sprint(w.now.Err)
-	w.now = h
+	same := h.StalledSince.Equal(w.health.StalledSince) && fmt.Sprint(h.Err) == fmt.Sprint(w.health.Err)
+	w.health = h
 	if !same {
-		w.report(h)
+		w.onChange(h)
 	}
 }
 
 // Nothing is written to the log of an idle cluster, sometimes for weeks. So a node looks now and then whether it could write. The others count
 // on its vote for when one of them fails.
 const (
-	tryEvery = 5 * time.Second
-	tryAgain = 500 * time.Millisecond // when there was no room
-	fileTry  = "room"                 // is written for that, and removed
-	tryRoom  = 256 << 10              // bytes: more than the log grows by at once
+	probeInterval      = 5 * time.Second
+	probeRetryInterval = 500 * time.Millisecond // when there was no room
+	fileProbe          = "room"                 // is written for that, and removed
+	probeSize          = 256 << 10              // bytes: more than the log grows by at once
 )
 
 // zeros is what is written. Nobody changes it, so it takes no memory.
-var zeros [tryRoom]byte
+var probeData [probeSize]byte
 
 // tryOut tries the disk until ctx ends. A disk that hangs may keep it for ever, so nobody may wait for it.
-func (w *diskWatch) tryOut(ctx context.Context, dir string) {
-	for pause := tryEvery; syncx.After(ctx, pause); {
-		pause = syncx.Soon(tryEvery)
-		if w.run(func() error { return tryWrite(filepath.Join(dir, fileTry)) }, func(err error, _ time.Duration) { w.room = err }) != nil {
-			pause = tryAgain
+func (w *diskMonitor) runProbes(ctx context.Context, dir string) {
+	for pause := probeInterval; syncx.Sleep(ctx, pause); {
+		pause = syncx.AlignedDelay(probeInterval)
+		if w.track(func() error { return probeWrite(filepath.Join(dir, fileProbe)) }, func(err error, _ time.Duration) { w.probeErr = err }) != nil {
+			pause = probeRetryInterval
 		}
 	}
 }
 
 // tryWrite reports why the disk takes no writes. Only a single byte gets as far as the disk itself.
-func tryWrite(path string) error {
+func probeWrite(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err == nil {
-		_, err = f.Write(zeros[:])
+		_, err = f.Write(probeData[:])
 		err = cmp.Or(err, f.Truncate(1), f.Sync())
 		err = cmp.Or(err, f.Close(), os.Remove(path))
 	}

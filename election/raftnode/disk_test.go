@@ -128,7 +128,7 @@ func TestFullDiskIsReportedAndNothingPanics(t *testing.T) {
 		if err := h.stop(); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(before); took >= shutdownWait {
+		if took := time.Since(before); took >= shutdownTimeout {
 			t.Errorf("stopping took %v", took)
 		}
 	})
@@ -153,8 +153,8 @@ func TestStoppingDoesNotWaitForAHungDisk(t *testing.T) {
 		if err := h.stop(); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(before); took != shutdownWait {
-			t.Errorf("stopping took %v of virtual time, want %v", took, shutdownWait)
+		if took := time.Since(before); took != shutdownTimeout {
+			t.Errorf("stopping took %v of virtual time, want %v", took, shutdownTimeout)
 		}
 		if closed {
 			t.Error("the files were closed under a write")
@@ -182,7 +182,7 @@ func TestSlowMachinesElect(t *testing.T) {
 			old := l.leader()
 			must.Do(t, old.stop())
 			began := time.Now()
-			next := l.leaderBut(old)
+			next := l.leaderExcept(old)
 			t.Logf("%s leads after %v", next.self.Name, time.Since(began))
 			l.start(slices.Index(l.hosts, old))
 			term := next.Leader().Term

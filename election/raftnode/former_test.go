@@ -22,7 +22,7 @@ import (
 
 // village is hosts that find each other before there is a cluster. It runs in a
 // bubble; data directories are real, the Raft stores in memory.
-type village struct {
+type formationCluster struct {
 	*lan
 	mu      sync.Mutex
 	formers map[netip.AddrPort]*Former // reachable ones
@@ -34,12 +34,12 @@ type village struct {
 	speaks  map[netip.AddrPort]time.Time // who belongs to a cluster, and from when it speaks to whoever has none
 }
 
-func newVillage(t *testing.T, n int) *village {
-	return &village{lan: newLAN(t, n), formers: map[netip.AddrPort]*Former{}, lost: map[netip.AddrPort]bool{},
+func newFormationCluster(t *testing.T, n int) *formationCluster {
+	return &formationCluster{lan: newLAN(t, n), formers: map[netip.AddrPort]*Former{}, lost: map[netip.AddrPort]bool{},
 		doing: map[string]election.Formation{}, stops: map[int]func(){}}
 }
 
-func (v *village) at(a netip.AddrPort) (*Former, error) {
+func (v *formationCluster) at(a netip.AddrPort) (*Former, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if f := v.formers[a]; f != nil {
@@ -49,7 +49,7 @@ func (v *village) at(a netip.AddrPort) (*Former, error) {
 }
 
 // reach is at, with the time that it takes.
-func (v *village) reach(ctx context.Context, a netip.AddrPort) (*Former, error) {
+func (v *formationCluster) reach(ctx context.Context, a netip.AddrPort) (*Former, error) {
 	select {
 	case <-time.After(v.busy):
 		return v.at(a)
@@ -58,7 +58,7 @@ func (v *village) reach(ctx context.Context, a netip.AddrPort) (*Former, error) 
 	}
 }
 
-func (v *village) Hello(ctx context.Context, a netip.AddrPort) (election.Hello, error) {
+func (v *formationCluster) Hello(ctx context.Context, a netip.AddrPort) (election.Hello, error) {
 	f, err := v.reach(ctx, a)
 	if err != nil {
 		return election.Hello{}, err
@@ -66,7 +66,7 @@ func (v *village) Hello(ctx context.Context, a netip.AddrPort) (election.Hello, 
 	return f.Hello(), nil
 }
 
-func (v *village) Pledge(ctx context.Context, a netip.AddrPort, p election.Pledge) error {
+func (v *formationCluster) Pledge(ctx context.Context, a netip.AddrPort, p election.Pledge) error {
 	v.mu.Lock()
 	lost := v.lost[a]
 	v.mu.Unlock()
@@ -77,7 +77,7 @@ func (v *village) Pledge(ctx context.Context, a netip.AddrPort, p election.Pledg
 	return f.TakePledge(p)
 }
 
-func (v *village) Join(ctx context.Context, a netip.AddrPort, self fsm.Node) error {
+func (v *formationCluster) Join(ctx context.Context, a netip.AddrPort, self fsm.Node) error {
 	f, err := v.at(a)
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func (v *village) Join(ctx context.Context, a netip.AddrPort, self fsm.Node) err
 	return errors.Join(n.Propose(ctx, fsm.Command{Enrol: &fsm.Enrol{Node: self}}), n.AddNonvoter(ctx, self))
 }
 
-func (v *village) heard() (out []netip.AddrPort) {
+func (v *formationCluster) heard() (out []netip.AddrPort) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for a, from := range v.speaks {
@@ -97,14 +97,14 @@ func (v *village) heard() (out []netip.AddrPort) {
 	return out
 }
 
-func (v *village) losePledgesTo(a netip.AddrPort, lost bool) {
+func (v *formationCluster) losePledgesTo(a netip.AddrPort, lost bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.lost[a] = lost
 }
 
 // move starts a host with the data directory; peers are all hosts of the village.
-func (v *village) moveIn(i int, d *DataDir, peers ...netip.AddrPort) {
+func (v *formationCluster) addNode(i int, d *DataDir, peers ...netip.AddrPort) {
 	h := v.hosts[i]
 	h.self.ID = d.Instance()
 	v.adjust = func(h *host, n *Node) { n.cfg.Dir = d }
@@ -129,23 +129,23 @@ func (v *village) moveIn(i int, d *DataDir, peers ...netip.AddrPort) {
 	})
 }
 
-func (v *village) addresses() (a []netip.AddrPort) {
+func (v *formationCluster) addresses() (a []netip.AddrPort) {
 	for _, h := range v.hosts {
 		a = append(a, h.self.Address)
 	}
 	return a
 }
 
-func (v *village) progress(name string) election.Formation {
+func (v *formationCluster) progress(name string) election.Formation {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.doing[name]
 }
 
-func inVillage(t *testing.T, n int, f func(*testing.T, *village, []*DataDir)) {
+func withFormationCluster(t *testing.T, n int, f func(*testing.T, *formationCluster, []*DataDir)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		v := newVillage(t, n)
+		v := newFormationCluster(t, n)
 		var dirs []*DataDir
 		for range n {
 			dirs = append(dirs, openDir(t, t.TempDir()))
@@ -160,7 +160,7 @@ func inVillage(t *testing.T, n int, f func(*testing.T, *village, []*DataDir)) {
 	})
 }
 
-func (v *village) formedAsOne() {
+func (v *formationCluster) waitForSingleCluster() {
 	v.t.Helper()
 	v.everywhere("formed", func(h *host) bool { return h.State().Formed() })
 	for _, h := range v.hosts {
@@ -171,10 +171,10 @@ func (v *village) formedAsOne() {
 }
 
 func TestThreeFormOneCluster(t *testing.T) {
-	inVillage(t, 3, func(t *testing.T, v *village, dirs []*DataDir) {
+	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		peers := v.addresses()
-		v.moveIn(2, dirs[2], peers...)
-		v.moveIn(0, dirs[0], peers...)
+		v.addNode(2, dirs[2], peers...)
+		v.addNode(0, dirs[0], peers...)
 		time.Sleep(time.Minute)
 		if p := v.progress("n1"); p.Step != election.StepWait || !strings.Contains(p.Reason, "10.0.0.2:7950 (connection refused)") {
 			t.Errorf("with n2 missing n1 does %q; want it to wait and name the peer", p)
@@ -183,8 +183,8 @@ func TestThreeFormOneCluster(t *testing.T) {
 			t.Fatal("n1 formed a cluster without n2")
 		}
 		before := time.Now()
-		v.moveIn(1, dirs[1], peers...)
-		v.formedAsOne()
+		v.addNode(1, dirs[1], peers...)
+		v.waitForSingleCluster()
 		if took := time.Since(before); took > 3*formInterval {
 			t.Errorf("forming took %v of virtual time", took)
 		}
@@ -197,28 +197,28 @@ func TestThreeFormOneCluster(t *testing.T) {
 
 // Busy hosts need longer for each answer than an idle one is given.
 func TestBusyHostsFormACluster(t *testing.T) {
-	inVillage(t, 3, func(t *testing.T, v *village, dirs []*DataDir) {
+	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		v.busy = 3 * time.Second
 		for i := range v.hosts {
-			v.moveIn(i, dirs[i], v.addresses()...)
+			v.addNode(i, dirs[i], v.addresses()...)
 		}
-		v.formedAsOne()
+		v.waitForSingleCluster()
 	})
 }
 
-func TestOneAloneForms(t *testing.T) {
-	inVillage(t, 1, func(t *testing.T, v *village, dirs []*DataDir) {
-		v.moveIn(0, dirs[0], v.addresses()...)
-		v.formedAsOne()
+func TestSingleNodeBootstraps(t *testing.T) {
+	withFormationCluster(t, 1, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
+		v.addNode(0, dirs[0], v.addresses()...)
+		v.waitForSingleCluster()
 	})
 }
 
-func TestFormerThatRestartsKeepsItsPlan(t *testing.T) {
-	inVillage(t, 3, func(t *testing.T, v *village, dirs []*DataDir) {
+func TestBootstrapPlanSurvivesRestart(t *testing.T) {
+	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		peers := v.addresses()
 		v.losePledgesTo(peers[2], true)
 		for i := range v.hosts {
-			v.moveIn(i, dirs[i], peers...)
+			v.addNode(i, dirs[i], peers...)
 		}
 		await1(t, "n2 pledged", func() bool { return !dirs[1].Pledge().IsZero() })
 		await1(t, "n1 waits for n3", func() bool { return strings.Contains(v.progress("n1").Reason, "ask n3 (10.0.0.3:7950) for its pledge") })
@@ -232,16 +232,16 @@ func TestFormerThatRestartsKeepsItsPlan(t *testing.T) {
 		if p := v.progress("n2"); p.Step != election.StepWait || !strings.Contains(p.Reason, "pledged to the cluster that n1 (10.0.0.1:7950) forms") {
 			t.Errorf("a pledged node without its former does %q", p)
 		}
-		v.moveIn(0, dirs[0], peers...)
-		v.formedAsOne()
+		v.addNode(0, dirs[0], peers...)
+		v.waitForSingleCluster()
 		if got := v.hosts[2].State().Cluster; got != planned {
 			t.Errorf("cluster %s, planned before the restart as %s", got, planned)
 		}
 	})
 }
 
-func TestAnotherDeclaresWhenTheFormerIsGone(t *testing.T) {
-	inVillage(t, 3, func(t *testing.T, v *village, dirs []*DataDir) {
+func TestPeerProposesFormWhenBootstrapperIsGone(t *testing.T) {
+	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		plan := election.Pledge{Cluster: instance(77), Name: "prod", Former: dirs[0].Instance(), Document: document()}
 		for i, h := range v.hosts {
 			h.self.ID = dirs[i].Instance()
@@ -252,7 +252,7 @@ func TestAnotherDeclaresWhenTheFormerIsGone(t *testing.T) {
 		for i, d := range dirs {
 			pledge := []election.Pledge{{}, older, plan}[i] // n1 has none, or it could declare the plan before it is gone
 			must.Do(t, d.setPledge(pledge))
-			v.moveIn(i, d, netip.MustParseAddrPort("10.9.9.9:1")) // so none of them forms
+			v.addNode(i, d, netip.MustParseAddrPort("10.9.9.9:1")) // so none of them forms
 		}
 		h := v.hosts[0]
 		must.Do(t, h.Bootstrap(t.Context(), plan.Nodes))
@@ -274,16 +274,16 @@ func TestAnotherDeclaresWhenTheFormerIsGone(t *testing.T) {
 }
 
 func TestLateNodeJoinsAndWipedOneIsRefused(t *testing.T) {
-	inVillage(t, 4, func(t *testing.T, v *village, dirs []*DataDir) {
+	withFormationCluster(t, 4, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		all := v.hosts
 		v.hosts = all[:3]
 		peers := v.addresses()
 		for i := range v.hosts {
-			v.moveIn(i, dirs[i], peers...)
+			v.addNode(i, dirs[i], peers...)
 		}
-		v.formedAsOne()
+		v.waitForSingleCluster()
 		v.hosts = all
-		v.moveIn(3, dirs[3], peers...)
+		v.addNode(3, dirs[3], peers...)
 		await1(t, "n4 is in", func() bool { return all[3].State().Cluster == all[0].State().Cluster && len(all[3].State().Nodes) == 4 })
 
 		v.stops[1]()
@@ -292,7 +292,7 @@ func TestLateNodeJoinsAndWipedOneIsRefused(t *testing.T) {
 		all[1].log, all[1].term, all[1].snaps = store, store, raft.NewInmemSnapshotStore()
 		wiped := openDir(t, t.TempDir())
 		v.unreachable = raft.ServerAddress(peers[1].String()) // streams are refused to an instance that is not the one expected
-		v.moveIn(1, wiped, peers...)
+		v.addNode(1, wiped, peers...)
 		await1(t, "n2 is refused", func() bool { return v.progress("n2").Step == election.StepRefused })
 		for _, want := range []string{`"n2"`, old.Short(), wiped.Instance().Short()} {
 			if p := v.progress("n2"); !strings.Contains(p.Reason, want) {
@@ -307,8 +307,8 @@ func TestLateNodeJoinsAndWipedOneIsRefused(t *testing.T) {
 }
 
 func TestPledgeIsGivenOnce(t *testing.T) {
-	inVillage(t, 2, func(t *testing.T, v *village, dirs []*DataDir) {
-		v.moveIn(1, dirs[1], v.addresses()...)
+	withFormationCluster(t, 2, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
+		v.addNode(1, dirs[1], v.addresses()...)
 		f := must.Get(v.at(v.hosts[1].self.Address))(t)
 		ask := func(former byte, cluster byte) error {
 			n1 := v.hosts[0].self
@@ -328,7 +328,7 @@ func TestPledgeIsGivenOnce(t *testing.T) {
 }
 
 // The first host of a cluster began with itself as the only peer, and comes back without its disk.
-func TestFirstHostComesBackWithNothing(t *testing.T) {
+func TestWipedFirstHostFormsNoSecondCluster(t *testing.T) {
 	for name, tt := range map[string]struct {
 		spoken time.Duration // until the others speak to it
 		down   bool          // they do not answer
@@ -342,12 +342,12 @@ func TestFirstHostComesBackWithNothing(t *testing.T) {
 		"a person is wrong about that":    {word: true, step: election.StepRefused, says: "`quorate remove n1`"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inVillage(t, 2, func(t *testing.T, v *village, dirs []*DataDir) {
+			withFormationCluster(t, 2, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 				v.listen = time.Second
 				peers := v.addresses()
-				v.moveIn(0, dirs[0], peers[0])
+				v.addNode(0, dirs[0], peers[0])
 				await1(t, "n1 is in a cluster by itself", func() bool { return v.hosts[0].State().Formed() })
-				v.moveIn(1, dirs[1], peers...)
+				v.addNode(1, dirs[1], peers...)
 				await1(t, "n2 is in it too", func() bool { return len(v.hosts[1].State().Nodes) == 2 })
 				v.stops[0]()
 				if tt.down {
@@ -359,17 +359,17 @@ func TestFirstHostComesBackWithNothing(t *testing.T) {
 				first.log, first.term, first.snaps = store, store, raft.NewInmemSnapshotStore()
 				wiped := openDir(t, t.TempDir())
 				if tt.word {
-					must.Do(t, os.WriteFile(wiped.aloneBy(), nil, 0o600))
+					must.Do(t, os.WriteFile(wiped.aloneFilePath(), nil, 0o600))
 				}
 				v.unreachable = raft.ServerAddress(peers[0].String())
 				v.speaks = map[netip.AddrPort]time.Time{peers[1]: time.Now().Add(tt.spoken)}
-				v.moveIn(0, wiped, peers[0])
+				v.addNode(0, wiped, peers[0])
 				time.Sleep(time.Minute)
 				p := v.progress("n1")
 				if p.Step != tt.step || !strings.Contains(p.String(), tt.says) || first.HasState() != (tt.step == election.StepDone) {
 					t.Errorf("it does %q, want %s with %q; it has state: %v", p, tt.step, tt.says, first.HasState())
 				}
-				if wiped.alone() && tt.step == election.StepDone {
+				if wiped.hasAloneFile() && tt.step == election.StepDone {
 					t.Error("a person's word outlives what it was for")
 				}
 			})
@@ -378,10 +378,10 @@ func TestFirstHostComesBackWithNothing(t *testing.T) {
 }
 
 // A node that knows of a cluster takes part in no other, whoever asks.
-func TestNoPledgeBesideACluster(t *testing.T) {
-	inVillage(t, 2, func(t *testing.T, v *village, dirs []*DataDir) {
+func TestNoPledgeWhileClusterExists(t *testing.T) {
+	withFormationCluster(t, 2, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		v.speaks = map[netip.AddrPort]time.Time{netip.MustParseAddrPort("10.0.0.9:7950"): time.Now()}
-		v.moveIn(1, dirs[1], v.addresses()...)
+		v.addNode(1, dirs[1], v.addresses()...)
 		time.Sleep(formInterval / 2)
 		v.hosts[0].self.ID = instance(1)
 		f := must.Get(v.at(v.hosts[1].self.Address))(t)
@@ -400,13 +400,13 @@ func TestNoPledgeBesideACluster(t *testing.T) {
 }
 
 // The same was said of two nodes that start at once: at most one of them begins.
-func TestTwoAreToBeginAlone(t *testing.T) {
-	inVillage(t, 3, func(t *testing.T, v *village, dirs []*DataDir) {
+func TestAtMostOneNodeBeginsAlone(t *testing.T) {
+	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		for _, d := range dirs[:2] {
-			must.Do(t, os.WriteFile(d.aloneBy(), nil, 0o600))
+			must.Do(t, os.WriteFile(d.aloneFilePath(), nil, 0o600))
 		}
 		for i, d := range dirs {
-			v.moveIn(i, d, v.addresses()...)
+			v.addNode(i, d, v.addresses()...)
 		}
 		time.Sleep(time.Minute)
 		if a, b := v.hosts[0], v.hosts[1]; a.HasState() && b.HasState() && a.State().Cluster != b.State().Cluster {
@@ -416,12 +416,12 @@ func TestTwoAreToBeginAlone(t *testing.T) {
 }
 
 // The first host begins while the others run already, and they join it.
-func TestOthersJoinWhoBeginsAlone(t *testing.T) {
-	inVillage(t, 2, func(t *testing.T, v *village, dirs []*DataDir) {
+func TestPeersJoinNodeThatBeganAlone(t *testing.T) {
+	withFormationCluster(t, 2, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		peers := append(v.addresses(), netip.MustParseAddrPort("10.0.0.9:7950")) // which is not there yet
-		must.Do(t, os.WriteFile(dirs[0].aloneBy(), nil, 0o600))
+		must.Do(t, os.WriteFile(dirs[0].aloneFilePath(), nil, 0o600))
 		for i, d := range dirs {
-			v.moveIn(i, d, peers...)
+			v.addNode(i, d, peers...)
 		}
 		await1(t, "both are in one cluster", func() bool {
 			return len(v.hosts[1].State().Nodes) == 2 && v.hosts[1].State().Cluster == v.hosts[0].State().Cluster

@@ -12,16 +12,16 @@ import (
 )
 
 // shortcut is a transport whose heartbeats the test delivers.
-type shortcut struct {
+type fastPathTransport struct {
 	*raft.InmemTransport
 	handler func(raft.RPC)
 }
 
-func (s *shortcut) SetHeartbeatHandler(h func(raft.RPC)) { s.handler = h }
+func (s *fastPathTransport) SetHeartbeatHandler(h func(raft.RPC)) { s.handler = h }
 
 // beat delivers a heartbeat of the leader and returns the answer; none: it waits for
 // the node's main loop.
-func (s *shortcut) beat(leader *host, term uint64) <-chan raft.RPCResponse {
+func (s *fastPathTransport) beat(leader *host, term uint64) <-chan raft.RPCResponse {
 	answer := make(chan raft.RPCResponse, 1)
 	go s.handler(raft.RPC{RespChan: answer, Command: &raft.AppendEntriesRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.id), Addr: []byte(leader.self.Address.String())},
@@ -44,13 +44,13 @@ func within(d time.Duration, answer <-chan raft.RPCResponse) (raft.RPCResponse, 
 // then is told at once.
 func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
-		var beats *shortcut
+		var beats *fastPathTransport
 		f := onFaultyDisk(l, 2)
 		l.adjust = func(h *host, n *Node) {
 			if h == l.hosts[2] {
 				connect := n.newTransport
 				n.newTransport = func() voteTransport {
-					beats = &shortcut{InmemTransport: connect().(*raft.InmemTransport)}
+					beats = &fastPathTransport{InmemTransport: connect().(*raft.InmemTransport)}
 					return beats
 				}
 			}
@@ -74,8 +74,8 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 		if r, ok := within(rafttiming.MinTimeout-time.Millisecond, newer); ok {
 			t.Errorf("a heartbeat of a newer term passed the main loop: %+v", r)
 		}
-		if r, _ := within(2*time.Millisecond, newer); !errors.Is(r.Error, errHeldUp) {
-			t.Errorf("after the sender's patience: %+v, want %v", r, errHeldUp)
+		if r, _ := within(2*time.Millisecond, newer); !errors.Is(r.Error, errMainLoopBlocked) {
+			t.Errorf("after the sender's patience: %+v, want %v", r, errMainLoopBlocked)
 		}
 		if got := follower.Node.raft.Load().CurrentTerm(); got != term {
 			t.Errorf("the term is %d, want %d still", got, term)
@@ -96,9 +96,9 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 }
 
 // The term on the disk never goes back; whoever brings an older one ends there.
-func TestTermNeverGoesBack(t *testing.T) {
+func TestStoredTermNeverDecreases(t *testing.T) {
 	store := raft.NewInmemStore()
-	s := &onward{StableStore: store}
+	s := &monotonicTermStore{StableStore: store}
 	write := func(term uint64) (returned bool) {
 		var ended sync.WaitGroup
 		ended.Go(func() {

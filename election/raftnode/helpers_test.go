@@ -94,7 +94,7 @@ func newLAN(t *testing.T, n int) *lan {
 func (l *lan) start(i int) *host {
 	h := l.hosts[i]
 	h.sink = &recorder{}
-	s := must.Get(newStores(h.log, h.term, h.snaps, newDiskWatch(defaultDiskStall, h.sink.Disk)))(l.t)
+	s := must.Get(newStores(h.log, h.term, h.snaps, newDiskMonitor(defaultDiskStall, h.sink.Disk)))(l.t)
 	closed := struct { // it is in s already
 		raft.LogStore
 		raft.StableStore
@@ -160,7 +160,7 @@ func (l *lan) connect(addr string) voteTransport {
 }
 
 // cut ends all connections of a host.
-func (l *lan) cut(i int) {
+func (l *lan) partition(i int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	self := raft.ServerAddress(l.hosts[i].self.Address.String())
@@ -206,10 +206,10 @@ func (l *lan) everywhere(what string, ok func(*host) bool) {
 	}
 }
 
-func (l *lan) leader() *host { return l.leaderBut(nil) }
+func (l *lan) leader() *host { return l.leaderExcept(nil) }
 
 // leaderBut waits for a leader that is another host than the given one.
-func (l *lan) leaderBut(old *host) *host {
+func (l *lan) leaderExcept(old *host) *host {
 	l.t.Helper()
 	var found *host
 	await1(l.t, "a leader", func() bool {

@@ -16,12 +16,12 @@ import (
 // same term. A leader that was deposed may do that, so its messages do not count.
 //
 //quorate:rule one-history
-func (n *Node) contradicts(a *raft.AppendEntriesRequest) error {
+func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 	r := n.raft.Load()
 	if r == nil || len(a.Entries) == 0 {
 		return nil
 	}
-	committed, last := max(r.AppliedIndex(), n.stores.confirmed), r.LastIndex()
+	committed, last := max(r.AppliedIndex(), n.stores.knownCommitted), r.LastIndex()
 	if a.Term < r.CurrentTerm() {
 		return nil
 	}
@@ -46,16 +46,16 @@ func (n *Node) contradicts(a *raft.AppendEntriesRequest) error {
 
 // overlapping returns the message with one more entry before the others, which the follower should have. It returns the message
 // itself if this node does not have that entry any more.
-func (n *Node) overlapping(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
-	var known, before raft.Log
-	if a.PrevLogEntry == 0 || n.stores.log.GetLog(a.PrevLogEntry, &known) != nil {
+func (n *Node) withOverlap(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	var overlap, before raft.Log
+	if a.PrevLogEntry == 0 || n.stores.log.GetLog(a.PrevLogEntry, &overlap) != nil {
 		return a
 	}
-	if known.Index > 1 && n.stores.log.GetLog(known.Index-1, &before) != nil {
+	if overlap.Index > 1 && n.stores.log.GetLog(overlap.Index-1, &before) != nil {
 		return a
 	}
-	more := *a
-	more.PrevLogEntry, more.PrevLogTerm = before.Index, before.Term
-	more.Entries = append([]*raft.Log{&known}, a.Entries...)
-	return &more
+	extended := *a
+	extended.PrevLogEntry, extended.PrevLogTerm = before.Index, before.Term
+	extended.Entries = append([]*raft.Log{&overlap}, a.Entries...)
+	return &extended
 }

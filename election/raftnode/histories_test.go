@@ -36,7 +36,7 @@ func copied(t *testing.T, h *host) *raft.InmemStore {
 // One node is off, and the others go on. Then the second is off as well, and the disk of the third is replaced by a copy from before. So
 // the first goes on with the third, and knows nothing of what was committed. The second must notice that when it comes back, whether
 // both have led in the same term or not.
-func TestTwoHistories(t *testing.T) {
+func TestDivergedLogIsDetected(t *testing.T) {
 	for what, elections := range map[string]int{"in the same term": 0, "in a later term": 1} {
 		t.Run(what, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, l *lan) {
@@ -69,7 +69,7 @@ func TestTwoHistories(t *testing.T) {
 						return a.Leader().Self && a.State().Term == a.Leader().Term
 					})
 				}
-				l.adjust = func(_ *host, n *Node) { n.stores.confirmed = committed }
+				l.adjust = func(_ *host, n *Node) { n.stores.knownCommitted = committed }
 				l.start(1)
 				time.Sleep(5 * time.Second)
 				if err := b.stop(); err == nil || !strings.Contains(err.Error(), "two histories") {
@@ -83,7 +83,7 @@ func TestTwoHistories(t *testing.T) {
 
 // The library would take over any term, and after the last one nobody can be elected.
 func TestCredible(t *testing.T) {
-	for said, ok := range map[uint64]bool{0: true, 7: true, 8: true, 7 + mostTerms: true, 8 + mostTerms: false, 1<<64 - 1: false} {
+	for said, ok := range map[uint64]bool{0: true, 7: true, 8: true, 7 + maxTermGap: true, 8 + maxTermGap: false, 1<<64 - 1: false} {
 		if err := Credible(7, said); (err == nil) != ok {
 			t.Errorf("term %d in answer to one of term 7: %v", said, err)
 		}

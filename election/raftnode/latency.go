@@ -20,24 +20,24 @@ type Latency struct {
 }
 
 // A latency counts durations. It may be used concurrently.
-type latency struct {
-	mu  sync.Mutex
-	all Latency
+type latencyRecorder struct {
+	mu    sync.Mutex
+	total Latency
 }
 
-func (l *latency) add(took time.Duration) {
+func (l *latencyRecorder) add(elapsed time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.all.Count++
-	l.all.Sum += took
-	class, _ := slices.BinarySearch(LatencyBounds[:], took)
+	l.total.Count++
+	l.total.Sum += elapsed
+	class, _ := slices.BinarySearch(LatencyBounds[:], elapsed)
 	for i := class; i < len(LatencyBounds); i++ {
-		l.all.Classes[i]++
+		l.total.Classes[i]++
 	}
 }
 
-func (l *latency) get() Latency {
+func (l *latencyRecorder) get() Latency {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.all
+	return l.total
 }

@@ -6,7 +6,7 @@ import (
 )
 
 func TestLatency(t *testing.T) {
-	var l latency
+	var l latencyRecorder
 	for _, d := range []time.Duration{500 * time.Microsecond, 501 * time.Microsecond, time.Minute} {
 		l.add(d)
 	}

@@ -12,13 +12,13 @@ import (
 
 // leadEnqueue bounds how long the first command of a term waits for the library's loop. After that the node checks again whether
 // it leads.
-const leadEnqueue = 250 * time.Millisecond
+const leadEnqueueTimeout = 250 * time.Millisecond
 
 // observe is called by the library with everything that happens. It returns false, because no channel waits for that.
 func (n *Node) observe(o *raft.Observation) bool {
 	switch o.Data.(type) {
 	case raft.LeaderObservation, raft.RaftState:
-		n.kick.Send()
+		n.leaderChanged.Notify()
 	}
 	return false
 }
@@ -26,9 +26,9 @@ func (n *Node) observe(o *raft.Observation) bool {
 // watchLeader tells the sink who leads, whenever that changes.
 func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
 	for {
-		info := n.look(r)
-		if info.Self && n.led.Load() != info.Term {
-			n.openTerm(r, info.Term)
+		info := n.currentLeader(r)
+		if info.Self && n.openedTerm.Load() != info.Term {
+			n.proposeLead(r, info.Term)
 		}
 		if info != *n.leader.Load() {
 			n.leader.Store(&info)
@@ -37,14 +37,14 @@ func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.kick:
-		case <-time.After(syncx.Soon(lookInterval)):
+		case <-n.leaderChanged:
+		case <-time.After(syncx.AlignedDelay(leaderPollInterval)):
 		}
 	}
 }
 
 // look returns who leads and in which term, both at the same moment.
-func (n *Node) look(r *raft.Raft) LeaderInfo {
+func (n *Node) currentLeader(r *raft.Raft) LeaderInfo {
 	for {
 		self := n.id
 		term := r.CurrentTerm()
@@ -53,8 +53,8 @@ func (n *Node) look(r *raft.Raft) LeaderInfo {
 		if r.CurrentTerm() != term {
 			continue
 		}
-		if heard := n.heard.Load(); heard != nil && heard.Term > term {
-			return *heard
+		if latest := n.heartbeatLeader.Load(); latest != nil && latest.Term > term {
+			return *latest
 		}
 		info := LeaderInfo{Self: state == raft.Leader && id == self, Term: term}
 		if id == self && !info.Self {
@@ -68,22 +68,22 @@ func (n *Node) look(r *raft.Raft) LeaderInfo {
 }
 
 // openTerm proposes the first command of a term that this node leads. Propose lets no other command pass before it.
-func (n *Node) openTerm(r *raft.Raft, term uint64) {
+func (n *Node) proposeLead(r *raft.Raft, term uint64) {
 	data, err := fsm.Command{Lead: &fsm.Lead{Node: n.cfg.Self.ID}, At: time.Now()}.Encode()
 	if err != nil {
 		n.stopWith(err)
 		return
 	}
-	n.asked.Add(1)
-	future := r.Apply(data, leadEnqueue) // this returns when the command is in the queue
-	n.led.Store(term)
+	n.pendingApplies.Add(1)
+	future := r.Apply(data, leadEnqueueTimeout) // this returns when the command is in the queue
+	n.openedTerm.Store(term)
 	go func() {
-		defer n.asked.Add(-1)
+		defer n.pendingApplies.Add(-1)
 		err := future.Error()
 		if err == nil {
-			n.tellCommitted(future.Index(), term)
-		} else if n.led.CompareAndSwap(term, 0) {
-			n.kick.Send() // it tries again if it still leads
+			n.broadcastCommit(future.Index(), term)
+		} else if n.openedTerm.CompareAndSwap(term, 0) {
+			n.leaderChanged.Notify() // it tries again if it still leads
 		}
 	}()
 }

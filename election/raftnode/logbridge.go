@@ -12,24 +12,24 @@ import (
 )
 
 // A bridge passes the library's log lines to slog.
-func bridge(log *slog.Logger) hclog.Logger {
+func newRaftLogger(log *slog.Logger) hclog.Logger {
 	level := hclog.Info
 	if log.Enabled(context.Background(), slog.LevelDebug) {
 		level = hclog.Debug
 	}
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Output: io.Discard, Level: level})
-	l.RegisterSink(bridgeSink{log})
+	l.RegisterSink(slogSink{log})
 	return l
 }
 
-type bridgeSink struct{ log *slog.Logger }
+type slogSink struct{ log *slog.Logger }
 
 // Accept is called by hclog for every line.
-func (b bridgeSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
-	to := levels[level]
-	if slices.Contains(onlyInfo, msg) {
+func (b slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
+	to := slogLevels[level]
+	if slices.Contains(demotedToInfo, msg) {
 		to = slog.LevelInfo
-	} else if slices.Contains(onlyDebug, msg) {
+	} else if slices.Contains(demotedToDebug, msg) {
 		to = slog.LevelDebug
 	}
 	if !b.log.Enabled(context.Background(), to) {
@@ -37,12 +37,12 @@ func (b bridgeSink) Accept(_ string, level hclog.Level, msg string, args ...any)
 	}
 	attrs := slices.Clone(args)
 	for i := 1; i < len(attrs); i += 2 { // the values, behind their keys
-		attrs[i] = plain(attrs[i])
+		attrs[i] = toLogValue(attrs[i])
 	}
 	b.log.Log(context.Background(), to, msg, attrs...)
 }
 
-var levels = map[hclog.Level]slog.Level{
+var slogLevels = map[hclog.Level]slog.Level{
 	hclog.Trace: slog.LevelDebug,
 	hclog.Debug: slog.LevelDebug,
 	hclog.Info:  slog.LevelInfo,
@@ -53,13 +53,13 @@ var levels = map[hclog.Level]slog.Level{
 // These lines are less serious here than the library thinks. They repeat several times a second while a peer is down, or come with
 // every election. The agent reports both once, with names.
 var (
-	onlyInfo = []string{
+	demotedToInfo = []string{
 		"clearing log suffix",
 		"heartbeat timeout reached, starting election",
 		"Election timeout reached, restarting election",
 		"peer has newer term, stopping replication",
 	}
-	onlyDebug = []string{
+	demotedToDebug = []string{
 		"no known peers, aborting election",
 		"not part of stable configuration, aborting election",
 		"failed to contact",
@@ -90,7 +90,7 @@ var (
 
 // plain makes a value printable without looking into it. The library passes itself as a value, and a JSON handler would print all
 // of it.
-func plain(a any) any {
+func toLogValue(a any) any {
 	switch a := a.(type) {
 	case hclog.Format:
 		if len(a) == 0 {

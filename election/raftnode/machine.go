@@ -22,80 +22,80 @@ type Applied struct {
 
 // A machine applies the library's commits to an fsm.State. The library calls Apply, Restore, Snapshot and StoreConfiguration from
 // one goroutine at a time.
-type machine struct {
-	sink   Sink
-	voters *voterLog
-	state  atomic.Pointer[fsm.State]
-	failed error       // set once; from then on the state does not change
-	fail   func(error) // stops the node
+type stateMachine struct {
+	sink    Sink
+	voters  *voterTracker
+	state   atomic.Pointer[fsm.State]
+	err     error       // set once; from then on the state does not change
+	onFatal func(error) // stops the node
 }
 
-var _ raft.BatchingFSM = (*machine)(nil)
+var _ raft.BatchingFSM = (*stateMachine)(nil)
 
 // Apply applies one committed entry.
-func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
+func (m *stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
 // ApplyBatch applies entries that were committed together, and notes which of them changed the members. The result of a command
 // is nil or the error of fsm. Changes of owner that follow one another become one new state. After the loss of a node there can
 // be hundreds of them, and for each state every part of the node looks at all groups.
-func (m *machine) ApplyBatch(logs []*raft.Log) []any {
-	results, row := make([]any, len(logs)), []fsm.Entry{}
-	end := func(i int) { // ends a row of changes before log i
-		if len(row) == 0 {
+func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
+	results, batch := make([]any, len(logs)), []fsm.Entry{}
+	flush := func(i int) { // ends a row of changes before log i
+		if len(batch) == 0 {
 			return
 		}
-		next, errs := m.state.Load().ApplyAll(row)
+		next, errs := m.state.Load().ApplyAll(batch)
 		m.state.Store(next)
-		m.sink.Applied(Applied{State: next, Command: row[len(row)-1].Command, Err: errs[len(errs)-1]})
+		m.sink.Applied(Applied{State: next, Command: batch[len(batch)-1].Command, Err: errs[len(errs)-1]})
 		for j, err := range errs {
-			results[i-len(row)+j] = err
+			results[i-len(batch)+j] = err
 		}
-		row = row[:0]
+		batch = batch[:0]
 	}
 	for i, l := range logs {
 		if l.Type == raft.LogConfiguration {
-			end(i)
-			m.voters.commit(l.Index)
+			flush(i)
+			m.voters.onCommit(l.Index)
 			continue
 		}
 		cmd, ok := m.decode(l)
 		if !ok {
-			end(i)
-			results[i] = m.failed
+			flush(i)
+			results[i] = m.err
 			continue
 		}
-		if cmd.Assign == nil || len(row) > 0 && row[len(row)-1].Command.Assign == nil {
-			end(i)
+		if cmd.Assign == nil || len(batch) > 0 && batch[len(batch)-1].Command.Assign == nil {
+			flush(i)
 		}
-		row = append(row, fsm.Entry{Index: l.Index, Term: l.Term, Command: cmd})
+		batch = append(batch, fsm.Entry{Index: l.Index, Term: l.Term, Command: cmd})
 	}
-	end(len(logs))
+	flush(len(logs))
 	return results
 }
 
 // decode returns false for the first entry that this version does not understand, and for all that follow.
-func (m *machine) decode(l *raft.Log) (cmd fsm.Command, ok bool) {
-	if m.failed != nil {
+func (m *stateMachine) decode(l *raft.Log) (cmd fsm.Command, ok bool) {
+	if m.err != nil {
 		return cmd, false
 	}
 	cmd, err := fsm.DecodeCommand(l.Data)
 	if err != nil {
-		m.failed = fmt.Errorf("apply log entry %d of term %d: %w; a newer version of quorate wrote it: install that version here", l.Index, l.Term, err)
-		m.fail(m.failed)
+		m.err = fmt.Errorf("apply log entry %d of term %d: %w; a newer version of quorate wrote it: install that version here", l.Index, l.Term, err)
+		m.onFatal(m.err)
 	}
 	return cmd, err == nil
 }
 
 // Snapshot returns the present state. That costs nothing, because a state never changes.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
-	if m.failed != nil {
-		return nil, m.failed // the snapshot would lack an entry
+func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
+	if m.err != nil {
+		return nil, m.err // the snapshot would lack an entry
 	}
-	return frozen{m.state.Load()}, nil
+	return stateSnapshot{m.state.Load()}, nil
 }
 
 // Restore replaces the state by a snapshot.
-func (m *machine) Restore(r io.ReadCloser) error {
+func (m *stateMachine) Restore(r io.ReadCloser) error {
 	state, err := readState(r)
 	if err := errors.Join(err, r.Close()); err != nil {
 		return err
@@ -105,10 +105,10 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-type frozen struct{ state *fsm.State }
+type stateSnapshot struct{ state *fsm.State }
 
 // Persist writes the snapshot.
-func (f frozen) Persist(sink raft.SnapshotSink) error {
+func (f stateSnapshot) Persist(sink raft.SnapshotSink) error {
 	b, err := f.state.Encode()
 	if err == nil {
 		_, err = sink.Write(b)
@@ -120,4 +120,4 @@ func (f frozen) Persist(sink raft.SnapshotSink) error {
 }
 
 // Release has nothing to release.
-func (frozen) Release() {}
+func (stateSnapshot) Release() {}

@@ -56,7 +56,7 @@ func TestRemoveServer(t *testing.T) {
 
 // A node that comes back at another address keeps its vote there, and the set of voters
 // is the same.
-func TestAnotherAddress(t *testing.T) {
+func TestVoterKeepsVoteAtNewAddress(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
 		h, moved := l.hosts[0], l.hosts[2]
@@ -82,7 +82,7 @@ func TestAnotherAddress(t *testing.T) {
 
 // A change of voters that was judged by a set which is not the last any more is refused,
 // however late it comes, and so is one over a configuration that changed on the way.
-func TestChangeOverAnotherSet(t *testing.T) {
+func TestChangeWithOutdatedVoterSetFails(t *testing.T) {
 	bubble(t, 4, func(t *testing.T, l *lan) {
 		l.form()
 		h := l.hosts[0]
@@ -108,7 +108,7 @@ func TestChangeOverAnotherSet(t *testing.T) {
 }
 
 // Where the configuration in force stands is known after whatever happens to the log.
-func TestConfigurationInForce(t *testing.T) {
+func TestCurrentConfigurationIndex(t *testing.T) {
 	config := func(index uint64) *raft.Log {
 		var c raft.Configuration
 		for i := range 1 + index%3 {
@@ -117,28 +117,28 @@ func TestConfigurationInForce(t *testing.T) {
 		return &raft.Log{Index: index, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}
 	}
 	command := func(index uint64) *raft.Log { return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand} }
-	v := &voterLog{}
+	v := &voterTracker{}
 	for _, step := range []struct {
 		what string
 		do   func()
 		want uint64
 	}{
-		{"the first", func() { v.stored([]*raft.Log{config(1), command(2), command(3)}) }, 1},
-		{"another", func() { v.stored([]*raft.Log{config(4), command(5), config(6)}) }, 6},
-		{"cut off", func() { v.deleted(6, 6) }, 4},
-		{"overwritten", func() { v.stored([]*raft.Log{command(4)}) }, 1},
-		{"once more", func() { v.stored([]*raft.Log{command(5), config(6), command(7)}) }, 6},
-		{"a snapshot behind it", func() { v.snapshot(raft.SnapshotMeta{Index: 7, Term: 1, ConfigurationIndex: 6}) }, 6},
-		{"compacted", func() { v.deleted(1, 7) }, 6},
+		{"the first", func() { v.onStored([]*raft.Log{config(1), command(2), command(3)}) }, 1},
+		{"another", func() { v.onStored([]*raft.Log{config(4), command(5), config(6)}) }, 6},
+		{"cut off", func() { v.onDeleted(6, 6) }, 4},
+		{"overwritten", func() { v.onStored([]*raft.Log{command(4)}) }, 1},
+		{"once more", func() { v.onStored([]*raft.Log{command(5), config(6), command(7)}) }, 6},
+		{"a snapshot behind it", func() { v.onSnapshot(raft.SnapshotMeta{Index: 7, Term: 1, ConfigurationIndex: 6}) }, 6},
+		{"compacted", func() { v.onDeleted(1, 7) }, 6},
 		{"a snapshot before it", func() {
-			v.stored([]*raft.Log{command(8), config(9)})
-			v.snapshot(raft.SnapshotMeta{Index: 8, Term: 1, ConfigurationIndex: 6})
+			v.onStored([]*raft.Log{command(8), config(9)})
+			v.onSnapshot(raft.SnapshotMeta{Index: 8, Term: 1, ConfigurationIndex: 6})
 		}, 9},
-		{"cut off behind the snapshot", func() { v.deleted(9, 9) }, 6},
-		{"the leader's snapshot", func() { v.snapshot(raft.SnapshotMeta{Index: 20, Term: 2, ConfigurationIndex: 15}) }, 15},
+		{"cut off behind the snapshot", func() { v.onDeleted(9, 9) }, 6},
+		{"the leader's snapshot", func() { v.onSnapshot(raft.SnapshotMeta{Index: 20, Term: 2, ConfigurationIndex: 15}) }, 15},
 	} {
 		step.do()
-		if got, err := v.inForce(v.current().Last); err != nil || got != step.want {
+		if got, err := v.configIndex(v.current().Last); err != nil || got != step.want {
 			t.Fatalf("%s: in force is %d, %v; want %d", step.what, got, err, step.want)
 		}
 	}

@@ -75,7 +75,7 @@ func TestFollowersLearnOfACommitAtOnce(t *testing.T) {
 			l.propose(h, assign(h, l.hosts[i%3].self.ID))
 			index := h.AppliedIndex()
 			l.everywhere("applied", func(h *host) bool { return h.AppliedIndex() >= index })
-			if took := time.Since(began); took > 5*noticePause {
+			if took := time.Since(began); took > 5*notifyFastInterval {
 				t.Fatalf("applied everywhere after %v", took)
 			}
 		}
@@ -99,7 +99,7 @@ func TestProposeErrors(t *testing.T) {
 		if err := leader.Propose(ctx, assign(leader, other.self.ID)); !errors.Is(err, ErrUnknownOutcome) && err != nil {
 			t.Errorf("with a context that has ended: %v, want ErrUnknownOutcome or nil", err)
 		}
-		l.cut(0)
+		l.partition(0)
 		if err := leader.Propose(t.Context(), assign(leader, other.self.ID)); !errors.Is(err, ErrUnknownOutcome) {
 			t.Errorf("on a leader that is cut off: %v, want ErrUnknownOutcome", err)
 		}
@@ -173,7 +173,7 @@ func TestNonvoterThenVoter(t *testing.T) {
 			v := h.VoterLog()
 			return v.LastCommitted && slices.Equal(v.Last.Voters, set(0, 0, "abc").Voters) && slices.Equal(v.Previous.Voters, set(0, 0, "ab").Voters) || h == late && v.LastCommitted && len(v.Last.Voters) == 3
 		})
-		if took := time.Since(began); took > 5*noticePause { // if the leader were lost before, leases would need both earlier voters
+		if took := time.Since(began); took > 5*notifyFastInterval { // if the leader were lost before, leases would need both earlier voters
 			t.Errorf("it took %v until every node knew that the new voters are committed", took)
 		}
 		if err := late.Campaign(t.Context()); err != nil {
@@ -182,7 +182,7 @@ func TestNonvoterThenVoter(t *testing.T) {
 	})
 }
 
-func TestRestartReportsWhatTheLogHeld(t *testing.T) {
+func TestRestartReportsLogAtStart(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
 		leader, h := l.hosts[0], l.hosts[2]
@@ -203,7 +203,7 @@ func TestRestartReportsWhatTheLogHeld(t *testing.T) {
 
 // A leader whose process is killed and back at once leads again before the others' timeouts
 // are over; after a handover it does not ask for its place.
-func TestLeaderThatIsBackAtOnceLeads(t *testing.T) {
+func TestRestartedLeaderResumes(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
 		l.resume = true
@@ -241,19 +241,19 @@ func TestTimeoutIsTheFallback(t *testing.T) {
 
 // An idle leader says seldom what is committed. A follower whose process was away for a
 // moment is told when it is back.
-func TestFollowerThatRestartsIsToldAtOnce(t *testing.T) {
+func TestRestartedFollowerLearnsCommitIndex(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
 		h := l.hosts[2]
 		for range 30 {
 			time.Sleep(time.Second)
 			must.Do(t, h.stop())
-			l.cut(2) // a dead process refuses
+			l.partition(2) // a dead process refuses
 			time.Sleep(rafttiming.MinTimeout / 4)
 			began := time.Now()
 			l.start(2)
 			await1(t, "applied again", func() bool { return h.AppliedIndex() >= h.AtStart().LastCommand })
-			if took := time.Since(began); took > 2*noticePause {
+			if took := time.Since(began); took > 2*notifyFastInterval {
 				t.Errorf("applied again %v after its start", took)
 			}
 		}
@@ -262,7 +262,7 @@ func TestFollowerThatRestartsIsToldAtOnce(t *testing.T) {
 
 // A follower that was away for a minute has the log within a second of its return,
 // and is no longer waited for by a node that has stopped.
-func TestFollowerThatReturnsIsServedAtOnce(t *testing.T) {
+func TestReturningFollowerCatchesUpPromptly(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
 		leader, h := l.hosts[0], l.hosts[2]

@@ -10,7 +10,7 @@ import (
 )
 
 // A follower takes no more for committed than the message shows to be the leader's.
-func TestCommitIsNoMoreThanIsShown(t *testing.T) {
+func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
 		prev         uint64
@@ -25,20 +25,20 @@ func TestCommitIsNoMoreThanIsShown(t *testing.T) {
 		{"a heartbeat", 0, 0, 0, 0},
 	} {
 		a := &raft.AppendEntriesRequest{PrevLogEntry: tt.prev, Entries: make([]*raft.Log, tt.entries), LeaderCommitIndex: tt.commit}
-		if got := shownCommit(a); got != tt.want {
+		if got := cappedCommitIndex(a); got != tt.want {
 			t.Errorf("%s: %d, want %d", tt.name, got, tt.want)
 		}
 	}
 }
 
 // A message has as many entries as fit, and one that is larger than that travels alone.
-func TestEntriesAtOnce(t *testing.T) {
-	small, large := &raft.Log{Data: make([]byte, mostAtOnce/2)}, &raft.Log{Data: make([]byte, mostAtOnce+1)}
+func TestLimitEntries(t *testing.T) {
+	small, large := &raft.Log{Data: make([]byte, maxAppendBytes/2)}, &raft.Log{Data: make([]byte, maxAppendBytes+1)}
 	for _, tt := range []struct {
 		all  []*raft.Log
 		want int
 	}{{nil, 0}, {[]*raft.Log{small, small}, 2}, {[]*raft.Log{small, small, small}, 2}, {[]*raft.Log{large, small}, 1}, {[]*raft.Log{small, large}, 1}} {
-		if got := len(atOnce(tt.all)); got != tt.want {
+		if got := len(limitEntries(tt.all)); got != tt.want {
 			t.Errorf("%d of %d entries, want %d", got, len(tt.all), tt.want)
 		}
 	}
@@ -47,12 +47,12 @@ func TestEntriesAtOnce(t *testing.T) {
 // What a node has of a leader that is gone is not committed because the new one has
 // committed something else in its place.
 func TestStaleEntryIsNotCommitted(t *testing.T) {
-	scripted(t, wellDisk, func(s *script) {
+	scripted(t, healthyDisk, func(s *script) {
 		must.Do(t, s.send(s.entries(1, 1, s.log(5, 0))))
 		// The leader of term 2 has four of these and has committed a fifth of its own.
 		a := &raft.AppendEntriesRequest{RPCHeader: s.header(), Term: 2, PrevLogEntry: 4, PrevLogTerm: 1, LeaderCommitIndex: 5}
 		var r raft.AppendEntriesResponse
-		p := patient{s.InmemTransport, s.to.Node}
+		p := retryTransport{s.InmemTransport, s.to.Node}
 		if err := p.AppendEntries(s.to.id, raft.ServerAddress(s.to.self.Address.String()), a, &r); err != nil || !r.Success {
 			t.Fatalf("answered %+v, %v", r, err)
 		}
@@ -64,7 +64,7 @@ func TestStaleEntryIsNotCommitted(t *testing.T) {
 
 // No message goes round AppendEntries.
 func TestNoPipeline(t *testing.T) {
-	if _, err := (patient{}).AppendEntriesPipeline("", ""); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
+	if _, err := (retryTransport{}).AppendEntriesPipeline("", ""); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
 		t.Errorf("a pipeline: %v", err)
 	}
 }
@@ -98,19 +98,19 @@ func (s *staleTransport) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.Tim
 // A voter that has restarted is asked by a new connection, whatever is left of those to its process before. A dead one is not
 // asked for ever.
 func TestElectionOutlivesDeadConnections(t *testing.T) {
-	for what, ask := range map[string]func(patient) error{
-		"vote": func(p patient) error {
+	for what, ask := range map[string]func(retryTransport) error{
+		"vote": func(p retryTransport) error {
 			return p.RequestVote("n2", "", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{})
 		},
-		"pre-vote": func(p patient) error {
+		"pre-vote": func(p retryTransport) error {
 			return p.RequestPreVote("n2", "", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{})
 		},
-		"transfer": func(p patient) error { return p.TimeoutNow("n2", "", nil, nil) },
+		"transfer": func(p retryTransport) error { return p.TimeoutNow("n2", "", nil, nil) },
 	} {
-		if err := ask(patient{&staleTransport{dead: maxPool}, &Node{}}); err != nil {
+		if err := ask(retryTransport{&staleTransport{dead: maxPool}, &Node{}}); err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
-		if err := ask(patient{&staleTransport{dead: 100}, &Node{}}); err == nil {
+		if err := ask(retryTransport{&staleTransport{dead: 100}, &Node{}}); err == nil {
 			t.Errorf("%s: no error from a dead process", what)
 		}
 	}

@@ -36,10 +36,10 @@ var (
 )
 
 // enqueueWait bounds how long an entry waits for the library's loop.
-const enqueueWait = time.Second
+const enqueueTimeout = time.Second
 
 // outcome returns what an error of the library means for an entry.
-func outcome(err error) error {
+func translateError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -58,7 +58,7 @@ func outcome(err error) error {
 }
 
 // await runs a call of the library that takes no context. If ctx ends first, the call goes on, and its result is not known.
-func await(ctx context.Context, call func() error) error {
+func runWithContext(ctx context.Context, call func() error) error {
 	result := make(chan error, 1)
 	go func() { result <- call() }()
 	select {
@@ -72,7 +72,7 @@ func await(ctx context.Context, call func() error) error {
 // Propose returns when a command is committed and applied here. It returns an error of fsm if the command was applied and
 // refused. Only the leader can propose, and it lets nothing pass before the first command of its term.
 func (n *Node) Propose(ctx context.Context, c fsm.Command) error {
-	r, err := n.leading()
+	r, err := n.raftIfLeader()
 	if err != nil {
 		return err
 	}
@@ -80,16 +80,16 @@ func (n *Node) Propose(ctx context.Context, c fsm.Command) error {
 	if err != nil {
 		return fmt.Errorf("encode command: %w", err)
 	}
-	term, began := n.led.Load(), time.Now()
-	return await(ctx, func() error {
-		n.asked.Add(1)
-		defer n.asked.Add(-1)
-		future := r.Apply(data, enqueueWait)
+	term, began := n.openedTerm.Load(), time.Now()
+	return runWithContext(ctx, func() error {
+		n.pendingApplies.Add(1)
+		defer n.pendingApplies.Add(-1)
+		future := r.Apply(data, enqueueTimeout)
 		if err := future.Error(); err != nil {
-			return outcome(err)
+			return translateError(err)
 		}
-		n.commits.add(time.Since(began))
-		n.tellCommitted(future.Index(), term)
+		n.commitLatency.add(time.Since(began))
+		n.broadcastCommit(future.Index(), term)
 		if err, refused := future.Response().(error); refused {
 			return err
 		}
@@ -97,12 +97,12 @@ func (n *Node) Propose(ctx context.Context, c fsm.Command) error {
 	})
 }
 
-func (n *Node) leading() (*raft.Raft, error) {
+func (n *Node) raftIfLeader() (*raft.Raft, error) {
 	r := n.raft.Load()
 	if r == nil {
 		return nil, ErrStopped
 	}
-	if r.State() != raft.Leader || n.led.Load() != r.CurrentTerm() {
+	if r.State() != raft.Leader || n.openedTerm.Load() != r.CurrentTerm() {
 		return nil, ErrNotLeader
 	}
 	return r, nil
@@ -122,8 +122,8 @@ func (n *Node) Campaign(ctx context.Context) error {
 	if r.State() == raft.Leader {
 		return nil
 	}
-	err := await(ctx, func() error {
-		request := raft.TimeoutNowRequest{RPCHeader: n.headerOf(n.id, n.addr)}
+	err := runWithContext(ctx, func() error {
+		request := raft.TimeoutNowRequest{RPCHeader: n.rpcHeader(n.id, n.addr)}
 		return n.trans.TimeoutNow(n.id, n.addr, &request, new(raft.TimeoutNowResponse))
 	})
 	if err != nil {
@@ -136,31 +136,31 @@ func (n *Node) Campaign(ctx context.Context) error {
 // this. A server that is there already keeps its vote if it has one, and gets the node's new address. The set of voters does not
 // change.
 func (n *Node) AddNonvoter(ctx context.Context, node fsm.Node) error {
-	r, err := n.leading()
+	r, err := n.raftIfLeader()
 	if err != nil {
 		return err
 	}
-	to := serverOf(node)
-	if n.trans.knows(to.ID, to.Address) {
+	to := voterServer(node)
+	if n.trans.isConfigured(to.ID, to.Address) {
 		return nil
 	}
-	return n.change(ctx, "add "+node.Name, func() raft.IndexFuture { return r.AddNonvoter(to.ID, to.Address, 0, enqueueWait) })
+	return n.changeMembership(ctx, "add "+node.Name, func() raft.IndexFuture { return r.AddNonvoter(to.ID, to.Address, 0, enqueueTimeout) })
 }
 
 // AddVoter gives a non-voter its vote. Only the leader can do this, and only if the caller knows that the node has caught up, and
 // that the last change of voters was long enough ago (lease.md, V6). over is the set since that change. If it is no longer the
 // last set, AddVoter fails with ErrVotersChanged, however late the call is made. It fails with ErrNotNonvoter for a node that
 // AddNonvoter has not added.
-func (n *Node) AddVoter(ctx context.Context, node fsm.Node, over election.VoterSet) error {
-	r, err := n.leading()
+func (n *Node) AddVoter(ctx context.Context, node fsm.Node, expected election.VoterSet) error {
+	r, err := n.raftIfLeader()
 	if err != nil {
 		return err
 	}
-	last, err := n.stores.voters.inForce(over)
+	last, err := n.stores.voters.configIndex(expected)
 	if err != nil {
 		return fmt.Errorf("give %s a vote: %w", node.Name, err)
 	}
-	to := serverOf(node)
+	to := voterServer(node)
 	for _, s := range n.servers() {
 		switch {
 		case s.ID != to.ID:
@@ -169,7 +169,7 @@ func (n *Node) AddVoter(ctx context.Context, node fsm.Node, over election.VoterS
 		case s.Suffrage == raft.Voter:
 			return nil
 		default:
-			return n.change(ctx, "give "+node.Name+" a vote", func() raft.IndexFuture { return r.AddVoter(to.ID, to.Address, last, enqueueWait) })
+			return n.changeMembership(ctx, "give "+node.Name+" a vote", func() raft.IndexFuture { return r.AddVoter(to.ID, to.Address, last, enqueueTimeout) })
 		}
 	}
 	return fmt.Errorf("give %s at %s a vote: %w", node.Name, to.Address, ErrNotNonvoter)
@@ -178,12 +178,12 @@ func (n *Node) AddVoter(ctx context.Context, node fsm.Node, over election.VoterS
 // RemoveServer removes a server from the cluster's configuration, whether it has a vote or not. It is no error if the server is
 // not there. The same conditions apply as for AddVoter. It fails with ErrLastVoter for the only voter, and with ErrLeads for this
 // node itself.
-func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, over election.VoterSet) error {
-	r, err := n.leading()
+func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, expected election.VoterSet) error {
+	r, err := n.raftIfLeader()
 	if err != nil {
 		return err
 	}
-	last, err := n.stores.voters.inForce(over)
+	last, err := n.stores.voters.configIndex(expected)
 	if err != nil {
 		return fmt.Errorf("remove server %s: %w", id.Short(), err)
 	}
@@ -204,23 +204,23 @@ func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, over electio
 	case id == n.cfg.Self.ID:
 		return fmt.Errorf("remove server %s: it leads, so hand the leadership over first: %w", id.Short(), ErrLeads)
 	}
-	return n.change(ctx, "remove server "+id.Short(), func() raft.IndexFuture { return r.RemoveServer(serverID(id), last, enqueueWait) })
+	return n.changeMembership(ctx, "remove server "+id.Short(), func() raft.IndexFuture { return r.RemoveServer(serverID(id), last, enqueueTimeout) })
 }
 
 // change makes a change of the servers, and tells the others at once that it is committed. Until somebody knows that, a lease also
 // needs a majority of the voters before (lease.md, V5). So if the leader were lost first, its vote would be missed.
-func (n *Node) change(ctx context.Context, what string, call func() raft.IndexFuture) error {
-	term := n.led.Load()
-	err := await(ctx, func() error {
+func (n *Node) changeMembership(ctx context.Context, op string, call func() raft.IndexFuture) error {
+	term := n.openedTerm.Load()
+	err := runWithContext(ctx, func() error {
 		future := call()
 		if err := future.Error(); err != nil {
-			return outcome(err)
+			return translateError(err)
 		}
-		n.tellCommitted(future.Index(), term)
+		n.broadcastCommit(future.Index(), term)
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("%s: %w", what, err)
+		return fmt.Errorf("%s: %w", op, err)
 	}
 	return nil
 }
@@ -237,9 +237,9 @@ func (n *Node) Bootstrap(ctx context.Context, nodes []fsm.Node) error {
 	}
 	var c raft.Configuration
 	for _, node := range nodes {
-		c.Servers = append(c.Servers, serverOf(node))
+		c.Servers = append(c.Servers, voterServer(node))
 	}
-	if err := await(ctx, func() error { return outcome(r.BootstrapCluster(c).Error()) }); err != nil {
+	if err := runWithContext(ctx, func() error { return translateError(r.BootstrapCluster(c).Error()) }); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
 	return nil

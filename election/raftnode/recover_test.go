@@ -87,16 +87,16 @@ func TestRecover(t *testing.T) {
 }
 
 // Broken off after the snapshot was written, it is recovered all the same.
-func TestRecoverBrokenOff(t *testing.T) {
+func TestInterruptedRecover(t *testing.T) {
 	selves, dirs, epoch := lostCluster(t)
-	s := must.Get(openStores(dirs[0], nil, bridge(quiet()), newDiskWatch(time.Hour, func(DiskHealth) {})))(t)
-	left := must.Get(s.survivor())(t)
-	state := must.Get(lastOne(left.State, selves[0], instance(77)))(t)
-	must.Do(t, errors.Join(s.endIn(state, selves[0], left), s.close()))
+	s := must.Get(openStores(dirs[0], nil, newRaftLogger(quiet()), newDiskMonitor(time.Hour, func(DiskHealth) {})))(t)
+	left := must.Get(s.readSurvivor())(t)
+	state := must.Get(singleNodeState(left.State, selves[0], instance(77)))(t)
+	must.Do(t, errors.Join(s.writeRecoverySnapshot(state, selves[0], left), s.close()))
 	checkRecovered(t, selves[0], dirs[0], selves[1:], epoch)
 }
 
-func TestRecoverNothing(t *testing.T) {
+func TestRecoverWithoutCluster(t *testing.T) {
 	d := realDir(t)
 	if _, err := ReadSurvivor(d, quiet()); !errors.Is(err, ErrNothingToRecover) {
 		t.Errorf("a directory without a cluster: %v", err)
@@ -108,7 +108,7 @@ func TestRecoverNothing(t *testing.T) {
 
 // What a snapshot of the leader's overtook can stand in the log behind it, of an older
 // term. It was never committed and does not count.
-func TestSurvivorWithAnOvertakenTail(t *testing.T) {
+func TestSurvivorIgnoresStaleLogTail(t *testing.T) {
 	log, snaps := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 	st := &fsm.State{}
 	st, err := st.Apply(3, 5, fsm.Command{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Document: document(), Nodes: []fsm.Node{
@@ -117,13 +117,13 @@ func TestSurvivorWithAnOvertakenTail(t *testing.T) {
 	_, trans := raft.NewInmemTransport("a")
 	sink, err := snaps.Create(1, 3, 5, raft.Configuration{}, 1, trans)
 	must.Do(t, err)
-	must.Do(t, (frozen{st}).Persist(sink))
+	must.Do(t, (stateSnapshot{st}).Persist(sink))
 	tail, err := fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: instance('a'), Reason: fsm.ReasonFirst}}.Encode()
 	must.Do(t, err)
 	must.Do(t, log.StoreLog(&raft.Log{Index: 4, Term: 4, Type: raft.LogCommand, Data: tail}))
-	s, err := newStores(log, log, snaps, newDiskWatch(time.Hour, func(DiskHealth) {}))
+	s, err := newStores(log, log, snaps, newDiskMonitor(time.Hour, func(DiskHealth) {}))
 	must.Do(t, err)
-	left, err := s.survivor()
+	left, err := s.readSurvivor()
 	if err != nil || left.LastIndex != 3 || left.LastTerm != 5 || len(left.State.Assignments) != 0 {
 		t.Errorf("survivor %+v with assignments %v, error %v; want the snapshot's end", left, left.State.Assignments, err)
 	}

@@ -14,7 +14,7 @@ const (
 
 // ledLast reports whether the node led in the newest term that it knew when it was opened. Then it has voted for itself, and
 // there are entries of that term in its log.
-func (s *stores) ledLast(self raft.ServerAddress) bool {
+func (s *stores) wasLeader(self raft.ServerAddress) bool {
 	term, err := s.stable.GetUint64([]byte(keyLastVoteTerm))
 	if err != nil { // it has never voted, or the disk cannot be read
 		return false

@@ -17,8 +17,8 @@ import (
 //
 // The answer is success, which is true: the node has everything up to the end of the snapshot, and the leader goes on from there.
 // After an error it would send the same snapshot for ever.
-func (o orderly) passSnapshot(ctx context.Context, rpc raft.RPC, s *raft.InstallSnapshotRequest) bool {
-	if !o.follows(ctx, s) || !o.n.hasUpTo(s.LastLogIndex, s.LastLogTerm) {
+func (t serialTransport) skipRedundantSnapshot(ctx context.Context, rpc raft.RPC, s *raft.InstallSnapshotRequest) bool {
+	if !t.acceptSnapshotTerm(ctx, s) || !t.n.hasEntriesThrough(s.LastLogIndex, s.LastLogTerm) {
 		return false
 	}
 	go func() { // this ends with the connection at the latest
@@ -34,16 +34,16 @@ func (o orderly) passSnapshot(ctx context.Context, rpc raft.RPC, s *raft.Install
 // accepts a newer term, and refuses an older one, and then it also has to refuse the snapshot. When the answer has come,
 // everything before it is done. Nothing that changes the log can come before the snapshot is dealt with, because all of that
 // comes through forward. An earlier look at the log could be outdated.
-func (o orderly) follows(ctx context.Context, s *raft.InstallSnapshotRequest) bool {
-	answer := make(chan raft.RPCResponse, 1)
+func (t serialTransport) acceptSnapshotTerm(ctx context.Context, s *raft.InstallSnapshotRequest) bool {
+	respCh := make(chan raft.RPCResponse, 1)
 	beat := &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}
-	if !o.hand(ctx, raft.RPC{Command: beat, RespChan: answer}) {
+	if !t.deliver(ctx, raft.RPC{Command: beat, RespChan: respCh}) {
 		return false
 	}
 	select {
 	case <-ctx.Done():
 		return false
-	case a := <-answer:
+	case a := <-respCh:
 		r, ok := a.Response.(*raft.AppendEntriesResponse)
 		return ok && a.Error == nil && r.Success
 	}
@@ -55,7 +55,7 @@ func (o orderly) follows(ctx context.Context, s *raft.InstallSnapshotRequest) bo
 // it. It applies them when the leader says how much is committed.
 //
 // That is true as long as Raft's logs are sound. A node that has lost its log does not come back as itself (DataDir).
-func (n *Node) hasUpTo(index, term uint64) bool {
+func (n *Node) hasEntriesThrough(index, term uint64) bool {
 	r := n.raft.Load()
 	if r == nil {
 		return false

@@ -39,7 +39,7 @@ func scripted(t *testing.T, disk func(*lan), f func(s *script)) {
 	})
 }
 
-func wellDisk(*lan) {}
+func healthyDisk(*lan) {}
 
 func (s *script) header() raft.RPCHeader {
 	leader := s.l.hosts[0].self
@@ -107,7 +107,7 @@ func (s *script) snapshot(term, lastIndex, lastTerm uint64) raft.InstallSnapshot
 
 // A snapshot of what a node has takes neither its state back nor its members, and the
 // leader is told to go on. What the node does not have is installed as ever.
-func TestSnapshotOfWhatIsThere(t *testing.T) {
+func TestRedundantSnapshotIsSkipped(t *testing.T) {
 	for _, tt := range []struct {
 		name                  string
 		term, commit          uint64 // of the five entries that the node has; the fourth changes the members
@@ -127,7 +127,7 @@ func TestSnapshotOfWhatIsThere(t *testing.T) {
 		{"over an entry of another leader", 1, 1, 0, 2, 3, 2, true, 3, 2, 3},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			scripted(t, wellDisk, func(s *script) {
+			scripted(t, healthyDisk, func(s *script) {
 				must.Do(t, s.send(s.entries(tt.term, tt.commit, s.log(5, 4))))
 				must.Do(t, s.to.log.DeleteRange(1, tt.compacted))
 				got := s.snapshot(tt.newer, tt.lastIndex, tt.end)
@@ -151,7 +151,7 @@ func TestSnapshotOfWhatIsThere(t *testing.T) {
 }
 
 // What a node has counts when its turn comes, not when the snapshot arrives.
-func TestSnapshotBehindEntriesOnTheirWay(t *testing.T) {
+func TestSnapshotIsCheckedAfterQueuedEntries(t *testing.T) {
 	var f *faulty
 	scripted(t, func(l *lan) { f = onFaultyDisk(l, 2) }, func(s *script) {
 		log := s.log(5, 5)

@@ -27,7 +27,7 @@ func (d *DataDir) Superior() (s *Superior, err error) {
 // ForgetSuperior notes that this node's cluster does not stand back any more.
 func (d *DataDir) ForgetSuperior() error {
 	if err := os.Remove(d.file(fileSuperseded)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return explain(d.path, "remove "+fileSuperseded+" in the data directory", err)
+		return wrapDirError(d.path, "remove "+fileSuperseded+" in the data directory", err)
 	}
 	return nil
 }

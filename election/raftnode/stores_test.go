@@ -21,7 +21,7 @@ import (
 // that fails.
 func reopen(t *testing.T, d *DataDir) *stores {
 	t.Helper()
-	return must.Get(openStores(d, nil, bridge(quiet()), newDiskWatch(time.Second, func(DiskHealth) {})))(t)
+	return must.Get(openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {})))(t)
 }
 
 func command(term, index uint64) *raft.Log {
@@ -32,10 +32,10 @@ func takeSnapshot(t *testing.T, s *stores, term, index, at uint64, voters string
 	t.Helper()
 	_, trans := raft.NewInmemTransport("x")
 	sink := must.Get(s.snaps.Create(raft.SnapshotVersionMax, index, term, configuration(voters), at, trans))(t)
-	must.Do(t, (frozen{state}).Persist(sink))
+	must.Do(t, (stateSnapshot{state}).Persist(sink))
 }
 
-func TestStoresReadWhatIsOnDisk(t *testing.T) {
+func TestStoresLoadExistingState(t *testing.T) {
 	type want struct {
 		voters  election.VoterLog
 		atStart election.LogAtStart
@@ -94,7 +94,7 @@ func TestStoresReadWhatIsOnDisk(t *testing.T) {
 			if s.atStart != tt.want.atStart {
 				t.Errorf("at start %+v, want %+v", s.atStart, tt.want.atStart)
 			}
-			if got := s.hasAny.Load(); got != tt.want.has {
+			if got := s.hasState.Load(); got != tt.want.has {
 				t.Errorf("has state: %v, want %v", got, tt.want.has)
 			}
 		})
@@ -105,14 +105,14 @@ func TestLostLogIsRefused(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	s := reopen(t, d)
 	must.Do(t, errors.Join(s.log.StoreLog(members(1, 1, "abc")), s.close(), os.Remove(filepath.Join(d.Path(), fileLog))))
-	_, err := openStores(d, nil, bridge(quiet()), newDiskWatch(time.Second, func(DiskHealth) {}))
+	_, err := openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))
 	if err == nil || !strings.Contains(err.Error(), "remove the whole directory") {
 		t.Errorf("a voter that lost its log comes back under its old id: %v", err)
 	}
 }
 
 // A log whose file was cut off opens with all its entries, because only free space was lost, or is refused with what to do.
-func TestShortenedLog(t *testing.T) {
+func TestTruncatedLogFile(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	s := reopen(t, d)
 	const entries = 60
@@ -127,7 +127,7 @@ func TestShortenedLog(t *testing.T) {
 	opened, refused := 0, 0
 	for size := 1; size < len(whole); size += 4096/2 + 1 {
 		must.Do(t, os.WriteFile(file, whole[:size], 0o600))
-		s, err := openStores(d, nil, bridge(quiet()), newDiskWatch(time.Second, func(DiskHealth) {}))
+		s, err := openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))
 		switch {
 		case err != nil && !strings.Contains(err.Error(), "remove the whole directory"):
 			t.Errorf("%d of %d bytes: the error does not say what to do: %v", size, len(whole), err)
@@ -171,7 +171,7 @@ func TestDamagedSnapshot(t *testing.T) {
 				t.Fatalf("snapshots %v, %v", list, err)
 			}
 			must.Do(t, errors.Join(s.close(), os.WriteFile(filepath.Join(d.Path(), "snapshots", list[0].ID, "state.bin"), []byte("x"), 0o600)))
-			s, err = openStores(d, nil, bridge(quiet()), newDiskWatch(time.Second, func(DiskHealth) {}))
+			s, err = openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))
 			switch {
 			case tt.want == 0 && err == nil:
 				t.Errorf("it is opened, with %+v at the start", s.atStart)
@@ -191,11 +191,11 @@ func TestDamagedSnapshot(t *testing.T) {
 	}
 }
 
-func TestDiskWatch(t *testing.T) {
+func TestDiskMonitor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // the report comes from a timer too
 		var told []DiskHealth
-		w := newDiskWatch(time.Second, func(h DiskHealth) {
+		w := newDiskMonitor(time.Second, func(h DiskHealth) {
 			mu.Lock()
 			defer mu.Unlock()
 			told = append(told, h)
@@ -204,7 +204,7 @@ func TestDiskWatch(t *testing.T) {
 		began := time.Now()
 		hang := make(chan struct{})
 		ended := make(chan error)
-		go func() { ended <- w.do(func() error { <-hang; return nil }) }()
+		go func() { ended <- w.trackWrite(func() error { <-hang; return nil }) }()
 		expect := func(when string, want ...DiskHealth) {
 			t.Helper()
 			synctest.Wait()
@@ -224,7 +224,7 @@ func TestDiskWatch(t *testing.T) {
 		expect("just before the limit")
 		time.Sleep(time.Nanosecond)
 		expect("at the limit", DiskHealth{StalledSince: began})
-		if err := w.do(func() error { return full }); err != full {
+		if err := w.trackWrite(func() error { return full }); err != full {
 			t.Fatal(err)
 		}
 		expect("another write failed", DiskHealth{StalledSince: began, Err: full})

@@ -117,7 +117,7 @@ func TestOpenRefusesAnotherInstancesDirectory(t *testing.T) {
 func TestLogBridge(t *testing.T) {
 	var out bytes.Buffer
 	log := slog.New(slog.NewJSONHandler(&out, &slog.HandlerOptions{Level: slog.LevelInfo}))
-	b := bridge(log)
+	b := newRaftLogger(log)
 	b.Error("failed to heartbeat to", "peer", "x") // repeats; debug here
 	b.Debug("a detail")
 	b.Named("net").With("node", "n1").Warn("odd", "error", fmt.Errorf("broken"), "took", hclog.Fmt("%d ms", 3))
@@ -150,12 +150,12 @@ func TestLogFileIsLockedInMemory(t *testing.T) {
 	for index := uint64(1); index <= 3; index++ {
 		must.Do(t, n.stores.log.StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 100<<10)}))
 		size := must.Get(os.Stat(path))(t).Size()
-		if locked := resident.Locked(t, os.Getpid(), path); locked != size {
+		if locked := resident.LockedBytes(t, os.Getpid(), path); locked != size {
 			t.Errorf("after entry %d, %d of %d bytes are locked", index, locked, size)
 		}
 	}
 	must.Do(t, n.stores.close())
-	if locked := resident.Locked(t, os.Getpid(), path); locked != 0 {
+	if locked := resident.LockedBytes(t, os.Getpid(), path); locked != 0 {
 		t.Errorf("%d bytes are still locked after the stores were closed", locked)
 	}
 }

@@ -20,7 +20,7 @@ func (n *Node) reportHigherTerm(term uint64) {
 			break
 		}
 	}
-	n.termRose.Send()
+	n.termRaised.Notify()
 }
 
 // adoptTerms raises this node's term to the highest reported one, until ctx ends.
@@ -28,16 +28,16 @@ func (n *Node) reportHigherTerm(term uint64) {
 // The library has no call for that, so adoptTerms hands it a vote request of that term for a
 // candidate with an empty log. The library adopts the term and refuses the vote, because the log of
 // a node that has been a leader is not empty.
-func (n *Node) adoptTerms(ctx context.Context, r *raft.Raft, requests orderly) {
+func (n *Node) adoptTerms(ctx context.Context, r *raft.Raft, requests serialTransport) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.termRose:
+		case <-n.termRaised:
 		}
 		if term := n.highestTerm.Load(); term > r.CurrentTerm() {
-			request := &raft.RequestVoteRequest{RPCHeader: n.headerOf(n.id, n.addr), Term: term, LeadershipTransfer: true}
-			requests.hand(ctx, raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
+			request := &raft.RequestVoteRequest{RPCHeader: n.rpcHeader(n.id, n.addr), Term: term, LeadershipTransfer: true}
+			requests.deliver(ctx, raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
 		}
 	}
 }

@@ -43,69 +43,71 @@ func set(term, index uint64, voters string) election.VoterSet {
 	return s
 }
 
-func TestVoterLog(t *testing.T) {
-	store := func(e ...*raft.Log) func(*voterLog) { return func(v *voterLog) { v.stored(e) } }
-	del := func(first, last uint64) func(*voterLog) { return func(v *voterLog) { v.deleted(first, last) } }
-	commit := func(i uint64) func(*voterLog) { return func(v *voterLog) { v.commit(i) } }
-	snap := func(term, index, at uint64, voters string) func(*voterLog) {
-		return func(v *voterLog) {
-			v.snapshot(raft.SnapshotMeta{Term: term, Index: index, ConfigurationIndex: at, Configuration: configuration(voters)})
+func TestVoterTracker(t *testing.T) {
+	store := func(e ...*raft.Log) func(*voterTracker) { return func(v *voterTracker) { v.onStored(e) } }
+	del := func(first, last uint64) func(*voterTracker) {
+		return func(v *voterTracker) { v.onDeleted(first, last) }
+	}
+	commit := func(i uint64) func(*voterTracker) { return func(v *voterTracker) { v.onCommit(i) } }
+	snap := func(term, index, at uint64, voters string) func(*voterTracker) {
+		return func(v *voterTracker) {
+			v.onSnapshot(raft.SnapshotMeta{Term: term, Index: index, ConfigurationIndex: at, Configuration: configuration(voters)})
 		}
 	}
 	tests := []struct {
 		name  string
-		steps []func(*voterLog)
+		steps []func(*voterTracker)
 		want  election.VoterLog
 	}{
 		{"nothing", nil, election.VoterLog{}},
-		{"bootstrapped, not committed", []func(*voterLog){store(members(1, 1, "abc"))},
+		{"bootstrapped, not committed", []func(*voterTracker){store(members(1, 1, "abc"))},
 			election.VoterLog{Last: set(1, 1, "abc")}},
-		{"committed by what stands behind it", []func(*voterLog){store(members(1, 1, "abc"), noop(2, 2)), commit(2)},
+		{"committed by what stands behind it", []func(*voterTracker){store(members(1, 1, "abc"), noop(2, 2)), commit(2)},
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}},
-		{"the order of servers does not matter", []func(*voterLog){store(members(1, 1, "abc")), store(members(1, 4, "cab"))},
+		{"the order of servers does not matter", []func(*voterTracker){store(members(1, 1, "abc")), store(members(1, 4, "cab"))},
 			election.VoterLog{Last: set(1, 1, "abc")}},
-		{"a non-voter makes no new set and does not take the old one's commit", []func(*voterLog){
+		{"a non-voter makes no new set and does not take the old one's commit", []func(*voterTracker){
 			store(members(1, 1, "abc")), commit(1), store(members(2, 5, "abc", 'd'))},
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}},
-		{"an appended set has its predecessor", []func(*voterLog){store(members(1, 1, "abc")), commit(3), store(members(2, 5, "abcd"))},
+		{"an appended set has its predecessor", []func(*voterTracker){store(members(1, 1, "abc")), commit(3), store(members(2, 5, "abcd"))},
 			election.VoterLog{Last: set(2, 5, "abcd"), Previous: set(1, 1, "abc")}},
-		{"only the last two are remembered", []func(*voterLog){
+		{"only the last two are remembered", []func(*voterTracker){
 			store(members(1, 1, "abc")), store(members(1, 2, "abcd")), commit(2), store(members(1, 3, "abcde")), commit(3), store(members(1, 4, "abcdef"))},
 			election.VoterLog{Last: set(1, 4, "abcdef"), Previous: set(1, 3, "abcde")}},
-		{"cut off: back to the one before", []func(*voterLog){
+		{"cut off: back to the one before", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 5, "abc")), del(4, 9)},
 			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true}},
-		{"cut off behind it: stays", []func(*voterLog){store(members(1, 1, "abcd"), members(2, 5, "abc")), del(6, 9)},
+		{"cut off behind it: stays", []func(*voterTracker){store(members(1, 1, "abcd"), members(2, 5, "abc")), del(6, 9)},
 			election.VoterLog{Last: set(2, 5, "abc"), Previous: set(1, 1, "abcd")}},
-		{"replaced without a word", []func(*voterLog){
+		{"replaced without a word", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 5, "abc")), store(members(3, 5, "bcd"))},
 			election.VoterLog{Last: set(3, 5, "bcd"), Previous: set(1, 1, "abcd")}},
-		{"compaction keeps what is in force", []func(*voterLog){
+		{"compaction keeps what is in force", []func(*voterTracker){
 			store(members(1, 1, "abc"), noop(1, 2), noop(1, 3)), commit(3), snap(1, 3, 1, "abc"), del(1, 2)},
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}},
-		{"compaction keeps the predecessor of an open change", []func(*voterLog){
+		{"compaction keeps the predecessor of an open change", []func(*voterTracker){
 			store(members(1, 1, "abc"), noop(1, 2), noop(1, 3)), commit(3), store(members(1, 4, "ab")), snap(1, 3, 1, "abc"), del(1, 3)},
 			election.VoterLog{Last: set(1, 4, "ab"), Previous: set(1, 1, "abc")}},
-		{"after a restart behind compaction: the snapshot's", []func(*voterLog){snap(4, 90, 60, "abc")},
+		{"after a restart behind compaction: the snapshot's", []func(*voterTracker){snap(4, 90, 60, "abc")},
 			election.VoterLog{Last: set(4, 60, "abc"), LastCommitted: true}},
-		{"sent snapshot with a set never seen", []func(*voterLog){store(members(1, 1, "abc")), commit(1), snap(4, 90, 60, "abcd")},
+		{"sent snapshot with a set never seen", []func(*voterTracker){store(members(1, 1, "abc")), commit(1), snap(4, 90, 60, "abcd")},
 			election.VoterLog{Last: set(4, 60, "abcd"), LastCommitted: true}},
-		{"sent snapshot takes the place of another leader's set", []func(*voterLog){
+		{"sent snapshot takes the place of another leader's set", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 50, "abc")), snap(3, 55, 1, "abcd")},
 			election.VoterLog{Last: set(3, 1, "abcd"), LastCommitted: true}},
-		{"a set behind the snapshot, of an earlier term, is dead", []func(*voterLog){
+		{"a set behind the snapshot, of an earlier term, is dead", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 58, "abc")), snap(3, 55, 1, "abcd")},
 			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true}},
-		{"a set behind the snapshot, of its term, lives", []func(*voterLog){
+		{"a set behind the snapshot, of its term, lives", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(3, 58, "abc")), snap(3, 55, 1, "abcd")},
 			election.VoterLog{Last: set(3, 58, "abc"), Previous: set(1, 1, "abcd")}},
-		{"a late old snapshot takes nothing back", []func(*voterLog){
+		{"a late old snapshot takes nothing back", []func(*voterTracker){
 			store(members(1, 1, "abc")), commit(1), store(members(1, 60, "abcd")), commit(70), snap(1, 55, 1, "abc")},
 			election.VoterLog{Last: set(1, 60, "abcd"), Previous: set(1, 1, "abc"), LastCommitted: true}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			v := &voterLog{}
+			v := &voterTracker{}
 			var told []election.VoterLog
 			v.attach(func(l election.VoterLog) { told = append(told, l) })
 			for _, step := range tt.steps {

@@ -22,19 +22,19 @@ import (
 // check or set of hooks that has changed, and is empty if nothing has.
 func Diff(a, b fsm.Document) string {
 	var out strings.Builder
-	before, after := sections(a), sections(b)
+	before, after := renderSections(a), renderSections(b)
 	all := maps.Clone(before)
 	maps.Copy(all, after)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if before[name] != after[name] {
-			fmt.Fprintf(&out, "@@ %s @@\n%s", name, hunk(before[name], after[name]))
+			fmt.Fprintf(&out, "@@ %s @@\n%s", name, diffHunk(before[name], after[name]))
 		}
 	}
 	return out.String()
 }
 
 // sections returns the parts of a document by their keys, each as a file of its own would have it.
-func sections(d fsm.Document) map[string]string {
+func renderSections(d fsm.Document) map[string]string {
 	// There is no key for this. It is the longest lease of all files that were applied.
 	out := map[string]string{"lease": fmt.Sprintf("# the longest lease with the fence's grace that any node may have: %s\n", d.MaxHold)}
 	for _, g := range d.Groups {
@@ -50,28 +50,28 @@ func sections(d fsm.Document) map[string]string {
 }
 
 // hunk returns all lines of two texts that differ. Each line comes after a space, - or +.
-func hunk(a, b string) string {
+func diffHunk(a, b string) string {
 	text, _ := udiff.ToUnified("", "", a, udiff.Lines(a, b), len(a)) // it only fails for edits of another text
 	_, lines, _ := strings.Cut(text, " @@\n")
 	return lines
 }
 
 // effects says what a change of documents does to each group that it affects.
-func effects(a, b fsm.Document) []string {
+func describeEffects(a, b fsm.Document) []string {
 	out := []string{}
 	for _, g := range a.Groups {
 		if _, stays := b.Group(g.Name); !stays {
-			out = append(out, fmt.Sprintf("%s: goes, with %s", g.Name, prefixes(g.Addresses)))
+			out = append(out, fmt.Sprintf("%s: goes, with %s", g.Name, formatPrefixes(g.Addresses)))
 		}
 	}
 	for _, g := range b.Groups {
-		was, had := a.Group(g.Name)
+		old, existed := a.Group(g.Name)
 		switch {
-		case !had:
-			out = append(out, fmt.Sprintf("%s: new, with %s", g.Name, prefixes(g.Addresses)))
-		case !fsm.SameReach(was, g):
-			out = append(out, g.Name+": "+reach(was, g)+"; its owner stays, and proves its lease anew")
-		case !reflect.DeepEqual(was, g):
+		case !existed:
+			out = append(out, fmt.Sprintf("%s: new, with %s", g.Name, formatPrefixes(g.Addresses)))
+		case !fsm.SameReach(old, g):
+			out = append(out, g.Name+": "+describeBindingChange(old, g)+"; its owner stays, and proves its lease anew")
+		case !reflect.DeepEqual(old, g):
 			out = append(out, g.Name+": its addresses are not touched")
 		}
 	}
@@ -79,29 +79,29 @@ func effects(a, b fsm.Document) []string {
 }
 
 // gone returns the addresses that some node answers for, and that the new document lacks.
-func gone(a, b fsm.Document, st core.Status) []string {
-	var answered []netip.Addr
+func removedActiveVIPs(a, b fsm.Document, st core.Status) []string {
+	var active []netip.Addr
 	for _, g := range a.Groups {
-		if api.GroupOf(st, g.Name).Open {
-			answered = append(answered, g.Addrs()...)
+		if api.FindGroup(st, g.Name).Open {
+			active = append(active, g.Addrs()...)
 		}
 	}
-	return humanize.Texts(slicesx.Minus(answered, b.Addrs()))
+	return humanize.Strings(slicesx.Difference(active, b.Addrs()))
 }
 
 // outside says which routers outside the cluster get or lose a group because of its new VRRP priority, as far as this node hears
 // them.
-func outside(a, b fsm.Document, st core.Status) (out []string) {
+func describePriorityChanges(a, b fsm.Document, st core.Status) (out []string) {
 	for _, g := range b.Groups {
-		was, had := a.Group(g.Name)
-		if !had || was.VRRP.ID == 0 || g.VRRP.ID == 0 || was.VRRP.Priority == g.VRRP.Priority {
+		old, existed := a.Group(g.Name)
+		if !existed || old.VRRP.ID == 0 || g.VRRP.ID == 0 || old.VRRP.Priority == g.VRRP.Priority {
 			continue
 		}
-		text := fmt.Sprintf("%s: its adverts have priority %d in place of %d", g.Name, g.VRRP.Priority, was.VRRP.Priority)
-		switch rival := rivalOf(st, g.Name); {
+		text := fmt.Sprintf("%s: its adverts have priority %d in place of %d", g.Name, g.VRRP.Priority, old.VRRP.Priority)
+		switch rival := outrankingRouter(st, g.Name); {
 		case rival != nil && rival.Priority < g.VRRP.Priority:
 			text += fmt.Sprintf(", so the cluster takes its addresses from %s, a router outside it with priority %d", rival.From, rival.Priority)
-		case rival == nil && g.VRRP.Priority < was.VRRP.Priority:
+		case rival == nil && g.VRRP.Priority < old.VRRP.Priority:
 			text += fmt.Sprintf("; a router outside the cluster with a priority above %d takes its addresses over", g.VRRP.Priority)
 		}
 		out = append(out, text)
@@ -110,8 +110,8 @@ func outside(a, b fsm.Document, st core.Status) (out []string) {
 }
 
 // rivalOf returns the router outside the cluster that has a group's addresses now, or nil if none is heard.
-func rivalOf(st core.Status, group string) *core.RivalStatus {
-	v := api.GroupOf(st, group)
+func outrankingRouter(st core.Status, group string) *core.RivalStatus {
+	v := api.FindGroup(st, group)
 	if v.VRRP == nil {
 		return nil
 	}
@@ -124,13 +124,13 @@ func rivalOf(st core.Status, group string) *core.RivalStatus {
 }
 
 // reach says how two versions of a group differ in their addresses and devices.
-func reach(a, b fsm.Group) string {
+func describeBindingChange(a, b fsm.Group) string {
 	var parts []string
-	if gone := slicesx.Minus(a.Addresses, b.Addresses); len(gone) > 0 {
-		parts = append(parts, prefixes(gone)+" goes")
+	if removed := slicesx.Difference(a.Addresses, b.Addresses); len(removed) > 0 {
+		parts = append(parts, formatPrefixes(removed)+" goes")
 	}
-	if come := slicesx.Minus(b.Addresses, a.Addresses); len(come) > 0 {
-		parts = append(parts, prefixes(come)+" comes")
+	if added := slicesx.Difference(b.Addresses, a.Addresses); len(added) > 0 {
+		parts = append(parts, formatPrefixes(added)+" comes")
 	}
 	switch {
 	case a.Interface != b.Interface:
@@ -142,7 +142,7 @@ func reach(a, b fsm.Group) string {
 	case len(parts) == 0:
 		parts = append(parts, "the order of its addresses changes")
 	}
-	return humanize.All(parts)
+	return humanize.Join(parts)
 }
 
-func prefixes(p []netip.Prefix) string { return humanize.All(humanize.Texts(p)) }
+func formatPrefixes(p []netip.Prefix) string { return humanize.Join(humanize.Strings(p)) }

@@ -21,7 +21,7 @@ func three() (core.Status, core.VIPStatus) {
 	return st, core.VIPStatus{Name: "web", Owner: "n1", State: "backup", Open: true}
 }
 
-func TestAilments(t *testing.T) {
+func TestHealthObjections(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change func(*core.Status, *core.VIPStatus)
 		kill   bool
@@ -36,21 +36,21 @@ func TestAilments(t *testing.T) {
 		"no quorum":            {func(st *core.Status, _ *core.VIPStatus) { st.Quorum = false }, false, []string{"hears no majority"}},
 		"not open":             {func(_ *core.Status, v *core.VIPStatus) { v.Open = false }, false, []string{"does not answer for it now"}},
 		"open here":            {func(_ *core.Status, v *core.VIPStatus) { v.Open, v.State = false, "active" }, false, nil},
-		"held without proof":   {func(_ *core.Status, v *core.VIPStatus) { v.WithoutProof = true }, true, []string{"on_quorum_loss: hold"}},
+		"held without proof":   {func(_ *core.Status, v *core.VIPStatus) { v.Unconfirmed = true }, true, []string{"on_quorum_loss: hold"}},
 	} {
 		st, v := three()
 		tc.change(&st, &v)
-		got := ailments(st, v, tc.kill)
+		got := healthObjections(st, v, tc.kill)
 		if !slices.EqualFunc(got, tc.want, strings.Contains) {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
 		}
 	}
 }
 
-// TestTooShort: while the lease runs, the kernel answers for a daemon that is dead.
-func TestTooShort(t *testing.T) {
+// TestCheckDuration: while the lease runs, the kernel answers for a daemon that is dead.
+func TestCheckDuration(t *testing.T) {
 	for forMS, want := range map[int64]bool{1858: false, 1857: true, 10_000: false} {
-		if got := tooShort(api.TryPlan{WorstMS: 857.5, ForMS: forMS}); (got != nil) != want {
+		if got := checkDuration(api.TryPlan{WorstFailoverMS: 857.5, DurationMS: forMS}); (got != nil) != want {
 			t.Errorf("for %d ms: %q", forMS, got)
 		}
 	}
@@ -80,60 +80,60 @@ func TestNextOwner(t *testing.T) {
 	}
 }
 
-func TestJudgeTry(t *testing.T) {
+func TestEvaluateDrill(t *testing.T) {
 	const before = 17
-	good := api.TryReport{TryPlan: api.TryPlan{Group: "web", Fault: "kill", Address: "10.0.0.200", Owner: "n1", WorstMS: 850}, Probe: "n3", NewOwner: "n2", Epoch: 18,
-		Seen: drill.Seen{OutageMS: 300, AtLeastMS: 290, ResolutionMS: 5, AnsweredLast: true}}
+	good := api.TryReport{TryPlan: api.TryPlan{Group: "web", Fault: "kill", Address: "10.0.0.200", Owner: "n1", WorstFailoverMS: 850}, Probe: "n3", NewOwner: "n2", Epoch: 18,
+		Analysis: drill.Analysis{OutageMS: 300, MinOutageMS: 290, ResolutionMS: 5, UpAtEnd: true}}
 	for name, tc := range map[string]struct {
 		change func(*api.TryReport)
 		want   []string // a part of each failure
 	}{
 		"survived":         {func(*api.TryReport) {}, nil},
 		"two owners":       {func(r *api.TryReport) { r.TwoOwnersMS = 5 }, []string{"two hosts answered for 10.0.0.200 at once, for 5 ms"}},
-		"too long":         {func(r *api.TryReport) { r.OutageMS, r.AtLeastMS = 900, 890 }, []string{"was unanswered for 900 ms, and for at least 890 ms; the configuration allows for 850 ms"}},
+		"too long":         {func(r *api.TryReport) { r.OutageMS, r.MinOutageMS = 900, 890 }, []string{"was unanswered for 900 ms, and for at least 890 ms; the configuration allows for 850 ms"}},
 		"blind":            {func(r *api.TryReport) { r.ResolutionMS = 900 }, []string{"n3 asked nothing for 900 ms"}},
 		"nobody took over": {func(r *api.TryReport) { r.Epoch, r.NewOwner, r.OutageMS = before, "n1", 9000 }, []string{"nobody took over", "was unanswered"}},
-		"given to nobody":  {func(r *api.TryReport) { r.NewOwner, r.AnsweredLast = "", false }, []string{"nobody took over"}},
-		"nobody answers":   {func(r *api.TryReport) { r.AnsweredLast = false }, []string{"n2 took over, and nobody answers"}},
-		"kept":             {func(r *api.TryReport) { r.Epoch, r.NewOwner, r.Kept = before, "n1", true }, nil},
-		"nothing measured": {func(r *api.TryReport) { r.Probe, r.Seen = "", drill.Seen{} }, []string{"nothing was measured"}},
+		"given to nobody":  {func(r *api.TryReport) { r.NewOwner, r.UpAtEnd = "", false }, []string{"nobody took over"}},
+		"nobody answers":   {func(r *api.TryReport) { r.UpAtEnd = false }, []string{"n2 took over, and nobody answers"}},
+		"kept":             {func(r *api.TryReport) { r.Epoch, r.NewOwner, r.OwnerRecovered = before, "n1", true }, nil},
+		"nothing measured": {func(r *api.TryReport) { r.Probe, r.Analysis = "", drill.Analysis{} }, []string{"nothing was measured"}},
 	} {
 		r := good
 		tc.change(&r)
-		if got := judgeTry(r, before); !slices.EqualFunc(got, tc.want, strings.Contains) {
+		if got := evaluateDrill(r, before); !slices.EqualFunc(got, tc.want, strings.Contains) {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
 		}
 	}
 }
 
-// TestTryQuestions: a question that is not understood, or about what is not there, is refused.
-func TestTryQuestions(t *testing.T) {
-	n := NewFaults(&Node{})
+// TestInvalidDrillRequests: a question that is not understood, or about what is not there, is refused.
+func TestInvalidDrillRequests(t *testing.T) {
+	n := NewDrills(&Node{})
 	n.kill = func() { t.Error("killed") }
 	for question, want := range map[string]string{
 		`{`:                      "understand the question",
 		`{}`:                     "nothing that this version knows",
 		`{"result":{"nonce":7}}`: "does not watch that",
 	} {
-		if _, err := (Peers{Faults: n}).Try(t.Context(), fsm.InstanceID{}, []byte(question)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := (PeerHandler{Drills: n}).Try(t.Context(), fsm.InstanceID{}, []byte(question)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", question, err, want)
 		}
 	}
 }
 
-// TestResultOfAWatch: it ends when somebody says so, and may be asked for again.
-func TestResultOfAWatch(t *testing.T) {
-	n := NewFaults(&Node{})
+// TestProbeResult: it ends when somebody says so, and may be asked for again.
+func TestProbeResult(t *testing.T) {
+	n := NewDrills(&Node{})
 	stopped := false
-	w := &watch{tryWatch: tryWatch{Nonce: 7, Group: "web", Epoch: 3, ForMS: 2000}, begun: time.Now(), stop: func() { stopped = true }, done: make(chan struct{})}
-	w.until = w.begun.Add(time.Hour)
-	n.last.Store(w)
-	w.asked(w.begun)
-	w.answered(w.begun.Add(1e6), []byte{2, 0, 0, 0, 0, 1})
+	w := &vipProbe{startProbeRequest: startProbeRequest{Nonce: 7, Group: "web", Epoch: 3, DurationMS: 2000}, started: time.Now(), stop: func() { stopped = true }, done: make(chan struct{})}
+	w.deadline = w.started.Add(time.Hour)
+	n.lastProbe.Store(w)
+	w.recordRequest(w.started)
+	w.recordReply(w.started.Add(1e6), []byte{2, 0, 0, 0, 0, 1})
 	close(w.done)
 	for range 2 {
-		got, err := n.result(t.Context(), tryResult{Nonce: 7, Stop: true})
-		if err != nil || got.Own || got.Seen == nil || got.Seen.Asked != 1 || got.Seen.Answered != 1 || got.Seen.Hosts[0].MAC != "02:00:00:00:00:01" {
+		got, err := n.waitForProbeResult(t.Context(), probeResultRequest{Nonce: 7, Stop: true})
+		if err != nil || got.BecameOwner || got.Seen == nil || got.Seen.Requests != 1 || got.Seen.Answered != 1 || got.Seen.Hosts[0].MAC != "02:00:00:00:00:01" {
 			t.Errorf("%+v, %v", got, err)
 		}
 	}

@@ -16,37 +16,37 @@ import (
 )
 
 // ExamineHost judges this host by itself, as far as its configuration says what matters. reason says why no daemon answers.
-func ExamineHost(ctx context.Context, cfg *config.Config, version string, reason error) (doctor.Report, error) {
+func DiagnoseHost(ctx context.Context, cfg *config.Config, version string, reason error) (doctor.Report, error) {
 	k, err := kernel.Open()
 	if err != nil {
 		return doctor.Report{}, err
 	}
 	defer k.Close()
-	begun := time.Now()
-	f, gathering := hostFacts(cfg, cfg.Document, version, k)
-	f.Host = collect.Gather(ctx, gathering)
-	var theirs []string
+	start := time.Now()
+	f, opts := hostFacts(cfg, cfg.Document, version, k)
+	f.Host = collect.Gather(ctx, opts)
+	var keepalivedVIPs []string
 	for _, a := range running.Addresses() {
 		if slices.Contains(cfg.Document.Addrs(), a) {
-			theirs = append(theirs, a.String())
+			keepalivedVIPs = append(keepalivedVIPs, a.String())
 		}
 	}
-	return diagnose.Examine(doctor.Survey{
-		Cluster: cfg.Cluster, Node: cfg.Node, TookMS: election.Millis(time.Since(begun)), NoDaemon: reason.Error(), Keepalived: theirs,
-		Answers: []doctor.Answer{{Name: cfg.Node, Facts: f}},
+	return diagnose.Examine(doctor.ProbeResult{
+		Cluster: cfg.Cluster, Node: cfg.Node, TookMS: election.Millis(time.Since(start)), NoDaemon: reason.Error(), Keepalived: keepalivedVIPs,
+		Answers: []doctor.Reply{{Name: cfg.Node, Facts: f}},
 	}), nil
 }
 
 // hostFacts returns the facts that need no cluster, and what else has to be gathered.
 func hostFacts(cfg *config.Config, doc fsm.Document, version string, k *kernel.Kernel) (*doctor.Facts, collect.Options) {
 	f := &doctor.Facts{Name: cfg.Node, Version: version, Role: fsm.Member.String()}
-	var gathering collect.Options
+	var opts collect.Options
 	if cfg.Election != config.ElectVRRP {
 		f.Role, f.LeaseMS, f.RenewMS = cfg.Role.String(), election.Millis(cfg.Lease), election.Millis(cfg.Renew)
-		gathering = collect.Options{DataDir: cfg.DataDir, Fence: cfg.Fence.String()}
+		opts = collect.Options{DataDir: cfg.DataDir, Fence: cfg.Fence.String()}
 	}
 	if cfg.Role != fsm.Witness {
-		collect.Devices(f, doc, k)
+		collect.AddInterfaces(f, doc, k)
 	}
-	return f, gathering
+	return f, opts
 }

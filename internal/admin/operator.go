@@ -28,18 +28,18 @@ type Node struct {
 	Version string
 	Log     *slog.Logger
 	// Links lists the devices of this host, except those that belong to groups, with what a document could collide with.
-	Links   func(fsm.Document) ([]config.Link, error)
-	Kernel  *kernel.Kernel
-	Speaker *vrrpspeaker.Speaker
-	Routers *bgp.Speaker // nil: the node's file names none
-	Agent   *agent.Agent
-	Secrets *cluster.Secrets // nil with election: vrrp
-	Member  *cluster.Member  // nil with election: vrrp
-	Shadow  bool             // the node only watches
+	Links      func(fsm.Document) ([]config.Link, error)
+	Kernel     *kernel.Kernel
+	Speaker    *vrrpspeaker.Speaker
+	BGPSpeaker *bgp.Speaker // nil: the node's file names none
+	Agent      *agent.Agent
+	Secrets    *cluster.Secrets // nil with election: vrrp
+	Member     *cluster.Member  // nil with election: vrrp
+	Shadow     bool             // the node only watches
 	// Status is what this node tells people: the agent's status, with what the other parts of the node add to it.
 	Status func(context.Context) (core.Status, error)
 
-	measuring sync.Mutex // held while a survey or a fault on purpose is measured here
+	measureMu sync.Mutex // held while a survey or a fault on purpose is measured here
 }
 
 // errShadow is the answer to requests in which a shadow takes no part.
@@ -56,44 +56,44 @@ func (n *Node) Document() fsm.Document {
 }
 
 // by returns who gave an order, as the history has it.
-func (n *Node) by(user string) string { return user + "@" + n.Config.Node }
+func (n *Node) formatRequester(user string) string { return user + "@" + n.Config.Node }
 
 // each calls do for all of them at the same time, and returns when that is done.
-func each[T any](all []T, do func(T)) {
-	var work sync.WaitGroup
+func forEachParallel[T any](all []T, fn func(T)) {
+	var wg sync.WaitGroup
 	for _, x := range all {
-		work.Go(func() { do(x) })
+		wg.Go(func() { fn(x) })
 	}
-	work.Wait()
+	wg.Wait()
 }
 
 // Peers answers the questions of other nodes.
-type Peers struct{ Faults *Faults }
+type PeerHandler struct{ Drills *Drills }
 
 // Validate returns what speaks against a document on this host.
-func (p Peers) Validate(_ context.Context, _ fsm.InstanceID, doc fsm.Document) (out peerlink.Validation, err error) {
+func (p PeerHandler) Validate(_ context.Context, _ fsm.InstanceID, doc fsm.Document) (out peerlink.Validation, err error) {
 	if err := doc.Check(); err != nil {
 		return out, err
 	}
-	return Orders{p.Faults.Node}.validate(doc), nil
+	return Commands{p.Drills.Node}.validateLocally(doc), nil
 }
 
 // Doctor does this node's part in a survey.
-func (p Peers) Doctor(ctx context.Context, _ fsm.InstanceID, question json.RawMessage) (json.RawMessage, error) {
-	return answer(ctx, question, Surveys{p.Faults.Node}.answer)
+func (p PeerHandler) Doctor(ctx context.Context, _ fsm.InstanceID, request json.RawMessage) (json.RawMessage, error) {
+	return serveJSON(ctx, request, Diagnostics{p.Drills.Node}.handlePeerRequest)
 }
 
 // Try does this node's part in a fault on purpose.
-func (p Peers) Try(ctx context.Context, _ fsm.InstanceID, question json.RawMessage) (json.RawMessage, error) {
-	return answer(ctx, question, p.Faults.answer)
+func (p PeerHandler) Try(ctx context.Context, _ fsm.InstanceID, request json.RawMessage) (json.RawMessage, error) {
+	return serveJSON(ctx, request, p.Drills.handleRequest)
 }
 
-func answer[Q, A any](ctx context.Context, question json.RawMessage, do func(context.Context, Q) (A, error)) (json.RawMessage, error) {
+func serveJSON[Q, A any](ctx context.Context, request json.RawMessage, handle func(context.Context, Q) (A, error)) (json.RawMessage, error) {
 	var q Q
-	if err := json.Unmarshal(question, &q); err != nil {
+	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("understand the question: %w", err)
 	}
-	a, err := do(ctx, q)
+	a, err := handle(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -101,19 +101,19 @@ func answer[Q, A any](ctx context.Context, question json.RawMessage, do func(con
 }
 
 // A call is a call between nodes whose question and answer only this package knows.
-type call func(c *peerlink.Client, ctx context.Context, to peerlink.Peer, question json.RawMessage) (json.RawMessage, error)
+type peerMethod func(c *peerlink.Client, ctx context.Context, to peerlink.Peer, question json.RawMessage) (json.RawMessage, error)
 
 // ask asks another node. It ignores what a later version has added to the answer.
-func ask[A any](ctx context.Context, n *Node, instance string, by call, question any) (a A, err error) {
+func callPeer[A any](ctx context.Context, n *Node, instance string, method peerMethod, request any) (a A, err error) {
 	peer, err := n.Member.Peer(instance)
 	if err != nil {
 		return a, err
 	}
-	b, err := json.Marshal(question)
+	b, err := json.Marshal(request)
 	if err != nil {
 		return a, err
 	}
-	if b, err = by(n.Member.Client(), ctx, peer, b); err != nil {
+	if b, err = method(n.Member.Client(), ctx, peer, b); err != nil {
 		return a, err
 	}
 	if err := json.Unmarshal(b, &a); err != nil {

@@ -20,25 +20,25 @@ import (
 )
 
 // Orders change what the cluster has to do, and tell what was ordered before.
-type Orders struct{ *Node }
+type Commands struct{ *Node }
 
 // Drain keeps a node from owning groups, or allows it again.
-func (n Orders) Drain(ctx context.Context, node string, yes bool, user string) error {
-	return n.Agent.Drain(ctx, node, yes, n.by(user))
+func (n Commands) Drain(ctx context.Context, node string, drained bool, user string) error {
+	return n.Agent.Drain(ctx, node, drained, n.formatRequester(user))
 }
 
 // Remove removes a node from the cluster for good.
-func (n Orders) Remove(ctx context.Context, req api.NodeRequest, user string) error {
-	return n.Agent.Remove(ctx, core.Removal{Node: req.Node, Force: req.Force, Stopped: req.Stopped, By: n.by(user)})
+func (n Commands) Remove(ctx context.Context, req api.NodeRequest, user string) error {
+	return n.Agent.Remove(ctx, core.Removal{Node: req.Node, Force: req.Force, Stopped: req.Stopped, By: n.formatRequester(user)})
 }
 
 // Apply replaces a part of the document by that of a configuration file.
-func (n Orders) Apply(ctx context.Context, req api.ApplyRequest, user string) (none api.Applied, err error) {
+func (n Commands) Apply(ctx context.Context, req api.ApplyRequest, user string) (none api.Applied, err error) {
 	st, err := n.Member.State()
 	if err != nil {
 		return none, err
 	}
-	doc, placed, err := config.ParsePart(req.Part, req.Name, []byte(req.Text))
+	doc, addPosition, err := config.ParsePart(req.Part, req.Name, []byte(req.Text))
 	if err != nil {
 		return none, err
 	}
@@ -46,54 +46,54 @@ func (n Orders) Apply(ctx context.Context, req api.ApplyRequest, user string) (n
 	if err := st.CheckNodes(doc); err != nil {
 		return none, err
 	}
-	return n.replace(ctx, replacement{doc, req.Seen, req.DryRun, user, n.by(user), placed})
+	return n.applyChange(ctx, configChange{doc, req.BaseRevision, req.DryRun, user, n.formatRequester(user), addPosition})
 }
 
 // Rollback replaces a part of the document by an earlier one.
-func (n Orders) Rollback(ctx context.Context, req api.RollbackRequest, user string) (api.Applied, error) {
-	r, err := n.revision(req.Revision)
+func (n Commands) Rollback(ctx context.Context, req api.RollbackRequest, user string) (api.Applied, error) {
+	r, err := n.lookupRevision(req.Revision)
 	if err != nil {
 		return api.Applied{}, err
 	}
-	by := fmt.Sprintf("%s (rollback to %d)", n.by(user), req.Revision)
-	return n.replace(ctx, replacement{r.Document.Only(req.Part), req.Seen, req.DryRun, user, by, asIs})
+	by := fmt.Sprintf("%s (rollback to %d)", n.formatRequester(user), req.Revision)
+	return n.applyChange(ctx, configChange{r.Document.Only(req.Part), req.BaseRevision, req.DryRun, user, by, withoutPosition})
 }
 
-func asIs(problem string) string { return problem }
+func withoutPosition(problem string) string { return problem }
 
 // A replacement is a part of a document that somebody wants instead of that of revision seen. Zero stands for the present revision.
-type replacement struct {
-	doc      fsm.Document // only its part counts
-	seen     uint64
-	dry      bool
-	user, by string
-	placed   func(problem string) string // with its line, if the document comes from a file
+type configChange struct {
+	doc          fsm.Document // only its part counts
+	baseRevision uint64
+	dryRun       bool
+	user, by     string
+	addPosition  func(problem string) string // with its line, if the document comes from a file
 }
 
 // replace asks every node that is heard about a document, and commits it if none has an objection. It changes all or nothing. If
 // the same part is changed meanwhile, this is refused. If another part is, it is done again with that.
-func (n Orders) replace(ctx context.Context, r replacement) (out api.Applied, err error) {
+func (n Commands) applyChange(ctx context.Context, r configChange) (out api.Applied, err error) {
 	by := r.by
 	if r.doc.Part != "" {
 		by += " (part " + r.doc.Part + ")"
 	}
-	cmd, err := n.Agent.PlanApply(ctx, r.doc, r.seen, by)
+	cmd, err := n.Agent.PlanApply(ctx, r.doc, r.baseRevision, by)
 	if err != nil {
 		return out, err
 	}
-	seen, err := n.revision(cmd.Replace.Seen)
+	base, err := n.lookupRevision(cmd.Replace.Seen)
 	if err != nil {
 		return out, err
 	}
-	before, after := seen.Document, cmd.Replace.Document
-	for _, p := range config.TooLarge(&after) { // each part by itself is not
+	before, after := base.Document, cmd.Replace.Document
+	for _, p := range config.SizeProblems(&after) { // each part by itself is not
 		return out, errors.New(p.String())
 	}
-	if err := n.allow(before, after, r.user); err != nil {
+	if err := n.authorize(before, after, r.user); err != nil {
 		return out, err
 	}
-	out = api.Applied{Before: before.Revision, Revision: before.Revision, DryRun: r.dry, Diff: Diff(before, after),
-		Effects: effects(before, after), Checked: []string{}, Warnings: humanize.Texts(config.Warnings(after.Only(after.Part)))}
+	out = api.Applied{PrevRevision: before.Revision, Revision: before.Revision, DryRun: r.dryRun, Diff: Diff(before, after),
+		Effects: describeEffects(before, after), ValidatedBy: []string{}, Warnings: humanize.Strings(config.Warnings(after.Only(after.Part)))}
 	if out.Diff == "" {
 		return out, nil
 	}
@@ -101,18 +101,18 @@ func (n Orders) replace(ctx context.Context, r replacement) (out api.Applied, er
 	if err != nil {
 		return out, err
 	}
-	out.Effects, out.Unanswered = append(out.Effects, outside(before, after, st)...), gone(before, after, st)
-	if err := n.askEveryone(ctx, st, after, r.placed, &out); err != nil {
+	out.Effects, out.RemovedVIPs = append(out.Effects, describePriorityChanges(before, after, st)...), removedActiveVIPs(before, after, st)
+	if err := n.validateOnAllNodes(ctx, st, after, r.addPosition, &out); err != nil {
 		return out, err
 	}
 	out.Revision++
-	if r.dry {
+	if r.dryRun {
 		return out, nil
 	}
 	err = n.Agent.Commit(ctx, cmd)
 	if errors.Is(err, fsm.ErrStale) && n.awaitRevision(ctx, out.Revision) {
-		r.seen = cmp.Or(r.seen, before.Revision)
-		return n.replace(ctx, r)
+		r.baseRevision = cmp.Or(r.baseRevision, before.Revision)
+		return n.applyChange(ctx, r)
 	}
 	if err == nil {
 		n.awaitRevision(ctx, out.Revision)
@@ -122,8 +122,8 @@ func (n Orders) replace(ctx context.Context, r replacement) (out api.Applied, er
 
 // awaitRevision returns when this node has applied a revision that is committed. So the next order here is not answered by an
 // older one. If ctx ends first, it returns false, and the revision is committed all the same.
-func (n Orders) awaitRevision(ctx context.Context, revision uint64) bool {
-	for range syncx.Every(ctx, time.Millisecond) {
+func (n Commands) awaitRevision(ctx context.Context, revision uint64) bool {
+	for range syncx.Ticks(ctx, time.Millisecond) {
 		if n.Document().Revision >= revision {
 			return true
 		}
@@ -132,7 +132,7 @@ func (n Orders) awaitRevision(ctx context.Context, revision uint64) bool {
 }
 
 // askEveryone makes each node that is heard check the document on its own host.
-func (n Orders) askEveryone(ctx context.Context, st core.Status, doc fsm.Document, placed func(string) string, out *api.Applied) error {
+func (n Commands) validateOnAllNodes(ctx context.Context, st core.Status, doc fsm.Document, addPosition func(string) string, out *api.Applied) error {
 	type reply struct {
 		core.MemberStatus
 		peerlink.Validation
@@ -143,20 +143,20 @@ func (n Orders) askEveryone(ctx context.Context, st core.Status, doc fsm.Documen
 		if m.Alive {
 			replies = append(replies, &reply{MemberStatus: m})
 		} else {
-			out.Unheard = append(out.Unheard, m.Name)
+			out.Unreachable = append(out.Unreachable, m.Name)
 		}
 	}
-	each(replies, func(r *reply) { r.Validation, r.err = n.validateOn(ctx, r.Instance, doc) })
+	forEachParallel(replies, func(r *reply) { r.Validation, r.err = n.validateOnNode(ctx, r.Instance, doc) })
 	var errs []error
 	for _, r := range replies {
 		switch {
 		case r.err != nil:
 			errs = append(errs, fmt.Errorf("%s cannot check it: %w", r.Name, r.err))
 		case len(r.Errors) == 0:
-			out.Checked = append(out.Checked, r.Name)
+			out.ValidatedBy = append(out.ValidatedBy, r.Name)
 		}
 		for _, text := range r.Errors {
-			errs = append(errs, fmt.Errorf("%s: %s", r.Name, placed(text)))
+			errs = append(errs, fmt.Errorf("%s: %s", r.Name, addPosition(text)))
 		}
 		for _, text := range r.Warnings {
 			out.Warnings = append(out.Warnings, r.Name+": "+text)
@@ -169,9 +169,9 @@ func (n Orders) askEveryone(ctx context.Context, st core.Status, doc fsm.Documen
 }
 
 // validateOn asks a node, which may be this one, what speaks against a document.
-func (n Orders) validateOn(ctx context.Context, instance string, doc fsm.Document) (none peerlink.Validation, err error) {
+func (n Commands) validateOnNode(ctx context.Context, instance string, doc fsm.Document) (none peerlink.Validation, err error) {
 	if instance == n.Member.Self().ID.String() {
-		return n.validate(doc), nil
+		return n.validateLocally(doc), nil
 	}
 	peer, err := n.Member.Peer(instance)
 	if err != nil {
@@ -181,7 +181,7 @@ func (n Orders) validateOn(ctx context.Context, instance string, doc fsm.Documen
 }
 
 // validate checks a document on this host: its devices, and the programs and users that it names.
-func (n Orders) validate(doc fsm.Document) (out peerlink.Validation) {
+func (n Commands) validateLocally(doc fsm.Document) (out peerlink.Validation) {
 	if n.Config.Role == fsm.Witness {
 		return out // this node holds nothing, and runs no checks
 	}
@@ -194,22 +194,22 @@ func (n Orders) validate(doc fsm.Document) (out peerlink.Validation) {
 		worst := config.WorstFailover(n.Config.Lease, n.Config.Grace())
 		return append(config.CheckDocument(n.Config, doc, links, worst), installed.Missing(doc)...)
 	}
-	present := problems(n.Document())
+	existing := problems(n.Document())
 	for _, p := range problems(doc) {
-		if slices.Contains(present, p) { // such as a broken device, which is no reason to refuse a document that mends something else
+		if slices.Contains(existing, p) { // such as a broken device, which is no reason to refuse a document that mends something else
 			out.Warnings = append(out.Warnings, p.String())
 		} else {
 			out.Errors = append(out.Errors, p.String())
 		}
 	}
-	for _, s := range settingsFor(doc, n.Kernel) {
-		out.Warnings = append(out.Warnings, s.What+"; "+s.Do)
+	for _, s := range findBlockingSettings(doc, n.Kernel) {
+		out.Warnings = append(out.Warnings, s.Description+"; "+s.Hint)
 	}
 	return out
 }
 
 // revision returns a revision that the cluster still remembers.
-func (n Orders) revision(revision uint64) (none fsm.Revision, err error) {
+func (n Commands) lookupRevision(revision uint64) (none fsm.Revision, err error) {
 	st, err := n.Member.State()
 	if err != nil {
 		return none, err
@@ -225,12 +225,12 @@ func (n Orders) revision(revision uint64) (none fsm.Revision, err error) {
 }
 
 // Revision returns a revision with its document.
-func (n Orders) Revision(_ context.Context, revision uint64) (out api.Revision, err error) {
-	r, err := n.revision(revision)
+func (n Commands) Revision(_ context.Context, revision uint64) (out api.Revision, err error) {
+	r, err := n.lookupRevision(revision)
 	if err != nil {
 		return out, err
 	}
-	out = shown(r)
+	out = toAPIRevision(r)
 	out.Document = string(config.RenderDocument(r.Document.Only("")))
 	out.Parts = map[string]string{}
 	for _, part := range r.Document.Parts() {
@@ -240,20 +240,20 @@ func (n Orders) Revision(_ context.Context, revision uint64) (out api.Revision, 
 }
 
 // History lists the revisions that are kept.
-func (n Orders) History(context.Context) ([]api.Revision, error) {
+func (n Commands) History(context.Context) ([]api.Revision, error) {
 	st, err := n.Member.State()
 	if err != nil {
 		return nil, err
 	}
-	return slicesx.Map(st.Revisions, shown), nil
+	return slicesx.Map(st.Revisions, toAPIRevision), nil
 }
 
-func shown(r fsm.Revision) api.Revision {
+func toAPIRevision(r fsm.Revision) api.Revision {
 	return api.Revision{Revision: r.Revision, At: r.At, By: r.By, Part: r.Document.Part, Groups: len(r.Document.Groups)}
 }
 
 // Events returns what is new in the history after an index.
-func (n Orders) Events(after uint64) (none api.Events, err error) {
+func (n Commands) Events(after uint64) (none api.Events, err error) {
 	st, err := n.Member.State()
 	if err != nil {
 		return none, err

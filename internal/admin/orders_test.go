@@ -92,7 +92,7 @@ func TestEffects(t *testing.T) {
 		"web: 10.0.0.201/24 goes, 10.0.0.204/24 comes; its owner stays, and proves its lease anew",
 		"ftp: new, with 10.0.0.205/24",
 	}
-	if d := cmp.Diff(want, effects(a, b)); d != "" {
+	if d := cmp.Diff(want, describeEffects(a, b)); d != "" {
 		t.Errorf("(-want +got)\n%s", d)
 	}
 	for what, tc := range map[string]struct {
@@ -105,13 +105,13 @@ func TestEffects(t *testing.T) {
 	} {
 		b := parsed(t, before)
 		tc.change(&b.Groups[2])
-		if got := effects(a, b); len(got) != 1 || !strings.HasPrefix(got[0], tc.want) {
+		if got := describeEffects(a, b); len(got) != 1 || !strings.HasPrefix(got[0], tc.want) {
 			t.Errorf("%s: %q, want %q", what, got, tc.want)
 		}
 	}
 	order := parsed(t, before)
 	order.Groups[0].Addresses = []netip.Prefix{order.Groups[0].Addresses[1], order.Groups[0].Addresses[0]}
-	if got := effects(a, order); len(got) != 1 || !strings.Contains(got[0], "the order of its addresses changes") {
+	if got := describeEffects(a, order); len(got) != 1 || !strings.Contains(got[0], "the order of its addresses changes") {
 		t.Errorf("order: %q", got)
 	}
 }
@@ -127,7 +127,7 @@ func FuzzHunk(f *testing.F) {
 			return
 		}
 		from, to := "", ""
-		for l := range strings.Lines(hunk(a, b)) {
+		for l := range strings.Lines(diffHunk(a, b)) {
 			if l[0] != '+' {
 				from += l[1:]
 			}
@@ -141,8 +141,8 @@ func FuzzHunk(f *testing.F) {
 	})
 }
 
-// TestMayHave: who may use the socket does not become root by it, and does not see what root sees.
-func TestMayHave(t *testing.T) {
+// TestCheckUnprivilegedChange: who may use the socket does not become root by it, and does not see what root sees.
+func TestCheckUnprivilegedChange(t *testing.T) {
 	self := must.Get(user.Current())(t)
 	none := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}")
 	for what, text := range map[string]string{
@@ -158,47 +158,47 @@ func TestMayHave(t *testing.T) {
 	} {
 		doc := parsed(t, text)
 		for _, who := range []string{api.Root, self.Username} {
-			if err := (Orders{}).allow(none, doc, who); err != nil {
+			if err := (Commands{}).authorize(none, doc, who); err != nil {
 				t.Errorf("%s, by %s: %v", what, who, err)
 			}
 		}
-		if err := mayHave(none, doc, nil, "operator"); err == nil || !strings.Contains(err.Error(), "apply it as root") {
+		if err := checkUnprivilegedChange(none, doc, nil, "operator"); err == nil || !strings.Contains(err.Error(), "apply it as root") {
 			t.Errorf("%s, by another: %v", what, err)
 		}
-		if err := mayHave(doc, doc, nil, "operator"); err != nil {
+		if err := checkUnprivilegedChange(doc, doc, nil, "operator"); err != nil {
 			t.Errorf("%s that is there already: %v", what, err)
 		}
-		if err := mayHave(doc, none, nil, "operator"); err != nil {
+		if err := checkUnprivilegedChange(doc, none, nil, "operator"); err != nil {
 			t.Errorf("%s goes: %v", what, err)
 		}
 	}
 	// The same words in other places are another program.
 	joined := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, \"a b\"]}")
 	split := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, a, b]}")
-	if mayHave(joined, split, nil, "operator") == nil {
+	if checkUnprivilegedChange(joined, split, nil, "operator") == nil {
 		t.Error("other arguments are let through")
 	}
 	named := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: {argv: [/bin/true], user: daemon}}}")
 	words := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: [/bin/true, as, daemon]}}")
-	if mayHave(named, words, nil, "operator") == nil {
+	if checkUnprivilegedChange(named, words, nil, "operator") == nil {
 		t.Error("a program of another user is let through as the daemon's")
 	}
 	// An address in a network that a host has brings no new way.
 	links := []config.Link{{Name: "eth1", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("10.0.1.1/24")}}}, {Name: "eth2"}}
 	for text, allowed := range map[string]bool{"10.0.0.201/24": true, "10.0.1.200/24": true, "10.0.1.200/25": true, "10.0.2.1/32": true, "10.0.1.200/16": false,
 		"10.0.2.1/24": false, "{address: 10.0.1.200/24, interface: eth2}": false} {
-		if err := mayHave(none, parsed(t, "vips: {web: {addresses: [10.0.0.200/24, "+text+"]}}"), links, "operator"); (err == nil) != allowed {
+		if err := checkUnprivilegedChange(none, parsed(t, "vips: {web: {addresses: [10.0.0.200/24, "+text+"]}}"), links, "operator"); (err == nil) != allowed {
 			t.Errorf("the address %s: %v", text, err)
 		}
 	}
 }
 
-// TestRestorable: a snapshot may say what a configuration file may, and no more.
-func TestRestorable(t *testing.T) {
+// TestSanitizeSnapshotDocument: a snapshot may say what a configuration file may, and no more.
+func TestSanitizeSnapshotDocument(t *testing.T) {
 	doc := must.Get(config.ParseDocument("example", []byte(config.Example())))(t)
 	long := doc
 	long.MaxHold = 1 << 62
-	got := must.Get(restorable(long))(t)
+	got := must.Get(sanitizeSnapshotDocument(long))(t)
 	if got.MaxHold > time.Minute {
 		t.Errorf("the snapshot sets the bound on leases to %v", got.MaxHold)
 	}
@@ -208,14 +208,14 @@ func TestRestorable(t *testing.T) {
 	forged := doc
 	forged.Groups = slices.Clone(doc.Groups)
 	forged.Groups[0].Name = "web\nactive db"
-	if _, err := restorable(forged); err == nil {
+	if _, err := sanitizeSnapshotDocument(forged); err == nil {
 		t.Error("a name with a line break is restored: it forges a line in the FIFO of notifications")
 	}
 }
 
-// TestOutside: a new priority of the adverts says whom outside the cluster it takes the group from, or
+// TestDescribePriorityChanges: a new priority of the adverts says whom outside the cluster it takes the group from, or
 // gives it to.
-func TestOutside(t *testing.T) {
+func TestDescribePriorityChanges(t *testing.T) {
 	doc := func(priority string) fsm.Document {
 		return parsed(t, "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51, priority: "+priority+"}}}")
 	}
@@ -230,7 +230,7 @@ func TestOutside(t *testing.T) {
 		{"200", "100", core.Status{}, "a router outside the cluster with a priority above 100 takes its addresses over"},
 		{"100", "100", heard, ""},
 	} {
-		got := strings.Join(outside(doc(tc.from), doc(tc.to), tc.st), "\n")
+		got := strings.Join(describePriorityChanges(doc(tc.from), doc(tc.to), tc.st), "\n")
 		if !strings.HasSuffix(got, tc.want) || tc.want == "" && got != "" {
 			t.Errorf("from %s to %s: %q, want %q", tc.from, tc.to, got, tc.want)
 		}

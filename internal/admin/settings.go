@@ -14,32 +14,32 @@ import (
 )
 
 // lookedFor is how long a look at the devices and their settings counts, because a monitor may ask for the status each second.
-const lookedFor = 10 * time.Second
+const settingsCacheTTL = 10 * time.Second
 
 // Settings finds the settings of this host by which clients get no answer from it. Its zero value is ready to use.
-type Settings struct {
+type SettingsCache struct {
 	mu       sync.Mutex
-	at       time.Time
+	cachedAt time.Time
 	revision uint64
-	found    []core.SettingStatus
+	problems []core.SettingStatus
 }
 
 // settingsFor returns them for the groups of a document.
-func settingsFor(doc fsm.Document, k *kernel.Kernel) []core.SettingStatus {
-	return diagnose.Settings(&doctor.Facts{Devices: collect.Describe(collect.Uses(doc, collect.Look(k)), nil)})
+func findBlockingSettings(doc fsm.Document, k *kernel.Kernel) []core.SettingStatus {
+	return diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(collect.InterfaceUses(doc, collect.NewInterfaceResolver(k)), nil)})
 }
 
 // Of returns them for the groups of this node's document.
-func (s *Settings) Of(n *Node) []core.SettingStatus {
+func (s *SettingsCache) Get(n *Node) []core.SettingStatus {
 	if n.Config.Role == fsm.Witness || n.Config.Election == config.ElectVRRP {
 		return nil
 	}
 	doc := n.Document()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.at.IsZero() || time.Since(s.at) >= lookedFor || s.revision != doc.Revision {
-		s.at, s.revision = time.Now(), doc.Revision
-		s.found = settingsFor(doc, n.Kernel)
+	if s.cachedAt.IsZero() || time.Since(s.cachedAt) >= settingsCacheTTL || s.revision != doc.Revision {
+		s.cachedAt, s.revision = time.Now(), doc.Revision
+		s.problems = findBlockingSettings(doc, n.Kernel)
 	}
-	return s.found
+	return s.problems
 }

@@ -31,23 +31,23 @@ import (
 
 const (
 	// surveySlack is how long a node may take besides the measuring.
-	surveySlack = 3 * time.Second
+	probeOverhead = 3 * time.Second
 	// A node that is measuring for another one is asked again busyTries times, with a pause of about busyPause.
-	busyTries = 4
-	busyPause = 500 * time.Millisecond
+	maxBusyAttempts = 4
+	busyRetryDelay  = 500 * time.Millisecond
 	// rivalSlack is how late an advert of a router outside may be.
-	rivalSlack = 500 * time.Millisecond
+	advertTolerance = 500 * time.Millisecond
 )
 
 // errSurvey means that a node is measuring for another one.
-var errSurvey = errors.New("another quorate doctor is at work")
+var errDoctorBusy = errors.New("another quorate doctor is at work")
 
 // Surveys find out whether a failover would work.
-type Surveys struct{ *Node }
+type Diagnostics struct{ *Node }
 
 // Doctor asks every node, and judges the answers.
-func (n Surveys) Doctor(ctx context.Context, req api.DoctorRequest) (report doctor.Report, err error) {
-	begun := clock.Now()
+func (n Diagnostics) Doctor(ctx context.Context, req api.DoctorRequest) (report doctor.Report, err error) {
+	start := clock.Now()
 	if n.Shadow {
 		return report, errShadow
 	}
@@ -55,25 +55,25 @@ func (n Surveys) Doctor(ctx context.Context, req api.DoctorRequest) (report doct
 	if err != nil {
 		return report, err
 	}
-	question := doctor.Request{Nonce: max(rand.Uint64(), 1), Measure: req.Measure(), Nodes: []doctor.Peer{}, Full: req.Full}
+	probe := doctor.Request{Nonce: max(rand.Uint64(), 1), Duration: req.Duration(), Nodes: []doctor.Peer{}, IncludeStatus: req.Full}
 	for _, m := range st.Members[:min(len(st.Members), doctor.MaxNodes)] {
-		if n.Member != nil && n.Member.HasNoHost(m.Address) {
+		if n.Member != nil && n.Member.IsSharedWitness(m.Address) {
 			continue
 		}
-		question.Nodes = append(question.Nodes, doctor.Peer{Instance: m.Instance, Name: m.Name, Address: m.Address})
+		probe.Nodes = append(probe.Nodes, doctor.Peer{Instance: m.Instance, Name: m.Name, Address: m.Address})
 	}
-	survey := doctor.Survey{Cluster: cmp.Or(st.Cluster, n.Config.Cluster), Node: st.Node, Daemon: true, Status: &st}
+	survey := doctor.ProbeResult{Cluster: cmp.Or(st.Cluster, n.Config.Cluster), Node: st.Node, Daemon: true, Status: &st}
 	for tries := 1; ; tries++ {
-		survey.Answers, err = n.askAll(ctx, st, question)
-		if !errors.Is(err, errSurvey) || tries == busyTries || !syncx.After(ctx, busyPause+rand.N(busyPause)) { // two that hinder each other must not stay in step
+		survey.Answers, err = n.probeAllNodes(ctx, st, probe)
+		if !errors.Is(err, errDoctorBusy) || tries == maxBusyAttempts || !syncx.Sleep(ctx, busyRetryDelay+rand.N(busyRetryDelay)) { // two that hinder each other must not stay in step
 			break
 		}
-		question.Nonce++
+		probe.Nonce++
 	}
 	if err != nil {
 		return report, err
 	}
-	survey.TookMS = election.Millis(clock.Now().Sub(begun))
+	survey.TookMS = election.Millis(clock.Now().Sub(start))
 	report = diagnose.Examine(survey)
 	if req.Full {
 		report.Answers = survey.Answers
@@ -82,13 +82,13 @@ func (n Surveys) Doctor(ctx context.Context, req api.DoctorRequest) (report doct
 }
 
 // askAll makes all nodes measure at the same time, including this one.
-func (n Surveys) askAll(ctx context.Context, st core.Status, question doctor.Request) ([]doctor.Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, question.Measure+surveySlack)
+func (n Diagnostics) probeAllNodes(ctx context.Context, st core.Status, req doctor.Request) ([]doctor.Reply, error) {
+	ctx, cancel := context.WithTimeout(ctx, req.Duration+probeOverhead)
 	defer cancel()
-	answers := []doctor.Answer{{Name: st.Node, Instance: st.Instance}} // this node comes first, and is alone without a cluster
-	for _, m := range question.Nodes {
+	answers := []doctor.Reply{{Name: st.Node, Instance: st.Instance}} // this node comes first, and is alone without a cluster
+	for _, m := range req.Nodes {
 		if m.Instance != st.Instance {
-			answers = append(answers, doctor.Answer{Name: m.Name, Instance: m.Instance})
+			answers = append(answers, doctor.Reply{Name: m.Name, Instance: m.Instance})
 		}
 	}
 	g, ctx := errgroup.WithContext(ctx)
@@ -96,12 +96,12 @@ func (n Surveys) askAll(ctx context.Context, st core.Status, question doctor.Req
 		a := &answers[i]
 		g.Go(func() (err error) {
 			if i == 0 {
-				a.Facts, err = n.examine(ctx, question)
+				a.Facts, err = n.probeLocal(ctx, req)
 			} else {
-				a.Facts, err = n.askFacts(ctx, a.Instance, question)
+				a.Facts, err = n.probePeer(ctx, a.Instance, req)
 			}
-			if errors.Is(err, errSurvey) { // without that node it makes no sense to measure
-				return fmt.Errorf("%s: %w; try again in %s", a.Name, err, doctor.MaxMeasure)
+			if errors.Is(err, errDoctorBusy) { // without that node it makes no sense to measure
+				return fmt.Errorf("%s: %w; try again in %s", a.Name, err, doctor.MaxProbeDuration)
 			}
 			if err != nil {
 				a.Problem = err.Error()
@@ -113,19 +113,19 @@ func (n Surveys) askAll(ctx context.Context, st core.Status, question doctor.Req
 }
 
 // A surveyReply is a node's answer to another one.
-type surveyReply struct {
+type doctorReply struct {
 	Busy  bool          `json:"busy,omitempty"`
 	Facts *doctor.Facts `json:"facts,omitempty"`
 }
 
 // askFacts asks one other node.
-func (n Surveys) askFacts(ctx context.Context, instance string, question doctor.Request) (*doctor.Facts, error) {
-	reply, err := ask[surveyReply](ctx, n.Node, instance, (*peerlink.Client).Doctor, question)
+func (n Diagnostics) probePeer(ctx context.Context, instance string, req doctor.Request) (*doctor.Facts, error) {
+	reply, err := callPeer[doctorReply](ctx, n.Node, instance, (*peerlink.Client).Doctor, req)
 	switch {
 	case err != nil:
 		return nil, err
 	case reply.Busy:
-		return nil, errSurvey
+		return nil, errDoctorBusy
 	case reply.Facts == nil || reply.Facts.Instance != instance:
 		return nil, errors.New("its answer has no facts about it")
 	}
@@ -133,62 +133,62 @@ func (n Surveys) askFacts(ctx context.Context, instance string, question doctor.
 }
 
 // answer answers the question of another node.
-func (n Surveys) answer(ctx context.Context, req doctor.Request) (reply surveyReply, err error) {
-	if err := req.Check(); err != nil {
+func (n Diagnostics) handlePeerRequest(ctx context.Context, req doctor.Request) (reply doctorReply, err error) {
+	if err := req.Validate(); err != nil {
 		return reply, err
 	}
-	reply.Facts, err = n.examine(ctx, req)
-	if errors.Is(err, errSurvey) {
-		return surveyReply{Busy: true}, nil
+	reply.Facts, err = n.probeLocal(ctx, req)
+	if errors.Is(err, errDoctorBusy) {
+		return doctorReply{Busy: true}, nil
 	}
 	return reply, err
 }
 
 // examine does this node's part in a survey.
-func (n Surveys) examine(ctx context.Context, req doctor.Request) (*doctor.Facts, error) {
+func (n Diagnostics) probeLocal(ctx context.Context, req doctor.Request) (*doctor.Facts, error) {
 	if n.Shadow {
 		return nil, errShadow
 	}
-	if !n.measuring.TryLock() {
-		return nil, errSurvey
+	if !n.measureMu.TryLock() {
+		return nil, errDoctorBusy
 	}
-	defer n.measuring.Unlock()
+	defer n.measureMu.Unlock()
 	st, err := n.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	f, gathering := hostFacts(n.Config, n.Document(), n.Version, n.Kernel)
+	f, opts := hostFacts(n.Config, n.Document(), n.Version, n.Kernel)
 	f.Instance, f.Problems = st.Instance, diagnose.PrimaryProblems(st)
-	if req.Full {
+	if req.IncludeStatus {
 		f.Status = &st
 	}
-	ctx, cancel := context.WithTimeout(ctx, req.Measure)
+	ctx, cancel := context.WithTimeout(ctx, req.Duration)
 	defer cancel()
-	var work sync.WaitGroup
-	work.Go(func() { f.Host = collect.Gather(ctx, gathering) })
-	survey := collect.Survey{Request: req, Devices: f.Devices}
+	var wg sync.WaitGroup
+	wg.Go(func() { f.Host = collect.Gather(ctx, opts) })
+	survey := collect.Probe{Request: req, Interfaces: f.Interfaces}
 	if n.Member != nil {
 		survey.Self = n.Member.Self().ID
-		work.Go(func() { n.Member.Measure(ctx, req, f) })
+		wg.Go(func() { n.Member.ProbePaths(ctx, req, f) })
 	}
 	var found collect.Results
-	work.Go(func() { found = survey.Run(ctx) })
-	work.Go(func() { f.Routes = n.routes(ctx, st) })
-	f.Sessions = n.sessions(st)
-	work.Wait()
+	wg.Go(func() { found = survey.Run(ctx) })
+	wg.Go(func() { f.Routes = n.probeRoutes(ctx, st) })
+	f.Sessions = n.bgpSessions(st)
+	wg.Wait()
 	if n.Config.Role != fsm.Witness {
-		f.Rivals = n.rivals()
+		f.ForeignRouters = n.externalRouters()
 	}
-	f.Heard, f.Learnt, f.Claims, f.Unknown = append(f.Heard, found.Heard...), found.Learnt, found.Claims, append(f.Unknown, found.Unknown...)
+	f.Received, f.NeighborUpdates, f.Claims, f.Skipped = append(f.Received, found.Received...), found.NeighborUpdates, found.Claims, append(f.Skipped, found.Skipped...)
 	if now, err := n.Agent.Status(context.WithoutCancel(ctx)); err == nil {
-		f.Claims = append(f.Claims, claimed(now, req.Measure)...)
+		f.Claims = append(f.Claims, recentClaims(now, req.Duration)...)
 	}
 	return f, nil
 }
 
 // routes returns whether the routers of a fabric lead from here to the owners of groups. Whether anything listens there does not
 // matter. The port is that of the nodes, which firewalls between them let through.
-func (n Surveys) routes(ctx context.Context, st core.Status) (out []doctor.Route) {
+func (n Diagnostics) probeRoutes(ctx context.Context, st core.Status) (out []doctor.Route) {
 	for _, v := range st.VIPs {
 		if v.Announce == "" || v.Owner == "" || v.Owner == st.Node {
 			continue
@@ -198,10 +198,10 @@ func (n Surveys) routes(ctx context.Context, st core.Status) (out []doctor.Route
 			out = append(out, doctor.Route{Group: v.Name, Address: address})
 		}
 	}
-	var asking sync.WaitGroup
-	asking.Go(func() { n.lengths(ctx, st, out) })
+	var wg sync.WaitGroup
+	wg.Go(func() { n.addPathLengths(ctx, st, out) })
 	for i := range out {
-		asking.Go(func() {
+		wg.Go(func() {
 			c, err := (&net.Dialer{}).DialContext(ctx, "tcp", net.JoinHostPort(out[i].Address, strconv.Itoa(int(n.Config.Address.Port()))))
 			switch {
 			case err == nil:
@@ -211,42 +211,42 @@ func (n Surveys) routes(ctx context.Context, st core.Status) (out []doctor.Route
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	return out
 }
 
 // lengths adds how long the paths are that the neighbours know. A group is left out that has changed its owner lately: its path is shorter
 // then.
-func (n Surveys) lengths(ctx context.Context, st core.Status, of []doctor.Route) {
-	if n.Routers == nil {
+func (n Diagnostics) addPathLengths(ctx context.Context, st core.Status, routes []doctor.Route) {
+	if n.BGPSpeaker == nil {
 		return
 	}
-	resting, short := map[string]bool{}, max(fsm.RouteTime, n.Routers.Reach().Keep+time.Second)
+	stable, routeLifetime := map[string]bool{}, max(fsm.RouteTime, n.BGPSpeaker.RouteStatus().Retention+time.Second)
 	for _, v := range st.VIPs {
-		resting[v.Name] = time.Since(v.Since) > 2*short
+		stable[v.Name] = time.Since(v.Since) > 2*routeLifetime
 	}
-	var ask []netip.Addr
-	for i := range of { // the other fields are being written
-		if a, err := netip.ParseAddr(of[i].Address); err == nil && resting[of[i].Group] {
-			ask = append(ask, a)
+	var addrs []netip.Addr
+	for i := range routes { // the other fields are being written
+		if a, err := netip.ParseAddr(routes[i].Address); err == nil && stable[routes[i].Group] {
+			addrs = append(addrs, a)
 		}
 	}
-	lengths := n.Routers.PathLengths(ctx, ask)
-	for i := range of {
-		if a, err := netip.ParseAddr(of[i].Address); err == nil {
-			of[i].Path = lengths[a]
+	lengths := n.BGPSpeaker.PathLengths(ctx, addrs)
+	for i := range routes {
+		if a, err := netip.ParseAddr(routes[i].Address); err == nil {
+			routes[i].ASPathLen = lengths[a]
 		}
 	}
 }
 
 // sessions returns what was agreed on with the routers, if a group needs them.
-func (n Surveys) sessions(st core.Status) (out []doctor.Session) {
-	if n.Routers == nil || !slices.ContainsFunc(st.VIPs, func(v core.VIPStatus) bool { return v.Announce != "" }) {
+func (n Diagnostics) bgpSessions(st core.Status) (out []doctor.BGPSession) {
+	if n.BGPSpeaker == nil || !slices.ContainsFunc(st.VIPs, func(v core.VIPStatus) bool { return v.Announce != "" }) {
 		return nil
 	}
-	for _, s := range n.Routers.Sessions() {
+	for _, s := range n.BGPSpeaker.Sessions() {
 		if a, err := netip.ParseAddr(s.Neighbor); err == nil && s.Up { // status names those that are not
-			out = append(out, doctor.Session{Neighbor: s.Neighbor, Here: a.IsLoopback(), HoldMS: election.Millis(s.HoldTime)})
+			out = append(out, doctor.BGPSession{Neighbor: s.Neighbor, Local: a.IsLoopback(), HoldTimeMS: election.Millis(s.HoldTime)})
 		}
 	}
 	return out
@@ -254,7 +254,7 @@ func (n Surveys) sessions(st core.Status) (out []doctor.Session) {
 
 // claimed returns the claims of other hosts, heard within this time, to addresses that this node holds. Such a host may
 // not answer when it is asked.
-func claimed(st core.Status, within time.Duration) (out []doctor.Claim) {
+func recentClaims(st core.Status, within time.Duration) (out []doctor.Claim) {
 	for _, v := range st.VIPs {
 		for _, c := range v.Claims {
 			if c.LastAgoMS < election.Millis(within) {
@@ -267,25 +267,25 @@ func claimed(st core.Status, within time.Duration) (out []doctor.Claim) {
 
 // rivals returns the routers outside that use a virtual router id of this node, and those that are silent now and could take the
 // group away from the cluster.
-func (n Surveys) rivals() (out []doctor.Rival) {
+func (n Diagnostics) externalRouters() (out []doctor.ForeignRouter) {
 	v := n.Speaker.View(clock.Now())
 	for _, h := range v.Neighbours {
-		if h.Insider || h.VRID == 0 {
+		if h.InCluster || h.VRID == 0 {
 			continue
 		}
-		silent := h.LastAgoMS > 3*h.IntervalMS+election.Millis(rivalSlack) // it has missed three adverts
+		silent := h.LastAgoMS > 3*h.IntervalMS+election.Millis(advertTolerance) // it has missed three adverts
 		for _, r := range v.Routers {
 			if r.Device != h.Device || r.Family != h.Family || r.VRID != h.VRID {
 				continue
 			}
-			rival := doctor.Rival{Device: h.Device, Group: r.Group, VRID: int(h.VRID), From: h.Address, MAC: h.MAC, Dialect: h.Dialect, Speaking: h.Speaking,
-				VMAC: r.MAC != "", Addresses: h.Addresses, Ours: r.Addresses}
+			rival := doctor.ForeignRouter{Interface: h.Device, Group: r.Group, VRID: int(h.VRID), From: h.Address, MAC: h.MAC, Dialect: h.Dialect, Active: h.Active,
+				VMAC: r.MAC != "", Addresses: h.Addresses, GroupVIPs: r.Addresses}
 			for _, d := range h.Differences {
-				if d.Breaks && d.Group == r.Group {
-					rival.Differs = append(rival.Differs, d.Field+": "+d.Advice)
+				if d.Incompatible && d.Group == r.Group {
+					rival.Mismatches = append(rival.Mismatches, d.Field+": "+d.Advice)
 				}
 			}
-			if !silent || rival.StandsIn() {
+			if !silent || rival.IsCompatible() {
 				out = append(out, rival)
 			}
 		}

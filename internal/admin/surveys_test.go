@@ -18,41 +18,41 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestClaimed: what was claimed before the survey began is no claim of now.
-func TestClaimed(t *testing.T) {
+// TestRecentClaims: what was claimed before the survey began is no claim of now.
+func TestRecentClaims(t *testing.T) {
 	st := core.Status{VIPs: []core.VIPStatus{{Name: "web", Claims: []core.ClaimStatus{
 		{Address: "10.0.0.200", MAC: "02:00:00:00:00:01", LastAgoMS: 100}, {Address: "10.0.0.201", MAC: "02:00:00:00:00:02", LastAgoMS: 5000}}}}}
-	if got := claimed(st, time.Second); !slices.Equal(got, []doctor.Claim{{Address: "10.0.0.200", MAC: "02:00:00:00:00:01"}}) {
+	if got := recentClaims(st, time.Second); !slices.Equal(got, []doctor.Claim{{Address: "10.0.0.200", MAC: "02:00:00:00:00:01"}}) {
 		t.Errorf("claims of the last second: %+v", got)
 	}
 }
 
 // TestRoutes: what is found out about each route comes from several goroutines.
 func TestRoutes(t *testing.T) {
-	n := &Node{Config: &config.Config{Address: netip.MustParseAddrPort("127.0.0.1:7950")}, Routers: bgp.New(bgp.Config{})}
+	n := &Node{Config: &config.Config{Address: netip.MustParseAddrPort("127.0.0.1:7950")}, BGPSpeaker: bgp.New(bgp.Config{})}
 	st := core.Status{Node: "n1", VIPs: []core.VIPStatus{
 		{Name: "web", Announce: "bgp", Owner: "n2", Addresses: []string{"192.0.2.1/32", "192.0.2.2/32"}},
 		{Name: "here", Announce: "bgp", Owner: "n1", Addresses: []string{"192.0.2.3/32"}}, {Name: "lan", Owner: "n2", Addresses: []string{"192.0.2.4/24"}}}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // so nothing is sent
-	got := Surveys{n}.routes(ctx, st)
+	got := Diagnostics{n}.probeRoutes(ctx, st)
 	if len(got) != 2 || got[0].Address != "192.0.2.1" || got[1].Address != "192.0.2.2" || got[0].Problem == "" || got[1].Problem == "" {
 		t.Errorf("%+v", got)
 	}
 }
 
-// TestDoctorCall is how a node answers another's question when it cannot look.
-func TestDoctorCall(t *testing.T) {
+// TestDoctorPeerRequestErrors is how a node answers another's question when it cannot look.
+func TestDoctorPeerRequestErrors(t *testing.T) {
 	n := &Node{}
-	ask := func(question any) (r surveyReply, err error) {
+	ask := func(question any) (r doctorReply, err error) {
 		b := must.Get(json.Marshal(question))(t)
-		if b, err = (Peers{NewFaults(n)}).Doctor(t.Context(), fsm.InstanceID{15: 1}, b); err != nil {
+		if b, err = (PeerHandler{NewDrills(n)}).Doctor(t.Context(), fsm.InstanceID{15: 1}, b); err != nil {
 			return r, err
 		}
 		return r, json.Unmarshal(b, &r)
 	}
-	good := doctor.Request{Nonce: 1, Measure: doctor.MinMeasure}
-	n.measuring.Lock()
+	good := doctor.Request{Nonce: 1, Duration: doctor.MinProbeDuration}
+	n.measureMu.Lock()
 	if r, err := ask(good); err != nil || !r.Busy || r.Facts != nil {
 		t.Errorf("while it measures for another: %+v, %v", r, err)
 	}
@@ -69,23 +69,23 @@ func TestDoctorCall(t *testing.T) {
 
 // FuzzFacts: whatever a node answers is judged or refused.
 func FuzzFacts(f *testing.F) {
-	b, err := json.Marshal(surveyReply{Facts: &doctor.Facts{Name: "n2", Instance: "2", Devices: []doctor.Device{{Name: "eth0", Index: 2, Up: true, Carrier: true, Serves: []string{"10.0.0.1"}}},
-		Heard: []doctor.Heard{{From: "1", Kind: "small", Count: 1}}, Paths: []doctor.PathTo{{To: "1", Sent: 5, Answered: 5}}, Claims: []doctor.Claim{{MAC: "x"}}, Rivals: []doctor.Rival{{}}}})
+	b, err := json.Marshal(doctorReply{Facts: &doctor.Facts{Name: "n2", Instance: "2", Interfaces: []doctor.Interface{{Name: "eth0", Index: 2, Up: true, Carrier: true, VIPs: []string{"10.0.0.1"}}},
+		Received: []doctor.PacketCount{{From: "1", Kind: "small", Count: 1}}, Paths: []doctor.PathStats{{To: "1", Sent: 5, Replies: 5}}, Claims: []doctor.Claim{{MAC: "x"}}, ForeignRouters: []doctor.ForeignRouter{{}}}})
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(b)
 	f.Add([]byte(`{"busy":true}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var reply surveyReply
+		var reply doctorReply
 		if json.Unmarshal(b, &reply) != nil || reply.Facts == nil {
 			return
 		}
-		first := doctor.Facts{Name: "n1", Instance: "1", Devices: reply.Facts.Devices, Paths: []doctor.PathTo{{To: reply.Facts.Instance}}}
-		r := diagnose.Examine(doctor.Survey{Node: "n1", Daemon: true, Status: &core.Status{}, Answers: []doctor.Answer{
+		first := doctor.Facts{Name: "n1", Instance: "1", Interfaces: reply.Facts.Interfaces, Paths: []doctor.PathStats{{To: reply.Facts.Instance}}}
+		r := diagnose.Examine(doctor.ProbeResult{Node: "n1", Daemon: true, Status: &core.Status{}, Answers: []doctor.Reply{
 			{Name: "n1", Instance: "1", Facts: &first}, {Name: "n2", Instance: reply.Facts.Instance, Facts: reply.Facts}}})
 		for _, found := range r.Findings {
-			if found.ID == "" || found.Severity == 0 || found.Severity > doctor.OK && found.What == "" && found.ID != "problem" {
+			if found.ID == "" || found.Severity == 0 || found.Severity > doctor.OK && found.Message == "" && found.ID != "problem" {
 				t.Fatalf("%+v", found)
 			}
 		}

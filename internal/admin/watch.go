@@ -26,75 +26,77 @@ import (
 
 const (
 	// A watch is ready when its address was answered for readyAfter. If that is not so within readyTime, it fails.
-	readyAfter, readyTime = 200 * time.Millisecond, 2 * time.Second
+	probeReadyAfter, probeReadyTimeout = 200 * time.Millisecond, 2 * time.Second
 	// A watch ends early when a new owner has answered for steadyFor without a break that is longer than steadyGap.
-	steadyFor, steadyGap = time.Second, 100 * time.Millisecond
+	steadyDuration, maxSteadyGap = time.Second, 100 * time.Millisecond
 	// watchPoll is the time between two looks at the cluster.
-	watchPoll = 25 * time.Millisecond
+	drillPollInterval = 25 * time.Millisecond
 	// dieAfter is how long a node that kills itself waits, so that its answer can leave.
-	dieAfter = 50 * time.Millisecond
+	killDelay = 50 * time.Millisecond
 )
 
 // errWatching means that this node is measuring for another one.
-var errWatching = errors.New("a quorate doctor or another quorate try is at work; try again in some seconds")
+var errDrillBusy = errors.New("a quorate doctor or another quorate try is at work; try again in some seconds")
 
 // A tryQuestion asks a node to do one of its parts in a fault on purpose.
-type tryQuestion struct {
-	Seat   *trySeat   `json:"seat,omitempty"`   // from where it would ask
-	Watch  *tryWatch  `json:"watch,omitempty"`  // it has to ask for the address, and to answer when that has begun
-	Result *tryResult `json:"result,omitempty"` // what it has seen, when that is over
-	Die    *tryDie    `json:"die,omitempty"`
-	Ails   string     `json:"ails,omitempty"` // the group of which to say what speaks against this node
+type drillRequest struct {
+	Locate        *locateRequest      `json:"seat,omitempty"`   // from where it would ask
+	Start         *startProbeRequest  `json:"watch,omitempty"`  // it has to ask for the address, and to answer when that has begun
+	Result        *probeResultRequest `json:"result,omitempty"` // what it has seen, when that is over
+	Kill          *killRequest        `json:"die,omitempty"`
+	HealthOfGroup string              `json:"ails,omitempty"` // the group of which to say what speaks against this node
 }
 
-type trySeat struct {
+type locateRequest struct {
 	Group string `json:"group"`
 }
 
-type tryWatch struct {
-	Nonce uint64 `json:"nonce"`
-	Group string `json:"group"`
-	Epoch uint64 `json:"epoch"` // before the fault
-	ForMS int64  `json:"for_ms"`
+type startProbeRequest struct {
+	Nonce      uint64 `json:"nonce"`
+	Group      string `json:"group"`
+	Epoch      uint64 `json:"epoch"` // before the fault
+	DurationMS int64  `json:"for_ms"`
 }
 
-func (w tryWatch) lasts() time.Duration { return time.Duration(w.ForMS) * time.Millisecond }
+func (w startProbeRequest) duration() time.Duration {
+	return time.Duration(w.DurationMS) * time.Millisecond
+}
 
-type tryResult struct {
+type probeResultRequest struct {
 	Nonce uint64 `json:"nonce"`
 	Stop  bool   `json:"stop,omitempty"` // end it now
 }
 
 // A tryDie makes the owner of a group under that epoch kill itself.
-type tryDie struct {
+type killRequest struct {
 	Group string `json:"group"`
 	Epoch uint64 `json:"epoch"`
 	By    string `json:"by"` // user@node
 }
 
-type tryReply struct {
-	MAC  string      `json:"mac,omitempty"`
-	Seen *drill.Seen `json:"seen,omitempty"`
-	Own  bool        `json:"own,omitempty"` // it has become the owner, and cannot tell
-	Ails []string    `json:"ails,omitempty"`
+type drillReply struct {
+	MAC            string          `json:"mac,omitempty"`
+	Seen           *drill.Analysis `json:"seen,omitempty"`
+	BecameOwner    bool            `json:"own,omitempty"` // it has become the owner, and cannot tell
+	HealthProblems []string        `json:"ails,omitempty"`
 }
 
 // Faults are caused on purpose, to see their effect.
-type Faults struct {
+type Drills struct {
 	*Node
-	kill func()                // kills this process
-	last atomic.Pointer[watch] // the last one for which this node was asked
+	kill      func()                   // kills this process
+	lastProbe atomic.Pointer[vipProbe] // the last one for which this node was asked
 }
 
 // NewFaults returns the faults of a node.
-func NewFaults(n *Node) *Faults {
-	return &Faults{Node: n, kill: func() { _ = unix.Kill(unix.Getpid(), unix.SIGKILL) }} // this cannot fail for the own process
+func NewDrills(n *Node) *Drills {
+	return &Drills{Node: n, kill: func() { _ = unix.Kill(unix.Getpid(), unix.SIGKILL) }} // this cannot fail for the own process
 }
 
 // Run ends the last watch when ctx ends.
-func (n *Faults) Run(ctx context.Context) error {
+func (n *Drills) Run(ctx context.Context) error {
 	<-ctx.Done()
-	if w := n.last.Load(); w != nil {
+	if w := n.lastProbe.Load(); w != nil {
 		w.stop()
 		<-w.done
 	}
@@ -102,52 +104,52 @@ func (n *Faults) Run(ctx context.Context) error {
 }
 
 // answer does this node's part in a fault.
-func (n *Faults) answer(ctx context.Context, q tryQuestion) (tryReply, error) {
+func (n *Drills) handleRequest(ctx context.Context, q drillRequest) (drillReply, error) {
 	switch {
 	case n.Shadow:
-		return tryReply{}, errShadow
-	case q.Ails != "":
+		return drillReply{}, errShadow
+	case q.HealthOfGroup != "":
 		st, err := n.Agent.Status(ctx)
-		v := api.GroupOf(st, q.Ails)
-		return tryReply{Ails: slices.Concat(v.FailingWhy, v.Lowered)}, err
-	case q.Seat != nil:
-		_, l, err := n.seatFor(q.Seat.Group)
-		return tryReply{MAC: l.MAC.String()}, err
-	case q.Watch != nil:
-		return tryReply{}, n.watch(ctx, *q.Watch)
+		v := api.FindGroup(st, q.HealthOfGroup)
+		return drillReply{HealthProblems: slices.Concat(v.FailingReasons, v.FailingWeighted)}, err
+	case q.Locate != nil:
+		_, l, err := n.probeTarget(q.Locate.Group)
+		return drillReply{MAC: l.MAC.String()}, err
+	case q.Start != nil:
+		return drillReply{}, n.startProbe(ctx, *q.Start)
 	case q.Result != nil:
-		return n.result(ctx, *q.Result)
-	case q.Die != nil:
-		return tryReply{}, n.die(ctx, *q.Die)
+		return n.waitForProbeResult(ctx, *q.Result)
+	case q.Kill != nil:
+		return drillReply{}, n.killSelf(ctx, *q.Kill)
 	}
-	return tryReply{}, errors.New("the question asks for nothing that this version knows")
+	return drillReply{}, errors.New("the question asks for nothing that this version knows")
 }
 
 // Explain says why a group is where it is. The nodes tell each other in their renewals that a check fails, and not which one, so the owner and
 // those that fail one are asked for that.
-func (n *Faults) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
+func (n *Drills) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
 	e, err := n.Agent.Explain(ctx, group)
 	if err != nil {
 		return e, err
 	}
-	t := &trial{Faults: n}
+	t := &drillRun{Drills: n}
 	t.st, err = n.Agent.Status(ctx)
-	short, cancel := context.WithTimeout(ctx, seatTime)
+	queryCtx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
-	each(t.st.Members, func(m core.MemberStatus) {
+	forEachParallel(t.st.Members, func(m core.MemberStatus) {
 		i := slices.IndexFunc(e.Candidates, func(c fsm.Candidate) bool { return c.Name == m.Name })
 		if i < 0 || !m.Alive || m.Name != e.Owner && !strings.Contains(strings.Join(e.Candidates[i].Why, ""), "check") {
 			return
 		}
-		if reply, err := t.ask(short, m, tryQuestion{Ails: group}); err == nil { // an earlier version does not know the question
-			e.Candidates[i].Why = append(e.Candidates[i].Why, reply.Ails...)
+		if reply, err := t.callMember(queryCtx, m, drillRequest{HealthOfGroup: group}); err == nil { // an earlier version does not know the question
+			e.Candidates[i].Why = append(e.Candidates[i].Why, reply.HealthProblems...)
 		}
 	})
 	return e, err
 }
 
 // seatFor returns a group's first address, and the device of this host on its LAN.
-func (n *Faults) seatFor(group string) (addr netip.Addr, l kernel.LinkInfo, err error) {
+func (n *Drills) probeTarget(group string) (addr netip.Addr, l kernel.LinkInfo, err error) {
 	doc := n.Document()
 	g, ok := doc.Group(group)
 	if !ok {
@@ -165,58 +167,58 @@ func (n *Faults) seatFor(group string) (addr netip.Addr, l kernel.LinkInfo, err 
 }
 
 // die makes this daemon kill itself at once. So only the fence and the voters protect the address, as after any other sudden end.
-func (n *Faults) die(ctx context.Context, q tryDie) error {
+func (n *Drills) killSelf(ctx context.Context, q killRequest) error {
 	st, err := n.Agent.Status(ctx)
 	if err != nil {
 		return err
 	}
-	if v := api.GroupOf(st, q.Group); v.Owner != st.Node || v.Epoch != q.Epoch {
+	if v := api.FindGroup(st, q.Group); v.Owner != st.Node || v.Epoch != q.Epoch {
 		return fmt.Errorf("%s has changed hands: its owner is %q by epoch %d now, and the fault was for the owner by epoch %d", q.Group, v.Owner, v.Epoch, q.Epoch)
 	}
 	n.Log.Warn("this daemon kills itself: a fault on purpose was asked for", "group", q.Group, "by", q.By)
-	time.AfterFunc(dieAfter, n.kill)
+	time.AfterFunc(killDelay, n.kill)
 	return nil
 }
 
 // A watch asks who has an address, from before a fault until its result was fetched.
-type watch struct {
-	tryWatch
-	begun time.Time
-	until time.Time     // when it is over at the latest; valid when the address was answered
-	stop  func()        // ends the watch; any goroutine may call it
-	done  chan struct{} // closed when the watch is over
-	err   error         // why it could not go on; written before that
+type vipProbe struct {
+	startProbeRequest
+	started  time.Time
+	deadline time.Time     // when it is over at the latest; valid when the address was answered
+	stop     func()        // ends the watch; any goroutine may call it
+	done     chan struct{} // closed when the watch is over
+	err      error         // why it could not go on; written before that
 
 	mu     sync.Mutex
 	record drill.Record
 }
 
 // watch begins a watch, and returns when its address is answered.
-func (n *Faults) watch(ctx context.Context, q tryWatch) error {
-	addr, l, err := n.seatFor(q.Group)
+func (n *Drills) startProbe(ctx context.Context, q startProbeRequest) error {
+	addr, l, err := n.probeTarget(q.Group)
 	if err != nil {
 		return err
 	}
-	if err := api.CheckTry(q.lasts()); err != nil {
+	if err := api.ValidateTryDuration(q.duration()); err != nil {
 		return err
 	}
-	if !n.measuring.TryLock() { // the questions of the doctor, and the answers to them, look the same
-		return errWatching
+	if !n.measureMu.TryLock() { // the questions of the doctor, and the answers to them, look the same
+		return errDrillBusy
 	}
-	within, stop := context.WithTimeout(context.WithoutCancel(ctx), readyTime+q.lasts())
-	w := &watch{tryWatch: q, begun: time.Now(), stop: stop, done: make(chan struct{})}
+	probeCtx, stop := context.WithTimeout(context.WithoutCancel(ctx), probeReadyTimeout+q.duration())
+	w := &vipProbe{startProbeRequest: q, started: time.Now(), stop: stop, done: make(chan struct{})}
 	go func() {
-		defer n.measuring.Unlock()
+		defer n.measureMu.Unlock()
 		defer close(w.done)
-		w.err = lan.Of(n.Kernel).Inquire(within, l.Name, addr, drill.Every, w.asked, w.answered)
+		w.err = lan.Of(n.Kernel).Inquire(probeCtx, l.Name, addr, drill.RequestInterval, w.recordRequest, w.recordReply)
 	}()
-	for range syncx.Every(ctx, watchPoll) {
-		if w.taken().Steady(readyAfter, steadyGap) {
-			w.until = time.Now().Add(q.lasts())
-			n.last.Store(w)
+	for range syncx.Ticks(ctx, drillPollInterval) {
+		if w.snapshot().IsSteady(probeReadyAfter, maxSteadyGap) {
+			w.deadline = time.Now().Add(q.duration())
+			n.lastProbe.Store(w)
 			return nil
 		}
-		if time.Since(w.begun) > readyTime {
+		if time.Since(w.started) > probeReadyTimeout {
 			break
 		}
 	}
@@ -226,55 +228,55 @@ func (n *Faults) watch(ctx context.Context, q tryWatch) error {
 }
 
 // result returns what was seen, when another owner has answered for long enough, this node is the owner, or the time is over.
-func (n *Faults) result(ctx context.Context, q tryResult) (none tryReply, err error) {
-	w := n.last.Load()
+func (n *Drills) waitForProbeResult(ctx context.Context, q probeResultRequest) (none drillReply, err error) {
+	w := n.lastProbe.Load()
 	if w == nil || w.Nonce != q.Nonce {
 		return none, errors.New("this node does not watch that, or has watched something else since")
 	}
-	own, opened := false, time.Now() // when the new owner was first known to hold the group
-	for !q.Stop && !own && time.Now().Before(w.until) && !(time.Since(opened) > steadyFor && w.taken().Steady(steadyFor, steadyGap)) {
+	becameOwner, opened := false, time.Now() // when the new owner was first known to hold the group
+	for !q.Stop && !becameOwner && time.Now().Before(w.deadline) && !(time.Since(opened) > steadyDuration && w.snapshot().IsSteady(steadyDuration, maxSteadyGap)) {
 		st, err := n.Agent.Status(ctx)
 		if err != nil {
 			return none, err
 		}
-		v := api.GroupOf(st, w.Group)
+		v := api.FindGroup(st, w.Group)
 		if v.Epoch == w.Epoch || !v.Open {
 			opened = time.Now()
 		}
-		own = v.Epoch != w.Epoch && v.Owner == st.Node
-		if !syncx.After(ctx, watchPoll) {
+		becameOwner = v.Epoch != w.Epoch && v.Owner == st.Node
+		if !syncx.Sleep(ctx, drillPollInterval) {
 			return none, ctx.Err()
 		}
 	}
 	w.stop()
 	<-w.done
-	record := w.taken()
-	if len(record.Answers) == maxAnswers {
-		return none, fmt.Errorf("more than %d answers came: something floods the LAN with them", maxAnswers)
+	record := w.snapshot()
+	if len(record.Replies) == maxProbeReplies {
+		return none, fmt.Errorf("more than %d answers came: something floods the LAN with them", maxProbeReplies)
 	}
-	return tryReply{Seen: new(drill.Judge(record)), Own: own}, w.err
+	return drillReply{Seen: new(drill.Analyze(record)), BecameOwner: becameOwner}, w.err
 }
 
-func (w *watch) asked(at time.Time) {
+func (w *vipProbe) recordRequest(at time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.record.Asked = append(w.record.Asked, at.Sub(w.begun))
+	w.record.Requests = append(w.record.Requests, at.Sub(w.started))
 }
 
 // maxAnswers is more than three nodes that ask and a second owner can cause.
-const maxAnswers = 20_000
+const maxProbeReplies = 20_000
 
-func (w *watch) answered(at time.Time, mac net.HardwareAddr) {
+func (w *vipProbe) recordReply(at time.Time, mac net.HardwareAddr) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.record.Answers) < maxAnswers {
-		w.record.Answers = append(w.record.Answers, drill.Answer{At: at.Sub(w.begun), MAC: mac.String()})
+	if len(w.record.Replies) < maxProbeReplies {
+		w.record.Replies = append(w.record.Replies, drill.Reply{At: at.Sub(w.started), MAC: mac.String()})
 	}
 }
 
 // taken returns what was recorded so far.
-func (w *watch) taken() drill.Record {
+func (w *vipProbe) snapshot() drill.Record {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return drill.Record{Asked: slices.Clone(w.record.Asked), Answers: slices.Clone(w.record.Answers)}
+	return drill.Record{Requests: slices.Clone(w.record.Requests), Replies: slices.Clone(w.record.Replies)}
 }

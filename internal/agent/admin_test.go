@@ -14,7 +14,7 @@ import (
 
 // Orders are checked in the loop, committed with the time of day, and refused with the
 // reason of the check or of the log.
-func TestOrders(t *testing.T) {
+func TestOperatorCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		w.live(t.Context(), func() {

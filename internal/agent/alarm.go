@@ -48,12 +48,12 @@ func (a *timerAlarm) Close() {
 
 // A lock works like a sync.Mutex. In addition, a test in virtual time can see that somebody waits for it. There a
 // frozen process can stand still while it holds the lock.
-type lock chan struct{}
+type chanMutex chan struct{}
 
-func (l lock) lock()   { l <- struct{}{} }
-func (l lock) unlock() { <-l }
+func (l chanMutex) lock()   { l <- struct{}{} }
+func (l chanMutex) unlock() { <-l }
 
-func (l lock) tryLock() bool {
+func (l chanMutex) tryLock() bool {
 	select {
 	case l <- struct{}{}:
 		return true

@@ -7,46 +7,46 @@ import "sync"
 // long as nothing else has to be done in between.
 
 // A gang has jobs of one kind that follow one another.
-type gang[E any] struct {
-	mu    sync.Mutex
-	jobs  []E
-	begun bool
+type batch[E any] struct {
+	mu      sync.Mutex
+	jobs    []E
+	started bool
 }
 
 // add adds a job, and returns false if the work has already begun.
-func (g *gang[E]) add(e E) bool {
-	if g == nil {
+func (b *batch[E]) add(e E) bool {
+	if b == nil {
 		return false
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.begun {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.started {
 		return false
 	}
-	g.jobs = append(g.jobs, e)
+	b.jobs = append(b.jobs, e)
 	return true
 }
 
-func (g *gang[E]) begin() []E {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.begun = true
-	return g.jobs
+func (b *batch[E]) start() []E {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.started = true
+	return b.jobs
 }
 
 // onHost gives the host worker a job, which it does after all that it was given before.
-func (a *Agent) onHost(do func()) {
-	a.orders = nil
-	a.cfg.Stage.Host(do)
+func (a *Agent) submitHost(job func()) {
+	a.hostBatch = nil
+	a.cfg.Executor.SubmitHost(job)
 }
 
 // soon has an order carried out. The orders that put something on the host are carried out together, and so are those that only
 // remove something.
-func (a *Agent) soon(e order) {
-	if a.removes == e.removes() && a.orders.add(e) {
+func (a *Agent) submitHostOp(op hostOp) {
+	if a.hostBatchRemoves == op.isRemoveOnly() && a.hostBatch.add(op) {
 		return
 	}
-	g := &gang[order]{jobs: []order{e}}
-	a.onHost(func() { a.carryOut(g.begin()) })
-	a.orders, a.removes = g, e.removes()
+	b := &batch[hostOp]{jobs: []hostOp{op}}
+	a.submitHost(func() { a.runHostOps(b.start()) })
+	a.hostBatch, a.hostBatchRemoves = b, op.isRemoveOnly()
 }

@@ -14,44 +14,44 @@ import (
 
 // Idle is a host that has nothing and does nothing. It is enough for a node that never holds an address. Whoever does only some of
 // what a Host, a Fence or a Speaker does embeds it.
-type Idle struct{}
+type Nop struct{}
 
 var (
-	_ Fence   = Idle{}
-	_ Host    = Idle{}
-	_ Speaker = Idle{}
+	_ Fence       = Nop{}
+	_ Host        = Nop{}
+	_ VRRPSpeaker = Nop{}
 )
 
-func (Idle) Set([]netip.Addr, election.Instant) error { return nil }
-func (Idle) Delete([]netip.Addr) error                { return nil }
-func (Idle) Guard(_, _ []netip.Addr) error            { return nil }
+func (Nop) Set([]netip.Addr, election.Instant) error { return nil }
+func (Nop) Delete([]netip.Addr) error                { return nil }
+func (Nop) SetBlocklist(_, _ []netip.Addr) error     { return nil }
 
-func (Idle) Put(core.Holding, time.Duration) error { return nil }
-func (Idle) Take(core.Holding) error               { return nil }
+func (Nop) Install(core.Resources, time.Duration) error { return nil }
+func (Nop) Remove(core.Resources) error                 { return nil }
 
 // Look finds everything as it should be.
-func (Idle) Look(held []core.Held, _ []netip.Addr, _ func(election.Instant) time.Duration) (out core.Seen) {
-	for _, h := range held {
-		if h.Renew {
-			out.Groups = append(out.Groups, core.Has{Group: h.Group, Gen: h.Gen})
+func (Nop) Reconcile(want []core.Desired, _ []netip.Addr, _ func(election.Instant) time.Duration) (out core.ReconcileResult) {
+	for _, h := range want {
+		if h.RefreshLifetime {
+			out.Groups = append(out.Groups, core.EnsureResult{Group: h.Group, Gen: h.Gen})
 		}
 	}
 	return out
 }
 
-func (Idle) ResetConnections([]netip.Addr) error                  { return nil }
-func (Idle) Follow([]netip.Addr) error                            { return nil }
-func (Idle) LinkFor(netip.Addr, string) (string, error)           { return "", nil }
-func (Idle) LinkCalled(name string, _ netip.Addr) (string, error) { return name, nil }
-func (Idle) Announce(string, []netip.Addr) error                  { return nil }
-func (Idle) FirstWord(string, []netip.Addr) error                 { return nil }
-func (Idle) Greet(core.Greet)                                     {}
-func (Idle) Drain(context.Context, []string) error                { return nil }
-func (Idle) Tell(string, []netip.Addr) func() (bool, error)       { return nil }
-func (Idle) Probe(context.Context, string, []netip.Addr) (a netip.Addr, m net.HardwareAddr, found bool, err error) {
+func (Nop) ResetConnections([]netip.Addr) error                       { return nil }
+func (Nop) RerouteLocalClients([]netip.Addr) error                    { return nil }
+func (Nop) LinkFor(netip.Addr, string) (string, error)                { return "", nil }
+func (Nop) LinkByName(name string, _ netip.Addr) (string, error)      { return name, nil }
+func (Nop) Announce(string, []netip.Addr) error                       { return nil }
+func (Nop) AnnounceOnce(string, []netip.Addr) error                   { return nil }
+func (Nop) SetHelloLinks(core.SetHelloLinks)                          {}
+func (Nop) DrainQueues(context.Context, []string) error               { return nil }
+func (Nop) AnnounceUnicast(string, []netip.Addr) func() (bool, error) { return nil }
+func (Nop) Probe(context.Context, string, []netip.Addr) (a netip.Addr, m net.HardwareAddr, found bool, err error) {
 	return a, m, false, nil
 }
 
-func (Idle) Serve(fsm.Group, []vipctl.Address) error        { return nil }
-func (Idle) Insiders([]netip.Addr)                          {}
-func (Idle) Advertise(string, fsm.VRRP, []netip.Addr) error { return nil }
+func (Nop) WatchAdverts(fsm.Group, []vipctl.Address) error { return nil }
+func (Nop) SetClusterSources([]netip.Addr)                 {}
+func (Nop) Advertise(string, fsm.VRRP, []netip.Addr) error { return nil }

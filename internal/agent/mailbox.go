@@ -12,35 +12,35 @@ var errStopped = errors.New("the agent has stopped")
 // A mailbox is a queue without a limit. Raft and gossip must never wait for the loop, and none of their events may be
 // lost. The queue stays short, because the loop does nothing that takes time.
 type mailbox struct {
-	ready syncx.Signal // wakes the loop
-	mu    sync.Mutex
-	items []any
-	shut  bool
+	ready  syncx.Signal // wakes the loop
+	mu     sync.Mutex
+	items  []any
+	closed bool
 }
 
-func newMailbox() *mailbox { return &mailbox{ready: syncx.New()} }
+func newMailbox() *mailbox { return &mailbox{ready: syncx.NewSignal()} }
 
 // put adds an item and wakes the loop. It returns false after close.
 func (m *mailbox) put(item any) bool {
-	kept := m.add(item)
-	if kept {
-		m.ready.Send()
+	accepted := m.add(item)
+	if accepted {
+		m.ready.Notify()
 	}
-	return kept
+	return accepted
 }
 
 // add adds an item without waking the loop. It is for callers that run the loop afterwards, or wake it themselves.
 func (m *mailbox) add(item any) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.shut {
+	if !m.closed {
 		m.items = append(m.items, item)
 	}
-	return !m.shut
+	return !m.closed
 }
 
 // take returns all items in the order in which they came.
-func (m *mailbox) take() []any {
+func (m *mailbox) drain() []any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	items := m.items
@@ -48,7 +48,7 @@ func (m *mailbox) take() []any {
 	return items
 }
 
-func (m *mailbox) waiting() bool {
+func (m *mailbox) hasItems() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.items) > 0
@@ -58,5 +58,5 @@ func (m *mailbox) waiting() bool {
 func (m *mailbox) close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.shut, m.items = true, nil
+	m.closed, m.items = true, nil
 }

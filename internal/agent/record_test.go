@@ -15,19 +15,19 @@ import (
 
 // The text names groups and nodes, says what is still to come from the event on, and has no secrets. One event is one entry,
 // whatever a text in it says.
-func TestRecordOfAStep(t *testing.T) {
-	r := record{most: 10, wall: func() time.Time { return time.Unix(0, 0) }}
+func TestEventLogFormat(t *testing.T) {
+	r := eventLog{maxEntries: 10, wallTime: func() time.Time { return time.Unix(0, 0) }}
 	n2 := fsm.InstanceID{2}
 	state := &fsm.State{Index: 7, Nodes: map[fsm.InstanceID]fsm.Node{n2: {ID: n2, Name: "n2"}}}
-	r.keep(100, core.Applied{State: state}, nil)
+	r.add(100, core.Applied{State: state}, nil)
 	next := *state
 	next.Index, next.Events = 8, []*fsm.Event{{Index: 8, Kind: fsm.EventOwner, Group: "web", To: n2}}
-	r.keep(100, core.Applied{State: &next}, []core.Effect{
+	r.add(100, core.Applied{State: &next}, []core.Effect{
 		core.SetFence{Group: "web", Until: 100 + election.Instant(time.Second)},
 		core.Advertise{Group: "web", VRRP: fsm.VRRP{ID: 51, Password: "mellon"}},
 		core.Log{Level: core.Warn, Text: "two\nlines", Args: []any{"error", nil, "is", error(nil), "at", (*netip.Addr)(nil), "why", errors.New("no")}},
 	})
-	text := string(r.all())
+	text := string(r.dump())
 	for _, want := range []string{
 		"\n1970-01-01 00:00:00.000000 Applied Index=8 Revision=0\n    Event Index=8 Kind=owner Group=web To=n2",
 		"\n    -> SetFence Group=web Until=+1.000000s\n", "Password=hidden", ` Text="two\nlines" Args=[error none is none at none why no]`,
@@ -42,37 +42,37 @@ func TestRecordOfAStep(t *testing.T) {
 }
 
 // What is kept has a bound, also when a thousand groups change at once, and when every text is long.
-func TestRecordIsBounded(t *testing.T) {
-	r := record{most: 100, wall: time.Now}
-	var replies core.Several
+func TestEventLogIsBounded(t *testing.T) {
+	r := eventLog{maxEntries: 100, wallTime: time.Now}
+	var replies core.EventBatch
 	var did []core.Effect
 	for i := range 1000 {
 		group := fmt.Sprint("group", i)
-		replies.Events = append(replies.Events, core.Has{Group: group, Err: errors.New(strings.Repeat("long ", 1000))})
-		did = append(did, core.Have{Group: group})
+		replies.Events = append(replies.Events, core.EnsureResult{Group: group, Err: errors.New(strings.Repeat("long ", 1000))})
+		did = append(did, core.Ensure{Group: group})
 	}
 	for range 1000 {
-		r.keep(1, replies, did)
-		r.keep(1, core.Woke{}, nil)
+		r.add(1, replies, did)
+		r.add(1, core.TimerFired{}, nil)
 	}
-	text := string(r.all())
-	if most := 100*bytesEach + len(legend); len(text) > most || !strings.Contains(text, " more\n") || !strings.Contains(text, "Woke") {
+	text := string(r.dump())
+	if most := 100*avgEntryBytes + len(legend); len(text) > most || !strings.Contains(text, " more\n") || !strings.Contains(text, "Woke") {
 		t.Errorf("%d bytes are kept, at most %d are right:\n%.3000s", len(text), most, text)
 	}
 }
 
 // A node is calm when only leases were renewed for a while. Then it only names the renewals.
-func TestCalm(t *testing.T) {
-	r, now := record{most: 10, wall: time.Now}, election.Instant(0)
+func TestEventLogIsBriefWhenIdle(t *testing.T) {
+	r, now := eventLog{maxEntries: 10, wallTime: time.Now}, election.Instant(0)
 	step := func(after time.Duration, e core.Effect, calm bool, want string) {
 		now = now.Add(after)
-		r.keep(now, core.Datagram{Message: election.Renewal{Applied: 7}}, []core.Effect{e})
-		if text := string(r.all()); r.calm != calm || !strings.HasSuffix(text, want) {
-			t.Errorf("after %T: calm is %t, want %t and %q at the end of\n%s", e, r.calm, calm, want, text)
+		r.add(now, core.Datagram{Message: election.Renewal{Applied: 7}}, []core.Effect{e})
+		if text := string(r.dump()); r.idle != calm || !strings.HasSuffix(text, want) {
+			t.Errorf("after %T: calm is %t, want %t and %q at the end of\n%s", e, r.idle, calm, want, text)
 		}
 	}
 	step(time.Minute, core.SetFence{Group: "web", Until: 1}, true, " Datagram Renewal From="+fsm.InstanceID{}.Short()+"\n    -> SetFence\n")
 	step(0, core.SetFence{Group: "web"}, false, "Applied=7}\n    -> SetFence Group=web Until=0\n")
-	step(calmAfter, core.Contact{Heard: 1}, false, "Heard=1ns\n")
+	step(idleAfter, core.RaftContact{ReceivedAgo: 1}, false, "Heard=1ns\n")
 	step(1, core.Advertise{VRRP: fsm.VRRP{Interval: time.Second}}, true, "")
 }

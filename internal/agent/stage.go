@@ -7,22 +7,22 @@ import (
 )
 
 // A Stage does the work beside the loop. Its methods return at once.
-type Stage interface {
+type Executor interface {
 	// Host does the jobs one after the other, in the order in which they were given.
-	Host(job func())
+	SubmitHost(job func())
 	// LAN does the same in a queue of its own.
-	LAN(job func())
+	SubmitLAN(job func())
 	// Disk does a job beside all others. Nobody waits for it at the end, because on a disk that hangs it never returns.
-	Disk(job func())
+	SubmitDisk(job func())
 	// Task does a job beside all others. Its context ends with the agent, and also after the timeout if that is
 	// positive.
-	Task(timeout time.Duration, job func(context.Context))
+	SubmitTask(timeout time.Duration, job func(context.Context))
 	// Wall returns the time of day, which is only shown to people.
-	Wall() time.Time
+	WallTime() time.Time
 }
 
 // A crew is the Stage of a real agent. It has a goroutine for the host, one for the LAN, and one for each other job.
-type crew struct {
+type goExecutor struct {
 	host   *worker
 	lan    *worker
 	tasks  sync.WaitGroup
@@ -30,31 +30,31 @@ type crew struct {
 	cancel context.CancelFunc
 }
 
-func newCrew() *crew { return &crew{host: newWorker(), lan: newWorker()} }
+func newGoExecutor() *goExecutor { return &goExecutor{host: newWorker(), lan: newWorker()} }
 
 // start begins the work. The work goes on after ctx has ended, so that what is held can be let go.
-func (c *crew) start(ctx context.Context) {
-	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	c.tasks.Go(c.host.run)
-	c.tasks.Go(c.lan.run)
+func (e *goExecutor) start(ctx context.Context) {
+	e.ctx, e.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	e.tasks.Go(e.host.run)
+	e.tasks.Go(e.lan.run)
 }
 
 // end returns when everything that was given before it has been done.
-func (c *crew) end() {
-	c.cancel()
-	close(c.host.stop)
-	close(c.lan.stop)
-	c.tasks.Wait()
+func (e *goExecutor) stop() {
+	e.cancel()
+	close(e.host.stop)
+	close(e.lan.stop)
+	e.tasks.Wait()
 }
 
-func (c *crew) Host(job func()) { c.host.box.put(job) }
-func (c *crew) LAN(job func())  { c.lan.box.put(job) }
-func (c *crew) Disk(job func()) { go job() }
-func (c *crew) Wall() time.Time { return time.Now() }
+func (e *goExecutor) SubmitHost(job func()) { e.host.queue.put(job) }
+func (e *goExecutor) SubmitLAN(job func())  { e.lan.queue.put(job) }
+func (e *goExecutor) SubmitDisk(job func()) { go job() }
+func (e *goExecutor) WallTime() time.Time   { return time.Now() }
 
-func (c *crew) Task(timeout time.Duration, job func(context.Context)) {
-	c.tasks.Go(func() {
-		ctx, cancel := c.ctx, context.CancelFunc(func() {})
+func (e *goExecutor) SubmitTask(timeout time.Duration, job func(context.Context)) {
+	e.tasks.Go(func() {
+		ctx, cancel := e.ctx, context.CancelFunc(func() {})
 		if timeout > 0 {
 			ctx, cancel = context.WithTimeout(ctx, timeout)
 		}
@@ -65,17 +65,17 @@ func (c *crew) Task(timeout time.Duration, job func(context.Context)) {
 
 // A worker does jobs one after the other, in the order in which they were given.
 type worker struct {
-	box  *mailbox
-	stop chan struct{}
+	queue *mailbox
+	stop  chan struct{}
 }
 
-func newWorker() *worker { return &worker{box: newMailbox(), stop: make(chan struct{})} }
+func newWorker() *worker { return &worker{queue: newMailbox(), stop: make(chan struct{})} }
 
 // run works until stop is closed, and finishes what was given before that.
 func (w *worker) run() {
 	for {
 		select {
-		case <-w.box.ready:
+		case <-w.queue.ready:
 			w.drain()
 		case <-w.stop:
 			w.drain()
@@ -85,7 +85,7 @@ func (w *worker) run() {
 }
 
 func (w *worker) drain() {
-	for _, job := range w.box.take() {
+	for _, job := range w.queue.drain() {
 		job.(func())()
 	}
 }

@@ -40,13 +40,13 @@ import "time"
 const VersionHeader = "Quorate-Version"
 
 // maxPath is the room for a path in sockaddr_un, without the final zero.
-const maxPath = 107
+const maxSocketPath = 107
 
 const (
 	// statusTime bounds how long the agent's loop may take to answer a question.
-	statusTime = time.Second
+	statusTimeout = time.Second
 	// MoveTime bounds how long a move may take to be committed and applied here.
-	MoveTime = 5 * time.Second
+	MoveTimeout = 5 * time.Second
 )
 
 // A MoveRequest is the body of POST /v1/move.
@@ -75,6 +75,6 @@ type Ready struct {
 }
 
 // A problem is the body of every answer that is not 2xx.
-type problem struct {
+type errorResponse struct {
 	Error string `json:"error"`
 }

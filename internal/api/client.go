@@ -28,7 +28,7 @@ var (
 	// ErrNoDaemon means that nobody listens on the socket.
 	ErrNoDaemon = errors.New("no daemon listens there")
 	// ErrNoAnswer means that the kernel has accepted the connection, but no answer came.
-	ErrNoAnswer = errors.New("the daemon does not answer")
+	ErrNoResponse = errors.New("the daemon does not answer")
 )
 
 // An Error is an answer by which the daemon refuses something or reports a failure.
@@ -42,19 +42,19 @@ func (e *Error) Error() string { return e.Text }
 
 const (
 	// answerTime is how long a daemon may take to answer a question.
-	answerTime = 3 * time.Second
+	responseTimeout = 3 * time.Second
 	// maxAnswer bounds what a client reads, in bytes.
-	maxAnswer = 16 << 20
+	maxResponseSize = 16 << 20
 )
 
 // A Client asks the daemon that listens on a socket. Its methods may be called concurrently.
 type Client struct {
-	path     string
-	version  string
-	patience time.Duration
-	http     *http.Client
+	path        string
+	version     string
+	baseTimeout time.Duration
+	http        *http.Client
 
-	difference atomic.Pointer[string] // see the method Difference
+	versionMismatch atomic.Pointer[string] // see the method Difference
 }
 
 // NewClient returns a client for the socket at path. version is the caller's own version, for errors that come from a daemon of
@@ -64,20 +64,20 @@ func NewClient(path, version string) *Client {
 		var d net.Dialer
 		conn, err := d.DialContext(ctx, "unix", path)
 		if errors.Is(err, fs.ErrPermission) { // readers have a socket of their own
-			if reading, failed := d.DialContext(ctx, "unix", readSocket(path)); failed == nil {
-				return reading, nil
+			if roConn, roErr := d.DialContext(ctx, "unix", readOnlySocketPath(path)); roErr == nil {
+				return roConn, nil
 			}
 		}
 		return conn, err
 	}
-	return &Client{path: path, version: version, patience: answerTime,
+	return &Client{path: path, version: version, baseTimeout: responseTimeout,
 		http: &http.Client{Transport: &http.Transport{DialContext: dial, MaxIdleConns: 1, IdleConnTimeout: 10 * time.Second}}}
 }
 
 // Difference says that the daemon has another version than the caller, if that may be why the last question failed or its answer
 // lacked fields. Otherwise it is empty.
-func (c *Client) Difference() string {
-	if d := c.difference.Load(); d != nil {
+func (c *Client) VersionMismatch() string {
+	if d := c.versionMismatch.Load(); d != nil {
 		return *d
 	}
 	return ""
@@ -88,85 +88,85 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Status asks what the node knows.
 func (c *Client) Status(ctx context.Context) (core.Status, error) {
-	return call[core.Status](ctx, c, toStatus, nil)
+	return doRequest[core.Status](ctx, c, routeStatus, nil)
 }
 
 // VRRP asks what the node hears of VRRP.
 func (c *Client) VRRP(ctx context.Context) (VRRP, error) {
-	return call[VRRP](ctx, c, toVRRP, nil)
+	return doRequest[VRRP](ctx, c, routeVRRP, nil)
 }
 
 // Move makes a node the owner of a group, and returns when that is committed. After an error that is no *Error, the outcome is
 // not known.
 func (c *Client) Move(ctx context.Context, group, node string) (Moved, error) {
-	return call[Moved](ctx, c, toMove, MoveRequest{group, node})
+	return doRequest[Moved](ctx, c, routeMove, MoveRequest{group, node})
 }
 
 // Release asks the node to let go of every group; Status shows when it has.
 func (c *Client) Release(ctx context.Context) (Released, error) {
-	return call[Released](ctx, c, toRelease, struct{}{})
+	return doRequest[Released](ctx, c, routeRelease, struct{}{})
 }
 
 // Drain keeps a node from owning groups, or allows it again if yes is false, and returns when that is committed. An empty name
 // stands for the daemon's own node. As with every order, the outcome is not known after an error that is no *Error.
-func (c *Client) Drain(ctx context.Context, node string, yes bool) (Drained, error) {
-	to := toDrain
-	if !yes {
-		to = toUndrain
+func (c *Client) Drain(ctx context.Context, node string, drained bool) (Drained, error) {
+	rt := routeDrain
+	if !drained {
+		rt = routeUndrain
 	}
-	return call[Drained](ctx, c, to, NodeRequest{Node: node})
+	return doRequest[Drained](ctx, c, rt, NodeRequest{Node: node})
 }
 
 // Remove removes a node from the cluster for good.
 func (c *Client) Remove(ctx context.Context, req NodeRequest) (Removed, error) {
-	return call[Removed](ctx, c, toRemove, req)
+	return doRequest[Removed](ctx, c, routeRemove, req)
 }
 
 // Apply replaces the document.
 func (c *Client) Apply(ctx context.Context, req ApplyRequest) (Applied, error) {
-	return call[Applied](ctx, c, toApply, req)
+	return doRequest[Applied](ctx, c, routeApply, req)
 }
 
 // Rollback replaces the document by an earlier one.
 func (c *Client) Rollback(ctx context.Context, req RollbackRequest) (Applied, error) {
-	return call[Applied](ctx, c, toRollback, req)
+	return doRequest[Applied](ctx, c, routeRollback, req)
 }
 
 // Restore puts back what operators wanted, by a snapshot.
 func (c *Client) Restore(ctx context.Context, s Snapshot) (Restored, error) {
-	return call[Restored](ctx, c, toRestore, s)
+	return doRequest[Restored](ctx, c, routeRestore, s)
 }
 
 // Keys asks which keys each node has.
 func (c *Client) Keys(ctx context.Context) ([]NodeKeys, error) {
-	out, err := call[keys](ctx, c, toKeys, nil)
+	out, err := doRequest[keysResponse](ctx, c, routeKeys, nil)
 	return out.Nodes, err
 }
 
 // RotateKey gives the cluster a new key.
 func (c *Client) RotateKey(ctx context.Context) (KeyRotated, error) {
-	return call[KeyRotated](ctx, c, toRotate, struct{}{})
+	return doRequest[KeyRotated](ctx, c, routeRotateKey, struct{}{})
 }
 
 // History asks for the revisions that are kept, the oldest first.
 func (c *Client) History(ctx context.Context) ([]Revision, error) {
-	out, err := call[history](ctx, c, toHistory, nil)
+	out, err := doRequest[historyResponse](ctx, c, routeHistory, nil)
 	return out.Revisions, err
 }
 
 // Revision asks for one revision with its document.
 func (c *Client) Revision(ctx context.Context, revision uint64) (Revision, error) {
-	return call[Revision](ctx, c, toRevision.of(strconv.FormatUint(revision, 10)), nil)
+	return doRequest[Revision](ctx, c, routeRevision.withName(strconv.FormatUint(revision, 10)), nil)
 }
 
 // Explain asks why a group is where it is.
 func (c *Client) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
-	return call[fsm.Explanation](ctx, c, toExplain.of(group), nil)
+	return doRequest[fsm.Explanation](ctx, c, routeExplain.withName(group), nil)
 }
 
 // Snapshot asks for the replicated state.
 func (c *Client) Snapshot(ctx context.Context) (Snapshot, error) {
-	return call[Snapshot](ctx, c, toSnapshot, nil)
+	return doRequest[Snapshot](ctx, c, routeSnapshot, nil)
 }
 
 // State asks for a snapshot, and returns the state that is in it.
@@ -175,23 +175,23 @@ func (c *Client) State(ctx context.Context) (*fsm.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.Open()
+	return s.DecodeState()
 }
 
 // Ask asks another program than the daemon that answers at a socket as the daemon does.
-func Ask[T any](ctx context.Context, socket, method, path string) (T, error) {
+func Request[T any](ctx context.Context, socket, method, path string) (T, error) {
 	c := NewClient(socket, "")
 	defer c.Close()
-	return call[T](ctx, c, route{method: method, path: path, takes: AdminTime}, nil)
+	return doRequest[T](ctx, c, route{method: method, path: path, timeout: AdminTimeout}, nil)
 }
 
 // call asks one question. The daemon may take its usual time to answer besides that of the route.
-func call[T any](ctx context.Context, c *Client, to route, in any) (out T, err error) {
-	if len(c.path) > maxPath {
-		return out, fmt.Errorf("socket %s: the path has %d bytes, the kernel's limit is %d", c.path, len(c.path), maxPath)
+func doRequest[T any](ctx context.Context, c *Client, rt route, in any) (out T, err error) {
+	if len(c.path) > maxSocketPath {
+		return out, fmt.Errorf("socket %s: the path has %d bytes, the kernel's limit is %d", c.path, len(c.path), maxSocketPath)
 	}
-	takes := to.takes + c.patience
-	ctx, cancel := context.WithTimeoutCause(ctx, takes, ErrNoAnswer)
+	timeout := rt.timeout + c.baseTimeout
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, ErrNoResponse)
 	defer cancel()
 	var body []byte
 	if in != nil {
@@ -199,85 +199,85 @@ func call[T any](ctx context.Context, c *Client, to route, in any) (out T, err e
 			return out, fmt.Errorf("encode the question: %w", err)
 		}
 	}
-	req, err := http.NewRequestWithContext(ctx, to.method, "http://quorate"+to.path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, rt.method, "http://quorate"+rt.path, bytes.NewReader(body))
 	if err != nil {
 		return out, fmt.Errorf("make the question: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return out, c.explain(ctx, takes, err)
+		return out, c.wrapConnError(ctx, timeout, err)
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err != nil {
-		return out, c.explain(ctx, takes, err)
+		return out, c.wrapConnError(ctx, timeout, err)
 	}
-	err = c.read(resp, answer, &out)
+	err = c.decodeResponse(resp, respBody, &out)
 	return out, err
 }
 
 // read reads an answer. It ignores fields that this version does not know, which come from a newer daemon.
-func (c *Client) read(resp *http.Response, answer []byte, out any) (err error) {
-	var p problem
-	what := ""
+func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err error) {
+	var p errorResponse
+	detail := ""
 	switch {
 	case resp.StatusCode/100 == 2:
 		if text, is := out.(*[]byte); is {
-			*text = answer
-		} else if err = json.Unmarshal(answer, out); err != nil {
+			*text = body
+		} else if err = json.Unmarshal(body, out); err != nil {
 			err = fmt.Errorf("read the answer of the daemon at %s: %w", c.path, err)
-		} else if lacking := lacks(answer, out); lacking != nil {
-			what = "; its answer does not have " + humanize.All(lacking)
+		} else if missing := missingFields(body, out); missing != nil {
+			detail = "; its answer does not have " + humanize.Join(missing)
 		}
-	case json.Unmarshal(answer, &p) != nil || p.Error == "":
+	case json.Unmarshal(body, &p) != nil || p.Error == "":
 		err = fmt.Errorf("whoever listens on %s answers %s and gives no reason: is it quorate?", c.path, resp.Status)
 	default:
 		err = &Error{Code: resp.StatusCode, Text: p.Error}
 	}
-	difference := ""
-	if v := resp.Header.Get(VersionHeader); v != "" && v != c.version && (err != nil || what != "") {
-		difference = fmt.Sprintf("the daemon is of version %s and this command of %s%s: restart the daemon with the installed one (systemctl restart quorate)",
-			v, c.version, what)
+	mismatch := ""
+	if v := resp.Header.Get(VersionHeader); v != "" && v != c.version && (err != nil || detail != "") {
+		mismatch = fmt.Sprintf("the daemon is of version %s and this command of %s%s: restart the daemon with the installed one (systemctl restart quorate)",
+			v, c.version, detail)
 	}
-	c.difference.Store(&difference)
+	c.versionMismatch.Store(&mismatch)
 	return err
 }
 
 // lacks names the fields of a struct that are always written and are missing in the answer.
-func lacks(answer []byte, out any) []string {
+func missingFields(body []byte, out any) []string {
 	t := reflect.TypeOf(out).Elem()
-	var have map[string]json.RawMessage
-	if t.Kind() != reflect.Struct || json.Unmarshal(answer, &have) != nil {
+	var present map[string]json.RawMessage
+	if t.Kind() != reflect.Struct || json.Unmarshal(body, &present) != nil {
 		return nil
 	}
-	var lacking []string
+	var missing []string
 	for _, f := range reflect.VisibleFields(t) {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if _, ok := have[name]; !ok && name != "" && name != "-" && !strings.Contains(options, "omit") {
-			lacking = append(lacking, name)
+		if _, ok := present[name]; !ok && name != "" && name != "-" && !strings.Contains(options, "omit") {
+			missing = append(missing, name)
 		}
 	}
-	return lacking
+	return missing
 }
 
 // explain turns an error of the connection into one that says what to do.
-func (c *Client) explain(ctx context.Context, patience time.Duration, err error) error {
-	say := func(kind error, format string, args ...any) error {
-		return &unreachable{fmt.Sprintf(format, args...), kind}
+func (c *Client) wrapConnError(ctx context.Context, timeout time.Duration, err error) error {
+	newError := func(kind error, format string, args ...any) error {
+		return &connError{fmt.Sprintf(format, args...), kind}
 	}
 	const see = "see systemctl status quorate"
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return say(ErrNoDaemon, "there is no socket %s: is the daemon running? %s, or name another with --socket or --config", c.path, see)
+		return newError(ErrNoDaemon, "there is no socket %s: is the daemon running? %s, or name another with --socket or --config", c.path, see)
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return say(ErrNoDaemon, "nobody listens on %s any more: the daemon has died; %s", c.path, see)
+		return newError(ErrNoDaemon, "nobody listens on %s any more: the daemon has died; %s", c.path, see)
 	case errors.Is(err, fs.ErrPermission):
-		return say(fs.ErrPermission, "no permission to use %s: join group %s (usermod -aG %[2]s NAME, and log in anew), or %[3]s to look only, or ask as root", c.path, socketGroup, readGroup)
+		return newError(fs.ErrPermission, "no permission to use %s: join group %s (usermod -aG %[2]s NAME, and log in anew), or %[3]s to look only, or ask as root", c.path, socketGroup, readGroup)
 	case errors.Is(err, syscall.EAGAIN):
-		return say(ErrNoAnswer, "the daemon at %s takes no more connections: it is frozen or overloaded; its log may say why", c.path)
-	case errors.Is(context.Cause(ctx), ErrNoAnswer):
-		return say(ErrNoAnswer, "the daemon at %s takes the connection and does not answer within %s: it is frozen or overloaded; its log may say why", c.path, patience)
+		return newError(ErrNoResponse, "the daemon at %s takes no more connections: it is frozen or overloaded; its log may say why", c.path)
+	case errors.Is(context.Cause(ctx), ErrNoResponse):
+		return newError(ErrNoResponse, "the daemon at %s takes the connection and does not answer within %s: it is frozen or overloaded; its log may say why", c.path, timeout)
 	case ctx.Err() != nil:
 		return fmt.Errorf("ask the daemon at %s: %w", c.path, err)
 	}
@@ -285,14 +285,14 @@ func (c *Client) explain(ctx context.Context, patience time.Duration, err error)
 	if outer, ok := errors.AsType[*url.Error](err); ok {
 		err = outer.Err
 	}
-	return say(ErrNoAnswer, "the daemon at %s gives no answer (%v): it is stopping, or has died, or is not quorate; %s", c.path, err, see)
+	return newError(ErrNoResponse, "the daemon at %s gives no answer (%v): it is stopping, or has died, or is not quorate; %s", c.path, err, see)
 }
 
 // An unreachable is an error whose text says everything. kind is for errors.Is.
-type unreachable struct {
+type connError struct {
 	text string
 	kind error
 }
 
-func (e *unreachable) Error() string { return e.text }
-func (e *unreachable) Unwrap() error { return e.kind }
+func (e *connError) Error() string { return e.text }
+func (e *connError) Unwrap() error { return e.kind }

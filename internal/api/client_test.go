@@ -39,7 +39,7 @@ func TestClient(t *testing.T) {
 	}
 }
 
-func TestClientNobody(t *testing.T) {
+func TestClientNoDaemon(t *testing.T) {
 	dir := t.TempDir()
 	_, err := client(t, filepath.Join(dir, "s")).Status(t.Context())
 	if !errors.Is(err, ErrNoDaemon) || !strings.Contains(err.Error(), "is the daemon running?") {
@@ -53,7 +53,7 @@ func TestClientNobody(t *testing.T) {
 	if _, err := client(t, path).Status(t.Context()); !errors.Is(err, ErrNoDaemon) || !strings.Contains(err.Error(), "has died") {
 		t.Errorf("stale socket: %v", err)
 	}
-	long := client(t, "/"+strings.Repeat("x", maxPath))
+	long := client(t, "/"+strings.Repeat("x", maxSocketPath))
 	if _, err := long.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "the kernel's limit is 107") {
 		t.Errorf("long path: %v", err)
 	}
@@ -81,21 +81,21 @@ func TestClientFrozen(t *testing.T) {
 	l := must.Get(net.Listen("unix", path))(t)
 	defer l.Close()
 	c := client(t, path)
-	c.patience = time.Millisecond // it is not coming
-	if _, err := c.Status(t.Context()); !errors.Is(err, ErrNoAnswer) || !strings.Contains(err.Error(), "frozen or overloaded") {
+	c.baseTimeout = time.Millisecond // it is not coming
+	if _, err := c.Status(t.Context()); !errors.Is(err, ErrNoResponse) || !strings.Contains(err.Error(), "frozen or overloaded") {
 		t.Errorf("no answer: %v", err)
 	}
 	// The caller's own end is no fault of the daemon.
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	c.patience = time.Hour
-	if _, err := c.Status(ctx); !errors.Is(err, context.Canceled) || errors.Is(err, ErrNoAnswer) {
+	c.baseTimeout = time.Hour
+	if _, err := c.Status(ctx); !errors.Is(err, context.Canceled) || errors.Is(err, ErrNoResponse) {
 		t.Errorf("cancelled: %v", err)
 	}
 }
 
-// TestClientStrangers asks others than this version's daemon.
-func TestClientStrangers(t *testing.T) {
+// TestClientUnexpectedServers asks others than this version's daemon.
+func TestClientUnexpectedServers(t *testing.T) {
 	for name, tc := range map[string]struct {
 		answer, want, difference string
 	}{
@@ -121,7 +121,7 @@ func TestClientStrangers(t *testing.T) {
 			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("got %v; want %q in it", err, tc.want)
 			}
-			if got := c.Difference(); (got == "") != (tc.difference == "") || !strings.Contains(got, tc.difference) {
+			if got := c.VersionMismatch(); (got == "") != (tc.difference == "") || !strings.Contains(got, tc.difference) {
 				t.Errorf("difference %q, want %q in it", got, tc.difference)
 			}
 			l.Close()

@@ -11,17 +11,17 @@ import (
 )
 
 func TestDoctor(t *testing.T) {
-	want := doctor.Report{Node: "n1", Daemon: true, Nodes: []doctor.Asked{{Name: "n1", Answered: true}},
-		Findings: []doctor.Finding{{ID: "udp", Severity: doctor.Broken, Node: "n1", To: "n2", What: "lost"}}, Broken: 1}
+	want := doctor.Report{Node: "n1", Daemon: true, Nodes: []doctor.NodeResult{{Name: "n1", Replied: true}},
+		Findings: []doctor.Finding{{ID: "udp", Severity: doctor.Broken, Node: "n1", To: "n2", Message: "lost"}}, Broken: 1}
 	var asked DoctorRequest
 	var problem error
 	path := serve(t, &fakeAgent{doctor: func(r DoctorRequest) (doctor.Report, error) { asked = r; return want, problem }})
 	c := client(t, path)
 	got, err := c.Doctor(t.Context(), DoctorRequest{MeasureMS: 2500})
-	if err != nil || !reflect.DeepEqual(got.Report, want) || asked.Measure() != 2500*time.Millisecond {
-		t.Errorf("%+v, %v; asked for %s", got, err, asked.Measure())
+	if err != nil || !reflect.DeepEqual(got.Report, want) || asked.Duration() != 2500*time.Millisecond {
+		t.Errorf("%+v, %v; asked for %s", got, err, asked.Duration())
 	}
-	if (DoctorRequest{}).Measure() != doctor.DefaultMeasure {
+	if (DoctorRequest{}).Duration() != doctor.DefaultProbeDuration {
 		t.Error("no time is not the default")
 	}
 	for _, d := range []time.Duration{time.Millisecond, time.Minute} {

@@ -10,10 +10,10 @@ import (
 )
 
 // EventsWait is the longest time that GET /v1/events waits for something new.
-const EventsWait = 10 * time.Second
+const MaxEventsWait = 10 * time.Second
 
 // eventsPoll is how often the server checks whether there is something new.
-const eventsPoll = 50 * time.Millisecond
+const eventsPollInterval = 50 * time.Millisecond
 
 // Events is the answer to GET /v1/events?after=INDEX&wait=10s. It has the events after that index of the log, and those about
 // which there was a report after it, the oldest first. It is the same on every node that has applied as much. With wait an answer
@@ -68,18 +68,18 @@ func (c *Client) Events(ctx context.Context, after uint64, wait time.Duration) (
 	if wait > 0 {
 		q.Set("wait", wait.String())
 	}
-	to := toEvents.in(wait)
-	to.path += "?" + q.Encode()
-	return call[Events](ctx, c, to, nil)
+	rt := routeEvents.withTimeout(wait)
+	rt.path += "?" + q.Encode()
+	return doRequest[Events](ctx, c, rt, nil)
 }
 
-func (h *handler) events(r *http.Request) (any, error) {
-	after, wait, err := eventsQuery(r.URL.Query())
+func (h *handler) handleEvents(r *http.Request) (any, error) {
+	after, wait, err := parseEventsQuery(r.URL.Query())
 	if err != nil {
-		return nil, refusal(http.StatusBadRequest, "%v", err)
+		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	late := time.After(wait)
-	look := time.Tick(eventsPoll)
+	timeout := time.After(wait)
+	poll := time.Tick(eventsPollInterval)
 	for {
 		e, err := h.agent.Events(after)
 		if err != nil {
@@ -89,19 +89,19 @@ func (h *handler) events(r *http.Request) (any, error) {
 			return e, nil
 		}
 		select {
-		case <-look:
-		case <-late:
+		case <-poll:
+		case <-timeout:
 			return e, nil
 		case <-r.Context().Done():
-			return nil, refusal(http.StatusServiceUnavailable, "the daemon is stopping")
+			return nil, httpErrorf(http.StatusServiceUnavailable, "the daemon is stopping")
 		}
 	}
 }
 
-func eventsQuery(q url.Values) (after uint64, wait time.Duration, err error) {
+func parseEventsQuery(q url.Values) (after uint64, wait time.Duration, err error) {
 	for name := range q {
 		if name != "after" && name != "wait" {
-			return 0, 0, fmt.Errorf("%s takes after and wait, not %q", toEvents.path, name)
+			return 0, 0, fmt.Errorf("%s takes after and wait, not %q", routeEvents.path, name)
 		}
 	}
 	if text := q.Get("after"); text != "" {
@@ -110,8 +110,8 @@ func eventsQuery(q url.Values) (after uint64, wait time.Duration, err error) {
 		}
 	}
 	if text := q.Get("wait"); text != "" {
-		if wait, err = time.ParseDuration(text); err != nil || wait < 0 || wait > EventsWait {
-			return 0, 0, fmt.Errorf("wait=%s: want a duration of at most %s, such as 5s", text, EventsWait)
+		if wait, err = time.ParseDuration(text); err != nil || wait < 0 || wait > MaxEventsWait {
+			return 0, 0, fmt.Errorf("wait=%s: want a duration of at most %s, such as 5s", text, MaxEventsWait)
 		}
 	}
 	return after, wait, nil

@@ -77,10 +77,10 @@ func TestEventsWait(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			from := time.Now()
-			h := handler{agent: &fakeAgent{Admin: &later{at: from.Add(tc.comes)}}, opts: options(), who: bySocket}
+			h := handler{agent: &fakeAgent{Admin: &later{at: from.Add(tc.comes)}}, opts: options(), clientAccess: socketAccess}
 			w := httptest.NewRecorder()
 			h.mux().ServeHTTP(w, httptest.NewRequest("GET", "/v1/events?after=3&wait="+tc.wait.String(), nil))
-			if took := time.Since(from); took < tc.want || took > tc.want+eventsPoll {
+			if took := time.Since(from); took < tc.want || took > tc.want+eventsPollInterval {
 				t.Errorf("comes after %v, wait %v: answered after %v", tc.comes, tc.wait, took)
 			}
 			var e Events
@@ -120,10 +120,10 @@ func TestWeb(t *testing.T) {
 }
 
 // Every order is left out of what is read over TCP, those of later versions too.
-func TestWebHasNoOrders(t *testing.T) {
+func TestWebRejectsCommands(t *testing.T) {
 	agent := &fakeAgent{Admin: &fakeAdmin{}, status: answers(healthy())}
-	web := handler{agent: agent, opts: options(), who: everybody(passer)}
-	for rt := range web.routes() {
+	web := handler{agent: agent, opts: options(), clientAccess: fixedAccess(accessAnonymous)}
+	for rt := range web.jsonRoutes() {
 		path := rt.path
 		if rt.method == "" {
 			continue
@@ -136,7 +136,7 @@ func TestWebHasNoOrders(t *testing.T) {
 	}
 }
 
-func TestListenHTTPTeaches(t *testing.T) {
+func TestListenHTTPErrorHints(t *testing.T) {
 	l := must.Get(new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
 	for address, want := range map[string]string{

@@ -8,11 +8,11 @@ import (
 
 // EventsAfter returns what is new in a cluster's history after an index.
 func EventsAfter(st *fsm.State, after uint64) Events {
-	return Events{Index: st.Index, Events: slicesx.Map(st.EventsAfter(after), func(e *fsm.Event) Event { return shown(st, e) })}
+	return Events{Index: st.Index, Events: slicesx.Map(st.EventsAfter(after), func(e *fsm.Event) Event { return toAPIEvent(st, e) })}
 }
 
 // shown returns an event as the API has it, with the names that the nodes have now.
-func shown(st *fsm.State, e *fsm.Event) Event {
+func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 	out := Event{
 		Index: e.Index, Updated: e.Updated, At: e.At, Kind: e.Kind.String(), Node: st.NameOf(e.Node), By: e.By,
 		Revision: e.Revision, Term: e.Term,

@@ -11,7 +11,7 @@ import (
 
 // The API has the names of nodes, those of removed ones too, and says of an event what is
 // known of it and no more.
-func TestShownEvent(t *testing.T) {
+func TestEventConversion(t *testing.T) {
 	n1, n2, away := fsm.InstanceID{1}, fsm.InstanceID{2}, fsm.InstanceID{0xab}
 	st := &fsm.State{
 		Nodes:   map[fsm.InstanceID]fsm.Node{n1: {Name: "n1"}},
@@ -31,7 +31,7 @@ func TestShownEvent(t *testing.T) {
 			Index: 3, Updated: 5, Kind: fsm.EventOwner, Group: "web", From: n2, To: n1, Reason: fsm.ReasonLost, Opened: true,
 			Phases: fsm.Phases{Detected: 250 * ms, Elected: 12 * ms, Committed: 3 * ms, Waited: 4 * ms, Bound: 3 * ms}},
 	} {
-		b, err := json.Marshal(shown(st, &e))
+		b, err := json.Marshal(toAPIEvent(st, &e))
 		if err != nil || string(b) != want {
 			t.Errorf("%s (%v)\nwant %s", b, err, want)
 		}

@@ -31,7 +31,7 @@ func TestListenMode(t *testing.T) {
 	if got := mode(); got != 0o600 {
 		t.Errorf("before the group is set: %04o", got)
 	}
-	if warning, err := openTo(path, "no-such-group-here"); warning != nil || err != nil || mode() != 0o660 {
+	if warning, err := grantGroupAccess(path, "no-such-group-here"); warning != nil || err != nil || mode() != 0o660 {
 		t.Errorf("without the group: warning %v, err %v, mode %04o", warning, err, mode())
 	}
 }
@@ -45,7 +45,7 @@ func TestListenGroup(t *testing.T) {
 	l, err := ListenUnix(path)
 	must.Do(t, err)
 	defer l.Close()
-	warning, err := openTo(path, "daemon")
+	warning, err := grantGroupAccess(path, "daemon")
 	if warning != nil || err != nil {
 		t.Fatal(warning, err)
 	}
@@ -56,7 +56,7 @@ func TestListenGroup(t *testing.T) {
 	}
 	// Who may not give it away keeps it closed, and goes on.
 	asNobody(t, func() {
-		warning, err = openTo(path, "daemon")
+		warning, err = grantGroupAccess(path, "daemon")
 	})
 	if warning == nil || err != nil || !strings.Contains(warning.Error(), "CAP_CHOWN") {
 		t.Errorf("as nobody: warning %v, err %v", warning, err)
@@ -105,7 +105,7 @@ func TestListenRefuses(t *testing.T) {
 		"a file":       {file, "no socket"},
 		"a directory":  {dir, "no socket"},
 		"below a file": {filepath.Join(file, "s"), file + " must be a directory"},
-		"too long":     {filepath.Join(dir, strings.Repeat("x", maxPath)), "the kernel's limit is 107"},
+		"too long":     {filepath.Join(dir, strings.Repeat("x", maxSocketPath)), "the kernel's limit is 107"},
 	} {
 		l, err := ListenUnix(tc.path)
 		if err == nil {
@@ -153,7 +153,7 @@ func TestListenPermission(t *testing.T) {
 	})
 }
 
-func TestRunEnds(t *testing.T) {
+func TestRunStops(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	asked := make(chan bool)
 	agent := &fakeAgent{status: func(ctx context.Context) (st core.Status, err error) {

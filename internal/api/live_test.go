@@ -24,9 +24,9 @@ type watcher struct {
 
 func watch(t *testing.T, agent Agent) (w watcher, server *httptest.Server) {
 	t.Helper()
-	server = httptest.NewServer((&handler{agent: agent, opts: options(), who: everybody(passer), metrics: http.NotFoundHandler()}).mux())
+	server = httptest.NewServer((&handler{agent: agent, opts: options(), clientAccess: fixedAccess(accessAnonymous), metrics: http.NotFoundHandler()}).mux())
 	t.Cleanup(server.Close)
-	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+toLive.path, nil))(t)
+	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+routeLive.path, nil))(t)
 	answer := must.Get(server.Client().Do(req))(t)
 	t.Cleanup(func() { _ = answer.Body.Close() })
 	if got := answer.Header.Get("Content-Type"); answer.StatusCode != http.StatusOK || got != "text/event-stream" {
@@ -52,24 +52,24 @@ func (w watcher) next(kind string, into any) {
 }
 
 // An onstage agent has a history, and its status changes while it is looked at.
-type onstage struct {
+type liveAgent struct {
 	fakeAgent
 	owner, down atomic.Bool
 }
 
-func (o *onstage) Events(after uint64) (Events, error) {
+func (o *liveAgent) Events(after uint64) (Events, error) {
 	all := []Event{{Index: 7, At: time.Now(), Kind: "owner", Group: "web", To: "n1", Reason: "owner-lost"}}
 	return Events{Index: 7, Events: all[min(after/7, 1):]}, nil
 }
 
 // TestLive: a viewer hears the history and the state, then the leases as they run, and at once what changes.
 func TestLive(t *testing.T) {
-	agent := &onstage{}
+	agent := &liveAgent{}
 	agent.status = func(context.Context) (core.Status, error) {
 		st := healthy()
 		st.VIPs[0].LeaseRemainingMS = 231.4
 		if agent.owner.Load() {
-			st.VIPs[0].Owner, st.VIPs[0].State, st.VIPs[0].LeaseRemainingMS, st.VIPs[0].NotedMS = "n2", "backup", 0, 199
+			st.VIPs[0].Owner, st.VIPs[0].State, st.VIPs[0].LeaseRemainingMS, st.VIPs[0].LeaseRecordMS = "n2", "backup", 0, 199
 		}
 		if agent.down.Load() {
 			return st, errors.New("the loop hangs")
@@ -102,18 +102,18 @@ func TestLive(t *testing.T) {
 		t.Error(left)
 	}
 	agent.down.Store(true)
-	var silent problem
+	var silent errorResponse
 	if w.next("silent", &silent); silent.Error != "the loop hangs" {
 		t.Error(silent)
 	}
 }
 
-// TestViewers: half of the connections stay free of viewers, and one who leaves makes room.
-func TestViewers(t *testing.T) {
-	h := &handler{agent: &onstage{fakeAgent: fakeAgent{status: answers(healthy())}}, opts: options(), who: everybody(passer), metrics: http.NotFoundHandler()}
+// TestViewerLimit: half of the connections stay free of viewers, and one who leaves makes room.
+func TestViewerLimit(t *testing.T) {
+	h := &handler{agent: &liveAgent{fakeAgent: fakeAgent{status: answers(healthy())}}, opts: options(), clientAccess: fixedAccess(accessAnonymous), metrics: http.NotFoundHandler()}
 	h.viewers.Store(maxViewers)
 	w := httptest.NewRecorder()
-	h.mux().ServeHTTP(w, httptest.NewRequest(http.MethodGet, toLive.path, nil))
+	h.mux().ServeHTTP(w, httptest.NewRequest(http.MethodGet, routeLive.path, nil))
 	if w.Code != http.StatusServiceUnavailable || h.viewers.Load() != maxViewers {
 		t.Error(w.Code, w.Body, h.viewers.Load())
 	}

@@ -13,10 +13,10 @@ import (
 )
 
 // However many ask over TCP, the loop gets one question at a time, and few.
-func TestOnlookersDoNotHoldUpTheLoop(t *testing.T) {
+func TestThrottledAgentLimitsQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked, at atomic.Int32
-		agent := newOnlooked(&fakeAgent{status: func(context.Context) (core.Status, error) {
+		agent := newThrottledAgent(&fakeAgent{status: func(context.Context) (core.Status, error) {
 			if at.Add(1) > 1 {
 				t.Error("two questions at a time")
 			}
@@ -44,17 +44,17 @@ func TestOnlookersDoNotHoldUpTheLoop(t *testing.T) {
 }
 
 // A status that failed is not shared: it may have been the asker who gave up.
-func TestOnlookedFailure(t *testing.T) {
+func TestThrottledAgentDoesNotCacheErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hangs := true
-		agent := newOnlooked(&fakeAgent{status: func(ctx context.Context) (core.Status, error) {
+		agent := newThrottledAgent(&fakeAgent{status: func(ctx context.Context) (core.Status, error) {
 			if hangs {
 				<-ctx.Done()
 				return core.Status{}, ctx.Err()
 			}
 			return healthy(), nil
 		}})
-		ctx, cancel := context.WithTimeout(t.Context(), statusTime)
+		ctx, cancel := context.WithTimeout(t.Context(), statusTimeout)
 		defer cancel()
 		var both sync.WaitGroup
 		for range 2 { // the second waits for its turn no longer than for its answer

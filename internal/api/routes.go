@@ -22,41 +22,41 @@ import (
 )
 
 // maxBody bounds the body of a request, in bytes.
-const maxBody = 64 << 10
+const maxBodySize = 64 << 10
 
 // A handler answers the requests of one listener.
 type handler struct {
-	agent   Agent
-	opts    Options
-	who     func(*http.Request) access // returns for each request who asks
-	metrics http.Handler               // nil if this listener has no metrics and no page
-	viewers atomic.Int32               // how many viewers the page has
+	agent        Agent
+	opts         Options
+	clientAccess func(*http.Request) accessLevel // returns for each request who asks
+	metrics      http.Handler                    // nil if this listener has no metrics and no page
+	viewers      atomic.Int32                    // how many viewers the page has
 }
 
 // mux answers every request in JSON, also those for which there is no route.
 func (h *handler) mux() http.Handler {
 	mux := http.NewServeMux()
-	for rt, answer := range h.routes() {
-		mux.HandleFunc(rt.path, h.guarded(rt, func(w http.ResponseWriter, r *http.Request) {
-			ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(rt.takes, time.Minute)) // without a time, the answer bounds itself
+	for rt, handle := range h.jsonRoutes() {
+		mux.HandleFunc(rt.path, h.authorize(rt, func(w http.ResponseWriter, r *http.Request) {
+			ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(rt.timeout, time.Minute)) // without a time, the answer bounds itself
 			defer cancel()
 			r = r.WithContext(ctx)
-			r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(rt.body, maxBody))
-			body, err := answer(r)
-			h.write(w, cmp.Or(rt.code, http.StatusOK), body, err)
+			r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(rt.bodyLimit, maxBodySize))
+			body, err := handle(r)
+			h.writeResponse(w, cmp.Or(rt.successCode, http.StatusOK), body, err)
 		}))
 	}
-	for rt, answer := range h.raw() {
-		mux.HandleFunc(rt.path, h.guarded(rt, answer))
+	for rt, handle := range h.rawRoutes() {
+		mux.HandleFunc(rt.path, h.authorize(rt, handle))
 	}
-	nothing := func(w http.ResponseWriter, r *http.Request) {
-		h.write(w, 0, nil, refusal(http.StatusNotFound, "there is no %s in this version (%s)", r.URL.Path, h.opts.Version))
+	notFound := func(w http.ResponseWriter, r *http.Request) {
+		h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "there is no %s in this version (%s)", r.URL.Path, h.opts.Version))
 	}
-	mux.HandleFunc("/", nothing)
+	mux.HandleFunc("/", notFound)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(VersionHeader, h.opts.Version)
 		if r.URL.Path != path.Clean(r.URL.Path) { // the mux would redirect this path
-			nothing(w, r)
+			notFound(w, r)
 			return
 		}
 		mux.ServeHTTP(w, r)
@@ -64,17 +64,17 @@ func (h *handler) mux() http.Handler {
 }
 
 // guarded answers a request if it is one for the route, and the client has the rights for it.
-func (h *handler) guarded(rt route, serve http.HandlerFunc) http.HandlerFunc {
+func (h *handler) authorize(rt route, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		method := cmp.Or(rt.method, http.MethodGet)
-		switch may := h.who(r); {
-		case may == passer && rt.least > passer:
-			h.write(w, 0, nil, refusal(http.StatusNotFound, "there is no %s here; what changes something or tells secrets is on the unix socket alone", r.URL.Path))
-		case may < rt.least:
-			h.write(w, 0, nil, refusal(http.StatusForbidden, "%s is for %s, and not for %s (docs/security.md says who may do what)", r.URL.Path, rt.least, may))
+		switch level := h.clientAccess(r); {
+		case level == accessAnonymous && rt.minAccess > accessAnonymous:
+			h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "there is no %s here; what changes something or tells secrets is on the unix socket alone", r.URL.Path))
+		case level < rt.minAccess:
+			h.writeResponse(w, 0, nil, httpErrorf(http.StatusForbidden, "%s is for %s, and not for %s (docs/security.md says who may do what)", r.URL.Path, rt.minAccess, level))
 		case r.Method != method && (r.Method != http.MethodHead || method != http.MethodGet):
 			w.Header().Set("Allow", method)
-			h.write(w, 0, nil, refusal(http.StatusMethodNotAllowed, "%s takes %s, not %s", r.URL.Path, method, r.Method))
+			h.writeResponse(w, 0, nil, httpErrorf(http.StatusMethodNotAllowed, "%s takes %s, not %s", r.URL.Path, method, r.Method))
 		default:
 			serve(w, r)
 		}
@@ -82,9 +82,9 @@ func (h *handler) guarded(rt route, serve http.HandlerFunc) http.HandlerFunc {
 }
 
 // write sends an answer, or says why there is none.
-func (h *handler) write(w http.ResponseWriter, code int, body any, err error) {
+func (h *handler) writeResponse(w http.ResponseWriter, code int, body any, err error) {
 	if err != nil {
-		code, body = codeOf(err), problem{err.Error()}
+		code, body = statusCodeFor(err), errorResponse{err.Error()}
 	}
 	b, err := json.Marshal(body)
 	if err != nil {
@@ -97,12 +97,12 @@ func (h *handler) write(w http.ResponseWriter, code int, body any, err error) {
 }
 
 // A refusal is an error whose answer has this code.
-func refusal(code int, format string, args ...any) error {
+func httpErrorf(code int, format string, args ...any) error {
 	return &Error{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
 // codeOf returns the code for an error. If the agent decided against a request, that is a refusal. All others are failures.
-func codeOf(err error) int {
+func statusCodeFor(err error) int {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
 	}
@@ -118,7 +118,7 @@ func codeOf(err error) int {
 
 // reading is for a route whose request has a body. That is one JSON object that has no other fields than T. Without a body, the
 // result is a zero T.
-func reading[T any](serve func(*http.Request, T) (any, error)) func(*http.Request) (any, error) {
+func withJSONBody[T any](serve func(*http.Request, T) (any, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		var req T
 		if err := readBody(r, &req); err != nil {
@@ -141,73 +141,73 @@ func readBody(r *http.Request, v any) error {
 		return nil
 	}
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return refusal(http.StatusRequestEntityTooLarge, "the body is longer than %d bytes", large.Limit)
+		return httpErrorf(http.StatusRequestEntityTooLarge, "the body is longer than %d bytes", large.Limit)
 	}
-	return refusal(http.StatusBadRequest, "the body must be one JSON object: %v", err)
+	return httpErrorf(http.StatusBadRequest, "the body must be one JSON object: %v", err)
 }
 
 // asking is for a route that asks the agent's loop.
-func asking[T any](question func(context.Context) (T, error)) func(*http.Request) (any, error) {
-	return func(r *http.Request) (any, error) { return inTime(r.Context(), question) }
+func queryHandler[T any](query func(context.Context) (T, error)) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) { return queryWithTimeout(r.Context(), query) }
 }
 
 // inTime asks the agent's loop, which answers at once unless something is very wrong.
-func inTime[T any](ctx context.Context, question func(context.Context) (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(ctx, statusTime)
+func queryWithTimeout[T any](ctx context.Context, query func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	out, err := question(ctx)
+	out, err := query(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("the daemon's loop does not answer within %s: %w", statusTime, err)
+		err = fmt.Errorf("the daemon's loop does not answer within %s: %w", statusTimeout, err)
 	}
 	if err != nil {
-		err = refusal(http.StatusServiceUnavailable, "%v", err)
+		err = httpErrorf(http.StatusServiceUnavailable, "%v", err)
 	}
 	return out, err
 }
 
 // status returns the node's status, for a request that depends on it.
-func (h *handler) status(r *http.Request) (core.Status, error) {
-	return inTime(r.Context(), h.agent.Status)
+func (h *handler) agentStatus(r *http.Request) (core.Status, error) {
+	return queryWithTimeout(r.Context(), h.agent.Status)
 }
 
-func (h *handler) health(r *http.Request) (any, error) {
-	_, err := h.status(r)
+func (h *handler) handleHealth(r *http.Request) (any, error) {
+	_, err := h.agentStatus(r)
 	return struct {
 		Healthy bool `json:"healthy"`
 	}{true}, err
 }
 
-func (h *handler) ready(r *http.Request) (any, error) {
-	st, err := h.status(r)
+func (h *handler) handleReady(r *http.Request) (any, error) {
+	st, err := h.agentStatus(r)
 	if err != nil {
 		return nil, err
 	}
-	if why := diagnose.Unready(st); why != "" {
-		return nil, refusal(http.StatusServiceUnavailable, "%s", why)
+	if why := diagnose.NotReadyReason(st); why != "" {
+		return nil, httpErrorf(http.StatusServiceUnavailable, "%s", why)
 	}
 	return Ready{true}, nil
 }
 
 // applyPoll is how often the server looks whether a committed move was applied here.
-const applyPoll = 2 * time.Millisecond
+const applyPollInterval = 2 * time.Millisecond
 
-func (h *handler) move(r *http.Request, req MoveRequest) (any, error) {
+func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 	if req.Group == "" || req.Node == "" {
-		return nil, refusal(http.StatusBadRequest, `the body must name both: {"group": "web", "node": "n1"}`)
+		return nil, httpErrorf(http.StatusBadRequest, `the body must name both: {"group": "web", "node": "n1"}`)
 	}
 	ctx := r.Context()
-	st, err := h.status(r)
+	st, err := h.agentStatus(r)
 	if err != nil {
 		return nil, err
 	}
-	before := GroupOf(st, req.Group)
+	before := FindGroup(st, req.Group)
 	if err := h.agent.Move(ctx, req.Group, req.Node); err != nil {
 		return nil, fmt.Errorf("move %s to %s: %w", req.Group, req.Node, err)
 	}
 	after := before
-	for range syncx.Every(ctx, applyPoll) { // a leader on another node may have committed it a moment before it is applied here
-		if st, err := h.status(r); err == nil {
-			after = GroupOf(st, req.Group)
+	for range syncx.Ticks(ctx, applyPollInterval) { // a leader on another node may have committed it a moment before it is applied here
+		if st, err := h.agentStatus(r); err == nil {
+			after = FindGroup(st, req.Group)
 		}
 		if after.Epoch > before.Epoch && after.Owner == req.Node {
 			break
@@ -215,9 +215,9 @@ func (h *handler) move(r *http.Request, req MoveRequest) (any, error) {
 	}
 	switch {
 	case after.Epoch <= before.Epoch:
-		return nil, refusal(http.StatusGatewayTimeout, "the move of %s to %s is committed, but this node has not applied it; status on %[2]s says more", req.Group, req.Node)
+		return nil, httpErrorf(http.StatusGatewayTimeout, "the move of %s to %s is committed, but this node has not applied it; status on %[2]s says more", req.Group, req.Node)
 	case after.Owner != req.Node:
-		return nil, refusal(http.StatusConflict, "the move of %s to %s was committed and then overtaken: its owner is %s since epoch %d (%s)",
+		return nil, httpErrorf(http.StatusConflict, "the move of %s to %s was committed and then overtaken: its owner is %s since epoch %d (%s)",
 			req.Group, req.Node, cmp.Or(after.Owner, "nobody"), after.Epoch, after.Reason)
 	}
 	h.opts.Log.Info("a move was asked for", "group", req.Group, "from", before.Owner, "to", req.Node, "epoch", after.Epoch)
@@ -228,8 +228,8 @@ func (h *handler) move(r *http.Request, req MoveRequest) (any, error) {
 	return m, nil
 }
 
-func (h *handler) release(r *http.Request, _ struct{}) (any, error) {
-	st, err := h.status(r)
+func (h *handler) handleRelease(r *http.Request, _ struct{}) (any, error) {
+	st, err := h.agentStatus(r)
 	if err != nil {
 		return nil, err
 	}
@@ -245,7 +245,7 @@ func (h *handler) release(r *http.Request, _ struct{}) (any, error) {
 }
 
 // GroupOf returns the group of that name, or a zero one if there is none.
-func GroupOf(st core.Status, group string) core.VIPStatus {
+func FindGroup(st core.Status, group string) core.VIPStatus {
 	for _, v := range st.VIPs {
 		if v.Name == group {
 			return v

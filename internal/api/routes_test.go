@@ -22,7 +22,7 @@ import (
 func ask(t *testing.T, agent Agent, method, path, body string) (int, string) {
 	t.Helper()
 	w := httptest.NewRecorder()
-	(&handler{agent: agent, opts: options(), who: bySocket}).mux().ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader(body)))
+	(&handler{agent: agent, opts: options(), clientAccess: socketAccess}).mux().ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader(body)))
 	if got := w.Header().Get(VersionHeader); got != "1.2.3" {
 		t.Errorf("%s %s: %s = %q", method, path, VersionHeader, got)
 	}
@@ -33,7 +33,7 @@ func ask(t *testing.T, agent Agent, method, path, body string) (int, string) {
 }
 
 func TestRoutes(t *testing.T) {
-	large := `{"group":"` + strings.Repeat("x", maxBody) + `"}`
+	large := `{"group":"` + strings.Repeat("x", maxBodySize) + `"}`
 	for _, tc := range []struct {
 		method, path, body string
 		code               int
@@ -75,16 +75,16 @@ func TestRoutes(t *testing.T) {
 	}
 }
 
-// TestReleaseNames: what the node was named owner of counts, open or not, and not
+// TestReleaseListsOwnedGroups: what the node was named owner of counts, open or not, and not
 // what others own.
-func TestReleaseNames(t *testing.T) {
+func TestReleaseListsOwnedGroups(t *testing.T) {
 	st := healthy()
 	st.VIPs = append(st.VIPs, core.VIPStatus{Name: "db", Owner: "n2", State: "backup"}, core.VIPStatus{Name: "mail", Owner: "n1", State: "waiting"})
-	if _, body := ask(t, &fakeAgent{status: answers(st)}, "POST", toRelease.path, ""); body != `{"groups":["web","mail"]}` {
+	if _, body := ask(t, &fakeAgent{status: answers(st)}, "POST", routeRelease.path, ""); body != `{"groups":["web","mail"]}` {
 		t.Error(body)
 	}
 	st.VIPs = nil
-	if _, body := ask(t, &fakeAgent{status: answers(st)}, "POST", toRelease.path, ""); body != `{"groups":[]}` {
+	if _, body := ask(t, &fakeAgent{status: answers(st)}, "POST", routeRelease.path, ""); body != `{"groups":[]}` {
 		t.Error(body)
 	}
 }
@@ -92,8 +92,8 @@ func TestReleaseNames(t *testing.T) {
 // TestFrozenLoop: no route waits for the loop longer than it says.
 func TestFrozenLoop(t *testing.T) {
 	for _, tc := range []struct{ method, path, body string }{
-		{"GET", toHealth.path, ""}, {"GET", toReady.path, ""}, {"GET", toStatus.path, ""}, {"GET", toVRRP.path, ""},
-		{"POST", toRelease.path, ""}, {"POST", toMove.path, `{"group":"web","node":"n2"}`},
+		{"GET", routeHealth.path, ""}, {"GET", routeReady.path, ""}, {"GET", routeStatus.path, ""}, {"GET", routeVRRP.path, ""},
+		{"POST", routeRelease.path, ""}, {"POST", routeMove.path, `{"group":"web","node":"n2"}`},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			agent := &fakeAgent{status: frozen}
@@ -102,7 +102,7 @@ func TestFrozenLoop(t *testing.T) {
 			if got != 503 || !strings.Contains(body, "does not answer within 1s") {
 				t.Errorf("%s: %d %s", tc.path, got, body)
 			}
-			if took := time.Since(began); took != statusTime {
+			if took := time.Since(began); took != statusTimeout {
 				t.Errorf("%s: took %s", tc.path, took)
 			}
 			if agent.released != 0 {
@@ -123,20 +123,20 @@ func TestReady(t *testing.T) {
 	} {
 		st := healthy()
 		tc.change(&st)
-		if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", toReady.path, ""); got != 503 || !strings.Contains(body, tc.want) {
+		if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 || !strings.Contains(body, tc.want) {
 			t.Errorf("%s: %d %s", name, got, body)
 		}
 	}
 	st := core.Status{Node: "n1", Election: "vrrp", State: "running"}
-	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", toReady.path, ""); got != 503 || !strings.Contains(body, "an earlier life") {
+	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 || !strings.Contains(body, "an earlier life") {
 		t.Errorf("without a cluster, not swept: %d %s", got, body)
 	}
 	st.Ready = true
-	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", toReady.path, ""); got != 200 || body != `{"ready":true}` {
+	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 200 || body != `{"ready":true}` {
 		t.Errorf("without a cluster: %d %s", got, body)
 	}
 	failing := func(context.Context) (core.Status, error) { return core.Status{}, errors.New("the agent has stopped") }
-	if got, body := ask(t, &fakeAgent{status: failing}, "GET", toReady.path, ""); got != 503 || body != `{"error":"the agent has stopped"}` {
+	if got, body := ask(t, &fakeAgent{status: failing}, "GET", routeReady.path, ""); got != 503 || body != `{"error":"the agent has stopped"}` {
 		t.Errorf("stopped: %d %s", got, body)
 	}
 }
@@ -164,7 +164,7 @@ func TestMove(t *testing.T) {
 	moved := core.VIPStatus{Name: "web", Owner: "n2", Epoch: 9}
 	for _, looks := range []int{0, 1, 50} { // the leader may be elsewhere
 		synctest.Test(t, func(t *testing.T) {
-			got, body := ask(t, moving(looks, moved), "POST", toMove.path, moveBody)
+			got, body := ask(t, moving(looks, moved), "POST", routeMove.path, moveBody)
 			if got != 200 || body != `{"epoch":9,"from":"n1","to":"n2"}` {
 				t.Errorf("after %d looks: %d %s", looks, got, body)
 			}
@@ -172,15 +172,15 @@ func TestMove(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		overtaken := core.VIPStatus{Name: "web", Owner: "n3", Epoch: 10, Reason: "not-open"}
-		got, body := ask(t, moving(0, overtaken), "POST", toMove.path, moveBody)
+		got, body := ask(t, moving(0, overtaken), "POST", routeMove.path, moveBody)
 		if got != 409 || !strings.Contains(body, "its owner is n3 since epoch 10 (not-open)") {
 			t.Errorf("overtaken: %d %s", got, body)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		got, body := ask(t, moving(1<<30, moved), "POST", toMove.path, moveBody)
-		if got != 504 || !strings.Contains(body, "has not applied it") || time.Since(began) != MoveTime {
+		got, body := ask(t, moving(1<<30, moved), "POST", routeMove.path, moveBody)
+		if got != 504 || !strings.Contains(body, "has not applied it") || time.Since(began) != MoveTimeout {
 			t.Errorf("never applied: %d %s after %s", got, body, time.Since(began))
 		}
 	})
@@ -199,8 +199,8 @@ func TestMoveRefused(t *testing.T) {
 		{context.DeadlineExceeded, 504},
 	} {
 		agent := &fakeAgent{status: answers(healthy()), move: func(string, string) error { return tc.err }}
-		got, body := ask(t, agent, "POST", toMove.path, moveBody)
-		var p problem
+		got, body := ask(t, agent, "POST", routeMove.path, moveBody)
+		var p errorResponse
 		must.Do(t, json.Unmarshal([]byte(body), &p))
 		if want := "move web to n2: " + tc.err.Error(); got != tc.code || p.Error != want {
 			t.Errorf("%v: %d %s", tc.err, got, body)
@@ -215,10 +215,10 @@ func FuzzReadBody(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body string) {
 		var req MoveRequest
-		r := httptest.NewRequest("POST", toMove.path, strings.NewReader(body))
+		r := httptest.NewRequest("POST", routeMove.path, strings.NewReader(body))
 		if err := readBody(r, &req); err != nil {
-			if codeOf(err) != http.StatusBadRequest {
-				t.Fatalf("code %d", codeOf(err))
+			if statusCodeFor(err) != http.StatusBadRequest {
+				t.Fatalf("code %d", statusCodeFor(err))
 			}
 			return
 		}

@@ -39,14 +39,14 @@ type Options struct {
 	Version string // the daemon's version, which every answer has
 	Log     *slog.Logger
 	// Record returns the last events of the agent as text, without asking its loop. It may be nil.
-	Record func() []byte
+	CoreTrace func() []byte
 }
 
 const (
 	// maxConns bounds how many connections there are at a time. Others wait until one is free.
 	maxConns = 64
 	// lastAnswers is how long running requests may take when the server ends.
-	lastAnswers = 500 * time.Millisecond
+	shutdownTimeout = 500 * time.Millisecond
 )
 
 // A Server answers at one or more endpoints.
@@ -65,20 +65,20 @@ type endpoint struct {
 // it makes another socket beside it. It replaces the socket of a dead daemon, and fails with ErrInUse if somebody listens there.
 // Nobody gets an answer before Run.
 func Listen(path string, agent Agent, opts Options) (*Server, error) {
-	l, warning, err := listenFor(path, socketGroup)
+	l, warning, err := listenForGroup(path, socketGroup)
 	if err != nil {
 		return nil, err
 	}
 	if warning != nil {
 		opts.Log.Warn("only the daemon's own user can use the socket", "socket", path, "error", warning)
 	}
-	operators := handler{agent: agent, opts: opts, who: bySocket}
+	operators := handler{agent: agent, opts: opts, clientAccess: socketAccess}
 	s := &Server{opts.Log, []endpoint{{userListener{l}, operators.mux()}}}
 	if _, err := user.LookupGroup(readGroup); err != nil {
 		return s, nil
 	}
-	path = readSocket(path)
-	l, warning, err = listenFor(path, readGroup)
+	path = readOnlySocketPath(path)
+	l, warning, err = listenForGroup(path, readGroup)
 	if warning != nil {
 		err = errors.Join(warning, l.Close())
 	}
@@ -86,7 +86,7 @@ func Listen(path string, agent Agent, opts Options) (*Server, error) {
 		opts.Log.Warn("group "+readGroup+" has no socket to ask on", "error", err)
 		return s, nil
 	}
-	readers := handler{agent: newOnlooked(agent), opts: opts, who: everybody(reader)}
+	readers := handler{agent: newThrottledAgent(agent), opts: opts, clientAccess: fixedAccess(accessReader)}
 	s.endpoints = append(s.endpoints, endpoint{userListener{l}, readers.mux()})
 	return s, nil
 }
@@ -104,30 +104,30 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 // Serve answers what comes by a listener until ctx ends, and closes it.
-func Serve(ctx context.Context, l net.Listener, by http.Handler, log *slog.Logger) error {
+func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger) error {
 	srv := &http.Server{
-		Handler:           by,
+		Handler:           h,
 		BaseContext:       func(net.Listener) context.Context { return ctx },
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       10 * time.Second,
-		WriteTimeout:      max(MoveTime, AdminTime) + 10*time.Second,
+		WriteTimeout:      max(MoveTimeout, AdminTimeout) + 10*time.Second,
 		IdleTimeout:       30 * time.Second,
 		MaxHeaderBytes:    16 << 10,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- srv.Serve(netutil.LimitListener(l, maxConns)) }()
+	done := make(chan error, 1)
+	go func() { done <- srv.Serve(netutil.LimitListener(l, maxConns)) }()
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return fmt.Errorf("answer requests at %s: %w", l.Addr(), err)
 	case <-ctx.Done():
 	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastAnswers)
+	shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
-	if srv.Shutdown(last) != nil {
+	if srv.Shutdown(shutdownCtx) != nil {
 		_ = srv.Close() // clients that are still waiting have waited long enough
 	}
-	<-ended
+	<-done
 	return nil
 }
 

@@ -52,7 +52,7 @@ func TakeSnapshot(st *fsm.State, node string, now time.Time) (Snapshot, error) {
 }
 
 // Open checks that the snapshot is complete, and returns its state. The caller has to check to which cluster it belongs.
-func (s Snapshot) Open() (*fsm.State, error) {
+func (s Snapshot) DecodeState() (*fsm.State, error) {
 	switch {
 	case s.Format != snapshotFormat:
 		return nil, fmt.Errorf("this is no snapshot of quorate's: it says format %q, and snapshots say %q", s.Format, snapshotFormat)

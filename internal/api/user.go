@@ -12,12 +12,12 @@ import (
 const Root = "root"
 
 // Trusted reports whether a user is root or the daemon's own user. Others who may use the socket must not get the same rights.
-func Trusted(who string) bool {
-	if who == Root {
+func IsPrivileged(username string) bool {
+	if username == Root {
 		return true
 	}
 	self, err := user.Current()
-	return err == nil && self.Username == who
+	return err == nil && self.Username == username
 }
 
 // A userListener puts the name of the user into the remote address of each connection. A client of a unix socket has no other
@@ -30,7 +30,7 @@ func (l userListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return userConn{conn, userOn(conn)}, nil
+	return userConn{conn, peerUsername(conn)}, nil
 }
 
 type userConn struct {
@@ -43,8 +43,8 @@ func (c userConn) RemoteAddr() net.Addr { return &net.UnixAddr{Name: c.user, Net
 
 // userOn returns the user that opened the connection, as the kernel knows it. That is the name, or the number if there is no
 // name.
-func userOn(conn *net.UnixConn) string {
-	cred, err := Peer(conn)
+func peerUsername(conn *net.UnixConn) string {
+	cred, err := PeerCredentials(conn)
 	if err != nil {
 		return "unknown"
 	}
@@ -59,13 +59,13 @@ func userOn(conn *net.UnixConn) string {
 }
 
 // Peer returns the process at the other end of a connection, and its user.
-func Peer(conn *net.UnixConn) (who *unix.Ucred, err error) {
+func PeerCredentials(conn *net.UnixConn) (cred *unix.Ucred, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return nil, err
 	}
-	if failed := raw.Control(func(fd uintptr) { who, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); failed != nil {
-		return nil, failed
+	if ctrlErr := raw.Control(func(fd uintptr) { cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); ctrlErr != nil {
+		return nil, ctrlErr
 	}
-	return who, err
+	return cred, err
 }

@@ -10,7 +10,7 @@ type VRRP struct {
 	Refused    []VRRPRefusal   `json:"refused"`  // packets that did not count, by reason, the most frequent one first
 	Overruns   uint64          `json:"overruns"` // packets that the kernel dropped because they came too fast
 	// packets that were dropped because there were too many senders to remember
-	Crowded uint64 `json:"crowded"`
+	SenderOverflows uint64 `json:"crowded"`
 }
 
 // A VRRPRouter is one virtual router of this node: one for each group, device and address family.
@@ -35,10 +35,10 @@ type VRRPRouter struct {
 
 // A VRRPDestination is where a virtual router's adverts go.
 type VRRPDestination struct {
-	Address  string `json:"address"`      // a unicast peer, or the multicast group
-	Checksum string `json:"checksum"`     // the form of the checksum: pseudo-header, plain or group-pseudo-header
-	Mirrored bool   `json:"mirrored"`     // the form follows the other router (checksum: auto)
-	Of       string `json:"of,omitempty"` // the router from which the form was learned; absent if none was heard yet
+	Address     string `json:"address"`      // a unicast peer, or the multicast group
+	Checksum    string `json:"checksum"`     // the form of the checksum: pseudo-header, plain or group-pseudo-header
+	Mirrored    bool   `json:"mirrored"`     // the form follows the other router (checksum: auto)
+	LearnedFrom string `json:"of,omitempty"` // the router from which the form was learned; absent if none was heard yet
 }
 
 // A VRRPRival is a router with a better claim.
@@ -51,31 +51,31 @@ type VRRPRival struct {
 // A VRRPNeighbour is a virtual router of another host, once for each version that it sends. Fields that its dialect does not have
 // are empty.
 type VRRPNeighbour struct {
-	Device  string `json:"device"`        // the device on which it is heard
-	Family  string `json:"family"`        // ipv4 or ipv6
-	VRID    uint8  `json:"vrid"`          // 0 if the packet was too short to have one
-	Address string `json:"address"`       // the source address of its packets
-	MAC     string `json:"mac,omitempty"` // the hardware address from which they come
-	Insider bool   `json:"insider"`       // it is another node of this cluster
-	Dialect string `json:"dialect"`       // vrrp, carp or unreadable
+	Device    string `json:"device"`        // the device on which it is heard
+	Family    string `json:"family"`        // ipv4 or ipv6
+	VRID      uint8  `json:"vrid"`          // 0 if the packet was too short to have one
+	Address   string `json:"address"`       // the source address of its packets
+	MAC       string `json:"mac,omitempty"` // the hardware address from which they come
+	InCluster bool   `json:"insider"`       // it is another node of this cluster
+	Dialect   string `json:"dialect"`       // vrrp, carp or unreadable
 	// it counts as Active, because it was heard lately and has not let go
-	Speaking    bool             `json:"speaking"`
-	Version     uint8            `json:"version,omitempty"`      // the version of VRRP that it speaks
-	Priority    *uint8           `json:"priority,omitempty"`     // only with VRRP; 0 means that it lets go
-	IntervalMS  float64          `json:"interval_ms,omitempty"`  // the time between two adverts, as these state it
-	Addresses   []string         `json:"addresses,omitempty"`    // the virtual addresses that its adverts list
-	Checksum    string           `json:"checksum,omitempty"`     // the form of its adverts' checksum
-	Auth        string           `json:"auth,omitempty"`         // the authentication of its version 2 adverts
-	FirstAgoMS  float64          `json:"first_ago_ms"`           // how long ago it was first heard
-	LastAgoMS   float64          `json:"last_ago_ms"`            // how long ago it was last heard
-	Adverts     uint64           `json:"adverts"`                // how many of its packets could be read
-	Refused     uint64           `json:"refused"`                // how many of its packets did not count
-	LastRefusal *VRRPWhy         `json:"last_refusal,omitempty"` // the last packet that did not count
-	Differences []VRRPDifference `json:"differences,omitempty"`  // what does not match a group of this cluster
+	Active      bool               `json:"speaking"`
+	Version     uint8              `json:"version,omitempty"`      // the version of VRRP that it speaks
+	Priority    *uint8             `json:"priority,omitempty"`     // only with VRRP; 0 means that it lets go
+	IntervalMS  float64            `json:"interval_ms,omitempty"`  // the time between two adverts, as these state it
+	Addresses   []string           `json:"addresses,omitempty"`    // the virtual addresses that its adverts list
+	Checksum    string             `json:"checksum,omitempty"`     // the form of its adverts' checksum
+	Auth        string             `json:"auth,omitempty"`         // the authentication of its version 2 adverts
+	FirstAgoMS  float64            `json:"first_ago_ms"`           // how long ago it was first heard
+	LastAgoMS   float64            `json:"last_ago_ms"`            // how long ago it was last heard
+	Adverts     uint64             `json:"adverts"`                // how many of its packets could be read
+	Refused     uint64             `json:"refused"`                // how many of its packets did not count
+	LastRefusal *VRRPRefusalReason `json:"last_refusal,omitempty"` // the last packet that did not count
+	Differences []VRRPDifference   `json:"differences,omitempty"`  // what does not match a group of this cluster
 }
 
 // A VRRPWhy says why a packet was refused.
-type VRRPWhy struct {
+type VRRPRefusalReason struct {
 	Reason string  `json:"reason"` // a fixed name, such as checksum
 	Text   string  `json:"text"`   // the reason, for people
 	AgoMS  float64 `json:"ago_ms"` // the time since that packet
@@ -83,13 +83,13 @@ type VRRPWhy struct {
 
 // A VRRPDifference is one thing in which a neighbour does not match a group of this cluster.
 type VRRPDifference struct {
-	Group string `json:"group"` // the group with which it does not match
-	Field string `json:"field"` // a fixed name, such as interval
-	Here  string `json:"here"`  // the value on this node
-	There string `json:"there"` // the value of the other router
+	Group  string `json:"group"` // the group with which it does not match
+	Field  string `json:"field"` // a fixed name, such as interval
+	Local  string `json:"here"`  // the value on this node
+	Remote string `json:"there"` // the value of the other router
 	// one of the two refuses the other's adverts because of it, so that both become Active
-	Breaks bool   `json:"breaks"`
-	Advice string `json:"advice"` // what follows from it, and what to do
+	Incompatible bool   `json:"breaks"`
+	Advice       string `json:"advice"` // what follows from it, and what to do
 }
 
 // A VRRPRefusal says how many packets were refused for one reason, and describes the last of them.

@@ -27,7 +27,7 @@ type bookEntry struct {
 	Nodes []netip.AddrPort `json:"nodes"`
 }
 
-func bookOf(keyFile string) addressBook {
+func addressBookFor(keyFile string) addressBook {
 	if keyFile == "" {
 		return ""
 	}
@@ -50,7 +50,7 @@ func (b addressBook) read() (map[string]bookEntry, error) {
 }
 
 // recall returns where the nodes of the cluster were, if the entry has one of these keys.
-func (b addressBook) recall(cluster string, keys []string) ([]netip.AddrPort, error) {
+func (b addressBook) lookup(cluster string, keys []string) ([]netip.AddrPort, error) {
 	entries, err := b.read()
 	e := entries[cluster]
 	if !slices.Contains(keys, e.Key) {
@@ -60,9 +60,9 @@ func (b addressBook) recall(cluster string, keys []string) ([]netip.AddrPort, er
 }
 
 // note writes down where the nodes of the cluster are, unless the file says so already.
-func (b addressBook) note(nodes []netip.AddrPort, cluster, key string) error {
+func (b addressBook) save(nodes []netip.AddrPort, cluster, key string) error {
 	entries, _ := b.read() // a file that cannot be read is useless, and is written anew
-	if was := entries[cluster]; b == "" || was.Key == key && slices.Equal(was.Nodes, nodes) {
+	if old := entries[cluster]; b == "" || old.Key == key && slices.Equal(old.Nodes, nodes) {
 		return nil
 	}
 	if entries == nil {
@@ -77,26 +77,26 @@ func (b addressBook) note(nodes []netip.AddrPort, cluster, key string) error {
 }
 
 // noteNodes keeps the address book up to date. It leaves out a cluster that stands back, because no node should return to that.
-func (n *Member) noteNodes() {
+func (n *Member) updateAddressBook() {
 	st := n.raft.State()
-	_, in := st.Nodes[n.self.ID]
-	at := addressesOf(fsm.ByName(st.Nodes))
-	if s := n.superior.Load(); s != nil {
-		at, in = addressesOf(s.Nodes), len(s.Nodes) > 0
+	_, isMember := st.Nodes[n.self.ID]
+	addrs := sortedAddresses(fsm.ByName(st.Nodes))
+	if s := n.supersededBy.Load(); s != nil {
+		addrs, isMember = sortedAddresses(s.Nodes), len(s.Nodes) > 0
 	}
-	if !in {
+	if !isMember {
 		return // there is no cluster yet, or it goes on without this node; the older entry leads there
 	}
-	at = slices.DeleteFunc(at, func(a netip.AddrPort) bool { return a == n.witness.at() }) // a witness knows clusters, and not nodes
-	err := n.book.note(at, n.cfg.Cluster, n.secrets.Keys()[0].Fingerprint())
-	if !n.noBook.Swap(err != nil) && err != nil {
+	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == n.witness.addr() }) // a witness knows clusters, and not nodes
+	err := n.book.save(addrs, n.cfg.Cluster, n.secrets.Keys()[0].Fingerprint())
+	if !n.bookUnwritable.Swap(err != nil) && err != nil {
 		n.log.Info("cannot write down where the cluster's nodes are; `peers` in the configuration has to do", "error", err)
 	}
 }
 
 // describeBook warns if this node would be alone after the loss of its data_dir, because nothing else names another node.
-func (n *Member) describeBook(s *core.Status) {
-	if !n.noBook.Load() {
+func (n *Member) describeAddressBook(s *core.Status) {
+	if !n.bookUnwritable.Load() {
 		return
 	}
 	st := n.raft.State()
@@ -105,7 +105,7 @@ func (n *Member) describeBook(s *core.Status) {
 			return
 		}
 	}
-	if others := addressesOf(n.keepers(st)); len(others) > 1 {
+	if others := sortedAddresses(n.keyHolders(st)); len(others) > 1 {
 		s.Problems = append(s.Problems, "`peers` in this node's file names no other node: should the host lose its data_dir, it could form a second cluster; "+
 			"write there: "+strings.TrimSpace(string(config.Render(config.Config{Peers: others}))))
 	}

@@ -22,14 +22,14 @@ func TestAddressBook(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "cluster.key")
 	want := func(cluster, fingerprint string, hosts ...byte) {
 		t.Helper()
-		b := bookOf(key)
-		if got, err := b.recall(cluster, []string{"other", fingerprint}); err != nil || !slices.Equal(got, at(hosts...)) {
+		b := addressBookFor(key)
+		if got, err := b.lookup(cluster, []string{"other", fingerprint}); err != nil || !slices.Equal(got, at(hosts...)) {
 			t.Errorf("%s with key %s: %v, %v; want %v", cluster, fingerprint, got, err, at(hosts...))
 		}
 	}
 	note := func(cluster, fingerprint string, hosts ...byte) error {
-		b := bookOf(key)
-		return b.note(at(hosts...), cluster, fingerprint)
+		b := addressBookFor(key)
+		return b.save(at(hosts...), cluster, fingerprint)
 	}
 	want("prod", "k1")
 	for _, err := range []error{note("prod", "k1", 1, 3), note("test", "k1", 9), note("prod", "k1", 1, 2, 3)} {
@@ -39,8 +39,8 @@ func TestAddressBook(t *testing.T) {
 	want("test", "k1", 9)
 	want("prod", "k2") // the key was made anew, and so was the cluster
 	must.Do(t, os.WriteFile(key+".nodes", []byte(`{"prod": {"key": "k1", "nodes": ["10.0`), 0o600))
-	b := bookOf(key)
-	if _, err := b.recall("prod", []string{"k1"}); err == nil || !strings.Contains(err.Error(), key+".nodes") {
+	b := addressBookFor(key)
+	if _, err := b.lookup("prod", []string{"k1"}); err == nil || !strings.Contains(err.Error(), key+".nodes") {
 		t.Errorf("a damaged file: %v", err)
 	}
 	if err := note("prod", "k1", 1); err != nil {
@@ -48,12 +48,12 @@ func TestAddressBook(t *testing.T) {
 	}
 	want("prod", "k1", 1)
 
-	gone := bookOf(filepath.Join(t.TempDir(), "read-only", "key"))
-	if err := gone.note(at(1), "prod", "k1"); err == nil {
+	gone := addressBookFor(filepath.Join(t.TempDir(), "read-only", "key"))
+	if err := gone.save(at(1), "prod", "k1"); err == nil {
 		t.Error("a file that cannot be written is no problem")
 	}
-	none := bookOf("")
-	if err := none.note(at(1), "prod", "k1"); err != nil {
+	none := addressBookFor("")
+	if err := none.save(at(1), "prod", "k1"); err != nil {
 		t.Errorf("without a key file: %v", err)
 	}
 }

@@ -19,29 +19,29 @@ const (
 	// unreachable or no leader is known. Otherwise it waits reachTurns times as long. Raft normally
 	// connects only the leader with each follower, so without these attempts a firewall that blocks
 	// new connections would be noticed only when the leader has died.
-	reachEvery = 2 * time.Second
-	reachTurns = 5
+	voterProbeInterval = 2 * time.Second
+	healthyProbeTicks  = 5
 	// reachAgain is when a failed attempt is repeated. Only then are others told of it.
-	reachAgain = time.Second
+	voterRetryDelay = time.Second
 	// mostUnreached is how many voters are named, because there is little room in gossip.
-	mostUnreached = 8
+	maxUnreachableVoters = 8
 )
 
 // A ballots has what this node needs when it asks the other voters for their votes.
-type ballots struct {
-	unreached atomic.Pointer[string] // sent to the others as gossip.Meta.Unreached
-	turn      int                    // only reachVoters uses it
-	spares    spares
-	applied   syncx.Signal // there is a new state
+type voterConnState struct {
+	unreachable atomic.Pointer[string] // sent to the others as gossip.Meta.Unreached
+	tick        int                    // only reachVoters uses it
+	pool        connPool
+	applied     syncx.Signal // there is a new state
 }
 
 // reachVoters finds out whether this node could ask the other voters for their votes, and tells all nodes which ones it does not
 // reach. It leaves out nodes of which gossip does not hear either, because status says already that they are not heard, and a witness of many
 // clusters to which a connection is kept.
-func (n *Member) reachVoters(ctx context.Context) {
-	n.ballots.turn++
-	healthy := *n.ballots.unreached.Load() == "" && !n.raft.Leader().ID.IsZero()
-	if healthy && n.ballots.turn%reachTurns != 1 {
+func (n *Member) probeVoters(ctx context.Context) {
+	n.voterConns.tick++
+	healthy := *n.voterConns.unreachable.Load() == "" && !n.raft.Leader().ID.IsZero()
+	if healthy && n.voterConns.tick%healthyProbeTicks != 1 {
 		return
 	}
 	alive := map[fsm.InstanceID]bool{}
@@ -53,50 +53,50 @@ func (n *Member) reachVoters(ctx context.Context) {
 	if log.Has(n.self.ID) {
 		to := map[fsm.InstanceID]netip.AddrPort{}
 		for _, id := range log.Voters {
-			_, far := n.witness.meta(id)
-			if node, known := nodes[id]; known && (alive[id] || far && n.ballots.spares.count(id) == 0) {
+			_, isSharedWitness := n.witness.witnessMeta(id)
+			if node, known := nodes[id]; known && (alive[id] || isSharedWitness && n.voterConns.pool.count(id) == 0) {
 				to[id] = node.Address
 			}
 		}
-		unreached = n.failedCalls(ctx, to)
+		unreached = n.findUnreachable(ctx, to)
 	}
 	slices.Sort(unreached)
-	said := strings.Join(unreached[:min(len(unreached), mostUnreached)], " ")
-	if ctx.Err() != nil || said == *n.ballots.unreached.Load() {
+	list := strings.Join(unreached[:min(len(unreached), maxUnreachableVoters)], " ")
+	if ctx.Err() != nil || list == *n.voterConns.unreachable.Load() {
 		return
 	}
-	n.ballots.unreached.Store(&said)
-	n.tell("which voters this one does not reach")
+	n.voterConns.unreachable.Store(&list)
+	n.publishMeta("which voters this one does not reach")
 }
 
 // failedCalls returns, in short, the instances to which no connection of Raft could be opened in two attempts.
-func (n *Member) failedCalls(ctx context.Context, to map[fsm.InstanceID]netip.AddrPort) (failed []string) {
-	var calls sync.WaitGroup
+func (n *Member) findUnreachable(ctx context.Context, to map[fsm.InstanceID]netip.AddrPort) (failed []string) {
+	var wg sync.WaitGroup
 	var mu sync.Mutex
-	for id, at := range to {
-		calls.Go(func() {
-			if n.canCall(ctx, id, at) {
+	for id, addr := range to {
+		wg.Go(func() {
+			if n.isReachable(ctx, id, addr) {
 				return
 			}
-			syncx.After(ctx, reachAgain)
-			if !n.canCall(ctx, id, at) {
+			syncx.Sleep(ctx, voterRetryDelay)
+			if !n.isReachable(ctx, id, addr) {
 				mu.Lock()
 				defer mu.Unlock()
 				failed = append(failed, id.Short())
 			}
 		})
 	}
-	calls.Wait()
+	wg.Wait()
 	return failed
 }
 
 // callWitnesses opens the connections to witnesses that are missing, one after the other. After a start of this node all are missing,
 // and after an election some. Both bring a new state.
-func (n *Member) callWitnesses(ctx context.Context) error {
+func (n *Member) maintainWitnessConns(ctx context.Context) error {
 	for {
 		select {
-		case <-n.ballots.applied:
-		case <-time.After(syncx.Soon(reachEvery)):
+		case <-n.voterConns.applied:
+		case <-time.After(syncx.AlignedDelay(voterProbeInterval)):
 		case <-ctx.Done():
 			return nil
 		}
@@ -105,8 +105,8 @@ func (n *Member) callWitnesses(ctx context.Context) error {
 			if nodes[id].Role != fsm.Witness || id == n.self.ID {
 				continue
 			}
-			for range sparesEach - n.ballots.spares.count(id) {
-				if n.call(ctx, id, nodes[id].Address) != nil {
+			for range connsPerWitness - n.voterConns.pool.count(id) {
+				if n.dialPooled(ctx, id, nodes[id].Address) != nil {
 					break
 				}
 			}
@@ -116,21 +116,21 @@ func (n *Member) callWitnesses(ctx context.Context) error {
 
 // canCall reports whether a connection of Raft can be opened. A node that answers and refuses counts as reached. links says why it
 // refuses.
-func (n *Member) canCall(ctx context.Context, id fsm.InstanceID, at netip.AddrPort) bool {
-	err := n.call(ctx, id, at)
+func (n *Member) isReachable(ctx context.Context, id fsm.InstanceID, addr netip.AddrPort) bool {
+	err := n.dialPooled(ctx, id, addr)
 	return err == nil || peerlink.ReasonOf(err) != 0
 }
 
 // call opens a connection of Raft, and keeps it for an election until ctx ends.
-func (n *Member) call(ctx context.Context, id fsm.InstanceID, at netip.AddrPort) error {
-	conn, err := n.link.DialRaft(ctx, at, id)
+func (n *Member) dialPooled(ctx context.Context, id fsm.InstanceID, addr netip.AddrPort) error {
+	conn, err := n.link.DialRaft(ctx, addr, id)
 	if err != nil {
 		return err
 	}
-	enough := 1
+	limit := 1
 	if n.raft.State().Nodes[id].Role == fsm.Witness {
-		enough = sparesEach
+		limit = connsPerWitness
 	}
-	n.ballots.spares.keep(ctx, id, at, conn, enough)
+	n.voterConns.pool.put(ctx, id, addr, conn, limit)
 	return nil
 }

@@ -15,38 +15,38 @@ import (
 
 const (
 	// failedTime bounds for how long a daemon that cannot start tells the others why.
-	failedTime = 500 * time.Millisecond
+	failureReportTimeout = 500 * time.Millisecond
 	// longestFailure is how many bytes of the reason the others keep.
-	longestFailure = 1000
+	maxFailureLength = 1000
 )
 
 // TellFailed tells the other nodes of the cluster why the daemon of this configuration does not run. That works only if its key
 // and certificates can be read, and the others are reached. Their status then shows the reason, and not only that the node is not
 // heard.
-func TellFailed(ctx context.Context, cfg *config.Config, why error) {
+func ReportStartFailure(ctx context.Context, cfg *config.Config, cause error) {
 	var caller fsm.InstanceID // the instance stays unknown, because data_dir may be what is broken
 	rand.Read(caller[:])
 	secrets, err := OpenSecrets(cfg, caller)
 	if err != nil {
 		return
 	}
-	known, _ := bookOf(cfg.KeyFile).recall(cfg.Cluster, secrets.keys.Fingerprints())
+	known, _ := addressBookFor(cfg.KeyFile).lookup(cfg.Cluster, secrets.keys.Fingerprints())
 	c := peerlink.NewCaller(peerlink.Config{
 		Address: cfg.Address, Credentials: secrets.creds, Log: slog.New(slog.DiscardHandler),
 		Identity: func() peerlink.Identity { return peerlink.Identity{Cluster: cfg.Cluster, Instance: caller} },
 	})
-	ctx, cancel := context.WithTimeout(ctx, failedTime)
+	ctx, cancel := context.WithTimeout(ctx, failureReportTimeout)
 	defer cancel()
-	callEach(slices.Concat(cfg.Peers, known), cfg.Address, func(a netip.AddrPort) {
-		_ = c.Failed(ctx, peerlink.Peer{Address: a}, peerlink.Failure{Node: cfg.Node, Error: why.Error()})
+	forEachPeer(slices.Concat(cfg.Peers, known), cfg.Address, func(a netip.AddrPort) {
+		_ = c.Failed(ctx, peerlink.Peer{Address: a}, peerlink.Failure{Node: cfg.Node, Error: cause.Error()})
 	})
 }
 
 // Failed takes the reason from a process that has the cluster's key.
-func (h handlers) Failed(_ context.Context, f peerlink.Failure) error {
+func (h peerHandlers) Failed(_ context.Context, f peerlink.Failure) error {
 	if _, known := h.raft.State().NodeByName(f.Node); !known {
 		return fsm.ErrUnknown
 	}
-	h.failures.Store(f.Node, f.Error[:min(len(f.Error), longestFailure)])
+	h.startFailures.Store(f.Node, f.Error[:min(len(f.Error), maxFailureLength)])
 	return nil
 }

@@ -4,7 +4,7 @@ import "github.com/quorate/quorate/election/raftnode"
 
 // tellChange logs a change of owner that brought a group here, when everything about it is known. The leader and the new owner
 // each report a part.
-func (n *Member) tellChange(a raftnode.Applied) {
+func (n *Member) logOwnerChange(a raftnode.Applied) {
 	if a.Command.Report == nil || a.State.Index <= n.raft.AtStart().LastCommand {
 		return
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // heard returns what another node says about itself, and whether it is heard.
-func (n *Member) heard(id fsm.InstanceID) (gossip.Meta, bool) {
+func (n *Member) nodeMeta(id fsm.InstanceID) (gossip.Meta, bool) {
 	if id == n.self.ID {
 		return n.meta(), true
 	}
@@ -23,24 +23,24 @@ func (n *Member) heard(id fsm.InstanceID) (gossip.Meta, bool) {
 			return m.Meta, true
 		}
 	}
-	return n.witness.meta(id)
+	return n.witness.witnessMeta(id)
 }
 
 // raiseLevel raises the cluster's level to the highest one that all its nodes understand.
-func (n *Member) raiseLevel(ctx context.Context) {
+func (n *Member) raiseFormatVersion(ctx context.Context) {
 	st := n.raft.State()
-	if !st.Formed() || st.Term != n.raft.Leader().Term || n.leaving(st) != nil {
+	if !st.Formed() || st.Term != n.raft.Leader().Term || n.pendingRemovals(st) != nil {
 		return // the state may be out of date, or a node that still votes would be left behind
 	}
 	level := st.Agreed(func(id fsm.InstanceID) (uint8, bool) {
-		m, said := n.heard(id)
-		return m.Level, said
+		m, ok := n.nodeMeta(id)
+		return m.Level, ok
 	})
-	level = max(st.Level, min(level, n.witness.level()))
+	level = max(st.Level, min(level, n.witness.maxFormatVersion()))
 	if level == st.Level {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, seekTime)
+	ctx, cancel := context.WithTimeout(ctx, maintenanceTimeout)
 	defer cancel()
 	if err := n.agent.Commit(ctx, fsm.Command{Raise: &fsm.Raise{Level: level}}); err != nil {
 		if !errors.Is(err, fsm.ErrStale) {
@@ -52,7 +52,7 @@ func (n *Member) raiseLevel(ctx context.Context) {
 }
 
 // leaving names the nodes that were removed and still have their vote. They keep it until the earlier leases are over.
-func (n *Member) leaving(st *fsm.State) (names []string) {
+func (n *Member) pendingRemovals(st *fsm.State) (names []string) {
 	for _, m := range n.raft.Stats().Members {
 		if _, there := st.Nodes[m.ID]; !there {
 			names = append(names, st.NameOf(m.ID))
@@ -62,12 +62,12 @@ func (n *Member) leaving(st *fsm.State) (names []string) {
 }
 
 // understands refuses a node that would not understand what the cluster writes.
-func (n *Member) understands(st *fsm.State, node fsm.Node) error {
+func (n *Member) checkNodeVersion(st *fsm.State, node fsm.Node) error {
 	if st.Level == 0 {
 		return nil
 	}
-	switch m, said := n.heard(node.ID); {
-	case !said:
+	switch m, ok := n.nodeMeta(node.ID); {
+	case !ok:
 		return fmt.Errorf("node %s has not said yet which version it runs (UDP between %s and %s): it is tried again", node.Name, node.Address, n.self.Address)
 	case m.Level < st.Level:
 		return fmt.Errorf("node %s runs version %s, which understands level %d, and the cluster goes by level %d: install version %s there", node.Name, m.Version, m.Level, st.Level, n.version)
@@ -77,16 +77,16 @@ func (n *Member) understands(st *fsm.State, node fsm.Node) error {
 
 // mostNamed is the largest number of nodes before level 4. Renewals then name at most 32 others, and nodes that are not named
 // count as lost.
-const mostNamed = 33
+const maxNodesBeforeLevel4 = 33
 
 // hasRoom refuses a new node if the cluster has as many as it can have.
-func (n *Member) hasRoom(st *fsm.State) error {
+func (n *Member) checkCapacity(st *fsm.State) error {
 	switch nodes := len(st.Nodes); {
 	case nodes >= election.MaxNodes:
 		return fmt.Errorf("the cluster has %d nodes, and more than %d it cannot have: remove one that is not needed with `quorate remove`, "+
 			"or let this one begin another cluster", nodes, election.MaxNodes)
-	case st.Level <= 1 && nodes >= mostNamed:
-		return fmt.Errorf("the cluster has %d nodes, and can have more when it goes by level 4: %w", nodes, n.goesBy(4))
+	case st.Level <= 1 && nodes >= maxNodesBeforeLevel4:
+		return fmt.Errorf("the cluster has %d nodes, and can have more when it goes by level 4: %w", nodes, n.requireFormatVersion(4))
 	}
 	return nil
 }
@@ -98,36 +98,36 @@ func (n *Member) describeMembers(s *core.Status) {
 	for i := range s.Members {
 		m := &s.Members[i]
 		id, _ := fsm.ParseInstanceID(m.Instance) // the core has written it
-		meta, _ := n.heard(id)
+		meta, _ := n.nodeMeta(id)
 		names[id.Short()], unreached[i] = m.Name, meta.Unreached
-		m.Version, m.Level = meta.Version, meta.Level
-		m.Behind = m.Behind || m.Role != fsm.Witness.String() && n.raft.Lacks(id)
+		m.Version, m.MaxFormatVersion = meta.Version, meta.Level
+		m.Lagging = m.Lagging || m.Role != fsm.Witness.String() && n.raft.Lacks(id)
 		if m.Alive {
-			n.failures.Delete(m.Name)
+			n.startFailures.Delete(m.Name)
 			continue
 		}
-		m.Replaced = n.replacedAt(m.Address, id)
-		why, _ := n.failures.Load(m.Name)
-		m.Failed, _ = why.(string)
+		m.ReplacedBy = n.replacementInstance(m.Address, id)
+		failure, _ := n.startFailures.Load(m.Name)
+		m.FailureReason, _ = failure.(string)
 	}
 	for i := range s.Members {
 		for short := range strings.FieldsSeq(unreached[i]) {
 			if name := names[short]; name != "" { // otherwise it was removed meanwhile
-				s.Members[i].Unreached = append(s.Members[i].Unreached, name)
+				s.Members[i].UnreachableVoters = append(s.Members[i].UnreachableVoters, name)
 			}
 		}
 	}
 }
 
 // goesBy refuses what needs a level on which the cluster has not agreed yet, and names the nodes that prevent that.
-func (n *Member) goesBy(level uint8) error {
+func (n *Member) requireFormatVersion(level uint8) error {
 	st := n.raft.State()
 	if st.Level >= level {
 		return nil
 	}
 	var behind []string
 	for id, node := range st.Nodes {
-		if m, _ := n.heard(id); m.Level < level {
+		if m, _ := n.nodeMeta(id); m.Level < level {
 			behind = append(behind, node.Name)
 		}
 	}

@@ -14,21 +14,21 @@ import (
 )
 
 // links returns how the last connection to each other node's port went, if there was one.
-func (n *Member) links() []core.LinkStatus {
-	ways := n.link.Ways()
+func (n *Member) linkStatuses() []core.LinkStatus {
+	dialResults := n.link.Ways()
 	others := n.peerAddresses()
 	slices.SortFunc(others, netip.AddrPort.Compare)
 	var out []core.LinkStatus
-	for _, at := range slices.Compact(others) {
-		if err, called := ways[at]; called && at != n.self.Address {
-			out = append(out, linkStatus(at, err))
+	for _, addr := range slices.Compact(others) {
+		if err, dialed := dialResults[addr]; dialed && addr != n.self.Address {
+			out = append(out, newLinkStatus(addr, err))
 		}
 	}
 	return out
 }
 
 // replacedAt returns the instance that runs at the address of another one. It is empty if none is heard.
-func (n *Member) replacedAt(address string, id fsm.InstanceID) string {
+func (n *Member) replacementInstance(address string, id fsm.InstanceID) string {
 	for _, m := range n.gossip.Members() {
 		if m.Address.String() == address && m.Instance != id {
 			return m.Instance.String()
@@ -37,8 +37,8 @@ func (n *Member) replacedAt(address string, id fsm.InstanceID) string {
 	return ""
 }
 
-func linkStatus(at netip.AddrPort, err error) core.LinkStatus {
-	l := core.LinkStatus{Address: at.String(), State: core.LinkWell}
+func newLinkStatus(addr netip.AddrPort, err error) core.LinkStatus {
+	l := core.LinkStatus{Address: addr.String(), State: core.LinkOK}
 	var refused *peerlink.Refused
 	var network *net.OpError
 	switch {
@@ -50,9 +50,9 @@ func linkStatus(at netip.AddrPort, err error) core.LinkStatus {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		l.State = core.LinkClosed
 	case errors.Is(err, context.DeadlineExceeded) && !errors.As(err, &network):
-		l.State = core.LinkHangs
+		l.State = core.LinkHung
 	default:
-		l.State = core.LinkSilent
+		l.State = core.LinkNoReply
 	}
 	l.Detail = err.Error()
 	return l

@@ -25,7 +25,7 @@ func TestUnknownNames(t *testing.T) {
 		"db: `priority` has lb2" + may + called,
 		"db: `priority` has n3" + may + called,
 	}
-	if got := unknownNames(st, []string{"db", "dbs"}); !slices.Equal(got, want) {
+	if got := describeUnknownNames(st, []string{"db", "dbs"}); !slices.Equal(got, want) {
 		t.Errorf("%q\nwant %q", got, want)
 	}
 }

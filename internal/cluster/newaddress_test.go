@@ -41,16 +41,16 @@ func TestLeaderUpdatesRaftAddress(t *testing.T) {
 		}
 		return netip.AddrPort{}
 	}
-	eventually.Until(t, "n2 is enrolled", time.Second, enrolPeer)
+	eventually.True(t, "n2 is enrolled", time.Second, enrolPeer)
 	// The agent adds a new node to Raft once, with the address that it has then. That must happen
 	// before the address changes, or the test would pass without any update.
-	eventually.Until(t, "n2 is in Raft's configuration", time.Second, func() bool {
+	eventually.True(t, "n2 is in Raft's configuration", time.Second, func() bool {
 		return raftAddress() == oldAddr
 	})
 
 	peer.Address = newAddr
-	eventually.Until(t, "n2 is enrolled with its new address", time.Second, enrolPeer)
-	eventually.Until(t, "Raft uses the new address of n2", 2*seekEvery, func() bool {
+	eventually.True(t, "n2 is enrolled with its new address", time.Second, enrolPeer)
+	eventually.True(t, "Raft uses the new address of n2", 2*maintenanceInterval, func() bool {
 		return raftAddress() == newAddr
 	})
 }
@@ -73,12 +73,12 @@ func startSingleNodeCluster(t *testing.T) *Member {
 		Version: "test", Secrets: secrets, Dir: dir,
 		Agent: agent.Config{
 			Core: core.Config{Boot: election.BootID{1}}, Now: clock.Now,
-			Fence: agent.Idle{}, Host: agent.Idle{}, Speaker: agent.Idle{},
+			Fence: agent.Nop{}, Host: agent.Nop{}, VRRP: agent.Nop{},
 			Log: slog.New(slog.DiscardHandler),
 		},
 	}))(t)
 	background.Run(t, func(ctx context.Context) error { return n.Run(ctx) })
-	eventually.Until(t, "the cluster is formed", 5*time.Second, func() bool { return n.raft.State().Formed() })
+	eventually.True(t, "the cluster is formed", 5*time.Second, func() bool { return n.raft.State().Formed() })
 	return n
 }
 

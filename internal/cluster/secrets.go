@@ -19,28 +19,28 @@ import (
 
 const (
 	// renewBefore is how long before its end a status names a certificate.
-	renewBefore = 14 * 24 * time.Hour
+	certExpiryWarning = 14 * 24 * time.Hour
 	// rekeyPause is for how long a change of the key that has begun prevents another one.
-	rekeyPause = time.Minute
+	rotationLockTimeout = time.Minute
 )
 
 // A Secrets has what proves that a node belongs to the cluster. It follows the files while the node runs, because certificates
 // are renewed, and the key can be changed (see rekey.go).
 type Secrets struct {
-	file string
-	tls  *config.TLSFiles // nil if certificates are derived from the keys
-	self fsm.InstanceID
-	use  func(peerlink.Keys, peerlink.Credentials) error // makes the connections use them
+	file    string
+	tls     *config.TLSFiles // nil if certificates are derived from the keys
+	self    fsm.InstanceID
+	install func(peerlink.Keys, peerlink.Credentials) error // makes the connections use them
 
-	steps sync.Mutex // held while files are read and written, which may take long
+	fileMu sync.Mutex // held while files are read and written, which may take long
 
-	mu      sync.Mutex // held only for a moment; the fields below are written with both held
-	keys    peerlink.Keys
-	pushed  bool // the keys came from another node, or from quorate keys rotate here
-	creds   peerlink.Credentials
-	problem error     // why the files are not in force
-	change  uint64    // the change of the cluster's key in which this node takes part; zero if there is none
-	touched time.Time // when the last step of a change was
+	mu               sync.Mutex // held only for a moment; the fields below are written with both held
+	keys             peerlink.Keys
+	fromRotation     bool // the keys came from another node, or from quorate keys rotate here
+	creds            peerlink.Credentials
+	reloadErr        error     // why the files are not in force
+	rotationID       uint64    // the change of the cluster's key in which this node takes part; zero if there is none
+	lastRotationStep time.Time // when the last step of a change was
 }
 
 // OpenSecrets reads the files. It returns an error if something is wrong with them. It is no error if the clock is outside a
@@ -70,42 +70,42 @@ func (s *Secrets) credentials(keys peerlink.Keys) (peerlink.Credentials, error) 
 }
 
 // Follow is a task that reads the files again at regular intervals.
-func (s *Secrets) Follow(log *slog.Logger) func(context.Context) error {
-	var said loglimit.Log
-	return Every(peerlink.FilesEvery, func(context.Context) {
-		changed, err := s.look()
-		if err != nil && said.Allow(err.Error()) {
+func (s *Secrets) ReloadTask(log *slog.Logger) func(context.Context) error {
+	var limiter loglimit.Limiter
+	return Periodic(peerlink.FilesEvery, func(context.Context) {
+		changed, err := s.reload()
+		if err != nil && limiter.Allow(err.Error()) {
 			log.Warn("the files of the cluster's key and certificates are not taken over as they are", "error", err)
 		}
 		if changed {
-			keys, creds := s.present()
+			keys, creds := s.current()
 			log.Info("other keys or certificates are in force", "keys", keys.Fingerprints(), "certificate_ends", creds.Ends())
 		}
 	})
 }
 
 // look takes over what the files have now. The status shows an error as long as it lasts.
-func (s *Secrets) look() (changed bool, err error) {
-	s.steps.Lock()
-	defer s.steps.Unlock()
+func (s *Secrets) reload() (changed bool, err error) {
+	s.fileMu.Lock()
+	defer s.fileMu.Unlock()
 	keys, err := s.readKeys()
-	creds, wrong := s.creds, error(nil)
+	creds, credsErr := s.creds, error(nil)
 	if s.tls != nil || !slices.Equal(keys, s.keys) { // otherwise they would be made anew for nothing
-		creds, wrong = s.credentials(keys)
+		creds, credsErr = s.credentials(keys)
 	}
 	switch {
-	case wrong != nil:
+	case credsErr != nil:
 	case slices.Equal(keys, s.keys) && creds.Same(s.creds):
 	case s.tls != nil && !creds.MayFollow(s.creds):
-		wrong = fmt.Errorf("tls.ca %s is another authority than the one in force, and the other nodes would be refused, or refuse this one: first have both authorities in it on every node, then change the certificates, then take the old one out", s.tls.CA)
+		credsErr = fmt.Errorf("tls.ca %s is another authority than the one in force, and the other nodes would be refused, or refuse this one: first have both authorities in it on every node, then change the certificates, then take the old one out", s.tls.CA)
 	default:
-		wrong = s.take(keys, creds, false)
-		changed = wrong == nil
+		credsErr = s.activate(keys, creds, false)
+		changed = credsErr == nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.problem = errors.Join(err, wrong)
-	return changed, s.problem
+	s.reloadErr = errors.Join(err, credsErr)
+	return changed, s.reloadErr
 }
 
 // readKeys returns the keys of the file, or with an error those in force.
@@ -116,7 +116,7 @@ func (s *Secrets) readKeys() (peerlink.Keys, error) {
 		return s.keys, err
 	case slices.Equal(keys, s.keys):
 		return s.keys, nil
-	case s.pushed && len(s.keys) > 1:
+	case s.fromRotation && len(s.keys) > 1:
 		return s.keys, fmt.Errorf("key_file %s was changed while the cluster's key is: run quorate keys rotate, which finishes that and writes the file anew", s.file)
 	case !keys.MayFollow(s.keys):
 		return s.keys, fmt.Errorf("key_file %s has another key than the one in force (%s), by which the other nodes know this one: change it with quorate keys rotate, or put the old file back",
@@ -126,43 +126,43 @@ func (s *Secrets) readKeys() (peerlink.Keys, error) {
 }
 
 // take brings keys and certificates into force. The caller holds s.steps.
-func (s *Secrets) take(keys peerlink.Keys, creds peerlink.Credentials, pushed bool) error {
-	if err := s.use(keys, creds); err != nil {
+func (s *Secrets) activate(keys peerlink.Keys, creds peerlink.Credentials, fromRotation bool) error {
+	if err := s.install(keys, creds); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.keys, s.creds, s.pushed = keys, creds, pushed
+	s.keys, s.creds, s.fromRotation = keys, creds, fromRotation
 	return nil
 }
 
 // present returns what is in force now.
-func (s *Secrets) present() (peerlink.Keys, peerlink.Credentials) {
+func (s *Secrets) current() (peerlink.Keys, peerlink.Credentials) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.keys), s.creds
 }
 
 // busy reports whether this node takes part in a change of the cluster's key.
-func (s *Secrets) busy() bool {
+func (s *Secrets) isRotating() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.change != 0 && time.Since(s.touched) < rekeyPause
+	return s.rotationID != 0 && time.Since(s.lastRotationStep) < rotationLockTimeout
 }
 
 // rekey takes a step of a change of the cluster's key: it writes the keys to the file, and then uses them. One change prevents
 // others until it is over, or nothing was heard of it for a while.
-func (s *Secrets) rekey(step peerlink.Rekeying) ([]string, error) {
-	s.steps.Lock()
-	defer s.steps.Unlock()
-	if step.Change != 0 && !s.enter(step) {
-		return nil, fmt.Errorf("another change of the key was under way here less than %s ago: let it finish, and try again", rekeyPause)
+func (s *Secrets) applyRotationStep(step peerlink.Rekeying) ([]string, error) {
+	s.fileMu.Lock()
+	defer s.fileMu.Unlock()
+	if step.Change != 0 && !s.claimRotation(step) {
+		return nil, fmt.Errorf("another change of the key was under way here less than %s ago: let it finish, and try again", rotationLockTimeout)
 	}
 	if keys := step.Keys; step.Change != 0 && len(keys) > 0 && !slices.Equal(keys, s.keys) {
 		if !keys.MayFollow(s.keys) {
 			return nil, fmt.Errorf("the keys %s cannot follow %s: the nodes would no longer understand each other", strings.Join(keys.Fingerprints(), ", "), strings.Join(s.keys.Fingerprints(), ", "))
 		}
-		if err := s.replace(keys); err != nil {
+		if err := s.saveAndActivate(keys); err != nil {
 			return nil, err
 		}
 	}
@@ -171,12 +171,12 @@ func (s *Secrets) rekey(step peerlink.Rekeying) ([]string, error) {
 
 // Keys returns the keys in force.
 func (s *Secrets) Keys() peerlink.Keys {
-	keys, _ := s.present()
+	keys, _ := s.current()
 	return keys
 }
 
 // replace writes other keys to the file, and then uses them. The caller holds s.steps.
-func (s *Secrets) replace(keys peerlink.Keys) error {
+func (s *Secrets) saveAndActivate(keys peerlink.Keys) error {
 	creds, err := s.credentials(keys)
 	if err != nil {
 		return err
@@ -184,19 +184,19 @@ func (s *Secrets) replace(keys peerlink.Keys) error {
 	if err := keys.Write(s.file); err != nil {
 		return err
 	}
-	return s.take(keys, creds, true)
+	return s.activate(keys, creds, true)
 }
 
 // enter notes a step, unless another change is being made.
-func (s *Secrets) enter(step peerlink.Rekeying) bool {
+func (s *Secrets) claimRotation(step peerlink.Rekeying) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.change != 0 && s.change != step.Change && time.Since(s.touched) < rekeyPause {
+	if s.rotationID != 0 && s.rotationID != step.Change && time.Since(s.lastRotationStep) < rotationLockTimeout {
 		return false
 	}
-	s.change, s.touched = step.Change, time.Now()
+	s.rotationID, s.lastRotationStep = step.Change, time.Now()
 	if step.Over {
-		s.change = 0
+		s.rotationID = 0
 	}
 	return true
 }
@@ -208,20 +208,20 @@ func (s *Secrets) Describe(st *core.Status, now time.Time) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	say := func(text string) { st.Problems = append(st.Problems, text) }
-	if s.problem != nil {
-		say(s.problem.Error())
+	addProblem := func(text string) { st.Problems = append(st.Problems, text) }
+	if s.reloadErr != nil {
+		addProblem(s.reloadErr.Error())
 	}
-	if len(s.keys) > 1 && now.Sub(s.touched) > rekeyPause {
-		say("the cluster's key is being changed, and this node accepts two: quorate keys rotate finishes it")
+	if len(s.keys) > 1 && now.Sub(s.lastRotationStep) > rotationLockTimeout {
+		addProblem("the cluster's key is being changed, and this node accepts two: quorate keys rotate finishes it")
 	}
-	st.CertificateEnds = s.creds.Ends()
-	if st.CertificateEnds.IsZero() {
+	st.CertificateExpiry = s.creds.Ends()
+	if st.CertificateExpiry.IsZero() {
 		return
 	}
 	if err := s.creds.InTime(now); err != nil {
-		say(err.Error())
-	} else if left := st.CertificateEnds.Sub(now); left < renewBefore {
-		say(fmt.Sprintf("tls.cert %s ends on %s: after that no other node is reached; put a new one in its place", s.tls.Cert, st.CertificateEnds.Format(time.DateOnly+" 15:04 MST")))
+		addProblem(err.Error())
+	} else if left := st.CertificateExpiry.Sub(now); left < certExpiryWarning {
+		addProblem(fmt.Sprintf("tls.cert %s ends on %s: after that no other node is reached; put a new one in its place", s.tls.Cert, st.CertificateExpiry.Format(time.DateOnly+" 15:04 MST")))
 	}
 }

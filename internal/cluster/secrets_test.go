@@ -62,7 +62,7 @@ func certify(t *testing.T, files *config.TLSFiles, until time.Time, by ...author
 }
 
 // A node takes up new certificates and the steps of a change of the key, and nothing by which the others would lose it.
-func TestSecretsAreFollowed(t *testing.T) {
+func TestSecretsReload(t *testing.T) {
 	dir := t.TempDir()
 	cfg := &config.Config{KeyFile: filepath.Join(dir, "cluster.key"),
 		TLS: &config.TLSFiles{CA: filepath.Join(dir, "ca"), Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}}
@@ -76,10 +76,10 @@ func TestSecretsAreFollowed(t *testing.T) {
 	certify(t, cfg.TLS, time.Now().Add(time.Hour), first)
 	s := must.Get(OpenSecrets(cfg, fsm.InstanceID{1}))(t)
 	var used peerlink.Keys
-	s.use = func(keys peerlink.Keys, _ peerlink.Credentials) error { used = keys; return nil }
+	s.install = func(keys peerlink.Keys, _ peerlink.Credentials) error { used = keys; return nil }
 	look := func(changes bool, problem string) {
 		t.Helper()
-		changed, err := s.look()
+		changed, err := s.reload()
 		if changed != changes || (err != nil) != (problem != "") || err != nil && !strings.Contains(err.Error(), problem) {
 			t.Errorf("changed %v, %v; want %v, %q", changed, err, changes, problem)
 		}
@@ -120,21 +120,21 @@ func TestSecretsAreFollowed(t *testing.T) {
 		look(true, "")
 	}
 	// While the key is changed, a file that somebody puts back does not cut the node off.
-	must.Get(s.rekey(peerlink.Rekeying{Change: 1, Keys: peerlink.Keys{b, a}}))(t)
+	must.Get(s.applyRotationStep(peerlink.Rekeying{Change: 1, Keys: peerlink.Keys{b, a}}))(t)
 	write(a)
 	look(false, "was changed while the cluster's key is")
-	if !slices.Equal(s.keys, peerlink.Keys{b, a}) || !s.busy() {
-		t.Errorf("keys %v, busy: %v", s.keys.Fingerprints(), s.busy())
+	if !slices.Equal(s.keys, peerlink.Keys{b, a}) || !s.isRotating() {
+		t.Errorf("keys %v, busy: %v", s.keys.Fingerprints(), s.isRotating())
 	}
 }
 
 // One change of the key keeps out others until it is over.
-func TestOneRekeyingAtATime(t *testing.T) {
+func TestOneKeyRotationAtATime(t *testing.T) {
 	a, b, c := peerlink.NewKey(), peerlink.NewKey(), peerlink.NewKey()
 	cfg := &config.Config{KeyFile: filepath.Join(t.TempDir(), "cluster.key")}
 	must.Do(t, (peerlink.Keys{a}).Write(cfg.KeyFile))
 	s := must.Get(OpenSecrets(cfg, fsm.InstanceID{1}))(t)
-	s.use = func(peerlink.Keys, peerlink.Credentials) error { return nil }
+	s.install = func(peerlink.Keys, peerlink.Credentials) error { return nil }
 	for i, tt := range []struct {
 		step peerlink.Rekeying
 		want peerlink.Keys // nil: refused
@@ -150,7 +150,7 @@ func TestOneRekeyingAtATime(t *testing.T) {
 		{peerlink.Rekeying{Change: 1, Over: true}, peerlink.Keys{b}},
 		{peerlink.Rekeying{Change: 2, Keys: peerlink.Keys{b, c}}, peerlink.Keys{b, c}},
 	} {
-		got, err := s.rekey(tt.step)
+		got, err := s.applyRotationStep(tt.step)
 		if (err != nil) != (tt.want == nil) || !slices.Equal(got, tt.want.Fingerprints()) {
 			t.Errorf("step %d: %v, %v; want %v", i+1, got, err, tt.want.Fingerprints())
 		}

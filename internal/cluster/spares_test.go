@@ -10,17 +10,17 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// TestSpares takes connections that were kept. Those that have ended, or lead to another address, are never returned.
-func TestSpares(t *testing.T) {
+// TestConnPool takes connections that were kept. Those that have ended, or lead to another address, are never returned.
+func TestConnPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s spares
+		var s connPool
 		ctx, end := context.WithCancel(t.Context())
 		id, at, moved := fsm.InstanceID{1}, netip.MustParseAddrPort("10.0.0.1:7950"), netip.MustParseAddrPort("10.0.0.2:7950")
 		var ours, theirs []net.Conn
 		keep := func(at netip.AddrPort) {
 			a, b := net.Pipe()
 			ours, theirs = append(ours, a), append(theirs, b)
-			s.keep(ctx, id, at, a, 3)
+			s.put(ctx, id, at, a, 3)
 			synctest.Wait()
 		}
 		for range 4 {
@@ -34,7 +34,7 @@ func TestSpares(t *testing.T) {
 		if n := s.count(id); n != 2 {
 			t.Errorf("%d are left after one has ended, want 2", n)
 		}
-		if got := s.take(id, at); got != ours[2] {
+		if got := s.get(id, at); got != ours[2] {
 			t.Errorf("the newest that works was not returned, but %v", got)
 		}
 		go func() { _, _ = theirs[2].Write([]byte{7}) }()
@@ -42,14 +42,14 @@ func TestSpares(t *testing.T) {
 		if _, err := ours[2].Read(b); err != nil || b[0] != 7 {
 			t.Errorf("what came by it was lost: %v, %v", b, err)
 		}
-		if got := s.take(id, moved); got != nil || s.count(id) != 0 {
+		if got := s.get(id, moved); got != nil || s.count(id) != 0 {
 			t.Errorf("a connection to the earlier address was returned, or kept: %v", got)
 		}
 		keep(at)
 		end()
 		synctest.Wait()
 		keep(at)
-		if got := s.take(id, at); got != nil {
+		if got := s.get(id, at); got != nil {
 			t.Error("one was kept after the end")
 		}
 		synctest.Wait()
@@ -57,14 +57,14 @@ func TestSpares(t *testing.T) {
 }
 
 // A connection may have ended before it is kept, and it may be the first one.
-func TestSpareThatEndedAtOnce(t *testing.T) {
+func TestConnPoolAlreadyClosedConn(t *testing.T) {
 	id, at := fsm.InstanceID{1}, netip.MustParseAddrPort("10.0.0.1:7950")
 	for range 2000 {
-		var s spares
+		var s connPool
 		ours, theirs := net.Pipe()
 		_ = theirs.Close()
-		s.keep(t.Context(), id, at, ours, 1)
-		if s.take(id, at) != nil {
+		s.put(t.Context(), id, at, ours, 1)
+		if s.get(id, at) != nil {
 			t.Fatal("a connection that has ended was taken")
 		}
 	}

@@ -20,52 +20,52 @@ var (
 )
 
 // newDatagrams is the part of a node in a survey with one other.
-func newDatagrams(self, other fsm.InstanceID, at netip.AddrPort, send func(netip.AddrPort, []byte) error) *datagrams {
-	return &datagrams{nonce: 7, self: self, send: send, ways: map[fsm.InstanceID]*way{other: {to: at, heard: map[doctor.Kind]int{}}}}
+func newPathProbe(self, other fsm.InstanceID, at netip.AddrPort, send func(netip.AddrPort, []byte) error) *pathProbe {
+	return &pathProbe{nonce: 7, self: self, send: send, paths: map[fsm.InstanceID]*pathStats{other: {to: at, received: map[doctor.Kind]int{}}}}
 }
 
-// TestDatagrams has two nodes measure each other over a way that loses what is long in
+// TestPathProbe has two nodes measure each other over a way that loses what is long in
 // one direction.
-func TestDatagrams(t *testing.T) {
+func TestPathProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var a, b *datagrams
-		a = newDatagrams(patient1, patient2, address2, func(to netip.AddrPort, p []byte) error {
+		var a, b *pathProbe
+		a = newPathProbe(patient1, patient2, address2, func(to netip.AddrPort, p []byte) error {
 			if to != address2 {
 				t.Errorf("sent to %s", to)
 			}
 			if len(p) < 1000 {
-				b.take(address1, p)
+				b.handleDatagram(address1, p)
 			}
 			return nil
 		})
-		b = newDatagrams(patient2, patient1, address1, func(_ netip.AddrPort, p []byte) error { a.take(address2, p); return nil })
-		ctx, cancel := context.WithTimeout(t.Context(), doctor.MinMeasure)
+		b = newPathProbe(patient2, patient1, address1, func(_ netip.AddrPort, p []byte) error { a.handleDatagram(address2, p); return nil })
+		ctx, cancel := context.WithTimeout(t.Context(), doctor.MinProbeDuration)
 		defer cancel()
 		var work sync.WaitGroup
-		work.Go(func() { a.run(ctx, doctor.MinMeasure) })
-		work.Go(func() { b.run(ctx, doctor.MinMeasure) })
+		work.Go(func() { a.run(ctx, doctor.MinProbeDuration) })
+		work.Go(func() { b.run(ctx, doctor.MinProbeDuration) })
 		work.Wait()
 		var f, g doctor.Facts
-		a.ways[patient2].refused = "refused"
-		a.results(&f)
-		b.results(&g)
-		if p := f.Paths[0]; len(f.Paths) != 1 || p.To != patient2.String() || p.TCPProblem != "refused" || p.Sent != pings || p.Answered != pings {
+		a.paths[patient2].dialError = "refused"
+		a.addResults(&f)
+		b.addResults(&g)
+		if p := f.Paths[0]; len(f.Paths) != 1 || p.To != patient2.String() || p.TCPProblem != "refused" || p.Sent != pingsPerProbe || p.Replies != pingsPerProbe {
 			t.Errorf("the path: %+v", f.Paths)
 		}
-		small := doctor.Heard{From: patient2.String(), Kind: "small", Count: 5}
-		large := doctor.Heard{From: patient2.String(), Kind: "large", Count: 5}
-		if len(f.Heard) != 2 || !slices.Contains(f.Heard, small) || !slices.Contains(f.Heard, large) {
-			t.Errorf("heard by the first: %+v", f.Heard)
+		small := doctor.PacketCount{From: patient2.String(), Kind: "small", Count: 5}
+		large := doctor.PacketCount{From: patient2.String(), Kind: "large", Count: 5}
+		if len(f.Received) != 2 || !slices.Contains(f.Received, small) || !slices.Contains(f.Received, large) {
+			t.Errorf("heard by the first: %+v", f.Received)
 		}
-		if small.From = patient1.String(); len(g.Heard) != 1 || g.Heard[0] != small {
-			t.Errorf("heard by the second: %+v", g.Heard)
+		if small.From = patient1.String(); len(g.Received) != 1 || g.Received[0] != small {
+			t.Errorf("heard by the second: %+v", g.Received)
 		}
 	})
 }
 
-// TestDatagramsOfStrangers: what is of no node of this survey is neither counted nor answered.
-func TestDatagramsOfStrangers(t *testing.T) {
-	d := newDatagrams(patient1, patient2, address2, func(netip.AddrPort, []byte) error { t.Error("answered"); return nil })
+// TestPathProbeIgnoresUnknownSenders: what is of no node of this survey is neither counted nor answered.
+func TestPathProbeIgnoresUnknownSenders(t *testing.T) {
+	d := newPathProbe(patient1, patient2, address2, func(netip.AddrPort, []byte) error { t.Error("answered"); return nil })
 	for name, tc := range map[string]struct {
 		from netip.AddrPort
 		tag  doctor.Tag
@@ -75,10 +75,10 @@ func TestDatagramsOfStrangers(t *testing.T) {
 		"another address": {address1, doctor.Tag{Kind: doctor.Ping, Nonce: 7, From: patient2}},
 		"of the future":   {address2, doctor.Tag{Kind: doctor.Pong, Nonce: 7, From: patient2, Asked: 1 << 62}},
 	} {
-		d.take(tc.from, tc.tag.Append(nil))
-		if w := d.ways[patient2]; len(w.heard) > 0 || len(w.trips) > 0 {
+		d.handleDatagram(tc.from, tc.tag.Append(nil))
+		if w := d.paths[patient2]; len(w.received) > 0 || len(w.samples) > 0 {
 			t.Errorf("%s: %+v", name, w)
 		}
 	}
-	(&Member{}).surveyed(address2, doctor.Tag{Kind: doctor.Ping, Nonce: 7, From: patient2}.Append(nil)) // no survey
+	(&Member{}).onProbeDatagram(address2, doctor.Tag{Kind: doctor.Ping, Nonce: 7, From: patient2}.Append(nil)) // no survey
 }

@@ -34,9 +34,9 @@ func TestWitnessRemembers(t *testing.T) {
 		"nothing is said":  {id, peerlink.Memory{}, false, 5, 70}, // while it starts: it may be a copy
 		"another instance": {fsm.InstanceID{2}, peerlink.Memory{Term: 1, Index: 1}, false, 5, 70},
 	} {
-		b := bond{Member: &Member{cfg: &config.Config{}, log: slog.New(slog.DiscardHandler)}, is: witness.Acquaintance{Instance: id},
-			memory: raftnode.Witnessed{Instance: id, Term: 5, Index: 70}}
-		err := b.remembered(tt.id)(tt.says)
+		b := witnessClient{Member: &Member{cfg: &config.Config{}, log: slog.New(slog.DiscardHandler)}, info: witness.RegisterResponse{Instance: id},
+			highWater: raftnode.Witnessed{Instance: id, Term: 5, Index: 70}}
+		err := b.rollbackChecker(tt.id)(tt.says)
 		if tt.says == (peerlink.Memory{}) {
 			if err == nil || !strings.Contains(err.Error(), "is starting") {
 				t.Errorf("%s: %v", what, err)
@@ -46,8 +46,8 @@ func TestWitnessRemembers(t *testing.T) {
 		if (err != nil) != tt.forgot || tt.forgot && (peerlink.ReasonOf(err) != peerlink.RolledBack || !strings.Contains(err.Error(), "earlier copy")) {
 			t.Errorf("%s: %v", what, err)
 		}
-		if (b.refused == id) != tt.forgot || b.memory.Term != tt.term || b.memory.Index != tt.latest {
-			t.Errorf("%s: refused %s, and it is remembered that it had %+v", what, b.refused.Short(), b.memory)
+		if (b.rejectedID == id) != tt.forgot || b.highWater.Term != tt.term || b.highWater.Index != tt.latest {
+			t.Errorf("%s: refused %s, and it is remembered that it had %+v", what, b.rejectedID.Short(), b.highWater)
 		}
 	}
 }
@@ -55,20 +55,20 @@ func TestWitnessRemembers(t *testing.T) {
 // A host may be lost right after the witness got its vote, when the witness has not shown it anything yet. It still has to notice what it lacks.
 func TestWitnessIsAhead(t *testing.T) {
 	id := fsm.InstanceID{1}
-	b := bond{Member: &Member{}, memory: raftnode.Witnessed{Instance: id}}
-	if err := b.remembered(id)(peerlink.Memory{Term: 5, Index: 70}); err != nil || b.ahead != 70 {
-		t.Errorf("the witness has 70 entries, and this host knows of %d: %v", b.ahead, err)
+	b := witnessClient{Member: &Member{}, highWater: raftnode.Witnessed{Instance: id}}
+	if err := b.rollbackChecker(id)(peerlink.Memory{Term: 5, Index: 70}); err != nil || b.lastIndex != 70 {
+		t.Errorf("the witness has 70 entries, and this host knows of %d: %v", b.lastIndex, err)
 	}
 }
 
 // A new cluster must not go by a level that its witness of an earlier version does not understand, or that could never join.
-func TestWitnessLevel(t *testing.T) {
-	line := witness.Line{At: netip.MustParseAddrPort("10.0.0.9:7950")}
+func TestWitnessLimitsFormatVersion(t *testing.T) {
+	line := witness.Token{Addr: netip.MustParseAddrPort("10.0.0.9:7950")}
 	errSilent := errors.New("silent")
-	known := witness.Acquaintance{Instance: fsm.InstanceID{1}, Level: fsm.Level - 1}
+	known := witness.RegisterResponse{Instance: fsm.InstanceID{1}, Level: fsm.Level - 1}
 	for what, tt := range map[string]struct {
-		line  witness.Line
-		is    witness.Acquaintance
+		line  witness.Token
+		is    witness.RegisterResponse
 		wrong error
 		want  uint8
 	}{
@@ -78,8 +78,8 @@ func TestWitnessLevel(t *testing.T) {
 		"it is of an older one":   {line: line, is: known, want: fsm.Level - 1},
 		"and does not answer now": {line: line, is: known, wrong: errSilent, want: fsm.Level - 1},
 	} {
-		b := bond{Member: &Member{cfg: &config.Config{Witness: tt.line}}, is: tt.is, wrong: tt.wrong}
-		if got := b.level(); got != tt.want {
+		b := witnessClient{Member: &Member{cfg: &config.Config{Witness: tt.line}}, info: tt.is, registerErr: tt.wrong}
+		if got := b.maxFormatVersion(); got != tt.want {
 			t.Errorf("%s: level %d, want %d", what, got, tt.want)
 		}
 	}
@@ -87,24 +87,24 @@ func TestWitnessLevel(t *testing.T) {
 
 // When the witness speaks as somebody whom this node does not know, it has begun anew. It must be asked at once who it is, since it gets
 // no vote before the nodes hear it.
-func TestWitnessBeginsAnew(t *testing.T) {
+func TestWitnessNewIdentity(t *testing.T) {
 	known, refused, fresh := fsm.InstanceID{1}, fsm.InstanceID{2}, fsm.InstanceID{3}
 	for from, ask := range map[fsm.InstanceID]bool{refused: false, fresh: true} {
-		b := bond{Member: &Member{log: slog.New(slog.DiscardHandler)}, is: witness.Acquaintance{Instance: known}, refused: refused, asked: time.Now()}
-		b.says(election.AppendRenewal(nil, election.Renewal{Sender: election.Sender{From: from}, Lease: time.Second})[0])
-		if b.asked.IsZero() != ask {
-			t.Errorf("instance %s speaks: it is asked at once: %v, want %v", from.Short(), b.asked.IsZero(), ask)
+		b := witnessClient{Member: &Member{log: slog.New(slog.DiscardHandler)}, info: witness.RegisterResponse{Instance: known}, rejectedID: refused, lastRegistered: time.Now()}
+		b.handleDatagram(election.AppendRenewal(nil, election.Renewal{Sender: election.Sender{From: from}, Lease: time.Second})[0])
+		if b.lastRegistered.IsZero() != ask {
+			t.Errorf("instance %s speaks: it is asked at once: %v, want %v", from.Short(), b.lastRegistered.IsZero(), ask)
 		}
 	}
 }
 
 // A witness never holds an address. Version 1c6c6ae says all the same that it cannot hold those whose checks have no result there, and it
 // must be heard nevertheless: else it gets no vote.
-func TestWitnessSpeaksOfGroups(t *testing.T) {
+func TestWitnessGroupReportsAreIgnored(t *testing.T) {
 	said := election.Renewal{Sender: election.Sender{From: fsm.InstanceID{1}}, Lease: time.Second, Applied: 7, Raft: election.RaftView{Role: election.RaftLeads, Term: 3},
 		Groups: []election.GroupState{{Group: "web", Unfit: election.UnfitCheck}}, Sources: []netip.Addr{netip.MustParseAddr("10.0.0.3")}, Reaches: []uint32{1}}
 	said.List = said.Digest()
-	got := answering(said)
+	got := sanitizeWitnessRenewal(said)
 	if len(got.Groups)+len(got.Sources)+len(got.Reaches) > 0 || got.IsBrief() || got.Raft != (election.RaftView{}) {
 		t.Errorf("the node takes over %+v", got)
 	}
@@ -117,7 +117,7 @@ func TestWitnessSpeaksOfGroups(t *testing.T) {
 func TestWitnessHasProblem(t *testing.T) {
 	at := netip.MustParseAddrPort("198.51.100.7:7950")
 	for _, problem := range []string{"", "its disk is nearly full"} {
-		b := bond{Member: &Member{cfg: &config.Config{Witness: witness.Line{At: at}}}, is: witness.Acquaintance{Instance: fsm.InstanceID{1}, Problem: problem}}
+		b := witnessClient{Member: &Member{cfg: &config.Config{Witness: witness.Token{Addr: at}}}, info: witness.RegisterResponse{Instance: fsm.InstanceID{1}, Problem: problem}}
 		s := core.Status{ClusterID: "01"}
 		b.describe(&s)
 		if s.Witness != at.String() || len(s.Problems) > 0 != (problem != "") || problem != "" && !strings.Contains(s.Problems[0], problem) {
@@ -127,10 +127,10 @@ func TestWitnessHasProblem(t *testing.T) {
 }
 
 // The witness has no host that could be examined. That is so before this process has heard of it too.
-func TestWitnessHasNoHost(t *testing.T) {
-	n := &Member{cfg: &config.Config{Witness: witness.Line{At: netip.MustParseAddrPort("198.51.100.7:7950")}}}
+func TestIsSharedWitness(t *testing.T) {
+	n := &Member{cfg: &config.Config{Witness: witness.Token{Addr: netip.MustParseAddrPort("198.51.100.7:7950")}}}
 	n.witness.Member = n
-	if !n.HasNoHost("198.51.100.7:7950") || n.HasNoHost("10.0.0.1:7950") {
+	if !n.IsSharedWitness("198.51.100.7:7950") || n.IsSharedWitness("10.0.0.1:7950") {
 		t.Error("the witness counts as a node with a host, or a node as the witness")
 	}
 }

@@ -12,8 +12,8 @@ import (
 // literal matches a value in an advice. It does not match words about a value.
 var literal = regexp.MustCompile(`(?:^write|^did you mean|such as| or|,) ("[^"]+"|\[[^\]]+\]|\{[^}]+\}|[^ ,;?\[\]]*[0-9][^ ,;?\[\]]*)(?:[ ,;?]|$)`)
 
-// TestAdviceIsGood checks that a value which a message proposes is accepted when somebody writes it.
-func TestAdviceIsGood(t *testing.T) {
+// TestSuggestedValuesAreAccepted checks that a value which a message proposes is accepted when somebody writes it.
+func TestSuggestedValuesAreAccepted(t *testing.T) {
 	data := samples.Read(t, "testdata")
 	tried := 0
 	for f, text := range data.Files(t, "*.yaml") {
@@ -23,7 +23,7 @@ func TestAdviceIsGood(t *testing.T) {
 			continue
 		}
 		for _, e := range all {
-			do, _, _ := strings.Cut(e.Do, "; ")
+			do, _, _ := strings.Cut(e.Hint, "; ")
 			for _, m := range literal.FindAllStringSubmatch(do, -1) {
 				lines := strings.Split(string(text), "\n")
 				if strings.HasSuffix(m[1], ":") || !follow(lines, e, m[1]) {

@@ -94,8 +94,8 @@ func TestBadFiles(t *testing.T) {
 	}
 }
 
-// TestOddGoodFiles checks that a good file is accepted however it was saved.
-func TestOddGoodFiles(t *testing.T) {
+// TestUnusualEncodingsAreAccepted checks that a good file is accepted however it was saved.
+func TestUnusualEncodingsAreAccepted(t *testing.T) {
 	for name, text := range map[string]string{
 		"byte order mark": "\ufeff" + goodFile, "UTF-16": inUTF16(goodFile), "CRLF": strings.ReplaceAll(goodFile, "\n", "\r\n"), "no last line end": strings.TrimSpace(goodFile),
 		"comments in GBK": "# \xb1\xb8\xbb\xfa\n" + strings.ReplaceAll(goodFile, "\n", " # \xd6\xf7\n"), "comment in Latin-1": strings.Replace(goodFile, "prod", "\"prod\" # f\xfcr's", 1),

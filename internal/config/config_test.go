@@ -110,9 +110,9 @@ func TestGolden(t *testing.T) {
 			data.Compare(t, data.Archive(f), name+".txt", []byte(got), *update)
 		})
 	}
-	for _, a := range advices {
-		if !strings.Contains(all.String(), a.said) {
-			t.Errorf("package fsm says %q of none of the files, so this advice is for another wording, or untested", a.said)
+	for _, a := range ruleHints {
+		if !strings.Contains(all.String(), a.match) {
+			t.Errorf("package fsm says %q of none of the files, so this advice is for another wording, or untested", a.match)
 		}
 	}
 }
@@ -308,7 +308,7 @@ func checkClustered(t *testing.T, c *Config) {
 }
 
 // A host must find itself among the peers, whatever port they have, and also by an address that is not private.
-func TestOwnAddressAmongPeers(t *testing.T) {
+func TestNodeAddressFoundInPeers(t *testing.T) {
 	for peer, on := range map[string][]string{
 		"10.0.0.2:7960": {"192.168.1.5", "10.0.0.2"}, "198.51.100.2:7950": {"198.51.100.2"}, "10.0.0.2:7950": {"10.0.0.2"},
 	} {

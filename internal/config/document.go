@@ -20,52 +20,52 @@ type Problem struct {
 	Path  string // the path of the key, such as vips.web.on_quorum_loss
 	Text  string // what is wrong
 	Value string // the value in the document; empty if there is none to show
-	Do    string // what to write instead
+	Hint  string // what to write instead
 }
 
 // String returns one line with the path, what is wrong, the value, and what to write.
 func (p Problem) String() string {
-	e := Error{Text: p.Text, Value: p.Value, Do: p.Do, Path: p.Path}
+	e := Error{Text: p.Text, Value: p.Value, Hint: p.Hint, Path: p.Path}
 	return e.Error()
 }
 
 // shared checks a file that was only read for its document.
-func (c *checker) shared() {
+func (c *checker) checkDocumentOnly() {
 	if c.cfg.Election == ElectVRRP {
-		c.bad(c.top.at("election"), "routers of their own share no document", "change vips in each router's own file")
+		c.reject(c.root.child("election"), "routers of their own share no document", "change vips in each router's own file")
 		return
 	}
-	c.timing()
+	c.checkTiming()
 	c.cfg.Lease = 0 // each node has its own lease
-	for _, p := range TooLarge(&c.cfg.Document) {
-		c.bad(c.top.at(p.Path), p.Text, p.Do)
+	for _, p := range SizeProblems(&c.cfg.Document) {
+		c.reject(c.root.child(p.Path), p.Text, p.Hint)
 	}
-	c.document()
+	c.checkDocument()
 }
 
 // These are the most groups and addresses that a cluster gets. With more groups, the lists that the nodes send each other would take so
 // long that leases could run out. The addresses are as many as the fence of a host holds, because the last node that is left has all of
 // them. A node that has more from an earlier version goes on with them.
 const (
-	MostGroups    = 2000
-	mostAddresses = 4096
+	MaxGroups    = 2000
+	maxAddresses = 4096
 )
 
 // TooLarge checks that the nodes can serve so many groups and addresses.
-func TooLarge(doc *fsm.Document) (out []Problem) {
-	if groups := len(doc.Groups); groups > MostGroups {
-		out = append(out, Problem{Path: "vips", Text: fmt.Sprintf("has %d groups, and a cluster serves at most %d", groups, MostGroups),
-			Do: "put addresses that move together into one group, or some groups into another cluster"})
+func SizeProblems(doc *fsm.Document) (out []Problem) {
+	if groups := len(doc.Groups); groups > MaxGroups {
+		out = append(out, Problem{Path: "vips", Text: fmt.Sprintf("has %d groups, and a cluster serves at most %d", groups, MaxGroups),
+			Hint: "put addresses that move together into one group, or some groups into another cluster"})
 	}
-	if addresses := len(doc.Addrs()) + virtualMACs(doc); addresses > mostAddresses {
-		out = append(out, Problem{Path: "vips", Do: "put some groups into another cluster",
-			Text: fmt.Sprintf("has %d addresses, virtual MAC addresses included, and the fence of a host holds at most %d", addresses, mostAddresses)})
+	if addresses := len(doc.Addrs()) + countVirtualMACs(doc); addresses > maxAddresses {
+		out = append(out, Problem{Path: "vips", Hint: "put some groups into another cluster",
+			Text: fmt.Sprintf("has %d addresses, virtual MAC addresses included, and the fence of a host holds at most %d", addresses, maxAddresses)})
 	}
 	return out
 }
 
 // virtualMACs counts the hardware addresses of virtual routers, which the fence guards too.
-func virtualMACs(doc *fsm.Document) int {
+func countVirtualMACs(doc *fsm.Document) int {
 	all := map[string]bool{}
 	for _, g := range doc.Groups {
 		for _, a := range g.Addresses {
@@ -78,20 +78,20 @@ func virtualMACs(doc *fsm.Document) int {
 }
 
 // document checks the part that all nodes share: the checks, the hooks and the groups.
-func (c *checker) document() {
+func (c *checker) checkDocument() {
 	doc := &c.cfg.Document
-	c.complete()
-	c.problems()
-	c.hooks(c.top.at("hooks"), &doc.Hooks)
-	c.groups()
+	c.resolveDependentKeys()
+	c.checkDocumentRules()
+	c.checkHooks(c.root.child("hooks"), &doc.Hooks)
+	c.checkGroups()
 	for _, p := range Warnings(*doc) {
-		c.cfg.Warnings = append(c.cfg.Warnings, c.cfg.At(p).Error())
+		c.cfg.Warnings = append(c.cfg.Warnings, c.cfg.ErrorFor(p).Error())
 	}
 }
 
 // At returns a problem of the configuration's document as an error with its place in the file.
-func (c *Config) At(p Problem) *Error {
-	return c.file.Error(c.where.pos(p.Path), p.Path, p.Text, p.Value, p.Do)
+func (c *Config) ErrorFor(p Problem) *Error {
+	return c.file.Error(c.byPath.pos(p.Path), p.Path, p.Text, p.Value, p.Hint)
 }
 
 // ParseDocument reads the document of a cluster from a configuration file, or from a file that only has vips, checks and hooks.
@@ -101,16 +101,16 @@ func (c *Config) At(p Problem) *Error {
 //
 // The name is for messages. The error joins an *Error for each thing that is wrong. The document's revision is zero.
 func ParseDocument(name string, b []byte) (fsm.Document, error) {
-	doc, _, err := ParseDocumentPlaced(name, b)
+	doc, _, err := ParseDocumentWithPositions(name, b)
 	return doc, err
 }
 
 // ParsePart reads a part of a document, with its name (fsm.Document.With).
-func ParsePart(part, name string, b []byte) (doc fsm.Document, placed func(problem string) string, err error) {
-	if text, do := values.Name(part); part != "" && text != "" {
-		return doc, nil, fmt.Errorf("part %q: the name of a part %s: %s", part, text, do)
+func ParsePart(part, name string, b []byte) (doc fsm.Document, locate func(problem string) string, err error) {
+	if text, hint := values.CheckName(part); part != "" && text != "" {
+		return doc, nil, fmt.Errorf("part %q: the name of a part %s: %s", part, text, hint)
 	}
-	if doc, placed, err = ParseDocumentPlaced(name, b); err != nil {
+	if doc, locate, err = ParseDocumentWithPositions(name, b); err != nil {
 		return doc, nil, err
 	}
 	if part != "" && doc.Hooks.Any() {
@@ -123,20 +123,20 @@ func ParsePart(part, name string, b []byte) (doc fsm.Document, placed func(probl
 	for i := range doc.Checks {
 		doc.Checks[i].Part = part
 	}
-	return doc, placed, nil
+	return doc, locate, nil
 }
 
 // ParseDocumentPlaced also returns a function that puts the file and line in front of a problem which a node has found in the document.
-func ParseDocumentPlaced(name string, b []byte) (doc fsm.Document, placed func(problem string) string, err error) {
-	r := &yamlfile.Report{File: yamlfile.File{Name: name}, Least: "write at least vips with one group"}
-	cfg, err := check(r, b, Host{}, true)
+func ParseDocumentWithPositions(name string, b []byte) (doc fsm.Document, locate func(problem string) string, err error) {
+	r := &yamlfile.Report{File: yamlfile.File{Name: name}, EmptyFileHint: "write at least vips with one group"}
+	cfg, err := parseAndCheck(r, b, Host{}, true)
 	if err != nil {
 		return doc, nil, err
 	}
 	return cfg.Document, func(problem string) string {
 		path, _, _ := strings.Cut(problem, ": ")
-		if at := cfg.where.pos(path); at.Line > 0 {
-			return fmt.Sprintf("%s:%d:%d: %s", name, at.Line, at.Column, problem)
+		if pos := cfg.byPath.pos(path); pos.Line > 0 {
+			return fmt.Sprintf("%s:%d:%d: %s", name, pos.Line, pos.Column, problem)
 		}
 		return problem
 	}, nil
@@ -151,26 +151,26 @@ func Warnings(doc fsm.Document) []Problem {
 			used[name] = true
 		}
 	}
-	out, asks := oddValues(Config{Document: doc}), map[string]netip.Addr{}
+	out, targets := pasteWarnings(Config{Document: doc}), map[string]netip.Addr{}
 	for _, k := range doc.Checks {
-		asks[k.Name] = asked(k)
+		targets[k.Name] = healthCheckTarget(k)
 		path := "checks." + k.Name
 		if !used[k.Name] {
 			out = append(out, Problem{Path: path, Text: "no group names this check, so its result changes nothing",
-				Do: "write checks: [" + k.Name + "] in a group, or remove it"})
+				Hint: "write checks: [" + k.Name + "] in a group, or remove it"})
 		}
 		if k.Timeout > k.Interval {
-			out = append(out, Problem{Path: path + ".timeout", Value: Short(k.Timeout),
-				Text: fmt.Sprintf("a run may take longer than the interval (%s), and then delays the next one", Short(k.Interval)),
-				Do:   "write " + Short(k.Interval) + " or less, or a longer interval"})
+			out = append(out, Problem{Path: path + ".timeout", Value: FormatDuration(k.Timeout),
+				Text: fmt.Sprintf("a run may take longer than the interval (%s), and then delays the next one", FormatDuration(k.Interval)),
+				Hint: "write " + FormatDuration(k.Interval) + " or less, or a longer interval"})
 		}
 	}
 	for _, g := range doc.Groups {
 		for _, name := range g.Checks {
-			if addr := asks[name]; slices.Contains(g.Addrs(), addr) {
+			if addr := targets[name]; slices.Contains(g.Addrs(), addr) {
 				out = append(out, Problem{Path: "checks." + name, Value: addr.String(),
 					Text: "asks an address of group " + g.Name + " itself, so every node tests the service of the owner and not its own, and all fail together",
-					Do:   "write 127.0.0.1, or an address that each host has itself"})
+					Hint: "write 127.0.0.1, or an address that each host has itself"})
 			}
 		}
 		out = append(out, groupWarnings(g)...)
@@ -179,7 +179,7 @@ func Warnings(doc fsm.Document) []Problem {
 }
 
 // asked returns the address that a check asks. It is not valid if the check asks a name, or nobody.
-func asked(k fsm.Check) netip.Addr {
+func healthCheckTarget(k fsm.Check) netip.Addr {
 	host, _, err := net.SplitHostPort(k.TCP)
 	if err != nil {
 		host = k.ICMP
@@ -195,8 +195,8 @@ func asked(k fsm.Check) netip.Addr {
 
 func groupWarnings(g fsm.Group) []Problem {
 	var out []Problem
-	warn := func(key, text, value, do string) {
-		out = append(out, Problem{Path: "vips." + g.Name + "." + key, Text: text, Value: value, Do: do})
+	warn := func(key, text, value, hint string) {
+		out = append(out, Problem{Path: "vips." + g.Name + "." + key, Text: text, Value: value, Hint: hint})
 	}
 	if g.OnQuorumLoss == fsm.QuorumLossHold {
 		warn("on_quorum_loss", "GIVES UP THE PROMISE OF ONE OWNER for this group: an owner that is cut off keeps "+
@@ -224,7 +224,7 @@ func groupWarnings(g fsm.Group) []Problem {
 	}
 	for _, t := range g.TrackInterfaces {
 		if t.Interface == g.Interface {
-			out = append(out, Problem{Path: trackPath(g.Name, t.Interface), Value: t.Interface, Do: "remove it",
+			out = append(out, Problem{Path: trackPath(g.Name, t.Interface), Value: t.Interface, Hint: "remove it",
 				Text: "is the device of the group's own addresses, which counts anyway: without it no node holds the group"})
 		}
 	}
@@ -237,19 +237,19 @@ func groupWarnings(g fsm.Group) []Problem {
 // Worst is how long a failover may take with this node's lease (WorstFailover). With it, CheckDocument finds adverts that would
 // let a backup outside the cluster claim a group during a failover. If worst is zero, it does not look for them. It reads nothing
 // but its arguments.
-func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worst time.Duration) []Problem {
+func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worstFailover time.Duration) []Problem {
 	h := &hostChecker{cfg: cfg, links: WithoutVIPs(doc, links)}
-	used := map[vridOn]string{}
+	used := map[virtualRouterKey]string{}
 	for _, g := range doc.Groups {
 		if p, named := g.Priority[cfg.Node]; named && p == 0 { // this host never holds it, and so needs no device for it
 			for _, a := range g.Addresses {
-				h.taken(g, a)
+				h.checkStaticVIP(g, a)
 			}
 			continue
 		}
-		h.group(g, used)
-		if text, do := Outrun(g.VRRP, worst); worst > 0 && g.VRRP.Version == 3 && text != "" {
-			h.add("vips."+g.Name+".vrrp.interval", text, "", do)
+		h.checkGroup(g, used)
+		if text, hint := CheckAdvertInterval(g.VRRP, worstFailover); worstFailover > 0 && g.VRRP.Version == 3 && text != "" {
+			h.add("vips."+g.Name+".vrrp.interval", text, "", hint)
 		}
 	}
 	return h.problems

@@ -247,8 +247,8 @@ func TestParseDocument(t *testing.T) {
 	}
 }
 
-// TestRenderLeavesDefaultsOut checks that Render does not write defaults.
-func TestRenderLeavesDefaultsOut(t *testing.T) {
+// TestRenderOmitsDefaults checks that Render does not write defaults.
+func TestRenderOmitsDefaults(t *testing.T) {
 	const text = `vips:
   web:
     addresses: [10.0.0.200/24, '2001:db8::200/64']

@@ -11,14 +11,14 @@ import (
 )
 
 // An access reads and writes a value that the struct of its section has in another form than the file.
-type access struct {
+type accessor struct {
 	get func(section any) any
 	set func(section, v any)
 }
 
 // through makes an access to a value of type V in the struct S of a section.
-func through[S, V any](get func(S) V, set func(*S, V)) *access {
-	return &access{
+func newAccessor[S, V any](get func(S) V, set func(*S, V)) *accessor {
+	return &accessor{
 		get: func(section any) any { return get(section.(S)) },
 		set: func(section, v any) { set(section.(*S), v.(V)) },
 	}
@@ -30,7 +30,7 @@ type vip struct {
 	fsm.AddressSpec
 }
 
-var asAddresses = through(func(g fsm.Group) []vip {
+var addressesAccessor = newAccessor(func(g fsm.Group) []vip {
 	var out []vip
 	for _, p := range g.Addresses {
 		out = append(out, vip{p, g.Specs[p.Addr()]})
@@ -53,48 +53,48 @@ var asAddresses = through(func(g fsm.Group) []vip {
 	}
 })
 
-var asAdvertise = through(
+var advertiseAccessor = newAccessor(
 	func(v vip) bool { return !v.Unadvertised },
 	func(v *vip, advertise bool) { v.Unadvertised = !advertise })
 
-var asReset = through(
+var resetAccessor = newAccessor(
 	func(g fsm.Group) bool { return !g.KeepConnections },
 	func(g *fsm.Group, reset bool) { g.KeepConnections = !reset })
 
 // A router is the VRRP part of a group with the priorities of all nodes. With election: vrrp a file may have these (Render).
-type router struct {
+type vrrpSettings struct {
 	fsm.VRRP
 	ByNode map[string]uint8
 }
 
-var asRouter = through(func(g fsm.Group) router {
+var vrrpAccessor = newAccessor(func(g fsm.Group) vrrpSettings {
 	if g.VRRP.ID != 0 && g.VRRP.Priority == 0 {
-		return router{g.VRRP, g.Priority}
+		return vrrpSettings{g.VRRP, g.Priority}
 	}
-	return router{VRRP: g.VRRP}
-}, func(g *fsm.Group, r router) { g.VRRP = r.VRRP })
+	return vrrpSettings{VRRP: g.VRRP}
+}, func(g *fsm.Group, r vrrpSettings) { g.VRRP = r.VRRP })
 
 // A rank is the priority of a VRRP router, or the priorities of all of them by node.
-type rank struct {
-	own    int64
+type vrrpPriority struct {
+	single int64
 	byNode map[string]uint8
 }
 
-var asRank = through(
-	func(r router) rank { return rank{int64(r.Priority), r.ByNode} },
-	func(r *router, v rank) { r.Priority, r.ByNode = uint8(v.own), v.byNode })
+var priorityAccessor = newAccessor(
+	func(r vrrpSettings) vrrpPriority { return vrrpPriority{int64(r.Priority), r.ByNode} },
+	func(r *vrrpSettings, v vrrpPriority) { r.Priority, r.ByNode = uint8(v.single), v.byNode })
 
-func defaultRank(_ any, e Election) any {
+func defaultVRRPPriority(_ any, e Election) any {
 	if e == ElectVRRP {
-		return rank{own: int64(vrrpcompat.Default)}
+		return vrrpPriority{single: int64(vrrpcompat.Default)}
 	}
-	return rank{own: DefaultPriority}
+	return vrrpPriority{single: DefaultPriority}
 }
 
 // bothVersions is the word in the file for version 3 with version 2 beside it.
 const bothVersions = "both"
 
-var asVersion = through(func(r router) word {
+var versionAccessor = newAccessor(func(r vrrpSettings) stringChoice {
 	switch {
 	case r.AlsoV2:
 		return bothVersions
@@ -102,14 +102,14 @@ var asVersion = through(func(r router) word {
 		return "2"
 	}
 	return "3"
-}, func(r *router, v word) {
+}, func(r *vrrpSettings, v stringChoice) {
 	r.Version, r.AlsoV2 = 3, v == bothVersions
 	if v == "2" {
 		r.Version = 2
 	}
 })
 
-var asStatus = through(
+var statusAccessor = newAccessor(
 	func(h fsm.HTTPCheck) statusRange { return statusRange{int64(h.StatusMin), int64(h.StatusMax)} },
 	func(h *fsm.HTTPCheck, s statusRange) { h.StatusMin, h.StatusMax = int(s[0]), int(s[1]) })
 
@@ -148,12 +148,12 @@ func DefaultRenew(lease time.Duration) time.Duration { return lease / 4 }
 // (RFC 9568, section 6.1).
 func defaultPreempt(_ any, e Election) any { return fsm.Preempt{Yes: e == ElectVRRP} }
 
-func defaultTimeout(section any, _ Election) any {
+func defaultCheckTimeout(section any, _ Election) any {
 	return min(500*time.Millisecond, section.(fsm.Check).Interval)
 }
 
 // Short returns a duration as a person writes it: 2m and not 2m0s.
-func Short(d time.Duration) string {
+func FormatDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
 		s = strings.TrimSuffix(s, "0s")
@@ -165,12 +165,12 @@ func Short(d time.Duration) string {
 }
 
 // PreemptWord returns the value in the form that it has in the file.
-func PreemptWord(p fsm.Preempt) string {
+func FormatPreempt(p fsm.Preempt) string {
 	switch {
 	case !p.Yes:
 		return "false"
 	case p.Delay == 0:
 		return "true"
 	}
-	return Short(p.Delay)
+	return FormatDuration(p.Delay)
 }

@@ -22,7 +22,7 @@ func FuzzParseDocument(f *testing.F) {
 		must.Do(t, doc.Check())
 		roundTrip(t, doc)
 		for _, p := range Warnings(doc) {
-			if p.Path == "" || p.Text == "" || p.Do == "" {
+			if p.Path == "" || p.Text == "" || p.Hint == "" {
 				t.Errorf("warning %+v", p)
 			}
 		}

@@ -22,11 +22,11 @@ func link(name string, addrs ...string) Link {
 }
 
 func macvlan(l Link, below string) Link {
-	l.Macvlan = below
+	l.MacvlanParent = below
 	return l
 }
 
-func TestDevicesFor(t *testing.T) {
+func TestInterfacesFor(t *testing.T) {
 	links := []Link{
 		link("lo", "127.0.0.1/8", "10.7.0.1/16"),
 		link("eth0", "10.0.0.1/8", "192.0.2.1/32"),
@@ -44,7 +44,7 @@ func TestDevicesFor(t *testing.T) {
 		{"2001:db8:1::200", ""}, // nowhere
 	}
 	for _, tt := range tests {
-		if got := strings.Join(DevicesFor(netip.MustParseAddr(tt.addr), links), " "); got != tt.want {
+		if got := strings.Join(InterfacesFor(netip.MustParseAddr(tt.addr), links), " "); got != tt.want {
 			t.Errorf("DevicesFor(%s) = %q, want %q", tt.addr, got, tt.want)
 		}
 	}
@@ -129,7 +129,7 @@ func TestCheckNode(t *testing.T) {
 	links := []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24", "10.0.0.7/24")}
 	real := []Link{link("lo", "10.0.0.9/32"), link("eth0", "10.0.0.1/24")}
 	answering := []Link{real[0], real[1]}
-	answering[0].Answered = true
+	answering[0].AnswersARP = true
 	const speaks = "speaks_for: [web]\n"
 	tests := map[string]struct {
 		vip, file string
@@ -166,8 +166,8 @@ func TestCheckHostLoopbackCluster(t *testing.T) {
 	}
 }
 
-// TestOutrun checks for every possible lease that there is a suggestion, that it is right, and that no shorter interval would do.
-func TestOutrun(t *testing.T) {
+// TestCheckAdvertInterval checks for every possible lease that there is a suggestion, that it is right, and that no shorter interval would do.
+func TestCheckAdvertInterval(t *testing.T) {
 	for lease := 50 * time.Millisecond; lease <= maxLease; lease += 9 * time.Millisecond {
 		for _, fence := range []FenceKind{BPF, Lifetime} {
 			worst := WorstFailover(lease, (&Config{Fence: fence}).Grace())
@@ -195,7 +195,7 @@ func TestOutrun(t *testing.T) {
 }
 
 func silent(v fsm.VRRP, worst time.Duration) bool {
-	text, do := Outrun(v, worst)
+	text, do := CheckAdvertInterval(v, worst)
 	return text == "" && do == ""
 }
 
@@ -219,7 +219,7 @@ func TestFenceKindString(t *testing.T) {
 
 // The kernel would refuse these routes and rules beside those of the host. Nobody is told that the group cannot be held there only when
 // a host is to hold it.
-func TestRoutesBesideTheHosts(t *testing.T) {
+func TestRouteConflictsWithHost(t *testing.T) {
 	p := netip.MustParsePrefix
 	eth0 := link("eth0", "10.0.0.1/24")
 	eth0.Routes = []fsm.Route{{To: p("10.0.0.0/24"), Table: 254}, {To: p("0.0.0.0/0"), Via: netip.MustParseAddr("10.0.0.254"), Table: 254},
@@ -236,7 +236,7 @@ func TestRoutesBesideTheHosts(t *testing.T) {
 		{"rules: [{from: 10.0.0.200/32, table: 7, priority: 100}]", "is a rule that this host has already"},
 		{"rules: [{from: 10.0.0.200/32, table: 7}]", ""},
 	} {
-		doc, placed, err := ParseDocumentPlaced("d.yaml", []byte("vips:\n  web:\n    addresses: [10.0.0.200/16, '2001:db8::1/128']\n    interface: eth0\n    "+tt.group+"\n"))
+		doc, placed, err := ParseDocumentWithPositions("d.yaml", []byte("vips:\n  web:\n    addresses: [10.0.0.200/16, '2001:db8::1/128']\n    interface: eth0\n    "+tt.group+"\n"))
 		must.Do(t, err)
 		got := ""
 		for _, p := range CheckDocument(&Config{}, doc, []Link{lo, eth0}, 0) {

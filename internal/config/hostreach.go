@@ -15,28 +15,28 @@ import (
 // networks do not belong to the host. It keeps addresses that somebody configured on the host.
 func WithoutVIPs(doc fsm.Document, links []Link) []Link {
 	vips := slicesx.Set(doc.Addrs())
-	return Without(links, func(a LinkAddress) bool { return !a.Permanent && vips[a.Prefix.Addr()] })
+	return WithoutAddresses(links, func(a LinkAddress) bool { return !a.Permanent && vips[a.Prefix.Addr()] })
 }
 
 // Without returns the devices without the addresses for which gone returns true.
-func Without(links []Link, gone func(LinkAddress) bool) []Link {
+func WithoutAddresses(links []Link, drop func(LinkAddress) bool) []Link {
 	out := slices.Clone(links)
 	for i, l := range out {
-		out[i].Addresses = slices.DeleteFunc(slices.Clone(l.Addresses), gone)
+		out[i].Addresses = slices.DeleteFunc(slices.Clone(l.Addresses), drop)
 	}
 	return out
 }
 
 // DeviceOf returns the device for an address of a group on this host. If neither the address nor the group names one, it is the
 // device whose network contains the address. It returns an empty name if there is no such device, or if there are several.
-func DeviceOf(g fsm.Group, a netip.Addr, links []Link) string {
+func VIPInterface(g fsm.Group, a netip.Addr, links []Link) string {
 	if named := g.DeviceOf(a); named != "" {
-		if i := slices.IndexFunc(links, func(l Link) bool { return l.called(named) }); i >= 0 {
+		if i := slices.IndexFunc(links, func(l Link) bool { return l.hasName(named) }); i >= 0 {
 			return links[i].Name
 		}
 		return named
 	}
-	if names := DevicesFor(a, links); len(names) == 1 {
+	if names := InterfacesFor(a, links); len(names) == 1 {
 		return names[0]
 	}
 	return ""
@@ -45,15 +45,15 @@ func DeviceOf(g fsm.Group, a netip.Addr, links []Link) string {
 // RouteDevice returns the device of a route on this host. If the route names none, it is the device whose network contains the
 // next hop. The network may also come with an address of the group. It returns an empty name if there is no such device, or if
 // there are several.
-func RouteDevice(g fsm.Group, r fsm.Route, links []Link) string {
+func RouteInterface(g fsm.Group, r fsm.Route, links []Link) string {
 	if r.Interface != "" {
 		return r.Interface
 	}
-	names := DevicesFor(r.Via, links)
+	names := InterfacesFor(r.Via, links)
 	if len(names) == 0 {
 		for _, p := range g.Addresses {
 			if p.Contains(r.Via) && !g.Specs[p.Addr()].NoPrefixRoute {
-				if name := DeviceOf(g, p.Addr(), links); name != "" && !slices.Contains(names, name) {
+				if name := VIPInterface(g, p.Addr(), links); name != "" && !slices.Contains(names, name) {
 					names = append(names, name)
 				}
 			}
@@ -66,7 +66,7 @@ func RouteDevice(g fsm.Group, r fsm.Route, links []Link) string {
 }
 
 // label checks that an address goes to the device that its label names.
-func (h *hostChecker) label(g fsm.Group, p netip.Prefix, device string) {
+func (h *hostChecker) checkLabel(g fsm.Group, p netip.Prefix, device string) {
 	label := g.Specs[p.Addr()].Label
 	if named, _, _ := strings.Cut(label, ":"); label != "" && device != "" && named != device {
 		h.add(vipPath(g.Name, p), fmt.Sprintf("has the label %s, and goes to device %s on this host", label, device), p.String(),
@@ -75,25 +75,25 @@ func (h *hostChecker) label(g fsm.Group, p netip.Prefix, device string) {
 }
 
 // routes checks the devices of a group's routes and rules.
-func (h *hostChecker) routes(g fsm.Group) {
+func (h *hostChecker) checkRoutesAndRules(g fsm.Group) {
 	for _, r := range g.Routes {
 		path := routePath(g.Name, r)
 		switch {
-		case r.Interface != "" && !h.has(r.Interface):
+		case r.Interface != "" && !h.hasInterface(r.Interface):
 			h.add(path, "is by a device that this host does not have", r.Interface,
-				"write interface: with one of "+h.deviceNames())
-		case RouteDevice(g, r, h.links) == "":
-			h.add(path, "has a next hop that is in no one network of this host ("+h.networks()+")", r.Via.String(),
-				"write interface: with the device that leads to it ("+h.deviceNames()+"), "+
+				"write interface: with one of "+h.listInterfaces())
+		case RouteInterface(g, r, h.links) == "":
+			h.add(path, "has a next hop that is in no one network of this host ("+h.listNetworks()+")", r.Via.String(),
+				"write interface: with the device that leads to it ("+h.listInterfaces()+"), "+
 					"and onlink: true if none of its networks contains it")
 		default:
-			h.route(g, r)
+			h.checkRoute(g, r)
 		}
 	}
 	for _, r := range g.Rules {
-		if r.Interface != "" && !h.has(r.Interface) {
+		if r.Interface != "" && !h.hasInterface(r.Interface) {
 			h.add(rulePath(g.Name, r), "is for traffic of a device that this host does not have", r.Interface,
-				"write interface: with one of "+h.deviceNames()+", or lo")
+				"write interface: with one of "+h.listInterfaces()+", or lo")
 		}
 		if r.Priority != 0 && slices.ContainsFunc(h.links, func(l Link) bool { return slices.Contains(l.Rules, r) }) {
 			h.add(rulePath(g.Name, r), "is a rule that this host has already, and the kernel cannot tell the two apart", "",
@@ -103,31 +103,31 @@ func (h *hostChecker) routes(g fsm.Group) {
 }
 
 // route checks that the kernel takes a route beside those that the host has.
-func (h *hostChecker) route(g fsm.Group, r fsm.Route) {
-	looked, direct, device := false, r.OnLink || !r.Via.IsValid() || r.Via.IsLinkLocalUnicast(), RouteDevice(g, r, h.links)
+func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
+	haveRoutes, direct, device := false, r.OnLink || !r.Via.IsValid() || r.Via.IsLinkLocalUnicast(), RouteInterface(g, r, h.links)
 	for _, l := range h.links {
 		for _, own := range l.Routes {
-			looked = true
-			if own.To == r.To && cmp.Or(own.Table, tableMain) == cmp.Or(r.Table, tableMain) && metric(own) == metric(r) {
+			haveRoutes = true
+			if own.To == r.To && cmp.Or(own.Table, tableMain) == cmp.Or(r.Table, tableMain) && effectiveMetric(own) == effectiveMetric(r) {
 				h.add(routePath(g.Name, r), "is in the way of a route that this host has of its own, "+own.String(), "",
 					"write another metric or table, or remove the route from the host's own settings")
 				return
 			}
-			direct = direct || l.called(device) && !own.Via.IsValid() && own.To.Contains(r.Via)
+			direct = direct || l.hasName(device) && !own.Via.IsValid() && own.To.Contains(r.Via)
 		}
 	}
 	for _, p := range g.Addresses { // it brings its network along, unless the host has an address there
-		direct = direct || p.Contains(r.Via) && DeviceOf(g, p.Addr(), h.links) == device && len(DevicesFor(p.Addr(), h.links)) == 0 &&
+		direct = direct || p.Contains(r.Via) && VIPInterface(g, p.Addr(), h.links) == device && len(InterfacesFor(p.Addr(), h.links)) == 0 &&
 			!g.Specs[p.Addr()].NoPrefixRoute
 	}
-	if looked && !direct {
+	if haveRoutes && !direct {
 		h.add(routePath(g.Name, r), "has a next hop that is in no network which this host has on "+device, r.Via.String(),
-			"correct it or the length of the host's own network ("+h.networks()+"), or write onlink: true if it is there all the same")
+			"correct it or the length of the host's own network ("+h.listNetworks()+"), or write onlink: true if it is there all the same")
 	}
 }
 
 // metric returns the metric that the kernel gives a route.
-func metric(r fsm.Route) uint32 {
+func effectiveMetric(r fsm.Route) uint32 {
 	if r.To.Addr().Is6() {
 		return cmp.Or(r.Metric, 1024)
 	}
@@ -135,11 +135,11 @@ func metric(r fsm.Route) uint32 {
 }
 
 // http checks that this host has the address for metrics, health and the API, or that it stands for all addresses.
-func (h *hostChecker) http(address string) {
+func (h *hostChecker) checkHTTP(address string) {
 	a, err := netip.ParseAddrPort(address)
-	if err != nil || a.Addr().IsUnspecified() || h.owns(a.Addr()) {
+	if err != nil || a.Addr().IsUnspecified() || h.hasAddress(a.Addr()) {
 		return
 	}
 	h.add("http", "is not an address of this host", address,
-		fmt.Sprintf("write 127.0.0.1:%d, or one of %s with the port", a.Port(), h.hostAddresses()))
+		fmt.Sprintf("write 127.0.0.1:%d, or one of %s with the port", a.Port(), h.listAddresses()))
 }

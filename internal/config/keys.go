@@ -20,13 +20,13 @@ import (
 )
 
 // A form says how many values a key has.
-type form uint8
+type valueForm uint8
 
 const (
-	one     form = iota // it is zero because most keys have one value
-	list                // any number of values
-	program             // a list of a program and its arguments
-	byName              // a mapping of names, each with a value
+	formSingle  valueForm = iota // it is zero because most keys have one value
+	formList                     // any number of values
+	formCommand                  // a list of a program and its arguments
+	formMap                      // a mapping of names, each with a value
 )
 
 // A key is one key of the file. It says where the value goes, what may be written, and what people should know about it. The same
@@ -34,38 +34,38 @@ const (
 //
 // To add a key, add a field to the struct and an entry to the table. Only a rule between several keys needs code.
 type key struct {
-	name  string
-	field string  // the field in the section's struct, if that has another name; it has dots if it is in a struct inside that one
-	as    *access // used instead of field if the struct has the value in another form
-	kind  *kind   // the kind of each value; nil if only the section below may be written
-	form  form
-	each  string // with byName, what the names stand for
+	name      string
+	field     string    // the field in the section's struct, if that has another name; it has dots if it is in a struct inside that one
+	accessor  *accessor // used instead of field if the struct has the value in another form
+	kind      *kind     // the kind of each value; nil if only the section below may be written
+	form      valueForm
+	entryNoun string // with byName, what the names stand for
 	// in is a section that may be written instead of each value. A single value then stands for the first key of the section.
-	in     *section
-	always bool // the keys of the section have their defaults even if the section is not written
+	nested         *section
+	alwaysDefaults bool // the keys of the section have their defaults even if the section is not written
 
-	choices           []fmt.Stringer // the words of kindWord; the default is def, or else the first one
-	least, most       int64          // the bounds of a number
-	shortest, longest time.Duration  // the bounds of a duration; if longest is zero, it may have any length
-	orNone            bool           // zero or an empty text may be written too, and means none
-	byRule            bool           // the bounds depend on other keys, so a rule of the checker has them
-	beyond            string         // what a message adds after the bounds of a number
-	parse             parser         // used instead of that of the kind
+	choices                  []fmt.Stringer // the words of kindWord; the default is def, or else the first one
+	minValue, maxValue       int64          // the bounds of a number
+	minDuration, maxDuration time.Duration  // the bounds of a duration; if longest is zero, it may have any length
+	allowZero                bool           // zero or an empty text may be written too, and means none
+	customBounds             bool           // the bounds depend on other keys, so a rule of the checker has them
+	boundsSuffix             string         // what a message adds after the bounds of a number
+	parse                    parser         // used instead of that of the kind
 
-	def  string // the default, as it would be written in the file
-	none string // the default in words, if no single value can be written for it
+	def         string // the default, as it would be written in the file
+	defaultText string // the default in words, if no single value can be written for it
 	// otherwise returns the default if it depends on the election or on the keys before this one.
-	otherwise func(section any, e Election) any
+	defaultFunc func(section any, e Election) any
 
-	do      string // what to write instead of a value that is out of bounds, or that should be a list
-	need    string // what to write if the key is missing; empty if it need not be written
-	cluster string // why it is refused with election: vrrp, and what to write; empty if it is allowed
+	hint         string // what to write instead of a value that is out of bounds, or that should be a list
+	requiredHint string // what to write if the key is missing; empty if it need not be written
+	clusterOnly  string // why it is refused with election: vrrp, and what to write; empty if it is allowed
 
-	also    []string // other programs' names for it, which users may write by mistake
-	bounds  string   // other bounds, in words
-	example string   // a value, as it is written in the file; empty if it is the default
-	off     bool     // in the commented example this key is commented out
-	doc     string   // what it does, as one line of plain text
+	aliases      []string // other programs' names for it, which users may write by mistake
+	constraints  string   // other bounds, in words
+	example      string   // a value, as it is written in the file; empty if it is the default
+	commentedOut bool     // in the commented example this key is commented out
+	doc          string   // what it does, as one line of plain text
 }
 
 // A section has the keys of one mapping, in the order in which people see them.
@@ -73,13 +73,13 @@ type section struct {
 	path string // the path as people see it, with NAME for names
 	flow bool   // Render writes it on one line
 	// some are keys of which at least one must be written, or exactly one if single is set.
-	some   []string
-	single bool
+	requireAny []string
+	exclusive  bool
 	// example is what to write if something else stands there. If it is empty, the message asks for keys and values.
 	example string
 	keys    []key
 	// others are words of other programs that no single key stands for, with what to write in their place.
-	others map[string]string
+	foreignKeyHints map[string]string
 }
 
 // find returns the key with this name, or nil if there is none.
@@ -93,14 +93,14 @@ func (s *section) find(name string) *key {
 }
 
 // sample returns a value as it is written in the file.
-func (k *key) sample() string { return cmp.Or(k.example, k.def) }
+func (k *key) exampleValue() string { return cmp.Or(k.example, k.def) }
 
 // holds reports whether an entry can stand below the key.
-func (k *key) holds(e yamlfile.Entry) bool {
-	if k.form == byName {
-		return k.in != nil && e.Value.Kind == yaml.MappingNode
+func (k *key) canContain(e yamlfile.Entry) bool {
+	if k.form == formMap {
+		return k.nested != nil && e.Value.Kind == yaml.MappingNode
 	}
-	return k.in != nil && k.in.find(e.Name) != nil
+	return k.nested != nil && k.nested.find(e.Name) != nil
 }
 
 func (s *section) names() []string {
@@ -109,18 +109,18 @@ func (s *section) names() []string {
 
 // unknown says what is wrong with a key that the section does not have, and what to write instead. If it is likely that another
 // key was meant, it returns that one too.
-func (s *section) unknown(name string) (text, do, meant string) {
+func (s *section) explainUnknownKey(name string) (text, hint, intended string) {
 	word := strings.ToLower(name)
-	if do := s.others[word]; do != "" {
-		return "unknown key", do, ""
+	if hint := s.foreignKeyHints[word]; hint != "" {
+		return "unknown key", hint, ""
 	}
-	called := func(k key) bool { return slices.Contains(k.also, word) }
+	hasAlias := func(k key) bool { return slices.Contains(k.aliases, word) }
 	for _, k := range s.keys {
-		if called(k) {
+		if hasAlias(k) {
 			return "unknown key", fmt.Sprintf("it is %s here", k.name), k.name
 		}
-		if k.in != nil && k.form == one {
-			if inner, ok := slicesx.Find(k.in.keys, called); ok {
+		if k.nested != nil && k.form == formSingle {
+			if inner, ok := slicesx.Find(k.nested.keys, hasAlias); ok {
 				return "unknown key", fmt.Sprintf("it is %s.%s here", k.name, inner.name), k.name
 			}
 		}
@@ -128,17 +128,17 @@ func (s *section) unknown(name string) (text, do, meant string) {
 	if near, ok := values.Nearest(name, s.names()); ok {
 		return "unknown key", fmt.Sprintf("did you mean %s?", near), near
 	}
-	if where := elsewhere(name); len(where) > 0 {
+	if where := sectionsWithKey(name); len(where) > 0 {
 		return "unknown key here",
-			"it is a key of " + strings.Join(where, " and of ") + "; known here: " + humanize.All(s.names()), ""
+			"it is a key of " + strings.Join(where, " and of ") + "; known here: " + humanize.Join(s.names()), ""
 	}
-	return "unknown key", "known here: " + humanize.All(s.names()), ""
+	return "unknown key", "known here: " + humanize.Join(s.names()), ""
 }
 
 // elsewhere lists the sections that have a key with this name.
-func elsewhere(name string) []string {
+func sectionsWithKey(name string) []string {
 	var out []string
-	for _, s := range sections() {
+	for _, s := range allSections() {
 		if s.find(name) != nil && len(name) > 2 {
 			out = append(out, cmp.Or(s.path, "the top level"))
 		}
@@ -147,7 +147,7 @@ func elsewhere(name string) []string {
 }
 
 // sections lists each section of the file once. A section comes before those that are in it.
-func sections() []*section {
+func allSections() []*section {
 	var out []*section
 	var walk func(s *section)
 	walk = func(s *section) {
@@ -156,8 +156,8 @@ func sections() []*section {
 		}
 		out = append(out, s)
 		for _, k := range s.keys {
-			if k.in != nil {
-				walk(k.in)
+			if k.nested != nil {
+				walk(k.nested)
 			}
 		}
 	}
@@ -167,10 +167,10 @@ func sections() []*section {
 
 // get returns the value from the struct of its section.
 func (k *key) get(section reflect.Value) reflect.Value {
-	if k.as != nil {
-		return reflect.ValueOf(k.as.get(section.Interface()))
+	if k.accessor != nil {
+		return reflect.ValueOf(k.accessor.get(section.Interface()))
 	}
-	v := k.of(section)
+	v := k.fieldValue(section)
 	if len(k.choices) > 0 { // the type of the choices prints as the words in the file
 		return v.Convert(reflect.TypeOf(k.choices[0]))
 	}
@@ -179,31 +179,31 @@ func (k *key) get(section reflect.Value) reflect.Value {
 
 // set puts a value into the struct of its section.
 func (k *key) set(section, v reflect.Value) {
-	if k.as != nil {
-		k.as.set(section.Addr().Interface(), v.Interface())
+	if k.accessor != nil {
+		k.accessor.set(section.Addr().Interface(), v.Interface())
 		return
 	}
-	field := k.of(section)
+	field := k.fieldValue(section)
 	field.Set(v.Convert(field.Type()))
 }
 
-func (k *key) of(section reflect.Value) reflect.Value {
-	return section.FieldByIndex(k.at(section.Type()))
+func (k *key) fieldValue(section reflect.Value) reflect.Value {
+	return section.FieldByIndex(k.fieldIndex(section.Type()))
 }
 
 // fieldOf is a key's field in the struct of its section.
-type fieldOf struct {
+type fieldCacheKey struct {
 	section reflect.Type
 	key     string
 }
 
 // indices has the indices of the fields that were looked for, by fieldOf.
-var indices sync.Map
+var fieldIndexCache sync.Map
 
 // at returns the index of the key's field in the struct of its section.
-func (k *key) at(section reflect.Type) []int {
-	of := fieldOf{section, k.name}
-	if index, ok := indices.Load(of); ok {
+func (k *key) fieldIndex(section reflect.Type) []int {
+	cacheKey := fieldCacheKey{section, k.name}
+	if index, ok := fieldIndexCache.Load(cacheKey); ok {
 		return index.([]int)
 	}
 	var index []int
@@ -211,17 +211,17 @@ func (k *key) at(section reflect.Type) []int {
 		f, _ := section.FieldByNameFunc(func(s string) bool { return strings.EqualFold(s, name) })
 		index, section = append(index, f.Index...), f.Type
 	}
-	indices.Store(of, index)
+	fieldIndexCache.Store(cacheKey, index)
 	return index
 }
 
 // standard returns the default of the key, or nil if it has none.
-func (k *key) standard(section reflect.Value, e Election) any {
+func (k *key) defaultValue(section reflect.Value, e Election) any {
 	switch {
-	case k.otherwise != nil:
-		return k.otherwise(section.Interface(), e)
+	case k.defaultFunc != nil:
+		return k.defaultFunc(section.Interface(), e)
 	case len(k.choices) > 0:
-		return k.choices[max(0, slices.Index(k.words(), k.def))]
+		return k.choices[max(0, slices.Index(k.choiceNames(), k.def))]
 	case k.def == "":
 		return nil
 	}
@@ -230,13 +230,13 @@ func (k *key) standard(section reflect.Value, e Election) any {
 }
 
 // mayBeZero reports whether zero is a value that somebody may write. Otherwise it means that the key was not written.
-func (k *key) mayBeZero() bool {
+func (k *key) isZeroValid() bool {
 	switch k.kind {
 	case kindInteger:
-		return k.fits(0)
+		return k.inRange(0)
 	case kindDuration:
-		return k.orNone
-	case kindWord:
+		return k.allowZero
+	case kindEnum:
 		return slices.ContainsFunc(k.choices, func(c fmt.Stringer) bool { return reflect.ValueOf(c).IsZero() })
 	case kindBool, kindPreempt:
 		return true
@@ -246,117 +246,119 @@ func (k *key) mayBeZero() bool {
 
 // check returns what is wrong with a value that could be read, and what to write instead. For a text it returns what the text
 // stands for.
-func (k *key) check(v any) (_ any, wrong, do string) {
+func (k *key) validate(v any) (_ any, problem, hint string) {
 	switch v := v.(type) {
 	case string:
 		switch {
 		case len(k.choices) > 0:
-			return k.choose(v)
+			return k.parseChoice(v)
 		case k.parse != nil:
 			return k.parse(v)
 		case k.kind.parse != nil:
 			return k.kind.parse(v)
 		}
 	case int64:
-		if k.kind == kindRank {
-			return rank{own: v}, "", ""
+		if k.kind == kindVRRPPriority {
+			return vrrpPriority{single: v}, "", ""
 		}
-		return v, k.outOfBounds(v), k.instead()
+		return v, k.boundsError(v), k.boundsHint()
 	case time.Duration:
-		if !k.byRule && !(k.orNone && v == 0) && (v < k.shortest || k.longest != 0 && v > k.longest) {
-			return v, "must be " + strings.Replace(k.limits(), ";", ",", 1), k.instead()
+		if !k.customBounds && !(k.allowZero && v == 0) && (v < k.minDuration || k.maxDuration != 0 && v > k.maxDuration) {
+			return v, "must be " + strings.Replace(k.describeConstraints(), ";", ",", 1), k.boundsHint()
 		}
 	case fsm.Preempt:
-		if v.Delay > k.longest {
-			return v, "must be at most " + Short(k.longest), k.do
+		if v.Delay > k.maxDuration {
+			return v, "must be at most " + FormatDuration(k.maxDuration), k.hint
 		}
 	case statusRange:
-		if v[0] < k.least || v[1] > k.most || v[0] > v[1] {
-			return v, k.within() + ", in a range the lower first",
-				"write 200, or [200, 299], or leave the key out for " + k.none
+		if v[0] < k.minValue || v[1] > k.maxValue || v[0] > v[1] {
+			return v, k.rangeMessage() + ", in a range the lower first",
+				"write 200, or [200, 299], or leave the key out for " + k.defaultText
 		}
 	}
 	return v, "", ""
 }
 
-func (k *key) outOfBounds(v int64) string {
+func (k *key) boundsError(v int64) string {
 	switch {
 	case k.kind == kindTable && v == tableLocal:
 		return "is the kernel's own table of local addresses, which it fills by itself"
-	case k.fits(v):
+	case k.inRange(v):
 		return ""
 	case k.kind == kindTable:
-		return k.within() + ", and not 255: 0 is no table"
+		return k.rangeMessage() + ", and not 255: 0 is no table"
 	}
-	return k.within() + k.beyond
+	return k.rangeMessage() + k.boundsSuffix
 }
 
 // instead returns what to write for a value that is out of bounds.
-func (k *key) instead() string {
-	if k.do != "" || k.def == "" {
-		return k.do
+func (k *key) boundsHint() string {
+	if k.hint != "" || k.def == "" {
+		return k.hint
 	}
-	return "write " + scalar(k.standard(reflect.Value{}, ElectRaft)).Value + ", or leave the key out"
+	return "write " + valueNode(k.defaultValue(reflect.Value{}, ElectRaft)).Value + ", or leave the key out"
 }
 
 // choose returns the choice with this word.
-func (k *key) choose(word string) (_ any, wrong, do string) {
-	words := k.words()
+func (k *key) parseChoice(word string) (_ any, problem, hint string) {
+	words := k.choiceNames()
 	if i := slices.Index(words, word); i >= 0 {
 		return k.choices[i], "", ""
 	}
-	all := either(words)
-	do = "write " + all + ", or leave the key out for " + k.byDefault()
-	if near, ok := values.Nearest(word, words); k.do != "" {
-		do = k.do
+	all := joinWithOr(words)
+	hint = "write " + all + ", or leave the key out for " + k.describeDefault()
+	if near, ok := values.Nearest(word, words); k.hint != "" {
+		hint = k.hint
 	} else if ok {
-		do = "did you mean " + near + "?"
+		hint = "did you mean " + near + "?"
 	}
-	return nil, "must be " + all, do
+	return nil, "must be " + all, hint
 }
 
 // either joins words of which the user has to choose one.
-func either(choices []string) string {
+func joinWithOr(choices []string) string {
 	last := len(choices) - 1
-	return humanize.All(choices[:last]) + " or " + choices[last]
+	return humanize.Join(choices[:last]) + " or " + choices[last]
 }
 
 // A word is a choice that needs no type of its own.
-type word string
+type stringChoice string
 
 // String returns the word itself.
-func (w word) String() string { return string(w) }
+func (w stringChoice) String() string { return string(w) }
 
-func choose[T fmt.Stringer](choices ...T) []fmt.Stringer {
+func choiceList[T fmt.Stringer](choices ...T) []fmt.Stringer {
 	return slicesx.Map(choices, func(c T) fmt.Stringer { return c })
 }
 
-func (k *key) words() []string { return humanize.Texts(k.choices) }
+func (k *key) choiceNames() []string { return humanize.Strings(k.choices) }
 
 // limits returns the bounds of the value for people. It is empty if there are none.
-func (k *key) limits() string { return humanize.Joined("; ", k.span(), k.bounds) }
+func (k *key) describeConstraints() string {
+	return humanize.JoinNonEmpty("; ", k.describeRange(), k.constraints)
+}
 
 // span returns those bounds that are numbers or durations.
-func (k *key) span() string {
+func (k *key) describeRange() string {
 	switch {
-	case k.most == math.MaxUint32:
-		return fmt.Sprintf("%d to 2^32-1", k.least)
-	case k.most == math.MaxInt32:
-		return fmt.Sprintf("%d to 2^31-1", k.least)
-	case k.least != 0 || k.most != 0:
-		return fmt.Sprintf("%d to %d", k.least, k.most)
-	case k.longest != 0 && k.shortest == 0:
-		return "up to " + Short(k.longest)
-	case k.longest != 0:
-		return Short(k.shortest) + " to " + Short(k.longest)
-	case k.shortest != 0:
-		return Short(k.shortest) + " or more"
+	case k.maxValue == math.MaxUint32:
+		return fmt.Sprintf("%d to 2^32-1", k.minValue)
+	case k.maxValue == math.MaxInt32:
+		return fmt.Sprintf("%d to 2^31-1", k.minValue)
+	case k.minValue != 0 || k.maxValue != 0:
+		return fmt.Sprintf("%d to %d", k.minValue, k.maxValue)
+	case k.maxDuration != 0 && k.minDuration == 0:
+		return "up to " + FormatDuration(k.maxDuration)
+	case k.maxDuration != 0:
+		return FormatDuration(k.minDuration) + " to " + FormatDuration(k.maxDuration)
+	case k.minDuration != 0:
+		return FormatDuration(k.minDuration) + " or more"
 	}
 	return ""
 }
 
 // fits reports whether a number is within the key's bounds.
-func (k *key) fits(v int64) bool { return v >= k.least && v <= k.most }
+func (k *key) inRange(v int64) bool { return v >= k.minValue && v <= k.maxValue }
 
 // within returns the bounds of a number as a message has them.
-func (k *key) within() string { return fmt.Sprintf("must be %d to %d", k.least, k.most) }
+func (k *key) rangeMessage() string { return fmt.Sprintf("must be %d to %d", k.minValue, k.maxValue) }

@@ -11,18 +11,18 @@ import (
 // maxEncoded is the size of the largest document that nodes can send each other, in bytes of JSON.
 // They do so to form a cluster and on every apply. Package peerlink limits a request to 1 MiB, of
 // which 8 KiB are left for the rest of the request.
-const maxEncoded = 1<<20 - 8<<10
+const maxEncodedSize = 1<<20 - 8<<10
 
 // CheckLimits checks the limits that a cluster applies to its configuration, whatever the host.
 // Parse leaves them out, so that a node whose cluster already exists starts regardless. The error
 // is like that of CheckHost.
-func CheckLimits(cfg *Config) error { return cfg.found(limitProblems(cfg)).Err() }
+func CheckLimits(cfg *Config) error { return cfg.newReport(limitProblems(cfg)).Err() }
 
 func limitProblems(cfg *Config) []Problem {
 	if cfg.Election == ElectVRRP {
 		return nil
 	}
-	if problems := TooLarge(&cfg.Document); len(problems) > 0 {
+	if problems := SizeProblems(&cfg.Document); len(problems) > 0 {
 		return problems
 	}
 	if len(cfg.Peers) == 1 { // a single node sends its document nowhere
@@ -32,10 +32,10 @@ func limitProblems(cfg *Config) []Problem {
 	if err != nil {
 		return []Problem{{Path: "vips", Text: "cannot be encoded for the other nodes: " + err.Error()}}
 	}
-	if len(encoded) > maxEncoded {
+	if len(encoded) > maxEncodedSize {
 		return []Problem{{Path: "vips",
-			Text: fmt.Sprintf("takes %d bytes when encoded with checks and hooks, and nodes can send each other at most %d", len(encoded), maxEncoded),
-			Do:   "use fewer groups, move long commands into scripts, or put some groups into another cluster"}}
+			Text: fmt.Sprintf("takes %d bytes when encoded with checks and hooks, and nodes can send each other at most %d", len(encoded), maxEncodedSize),
+			Hint: "use fewer groups, move long commands into scripts, or put some groups into another cluster"}}
 	}
 	return nil
 }
@@ -52,6 +52,6 @@ func priorityWarnings(doc fsm.Document) []Problem {
 	if len(nodes) <= election.MaxNodes {
 		return nil
 	}
-	return []Problem{{Path: "vips", Do: "remove the nodes that are not in the cluster",
+	return []Problem{{Path: "vips", Hint: "remove the nodes that are not in the cluster",
 		Text: fmt.Sprintf("has priorities for %d nodes, and a cluster has at most %d, so quorate apply refuses this file", len(nodes), election.MaxNodes)}}
 }

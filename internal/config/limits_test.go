@@ -25,11 +25,11 @@ func TestEncodedSizeLimit(t *testing.T) {
 	}{{three, 1, false}, {three, 250, true}, {one, 250, false}} {
 		var b strings.Builder
 		fmt.Fprintf(&b, "cluster: c\nnode: n1\naddress: %s\npeers: [%s]\nkey_file: /k\nvips:\n", one, tc.peers)
-		for i := range MostGroups {
+		for i := range MaxGroups {
 			fmt.Fprintf(&b, "  g%d: {addresses: [10.1.%d.%d/32], hooks: {active: [/h, %s]}}\n", i, i/250, 1+i%250, strings.Repeat("x", tc.argument))
 		}
 		cfg := must.Get(Parse("node.yaml", []byte(b.String())))(t)
-		for _, err := range []error{CheckLimits(cfg), CheckFirst(cfg, []Link{link("eth0", "10.0.0.1/24")})} {
+		for _, err := range []error{CheckLimits(cfg), CheckFirstStart(cfg, []Link{link("eth0", "10.0.0.1/24")})} {
 			if (err != nil) != tc.refused || err != nil && !strings.Contains(err.Error(), "nodes can send each other at most 1040384") {
 				t.Errorf("%+v: %.300v", tc, err)
 			}
@@ -37,7 +37,7 @@ func TestEncodedSizeLimit(t *testing.T) {
 	}
 }
 
-func TestWarnsOfPrioritiesForTooManyNodes(t *testing.T) {
+func TestWarnsAboutPrioritiesForTooManyNodes(t *testing.T) {
 	g := fsm.Group{Name: "g", Placement: fsm.PlacementPriority, Priority: map[string]uint8{}}
 	for i := range election.MaxNodes + 1 {
 		g.Priority[fmt.Sprint("n", i)] = 1

@@ -36,147 +36,147 @@ type checker struct {
 	*reader
 	host Host
 	cfg  *Config
-	top  *value
+	root *value
 }
 
 // check reads a text and checks it. If applied is true, only the document counts.
-func check(r *yamlfile.Report, b []byte, host Host, applied bool) (*Config, error) {
-	root := r.Document(b)
+func parseAndCheck(r *yamlfile.Report, b []byte, host Host, documentOnly bool) (*Config, error) {
+	root := r.Parse(b)
 	if root == nil {
 		return nil, r.Err()
 	}
-	where := places{}
+	byPath := valueIndex{}
 	c := &checker{
-		reader: &reader{Report: r, election: ElectRaft, applied: applied, where: where},
+		reader: &reader{Report: r, election: ElectRaft, documentOnly: documentOnly, byPath: byPath},
 		host:   host,
-		cfg:    &Config{file: r.File, where: where},
-		top:    &value{have: present, pos: yamlfile.At(root)},
+		cfg:    &Config{file: r.File, byPath: byPath},
+		root:   &value{state: stateValid, pos: yamlfile.NodePos(root)},
 	}
-	for i := 1; i < len(root.Content) && !applied; i += 2 { // the reader must know the election first, because many keys depend on it
+	for i := 1; i < len(root.Content) && !documentOnly; i += 2 { // the reader must know the election first, because many keys depend on it
 		if root.Content[i-1].Value == "election" {
-			c.elected(root.Content[i].Value)
+			c.detectElection(root.Content[i].Value)
 		}
 	}
-	c.section(topKeys, root, c.top, reflect.ValueOf(c.cfg).Elem())
-	c.cfg.Taken = c.taken
+	c.readSection(topKeys, root, c.root, reflect.ValueOf(c.cfg).Elem())
+	c.cfg.Taken = c.normalized
 	switch {
-	case !c.top.ok(), c.unsure:
-	case applied:
-		c.shared()
+	case !c.root.isValid(), c.unknownElection:
+	case documentOnly:
+		c.checkDocumentOnly()
 	default:
-		c.file()
+		c.checkFile()
 	}
 	return c.cfg, r.Err()
 }
 
 // elected finds out which election the file asks for. If the word is misspelt, it takes the most similar one, so that one error
 // does not lead to others.
-func (c *checker) elected(word string) {
-	meant, near := values.Nearest(word, []string{ElectRaft.String(), ElectVRRP.String()})
-	c.unsure = !near
-	if meant == ElectVRRP.String() {
+func (c *checker) detectElection(word string) {
+	closest, near := values.Nearest(word, []string{ElectRaft.String(), ElectVRRP.String()})
+	c.unknownElection = !near
+	if closest == ElectVRRP.String() {
 		c.election = ElectVRRP
 	}
 }
 
 // file checks a whole file. The order matters: the default of the own address must not be an address of a group, and the document
 // needs the lease.
-func (c *checker) file() {
-	c.node()
+func (c *checker) checkFile() {
+	c.setDefaultNodeName()
 	own := *c.cfg
 	own.Document = fsm.Document{}
-	for _, p := range oddValues(own) {
-		c.cfg.Warnings = append(c.cfg.Warnings, c.cfg.At(p).Error())
+	for _, p := range pasteWarnings(own) {
+		c.cfg.Warnings = append(c.cfg.Warnings, c.cfg.ErrorFor(p).Error())
 	}
 	if c.election == ElectVRRP {
 		c.cfg.Role = fsm.Member
 		c.cfg.SpeaksFor = nil               // without a cluster nothing stops this host from speaking for a group
 		c.cfg.Document.MaxHold = minMaxHold // each document must have this bound
-		c.document()
-		c.http()
+		c.checkDocument()
+		c.checkHTTP()
 		return
 	}
-	c.timing()
-	c.document()
-	c.routers()
-	c.speaksFor()
-	c.peers()
-	c.http()
+	c.checkTiming()
+	c.checkDocument()
+	c.checkBGP()
+	c.checkSpeaksFor()
+	c.checkPeers()
+	c.checkHTTP()
 }
 
 // warn adds a warning about something that is allowed but probably not meant.
-func (c *checker) warn(v *value, text, do string) {
-	c.cfg.Warnings = append(c.cfg.Warnings, c.Error(v.pos, v.path, text, "", do).Error())
+func (c *checker) warn(v *value, text, hint string) {
+	c.cfg.Warnings = append(c.cfg.Warnings, c.Error(v.pos, v.path, text, "", hint).Error())
 }
 
 // node uses the host's name if the file has no name for the node.
-func (c *checker) node() {
-	if !c.top.at("node").absent() {
+func (c *checker) setDefaultNodeName() {
+	if !c.root.child("node").isAbsent() {
 		return
 	}
-	const do = "write node: NAME"
+	const hint = "write node: NAME"
 	name, err := c.host.Name()
 	if err != nil {
-		c.Add(yamlfile.Pos{}, "node", "not written, and the host name cannot be read: "+err.Error(), "", do)
-	} else if text, _ := values.NodeName(name); text != "" {
-		c.Add(yamlfile.Pos{}, "node", "not written, and the host name "+text, name, do)
+		c.Add(yamlfile.Pos{}, "node", "not written, and the host name cannot be read: "+err.Error(), "", hint)
+	} else if text, _ := values.CheckNodeName(name); text != "" {
+		c.Add(yamlfile.Pos{}, "node", "not written, and the host name "+text, name, hint)
 	}
 	c.cfg.Node = name
 }
 
 // timing checks lease and renew, whose bounds depend on the fence and on each other.
-func (c *checker) timing() {
+func (c *checker) checkTiming() {
 	cfg := c.cfg
-	least, def := minLease, defaultLease(*cfg, ElectRaft)
+	lowerBound, def := minLease, defaultLease(*cfg, ElectRaft)
 	if cfg.Fence == Lifetime {
-		least = minLeaseLifetime
+		lowerBound = minLeaseLifetime
 	}
-	if v := c.top.at("lease"); v.ok() && (cfg.Lease < least || cfg.Lease > maxLease) {
-		c.bad(v, fmt.Sprintf("must be %s to %s with fence: %s", least, maxLease, cfg.Fence),
-			fmt.Sprintf("write %s, or leave the key out for %s", min(max(cfg.Lease, least), maxLease), def))
+	if v := c.root.child("lease"); v.isValid() && (cfg.Lease < lowerBound || cfg.Lease > maxLease) {
+		c.reject(v, fmt.Sprintf("must be %s to %s with fence: %s", lowerBound, maxLease, cfg.Fence),
+			fmt.Sprintf("write %s, or leave the key out for %s", min(max(cfg.Lease, lowerBound), maxLease), def))
 		cfg.Lease = def.(time.Duration)
 	}
-	if v := c.top.at("renew"); v.ok() && (cfg.Renew < minRenew || cfg.Renew > cfg.Lease/2) {
-		c.bad(v, fmt.Sprintf("must be %s to %s, half of the lease (%s): one lost datagram must not cost the lease",
+	if v := c.root.child("renew"); v.isValid() && (cfg.Renew < minRenew || cfg.Renew > cfg.Lease/2) {
+		c.reject(v, fmt.Sprintf("must be %s to %s, half of the lease (%s): one lost datagram must not cost the lease",
 			minRenew, cfg.Lease/2, cfg.Lease), fmt.Sprintf("leave the key out for a quarter of the lease, %s", DefaultRenew(cfg.Lease)))
 	}
 	cfg.Document.MaxHold = max(minMaxHold, cfg.Lease+cfg.Grace())
 }
 
 // neighbors checks the routers that this node tells about its groups, and from where.
-func (c *checker) neighbors() {
-	each := func(list, again, stays string, same func(netip.Addr) any) {
+func (c *checker) checkBGPAddresses() {
+	checkList := func(list, duplicateText, replacement string, identity func(netip.Addr) any) {
 		first := map[any]*value{}
-		for _, v := range c.top.at("bgp").at(list).items {
-			a, ok := v.read.(netip.Addr)
+		for _, v := range c.root.child("bgp").child(list).items {
+			a, ok := v.parsed.(netip.Addr)
 			if !ok {
 				continue
 			}
-			if before, twice := first[same(a)]; twice {
-				c.bad(v, again+", "+seeAlso(before), "keep one of the two")
+			if before, dup := first[identity(a)]; dup {
+				c.reject(v, duplicateText+", "+describeFirstUse(before), "keep one of the two")
 			}
-			first[same(a)] = v
+			first[identity(a)] = v
 			if a.Is6() && a.IsLinkLocalUnicast() { // released versions started with such a neighbor
 				c.warn(v, "is a link-local address, as on an unnumbered fabric, and there is never a session with it: no route can lead to this host by it",
 					`write the leaf's other address, or have FRR on this host speak with the leaf, and write [127.0.0.1, "::1"]`)
 			}
-			if group, vip := c.isVIP(a); vip {
-				c.bad(v, "is an address of group "+group+", which moves from host to host", "write "+stays)
+			if group, vip := c.findVIPGroup(a); vip {
+				c.reject(v, "is an address of group "+group+", which moves from host to host", "write "+replacement)
 			}
 		}
 	}
-	each("source", "second address of its family", "one that stays on this host", func(a netip.Addr) any { return a.Is4() })
-	each("neighbors", "neighbor written twice", "the address of the leaf, or 127.0.0.1 for a routing daemon of this host", func(a netip.Addr) any { return a })
+	checkList("source", "second address of its family", "one that stays on this host", func(a netip.Addr) any { return a.Is4() })
+	checkList("neighbors", "neighbor written twice", "the address of the leaf, or 127.0.0.1 for a routing daemon of this host", func(a netip.Addr) any { return a })
 }
 
 // routers checks that this node has a neighbor for each group that is announced by BGP.
-func (c *checker) routers() {
-	c.neighbors()
+func (c *checker) checkBGP() {
+	c.checkBGPAddresses()
 	for _, g := range c.cfg.Document.Groups {
 		for _, a := range g.Addrs() {
-			told := c.cfg.BGP != nil && slices.ContainsFunc(c.cfg.BGP.Neighbors, func(n netip.Addr) bool { return n.Is4() == a.Is4() })
-			if g.Routed() && c.cfg.Role == fsm.Member && !told {
-				c.warn(c.where["vips."+g.Name], fmt.Sprintf("is announced by bgp, and no neighbor in this file takes %s", a),
+			hasNeighbor := c.cfg.BGP != nil && slices.ContainsFunc(c.cfg.BGP.Neighbors, func(n netip.Addr) bool { return n.Is4() == a.Is4() })
+			if g.Routed() && c.cfg.Role == fsm.Member && !hasNeighbor {
+				c.warn(c.byPath["vips."+g.Name], fmt.Sprintf("is announced by bgp, and no neighbor in this file takes %s", a),
 					"write bgp: {as: NUMBER, neighbors: [ADDRESS]}, with a neighbor of the same family: this node gets the group only if no other can have it")
 				break
 			}
@@ -185,10 +185,10 @@ func (c *checker) routers() {
 }
 
 // speaksFor checks the groups that this host may speak for. The cluster may have groups that this file does not name.
-func (c *checker) speaksFor() {
+func (c *checker) checkSpeaksFor() {
 	c.cfg.SpeaksFor = nil
-	for _, v := range c.top.at("speaks_for").items {
-		if !v.ok() || slices.Contains(c.cfg.SpeaksFor, v.text) {
+	for _, v := range c.root.child("speaks_for").items {
+		if !v.isValid() || slices.Contains(c.cfg.SpeaksFor, v.text) {
 			continue
 		}
 		if _, ok := c.cfg.Document.Group(v.text); !ok {
@@ -201,39 +201,39 @@ func (c *checker) speaksFor() {
 
 // peers checks the node's own address and those of its peers. It runs after the groups, because no node may have an address of a
 // group.
-func (c *checker) peers() {
-	cfg, peers := c.cfg, c.top.at("peers")
+func (c *checker) checkPeers() {
+	cfg, peers := c.cfg, c.root.child("peers")
 	cfg.Peers = nil
 	first := map[netip.AddrPort]*value{}
-	whole := peers.ok()
+	peersValid := peers.isValid()
 	for _, v := range peers.items {
-		a, ok := v.read.(netip.AddrPort)
-		if before, twice := first[a]; ok && twice {
-			c.bad(v, "peer written twice, "+seeAlso(before), "keep one of the two")
+		a, ok := v.parsed.(netip.AddrPort)
+		if before, dup := first[a]; ok && dup {
+			c.reject(v, "peer written twice, "+describeFirstUse(before), "keep one of the two")
 		}
-		if !v.ok() {
-			whole = false
+		if !v.isValid() {
+			peersValid = false
 			continue
 		}
 		first[a] = v
 		cfg.Peers = append(cfg.Peers, a)
 	}
-	if n := len(peers.items); peers.ok() && (n == 0 || n > maxPeers) {
-		c.bad(peers, fmt.Sprintf("must name 1 to %d nodes, names %d", maxPeers, n),
+	if n := len(peers.items); peers.isValid() && (n == 0 || n > maxPeers) {
+		c.reject(peers, fmt.Sprintf("must name 1 to %d nodes, names %d", maxPeers, n),
 			"write the ADDRESS:PORT of all nodes, this one too; three or five are usual")
-		whole = false
+		peersValid = false
 	}
-	c.address(whole)
-	if whole && cfg.Address.IsValid() {
-		c.peersTogether(peers)
-		c.number(peers)
+	c.resolveNodeAddress(peersValid)
+	if peersValid && cfg.Address.IsValid() {
+		c.checkPeerAddresses(peers)
+		c.checkClusterSize(peers)
 	}
 }
 
 // number checks the number of nodes.
-func (c *checker) number(peers *value) {
+func (c *checker) checkClusterSize(peers *value) {
 	n := len(c.cfg.Peers)
-	if !c.top.at("witness").absent() {
+	if !c.root.child("witness").isAbsent() {
 		n++ // it counts even if its line is wrong, because that is an error of its own
 	}
 	switch {
@@ -241,7 +241,7 @@ func (c *checker) number(peers *value) {
 		c.warn(peers, "a cluster of one node: nobody takes over when it fails",
 			"add two nodes; one of them may have role: witness")
 	case n == 2:
-		c.bad(peers, "two nodes are no safe cluster: when either fails, the other is no majority and "+
+		c.reject(peers, "two nodes are no safe cluster: when either fails, the other is no majority and "+
 			"must hold nothing, so both together fail more often than one alone",
 			"add the line of a witness as witness:, or a third node, or write election: vrrp, "+
 				"where two are enough and a single owner is not promised")
@@ -253,51 +253,51 @@ func (c *checker) number(peers *value) {
 
 // address finds the node's own address. If whole is true, the list of peers has no error, and the address can be compared with
 // it.
-func (c *checker) address(whole bool) {
-	cfg, v, peers := c.cfg, c.top.at("address"), c.top.at("peers")
-	text, do := "is not in peers", "add it to peers, where every node is listed"
-	if v.absent() && (c.host.Addresses == nil || c.host.Elsewhere != nil && c.host.Elsewhere(cfg)) {
-		if whole {
+func (c *checker) resolveNodeAddress(peersValid bool) {
+	cfg, v, peers := c.cfg, c.root.child("address"), c.root.child("peers")
+	text, hint := "is not in peers", "add it to peers, where every node is listed"
+	if v.isAbsent() && (c.host.Addresses == nil || c.host.IsNonMember != nil && c.host.IsNonMember(cfg)) {
+		if peersValid {
 			cfg.Address = cfg.Peers[0]
 		}
 		return
 	}
-	if v.absent() {
-		a, err := c.firstPrivate()
+	if v.isAbsent() {
+		a, err := c.firstPrivateAddr()
 		cfg.Address = netip.AddrPortFrom(a, DefaultPort)
-		if own, ok := c.amongPeers(); ok && !slices.Contains(cfg.Peers, cfg.Address) {
+		if own, ok := c.findLocalPeer(); ok && !slices.Contains(cfg.Peers, cfg.Address) {
 			cfg.Address, err = own, nil
 		}
 		if err != nil {
 			cfg.Address = netip.AddrPort{}
-			c.Add(c.top.pos, "address", "not written, and "+err.Error(), "",
+			c.Add(c.root.pos, "address", "not written, and "+err.Error(), "",
 				fmt.Sprintf("write address: ADDRESS:%d", DefaultPort))
 			return
 		}
-		c.where["address"] = peers
+		c.byPath["address"] = peers
 		text = "not written, and this host has no address that is in peers"
-		do = "write address: with the one of peers that is this node"
+		hint = "write address: with the one of peers that is this node"
 	}
-	if whole && cfg.Address.IsValid() && !slices.Contains(cfg.Peers, cfg.Address) {
-		c.Add(c.where.pos("address"), "address", text, cfg.Address.String(), do)
+	if peersValid && cfg.Address.IsValid() && !slices.Contains(cfg.Peers, cfg.Address) {
+		c.Add(c.byPath.pos("address"), "address", text, cfg.Address.String(), hint)
 	}
 }
 
 // amongPeers returns the first of peers that has an address of this host.
-func (c *checker) amongPeers() (netip.AddrPort, bool) {
+func (c *checker) findLocalPeer() (netip.AddrPort, bool) {
 	all, err := c.host.Addresses()
 	return slicesx.Find(c.cfg.Peers, func(p netip.AddrPort) bool { return err == nil && slices.Contains(all, p.Addr()) })
 }
 
 // firstPrivate returns the default of the own address. It must not be an address of a group, which an earlier run of the daemon
 // may have left on this host.
-func (c *checker) firstPrivate() (netip.Addr, error) {
+func (c *checker) firstPrivateAddr() (netip.Addr, error) {
 	all, err := c.host.Addresses()
 	if err != nil {
 		return netip.Addr{}, fmt.Errorf("the addresses of this host cannot be read: %w", err)
 	}
 	for _, a := range all {
-		if _, vip := c.isVIP(a); a.IsPrivate() && !vip {
+		if _, vip := c.findVIPGroup(a); a.IsPrivate() && !vip {
 			return a, nil
 		}
 	}
@@ -305,34 +305,34 @@ func (c *checker) firstPrivate() (netip.Addr, error) {
 }
 
 // peersTogether checks that the nodes' addresses fit together.
-func (c *checker) peersTogether(peers *value) {
+func (c *checker) checkPeerAddresses(peers *value) {
 	cfg := c.cfg
 	own := cfg.Address.Addr()
 	for i, p := range cfg.Peers {
-		if g, vip := c.isVIP(p.Addr()); vip {
-			c.bad(peers.items[i], "is also an address of group "+g+": what the fence guards, no node can be reached by",
+		if g, vip := c.findVIPGroup(p.Addr()); vip {
+			c.reject(peers.items[i], "is also an address of group "+g+": what the fence guards, no node can be reached by",
 				"give the group an address that no host has itself")
 		}
 		switch item, a := peers.items[i], p.Addr(); {
 		case !slices.Contains(cfg.Peers, cfg.Address): // another message already says so
 		case a.IsLoopback() && !own.IsLoopback():
-			c.bad(item, "is a loopback address, which other hosts cannot reach", "write its address on the network between the nodes")
+			c.reject(item, "is a loopback address, which other hosts cannot reach", "write its address on the network between the nodes")
 		case own.IsLoopback() && !a.IsLoopback():
-			c.bad(item, "cannot be reached from "+own.String()+", the loopback address of this node",
+			c.reject(item, "cannot be reached from "+own.String()+", the loopback address of this node",
 				"write the addresses on the network between the nodes, for this node too")
 		case a.Is4() != own.Is4():
-			c.bad(item, "is of another family than "+own.String()+", this node's address: each node sends from its one address to all others",
+			c.reject(item, "is of another family than "+own.String()+", this node's address: each node sends from its one address to all others",
 				"write all peers in one family; VIPs may be of both")
 		}
 	}
-	if w := cfg.Witness.At.Addr(); w.IsValid() && w.Is4() != own.Is4() {
-		c.bad(c.top.at("witness"), "cannot be reached from "+own.String()+", this node's address, which is of another family",
+	if w := cfg.Witness.Addr.Addr(); w.IsValid() && w.Is4() != own.Is4() {
+		c.reject(c.root.child("witness"), "cannot be reached from "+own.String()+", this node's address, which is of another family",
 			"start quorate witness with an address of the same family")
 	}
 }
 
 // isVIP reports whether a group has the address, and returns the group's name.
-func (c *checker) isVIP(a netip.Addr) (string, bool) {
+func (c *checker) findVIPGroup(a netip.Addr) (string, bool) {
 	for _, g := range c.cfg.Document.Groups {
 		if slices.Contains(g.Addrs(), a) {
 			return g.Name, true
@@ -342,20 +342,20 @@ func (c *checker) isVIP(a netip.Addr) (string, bool) {
 }
 
 // http checks that the address for metrics, health and the API is neither one of a group nor the node's own port.
-func (c *checker) http() {
-	v, own := c.top.at("http"), c.cfg.Address
+func (c *checker) checkHTTP() {
+	v, own := c.root.child("http"), c.cfg.Address
 	p, err := netip.ParseAddrPort(c.cfg.HTTP)
 	if err != nil {
 		return // the key is not written, or its error is reported already
 	}
 	a := p.Addr()
-	switch group, vip := c.isVIP(a); {
+	switch group, vip := c.findVIPGroup(a); {
 	case vip:
-		c.bad(v, "is an address of group "+group+", which moves to other nodes",
+		c.reject(v, "is an address of group "+group+", which moves to other nodes",
 			fmt.Sprintf("write 127.0.0.1:%d, or this host's own address", p.Port()))
 	case own.IsValid() && p.Port() == own.Port() && (a == own.Addr() || a.IsUnspecified()):
-		c.bad(v, "is the port that the nodes speak on, "+own.String(),
-			"write another port, such as "+netip.AddrPortFrom(a, values.ServingPort).String())
+		c.reject(v, "is the port that the nodes speak on, "+own.String(),
+			"write another port, such as "+netip.AddrPortFrom(a, values.SuggestedHTTPPort).String())
 	case a.IsUnspecified():
 		c.warn(v, "listens on every address of this host, the virtual ones too, and asks nobody who they are",
 			fmt.Sprintf("write 127.0.0.1:%d, or the address of the network that scrapes it", p.Port()))
@@ -378,6 +378,6 @@ func HostAddresses() ([]netip.Addr, error) {
 }
 
 // seeAlso says where another value is.
-func seeAlso(v *value) string {
+func describeFirstUse(v *value) string {
 	return fmt.Sprintf("first at line %d column %d (%s)", v.pos.Line, v.pos.Column, v.path)
 }

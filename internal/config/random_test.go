@@ -173,7 +173,7 @@ var ruled = []string{
 func sprinkle(r *rand.Rand, s *section, v reflect.Value) {
 	for i := range s.keys {
 		k := &s.keys[i]
-		if k.in != nil {
+		if k.nested != nil {
 			into(r, k, v)
 			continue
 		}
@@ -182,15 +182,15 @@ func sprinkle(r *rand.Rand, s *section, v reflect.Value) {
 		}
 		var value any
 		switch k.kind {
-		case kindWord:
+		case kindEnum:
 			value = pick(r, k.choices...)
 		case kindBool:
 			value = r.IntN(2) == 0
 		case kindInteger, kindUint32:
-			value = pick(r, k.least, k.least+r.Int64N(k.most-k.least+1), k.most)
+			value = pick(r, k.minValue, k.minValue+r.Int64N(k.maxValue-k.minValue+1), k.maxValue)
 		case kindDuration:
-			value = pick(r, k.shortest, k.shortest+1234567*time.Microsecond, max(k.longest, time.Minute))
-			if k.orNone && r.IntN(4) == 0 {
+			value = pick(r, k.minDuration, k.minDuration+1234567*time.Microsecond, max(k.maxDuration, time.Minute))
+			if k.allowZero && r.IntN(4) == 0 {
 				value = time.Duration(0)
 			}
 		case kindText:
@@ -200,7 +200,7 @@ func sprinkle(r *rand.Rand, s *section, v reflect.Value) {
 		default:
 			panic("no random value of " + k.kind.name + " for " + k.name)
 		}
-		if _, wrong, _ := k.check(value); wrong != "" {
+		if _, wrong, _ := k.validate(value); wrong != "" {
 			panic("a random value for " + k.name + " " + wrong + ": add the key to ruled, and make its values by hand")
 		}
 		k.set(v, reflect.ValueOf(value))
@@ -214,12 +214,12 @@ func into(r *rand.Rand, k *key, section reflect.Value) {
 	switch {
 	case in.Kind() == reflect.Slice:
 		for i := range in.Len() {
-			sprinkle(r, k.in, in.Index(i))
+			sprinkle(r, k.nested, in.Index(i))
 		}
 	case in.Kind() == reflect.Pointer && !in.IsNil():
-		sprinkle(r, k.in, in.Elem())
-	case in.Kind() == reflect.Struct && (k.always || !in.IsZero()):
-		sprinkle(r, k.in, in)
+		sprinkle(r, k.nested, in.Elem())
+	case in.Kind() == reflect.Struct && (k.alwaysDefaults || !in.IsZero()):
+		sprinkle(r, k.nested, in)
 	}
 	k.set(section, in)
 }

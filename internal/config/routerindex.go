@@ -11,22 +11,22 @@ import (
 // family, without comparing every pair of addresses. Two groups surely share a link if they name
 // the same device, or if they name no device and their networks overlap.
 type RouterIndex struct {
-	names    []string
-	byDevice map[deviceRouter]int // the values of all maps are the first matching index in names
+	names       []string
+	byInterface map[interfaceKey]int // the values of all maps are the first matching index in names
 
 	// Two networks overlap only if one contains the other.
-	known     map[netip.Prefix]bool // the networks that can be looked up
-	byNetwork map[networkRouter]int // groups with exactly this network
-	within    map[networkRouter]int // groups with a network inside this one
+	known      map[netip.Prefix]bool // the networks that can be looked up
+	byNetwork  map[networkKey]int    // groups with exactly this network
+	bySupernet map[networkKey]int    // groups with a network inside this one
 }
 
-type deviceRouter struct {
-	id     uint8
-	device string
-	is4    bool
+type interfaceKey struct {
+	id    uint8
+	iface string
+	is4   bool
 }
 
-type networkRouter struct {
+type networkKey struct {
 	id      uint8
 	network netip.Prefix
 }
@@ -35,10 +35,10 @@ type networkRouter struct {
 // will be added or looked up.
 func NewRouterIndex(addresses []netip.Prefix) *RouterIndex {
 	return &RouterIndex{
-		byDevice:  map[deviceRouter]int{},
-		known:     slicesx.Set(slicesx.Map(addresses, netip.Prefix.Masked)),
-		byNetwork: map[networkRouter]int{},
-		within:    map[networkRouter]int{},
+		byInterface: map[interfaceKey]int{},
+		known:       slicesx.Set(slicesx.Map(addresses, netip.Prefix.Masked)),
+		byNetwork:   map[networkKey]int{},
+		bySupernet:  map[networkKey]int{},
 	}
 }
 
@@ -58,12 +58,12 @@ func (x *RouterIndex) Add(g fsm.Group) {
 	x.names = append(x.names, g.Name)
 	for _, p := range g.Addresses {
 		if g.Interface != "" {
-			setIfAbsent(x.byDevice, deviceRouter{id, g.Interface, p.Addr().Is4()}, i)
+			setIfAbsent(x.byInterface, interfaceKey{id, g.Interface, p.Addr().Is4()}, i)
 			continue
 		}
-		setIfAbsent(x.byNetwork, networkRouter{id, p.Masked()}, i)
+		setIfAbsent(x.byNetwork, networkKey{id, p.Masked()}, i)
 		for _, network := range x.enclosing(p) {
-			setIfAbsent(x.within, networkRouter{id, network}, i)
+			setIfAbsent(x.bySupernet, networkKey{id, network}, i)
 		}
 	}
 }
@@ -73,12 +73,12 @@ func (x *RouterIndex) Find(id uint8, g fsm.Group) (name string, found bool) {
 	first := len(x.names)
 	for _, p := range g.Addresses {
 		if g.Interface != "" {
-			first = lowerIndex(first, x.byDevice, deviceRouter{id, g.Interface, p.Addr().Is4()})
+			first = lowerIndex(first, x.byInterface, interfaceKey{id, g.Interface, p.Addr().Is4()})
 			continue
 		}
-		first = lowerIndex(first, x.within, networkRouter{id, p.Masked()})
+		first = lowerIndex(first, x.bySupernet, networkKey{id, p.Masked()})
 		for _, network := range x.enclosing(p) {
-			first = lowerIndex(first, x.byNetwork, networkRouter{id, network})
+			first = lowerIndex(first, x.byNetwork, networkKey{id, network})
 		}
 	}
 	if first == len(x.names) {

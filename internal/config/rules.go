@@ -13,16 +13,16 @@ import (
 
 // An advice says what to write if a file breaks a rule between keys. All nodes check documents by these rules (fsm.Problem). The
 // table of keys has the advice for single values.
-type advice struct {
-	said string // a part of the rule's own message
+type ruleHint struct {
+	match string // a part of the rule's own message
 	// of has other keys that the rule looks at, beside the value or above it. If one of them has an error of its own, the rule
 	// reports nothing.
-	of string
-	do string
+	dependsOn string
+	hint      string
 }
 
-var advices = []advice{
-	{"tests nothing", strings.Join(checkKeys.some, " "), "write one of " + humanize.All(checkKeys.some)},
+var ruleHints = []ruleHint{
+	{"tests nothing", strings.Join(checkKeys.requireAny, " "), "write one of " + humanize.Join(checkKeys.requireAny)},
 	{"a check tests one thing", "", "make a check of each; a group may name several, and all must pass"},
 	{"the URL is http: there is no", "url", "remove the key"},
 	{"is for https, and the URL is http", "url", "write https:// in the URL, or remove the key"},
@@ -57,89 +57,89 @@ var advices = []advice{
 }
 
 // problems reports where the document breaks the rules that all nodes have.
-func (c *checker) problems() {
+func (c *checker) checkDocumentRules() {
 	for _, p := range c.cfg.Document.Problems() {
-		a, _ := slicesx.Find(advices, func(a advice) bool { return strings.Contains(p.Text, a.said) })
-		if c.election == ElectVRRP && a.said == "move as one" {
+		a, _ := slicesx.Find(ruleHints, func(a ruleHint) bool { return strings.Contains(p.Text, a.match) })
+		if c.election == ElectVRRP && a.match == "move as one" {
 			continue // there each group elects alone, and nobody compares addresses without their links
 		}
-		v, in := c.find(p.Path)
-		if in.have == broken || v.wrong() || c.unclear(p.Path, a.of) {
+		v, parent := c.lookup(p.Path)
+		if parent.state == stateInvalid || v.hasError() || c.hasInvalidKey(p.Path, a.dependsOn) {
 			continue
 		}
 		if p.First != "" {
-			first, _ := c.find(p.First)
-			p.Text += ", " + seeAlso(first)
+			first, _ := c.lookup(p.First)
+			p.Text += ", " + describeFirstUse(first)
 		}
-		if v.absent() {
-			c.Add(in.pos, v.path, p.Text, p.Value, a.do)
+		if v.isAbsent() {
+			c.Add(parent.pos, v.path, p.Text, p.Value, a.hint)
 		} else {
-			c.bad(v, p.Text, cmp.Or(a.do, c.instead(v)))
+			c.reject(v, p.Text, cmp.Or(a.hint, c.referenceHint(v)))
 		}
 	}
 }
 
 // find returns the value at a path, and the section that it is in or would be in.
-func (c *checker) find(path string) (v, in *value) {
-	in = c.around(path)
+func (c *checker) lookup(path string) (v, parent *value) {
+	parent = c.enclosingSection(path)
 	key := path[strings.LastIndexByte(path, '.')+1:]
-	switch v, ok := c.where[path]; {
+	switch v, ok := c.byPath[path]; {
 	case ok:
-		return v, in
-	case in.instead != nil && in.instead.keys[0].name == key: // it is written without the section's keys
-		return in, in
+		return v, parent
+	case parent.shorthandFor != nil && parent.shorthandFor.keys[0].name == key: // it is written without the section's keys
+		return parent, parent
 	}
-	return in.at(key), in
+	return parent.child(key), parent
 }
 
 // around returns the innermost section in the file that contains a path.
-func (c *checker) around(path string) *value {
+func (c *checker) enclosingSection(path string) *value {
 	for i := strings.LastIndexByte(path, '.'); i > 0; i = strings.LastIndexByte(path, '.') {
 		path = path[:i]
-		if v, ok := c.where[path]; ok {
+		if v, ok := c.byPath[path]; ok {
 			return v
 		}
 	}
-	return c.top
+	return c.root
 }
 
 // unclear reports whether one of these keys has an error, beside a path or above it.
-func (c *checker) unclear(path, keys string) bool {
-	for in := c.around(path); ; in = c.around(in.path) {
+func (c *checker) hasInvalidKey(path, keys string) bool {
+	for parent := c.enclosingSection(path); ; parent = c.enclosingSection(parent.path) {
 		for key := range strings.FieldsSeq(keys) {
-			if v := in.at(key); v.wrong() {
+			if v := parent.child(key); v.hasError() {
 				return true
 			}
 		}
-		if in == c.top {
+		if parent == c.root {
 			return false
 		}
 	}
 }
 
 // wrong reports whether there is an error in the value or below it.
-func (v *value) wrong() bool {
+func (v *value) hasError() bool {
 	for _, in := range v.keys {
-		if in.wrong() {
+		if in.hasError() {
 			return true
 		}
 	}
-	return v.have == broken || slices.ContainsFunc(v.items, (*value).wrong)
+	return v.state == stateInvalid || slices.ContainsFunc(v.items, (*value).hasError)
 }
 
 // instead returns what to write for a name that nothing has, or for an address that the group does not have.
-func (c *checker) instead(v *value) string {
+func (c *checker) referenceHint(v *value) string {
 	switch v.key.kind {
 	case kindGroup:
-		return defined(v.text, c.top.at("vips"), "write it under vips, or correct the name")
+		return undefinedNameHint(v.text, c.root.child("vips"), "write it under vips, or correct the name")
 	case kindCheck:
-		return defined(v.text, c.top.at("checks"), "write it under checks: at the top level of the file")
+		return undefinedNameHint(v.text, c.root.child("checks"), "write it under checks: at the top level of the file")
 	case kindAddress:
 		var own []string
-		route := c.around(v.path)
-		to, _ := route.at("to").read.(netip.Prefix)
-		for _, item := range c.around(route.path).at("addresses").items {
-			if p, ok := item.at("address").read.(netip.Prefix); ok && p.Addr().Is4() == to.Addr().Is4() {
+		route := c.enclosingSection(v.path)
+		to, _ := route.child("to").parsed.(netip.Prefix)
+		for _, item := range c.enclosingSection(route.path).child("addresses").items {
+			if p, ok := item.child("address").parsed.(netip.Prefix); ok && p.Addr().Is4() == to.Addr().Is4() {
 				own = append(own, p.Addr().String())
 			}
 		}
@@ -149,13 +149,13 @@ func (c *checker) instead(v *value) string {
 }
 
 // defined says where to define a name, or which defined name was probably meant.
-func defined(name string, in *value, do string) string {
-	known := slicesx.Map(in.items, func(v *value) string { return v.name })
+func undefinedNameHint(name string, definitions *value, hint string) string {
+	known := slicesx.Map(definitions.items, func(v *value) string { return v.name })
 	if near, ok := values.Nearest(name, known); ok {
 		return "did you mean " + near + "?"
 	}
 	if len(known) > 0 {
-		do += "; there are " + humanize.All(known[:min(len(known), 10)])
+		hint += "; there are " + humanize.Join(known[:min(len(known), 10)])
 	}
-	return do
+	return hint
 }

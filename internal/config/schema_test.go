@@ -36,7 +36,7 @@ func TestExampleFiles(t *testing.T) {
 // key is no longer commented out, except for keys that only say the same in another way.
 func TestExample(t *testing.T) {
 	text := Example()
-	for _, s := range sections() {
+	for _, s := range allSections() {
 		for _, k := range s.keys {
 			if !regexp.MustCompile(`(?m)^[# ]*(- \{)?`+k.name+`: `).MatchString(text) && !strings.Contains(text, k.name+":\n") {
 				t.Errorf("no %s of section %q", k.name, s.path)
@@ -48,12 +48,12 @@ func TestExample(t *testing.T) {
 		t.Fatalf("error %v, warnings %q", err, cfg.Warnings)
 	}
 	offLines := "\n"
-	for _, s := range sections() {
+	for _, s := range allSections() {
 		for _, k := range s.keys {
-			if block := k.kind == nil; k.off && block {
+			if block := k.kind == nil; k.commentedOut && block {
 				offLines += k.name + ":\n"
-			} else if k.off {
-				offLines += k.name + ": " + k.sample() + "\n"
+			} else if k.commentedOut {
+				offLines += k.name + ": " + k.exampleValue() + "\n"
 			}
 		}
 	}
@@ -81,9 +81,9 @@ func TestExample(t *testing.T) {
 	}
 }
 
-// TestDefaultsAreSo checks the defaults in the table. If any one line with a default is removed from the example, nothing may
+// TestDocumentedDefaults checks the defaults in the table. If any one line with a default is removed from the example, nothing may
 // change.
-func TestDefaultsAreSo(t *testing.T) {
+func TestDocumentedDefaults(t *testing.T) {
 	lines := strings.Split(Example(), "\n")
 	whole, err := host().Parse("x.yaml", []byte(strings.Join(lines, "\n")))
 	must.Do(t, err)

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestSecretsAreMarked checks the tag of each field whose value can be a secret. By this tag package secret removes it from data
+// TestSecretFieldsAreTagged checks the tag of each field whose value can be a secret. By this tag package secret removes it from data
 // that leaves the host.
-func TestSecretsAreMarked(t *testing.T) {
+func TestSecretFieldsAreTagged(t *testing.T) {
 	marked := 0
 	var walk func(s *section, in reflect.Type)
 	walk = func(s *section, in reflect.Type) {
@@ -17,25 +17,25 @@ func TestSecretsAreMarked(t *testing.T) {
 			switch {
 			case k.kind == kindSecret, k.kind == kindWitness:
 				want = "all"
-			case k.kind == kindURL && k.in == nil:
+			case k.kind == kindURL && k.nested == nil:
 				want = "url"
-			case k.form == program && k.in == nil:
+			case k.form == formCommand && k.nested == nil:
 				want = "arguments"
 			}
-			if k.as != nil {
-				if k.in != nil {
-					walk(k.in, element(k.get(reflect.New(in).Elem()).Type()))
+			if k.accessor != nil {
+				if k.nested != nil {
+					walk(k.nested, element(k.get(reflect.New(in).Elem()).Type()))
 				}
 				continue
 			}
-			f := in.FieldByIndex(k.at(in))
+			f := in.FieldByIndex(k.fieldIndex(in))
 			if want != "" {
 				if marked++; f.Tag.Get("secret") != want {
 					t.Errorf("%s.%s can hold a secret, and its field %s.%s has no tag `secret:%q`", s.path, k.name, in, f.Name, want)
 				}
 			}
-			if k.in != nil {
-				walk(k.in, element(f.Type))
+			if k.nested != nil {
+				walk(k.nested, element(f.Type))
 			}
 		}
 	}

@@ -14,10 +14,10 @@ func TestLargestDocument(t *testing.T) {
 		vmac              bool
 		want              string
 	}{
-		{groups: MostGroups, addresses: mostAddresses},
-		{groups: MostGroups + 1, addresses: MostGroups + 1, want: "has 2001 groups, and a cluster serves at most 2000"},
-		{groups: 100, addresses: mostAddresses + 1, want: "has 4097 addresses, virtual MAC addresses included, and the fence of a host holds at most 4096"},
-		{groups: 100, addresses: mostAddresses - 99, vmac: true, want: "has 4097 addresses"},
+		{groups: MaxGroups, addresses: maxAddresses},
+		{groups: MaxGroups + 1, addresses: MaxGroups + 1, want: "has 2001 groups, and a cluster serves at most 2000"},
+		{groups: 100, addresses: maxAddresses + 1, want: "has 4097 addresses, virtual MAC addresses included, and the fence of a host holds at most 4096"},
+		{groups: 100, addresses: maxAddresses - 99, vmac: true, want: "has 4097 addresses"},
 	} {
 		var b strings.Builder
 		b.WriteString("vips:\n")
@@ -41,7 +41,7 @@ func TestLargestDocument(t *testing.T) {
 			t.Errorf("a node that was set up with %d groups and %d addresses does not start any more: %.500v", c.groups, c.addresses, err)
 			continue
 		}
-		if err := CheckFirst(cfg, []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24")}); (err == nil) != (c.want == "") {
+		if err := CheckFirstStart(cfg, []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24")}); (err == nil) != (c.want == "") {
 			t.Errorf("a new node with %d groups and %d addresses: %.500v", c.groups, c.addresses, err)
 		}
 	}

@@ -36,19 +36,19 @@ func (c *Config) Grace() time.Duration {
 // interval. It also says what to write instead. Both are empty if it could not.
 //
 // It assumes that the backup has the group's own priority. A better one would be Active already, and a worse one waits longer.
-func Outrun(v fsm.VRRP, worst time.Duration) (text, do string) {
+func CheckAdvertInterval(v fsm.VRRP, worstFailover time.Duration) (text, hint string) {
 	version, priority := vrrpcompat.Version(v.Version), vrrpcompat.Priority(v.Priority)
 	interval, err := vrrpcompat.IntervalOf(version, v.Interval)
-	if v.ID == 0 || err != nil || !version.Outruns(priority, interval, worst) {
+	if v.ID == 0 || err != nil || !version.Outruns(priority, interval, worstFailover) {
 		return "", ""
 	}
-	do = "write a shorter lease"
-	if least, ok := version.ShortestInterval(priority, worst); ok {
-		do = fmt.Sprintf("write interval: %s or more, or a shorter lease", least.Duration())
+	hint = "write a shorter lease"
+	if minInterval, ok := version.ShortestInterval(priority, worstFailover); ok {
+		hint = fmt.Sprintf("write interval: %s or more, or a shorter lease", minInterval.Duration())
 	}
 	if version == vrrpcompat.V2 {
-		do += "; version 2 wants the same interval in all routers"
+		hint += "; version 2 wants the same interval in all routers"
 	}
 	return fmt.Sprintf("adverts every %s let an outside backup claim the group %s after its owner is lost, and a node of this cluster may need %s",
-		interval.Duration(), version.EarliestClaim(priority, interval).Round(time.Millisecond), worst.Round(time.Millisecond)), do
+		interval.Duration(), version.EarliestClaim(priority, interval).Round(time.Millisecond), worstFailover.Round(time.Millisecond)), hint
 }

@@ -16,26 +16,26 @@ import (
 // functions here find that meaning. They are only called for a value that is not written in the usual form.
 
 // meant returns the only value that a scalar can stand for. It returns nil if there is none, or if there are several.
-func (k *key) meant(n *yaml.Node) (as *yaml.Node, read any) {
-	if !isValue(n) || k.kind == kindSecret || n.ShortTag() == "!!bool" && k.form != program {
+func (k *key) interpret(n *yaml.Node) (canonical *yaml.Node, parsed any) {
+	if !isNonNullScalar(n) || k.kind == kindSecret || n.ShortTag() == "!!bool" && k.form != formCommand {
 		return nil, nil
 	}
 	text := strings.TrimSpace(n.Value)
 	for _, text := range []string{text, strings.TrimRight(text, ".,;")} { // users copy the stop or comma with the value
-		if k.kind.typed != nil {
-			text = k.kind.typed(text)
+		if k.kind.normalize != nil {
+			text = k.kind.normalize(text)
 		}
-		for _, w := range k.words() {
+		for _, w := range k.choiceNames() {
 			if strings.EqualFold(w, strings.ReplaceAll(text, "_", "-")) {
 				text = w
 			}
 		}
 		for _, tag := range []string{"!!int", "!!bool", "!!str"} {
-			as = yamlfile.TextAt(n, text)
-			as.Tag = tag
-			if read, want, _ := k.kind.read(as); want == "" {
-				if read, wrong, _ := k.check(read); wrong == "" {
-					return as, read
+			canonical = yamlfile.StringAt(n, text)
+			canonical.Tag = tag
+			if parsed, want, _ := k.kind.read(canonical); want == "" {
+				if parsed, problem, _ := k.validate(parsed); problem == "" {
+					return canonical, parsed
 				}
 			}
 		}
@@ -44,73 +44,73 @@ func (k *key) meant(n *yaml.Node) (as *yaml.Node, read any) {
 }
 
 // pasted says which character or placeholder makes a value wrong, and what to write instead.
-func (k *key) pasted(n *yaml.Node) (text, do string) {
+func (k *key) explainPasteError(n *yaml.Node) (text, hint string) {
 	if n.Kind != yaml.ScalarNode {
 		return "", ""
 	}
-	text, meant := yamlfile.Pasted(n.Value)
-	as, _ := k.meant(yamlfile.TextAt(n, meant))
-	switch _, wrong, _ := k.check(meant); {
-	case meant == "":
-		return text, yamlfile.FillIn
-	case as != nil:
-		return text, "write " + yamlfile.Literal(as.Value)
-	case k.kind == kindSecret && wrong != "":
+	text, cleaned := yamlfile.FindPasteArtifact(n.Value)
+	canonical, _ := k.interpret(yamlfile.StringAt(n, cleaned))
+	switch _, problem, _ := k.validate(cleaned); {
+	case cleaned == "":
+		return text, yamlfile.HintFillIn
+	case canonical != nil:
+		return text, "write " + yamlfile.Literal(canonical.Value)
+	case k.kind == kindSecret && problem != "":
 		return "", "" // the value would be wrong without these characters too
 	}
-	return text, yamlfile.Retype
+	return text, yamlfile.HintRetype
 }
 
 // inQuotes returns what is wrong with a number or a truth value where a text is wanted, if quotes around it would not help.
-func (k *key) inQuotes(n *yaml.Node) (text, do string) {
-	if !isValue(n) || isScalar(n, "!!str") {
+func (k *key) validateAsString(n *yaml.Node) (text, hint string) {
+	if !isNonNullScalar(n) || isScalar(n, "!!str") {
 		return "", ""
 	}
-	read, want, _ := k.kind.read(yamlfile.TextAt(n, n.Value))
+	read, want, _ := k.kind.read(yamlfile.StringAt(n, n.Value))
 	if want != "" {
 		return "", ""
 	}
-	_, text, do = k.check(read)
-	return text, do
+	_, text, hint = k.validate(read)
+	return text, hint
 }
 
 // first returns the mapping that a single value probably stands for: that of the section's first key. It is empty if the value is
 // not one for that key.
-func (s *section) first(n *yaml.Node) string {
+func (s *section) suggestMapping(n *yaml.Node) string {
 	k := &s.keys[0]
-	if s.path == "" || k.kind == nil || k.form != one {
+	if s.path == "" || k.kind == nil || k.form != formSingle {
 		return ""
 	}
-	as, _ := k.meant(n)
-	if as == nil {
+	canonical, _ := k.interpret(n)
+	if canonical == nil {
 		return ""
 	}
-	return "{" + k.name + ": " + yamlfile.Inline(as) + "}"
+	return "{" + k.name + ": " + yamlfile.FormatInline(canonical) + "}"
 }
 
 // sound returns the advice, or an example in its place if the value in the advice would be refused too. That happens if the
 // advice was made from a text that nobody understood.
-func (k *key) sound(do string) string {
-	word, _, _ := strings.Cut(strings.TrimPrefix(do, "write "), " ")
+func (k *key) verifyHint(hint string) string {
+	word, _, _ := strings.Cut(strings.TrimPrefix(hint, "write "), " ")
 	word = strings.Trim(word, `",;`)
-	if !strings.HasPrefix(do, "write ") || !strings.ContainsAny(word, "0123456789/") || strings.HasPrefix(word, "{") {
-		return do // the advice names no value
+	if !strings.HasPrefix(hint, "write ") || !strings.ContainsAny(word, "0123456789/") || strings.HasPrefix(word, "{") {
+		return hint // the advice names no value
 	}
-	if as, _ := k.meant(yamlfile.TextAt(&yaml.Node{}, word)); as == nil {
-		return "write one such as " + k.sample()
+	if canonical, _ := k.interpret(yamlfile.StringAt(&yaml.Node{}, word)); canonical == nil {
+		return "write one such as " + k.exampleValue()
 	}
-	return do
+	return hint
 }
 
 // templates matches the keys whose values may contain something that looks like a placeholder. These are arguments and regular
 // expressions.
-var templates = regexp.MustCompile(`\.(command|argv|match|active|backup|fault)\b`)
+var freeFormPath = regexp.MustCompile(`\.(command|argv|match|active|backup|fault)\b`)
 
 // named matches the keys whose values are names of devices, programs and units. They have such characters nowhere.
-var named = regexp.MustCompile(`\.(interface|track_interfaces\[[0-9]+\]|process|systemd)$`)
+var identifierPath = regexp.MustCompile(`\.(interface|track_interfaces\[[0-9]+\]|process|systemd)$`)
 
 // oddValues returns a problem for each value that is accepted but was perhaps pasted with wrong characters.
-func oddValues(c Config) (out []Problem) {
+func pasteWarnings(c Config) (out []Problem) {
 	var walk func(n *yaml.Node, path string)
 	walk = func(n *yaml.Node, path string) {
 		for i, in := range n.Content {
@@ -118,53 +118,53 @@ func oddValues(c Config) (out []Problem) {
 			case n.Kind == yaml.SequenceNode:
 				walk(in, fmt.Sprintf("%s[%d]", path, i))
 			case i%2 == 1 && n.Content[i-1].Value != "password":
-				walk(in, yamlfile.Join(path, n.Content[i-1].Value))
+				walk(in, yamlfile.JoinPath(path, n.Content[i-1].Value))
 			}
 		}
-		look := yamlfile.AsPasted
-		if named.MatchString(path) {
-			look = yamlfile.Pasted
+		detect := yamlfile.FindPasteArtifactInText
+		if identifierPath.MatchString(path) {
+			detect = yamlfile.FindPasteArtifact
 		}
-		if what, meant := look(n.Value); what != "" && (meant != "" || !templates.MatchString(path)) {
-			do := yamlfile.FillIn
-			if meant != "" {
-				do = "write " + meant
+		if problem, cleaned := detect(n.Value); problem != "" && (cleaned != "" || !freeFormPath.MatchString(path)) {
+			hint := yamlfile.HintFillIn
+			if cleaned != "" {
+				hint = "write " + cleaned
 			}
-			out = append(out, Problem{Path: path, Text: what, Value: n.Value, Do: do})
+			out = append(out, Problem{Path: path, Text: problem, Value: n.Value, Hint: hint})
 		}
 	}
-	walk(renderer{election: c.Election}.section(topKeys, reflect.ValueOf(c)), "")
+	walk(renderer{election: c.Election}.renderSection(topKeys, reflect.ValueOf(c)), "")
 	return out
 }
 
 // items returns the values of a list that was written as a single value, or on one line with commas or spaces in between.
-func (k *key) items(n *yaml.Node) []*yaml.Node {
+func (k *key) splitList(n *yaml.Node) []*yaml.Node {
 	switch {
-	case n.Kind == yaml.MappingNode && len(n.Content) > 0 && k.in != nil && k.in.find(n.Content[0].Value) != nil:
+	case n.Kind == yaml.MappingNode && len(n.Content) > 0 && k.nested != nil && k.nested.find(n.Content[0].Value) != nil:
 		return []*yaml.Node{n}
-	case !isValue(n):
+	case !isNonNullScalar(n):
 		return nil
 	}
 	var out []*yaml.Node
 	for text := range strings.FieldsFuncSeq(n.Value, func(r rune) bool { return r == ',' || r == ';' }) {
 		words := []string{strings.TrimSpace(text)}
-		item := yamlfile.TextAt(n, text)
-		if k.kind != nil && (k.in == nil || k.in.pairs(item) == nil) {
-			if whole, _ := k.meant(item); whole == nil { // it is one value with spaces, such as 10.0.0.200 / 24
+		item := yamlfile.StringAt(n, text)
+		if k.kind != nil && (k.nested == nil || k.nested.parseIPSyntax(item) == nil) {
+			if whole, _ := k.interpret(item); whole == nil { // it is one value with spaces, such as 10.0.0.200 / 24
 				words = strings.Fields(text)
 			}
 		}
 		for _, w := range words {
-			out = append(out, yamlfile.TextAt(n, w))
+			out = append(out, yamlfile.StringAt(n, w))
 		}
 	}
 	return out
 }
 
 // called returns the key with this name, or with this name in other programs.
-func (s *section) called(name string) *key {
+func (s *section) findWithAliases(name string) *key {
 	for i, k := range s.keys {
-		if k.name == name || slices.Contains(k.also, name) {
+		if k.name == name || slices.Contains(k.aliases, name) {
 			return &s.keys[i]
 		}
 	}
@@ -172,7 +172,7 @@ func (s *section) called(name string) *key {
 }
 
 // pairs returns the keys and values of a section that was written as one text, in the way of ip(8): 192.0.2.0/24 via 10.0.0.254.
-func (s *section) pairs(n *yaml.Node) *yaml.Node {
+func (s *section) parseIPSyntax(n *yaml.Node) *yaml.Node {
 	words := strings.Fields(n.Value)
 	if !s.flow || n.Kind != yaml.ScalarNode || len(words) < 2 {
 		return nil
@@ -182,19 +182,19 @@ func (s *section) pairs(n *yaml.Node) *yaml.Node {
 	}
 	out := &yaml.Node{Kind: yaml.MappingNode, Line: n.Line, Column: n.Column}
 	for i := 0; i < len(words); i += 2 {
-		k := s.called(words[i])
+		k := s.findWithAliases(words[i])
 		if k == nil {
 			return nil
 		}
-		out.Content = append(out.Content, yamlfile.TextAt(n, k.name), yamlfile.TextAt(n, words[i+1]))
+		out.Content = append(out.Content, yamlfile.StringAt(n, k.name), yamlfile.StringAt(n, words[i+1]))
 	}
 	return out
 }
 
 // take notes how a value was understood.
-func (r *reader) take(n, as *yaml.Node, v *value) {
-	if as.Kind == yaml.ScalarNode && as.Value == n.Value || as.Kind == yaml.SequenceNode && len(as.Content) == 1 {
+func (r *reader) recordNormalized(n, canonical *yaml.Node, v *value) {
+	if canonical.Kind == yaml.ScalarNode && canonical.Value == n.Value || canonical.Kind == yaml.SequenceNode && len(canonical.Content) == 1 {
 		return // it only has quotes, or it is a list of one value
 	}
-	r.taken = append(r.taken, r.Error(yamlfile.At(n), v.path, fmt.Sprintf("%s is taken as %s", yamlfile.Printable(n.Value), yamlfile.Inline(as)), "", "").Error())
+	r.normalized = append(r.normalized, r.Error(yamlfile.NodePos(n), v.path, fmt.Sprintf("%s is taken as %s", yamlfile.Printable(n.Value), yamlfile.FormatInline(canonical)), "", "").Error())
 }

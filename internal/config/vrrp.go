@@ -11,94 +11,94 @@ import (
 )
 
 // vrrp checks how a group appears to VRRP routers.
-func (c *checker) vrrp(group *value, g *fsm.Group, routers *RouterIndex) {
-	v := group.at("vrrp")
-	if !v.ok() {
+func (c *checker) checkVRRP(group *value, g *fsm.Group, routers *RouterIndex) {
+	v := group.child("vrrp")
+	if !v.isValid() {
 		return
 	}
-	c.version(v, g)
+	c.checkVRRPVersion(v, g)
 	own := slicesx.Set(g.Addrs())
-	for i, item := range v.at("unicast").items {
-		if address, _ := c.find(item.path + ".address"); address.ok() && own[g.VRRP.Unicast[i].Addr] {
-			c.bad(address, "is an address of the group itself, which moves", "write the router's own address")
+	for i, item := range v.child("unicast").items {
+		if address, _ := c.lookup(item.path + ".address"); address.isValid() && own[g.VRRP.Unicast[i].Addr] {
+			c.reject(address, "is an address of the group itself, which moves", "write the router's own address")
 		}
 	}
-	c.interval(v, g.VRRP)
-	c.fits(group, g)
-	c.router(v, g, routers)
+	c.checkAdvertInterval(v, g.VRRP)
+	c.checkAdvertAddresses(group, g)
+	c.checkUniqueVRID(v, g, routers)
 }
 
 // version checks the keys that only one version of VRRP has.
-func (c *checker) version(v *value, g *fsm.Group) {
-	version, checksum := v.at("version"), v.at("checksum")
-	if version.ok() && g.VRRP.AlsoV2 && !slices.ContainsFunc(g.Addrs(), netip.Addr.Is4) {
-		c.bad(version, "version 2 knows no IPv6 addresses, and the group has no others", "write 3, or leave the key out")
+func (c *checker) checkVRRPVersion(v *value, g *fsm.Group) {
+	version, checksum := v.child("version"), v.child("checksum")
+	if version.isValid() && g.VRRP.AlsoV2 && !slices.ContainsFunc(g.Addrs(), netip.Addr.Is4) {
+		c.reject(version, "version 2 knows no IPv6 addresses, and the group has no others", "write 3, or leave the key out")
 	}
-	if checksum.ok() && g.VRRP.Version == 2 {
-		c.bad(checksum, "version 2 has one form of checksum, and this is for version 3", "leave the key out")
+	if checksum.isValid() && g.VRRP.Version == 2 {
+		c.reject(checksum, "version 2 has one form of checksum, and this is for version 3", "leave the key out")
 	}
 }
 
 // priority checks the priority in this node's adverts.
-func (c *checker) priority(v *value, r *fsm.VRRP) {
-	p := v.at("priority")
-	if !p.ok() {
+func (c *checker) checkVRRPPriority(v *value, r *fsm.VRRP) {
+	p := v.child("priority")
+	if !p.isValid() {
 		return
 	}
-	own, _ := p.read.(rank)
-	do := fmt.Sprintf("leave the key out for %d, above every backup", DefaultPriority)
+	own, _ := p.parsed.(vrrpPriority)
+	hint := fmt.Sprintf("leave the key out for %d, above every backup", DefaultPriority)
 	switch {
-	case c.election == ElectVRRP && p.read == nil:
-		r.Priority = c.priorityByNode(p)
+	case c.election == ElectVRRP && p.parsed == nil:
+		r.Priority = c.localPriority(p)
 	case c.election == ElectVRRP:
-		c.ownPriority(p, fmt.Sprintf("write one, or leave the key out for %d", vrrpcompat.Default))
-	case p.read == nil:
-		c.bad(p, "must be one number: whichever node holds the group, to outside routers the cluster is one router",
-			do+"; which node is to hold the group is said beside vrrp, by placement: priority and priority: {n1: 150, n2: 100}")
-	case own.own == int64(vrrpcompat.Owner):
-		c.bad(p,
+		c.checkRouterPriority(p, fmt.Sprintf("write one, or leave the key out for %d", vrrpcompat.Default))
+	case p.parsed == nil:
+		c.reject(p, "must be one number: whichever node holds the group, to outside routers the cluster is one router",
+			hint+"; which node is to hold the group is said beside vrrp, by placement: priority and priority: {n1: 150, n2: 100}")
+	case own.single == int64(vrrpcompat.Owner):
+		c.reject(p,
 			"must be 1 to 254: 255 belongs to a router that has the address as its own (RFC 9568, section 5.2.4), and nothing could outrank it",
-			do)
-	case !p.key.fits(own.own):
-		c.bad(p, p.key.within(), do)
+			hint)
+	case !p.key.inRange(own.single):
+		c.reject(p, p.key.rangeMessage(), hint)
 	}
-	if c.election != ElectVRRP && !p.ok() {
+	if c.election != ElectVRRP && !p.isValid() {
 		r.Priority = DefaultPriority // the rules after this one need a valid number
 	}
 }
 
 // ownPriority checks the priority of a node that is a VRRP router by itself.
-func (c *checker) ownPriority(p *value, do string) int64 {
-	v := p.read.(rank).own
+func (c *checker) checkRouterPriority(p *value, hint string) int64 {
+	v := p.parsed.(vrrpPriority).single
 	if v < 1 || v > 255 {
-		c.bad(p, "must be 1 to 255, where 255 is for the router whose addresses these are", do)
+		c.reject(p, "must be 1 to 255, where 255 is for the router whose addresses these are", hint)
 	}
 	return v
 }
 
 // priorityByNode returns this node's priority from the mapping. The mapping must have this node, because otherwise a number would
 // count that nobody wrote.
-func (c *checker) priorityByNode(p *value) uint8 {
+func (c *checker) localPriority(p *value) uint8 {
 	own, found := uint8(vrrpcompat.Default), false
-	by := map[int64]string{}
+	nodeByPriority := map[int64]string{}
 	for _, node := range p.items {
 		found = found || node.name == c.cfg.Node
-		if !node.ok() {
+		if !node.isValid() {
 			continue
 		}
-		v := c.ownPriority(node, "write one for each node")
-		if other, twice := by[v]; twice {
+		v := c.checkRouterPriority(node, "write one for each node")
+		if other, dup := nodeByPriority[v]; dup {
 			c.warn(node,
 				fmt.Sprintf("nodes %s and %s have the same priority: the higher address decides between them", other, node.name),
 				"give each its own")
 		}
-		by[v] = node.name
+		nodeByPriority[v] = node.name
 		if node.name == c.cfg.Node {
 			own = uint8(v)
 		}
 	}
 	if !found && c.cfg.Node != "" {
-		c.bad(p, "does not name this node, "+c.cfg.Node,
+		c.reject(p, "does not name this node, "+c.cfg.Node,
 			"add "+c.cfg.Node+" with its priority, or write node: with one of those that are there")
 	}
 	return own
@@ -106,21 +106,21 @@ func (c *checker) priorityByNode(p *value) uint8 {
 
 // interval checks that the backups outside the cluster wait long enough for a failover. In version 2 all routers must have the
 // same interval, so the user may have no choice. Then it is only a warning.
-func (c *checker) interval(v *value, r fsm.VRRP) {
-	interval := v.at("interval")
-	if interval.have == broken || c.election == ElectVRRP || c.cfg.Lease == 0 {
+func (c *checker) checkAdvertInterval(v *value, r fsm.VRRP) {
+	interval := v.child("interval")
+	if interval.state == stateInvalid || c.election == ElectVRRP || c.cfg.Lease == 0 {
 		return
 	}
-	if interval.absent() {
+	if interval.isAbsent() {
 		interval.pos = v.pos
 	}
-	text, do := Outrun(r, WorstFailover(c.cfg.Lease, c.cfg.Grace()))
+	text, hint := CheckAdvertInterval(r, WorstFailover(c.cfg.Lease, c.cfg.Grace()))
 	switch {
 	case text == "":
 	case r.Version == 2:
-		c.warn(interval, text, do)
+		c.warn(interval, text, hint)
 	default:
-		c.Add(interval.pos, interval.path, text, "", do)
+		c.Add(interval.pos, interval.path, text, "", hint)
 	}
 }
 
@@ -129,7 +129,7 @@ func (c *checker) interval(v *value, r fsm.VRRP) {
 const ethernetMTU = 1500
 
 // Room returns how many addresses of a family one advert can name.
-func Room(f vrrpcompat.Family) int {
+func MaxAdvertAddresses(f vrrpcompat.Family) int {
 	header, each := 20, 4
 	if f == vrrpcompat.IPv6 {
 		header, each = 40, 16
@@ -138,9 +138,9 @@ func Room(f vrrpcompat.Family) int {
 }
 
 // fits checks that one advert can name all addresses of each family, and that it begins as it should.
-func (c *checker) fits(group *value, g *fsm.Group) {
+func (c *checker) checkAdvertAddresses(group *value, g *fsm.Group) {
 	count := map[vrrpcompat.Family]int{}
-	list := group.at("addresses")
+	list := group.child("addresses")
 	for _, a := range g.Advertised() {
 		family := vrrpcompat.FamilyOf(a)
 		if count[family]++; count[family] == 1 && family == vrrpcompat.IPv6 && !a.IsLinkLocalUnicast() {
@@ -150,9 +150,9 @@ func (c *checker) fits(group *value, g *fsm.Group) {
 		}
 	}
 	for _, family := range []vrrpcompat.Family{vrrpcompat.IPv4, vrrpcompat.IPv6} {
-		if room := Room(family); count[family] > room {
-			c.bad(list, fmt.Sprintf("%d %s addresses, and one advert has room for %d in %d bytes",
-				count[family], family, room, ethernetMTU),
+		if capacity := MaxAdvertAddresses(family); count[family] > capacity {
+			c.reject(list, fmt.Sprintf("%d %s addresses, and one advert has room for %d in %d bytes",
+				count[family], family, capacity, ethernetMTU),
 				"make two groups of them, each with a VRRP id of its own, or write advertise: false in some")
 		}
 	}
@@ -160,14 +160,14 @@ func (c *checker) fits(group *value, g *fsm.Group) {
 
 // router checks that no group before this one has the same id on the same link and in the same family. If a group names no
 // interface, only its networks show which link it is on. CheckHost checks this again on the host itself.
-func (c *checker) router(v *value, g *fsm.Group, routers *RouterIndex) {
-	id := v.at("id")
-	if !id.ok() {
+func (c *checker) checkUniqueVRID(v *value, g *fsm.Group, routers *RouterIndex) {
+	id := v.child("id")
+	if !id.isValid() {
 		return
 	}
 	if name, used := routers.Find(g.VRRP.ID, *g); used {
-		first, _ := c.find("vips." + name + ".vrrp.id")
-		c.bad(id, "VRRP id used twice on one link, "+seeAlso(first),
+		first, _ := c.lookup("vips." + name + ".vrrp.id")
+		c.reject(id, "VRRP id used twice on one link, "+describeFirstUse(first),
 			"give each group its own id, or make one group of the two")
 	}
 	routers.Add(*g)

@@ -20,75 +20,75 @@ var serviceManager = newNotifier(func(state string) {
 
 // notify tells systemd something. Without systemd it does nothing. It never waits, because systemd may not read its socket for a
 // while, and the loop that renews leases calls it.
-func notify(state string) { serviceManager.tell(state) }
+func notify(state string) { serviceManager.enqueue(state) }
 
 // A notifier tells systemd one thing after the other, in the order in which they came.
 type notifier struct {
-	send func(state string) // may wait
-	mu   sync.Mutex
-	said chan struct{} // closed when everything was sent
+	send     func(state string) // may wait
+	mu       sync.Mutex
+	lastSent chan struct{} // closed when everything was sent
 }
 
 func newNotifier(send func(string)) *notifier {
-	n := &notifier{send: send, said: make(chan struct{})}
-	close(n.said)
+	n := &notifier{send: send, lastSent: make(chan struct{})}
+	close(n.lastSent)
 	return n
 }
 
 const (
-	alive = "WATCHDOG=1"
+	watchdogMessage = "WATCHDOG=1"
 	// ending is said when the loop is over. Its last sign of life has had systemd watch the daemon again, though that is stopping
 	// already, and hooks may take longer than the unit's WatchdogSec. TimeoutStopSec still bounds the end.
-	ending = "STOPPING=1\nWATCHDOG_USEC=60000000"
+	finalStopMessage = "STOPPING=1\nWATCHDOG_USEC=60000000"
 )
 
 // stopping says that the daemon ends, and how long that may take: open connections that go on here end first. TimeoutStopSec would kill
 // it before. A second signal ends it at once.
-func stopping(doc fsm.Document) string {
-	var longest time.Duration
+func stoppingMessage(doc fsm.Document) string {
+	var maxKeep time.Duration
 	for _, g := range doc.Groups {
-		longest = max(longest, g.KeepFor)
+		maxKeep = max(maxKeep, g.KeepFor)
 	}
-	if longest == 0 {
+	if maxKeep == 0 {
 		return "STOPPING=1"
 	}
-	return fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", (longest + time.Minute).Microseconds())
+	return fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", (maxKeep + time.Minute).Microseconds())
 }
 
 // tell returns at once. It drops a sign of life that cannot be sent now.
-func (n *notifier) tell(state string) {
+func (n *notifier) enqueue(state string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	before, said := n.said, make(chan struct{})
+	prev, sent := n.lastSent, make(chan struct{})
 	select {
-	case <-before:
+	case <-prev:
 	default:
-		if state == alive {
+		if state == watchdogMessage {
 			return
 		}
 	}
-	n.said = said
+	n.lastSent = sent
 	go func() {
-		<-before
+		<-prev
 		n.send(state)
-		close(said)
+		close(sent)
 	}()
 }
 
 // finish waits until everything was sent, so that the last words are not lost with the process. It waits no longer than most.
-func (n *notifier) finish(most time.Duration) {
+func (n *notifier) flush(timeout time.Duration) {
 	n.mu.Lock()
-	said := n.said
+	sent := n.lastSent
 	n.mu.Unlock()
 	select {
-	case <-said:
-	case <-time.After(most):
+	case <-sent:
+	case <-time.After(timeout):
 	}
 }
 
 // watchdog returns what is called in each round of the agent's loop. That feeds the watchdog of systemd, if there is one, at most once
 // in every third of its interval.
-func watchdog(log *slog.Logger) (beat func()) {
+func newWatchdogFunc(log *slog.Logger) (beat func()) {
 	interval, err := sd.SdWatchdogEnabled(false)
 	if err != nil {
 		log.Warn("the service manager's watchdog is not fed", "error", err)
@@ -97,7 +97,7 @@ func watchdog(log *slog.Logger) (beat func()) {
 	return func() {
 		if interval > 0 && clock.Now().Sub(last) >= interval/3 {
 			last = clock.Now()
-			notify(alive)
+			notify(watchdogMessage)
 		}
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"testing/synctest"
 )
 
-// TestNotifierNeverWaits: what is told while nobody listens is said later, in order, and
+// TestNotifierNeverBlocks: what is told while nobody listens is said later, in order, and
 // that the process was alive is not.
-func TestNotifierNeverWaits(t *testing.T) {
+func TestNotifierNeverBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said []string
 		listening := make(chan struct{})
@@ -16,8 +16,8 @@ func TestNotifierNeverWaits(t *testing.T) {
 			<-listening
 			said = append(said, state)
 		})
-		for _, state := range []string{"READY=1", alive, alive, "RELOADING=1", alive, "READY=1"} {
-			n.tell(state)
+		for _, state := range []string{"READY=1", watchdogMessage, watchdogMessage, "RELOADING=1", watchdogMessage, "READY=1"} {
+			n.enqueue(state)
 		}
 		synctest.Wait()
 		if len(said) > 0 {
@@ -25,9 +25,9 @@ func TestNotifierNeverWaits(t *testing.T) {
 		}
 		close(listening)
 		synctest.Wait()
-		n.tell(alive)
+		n.enqueue(watchdogMessage)
 		synctest.Wait()
-		if want := []string{"READY=1", "RELOADING=1", "READY=1", alive}; !slices.Equal(said, want) {
+		if want := []string{"READY=1", "RELOADING=1", "READY=1", watchdogMessage}; !slices.Equal(said, want) {
 			t.Errorf("said %q, want %q", said, want)
 		}
 	})

@@ -14,17 +14,17 @@ import (
 )
 
 // The metrics hear of each transition, where the file names an address for them.
-func TestOnlookers(t *testing.T) {
+func TestTransitionListeners(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	n := newNode(Options{Config: &config.Config{Node: "n1", Cluster: "prod"}, Log: log})
-	onlookers{n}.Transition(core.Transition{Group: "web", To: "active", Reason: "first"})
+	transitionListeners{n}.Transition(core.Transition{Group: "web", To: "active", Reason: "first"})
 	n.metrics = metrics.New(metrics.Source{
 		Status: func(context.Context) (core.Status, error) {
 			return core.Status{VIPs: []core.VIPStatus{{Name: "web"}}}, nil
 		},
 		Adverts: metrics.NewAdverts(),
 	})
-	onlookers{n}.Transition(core.Transition{Group: "web", From: "active", To: "backup", Reason: "move"})
+	transitionListeners{n}.Transition(core.Transition{Group: "web", From: "active", To: "backup", Reason: "move"})
 	var w *httptest.ResponseRecorder
 	for range 2 { // a counter begins at 0
 		w = httptest.NewRecorder()

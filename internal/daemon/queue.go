@@ -10,55 +10,55 @@ import (
 )
 
 // A gauge tells the agent how long frames can wait in the queues below the fence.
-type gauge struct {
+type queueMonitor struct {
 	n *node
 	// queues signals that somebody has changed a queue, and devices that a device has changed.
-	queues, devices syncx.Signal
-	some            bool // at the last look a queue held frames back
+	queuesChanged, linksChanged syncx.Signal
+	hasSlowQueue                bool // at the last look a queue held frames back
 }
 
 // look looks at the queues of all devices. After the start only run calls it.
-func (g *gauge) look() {
-	waits, err := traffic.Waits(g.n.Kernel)
+func (m *queueMonitor) measure() {
+	waits, err := traffic.Waits(m.n.Kernel)
 	if err != nil {
-		g.n.Log.Warn("cannot look at the queues of the devices; what was known of them counts on", "error", err)
+		m.n.Log.Warn("cannot look at the queues of the devices; what was known of them counts on", "error", err)
 		return
 	}
-	if len(waits) > 0 || g.some {
-		g.n.post(core.Queued{Waits: waits})
+	if len(waits) > 0 || m.hasSlowQueue {
+		m.n.post(core.QueueDelaysChanged{Delays: waits})
 	}
-	g.some = len(waits) > 0
+	m.hasSlowQueue = len(waits) > 0
 }
 
 // run looks whenever somebody changes a queue. If a queue holds frames back, it also looks when a device has changed and at
 // regular intervals. Another device may have come on top of that one, or more frames may be waiting than the queue's new limit
 // allows.
-func (g *gauge) run(ctx context.Context) error {
+func (m *queueMonitor) run(ctx context.Context) error {
 	for {
 		select {
-		case <-g.queues:
-			g.look()
+		case <-m.queuesChanged:
+			m.measure()
 			continue
-		case <-g.devices:
-		case <-time.After(syncx.Soon(coverEvery)):
+		case <-m.linksChanged:
+		case <-time.After(syncx.AlignedDelay(fenceCheckInterval)):
 		case <-ctx.Done():
 			return nil
 		}
-		if g.some {
-			g.look()
+		if m.hasSlowQueue {
+			m.measure()
 		}
 	}
 }
 
 // follow makes the kernel report changes of queues.
-func (g *gauge) follow(ctx context.Context) error {
-	for !g.n.alone() && ctx.Err() == nil { // nobody waits for a router of its own
-		err := traffic.FollowQueues(ctx, g.n.Kernel, g.queues.Send)
+func (m *queueMonitor) watchQueues(ctx context.Context) error {
+	for !m.n.isStandalone() && ctx.Err() == nil { // nobody waits for a router of its own
+		err := traffic.FollowQueues(ctx, m.n.Kernel, m.queuesChanged.Notify)
 		if ctx.Err() != nil {
 			return nil
 		}
-		g.n.Log.Warn("changes of queueing disciplines may be noticed late", "error", err)
-		syncx.After(ctx, coverEvery)
+		m.n.Log.Warn("changes of queueing disciplines may be noticed late", "error", err)
+		syncx.Sleep(ctx, fenceCheckInterval)
 	}
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// TestDifferences: what can change while the daemon runs, and what is named instead.
-func TestDifferences(t *testing.T) {
+// TestDiffConfig: what can change while the daemon runs, and what is named instead.
+func TestDiffConfig(t *testing.T) {
 	now := config.Config{Cluster: "prod", Node: "n1", Lease: 250 * time.Millisecond, HTTP: "127.0.0.1:7951", Peers: []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:7950")}}
 	tests := []struct {
 		key    string
@@ -37,7 +37,7 @@ func TestDifferences(t *testing.T) {
 		{"bgp", func(c *config.Config) { c.BGP = &config.BGP{AS: 64512, Password: "hush"} }, true, "restart"},
 		{"data_dir", func(c *config.Config) { c.DataDir = "/d" }, true, "move the directory before"},
 		{"role", func(c *config.Config) { c.Role = 2 }, true, "restart"},
-		{"witness", func(c *config.Config) { c.Witness.At = netip.MustParseAddrPort("10.0.0.9:7950") }, true, "restart"},
+		{"witness", func(c *config.Config) { c.Witness.Addr = netip.MustParseAddrPort("10.0.0.9:7950") }, true, "restart"},
 		{"election", func(c *config.Config) { c.Election = config.ElectVRRP }, true, "stop all nodes"},
 		{"lease", func(c *config.Config) { c.Lease = time.Second }, true, "one node after the other"},
 		{"renew", func(c *config.Config) { c.Renew = time.Second }, true, "restart"},
@@ -46,15 +46,15 @@ func TestDifferences(t *testing.T) {
 		{"socket", func(c *config.Config) { c.Socket = "/s" }, true, "restart"},
 	}
 	other := config.Config{Election: config.ElectVRRP, Node: "n1", HTTP: "127.0.0.1:7952"}
-	if got := differences(&now, &other, true, true); len(got) != 1 || got[0].key != "election" {
+	if got := diffConfig(&now, &other, true, true); len(got) != 1 || got[0].key != "election" {
 		t.Errorf("with another election: %+v", got)
 	}
-	if got := differences(&now, &now, true, true); len(got) != 0 {
+	if got := diffConfig(&now, &now, true, true); len(got) != 0 {
 		t.Errorf("with itself: %+v", got)
 	}
 	corrected := now
 	corrected.HTTP = "0.0.0.0:7951"
-	if got := differences(&now, &corrected, true, false); len(got) != 1 || got[0].do != "" {
+	if got := diffConfig(&now, &corrected, true, false); len(got) != 1 || got[0].hint != "" {
 		t.Errorf("another address with the port of one that could not be opened: %+v", got)
 	}
 	covered := map[string]bool{}
@@ -70,8 +70,8 @@ func TestDifferences(t *testing.T) {
 	for _, tt := range tests {
 		file := now
 		tt.change(&file)
-		got := differences(&now, &file, tt.formed, true)
-		if len(got) != 1 || got[0].key != tt.key || (got[0].do == "") != (tt.do == "") || !strings.Contains(got[0].do, tt.do) || got[0].now == got[0].file || strings.Contains(got[0].file, "hush") {
+		got := diffConfig(&now, &file, tt.formed, true)
+		if len(got) != 1 || got[0].key != tt.key || (got[0].hint == "") != (tt.do == "") || !strings.Contains(got[0].hint, tt.do) || got[0].active == got[0].file || strings.Contains(got[0].file, "hush") {
 			t.Errorf("%s: %+v", tt.key, got)
 		}
 	}
@@ -82,7 +82,7 @@ func TestDifferences(t *testing.T) {
 func TestFileComparedOncePerRevision(t *testing.T) {
 	web := fsm.Group{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}
 	db := fsm.Group{Name: "db", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.201/24")}}
-	file := &asked{path: "quorate.yaml", document: fsm.Document{Groups: []fsm.Group{web}}}
+	file := &reloadedFile{path: "quorate.yaml", document: fsm.Document{Groups: []fsm.Group{web}}}
 	for i, step := range []struct {
 		cluster []fsm.Group
 		want    string // part of the problem; empty for none

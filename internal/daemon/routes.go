@@ -13,31 +13,31 @@ import (
 )
 
 // routers are those of the fabric that this node's file names.
-type routers struct{ *bgp.Speaker }
+type bgpAnnouncer struct{ *bgp.Speaker }
 
 // Announce tells them where the addresses of a group are.
-func (r routers) Announce(group string, addrs []netip.Addr, times int) {
-	r.Speaker.Announce(group, bgp.Route{Addrs: addrs, Times: times})
+func (r bgpAnnouncer) Announce(group string, addrs []netip.Addr, times int) {
+	r.Speaker.Announce(group, bgp.Route{Addrs: addrs, PathLength: times})
 }
 
 // openRouters returns nil if the file names none.
-func (n *node) openRouters() agent.Router {
+func (n *node) openBGP() agent.BGPSpeaker {
 	b := n.Config.BGP
 	if b == nil {
 		return nil
 	}
-	n.Routers = bgp.New(bgp.Config{
+	n.BGPSpeaker = bgp.New(bgp.Config{
 		AS: b.AS, Address: n.Config.Address.Addr(), Neighbors: b.Neighbors, Password: b.Password, Log: n.Log,
-		Virtual: n.isVirtual, Source: b.Source,
-		Changed: func(r bgp.Reach) {
-			n.post(core.Routed{V4: r.V4, V6: r.V6, Still4: r.Still4, Still6: r.Still6, Keep: r.Keep, Why: whyUnrouted(r)})
+		IsVirtual: n.isVIP, Source: b.Source,
+		OnChange: func(r bgp.RouteStatus) {
+			n.post(core.BGPChanged{V4: r.V4, V6: r.V6, StaleV4: r.Forwarding4, StaleV6: r.Forwarding6, RouteRetention: r.Retention, Reason: noSessionReason(r)})
 		},
 	})
-	return routers{n.Routers}
+	return bgpAnnouncer{n.BGPSpeaker}
 }
 
 // whyUnrouted says which neighbours have no session.
-func whyUnrouted(r bgp.Reach) string {
+func noSessionReason(r bgp.RouteStatus) string {
 	switch {
 	case r.V4 && r.V6:
 		return ""
@@ -50,20 +50,20 @@ func whyUnrouted(r bgp.Reach) string {
 }
 
 // runRouters returns the tasks that speak with them.
-func (n *node) runRouters() []cluster.Task {
-	if n.Routers == nil {
-		n.post(core.Routed{Why: "this node's file has no `bgp:`, by which routers would be told"})
+func (n *node) bgpTasks() []cluster.Task {
+	if n.BGPSpeaker == nil {
+		n.post(core.BGPChanged{Reason: "this node's file has no `bgp:`, by which routers would be told"})
 		return nil
 	}
-	return []cluster.Task{{Name: "bgp", Run: n.Routers.Run}}
+	return []cluster.Task{{Name: "bgp", Run: n.BGPSpeaker.Run}}
 }
 
 // routerProblems returns what a status has to say of them, if a group needs them.
-func (n *node) routerProblems() (out []string) {
-	if n.Routers == nil || !slices.ContainsFunc(n.Document().Groups, fsm.Group.Routed) {
+func (n *node) bgpProblems() (out []string) {
+	if n.BGPSpeaker == nil || !slices.ContainsFunc(n.Document().Groups, fsm.Group.Routed) {
 		return nil
 	}
-	for _, s := range n.Routers.Sessions() {
+	for _, s := range n.BGPSpeaker.Sessions() {
 		if !s.Up {
 			out = append(out, fmt.Sprintf("there is no BGP session with %s: %s", s.Neighbor, s.Problem))
 		}

@@ -13,7 +13,7 @@ import (
 // TestShadowConfig: what a shadow has cannot be taken for the node's own.
 func TestShadowConfig(t *testing.T) {
 	of := config.Config{Cluster: "prod", DataDir: "/var/lib/quorate", Socket: "/run/quorate.sock", HTTP: "127.0.0.1:7951", FIFO: "/run/fifo",
-		Election: config.ElectRaft, Node: "n1", Witness: witness.NewLine(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32), witness.Ticket{})}
+		Election: config.ElectRaft, Node: "n1", Witness: witness.NewToken(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32), witness.Ticket{})}
 	got := ShadowConfig(&of)
 	if got.Cluster != "prod-shadow" || got.DataDir != "/var/lib/quorate/shadow" || got.Socket != "/run/quorate.sock.shadow" ||
 		got.HTTP != "" || !got.Witness.IsZero() || got.FIFO != "" || got.Node != "n1" {
@@ -25,7 +25,7 @@ func TestShadowConfig(t *testing.T) {
 	names := map[string]bool{}
 	for _, tail := range []string{"a", "b"} {
 		c := ShadowConfig(&config.Config{Cluster: strings.Repeat("x", 62) + tail})
-		if len(c.Cluster) != longestCluster || !strings.HasSuffix(c.Cluster, shadowSuffix) {
+		if len(c.Cluster) != maxClusterNameLen || !strings.HasSuffix(c.Cluster, shadowSuffix) {
 			t.Errorf("a long name becomes %q (%d bytes)", c.Cluster, len(c.Cluster))
 		}
 		names[c.Cluster] = true

@@ -15,7 +15,7 @@ var tagged = Tag{Kind: Broadcast, Nonce: 1 << 60, From: fsm.InstanceID{1, 2, 3},
 // packet returns an Ethernet frame with an IP packet to a group.
 func packet(protocol byte, body []byte, six bool) []byte {
 	if protocol == protocolUDP {
-		body = append(make([]byte, udpHeader), body...)
+		body = append(make([]byte, udpHeaderLen), body...)
 	}
 	if six {
 		head := make([]byte, 14+40)
@@ -33,8 +33,8 @@ func packet(protocol byte, body []byte, six bool) []byte {
 	return append(head, body...)
 }
 
-// TestTagOnTheWire checks the bytes of a tag, because nodes of other versions read them too.
-func TestTagOnTheWire(t *testing.T) {
+// TestTagWireFormat checks the bytes of a tag, because nodes of other versions read them too.
+func TestTagWireFormat(t *testing.T) {
 	const want = "quorate-doctor-1\x01\x10\x00\x00\x00\x00\x00\x00\x00\x01\x02\x03\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" +
 		"\x00\x00\x00\x07\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x03"
 	if got := string(tagged.Append(nil)); got != want {
@@ -43,7 +43,7 @@ func TestTagOnTheWire(t *testing.T) {
 }
 
 func TestFrames(t *testing.T) {
-	for _, k := range []Kind{Broadcast, Full, Forged} {
+	for _, k := range []Kind{Broadcast, FullSize, Forged} {
 		tag := tagged
 		tag.Kind = k
 		f := tag.Frame([]byte{2, 0, 0, 0, 0, 1}, 200)
@@ -58,13 +58,13 @@ func TestFrames(t *testing.T) {
 		if k == Protocol4 || k == Protocol6 {
 			protocol = protocolVRRP
 		}
-		if got, ok := ParseFrame(packet(protocol, tag.Message(), six)); !ok || got != tag {
+		if got, ok := ParseFrame(packet(protocol, tag.Payload(), six)); !ok || got != tag {
 			t.Errorf("%s: %+v, %v", k, got, ok)
 		}
-		if got, ok := ParseFrame(packet(protocolUDP+protocolVRRP-protocol, tag.Message(), six)); ok {
+		if got, ok := ParseFrame(packet(protocolUDP+protocolVRRP-protocol, tag.Payload(), six)); ok {
 			t.Errorf("%s in another protocol: %+v", k, got)
 		}
-		if IsProtocolTest(tag.Message()) != (protocol == protocolVRRP) {
+		if IsProtocolTest(tag.Payload()) != (protocol == protocolVRRP) {
 			t.Errorf("%s: is it a test of protocol 112?", k)
 		}
 	}
@@ -72,18 +72,18 @@ func TestFrames(t *testing.T) {
 	if IsProtocolTest(advert) {
 		t.Error("an advert is taken for a test: it would not be heard")
 	}
-	stray := packet(protocolVRRP, Tag{Kind: Protocol4}.Message(), false)
+	stray := packet(protocolVRRP, Tag{Kind: Protocol4}.Payload(), false)
 	stray[14+16] = 10
 	if _, ok := ParseFrame(stray); ok {
 		t.Error("to another address")
 	}
 }
 
-// TestNotAnAdvert checks that no router can take a test packet of protocol 112 for an advert.
-func TestNotAnAdvert(t *testing.T) {
-	b := Tag{Kind: Protocol4}.Message()
-	if version, kind := b[0]>>4, b[0]&15; version == 2 || version == 3 || kind == 1 || b[1] != 0 || Hops == 255 {
-		t.Errorf("version %d, type %d, virtual router %d, TTL %d", version, kind, b[1], Hops)
+// TestProtocolTestIsNotAdvert checks that no router can take a test packet of protocol 112 for an advert.
+func TestProtocolTestIsNotAdvert(t *testing.T) {
+	b := Tag{Kind: Protocol4}.Payload()
+	if version, kind := b[0]>>4, b[0]&15; version == 2 || version == 3 || kind == 1 || b[1] != 0 || TestTTL == 255 {
+		t.Errorf("version %d, type %d, virtual router %d, TTL %d", version, kind, b[1], TestTTL)
 	}
 }
 
@@ -117,20 +117,20 @@ func documentation(a netip.Addr) bool {
 	return false
 }
 
-func TestCheck(t *testing.T) {
-	good := Request{Nonce: 1, Measure: 2 * time.Second, Nodes: []Peer{{Instance: fsm.InstanceID{1}.String(), Name: "n1", Address: "10.0.0.1:7950"}}}
-	if err := good.Check(); err != nil {
+func TestRequestValidate(t *testing.T) {
+	good := Request{Nonce: 1, Duration: 2 * time.Second, Nodes: []Peer{{Instance: fsm.InstanceID{1}.String(), Name: "n1", Address: "10.0.0.1:7950"}}}
+	if err := good.Validate(); err != nil {
 		t.Error(err)
 	}
 	for name, spoil := range map[string]func(*Request){
-		"nonce": func(r *Request) { r.Nonce = 0 }, "short": func(r *Request) { r.Measure = time.Second }, "long": func(r *Request) { r.Measure = time.Minute },
+		"nonce": func(r *Request) { r.Nonce = 0 }, "short": func(r *Request) { r.Duration = time.Second }, "long": func(r *Request) { r.Duration = time.Minute },
 		"many":     func(r *Request) { r.Nodes = make([]Peer, MaxNodes+1) },
 		"instance": func(r *Request) { r.Nodes = []Peer{{Instance: "x", Address: "10.0.0.1:7950"}} },
 		"address":  func(r *Request) { r.Nodes = []Peer{{Instance: good.Nodes[0].Instance, Address: "n1"}} },
 	} {
 		r := good
 		spoil(&r)
-		if r.Check() == nil {
+		if r.Validate() == nil {
 			t.Errorf("%s passes", name)
 		}
 	}
@@ -138,8 +138,8 @@ func TestCheck(t *testing.T) {
 
 func FuzzParseFrame(f *testing.F) {
 	f.Add(tagged.Frame([]byte{2, 0, 0, 0, 0, 1}, 60))
-	f.Add(packet(protocolVRRP, Tag{Kind: Protocol4}.Message(), false))
-	f.Add(packet(protocolUDP, Tag{Kind: Multicast6}.Message(), true))
+	f.Add(packet(protocolVRRP, Tag{Kind: Protocol4}.Payload(), false))
+	f.Add(packet(protocolUDP, Tag{Kind: Multicast6}.Payload(), true))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		tag, ok := ParseFrame(b)
 		if ok && !bytes.Contains(b, tag.Append(nil)) {

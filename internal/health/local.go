@@ -21,7 +21,7 @@ import (
 // commandProbe runs a program. The check passes if the program exits with 0.
 func commandProbe(s spec, node string) probe {
 	job := subprocess.Job{
-		Argv: s.check.Command.Argv, User: s.check.Command.User, Alone: true,
+		Argv: s.check.Command.Argv, User: s.check.Command.User, KillOrphans: true,
 		Env: []string{"QUORATE_CHECK=" + s.check.Name, "QUORATE_NODE=" + node, "QUORATE_GROUP=" + s.groups},
 	}
 	return func(ctx context.Context) error { return programError(subprocess.Run(ctx, job)) }
@@ -29,7 +29,7 @@ func commandProbe(s spec, node string) probe {
 
 // systemdProbe asks systemd through systemctl, which exists wherever systemd runs.
 func systemdProbe(unit string) probe {
-	job := subprocess.Job{Argv: []string{"systemctl", "is-active", "--", unit}, Alone: true, Env: []string{"LC_ALL=C", "SYSTEMD_COLORS=0"}}
+	job := subprocess.Job{Argv: []string{"systemctl", "is-active", "--", unit}, KillOrphans: true, Env: []string{"LC_ALL=C", "SYSTEMD_COLORS=0"}}
 	return func(ctx context.Context) error {
 		output, err := subprocess.Run(ctx, job)
 		if state := strings.TrimSpace(output); err != nil && !errors.Is(err, subprocess.ErrKilled) && state != "" {
@@ -44,18 +44,18 @@ func programError(output string, err error) error {
 	if errors.Is(err, subprocess.ErrKilled) {
 		err = fmt.Errorf("it was still running and was %w", err)
 	}
-	return subprocess.WithOutput(err, output, maxWhy-100)
+	return subprocess.WithOutput(err, output, maxReasonLen-100)
 }
 
 // maxComm is how many bytes of a program's name the kernel keeps (TASK_COMM_LEN without the final zero).
-const maxComm = 15
+const maxCommLen = 15
 
 // processProbe looks for a process by the name of its program. It first looks at the process that it found last time, and reads
 // all the others only if that one is gone.
 func processProbe(proc, name string) probe {
 	last := ""
 	return func(ctx context.Context) error {
-		if last != "" && isProcess(filepath.Join(proc, last), name) {
+		if last != "" && isLiveProcessNamed(filepath.Join(proc, last), name) {
 			return nil
 		}
 		dir, err := os.Open(proc)
@@ -72,7 +72,7 @@ func processProbe(proc, name string) probe {
 				return fmt.Errorf("read %s: %w", proc, err)
 			}
 			for _, pid := range names {
-				if _, err := strconv.ParseUint(pid, 10, 32); err == nil && isProcess(filepath.Join(proc, pid), name) {
+				if _, err := strconv.ParseUint(pid, 10, 32); err == nil && isLiveProcessNamed(filepath.Join(proc, pid), name) {
 					last = pid
 					return nil
 				}
@@ -85,7 +85,7 @@ func processProbe(proc, name string) probe {
 }
 
 // isProcess reports whether the process in that directory has the name and is alive.
-func isProcess(dir, name string) bool {
+func isLiveProcessNamed(dir, name string) bool {
 	stat, err := os.ReadFile(dir + "/stat")
 	if err != nil {
 		return false
@@ -104,18 +104,18 @@ func isProcess(dir, name string) bool {
 	}
 	// The name in stat may be cut by the kernel or changed by the process itself. For a script, the name on the command line
 	// comes after the interpreter.
-	cut := len(name) > maxComm && comm == name[:maxComm]
+	truncated := len(name) > maxCommLen && comm == name[:maxCommLen]
 	command, err := os.ReadFile(dir + "/cmdline")
 	if err != nil {
 		return false
 	}
 	argv := strings.SplitN(string(command), "\x00", 3)
-	return filepath.Base(argv[0]) == name || cut && len(argv) > 1 && filepath.Base(argv[1]) == name
+	return filepath.Base(argv[0]) == name || truncated && len(argv) > 1 && filepath.Base(argv[1]) == name
 }
 
 // fileProbe reads a file, and matches its beginning.
 func fileProbe(c fsm.FileCheck) (probe, error) {
-	match, err := compile(c.Match)
+	match, err := compilePattern(c.Match)
 	if err != nil {
 		return nil, err
 	}
@@ -129,9 +129,9 @@ func fileProbe(c fsm.FileCheck) (probe, error) {
 		if info, err := f.Stat(); err != nil {
 			return err
 		} else if mode := info.Mode(); !mode.IsRegular() {
-			return fmt.Errorf("%s is %s, want a plain file", c.Path, kind(mode))
+			return fmt.Errorf("%s is %s, want a plain file", c.Path, describeFileType(mode))
 		}
-		b, err := io.ReadAll(io.LimitReader(f, maxRead))
+		b, err := io.ReadAll(io.LimitReader(f, maxReadBytes))
 		if err != nil {
 			return err
 		}
@@ -142,7 +142,7 @@ func fileProbe(c fsm.FileCheck) (probe, error) {
 	}, nil
 }
 
-func kind(mode fs.FileMode) string {
+func describeFileType(mode fs.FileMode) string {
 	switch {
 	case mode.IsDir():
 		return "a directory"

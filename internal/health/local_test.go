@@ -43,7 +43,7 @@ func TestProcess(t *testing.T) {
 	sleep := must.Get(exec.LookPath("sleep"))(t)
 	program := filepath.Join(t.TempDir(), name)
 	must.Do(t, copyFile(program, sleep))
-	probe := build(spec{check: fsm.Check{Process: name}}, "n1")
+	probe := buildProbe(spec{check: fsm.Check{Process: name}}, "n1")
 	if err := probe(t.Context()); err == nil || !strings.Contains(err.Error(), "no process named "+name) {
 		t.Errorf("without one: %v", err)
 	}
@@ -122,7 +122,7 @@ func TestFile(t *testing.T) {
 		must.Do(t, os.WriteFile(p, b, 0o600))
 		return p
 	}
-	good, long := write("good", []byte("42\n")), write("long", append(bytes.Repeat([]byte("x"), maxRead), "needle"...))
+	good, long := write("good", []byte("42\n")), write("long", append(bytes.Repeat([]byte("x"), maxReadBytes), "needle"...))
 	pipe := filepath.Join(dir, "pipe")
 	must.Do(t, unix.Mkfifo(pipe, 0o600))
 	for name, c := range map[string]struct {
@@ -155,12 +155,12 @@ func TestSystemd(t *testing.T) {
 	expectRun(t, fsm.Check{Systemd: "slow.service"}, little, "it was still running and was killed")
 }
 
-func TestNothingToCheck(t *testing.T) {
+func TestCheckWithoutKind(t *testing.T) {
 	expectRun(t, fsm.Check{Name: "new"}, plenty, "upgrade it")
 }
 
 // The whole, on a real file: what the daemon sees.
-func TestReportsOfAFile(t *testing.T) {
+func TestFileCheckEndToEnd(t *testing.T) {
 	type report struct {
 		pass bool
 		why  string

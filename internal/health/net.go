@@ -17,10 +17,10 @@ import (
 )
 
 // maxRead is how many bytes of a body or a file are compared with the pattern.
-const maxRead = 64 << 10
+const maxReadBytes = 64 << 10
 
 // compile compiles a pattern. It returns nil for an empty one.
-func compile(match string) (*regexp.Regexp, error) {
+func compilePattern(match string) (*regexp.Regexp, error) {
 	if match == "" {
 		return nil, nil
 	}
@@ -33,12 +33,12 @@ func compile(match string) (*regexp.Regexp, error) {
 
 // httpProbe requests a page. It does not follow redirects, because that would check another service.
 func httpProbe(c fsm.HTTPCheck) (probe, error) {
-	match, err := compile(c.Match)
+	match, err := compilePattern(c.Match)
 	if err != nil {
 		return nil, err
 	}
-	at, err := url.Parse(c.URL)
-	if err != nil || at.Host == "" || at.Scheme != "http" && at.Scheme != "https" {
+	target, err := url.Parse(c.URL)
+	if err != nil || target.Host == "" || target.Scheme != "http" && target.Scheme != "https" {
 		return nil, fmt.Errorf("url %q: want http://host/path or https://host/path", c.URL)
 	}
 	return func(ctx context.Context) error {
@@ -46,28 +46,28 @@ func httpProbe(c fsm.HTTPCheck) (probe, error) {
 		if err != nil {
 			return err
 		}
-		transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: maxRead}
+		transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: maxReadBytes}
 		defer transport.CloseIdleConnections()
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, at.String(), nil)
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 		if err != nil {
 			return err
 		}
 		request.Host = c.Host // if empty, the host of the URL is used
 		request.Header.Set("User-Agent", "quorate")
-		if password, ok := at.User.Password(); ok {
-			request.SetBasicAuth(at.User.Username(), password)
+		if password, ok := target.User.Password(); ok {
+			request.SetBasicAuth(target.User.Username(), password)
 		}
 		response, err := transport.RoundTrip(request)
 		if err != nil {
 			return netError(ctx, err)
 		}
 		defer response.Body.Close()
-		return judge(ctx, c, match, response)
+		return checkResponse(ctx, c, match, response)
 	}, nil
 }
 
 // judge compares an answer with the wanted one.
-func judge(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r *http.Response) error {
+func checkResponse(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r *http.Response) error {
 	if r.StatusCode < c.StatusMin || r.StatusCode > c.StatusMax {
 		want := fmt.Sprint(c.StatusMin)
 		if c.StatusMax != c.StatusMin {
@@ -81,7 +81,7 @@ func judge(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r *http.R
 	if match == nil {
 		return nil
 	}
-	body, err := io.ReadAll(io.LimitReader(r.Body, maxRead))
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxReadBytes))
 	if err != nil {
 		return fmt.Errorf("after %d bytes of the body: %w", len(body), netError(ctx, err))
 	}

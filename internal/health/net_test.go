@@ -31,7 +31,7 @@ func expectRun(t *testing.T, c fsm.Check, timeout time.Duration, want string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	err := build(spec{check: c, groups: "web db"}, "n1")(ctx)
+	err := buildProbe(spec{check: c, groups: "web db"}, "n1")(ctx)
 	switch {
 	case want == "" && err != nil:
 		t.Errorf("fails: %v", err)
@@ -73,9 +73,9 @@ func newServer(t *testing.T) (server, secure *httptest.Server) {
 		<-r.Context().Done()
 	})
 	mux.HandleFunc("/late", func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, strings.Repeat("x", maxRead)+"needle")
+		_, _ = io.WriteString(w, strings.Repeat("x", maxReadBytes)+"needle")
 	})
-	mux.HandleFunc("/headers", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X", strings.Repeat("x", 4*maxRead)) })
+	mux.HandleFunc("/headers", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X", strings.Repeat("x", 4*maxReadBytes)) })
 	mux.HandleFunc("/closes", func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := w.(http.Hijacker).Hijack()
 		if err == nil {
@@ -175,10 +175,10 @@ func TestICMP(t *testing.T) {
 	expectRun(t, fsm.Check{ICMP: "fe80::1%nodevice"}, plenty, "ping fe80::1%nodevice: device nodevice: ")
 }
 
-// TestICMPOthers: answers to others come in between, and an answer of another kind is none.
-func TestICMPOthers(t *testing.T) {
-	f, to := families[true], netip.MustParseAddr("127.0.0.1")
-	conn, err := icmp.ListenPacket(f.network, f.any)
+// TestICMPIgnoresUnrelatedReplies: answers to others come in between, and an answer of another kind is none.
+func TestICMPIgnoresUnrelatedReplies(t *testing.T) {
+	f, to := icmpFamilies[true], netip.MustParseAddr("127.0.0.1")
+	conn, err := icmp.ListenPacket(f.network, f.listenAddr)
 	if err != nil {
 		t.Skipf("SKIPPED: this test opens a raw socket, which needs root: %v", err)
 	}
@@ -201,22 +201,22 @@ func TestICMPOthers(t *testing.T) {
 	}
 }
 
-func TestICMPAnswers(t *testing.T) {
-	f := families[true]
+func TestICMPIsReply(t *testing.T) {
+	f := icmpFamilies[true]
 	for name, packet := range map[string][]byte{
 		"empty": nil, "short": {0, 0}, "a request": {8, 0, 0, 0, 0, 1, 0, 1, 'n'}, "another's": {0, 0, 0, 0, 0, 1, 0, 1, 'x'}, "longer": {0, 0, 0, 0, 0, 1, 0, 1, 'n', 'n'},
 	} {
-		if f.answers(packet, []byte("n")) {
+		if f.isReply(packet, []byte("n")) {
 			t.Errorf("%s is taken for the answer", name)
 		}
 	}
-	if !f.answers([]byte{0, 0, 0, 0, 0, 1, 0, 1, 'n'}, []byte("n")) {
+	if !f.isReply([]byte{0, 0, 0, 0, 0, 1, 0, 1, 'n'}, []byte("n")) {
 		t.Error("the answer is not taken")
 	}
 }
 
-// TestOwnAddress: a URL with a port alone is asked at the node's own address.
-func TestOwnAddress(t *testing.T) {
+// TestURLWithoutHostUsesNodeAddress: a URL with a port alone is asked at the node's own address.
+func TestURLWithoutHostUsesNodeAddress(t *testing.T) {
 	for _, c := range []struct{ at, url, want string }{
 		{"10.0.0.1", "http://:80/healthz", "http://10.0.0.1:80/healthz"},
 		{"2001:db8::1", "https://:443", "https://[2001:db8::1]:443"},
@@ -224,7 +224,7 @@ func TestOwnAddress(t *testing.T) {
 		{"10.0.0.1", "http://web:80/a://:1", "http://web:80/a://:1"},
 	} {
 		at, _ := netip.ParseAddr(c.at)
-		asked := New(Options{Address: at}).here(fsm.Check{HTTP: &fsm.HTTPCheck{URL: c.url}})
+		asked := New(Options{Address: at}).withNodeAddress(fsm.Check{HTTP: &fsm.HTTPCheck{URL: c.url}})
 		if asked.HTTP.URL != c.want {
 			t.Errorf("%s on %s: %s, want %s", c.url, c.at, asked.HTTP.URL, c.want)
 		}

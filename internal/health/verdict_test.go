@@ -7,7 +7,7 @@ import (
 )
 
 // Results as letters (p passes, f fails) against what is reported (P, F, . for nothing).
-func TestVerdict(t *testing.T) {
+func TestCheckState(t *testing.T) {
 	for _, c := range []struct {
 		rise, fall    int
 		results, want string
@@ -20,7 +20,7 @@ func TestVerdict(t *testing.T) {
 		{1, 1, "pfpf", "PFPF"},
 		{100, 100, "f" + "ppppp", "F....."},
 	} {
-		v := verdict{rise: c.rise, fall: c.fall, told: true}
+		v := checkState{rise: c.rise, fall: c.fall, reported: true}
 		got := ""
 		for _, r := range c.results {
 			switch {
@@ -39,10 +39,10 @@ func TestVerdict(t *testing.T) {
 }
 
 // After a change of the check the old verdict is said again and holds on.
-func TestVerdictAfterChange(t *testing.T) {
-	v := verdict{rise: 2, fall: 2, told: true}
+func TestCheckStateAfterChange(t *testing.T) {
+	v := checkState{rise: 2, fall: 2, reported: true}
 	v.observe(true)
-	v.told = false
+	v.reported = false
 	if !v.observe(false) || !v.pass {
 		t.Errorf("the first result after a change: %+v, want the old verdict reported", v)
 	}
@@ -51,7 +51,7 @@ func TestVerdictAfterChange(t *testing.T) {
 	}
 }
 
-func TestDueKeepsTheGrid(t *testing.T) {
+func TestNextRunOffsetKeepsSchedule(t *testing.T) {
 	const s = time.Second
 	for _, c := range []struct{ elapsed, interval, shift, want time.Duration }{
 		{0, s, 0, s},
@@ -62,13 +62,13 @@ func TestDueKeepsTheGrid(t *testing.T) {
 		{0, s, s / 4, 3 * s / 4},
 		{3 * s / 4, s, s / 4, 7 * s / 4},
 	} {
-		if got := due(c.elapsed, c.interval, c.shift); got != c.want {
+		if got := nextRunOffset(c.elapsed, c.interval, c.shift); got != c.want {
 			t.Errorf("due(%s, %s, %s) = %s, want %s", c.elapsed, c.interval, c.shift, got, c.want)
 		}
 	}
 	spread := map[time.Duration]bool{}
 	for i := range 50 {
-		got := shift("check-"+strconv.Itoa(i), s)
+		got := scheduleJitter("check-"+strconv.Itoa(i), s)
 		if got < 0 || got >= s/2 {
 			t.Errorf("shift %s, want less than half of %s", got, s)
 		}
@@ -77,7 +77,7 @@ func TestDueKeepsTheGrid(t *testing.T) {
 	if len(spread) < 8 {
 		t.Errorf("50 checks begin at only %d times", len(spread))
 	}
-	if shift("x", 1) != 0 {
+	if scheduleJitter("x", 1) != 0 {
 		t.Error("a shift in an interval without room")
 	}
 }

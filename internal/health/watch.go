@@ -12,40 +12,40 @@ import (
 
 // Bounds for a check that came with less, from a node that allows it.
 const (
-	leastInterval = 100 * time.Millisecond
-	leastTimeout  = 10 * time.Millisecond
+	minInterval = 100 * time.Millisecond
+	minTimeout  = 10 * time.Millisecond
 )
 
 // guardWait is how long after its timeout a run may take to end.
-const guardWait = 200 * time.Millisecond
+const hangGracePeriod = 200 * time.Millisecond
 
 // maxWhy is the longest reason, in runes.
-const maxWhy = 300
+const maxReasonLen = 300
 
 // A watch is one check at work. Only its goroutine uses the fields below running, until it has ended.
-type watch struct {
+type monitor struct {
 	c       *Checker
 	spec    spec
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
-	verdict verdict
+	state   checkState
 	attempt attempt // zero while none runs, and then its channels are never ready
 }
 
 // An attempt is one run that has not returned.
 type attempt struct {
-	began  time.Time
-	result chan error
-	late   <-chan time.Time // fires if it does not end at its timeout
-	over   bool             // it was already counted as a failure
+	started   time.Time
+	result    chan error
+	hangTimer <-chan time.Time // fires if it does not end at its timeout
+	hung      bool             // it was already counted as a failure
 }
 
 // watch starts one. It goes on with the verdict of an earlier form of the check, if there was one.
-func (c *Checker) watch(ctx context.Context, s spec, v verdict) *watch {
+func (c *Checker) startMonitor(ctx context.Context, s spec, v checkState) *monitor {
 	ctx, cancel := context.WithCancel(ctx)
 	v.rise, v.fall = max(s.check.Rise, 1), max(s.check.Fall, 1)
-	w := &watch{c: c, spec: s, cancel: cancel, verdict: v}
+	w := &monitor{c: c, spec: s, cancel: cancel, state: v}
 	w.running.Go(func() {
 		defer cancel()
 		w.run(ctx)
@@ -54,89 +54,89 @@ func (c *Checker) watch(ctx context.Context, s spec, v verdict) *watch {
 }
 
 // stop ends the watch and returns its verdict. The watch reports nothing after that.
-func (w *watch) stop() verdict {
-	w.cancel()
-	w.running.Wait()
-	return w.verdict
+func (m *monitor) stop() checkState {
+	m.cancel()
+	m.running.Wait()
+	return m.state
 }
 
-func (w *watch) interval() time.Duration { return max(w.spec.check.Interval, leastInterval) }
-func (w *watch) timeout() time.Duration  { return max(w.spec.check.Timeout, leastTimeout) }
+func (m *monitor) interval() time.Duration { return max(m.spec.check.Interval, minInterval) }
+func (m *monitor) timeout() time.Duration  { return max(m.spec.check.Timeout, minTimeout) }
 
-func (w *watch) run(ctx context.Context) {
-	probe := w.c.build(w.spec, w.c.opt.Node)
-	began, wait := time.Now(), time.After(0)
+func (m *monitor) run(ctx context.Context) {
+	probe := m.c.makeProbe(m.spec, m.c.opt.Node)
+	started, wait := time.Now(), time.After(0)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-wait:
-			wait = time.After(time.Until(began.Add(due(time.Since(began), w.interval(), shift(w.spec.check.Name, w.interval())))))
-			w.turn(ctx, probe)
-		case <-w.attempt.late:
-			w.attempt.over = true
-			w.observe(fmt.Errorf("%w (timeout %s), and it cannot be stopped", errTimeout, w.timeout()))
-		case err := <-w.attempt.result:
+			wait = time.After(time.Until(started.Add(nextRunOffset(time.Since(started), m.interval(), scheduleJitter(m.spec.check.Name, m.interval())))))
+			m.startAttempt(ctx, probe)
+		case <-m.attempt.hangTimer:
+			m.attempt.hung = true
+			m.recordResult(fmt.Errorf("%w (timeout %s), and it cannot be stopped", errTimeout, m.timeout()))
+		case err := <-m.attempt.result:
 			if ctx.Err() == nil { // a run that was cut off says nothing about the service
-				w.ended(err)
+				m.finishAttempt(err)
 			}
 		}
 	}
 }
 
 // turn starts a run if the previous one has returned. One that does not return counts as a failure each time.
-func (w *watch) turn(ctx context.Context, probe probe) {
-	if a := w.attempt; a.result != nil {
-		if a.over {
-			w.observe(fmt.Errorf("the run that began %s ago has not ended although it was told to: it hangs in the kernel, as on a "+
-				"network filesystem that does not answer", time.Since(a.began).Round(time.Second)))
+func (m *monitor) startAttempt(ctx context.Context, probe probe) {
+	if a := m.attempt; a.result != nil {
+		if a.hung {
+			m.recordResult(fmt.Errorf("the run that began %s ago has not ended although it was told to: it hangs in the kernel, as on a "+
+				"network filesystem that does not answer", time.Since(a.started).Round(time.Second)))
 		}
 		return
 	}
-	a := attempt{began: time.Now(), result: make(chan error, 1), late: time.After(w.timeout() + guardWait)}
-	w.attempt = a
-	w.c.runs.Go(func() {
-		ctx, cancel := context.WithTimeout(ctx, w.timeout())
+	a := attempt{started: time.Now(), result: make(chan error, 1), hangTimer: time.After(m.timeout() + hangGracePeriod)}
+	m.attempt = a
+	m.c.runs.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, m.timeout())
 		defer cancel()
 		a.result <- probe(ctx)
 	})
 }
 
 // ended handles the result of a run.
-func (w *watch) ended(err error) {
-	over := w.attempt.over
-	w.attempt = attempt{}
+func (m *monitor) finishAttempt(err error) {
+	counted := m.attempt.hung
+	m.attempt = attempt{}
 	if errors.Is(err, errTimeout) || errors.Is(err, subprocess.ErrKilled) {
-		err = fmt.Errorf("%w (timeout %s)", err, w.timeout())
+		err = fmt.Errorf("%w (timeout %s)", err, m.timeout())
 	}
-	if !over {
-		w.observe(err)
+	if !counted {
+		m.recordResult(err)
 	}
 }
 
 // observe counts one result.
-func (w *watch) observe(err error) {
-	name := w.spec.check.Name
+func (m *monitor) recordResult(err error) {
+	name := m.spec.check.Name
 	if err != nil {
-		w.verdict.why = subprocess.OneLine(err.Error(), maxWhy)
-		w.c.opt.Log.Debug("a run of a check failed", "check", name, "error", w.verdict.why)
+		m.state.lastFailure = subprocess.OneLine(err.Error(), maxReasonLen)
+		m.c.opt.Log.Debug("a run of a check failed", "check", name, "error", m.state.lastFailure)
 	}
-	was := w.verdict
-	if !w.verdict.observe(err == nil) {
+	before := m.state
+	if !m.state.observe(err == nil) {
 		return
 	}
-	switch now := w.verdict; {
-	case was.known && was.pass == now.pass: // the check was changed, but its result was not
-	case now.pass:
-		w.c.opt.Log.Info("check passes", "check", name)
+	switch after := m.state; {
+	case before.known && before.pass == after.pass: // the check was changed, but its result was not
+	case after.pass:
+		m.c.opt.Log.Info("check passes", "check", name)
 	default:
-		w.c.opt.Log.Warn("check fails", "check", name, "error", w.verdict.why)
+		m.c.opt.Log.Warn("check fails", "check", name, "error", m.state.lastFailure)
 	}
-	why := w.verdict.why
-	if w.verdict.pass {
-		why = ""
+	reason := m.state.lastFailure
+	if m.state.pass {
+		reason = ""
 	}
-	w.c.opt.Report(name, w.verdict.pass, why)
+	m.c.opt.Report(name, m.state.pass, reason)
 }
 
 // A probe is one run of a check. It returns nil if the check passes, and otherwise an error that says in one line why it failed.
@@ -144,7 +144,7 @@ func (w *watch) observe(err error) {
 type probe func(context.Context) error
 
 // build returns the probe of a check. If that is impossible, it returns a probe that always fails and says why.
-func build(s spec, node string) probe {
+func buildProbe(s spec, node string) probe {
 	p, err := newProbe(s, node)
 	if err != nil {
 		return func(context.Context) error { return err }

@@ -35,7 +35,7 @@ func start(t *testing.T, doc fsm.Document, act map[string]func(context.Context) 
 		defer b.mu.Unlock()
 		b.told = append(b.told, strings.TrimSpace(fmt.Sprintf("%s %t %s", check, pass, why)))
 	}})
-	b.build = func(s spec, _ string) probe {
+	b.makeProbe = func(s spec, _ string) probe {
 		return func(ctx context.Context) error {
 			b.mu.Lock()
 			b.runs[s.check.Name] = append(b.runs[s.check.Name], time.Since(b.began))
@@ -112,7 +112,7 @@ func lasts(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func TestReportsTheFirstAndEachChange(t *testing.T) {
+func TestReportsFirstResultAndChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := start(t, document(check("web")), map[string]func(context.Context) error{"web": pass})
 		b.expect(t, "web true")
@@ -132,7 +132,7 @@ func TestReportsTheFirstAndEachChange(t *testing.T) {
 }
 
 // Runs begin on a grid, whatever they take themselves.
-func TestRunsKeepTheGrid(t *testing.T) {
+func TestRunsKeepSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		took := time.Duration(0)
 		b := start(t, document(check("web")), map[string]func(context.Context) error{"web": func(ctx context.Context) error {
@@ -152,7 +152,7 @@ func TestRunsKeepTheGrid(t *testing.T) {
 }
 
 // A run that hangs fails at its timeout, delays nobody, and has no other beside it.
-func TestOneThatHangs(t *testing.T) {
+func TestHungRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		b := start(t, document(check("deaf"), check("well")), map[string]func(context.Context) error{
@@ -177,7 +177,7 @@ func TestOneThatHangs(t *testing.T) {
 }
 
 // What hangs after it passed goes down as fast as what fails.
-func TestHangsLater(t *testing.T) {
+func TestHangAfterPassing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		b := start(t, document(check("web")), map[string]func(context.Context) error{"web": pass})
@@ -193,7 +193,7 @@ func TestHangsLater(t *testing.T) {
 }
 
 // A timeout longer than the interval is allowed: the runs follow each other.
-func TestTimeoutBeyondTheInterval(t *testing.T) {
+func TestTimeoutLongerThanInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := check("slow")
 		c.Timeout, c.Interval = 2500*time.Millisecond, time.Second
@@ -206,7 +206,7 @@ func TestTimeoutBeyondTheInterval(t *testing.T) {
 	})
 }
 
-func TestUpdateDisturbsOnlyWhatChanged(t *testing.T) {
+func TestUpdateRestartsOnlyChangedChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := start(t, document(check("a"), check("b"), check("c")), map[string]func(context.Context) error{"a": pass, "b": pass, "c": pass, "d": fail})
 		b.expect(t, sorted(b, "a true", "b true", "c true")...)
@@ -249,7 +249,7 @@ func sorted(b *bench, want ...string) []string {
 }
 
 // A new rise and fall hold at once.
-func TestUpdateOfTheCounts(t *testing.T) {
+func TestUpdateRiseAndFall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := start(t, document(check("a")), map[string]func(context.Context) error{"a": pass})
 		time.Sleep(5100 * time.Millisecond)
@@ -265,7 +265,7 @@ func TestUpdateOfTheCounts(t *testing.T) {
 
 // A check that was left out of a document and is in the next one says its result again,
 // also when both documents came at once: who forgot it with the first waits for that.
-func TestUpdateLeavesOutAndPutsBack(t *testing.T) {
+func TestUpdateRemovesAndRestoresCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := start(t, document(check("a"), check("b")), map[string]func(context.Context) error{"a": pass, "b": pass})
 		b.told = nil
@@ -276,7 +276,7 @@ func TestUpdateLeavesOutAndPutsBack(t *testing.T) {
 }
 
 // A change while the old form hangs does not wait for that.
-func TestUpdateWhileItHangs(t *testing.T) {
+func TestUpdateDuringHungRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		b := start(t, document(check("a")), map[string]func(context.Context) error{"a": func(context.Context) error { <-release; return nil }})
@@ -298,7 +298,7 @@ func TestStopReportsNothing(t *testing.T) {
 		c := New(Options{Node: "n1", Log: slog.New(slog.DiscardHandler), Report: func(check string, pass bool, why string) {
 			t.Errorf("reported %s %t %s", check, pass, why)
 		}})
-		c.build = func(spec, string) probe { return until }
+		c.makeProbe = func(spec, string) probe { return until }
 		c.Update(document(check("a"), check("b")))
 		ended := make(chan error, 1)
 		go func() { ended <- c.Run(ctx) }()
@@ -311,30 +311,30 @@ func TestStopReportsNothing(t *testing.T) {
 }
 
 // A document may come in the moment in which the daemon ends. Then nobody takes the new form of a check any more.
-func TestUpdateAtTheEnd(t *testing.T) {
+func TestUpdateDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancel(t.Context())
 		c := New(Options{Log: slog.New(slog.DiscardHandler), Report: func(string, bool, string) {}})
-		c.build = func(spec, string) probe { return pass }
-		watches := map[string]*watch{}
+		c.makeProbe = func(spec, string) probe { return pass }
+		watches := map[string]*monitor{}
 		c.Update(document(check("web")))
-		c.converge(ctx, watches)
+		c.reconcile(ctx, watches)
 		end()
 		synctest.Wait()
 		slower := check("web")
 		slower.Interval = time.Minute
 		c.Update(document(slower))
-		c.converge(ctx, watches)
+		c.reconcile(ctx, watches)
 	})
 }
 
 // Commands are told of the groups that the check counts for.
-func TestGroupsOfACheck(t *testing.T) {
+func TestCommandReceivesGroups(t *testing.T) {
 	c := New(Options{})
 	c.Update(fsm.Document{Checks: []fsm.Check{check("a"), check("b")}, Groups: []fsm.Group{
 		{Name: "web", Checks: []string{"a", "b"}}, {Name: "db", Checks: []string{"a"}}, {Name: "dns"},
 	}})
-	if want, _ := c.wanted(); want[0].groups != "web db" || want[1].groups != "web" {
+	if want, _ := c.takeDesired(); want[0].groups != "web db" || want[1].groups != "web" {
 		t.Errorf("groups %q and %q", want[0].groups, want[1].groups)
 	}
 }

@@ -10,12 +10,12 @@ import (
 )
 
 // keepalivedWords are the names that keepalived uses for the states.
-var keepalivedWords = map[core.GroupState]string{core.GroupActive: "MASTER", core.GroupBackup: "BACKUP", core.GroupFault: "FAULT"}
+var keepalivedStates = map[core.GroupState]string{core.GroupActive: "MASTER", core.GroupBackup: "BACKUP", core.GroupFault: "FAULT"}
 
 // line returns a transition in the format of keepalived's pipe (notify_fifo in keepalived.conf(5)). A group is written as an
 // instance.
-func line(t core.Transition, priority uint8) string {
-	return fmt.Sprintf("INSTANCE \"%s\" %s %d\n", t.Group, keepalivedWords[t.To], priority)
+func formatFIFOLine(t core.Transition, priority uint8) string {
+	return fmt.Sprintf("INSTANCE \"%s\" %s %d\n", t.Group, keepalivedStates[t.To], priority)
 }
 
 // A fifo is a named pipe that is written without blocking. Only one goroutine may use it.
@@ -27,8 +27,8 @@ type fifo struct {
 // open makes sure that the pipe at the path is open. It creates a missing pipe, and notices if somebody has replaced the pipe by
 // another.
 func (f *fifo) open(path string) error {
-	var at unix.Stat_t
-	if err := unix.Lstat(path, &at); err == nil && at.Ino == f.inode {
+	var stat unix.Stat_t
+	if err := unix.Lstat(path, &stat); err == nil && stat.Ino == f.inode {
 		return nil
 	}
 	f.close()
@@ -38,8 +38,8 @@ func (f *fifo) open(path string) error {
 	// With O_RDWR, the pipe opens even without a reader, and the lines stay in it until one comes. keepalived does the same.
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err == nil {
-		if err = unix.Fstat(fd, &at); err == nil && at.Mode&unix.S_IFMT == unix.S_IFIFO {
-			f.fd, f.inode = fd, at.Ino
+		if err = unix.Fstat(fd, &stat); err == nil && stat.Mode&unix.S_IFMT == unix.S_IFIFO {
+			f.fd, f.inode = fd, stat.Ino
 			return nil
 		}
 		_ = unix.Close(fd)

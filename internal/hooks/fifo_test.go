@@ -15,11 +15,11 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-func TestLine(t *testing.T) {
+func TestFormatFIFOLine(t *testing.T) {
 	for state, want := range map[core.GroupState]string{
 		active: "INSTANCE \"web\" MASTER 150\n", backup: "INSTANCE \"web\" BACKUP 150\n", fault: "INSTANCE \"web\" FAULT 150\n",
 	} {
-		if got := line(core.Transition{Group: "web", To: state}, 150); got != want {
+		if got := formatFIFOLine(core.Transition{Group: "web", To: state}, 150); got != want {
 			t.Errorf("line = %q, want %q", got, want)
 		}
 	}
@@ -81,7 +81,7 @@ func openWhenThere(path string) (f *os.File, err error) {
 }
 
 // Nobody reads: the pipe fills up, later lines are dropped, none waits. Then somebody does, and the lines are whole.
-func TestNobodyReads(t *testing.T) {
+func TestFIFOWithoutReader(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
 	var f fifo
 	defer f.close()
@@ -105,7 +105,7 @@ func TestNobodyReads(t *testing.T) {
 	}
 }
 
-func TestWhatStandsInThePipesPlace(t *testing.T) {
+func TestFIFORemovedOrReplaced(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "fifo")
 	var f fifo
@@ -138,7 +138,7 @@ func TestWhatStandsInThePipesPlace(t *testing.T) {
 }
 
 // A Runner whose pipe is not to be had runs its programs all the same.
-func TestPipeThatIsNotToBeHad(t *testing.T) {
+func TestHooksRunWithoutUsableFIFO(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "none", "fifo")
 	r, rec, end := begin(t, func(r *Runner) { r.SetFIFO(path) })
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.say("up")})}})

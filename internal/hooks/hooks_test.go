@@ -22,7 +22,7 @@ import (
 // A record is what programs wrote down, and what was logged.
 type record struct {
 	dir string
-	syncbuf.Text
+	syncbuf.Buffer
 }
 
 // argv is a program that runs a line of shell, with $OUT as the file of the record.
@@ -80,7 +80,7 @@ func to(group string, from, state core.GroupState) core.Transition {
 	return core.Transition{Group: group, From: from, To: state, Epoch: 7, Reason: "owner-lost", Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24"), netip.MustParsePrefix("2001:db8::1/64")}}
 }
 
-func TestWhatAProgramIsTold(t *testing.T) {
+func TestHookInput(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`cat >>$OUT; env -u QUORATE_BINARY | grep ^QUORATE_ | sort >>$OUT`)})}})
 	r.Transition(to("web", backup, active))
@@ -118,7 +118,7 @@ func TestOrder(t *testing.T) {
 }
 
 // A hook that does not end delays what its own group does next, and no other group.
-func TestOneThatWaits(t *testing.T) {
+func TestSlowHookDelaysOnlyItsGroup(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{
 		group("web", fsm.Hooks{Active: rec.argv(`echo begun >>$OUT; until [ -e $OUT.go ]; do sleep 0.01; done`), Backup: rec.say("after")}),
@@ -137,7 +137,7 @@ func TestOneThatWaits(t *testing.T) {
 }
 
 // One that never ends is killed, with the children that it waits for.
-func TestOneThatNeverEnds(t *testing.T) {
+func TestHookKilledAtTimeout(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`sleep 1000 & wait`), Timeout: 100 * time.Millisecond})},
 		Hooks: fsm.Hooks{Active: rec.say("after"), Timeout: 20 * time.Second}})
@@ -168,7 +168,7 @@ func TestBadPrograms(t *testing.T) {
 }
 
 // A group that leaves the document is told the end by the hooks that it had.
-func TestGroupThatIsGone(t *testing.T) {
+func TestDeletedGroupRunsFinalHooks(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Backup: rec.say("own")}), group("db", fsm.Hooks{Backup: rec.say("own")})}})
 	r.Transition(to("web", backup, active))
@@ -177,8 +177,8 @@ func TestGroupThatIsGone(t *testing.T) {
 	r.Update(fsm.Document{Revision: 3})
 	r.Transition(to("web", fault, backup))
 	rec.await(t, 1)
-	if len(r.open) > 0 {
-		t.Errorf("kept: %v", r.open)
+	if len(r.nonBackup) > 0 {
+		t.Errorf("kept: %v", r.nonBackup)
 	}
 	// It comes back as another.
 	r.Update(fsm.Document{Revision: 4, Groups: []fsm.Group{group("web", fsm.Hooks{Backup: rec.say("new")})}})
@@ -202,7 +202,7 @@ func TestStopWaits(t *testing.T) {
 
 // But not for ever.
 func TestStopKills(t *testing.T) {
-	r, rec, end := begin(t, func(r *Runner) { r.stopWait = 50 * time.Millisecond })
+	r, rec, end := begin(t, func(r *Runner) { r.shutdownTimeout = 50 * time.Millisecond })
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`echo begun >>$OUT; sleep 1000`), Backup: rec.say("never"), Timeout: time.Hour})}})
 	r.Transition(to("web", backup, active))
 	r.Transition(to("web", active, backup))
@@ -234,38 +234,38 @@ func TestManyGroups(t *testing.T) {
 	}
 }
 
-func TestQueueLeavesOutTheMiddle(t *testing.T) {
+func TestFullQueueKeepsFirstAndLast(t *testing.T) {
 	var q queue
 	states := []core.GroupState{active, backup}
 	for i := range maxWaiting {
-		if n := q.add(job{t: core.Transition{To: states[i%2], From: states[(i+1)%2], Epoch: uint64(i)}}); n != 0 {
+		if n := q.push(job{transition: core.Transition{To: states[i%2], From: states[(i+1)%2], Epoch: uint64(i)}}); n != 0 {
 			t.Fatalf("job %d: %d left out", i, n)
 		}
 	}
-	if n := q.add(job{t: core.Transition{To: fault, From: backup, Epoch: 99}}); n != maxWaiting-1 {
+	if n := q.push(job{transition: core.Transition{To: fault, From: backup, Epoch: 99}}); n != maxWaiting-1 {
 		t.Errorf("%d left out, want %d", n, maxWaiting-1)
 	}
-	first, _ := q.next()
-	last, _ := q.next()
-	if first.t.Epoch != 0 || first.skipped != 0 {
+	first, _ := q.pop()
+	last, _ := q.pop()
+	if first.transition.Epoch != 0 || first.skipped != 0 {
 		t.Errorf("the next is %+v", first)
 	}
-	if last.t.Epoch != 99 || last.t.From != active || last.skipped != maxWaiting-1 {
+	if last.transition.Epoch != 99 || last.transition.From != active || last.skipped != maxWaiting-1 {
 		t.Errorf("the latest is %+v", last)
 	}
-	if j, ok := q.next(); ok {
+	if j, ok := q.pop(); ok {
 		t.Errorf("another is left: %+v", j)
 	}
 	// What is left out twice is counted once.
 	q = queue{}
 	for i := range 10 * maxWaiting {
-		q.add(job{t: core.Transition{Epoch: uint64(i)}})
+		q.push(job{transition: core.Transition{Epoch: uint64(i)}})
 		if len(q.waiting) > maxWaiting {
 			t.Fatalf("%d wait", len(q.waiting))
 		}
 	}
 	left := 0
-	for j, ok := q.next(); ok; j, ok = q.next() {
+	for j, ok := q.pop(); ok; j, ok = q.pop() {
 		left += 1 + j.skipped
 	}
 	if left != 10*maxWaiting {

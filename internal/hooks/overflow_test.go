@@ -24,15 +24,15 @@ func TestFullFIFOQueueDoesNotBlock(t *testing.T) {
 	})
 	var done atomic.Bool
 	go func() {
-		for range maxLines - len(r.lines) + excess {
+		for range maxQueuedLines - len(r.lines) + excess {
 			r.Transition(to("web", backup, active))
 		}
 		done.Store(true)
 	}()
-	eventually.Until(t, "Transition returns although the queue for the FIFO is full", 0, done.Load)
+	eventually.True(t, "Transition returns although the queue for the FIFO is full", 0, done.Load)
 
-	if got := len(r.lines); got != maxLines {
-		t.Errorf("%d lines are queued, want %d", got, maxLines)
+	if got := len(r.lines); got != maxQueuedLines {
+		t.Errorf("%d lines are queued, want %d", got, maxQueuedLines)
 	}
 	if got := strings.Count(log.String(), "level=WARN"); got != excess {
 		t.Errorf("logged %d warnings, want one for each of the %d dropped lines", got, excess)

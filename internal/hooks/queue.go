@@ -8,9 +8,9 @@ const maxWaiting = 16
 
 // A job is one transition with the programs to run for it.
 type job struct {
-	t       core.Transition
-	skipped int // number of transitions right before it that were left out
-	run     []invocation
+	transition  core.Transition
+	skipped     int // number of transitions right before it that were left out
+	invocations []invocation
 }
 
 // A queue holds the transitions of one group that wait for their hooks, oldest first. The lock of the Runner protects it.
@@ -21,14 +21,14 @@ type queue struct {
 
 // add appends a job and returns how many jobs it left out. If too many wait, it keeps only the first and the last: the first is
 // next in order, and the last has the present state.
-func (q *queue) add(j job) (skipped int) {
+func (q *queue) push(j job) (skipped int) {
 	if len(q.waiting) >= maxWaiting {
 		first := q.waiting[0]
 		for _, w := range q.waiting[1:] {
 			skipped += 1 + w.skipped
 		}
 		j.skipped = skipped
-		j.t.From = first.t.To // the state that the hooks heard of last
+		j.transition.From = first.transition.To // the state that the hooks heard of last
 		q.waiting = []job{first}
 	}
 	q.waiting = append(q.waiting, j)
@@ -36,7 +36,7 @@ func (q *queue) add(j job) (skipped int) {
 }
 
 // next removes the oldest job and returns it.
-func (q *queue) next() (job, bool) {
+func (q *queue) pop() (job, bool) {
 	if len(q.waiting) == 0 {
 		return job{}, false
 	}

@@ -17,31 +17,31 @@ import (
 
 const (
 	// askEvery is the time between two turns, and askSoon that while an address is silent.
-	askEvery, askSoon = 5 * time.Second, time.Second
+	vipProbeInterval, vipReprobeInterval = 5 * time.Second, time.Second
 	// askedAtOnce is how many addresses are asked in a turn. More have to wait for theirs.
-	askedAtOnce = 8
+	maxVIPProbesPerRound = 8
 	// silentTurns is in how many turns one after the other an address must be silent, so that a takeover or a busy host is no alarm.
-	silentTurns = 3
+	unansweredThreshold = 3
 )
 
 // A question is for an address by one epoch of its group. After a change of owner it is another one.
-type question struct {
+type probeTarget struct {
 	addr  netip.Addr
 	epoch uint64
 	owner hello.Tag
 }
 
 // AskOthers returns a task that asks for the groups of other nodes.
-func (l *LAN) AskOthers(status func(context.Context) (core.Status, error)) func(context.Context) error {
+func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (core.Status, error)) func(context.Context) error {
 	return func(ctx context.Context) error {
-		silent := map[question]int{} // in how many turns
-		for turn, pause := 0, askEvery; syncx.After(ctx, pause); turn++ {
+		failures := map[probeTarget]int{} // in how many turns
+		for round, pause := 0, vipProbeInterval; syncx.Sleep(ctx, pause); round++ {
 			st, err := status(ctx)
 			if h := l.hellos.Load(); err == nil && h != nil {
-				silent = h.askOthers(ctx, st, silent, turn)
+				failures = h.probeVIPs(ctx, st, failures, round)
 			}
-			if pause = syncx.Soon(askEvery); len(silent) > 0 {
-				pause = askSoon
+			if pause = syncx.AlignedDelay(vipProbeInterval); len(failures) > 0 {
+				pause = vipReprobeInterval
 			}
 		}
 		return nil
@@ -49,57 +49,57 @@ func (l *LAN) AskOthers(status func(context.Context) (core.Status, error)) func(
 }
 
 // askOthers takes one turn, and returns which addresses were silent in how many. Those are asked again in each.
-func (h *hellos) askOthers(ctx context.Context, st core.Status, before map[question]int, turn int) map[question]int {
-	var all []question
-	tags, silent := tagsOf(st), map[question]int{}
+func (h *helloRunner) probeVIPs(ctx context.Context, st core.Status, prevFailures map[probeTarget]int, round int) map[probeTarget]int {
+	var targets []probeTarget
+	tags, failures := helloTagsByNode(st), map[probeTarget]int{}
 	for _, v := range st.VIPs {
 		for _, text := range v.Addresses {
 			if p, err := netip.ParsePrefix(text); err == nil && v.Owner != st.Node && v.Open && v.Announce == "" {
-				all = append(all, question{p.Addr(), v.Epoch, tags[v.Owner]})
+				targets = append(targets, probeTarget{p.Addr(), v.Epoch, tags[v.Owner]})
 			}
 		}
 	}
-	for i, q := range all {
-		if before[q] == 0 && (i+turn*askedAtOnce)%len(all) >= askedAtOnce {
+	for i, q := range targets {
+		if prevFailures[q] == 0 && (i+round*maxVIPProbesPerRound)%len(targets) >= maxVIPProbesPerRound {
 			continue
 		}
-		if link := h.pairedOn(q); link != "" {
+		if link := h.linkSharedWithOwner(q); link != "" {
 			if _, _, found, err := h.lan.kernel.Probe(ctx, link, []netip.Addr{q.addr}, 1, 0, hello.AnswerWithin); !found && err == nil {
-				silent[q] = before[q] + 1
+				failures[q] = prevFailures[q] + 1
 			}
 		}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, p := range h.on {
+	for _, p := range h.ports {
 		p.Silent = nil
-		for q, turns := range silent {
-			if turns >= silentTurns && p.has(q.addr) {
+		for q, count := range failures {
+			if count >= unansweredThreshold && p.carriesVIP(q.addr) {
 				p.Silent = append(p.Silent, q.addr)
 			}
 		}
 	}
-	return silent
+	return failures
 }
 
 // has reports whether an address of a group is for this device.
-func (p *greeted) has(a netip.Addr) bool {
+func (p *helloPort) carriesVIP(a netip.Addr) bool {
 	return slices.ContainsFunc(p.Networks, func(n netip.Prefix) bool { return n.Addr() == a })
 }
 
 // pairedOn returns the device for an address if frames pass there between this host and the owner. It is empty if they do not.
-func (h *hellos) pairedOn(q question) string {
+func (h *helloRunner) linkSharedWithOwner(target probeTarget) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for link, p := range h.on {
-		if p.has(q.addr) && p.Pairs(q.owner, h.lan.now()) {
+	for link, p := range h.ports {
+		if p.carriesVIP(target.addr) && p.Pairs(target.owner, h.lan.now()) {
 			return link
 		}
 	}
 	return ""
 }
 
-func tagsOf(st core.Status) map[string]hello.Tag {
+func helloTagsByNode(st core.Status) map[string]hello.Tag {
 	out := map[string]hello.Tag{}
 	for _, m := range st.Members {
 		if id, err := fsm.ParseInstanceID(m.Instance); err == nil {
@@ -110,7 +110,7 @@ func tagsOf(st core.Status) map[string]hello.Tag {
 }
 
 // Describe adds to a status which nodes get no answer from a group.
-func (l *LAN) Describe(st *core.Status) {
+func (l *LAN) AnnotateStatus(st *core.Status) {
 	if l == nil {
 		return
 	}
@@ -118,9 +118,9 @@ func (l *LAN) Describe(st *core.Status) {
 	if h == nil {
 		return
 	}
-	missing, tags := map[netip.Addr][]hello.Tag{}, tagsOf(*st)
+	missing, tags := map[netip.Addr][]hello.Tag{}, helloTagsByNode(*st)
 	h.mu.Lock()
-	for _, p := range h.on {
+	for _, p := range h.ports {
 		for a, by := range p.Misses(l.now()) {
 			missing[a] = append(missing[a], by...)
 		}

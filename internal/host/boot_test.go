@@ -10,14 +10,14 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// TestBootIn checks that the initial network namespace has the id of Linux, which every released version uses, and that
+// TestBootIDForNamespace checks that the initial network namespace has the id of Linux, which every released version uses, and that
 // every other namespace has another id.
-func TestBootIn(t *testing.T) {
+func TestBootIDForNamespace(t *testing.T) {
 	boot := election.BootID{1, 2, 15: 3}
-	if got := bootIn(boot, 0); got != boot {
+	if got := bootIDForNamespace(boot, 0); got != boot {
 		t.Errorf("in the initial namespace %x, want %x", got, boot)
 	}
-	if a, b := bootIn(boot, 42), bootIn(boot, 43); a == boot || b == boot || a == b {
+	if a, b := bootIDForNamespace(boot, 42), bootIDForNamespace(boot, 43); a == boot || b == boot || a == b {
 		t.Errorf("two namespaces have the ids %x and %x, and the initial one %x", a, b, boot)
 	}
 }

@@ -73,17 +73,17 @@ func greeting(t *testing.T, f *fakeLAN, test func(l *LAN, told func() []hello.St
 		tell := func(ev core.Event) {
 			mu.Lock()
 			defer mu.Unlock()
-			told = append(told, ev.(core.Greeted).State)
+			told = append(told, ev.(core.HelloResult).State)
 		}
 		began := time.Now()
 		l := newLAN(f, func() fsm.Document { return fsm.Document{} }, tell, slog.New(slog.DiscardHandler))
 		l.now = func() election.Instant { return election.Instant(time.Hour + time.Since(began)) }
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
-		go func() { ended <- l.Greetings(ctx) }()
+		go func() { ended <- l.RunHellos(ctx) }()
 		synctest.Wait()
-		Host{lan: l}.Greet(core.Greet{Cluster: 9, Self: 1, Nodes: []hello.Tag{1, 2}, On: []core.Greeting{
-			{Link: "eth1", Gen: 1, Asks: true, Networks: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}}})
+		Host{lan: l}.SetHelloLinks(core.SetHelloLinks{Cluster: 9, Self: 1, Nodes: []hello.Tag{1, 2}, Links: []core.HelloLink{
+			{Link: "eth1", Gen: 1, HasPeers: true, Networks: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}}})
 		synctest.Wait()
 		test(l, func() []hello.State {
 			synctest.Wait()
@@ -127,8 +127,8 @@ func TestHellos(t *testing.T) {
 	}
 }
 
-// TestUnanswered: an address that is silent while its owner is heard on the LAN counts after some turns, and as long as the same owner has it.
-func TestUnanswered(t *testing.T) {
+// TestUnansweredVIPIsReported: an address that is silent while its owner is heard on the LAN counts after some turns, and as long as the same owner has it.
+func TestUnansweredVIPIsReported(t *testing.T) {
 	g := &fakeGreeter{there: true}
 	f := &fakeLAN{greeter: g}
 	greeting(t, f, func(l *LAN, _ func() []hello.State) {
@@ -138,7 +138,7 @@ func TestUnanswered(t *testing.T) {
 		ctx, stop := context.WithCancel(context.Background()) // the outer test's is of another bubble
 		ended := make(chan error)
 		go func() {
-			ended <- l.AskOthers(func(context.Context) (core.Status, error) { mu.Lock(); defer mu.Unlock(); return st, nil })(ctx)
+			ended <- l.ProbeRemoteVIPs(func(context.Context) (core.Status, error) { mu.Lock(); defer mu.Unlock(); return st, nil })(ctx)
 		}()
 		wants := func(when string, after time.Duration, want ...string) {
 			t.Helper()
@@ -148,21 +148,21 @@ func TestUnanswered(t *testing.T) {
 			defer mu.Unlock()
 			now := st
 			now.VIPs = slices.Clone(st.VIPs)
-			if l.Describe(&now); !slices.Equal(now.VIPs[0].Unanswered, want) {
+			if l.AnnotateStatus(&now); !slices.Equal(now.VIPs[0].Unanswered, want) {
 				t.Errorf("%s: %q get no answer, want %q", when, now.VIPs[0].Unanswered, want)
 			}
 		}
 		f.answer(false)
-		wants("silent for a moment", askEvery+askSoon/2)
+		wants("silent for a moment", vipProbeInterval+vipReprobeInterval/2)
 		wants("silent", 3*time.Second, "n1")
 		mu.Lock()
 		st.VIPs = slices.Clone(st.VIPs)
 		st.VIPs[0].Epoch++
 		mu.Unlock()
-		wants("another owner", askSoon*3/2)
+		wants("another owner", vipReprobeInterval*3/2)
 		wants("silent again", 3*time.Second, "n1")
 		f.answer(true)
-		wants("answered", askEvery+time.Second)
+		wants("answered", vipProbeInterval+time.Second)
 		f.answer(false)
 		g.leave()
 		wants("cut off", 20*time.Second)
@@ -175,7 +175,7 @@ func TestUnanswered(t *testing.T) {
 
 // If nothing can be said on a device, nothing is known about the node there, and the agent must not count that against
 // it.
-func TestNoHello(t *testing.T) {
+func TestHelloSocketUnavailable(t *testing.T) {
 	greeting(t, &fakeLAN{failing: errors.ErrUnsupported}, func(_ *LAN, told func() []hello.State) {
 		if got := told(); !slices.Equal(got, []hello.State{0}) {
 			t.Errorf("it is told %v", got)

@@ -10,7 +10,7 @@ import (
 
 // If something cannot be done for all addresses at once, it must be done for each that allows it, and the error must
 // name the others. A fence that could be shut only for some must not stay open for the rest.
-func TestEachIfNotAll(t *testing.T) {
+func TestApplyWithFallback(t *testing.T) {
 	a, b, c := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")
 	for _, tt := range []struct {
 		name    string
@@ -24,7 +24,7 @@ func TestEachIfNotAll(t *testing.T) {
 		{"all are refused", []netip.Addr{a, b, c}, nil},
 	} {
 		var done []netip.Addr
-		err := eachIfNotAll([]netip.Addr{a, b, c}, func(addrs []netip.Addr) error {
+		err := applyWithFallback([]netip.Addr{a, b, c}, func(addrs []netip.Addr) error {
 			for _, addr := range addrs { // like the fence, it stops at the first address that it cannot write
 				if slices.Contains(tt.refused, addr) {
 					return errors.New("cannot write " + addr.String())

@@ -15,7 +15,7 @@ import (
 )
 
 // Each look shows anew whether the node's own address is on the host.
-func TestSawOwn(t *testing.T) {
+func TestRecentlyHadAddress(t *testing.T) {
 	inNamespace(t, func() {
 		k, err := kernel.Open()
 		if err != nil {
@@ -28,27 +28,27 @@ func TestSawOwn(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		h := New(k, NewMACs(vmac.Of(k), "", func() fsm.Document { return fsm.Document{} }, nil, slog.New(slog.DiscardHandler)), nil, nil, nil)
+		h := New(k, NewVMACManager(vmac.Of(k), "", func() fsm.Document { return fsm.Document{} }, nil, slog.New(slog.DiscardHandler)), nil, nil, nil)
 		at, own := &netlink.Addr{IPNet: netlink.NewIPNet(net.IPv4(192, 0, 2, 1))}, netip.MustParseAddr("192.0.2.1")
 		for _, there := range []bool{false, true, false} {
 			if there {
 				err = netlink.AddrAdd(eth0, at)
-			} else if h.SawOwn(own) {
+			} else if h.RecentlyHadAddress(own) {
 				err = netlink.AddrDel(eth0, at)
 			}
-			if seen := h.Look(nil, nil, nil); err != nil || seen.Err != nil {
+			if seen := h.Reconcile(nil, nil, nil); err != nil || seen.Err != nil {
 				t.Error(err, seen.Err)
 			}
-			if h.SawOwn(own) != there {
+			if h.RecentlyHadAddress(own) != there {
 				t.Errorf("the look says %v, and the address is there: %v", !there, there)
 			}
 		}
 	})
 }
 
-// TestRebuilt: what was found out about devices while the host was without its network does not stay, even if all is as before at the next
+// TestNetworksChanged: what was found out about devices while the host was without its network does not stay, even if all is as before at the next
 // look. And a device may have another name then.
-func TestRebuilt(t *testing.T) {
+func TestNetworksChanged(t *testing.T) {
 	inNamespace(t, func() {
 		k, err := kernel.Open()
 		if err != nil {
@@ -66,8 +66,8 @@ func TestRebuilt(t *testing.T) {
 			}
 		}
 		must(err, netlink.AddrAdd(eth0, own))
-		h := New(k, &MACs{cover: func(string) error { return nil }}, nil, nil, nil)
-		if h.Rebuilt() {
+		h := New(k, &VMACManager{attachFence: func(string) error { return nil }}, nil, nil, nil)
+		if h.NetworksChanged() {
 			t.Error("nothing was changed")
 		}
 		must(netlink.AddrDel(eth0, own))
@@ -75,19 +75,19 @@ func TestRebuilt(t *testing.T) {
 			t.Errorf("without the network it is on %s", name)
 		}
 		must(netlink.AddrAdd(eth0, own))
-		if !h.Rebuilt() {
+		if !h.NetworksChanged() {
 			t.Error("it stays without a device")
 		}
 		for value, fits := range map[string]bool{"1": false, "0": true} {
 			must(k.Set("ipv6", "eth0", "disable_ipv6", value))
 			for addr, want := range map[string]bool{"192.0.2.200": true, "2001:db8::200": fits} {
-				if _, err := h.LinkCalled("eth0", netip.MustParseAddr(addr)); (err == nil) != want {
+				if _, err := h.LinkByName("eth0", netip.MustParseAddr(addr)); (err == nil) != want {
 					t.Errorf("disable_ipv6 is %s: %s: %v", value, addr, err)
 				}
 			}
 		}
 		must(netlink.LinkSetDown(eth0), netlink.LinkSetName(eth0, "ens5"))
-		if !h.Rebuilt() || h.Rebuilt() {
+		if !h.NetworksChanged() || h.NetworksChanged() {
 			t.Error("another name must be news once")
 		}
 	})

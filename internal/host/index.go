@@ -10,15 +10,15 @@ import (
 
 // An Index finds the groups of a document by their addresses, as OnLinks has them. A document is never changed, only replaced by another, so the index is
 // made once for each. Any goroutine may use it, and the zero value is ready to use.
-type Index struct {
+type GroupIndex struct {
 	mu     sync.Mutex
 	groups []fsm.Group // the groups of the document for which byAddr was made
 	byAddr map[netip.Addr]*fsm.Group
 }
 
 // Having returns all groups that have an address. Only a link-local one can be in several.
-func (x *Index) Having(d fsm.Document, a netip.Addr) (groups []*fsm.Group) {
-	first := x.Of(d)[a]
+func (x *GroupIndex) GroupsWith(d fsm.Document, a netip.Addr) (groups []*fsm.Group) {
+	first := x.ByAddress(d)[a]
 	for i := range d.Groups {
 		if g := &d.Groups[i]; first != nil && (g == first || fsm.OneLink(a) && slices.Contains(g.Addrs(), a)) {
 			groups = append(groups, g)
@@ -29,7 +29,7 @@ func (x *Index) Having(d fsm.Document, a netip.Addr) (groups []*fsm.Group) {
 
 // Of returns the document's groups by address. A link-local address without a zone stands for the first group that has it. The caller
 // must not change the map.
-func (x *Index) Of(d fsm.Document) map[netip.Addr]*fsm.Group {
+func (x *GroupIndex) ByAddress(d fsm.Document) map[netip.Addr]*fsm.Group {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	same := len(d.Groups) == len(x.groups) && (len(d.Groups) == 0 || &d.Groups[0] == &x.groups[0])

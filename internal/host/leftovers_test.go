@@ -35,27 +35,27 @@ func TestLockFence(t *testing.T) {
 	again()
 }
 
-// TestKeptOfTheDead: the fence may be taken off right after its daemon was killed, and the kernel may not have removed by then what
+// TestStaleRelayInterfaceIsRemoved: the fence may be taken off right after its daemon was killed, and the kernel may not have removed by then what
 // connections were kept on.
-func TestKeptOfTheDead(t *testing.T) {
+func TestStaleRelayInterfaceIsRemoved(t *testing.T) {
 	const tag = "abc123"
 	nstest.New(t).Run(t, func() error {
 		k := must.Get(kernel.Open())(t)
 		defer k.Close()
-		must.Do(t, NewKeeper(nil, k, tag).Prepare())
-		must.Get(k.Link(keptOn(tag)))(t)
+		must.Do(t, NewConnRelay(nil, k, tag).Prepare())
+		must.Get(k.Link(relayLinkName(tag)))(t)
 		for range 2 { // the second time there is nothing left
-			must.Do(t, RemoveDevices(k, tag))
+			must.Do(t, RemoveStaleInterfaces(k, tag))
 		}
-		if l, err := k.Link(keptOn(tag)); err == nil {
+		if l, err := k.Link(relayLinkName(tag)); err == nil {
 			t.Errorf("%s is still there", l.Name)
 		}
 		return nil
 	})
 }
 
-// TestKeepersOfTwoClusters: when one of two daemons on a host ends, packets still find the connections that the other one keeps.
-func TestKeepersOfTwoClusters(t *testing.T) {
+// TestRelaysOfTwoClusters: when one of two daemons on a host ends, packets still find the connections that the other one keeps.
+func TestRelaysOfTwoClusters(t *testing.T) {
 	nstest.New(t).Run(t, func() error {
 		k := must.Get(kernel.Open())(t)
 		defer k.Close()
@@ -65,17 +65,17 @@ func TestKeepersOfTwoClusters(t *testing.T) {
 			}
 			return n
 		}
-		keepers := []*Keeper{NewKeeper(nil, k, "abc123"), NewKeeper(nil, k, "abc124")}
+		keepers := []*ConnRelay{NewConnRelay(nil, k, "abc123"), NewConnRelay(nil, k, "abc124")}
 		for i, r := range keepers {
 			must.Do(t, r.Prepare())
 			for _, a := range []string{"192.0.2.7/24", "2001:db8::7/64"} {
-				must.Do(t, r.hide(vipctl.Address{Link: "lo", Prefix: netip.MustParsePrefix(a)}))
+				must.Do(t, r.park(vipctl.Address{Link: "lo", Prefix: netip.MustParsePrefix(a)}))
 			}
 			if n := count(); n != 2*(i+1) {
 				t.Fatalf("%d rules with %d daemons", n, i+1)
 			}
 		}
-		for i, end := range []func() error{keepers[0].Close, func() error { return RemoveDevices(k, "abc124") }} { // the second one is killed
+		for i, end := range []func() error{keepers[0].Close, func() error { return RemoveStaleInterfaces(k, "abc124") }} { // the second one is killed
 			must.Do(t, end())
 			if n := count(); n != 2*(1-i) {
 				t.Errorf("%d rules when %d of 2 daemons have ended", n, i+1)

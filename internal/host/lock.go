@@ -19,20 +19,20 @@ import (
 // frees the socket when its process dies. A stand-in for the daemon (LockUntilAsked) gives the lock up when it is
 // asked.
 func LockFence(cluster string) (unlock func(), err error) {
-	l, err := lock(cluster)
-	if errors.Is(err, syscall.EADDRINUSE) && askStandIn(cluster) {
-		l, err = lock(cluster)
+	l, err := listenFenceLock(cluster)
+	if errors.Is(err, syscall.EADDRINUSE) && requestGuardUnlock(cluster) {
+		l, err = listenFenceLock(cluster)
 	}
-	of := fmt.Sprintf("of cluster %q", cluster)
+	label := fmt.Sprintf("of cluster %q", cluster)
 	if cluster == "" {
-		of = "without a cluster's name"
+		label = "without a cluster's name"
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, fmt.Errorf("%w %s runs in this network namespace, and the addresses and the fence are its: "+
-			"stop that one first, or give this one another cluster or a network namespace of its own", ErrFenceLocked, of)
+			"stop that one first, or give this one another cluster or a network namespace of its own", ErrFenceLocked, label)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("lock the fence %s: %w", of, err)
+		return nil, fmt.Errorf("lock the fence %s: %w", label, err)
 	}
 	return func() { _ = l.Close() }, nil
 }
@@ -40,53 +40,53 @@ func LockFence(cluster string) (unlock func(), err error) {
 // ErrFenceLocked means that another process has the fence.
 var ErrFenceLocked = errors.New("another quorate process")
 
-func lock(cluster string) (net.Listener, error) {
-	return net.Listen("unix", fenceLock+FenceTag(cluster))
+func listenFenceLock(cluster string) (net.Listener, error) {
+	return net.Listen("unix", fenceLockPrefix+FenceTag(cluster))
 }
 
 // standIn is the socket on which a stand-in listens. It has the lock only until the daemon wants it.
-func standIn(cluster string) string { return "@quorate-guard-" + FenceTag(cluster) }
+func guardSocketName(cluster string) string { return "@quorate-guard-" + FenceTag(cluster) }
 
 // standInTime is how long a stand-in may take to let go.
-const standInTime = 5 * time.Second
+const guardUnlockTimeout = 5 * time.Second
 
 // askStandIn asks a stand-in for the lock, and reports whether there was one that has given it up.
-func askStandIn(cluster string) bool {
-	conn, err := net.DialTimeout("unix", standIn(cluster), standInTime)
+func requestGuardUnlock(cluster string) bool {
+	conn, err := net.DialTimeout("unix", guardSocketName(cluster), guardUnlockTimeout)
 	if err != nil {
 		return false
 	}
 	defer conn.Close()
-	_ = conn.SetReadDeadline(time.Now().Add(standInTime)) // this fails only on a closed connection, and then Read fails too
-	_, _ = conn.Read(make([]byte, 1))                     // the stand-in sends nothing, and closes the connection when it has let go
+	_ = conn.SetReadDeadline(time.Now().Add(guardUnlockTimeout)) // this fails only on a closed connection, and then Read fails too
+	_, _ = conn.Read(make([]byte, 1))                            // the stand-in sends nothing, and closes the connection when it has let go
 	return true
 }
 
 // LockUntilAsked takes the same lock for a process that stands in for the daemon while there is none. When somebody
 // else wants the lock, the channel asked is closed, and the other process waits until unlock is called.
-func LockUntilAsked(cluster string) (asked <-chan struct{}, unlock func(), err error) {
-	own, err := lock(cluster)
+func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(), err error) {
+	lockListener, err := listenFenceLock(cluster)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, nil, ErrFenceLocked
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("lock the fence: %w", err)
 	}
-	door, err := net.Listen("unix", standIn(cluster))
+	listener, err := net.Listen("unix", guardSocketName(cluster))
 	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("listen for the daemon: %w", err), own.Close())
+		return nil, nil, errors.Join(fmt.Errorf("listen for the daemon: %w", err), lockListener.Close())
 	}
-	wanted, over := make(chan struct{}), sync.WaitGroup{}
+	wanted, wg := make(chan struct{}), sync.WaitGroup{}
 	var waiting net.Conn
-	over.Go(func() {
-		if conn, err := door.Accept(); err == nil {
+	wg.Go(func() {
+		if conn, err := listener.Accept(); err == nil {
 			waiting = conn
 			close(wanted)
 		}
 	})
 	return wanted, func() {
-		_, _ = own.Close(), door.Close()
-		over.Wait()
+		_, _ = lockListener.Close(), listener.Close()
+		wg.Wait()
 		if waiting != nil {
 			_ = waiting.Close()
 		}

@@ -33,7 +33,7 @@ type fakeLAN struct {
 	met     []string
 	watched map[string]int // by device and addresses, how many watches there are
 	opened  int
-	greeter greeter
+	greeter helloSocket
 	answers bool
 }
 
@@ -63,7 +63,7 @@ func (f *fakeLAN) Acquaint(link string, with []vipctl.Neighbour) error {
 	return f.failing
 }
 
-func (f *fakeLAN) Greeter(string, hello.Tag) (greeter, error) { return f.greeter, f.failing }
+func (f *fakeLAN) Greeter(string, hello.Tag) (helloSocket, error) { return f.greeter, f.failing }
 
 func (f *fakeLAN) Probe(_ context.Context, link string, addrs []netip.Addr, _ int, _, _ time.Duration) (netip.Addr, net.HardwareAddr, bool, error) {
 	f.mu.Lock()
@@ -122,10 +122,10 @@ var (
 	lanNets          = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/64")}
 )
 
-func newFakeLAN(t *testing.T) (*LAN, *fakeLAN, *[]core.Claimed) {
+func newFakeLAN(t *testing.T) (*LAN, *fakeLAN, *[]core.AddressClaimed) {
 	f := &fakeLAN{watched: map[string]int{}}
-	var posted []core.Claimed
-	l := newLAN(f, func() fsm.Document { return lanDoc }, func(ev core.Event) { posted = append(posted, ev.(core.Claimed)) },
+	var posted []core.AddressClaimed
+	l := newLAN(f, func() fsm.Document { return lanDoc }, func(ev core.Event) { posted = append(posted, ev.(core.AddressClaimed)) },
 		slog.New(slog.NewTextHandler(t.Output(), nil)))
 	start := time.Now()
 	l.now = func() election.Instant { return election.Instant(time.Hour + time.Since(start)) }
@@ -171,7 +171,7 @@ func TestNeighboursAreShared(t *testing.T) {
 		next, nextKernel, _ := newFakeLAN(t)
 		from := netip.MustParseAddrPort("192.0.2.1:7950")
 		var sent atomic.Int64
-		owner.Share(func(payload []byte) { sent.Add(1); next.Heard(from, payload) })
+		owner.SetPeerSender(func(payload []byte) { sent.Add(1); next.HandlePeerNeighbours(from, payload) })
 		ownerKernel.table = vipctl.Segment{Networks: lanNets, Neighbours: []vipctl.Neighbour{
 			peer("192.0.2.9", 9, time.Minute), peer("fe80::9", 9, time.Second), peer("192.0.2.201", 1, 0)}}
 		nextKernel.table = vipctl.Segment{Networks: lanNets, Neighbours: []vipctl.Neighbour{peer("192.0.2.77", 77, 0)}}
@@ -183,16 +183,16 @@ func TestNeighboursAreShared(t *testing.T) {
 		if sent.Load() != 0 {
 			t.Fatalf("%d lists sent while nothing was held", sent.Load())
 		}
-		owner.note(on("eth0", web4, web6), true)
-		pass(firstLook + time.Second)
-		if sent.Load() != 1 || next.Known() != 2 {
-			t.Fatalf("%d lists sent, %d neighbours known", sent.Load(), next.Known())
+		owner.setHeld(on("eth0", web4, web6), true)
+		pass(firstNeighbourScanDelay + time.Second)
+		if sent.Load() != 1 || next.NeighbourCount() != 2 {
+			t.Fatalf("%d lists sent, %d neighbours known", sent.Load(), next.NeighbourCount())
 		}
-		pass(lookEvery * 2)
+		pass(neighbourScanInterval * 2)
 		if sent.Load() != 1 {
 			t.Errorf("%d lists sent, and nothing was new", sent.Load())
 		}
-		finish(t, next.tell("lan7", []netip.Addr{web4.Addr(), web6.Addr(), mac4.Addr()}))
+		finish(t, next.startUnicast("lan7", []netip.Addr{web4.Addr(), web6.Addr(), mac4.Addr()}))
 		want := []string{"lan7 2001:db8::200 to fe80::9", "lan7 192.0.2.200 to 192.0.2.9", "lan7 192.0.2.200 to 192.0.2.77"}
 		if !slices.Equal(nextKernel.told, want) {
 			t.Errorf("told\n%s\nwant\n%s", strings.Join(nextKernel.told, "\n"), strings.Join(want, "\n"))
@@ -204,21 +204,21 @@ func TestNeighboursAreShared(t *testing.T) {
 		ownerKernel.mu.Lock()
 		ownerKernel.table.Neighbours = append(ownerKernel.table.Neighbours, peer("192.0.2.10", 10, 0))
 		ownerKernel.mu.Unlock()
-		pass(lookEvery)
-		if sent.Load() != 2 || next.Known() != 3 {
-			t.Errorf("a new neighbour: %d lists sent, %d known", sent.Load(), next.Known())
+		pass(neighbourScanInterval)
+		if sent.Load() != 2 || next.NeighbourCount() != 3 {
+			t.Errorf("a new neighbour: %d lists sent, %d known", sent.Load(), next.NeighbourCount())
 		}
-		pass(shareAgain + lookEvery)
+		pass(neighbourResendInterval + neighbourScanInterval)
 		if sent.Load() != 3 {
 			t.Errorf("after a minute %d lists were sent, want one more", sent.Load())
 		}
-		owner.note(on("eth0", web4, web6), false)
-		pass(2 * shareAgain)
+		owner.setHeld(on("eth0", web4, web6), false)
+		pass(2 * neighbourResendInterval)
 		if sent.Load() != 3 {
 			t.Errorf("%d lists sent when nothing was held any more", sent.Load())
 		}
 		pass(20 * time.Minute)
-		if n := next.Known(); n != 0 {
+		if n := next.NeighbourCount(); n != 0 {
 			t.Errorf("%d are known of whom nobody has spoken for long", n)
 		}
 		cancel()
@@ -228,30 +228,30 @@ func TestNeighboursAreShared(t *testing.T) {
 	})
 }
 
-// TestNeighboursGoWrong checks that the LAN goes on when a table cannot be read, or a device not be watched.
-func TestNeighboursGoWrong(t *testing.T) {
+// TestNeighbourErrorsAreTolerated checks that the LAN goes on when a table cannot be read, or a device not be watched.
+func TestNeighbourErrorsAreTolerated(t *testing.T) {
 	l, f, _ := newFakeLAN(t)
-	l.Heard(netip.MustParseAddrPort("192.0.2.1:7950"), []byte{17, 1, 2})
-	if l.Known() != 0 {
+	l.HandlePeerNeighbours(netip.MustParseAddrPort("192.0.2.1:7950"), []byte{17, 1, 2})
+	if l.NeighbourCount() != 0 {
 		t.Error("something was made of nonsense")
 	}
-	l.note(on("eth0", web4), true)
+	l.setHeld(on("eth0", web4), true)
 	f.fail(errors.New("no such device"))
-	l.look(l.now())
-	if more, err := l.tell("eth0", []netip.Addr{web4.Addr()})(); more || err == nil {
+	l.scanNeighbours(l.now())
+	if more, err := l.startUnicast("eth0", []netip.Addr{web4.Addr()})(); more || err == nil {
 		t.Errorf("telling without a table: %v, %v", more, err)
 	}
 	var none *LAN
-	none.note(nil, true)
-	none.note(nil, false)
-	if none.tell("eth0", nil) != nil {
+	none.setHeld(nil, true)
+	none.setHeld(nil, false)
+	if none.startUnicast("eth0", nil) != nil {
 		t.Error("nobody tells something")
 	}
 }
 
-// TestTellingTakesTurns has 250 groups tell 128 neighbours each. Together they must send as many frames as a takeover
+// TestUnicastAnnouncementsAreFair has 250 groups tell 128 neighbours each. Together they must send as many frames as a takeover
 // may and no faster than allowed, and each group must get its share.
-func TestTellingTakesTurns(t *testing.T) {
+func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	l, f, _ := newFakeLAN(t)
 	now := l.now()
 	l.now = func() election.Instant { return now }
@@ -264,7 +264,7 @@ func TestTellingTakesTurns(t *testing.T) {
 	var order []string
 	for i := range 250 {
 		a := netip.AddrFrom4([4]byte{10, 1, 1, byte(i)})
-		open[a.String()] = l.tell("eth0", []netip.Addr{a})
+		open[a.String()] = l.startUnicast("eth0", []netip.Addr{a})
 		order = append(order, a.String())
 	}
 	began := now
@@ -278,7 +278,7 @@ func TestTellingTakesTurns(t *testing.T) {
 				}
 			}
 		}
-		if most := 64 + int(time.Duration(now-began)/tellPace); len(f.told) > most {
+		if most := 64 + int(time.Duration(now-began)/unicastInterval); len(f.told) > most {
 			t.Fatalf("%d frames after %v, want %d at most", len(f.told), time.Duration(now-began), most)
 		}
 		if now += election.Instant(13 * time.Millisecond); now-began > election.Instant(5*time.Second) {
@@ -306,7 +306,7 @@ func TestTellingTakesTurns(t *testing.T) {
 	}
 	now += election.Instant(time.Minute)
 	before := len(f.told)
-	if more, err := l.tell("eth0", []netip.Addr{web4.Addr()})(); !more || err != nil || len(f.told) != before+tellChunk {
+	if more, err := l.startUnicast("eth0", []netip.Addr{web4.Addr()})(); !more || err != nil || len(f.told) != before+maxUnicastBurst {
 		t.Errorf("another take-over: %d frames, %v", len(f.told)-before, err)
 	}
 }
@@ -326,8 +326,8 @@ func TestClaimsAreWatched(t *testing.T) {
 		if got := settled(); got != nil {
 			t.Errorf("while nothing is held: %v", got)
 		}
-		l.note(on("eth0", web4), true)
-		l.note(on("eth0", web6), true)
+		l.setHeld(on("eth0", web4), true)
+		l.setHeld(on("eth0", web6), true)
 		want := []string{"eth0 [192.0.2.200 2001:db8::200] x1"}
 		if got := settled(); !slices.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
@@ -335,7 +335,7 @@ func TestClaimsAreWatched(t *testing.T) {
 		f.mu.Lock()
 		opened := f.opened
 		f.mu.Unlock()
-		l.note(on("eth0", web4, web6), true)
+		l.setHeld(on("eth0", web4, web6), true)
 		settled()
 		f.mu.Lock()
 		again := f.opened
@@ -343,21 +343,21 @@ func TestClaimsAreWatched(t *testing.T) {
 		if again != opened {
 			t.Error("the sockets were opened anew for what was held before")
 		}
-		l.note(on("eth0", web4), false)
+		l.setHeld(on("eth0", web4), false)
 		if got := settled(); !slices.Equal(got, []string{"eth0 [2001:db8::200] x1"}) {
 			t.Errorf("with one gone: %v", got)
 		}
-		l.note(on("eth0", web6), false)
+		l.setHeld(on("eth0", web6), false)
 		if got := settled(); got != nil {
 			t.Errorf("with all gone: %v", got)
 		}
 		f.fail(errors.New("no such device"))
-		l.note(on("eth0", web4), true)
+		l.setHeld(on("eth0", web4), true)
 		if got := settled(); got != nil {
 			t.Errorf("on a device that is gone: %v", got)
 		}
 		f.fail(nil)
-		pass(watchAgain)
+		pass(claimWatchRetryInterval)
 		if got := settled(); !slices.Equal(got, []string{"eth0 [192.0.2.200] x1"}) {
 			t.Errorf("when it is back: %v", got)
 		}
@@ -368,22 +368,22 @@ func TestClaimsAreWatched(t *testing.T) {
 	})
 }
 
-// TestClaimed checks that the agent hears of claims to held addresses, and of no more than ten a second in a flood.
-func TestClaimed(t *testing.T) {
+// TestClaimsAreRateLimited checks that the agent hears of claims to held addresses, and of no more than ten a second in a flood.
+func TestClaimsAreRateLimited(t *testing.T) {
 	l, _, posted := newFakeLAN(t)
 	now := l.now()
 	l.now = func() election.Instant { return now }
 	foreign := net.HardwareAddr{2, 0, 0, 0, 0, 0x99}
 	claim := func(p netip.Prefix, mac net.HardwareAddr, dropped int) {
-		l.claimed("eth0", lan.Claim{Addr: p.Addr(), MAC: mac, Dropped: dropped})
+		l.onClaim("eth0", lan.Claim{Addr: p.Addr(), MAC: mac, Dropped: dropped})
 	}
 	claim(web4, foreign, 0)
 	if len(*posted) != 0 {
 		t.Errorf("what is not held: %v", *posted)
 	}
-	l.note(on("eth0", web4, mac4), true)
+	l.setHeld(on("eth0", web4, mac4), true)
 	claim(web4, foreign, 0)
-	if want := []core.Claimed{{Link: "eth0", Addr: web4.Addr(), MAC: foreign.String(), Count: 1}}; !slices.Equal(*posted, want) {
+	if want := []core.AddressClaimed{{Link: "eth0", Addr: web4.Addr(), MAC: foreign.String(), Count: 1}}; !slices.Equal(*posted, want) {
 		t.Errorf("posted %v, want %v", *posted, want)
 	}
 	claim(mac4, net.HardwareAddr{0, 0, 0x5e, 0, 1, 51}, 0)
@@ -409,7 +409,7 @@ func TestClaimed(t *testing.T) {
 	if len(*posted) > 12 || count != 10002 {
 		t.Errorf("%d events that count %d", len(*posted), count)
 	}
-	l.note(on("eth0", web4), false)
+	l.setHeld(on("eth0", web4), false)
 	before := len(*posted)
 	if claim(web4, foreign, 0); len(*posted) != before {
 		t.Error("what was let go is told of")

@@ -22,27 +22,27 @@ import (
 // goroutine.
 type sharedFence struct {
 	agent.Fence
-	doc   func() fsm.Document
-	index Index
-	uses  map[netip.Addr][]netip.Addr                    // by address of the agent, its shared entries
-	until map[netip.Addr]map[netip.Addr]election.Instant // by shared entry, the deadline of each address that uses it
+	doc              func() fsm.Document
+	index            GroupIndex
+	entriesByAddr    map[netip.Addr][]netip.Addr                    // by address of the agent, its shared entries
+	deadlinesByEntry map[netip.Addr]map[netip.Addr]election.Instant // by shared entry, the deadline of each address that uses it
 }
 
 func newSharedFence(f agent.Fence, doc func() fsm.Document) *sharedFence {
-	return &sharedFence{Fence: f, doc: doc, uses: map[netip.Addr][]netip.Addr{}, until: map[netip.Addr]map[netip.Addr]election.Instant{}}
+	return &sharedFence{Fence: f, doc: doc, entriesByAddr: map[netip.Addr][]netip.Addr{}, deadlinesByEntry: map[netip.Addr]map[netip.Addr]election.Instant{}}
 }
 
 // Set writes the deadlines of the addresses.
 func (f *sharedFence) Set(addrs []netip.Addr, until election.Instant) error {
-	groups := f.index.Of(f.doc())
-	return errors.Join(f.Fence.Set(alone(addrs), until), f.share(addrs, groups, func(addr, entry netip.Addr) { f.until[entry][addr] = until }))
+	groups := f.index.ByAddress(f.doc())
+	return errors.Join(f.Fence.Set(withoutLinkLocal(addrs), until), f.updateShared(addrs, groups, func(addr, entry netip.Addr) { f.deadlinesByEntry[entry][addr] = until }))
 }
 
 // share makes a change for each address and each of its shared entries, and writes those entries.
-func (f *sharedFence) share(addrs []netip.Addr, groups map[netip.Addr]*fsm.Group, change func(addr, entry netip.Addr)) error {
+func (f *sharedFence) updateShared(addrs []netip.Addr, groups map[netip.Addr]*fsm.Group, change func(addr, entry netip.Addr)) error {
 	var shared []netip.Addr
 	for _, addr := range addrs {
-		for _, entry := range f.sharedOf(addr, groups) {
+		for _, entry := range f.sharedEntries(addr, groups) {
 			change(addr, entry)
 			if !slices.Contains(shared, entry) {
 				shared = append(shared, entry)
@@ -52,10 +52,10 @@ func (f *sharedFence) share(addrs []netip.Addr, groups map[netip.Addr]*fsm.Group
 	var errs []error
 	for _, entry := range shared {
 		one := []netip.Addr{entry}
-		if until := f.until[entry]; len(until) > 0 {
+		if until := f.deadlinesByEntry[entry]; len(until) > 0 {
 			errs = append(errs, f.Fence.Set(one, slices.Max(slices.Collect(maps.Values(until)))))
 		} else {
-			delete(f.until, entry)
+			delete(f.deadlinesByEntry, entry)
 			errs = append(errs, f.Fence.Delete(one))
 		}
 	}
@@ -63,7 +63,7 @@ func (f *sharedFence) share(addrs []netip.Addr, groups map[netip.Addr]*fsm.Group
 }
 
 // alone returns the addresses that have an entry of their own.
-func alone(addrs []netip.Addr) []netip.Addr {
+func withoutLinkLocal(addrs []netip.Addr) []netip.Addr {
 	if !slices.ContainsFunc(addrs, fsm.OneLink) {
 		return addrs
 	}
@@ -71,23 +71,23 @@ func alone(addrs []netip.Addr) []netip.Addr {
 }
 
 // sharedOf returns the shared entries of an address. It finds them among the document's groups, and remembers them.
-func (f *sharedFence) sharedOf(addr netip.Addr, groups map[netip.Addr]*fsm.Group) (entries []netip.Addr) {
-	if entries, known := f.uses[addr]; known {
+func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.Group) (entries []netip.Addr) {
+	if entries, known := f.entriesByAddr[addr]; known {
 		return entries
 	}
 	if fsm.OneLink(addr) {
 		entries = append(entries, addr.WithZone(""))
 	}
 	if g := groups[addr]; g != nil && g.VMAC {
-		entries = append(entries, fence.OfMAC(macOf(g, addr).MAC()))
+		entries = append(entries, fence.OfMAC(virtualMAC(g, addr).MAC()))
 	}
 	if len(entries) == 0 {
 		return nil // it may get some with another document
 	}
-	f.uses[addr] = entries
+	f.entriesByAddr[addr] = entries
 	for _, entry := range entries {
-		if f.until[entry] == nil {
-			f.until[entry] = map[netip.Addr]election.Instant{}
+		if f.deadlinesByEntry[entry] == nil {
+			f.deadlinesByEntry[entry] = map[netip.Addr]election.Instant{}
 		}
 	}
 	return entries
@@ -95,8 +95,8 @@ func (f *sharedFence) sharedOf(addr netip.Addr, groups map[netip.Addr]*fsm.Group
 
 // Delete removes the entries of the addresses. It removes a shared one with the last address that uses it.
 func (f *sharedFence) Delete(addrs []netip.Addr) error {
-	return errors.Join(f.Fence.Delete(alone(addrs)), f.share(addrs, nil, func(addr, entry netip.Addr) {
-		delete(f.until[entry], addr)
-		delete(f.uses, addr)
+	return errors.Join(f.Fence.Delete(withoutLinkLocal(addrs)), f.updateShared(addrs, nil, func(addr, entry netip.Addr) {
+		delete(f.deadlinesByEntry[entry], addr)
+		delete(f.entriesByAddr, addr)
 	}))
 }

@@ -13,62 +13,62 @@ import (
 
 // divide gives the group its addresses, and decides which of them its adverts name. Adverts do not name excluded addresses, nor those
 // on another device, nor those for which an advert has no room.
-func (t *translation) divide(g *group) {
-	m, six, room := g.from, g.from.first().v6(), config.Room(vrrpcompat.IPv4)
-	if six {
-		room = config.Room(vrrpcompat.IPv6)
+func (t *translation) assignAddresses(g *group) {
+	m, isIPv6, capacity := g.origin, g.origin.first().isIPv6(), config.MaxAdvertAddresses(vrrpcompat.IPv4)
+	if isIPv6 {
+		capacity = config.MaxAdvertAddresses(vrrpcompat.IPv6)
 	}
-	all := t.withHome(g, union(m, func(in *instance) []vip { return in.vips }))
-	listed := slicesx.Set(slicesx.Map(all, vip.onLink))
-	excluded := slices.DeleteFunc(t.withHome(g, union(m, func(in *instance) []vip { return in.excluded })), func(v vip) bool {
-		return listed[v.onLink()]
+	all := t.resolveInterfaces(g, unionVIPs(m, func(in *instance) []vip { return in.vips }))
+	listed := slicesx.Set(slicesx.Map(all, vip.zonedAddr))
+	excluded := slices.DeleteFunc(t.resolveInterfaces(g, unionVIPs(m, func(in *instance) []vip { return in.excluded })), func(v vip) bool {
+		return listed[v.zonedAddr()]
 	})
 	promoted := len(all) == 0 && len(excluded) > 0 // a group needs some that are advertised
 	if promoted {
 		all, excluded = excluded, nil
-		t.say(all[0].s, Decision, "virtual_ipaddress_excluded: these are advertised here; "+
+		t.report(all[0].stmt, Decision, "virtual_ipaddress_excluded: these are advertised here; "+
 			"choose: that, if all other routers are of this kind or keepalived 2.3.3 and later, or list them as virtual_ipaddress there")
 	}
-	t.chooseAdvertDevice(g, all)
+	t.chooseAdvertInterface(g, all)
 	for _, v := range all {
 		switch {
-		case v.Addr().Is6() != six && !promoted:
-			t.say(v.s, Lost, "not of the family of the instance's first address: keepalived ignores it; "+
+		case v.Addr().Is6() != isIPv6 && !promoted:
+			t.report(v.stmt, Lost, "not of the family of the instance's first address: keepalived ignores it; "+
 				"choose: virtual_ipaddress_excluded, or an instance of its own")
-		case v.Addr().Is6() != six || promoted && v.spec.Interface != g.Interface:
+		case v.Addr().Is6() != isIPv6 || promoted && v.spec.Interface != g.Interface:
 			excluded = append(excluded, v)
 		case v.spec.Interface != g.Interface:
-			t.say(v.s, Changed, "held and not advertised, since adverts name the addresses of one device; "+
+			t.report(v.stmt, Changed, "held and not advertised, since adverts name the addresses of one device; "+
 				"keepalived peers before 2.3.3 refuse adverts in which an address is missing")
 			excluded = append(excluded, v)
-		case len(g.Addresses) == room:
-			t.say(v.s, Changed, "one advert has room for %d addresses: "+
-				"the others are held and not advertised, as by keepalived, which may draw the line elsewhere", room)
+		case len(g.Addresses) == capacity:
+			t.report(v.stmt, Changed, "one advert has room for %d addresses: "+
+				"the others are held and not advertised, as by keepalived, which may draw the line elsewhere", capacity)
 			excluded = append(excluded, v)
 		default:
-			t.place(g, v)
+			t.addVIP(g, v)
 		}
 	}
-	t.exclude(g, excluded)
+	t.addExcluded(g, excluded)
 }
 
 // chooseAdvertDevice moves the group to another device if none of the addresses to advertise is on
 // the instance's own. It also decides whether the group gets a virtual MAC address, which must
 // never appear on a LAN where keepalived did not use it.
-func (t *translation) chooseAdvertDevice(g *group, all []vip) {
-	f := g.from.first()
-	g.wantsVMAC = f.has("use_vmac") && f.ID != 0
-	candidates := slices.DeleteFunc(slices.Clone(all), func(v vip) bool { return v.Addr().Is6() != f.v6() })
+func (t *translation) chooseAdvertInterface(g *group, all []vip) {
+	f := g.origin.first()
+	g.wantsVMAC = f.hasKeyword("use_vmac") && f.ID != 0
+	candidates := slices.DeleteFunc(slices.Clone(all), func(v vip) bool { return v.Addr().Is6() != f.isIPv6() })
 	if len(candidates) == 0 || slices.ContainsFunc(candidates, func(v vip) bool { return v.spec.Interface == g.Interface }) {
 		return
 	}
 	old := cmp.Or(g.Interface, "no device")
 	g.Interface = candidates[0].spec.Interface
-	t.say(f.s, Decision, "adverts on %s and addresses on %s: here both are on one device; "+
+	t.report(f.stmt, Decision, "adverts on %s and addresses on %s: here both are on one device; "+
 		"choose: %s, as it is written, with the other routers' adverts there too, or no vrrp when none is left", old, g.Interface, g.Interface)
 	if g.wantsVMAC {
 		g.wantsVMAC = false
-		t.say(f.lines["use_vmac"], Lost, "the group moves to %s, where keepalived does not use the virtual MAC address; "+
+		t.report(f.byKeyword["use_vmac"], Lost, "the group moves to %s, where keepalived does not use the virtual MAC address; "+
 			"add vmac: true only if no other router on that LAN has id %d", g.Interface, f.ID)
 	}
 }
@@ -76,33 +76,33 @@ func (t *translation) chooseAdvertDevice(g *group, all []vip) {
 // withHome gives the instance's device to the addresses that name none. They keep it even if the
 // group is put on another device later. It leaves out addresses for which no device can be
 // found, and those of an earlier group.
-func (t *translation) withHome(g *group, all []vip) []vip {
+func (t *translation) resolveInterfaces(g *group, all []vip) []vip {
 	for i := range all {
 		all[i].spec.Interface = cmp.Or(all[i].spec.Interface, g.Interface)
 	}
 	return slices.DeleteFunc(all, func(v vip) bool {
-		owner, owned := t.owner[v.onLink()]
-		homeless := v.Addr().IsLinkLocalUnicast() && (v.spec.Interface == "" || v.found)
+		owner, owned := t.groupByVIP[v.zonedAddr()]
+		noInterface := v.Addr().IsLinkLocalUnicast() && (v.spec.Interface == "" || v.autoInterface)
 		switch {
 		case owned:
-			t.say(v.s, Lost, "an address has one owner, and this one is in %s already", owner)
-		case homeless:
-			t.say(v.s, Lost, "a link-local address is in every device's network, and no interface is named; choose: interface, or dev with the address")
+			t.report(v.stmt, Lost, "an address has one owner, and this one is in %s already", owner)
+		case noInterface:
+			t.report(v.stmt, Lost, "a link-local address is in every device's network, and no interface is named; choose: interface, or dev with the address")
 		}
-		return owned || homeless
+		return owned || noInterface
 	})
 }
 
 // exclude adds the addresses that the group's adverts do not name. Those that cannot be in the
 // group go into companion groups. With election: vrrp nothing keeps two groups together, so they
 // are reported as lost.
-func (t *translation) exclude(g *group, all []vip) {
-	adverts := g.from.first().ID != 0
+func (t *translation) addExcluded(g *group, all []vip) {
+	adverts := g.origin.first().ID != 0
 	placed := slicesx.Set(g.Addrs())
 	advertised := slicesx.Set(slicesx.Map(g.Addrs(), netip.Addr.BitLen)) // the address families
 	var rest []vip
 	for _, v := range all {
-		needsLookup := v.found || v.spec.Interface == "" && g.Interface != "" // each node finds the device
+		needsLookup := v.autoInterface || v.spec.Interface == "" && g.Interface != "" // each node finds the device
 		noAdverts := adverts && !advertised[v.Addr().BitLen()]
 		// vmac applies to every device of a group, but use_vmac only to the instance's own.
 		keepsOwnMAC := g.wantsVMAC && v.spec.Interface != g.Interface
@@ -110,14 +110,14 @@ func (t *translation) exclude(g *group, all []vip) {
 		case !needsLookup && !noAdverts && !keepsOwnMAC && !placed[v.Addr()]:
 			v.spec.Unadvertised = adverts
 			placed[v.Addr()] = true
-			t.place(g, v)
-		case !t.plain():
+			t.addVIP(g, v)
+		case !t.isStandalone():
 			rest = append(rest, v)
 		case keepsOwnMAC:
-			t.say(v.s, Lost, "vmac: true would put the virtual MAC address on %s too, and election: vrrp cannot tie a second group to this one; "+
+			t.report(v.stmt, Lost, "vmac: true would put the virtual MAC address on %s too, and election: vrrp cannot tie a second group to this one; "+
 				"move the address to its own instance, or remove use_vmac", v.spec.Interface)
 		default:
-			t.say(v.s, Lost, "a group has adverts for each family of its addresses, and with election: vrrp nothing ties two groups; choose: an instance of its own")
+			t.report(v.stmt, Lost, "a group has adverts for each family of its addresses, and with election: vrrp nothing ties two groups; choose: an instance of its own")
 		}
 	}
 	t.addCompanions(g, rest)
@@ -129,7 +129,7 @@ func (t *translation) addCompanions(g *group, all []vip) {
 	var parts [][]vip
 	occurrences := map[netip.Addr]int{}
 	for _, v := range all {
-		if v.found {
+		if v.autoInterface {
 			v.spec.Interface = ""
 		}
 		i := occurrences[v.Addr()]
@@ -140,14 +140,14 @@ func (t *translation) addCompanions(g *group, all []vip) {
 		parts[i] = append(parts[i], v)
 	}
 	for _, part := range parts {
-		t.say(part[0].s, Changed, "in a group of its own without vrrp, together with %s", g.from.name)
-		c := &group{from: g.from, Group: fsm.Group{Name: g.Name + "-excluded", Specs: map[netip.Addr]fsm.AddressSpec{}}}
+		t.report(part[0].stmt, Changed, "in a group of its own without vrrp, together with %s", g.origin.name)
+		c := &group{origin: g.origin, Group: fsm.Group{Name: g.Name + "-excluded", Specs: map[netip.Addr]fsm.AddressSpec{}}}
 		// An address without a device would inherit the group's.
 		if !slices.ContainsFunc(part, func(v vip) bool { return v.spec.Interface == "" }) {
 			c.Interface = part[0].spec.Interface
 		}
 		for _, v := range part {
-			t.place(c, v)
+			t.addVIP(c, v)
 		}
 		g.companions = append(g.companions, c)
 	}

@@ -34,7 +34,7 @@ func instanceOn(device string, lines ...string) string {
 }
 
 // Each address must be on the same device, behind the same MAC address, as with keepalived.
-func TestDeviceAndMACOfAddresses(t *testing.T) {
+func TestInterfaceAndMACOfVIPs(t *testing.T) {
 	const (
 		own      = "virtual_ipaddress { 10.0.0.200/24 }"
 		other    = "virtual_ipaddress { 10.1.0.200/24 dev eth1 }"

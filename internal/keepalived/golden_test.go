@@ -60,7 +60,7 @@ func optionsOf(t *testing.T, file string, text []byte) Options {
 		case "lenient":
 			opt.Lenient = true
 		case "witness":
-			line, err := witness.ParseLine(value)
+			line, err := witness.ParseToken(value)
 			if err != nil {
 				t.Fatalf("%s: %v", file, err)
 			}
@@ -98,7 +98,7 @@ func TestGolden(t *testing.T) {
 				report.WriteString("error: " + strings.ReplaceAll(err.Error(), "\n", "\nerror: ") + "\n")
 			} else {
 				accepted(t, s.name, res.YAML)
-				if strings.HasPrefix(s.name, "common-") && res.Report.Loses() {
+				if strings.HasPrefix(s.name, "common-") && res.Report.IsLossy() {
 					t.Error("something is lost")
 				}
 			}

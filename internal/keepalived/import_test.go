@@ -31,9 +31,9 @@ func peers(addresses ...string) (out []Peer) {
 	return out
 }
 
-// TestRefused has files that must be refused, and that nobody could read as samples: they are very
+// TestRejectsHugeAndBinaryFiles has files that must be refused, and that nobody could read as samples: they are very
 // large, or no text.
-func TestRefused(t *testing.T) {
+func TestRejectsHugeAndBinaryFiles(t *testing.T) {
 	for name, tc := range map[string]struct{ text, want string }{
 		"a megabyte of nesting":   {strings.Repeat("{", 1<<20), "n1.conf:1: a line of 1048576 bytes"},
 		"the same in lines":       {"x\n" + strings.Repeat("{\n", 1<<17), "no addresses were found"},
@@ -76,9 +76,9 @@ func manyUnknown() string {
 	return b.String() + "}\n"
 }
 
-// TestNames checks where a node's name comes from. The first of these counts: what the caller says,
+// TestNodeNamePrecedence checks where a node's name comes from. The first of these counts: what the caller says,
 // the name of the file's directory, the router_id, and for a single file the host's name.
-func TestNames(t *testing.T) {
+func TestNodeNamePrecedence(t *testing.T) {
 	fsys := fstest.MapFS{
 		"etc/keepalived/keepalived.conf": {Data: []byte("global_defs { router_id lb-1.example.org }\n" + one)},
 		"plain.conf":                     {Data: []byte(one)},
@@ -193,7 +193,7 @@ func TestEveryKeyword(t *testing.T) {
 	for word, k := range grammar.Root {
 		try("WORD\n"+one, word, k)
 		for inner, ik := range k.Sub {
-			try(within[cmp.Or(definedBy[word], word)], inner, ik)
+			try(within[cmp.Or(definitionKeywords[word], word)], inner, ik)
 		}
 	}
 	for word, k := range grammar.Auth {

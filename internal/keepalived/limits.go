@@ -13,7 +13,7 @@ const (
 	maxFindings = 200_000
 	// maxCopied limits, in bytes, the tracking settings that are written once and apply many times,
 	// such as those of a sync group. Their number is the product of two list lengths.
-	maxCopied = 8 << 20
+	maxCopiedBytes = 8 << 20
 	// entrySize is added to the length of each copied entry, so that short ones count too.
 	entrySize = 32
 	// maxValues limits the keys and values of the new file, for each of which the YAML encoder
@@ -21,35 +21,35 @@ const (
 	maxValues = 400_000
 )
 
-const importInParts = "import some of the instances at a time"
+const hintImportInParts = "import some of the instances at a time"
 
 // reserveCopy accounts for size bytes of settings that are about to be copied for a statement. It
 // notes an error and returns false if that exceeds maxCopied.
-func (j *job) reserveCopy(s *statement, size int) bool {
-	if j.copied > maxCopied {
+func (j *importState) reserveCopy(s *statement, size int) bool {
+	if j.copiedBytes > maxCopiedBytes {
 		return false
 	}
-	j.copied += size
-	if j.copied > maxCopied {
-		j.wrong(s.at, fmt.Sprintf("tracking settings, repeated for each group that they apply to, exceed the limit of %d MiB", maxCopied>>20),
-			"track fewer scripts and interfaces, or "+importInParts)
+	j.copiedBytes += size
+	if j.copiedBytes > maxCopiedBytes {
+		j.addError(s.pos, fmt.Sprintf("tracking settings, repeated for each group that they apply to, exceed the limit of %d MiB", maxCopiedBytes>>20),
+			"track fewer scripts and interfaces, or "+hintImportInParts)
 		return false
 	}
 	return true
 }
 
 // sizeOfUses returns what one copy of the entries counts against maxCopied.
-func sizeOfUses(uses []use) (size int) {
-	for _, u := range uses {
+func sizeOfRefs(refs []trackRef) (size int) {
+	for _, u := range refs {
 		size += entrySize + len(u.name)
 	}
 	return size
 }
 
 // checkReportSize notes an error if findings were dropped, because the user could not review them.
-func (j *job) checkReportSize() {
+func (j *importState) checkReportSize() {
 	if j.overflow != nil {
-		j.wrong(*j.overflow, fmt.Sprintf("the report exceeds the limit of %d findings", maxFindings), "correct those that it lists, or "+importInParts)
+		j.addError(*j.overflow, fmt.Sprintf("the report exceeds the limit of %d findings", maxFindings), "correct those that it lists, or "+hintImportInParts)
 	}
 }
 
@@ -78,7 +78,7 @@ func (t *translation) checkOutputSize() bool {
 			}
 		}
 		if values > maxValues {
-			t.wrong(g.from.first().s.at, fmt.Sprintf("the new file would exceed the limit of %d keys and values", maxValues), importInParts)
+			t.addError(g.origin.first().stmt.pos, fmt.Sprintf("the new file would exceed the limit of %d keys and values", maxValues), hintImportInParts)
 			return false
 		}
 	}

@@ -82,19 +82,19 @@ func TestLongListsScaleLinearly(t *testing.T) {
 	}
 }
 
-func TestFreshNames(t *testing.T) {
-	n := newNames()
-	n.fresh("a-3", "")
+func TestNameAllocator(t *testing.T) {
+	n := newNameAllocator()
+	n.allocate("a-3", "")
 	for _, want := range []string{"a", "a-2", "a-4"} {
-		if got := n.fresh("a", ""); got != want {
+		if got := n.allocate("a", ""); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 	long := strings.Repeat("x", fsm.MaxGroupName)
-	n.fresh(long, "")
+	n.allocate(long, "")
 	for i := 2; i <= 120; i++ {
 		suffix := fmt.Sprint("-", i)
-		if got, want := n.fresh(long, ""), long[len(suffix):]+suffix; got != want {
+		if got, want := n.allocate(long, ""), long[len(suffix):]+suffix; got != want {
 			t.Fatalf("got %q, want %q", got, want)
 		}
 	}

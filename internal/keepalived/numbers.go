@@ -10,17 +10,17 @@ import (
 // keepalived 2.2.7 reads whole numbers with strtol. That stops at the first letter that is no digit, and keepalived only warns
 // of the rest. So it reads "24," as 24 and "0x10" as 0. After that it checks the bounds.
 
-var digits = regexp.MustCompile(`^[+-]?[0-9]+`)
+var leadingDigits = regexp.MustCompile(`^[+-]?[0-9]+`)
 
 // decimal matches the numbers of seconds that keepalived understands. It knows no exponents.
-var decimal = regexp.MustCompile(`^[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)$`)
+var decimalNumber = regexp.MustCompile(`^[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)$`)
 
 // exact are the keywords for which keepalived refuses a number with anything behind it.
-var exact = []string{"priority", "virtual_router_id"}
+var strictNumberKeywords = []string{"priority", "virtual_router_id"}
 
 // leading returns the number at the beginning of a word, and the rest of the word. The number is 0 if there is none.
-func leading(word string) (v int, rest string) {
-	found := digits.FindString(word)
+func cutLeadingInt(word string) (v int, rest string) {
+	found := leadingDigits.FindString(word)
 	v, err := strconv.Atoi(found)
 	if err != nil && found != "" {
 		v = math.MaxInt32 // more than any bound
@@ -29,13 +29,13 @@ func leading(word string) (v int, rest string) {
 }
 
 // whole reads a whole number as keepalived does, and reports what keepalived ignores behind it.
-func (n *node) whole(s *statement, word string) (v int, ok bool) {
-	v, rest := leading(word)
+func (n *node) parseInt(s *statement, word string) (v int, ok bool) {
+	v, rest := cutLeadingInt(word)
 	switch {
-	case word == "" || rest != "" && slices.Contains(exact, s.keyword()):
+	case word == "" || rest != "" && slices.Contains(strictNumberKeywords, s.keyword()):
 		return 0, false
 	case rest != "":
-		n.add(s.at, Trap, word, "keepalived reads %d of it, and warns of the rest", v)
+		n.addFinding(s.pos, Trap, word, "keepalived reads %d of it, and warns of the rest", v)
 	}
 	return v, true
 }

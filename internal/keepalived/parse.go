@@ -14,12 +14,12 @@ import (
 // A statement is a keyword with its values, and its block if it has one. In a block that is a
 // list, each entry is a statement too.
 type statement struct {
-	words  texts
-	raw    string // the text from the first word to the last, for keywords that have their own rules for quotes
-	block  []*statement
-	braces bool // whether it has a block, which may be empty
-	order  int  // the number of its line, counted through all included files
-	at     pos
+	words    wordList
+	raw      string // the text from the first word to the last, for keywords that have their own rules for quotes
+	block    []*statement
+	hasBlock bool // whether it has a block, which may be empty
+	order    int  // the number of its line, counted through all included files
+	pos      filePos
 }
 
 func (s *statement) keyword() string { return s.words[0] }
@@ -33,10 +33,10 @@ func (s *statement) arg(n int) string {
 }
 
 // texts are the words of a line, without quotes and escapes.
-type texts []string
+type wordList []string
 
 // next removes the first word and returns it. It returns an empty text if there is none.
-func (w *texts) next() string {
+func (w *wordList) next() string {
 	if len(*w) == 0 {
 		return ""
 	}
@@ -46,11 +46,11 @@ func (w *texts) next() string {
 }
 
 // secrets are the keywords whose values no message may show.
-var secrets = []string{"auth_pass", "key"}
+var secretKeywords = []string{"auth_pass", "key"}
 
 // subject returns the beginning of the statement, by which messages name it.
 func (s *statement) subject() string {
-	if slices.Contains(secrets, s.keyword()) {
+	if slices.Contains(secretKeywords, s.keyword()) {
 		return s.keyword()
 	}
 	const maxSubject = 60
@@ -63,7 +63,7 @@ func (s *statement) subject() string {
 
 // tokens matches the parts of a line. A part is a text in double quotes, a single brace, or a word
 // up to the next space, brace or quote. If it matches a quote alone, that quote is not closed.
-var tokens = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|["{}]|[^ \t\v\f\r{}"]+`)
+var tokenPattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|["{}]|[^ \t\v\f\r{}"]+`)
 
 // unescape removes the backslash before letters that would begin a comment.
 var unescape = strings.NewReplacer(`\#`, "#", `\!`, "!")
@@ -73,42 +73,42 @@ const maxDepth = 16
 
 // parse makes statements of lines. Each line has one statement, unless it has braces. The brace
 // that begins a block may stand on the line after the keyword.
-func (j *job) parse(lines []conf.Line) []*statement {
+func (j *importState) parse(lines []conf.Line) []*statement {
 	root := &statement{}
 	open := []*statement{root}
 	damaged := false // true if a line could not be read, so that a brace may be missing
 	count := 0
 	for order, l := range lines {
-		places := tokens.FindAllStringIndex(l.Text, -1)
-		count += len(places)
+		matches := tokenPattern.FindAllStringIndex(l.Text, -1)
+		count += len(matches)
 		if count > maxTokens {
-			j.wrong(l.Pos, fmt.Sprintf("the configuration expands beyond the limit of %d words and braces", maxTokens), importInParts)
+			j.addError(l.Pos, fmt.Sprintf("the configuration expands beyond the limit of %d words and braces", maxTokens), hintImportInParts)
 			return nil
 		}
-		if slices.ContainsFunc(places, func(m []int) bool { return l.Text[m[0]:m[1]] == `"` }) {
-			j.wrong(l.Pos, "a double quote is not closed", `close it on the same line, and write \" for a quote within`)
+		if slices.ContainsFunc(matches, func(m []int) bool { return l.Text[m[0]:m[1]] == `"` }) {
+			j.addError(l.Pos, "a double quote is not closed", `close it on the same line, and write \" for a quote within`)
 			damaged = true
 			continue
 		}
 		var cur *statement
 		from := 0 // the index at which cur begins
-		for _, m := range places {
+		for _, m := range matches {
 			top := open[len(open)-1]
 			switch w := l.Text[m[0]:m[1]]; {
 			case w == "{":
-				if last := top.bare(); cur == nil && last != nil && !grammar.Blockless(last.keyword()) {
+				if last := top.lastBlockless(); cur == nil && last != nil && !grammar.IsBlockless(last.keyword()) {
 					cur = last
 				}
 				if cur == nil {
-					j.Unknown = true
-					j.add(l.Pos, Trap, "{", "opens nothing: keepalived ignores it, and takes the next } for that of the block around it; see whether a keyword is missing")
+					j.HasUnknown = true
+					j.addFinding(l.Pos, Trap, "{", "opens nothing: keepalived ignores it, and takes the next } for that of the block around it; see whether a keyword is missing")
 					continue
 				}
 				if len(open) > maxDepth {
-					j.wrong(l.Pos, fmt.Sprintf("blocks more than %d deep", maxDepth), "see that it is a keepalived.conf, and that every { has its }")
+					j.addError(l.Pos, fmt.Sprintf("blocks more than %d deep", maxDepth), "see that it is a keepalived.conf, and that every { has its }")
 					return root.block
 				}
-				cur.braces = true
+				cur.hasBlock = true
 				open = append(open, cur)
 				cur = nil
 			case w == "}" && top != root:
@@ -116,17 +116,17 @@ func (j *job) parse(lines []conf.Line) []*statement {
 			case w == "}" && damaged:
 				return root.block
 			case w == "}":
-				j.Unknown = true
-				j.add(l.Pos, Trap, "}", "closes nothing: keepalived ignores it; see whether a { is missing above")
+				j.HasUnknown = true
+				j.addFinding(l.Pos, Trap, "}", "closes nothing: keepalived ignores it; see whether a { is missing above")
 				cur = nil
 			case cur == nil:
-				if last := top.bare(); top == root && last != nil && grammar.Root[last.keyword()].Shape == grammar.Section {
+				if last := top.lastBlockless(); top == root && last != nil && grammar.Root[last.keyword()].Shape == grammar.Section {
 					top = last
-					top.braces, open = true, append(open, top)
-					j.Unknown = true
-					j.add(top.at, Trap, top.subject(), "no { follows, or it stands in a comment: keepalived reads on as if it were there")
+					top.hasBlock, open = true, append(open, top)
+					j.HasUnknown = true
+					j.addFinding(top.pos, Trap, top.subject(), "no { follows, or it stands in a comment: keepalived reads on as if it were there")
 				}
-				cur, from = &statement{at: l.Pos, order: order}, m[0]
+				cur, from = &statement{pos: l.Pos, order: order}, m[0]
 				top.block = append(top.block, cur)
 				fallthrough
 			default:
@@ -141,21 +141,21 @@ func (j *job) parse(lines []conf.Line) []*statement {
 	if n := len(open); n > 1 && !damaged {
 		last := open[n-1]
 		for _, s := range open[1:] {
-			if in := s.swallowed(); in != nil {
-				j.wrong(last.at, fmt.Sprintf("the { of %s, or one in it, is never closed: %s in line %d stands within it", last.subject(), in.subject(), in.at.Line),
+			if in := s.misplacedTopLevel(); in != nil {
+				j.addError(last.pos, fmt.Sprintf("the { of %s, or one in it, is never closed: %s in line %d stands within it", last.subject(), in.subject(), in.pos.Line),
 					"write the } that is missing before that")
 				return nil
 			}
 		}
-		j.Unknown = true
-		j.add(last.at, Trap, last.subject(), "its { is never closed: keepalived closes it at the end of the file")
+		j.HasUnknown = true
+		j.addFinding(last.pos, Trap, last.subject(), "its { is never closed: keepalived closes it at the end of the file")
 	}
 	return root.block
 }
 
 // bare returns the last statement in the block if that has no block of its own, and else nil.
-func (s *statement) bare() *statement {
-	if n := len(s.block); n > 0 && !s.block[n-1].braces {
+func (s *statement) lastBlockless() *statement {
+	if n := len(s.block); n > 0 && !s.block[n-1].hasBlock {
 		return s.block[n-1]
 	}
 	return nil
@@ -163,7 +163,7 @@ func (s *statement) bare() *statement {
 
 // swallowed returns the first statement in the block that belongs to the top level of a file. There is one if the brace that
 // should close the block is missing.
-func (s *statement) swallowed() *statement {
-	first, _ := slicesx.Find(s.block, func(in *statement) bool { return in.braces && grammar.Root[in.keyword()].Shape != 0 })
+func (s *statement) misplacedTopLevel() *statement {
+	first, _ := slicesx.Find(s.block, func(in *statement) bool { return in.hasBlock && grammar.Root[in.keyword()].Shape != 0 })
 	return first
 }

@@ -13,14 +13,14 @@ import (
 
 // peers finds the cluster's nodes and writes them into the configuration. The caller may have named
 // them, and else they are taken from the unicast peers of the files.
-func (t *translation) peers(c *config.Config) {
-	find := t.fromUnicast
+func (t *translation) setPeers(c *config.Config) {
+	find := t.peersFromUnicast
 	if len(t.Peers) > 0 {
-		find = t.given
+		find = t.explicitPeers
 	}
 	all := find()
 	if len(all) == 2 && t.Witness.IsZero() {
-		t.wrong(pos{}, "two nodes: when either fails, the other has no majority and holds nothing",
+		t.addError(filePos{}, "two nodes: when either fails, the other has no majority and holds nothing",
 			"give them a third vote: run `quorate witness` on any other host, and add --witness with the line that it prints; "+
 				"or add a third address to --peers, of a node that only votes; or write for two plain VRRP routers with --election vrrp")
 	}
@@ -30,7 +30,7 @@ func (t *translation) peers(c *config.Config) {
 		if p.Node == c.Node {
 			c.Address = p.Address
 		} else if !slices.ContainsFunc(t.nodes, func(n *node) bool { return n.name == p.Node }) {
-			t.add(pos{}, Decision, "peers", "%s has no keepalived.conf here; choose: role: witness there, or its priority in each group (100 if it is not written)",
+			t.addFinding(filePos{}, Decision, "peers", "%s has no keepalived.conf here; choose: role: witness there, or its priority in each group (100 if it is not written)",
 				strings.TrimPrefix(p.Node+"="+p.Address.Addr().String(), "="))
 		}
 	}
@@ -39,14 +39,14 @@ func (t *translation) peers(c *config.Config) {
 // given returns the peers that the caller gave, each with the name of its node. An address without a
 // name belongs to the node that has it in its file. If there is none, it gets the next node that has
 // no address yet.
-func (t *translation) given() []Peer {
+func (t *translation) explicitPeers() []Peer {
 	out, before := slices.Clone(t.Peers), len(t.errs)
 	has := func(name string) bool { return slices.ContainsFunc(out, func(p Peer) bool { return p.Node == name }) }
-	for _, any := range []bool{false, true} {
+	for _, anyNode := range []bool{false, true} {
 		for i := range out {
 			for _, n := range t.nodes {
 				own := slices.ContainsFunc(n.instances, func(in *instance) bool { return in.source == out[i].Address.Addr() })
-				if out[i].Node == "" && !has(n.name) && (own || any) {
+				if out[i].Node == "" && !has(n.name) && (own || anyNode) {
 					out[i].Node = n.name
 				}
 			}
@@ -54,7 +54,7 @@ func (t *translation) given() []Peer {
 	}
 	for _, n := range t.nodes {
 		if !has(n.name) {
-			t.wrong(pos{}, fmt.Sprintf("--peers has no address for node %s", n.name), fmt.Sprintf("add %s=ADDRESS", n.name))
+			t.addError(filePos{}, fmt.Sprintf("--peers has no address for node %s", n.name), fmt.Sprintf("add %s=ADDRESS", n.name))
 		}
 	}
 	if len(t.errs) > before {
@@ -65,9 +65,9 @@ func (t *translation) given() []Peer {
 
 // fromUnicast takes the nodes' addresses from the unicast peers. It uses the first instance that says
 // the address of every node.
-func (t *translation) fromUnicast() []Peer {
+func (t *translation) peersFromUnicast() []Peer {
 	for _, g := range t.groups {
-		if out := t.peersOf(g); out != nil {
+		if out := t.peersFromGroup(g); out != nil {
 			return out
 		}
 	}
@@ -75,7 +75,7 @@ func (t *translation) fromUnicast() []Peer {
 	for _, n := range t.nodes {
 		example += n.name + "=ADDRESS,"
 	}
-	t.wrong(pos{}, "the files do not say by which addresses the nodes of the cluster reach each other: they have no unicast_src_ip with unicast_peer",
+	t.addError(filePos{}, "the files do not say by which addresses the nodes of the cluster reach each other: they have no unicast_src_ip with unicast_peer",
 		"give them, such as --peers "+example+"ADDRESS; or write for plain VRRP routers with --election vrrp")
 	return nil
 }
@@ -83,21 +83,21 @@ func (t *translation) fromUnicast() []Peer {
 // peersOf returns the nodes that a group's instance names. It returns nil if the address of one of the nodes
 // cannot be found there. If a node's file does not say from which address it sends, that is the only
 // one of all nodes' addresses that it does not list as a peer.
-func (t *translation) peersOf(g *group) (out []Peer) {
+func (t *translation) peersFromGroup(g *group) (out []Peer) {
 	known := map[netip.Addr]bool{}
 	add := func(name string, a netip.Addr) {
 		known[a] = true
 		out = append(out, Peer{name, netip.AddrPortFrom(a, config.DefaultPort)})
 	}
 	for _, n := range t.nodes {
-		in := g.from.of(n)
+		in := g.origin.onNode(n)
 		if in == nil {
 			return nil
 		}
 		var own []netip.Addr
 		listed := slicesx.Set(slicesx.Map(in.Unicast, func(p fsm.Peer) netip.Addr { return p.Addr }))
 		for _, p := range g.VRRP.Unicast {
-			if p.Addr == in.source || !in.source.IsValid() && !listed[p.Addr] && p.Addr.Is6() == in.v6() {
+			if p.Addr == in.source || !in.source.IsValid() && !listed[p.Addr] && p.Addr.Is6() == in.isIPv6() {
 				own = append(own, p.Addr)
 			}
 		}
@@ -107,7 +107,7 @@ func (t *translation) peersOf(g *group) (out []Peer) {
 		add(n.name, own[0])
 	}
 	for _, p := range g.VRRP.Unicast {
-		if !known[p.Addr] && p.Addr.Is6() == g.from.first().v6() {
+		if !known[p.Addr] && p.Addr.Is6() == g.origin.first().isIPv6() {
 			add("", p.Addr)
 		}
 	}

@@ -39,9 +39,9 @@ done
 
 var theirs = flag.String("files", "", "a directory of other keepalived.conf files, to be compared in place of the samples")
 
-// TestAsKeepalivedReads compares how the importer and the installed keepalived understand each sample. If keepalived does not
+// TestMatchesRealKeepalived compares how the importer and the installed keepalived understand each sample. If keepalived does not
 // start with a sample, there is nothing to compare.
-func TestAsKeepalivedReads(t *testing.T) {
+func TestMatchesRealKeepalived(t *testing.T) {
 	version, err := exec.Command("keepalived", "--version").CombinedOutput()
 	if os.Geteuid() != 0 || err != nil || !strings.Contains(string(version), "v2.2.7") {
 		t.Skip("needs root and keepalived 2.2.7")
@@ -71,14 +71,14 @@ func TestAsKeepalivedReads(t *testing.T) {
 func compareReal(t *testing.T, data fs.FS, dir string, src Source, opt Options) {
 	t.Run(src.Path, func(t *testing.T) {
 		t.Parallel()
-		j := &translation{job: &job{Options: opt, Report: &Report{}}}
+		j := &translation{importState: &importState{Options: opt, Report: &Report{}}}
 		n := j.readNode(data, src)
 		if len(j.errs) > 0 {
 			t.Skip("the importer refuses it")
 		}
 		real := told(t, dir, src.Path, n)
 		for _, in := range n.instances {
-			if r, ok := real[in.name]; !ok && len(real) > 0 && !j.said(in.s, notRun) {
+			if r, ok := real[in.name]; !ok && len(real) > 0 && !j.said(in.stmt, msgNotRun) {
 				t.Errorf("keepalived has no instance %s, and the report does not say so", in.name)
 			} else if ok && r != summary(in) {
 				t.Errorf("instance %s: keepalived has\n%s\nand the importer\n%s", in.name, r, summary(in))
@@ -88,28 +88,28 @@ func compareReal(t *testing.T, data fs.FS, dir string, src Source, opt Options) 
 }
 
 // said reports whether the report has a trap about a statement with a text in it.
-func (j *job) said(s *statement, text string) bool {
-	return slices.ContainsFunc(j.Findings, func(f Finding) bool { return f.pos == s.at && f.Class == Trap && strings.Contains(f.Text, text) })
+func (j *importState) said(s *statement, text string) bool {
+	return slices.ContainsFunc(j.Findings, func(f Finding) bool { return f.filePos == s.pos && f.Class == Trap && strings.Contains(f.Text, text) })
 }
 
 // summary returns a text with the values of an instance that are compared.
 func summary(in *instance) string {
 	var vips []string
 	for i, v := range slices.Concat(in.vips, in.excluded) { // both, because keepalived excludes what does not fit into an advert
-		if i < len(in.vips) && v.Addr().Is6() != in.v6() { // the report says that it is lost
+		if i < len(in.vips) && v.Addr().Is6() != in.isIPv6() { // the report says that it is lost
 			continue
 		}
-		if in.node.said(v.s, leftOut) {
+		if in.node.said(v.stmt, msgAddressDropped) {
 			continue
 		}
-		if slices.Contains(v.s.words, "peer") { // the report says that the peer is lost
+		if slices.Contains(v.stmt.words, "peer") { // the report says that the peer is lost
 			v.Prefix = netip.PrefixFrom(v.Addr(), v.Addr().BitLen())
 		}
 		vips = append(vips, v.Prefix.String())
 	}
 	slices.Sort(vips)
 	version := in.Version
-	if in.v6() && in.lines["version"].arg(0) == "2" { // the report says that it is changed
+	if in.isIPv6() && in.byKeyword["version"].arg(0) == "2" { // the report says that it is changed
 		version = 2
 	}
 	interval := fmt.Sprintf("%d milli-sec", in.Interval.Milliseconds())
@@ -118,12 +118,12 @@ func summary(in *instance) string {
 	}
 	var missing []string // scripts that it tracks and for which keepalived finds no definition
 	for _, u := range in.tracks {
-		if u.kind == "vrrp_script" && !in.node.knows(u) {
+		if u.kind == "vrrp_script" && !in.node.isDefined(u) {
 			missing = append(missing, u.name)
 		}
 	}
 	return fmt.Sprintf("id %d priority %d version %d interval %s preempt %t addresses %s without %s", in.ID, in.Priority, version, interval,
-		in.preempt.Yes || in.master(), strings.Join(vips, " "), strings.Join(missing, " "))
+		in.preempt.Yes || in.isMaster(), strings.Join(vips, " "), strings.Join(missing, " "))
 }
 
 var (
@@ -151,7 +151,7 @@ func told(t *testing.T, dir, file string, n *node) map[string]string {
 	slices.Sort(devices)
 	scratch := t.TempDir()
 	cmd := exec.Command("unshare", "-n", "-m", "-p", "-f", "--kill-child", "--propagation", "private", "sh", "-c", runReal, "sh", filepath.Join(dir, file), scratch)
-	cmd.Env = append(os.Environ(), "DEVICES="+strings.Join(slices.Compact(devices), " "), "ID="+cmp.Or(n.id, "none"))
+	cmd.Env = append(os.Environ(), "DEVICES="+strings.Join(slices.Compact(devices), " "), "ID="+cmp.Or(n.configID, "none"))
 	_ = cmd.Run() // the exit code is that of keepalived, and does not matter
 	b := must.Get(os.ReadFile(filepath.Join(scratch, "out")))(t)
 	out := map[string]string{}
@@ -167,7 +167,7 @@ func told(t *testing.T, dir, file string, n *node) map[string]string {
 			if strings.HasPrefix(line, "   ") && !strings.HasPrefix(line, "    ") { // lines with another indent come from another process
 				listed = strings.Contains(line, "Virtual IP")
 			} else if m := realAddress.FindStringSubmatch(line); m != nil && listed {
-				if v := (vip{s: &statement{words: texts{m[1] + m[2]}}}); n.readVIP(&v) == "" { // only addresses that a host can have
+				if v := (vip{stmt: &statement{words: wordList{m[1] + m[2]}}}); n.readVIP(&v) == "" { // only addresses that a host can have
 					vips = append(vips, v.Prefix.String())
 				}
 			}

@@ -26,11 +26,11 @@ const (
 )
 
 // classes has the order of the report, with the least important class first.
-var classes = []Class{Changed, LVS, Lost, Trap, Decision}
+var classOrder = []Class{Changed, LVS, Lost, Trap, Decision}
 
 // A Finding is what a person has to know of one statement.
 type Finding struct {
-	pos
+	filePos
 	Class   Class
 	Subject string // the statement's first words
 	Text    string
@@ -41,87 +41,87 @@ type Report struct {
 	Findings []Finding
 	// Unknown is true if the files have words that keepalived does not know either. Then nobody can
 	// say whether the new file has everything that was meant.
-	Unknown bool
+	HasUnknown bool
 
-	needless []string // the keywords that were left out because nothing here needs them
-	overflow *pos     // the place of the first finding beyond maxFindings, if any
+	unneeded []string // the keywords that were left out because nothing here needs them
+	overflow *filePos // the place of the first finding beyond maxFindings, if any
 }
 
 // Loses reports whether anything in the old files is not in the new one.
-func (r *Report) Loses() bool {
-	return r.Unknown || slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Class == Lost || f.Class == LVS })
+func (r *Report) IsLossy() bool {
+	return r.HasUnknown || slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Class == Lost || f.Class == LVS })
 }
 
-func (r *Report) add(at pos, c Class, subject, text string, values ...any) {
+func (r *Report) addFinding(pos filePos, c Class, subject, text string, values ...any) {
 	if len(r.Findings) == maxFindings {
 		if r.overflow == nil {
-			r.overflow = new(at)
+			r.overflow = new(pos)
 		}
 		return
 	}
 	if len(values) > 0 {
 		text = fmt.Sprintf(text, values...)
 	}
-	if len(text) > maxShown { // keep one byte more, so that printable marks the cut
-		text = strings.Clone(text[:maxShown+1])
+	if len(text) > maxMessageLen { // keep one byte more, so that printable marks the cut
+		text = strings.Clone(text[:maxMessageLen+1])
 	}
-	r.Findings = append(r.Findings, Finding{at, c, subject, text})
+	r.Findings = append(r.Findings, Finding{pos, c, subject, text})
 }
 
 // say adds a finding about a statement. It does nothing if s is nil.
-func (r *Report) say(s *statement, c Class, text string, values ...any) {
+func (r *Report) report(s *statement, c Class, text string, values ...any) {
 	if s != nil {
-		r.add(s.at, c, s.subject(), text, values...)
+		r.addFinding(s.pos, c, s.subject(), text, values...)
 	}
 }
 
 // maxPlaces is how many places are listed for a finding that was made in several.
-const maxPlaces = 4
+const maxLocations = 4
 
 // WriteTo writes the report for people. The important findings come last. A finding that was made in several places has one line.
 func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	all := slices.Clone(r.Findings)
 	slices.SortStableFunc(all, func(a, b Finding) int {
-		return cmp.Or(slices.Index(classes, a.Class)-slices.Index(classes, b.Class), cmp.Compare(a.File, b.File), a.Line-b.Line,
+		return cmp.Or(slices.Index(classOrder, a.Class)-slices.Index(classOrder, b.Class), cmp.Compare(a.File, b.File), a.Line-b.Line,
 			cmp.Compare(a.Subject+a.Text, b.Subject+b.Text))
 	})
-	places := map[Finding][]string{} // the key has no place
-	var once []Finding
+	locations := map[Finding][]string{} // the key has no place
+	var unique []Finding
 	for _, f := range slices.Compact(all) {
-		at := f.pos.String()
-		f.pos = pos{}
-		if places[f] == nil {
-			once = append(once, f)
+		loc := f.filePos.String()
+		f.filePos = filePos{}
+		if locations[f] == nil {
+			unique = append(unique, f)
 		}
-		places[f] = append(places[f], at)
+		locations[f] = append(locations[f], loc)
 	}
 	var b strings.Builder
-	for _, f := range once {
-		at := places[f]
-		head := humanize.Joined(": ", at[0], string(f.Class), printable(f.Subject))
-		if len(at) > maxPlaces {
-			at = append(at[:maxPlaces:maxPlaces], fmt.Sprint(len(at)-maxPlaces, " more"))
+	for _, f := range unique {
+		loc := locations[f]
+		head := humanize.JoinNonEmpty(": ", loc[0], string(f.Class), printable(f.Subject))
+		if len(loc) > maxLocations {
+			loc = append(loc[:maxLocations:maxLocations], fmt.Sprint(len(loc)-maxLocations, " more"))
 		}
 		b.WriteString(head + ": " + printable(f.Text))
-		if len(at) > 1 {
-			b.WriteString(" (also " + humanize.All(at[1:]) + ")")
+		if len(loc) > 1 {
+			b.WriteString(" (also " + humanize.Join(loc[1:]) + ")")
 		}
 		b.WriteString("\n")
 	}
-	if len(r.needless) > 0 {
-		b.WriteString("not needed here: " + humanize.All(slices.Compact(slices.Sorted(slices.Values(r.needless)))) + "\n")
+	if len(r.unneeded) > 0 {
+		b.WriteString("not needed here: " + humanize.Join(slices.Compact(slices.Sorted(slices.Values(r.unneeded)))) + "\n")
 	}
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err
 }
 
 // maxShown is how many bytes of a text a message shows.
-const maxShown = 600
+const maxMessageLen = 600
 
 // printable makes a text safe for a message: it is short, stands on one line, and has no unreadable letters.
 func printable(s string) string {
-	if len(s) > maxShown {
-		s = strings.ToValidUTF8(s[:maxShown], "") + "…"
+	if len(s) > maxMessageLen {
+		s = strings.ToValidUTF8(s[:maxMessageLen], "") + "…"
 	}
 	if strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }) {
 		return strconv.Quote(s)

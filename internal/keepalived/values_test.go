@@ -13,11 +13,11 @@ import (
 
 // A placed is a value in one of the files, which must not be lost silently.
 type placed struct {
-	pos
+	filePos
 	value     string
 	elsewhere bool // whether the line is for another host
 	router    bool // whether it is about how the instance speaks VRRP
-	instance  pos
+	instance  filePos
 }
 
 // A writer writes random keepalived.conf files for two nodes. It never uses a value twice, so that
@@ -30,7 +30,7 @@ type writer struct {
 	values []placed
 
 	router     bool
-	instanceAt pos // where the last instance begins
+	instanceAt filePos // where the last instance begins
 }
 
 func (w *writer) line(node int, format string, args ...any) {
@@ -42,7 +42,7 @@ func (w *writer) line(node int, format string, args ...any) {
 func (w *writer) value(node int, format, value string) {
 	w.line(node, format, value)
 	elsewhere := strings.HasPrefix(format, "@") && !strings.HasPrefix(format, fmt.Sprintf("@n%d ", node+1))
-	w.values = append(w.values, placed{pos{File: fmt.Sprintf("n%d.conf", node+1), Line: w.lines[node]}, value, elsewhere, w.router, w.instanceAt})
+	w.values = append(w.values, placed{filePos{File: fmt.Sprintf("n%d.conf", node+1), Line: w.lines[node]}, value, elsewhere, w.router, w.instanceAt})
 }
 
 func (w *writer) one(of ...string) string { return of[w.IntN(len(of))] }
@@ -64,7 +64,7 @@ func (w *writer) address(six bool) string {
 func (w *writer) instance(node int, name string, vrid int, shared []string) {
 	six := w.IntN(4) == 0
 	w.line(node, "vrrp_instance %s {", name)
-	w.instanceAt = pos{File: fmt.Sprintf("n%d.conf", node+1), Line: w.lines[node]}
+	w.instanceAt = filePos{File: fmt.Sprintf("n%d.conf", node+1), Line: w.lines[node]}
 	if w.IntN(10) > 0 {
 		w.line(node, "interface %s", w.one("eth0", "eth0", "eth0", "ens3", "eth1", "lo"))
 	}
@@ -169,7 +169,7 @@ func missing(res *Result, v placed) bool {
 		return false
 	}
 	return !slices.ContainsFunc(res.Report.Findings, func(f Finding) bool {
-		whole := f.pos == v.instance && strings.Contains(f.Text, "not in the file") || v.router && strings.Contains(f.Text, "no vrrp")
-		return f.pos == v.pos || whole || strings.Contains(f.Subject+f.Text, value)
+		whole := f.filePos == v.instance && strings.Contains(f.Text, "not in the file") || v.router && strings.Contains(f.Text, "no vrrp")
+		return f.filePos == v.filePos || whole || strings.Contains(f.Subject+f.Text, value)
 	})
 }

@@ -14,13 +14,13 @@ import (
 type vip struct {
 	netip.Prefix
 	spec fsm.AddressSpec // its Interface is the device that the line names
-	s    *statement
+	stmt *statement
 	// found is true if the device has different names on the nodes, so that each node has to find its own.
-	found bool
+	autoInterface bool
 }
 
 // onLink returns the address as a host tells it from others: a link-local one on another device is another address.
-func (v vip) onLink() netip.Addr {
+func (v vip) zonedAddr() netip.Addr {
 	if fsm.OneLink(v.Addr()) {
 		return v.Addr().WithZone(v.spec.Interface)
 	}
@@ -35,13 +35,13 @@ var scopes = map[string]fsm.Scope{"global": 0, "0": 0, "universe": 0, "site": fs
 func (in *instance) readVIPs(s *statement) []vip {
 	var out []vip
 	for _, e := range s.block {
-		v := vip{s: e}
-		why := in.readVIP(&v)
-		if why == "" {
-			why = in.vipOptions(&v)
+		v := vip{stmt: e}
+		reason := in.readVIP(&v)
+		if reason == "" {
+			reason = in.readVIPOptions(&v)
 		}
-		if why != "" {
-			in.say(e, Lost, why)
+		if reason != "" {
+			in.report(e, Lost, reason)
 			continue
 		}
 		out = append(out, v)
@@ -49,59 +49,59 @@ func (in *instance) readVIPs(s *statement) []vip {
 	return out
 }
 
-const secondAddress = "keepalived reads one address from a line, and ignores this; write it on its own"
+const msgSecondAddress = "keepalived reads one address from a line, and ignores this; write it on its own"
 
 // readVIP reads the address at the beginning of a line. It returns why no host can have it.
-func (n *node) readVIP(v *vip) (why string) {
-	text, length, has := strings.Cut(v.s.keyword(), "/")
+func (n *node) readVIP(v *vip) (reason string) {
+	text, length, has := strings.Cut(v.stmt.keyword(), "/")
 	a, err := netip.ParseAddr(text)
 	if err != nil || a.Zone() != "" {
-		return "not an address" + values.Fault(text) + "; keepalived ignores the line too"
+		return "not an address" + values.IPv4ErrorDetail(text) + "; keepalived ignores the line too"
 	}
-	bits, rest := leading(length)
+	bits, rest := cutLeadingInt(length)
 	if rest = strings.Trim(rest, ",;"); rest != "" {
-		n.add(v.s.at, Lost, rest, secondAddress)
+		n.addFinding(v.stmt.pos, Lost, rest, msgSecondAddress)
 	}
 	if !has || bits < 0 || bits > a.BitLen() {
 		bits = a.BitLen()
-		n.say(v.s, Trap, "no length of a prefix, so keepalived takes /%d, and it is written so; that of the network, such as /24 or /64, is usual here", bits)
+		n.report(v.stmt, Trap, "no length of a prefix, so keepalived takes /%d, and it is written so; that of the network, such as /24 or /64, is usual here", bits)
 	}
 	v.Prefix = netip.PrefixFrom(a, bits)
-	_, why, _ = values.VIP(v.Prefix.String())
-	return why
+	_, reason, _ = values.ParseVIP(v.Prefix.String())
+	return reason
 }
 
 // leftOut ends the reasons why keepalived does not serve an address that has been written here.
-const leftOut = "keepalived leaves the whole address out; here it is held"
+const msgAddressDropped = "keepalived leaves the whole address out; here it is held"
 
 // vipOptions reads the options after an address. It returns why the address cannot be used with one of them.
-func (in *instance) vipOptions(v *vip) (why string) {
-	for line := v.s.words[1:]; len(line) > 0; {
+func (in *instance) readVIPOptions(v *vip) (reason string) {
+	for line := v.stmt.words[1:]; len(line) > 0; {
 		name, arg := line.next(), ""
-		o, known := grammar.VIP[name]
-		if o.Follow {
+		o, known := grammar.VIPOptions[name]
+		if o.TakesArg {
 			arg = line.next()
 		}
 		_, err := netip.ParseAddr(arg)
 		broadcast := name != "brd" && name != "broadcast" || err == nil || arg == "+" || arg == "-"
-		if o.Follow && arg == "" || !broadcast || name == "label" && len(arg) > values.LongestDevice {
-			in.add(v.s.at, Trap, strings.TrimSpace(name+" "+arg), "not what may stand here, so "+leftOut)
+		if o.TakesArg && arg == "" || !broadcast || name == "label" && len(arg) > values.MaxInterfaceNameLen {
+			in.addFinding(v.stmt.pos, Trap, strings.TrimSpace(name+" "+arg), "not what may stand here, so "+msgAddressDropped)
 		}
 		scope, ok := scopes[arg]
 		switch {
 		case !known:
-			in.add(v.s.at, Lost, name, secondAddress)
+			in.addFinding(v.stmt.pos, Lost, name, msgSecondAddress)
 		case o.Class != "":
-			in.add(v.s.at, o.Class, strings.TrimSpace(name+" "+arg), o.Text)
+			in.addFinding(v.stmt.pos, o.Class, strings.TrimSpace(name+" "+arg), o.Text)
 		case name == "noprefixroute":
 			v.spec.NoPrefixRoute = true
 		case arg == "":
 		case name == "dev":
-			if why := reason(values.Device(arg)); why != "" {
-				return why
+			if reason := joinHint(values.CheckInterface(arg)); reason != "" {
+				return reason
 			}
 			// The instance's own device stays unnamed, because its name may differ between nodes.
-			if arg != in.iface && !in.isVMACDevice(arg) {
+			if arg != in.iface && !in.isVMACInterface(arg) {
 				v.spec.Interface = arg
 			}
 		case v.Addr().Is6(): // the kernel keeps no label of an IPv6 address, and its number says the scope
@@ -110,27 +110,27 @@ func (in *instance) vipOptions(v *vip) (why string) {
 		case name == "scope" && ok:
 			v.spec.Scope = scope
 		case name == "scope":
-			in.add(v.s.at, Lost, "scope "+arg, "not a scope that every host knows; choose: global, site, link or host")
+			in.addFinding(v.stmt.pos, Lost, "scope "+arg, "not a scope that every host knows; choose: global, site, link or host")
 		}
 	}
 	return ""
 }
 
 // place adds an address to a group, with its options.
-func (t *translation) place(g *group, v vip) {
+func (t *translation) addVIP(g *group, v vip) {
 	g.Addresses = append(g.Addresses, v.Prefix)
-	t.owner[v.onLink()] = g.Name
+	t.groupByVIP[v.zonedAddr()] = g.Name
 	s := v.spec
 	if s.Interface == g.Interface {
 		s.Interface = ""
 	}
 	if device := cmp.Or(s.Interface, g.Interface); s.Label != "" {
-		why := reason(values.Label(s.Label, device))
+		reason := joinHint(values.CheckLabel(s.Label, device))
 		if device == "" {
-			why = "the device is found by the address, and a label begins with its name; choose: interface, and the label with it"
+			reason = "the device is found by the address, and a label begins with its name; choose: interface, and the label with it"
 		}
-		if why != "" {
-			t.add(v.s.at, Lost, "label "+s.Label, why)
+		if reason != "" {
+			t.addFinding(v.stmt.pos, Lost, "label "+s.Label, reason)
 			s.Label = ""
 		}
 	}

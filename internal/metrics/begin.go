@@ -9,8 +9,8 @@ import (
 // beginAtZero makes each series of a counter or histogram begin with 0: the first scrape with the series shows 0, and the next
 // one shows the real count. Most series are created by their first event. increase() and rate() only see what is added to an
 // existing series, so they would miss that event, which is often the only one.
-func (m *Metrics) beginAtZero(all []*dto.MetricFamily) {
-	begun := make(map[string]bool, len(m.begun))
+func (m *Metrics) zeroNewSeries(all []*dto.MetricFamily) {
+	seen := make(map[string]bool, len(m.knownSeries))
 	for _, f := range all {
 		if kind := f.GetType(); kind != dto.MetricType_COUNTER && kind != dto.MetricType_HISTOGRAM || !strings.HasPrefix(f.GetName(), "quorate_") {
 			continue
@@ -23,17 +23,17 @@ func (m *Metrics) beginAtZero(all []*dto.MetricFamily) {
 			for _, l := range s.Label {
 				key += "\x00" + l.GetValue()
 			}
-			begun[key] = true
-			if !m.begun[key] {
-				empty(s)
+			seen[key] = true
+			if !m.knownSeries[key] {
+				zeroSeries(s)
 			}
 		}
 	}
-	m.begun = begun
+	m.knownSeries = seen
 }
 
 // empty sets the count of a series to 0.
-func empty(s *dto.Metric) {
+func zeroSeries(s *dto.Metric) {
 	if s.Counter != nil {
 		s.Counter.Value = new(float64)
 	}

@@ -20,9 +20,9 @@ func NewAdverts() Adverts {
 
 // Heard counts a received advert. All virtual routers that are not this node's share one label, because anybody on the LAN could
 // otherwise create 255 labels.
-func (a Adverts) Heard(vrid uint8, ours bool, result string) {
+func (a Adverts) Received(vrid uint8, local bool, result string) {
 	label := "other"
-	if ours {
+	if local {
 		label = strconv.Itoa(int(vrid))
 	}
 	a.WithLabelValues("in", label, result).Inc()
@@ -42,11 +42,11 @@ func counterVec(name, help string, labels ...string) *prometheus.CounterVec {
 }
 
 // since returns by how much a count has grown. If it is smaller than before, it was reset in between.
-func since(was, now uint64) uint64 {
-	if was <= now {
-		return now - was
+func counterDelta(prev, current uint64) uint64 {
+	if prev <= current {
+		return current - prev
 	}
-	return now
+	return current
 }
 
 // countDrops adds up for each group how many frames the fence dropped. The fence counts by address. The sums are kept here,
@@ -55,10 +55,10 @@ func (m *Metrics) countDrops(st core.Status) {
 	for _, v := range st.VIPs {
 		for _, a := range v.Addresses {
 			addr, _, _ := strings.Cut(a, "/")
-			m.group(v.Name).drops += since(m.dropped[addr], st.FenceDrops[addr])
+			m.countsFor(v.Name).drops += counterDelta(m.lastDrops[addr], st.FenceDrops[addr])
 		}
 	}
-	maps.Copy(m.dropped, st.FenceDrops) // empty if they could not be read this time
+	maps.Copy(m.lastDrops, st.FenceDrops) // empty if they could not be read this time
 }
 
 const (
@@ -74,7 +74,7 @@ const (
 func (m *Metrics) countClaims(st core.Status) {
 	last := map[[2]string]uint64{}
 	for _, v := range st.VIPs {
-		known := m.group(v.Name).macs
+		known := m.countsFor(v.Name).macs
 		for _, c := range v.Claims {
 			mac := c.MAC
 			if !known[mac] && len(known) >= maxMACs {
@@ -83,8 +83,8 @@ func (m *Metrics) countClaims(st core.Status) {
 			known[mac] = true
 			key := [2]string{v.Name, c.Address}
 			last[key] = uint64(max(0, c.Count))
-			m.claims.WithLabelValues(v.Name, mac).Add(float64(since(m.claimed[key], last[key])))
+			m.claims.WithLabelValues(v.Name, mac).Add(float64(counterDelta(m.lastClaims[key], last[key])))
 		}
 	}
-	m.claimed = last
+	m.lastClaims = last
 }

@@ -11,36 +11,36 @@ import (
 // descriptions has all families whose values are created for each scrape.
 var descriptions []*prometheus.Desc
 
-func family(name, help string, labels ...string) *prometheus.Desc {
+func newFamily(name, help string, labels ...string) *prometheus.Desc {
 	d := prometheus.NewDesc("quorate_"+name, help, labels, nil)
 	descriptions = append(descriptions, d)
 	return d
 }
 
 var (
-	buildInfo = family("build_info", "The version of the daemon; always 1.", "version")
-	up        = family("up", "Whether the daemon's loop answers within a second.")
+	buildInfo = newFamily("build_info", "The version of the daemon; always 1.", "version")
+	up        = newFamily("up", "Whether the daemon's loop answers within a second.")
 
-	quorum      = family("quorum", "Whether this node hears a majority of the voters.")
-	mayFail     = family("voters_may_fail", "How many voters may fail so that the rest can still name an owner; -1: they cannot now.")
-	ready       = family("ready", "Whether this node's vote counts; rolling restarts wait for it.")
-	leaseLength = family("lease_seconds", "The configured length of a lease.")
-	revision    = family("document_revision", "The revision of the document that this node has applied.")
-	problems    = family("problems", "How many problems the status names of the node as a whole.")
-	findings    = family("findings", "How many findings the status has of each kind.", "id", "grade")
-	memberAlive = family("member_alive", "Whether this node hears the other one.", "member")
-	refused     = family("connections_refused_total", "Connections between nodes that were refused, by reason.", "reason")
-	certificate = family("certificate_end_timestamp_seconds", "When the certificate of this node's own tls.cert ends, in seconds since 1970.")
-	foreign     = family("foreign_datagrams_total", "Datagrams that were not of this cluster, by reason.", "reason")
+	quorum           = newFamily("quorum", "Whether this node hears a majority of the voters.")
+	failureTolerance = newFamily("voters_may_fail", "How many voters may fail so that the rest can still name an owner; -1: they cannot now.")
+	ready            = newFamily("ready", "Whether this node's vote counts; rolling restarts wait for it.")
+	leaseLength      = newFamily("lease_seconds", "The configured length of a lease.")
+	revision         = newFamily("document_revision", "The revision of the document that this node has applied.")
+	problems         = newFamily("problems", "How many problems the status names of the node as a whole.")
+	findings         = newFamily("findings", "How many findings the status has of each kind.", "id", "grade")
+	memberAlive      = newFamily("member_alive", "Whether this node hears the other one.", "member")
+	refused          = newFamily("connections_refused_total", "Connections between nodes that were refused, by reason.", "reason")
+	certificate      = newFamily("certificate_end_timestamp_seconds", "When the certificate of this node's own tls.cert ends, in seconds since 1970.")
+	foreign          = newFamily("foreign_datagrams_total", "Datagrams that were not of this cluster, by reason.", "reason")
 
-	raftLeader      = family("raft_leader", "Whether this node is the Raft leader.")
-	raftTerm        = family("raft_term", "The Raft term.")
-	raftLast        = family("raft_last_index", "The index of the last entry of the log.")
-	raftCommitted   = family("raft_commit_index", "The index of the last entry that is known to be committed.")
-	raftApplied     = family("raft_applied_index", "The index of the last entry that was applied.")
-	raftLastContact = family("raft_last_contact_seconds", "Since when the leader was not heard; 0 on the leader.")
-	raftWrites      = family("raft_write_seconds", "How long it took to make Raft's entries and votes durable.")
-	raftCommits     = family("raft_commit_seconds", "How long it took to commit what was proposed on this node as the leader.")
+	raftLeader      = newFamily("raft_leader", "Whether this node is the Raft leader.")
+	raftTerm        = newFamily("raft_term", "The Raft term.")
+	raftLast        = newFamily("raft_last_index", "The index of the last entry of the log.")
+	raftCommitted   = newFamily("raft_commit_index", "The index of the last entry that is known to be committed.")
+	raftApplied     = newFamily("raft_applied_index", "The index of the last entry that was applied.")
+	raftLastContact = newFamily("raft_last_contact_seconds", "Since when the leader was not heard; 0 on the leader.")
+	raftWrites      = newFamily("raft_write_seconds", "How long it took to make Raft's entries and votes durable.")
+	raftCommits     = newFamily("raft_commit_seconds", "How long it took to commit what was proposed on this node as the leader.")
 )
 
 // A writer sends the values of one scrape.
@@ -62,8 +62,8 @@ func (w writer) latency(d *prometheus.Desc, l raftnode.Latency) {
 	w <- prometheus.MustNewConstHistogram(d, l.Count, l.Sum.Seconds(), classes)
 }
 
-func (m *Metrics) node(out writer, st core.Status) {
-	out.gauge(ready, one(diagnose.Unready(st) == ""))
+func (m *Metrics) collectNode(out writer, st core.Status) {
+	out.gauge(ready, boolToFloat(diagnose.NotReadyReason(st) == ""))
 	kinds := map[[2]string]float64{}
 	for _, f := range diagnose.Findings(st) {
 		kinds[[2]string{f.ID, f.Grade.String()}]++
@@ -75,15 +75,15 @@ func (m *Metrics) node(out writer, st core.Status) {
 	if st.Election == core.ElectionVRRP { // the rest is meaningless without a cluster
 		return
 	}
-	out.gauge(quorum, one(st.Quorum))
-	out.gauge(mayFail, float64(diagnose.MayFail(st.Members)))
-	if !st.CertificateEnds.IsZero() {
-		out.gauge(certificate, float64(st.CertificateEnds.Unix()))
+	out.gauge(quorum, boolToFloat(st.Quorum))
+	out.gauge(failureTolerance, float64(diagnose.FaultTolerance(st.Members)))
+	if !st.CertificateExpiry.IsZero() {
+		out.gauge(certificate, float64(st.CertificateExpiry.Unix()))
 	}
 	out.gauge(leaseLength, st.LeaseMS/1000)
 	out.gauge(revision, float64(st.Revision))
 	for _, n := range st.Members {
-		out.gauge(memberAlive, one(n.Alive), n.Name)
+		out.gauge(memberAlive, boolToFloat(n.Alive), n.Name)
 	}
 	for reason, n := range st.Refused {
 		out.counter(refused, n, reason)
@@ -93,8 +93,8 @@ func (m *Metrics) node(out writer, st core.Status) {
 	}
 }
 
-func raft(out writer, s raftnode.Stats) {
-	out.gauge(raftLeader, one(s.State == "leader"))
+func collectRaft(out writer, s raftnode.Stats) {
+	out.gauge(raftLeader, boolToFloat(s.State == "leader"))
 	out.gauge(raftTerm, float64(s.Term))
 	out.gauge(raftLast, float64(s.LastIndex))
 	out.gauge(raftCommitted, float64(s.CommitIndex))

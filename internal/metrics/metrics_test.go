@@ -45,7 +45,7 @@ func newFake() *fake {
 			Around: core.Around{FenceDrops: map[string]uint64{"10.0.0.200": 3, "2001:db8::200": 4, "10.0.0.201": 9},
 				Refused: map[string]uint64{"other-cluster": 2}, Foreign: map[string]uint64{"undecryptable": 5}},
 			VIPs: []core.VIPStatus{
-				{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, State: "active", LeaseRemainingMS: 231.5, WithoutProof: true,
+				{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, State: "active", LeaseRemainingMS: 231.5, Unconfirmed: true,
 					Problem: "somebody claims it", Claims: []core.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:99", Count: 2}}},
 				{Name: "db", Addresses: []string{"10.0.0.201/24"}, State: "backup"},
 			},
@@ -57,9 +57,9 @@ func (f *fake) metrics() *Metrics {
 	adverts := NewAdverts()
 	adverts.Sent(51, nil)
 	adverts.Sent(51, errors.New("no device"))
-	adverts.Heard(51, true, "accepted")
+	adverts.Received(51, true, "accepted")
 	for vrid := range 6 {
-		adverts.Heard(uint8(vrid), false, "vrid-unknown")
+		adverts.Received(uint8(vrid), false, "vrid-unknown")
 	}
 	return New(Source{
 		Version: "1.2.3",
@@ -71,7 +71,7 @@ func (f *fake) metrics() *Metrics {
 			return s
 		},
 		State: func() *fsm.State { return f.state },
-		Self:  self, Since: 20,
+		Self:  self, StartIndex: 20,
 	})
 }
 
@@ -180,7 +180,7 @@ func TestClaimsAreBounded(t *testing.T) {
 }
 
 // A daemon whose loop hangs says so, and what can be known without it.
-func TestHangs(t *testing.T) {
+func TestScrapeWithHungLoop(t *testing.T) {
 	f := newFake()
 	f.err = errors.New("the loop does not answer")
 	text := scrape(t, f.metrics())
@@ -191,7 +191,7 @@ func TestHangs(t *testing.T) {
 }
 
 // A router of its own has no lease, no fence and no quorum, and so no zeros of them.
-func TestAlone(t *testing.T) {
+func TestStandaloneVRRPMetrics(t *testing.T) {
 	f := newFake()
 	f.status.Election = core.ElectionVRRP
 	m := New(Source{Status: func(context.Context) (core.Status, error) { return f.status, nil }, Adverts: NewAdverts()})

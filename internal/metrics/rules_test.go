@@ -203,9 +203,9 @@ func TestDocumented(t *testing.T) {
 // sample is a line of a scrape: name, labels, value.
 var sample = regexp.MustCompile(`(?m)^(quorate_\w+)(?:\{(.*)\})? (\S+)$`)
 
-// TestKeptRules: rules that were written against a release still ask for metrics that there are, and raise their alerts by what a
+// TestReleasedRulesStillWork: rules that were written against a release still ask for metrics that there are, and raise their alerts by what a
 // node of this version shows.
-func TestKeptRules(t *testing.T) {
+func TestReleasedRulesStillWork(t *testing.T) {
 	files, err := filepath.Glob("../../tests/compat/testdata/*/written/rules.yaml")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d files, error %v", len(files), err)
@@ -261,8 +261,10 @@ func inputSeries(scraped string) string {
 func TestDerivedProblemsAlert(t *testing.T) {
 	files := append(must.Get(filepath.Glob("../../tests/compat/testdata/*/written/rules.yaml"))(t), rulesFile)
 	for id, change := range map[string]func(*core.Status){
-		"standby":    func(s *core.Status) { s.VIPs[0].Alone = true },
-		"arp-ignore": func(s *core.Status) { s.Settings = []core.SettingStatus{{ID: "arp-ignore", What: "arp_ignore is 8"}} },
+		"standby": func(s *core.Status) { s.VIPs[0].NoStandby = true },
+		"arp-ignore": func(s *core.Status) {
+			s.Settings = []core.SettingStatus{{ID: "arp-ignore", Description: "arp_ignore is 8"}}
+		},
 	} {
 		t.Run(id, func(t *testing.T) {
 			f := newFake()

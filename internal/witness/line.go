@@ -19,8 +19,8 @@ import (
 
 // A Line says where a witness is, and has what a cluster needs to be served there. `quorate witness` prints it as text.
 // Whoever knows the line can have one more cluster served. It gives no access to the clusters that are served already.
-type Line struct {
-	At     netip.AddrPort
+type Token struct {
+	Addr   netip.AddrPort
 	id     [16]byte // the beginning of the hash of the witness's public key
 	ticket Ticket
 }
@@ -29,17 +29,17 @@ type Line struct {
 type Ticket [12]byte
 
 const (
-	lineSize    = 16 + 12 + 4 // the id, the ticket, and a checksum of both and the address
-	lineLetters = 52          // the same in base32 without padding
+	tokenSize          = 16 + 12 + 4 // the id, the ticket, and a checksum of both and the address
+	encodedTokenLength = 52          // the same in base32 without padding
 )
 
 // letters is the alphabet of a token. It has no hyphens, underscores and capitals, because some chat programs and
 // some people who copy the line change them.
-var letters = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
 // NewLine returns the line of the witness with this key.
-func NewLine(at netip.AddrPort, key ed25519.PublicKey, t Ticket) Line {
-	return Line{At: at, id: idOf(key), ticket: t}
+func NewToken(addr netip.AddrPort, key ed25519.PublicKey, ticket Ticket) Token {
+	return Token{Addr: addr, id: keyID(key), ticket: ticket}
 }
 
 // NewTicket makes a ticket that nobody can guess.
@@ -48,50 +48,50 @@ func NewTicket() (t Ticket) {
 	return t
 }
 
-func idOf(key ed25519.PublicKey) (id [16]byte) {
+func keyID(key ed25519.PublicKey) (id [16]byte) {
 	sum := sha256.Sum256(key)
 	copy(id[:], sum[:])
 	return id
 }
 
 // IsZero reports whether the line names no witness.
-func (l Line) IsZero() bool { return l == Line{} }
+func (t Token) IsZero() bool { return t == Token{} }
 
 // Equal reports whether two lines are the same.
-func (l Line) Equal(o Line) bool { return l == o }
+func (t Token) Equal(o Token) bool { return t == o }
 
 // ID tells one witness from another. It is no secret.
-func (l Line) ID() string { return hex.EncodeToString(l.id[:]) }
+func (t Token) ID() string { return hex.EncodeToString(t.id[:]) }
 
 // String is the text of the line: ADDRESS:PORT/TOKEN.
-func (l Line) String() string {
-	if l.IsZero() {
+func (t Token) String() string {
+	if t.IsZero() {
 		return ""
 	}
-	b := slices.Concat(l.id[:], l.ticket[:])
-	return l.At.String() + "/" + letters.EncodeToString(tokentext.Seal(l.At, b))
+	b := slices.Concat(t.id[:], t.ticket[:])
+	return t.Addr.String() + "/" + tokenEncoding.EncodeToString(tokentext.AppendChecksum(t.Addr, b))
 }
 
 // ParseLine finds the text that String wrote in one that a user pasted.
-func ParseLine(text string) (Line, error) {
-	l, err := tokentext.Line(text, lineLetters, decode)
+func ParseToken(text string) (Token, error) {
+	t, err := tokentext.Parse(text, encodedTokenLength, decodeToken)
 	if err != nil {
-		return l, fmt.Errorf("it %w: copy the whole line that `quorate witness` has printed", err)
+		return t, fmt.Errorf("it %w: copy the whole line that `quorate witness` has printed", err)
 	}
-	if l.At.Port() == 0 || l.At.Addr().IsUnspecified() {
-		return Line{}, fmt.Errorf("no witness can be reached at %s", l.At)
+	if t.Addr.Port() == 0 || t.Addr.Addr().IsUnspecified() {
+		return Token{}, fmt.Errorf("no witness can be reached at %s", t.Addr)
 	}
-	return l, nil
+	return t, nil
 }
 
 // decode reads a token, and checks that it belongs to the address.
-func decode(at netip.AddrPort, token string) (l Line, ok bool) {
-	b, err := letters.DecodeString(strings.ToLower(token))
-	if err != nil || len(b) != lineSize || !bytes.Equal(b, tokentext.Seal(at, b[:lineSize-4])) {
-		return l, false
+func decodeToken(addr netip.AddrPort, encoded string) (t Token, ok bool) {
+	b, err := tokenEncoding.DecodeString(strings.ToLower(encoded))
+	if err != nil || len(b) != tokenSize || !bytes.Equal(b, tokentext.AppendChecksum(addr, b[:tokenSize-4])) {
+		return t, false
 	}
-	return Line{At: at, id: [16]byte(b), ticket: Ticket(b[16:])}, true
+	return Token{Addr: addr, id: [16]byte(b), ticket: Ticket(b[16:])}, true
 }
 
 // MarshalText returns the text of String.
-func (l Line) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
+func (t Token) MarshalText() ([]byte, error) { return []byte(t.String()), nil }

@@ -10,20 +10,20 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-func someLine(t testing.TB) Line {
+func testToken(t testing.TB) Token {
 	key, _, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return NewLine(netip.MustParseAddrPort("198.51.100.7:7950"), key, NewTicket())
+	return NewToken(netip.MustParseAddrPort("198.51.100.7:7950"), key, NewTicket())
 }
 
-func TestLine(t *testing.T) {
-	l := someLine(t)
+func TestToken(t *testing.T) {
+	l := testToken(t)
 	text := l.String()
 	for _, pasted := range []string{text, " " + text + "\r\n", `"` + text + `"`, "“" + text + "”", "`" + text + "`.", "http://" + text, "\ufeff" + text,
 		"quorate init --witness " + text, text[:30] + "\n  " + text[30:], text[:18] + strings.ToUpper(text[18:]), text + "a"} {
-		if got, err := ParseLine(pasted); err != nil || got != l {
+		if got, err := ParseToken(pasted); err != nil || got != l {
 			t.Errorf("%q: %v, %v", pasted, got, err)
 		}
 	}
@@ -33,28 +33,28 @@ func TestLine(t *testing.T) {
 	for what, tt := range map[string]struct{ text, want string }{
 		"nothing":       {"", "is empty"},
 		"no address":    {strings.TrimPrefix(text, "198.51.100.7:7950"), "no ADDRESS:PORT/TOKEN"},
-		"any address":   {Line{At: netip.MustParseAddrPort("0.0.0.0:7950"), id: l.id}.String(), "no witness can be reached at 0.0.0.0:7950"},
+		"any address":   {Token{Addr: netip.MustParseAddrPort("0.0.0.0:7950"), id: l.id}.String(), "no witness can be reached at 0.0.0.0:7950"},
 		"cut off":       {text[:len(text)-1], "cut off: its token has 51 of 52"},
 		"other address": {strings.Replace(text, "198", "199", 1), "checksum"},
 	} {
-		if _, err := ParseLine(tt.text); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := ParseToken(tt.text); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", what, err, tt.want)
 		}
 	}
-	if (Line{}).String() != "" || !(Line{}).IsZero() || l.IsZero() {
+	if (Token{}).String() != "" || !(Token{}).IsZero() || l.IsZero() {
 		t.Error("the zero line is none")
 	}
 }
 
-func FuzzParseLine(f *testing.F) {
-	f.Add(someLine(f).String())
+func FuzzParseToken(f *testing.F) {
+	f.Add(testToken(f).String())
 	f.Add("10.0.0.1:7950/")
 	f.Fuzz(func(t *testing.T, text string) {
-		l, err := ParseLine(text)
+		l, err := ParseToken(text)
 		if err != nil {
 			return
 		}
-		if again, err := ParseLine(l.String()); err != nil || again != l {
+		if again, err := ParseToken(l.String()); err != nil || again != l {
 			t.Errorf("%q was read as %v, and that as %v, %v", text, l, again, err)
 		}
 	})
@@ -75,16 +75,16 @@ func TestPreface(t *testing.T) {
 	}
 }
 
-func FuzzClusterOf(f *testing.F) {
+func FuzzPacketCluster(f *testing.F) {
 	id := fsm.ClusterID{1, 2, 15: 9}
 	packet := append([]byte{244, byte(len(Label(id)))}, Label(id)+"sealed"...)
-	if got := ClusterOf(packet); got != id {
+	if got := PacketCluster(packet); got != id {
 		f.Fatalf("%v, want %v", got, id)
 	}
 	f.Add(packet)
 	f.Add([]byte{244, 200, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if got := ClusterOf(b); !got.IsZero() && !bytes.Contains(bytes.ToLower(b), []byte(Label(got))) {
+		if got := PacketCluster(b); !got.IsZero() && !bytes.Contains(bytes.ToLower(b), []byte(Label(got))) {
 			t.Errorf("%x is of %v", b, got)
 		}
 	})

@@ -51,7 +51,7 @@ func ReadPreface(r io.Reader) (cluster fsm.ClusterID, err error) {
 func Label(cluster fsm.ClusterID) string { return cluster.String() }
 
 // ClusterOf returns the cluster whose label a packet begins with, or zero if it begins with none.
-func ClusterOf(packet []byte) fsm.ClusterID {
+func PacketCluster(packet []byte) fsm.ClusterID {
 	label, ok := gossip.LabelOf(packet)
 	if !ok {
 		return fsm.ClusterID{}
@@ -61,22 +61,22 @@ func ClusterOf(packet []byte) fsm.ClusterID {
 }
 
 // Towards returns a network whose connections begin with the preface for this cluster. Nodes call their witness by it.
-func Towards(cluster fsm.ClusterID, by peerlink.Network) peerlink.Network {
-	return towards{by, cluster}
+func WithPreface(cluster fsm.ClusterID, network peerlink.Network) peerlink.Network {
+	return prefaceNetwork{network, cluster}
 }
 
-type towards struct {
+type prefaceNetwork struct {
 	peerlink.Network
 	cluster fsm.ClusterID
 }
 
 // Dial opens a connection and sends the preface.
-func (t towards) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
-	conn, err := t.Network.Dial(ctx, to)
+func (n prefaceNetwork) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+	conn, err := n.Network.Dial(ctx, to)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := conn.Write(appendPreface(nil, t.cluster)); err != nil {
+	if _, err := conn.Write(appendPreface(nil, n.cluster)); err != nil {
 		return nil, errors.Join(fmt.Errorf("say for which cluster this is: %w", err), conn.Close())
 	}
 	return conn, nil

@@ -13,18 +13,18 @@ import (
 
 const module = "github.com/quorate/quorate"
 
-// TestFloors prints the house, and fails for whatever in the tree is not as it
+// TestLayers prints the house, and fails for whatever in the tree is not as it
 // is drawn.
-func TestFloors(t *testing.T) {
+func TestLayers(t *testing.T) {
 	root := os.DirFS("../..")
 	mod := must.Get(fs.ReadFile(root, "go.mod"))(t)
 	if !regexp.MustCompile(`(?m)^module ` + regexp.QuoteMeta(module) + `$`).Match(mod) {
 		t.Fatalf("go.mod is not that of %s", module)
 	}
-	for f := command; f >= truth; f-- {
+	for f := layerCommand; f >= layerBase; f-- {
 		t.Logf("floor %s", f)
 		for _, p := range table {
-			if p.floor == f {
+			if p.layer == f {
 				mark := ""
 				if p.pure {
 					mark = "  (pure)"
@@ -33,7 +33,7 @@ func TestFloors(t *testing.T) {
 			}
 		}
 	}
-	sources := must.Get(load(root))(t)
+	sources := must.Get(loadSources(root))(t)
 	for _, v := range check(module, table, sources) {
 		t.Error(v)
 	}
@@ -43,21 +43,21 @@ func TestFloors(t *testing.T) {
 func TestTable(t *testing.T) {
 	seen := map[string]bool{}
 	for _, p := range table {
-		if seen[p.path] || p.purpose == "" || p.floor < truth || p.floor > judge {
+		if seen[p.path] || p.purpose == "" || p.layer < layerBase || p.layer > layerTests {
 			t.Errorf("%+v: written twice, or without purpose or floor", p)
 		}
 		seen[p.path] = true
-		if (p.floor <= pure) != p.pure && p.floor != inside {
-			t.Errorf("%s: pure is %v on floor %s", p.path, p.pure, p.floor)
+		if (p.layer <= layerPure) != p.pure && p.layer != layerInternal {
+			t.Errorf("%s: pure is %v on floor %s", p.path, p.pure, p.layer)
 		}
-		for target, why := range p.foreign {
-			if why == "" || !p.pure || p.floor == truth {
+		for target, why := range p.externalImports {
+			if why == "" || !p.pure || p.layer == layerBase {
 				t.Errorf("%s: %s needs a reason, is for pure packages only, and the truth has none", p.path, target)
 			}
 		}
 	}
 	for _, p := range table {
-		for _, e := range p.edges {
+		for _, e := range p.peerImports {
 			if !seen[e] {
 				t.Errorf("%s: edge to %s, which is not in the table", p.path, e)
 			}
@@ -66,17 +66,17 @@ func TestTable(t *testing.T) {
 }
 
 // small is a table for made-up sources.
-var small = []place{
-	{path: "base", floor: truth, pure: true},
-	{path: "think", floor: pure, pure: true, foreign: map[string]string{"github.com/mdlayher/arp": "codec", "example.org/codec": "codec"}},
-	{path: "think2", floor: pure, pure: true},
-	{path: "think/do", floor: edge, edges: []string{"think/help"}},
-	{path: "think/help", floor: edge},
-	{path: "in/core", floor: inside, pure: true},
-	{path: "in", floor: inside, edges: []string{"in/core"}},
-	{path: "cmd", floor: command},
-	{path: "tests/e2e/lab", floor: judge},
-	{path: "tests/tools/run", floor: judge},
+var small = []packageSpec{
+	{path: "base", layer: layerBase, pure: true},
+	{path: "think", layer: layerPure, pure: true, externalImports: map[string]string{"github.com/mdlayher/arp": "codec", "example.org/codec": "codec"}},
+	{path: "think2", layer: layerPure, pure: true},
+	{path: "think/do", layer: layerIO, peerImports: []string{"think/help"}},
+	{path: "think/help", layer: layerIO},
+	{path: "in/core", layer: layerInternal, pure: true},
+	{path: "in", layer: layerInternal, peerImports: []string{"in/core"}},
+	{path: "cmd", layer: layerCommand},
+	{path: "tests/e2e/lab", layer: layerTests},
+	{path: "tests/tools/run", layer: layerTests},
 }
 
 // house is a tree in which nothing is wrong.
@@ -92,9 +92,9 @@ func house() fstest.MapFS {
 	return m
 }
 
-// TestEachRuleIsKept adds one file to a tree in which nothing is wrong and sees
+// TestEachRuleIsEnforced adds one file to a tree in which nothing is wrong and sees
 // what is found: nothing, or the one thing that the file does.
-func TestEachRuleIsKept(t *testing.T) {
+func TestEachRuleIsEnforced(t *testing.T) {
 	imp := func(path string) string { return "import _ \"m/" + path + "\"\n" }
 	tests := []struct {
 		name, file, src string
@@ -143,8 +143,8 @@ func TestEachRuleIsKept(t *testing.T) {
 		{"print", "think/a.go", "package think\nimport \"fmt\"\nfunc f() { fmt.Println() }\n", "uses fmt.Println"},
 		{"build constraint", "think/a_windows.go", "package think\nimport _ \"os\"\n", "imports os"},
 
-		{"unfinished", "think/do/a.go", "package do\n\n// " + unfinished + ": later\n", "think/do/a.go:3: says " + unfinished},
-		{"unfinished test", "think/do/a_test.go", "package do\n// " + unfinished + "\n", "says " + unfinished},
+		{"unfinished", "think/do/a.go", "package do\n\n// " + unfinishedMarker + ": later\n", "think/do/a.go:3: says " + unfinishedMarker},
+		{"unfinished test", "think/do/a_test.go", "package do\n// " + unfinishedMarker + "\n", "says " + unfinishedMarker},
 		{"no package comment", "think2/doc.go", "package think2\n", "think2: no package comment"},
 		{"comment that is none", "think2/doc.go", "// Copyright.\npackage think2\n", "think2: no package comment"},
 	}
@@ -161,7 +161,7 @@ func TestEachRuleIsKept(t *testing.T) {
 	}
 }
 
-func TestImportsThatAct(t *testing.T) {
+func TestImpureImports(t *testing.T) {
 	for _, target := range []string{"os", "sync", "sync/atomic", "math/rand", "math/rand/v2", "crypto/rand", "log", "log/slog",
 		"context", "runtime", "syscall", "unsafe", "io", "net/http", "os/exec", "C", "golang.org/x/sys/unix"} {
 		found := findings(t, "think/a.go", "package think\nimport _ \""+target+"\"\n")
@@ -175,7 +175,7 @@ func TestImportsThatAct(t *testing.T) {
 func TestMissingFolder(t *testing.T) {
 	tree := house()
 	delete(tree, "think2/doc.go")
-	sources := must.Get(load(tree))(t)
+	sources := must.Get(loadSources(tree))(t)
 	found := check("m", small, sources)
 	if len(found) != 1 || !strings.HasPrefix(found[0], "think2: in the table and not in the tree") {
 		t.Errorf("found %q", found)
@@ -183,10 +183,10 @@ func TestMissingFolder(t *testing.T) {
 }
 
 func TestLoadRefuses(t *testing.T) {
-	if _, err := load(fstest.MapFS{}); err == nil {
+	if _, err := loadSources(fstest.MapFS{}); err == nil {
 		t.Error("an empty tree passed: the wrong root would pass too")
 	}
-	if _, err := load(fstest.MapFS{"a/a.go": {Data: []byte("package a\nfunc (")}}); err == nil {
+	if _, err := loadSources(fstest.MapFS{"a/a.go": {Data: []byte("package a\nfunc (")}}); err == nil {
 		t.Error("a file that does not parse passed")
 	}
 }
@@ -195,6 +195,6 @@ func findings(t *testing.T, file, src string) []string {
 	t.Helper()
 	tree := house()
 	tree[file] = &fstest.MapFile{Data: []byte(src)}
-	sources := must.Get(load(tree))(t)
+	sources := must.Get(loadSources(tree))(t)
 	return check("m", small, sources)
 }

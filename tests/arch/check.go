@@ -16,7 +16,7 @@ import (
 )
 
 // A source is one Go file of the tree.
-type source struct {
+type sourceFile struct {
 	file string // below the root
 	pkg  string // the folder
 	text []byte
@@ -24,11 +24,11 @@ type source struct {
 	fset *token.FileSet
 }
 
-func (s source) isTest() bool { return strings.HasSuffix(s.file, "_test.go") }
+func (s sourceFile) isTest() bool { return strings.HasSuffix(s.file, "_test.go") }
 
 // load reads all Go files below the root, whatever their build constraints.
-func load(root fs.FS) ([]source, error) {
-	var out []source
+func loadSources(root fs.FS) ([]sourceFile, error) {
+	var out []sourceFile
 	fset := token.NewFileSet()
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -48,7 +48,7 @@ func load(root fs.FS) ([]source, error) {
 		if err != nil {
 			return err
 		}
-		s := source{file: name, pkg: path.Dir(name), text: text, fset: fset}
+		s := sourceFile{file: name, pkg: path.Dir(name), text: text, fset: fset}
 		s.ast, err = parser.ParseFile(s.fset, name, text, parser.ParseComments)
 		if err != nil {
 			return fmt.Errorf("parse: %w", err)
@@ -64,45 +64,45 @@ func load(root fs.FS) ([]source, error) {
 
 // A checker compares sources with the table.
 type checker struct {
-	module string
-	places map[string]place
-	found  []string
+	module     string
+	specs      map[string]packageSpec
+	violations []string
 }
 
 // check returns what in the sources is not as the table draws it.
-func check(module string, tab []place, sources []source) []string {
-	c := &checker{module: module, places: map[string]place{}}
+func check(module string, tab []packageSpec, sources []sourceFile) []string {
+	c := &checker{module: module, specs: map[string]packageSpec{}}
 	for _, p := range tab {
-		c.places[p.path] = p
+		c.specs[p.path] = p
 	}
 	inTree, documented := map[string]bool{}, map[string]bool{}
 	for _, s := range sources {
-		c.style(s)
+		c.checkStyle(s)
 		if s.isTest() {
 			continue // tests may import anything
 		}
 		inTree[s.pkg] = true
-		if s.ast.Doc != nil && startsRight(s.ast) {
+		if s.ast.Doc != nil && hasPackageComment(s.ast) {
 			documented[s.pkg] = true
 		}
-		p, ok := c.places[s.pkg]
+		p, ok := c.specs[s.pkg]
 		if !ok {
 			continue
 		}
-		c.imports(s, p)
+		c.checkImports(s, p)
 		if p.pure {
-			c.purity(s, p)
+			c.checkPurity(s, p)
 		}
 	}
-	c.packages(tab, inTree, documented)
-	slices.Sort(c.found)
-	return c.found
+	c.checkPackages(tab, inTree, documented)
+	slices.Sort(c.violations)
+	return c.violations
 }
 
 // packages checks the folders as a whole.
-func (c *checker) packages(tab []place, inTree, documented map[string]bool) {
+func (c *checker) checkPackages(tab []packageSpec, inTree, documented map[string]bool) {
 	for pkg := range inTree {
-		if _, ok := c.places[pkg]; !ok {
+		if _, ok := c.specs[pkg]; !ok {
 			c.addf("%s: not in the table: decide its floor and add a line to tests/arch/table.go", pkg)
 		}
 		if !documented[pkg] {
@@ -118,7 +118,7 @@ func (c *checker) packages(tab []place, inTree, documented map[string]bool) {
 
 // startsRight reports whether the comment is one that go doc would take for the
 // package's purpose.
-func startsRight(f *ast.File) bool {
+func hasPackageComment(f *ast.File) bool {
 	text := f.Doc.Text()
 	if f.Name.Name == "main" {
 		return strings.TrimSpace(text) != ""
@@ -127,62 +127,62 @@ func startsRight(f *ast.File) bool {
 }
 
 func (c *checker) addf(format string, args ...any) {
-	c.found = append(c.found, fmt.Sprintf(format, args...))
+	c.violations = append(c.violations, fmt.Sprintf(format, args...))
 }
 
-func (c *checker) at(s source, p token.Pos, format string, args ...any) {
+func (c *checker) reportAt(s sourceFile, p token.Pos, format string, args ...any) {
 	c.addf("%s: "+format, append([]any{s.fset.Position(p)}, args...)...)
 }
 
 // unfinished is the word that marks work left for later.
-const unfinished = "TO" + "DO"
+const unfinishedMarker = "TO" + "DO"
 
 // style checks what holds for any file.
-func (c *checker) style(s source) {
-	if i := bytes.Index(s.text, []byte(unfinished)); i >= 0 {
-		c.addf("%s:%d: says %s: do it, or write an issue", s.file, 1+bytes.Count(s.text[:i], []byte("\n")), unfinished)
+func (c *checker) checkStyle(s sourceFile) {
+	if i := bytes.Index(s.text, []byte(unfinishedMarker)); i >= 0 {
+		c.addf("%s:%d: says %s: do it, or write an issue", s.file, 1+bytes.Count(s.text[:i], []byte("\n")), unfinishedMarker)
 	}
 }
 
 // imports checks the direction of imports.
-func (c *checker) imports(s source, from place) {
+func (c *checker) checkImports(s sourceFile, from packageSpec) {
 	for _, imp := range s.ast.Imports {
 		target, err := strconv.Unquote(imp.Path.Value)
 		if err != nil {
-			c.at(s, imp.Pos(), "import path %s: %v", imp.Path.Value, err)
+			c.reportAt(s, imp.Pos(), "import path %s: %v", imp.Path.Value, err)
 			continue
 		}
-		rel, ours := strings.CutPrefix(target, c.module+"/")
-		if !ours {
-			c.foreign(s, from, imp, target)
+		rel, inModule := strings.CutPrefix(target, c.module+"/")
+		if !inModule {
+			c.checkExternalImport(s, from, imp, target)
 			continue
 		}
-		to, ok := c.places[rel]
+		to, ok := c.specs[rel]
 		switch {
 		case !ok: // reported once, for the package itself
-		case to.floor > from.floor:
-			c.at(s, imp.Pos(), "%s (floor %s) imports %s (floor %s): imports go down only", from.path, from.floor, rel, to.floor)
-		case to.floor == from.floor && from.floor != judge && !slices.Contains(from.edges, rel):
-			c.at(s, imp.Pos(), "%s and %s are both on floor %s: packages of one floor do not import each other; declare the interface that is needed", from.path, rel, to.floor)
+		case to.layer > from.layer:
+			c.reportAt(s, imp.Pos(), "%s (floor %s) imports %s (floor %s): imports go down only", from.path, from.layer, rel, to.layer)
+		case to.layer == from.layer && from.layer != layerTests && !slices.Contains(from.peerImports, rel):
+			c.reportAt(s, imp.Pos(), "%s and %s are both on floor %s: packages of one floor do not import each other; declare the interface that is needed", from.path, rel, to.layer)
 		case from.pure && !to.pure:
-			c.at(s, imp.Pos(), "pure package %s imports %s, which acts", from.path, rel)
+			c.reportAt(s, imp.Pos(), "pure package %s imports %s, which acts", from.path, rel)
 		}
 	}
 }
 
 // foreign checks an import from outside the module.
-func (c *checker) foreign(s source, from place, imp *ast.ImportSpec, target string) {
-	if !from.pure || standard[target] {
+func (c *checker) checkExternalImport(s sourceFile, from packageSpec, imp *ast.ImportSpec, target string) {
+	if !from.pure || pureStdlib[target] {
 		return
 	}
-	if _, ok := from.foreign[target]; ok {
+	if _, ok := from.externalImports[target]; ok {
 		return
 	}
-	c.at(s, imp.Pos(), "pure package %s imports %s, which is not among those that only compute (tests/arch/table.go)", from.path, target)
+	c.reportAt(s, imp.Pos(), "pure package %s imports %s, which is not among those that only compute (tests/arch/table.go)", from.path, target)
 }
 
 // purity checks that a file of a pure package decides and does not act.
-func (c *checker) purity(s source, p place) {
+func (c *checker) checkPurity(s sourceFile, p packageSpec) {
 	names := map[string]string{} // as the file calls them, to import path
 	for _, imp := range s.ast.Imports {
 		target, err := strconv.Unquote(imp.Path.Value)
@@ -194,37 +194,37 @@ func (c *checker) purity(s source, p place) {
 			name = imp.Name.Name
 		}
 		if name == "." {
-			c.at(s, imp.Pos(), "pure package %s imports %s by dot, which hides what it uses of it", p.path, target)
+			c.reportAt(s, imp.Pos(), "pure package %s imports %s by dot, which hides what it uses of it", p.path, target)
 		}
 		names[name] = target
 	}
 	ast.Inspect(s.ast, func(n ast.Node) bool {
-		what := ""
+		violation := ""
 		switch n := n.(type) {
 		case *ast.GoStmt:
-			what = "starts a goroutine"
+			violation = "starts a goroutine"
 		case *ast.ChanType:
-			what = "has a channel"
+			violation = "has a channel"
 		case *ast.SendStmt:
-			what = "sends on a channel"
+			violation = "sends on a channel"
 		case *ast.SelectStmt:
-			what = "selects among channels"
+			violation = "selects among channels"
 		case *ast.UnaryExpr:
 			if n.Op == token.ARROW {
-				what = "receives from a channel"
+				violation = "receives from a channel"
 			}
 		case *ast.SelectorExpr:
-			what = acts(names, n)
+			violation = impureUse(names, n)
 		}
-		if what != "" {
-			c.at(s, n.Pos(), "pure package %s %s: take it as an argument, or return it as an effect", p.path, what)
+		if violation != "" {
+			c.reportAt(s, n.Pos(), "pure package %s %s: take it as an argument, or return it as an effect", p.path, violation)
 		}
 		return true
 	})
 }
 
 // acts says what a use of an imported name does that a pure package must not.
-func acts(names map[string]string, n *ast.SelectorExpr) string {
+func impureUse(names map[string]string, n *ast.SelectorExpr) string {
 	id, ok := n.X.(*ast.Ident)
 	if !ok || id.Obj != nil { // Obj: declared in this file, so not an import
 		return ""
@@ -233,8 +233,8 @@ func acts(names map[string]string, n *ast.SelectorExpr) string {
 	if !ok {
 		return ""
 	}
-	allowed, limited := only[target]
-	if never[target][n.Sel.Name] || limited && !allowed[n.Sel.Name] {
+	allowed, limited := allowedNames[target]
+	if forbiddenNames[target][n.Sel.Name] || limited && !allowed[n.Sel.Name] {
 		return "uses " + cmp.Or(target, id.Name) + "." + n.Sel.Name
 	}
 	return ""

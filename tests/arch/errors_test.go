@@ -30,7 +30,7 @@ var told = map[string]string{
 
 // TestErrorsAreInTheStatus fails for an error that is in the log alone.
 func TestErrorsAreInTheStatus(t *testing.T) {
-	sources := must.Get(load(os.DirFS("../..")))(t)
+	sources := must.Get(loadSources(os.DirFS("../..")))(t)
 	seen := map[string]bool{}
 	for _, s := range sources {
 		if s.isTest() || strings.HasPrefix(s.file, "tests/") {
@@ -55,7 +55,7 @@ func TestErrorsAreInTheStatus(t *testing.T) {
 }
 
 // loggedError returns the text of an error that a piece of code gives to the log, as it stands in the source.
-func loggedError(s source, n ast.Node) (text string, is bool) {
+func loggedError(s sourceFile, n ast.Node) (text string, is bool) {
 	call, ok := n.(*ast.CallExpr)
 	if !ok || len(call.Args) == 0 {
 		return "", false

@@ -61,7 +61,7 @@ func Emit(out io.Writer, file string, level uint8) error {
 }
 
 // node is one of three, with a time that does not depend on when this runs.
-func node(n byte) fsm.Node {
+func testNode(n byte) fsm.Node {
 	return fsm.Node{ID: fsm.InstanceID{n, 1, 2, 3}, Name: fmt.Sprintf("n%d", n), Role: fsm.Member,
 		Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, n}), 7950)}
 }
@@ -72,16 +72,16 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 	group, next := doc.Groups[0], doc
 	next.Groups = append(doc.Groups[:len(doc.Groups):len(doc.Groups)], fsm.Group{Name: "later", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.250/24")}})
 	all := []fsm.Command{
-		{Form: &fsm.Form{Cluster: fsm.ClusterID{9, 8, 7}, Name: "prod", Nodes: []fsm.Node{node(1), node(2)}, Document: doc}},
-		{Lead: &fsm.Lead{Node: node(1).ID}},
-		{Enrol: &fsm.Enrol{Node: node(3)}},
-		{Assign: &fsm.Assign{Group: group.Name, Owner: node(1).ID, Reason: fsm.ReasonFirst}},
-		{Assign: &fsm.Assign{Group: group.Name, Owner: node(2).ID, Seen: 4, Reason: fsm.ReasonLost, Detected: 250 * time.Millisecond, Elected: 7 * time.Millisecond}},
-		{Drain: &fsm.Drain{Node: node(1).ID, Drained: true, By: "root@n1"}},
-		{Drain: &fsm.Drain{Node: node(1).ID, By: "root@n1"}},
+		{Form: &fsm.Form{Cluster: fsm.ClusterID{9, 8, 7}, Name: "prod", Nodes: []fsm.Node{testNode(1), testNode(2)}, Document: doc}},
+		{Lead: &fsm.Lead{Node: testNode(1).ID}},
+		{Enrol: &fsm.Enrol{Node: testNode(3)}},
+		{Assign: &fsm.Assign{Group: group.Name, Owner: testNode(1).ID, Reason: fsm.ReasonFirst}},
+		{Assign: &fsm.Assign{Group: group.Name, Owner: testNode(2).ID, Seen: 4, Reason: fsm.ReasonLost, Detected: 250 * time.Millisecond, Elected: 7 * time.Millisecond}},
+		{Drain: &fsm.Drain{Node: testNode(1).ID, Drained: true, By: "root@n1"}},
+		{Drain: &fsm.Drain{Node: testNode(1).ID, By: "root@n1"}},
 		{Replace: &fsm.Replace{Seen: 1, Document: next, By: "root@n2"}},
-		{Assign: &fsm.Assign{Group: "later", Owner: node(1).ID, Reason: fsm.ReasonFirst}},
-		{Retire: &fsm.Retire{Node: node(3).ID, By: "root@n2"}},
+		{Assign: &fsm.Assign{Group: "later", Owner: testNode(1).ID, Reason: fsm.ReasonFirst}},
+		{Retire: &fsm.Retire{Node: testNode(3).ID, By: "root@n2"}},
 	}
 	if level > 0 {
 		all = append(all, fsm.Command{Raise: &fsm.Raise{Level: level}})
@@ -91,16 +91,16 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 		routed.Groups = append(next.Groups[:len(next.Groups):len(next.Groups)], fsm.Group{Name: "routed",
 			Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.0.1/32")}, Announce: fsm.Announce{By: fsm.ByBGP, Repeat: 1}})
 		all = append(all,
-			fsm.Command{LetGo: &fsm.LetGo{Node: node(1).ID, Index: 11}}, // node 2 may hold addresses on
+			fsm.Command{LetGo: &fsm.LetGo{Node: testNode(1).ID, Index: 11}}, // node 2 may hold addresses on
 			fsm.Command{Replace: &fsm.Replace{Seen: 2, Document: routed, By: "root@n1"}},
-			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: node(1).ID, Reason: fsm.ReasonFirst}},
-			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: node(2).ID, Seen: 14, Reason: fsm.ReasonLost}})
+			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(1).ID, Reason: fsm.ReasonFirst}},
+			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(2).ID, Seen: 14, Reason: fsm.ReasonLost}})
 	}
 	for i := range all {
 		all[i].At = time.Date(2026, 12, 1, 10, 0, i, 123_000_000, time.UTC)
 	}
 	var report fsm.Report
-	fill(reflect.ValueOf(&report).Elem(), new(int))
+	populate(reflect.ValueOf(&report).Elem(), new(int))
 	report.Opened[0].Group, report.Opened[0].Epoch = group.Name, 5
 	report.Committed[0].Group, report.Committed[0].Epoch = group.Name, 5
 	return append(all, fsm.Command{Report: &report})
@@ -113,7 +113,7 @@ func datagrams(level uint8) (out [][]byte) {
 	var release election.Release
 	n := 0
 	for _, v := range []any{&renewal, &answer, &release} {
-		fill(reflect.ValueOf(v).Elem(), &n)
+		populate(reflect.ValueOf(v).Elem(), &n)
 	}
 	if level > 0 {
 		renewal.Raft, renewal.List = election.RaftView{Role: election.RaftLeads, Term: 2}, election.Digest{1, 2}
@@ -130,7 +130,7 @@ func datagrams(level uint8) (out [][]byte) {
 }
 
 // fill sets everything below v, each number to another one where there is room.
-func fill(v reflect.Value, n *int) {
+func populate(v reflect.Value, n *int) {
 	switch v.Type() {
 	case reflect.TypeFor[election.RaftView](), reflect.TypeFor[election.Digest](), reflect.TypeFor[election.Known](): // from level 1
 		return
@@ -144,16 +144,16 @@ func fill(v reflect.Value, n *int) {
 		}
 		for i := range v.NumField() {
 			if name := v.Type().Field(i).Name; name != "Proven" && name != "Reaches" && name != "Others" && name != "Relays" && name != "Failed" { // from level 4, and 6
-				fill(v.Field(i), n)
+				populate(v.Field(i), n)
 			}
 		}
 	case reflect.Array:
 		for i := range v.Len() {
-			fill(v.Index(i), n)
+			populate(v.Index(i), n)
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(v.Index(0), n)
+		populate(v.Index(0), n)
 	case reflect.String:
 		v.SetString(fmt.Sprint("s", *n))
 	case reflect.Bool:

@@ -38,9 +38,9 @@ func TestAmbush(t *testing.T) {
 				if ok {
 					played++
 				}
-				if v := a.watch.violations; len(v) > 0 {
+				if v := a.monitor.violations; len(v) > 0 {
 					told, _ := runAmbush(m, seed, testing.Verbose())
-					for _, line := range told.watch.story {
+					for _, line := range told.monitor.trace {
 						t.Log(line)
 					}
 					t.Fatalf("seed %d: %s", seed, v[0])
@@ -55,15 +55,15 @@ func TestAmbush(t *testing.T) {
 
 func runAmbush(m script, seed uint64, story bool) (*arena, bool) {
 	const lease = 250 * time.Millisecond
-	env := Quiet(3)
-	env.Leases, env.Extreme, env.Probe = []time.Duration{lease}, true, time.Millisecond
-	env.Document = document(4*lease, 0)
+	env := FaultFreeEnv(3)
+	env.Leases, env.ExtremeDrift, env.ProbeTime = []time.Duration{lease}, true, time.Millisecond
+	env.Document = makeDocument(4*lease, 0)
 	if m.env != nil {
 		m.env(&env)
 	}
 	a := &arena{World: New(env, seed), lease: env.Leases[0], late: 0.9}
 	defer a.Close()
-	a.watch.telling = story
+	a.monitor.tracing = story
 	for range 40 {
 		a.Run(a.lease)
 		if a.Holder(0) != nil && a.now > 4*a.lease {
@@ -71,16 +71,16 @@ func runAmbush(m script, seed uint64, story bool) (*arena, bool) {
 		}
 	}
 	a.owner = a.Holder(0)
-	if a.owner == nil || a.unsettled() != "" {
+	if a.owner == nil || a.unsettledReason() != "" {
 		return a, false
 	}
 	a.to = a.another(a.owner)
 	a.third = a.another(a.owner, a.to)
 	a.Run(a.jitter(0, a.lease))
-	a.tell("AMBUSH %s: of n%d by n%d", m.name, a.owner.i+1, a.to.i+1)
+	a.tracef("AMBUSH %s: of n%d by n%d", m.name, a.owner.i+1, a.to.i+1)
 	m.play(a)
 	for range 16 {
-		if len(a.watch.violations) == 0 {
+		if len(a.monitor.violations) == 0 {
 			a.Run(a.lease / 4)
 		}
 	}
@@ -114,11 +114,11 @@ func (a *arena) soon(most time.Duration) { a.Run(a.jitter(0, most)) }
 func (a *arena) back(h *host) {
 	for range 50 {
 		a.Run(time.Millisecond)
-		if h.up() && a.raft.State(h.i).Formed() {
+		if h.isRunning() && a.raft.State(h.i).Formed() {
 			break
 		}
-		if l := a.leader(); l != nil && h.up() {
-			a.spread(l)
+		if l := a.leader(); l != nil && h.isRunning() {
+			a.replicateAll(l)
 		}
 	}
 	a.Run(a.jitter(200*time.Microsecond, 1500*time.Microsecond))
@@ -130,9 +130,9 @@ func (a *arena) saysLittle(h *host) {
 	for !h.alive {
 		a.Run(100 * time.Microsecond)
 	}
-	h.trap = &trap{point: beforeSend, skip: a.rng.IntN(10), do: func() { a.cut(h.i) }}
+	h.trap = &trap{point: beforeSend, skip: a.rng.IntN(10), do: func() { a.isolate(h.i) }}
 	a.back(h)
-	a.cut(h.i)
+	a.isolate(h.i)
 }
 
 // backWithIt waits until it is named the owner again too, if it was taken for lost.
@@ -144,9 +144,9 @@ func (a *arena) backWithIt(h *host) {
 
 // crawl has what is sent for a while come late.
 func (a *arena) crawl(latest, during time.Duration) {
-	a.net.env.Late, a.net.env.Latest = a.late, latest
+	a.net.quality.Late, a.net.quality.Latest = a.late, latest
 	a.Run(during)
-	a.net.env = a.env.Net
+	a.net.quality = a.env.Net
 }
 
 // apart keeps two hosts from each other.
@@ -158,10 +158,10 @@ var scripts = []script{
 	{name: "late answer after a release", play: func(a *arena) {
 		a.lead(a.to)
 		a.crawl(a.lease*4/5, a.jitter(a.lease/3, a.lease))
-		a.owner.carrier(false)
+		a.owner.setCarrier(false)
 		a.Run(a.jitter(2*time.Millisecond, 6*time.Millisecond))
-		a.cut(a.owner.i)
-		a.owner.carrier(true)
+		a.isolate(a.owner.i)
+		a.owner.setCarrier(true)
 		a.soon(10 * time.Millisecond)
 		a.take()
 	}},
@@ -175,13 +175,13 @@ var scripts = []script{
 	{name: "late answer to an earlier boot", play: func(a *arena) {
 		a.lead(a.to)
 		a.crawl(a.lease*3/5, a.jitter(a.lease/2, a.lease))
-		a.owner.carrier(false) // it says that it has let go
+		a.owner.setCarrier(false) // it says that it has let go
 		a.Run(a.jitter(2*time.Millisecond, 4*time.Millisecond))
 		read := a.owner.clock()
 		a.owner.reboot()
 		back := a.jitter(0, 3*a.lease) - a.lease
-		a.owner.offset += read.Sub(a.owner.clock()) - back
-		a.owner.dead = false
+		a.owner.clockOffset += read.Sub(a.owner.clock()) - back
+		a.owner.noCarrier = false
 		a.owner.start()
 		a.saysLittle(a.owner)
 		a.take()
@@ -194,20 +194,20 @@ var scripts = []script{
 		a.Run(a.jitter(30*time.Millisecond, 100*time.Millisecond))
 		a.apart(a.owner, a.to)
 		a.Run(a.jitter(10*time.Millisecond, 2*a.lease))
-		a.cut(a.owner.i)
+		a.isolate(a.owner.i)
 		a.take()
 	}},
 	{name: "the owner has a slewed clock", play: func(a *arena) {
 		a.lead(a.to)
 		a.owner.beginSlew(-0.1)
 		a.soon(a.lease / 6)
-		a.cut(a.owner.i)
+		a.isolate(a.owner.i)
 		a.take()
 	}},
 	{name: "the clock of an owner that is cut off is slewed as its lease ends", env: longLease, play: func(a *arena) {
 		a.lead(a.to)
 		a.Run(a.jitter(a.lease, 2*a.lease))
-		a.cut(a.owner.i)
+		a.isolate(a.owner.i)
 		a.take()
 		a.Run(a.jitter(a.lease/3, a.lease*9/10))
 		a.owner.beginSlew(-0.1)
@@ -223,7 +223,7 @@ var scripts = []script{
 		a.apart(a.owner, a.to)
 		a.Run(a.jitter(2*a.lease, 4*a.lease))
 		a.env.DiskFails = 0
-		a.cut(a.owner.i)
+		a.isolate(a.owner.i)
 		a.third.restart(time.Millisecond)
 		a.Run(a.jitter(0, a.lease))
 		a.take()
@@ -238,10 +238,10 @@ var scripts = []script{
 		a.owner.restart(time.Millisecond)
 		a.back(a.owner)
 		a.Run(a.jitter(a.lease/3, a.lease))
-		a.cut(a.owner.i)
+		a.isolate(a.owner.i)
 		a.take()
 	}},
-	{name: "addresses in other groups after a restart", env: func(e *Env) { e.Document = document(e.Document.MaxHold, 2) }, play: playSwapped},
+	{name: "addresses in other groups after a restart", env: func(e *Env) { e.Document = makeDocument(e.Document.MaxHold, 2) }, play: playSwapped},
 	{name: "a slewed clock before the log is replayed", env: longLease, play: playSlewedHeir},
 	{name: "a kernel that refuses the fence", env: func(e *Env) { e.FenceFails = 0.2 }, play: func(a *arena) {
 		for range 6 {
@@ -262,16 +262,16 @@ func playRolledBack(a *arena) {
 	former, fourth := a.third, a.another(a.owner, a.to, a.third)
 	a.lead(former)
 	a.untilSpaced(former)
-	a.cut(former.i)
+	a.isolate(former.i)
 	if _, err := a.raft.Demote(former.i, fourth.i); err != nil {
 		return
 	}
 	a.campaign(a.to.i, raftmodel.Forced)
 	a.untilSpaced(a.to)
-	a.mend()
+	a.healNetwork()
 	a.split([]*host{former, a.owner}, []*host{a.to, fourth})
 	if _, err := a.raft.Remove(a.to.i, former.i); err == nil {
-		a.spread(a.to)
+		a.replicateAll(a.to)
 	}
 	a.Run(a.jitter(10*time.Millisecond, 30*time.Millisecond))
 	a.take()
@@ -305,7 +305,7 @@ func playLateSnapshot(a *arena) {
 	}
 	snapshot := a.raft.Snapshot(a.third.i)
 	_, applied := a.raft.InstallSnapshot(a.to.i, a.raft.Term(a.to.i), a.third.i, snapshot, true)
-	a.applied(a.third, applied)
+	a.handleApplied(a.third, applied)
 	a.withoutRaft(a.third)
 	a.noData(a.owner, a.third, false)
 	a.Run(2 * a.lease)
@@ -350,15 +350,15 @@ func playSwapped(a *arena) {
 	a.lead(a.to)
 	a.owner.kill()
 	st := a.state(a.to)
-	_, _ = a.append(a.to.i, fsm.Command{Replace: &fsm.Replace{Seen: st.Document.Revision, Document: document(st.Document.MaxHold, 1)}}) // it leads
+	_, _ = a.appendCommand(a.to.i, fsm.Command{Replace: &fsm.Replace{Seen: st.Document.Revision, Document: makeDocument(st.Document.MaxHold, 1)}}) // it leads
 	a.Run(a.jitter(10*time.Millisecond, 20*time.Millisecond))
-	a.net.post = &post{}
-	a.net.post.rule(drop, "renewal", a.owner.node.Name, "*")
+	a.net.interceptor = &interceptor{}
+	a.net.interceptor.addRule(actionDrop, "renewal", a.owner.node.Name, "*")
 	a.owner.start()
 	a.back(a.owner)
 	a.move("web", a.to)
 	a.Run(a.jitter(5*time.Millisecond, 40*time.Millisecond))
-	a.cut(a.owner.i)
+	a.isolate(a.owner.i)
 	a.move("db", a.to)
 }
 
@@ -372,17 +372,17 @@ func (a *arena) withoutRaft(h *host) {
 }
 
 func (a *arena) noData(x, y *host, not bool) {
-	a.net.data[x.i][y.i], a.net.data[y.i][x.i] = not, not
+	a.net.datagramsBlocked[x.i][y.i], a.net.datagramsBlocked[y.i][x.i] = not, not
 }
 
 func (a *arena) noConn(x, y *host, not bool) {
-	a.net.conn[x.i][y.i], a.net.conn[y.i][x.i] = not, not
+	a.net.streamsBlocked[x.i][y.i], a.net.streamsBlocked[y.i][x.i] = not, not
 }
 
 // untilSpaced waits until a leader may change the voters.
 func (a *arena) untilSpaced(l *host) {
 	for range 20 {
-		if l.up() && l.mayChangeVoters() {
+		if l.isRunning() && l.mayChangeVoters() {
 			return
 		}
 		a.Run(a.lease)
@@ -403,10 +403,10 @@ func (a *arena) split(some, others []*host) {
 func (a *arena) join(most time.Duration) {
 	for _, h := range a.hosts[a.env.Founders:] {
 		a.block(a.owner.i, h.i)
-		a.to.post(core.JoinAsked{Node: h.node})
+		a.to.post(core.JoinRequested{Node: h.node})
 	}
 	for end := a.now + most; a.now < end && a.raft.Configuration(a.to.i).Voters.Len() < len(a.hosts); {
 		a.Run(time.Millisecond)
 	}
-	a.tell("voters: %b", a.raft.Configuration(a.to.i).Voters)
+	a.tracef("voters: %b", a.raft.Configuration(a.to.i).Voters)
 }

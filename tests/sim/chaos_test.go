@@ -42,7 +42,7 @@ func TestChaos(t *testing.T) {
 	var kept atomic.Int64
 	manyRuns(t, *chaosSeeds, func(seed uint64, story bool) *Chaos {
 		x := RunChaos(seed, story)
-		kept.Add(int64(x.watch.carried))
+		kept.Add(int64(x.monitor.inherited))
 		return x
 	})
 	if t.Logf("%d addresses were kept over a restart", kept.Load()); *chaosSeed < 0 && *chaosSeeds == usualSeeds && kept.Load() < usualSeeds/25 {
@@ -50,23 +50,23 @@ func TestChaos(t *testing.T) {
 	}
 }
 
-// TestPlanned asks the same while nodes are drained and removed, services fail, and the
+// TestMaintenance asks the same while nodes are drained and removed, services fail, and the
 // placement moves groups for all of that.
-func TestPlanned(t *testing.T) { manyRuns(t, (*chaosSeeds+3)/4, RunPlanned) }
+func TestMaintenance(t *testing.T) { manyRuns(t, (*chaosSeeds+3)/4, RunMaintenance) }
 
-// TestCrowded asks the same of clusters in which some nodes have no vote, and say little to each other.
-func TestCrowded(t *testing.T) { manyRuns(t, (*chaosSeeds+7)/8, RunCrowded) }
+// TestNonvoters asks the same of clusters in which some nodes have no vote, and say little to each other.
+func TestNonvoters(t *testing.T) { manyRuns(t, (*chaosSeeds+7)/8, RunWithNonvoters) }
 
-// TestWitnessed asks the same of two hosts that seldom ask their third vote.
-func TestWitnessed(t *testing.T) { manyRuns(t, (*chaosSeeds+7)/8, RunWitnessed) }
+// TestSharedWitness asks the same of two hosts that seldom ask their third vote.
+func TestSharedWitness(t *testing.T) { manyRuns(t, (*chaosSeeds+7)/8, RunSharedWitness) }
 
 func manyRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos) {
 	if *chaosSeed >= 0 {
 		x := run(uint64(*chaosSeed), true)
-		for _, line := range x.Story() {
+		for _, line := range x.Trace() {
 			t.Log(line)
 		}
-		if wrong := x.Wrong(); wrong != "" {
+		if wrong := x.Failure(); wrong != "" {
 			t.Fatal(wrong)
 		}
 		return
@@ -90,8 +90,8 @@ func manyRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos) 
 				seed := seeds[i]
 				x := run(seed, false)
 				mu.Lock()
-				worst = max(worst, x.Settled)
-				if wrong := x.Wrong(); wrong != "" {
+				worst = max(worst, x.SettleTime)
+				if wrong := x.Failure(); wrong != "" {
 					failed++
 					t.Errorf("seed %d: %s\n\tits story: go test ./tests/sim -run '%s$' -v -seed %d", seed, wrong, t.Name(), seed)
 				}
@@ -120,15 +120,15 @@ func lateSeeds(t *testing.T, usual uint64) (seeds []uint64) {
 }
 
 // The same seed is the same run: otherwise a failure could not be replayed.
-func TestChaosRepeats(t *testing.T) {
+func TestChaosIsDeterministic(t *testing.T) {
 	for i := range uint64(some(24)) {
 		seed, run := i, RunChaos
 		if i%3 == 0 {
-			run = RunPlanned
+			run = RunMaintenance
 		}
 		a, b := run(seed, true), run(seed, true)
-		if !slices.Equal(a.Story(), b.Story()) {
-			t.Fatalf("seed %d tells two stories, of %d and of %d lines", seed, len(a.Story()), len(b.Story()))
+		if !slices.Equal(a.Trace(), b.Trace()) {
+			t.Fatalf("seed %d tells two stories, of %d and of %d lines", seed, len(a.Trace()), len(b.Trace()))
 		}
 	}
 }

@@ -9,16 +9,16 @@ import (
 // A coroutine is one thread of a process: it runs until it waits, and goes on when
 // it is resumed.
 type coroutine struct {
-	p     *process
-	next  func() (struct{}, bool)
-	stop  func()
-	yield func(struct{}) bool
-	ended bool
-	read  election.Instant // the last reading of the clock that it got
+	p             *process
+	next          func() (struct{}, bool)
+	stop          func()
+	yield         func(struct{}) bool
+	ended         bool
+	lastClockRead election.Instant // the last reading of the clock that it got
 }
 
 // An unwinding is what a coroutine of a dead process panics with, to get out.
-type unwinding struct{}
+type killedPanic struct{}
 
 // spawn returns a coroutine that will run body when it is first resumed.
 func (p *process) spawn(body func(c *coroutine)) *coroutine {
@@ -28,14 +28,14 @@ func (p *process) spawn(body func(c *coroutine)) *coroutine {
 		defer func() {
 			c.ended = true
 			if r := recover(); r != nil {
-				if _, ok := r.(unwinding); !ok {
+				if _, ok := r.(killedPanic); !ok {
 					panic(r)
 				}
 			}
 		}()
 		body(c)
 	})
-	p.threads = append(p.threads, c)
+	p.coroutines = append(p.coroutines, c)
 	return c
 }
 
@@ -43,7 +43,7 @@ func (p *process) spawn(body func(c *coroutine)) *coroutine {
 // process that was killed meanwhile.
 func (c *coroutine) wait() {
 	if !c.yield(struct{}{}) {
-		panic(unwinding{})
+		panic(killedPanic{})
 	}
 }
 
@@ -54,7 +54,7 @@ func (p *process) resume(c *coroutine) {
 	case !p.alive || c.ended:
 		return
 	case p.frozen:
-		p.halted = append(p.halted, c)
+		p.suspended = append(p.suspended, c)
 		return
 	}
 	before := p.current
@@ -62,6 +62,6 @@ func (p *process) resume(c *coroutine) {
 	c.next()
 	p.current = before
 	if p.alive {
-		p.stir()
+		p.schedule()
 	}
 }

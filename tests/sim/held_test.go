@@ -14,8 +14,8 @@ import (
 // holding is a cluster whose first owner may hold its address on, with a lease of a second.
 func holding(t *testing.T, hosts int, seed uint64) (c *cluster, owner *host) {
 	t.Helper()
-	env := Quiet(hosts)
-	env.Level, env.Probe, env.Leases = fsm.Level, time.Millisecond, []time.Duration{time.Second}
+	env := FaultFreeEnv(hosts)
+	env.Level, env.ProbeTime, env.Leases = fsm.Level, time.Millisecond, []time.Duration{time.Second}
 	env.Document.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
 	c = newCluster(t, env, seed)
 	c.Run(4 * time.Second)
@@ -25,7 +25,7 @@ func holding(t *testing.T, hosts int, seed uint64) (c *cluster, owner *host) {
 // replaceBy has the leader put in a document.
 func (c *cluster) replaceBy(doc fsm.Document) {
 	c.t.Helper()
-	if !c.byHand(fsm.Command{Replace: &fsm.Replace{Seen: c.state(c.leader()).Document.Revision, Document: doc}}) {
+	if !c.submitCommand(fsm.Command{Replace: &fsm.Replace{Seen: c.state(c.leader()).Document.Revision, Document: doc}}) {
 		c.fail("nobody leads")
 	}
 }
@@ -34,7 +34,7 @@ func (c *cluster) replaceBy(doc fsm.Document) {
 func (c *cluster) order(on *host, give func(*node.Clustered) (fsm.Command, error)) {
 	c.t.Helper()
 	cmd, err := give(on.agent.Core())
-	if err != nil || !c.byHand(cmd) {
+	if err != nil || !c.submitCommand(cmd) {
 		c.fail("the order is refused: %v", err)
 	}
 }
@@ -42,7 +42,7 @@ func (c *cluster) order(on *host, give func(*node.Clustered) (fsm.Command, error
 // answering counts the hosts that answer for the first address.
 func (c *cluster) answering() (n int) {
 	for _, h := range c.hosts {
-		if h.open(0) {
+		if h.canAnswer(0) {
 			n++
 		}
 	}
@@ -56,15 +56,15 @@ func TestHeldOn(t *testing.T) {
 	for name, next := range map[string]int{"the setting is taken away": 0, "the address goes to another group": 3} {
 		for _, back := range []bool{true, false} {
 			c, h := holding(t, 3, 5)
-			c.cut(h.i)
+			c.isolate(h.i)
 			c.Run(4 * time.Second)
 			if n := c.answering(); n != 2 {
 				c.fail("%s: %d hosts answer, and the document wants two of both sides of a cut", name, n)
 			}
-			doc := document(c.env.Document.MaxHold, next)
+			doc := makeDocument(c.env.Document.MaxHold, next)
 			c.replaceBy(doc)
 			c.Run(20 * time.Second)
-			if !h.open(0) || c.answering() != 1 {
+			if !h.canAnswer(0) || c.answering() != 1 {
 				c.fail("%s: %d hosts answer, want the one that holds on", name, c.answering())
 			}
 			l := c.leader()
@@ -72,14 +72,14 @@ func TestHeldOn(t *testing.T) {
 				c.fail("%s: nobody answers, and this is said: %q", name, why)
 			}
 			if back {
-				c.mend()
+				c.healNetwork()
 			} else {
 				h.kill()
 				c.Run(2 * time.Second)
-				c.byHand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID}})
+				c.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID}})
 			}
 			c.Run(3 * time.Second)
-			if c.answering() != 1 || h.open(0) && !back {
+			if c.answering() != 1 || h.canAnswer(0) && !back {
 				c.fail("%s: %d hosts answer when that is over", name, c.answering())
 			}
 			if left := c.state(l).HeldOn; left != nil {
@@ -93,14 +93,14 @@ func TestHeldOn(t *testing.T) {
 
 // An owner hears nobody, and only the leader hears it. It learns of a document that promises a single owner, and has its
 // deadline still from before, by no majority's word. Until that is over nobody else answers.
-func TestHeldOnToTheDeadline(t *testing.T) {
+func TestUnconfirmedDeadlineIsAwaited(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(10) {
 		c, h := holding(t, 5, seed)
 		l := c.hosts[(h.i+1)%5]
 		c.campaign(l.i, raftmodel.Forced)
 		c.Run(time.Second)
-		doc := document(c.env.Document.MaxHold, 0)
+		doc := makeDocument(c.env.Document.MaxHold, 0)
 		doc.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
 		doc.Groups[0].Priority = map[string]uint8{}
 		for _, o := range c.hosts {
@@ -111,18 +111,18 @@ func TestHeldOnToTheDeadline(t *testing.T) {
 		c.replaceBy(doc)
 		c.Run(time.Second)
 		for _, o := range c.hosts {
-			c.net.data[o.i][h.i] = o != h
-			c.net.data[h.i][o.i] = o != h && o != l
+			c.net.datagramsBlocked[o.i][h.i] = o != h
+			c.net.datagramsBlocked[h.i][o.i] = o != h && o != l
 		}
 		c.Run(3*time.Second + c.jitter(0, time.Second/3))
-		if !h.open(0) {
+		if !h.canAnswer(0) {
 			c.fail("seed %d: it does not hold on", seed)
 		}
 		doc.Groups = []fsm.Group{doc.Groups[0]}
 		doc.Groups[0].OnQuorumLoss = fsm.QuorumLossRelease
 		c.replaceBy(doc)
 		c.Run(30 * time.Millisecond)
-		c.cut(h.i)
+		c.isolate(h.i)
 		c.move("web", c.hosts[(h.i+2)%5])
 		c.Run(3 * time.Second)
 		c.finish()
@@ -131,20 +131,20 @@ func TestHeldOnToTheDeadline(t *testing.T) {
 }
 
 // An owner that may hold on is cut off, and within its lease somebody takes its group away and removes it. It still counts as heard.
-func TestRemovedWhileHeard(t *testing.T) {
+func TestRemovalRefusedWhileOwnerMayHold(t *testing.T) {
 	t.Parallel()
 	for _, way := range []string{"drained", "the setting is taken away"} {
 		c, h := holding(t, 4, 5)
 		l := c.next(h)
 		c.campaign(l.i, raftmodel.Forced)
 		c.Run(time.Second)
-		c.cut(h.i)
+		c.isolate(h.i)
 		c.Run(20 * time.Millisecond)
 		if way == "drained" {
 			c.order(l, func(on *node.Clustered) (fsm.Command, error) { return on.Drain(h.node.Name, true, "root") })
 		} else {
 			c.order(l, func(on *node.Clustered) (fsm.Command, error) {
-				return on.Apply(document(c.env.Document.MaxHold, 0), 0, "root")
+				return on.Apply(makeDocument(c.env.Document.MaxHold, 0), 0, "root")
 			})
 		}
 		for range 50 { // until long after it counts as lost
@@ -153,7 +153,7 @@ func TestRemovedWhileHeard(t *testing.T) {
 				c.fail("%s: a node that may hold its address on was removed", way)
 			}
 		}
-		c.mend()
+		c.healNetwork()
 		c.Run(2 * time.Second)
 		c.order(l, func(on *node.Clustered) (fsm.Command, error) {
 			return on.Remove(core.Removal{Node: h.node.Name, Force: true})
@@ -164,10 +164,10 @@ func TestRemovedWhileHeard(t *testing.T) {
 
 // An owner is removed by force while nobody else may have its group, so it goes on serving. By a later document the group may be held on. Nobody
 // waits for a removed node, so that is not for this one.
-func TestRemovedNodeHoldsNothingOn(t *testing.T) {
+func TestRemovedNodeDoesNotHoldUnconfirmed(t *testing.T) {
 	t.Parallel()
-	env := Quiet(4)
-	env.Level, env.Probe, env.Leases = fsm.Level, time.Millisecond, []time.Duration{time.Second}
+	env := FaultFreeEnv(4)
+	env.Level, env.ProbeTime, env.Leases = fsm.Level, time.Millisecond, []time.Duration{time.Second}
 	c := newCluster(t, env, 5)
 	defer c.Close()
 	c.Run(4 * time.Second)
@@ -182,7 +182,7 @@ func TestRemovedNodeHoldsNothingOn(t *testing.T) {
 		}
 	}
 	apply := func(loss fsm.QuorumLoss, priority map[string]uint8) {
-		doc := document(env.Document.MaxHold, 0)
+		doc := makeDocument(env.Document.MaxHold, 0)
 		doc.Groups[0].OnQuorumLoss, doc.Groups[0].Priority = loss, priority
 		c.order(l, func(on *node.Clustered) (fsm.Command, error) { return on.Apply(doc, 0, "root") })
 		c.Run(time.Second)
@@ -196,22 +196,22 @@ func TestRemovedNodeHoldsNothingOn(t *testing.T) {
 	if c.owner() != h {
 		c.fail("the removed node does not serve any more")
 	}
-	c.cut(h.i)
+	c.isolate(h.i)
 	c.Run(3 * time.Second)
 	apply(fsm.QuorumLossRelease, nil)
 	c.Run(5 * time.Second)
-	if h.open(0) || c.answering() != 1 {
+	if h.canAnswer(0) || c.answering() != 1 {
 		c.fail("the document promises a single owner, and %d hosts answer", c.answering())
 	}
 }
 
 // An owner is back with a shorter lease, and goes on by the long deadline of its earlier life. What joins its group then is
 // open for no longer than the voters have noted: it can be another's soon.
-func TestJoinsWhatWasKept(t *testing.T) {
+func TestAddedVIPDoesNotInheritDeadline(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) {
-		env := Quiet(3)
-		env.Leases, env.Probe = []time.Duration{3 * time.Second}, 20*time.Millisecond
+		env := FaultFreeEnv(3)
+		env.Leases, env.ProbeTime = []time.Duration{3 * time.Second}, 20*time.Millisecond
 		c := newCluster(t, env, seed)
 		c.Run(9 * time.Second)
 		l := c.leader()
@@ -221,10 +221,10 @@ func TestJoinsWhatWasKept(t *testing.T) {
 		h.lease = 250 * time.Millisecond
 		h.restart(20 * time.Millisecond)
 		c.Run(150 * time.Millisecond)
-		c.replaceBy(document(env.Document.MaxHold, 4)) // both addresses in one group
+		c.replaceBy(makeDocument(env.Document.MaxHold, 4)) // both addresses in one group
 		c.Run(150 * time.Millisecond)
-		c.cut(h.i)
-		c.replaceBy(document(env.Document.MaxHold, 2)) // one in each of two
+		c.isolate(h.i)
+		c.replaceBy(makeDocument(env.Document.MaxHold, 2)) // one in each of two
 		c.Run(20 * time.Millisecond)
 		c.move("db", l)
 		c.Run(4 * time.Second)

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// TestPlaced makes runs in which operators work on the cluster, services fail and
+// TestPlacedByPolicy makes runs in which operators work on the cluster, services fail and
 // everything else fails too.
-func TestPlaced(t *testing.T) {
-	estateRuns(t, (*chaosSeeds+7)/8, RunPlaced, "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone", "check-failed", "drain",
+func TestPlacedByPolicy(t *testing.T) {
+	estateRuns(t, (*chaosSeeds+7)/8, RunPlacement, "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone", "check-failed", "drain",
 		"preempt", "apart", "together", "all-fail", "restore", "removed", "joined", "refused")
 }
 
@@ -25,7 +25,7 @@ func estateRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos
 		x := run(seed, story)
 		mu.Lock()
 		defer mu.Unlock()
-		for what, n := range x.estate.seen {
+		for what, n := range x.placement.coverage {
 			seen[what] += n
 		}
 		return x
@@ -40,16 +40,16 @@ func estateRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos
 	}
 }
 
-// TestStanding makes runs in which something fails and stays so: nothing is passed round
+// TestStandingFaults makes runs in which something fails and stays so: nothing is passed round
 // for ever, and what can be served is.
-func TestStanding(t *testing.T) { manyRuns(t, (*chaosSeeds+79)/80, RunStanding) }
+func TestStandingFaults(t *testing.T) { manyRuns(t, (*chaosSeeds+79)/80, RunPersistentFaults) }
 
 // The same seed is the same run here too.
-func TestPlacedRepeats(t *testing.T) {
+func TestPlacedRunsAreDeterministic(t *testing.T) {
 	for seed := range uint64(some(6)) {
-		a, b := RunPlaced(seed, true), RunPlaced(seed, true)
-		if !slices.Equal(a.Story(), b.Story()) {
-			t.Fatalf("seed %d tells two stories, of %d and of %d lines", seed, len(a.Story()), len(b.Story()))
+		a, b := RunPlacement(seed, true), RunPlacement(seed, true)
+		if !slices.Equal(a.Trace(), b.Trace()) {
+			t.Fatalf("seed %d tells two stories, of %d and of %d lines", seed, len(a.Trace()), len(b.Trace()))
 		}
 	}
 }

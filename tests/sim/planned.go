@@ -9,23 +9,23 @@ import (
 )
 
 // theCheck is the one check that documents here name.
-const theCheck = "service"
+const serviceCheck = "service"
 
-// plannedEnv draws the surroundings of a run of TestPlanned: those of TestChaos, with a
+// plannedEnv draws the surroundings of a run of TestMaintenance: those of TestChaos, with a
 // document whose groups follow priorities, loads and checks.
-func plannedEnv(seed uint64) Env {
+func maintenanceEnv(seed uint64) Env {
 	e := chaosEnv(seed)
 	r := rand.New(rand.NewPCG(seed, 3))
 	e.Weights.Document, e.Weights.Member = 0, min(e.Weights.Member, 2)
 	e.Weights.Drain, e.Weights.Check = 4, 6
-	if e.Hosts > 3 && !e.Lifetime { // there the spacing of the voters' changes takes longer than a run
+	if e.Hosts > 3 && !e.LifetimeFence { // there the spacing of the voters' changes takes longer than a run
 		e.Weights.Remove = 2
 	}
-	e.Document = fsm.Document{MaxHold: e.Document.MaxHold, Checks: []fsm.Check{{Name: theCheck, Systemd: "it.service",
+	e.Document = fsm.Document{MaxHold: e.Document.MaxHold, Checks: []fsm.Check{{Name: serviceCheck, Systemd: "it.service",
 		Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3, Weight: []int{0, -30, 40}[r.IntN(3)]}}}
 	for i, name := range []string{"web", "db", "api"}[:1+r.IntN(3)] {
-		g := group(name, uint8(51+i), []int{0, 1, 3}[i])
-		g.Checks = []string{theCheck}
+		g := makeGroup(name, uint8(51+i), []int{0, 1, 3}[i])
+		g.Checks = []string{serviceCheck}
 		g.Placement = []fsm.Placement{fsm.PlacementLeader, fsm.PlacementPriority, fsm.PlacementSpread}[r.IntN(3)]
 		if g.Placement == fsm.PlacementPriority {
 			g.Priority = map[string]uint8{"n1": uint8(90 + r.IntN(40)), "n2": uint8(90 + r.IntN(40))}
@@ -51,23 +51,23 @@ func plannedEnv(seed uint64) Env {
 }
 
 // byHand has the leader append what an operator asks of it.
-func (w *World) byHand(cmd fsm.Command) bool {
+func (w *World) submitCommand(cmd fsm.Command) bool {
 	l := w.leader()
 	if l == nil || !w.state(l).Formed() {
 		return false
 	}
-	_, err := w.append(l.i, cmd)
+	_, err := w.appendCommand(l.i, cmd)
 	return err == nil
 }
 
 // drain has a node own nothing, or lets it again.
-func (x *Chaos) drain(h *host) {
+func (x *Chaos) toggleDrain(h *host) {
 	l := x.leader()
 	if l == nil {
 		return
 	}
 	if _, known := x.state(l).Nodes[h.node.ID]; known {
-		x.byHand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID, Drained: !x.state(l).Drained[h.node.ID]}})
+		x.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID, Drained: !x.state(l).Drained[h.node.ID]}})
 	}
 }
 
@@ -77,7 +77,7 @@ func (w *World) undrain() {
 	if l != nil && w.state(l).Formed() {
 		for _, h := range w.hosts {
 			if w.state(l).Drained[h.node.ID] {
-				w.byHand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID}})
+				w.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID}})
 			}
 		}
 		if len(w.state(l).Drained) == 0 {
@@ -88,24 +88,24 @@ func (w *World) undrain() {
 }
 
 // check has the service of a host fail, or work again.
-func (x *Chaos) check(h *host) { h.says(h.sick) }
+func (x *Chaos) toggleCheck(h *host) { h.reportHealth(h.checkFails) }
 
 // says has the host's checks say that its service is well, or not.
-func (h *host) says(well bool) {
-	h.sick = !well
+func (h *host) reportHealth(healthy bool) {
+	h.checkFails = !healthy
 	if len(h.w.env.Document.Checks) > 0 {
-		h.post(core.Checked{Check: theCheck, Pass: well, Why: "it is down"})
+		h.post(core.CheckResult{Check: serviceCheck, Pass: healthy, Reason: "it is down"})
 	}
 }
 
 // remove takes a node out of the cluster for good, while three are left.
-func (x *Chaos) remove(h *host) {
+func (x *Chaos) removeNode(h *host) {
 	l := x.leader()
 	if l == nil {
 		return
 	}
 	if _, known := x.state(l).Nodes[h.node.ID]; known && len(x.state(l).Nodes) > 3 {
-		x.byHand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID}})
+		x.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID}})
 	}
 }
 
@@ -120,21 +120,21 @@ func (w *World) removedVoter(l *host) *host {
 }
 
 // told is what the hooks of a process were told.
-type told struct {
+type hookChecker struct {
 	w    *World
 	i    int
 	last map[string]core.GroupState // by group
 }
 
 // Transition judges what hooks are told: each change from where the group was.
-func (t told) Transition(e core.Transition) {
+func (t hookChecker) Transition(e core.Transition) {
 	if last := t.last[e.Group]; e.From != last && (e.From != "" || last == "active") { // "": the group was deleted, and came back
-		t.w.violated("n%d: hooks are told that %s was %q, and were told last that it is %q", t.i+1, e.Group, e.From, t.last[e.Group])
+		t.w.violatef("n%d: hooks are told that %s was %q, and were told last that it is %q", t.i+1, e.Group, e.From, t.last[e.Group])
 	}
 	switch e.To {
 	case "active", "backup", "fault":
 	default:
-		t.w.violated("n%d: hooks are told that %s is %q", t.i+1, e.Group, e.To)
+		t.w.violatef("n%d: hooks are told that %s is %q", t.i+1, e.Group, e.To)
 	}
 	t.last[e.Group] = e.To
 }

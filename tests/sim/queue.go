@@ -3,19 +3,21 @@ package sim
 import "time"
 
 // A moment is something that is going to happen.
-type moment struct {
+type scheduledEvent struct {
 	at  time.Duration
 	seq uint64 // of two at one instant, the one that was planned first
 	do  func()
 }
 
-func (m moment) before(o moment) bool { return m.at < o.at || m.at == o.at && m.seq < o.seq }
+func (m scheduledEvent) before(o scheduledEvent) bool {
+	return m.at < o.at || m.at == o.at && m.seq < o.seq
+}
 
 // A timeline is a heap of moments. It is written out because container/heap
 // allocates for each of the thousands in a run.
-type timeline []moment
+type eventHeap []scheduledEvent
 
-func (q *timeline) push(m moment) {
+func (q *eventHeap) push(m scheduledEvent) {
 	h := append(*q, m)
 	i := len(h) - 1
 	for i > 0 {
@@ -30,10 +32,10 @@ func (q *timeline) push(m moment) {
 	*q = h
 }
 
-func (q *timeline) pop() moment {
+func (q *eventHeap) pop() scheduledEvent {
 	h := *q
 	first, last := h[0], h[len(h)-1]
-	h[len(h)-1] = moment{}
+	h[len(h)-1] = scheduledEvent{}
 	h = h[:len(h)-1]
 	*q = h
 	if len(h) == 0 {

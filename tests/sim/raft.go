@@ -18,21 +18,21 @@ const (
 )
 
 var (
-	errNoLeader = errors.New("no leader is known")
-	errNoAnswer = errors.New("no answer")
-	errLost     = errors.New("the outcome is unknown: the leader lost its place")
+	errNoLeader       = errors.New("no leader is known")
+	errNoAnswer       = errors.New("no answer")
+	errLeadershipLost = errors.New("the outcome is unknown: the leader lost its place")
 )
 
 // A raftSide is what a host's Raft keeps besides its log.
-type raftSide struct {
-	heard    time.Duration           // when a leader was heard, as a follower
-	patience time.Duration           // until it stands for election
-	acked    [maxHosts]time.Duration // as the leader: when a follower answered
-	told     raftmodel.Leader
-	toldOf   bool
-	waiting  []proposal
-	applying bool // an applying is under way
-	commit   uint64
+type raftHostState struct {
+	lastLeaderContact time.Duration           // when a leader was heard, as a follower
+	electionTimeout   time.Duration           // until it stands for election
+	acked             [maxHosts]time.Duration // as the leader: when a follower answered
+	notifiedLeader    raftmodel.Leader
+	leaderNotified    bool
+	waiting           []proposal
+	applying          bool // an applying is under way
+	commit            uint64
 	// What MayChangeVoters asks of a leader, by its own clock.
 	setCommitted, termCommitted election.Instant
 	voters                      election.VoterLog
@@ -40,34 +40,34 @@ type raftSide struct {
 
 // A proposal is an entry whose outcome somebody waits for.
 type proposal struct {
-	at     raftmodel.Position
+	pos    raftmodel.Position
 	config bool // over when committed; a command is over when applied
 	done   func(error)
 }
 
-func (w *World) openRaft(ids []fsm.InstanceID) {
+func (w *World) initRaft(ids []fsm.InstanceID) {
 	w.raft = raftmodel.New(ids...)
 	w.raft.Trailing = w.env.Trailing
 	w.raft.OnVoters = func(s int, log election.VoterLog) {
 		h := w.hosts[s]
-		if log.LastCommitted && (!h.raftOf.voters.LastCommitted || log.Last.Index != h.raftOf.voters.Last.Index) {
-			h.raftOf.setCommitted = h.clock()
+		if log.LastCommitted && (!h.raftState.voters.LastCommitted || log.Last.Index != h.raftState.voters.Last.Index) {
+			h.raftState.setCommitted = h.clock()
 		}
-		h.raftOf.voters = log
-		h.post(core.Voters{Log: log})
+		h.raftState.voters = log
+		h.post(core.VotersChanged{Log: log})
 	}
 }
 
 // startRaft opens the log of a process.
-func (p *process) startRaft(left []core.Leftover) raftmodel.Started {
-	p.raftOf = raftSide{heard: p.w.now, patience: p.host.patience()}
+func (p *process) startRaft(left []core.InheritedAddr) raftmodel.Started {
+	p.raftState = raftHostState{lastLeaderContact: p.w.now, electionTimeout: p.host.randomElectionTimeout()}
 	s := p.w.raft.Start(p.i)
-	p.raftOf.voters = s.Voters
-	p.later(p.w.jitter(0, raftHeartbeat), p.tickRaft)
-	if p.led && core.NotMissed(left, p.clock()) { // who led asks for its place
+	p.raftState.voters = s.Voters
+	p.afterIfAlive(p.w.jitter(0, raftHeartbeat), p.tickRaft)
+	if p.wasLeader && core.RestartUnnoticed(left, p.clock()) { // who led asks for its place
 		p.w.campaignSoon(p.host)
 	}
-	p.later(p.w.jitter(5*time.Millisecond, 50*time.Millisecond), func() { // who leads is trying to reach it
+	p.afterIfAlive(p.w.jitter(5*time.Millisecond, 50*time.Millisecond), func() { // who leads is trying to reach it
 		if l := p.w.leader(); l != nil && l != p.host {
 			p.w.replicateSoon(l, p.host, false)
 		}
@@ -76,29 +76,29 @@ func (p *process) startRaft(left []core.Leftover) raftmodel.Started {
 }
 
 // patience is how long a host waits for a leader, this time.
-func (h *host) patience() time.Duration {
-	if h.w.env.Even { // still, not all at once
+func (h *host) randomElectionTimeout() time.Duration {
+	if h.w.env.NoJitter { // still, not all at once
 		return raftTimeout + raftTimeout*time.Duration(h.i)/6
 	}
 	return h.w.jitter(raftTimeout, 2*raftTimeout)
 }
 
 // closeRaft ends it, with the process.
-func (w *World) closeRaft(h *host) {
-	h.led = w.raft.Up(h.i) && w.raft.Leads(h.i)
-	if w.raft.Up(h.i) {
+func (w *World) stopRaft(h *host) {
+	h.wasLeader = w.raft.IsUp(h.i) && w.raft.IsLeader(h.i)
+	if w.raft.IsUp(h.i) {
 		w.raft.Crash(h.i)
 	}
-	for _, p := range h.raftOf.waiting {
+	for _, p := range h.raftState.waiting {
 		p.done(errNoAnswer)
 	}
-	h.raftOf.waiting = nil
+	h.raftState.waiting = nil
 }
 
 // raftThawed: what is committed can be applied again.
-func (w *World) raftThawed(h *host) {
+func (w *World) resumeRaft(h *host) {
 	if h.agent != nil {
-		h.tellLeader()
+		h.notifyLeader()
 		w.applySoon(h)
 	}
 }
@@ -109,20 +109,20 @@ func (p *process) tickRaft() {
 		return
 	}
 	if !p.frozen && p.agent != nil {
-		p.raftDuties()
+		p.runRaftTick()
 	}
 	p.w.after(p.w.jitter(raftHeartbeat*9/10, raftHeartbeat*11/10), p.tickRaft)
 }
 
-func (h *host) raftDuties() {
+func (h *host) runRaftTick() {
 	w := h.w
 	switch {
-	case w.raft.Leads(h.i):
-		if !h.hearsMajority() {
-			w.raft.Lapse(h.i)
-			h.raftOf.heard = w.now
-			h.settle()
-			h.tellLeader()
+	case w.raft.IsLeader(h.i):
+		if !h.hasQuorumContact() {
+			w.raft.ExpireTimeout(h.i)
+			h.raftState.lastLeaderContact = w.now
+			h.resolveProposals()
+			h.notifyLeader()
 			return
 		}
 		for _, o := range w.hosts {
@@ -131,20 +131,20 @@ func (h *host) raftDuties() {
 			}
 		}
 		w.maybeCompact(h)
-	case w.now-h.raftOf.heard > h.raftOf.patience:
-		w.raft.Lapse(h.i)
-		h.tellLeader()
+	case w.now-h.raftState.lastLeaderContact > h.raftState.electionTimeout:
+		w.raft.ExpireTimeout(h.i)
+		h.notifyLeader()
 		w.campaign(h.i, raftmodel.Ordinary)
-		h.raftOf.heard, h.raftOf.patience = w.now, h.patience()
+		h.raftState.lastLeaderContact, h.raftState.electionTimeout = w.now, h.randomElectionTimeout()
 	default:
 		w.maybeCompact(h)
 	}
 }
 
-func (h *host) hearsMajority() bool {
+func (h *host) hasQuorumContact() bool {
 	n, voters := 0, h.w.raft.Configuration(h.i).Voters
 	for i := range h.w.hosts {
-		if voters.Has(i) && (i == h.i || h.w.now-h.raftOf.acked[i] < raftTimeout) {
+		if voters.Has(i) && (i == h.i || h.w.now-h.raftState.acked[i] < raftTimeout) {
 			n++
 		}
 	}
@@ -153,57 +153,57 @@ func (h *host) hearsMajority() bool {
 
 func (w *World) maybeCompact(h *host) {
 	if w.chance(w.env.Snapshots) && w.raft.Compact(h.i) {
-		w.tell("n%d snapshot", h.i+1)
+		w.tracef("n%d snapshot", h.i+1)
 	}
 }
 
 // responds reports whether a host's Raft answers another's.
-func (w *World) responds(from, to int) bool {
-	return w.connects(from, to) && w.hosts[to].up() && w.hosts[from].up()
+func (w *World) raftReachable(from, to int) bool {
+	return w.passesStreams(from, to) && w.hosts[to].isRunning() && w.hosts[from].isRunning()
 }
 
 // campaignSoon is a campaign by request, with the time that one takes.
 func (w *World) campaignSoon(h *host) {
-	h.later(w.jitter(8*time.Millisecond, 20*time.Millisecond), func() { w.campaign(h.i, raftmodel.Forced) })
+	h.afterIfAlive(w.jitter(8*time.Millisecond, 20*time.Millisecond), func() { w.campaign(h.i, raftmodel.Forced) })
 }
 
 // campaign has a host stand for election.
-func (w *World) campaign(i int, how raftmodel.Campaign) bool {
+func (w *World) campaign(i int, mode raftmodel.Campaign) bool {
 	h := w.hosts[i]
-	if !h.up() || w.raft.Leads(i) {
+	if !h.isRunning() || w.raft.IsLeader(i) {
 		return false
 	}
-	won := w.raft.Elect(i, how, w.responds)
+	won := w.raft.Elect(i, mode, w.raftReachable)
 	for _, o := range w.hosts { // those who voted have a new term
 		if o.agent != nil {
-			o.settle()
-			o.tellLeader()
+			o.resolveProposals()
+			o.notifyLeader()
 		}
 	}
 	if !won {
 		return false
 	}
-	w.tell("n%d leads term %d", i+1, w.raft.Term(i))
-	for o := range h.raftOf.acked {
-		h.raftOf.acked[o] = w.now
+	w.tracef("n%d leads term %d", i+1, w.raft.Term(i))
+	for o := range h.raftState.acked {
+		h.raftState.acked[o] = w.now
 	}
-	h.raftOf.termCommitted = 0
-	h.tellLeader()
-	_, _ = w.append(i, fsm.Command{Lead: &fsm.Lead{Node: h.node.ID}}) // it leads, so it can
+	h.raftState.termCommitted = 0
+	h.notifyLeader()
+	_, _ = w.appendCommand(i, fsm.Command{Lead: &fsm.Lead{Node: h.node.ID}}) // it leads, so it can
 	return true
 }
 
 // tellLeader tells the agent whom Raft takes for the leader, if that changed.
-func (h *host) tellLeader() {
+func (h *host) notifyLeader() {
 	if h.agent == nil {
 		return
 	}
 	l := h.w.raft.Leader(h.i)
-	if h.raftOf.toldOf && l == h.raftOf.told {
+	if h.raftState.leaderNotified && l == h.raftState.notifiedLeader {
 		return
 	}
-	h.raftOf.told, h.raftOf.toldOf = l, true
-	ev := core.Leader{Self: l.Self, Term: l.Term}
+	h.raftState.notifiedLeader, h.raftState.leaderNotified = l, true
+	ev := core.LeaderChanged{Self: l.Self, Term: l.Term}
 	if l.Server >= 0 {
 		ev.ID = h.w.raft.ID(l.Server)
 	}
@@ -211,29 +211,29 @@ func (h *host) tellLeader() {
 }
 
 // append has a leader take a command into its log and send it.
-func (w *World) append(l int, cmd fsm.Command) (raftmodel.Position, error) {
+func (w *World) appendCommand(l int, cmd fsm.Command) (raftmodel.Position, error) {
 	pos, err := w.raft.Append(l, cmd)
 	if err == nil {
-		w.spread(w.hosts[l])
+		w.replicateAll(w.hosts[l])
 	}
 	return pos, err
 }
 
 // spread sends what the leader's log has to everybody.
-func (w *World) spread(l *host) {
+func (w *World) replicateAll(l *host) {
 	for _, o := range w.hosts {
 		if o != l {
 			w.replicateSoon(l, o, true)
 		}
 	}
-	w.advance(l)
+	w.propagateCommit(l)
 }
 
 // replicateSoon has an exchange take place after the time that it takes.
 func (w *World) replicateSoon(l, f *host, entries bool) {
 	delay := w.jitter(200*time.Microsecond, time.Millisecond)
 	if entries {
-		delay += w.diskTime()
+		delay += w.fsyncLatency()
 	}
 	p := l.process
 	w.after(delay, func() {
@@ -245,42 +245,42 @@ func (w *World) replicateSoon(l, f *host, entries bool) {
 
 // replicate is one exchange between a leader and a follower.
 func (w *World) replicate(l, f *host) {
-	if !w.responds(l.i, f.i) || !w.raft.Leads(l.i) {
+	if !w.raftReachable(l.i, f.i) || !w.raft.IsLeader(l.i) {
 		return
 	}
 	upTo := uint64(0)
 	if w.chance(w.env.Lag) {
 		upTo = w.raft.CommitIndex(f.i) + uint64(w.rng.IntN(4))
 	}
-	answered := w.connects(f.i, l.i)
+	answered := w.passesStreams(f.i, l.i)
 	term := w.raft.Term(l.i)
 	sent := w.raft.Replicate(l.i, f.i, upTo, answered)
 	switch sent {
 	case raftmodel.Accepted:
-		f.raftOf.heard = w.now
+		f.raftState.lastLeaderContact = w.now
 	case raftmodel.NeedsSnapshot:
-		f.raftOf.heard = w.now
+		f.raftState.lastLeaderContact = w.now
 		w.sendSnapshot(l, f, term)
 	}
 	if answered && (sent == raftmodel.Accepted || sent == raftmodel.NeedsSnapshot) {
-		l.raftOf.acked[f.i] = w.now
+		l.raftState.acked[f.i] = w.now
 	}
-	f.settle()
-	f.tellLeader()
-	l.tellLeader()
+	f.resolveProposals()
+	f.notifyLeader()
+	l.notifyLeader()
 	w.applySoon(f)
-	w.advance(l)
+	w.propagateCommit(l)
 }
 
 // advance has a leader make use of what was committed: it applies it, and tells the
 // others at once.
-func (w *World) advance(l *host) {
-	l.settle()
+func (w *World) propagateCommit(l *host) {
+	l.resolveProposals()
 	commit := w.raft.CommitIndex(l.i)
-	if commit == l.raftOf.commit || !w.raft.Leads(l.i) {
+	if commit == l.raftState.commit || !w.raft.IsLeader(l.i) {
 		return
 	}
-	l.raftOf.commit = commit
+	l.raftState.commit = commit
 	w.applySoon(l)
 	for _, o := range w.hosts {
 		if o != l {
@@ -297,16 +297,16 @@ func (w *World) sendSnapshot(l, f *host, term uint64) {
 		return
 	}
 	install := func() {
-		if !w.responds(l.i, f.i) {
+		if !w.raftReachable(l.i, f.i) {
 			return
 		}
-		_, applied := w.raft.InstallSnapshot(l.i, term, f.i, snap, w.connects(f.i, l.i))
+		_, applied := w.raft.InstallSnapshot(l.i, term, f.i, snap, w.passesStreams(f.i, l.i))
 		if len(applied) > 0 {
-			w.tell("n%d takes n%d's snapshot, index %d", f.i+1, l.i+1, applied[0].State.Index)
+			w.tracef("n%d takes n%d's snapshot, index %d", f.i+1, l.i+1, applied[0].State.Index)
 		}
-		w.applied(f, applied)
-		f.tellLeader()
-		l.tellLeader()
+		w.handleApplied(f, applied)
+		f.notifyLeader()
+		l.notifyLeader()
 	}
 	w.after(w.jitter(time.Millisecond, 10*time.Millisecond), install)
 	if w.chance(w.env.StaleSnapshots) {
@@ -316,17 +316,17 @@ func (w *World) sendSnapshot(l, f *host, term uint64) {
 
 // applySoon has a server apply what it knows to be committed.
 func (w *World) applySoon(h *host) {
-	if h.raftOf.applying || !h.up() || w.raft.Pending(h.i) == 0 {
+	if h.raftState.applying || !h.isRunning() || w.raft.Pending(h.i) == 0 {
 		return
 	}
-	h.raftOf.applying = true
+	h.raftState.applying = true
 	delay := w.jitter(20*time.Microsecond, 300*time.Microsecond)
 	if w.chance(w.env.Lag) {
 		delay = w.jitter(0, 400*time.Millisecond)
 	}
-	h.later(delay, func() {
-		h.raftOf.applying = false
-		if !h.up() {
+	h.afterIfAlive(delay, func() {
+		h.raftState.applying = false
+		if !h.isRunning() {
 			return
 		}
 		n := -1
@@ -334,31 +334,31 @@ func (w *World) applySoon(h *host) {
 			n = 1
 		}
 		all, err := w.raft.Apply(h.i, n)
-		w.applied(h, all)
+		w.handleApplied(h, all)
 		if err != nil { // the library panics there
-			w.tell("n%d falls over its log: %v", h.i+1, err)
+			w.tracef("n%d falls over its log: %v", h.i+1, err)
 			h.restart(10 * time.Millisecond)
 			return
 		}
-		h.settle()
+		h.resolveProposals()
 		w.applySoon(h)
 	})
 }
 
 // applied hands the agent what its state machine did, and answers the proposers.
-func (w *World) applied(h *host, all []raftmodel.Applied) {
+func (w *World) handleApplied(h *host, all []raftmodel.Applied) {
 	for _, a := range all {
 		w.checkEpochs(h, a)
-		if w.estate != nil {
-			w.estate.applied(h, a)
+		if w.placement != nil {
+			w.placement.checkApplied(h, a)
 		}
-		if h.raftOf.termCommitted == 0 && w.raft.Leads(h.i) && a.State.Term == w.raft.Term(h.i) {
-			h.raftOf.termCommitted = h.clock()
+		if h.raftState.termCommitted == 0 && w.raft.IsLeader(h.i) && a.State.Term == w.raft.Term(h.i) {
+			h.raftState.termCommitted = h.clock()
 		}
 		h.post(core.Applied{State: a.State})
-		for i, p := range h.raftOf.waiting {
-			if !p.config && p.at == a.Position {
-				h.raftOf.waiting = append(h.raftOf.waiting[:i:i], h.raftOf.waiting[i+1:]...)
+		for i, p := range h.raftState.waiting {
+			if !p.config && p.pos == a.Position {
+				h.raftState.waiting = append(h.raftState.waiting[:i:i], h.raftState.waiting[i+1:]...)
 				p.done(a.Err)
 				break
 			}
@@ -367,12 +367,12 @@ func (w *World) applied(h *host, all []raftmodel.Applied) {
 }
 
 // settle answers those who wait for entries that are decided.
-func (h *host) settle() {
-	kept := h.raftOf.waiting[:0]
-	for _, p := range h.raftOf.waiting {
-		switch h.w.raft.Outcome(h.i, p.at) {
+func (h *host) resolveProposals() {
+	kept := h.raftState.waiting[:0]
+	for _, p := range h.raftState.waiting {
+		switch h.w.raft.Outcome(h.i, p.pos) {
 		case raftmodel.Unknown:
-			p.done(errLost)
+			p.done(errLeadershipLost)
 		case raftmodel.Done:
 			if p.config {
 				p.done(nil)
@@ -383,7 +383,7 @@ func (h *host) settle() {
 			kept = append(kept, p)
 		}
 	}
-	h.raftOf.waiting = kept
+	h.raftState.waiting = kept
 }
 
 // propose takes a command to the leader that the host knows, and its answer back.
@@ -399,30 +399,30 @@ func (w *World) propose(from *host, cmd fsm.Command, done func(error)) {
 		there, back = w.jitter(100*time.Microsecond, time.Millisecond), w.jitter(100*time.Microsecond, time.Millisecond)
 	}
 	w.after(there, func() {
-		if !w.responds(from.i, lead.i) {
+		if !w.raftReachable(from.i, lead.i) {
 			w.after(50*time.Millisecond, func() { done(errNoAnswer) })
 			return
 		}
-		pos, err := w.append(lead.i, cmd)
+		pos, err := w.appendCommand(lead.i, cmd)
 		if err != nil {
 			w.after(back, func() { done(err) })
 			return
 		}
-		lead.raftOf.waiting = append(lead.raftOf.waiting, proposal{at: pos, done: func(err error) {
+		lead.raftState.waiting = append(lead.raftState.waiting, proposal{pos: pos, done: func(err error) {
 			w.after(back, func() {
-				if w.connects(lead.i, from.i) {
+				if w.passesStreams(lead.i, from.i) {
 					done(err)
 				}
 			})
 		}})
-		w.advance(lead)
+		w.propagateCommit(lead)
 	})
 }
 
 // change makes a change of the members on this node, which leads.
-func (p raftPort) change(ctx context.Context, node fsm.Node, do configure) error {
+func (p raftPort) changeMembership(ctx context.Context, node fsm.Node, do membershipChange) error {
 	return p.await(ctx, func(done func(error)) {
-		other := p.w.byID(node.ID)
+		other := p.w.hostByID(node.ID)
 		if other == nil {
 			done(errNoAnswer)
 			return
@@ -437,13 +437,13 @@ func (p raftPort) change(ctx context.Context, node fsm.Node, do configure) error
 			done(err)
 			return
 		}
-		p.w.tell("n%d changes the members: %v", p.i+1, p.w.raft.Configuration(p.i))
-		p.raftOf.waiting = append(p.raftOf.waiting, proposal{at: pos, config: true, done: done})
-		p.w.spread(p.host)
+		p.w.tracef("n%d changes the members: %v", p.i+1, p.w.raft.Configuration(p.i))
+		p.raftState.waiting = append(p.raftState.waiting, proposal{pos: pos, config: true, done: done})
+		p.w.replicateAll(p.host)
 	})
 }
 
-func (w *World) byID(id fsm.InstanceID) *host {
+func (w *World) hostByID(id fsm.InstanceID) *host {
 	for _, h := range w.hosts {
 		if h.node.ID == id {
 			return h

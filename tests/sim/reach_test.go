@@ -12,7 +12,7 @@ func (c *cluster) replace(groups ...fsm.Group) {
 	c.t.Helper()
 	doc := c.state(c.leader()).Document
 	doc.Groups = groups
-	if !c.byHand(fsm.Command{Replace: &fsm.Replace{Seen: doc.Revision, Document: doc}}) {
+	if !c.submitCommand(fsm.Command{Replace: &fsm.Replace{Seen: doc.Revision, Document: doc}}) {
 		c.fail("nobody leads")
 	}
 }
@@ -25,56 +25,56 @@ func (c *cluster) holdsExactly(h *host, addrs ...int) {
 		want[a] = true
 	}
 	for a := range Addresses {
-		if h.holds(a) != want[a] || !want[a] && (h.has(a) || h.fence[a].set) {
-			c.fail("n%d holds %s: %v, want %v; there: %v, fence %+v", h.i+1, Addresses[a].Addr(), h.holds(a), want[a], h.has(a), h.fence[a])
+		if h.holds(a) != want[a] || !want[a] && (h.hasAddress(a) || h.fence[a].set) {
+			c.fail("n%d holds %s: %v, want %v; there: %v, fence %+v", h.i+1, Addresses[a].Addr(), h.holds(a), want[a], h.hasAddress(a), h.fence[a])
 		}
 	}
 }
 
 // An address that stays in its group is answered for without a gap while others come and
 // go, a whole virtual router among them, and the hooks hear nothing of it.
-func TestKeptAddress(t *testing.T) {
+func TestUnchangedVIPHasNoOutage(t *testing.T) {
 	t.Parallel()
 	seeds(t, some(40), 3, func(c *cluster) {
 		h := c.owner()
 		if c.chance(0.5) {
 			_, h = c.movedOff()
 		}
-		added, told := h.added, h.told.last["web"]
+		added, told := h.addCount, h.hooks.last["web"]
 		for _, addrs := range [][]int{{0, 1}, {0, 1, 3}, {0, 3}, {3, 0}, {0, 1}, {0, 1, 2}, {0}, {0, 2}, {0}} {
 			c.Run(c.jitter(0, testRenew))
-			c.replace(group("web", 51, addrs...))
+			c.replace(makeGroup("web", 51, addrs...))
 			c.Run(3 * time.Second)
-			if len(c.watch.outages) > 0 || h.told.last["web"] != told {
-				c.fail("with %v: outages of the address that stays %v, hooks told %q", addrs, c.watch.outages, h.told.last["web"])
+			if len(c.monitor.outages) > 0 || h.hooks.last["web"] != told {
+				c.fail("with %v: outages of the address that stays %v, hooks told %q", addrs, c.monitor.outages, h.hooks.last["web"])
 			}
 			c.holdsExactly(h, addrs...)
 		}
-		if got := h.added - added; got != 5 {
+		if got := h.addCount - added; got != 5 {
 			c.fail("%d addresses came to n%d, want 5", got, h.i+1)
 		}
 		last := []int{0, 1, 3}
 		for _, addrs := range [][]int{{0, 1}, {0, 3}, {3, 0, 1}, {0, 2}, {0}, {0, 2, 1}, last} { // each before the last one is done
-			c.replace(group("web", 51, addrs...))
+			c.replace(makeGroup("web", 51, addrs...))
 			c.Run(c.jitter(testRenew/2, testRenew)) // it takes some milliseconds to commit each
 		}
 		c.Run(3 * time.Second)
-		if len(c.watch.outages) > 0 || h.told.last["web"] != told {
-			c.fail("with changes in a row: outages of the address that stays %v, hooks told %q", c.watch.outages, h.told.last["web"])
+		if len(c.monitor.outages) > 0 || h.hooks.last["web"] != told {
+			c.fail("with changes in a row: outages of the address that stays %v, hooks told %q", c.monitor.outages, h.hooks.last["web"])
 		}
 		c.holdsExactly(h, last...)
 	})
 }
 
 // Who takes a group over knows that the addresses which joined it are free.
-func TestTakeOverAfterJoining(t *testing.T) {
+func TestTakeoverAfterAddingVIPs(t *testing.T) {
 	t.Parallel()
 	seeds(t, 20, 3, func(c *cluster) {
 		_, h := c.movedOff()
-		c.replace(group("web", 51, 0, 1))
+		c.replace(makeGroup("web", 51, 0, 1))
 		c.Run(time.Second)
 		c.holdsExactly(h, 0, 1)
-		c.watch.outages = nil
+		c.monitor.outages = nil
 		h.kill()
 		c.Run(2 * time.Second)
 		if d := c.lastOutage(); d > testLease+150*time.Millisecond {
@@ -85,21 +85,21 @@ func TestTakeOverAfterJoining(t *testing.T) {
 
 // An address that goes from group to group, each on a host of its own, disturbs none of
 // those that the group has to which it goes.
-func TestAddressOfAnotherGroup(t *testing.T) {
+func TestVIPMovesBetweenGroups(t *testing.T) {
 	t.Parallel()
 	seeds(t, 40, 3, func(c *cluster) {
 		lead, owner := c.movedOff()
-		c.replace(group("web", 51, 0), group("db", 52, 1, 3))
+		c.replace(makeGroup("web", 51, 0), makeGroup("db", 52, 1, 3))
 		c.Run(time.Second)
 		c.holdsExactly(lead, 1, 3)
-		c.watch.outages = nil
+		c.monitor.outages = nil
 		c.Run(c.jitter(0, testRenew))
-		c.replace(group("web", 51, 0, 3), group("db", 52, 1))
+		c.replace(makeGroup("web", 51, 0, 3), makeGroup("db", 52, 1))
 		c.Run(time.Second)
 		c.holdsExactly(lead, 1)
 		c.holdsExactly(owner, 0, 3)
-		if len(c.watch.outages) > 0 {
-			c.fail("outages %v", c.watch.outages)
+		if len(c.monitor.outages) > 0 {
+			c.fail("outages %v", c.monitor.outages)
 		}
 	})
 }

@@ -9,17 +9,17 @@ import (
 
 // What a node keeps for people says who was lost, who became the owner, and what the node did then. The many renewals of an hour
 // do not push that out.
-func TestRecord(t *testing.T) {
+func TestRecordedEventsShowFailover(t *testing.T) {
 	t.Parallel()
-	env := Quiet(3)
-	env.Recorded = 200
+	env := FaultFreeEnv(3)
+	env.RecordedEvents = 200
 	c := newCluster(t, env, 1)
 	defer c.Close()
 	c.Run(3 * time.Second)
 	lost := c.owner()
 	lost.kill()
 	c.Run(time.Minute)
-	text := string(c.owner().agent.Record())
+	text := string(c.owner().agent.EventLog())
 	t.Log(text)
 	if n := strings.Count(text, "\n20"); n > 200 {
 		t.Errorf("%d events are kept", n)

@@ -15,17 +15,17 @@ type worker struct {
 func (w *worker) idle() bool { return !w.busy && len(w.jobs) == 0 }
 
 // do gives the worker a job. The coroutine is made with the first.
-func (p *process) do(w *worker, job func()) {
+func (p *process) enqueue(w *worker, job func()) {
 	w.jobs = append(w.jobs, job)
 	if w.c == nil {
 		w.c = p.spawn(func(c *coroutine) {
 			for {
 				for len(w.jobs) > 0 {
 					w.busy = true
-					p.sleep(p.w.jobTime())
+					p.sleep(p.w.jobDelay())
 					next := w.jobs[0]
 					w.jobs = w.jobs[1:]
-					w.c.read = p.clock()
+					w.c.lastClockRead = p.clock()
 					next()
 				}
 				w.busy = false
@@ -41,7 +41,7 @@ func (p *process) do(w *worker, job func()) {
 }
 
 // jobTime is how long it takes until a worker has got the processor.
-func (w *World) jobTime() time.Duration {
+func (w *World) jobDelay() time.Duration {
 	if w.chance(w.env.Slow) {
 		return w.jitter(time.Millisecond, 600*time.Millisecond)
 	}
@@ -51,17 +51,17 @@ func (w *World) jobTime() time.Duration {
 // Host, LAN, Disk, Task and Wall make a process the Stage of its agent.
 
 // Host does jobs in order.
-func (p *process) Host(job func()) { p.do(&p.addresses, job) }
+func (p *process) SubmitHost(job func()) { p.enqueue(&p.hostWorker, job) }
 
 // LAN does jobs in order.
-func (p *process) LAN(job func()) { p.do(&p.lan, job) }
+func (p *process) SubmitLAN(job func()) { p.enqueue(&p.lanWorker, job) }
 
 // Disk does a job beside the others.
-func (p *process) Disk(job func()) { p.Task(0, func(context.Context) { job() }) }
+func (p *process) SubmitDisk(job func()) { p.SubmitTask(0, func(context.Context) { job() }) }
 
 // Task does a job beside the others. Its timeout is the ports' to keep, in true time.
-func (p *process) Task(timeout time.Duration, job func(context.Context)) {
-	ctx := context.Context(bounded{context.Background(), p.w.now + timeout})
+func (p *process) SubmitTask(timeout time.Duration, job func(context.Context)) {
+	ctx := context.Context(deadlineContext{context.Background(), p.w.now + timeout})
 	if timeout == 0 {
 		ctx = context.Background()
 	}
@@ -70,10 +70,10 @@ func (p *process) Task(timeout time.Duration, job func(context.Context)) {
 }
 
 // bounded is a context whose end is an instant of true time.
-type bounded struct {
+type deadlineContext struct {
 	context.Context
-	end time.Duration
+	deadline time.Duration
 }
 
 // Wall is true time counted from a day in history.
-func (p *process) Wall() time.Time { return time.Unix(1_700_000_000, 0).Add(p.w.now) }
+func (p *process) WallTime() time.Time { return time.Unix(1_700_000_000, 0).Add(p.w.now) }

@@ -10,141 +10,141 @@ import (
 )
 
 const (
-	standingSettle = 8 * time.Second
-	standingWatch  = 26 * time.Second
+	persistentSettleTime = 8 * time.Second
+	persistentWatchTime  = 26 * time.Second
 	// mostStanding is how often a group may change its owner in that time: two nodes may be tried in vain, each after
 	// twice the time.
-	mostStanding = 14
+	maxPersistentMoves = 14
 )
 
 // RunStanding makes a run in which some things fail at one instant and stay so, and
 // nothing else happens: the cluster must come to rest, and serve what anybody can serve.
-func RunStanding(seed uint64, story bool) *Chaos {
+func RunPersistentFaults(seed uint64, trace bool) *Chaos {
 	r := rand.New(rand.NewPCG(seed, 6))
-	env := Quiet(3 + 2*(r.IntN(3)/2))
+	env := FaultFreeEnv(3 + 2*(r.IntN(3)/2))
 	lease := []time.Duration{100, 250}[r.IntN(2)] * time.Millisecond
-	env.Leases, env.Probe = []time.Duration{lease}, 20*time.Millisecond
+	env.Leases, env.ProbeTime = []time.Duration{lease}, 20*time.Millisecond
 	x := &Chaos{World: New(env, seed), lease: lease}
 	defer x.Close()
-	e := newEstate(x, seed, false)
-	x.watch.telling, x.watch.brief = story, true
-	e.tellDocument(x.env.Document)
+	e := newPlacementRun(x, seed, false)
+	x.monitor.tracing, x.monitor.brief = trace, true
+	e.traceDocument(x.env.Document)
 	x.Run(4 * time.Second)
-	s := &standing{estate: e, rand: r}
+	s := &persistentFaults{placementRun: e, rand: r}
 	for range 1 + r.IntN(3) {
-		s.fail()
+		s.addFault()
 	}
-	x.Run(standingSettle)
+	x.Run(persistentSettleTime)
 	clear(e.moves)
-	dark := map[string]time.Duration{}
+	downtime := map[string]time.Duration{}
 	const step = 20 * time.Millisecond
-	for at := time.Duration(0); at < standingWatch && len(x.watch.violations) == 0; at += step {
+	for at := time.Duration(0); at < persistentWatchTime && len(x.monitor.violations) == 0; at += step {
 		x.Run(step)
 		for _, g := range x.env.Document.Groups {
-			if x.Holder(x.address(g.Addrs()[0])) == nil {
-				dark[g.Name] += step
+			if x.Holder(x.addrIndex(g.Addrs()[0])) == nil {
+				downtime[g.Name] += step
 			}
 		}
 	}
 	for _, g := range x.env.Document.Groups {
-		if n := e.moves[g.Name]; n > mostStanding {
-			x.violated("%s changes its owner %d times in %v (%v)", g.Name, n, standingWatch, s.what)
+		if n := e.moves[g.Name]; n > maxPersistentMoves {
+			x.violatef("%s changes its owner %d times in %v (%v)", g.Name, n, persistentWatchTime, s.descriptions)
 		}
-		if d := dark[g.Name]; d > 4*time.Second && s.somebody(g) {
-			x.violated("%s is dark for %v of %v (%v)", g.Name, d, standingWatch, s.what)
+		if d := downtime[g.Name]; d > 4*time.Second && s.canServe(g) {
+			x.violatef("%s is dark for %v of %v (%v)", g.Name, d, persistentWatchTime, s.descriptions)
 		}
 	}
 	return x
 }
 
 // A standing is what fails and stays so.
-type standing struct {
-	*estate
-	rand *rand.Rand
-	what []string
-	no   map[*host]bool // it can hold nothing, or is kept from others
-	not  map[string]map[*host]bool
+type persistentFaults struct {
+	*placementRun
+	rand         *rand.Rand
+	descriptions []string
+	faulty       map[*host]bool // it can hold nothing, or is kept from others
+	not          map[string]map[*host]bool
 }
 
-func (s *standing) fail() {
-	if s.no == nil {
-		s.no, s.not = map[*host]bool{}, map[string]map[*host]bool{}
+func (s *persistentFaults) addFault() {
+	if s.faulty == nil {
+		s.faulty, s.not = map[*host]bool{}, map[string]map[*host]bool{}
 	}
 	h := s.hosts[s.rand.IntN(len(s.hosts))]
 	o := s.hosts[(h.i+1+s.rand.IntN(len(s.hosts)-1))%len(s.hosts)]
-	say := func(format string, args ...any) {
+	record := func(format string, args ...any) {
 		what := fmt.Sprintf(format, args...)
-		s.what = append(s.what, what)
-		s.tell("STANDING %s", what)
+		s.descriptions = append(s.descriptions, what)
+		s.tracef("STANDING %s", what)
 	}
 	switch s.rand.IntN(12) {
 	case 0:
-		say("n%d does not reach n%d", h.i+1, o.i+1)
+		record("n%d does not reach n%d", h.i+1, o.i+1)
 		s.block(h.i, o.i)
-		s.no[h] = true
+		s.faulty[h] = true
 	case 1:
-		say("datagrams of n%d do not reach n%d", h.i+1, o.i+1)
-		s.net.data[h.i][o.i] = true
-		s.no[h] = true
+		record("datagrams of n%d do not reach n%d", h.i+1, o.i+1)
+		s.net.datagramsBlocked[h.i][o.i] = true
+		s.faulty[h] = true
 	case 2:
-		say("n%d hears no datagrams", h.i+1)
+		record("n%d hears no datagrams", h.i+1)
 		for i := range s.hosts {
-			s.net.data[i][h.i] = i != h.i
+			s.net.datagramsBlocked[i][h.i] = i != h.i
 		}
-		s.no[h] = true
+		s.faulty[h] = true
 	case 3:
-		say("n%d is dead", h.i+1)
+		record("n%d is dead", h.i+1)
 		h.kill()
-		s.no[h] = true
+		s.faulty[h] = true
 	case 4:
-		say("n%d asks for too long a lease", h.i+1)
+		record("n%d asks for too long a lease", h.i+1)
 		h.lease = 3 * s.lease
 		h.restart(time.Millisecond)
-		s.no[h] = true
+		s.faulty[h] = true
 	case 5:
-		say("the kernel of n%d refuses addresses", h.i+1)
-		h.refuses = true
+		record("the kernel of n%d refuses addresses", h.i+1)
+		h.rejectsAddresses = true
 		h.restart(time.Millisecond)
-		s.no[h] = true
+		s.faulty[h] = true
 	case 6:
-		say("n%d has no carrier", h.i+1)
-		h.carrier(false)
-		s.no[h] = true
+		record("n%d has no carrier", h.i+1)
+		h.setCarrier(false)
+		s.faulty[h] = true
 	case 7:
-		say("n%d stands still", h.i+1)
+		record("n%d stands still", h.i+1)
 		h.freeze()
-		s.no[h] = true
+		s.faulty[h] = true
 	case 8:
 		what := checkNames[s.rand.IntN(len(checkNames))]
-		say("check %s fails on n%d", what, h.i+1)
-		s.fails(h, what, true)
-		s.no[h] = true
+		record("check %s fails on n%d", what, h.i+1)
+		s.setFailing(h, what, true)
+		s.faulty[h] = true
 	case 9:
-		say("%s of n%d is down", trackedDevice, h.i+1)
-		h.post(core.Link{Name: trackedDevice})
-		s.no[h] = true
+		record("%s of n%d is down", trackedDevice, h.i+1)
+		h.post(core.LinkChanged{Name: trackedDevice})
+		s.faulty[h] = true
 	case 10:
-		say("n%d is drained", h.i+1)
-		s.byHand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID, Drained: true}})
-		s.no[h] = true
+		record("n%d is drained", h.i+1)
+		s.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID, Drained: true}})
+		s.faulty[h] = true
 	default:
-		say("n%d is removed", h.i+1)
-		s.byHand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID}})
-		s.no[h] = true
+		record("n%d is removed", h.i+1)
+		s.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID}})
+		s.faulty[h] = true
 	}
 }
 
 // somebody reports whether a majority is well, and one of it can hold the group.
-func (s *standing) somebody(g fsm.Group) bool {
-	well, can := 0, 0
+func (s *persistentFaults) canServe(g fsm.Group) bool {
+	healthy, eligible := 0, 0
 	for _, h := range s.hosts {
-		if s.no[h] {
+		if s.faulty[h] {
 			continue
 		}
-		well++
+		healthy++
 		if p, named := g.Priority[h.node.Name]; h.node.Role == fsm.Member && (!named || p > 0) {
-			can++
+			eligible++
 		}
 	}
-	return well > len(s.hosts)/2 && can > 0
+	return healthy > len(s.hosts)/2 && eligible > 0
 }

@@ -23,14 +23,14 @@ import (
 type Story struct{ *World }
 
 // Play plays a story. It returns what happened, and an error if something was not so that had to be.
-func Play(text string) (told string, err error) {
+func Play(text string) (trace string, err error) {
 	s := &Story{}
 	for i, line := range strings.Split(text, "\n") {
 		words := strings.Fields(line)
 		if len(words) == 0 || words[0][0] == '#' {
 			continue
 		}
-		if err = s.line(words); err != nil {
+		if err = s.runLine(words); err != nil {
 			err = fmt.Errorf("line %d, %q: %w", i+1, line, err)
 			break
 		}
@@ -39,21 +39,21 @@ func Play(text string) (told string, err error) {
 		return "", err
 	}
 	s.Close()
-	if v := s.watch.violations; err == nil && len(v) > 0 {
+	if v := s.monitor.violations; err == nil && len(v) > 0 {
 		err = errors.New(v[0])
 	}
-	return strings.Join(s.watch.story, "\n"), err
+	return strings.Join(s.monitor.trace, "\n"), err
 }
 
-func (s *Story) line(words []string) error {
+func (s *Story) runLine(words []string) error {
 	if words[0] == "world" {
-		env, err := storyWorld(words[1:])
+		env, err := parseStoryWorld(words[1:])
 		if err != nil {
 			return err
 		}
 		s.World = New(env, 1)
-		s.watch.telling, s.watch.brief = true, true
-		s.net.post = &post{}
+		s.monitor.tracing, s.monitor.brief = true, true
+		s.net.interceptor = &interceptor{}
 		return nil
 	}
 	if s.World == nil {
@@ -67,8 +67,8 @@ func (s *Story) line(words []string) error {
 	if !ok {
 		return fmt.Errorf("no such command: %s; storyCommands has them all", rest[0])
 	}
-	s.tell("-- %s", strings.Join(rest, " "))
-	return s.try(func(a args) { do(s, a) }, rest[1:])
+	s.tracef("-- %s", strings.Join(rest, " "))
+	return s.callWithArgs(func(a storyArgs) { do(s, a) }, rest[1:])
 }
 
 // await lets time pass as the first words say, and returns the others.
@@ -97,32 +97,32 @@ func (s *Story) await(words []string) ([]string, error) {
 }
 
 // storyPatience is how long a story waits for something.
-const storyPatience = 10 * time.Second
+const storyWaitTimeout = 10 * time.Second
 
-func (s *Story) waitFor(what string, words []string) error {
-	is, ok := storyConditions[what]
+func (s *Story) waitFor(name string, words []string) error {
+	cond, ok := storyConditions[name]
 	if !ok {
-		return fmt.Errorf("no such condition: %s; storyConditions has them all", what)
+		return fmt.Errorf("no such condition: %s; storyConditions has them all", name)
 	}
-	for end := s.now + storyPatience; s.now < end; s.Run(100 * time.Microsecond) {
-		so := false
-		if err := s.try(func(a args) { so = is(s, a) }, words); err != nil || so {
+	for end := s.now + storyWaitTimeout; s.now < end; s.Run(100 * time.Microsecond) {
+		met := false
+		if err := s.callWithArgs(func(a storyArgs) { met = cond(s, a) }, words); err != nil || met {
 			return err
 		}
 	}
-	return fmt.Errorf("not so within %v", storyPatience)
+	return fmt.Errorf("not so within %v", storyWaitTimeout)
 }
 
 // A badWord is what args panics with.
-type badWord struct{ error }
+type argError struct{ error }
 
 // try gives words to a function that may find them wrong.
-func (s *Story) try(do func(args), words []string) (err error) {
+func (s *Story) callWithArgs(do func(storyArgs), words []string) (err error) {
 	defer func() {
-		if bad, ok := recover().(badWord); ok {
+		if bad, ok := recover().(argError); ok {
 			err = bad
 		}
 	}()
-	do(args{s.World, words})
+	do(storyArgs{s.World, words})
 	return nil
 }

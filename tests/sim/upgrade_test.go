@@ -20,7 +20,7 @@ type upgrade struct {
 // level can be raised while a node is cut off.
 func (u *upgrade) raise() {
 	for _, h := range u.hosts {
-		if h.up() && h != u.apart {
+		if h.isRunning() && h != u.apart {
 			u.heard[h.node.ID] = u.now
 		}
 	}
@@ -28,7 +28,7 @@ func (u *upgrade) raise() {
 		st := u.state(l)
 		level := st.Agreed(func(id fsm.InstanceID) (uint8, bool) { return u.understands[id], u.now-u.heard[id] < 3*time.Second })
 		if level > st.Level {
-			u.byHand(fsm.Command{Raise: &fsm.Raise{Level: level}})
+			u.submitCommand(fsm.Command{Raise: &fsm.Raise{Level: level}})
 		}
 	}
 	u.after(u.jitter(0, time.Second), u.raise)
@@ -37,10 +37,10 @@ func (u *upgrade) raise() {
 // apply puts in the document with the other word about a lost majority, as an operator does: if the leader takes it.
 func (u *upgrade) apply() {
 	l := u.leader()
-	if l == nil || l == u.apart || !l.up() {
+	if l == nil || l == u.apart || !l.isRunning() {
 		return
 	}
-	doc := document(u.env.Document.MaxHold, 0)
+	doc := makeDocument(u.env.Document.MaxHold, 0)
 	if u.state(l).Document.Groups[0].OnQuorumLoss != fsm.QuorumLossHold {
 		doc.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
 	}
@@ -49,7 +49,7 @@ func (u *upgrade) apply() {
 		u.refused++
 		return
 	}
-	u.byHand(cmd)
+	u.submitCommand(cmd)
 }
 
 // TestUpgradeWhileOwnersHoldOn upgrades a cluster from level 1 while owners that may hold on are cut off, and documents give and
@@ -58,8 +58,8 @@ func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
 	t.Parallel()
 	both, refused, late := 0, 0, 0
 	for seed := uint64(0); seed < uint64(some(40)) || seed < 40 && min(both, refused, late) == 0; seed++ { // on until each has happened
-		env := Quiet(3 + 2*int(seed%2))
-		env.Level, env.Probe = 1, time.Millisecond
+		env := FaultFreeEnv(3 + 2*int(seed%2))
+		env.Level, env.ProbeTime = 1, time.Millisecond
 		env.Document.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
 		u := &upgrade{cluster: newCluster(t, env, seed), understands: map[fsm.InstanceID]uint8{}, heard: map[fsm.InstanceID]time.Duration{}}
 		for _, h := range u.hosts {
@@ -72,11 +72,11 @@ func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
 			switch n := u.rng.IntN(10); {
 			case n < 3 && u.apart == nil:
 				if u.apart = u.Holder(0); u.apart != nil {
-					u.cut(u.apart.i)
+					u.isolate(u.apart.i)
 				}
 			case n < 5:
 				u.apart = nil
-				u.mend()
+				u.healNetwork()
 			case n < 7 && len(next) > 0:
 				h := u.hosts[next[0]]
 				next = next[1:]
@@ -94,7 +94,7 @@ func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
 			}
 		}
 		u.apart = nil
-		u.mend()
+		u.healNetwork()
 		for _, i := range next {
 			u.understands[u.hosts[i].node.ID] = fsm.Level
 			u.hosts[i].restart(0)

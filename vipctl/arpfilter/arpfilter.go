@@ -29,18 +29,18 @@ type Filter struct {
 	table     *nftables.Table
 	addresses *nftables.Set
 	devices   *nftables.Set
-	have      content // what this process has written; the maps are nil if it has written nothing yet
-	removed   bool    // this process has checked that there is no table
+	written   tableContent // what this process has written; the maps are nil if it has written nothing yet
+	removed   bool         // this process has checked that there is no table
 }
 
 // ErrUnavailable means that this kernel cannot have the table, so that there is no point in trying again.
 var ErrUnavailable = errors.New("the kernel lacks nftables for ARP (CONFIG_NF_TABLES and CONFIG_NF_TABLES_ARP)")
 
 // keys are the elements of a set, as the kernel has them.
-type keys map[[4]byte]bool
+type keySet map[[4]byte]bool
 
 // A content has the elements of the table's sets.
-type content struct{ addresses, devices keys }
+type tableContent struct{ addresses, devices keySet }
 
 // New returns the filter of the fence with the tag, and changes nothing.
 func New(tag string) *Filter {
@@ -58,17 +58,17 @@ func New(tag string) *Filter {
 // If there are no such addresses, there is no table. After an error there is none either, because one that is out of
 // date would keep an owner from answering.
 func (f *Filter) Set(addrs []netip.Addr, devices []int) error {
-	want := contentOf(addrs, devices)
+	want := newTableContent(addrs, devices)
 	if len(want.addresses) == 0 {
 		if f.removed {
 			return nil
 		}
 		return f.Remove()
 	}
-	if f.have.addresses != nil && f.change(want) == nil {
+	if f.written.addresses != nil && f.applyDiff(want) == nil {
 		return nil
 	}
-	if err := f.write(want); err != nil {
+	if err := f.replaceTable(want); err != nil {
 		return errors.Join(fmt.Errorf("write table arp %s of nftables: %w", f.table.Name, err), f.Remove())
 	}
 	return nil
@@ -77,16 +77,16 @@ func (f *Filter) Set(addrs []netip.Addr, devices []int) error {
 // Changed reports whether somebody has changed the table since the last Set, as each reload of a firewall
 // does that begins with "flush ruleset". The next Set then writes all of it.
 func (f *Filter) Changed() bool {
-	if f.have.addresses == nil || f.stands() {
+	if f.written.addresses == nil || f.isIntact() {
 		return false
 	}
-	f.have = content{}
+	f.written = tableContent{}
 	return true
 }
 
 // Remove takes the table off the host, if there is one.
 func (f *Filter) Remove() error {
-	f.have = content{}
+	f.written = tableContent{}
 	c := &nftables.Conn{}
 	c.DelTable(f.table)
 	if err := c.Flush(); err != nil && !errors.Is(err, unix.ENOENT) && !isUnavailable(err) {
@@ -96,8 +96,8 @@ func (f *Filter) Remove() error {
 	return nil
 }
 
-func contentOf(addrs []netip.Addr, devices []int) content {
-	c := content{keys{}, keys{}}
+func newTableContent(addrs []netip.Addr, devices []int) tableContent {
+	c := tableContent{keySet{}, keySet{}}
 	for _, a := range addrs {
 		a = a.Unmap()
 		if a.Is4() {
@@ -111,27 +111,27 @@ func contentOf(addrs []netip.Addr, devices []int) content {
 }
 
 // write makes the whole table anew. All of it takes effect at once, in place of the one before.
-func (f *Filter) write(want content) error {
+func (f *Filter) replaceTable(want tableContent) error {
 	c := &nftables.Conn{}
 	c.AddTable(f.table) // so that there is one to delete
 	c.DelTable(f.table)
 	c.AddTable(f.table)
 	if err := errors.Join(c.AddSet(f.addresses, nil), c.AddSet(f.devices, nil),
-		eachChunk(c.SetAddElements, f.addresses, want.addresses), eachChunk(c.SetAddElements, f.devices, want.devices)); err != nil {
+		forEachChunk(c.SetAddElements, f.addresses, want.addresses), forEachChunk(c.SetAddElements, f.devices, want.devices)); err != nil {
 		return err
 	}
 	const (
 		in, out        = 0, 1   // NF_ARP_IN and NF_ARP_OUT of include/uapi/linux/netfilter_arp.h
 		sender, target = 14, 24 // where ARP has the IPv4 addresses when hardware addresses have six bytes (RFC 826)
 	)
-	f.chain(c, "input", in, expr.MetaKeyIIF, target)
-	f.chain(c, "output", out, expr.MetaKeyOIF, sender)
+	f.addChain(c, "input", in, expr.MetaKeyIIF, target)
+	f.addChain(c, "output", out, expr.MetaKeyOIF, sender)
 	if err := c.Flush(); isUnavailable(err) || errors.Is(err, unix.ENOENT) { // of the sort of chain
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	} else if err != nil {
 		return err
 	}
-	f.have, f.removed = want, false
+	f.written, f.removed = want, false
 	return nil
 }
 
@@ -141,7 +141,7 @@ func isUnavailable(err error) bool {
 }
 
 // chain drops what has one of the addresses at the offset and passes a device that is not covered.
-func (f *Filter) chain(c *nftables.Conn, name string, hook nftables.ChainHook, device expr.MetaKey, offset uint32) {
+func (f *Filter) addChain(c *nftables.Conn, name string, hook nftables.ChainHook, device expr.MetaKey, offset uint32) {
 	chain := c.AddChain(&nftables.Chain{Table: f.table, Name: name, Type: nftables.ChainTypeFilter,
 		Hooknum: nftables.ChainHookRef(hook), Priority: nftables.ChainPriorityFilter})
 	const register, lengths = 1, 4 // of hardware and of protocol addresses, a byte each
@@ -158,21 +158,21 @@ func (f *Filter) chain(c *nftables.Conn, name string, hook nftables.ChainHook, d
 }
 
 // change writes the difference between what is there and what is wanted.
-func (f *Filter) change(want content) error {
+func (f *Filter) applyDiff(want tableContent) error {
 	c := &nftables.Conn{}
 	changed := false
 	for _, s := range []struct {
 		set        *nftables.Set
-		have, want keys
-	}{{f.addresses, f.have.addresses, want.addresses}, {f.devices, f.have.devices, want.devices}} {
-		gone, fresh := without(s.have, s.want), without(s.want, s.have)
-		if err := eachChunk(c.SetDeleteElements, s.set, gone); err != nil {
+		have, want keySet
+	}{{f.addresses, f.written.addresses, want.addresses}, {f.devices, f.written.devices, want.devices}} {
+		removed, added := difference(s.have, s.want), difference(s.want, s.have)
+		if err := forEachChunk(c.SetDeleteElements, s.set, removed); err != nil {
 			return err
 		}
-		if err := eachChunk(c.SetAddElements, s.set, fresh); err != nil {
+		if err := forEachChunk(c.SetAddElements, s.set, added); err != nil {
 			return err
 		}
-		changed = changed || len(gone)+len(fresh) > 0
+		changed = changed || len(removed)+len(added) > 0
 	}
 	if !changed {
 		return nil
@@ -180,12 +180,12 @@ func (f *Filter) change(want content) error {
 	if err := c.Flush(); err != nil {
 		return err
 	}
-	f.have = want
+	f.written = want
 	return nil
 }
 
 // stands reports whether the table has both rules, and the devices that this process has written.
-func (f *Filter) stands() bool {
+func (f *Filter) isIntact() bool {
 	c := &nftables.Conn{}
 	for _, name := range []string{"input", "output"} {
 		if rules, err := c.GetRules(f.table, &nftables.Chain{Name: name}); err != nil || len(rules) != 1 {
@@ -193,32 +193,32 @@ func (f *Filter) stands() bool {
 		}
 	}
 	found, err := c.GetSetElements(f.devices)
-	return err == nil && len(found) == len(f.have.devices) && !slices.ContainsFunc(found, func(e nftables.SetElement) bool {
-		return len(e.Key) != 4 || !f.have.devices[[4]byte(e.Key)]
+	return err == nil && len(found) == len(f.written.devices) && !slices.ContainsFunc(found, func(e nftables.SetElement) bool {
+		return len(e.Key) != 4 || !f.written.devices[[4]byte(e.Key)]
 	})
 }
 
 // eachChunk calls do with as many elements at a time as one netlink attribute can hold.
-func eachChunk(do func(*nftables.Set, []nftables.SetElement) error, s *nftables.Set, of keys) error {
-	const room = 1000
-	for part := range slices.Chunk(slices.Collect(maps.Keys(of)), room) {
+func forEachChunk(fn func(*nftables.Set, []nftables.SetElement) error, s *nftables.Set, set keySet) error {
+	const chunkSize = 1000
+	for chunk := range slices.Chunk(slices.Collect(maps.Keys(set)), chunkSize) {
 		var elements []nftables.SetElement
-		for _, k := range part {
+		for _, k := range chunk {
 			elements = append(elements, nftables.SetElement{Key: k[:]})
 		}
-		if err := do(s, elements); err != nil {
+		if err := fn(s, elements); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func without(these, those keys) keys {
-	left := keys{}
-	for k := range these {
-		if !those[k] {
-			left[k] = true
+func difference(a, b keySet) keySet {
+	diff := keySet{}
+	for k := range a {
+		if !b[k] {
+			diff[k] = true
 		}
 	}
-	return left
+	return diff
 }

@@ -76,13 +76,13 @@ func sum(b []byte) uint16 {
 	return uint16(s)
 }
 
-// TestBareDevices: where there is no Ethernet header, the network header is read.
-func TestBareDevices(t *testing.T) {
+// TestInterfacesWithoutEthernetHeader: where there is no Ethernet header, the network header is read.
+func TestInterfacesWithoutEthernetHeader(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		h := nstest.New(t)
 		far := tun(t, h, "tun0")
-		h.Addr(t, "tun0", vip4.String()+"/24")
-		h.Addr(t, "tun0", vip6.String()+"/64")
+		h.AddAddr(t, "tun0", vip4.String()+"/24")
+		h.AddAddr(t, "tun0", vip6.String()+"/64")
 		f := open(t, h, kind)
 		cover(t, f)
 		for _, test := range []struct{ asker, vip netip.Addr }{
@@ -126,7 +126,7 @@ func TestBareDevices(t *testing.T) {
 		// What the host itself sends is dropped on its way out.
 		set(t, f, vip4, 0)
 		before := must.Get(f.Drops())(t)
-		h.Connects(t, netip.MustParseAddr("192.0.2.10"), short) // by source vip4, the only one
+		h.CanReach(t, netip.MustParseAddr("192.0.2.10"), short) // by source vip4, the only one
 		if after, err := f.Drops(); err != nil || after[vip4] == before[vip4] {
 			t.Errorf("nothing dropped on its way out (%v)", err)
 		}

@@ -30,47 +30,47 @@ const filterHandle = 0x7175_0000
 
 // freeHandle returns a handle that no filter of the list has. Several daemons may attach their fences at the same time,
 // so each fence looks for another one.
-func freeHandle(name string, list []attached) uint32 {
+func freeHandle(name string, list []attachedProgram) uint32 {
 	h := fnv.New32a()
 	h.Write([]byte(name))
 	for n := h.Sum32(); ; n++ {
 		handle := filterHandle | n&0xffff
-		if !slices.ContainsFunc(list, func(a attached) bool { return a.handle == handle }) {
+		if !slices.ContainsFunc(list, func(a attachedProgram) bool { return a.handle == handle }) {
 			return handle
 		}
 	}
 }
 
-func (clsact) side(dir direction) uint32 {
+func (clsact) parentHandle(dir direction) uint32 {
 	if dir == ingress {
 		return netlink.HANDLE_MIN_INGRESS
 	}
 	return netlink.HANDLE_MIN_EGRESS
 }
 
-func (c clsact) attached(d device, dir direction) ([]attached, error) {
+func (c clsact) listPrograms(d device, dir direction) ([]attachedProgram, error) {
 	dev := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: d.index}}
-	all, err := rtnetlink.Dump("the filters at "+dir.String(), func() ([]netlink.Filter, error) { return netlink.FilterList(dev, c.side(dir)) })
-	if noClsact(err) {
+	all, err := rtnetlink.Dump("the filters at "+dir.String(), func() ([]netlink.Filter, error) { return netlink.FilterList(dev, c.parentHandle(dir)) })
+	if isNoClsactErr(err) {
 		return nil, nil
 	}
-	return inOrder(all), err
+	return chainZeroFilters(all), err
 }
 
 // noClsact reports whether an error means that there is no such device, or no clsact on it.
-func noClsact(err error) bool {
+func isNoClsactErr(err error) bool {
 	return errors.Is(err, unix.ENODEV) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT)
 }
 
 // inOrder returns the BPF filters that always run, and are not only reached by a jump. A filter of classic BPF has no
 // program that could be asked for, but it counts too, because it may end the chain.
-func inOrder(all []netlink.Filter) (list []attached) {
+func chainZeroFilters(all []netlink.Filter) (list []attachedProgram) {
 	for _, f := range all {
 		b, ok := f.(*netlink.BpfFilter)
 		if !ok || b.Handle == 0 || b.Chain != nil && *b.Chain != 0 {
 			continue // the kernel also lists an entry without a handle for the preference itself
 		}
-		list = append(list, attached{ebpf.ProgramID(b.Id), b.Handle})
+		list = append(list, attachedProgram{ebpf.ProgramID(b.Id), b.Handle})
 	}
 	return list
 }
@@ -80,12 +80,12 @@ func (c clsact) attach(d device, dir direction, prog *ebpf.Program, name string)
 	if err := netlink.QdiscAdd(clsactQdisc(d)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return err
 	}
-	list, err := c.attached(d, dir)
+	list, err := c.listPrograms(d, dir)
 	if err != nil {
 		return err
 	}
 	err = netlink.FilterAdd(&netlink.BpfFilter{
-		FilterAttrs: netlink.FilterAttrs{LinkIndex: d.index, Parent: c.side(dir), Handle: freeHandle(name, list),
+		FilterAttrs: netlink.FilterAttrs{LinkIndex: d.index, Parent: c.parentHandle(dir), Handle: freeHandle(name, list),
 			Priority: filterPref, Protocol: unix.ETH_P_ALL},
 		Fd: prog.FD(), Name: name, DirectAction: true,
 	})
@@ -97,7 +97,7 @@ func (c clsact) attach(d device, dir direction, prog *ebpf.Program, name string)
 }
 
 // noRoom explains why a device with the queueing discipline ingress has no room, and what can be done.
-func noRoom(d device) error {
+func ingressQdiscError(d device) error {
 	return fmt.Errorf("cover %s: it has the queueing discipline ingress, which has no outgoing side and leaves no room for clsact, which has both; "+
 		"so this host could go on speaking there as an address that another has, and holds nothing. Where ingress is set up write clsact instead, "+
 		"and in its filters `ingress` instead of `parent ffff:`, and run `tc qdisc del dev %[1]s ingress` now. From Linux 6.6 on there is room for both", d.name)
@@ -108,17 +108,17 @@ func clsactQdisc(d device) *netlink.GenericQdisc {
 		LinkIndex: d.index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT}}
 }
 
-func (c clsact) detach(d device, dir direction, a attached) error {
+func (c clsact) detach(d device, dir direction, a attachedProgram) error {
 	return netlink.FilterDel(&netlink.BpfFilter{FilterAttrs: netlink.FilterAttrs{
-		LinkIndex: d.index, Parent: c.side(dir), Handle: a.handle,
+		LinkIndex: d.index, Parent: c.parentHandle(dir), Handle: a.handle,
 		Priority: filterPref, Protocol: unix.ETH_P_ALL}})
 }
 
 // clear removes the clsact discipline when it has no filter of any kind left.
-func (c clsact) clear(d device) error {
+func (c clsact) cleanup(d device) error {
 	dev := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: d.index}}
 	for _, dir := range directions {
-		all, err := netlink.FilterList(dev, c.side(dir))
+		all, err := netlink.FilterList(dev, c.parentHandle(dir))
 		if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
 			return fmt.Errorf("list the filters at %s: %w", dir, err)
 		}
@@ -130,7 +130,7 @@ func (c clsact) clear(d device) error {
 	req := nl.NewNetlinkRequest(unix.RTM_DELQDISC, unix.NLM_F_ACK)
 	req.AddData(&nl.TcMsg{Family: nl.FAMILY_ALL, Ifindex: int32(d.index), Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT})
 	req.AddData(nl.NewRtAttr(nl.TCA_KIND, nl.ZeroTerminated("clsact")))
-	if _, err := req.Execute(unix.NETLINK_ROUTE, 0); err != nil && !noClsact(err) {
+	if _, err := req.Execute(unix.NETLINK_ROUTE, 0); err != nil && !isNoClsactErr(err) {
 		return fmt.Errorf("remove the clsact queueing discipline: %w", err)
 	}
 	return nil

@@ -15,19 +15,19 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// TestLinkLocal: the fence is shut for a link-local address, which somebody else has on another link. There it goes on answering,
+// TestLinkLocalOnOtherLink: the fence is shut for a link-local address, which somebody else has on another link. There it goes on answering,
 // until a node says hello: then that device leads to the cluster's LAN too.
-func TestLinkLocal(t *testing.T) {
+func TestLinkLocalOnOtherLink(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		holder, lan, inside := nstest.New(t), nstest.New(t), nstest.New(t)
 		nstest.Connect(t, holder, "eth0", lan, "eth0")
 		nstest.Connect(t, holder, "docker0", inside, "eth0")
-		holder.Addr(t, "eth0", "fe80::1/64")
-		holder.Addr(t, "docker0", "fe80::1/64")
+		holder.AddAddr(t, "eth0", "fe80::1/64")
+		holder.AddAddr(t, "docker0", "fe80::1/64")
 		vip := netip.MustParseAddr("fe80::1")
 		f := open(t, holder, kind)
 		cover(t, f)
-		conns := map[*nstest.Host]*ask{lan: {lan.Open(t, "eth0"), lan.MAC(t, "eth0")}, inside: {inside.Open(t, "eth0"), inside.MAC(t, "eth0")}}
+		conns := map[*nstest.Host]*ask{lan: {lan.ListenPacket(t, "eth0"), lan.MAC(t, "eth0")}, inside: {inside.ListenPacket(t, "eth0"), inside.MAC(t, "eth0")}}
 		check := func(when string, onLAN, within bool) {
 			t.Helper()
 			for h, want := range map[*nstest.Host]bool{lan: onLAN, inside: within} {
@@ -35,7 +35,7 @@ func TestLinkLocal(t *testing.T) {
 				if want {
 					wait = long
 				}
-				if _, got := nstest.Asks(t, conns[h].conn, conns[h].mac, vip, wait); got != want {
+				if _, got := nstest.ProbeAddr(t, conns[h].conn, conns[h].mac, vip, wait); got != want {
 					t.Errorf("%s: it answers on the LAN %v: %v, want %v", when, h == lan, got, want)
 				}
 			}

@@ -15,15 +15,15 @@ func examine(want Kind) (Kind, error) {
 	if err := checkCapabilities(); err != nil {
 		return 0, err
 	}
-	h, err := openHook(want)
+	h, err := newAttacher(want)
 	if err != nil {
 		return 0, err
 	}
-	return h.kind(), (&Fence{hook: h}).obstructed()
+	return h.kind(), (&Fence{attacher: h}).checkIngressQdiscs()
 }
 
 // obstructed names the devices that have no room for the fence.
-func (f *Fence) obstructed() error {
+func (f *Fence) checkIngressQdiscs() error {
 	if f.Kind() != Clsact {
 		return nil
 	}
@@ -35,16 +35,16 @@ func (f *Fence) obstructed() error {
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return fmt.Errorf("list queueing disciplines: %w", err)
 	}
-	taken := map[int]bool{}
+	hasIngress := map[int]bool{}
 	for _, q := range all {
 		if q.Type() == "ingress" {
-			taken[q.Attrs().LinkIndex] = true
+			hasIngress[q.Attrs().LinkIndex] = true
 		}
 	}
 	var errs []error
 	for _, d := range devices {
-		if taken[d.index] && d.up && !f.inside(d) {
-			errs = append(errs, noRoom(d))
+		if hasIngress[d.index] && d.up && !f.isGuestOnly(d) {
+			errs = append(errs, ingressQdiscError(d))
 		}
 	}
 	return errors.Join(errs...)

@@ -14,7 +14,7 @@ import (
 func BenchmarkFrame(b *testing.B) {
 	tcp := append([]byte{2, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 2, 8, 0, 0x45, 0, 0, 86, 0, 0, 0, 0, 64, 6, 0, 0, 192, 0, 2, 1, 192, 0, 2, 2}, make([]byte, 66)...)
 	tcp[47] = 16 // ACK
-	for name, program := range map[string][]byte{"add7414": released(b), "this": object} {
+	for name, program := range map[string][]byte{"add7414": released(b), "this": bpfObject} {
 		for _, frame := range []string{"other", "open", "shared"} {
 			for _, dir := range directions {
 				if frame == "shared" && name != "this" {
@@ -49,7 +49,7 @@ func BenchmarkFrame(b *testing.B) {
 					if frame != "other" {
 						set(b, f, own[0], now(b).Add(time.Hour))
 					}
-					_, each, err := f.progs[0].by[dir][framed].Benchmark(tcp, max(b.N, 1), nil)
+					_, each, err := f.progs[0].variants[dir][ethernetFraming].Benchmark(tcp, max(b.N, 1), nil)
 					if err != nil {
 						b.Fatal(err)
 					}

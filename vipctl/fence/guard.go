@@ -25,31 +25,31 @@ func (f *Fence) Guard(addrs []netip.Addr) error {
 	if err != nil {
 		return err
 	}
-	is := slicesx.Set(have)
+	current := slicesx.Set(have)
 	wanted := make(map[netip.Addr]bool, len(addrs))
-	var fresh []netip.Addr
+	var added []netip.Addr
 	for _, a := range addrs {
 		a = a.WithZone("").Unmap()
-		if !is[a] && !wanted[a] {
-			fresh = append(fresh, a)
+		if !current[a] && !wanted[a] {
+			added = append(added, a)
 		}
 		wanted[a] = true
 	}
-	keys, err := keysOf(fresh)
+	keys, err := addrKeys(added)
 	if err != nil {
 		return err
 	}
-	if err := f.guard(keys); err != nil {
+	if err := f.addToBlocklist(keys); err != nil {
 		return err
 	}
 	listed := slices.Collect(maps.Keys(wanted))
-	f.fresh.guarded.Store(&listed)
+	f.arpGuard.blocklist.Store(&listed)
 	var errs []error
 	for _, a := range have {
 		if wanted[a] {
 			continue
 		}
-		if err := f.maps[ours].Delete(a.As16()); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
+		if err := f.maps[blocklistMap].Delete(a.As16()); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
 			errs = append(errs, fmt.Errorf("guard %s no more: %w", a, err))
 		}
 	}
@@ -59,8 +59,8 @@ func (f *Fence) Guard(addrs []netip.Addr) error {
 // These values go into the map "ours" of fence.bpf.c. silent means that no device has heard the true owner yet. served
 // marks an address for which this host is a real server.
 const (
-	silent uint32 = 1
-	served uint32 = 1 << 24
+	ownerUnknown  uint32 = 1
+	realServerBit uint32 = 1 << 24
 )
 
 // Serve makes this host a real server for these of the guarded addresses, as behind a load balancer. It may send IP
@@ -68,22 +68,22 @@ const (
 // ends. Addresses that Guard and Delete add to the list later are silent again. Only the agent's goroutine may call it:
 // see Fence.
 func (f *Fence) Serve(addrs []netip.Addr) error {
-	have, err := readMap[uint32](f.maps[ours])
+	have, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
 		return fmt.Errorf("read which addresses are guarded: %w", err)
 	}
-	changed := map[uint32][]key{}
+	changed := map[uint32][]addrKey{}
 	for a, value := range have {
-		should := uint32(0)
+		want := uint32(0)
 		if slices.Contains(addrs, a) {
-			should = served
+			want = realServerBit
 		}
-		if value&served != should {
-			changed[silent|should] = append(changed[silent|should], a.As16())
+		if value&realServerBit != want {
+			changed[ownerUnknown|want] = append(changed[ownerUnknown|want], a.As16())
 		}
 	}
 	for value, keys := range changed {
-		if done, err := update(f.maps[ours], keys, value); err != nil {
+		if done, err := batchUpdate(f.maps[blocklistMap], keys, value); err != nil {
 			return fmt.Errorf("have this host serve as %s, or not any more: %w", netip.AddrFrom16(keys[done]).Unmap(), err)
 		}
 	}
@@ -91,8 +91,8 @@ func (f *Fence) Serve(addrs []netip.Addr) error {
 }
 
 // guard adds keys to the list.
-func (f *Fence) guard(keys []key) error {
-	done, err := update(f.maps[ours], keys, silent)
+func (f *Fence) addToBlocklist(keys []addrKey) error {
+	done, err := batchUpdate(f.maps[blocklistMap], keys, ownerUnknown)
 	if err != nil {
 		return fmt.Errorf("guard %s, which is not leased here: %w", netip.AddrFrom16(keys[done]).Unmap(), err)
 	}
@@ -101,7 +101,7 @@ func (f *Fence) guard(keys []key) error {
 
 // Guarded returns the addresses of the last Guard, sorted. That may have been an earlier process's.
 func (f *Fence) Guarded() ([]netip.Addr, error) {
-	guarded, err := readMap[uint32](f.maps[ours])
+	guarded, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
 		return nil, fmt.Errorf("read which addresses are guarded: %w", err)
 	}
@@ -121,24 +121,24 @@ type Outlet struct {
 }
 
 // An outlet has the form of struct outlet in fence.bpf.c.
-type outlet struct {
+type outletValue struct {
 	MAC     [6]byte
 	Proxies uint8 // proxy and pvlan
 	_       uint8
 }
 
 const (
-	proxy = 1 << iota
-	pvlan
+	proxyFlag = 1 << iota
+	pvlanFlag
 )
 
 // knowVirtual names the device of a virtual router as an outlet before it can send anything. The fence would take what this host routes by an
 // unknown device for frames that a bridge passes on, and SetOutlets follows seconds later.
-func (f *Fence) knowVirtual(index int, mac net.HardwareAddr) error {
+func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 	if !OfMAC(mac).IsValid() {
 		return nil
 	}
-	if err := f.maps[outlets].Put(uint32(index), outlet{MAC: [6]byte(mac)}); err != nil {
+	if err := f.maps[outletsMap].Put(uint32(index), outletValue{MAC: [6]byte(mac)}); err != nil {
 		return fmt.Errorf("tell the fence of the device of %s: %w", mac, err)
 	}
 	return nil
@@ -148,23 +148,23 @@ func (f *Fence) knowVirtual(index int, mac net.HardwareAddr) error {
 func (f *Fence) SetOutlets(list []Outlet) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	wanted := make(map[uint32]outlet, len(list))
+	wanted := make(map[uint32]outletValue, len(list))
 	for _, o := range list {
-		v := outlet{}
+		v := outletValue{}
 		copy(v.MAC[:], o.MAC)
 		if o.Proxies {
-			v.Proxies = proxy
+			v.Proxies = proxyFlag
 		}
 		if o.Private {
-			v.Proxies |= pvlan
+			v.Proxies |= pvlanFlag
 		}
 		wanted[uint32(o.Index)] = v
 	}
-	have, err := f.outlets()
+	have, err := f.readOutlets()
 	if err != nil {
 		return err
 	}
-	return rewrite(f.maps[outlets], have, wanted)
+	return syncMap(f.maps[outletsMap], have, wanted)
 }
 
 // Outlets returns a function that reports whether a device was named by the last SetOutlets, which may have been an
@@ -172,18 +172,18 @@ func (f *Fence) SetOutlets(list []Outlet) error {
 func (f *Fence) Outlets() (func(device int) bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	have, err := f.outlets()
+	have, err := f.readOutlets()
 	if err != nil {
 		return nil, err
 	}
 	return func(device int) bool {
-		_, is := have[uint32(device)]
-		return is || len(have) == 0
+		_, ok := have[uint32(device)]
+		return ok || len(have) == 0
 	}, nil
 }
 
-func (f *Fence) outlets() (map[uint32]outlet, error) {
-	have, err := readSmall[uint32, outlet](f.maps[outlets])
+func (f *Fence) readOutlets() (map[uint32]outletValue, error) {
+	have, err := readSmallMap[uint32, outletValue](f.maps[outletsMap])
 	if err != nil {
 		return nil, fmt.Errorf("read which devices are guarded: %w", err)
 	}

@@ -55,7 +55,7 @@ func newTown(t *testing.T) *town {
 		{w.container, "eth0", "fe80::4/64"}, {w.owner, "eth0", "fe80::5/64"},
 		{w.owner, "lo", vip4.String() + "/32"}, {w.owner, "lo", vip6.String() + "/128"},
 	} {
-		a.h.Addr(t, a.link, a.prefix)
+		a.h.AddAddr(t, a.link, a.prefix)
 	}
 	w.run(t, w.member, "sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 net.ipv4.ip_nonlocal_bind=1 net.ipv6.ip_nonlocal_bind=1")
 	w.run(t, w.container, "ip route add default via 10.9.0.1", "ip -6 route add default via fd09::1")
@@ -178,7 +178,7 @@ func packetFrom(t *testing.T, h *nstest.Host, link string, frame []byte, err err
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn := h.Open(t, link)
+	conn := h.ListenPacket(t, link)
 	defer conn.Close()
 	nstest.Send(t, conn, frame)
 }
@@ -285,14 +285,14 @@ func TestGuard(t *testing.T) {
 				must.Do(t, f.SetOutlets(w.outlet(t)))
 				check := func(when string, want bool) {
 					t.Helper()
-					ear := w.client.Open(t, "eth0")
+					ear := w.client.ListenPacket(t, "eth0")
 					defer ear.Close()
 					within := long
 					if !want {
 						within = short
 					}
 					v.speak(t, w)
-					if heard := nstest.Hears(t, ear, within, func(frame []byte) bool { return speaksAs(frame, v.as) }); heard != want {
+					if heard := nstest.WaitForFrame(t, ear, within, func(frame []byte) bool { return speaksAs(frame, v.as) }); heard != want {
 						t.Errorf("%s: heard: %v", when, heard)
 					}
 				}
@@ -325,17 +325,17 @@ func TestGuardedTraffic(t *testing.T) {
 		guard(t, f, vip4)
 		w.nat(t, "in", "ip daddr "+vip4.String()+" udp dport 5300 dnat ip to 10.8.0.2")
 		w.echo(t, w.owner, "10.8.0.2:5300")
-		ear := w.container.Open(t, "eth0")
+		ear := w.container.ListenPacket(t, "eth0")
 		w.say(t, w.container, at("10.9.0.2", 4000), netip.AddrPortFrom(vip4, 5300), 10)
-		if !nstest.Hears(t, ear, long, func(frame []byte) bool { return speaksAs(frame, vip4) }) {
+		if !nstest.WaitForFrame(t, ear, long, func(frame []byte) bool { return speaksAs(frame, vip4) }) {
 			t.Error("a container gets no answer from a service that its own host translates")
 		}
 	})
 }
 
-// TestGuardIsFoundAgain: the next life of the daemon finds the list in force, and
+// TestBlocklistSurvivesRestart: the next life of the daemon finds the list in force, and
 // replaces it as a whole.
-func TestGuardIsFoundAgain(t *testing.T) {
+func TestBlocklistSurvivesRestart(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		w := newTown(t)
 		f := open(t, w.member, kind)
@@ -343,11 +343,11 @@ func TestGuardIsFoundAgain(t *testing.T) {
 		must.Do(t, f.SetOutlets(w.outlet(t)))
 		guard(t, f, vip4, vip6, vip4)
 		must.Do(t, f.Close())
-		ear := w.client.Open(t, "eth0")
+		ear := w.client.ListenPacket(t, "eth0")
 		silent := func(when string) {
 			t.Helper()
 			voices[0].speak(t, w)
-			if nstest.Hears(t, ear, short, func(frame []byte) bool { return speaksAs(frame, vip6) }) {
+			if nstest.WaitForFrame(t, ear, short, func(frame []byte) bool { return speaksAs(frame, vip6) }) {
 				t.Errorf("%s the address is spoken for", when)
 			}
 		}
@@ -362,15 +362,15 @@ func TestGuardIsFoundAgain(t *testing.T) {
 			t.Errorf("with another list Guarded() = %v, %v", got, err)
 		}
 		must.Do(t, g.SetOutlets(nil))
-		if left, err := g.outlets(); err != nil || len(left) != 0 {
+		if left, err := g.readOutlets(); err != nil || len(left) != 0 {
 			t.Errorf("outlets that are none any more: %v, %v", left, err)
 		}
 	})
 }
 
-// TestLeftover: what a dead daemon left keeps packets from being forwarded to the address's new owner only
+// TestExpiredEntryStopsBlockingForwarding: what a dead daemon left keeps packets from being forwarded to the address's new owner only
 // as long as the address can be on the host, and the host from speaking as it for good.
-func TestLeftover(t *testing.T) {
+func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		w := newTown(t)
 		f := open(t, w.member, kind)
@@ -386,15 +386,15 @@ func TestLeftover(t *testing.T) {
 				t.Skipf("SKIPPED: this machine runs for less than %s", c.over)
 			}
 			set(t, f, vip4, at)
-			if got := w.container.Connects(t, vip4, map[bool]time.Duration{true: long, false: short}[c.reaches]); got != c.reaches {
+			if got := w.container.CanReach(t, vip4, map[bool]time.Duration{true: long, false: short}[c.reaches]); got != c.reaches {
 				t.Errorf("%s after the deadline a container reaches the new owner: %v", c.over, got)
 			}
-			if !w.member.Connects(t, vip4, long) {
+			if !w.member.CanReach(t, vip4, long) {
 				t.Errorf("%s after the deadline the host, which does not have the address, does not reach the new owner", c.over)
 			}
-			ear := w.client.Open(t, "eth0")
+			ear := w.client.ListenPacket(t, "eth0")
 			voices[2].speak(t, w)
-			if nstest.Hears(t, ear, short, func(frame []byte) bool { return speaksAs(frame, vip4) }) {
+			if nstest.WaitForFrame(t, ear, short, func(frame []byte) bool { return speaksAs(frame, vip4) }) {
 				t.Errorf("%s after the deadline the host speaks as the address", c.over)
 			}
 		}
@@ -410,15 +410,15 @@ func TestBridge(t *testing.T) {
 		machine, lan := w.container, w.client
 		w.run(t, w.member, "ip addr flush dev eth0", "ip addr flush dev c0", "ip link add br0 type bridge forward_delay 0", "ip link set eth0 master br0", "ip link set c0 master br0", "ip link set br0 up",
 			"ip addr add 192.0.2.1/24 dev br0", "ip addr add "+vip4.String()+"/24 dev br0", "ip addr add "+vip6.String()+"/64 dev br0 nodad")
-		machine.Addr(t, "eth0", "192.0.2.7/24")
-		machine.Addr(t, "eth0", "2001:db8::7/64")
+		machine.AddAddr(t, "eth0", "192.0.2.7/24")
+		machine.AddAddr(t, "eth0", "2001:db8::7/64")
 		f := open(t, w.member, kind)
 		cover(t, f)
 		guard(t, f, vip4, vip6)
 		w.port = "br0"
 		must.Do(t, f.SetOutlets(w.outlet(t)))
 		asks := func(h *nstest.Host, vip netip.Addr, within time.Duration) string {
-			by, _ := nstest.Asks(t, h.Open(t, "eth0"), h.MAC(t, "eth0"), vip, within)
+			by, _ := nstest.ProbeAddr(t, h.ListenPacket(t, "eth0"), h.MAC(t, "eth0"), vip, within)
 			return by.String()
 		}
 		virtual := net.HardwareAddr{0, 0, 0x5e, 0, 1, 51}
@@ -432,7 +432,7 @@ func TestBridge(t *testing.T) {
 			set(t, f, vip, 0)
 			set(t, f, OfMAC(virtual), 0)
 			for _, h := range []*nstest.Host{machine, lan} {
-				if by := asks(h, vip, short); by != "" || h.Connects(t, vip, short) {
+				if by := asks(h, vip, short); by != "" || h.CanReach(t, vip, short) {
 					t.Errorf("%s: the host speaks through the bridge past the deadline, by ARP or ND as %q", vip, by)
 				}
 			}
@@ -443,7 +443,7 @@ func TestBridge(t *testing.T) {
 			if by := asks(machine, vip, long); by != virtual.String() {
 				t.Errorf("%s: the virtual machine is answered by %q, want the new owner", vip, by)
 			}
-			if !machine.Connects(t, vip, long) {
+			if !machine.CanReach(t, vip, long) {
 				t.Errorf("%s: the virtual machine does not reach the new owner", vip)
 			}
 		}

@@ -11,7 +11,7 @@ import (
 const loopbackIndex = 1 // the same in every network namespace
 
 // openHook returns the wanted way of attaching, or the best one that this kernel has.
-func openHook(want Kind) (hook, error) {
+func newAttacher(want Kind) (attacher, error) {
 	if want == Clsact {
 		return clsact{}, nil
 	}
@@ -22,7 +22,7 @@ func openHook(want Kind) (hook, error) {
 	case want == 0 && (errors.Is(err, unix.EINVAL) || errors.Is(err, ebpf.ErrNotSupported)):
 		return clsact{}, nil // before Linux 6.6
 	default:
-		return nil, unavailable("the kernel must allow BPF programs on devices", err)
+		return nil, unavailableError("the kernel must allow BPF programs on devices", err)
 	}
 }
 
@@ -32,20 +32,20 @@ type tcx struct{}
 
 func (tcx) kind() Kind { return TCX }
 
-func (tcx) side(dir direction) ebpf.AttachType {
+func (tcx) attachType(dir direction) ebpf.AttachType {
 	if dir == ingress {
 		return ebpf.AttachTCXIngress
 	}
 	return ebpf.AttachTCXEgress
 }
 
-func (t tcx) attached(d device, dir direction) ([]attached, error) {
+func (t tcx) listPrograms(d device, dir direction) ([]attachedProgram, error) {
 	// ENOSPC means that the list has grown since it was counted.
-	const tries = 5
+	const maxAttempts = 5
 	var err error
-	for range tries {
+	for range maxAttempts {
 		var res *link.QueryResult
-		res, err = link.QueryPrograms(link.QueryOptions{Target: d.index, Attach: t.side(dir)})
+		res, err = link.QueryPrograms(link.QueryOptions{Target: d.index, Attach: t.attachType(dir)})
 		switch {
 		case errors.Is(err, unix.ENODEV), errors.Is(err, unix.ENOENT):
 			return nil, nil
@@ -54,9 +54,9 @@ func (t tcx) attached(d device, dir direction) ([]attached, error) {
 		case err != nil:
 			return nil, err
 		}
-		list := make([]attached, 0, len(res.Programs))
+		list := make([]attachedProgram, 0, len(res.Programs))
 		for _, p := range res.Programs {
-			list = append(list, attached{id: p.ID})
+			list = append(list, attachedProgram{id: p.ID})
 		}
 		return list, nil
 	}
@@ -65,17 +65,17 @@ func (t tcx) attached(d device, dir direction) ([]attached, error) {
 
 func (t tcx) attach(d device, dir direction, prog *ebpf.Program, _ string) error {
 	return link.RawAttachProgram(link.RawAttachProgramOptions{
-		Target: d.index, Program: prog, Attach: t.side(dir), Anchor: link.Head()})
+		Target: d.index, Program: prog, Attach: t.attachType(dir), Anchor: link.Head()})
 }
 
-func (t tcx) detach(d device, dir direction, a attached) error {
+func (t tcx) detach(d device, dir direction, a attachedProgram) error {
 	prog, err := ebpf.NewProgramFromID(a.id)
 	if err != nil {
 		return err
 	}
 	defer prog.Close()
 	return link.RawDetachProgram(link.RawDetachProgramOptions{
-		Target: d.index, Program: prog, Attach: t.side(dir)})
+		Target: d.index, Program: prog, Attach: t.attachType(dir)})
 }
 
-func (tcx) clear(device) error { return nil }
+func (tcx) cleanup(device) error { return nil }

@@ -109,10 +109,10 @@ func foreign(t *testing.T, h *nstest.Host, f *Fence, name string) {
 		d := deviceNamed(t, h, name)
 		for _, dir := range directions {
 			if f.Kind() == TCX {
-				err = f.hook.attach(d, dir, prog, "other")
+				err = f.attacher.attach(d, dir, prog, "other")
 			} else {
 				err = netlink.FilterReplace(&netlink.BpfFilter{
-					FilterAttrs: netlink.FilterAttrs{LinkIndex: d.index, Parent: clsact{}.side(dir),
+					FilterAttrs: netlink.FilterAttrs{LinkIndex: d.index, Parent: clsact{}.parentHandle(dir),
 						Handle: netlink.MakeHandle(0, 1), Priority: 1, Protocol: unix.ETH_P_ALL},
 					Fd: prog.FD(), Name: "other", DirectAction: true})
 			}
@@ -137,23 +137,23 @@ func TestKeep(t *testing.T) {
 		set(t, f, vip4, 0)
 		nstest.Connect(t, holder, "late0", asker, "late0")
 		nstest.Eventually(t, "late0 has the fence", func() bool { return covers(t, f, "late0") })
-		if _, ok := nstest.Asks(t, asker.Open(t, "late0"), asker.MAC(t, "late0"), vip4, short); ok {
+		if _, ok := nstest.ProbeAddr(t, asker.ListenPacket(t, "late0"), asker.MAC(t, "late0"), vip4, short); ok {
 			t.Error("answers on late0")
 		}
 
 		foreign(t, holder, f, "eth0")
 		nstest.Eventually(t, "the fence goes before another program", func() bool { return covers(t, f, "eth0") && k.saidAgain("eth0") })
-		if n := attachedTo(t, holder, f.hook, deviceNamed(t, holder, "eth0"), ingress); n != 2 {
+		if n := attachedTo(t, holder, f.attacher, deviceNamed(t, holder, "eth0"), ingress); n != 2 {
 			t.Errorf("%d programs on eth0, want the fence and the other one", n)
 		}
-		if _, ok := nstest.Asks(t, asker.Open(t, "eth0"), asker.MAC(t, "eth0"), vip4, short); ok {
+		if _, ok := nstest.ProbeAddr(t, asker.ListenPacket(t, "eth0"), asker.MAC(t, "eth0"), vip4, short); ok {
 			t.Error("answers on eth0")
 		}
 
 		holder.Run(t, func() error {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			return f.uncover(deviceNamed(t, holder, "late0"))
+			return f.detachDevice(deviceNamed(t, holder, "late0"))
 		})
 		nstest.Eventually(t, "late0 has the fence again", func() bool { return covers(t, f, "late0") && k.saidAgain("late0") })
 		if err := k.problem(); err != nil {
@@ -162,14 +162,14 @@ func TestKeep(t *testing.T) {
 	})
 }
 
-// TestNotReplaced: with clsact, who replaces the filter of handle 1 at preference 1 does not take the
+// TestSurvivesReplacementOfHandleOne: with clsact, who replaces the filter of handle 1 at preference 1 does not take the
 // fence away by that.
-func TestNotReplaced(t *testing.T) {
+func TestSurvivesReplacementOfHandleOne(t *testing.T) {
 	holder, _ := pair(t)
 	f := open(t, holder, Clsact)
 	cover(t, f)
 	foreign(t, holder, f, "eth0")
-	if n := attachedTo(t, holder, f.hook, deviceNamed(t, holder, "eth0"), ingress); n != 2 {
+	if n := attachedTo(t, holder, f.attacher, deviceNamed(t, holder, "eth0"), ingress); n != 2 {
 		t.Errorf("%d programs on eth0, want the fence and the other one", n)
 	}
 }
@@ -227,7 +227,7 @@ func container(t *testing.T, h, inside *nstest.Host, name string) {
 			PeerNamespace: netlink.NsFd(inside.Fd())}); err != nil {
 			return err
 		}
-		return nstest.Up(name)
+		return nstest.SetLinkUp(name)
 	})
 }
 
@@ -252,9 +252,9 @@ func ingressQdisc(l netlink.Link) netlink.Qdisc {
 func TestGuestOnABridge(t *testing.T) {
 	holder, guest := nstest.New(t), nstest.New(t)
 	holder.Run(t, func() error { return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}) })
-	alter(t, holder, "br0", func(netlink.Link) error { return nstest.Up("br0") })
+	alter(t, holder, "br0", func(netlink.Link) error { return nstest.SetLinkUp("br0") })
 	for _, prefix := range []string{"192.0.2.1/24", "2001:db8::1/64", vip4.String() + "/24", vip6.String() + "/64"} {
-		holder.Addr(t, "br0", prefix)
+		holder.AddAddr(t, "br0", prefix)
 	}
 	f := open(t, holder, Clsact)
 	keep(t, f, seldom)
@@ -270,19 +270,19 @@ func TestGuestOnABridge(t *testing.T) {
 	alter(t, holder, "port0", enslave)
 	nstest.Eventually(t, "ingress can be set up on port0", func() bool { return addIngress(t, holder, "port0") == nil })
 
-	guest.Addr(t, "eth0", "192.0.2.9/24")
-	guest.Addr(t, "eth0", "2001:db8::9/64")
-	conn, mac := guest.Open(t, "eth0"), guest.MAC(t, "eth0")
+	guest.AddAddr(t, "eth0", "192.0.2.9/24")
+	guest.AddAddr(t, "eth0", "2001:db8::9/64")
+	conn, mac := guest.ListenPacket(t, "eth0"), guest.MAC(t, "eth0")
 	nstest.Eventually(t, "the bridge forwards", func() bool {
-		_, ok := nstest.Asks(t, conn, mac, vip4, short)
+		_, ok := nstest.ProbeAddr(t, conn, mac, vip4, short)
 		return ok
 	})
 	for _, addr := range []netip.Addr{vip4, vip6} {
 		set(t, f, addr, 0)
-		if _, ok := nstest.Asks(t, conn, mac, addr, short); ok {
+		if _, ok := nstest.ProbeAddr(t, conn, mac, addr, short); ok {
 			t.Errorf("%s answers a guest by ARP or ND", addr)
 		}
-		if guest.Connects(t, addr, short) {
+		if guest.CanReach(t, addr, short) {
 			t.Errorf("%s answers a guest by TCP", addr)
 		}
 	}
@@ -296,12 +296,12 @@ func TestGuestOnABridge(t *testing.T) {
 	nstest.Eventually(t, "port0 has the fence when it has left the bridge", func() bool { return covers(t, f, "port0") })
 	alter(t, holder, "port0", enslave)
 	nstest.Eventually(t, "port0 is spared again", func() bool { return !covers(t, f, "port0") })
-	holder.Addr(t, "port0", "198.51.100.1/24")
+	holder.AddAddr(t, "port0", "198.51.100.1/24")
 	nstest.Eventually(t, "port0 has the fence when an address comes to it", func() bool { return covers(t, f, "port0") })
 }
 
-// TestNamedDevices: where an address is to be placed the fence stands, port of a bridge or not.
-func TestNamedDevices(t *testing.T) {
+// TestCoverDeviceOverridesExemption: where an address is to be placed the fence stands, port of a bridge or not.
+func TestCoverDeviceOverridesExemption(t *testing.T) {
 	holder, guest := nstest.New(t), nstest.New(t)
 	nstest.Connect(t, holder, "port0", guest, "eth0")
 	holder.Run(t, func() error { return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}) })
@@ -334,7 +334,7 @@ func TestIngress(t *testing.T) {
 	if err := addIngress(t, holder, "eth0"); err != nil {
 		t.Skipf("SKIPPED: this kernel has no ingress queueing discipline: %v", err)
 	}
-	holder.Addr(t, "eth0", "192.0.2.3/24") // a LAN
+	holder.AddAddr(t, "eth0", "192.0.2.3/24") // a LAN
 	holder.Run(t, func() error {
 		if kind, err := examine(Clsact); kind != Clsact || err == nil || !strings.Contains(err.Error(), "cover eth0") {
 			t.Errorf("examined: %v, %v", kind, err)
@@ -357,7 +357,7 @@ func TestIngress(t *testing.T) {
 			t.Errorf("%q does not say %q", got, want)
 		}
 	}
-	if _, ok := nstest.Asks(t, asker.Open(t, "eth0"), asker.MAC(t, "eth0"), vip4, short); ok {
+	if _, ok := nstest.ProbeAddr(t, asker.ListenPacket(t, "eth0"), asker.MAC(t, "eth0"), vip4, short); ok {
 		t.Error("answers on eth0")
 	}
 	if !covers(t, f, "lo") || covers(t, f, "eth0") {
@@ -365,7 +365,7 @@ func TestIngress(t *testing.T) {
 	}
 	// As when clsact is replaced by ingress between the two sides of a device.
 	holder.Run(t, func() error {
-		return f.hook.attach(deviceNamed(t, holder, "eth0"), egress, f.progs[0].by[egress][framed], "late")
+		return f.attacher.attach(deviceNamed(t, holder, "eth0"), egress, f.progs[0].variants[egress][ethernetFraming], "late")
 	})
 	if _, err := f.Cover(); err == nil {
 		t.Error("the program of the outgoing side is taken for one of the incoming side")
@@ -388,7 +388,7 @@ func TestIngressOfAGuest(t *testing.T) {
 	f := open(t, holder, Clsact)
 	k := keep(t, f, seldom)
 	asks := func() bool {
-		_, ok := nstest.Asks(t, guest.Open(t, "guest0"), guest.MAC(t, "guest0"), vip4, short)
+		_, ok := nstest.ProbeAddr(t, guest.ListenPacket(t, "guest0"), guest.MAC(t, "guest0"), vip4, short)
 		return ok
 	}
 	if !asks() {
@@ -406,7 +406,7 @@ func TestIngressOfAGuest(t *testing.T) {
 	nstest.Eventually(t, "guest0 has the whole fence", func() bool { return covers(t, f, "guest0") })
 	alter(t, holder, "guest0", func(l netlink.Link) error {
 		for { // until it is quicker than the fence, which comes back
-			if err := netlink.QdiscDel(clsactQdisc(deviceOf(l))); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EINVAL) {
+			if err := netlink.QdiscDel(clsactQdisc(deviceFromLink(l))); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EINVAL) {
 				return err
 			}
 			if err := netlink.QdiscAdd(ingressQdisc(l)); !errors.Is(err, unix.EEXIST) {
@@ -415,15 +415,15 @@ func TestIngressOfAGuest(t *testing.T) {
 		}
 	})
 	nstest.Eventually(t, "the incoming side is covered again", func() bool { return !asks() })
-	holder.Addr(t, "guest0", "198.51.100.1/24") // it may be a LAN
+	holder.AddAddr(t, "guest0", "198.51.100.1/24") // it may be a LAN
 	nstest.Eventually(t, "an address on guest0 needs the whole fence", func() bool { return k.problem() != nil })
 	if err := f.CoverDevice("guest0"); err == nil {
 		t.Error("a virtual address may be placed on guest0")
 	}
 }
 
-// TestIngressStays: who set ingress up finds it there when the fence has gone.
-func TestIngressStays(t *testing.T) {
+// TestDetachKeepsIngressQdisc: who set ingress up finds it there when the fence has gone.
+func TestDetachKeepsIngressQdisc(t *testing.T) {
 	holder, guest := pair(t)
 	nstest.Connect(t, holder, "guest0", guest, "guest0")
 	if err := addIngress(t, holder, "guest0"); err != nil {
@@ -431,11 +431,11 @@ func TestIngressStays(t *testing.T) {
 	}
 	f := open(t, holder, Clsact)
 	cover(t, f)
-	if n := attachedTo(t, holder, f.hook, deviceNamed(t, holder, "guest0"), ingress); n != 1 {
+	if n := attachedTo(t, holder, f.attacher, deviceNamed(t, holder, "guest0"), ingress); n != 1 {
 		t.Errorf("%d programs on guest0", n)
 	}
 	must.Do(t, f.Detach())
-	if n := attachedTo(t, holder, f.hook, deviceNamed(t, holder, "guest0"), ingress); n != 0 {
+	if n := attachedTo(t, holder, f.attacher, deviceNamed(t, holder, "guest0"), ingress); n != 0 {
 		t.Errorf("%d programs are left on guest0", n)
 	}
 	alter(t, holder, "guest0", delIngress) // fails if it is not there

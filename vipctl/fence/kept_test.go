@@ -14,9 +14,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestKept moves both addresses from one host to another, and a connection to each goes on. Nobody but the new owner is
+// TestRelayedConnections moves both addresses from one host to another, and a connection to each goes on. Nobody but the new owner is
 // heard as the address.
-func TestKept(t *testing.T) {
+func TestRelayedConnections(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		w := &town{}
 		must := func(err error) {
@@ -31,8 +31,8 @@ func TestKept(t *testing.T) {
 			port := fmt.Sprint("p", i)
 			nstest.Connect(t, h, "eth0", lan, port)
 			w.run(t, lan, "ip link set "+port+" master br0")
-			h.Addr(t, "eth0", fmt.Sprintf("192.0.2.%d/24", i+1))
-			h.Addr(t, "eth0", fmt.Sprintf("2001:db8::%d/64", i+1))
+			h.AddAddr(t, "eth0", fmt.Sprintf("192.0.2.%d/24", i+1))
+			h.AddAddr(t, "eth0", fmt.Sprintf("2001:db8::%d/64", i+1))
 		}
 		var fences []*Fence
 		for _, h := range []*nstest.Host{last, next} {
@@ -100,7 +100,7 @@ func TestKept(t *testing.T) {
 			says(c, "a")
 		}
 		must(old.SetUntil(both, 0))
-		ear := lan.Open(t, "p0") // all that the last owner says
+		ear := lan.ListenPacket(t, "p0") // all that the last owner says
 		must(old.KeepBehind("eth0", both, hour))
 		w.run(t, last, "ip link add k0 type veth peer name k1", "ip link set k0 up", "ip addr add "+vip4.String()+"/32 dev k0 scope host",
 			"ip route del table local local "+vip4.String()+" dev k0", "ip addr del "+vip4.String()+"/24 dev eth0", "ip addr del "+vip6.String()+"/64 dev eth0",
@@ -111,7 +111,7 @@ func TestKept(t *testing.T) {
 			from, to := c.LocalAddr().(*net.TCPAddr).AddrPort(), c.RemoteAddr().(*net.TCPAddr).AddrPort()
 			peer, vip := from.Addr().As16(), to.Addr().As16()
 			flow := binary.BigEndian.AppendUint16(append(peer[:], vip[:]...), from.Port())
-			must(owner.maps[flows].Put(binary.BigEndian.AppendUint16(flow, to.Port()), uint32(1)))
+			must(owner.maps[flowsMap].Put(binary.BigEndian.AppendUint16(flow, to.Port()), uint32(1)))
 		}
 		earlier(conns[0])
 		earlier(conns[1])
@@ -140,20 +140,20 @@ func TestKept(t *testing.T) {
 				return bytes.Equal(frame[6:12], mac) && (speaksAs(frame, vip4) || speaksAs(frame, vip6))
 			}
 		}
-		if nstest.Hears(t, ear, short, speaks(last)) {
+		if nstest.WaitForFrame(t, ear, short, speaks(last)) {
 			t.Error("the last owner is heard as the address")
 		}
 		must(owner.SetUntil(both, 0))
-		ear = client.Open(t, "eth0")
+		ear = client.ListenPacket(t, "eth0")
 		for _, c := range conns {
 			_, _ = c.Write([]byte("?"))
 		}
-		if nstest.Hears(t, ear, short, speaks(next)) {
+		if nstest.WaitForFrame(t, ear, short, speaks(next)) {
 			t.Error("the owner passes on what the last owner says, and its deadline is over")
 		}
 		must(owner.Delete(both))
 		for i, f := range fences { // else the map would be full one day
-			if left, err := readMap[part](f.maps[parts]); err != nil || len(left) != 2*(1-i) {
+			if left, err := readMap[relayEntry](f.maps[relaysMap]); err != nil || len(left) != 2*(1-i) {
 				t.Errorf("host %d still has a part in %v, %v", i, left, err)
 			}
 		}

@@ -12,14 +12,14 @@ import (
 
 // newDevices keeps the host from answering ARP on devices that do not have the fence. These are devices that have just
 // appeared, and those that appear after this process has died.
-type newDevices struct {
-	guarded atomic.Pointer[[]netip.Addr] // the last list of Guard, which may have been an earlier process's; atomic, because Guard must not wait
+type arpGuard struct {
+	blocklist atomic.Pointer[[]netip.Addr] // the last list of Guard, which may have been an earlier process's; atomic, because Guard must not wait
 
 	// The fence's mu guards the fields below.
 	filter  *arpfilter.Filter
-	told    *[]netip.Addr // the addresses that the filter has
+	applied *[]netip.Addr // the addresses that the filter has
 	covered map[int]bool  // the devices that have the fence, by their numbers
-	changed bool          // covered has changed since the filter was told
+	dirty   bool          // covered has changed since the filter was told
 	err     error         // why there is no filter; nil if there is one
 }
 
@@ -31,52 +31,52 @@ type newDevices struct {
 func (f *Fence) GuardNewDevices() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.fresh.upToDate() {
-		return f.fresh.err
+	if f.arpGuard.isUpToDate() {
+		return f.arpGuard.err
 	}
-	return f.ns.Do(f.fresh.tell)
+	return f.ns.Do(f.arpGuard.apply)
 }
 
 // begin forgets which devices are covered.
-func (n *newDevices) begin(tag string, guarded []netip.Addr) {
-	n.guarded.Store(&guarded)
-	n.filter, n.covered, n.changed = arpfilter.New(tag), map[int]bool{}, true
+func (g *arpGuard) reset(tag string, blocklist []netip.Addr) {
+	g.blocklist.Store(&blocklist)
+	g.filter, g.covered, g.dirty = arpfilter.New(tag), map[int]bool{}, true
 }
 
-func (n *newDevices) upToDate() bool { return !n.changed && n.told == n.guarded.Load() }
+func (g *arpGuard) isUpToDate() bool { return !g.dirty && g.applied == g.blocklist.Load() }
 
 // tell brings the filter up to date.
-func (n *newDevices) tell() error {
-	if n.upToDate() || errors.Is(n.err, arpfilter.ErrUnavailable) {
-		return n.err
+func (g *arpGuard) apply() error {
+	if g.isUpToDate() || errors.Is(g.err, arpfilter.ErrUnavailable) {
+		return g.err
 	}
-	n.changed, n.told = false, n.guarded.Load()
-	n.err = n.filter.Set(*n.told, slices.Collect(maps.Keys(n.covered)))
-	return n.err
+	g.dirty, g.applied = false, g.blocklist.Load()
+	g.err = g.filter.Set(*g.applied, slices.Collect(maps.Keys(g.covered)))
+	return g.err
 }
 
 // check looks whether others have changed the filter, and tries again if it could not be written.
-func (n *newDevices) check() error {
-	n.changed = n.filter.Changed() || n.changed || n.err != nil
-	return n.tell()
+func (g *arpGuard) verify() error {
+	g.dirty = g.filter.Changed() || g.dirty || g.err != nil
+	return g.apply()
 }
 
 // stands notes whether the fence stands on a device.
-func (n *newDevices) stands(device int, does bool) {
-	if n.covered[device] == does {
+func (g *arpGuard) setCovered(device int, isCovered bool) {
+	if g.covered[device] == isCovered {
 		return
 	}
-	n.changed = true
-	if does {
-		n.covered[device] = true
+	g.dirty = true
+	if isCovered {
+		g.covered[device] = true
 	} else {
-		delete(n.covered, device)
+		delete(g.covered, device)
 	}
 }
 
 // left notes that a device is gone or down. Another device may get its number.
-func (f *Fence) left(device int) {
+func (f *Fence) markUncovered(device int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.fresh.stands(device, false)
+	f.arpGuard.setCovered(device, false)
 }

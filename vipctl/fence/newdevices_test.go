@@ -36,22 +36,22 @@ func TestNewDevice(t *testing.T) {
 		set(t, f, vip4, now(t))
 		must.Do(t, f.Close())
 		nstest.Connect(t, holder, "late0", asker, "late0")
-		conn, mac := asker.Open(t, "late0"), asker.MAC(t, "late0")
-		if _, ok := nstest.Asks(t, conn, mac, netip.MustParseAddr("192.0.2.1"), long); !ok {
+		conn, mac := asker.ListenPacket(t, "late0"), asker.MAC(t, "late0")
+		if _, ok := nstest.ProbeAddr(t, conn, mac, netip.MustParseAddr("192.0.2.1"), long); !ok {
 			t.Error("the device does not answer for the host's own address")
 		}
 		for _, vip := range []netip.Addr{vip4, vip6} {
-			if _, ok := nstest.Asks(t, conn, mac, vip, short); ok {
+			if _, ok := nstest.ProbeAddr(t, conn, mac, vip, short); ok {
 				t.Errorf("the device answers for %s", vip)
 			}
 		}
 		g := open(t, holder, kind)
 		cover(t, g)
-		if _, ok := nstest.Asks(t, conn, mac, vip4, short); ok {
+		if _, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
 			t.Error("the device answers past the deadline when the fence is on it")
 		}
 		set(t, g, vip4, now(t).Add(long))
-		if _, ok := nstest.Asks(t, conn, mac, vip4, long); !ok {
+		if _, ok := nstest.ProbeAddr(t, conn, mac, vip4, long); !ok {
 			t.Error("the device does not answer before the deadline")
 		}
 		must.Do(t, g.Detach())
@@ -61,21 +61,21 @@ func TestNewDevice(t *testing.T) {
 	})
 }
 
-// TestNewDeviceAsks: a host that has the address without a lease does not name it as its own either when
+// TestNewDeviceARPRequests: a host that has the address without a lease does not name it as its own either when
 // it asks for a neighbour by such a device.
-func TestNewDeviceAsks(t *testing.T) {
+func TestNewDeviceARPRequests(t *testing.T) {
 	holder, asker := pair(t)
 	f := open(t, holder, 0)
 	cover(t, f)
 	nstest.Connect(t, holder, "late0", asker, "late0")
-	ear := asker.Open(t, "late0")
+	ear := asker.ListenPacket(t, "late0")
 	w := &town{}
 	asks := func() bool {
 		t.Helper()
 		w.run(t, holder, "ip neigh flush all", "ip route replace 192.0.2.77/32 dev late0 src "+vip4.String())
-		nstest.Hears(t, ear, time.Millisecond, func([]byte) bool { return false }) // the kernel asks again after a second
-		holder.Connects(t, netip.MustParseAddr("192.0.2.77"), short)
-		return nstest.Hears(t, ear, short, func(frame []byte) bool { return speaksAs(frame, vip4) })
+		nstest.WaitForFrame(t, ear, time.Millisecond, func([]byte) bool { return false }) // the kernel asks again after a second
+		holder.CanReach(t, netip.MustParseAddr("192.0.2.77"), short)
+		return nstest.WaitForFrame(t, ear, short, func(frame []byte) bool { return speaksAs(frame, vip4) })
 	}
 	if !asks() {
 		t.Fatal("the host does not ask from the address: this test proves nothing")
@@ -100,17 +100,17 @@ func TestContainersBehindABridge(t *testing.T) {
 		nstest.Connect(t, holder, "c0", container, "eth0")
 		w := &town{}
 		w.run(t, holder, "ip link add docker9 type bridge forward_delay 0", "ip link set c0 master docker9", "ip link set docker9 up")
-		holder.Addr(t, "docker9", "172.31.0.1/16")
-		container.Addr(t, "eth0", "172.31.0.2/16")
-		if !container.Connects(t, netip.MustParseAddr("172.31.0.1"), long) {
+		holder.AddAddr(t, "docker9", "172.31.0.1/16")
+		container.AddAddr(t, "eth0", "172.31.0.2/16")
+		if !container.CanReach(t, netip.MustParseAddr("172.31.0.1"), long) {
 			t.Error("the container does not reach its host")
 		}
 	})
 }
 
-// TestFilterIsPutBack: whoever reloads a firewall by "flush ruleset" takes the table away. It is
+// TestARPFilterIsRestored: whoever reloads a firewall by "flush ruleset" takes the table away. It is
 // there again when the fence is looked at next.
-func TestFilterIsPutBack(t *testing.T) {
+func TestARPFilterIsRestored(t *testing.T) {
 	holder, _ := pair(t)
 	f := open(t, holder, 0)
 	guard(t, f, vip4)
@@ -124,8 +124,8 @@ func TestFilterIsPutBack(t *testing.T) {
 		if tables(t, holder) == before {
 			t.Fatalf("%s changes nothing", change)
 		}
-		k := &keeper{f: f, say: func(News) {}, seen: map[int]seen{}}
-		holder.Run(t, k.lookAtAll)
+		k := &monitor{f: f, notify: func(News) {}, devices: map[int]deviceStatus{}}
+		holder.Run(t, k.resync)
 		if after := tables(t, holder); after != before {
 			t.Errorf("after %s there is\n%s\nwant\n%s", change, after, before)
 		}

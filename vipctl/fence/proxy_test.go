@@ -34,10 +34,10 @@ func (w *town) asks(t *testing.T, a netip.Addr, within time.Duration) bool {
 	if a.Is4() {
 		copy(frame[28:32], client4.AsSlice())
 	}
-	ear := w.client.Open(t, "eth0")
+	ear := w.client.ListenPacket(t, "eth0")
 	defer ear.Close()
 	nstest.Send(t, ear, frame)
-	return nstest.Hears(t, ear, within, func(b []byte) bool {
+	return nstest.WaitForFrame(t, ear, within, func(b []byte) bool {
 		from, mac, ok := vipctl.ParseConflict(b)
 		return ok && from == a && mac.String() != own.String()
 	})

@@ -23,8 +23,8 @@ import (
 //
 // Ports of other kinds, such as a network card, are covered all the same. If one is taken out of its bridge while this
 // process is frozen, it leads to a LAN.
-func (f *Fence) spared(d device) bool {
-	return f.Kind() == Clsact && f.inside(d) && onBridge(d.index)
+func (f *Fence) isExempt(d device) bool {
+	return f.Kind() == Clsact && f.isGuestOnly(d) && isBridgePort(d.index)
 }
 
 // inside reports whether a device leads to a container or a virtual machine of this host, and has nothing to do with a
@@ -33,13 +33,13 @@ func (f *Fence) spared(d device) bool {
 //
 // That is not true for a network card, even if no group is on it. A server that speaks as a virtual address goes on
 // doing so when the lease is over, and its clients may be behind any card.
-func (f *Fence) inside(d device) bool {
-	return d.guest && !f.named[d.index] && !hasAddress(d.index)
+func (f *Fence) isGuestOnly(d device) bool {
+	return d.guest && !f.required[d.index] && !hasAddress(d.index)
 }
 
 // onBridge reports whether a device is a port of a bridge. It asks the kernel, because what is known about the device
 // may be out of date.
-func onBridge(index int) bool {
+func isBridgePort(index int) bool {
 	port, err := netlink.LinkByIndex(index)
 	if err != nil || port.Attrs().MasterIndex == 0 {
 		return false

@@ -13,16 +13,16 @@ import (
 // configuration allows it to do without.
 var ErrUnavailable = errors.New("the BPF fence is not available")
 
-func unavailable(want string, cause error) error {
+func unavailableError(requirement string, cause error) error {
 	return fmt.Errorf("%w: %s: %w. `fence: lifetime` in the configuration does without it, and loses: "+
 		"addresses go by the kernel's clock of whole seconds, not exactly at the end of the lease; a process "+
 		"that was frozen can re-arm that clock late, so two hosts may answer for a while; and the lease must "+
-		"be at least 3s", ErrUnavailable, want, cause)
+		"be at least 3s", ErrUnavailable, requirement, cause)
 }
 
 // needed lists the capabilities that the fence needs. CAP_SYS_ADMIN is needed to find programs and maps by their ids,
 // which is how the fence of an earlier process is found again. It includes CAP_BPF.
-var needed = []struct {
+var requiredCaps = []struct {
 	bit  uint
 	name string
 }{
@@ -37,7 +37,7 @@ func checkCapabilities() error {
 		return fmt.Errorf("read this process's capabilities: %w", err)
 	}
 	var missing []string
-	for _, n := range needed {
+	for _, n := range requiredCaps {
 		if data[n.bit/32].Effective&(1<<(n.bit%32)) == 0 {
 			missing = append(missing, n.name)
 		}
@@ -50,14 +50,14 @@ func checkCapabilities() error {
 }
 
 // label returns the label by which SELinux judges this process, or nothing if there is no SELinux.
-func label() string {
+func selinuxLabel() string {
 	text, _ := os.ReadFile("/proc/self/attr/current") // this fails if there is no such security module
 	return strings.TrimRight(string(text), "\x00\n")
 }
 
 // underSELinux explains the refusal if this process has the label of an ordinary container. Processes of that type may
 // not use BPF.
-func underSELinux(err error, label string) error {
+func explainSELinux(err error, label string) error {
 	parts := strings.Split(label, ":") // user:role:type:level
 	if !errors.Is(err, os.ErrPermission) || len(parts) < 3 || !strings.HasPrefix(parts[2], "container") {
 		return err

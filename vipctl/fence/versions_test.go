@@ -17,9 +17,9 @@ import (
 // withObject has the fences that do opens use another version's program.
 func withObject(t testing.TB, other []byte, do func()) {
 	t.Helper()
-	was := object
-	object = other
-	defer func() { object = was }()
+	was := bpfObject
+	bpfObject = other
+	defer func() { bpfObject = was }()
 	do()
 }
 
@@ -34,8 +34,8 @@ func released(t testing.TB) []byte {
 // TestOtherVersions: the daemon is killed and started in another version, a later or an earlier
 // one. Each takes over what the other has left: deadlines, guarded addresses and outlets.
 func TestOtherVersions(t *testing.T) {
-	nstest.NeedRoot(t)
-	for name, versions := range map[string][2][]byte{"upgrade": {released(t), object}, "downgrade": {object, released(t)}} {
+	nstest.RequireRoot(t)
+	for name, versions := range map[string][2][]byte{"upgrade": {released(t), bpfObject}, "downgrade": {bpfObject, released(t)}} {
 		t.Run(name, func(t *testing.T) { // not parallel: the program is the package's
 			holder, asker := pair(t)
 			until := now(t).Add(time.Hour)
@@ -54,14 +54,14 @@ func TestOtherVersions(t *testing.T) {
 			if guarded, err := g.Guarded(); err != nil || !slices.Equal(guarded, []netip.Addr{vip4, vip6}) {
 				t.Errorf("guarded = %v, %v", guarded, err)
 			}
-			if outlets, err := g.outlets(); err != nil || len(outlets) != 1 {
+			if outlets, err := g.readOutlets(); err != nil || len(outlets) != 1 {
 				t.Errorf("outlets = %v, %v", outlets, err)
 			}
-			conn, mac := asker.Open(t, "eth0"), asker.MAC(t, "eth0")
-			if _, ok := nstest.Asks(t, conn, mac, vip4, short); ok {
+			conn, mac := asker.ListenPacket(t, "eth0"), asker.MAC(t, "eth0")
+			if _, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
 				t.Error("the host answers for an address that the other version has shut")
 			}
-			if _, ok := nstest.Asks(t, conn, mac, vip6, long); !ok {
+			if _, ok := nstest.ProbeAddr(t, conn, mac, vip6, long); !ok {
 				t.Error("the host does not answer for an address that the other version has open")
 			}
 			must.Do(t, g.Detach())

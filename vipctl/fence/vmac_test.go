@@ -35,9 +35,9 @@ func withVirtualMACs(t *testing.T, between func(*nstest.Host)) (holder, asker *n
 	holder, asker = nstest.New(t), nstest.New(t)
 	nstest.Connect(t, holder, "eth0", asker, "eth0")
 	for i, h := range []*nstest.Host{holder, asker} {
-		h.Addr(t, "eth0", []string{"192.0.2.1/24", "192.0.2.9/24"}[i])
-		h.Addr(t, "eth0", []string{"2001:db8::1/64", "2001:db8::9/64"}[i])
-		h.Addr(t, "eth0", []string{"fe80::1/64", "fe80::9/64"}[i])
+		h.AddAddr(t, "eth0", []string{"192.0.2.1/24", "192.0.2.9/24"}[i])
+		h.AddAddr(t, "eth0", []string{"2001:db8::1/64", "2001:db8::9/64"}[i])
+		h.AddAddr(t, "eth0", []string{"fe80::1/64", "fe80::9/64"}[i])
 	}
 	between(holder)
 	holder.Run(t, func() (err error) {
@@ -80,7 +80,7 @@ func TestVirtualMAC(t *testing.T) {
 				}
 				if where == "on its own device" {
 					eth0 := deviceNamed(t, holder, "eth0")
-					holder.Run(t, func() error { return f.uncover(eth0) })
+					holder.Run(t, func() error { return f.detachDevice(eth0) })
 				}
 				want := map[string][]string{
 					"on both":             {"eth0", "lo", vmacs[0].link, vmacs[1].link},
@@ -90,31 +90,31 @@ func TestVirtualMAC(t *testing.T) {
 				if got, err := f.Covered(); err != nil || !equalSorted(got, want) {
 					t.Fatalf("Covered() = %v, %v, want %v", got, err, want)
 				}
-				conn, mac := asker.Open(t, "eth0"), asker.MAC(t, "eth0")
+				conn, mac := asker.ListenPacket(t, "eth0"), asker.MAC(t, "eth0")
 				for _, v := range vmacs {
-					out := holder.Open(t, v.link)
+					out := holder.ListenPacket(t, v.link)
 					check := func(when string, want bool) {
 						t.Helper()
 						within := long
 						if !want {
 							within = short
 						}
-						if from, got := nstest.Asks(t, conn, mac, v.vip, within); got != want || got && !slices.Equal(from, v.MAC()) {
+						if from, got := nstest.ProbeAddr(t, conn, mac, v.vip, within); got != want || got && !slices.Equal(from, v.MAC()) {
 							t.Errorf("%s %s: answers by ARP or ND: %v from %v", v.vip, when, got, from)
 						}
-						if got := asker.Connects(t, v.vip, within); got != want {
+						if got := asker.CanReach(t, v.vip, within); got != want {
 							t.Errorf("%s %s: answers by TCP: %v", v.vip, when, got)
 						}
 						if err := lan.Of(k).Announce(v.link, []netip.Addr{v.vip}); want && err != nil {
 							t.Error(err)
 						}
 						nstest.Send(t, out, advertFrame(t, v, 254))
-						if got := nstest.Hears(t, conn, within, func(b []byte) bool { return isAdvert(b) }); got != want {
+						if got := nstest.WaitForFrame(t, conn, within, func(b []byte) bool { return isAdvert(b) }); got != want {
 							t.Errorf("%s %s: adverts leave: %v", v.vip, when, got)
 						}
 						if !want {
 							var left []byte
-							if nstest.Hears(t, conn, short, func(b []byte) bool {
+							if nstest.WaitForFrame(t, conn, short, func(b []byte) bool {
 								const type6, options = 0x86dd, 0 // Multicast Listener Reports: the kernel repeats them when it likes
 								report := binary.BigEndian.Uint16(b[12:]) == type6 && b[14+6] == options
 								left = b
@@ -182,15 +182,15 @@ func TestGuardedMAC(t *testing.T) {
 		var f *Fence
 		holder, asker, _, vmacs := withVirtualMACs(t, func(h *nstest.Host) { f = open(t, h, kind) })
 		cover(t, f)
-		conn := asker.Open(t, "eth0")
+		conn := asker.ListenPacket(t, "eth0")
 		for i, v := range vmacs {
 			key := OfMAC(v.MAC())
-			out, below := holder.Open(t, v.link), holder.Open(t, "eth0")
+			out, below := holder.ListenPacket(t, v.link), holder.ListenPacket(t, "eth0")
 			leaves := func(by *packet.Conn, frame []byte, within time.Duration) bool {
 				t.Helper()
-				nstest.Hears(t, conn, time.Millisecond, func([]byte) bool { return false })
+				nstest.WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false })
 				nstest.Send(t, by, frame)
-				return nstest.Hears(t, conn, within, func(b []byte) bool { return bytes.Equal(b[:len(frame)], frame) })
+				return nstest.WaitForFrame(t, conn, within, func(b []byte) bool { return bytes.Equal(b[:len(frame)], frame) })
 			}
 			// An LLDP-like frame, and an IPv6 one from no address as the kernel's multicast reports are.
 			var frames [][]byte
@@ -265,19 +265,19 @@ func TestOfMAC(t *testing.T) {
 	}
 }
 
-// TestQueriesOfAThawedHost: the kernel itself answers multicast queries from the hardware address of a device that a dead
+// TestMulticastQueriesAfterDeadline: the kernel itself answers multicast queries from the hardware address of a device that a dead
 // daemon left up. With the hardware address shut it cannot.
-func TestQueriesOfAThawedHost(t *testing.T) {
+func TestMulticastQueriesAfterDeadline(t *testing.T) {
 	var f *Fence
 	_, asker, _, vmacs := withVirtualMACs(t, func(h *nstest.Host) { f = open(t, h, 0) })
 	cover(t, f)
 	v := vmacs[1]
-	conn := asker.Open(t, "eth0")
+	conn := asker.ListenPacket(t, "eth0")
 	query := mldQuery(asker.MAC(t, "eth0"))
 	reports := func(within time.Duration) bool {
-		nstest.Hears(t, conn, time.Millisecond, func([]byte) bool { return false })
+		nstest.WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false })
 		nstest.Send(t, conn, query)
-		return nstest.Hears(t, conn, within, func(b []byte) bool { return bytes.Equal(b[6:12], v.MAC()) })
+		return nstest.WaitForFrame(t, conn, within, func(b []byte) bool { return bytes.Equal(b[6:12], v.MAC()) })
 	}
 	if !reports(long) {
 		t.Fatal("the kernel does not answer a query by the virtual MAC: this test shows nothing")
@@ -311,11 +311,11 @@ func TestRouterWithVirtualMAC(t *testing.T) {
 	w, v, guest := &town{}, vmacs[0], nstest.New(t)
 	must.Do(t, f.CoverDevice(v.link))
 	nstest.Connect(t, holder, "g0", guest, "eth0")
-	holder.Addr(t, "g0", "10.9.0.1/24")
-	guest.Addr(t, "eth0", "10.9.0.2/24")
+	holder.AddAddr(t, "g0", "10.9.0.1/24")
+	guest.AddAddr(t, "eth0", "10.9.0.2/24")
 	w.run(t, holder, "sysctl -qw net.ipv4.ip_forward=1", "ip route add 10.7.0.0/24 via 192.0.2.9 dev "+v.link+" onlink")
 	w.run(t, guest, "ip route add default via 10.9.0.1")
-	ear := asker.Open(t, "eth0")
+	ear := asker.ListenPacket(t, "eth0")
 	for _, c := range []struct {
 		until election.Instant
 		want  bool
@@ -326,7 +326,7 @@ func TestRouterWithVirtualMAC(t *testing.T) {
 			within = short
 		}
 		w.say(t, guest, at("10.9.0.2", 53), at("10.7.0.1", 9), 10)
-		if heard := nstest.Hears(t, ear, within, func(b []byte) bool { return bytes.Equal(b[6:12], v.MAC()) && b[12] == 8 && b[13] == 0 }); heard != c.want {
+		if heard := nstest.WaitForFrame(t, ear, within, func(b []byte) bool { return bytes.Equal(b[6:12], v.MAC()) && b[12] == 8 && b[13] == 0 }); heard != c.want {
 			t.Errorf("until %v it leaves: %v", c.until, heard)
 		}
 	}

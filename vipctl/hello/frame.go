@@ -21,10 +21,10 @@ const EtherType = 0x88b5
 //
 // What may follow is ignored by earlier versions: how many addresses are silent, at most MaxSilent, and these, 16 bytes each.
 const (
-	magic   = "qH"
-	version = 1
-	headLen = 12
-	tagLen  = 4
+	magic     = "qH"
+	version   = 1
+	headerLen = 12
+	tagLen    = 4
 )
 
 // MaxHears is how many nodes a frame names at most.
@@ -76,18 +76,18 @@ func Head(cluster Tag) (first, mask, second uint32) {
 // Parse reads a payload. The result shares nothing with b.
 func Parse(b []byte) (h Hello, err error) {
 	switch {
-	case len(b) < headLen:
-		return h, fmt.Errorf("%w: %d bytes, want %d at least", ErrMalformed, len(b), headLen)
+	case len(b) < headerLen:
+		return h, fmt.Errorf("%w: %d bytes, want %d at least", ErrMalformed, len(b), headerLen)
 	case string(b[:2]) != magic || b[2] != version:
 		return h, fmt.Errorf("%w: it begins with %x, want %x%02x", ErrMalformed, b[:3], magic, version)
-	case b[3] > MaxHears || len(b) < headLen+int(b[3])*tagLen:
+	case b[3] > MaxHears || len(b) < headerLen+int(b[3])*tagLen:
 		return h, fmt.Errorf("%w: %d nodes in %d bytes, want %d nodes at most", ErrMalformed, b[3], len(b), MaxHears)
 	}
 	h.Cluster, h.From = Tag(binary.BigEndian.Uint32(b[4:])), Tag(binary.BigEndian.Uint32(b[8:]))
 	for i := range int(b[3]) {
-		h.Hears = append(h.Hears, Tag(binary.BigEndian.Uint32(b[headLen+i*tagLen:])))
+		h.Hears = append(h.Hears, Tag(binary.BigEndian.Uint32(b[headerLen+i*tagLen:])))
 	}
-	if rest := b[headLen+int(b[3])*tagLen:]; len(rest) > 0 {
+	if rest := b[headerLen+int(b[3])*tagLen:]; len(rest) > 0 {
 		for i := range min(int(rest[0]), MaxSilent, (len(rest)-1)/16) {
 			h.Silent = append(h.Silent, netip.AddrFrom16([16]byte(rest[1+16*i:])).Unmap())
 		}

@@ -94,7 +94,7 @@ func TestPort(t *testing.T) {
 }
 
 // A port that comes and goes is trusted later each time, and as at first when it was well for long.
-func TestPortRests(t *testing.T) {
+func TestPortHoldDown(t *testing.T) {
 	l := newLAN(2, rand.New(rand.NewPCG(1, 1)))
 	off := false
 	l.cut = func(a, b int) bool { return off }
@@ -115,7 +115,7 @@ func TestPortRests(t *testing.T) {
 	for range 6 {
 		got = append(got, rests())
 	}
-	l.pass(pardon)
+	l.pass(flapResetAfter)
 	if got = append(got, rests()); fmt.Sprint(got) != "[30s 1m0s 2m0s 4m0s 8m0s 8m0s 30s]" {
 		t.Errorf("it rests for %v", got)
 	}
@@ -123,7 +123,7 @@ func TestPortRests(t *testing.T) {
 
 // When a whole LAN fails at once every node is in doubt before any calls it lost: else its owner would be left for one that is no
 // better. A third of a second is for the word to come round.
-func TestAllDoubtFirst(t *testing.T) {
+func TestAllNodesDoubtBeforeAnyLoses(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		l := newLAN(2+r.IntN(4), r)
@@ -149,7 +149,7 @@ func TestAllDoubtFirst(t *testing.T) {
 }
 
 // Where hellos do not pass, answers say the same.
-func TestPortAsks(t *testing.T) {
+func TestPortProbes(t *testing.T) {
 	l := newLAN(2, rand.New(rand.NewPCG(1, 1)))
 	l.cut, l.other = func(_, to int) bool { return to >= 0 }, true
 	l.pass(5 * time.Second)
@@ -166,7 +166,7 @@ func TestPortAsks(t *testing.T) {
 }
 
 // What does not concern the port changes nothing, and a flood is no silence.
-func TestPortHearsItsNodes(t *testing.T) {
+func TestPortIgnoresForeignHellos(t *testing.T) {
 	now := election.Instant(time.Hour)
 	p := &Port{Cluster: 9, Self: 1, Nodes: []Tag{1, 2}}
 	p.Begin(now)

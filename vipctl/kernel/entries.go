@@ -9,18 +9,18 @@ import (
 )
 
 // An entry is a route or a rule with our mark.
-type entry interface {
+type routeOrRule interface {
 	fmt.Stringer
 	delete(*Kernel) error
 }
 
 // noFamily reports whether the kernel was built or started without IPv6.
-func noFamily(err error) bool {
+func isFamilyUnsupported(err error) bool {
 	return errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EOPNOTSUPP)
 }
 
 // takeOut deletes routes or rules, beginning with the last one. The caller must hold k.addrs.
-func takeOut[E entry](k *Kernel, entries []E) error {
+func deleteEntries[E routeOrRule](k *Kernel, entries []E) error {
 	var errs []error
 	for _, e := range slices.Backward(entries) {
 		err := e.delete(k)
@@ -29,23 +29,23 @@ func takeOut[E entry](k *Kernel, entries []E) error {
 			errs = append(errs, fmt.Errorf("take out the %s: %w", e, err))
 		}
 	}
-	return several(errs)
+	return joinErrors(errs)
 }
 
 // takeAll deletes what find finds, until it finds nothing more.
-func takeAll[E entry](k *Kernel, find func() ([]E, error)) error {
-	k.addrs.Lock()
-	defer k.addrs.Unlock()
-	const looks = 3
-	for look := 0; ; look++ {
-		there, err := find()
-		if err != nil || len(there) == 0 {
+func deleteUntilGone[E routeOrRule](k *Kernel, find func() ([]E, error)) error {
+	k.configMu.Lock()
+	defer k.configMu.Unlock()
+	const maxAttempts = 3
+	for attempt := 0; ; attempt++ {
+		found, err := find()
+		if err != nil || len(found) == 0 {
 			return err
 		}
-		if look == looks {
-			return fmt.Errorf("take out the %s: it came back each of %d times", there[0], looks)
+		if attempt == maxAttempts {
+			return fmt.Errorf("take out the %s: it came back each of %d times", found[0], maxAttempts)
 		}
-		if err := takeOut(k, there); err != nil {
+		if err := deleteEntries(k, found); err != nil {
 			return err
 		}
 	}

@@ -43,12 +43,12 @@ func (k *Kernel) Listen(l LinkInfo, protocol int, filter []bpf.Instruction) (f F
 
 // sendTime is the longest time that it may take to pass frames to a device. That is also the time before the end of a
 // lease in which nothing is announced any more.
-const sendTime = 20 * time.Millisecond
+const sendTimeout = 20 * time.Millisecond
 
 // Send passes frames to the device. If some are dropped on the way out, the ones behind them are still sent. Then the
 // error wraps ENOBUFS.
 func (f Frames) Send(frames [][]byte) error {
-	if err := f.SetWriteDeadline(time.Now().Add(sendTime)); err != nil {
+	if err := f.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil {
 		return fmt.Errorf("set the time for sending: %w", err)
 	}
 	raw, err := f.SyscallConn()
@@ -57,10 +57,10 @@ func (f Frames) Send(frames [][]byte) error {
 	}
 	// One Write sends them all. It looks at the deadline only when the device takes nothing, so a process that had to
 	// wait for a processor sends all the same.
-	dropped, begun := 0, false
-	var failed error
-	waited := raw.Write(func(fd uintptr) (done bool) {
-		for begun = true; len(frames) > 0; {
+	dropped, started := 0, false
+	var writeErr error
+	waitErr := raw.Write(func(fd uintptr) (done bool) {
+		for started = true; len(frames) > 0; {
 			_, err := unix.Write(int(fd), frames[0])
 			switch err {
 			case nil:
@@ -71,7 +71,7 @@ func (f Frames) Send(frames [][]byte) error {
 			case unix.EINTR:
 				continue
 			default:
-				failed = err
+				writeErr = err
 				return true
 			}
 			frames = frames[1:]
@@ -79,14 +79,14 @@ func (f Frames) Send(frames [][]byte) error {
 		return true
 	})
 	switch {
-	case failed != nil:
-		return fmt.Errorf("send: %w", failed)
-	case errors.Is(waited, os.ErrDeadlineExceeded) && !begun: // it had to wait for one before the first frame
+	case writeErr != nil:
+		return fmt.Errorf("send: %w", writeErr)
+	case errors.Is(waitErr, os.ErrDeadlineExceeded) && !started: // it had to wait for one before the first frame
 		return f.Send(frames)
-	case errors.Is(waited, os.ErrDeadlineExceeded):
-		return fmt.Errorf("send: the device has taken nothing for %s: %w", sendTime, waited)
-	case waited != nil:
-		return fmt.Errorf("send: %w", waited)
+	case errors.Is(waitErr, os.ErrDeadlineExceeded):
+		return fmt.Errorf("send: the device has taken nothing for %s: %w", sendTimeout, waitErr)
+	case waitErr != nil:
+		return fmt.Errorf("send: %w", waitErr)
 	}
 	if dropped > 0 {
 		return fmt.Errorf("send: %d frames dropped on the way out, by the fence if the address is in it "+
@@ -101,14 +101,14 @@ func (f Frames) Stamp() error {
 	if err != nil {
 		return err
 	}
-	var failed error
-	err = raw.Control(func(fd uintptr) { failed = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1) })
-	return errors.Join(err, os.NewSyscallError("have frames stamped", failed))
+	var optErr error
+	err = raw.Control(func(fd uintptr) { optErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1) })
+	return errors.Join(err, os.NewSyscallError("have frames stamped", optErr))
 }
 
 // Hear calls take for each frame, with the time when it came. It returns nil when ctx has ended or the deadline for
 // reading has passed, and it also ends if take returns an error. The next frame overwrites the last one.
-func (f Frames) Hear(ctx context.Context, take func(at time.Time, frame []byte) error) error {
+func (f Frames) Hear(ctx context.Context, handle func(at time.Time, frame []byte) error) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
@@ -116,12 +116,12 @@ func (f Frames) Hear(ctx context.Context, take func(at time.Time, frame []byte) 
 	// A deadline in the past wakes a goroutine that waits for a frame.
 	defer context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })()
 	frame, control := make([]byte, 2048), make([]byte, 128)
-	var failed error
+	var recvErr error
 	for {
-		var n, of int
+		var n, controlLen int
 		err := raw.Read(func(fd uintptr) bool {
-			n, of, _, _, failed = unix.Recvmsg(int(fd), frame, control, 0)
-			return !errors.Is(failed, unix.EAGAIN) && !errors.Is(failed, unix.EINTR)
+			n, controlLen, _, _, recvErr = unix.Recvmsg(int(fd), frame, control, 0)
+			return !errors.Is(recvErr, unix.EAGAIN) && !errors.Is(recvErr, unix.EINTR)
 		})
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded):
@@ -130,21 +130,21 @@ func (f Frames) Hear(ctx context.Context, take func(at time.Time, frame []byte) 
 			return fmt.Errorf("listen: %w", err)
 		case ctx.Err() != nil:
 			return nil
-		case failed != nil:
-			return fmt.Errorf("listen: %w", failed)
+		case recvErr != nil:
+			return fmt.Errorf("listen: %w", recvErr)
 		}
-		if err := take(arrivedWithin(control[:of], time.Second), frame[:n]); err != nil {
+		if err := handle(arrivalTime(control[:controlLen], time.Second), frame[:n]); err != nil {
 			return err
 		}
 	}
 }
 
 // Since returns how long ago the kernel got a frame that came with these control messages, but ten seconds at most.
-func Since(control []byte) time.Duration { return time.Since(arrivedWithin(control, 10*time.Second)) }
+func Since(control []byte) time.Duration { return time.Since(arrivalTime(control, 10*time.Second)) }
 
 // arrivedWithin returns when the kernel got a frame, with a reading of the monotonic clock. It uses the kernel's stamp, which is a
 // time of day, and ignores one that cannot be right.
-func arrivedWithin(control []byte, most time.Duration) time.Time {
+func arrivalTime(control []byte, maxAge time.Duration) time.Time {
 	now := time.Now()
 	messages, _ := unix.ParseSocketControlMessage(control) // after an error there are none
 	for _, m := range messages {
@@ -153,7 +153,7 @@ func arrivedWithin(control []byte, most time.Duration) time.Time {
 		if err != nil || m.Header.Level != unix.SOL_SOCKET || m.Header.Type != unix.SO_TIMESTAMPNS {
 			continue
 		}
-		if age := now.Round(0).Sub(time.Unix(stamp.Unix())); age >= 0 && age < most {
+		if age := now.Round(0).Sub(time.Unix(stamp.Unix())); age >= 0 && age < maxAge {
 			return now.Add(-age)
 		}
 	}
@@ -168,15 +168,15 @@ type sender struct {
 
 // Send passes frames to a device in the same way as Frames.Send, by a socket that stays open.
 func (k *Kernel) Send(l LinkInfo, frames [][]byte) error {
-	k.sending.Lock()
-	defer k.sending.Unlock()
+	k.sendMu.Lock()
+	defer k.sendMu.Unlock()
 	s, open := k.senders[l.Name]
 	if open && s.index != l.Index { // the device was destroyed and made again
-		k.drop(l.Name)
+		k.closeSender(l.Name)
 		open = false
 	}
 	if !open {
-		k.dropGone()
+		k.pruneSenders()
 		conn, err := k.Listen(l, 0, nil)
 		if err != nil {
 			return err
@@ -186,29 +186,29 @@ func (k *Kernel) Send(l LinkInfo, frames [][]byte) error {
 	}
 	err := s.Send(frames)
 	if err != nil && !errors.Is(err, unix.ENOBUFS) {
-		k.drop(l.Name)
+		k.closeSender(l.Name)
 	}
 	return err
 }
 
 // fewSenders is how many sockets may be open without a look at whether their devices still exist.
-const fewSenders = 4
+const minSendersToPrune = 4
 
 // dropGone closes the sockets of devices that do not exist any more, when there are twice as many as the last look has left. A
 // takeover can open hundreds, and must not look at all of them each time. The caller must hold k.sending.
-func (k *Kernel) dropGone() {
-	if len(k.senders) < fewSenders+2*k.kept {
+func (k *Kernel) pruneSenders() {
+	if len(k.senders) < minSendersToPrune+2*k.sendersAfterPrune {
 		return
 	}
-	defer func() { k.kept = len(k.senders) }()
+	defer func() { k.sendersAfterPrune = len(k.senders) }()
 	for link := range k.senders {
-		if _, err := k.index(link); errors.Is(err, ErrNoLink) {
-			k.drop(link)
+		if _, err := k.linkIndex(link); errors.Is(err, ErrNoLink) {
+			k.closeSender(link)
 		}
 	}
 }
 
-func (k *Kernel) drop(link string) {
+func (k *Kernel) closeSender(link string) {
 	_ = k.senders[link].Close() // an error does not matter any more
 	delete(k.senders, link)
 }

@@ -11,22 +11,22 @@ import (
 )
 
 // The sockets of devices that are gone are closed. The device of a virtual MAC address gets another name each time that it is made anew.
-func TestSendersOfGoneDevices(t *testing.T) {
+func TestSendersOfDeletedInterfacesAreClosed(t *testing.T) {
 	host := nstest.New(t)
 	k := open(t, host)
-	for i := range 3 * fewSenders {
+	for i := range 3 * minSendersToPrune {
 		name := fmt.Sprintf("br%d", i)
 		host.Run(t, func() error {
 			if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: name}}); err != nil {
 				return err
 			}
-			return nstest.Up(name)
+			return nstest.SetLinkUp(name)
 		})
 		l := must.Get(k.Link(name))(t)
 		must.Do(t, k.Send(l, [][]byte{make([]byte, 60)}))
 		host.Run(t, func() error { return netlink.LinkDel(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: name}}) })
 	}
-	if len(k.senders) > fewSenders {
+	if len(k.senders) > minSendersToPrune {
 		t.Errorf("%d sockets are open, and no device is left", len(k.senders))
 	}
 }

@@ -13,7 +13,7 @@ import (
 // or is slow at boot. Meanwhile ours becomes the first one, and the kernel would leave it so. Then connections of the
 // host would begin at the virtual address, and break when that moves. So ours are put behind the host's again. If the
 // first address belongs to another program, that does not help, and nothing is done.
-func (v *View) ahead(index int) map[netip.Addr]bool {
+func (v *View) findMisordered(index int) map[netip.Addr]bool {
 	type row struct {
 		ours []netip.Addr // our addresses from the first one on
 		over bool         // an address that is not ours has followed
@@ -31,7 +31,7 @@ func (v *View) ahead(index int) map[netip.Addr]bool {
 		}
 		switch {
 		case r.over:
-		case v.virtual(a):
+		case v.isVIP(a):
 			r.ours = append(r.ours, a.addr())
 		default:
 			r.over = true

@@ -28,9 +28,9 @@ func onEth0(t *testing.T, host *nstest.Host, do func(netlink.Link) error) {
 	})
 }
 
-// TestHostsAddressComesBack: it is the host's source again, and nothing else is changed by that, whether the kernel promotes
+// TestHostAddressBecomesPrimaryAgain: it is the host's source again, and nothing else is changed by that, whether the kernel promotes
 // secondary addresses or removes them, and whether its absence was seen or not.
-func TestHostsAddressComesBack(t *testing.T) {
+func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 	own := netip.MustParsePrefix("192.0.2.1/24")
 	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}, {Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/24")},
 		{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.202/32")}}
@@ -38,7 +38,9 @@ func TestHostsAddressComesBack(t *testing.T) {
 		for _, seen := range []bool{false, true} {
 			t.Run(fmt.Sprintf("promote_secondaries=%s, seen %v", promote, seen), func(t *testing.T) {
 				k, host, _ := lan(t)
-				host.Run(t, func() error { return os.WriteFile(conf("ipv4", "eth0", "promote_secondaries"), []byte(promote), 0) })
+				host.Run(t, func() error {
+					return os.WriteFile(sysctlPath("ipv4", "eth0", "promote_secondaries"), []byte(promote), 0)
+				})
 				number(t, host, "1")
 				mend := func() (n int) {
 					t.Helper()
@@ -74,20 +76,20 @@ func TestHostsAddressComesBack(t *testing.T) {
 	}
 }
 
-// TestAheadOfAnother: where another program's address is the first, ours are left where they are.
-func TestAheadOfAnother(t *testing.T) {
+// TestOrderKeptBehindForeignPrimary: where another program's address is the first, ours are left where they are.
+func TestOrderKeptBehindForeignPrimary(t *testing.T) {
 	k, host, _ := lan(t)
-	host.Addr(t, "eth0", "192.0.2.50/24")
+	host.AddAddr(t, "eth0", "192.0.2.50/24")
 	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}}
 	put(t, k, at...)
-	host.Addr(t, "eth0", "192.0.2.1/24")
+	host.AddAddr(t, "eth0", "192.0.2.1/24")
 	if d, err := look(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
 		t.Errorf("audit: %v, %v", d, err)
 	}
 }
 
-// TestHostsRoutes: the routes of others by a device outlive the only address that it has.
-func TestHostsRoutes(t *testing.T) {
+// TestHostRoutesAreRestored: the routes of others by a device outlive the only address that it has.
+func TestHostRoutesAreRestored(t *testing.T) {
 	k, host, _ := lan(t)
 	put(t, k, vipctl.Address{Link: "eth0", Prefix: vip4})
 	prefix := func(s string) *netlink.Addr { return netlinkAddr(netip.MustParsePrefix(s)) }
@@ -128,7 +130,7 @@ func TestHostsRoutes(t *testing.T) {
 	}
 	// One of ours is replaced where it stands.
 	put(t, k, vipctl.Address{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/25")}, vipctl.Address{Link: "eth0", Prefix: vip4})
-	if have := routes(); have != before || len(k.lost) != 0 {
+	if have := routes(); have != before || len(k.lostRoutes) != 0 {
 		t.Errorf("after a change of length there are\n%swant\n%s", have, before)
 	}
 }

@@ -19,27 +19,27 @@ import (
 type hostRoute struct {
 	message []byte // struct rtmsg and the attributes
 	hops    int    // 1 if it has a next hop, to which another route leads
-	lost    time.Time
+	lostAt  time.Time
 }
 
 // routeMemory is how long a route is remembered that cannot be put back yet. After that the host's own configuration
 // may have changed.
-const routeMemory = time.Minute
+const lostRouteTTL = time.Minute
 
 // emptied returns the devices that have no IPv4 address left without these.
-func (v *View) emptied(off []address) (devices []int) {
-	going, left := map[held]bool{}, map[int]bool{}
-	for _, a := range off {
-		going[a.held()] = true
+func (v *View) linksLosingIPv4(removing []address) (devices []int) {
+	removed, remaining := map[addrKey]bool{}, map[int]bool{}
+	for _, a := range removing {
+		removed[a.key()] = true
 	}
 	for _, a := range v.addresses {
-		if a.addr().Is4() && !going[a.held()] {
-			left[a.index] = true
+		if a.addr().Is4() && !removed[a.key()] {
+			remaining[a.index] = true
 		}
 	}
-	for h := range going {
-		if h.addr.Is4() && !left[h.index] {
-			devices, left[h.index] = append(devices, h.index), true
+	for h := range removed {
+		if h.addr.Is4() && !remaining[h.index] {
+			devices, remaining[h.index] = append(devices, h.index), true
 		}
 	}
 	return devices
@@ -47,27 +47,27 @@ func (v *View) emptied(off []address) (devices []int) {
 
 // remember stores the routes of others by devices that are about to lose their last address. If the routes cannot be
 // read, they are lost, because it is more important to remove the address.
-func (k *Kernel) remember(devices []int) {
+func (k *Kernel) saveHostRoutes(devices []int) {
 	for _, device := range devices {
 		body := make([]byte, unix.SizeofRtMsg)
 		body[0] = unix.AF_INET
 		list := rtnetlink.List(unix.RTM_GETROUTE, body)
 		list.Attr32(unix.RTA_OIF, uint32(device)) // kernels before 4.20 do not filter
-		routes, _ := dump(k, "routes", list, func(entry []byte) (hostRoute, bool) { return hostRouteOf(entry, device) })
+		routes, _ := dump(k, "routes", list, func(entry []byte) (hostRoute, bool) { return parseHostRoute(entry, device) })
 		for _, r := range routes {
-			r.lost = time.Now()
-			k.lost = append(k.lost, r)
+			r.lostAt = time.Now()
+			k.lostRoutes = append(k.lostRoutes, r)
 		}
 	}
 }
 
 // hostRouteOf reads a route. ok is true if it belongs to others, and may go by the device.
-func hostRouteOf(entry []byte, device int) (r hostRoute, ok bool) {
+func parseHostRoute(entry []byte, device int) (r hostRoute, ok bool) {
 	if len(entry) < unix.SizeofRtMsg || entry[0] != unix.AF_INET {
 		return r, false
 	}
-	by, flags := entry[5], rtnetlink.Uint32(entry[8:])
-	if by == Protocol || by == unix.RTPROT_KERNEL || flags&unix.RTM_F_CLONED != 0 {
+	protocol, flags := entry[5], rtnetlink.Uint32(entry[8:])
+	if protocol == Protocol || protocol == unix.RTPROT_KERNEL || flags&unix.RTM_F_CLONED != 0 {
 		return r, false
 	}
 	r = hostRoute{message: slices.Clone(entry)}
@@ -88,20 +88,20 @@ func hostRouteOf(entry []byte, device int) (r hostRoute, ok bool) {
 
 // putBack puts back the routes that were lost with an address of ours, as far as that is possible now. If a route is
 // there again already, somebody else looks after it. The caller must hold k.addrs.
-func (k *Kernel) putBack() {
-	if len(k.lost) == 0 {
+func (k *Kernel) restoreHostRoutes() {
+	if len(k.lostRoutes) == 0 {
 		return
 	}
-	slices.SortStableFunc(k.lost, func(a, b hostRoute) int { return cmp.Compare(a.hops, b.hops) }) // next hops are reached by the first ones
+	slices.SortStableFunc(k.lostRoutes, func(a, b hostRoute) int { return cmp.Compare(a.hops, b.hops) }) // next hops are reached by the first ones
 	var b rtnetlink.Batch
-	for _, r := range k.lost {
+	for _, r := range k.lostRoutes {
 		b.Add(unix.RTM_NEWROUTE, unix.NLM_F_CREATE|unix.NLM_F_EXCL, r.message)
 	}
-	var still []hostRoute
+	var pending []hostRoute
 	for i, err := range k.conn.Run(&b, false) {
-		if r := k.lost[i]; err != nil && !errors.Is(err, unix.EEXIST) && time.Since(r.lost) < routeMemory {
-			still = append(still, r)
+		if r := k.lostRoutes[i]; err != nil && !errors.Is(err, unix.EEXIST) && time.Since(r.lostAt) < lostRouteTTL {
+			pending = append(pending, r)
 		}
 	}
-	k.lost = still
+	k.lostRoutes = pending
 }

@@ -30,21 +30,21 @@ type Kernel struct {
 	ns *netns.Handle
 	nl *netlink.Handle
 
-	conn   *rtnetlink.Conn // for addresses, routes and rules
-	recent bool            // it is Linux 5.18 or later: see marks
+	conn            *rtnetlink.Conn // for addresses, routes and rules
+	versionHasMarks bool            // it is Linux 5.18 or later: see marks
 
-	addrs sync.Mutex     // allows one change of addresses, routes or rules at a time; guards added and lost
-	added map[held]added // the addresses that this Kernel has added, by spot; they never count as the host's own
-	lost  []hostRoute    // routes that were lost with the last address of their device
+	configMu   sync.Mutex            // allows one change of addresses, routes or rules at a time; guards added and lost
+	added      map[addrKey]addedAddr // the addresses that this Kernel has added, by spot; they never count as the host's own
+	lostRoutes []hostRoute           // routes that were lost with the last address of their device
 
-	others    func() map[netip.Addr]bool     // see HeldByOthers; nil if there are no others
-	linkLocal func() map[netip.Addr][]string // see LinkLocalOn; nil if it was not called
-	greeted   func(device int) bool
-	virtual   func(netip.Addr) bool // see Virtual; nil if it was not called
+	otherDaemonAddrs func() map[netip.Addr]bool     // see HeldByOthers; nil if there are no others
+	linkLocal        func() map[netip.Addr][]string // see LinkLocalOn; nil if it was not called
+	helloSeen        func(device int) bool
+	isVIP            func(netip.Addr) bool // see Virtual; nil if it was not called
 
-	sending sync.Mutex // guards the fields below
-	senders map[string]sender
-	kept    int // how many of them dropGone has left
+	sendMu            sync.Mutex // guards the fields below
+	senders           map[string]sender
+	sendersAfterPrune int // how many of them dropGone has left
 }
 
 // Open opens the calling thread's network namespace.
@@ -53,7 +53,7 @@ func Open() (*Kernel, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &Kernel{ns: ns, recent: MarksAddresses(), added: map[held]added{}, senders: map[string]sender{}}
+	k := &Kernel{ns: ns, versionHasMarks: MarksAddresses(), added: map[addrKey]addedAddr{}, senders: map[string]sender{}}
 	err = ns.Do(func() (err error) {
 		if k.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
 			return err
@@ -76,11 +76,11 @@ func Open() (*Kernel, error) {
 // namespace. Those are not ours, and are neither taken over nor removed. The Kernel calls it after a look at the host,
 // and only if there is an address that could be ours and that this Kernel has not put there. Call HeldByOthers before
 // anything else.
-func (k *Kernel) HeldByOthers(which func() map[netip.Addr]bool) { k.others = which }
+func (k *Kernel) HeldByOthers(addrs func() map[netip.Addr]bool) { k.otherDaemonAddrs = addrs }
 
 // Virtual sets the function that says which addresses are virtual ones, whoever has put them on the host. Without it only ours are.
 // Call it before anything else.
-func (k *Kernel) Virtual(is func(netip.Addr) bool) { k.virtual = is }
+func (k *Kernel) Virtual(isVIP func(netip.Addr) bool) { k.isVIP = isVIP }
 
 // In runs f on a thread of the Kernel's network namespace.
 func (k *Kernel) In(f func() error) error { return k.ns.Do(f) }
@@ -90,15 +90,15 @@ func (k *Kernel) Netlink() *netlink.Handle { return k.nl }
 
 // Ask sends a request whose answer is a list, and calls each for every entry, without its netlink header. If a change
 // has disturbed the list, it returns netlink.ErrDumpInterrupted.
-func (k *Kernel) Ask(list *rtnetlink.Batch, each func(entry []byte)) error {
-	return k.conn.Ask(list, time.Time{}, each)
+func (k *Kernel) Ask(list *rtnetlink.Batch, fn func(entry []byte)) error {
+	return k.conn.Ask(list, time.Time{}, fn)
 }
 
 // dump asks for a list until it comes complete, and returns the entries that read accepts.
-func dump[T any](k *Kernel, what string, list *rtnetlink.Batch, read func(entry []byte) (T, bool)) ([]T, error) {
-	return rtnetlink.Dump(what, func() (all []T, err error) {
+func dump[T any](k *Kernel, description string, list *rtnetlink.Batch, parse func(entry []byte) (T, bool)) ([]T, error) {
+	return rtnetlink.Dump(description, func() (all []T, err error) {
 		err = k.Ask(list, func(entry []byte) {
-			if one, ok := read(entry); ok {
+			if one, ok := parse(entry); ok {
 				all = append(all, one)
 			}
 		})
@@ -111,8 +111,8 @@ func dump[T any](k *Kernel, what string, list *rtnetlink.Batch, read func(entry 
 func (k *Kernel) Close() error {
 	k.nl.Close()
 	errs := []error{k.conn.Close()}
-	k.sending.Lock()
-	defer k.sending.Unlock()
+	k.sendMu.Lock()
+	defer k.sendMu.Unlock()
 	for _, s := range k.senders {
 		errs = append(errs, s.Close())
 	}
@@ -190,11 +190,11 @@ func (k *Kernel) Links() (map[int]LinkInfo, error) {
 }
 
 // several joins errors in such a way that people can still read a thousand of the same kind.
-func several(errs []error) error {
+func joinErrors(errs []error) error {
 	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-	const most = 5
-	if len(errs) > most {
-		errs = append(errs[:most:most], fmt.Errorf("and %d more", len(errs)-most))
+	const maxErrors = 5
+	if len(errs) > maxErrors {
+		errs = append(errs[:maxErrors:maxErrors], fmt.Errorf("and %d more", len(errs)-maxErrors))
 	}
 	return errors.Join(errs...)
 }

@@ -24,7 +24,7 @@ var (
 	vips = []netip.Prefix{vip4, vip6}
 )
 
-const long, short = nstest.Long, nstest.Short
+const long, short = nstest.LongTimeout, nstest.QuietPeriod
 
 // lan is a host with a Kernel, and a neighbour.
 func lan(t *testing.T) (k *Kernel, host, neighbour *nstest.Host) {
@@ -46,8 +46,8 @@ func open(t *testing.T, host *nstest.Host) *Kernel {
 
 func number(t *testing.T, h *nstest.Host, last string) {
 	t.Helper()
-	h.Addr(t, "eth0", "192.0.2."+last+"/24")
-	h.Addr(t, "eth0", "2001:db8::"+last+"/64")
+	h.AddAddr(t, "eth0", "192.0.2."+last+"/24")
+	h.AddAddr(t, "eth0", "2001:db8::"+last+"/64")
 }
 
 func add(t *testing.T, k *Kernel, p netip.Prefix, valid time.Duration) {
@@ -83,8 +83,8 @@ func TestAddRefreshRemove(t *testing.T) {
 				t.Fatalf("%s: not there", p)
 			}
 			most := time.Duration(math.Ceil(valid.Seconds())) * time.Second
-			if a.permanent || a.valid > most || a.valid < valid-3*time.Second {
-				t.Errorf("%s: valid for %s, want about %s and at most %s", p, a.valid, valid, most)
+			if a.permanent || a.lifetime > most || a.lifetime < valid-3*time.Second {
+				t.Errorf("%s: valid for %s, want about %s and at most %s", p, a.lifetime, valid, most)
 			}
 			if a.flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED) != 0 {
 				t.Errorf("%s: tentative: flags %#x", p, a.flags)
@@ -149,12 +149,12 @@ func TestRoutesSurvive(t *testing.T) {
 	}
 }
 
-// TestFirstOfItsNetwork: a virtual address that was there before the host's own
+// TestRemovingPrimaryVIPKeepsHostAddress: a virtual address that was there before the host's own
 // does not take that one along.
-func TestFirstOfItsNetwork(t *testing.T) {
+func TestRemovingPrimaryVIPKeepsHostAddress(t *testing.T) {
 	k, host, _ := lan(t)
-	host.Run(t, func() error { return os.WriteFile(conf("ipv4", "all", "promote_secondaries"), []byte("0"), 0) })
-	host.Run(t, func() error { return os.WriteFile(conf("ipv4", "eth0", "promote_secondaries"), []byte("0"), 0) })
+	host.Run(t, func() error { return os.WriteFile(sysctlPath("ipv4", "all", "promote_secondaries"), []byte("0"), 0) })
+	host.Run(t, func() error { return os.WriteFile(sysctlPath("ipv4", "eth0", "promote_secondaries"), []byte("0"), 0) })
 	for _, p := range vips {
 		add(t, k, p, time.Minute)
 	}
@@ -175,7 +175,7 @@ func TestFirstOfItsNetwork(t *testing.T) {
 	checkOnLink(t, k, host, true)
 }
 
-func TestOtherLengthIsReplaced(t *testing.T) {
+func TestOtherPrefixLengthIsReplaced(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
 	for _, p := range vips {
@@ -214,7 +214,7 @@ func TestIPv6Off(t *testing.T) {
 		return os.WriteFile("/proc/sys/net/ipv6/conf/all/disable_ipv6", []byte("1"), 0)
 	})
 	taught := func(err error) bool {
-		return err != nil && strings.Contains(err.Error(), "disable_ipv6") && strings.Contains(err.Error(), ipv4AtLeast)
+		return err != nil && strings.Contains(err.Error(), "disable_ipv6") && strings.Contains(err.Error(), splitGroupHint)
 	}
 	if err := k.AddAddresses([]vipctl.Address{{Link: "eth0", Prefix: vip6}}, time.Minute); !taught(err) {
 		t.Errorf("the error does not teach: %v", err)
@@ -275,10 +275,10 @@ func TestLinkFor(t *testing.T) {
 	k, host, neighbour := lan(t)
 	nstest.Connect(t, host, "eth1", neighbour, "eth1")
 	number(t, host, "1")
-	host.Addr(t, "eth1", "192.0.2.2/25")
-	host.Addr(t, "eth1", "203.0.113.1/24")
-	host.Addr(t, "eth0", "203.0.113.2/24")
-	host.Addr(t, "lo", "192.0.2.3/26") // it leads to nobody
+	host.AddAddr(t, "eth1", "192.0.2.2/25")
+	host.AddAddr(t, "eth1", "203.0.113.1/24")
+	host.AddAddr(t, "eth0", "203.0.113.2/24")
+	host.AddAddr(t, "lo", "192.0.2.3/26") // it leads to nobody
 	add(t, k, netip.MustParsePrefix("10.9.9.9/8"), time.Minute)
 	for addr, want := range map[string]string{
 		"192.0.2.200":   "eth0",
@@ -300,11 +300,11 @@ func TestLinkFor(t *testing.T) {
 
 // An address that has its device stays there while the host has the network there, unless that became a port of a bridge which has it
 // too. A virtual address that comes or goes is no change of the networks.
-func TestLinkForWhatHasOne(t *testing.T) {
+func TestLinkForKeepsCurrentInterface(t *testing.T) {
 	k, host, neighbour := lan(t)
 	nstest.Connect(t, host, "eth1", neighbour, "eth1")
 	number(t, host, "1")
-	host.Addr(t, "eth1", "192.0.2.2/25")
+	host.AddAddr(t, "eth1", "192.0.2.2/25")
 	vip := netip.MustParseAddr("192.0.2.20")
 	look := func() *View {
 		return must.Get(k.Look())(t)
@@ -314,7 +314,7 @@ func TestLinkForWhatHasOne(t *testing.T) {
 	if now := look().Networks(); len(before) == 0 || !slices.Equal(before, now) {
 		t.Errorf("with a virtual address the networks are %v, and before %v", now, before)
 	}
-	host.Addr(t, "eth1", "10.8.8.8/8")
+	host.AddAddr(t, "eth1", "10.8.8.8/8")
 	k.Virtual(func(a netip.Addr) bool { return a == netip.MustParseAddr("10.8.8.8") })
 	if now := look().Networks(); !slices.Equal(before, now) {
 		t.Errorf("with a virtual address of another program the networks are %v, and before %v", now, before)
@@ -329,7 +329,7 @@ func TestLinkForWhatHasOne(t *testing.T) {
 		port, err := netlink.LinkByName("eth0")
 		return errors.Join(err, netlink.LinkAdd(br), netlink.LinkSetMaster(port, br))
 	})
-	host.Addr(t, "br0", "192.0.2.3/26")
+	host.AddAddr(t, "br0", "192.0.2.3/26")
 	if got, err := look().LinkFor(vip, "eth0"); got != "br0" || err != nil {
 		t.Errorf("on a port of a bridge: %q, %v, want br0", got, err)
 	}
@@ -360,12 +360,12 @@ func setDown(name string) error {
 	return netlink.LinkSetDown(l)
 }
 
-func TestSeconds(t *testing.T) {
+func TestLifetimeSeconds(t *testing.T) {
 	for d, want := range map[time.Duration]int{
 		-time.Second: 1, 0: 1, 1: 1, time.Second: 1, time.Second + 1: 2, 10 * time.Second: 10,
 		math.MaxInt64: 120,
 	} {
-		if got := seconds(d); got != want {
+		if got := lifetimeSeconds(d); got != want {
 			t.Errorf("seconds(%s) = %d, want %d", d, got, want)
 		}
 	}

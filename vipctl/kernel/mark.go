@@ -18,8 +18,8 @@ const Protocol = rtnetlink.Mark
 
 // marks reports whether the kernel says who has put an address there. It does if it says so for any address, such as
 // those of loopback, or if it is recent enough.
-func (k *Kernel) marks(all []address) bool {
-	return k.recent || slices.ContainsFunc(all, func(a address) bool { return a.protocol != 0 })
+func (k *Kernel) supportsMarks(all []address) bool {
+	return k.versionHasMarks || slices.ContainsFunc(all, func(a address) bool { return a.protocol != 0 })
 }
 
 // Release returns the version of the running kernel.
@@ -42,32 +42,32 @@ func MarksAddresses() bool {
 // The mark alone is not enough: before Linux 6.3 an address keeps it when another program writes the address anew. An
 // address that this Kernel has put there is ours as long as it has a lifetime, even if another program's change has
 // removed the mark. The caller must hold k.addrs.
-func (v *View) ours(a address) bool {
-	if _, is := v.k.added[spot(a.index, a.addr())]; is {
+func (v *View) isOurs(a address) bool {
+	if _, ok := v.k.added[identityKey(a.index, a.addr())]; ok {
 		return !a.permanent
 	}
-	return v.marked(a) && !v.ofOthers(a.addr())
+	return v.isMarked(a) && !v.isHeldByOtherDaemon(a.addr())
 }
 
 // marked reports whether a daemon like this one has put the address there.
-func (v *View) marked(a address) bool {
-	return !a.permanent && a.valid <= maxValid && (a.protocol == Protocol || !v.marks)
+func (v *View) isMarked(a address) bool {
+	return !a.permanent && a.lifetime <= maxLifetime && (a.protocol == Protocol || !v.hasMarks)
 }
 
 // ofOthers reports whether another daemon has the address. Each daemon says so before it puts an address there, and so
 // before this View can have seen it.
-func (v *View) ofOthers(addr netip.Addr) bool {
-	if v.others == nil {
-		v.others = map[netip.Addr]bool{}
-		if v.k.others != nil {
-			v.others = v.k.others()
+func (v *View) isHeldByOtherDaemon(addr netip.Addr) bool {
+	if v.otherDaemonAddrs == nil {
+		v.otherDaemonAddrs = map[netip.Addr]bool{}
+		if v.k.otherDaemonAddrs != nil {
+			v.otherDaemonAddrs = v.k.otherDaemonAddrs()
 		}
 	}
-	return v.others[addr]
+	return v.otherDaemonAddrs[addr]
 }
 
 // virtual reports whether a is a virtual address and not the host's own. The caller must hold k.addrs.
-func (v *View) virtual(a address) bool {
-	_, added := v.k.added[spot(a.index, a.addr())]
-	return added || a.protocol == Protocol && v.marked(a) || v.k.virtual != nil && v.k.virtual(a.addr())
+func (v *View) isVIP(a address) bool {
+	_, added := v.k.added[identityKey(a.index, a.addr())]
+	return added || a.protocol == Protocol && v.isMarked(a) || v.k.isVIP != nil && v.k.isVIP(a.addr())
 }

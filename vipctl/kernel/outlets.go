@@ -33,26 +33,26 @@ func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
 		return nil, err
 	}
 	lan := map[int]bool{}
-	k.addrs.Lock()
+	k.configMu.Lock()
 	for _, addr := range vips {
-		for _, index := range subnets.Narrowest(v.ownByDevice, addr) {
+		for _, index := range subnets.LongestMatch(v.hostAddrsByLink, addr) {
 			lan[index] = true
 		}
 	}
-	k.addrs.Unlock()
-	proxied, err := k.proxied()
+	k.configMu.Unlock()
+	proxied, err := k.linksWithProxyEntries()
 	if err != nil {
 		return nil, err
 	}
-	inside := linktopo.Inside(list)
+	hostOnly := linktopo.HostInternal(list)
 	var out []Outlet
 	for _, l := range list {
 		a := l.Attrs()
-		if a.RawFlags&unix.IFF_LOOPBACK != 0 || inside[a.Index] && !lan[a.Index] && !slices.Contains(names, a.Name) {
+		if a.RawFlags&unix.IFF_LOOPBACK != 0 || hostOnly[a.Index] && !lan[a.Index] && !slices.Contains(names, a.Name) {
 			continue
 		}
-		private := k.isOn("ipv4", a.Name, "proxy_arp_pvlan")
-		out = append(out, Outlet{InfoOf(a), private || proxied[a.Index] || k.proxies(a.Name), private})
+		private := k.isEnabled("ipv4", a.Name, "proxy_arp_pvlan")
+		out = append(out, Outlet{InfoOf(a), private || proxied[a.Index] || k.hasProxySysctl(a.Name), private})
 	}
 	return out, nil
 }
@@ -67,29 +67,29 @@ func (k *Kernel) DeviceTo(addr netip.Addr) (int, bool) {
 }
 
 // proxies reports whether the host answers on the device for hosts behind other devices.
-func (k *Kernel) proxies(link string) bool {
-	return k.isOn("ipv4", "all", "proxy_arp") || k.isOn("ipv4", link, "proxy_arp") ||
-		k.isOn("ipv6", "all", "proxy_ndp") || k.isOn("ipv6", link, "proxy_ndp")
+func (k *Kernel) hasProxySysctl(link string) bool {
+	return k.isEnabled("ipv4", "all", "proxy_arp") || k.isEnabled("ipv4", link, "proxy_arp") ||
+		k.isEnabled("ipv6", "all", "proxy_ndp") || k.isEnabled("ipv6", link, "proxy_ndp")
 }
 
 // isOn reports whether a setting is on. One that cannot be read counts as off. Then an answer for another host is
 // stopped like one for this host.
-func (k *Kernel) isOn(version, device, name string) bool {
+func (k *Kernel) isEnabled(version, device, name string) bool {
 	value, err := k.Setting(version, device, name)
 	return err == nil && value == "1"
 }
 
 // proxied returns the devices on which the host answers for single other addresses (ip neigh add proxy).
-func (k *Kernel) proxied() (map[int]bool, error) {
-	on := map[int]bool{}
+func (k *Kernel) linksWithProxyEntries() (map[int]bool, error) {
+	links := map[int]bool{}
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 		list, err := rtnetlink.Dump("neighbour proxies", func() ([]netlink.Neigh, error) { return k.nl.NeighProxyList(0, family) })
 		if err != nil {
 			return nil, err
 		}
 		for _, n := range list {
-			on[n.LinkIndex] = true
+			links[n.LinkIndex] = true
 		}
 	}
-	return on, nil
+	return links, nil
 }

@@ -16,13 +16,13 @@ import (
 // What leads to other hosts is an outlet: the LAN of the address, a bridge over a card and
 // a VPN. Containers and what joins them to this host are none, unless the document names them.
 func TestOutlets(t *testing.T) {
-	nstest.NeedRoot(t)
+	nstest.RequireRoot(t)
 	a, b := nstest.New(t), nstest.New(t)
 	for _, name := range []string{"eth0", "pod", "port", "named"} {
 		nstest.Connect(t, a, name, b, name)
 	}
-	a.Addr(t, "eth0", "10.0.0.1/24")
-	a.Addr(t, "pod", "172.17.0.1/16")
+	a.AddAddr(t, "eth0", "10.0.0.1/24")
+	a.AddAddr(t, "pod", "172.17.0.1/16")
 	a.Run(t, func() error {
 		below, err := netlink.LinkByName("eth0")
 		if err != nil {
@@ -46,8 +46,8 @@ func TestOutlets(t *testing.T) {
 		if err := netlink.LinkSetMaster(card, lan); err != nil {
 			return err
 		}
-		return errors.Join(os.WriteFile(conf("ipv4", "br0", "proxy_arp"), []byte("1"), 0),
-			os.WriteFile(conf("ipv4", "eth0", "proxy_arp_pvlan"), []byte("1"), 0))
+		return errors.Join(os.WriteFile(sysctlPath("ipv4", "br0", "proxy_arp"), []byte("1"), 0),
+			os.WriteFile(sysctlPath("ipv4", "eth0", "proxy_arp_pvlan"), []byte("1"), 0))
 	})
 	k := open(t, a)
 	found, err := k.Outlets([]netip.Addr{netip.MustParseAddr("10.0.0.200")}, []string{"named"})
@@ -69,8 +69,8 @@ func TestOutlets(t *testing.T) {
 	}
 
 	// The card "pod" may lead to the LAN of a link-local address, which somebody puts there too.
-	a.Addr(t, "pod", "fe80::1/64")
-	a.Addr(t, "pod", "fe80::2/64")
+	a.AddAddr(t, "pod", "fe80::1/64")
+	a.AddAddr(t, "pod", "fe80::2/64")
 	found, err = k.Outlets([]netip.Addr{netip.MustParseAddr("fe80::1")}, []string{"eth0"})
 	if err != nil || !slices.ContainsFunc(found, func(o Outlet) bool { return o.Name == "pod" }) {
 		t.Errorf("a second card on the LAN of a link-local address is not among %+v, %v", found, err)

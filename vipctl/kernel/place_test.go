@@ -57,7 +57,7 @@ func look(t testing.TB, k *Kernel) *View {
 	return must.Get(k.Look())(t)
 }
 
-func TestThousand(t *testing.T) {
+func TestThousandAddresses(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
 	before := standing(t, k)
@@ -72,7 +72,7 @@ func TestThousand(t *testing.T) {
 	}
 	must.Do(t, k.RenewAddresses(v, at, 2*time.Minute))
 	for _, a := range []vipctl.Address{at[0], at[9], at[500], at[998], at[999]} {
-		if have := find(t, k, a.Prefix); have == nil || have.valid < time.Minute || have.protocol != Protocol {
+		if have := find(t, k, a.Prefix); have == nil || have.lifetime < time.Minute || have.protocol != Protocol {
 			t.Errorf("after renewal %v", have)
 		}
 	}
@@ -121,7 +121,7 @@ func TestAllOrNothing(t *testing.T) {
 	}
 }
 
-func TestKinds(t *testing.T) {
+func TestAddressSettings(t *testing.T) {
 	k, host, neighbour := lan(t)
 	nstest.Connect(t, host, "eth1", neighbour, "eth1")
 	number(t, host, "1")
@@ -142,7 +142,7 @@ func TestKinds(t *testing.T) {
 			if have == nil {
 				t.Fatalf("%s is missing", a)
 			}
-			if want := scopeOf(a.Spec.Scope); a.Prefix.Addr().Is4() && have.scope != want {
+			if want := kernelScope(a.Spec.Scope); a.Prefix.Addr().Is4() && have.scope != want {
 				t.Errorf("%s: scope %d, want %d", a, have.scope, want)
 			}
 			if want := a.Spec.Label; a.Prefix.Addr().Is4() && have.label != want && (want != "" || have.label != a.Link) {
@@ -196,7 +196,7 @@ func TestMark(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
 	all := func(netip.Addr) bool { return true }
-	if !k.marks(nil) {
+	if !k.supportsMarks(nil) {
 		t.Fatal("this kernel is older than 5.18: nothing to see here")
 	}
 	for _, p := range vips {
@@ -245,11 +245,11 @@ func TestLifetimes(t *testing.T) {
 	replace(t, host, vip6)
 	for _, marks := range []bool{false, true} {
 		v := look(t, open(t, host)) // another life
-		v.marks = marks
+		v.hasMarks = marks
 		for p, want := range map[netip.Prefix]bool{vip4: true, vip6: false, netip.MustParsePrefix("192.0.2.1/24"): false} {
 			have := find(t, k, p)
 			have.protocol = Protocol
-			if v.ours(*have) != want {
+			if v.isOurs(*have) != want {
 				t.Errorf("%s, marks %v: ours is %v", p, marks, !want)
 			}
 		}
@@ -260,7 +260,7 @@ func TestLifetimes(t *testing.T) {
 func TestRenamed(t *testing.T) {
 	k, host, neighbour := lan(t)
 	number(t, host, "1")
-	conn, mac := neighbour.Open(t, "eth0"), neighbour.MAC(t, "eth0")
+	conn, mac := neighbour.ListenPacket(t, "eth0"), neighbour.MAC(t, "eth0")
 	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}, {Link: "eth0", Prefix: vip6}}
 	put(t, k, at...)
 	host.Run(t, func() error {
@@ -274,7 +274,7 @@ func TestRenamed(t *testing.T) {
 		}
 		return err
 	})
-	if _, ok := nstest.Asks(t, conn, mac, vip4.Addr(), long); !ok {
+	if _, ok := nstest.ProbeAddr(t, conn, mac, vip4.Addr(), long); !ok {
 		t.Fatal("it does not answer after the renaming: this test proves nothing")
 	}
 	must.Do(t, k.RemoveAddresses(at))
@@ -348,16 +348,16 @@ func TestRenewWithAnOldView(t *testing.T) {
 	}
 }
 
-func TestSeveral(t *testing.T) {
+func TestJoinErrors(t *testing.T) {
 	var errs []error
 	for i := range 1000 {
 		errs = append(errs, nil, fmt.Errorf("address %d: %w", i, os.ErrPermission))
 	}
-	err := several(errs)
+	err := joinErrors(errs)
 	if !errors.Is(err, os.ErrPermission) || !strings.Contains(err.Error(), "and 995 more") || strings.Contains(err.Error(), "address 5") {
 		t.Error(err)
 	}
-	if err := several([]error{nil, nil}); err != nil {
+	if err := joinErrors([]error{nil, nil}); err != nil {
 		t.Error(err)
 	}
 }
@@ -369,7 +369,7 @@ func TestRemoveLeftovers(t *testing.T) {
 	at := manyAt(300)
 	put(t, k, at...)
 	stays := at[150]
-	host.Addr(t, "eth0", stays.Prefix.Addr().String()+"/30") // by hand, beside ours
+	host.AddAddr(t, "eth0", stays.Prefix.Addr().String()+"/30") // by hand, beside ours
 	kept := at[7].Prefix.Addr()
 	next := open(t, host)
 	var ours []netip.Addr

@@ -36,7 +36,7 @@ func TestReadOnlySettings(t *testing.T) {
 	set := func(value string) {
 		t.Helper()
 		for _, device := range []string{"all", "eth0"} {
-			host.Run(t, func() error { return os.WriteFile(conf("ipv4", device, "promote_secondaries"), []byte(value), 0) })
+			host.Run(t, func() error { return os.WriteFile(sysctlPath("ipv4", device, "promote_secondaries"), []byte(value), 0) })
 		}
 	}
 	remount := func(flags uintptr) {

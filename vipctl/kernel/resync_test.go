@@ -39,23 +39,23 @@ func rename(t *testing.T, host *nstest.Host, name, to string) {
 }
 
 // collected is a watch whose news is kept, for calling its parts one by one.
-func collected(k *Kernel) (w *watch, news *[]string) {
+func collected(k *Kernel) (w *watcher, news *[]string) {
 	news = &[]string{}
-	return &watch{k: k, links: map[int]LinkChange{}, addrs: map[held]bool{},
-		link: func(c LinkChange) {
+	return &watcher{k: k, links: map[int]LinkChange{}, addrs: map[addrKey]bool{},
+		onLink: func(c LinkChange) {
 			*news = append(*news, fmt.Sprintf("%s gone=%v mac=%s index=%d", c.Name, c.Gone, c.MAC, c.Index))
 		},
-		gone: func(g AddressGone) { *news = append(*news, fmt.Sprintf("%s off %s", g.Addr, g.Link)) }}, news
+		onAddrGone: func(g AddressGone) { *news = append(*news, fmt.Sprintf("%s off %s", g.Addr, g.Link)) }}, news
 }
 
-// TestNamesExchanged: when two devices have changed names and the news of it was lost, neither is gone in the end.
-func TestNamesExchanged(t *testing.T) {
+// TestResyncAfterNameSwap: when two devices have changed names and the news of it was lost, neither is gone in the end.
+func TestResyncAfterNameSwap(t *testing.T) {
 	k, host, neighbour := lan(t)
 	nstest.Connect(t, host, "eth1", neighbour, "eth1")
 	for range 4 { // the order is by chance
 		last := map[string]bool{}
 		w, _ := collected(k)
-		w.link = func(c LinkChange) { last[c.Name] = !c.Gone }
+		w.onLink = func(c LinkChange) { last[c.Name] = !c.Gone }
 		must.Do(t, w.resync())
 		rename(t, host, "eth0", "tmp0")
 		rename(t, host, "eth1", "eth0")
@@ -99,12 +99,12 @@ func TestWatchDevices(t *testing.T) {
 
 func indexOf(t *testing.T, k *Kernel, name string) int {
 	t.Helper()
-	return must.Get(k.index(name))(t)
+	return must.Get(k.linkIndex(name))(t)
 }
 
-// TestOursAreLeftOut: our own additions and renewals awaken nobody, of others' each does; and what of ours goes is said,
+// TestWatchFiltersOwnAddresses: our own additions and renewals awaken nobody, of others' each does; and what of ours goes is said,
 // also when that news was lost.
-func TestOursAreLeftOut(t *testing.T) {
+func TestWatchFiltersOwnAddresses(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
 	w, lost := collected(k)
@@ -126,7 +126,7 @@ func TestOursAreLeftOut(t *testing.T) {
 		for heard := false; !heard; { // of the host's own IPv6 address perhaps only now
 			select {
 			case m := <-news:
-				a, ok := addressOf(m.Data)
+				a, ok := parseAddress(m.Data)
 				heard = ok && a.prefix == want && m.Header.Type == kind
 				if !heard && m.Header.Type == unix.RTM_NEWADDR && slices.Contains(vips, a.prefix) {
 					t.Errorf("heard that %v is there", a.prefix)
@@ -145,8 +145,8 @@ func TestOursAreLeftOut(t *testing.T) {
 	}
 }
 
-// TestPutDuringResync: an address that comes while the watch compares afresh is not said to be gone.
-func TestPutDuringResync(t *testing.T) {
+// TestAddDuringResync: an address that comes while the watch compares afresh is not said to be gone.
+func TestAddDuringResync(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
 	w, said := collected(k)

@@ -23,7 +23,7 @@ type routeKey struct {
 }
 
 // keyOf returns the key of a route, with the kernel's defaults where the route says nothing.
-func keyOf(r fsm.Route) routeKey {
+func newRouteKey(r fsm.Route) routeKey {
 	key := routeKey{to: r.To.Masked(), table: cmp.Or(r.Table, unix.RT_TABLE_MAIN), metric: r.Metric}
 	if key.metric == 0 && r.To.Addr().Is6() {
 		key.metric = ip6DefaultMetric
@@ -41,7 +41,7 @@ type route struct {
 	onLink      bool
 }
 
-func (r route) public(link string) fsm.Route {
+func (r route) toFSM(link string) fsm.Route {
 	out := fsm.Route{To: r.key.to, Via: r.via, Interface: link, Source: r.source, Table: r.key.table, Metric: r.key.metric, OnLink: r.onLink}
 	if out.Table == unix.RT_TABLE_MAIN {
 		out.Table = 0
@@ -53,9 +53,9 @@ func (r route) public(link string) fsm.Route {
 }
 
 // String describes the route.
-func (r route) String() string { return "route to " + r.public("").String() }
+func (r route) String() string { return "route to " + r.toFSM("").String() }
 
-func familyOf(addr netip.Addr) byte {
+func addrFamily(addr netip.Addr) byte {
 	if addr.Is4() {
 		return unix.AF_INET
 	}
@@ -66,11 +66,11 @@ func familyOf(addr netip.Addr) byte {
 func (k *Kernel) routes() ([]route, error) {
 	body := make([]byte, unix.SizeofRtMsg)
 	body[5] = Protocol // where the kernel can, it returns no others
-	return dump(k, "routes", rtnetlink.List(unix.RTM_GETROUTE, body), routeOf)
+	return dump(k, "routes", rtnetlink.List(unix.RTM_GETROUTE, body), parseRoute)
 }
 
 // routeOf reads struct rtmsg and its attributes (rtnetlink(7)). ok is false if the route does not have our mark.
-func routeOf(entry []byte) (r route, ok bool) {
+func parseRoute(entry []byte) (r route, ok bool) {
 	if len(entry) < unix.SizeofRtMsg || entry[5] != Protocol {
 		return r, false
 	}
@@ -104,7 +104,7 @@ func routeOf(entry []byte) (r route, ok bool) {
 // request has the kernel add or delete the route.
 func (r route) request(k *Kernel, kind, flags uint16) error {
 	body := make([]byte, unix.SizeofRtMsg)
-	body[0], body[1] = familyOf(r.key.to.Addr()), byte(r.key.to.Bits())
+	body[0], body[1] = addrFamily(r.key.to.Addr()), byte(r.key.to.Bits())
 	body[5], body[6], body[7] = Protocol, unix.RT_SCOPE_UNIVERSE, unix.RTN_UNICAST
 	switch {
 	case kind == unix.RTM_DELROUTE:
@@ -133,18 +133,18 @@ func (r route) request(k *Kernel, kind, flags uint16) error {
 func (r route) delete(k *Kernel) error { return r.request(k, unix.RTM_DELROUTE, 0) }
 
 // resolve returns the route with its device. The caller must hold k.addrs.
-func (v *View) resolve(r fsm.Route, at []vipctl.Address) (route, error) {
-	device, err := v.deviceOf(r, at)
-	return route{key: keyOf(r), via: r.Via, source: r.Source, device: device, onLink: r.OnLink}, err
+func (v *View) resolveRoute(r fsm.Route, addrs []vipctl.Address) (route, error) {
+	device, err := v.routeLinkIndex(r, addrs)
+	return route{key: newRouteKey(r), via: r.Via, source: r.Source, device: device, onLink: r.OnLink}, err
 }
 
 // deviceOf finds the device of a route. That is the device which the route names. Otherwise it is the device on which
 // the host has a network that contains the next hop, or else the device of a group's address whose network contains it.
-func (v *View) deviceOf(r fsm.Route, at []vipctl.Address) (int, error) {
+func (v *View) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, error) {
 	if r.Interface != "" {
-		return v.k.index(r.Interface)
+		return v.k.linkIndex(r.Interface)
 	}
-	switch indices := subnets.Narrowest(v.ownByDevice, r.Via); len(indices) {
+	switch indices := subnets.LongestMatch(v.hostAddrsByLink, r.Via); len(indices) {
 	case 1:
 		return indices[0], nil
 	case 0:
@@ -152,7 +152,7 @@ func (v *View) deviceOf(r fsm.Route, at []vipctl.Address) (int, error) {
 		return 0, fmt.Errorf("%s lies in the network of several devices; say which with `interface:`", r.Via)
 	}
 	bits, link := -1, ""
-	for _, a := range at {
+	for _, a := range addrs {
 		if a.Prefix.Contains(r.Via) && a.Prefix.Bits() > bits {
 			bits, link = a.Prefix.Bits(), a.Link
 		}
@@ -160,12 +160,12 @@ func (v *View) deviceOf(r fsm.Route, at []vipctl.Address) (int, error) {
 	if link == "" {
 		return 0, fmt.Errorf("no device's network contains the next hop %s; say which device with `interface:`", r.Via)
 	}
-	return v.k.index(link)
+	return v.k.linkIndex(link)
 }
 
 // hasRoute reports whether the route is there as it should be.
-func (v *View) hasRoute(r fsm.Route, at []vipctl.Address) bool {
-	want, err := v.resolve(r, at)
+func (v *View) hasRoute(r fsm.Route, addrs []vipctl.Address) bool {
+	want, err := v.resolveRoute(r, addrs)
 	return err == nil && slices.Contains(v.routes, want)
 }
 
@@ -176,12 +176,12 @@ func (v *View) hasRoute(r fsm.Route, at []vipctl.Address) bool {
 //
 // A Source must already be an address of the host. at has the addresses of the group, which show the device for a next
 // hop that is in none of the host's networks.
-func (k *Kernel) PutRoutes(routes []fsm.Route, at []vipctl.Address) error {
+func (k *Kernel) PutRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 	if len(routes) == 0 {
 		return nil
 	}
-	k.addrs.Lock()
-	defer k.addrs.Unlock()
+	k.configMu.Lock()
+	defer k.configMu.Unlock()
 	v, err := k.Look()
 	if err != nil {
 		return err
@@ -191,9 +191,9 @@ func (k *Kernel) PutRoutes(routes []fsm.Route, at []vipctl.Address) error {
 	}
 	var added []route
 	for _, r := range routes {
-		want, err := v.resolve(r, at)
+		want, err := v.resolveRoute(r, addrs)
 		if err != nil {
-			return errors.Join(fmt.Errorf("route to %s: %w", r, err), takeOut(k, added))
+			return errors.Join(fmt.Errorf("route to %s: %w", r, err), deleteEntries(k, added))
 		}
 		if slices.Contains(v.routes, want) {
 			continue
@@ -207,7 +207,7 @@ func (k *Kernel) PutRoutes(routes []fsm.Route, at []vipctl.Address) error {
 			if errors.Is(err, rtnetlink.ErrUnanswered) {
 				added = append(added, want)
 			}
-			return errors.Join(routeError(r, err), takeOut(k, added))
+			return errors.Join(routeError(r, err), deleteEntries(k, added))
 		}
 		if !replaces {
 			added = append(added, want)
@@ -220,7 +220,7 @@ func routeError(r fsm.Route, err error) error {
 	hint := ""
 	switch {
 	case errors.Is(err, unix.EEXIST):
-		key := keyOf(r)
+		key := newRouteKey(r)
 		hint = fmt.Sprintf("the host has a route to %s with metric %d in table %d already, which is not replaced; "+
 			"remove that one, or give this one another metric: ", key.to, key.metric, key.table)
 	case errors.Is(err, unix.ENETUNREACH), errors.Is(err, unix.EHOSTUNREACH):
@@ -239,14 +239,14 @@ func (k *Kernel) TakeRoutes(routes []fsm.Route) error {
 	if len(routes) == 0 {
 		return nil
 	}
-	return takeAll(k, func() (there []route, err error) {
+	return deleteUntilGone(k, func() (found []route, err error) {
 		have, err := k.routes()
 		for _, r := range routes {
-			key := keyOf(r)
+			key := newRouteKey(r)
 			if i := slices.IndexFunc(have, func(h route) bool { return h.key == key }); i >= 0 {
-				there = append(there, have[i])
+				found = append(found, have[i])
 			}
 		}
-		return there, err
+		return found, err
 	})
 }

@@ -26,9 +26,9 @@ func marked(t *testing.T, k *Kernel) (routes []fsm.Route, rules []fsm.Rule) {
 	t.Helper()
 	v := look(t, k)
 	links, err := k.Links()
-	must.Do(t, errors.Join(err, v.findRoutes()))
+	must.Do(t, errors.Join(err, v.loadRoutesAndRules()))
 	for _, r := range v.routes {
-		routes = append(routes, r.public(links[r.device].Name))
+		routes = append(routes, r.toFSM(links[r.device].Name))
 	}
 	for _, r := range v.rules {
 		rules = append(rules, public(r))
@@ -152,11 +152,11 @@ func TestForeignRoute(t *testing.T) {
 	}
 }
 
-func TestRouteErrorsTeach(t *testing.T) {
+func TestRouteErrorsAreActionable(t *testing.T) {
 	k, host, neighbour := lan(t)
 	number(t, host, "1")
 	nstest.Connect(t, host, "eth1", neighbour, "eth1")
-	host.Addr(t, "eth1", "192.0.2.2/24")
+	host.AddAddr(t, "eth1", "192.0.2.2/24")
 	for want, r := range map[string]fsm.Route{
 		"onlink: true": {To: pfx("10.1.0.0/16"), Via: ip("172.16.0.1"), Interface: "eth0"},
 		"interface:":   {To: pfx("10.1.0.0/16"), Via: ip("172.16.0.1")},
@@ -234,8 +234,8 @@ func TestRules(t *testing.T) {
 	})
 }
 
-// TestFoundAgain: a later life can take out what an earlier one has put in, by their mark.
-func TestFoundAgain(t *testing.T) {
+// TestRemoveEntriesOfPreviousRun: a later life can take out what an earlier one has put in, by their mark.
+func TestRemoveEntriesOfPreviousRun(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
 	routes := []fsm.Route{{To: pfx("203.0.113.0/24"), Via: ip("192.0.2.254")}, {To: pfx("2001:db8:9::/48"), Via: ip("2001:db8::fe"), Table: 500}}

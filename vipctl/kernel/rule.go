@@ -25,23 +25,23 @@ type rule struct {
 
 // rulesOf returns the kernel's rules for one rule of the document. A rule that names no address applies to both
 // families.
-func rulesOf(r fsm.Rule) []rule {
-	of := func(family byte) rule {
-		return rule{family: family, from: anyOrMasked(r.From), to: anyOrMasked(r.To), device: r.Interface,
+func kernelRules(r fsm.Rule) []rule {
+	forFamily := func(family byte) rule {
+		return rule{family: family, from: normalizePrefix(r.From), to: normalizePrefix(r.To), device: r.Interface,
 			mark: r.Mark, table: r.Table, priority: r.Priority}
 	}
 	switch {
 	case r.From.IsValid():
-		return []rule{of(familyOf(r.From.Addr()))}
+		return []rule{forFamily(addrFamily(r.From.Addr()))}
 	case r.To.IsValid():
-		return []rule{of(familyOf(r.To.Addr()))}
+		return []rule{forFamily(addrFamily(r.To.Addr()))}
 	default:
-		return []rule{of(unix.AF_INET), of(unix.AF_INET6)}
+		return []rule{forFamily(unix.AF_INET), forFamily(unix.AF_INET6)}
 	}
 }
 
 // anyOrMasked returns the prefix in the form that the kernel uses, in which a whole family is "any".
-func anyOrMasked(p netip.Prefix) netip.Prefix {
+func normalizePrefix(p netip.Prefix) netip.Prefix {
 	if p.Bits() <= 0 {
 		return netip.Prefix{}
 	}
@@ -49,7 +49,7 @@ func anyOrMasked(p netip.Prefix) netip.Prefix {
 }
 
 // is reports whether h, which is in the kernel, is what r asks for.
-func (r rule) is(h rule) bool {
+func (r rule) matches(h rule) bool {
 	if r.priority == 0 {
 		r.priority = h.priority // which the kernel has chosen
 	}
@@ -57,9 +57,9 @@ func (r rule) is(h rule) bool {
 }
 
 // anyOf reports whether one of the document's rules asks for h.
-func (h rule) anyOf(rules []fsm.Rule) bool {
+func (h rule) matchesAny(rules []fsm.Rule) bool {
 	return slices.ContainsFunc(rules, func(r fsm.Rule) bool {
-		return slices.ContainsFunc(rulesOf(r), func(w rule) bool { return w.is(h) })
+		return slices.ContainsFunc(kernelRules(r), func(w rule) bool { return w.matches(h) })
 	})
 }
 
@@ -85,28 +85,28 @@ func (k *Kernel) rules() (ours []rule, err error) {
 }
 
 // forLibrary returns the rule as the library has it.
-func (h rule) forLibrary() *netlink.Rule {
+func (h rule) toNetlink() *netlink.Rule {
 	r := netlink.NewRule()
-	r.Family, r.Src, r.Dst, r.IifName, r.Mark, r.Table, r.Protocol = int(h.family), netOf(h.from), netOf(h.to), h.device, h.mark, int(h.table), Protocol
+	r.Family, r.Src, r.Dst, r.IifName, r.Mark, r.Table, r.Protocol = int(h.family), toIPNet(h.from), toIPNet(h.to), h.device, h.mark, int(h.table), Protocol
 	if h.priority != 0 {
 		r.Priority = int(h.priority)
 	}
 	return r
 }
 
-func netOf(p netip.Prefix) *net.IPNet {
+func toIPNet(p netip.Prefix) *net.IPNet {
 	if !p.IsValid() {
 		return nil
 	}
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
-func (h rule) delete(k *Kernel) error { return k.nl.RuleDel(h.forLibrary()) }
+func (h rule) delete(k *Kernel) error { return k.nl.RuleDel(h.toNetlink()) }
 
 // lacks returns what is missing in the kernel for a rule of the document.
-func (v *View) lacks(r fsm.Rule) (missing []rule) {
-	for _, want := range rulesOf(r) {
-		if !slices.ContainsFunc(v.rules, want.is) {
+func (v *View) missingRules(r fsm.Rule) (missing []rule) {
+	for _, want := range kernelRules(r) {
+		if !slices.ContainsFunc(v.rules, want.matches) {
 			missing = append(missing, want)
 		}
 	}
@@ -120,8 +120,8 @@ func (k *Kernel) PutRules(rules []fsm.Rule) error {
 	if len(rules) == 0 {
 		return nil
 	}
-	k.addrs.Lock()
-	defer k.addrs.Unlock()
+	k.configMu.Lock()
+	defer k.configMu.Unlock()
 	have, err := k.rules()
 	if err != nil {
 		return err
@@ -130,18 +130,18 @@ func (k *Kernel) PutRules(rules []fsm.Rule) error {
 	var added []rule
 	for _, r := range rules {
 		if r.Table == 0 { // the kernel would take any that is empty
-			return errors.Join(fmt.Errorf("put the %s: it has no table", rulesOf(r)[0]), takeOut(k, added))
+			return errors.Join(fmt.Errorf("put the %s: it has no table", kernelRules(r)[0]), deleteEntries(k, added))
 		}
-		for _, want := range v.lacks(r) {
-			err := k.nl.RuleAdd(want.forLibrary())
-			if noFamily(err) && want.family == unix.AF_INET6 && !r.From.IsValid() && !r.To.IsValid() {
+		for _, want := range v.missingRules(r) {
+			err := k.nl.RuleAdd(want.toNetlink())
+			if isFamilyUnsupported(err) && want.family == unix.AF_INET6 && !r.From.IsValid() && !r.To.IsValid() {
 				continue // this host has no IPv6, and the rule names no address of it
 			}
 			if err == nil || errors.Is(err, unix.EAGAIN) { // no answer came in time
 				added = append(added, want)
 			}
 			if err != nil {
-				return errors.Join(ruleError(want, err), takeOut(k, added))
+				return errors.Join(ruleError(want, err), deleteEntries(k, added))
 			}
 		}
 	}
@@ -162,8 +162,8 @@ func (k *Kernel) TakeRules(rules []fsm.Rule) error {
 	if len(rules) == 0 {
 		return nil
 	}
-	return takeAll(k, func() ([]rule, error) {
+	return deleteUntilGone(k, func() ([]rule, error) {
 		have, err := k.rules()
-		return slices.DeleteFunc(have, func(h rule) bool { return !h.anyOf(rules) }), err
+		return slices.DeleteFunc(have, func(h rule) bool { return !h.matchesAny(rules) }), err
 	})
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // conf returns the file for a setting of a device, or of "all". For sysctl that is net.VERSION.conf.DEVICE.NAME.
-func conf(version, device, name string) string {
+func sysctlPath(version, device, name string) string {
 	return "/proc/sys/net/" + version + "/conf/" + device + "/" + name
 }
 
@@ -22,7 +22,7 @@ func readSetting(file string) (string, error) {
 // Setting reads a setting of a device, or of "all", in the Kernel's network namespace.
 func (k *Kernel) Setting(version, device, name string) (value string, err error) {
 	err = k.ns.Do(func() error {
-		value, err = readSetting(conf(version, device, name))
+		value, err = readSetting(sysctlPath(version, device, name))
 		return err
 	})
 	return value, err
@@ -35,5 +35,5 @@ func (k *Kernel) Set(version, device, name, value string) error {
 	if err != nil || have == value {
 		return err
 	}
-	return k.ns.Do(func() error { return os.WriteFile(conf(version, device, name), []byte(value), 0) })
+	return k.ns.Do(func() error { return os.WriteFile(sysctlPath(version, device, name), []byte(value), 0) })
 }

@@ -26,7 +26,7 @@ type LinkChange struct {
 	AltNames []string
 }
 
-func changeOf(l LinkInfo) LinkChange {
+func newLinkChange(l LinkInfo) LinkChange {
 	return LinkChange{Name: l.Name, Index: l.Index, MAC: l.MAC, Up: l.Up, Carrier: l.Carrier, AltNames: l.AltNames}
 }
 
@@ -44,8 +44,8 @@ type AddressGone struct {
 // If the kernel had to drop messages, or after any other problem, Watch compares what there is with what it has
 // reported, and reports the difference. So nothing is missed for good, except for what came and went in between. It
 // returns nil when ctx ends, and an error only if nothing has worked for five seconds.
-func (k *Kernel) Watch(ctx context.Context, link func(LinkChange), gone func(AddressGone)) error {
-	w := &watch{k: k, link: link, gone: gone, links: map[int]LinkChange{}, addrs: map[held]bool{}}
+func (k *Kernel) Watch(ctx context.Context, onLink func(LinkChange), onAddrGone func(AddressGone)) error {
+	w := &watcher{k: k, onLink: onLink, onAddrGone: onAddrGone, links: map[int]LinkChange{}, addrs: map[addrKey]bool{}}
 	if err := w.follower().Run(ctx); err != nil {
 		return fmt.Errorf("watch links and addresses: %w", err)
 	}
@@ -53,76 +53,76 @@ func (k *Kernel) Watch(ctx context.Context, link func(LinkChange), gone func(Add
 }
 
 // A watch has what Watch has reported.
-type watch struct {
-	k     *Kernel
-	link  func(LinkChange)
-	gone  func(AddressGone)
-	links map[int]LinkChange
-	addrs map[held]bool
+type watcher struct {
+	k          *Kernel
+	onLink     func(LinkChange)
+	onAddrGone func(AddressGone)
+	links      map[int]LinkChange
+	addrs      map[addrKey]bool
 }
 
-func (w *watch) follower() rtnetlink.Follower {
+func (w *watcher) follower() rtnetlink.Follower {
 	return rtnetlink.Follower{
 		In: w.k.In, Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
-		Filter: rtnetlink.WithoutOurs(), Look: w.resync, Hear: w.message,
+		Filter: rtnetlink.WithoutOurs(), Look: w.resync, Hear: w.handleMessage,
 	}
 }
 
 // resync compares what there is with what was reported last, and reports the difference.
-func (w *watch) resync() error {
+func (w *watcher) resync() error {
 	links, err := w.k.Links()
 	if err != nil {
 		return err
 	}
-	w.addOurs() // this comes before the look, because an address that is put there after it is not gone
+	w.trackOwnAddrs() // this comes before the look, because an address that is put there after it is not gone
 	addrs, err := w.k.addresses()
 	if err != nil {
 		return err
 	}
-	now := map[held]bool{}
+	current := map[addrKey]bool{}
 	for _, a := range addrs {
-		now[a.held()] = true
+		current[a.key()] = true
 	}
 	for h := range w.addrs {
-		if !now[h] {
-			w.goneAddr(h)
+		if !current[h] {
+			w.reportAddrGone(h)
 		}
 	}
-	w.addrs = now
+	w.addrs = current
 	// Devices that are gone come first, because two devices may have exchanged their names.
 	for index, old := range w.links {
 		if l, ok := links[index]; !ok || l.Name != old.Name {
-			w.goneLink(index)
+			w.removeLink(index)
 		}
 	}
 	for _, l := range links {
-		w.change(changeOf(l))
+		w.updateLink(newLinkChange(l))
 	}
 	return nil
 }
 
 // addOurs notes the addresses that this program has put there. The kernel does not report those (see
 // rtnetlink.WithoutOurs).
-func (w *watch) addOurs() {
-	w.k.addrs.Lock()
-	defer w.k.addrs.Unlock()
+func (w *watcher) trackOwnAddrs() {
+	w.k.configMu.Lock()
+	defer w.k.configMu.Unlock()
 	for h, a := range w.k.added {
-		w.addrs[held{a.index, h.addr}] = true
+		w.addrs[addrKey{a.index, h.addr}] = true
 	}
 }
 
-func (w *watch) message(m syscall.NetlinkMessage) error {
+func (w *watcher) handleMessage(m syscall.NetlinkMessage) error {
 	switch m.Header.Type {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
-		return w.linkMessage(m)
+		return w.handleLinkMessage(m)
 	case unix.RTM_NEWADDR, unix.RTM_DELADDR:
-		w.addrMessage(m)
+		w.handleAddrMessage(m)
 	}
 	return nil
 }
 
 // linkMessage reads a message of struct ifinfomsg (rtnetlink(7)).
-func (w *watch) linkMessage(m syscall.NetlinkMessage) error {
+func (w *watcher) handleLinkMessage(m syscall.NetlinkMessage) error {
 	if len(m.Data) < unix.SizeofIfInfomsg || m.Data[0] != unix.AF_UNSPEC {
 		return nil // this is a bridge's message about a port; a port that has left the bridge still exists
 	}
@@ -130,48 +130,48 @@ func (w *watch) linkMessage(m syscall.NetlinkMessage) error {
 	if err != nil {
 		return fmt.Errorf("read the news of a device: %w", err)
 	}
-	c := changeOf(InfoOf(l.Attrs()))
+	c := newLinkChange(InfoOf(l.Attrs()))
 	if m.Header.Type == unix.RTM_DELLINK {
-		w.goneLink(c.Index)
+		w.removeLink(c.Index)
 		return nil
 	}
 	if l.Attrs().MTU == 0 { // some messages about wireless devices have only a part of the attributes
 		c.MAC, c.AltNames = w.links[c.Index].MAC, w.links[c.Index].AltNames
 	}
 	if c.Name != "" {
-		w.change(c)
+		w.updateLink(c)
 	}
 	return nil
 }
 
-func (w *watch) change(c LinkChange) {
+func (w *watcher) updateLink(c LinkChange) {
 	old, known := w.links[c.Index]
 	if known && reflect.DeepEqual(old, c) {
 		return
 	}
 	if known && old.Name != c.Name {
-		w.goneLink(c.Index)
+		w.removeLink(c.Index)
 	}
 	w.links[c.Index] = c
-	w.link(c)
+	w.onLink(c)
 }
 
-func (w *watch) goneLink(index int) {
+func (w *watcher) removeLink(index int) {
 	old, known := w.links[index]
 	if !known {
 		return
 	}
 	delete(w.links, index)
 	old.Gone, old.Up, old.Carrier = true, false, false
-	w.link(old)
+	w.onLink(old)
 }
 
-func (w *watch) addrMessage(m syscall.NetlinkMessage) {
-	a, ok := addressOf(m.Data)
+func (w *watcher) handleAddrMessage(m syscall.NetlinkMessage) {
+	a, ok := parseAddress(m.Data)
 	if !ok {
 		return
 	}
-	h := a.held()
+	h := a.key()
 	if m.Header.Type == unix.RTM_NEWADDR {
 		w.addrs[h] = true
 		return
@@ -179,9 +179,9 @@ func (w *watch) addrMessage(m syscall.NetlinkMessage) {
 	// This is also reported for an address that was never seen. The kernel reports an IPv6 address a little after it
 	// can be used, and not at all if it has gone by then.
 	delete(w.addrs, h)
-	w.goneAddr(h)
+	w.reportAddrGone(h)
 }
 
-func (w *watch) goneAddr(h held) {
-	w.gone(AddressGone{Link: w.links[h.index].Name, Addr: h.addr})
+func (w *watcher) reportAddrGone(h addrKey) {
+	w.onAddrGone(AddressGone{Link: w.links[h.index].Name, Addr: h.addr})
 }

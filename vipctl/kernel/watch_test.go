@@ -59,7 +59,7 @@ func TestWatch(t *testing.T) {
 
 	neighbour.Run(t, func() error { return setDown("eth0") })
 	expect("eth0 up=true carrier=false gone=false")
-	neighbour.Run(t, func() error { return nstest.Up("eth0") })
+	neighbour.Run(t, func() error { return nstest.SetLinkUp("eth0") })
 	expect("eth0 up=true carrier=true gone=false")
 
 	for _, p := range vips {
@@ -146,16 +146,16 @@ func TestWatchLeavingABridge(t *testing.T) {
 		}
 		return netlink.LinkSetMaster(port, bridge)
 	})
-	w := &watch{k: k, link: func(c LinkChange) {
+	w := &watcher{k: k, onLink: func(c LinkChange) {
 		if c.Gone {
 			t.Errorf("%s is said to be gone", c.Name)
 		}
-	}, gone: func(AddressGone) {}, links: map[int]LinkChange{}, addrs: map[held]bool{}}
+	}, onAddrGone: func(AddressGone) {}, links: map[int]LinkChange{}, addrs: map[addrKey]bool{}}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	saw := make(chan struct{}, 100)
-	old := w.link
-	w.link = func(c LinkChange) {
+	old := w.onLink
+	w.onLink = func(c LinkChange) {
 		old(c)
 		if c.Name == "mark0" {
 			saw <- struct{}{}
@@ -178,8 +178,8 @@ func TestWatchLeavingABridge(t *testing.T) {
 	}
 }
 
-// TestWatchComparesAfresh: what was missed is said after the next round.
-func TestWatchComparesAfresh(t *testing.T) {
+// TestWatchResyncs: what was missed is said after the next round.
+func TestWatchResyncs(t *testing.T) {
 	k, host, _ := lan(t)
 	index := 0
 	host.Run(t, func() error {
@@ -190,14 +190,14 @@ func TestWatchComparesAfresh(t *testing.T) {
 		return err
 	})
 	var news []string
-	w := &watch{k: k,
-		link: func(c LinkChange) { news = append(news, fmt.Sprintf("%s gone=%v", c.Name, c.Gone)) },
-		gone: func(g AddressGone) { news = append(news, fmt.Sprintf("%s off %s", g.Addr, g.Link)) },
+	w := &watcher{k: k,
+		onLink:     func(c LinkChange) { news = append(news, fmt.Sprintf("%s gone=%v", c.Name, c.Gone)) },
+		onAddrGone: func(g AddressGone) { news = append(news, fmt.Sprintf("%s off %s", g.Addr, g.Link)) },
 		links: map[int]LinkChange{
 			999:   {Name: "eth9", Index: 999, Up: true},
 			index: {Name: "old0", Index: index},
 		},
-		addrs: map[held]bool{{index, vip4.Addr()}: true, {999, vip6.Addr()}: true},
+		addrs: map[addrKey]bool{{index, vip4.Addr()}: true, {999, vip6.Addr()}: true},
 	}
 	must.Do(t, w.resync())
 	said := map[string]bool{}
@@ -217,15 +217,15 @@ func TestWatchComparesAfresh(t *testing.T) {
 	}
 }
 
-// TestOverflow drowns the subscription in changes while nobody reads: the kernel
+// TestWatchSurvivesOverflow drowns the subscription in changes while nobody reads: the kernel
 // drops news, and the last state is said all the same.
-func TestOverflow(t *testing.T) {
+func TestWatchSurvivesOverflow(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
 	holding, release, gone := make(chan struct{}), make(chan struct{}), make(chan struct{})
-	w := &watch{k: k, link: func(LinkChange) {}, links: map[int]LinkChange{}, addrs: map[held]bool{}}
+	w := &watcher{k: k, onLink: func(LinkChange) {}, links: map[int]LinkChange{}, addrs: map[addrKey]bool{}}
 	first := true
-	w.gone = func(g AddressGone) {
+	w.onAddrGone = func(g AddressGone) {
 		switch {
 		case g.Addr == vip4.Addr():
 			close(gone)

@@ -18,10 +18,10 @@ import (
 const (
 	// At most claimBurst claims are read from each socket in claimRest. The kernel drops and counts the others. So a
 	// flood costs no more than a few hundred reads a second.
-	claimBurst = 64
-	claimRest  = 100 * time.Millisecond
+	claimBurst         = 64
+	claimBurstInterval = 100 * time.Millisecond
 	// ownFor is how long the list of this host's hardware addresses is used before it is read again.
-	ownFor = time.Second
+	ownMACsTTL = time.Second
 )
 
 // A Claim says that another host claims an address.
@@ -36,8 +36,8 @@ type Claim struct {
 // does not belong to this host claims one of the addresses (RFC 5227, section 2.4). It returns nil when ctx ends. The
 // virtual MAC address of a device of this host counts as another host's, as in Probe. heard is called from several
 // goroutines. While nobody claims anything, this costs nothing, because the kernel filters out everything else.
-func (on LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Addr, heard func(Claim)) error {
-	l, err := on.kernel.Link(link)
+func (lans LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Addr, onClaim func(Claim)) error {
+	l, err := lans.kernel.Link(link)
 	if err != nil {
 		return fmt.Errorf("watch for other owners: %w", err)
 	}
@@ -45,14 +45,14 @@ func (on LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Addr,
 		<-ctx.Done()
 		return nil
 	}
-	g, within := errgroup.WithContext(ctx)
-	for _, p := range families(addrs) {
-		conn, err := on.listenClaims(l, p.addrs)
+	g, groupCtx := errgroup.WithContext(ctx)
+	for _, p := range probesByFamily(addrs) {
+		conn, err := lans.listenClaims(l, p.addrs)
 		if err != nil {
 			g.Go(func() error { return err })
 			break
 		}
-		g.Go(func() error { return on.hearClaims(within, conn, slicesx.Set(p.addrs), heard) })
+		g.Go(func() error { return lans.readClaims(groupCtx, conn, slicesx.Set(p.addrs), onClaim) })
 	}
 	if err := g.Wait(); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("watch %s for other owners: %w", link, err)
@@ -61,18 +61,18 @@ func (on LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Addr,
 }
 
 // hearClaims reads one socket, and closes it in the end.
-func (on LANs) hearClaims(ctx context.Context, conn kernel.Frames, of map[netip.Addr]bool, heard func(Claim)) error {
+func (lans LANs) readClaims(ctx context.Context, conn kernel.Frames, watched map[netip.Addr]bool, onClaim func(Claim)) error {
 	defer conn.Close()
-	macs := ownMACs{kernel: on.kernel}
-	began, read, dropped := time.Now(), 0, 0
+	macs := ownMACs{kernel: lans.kernel}
+	start, read, dropped := time.Now(), 0, 0
 	return conn.Hear(ctx, func(_ time.Time, frame []byte) error {
-		if addr, mac, ok := vipctl.ParseConflict(frame); ok && of[addr] {
-			own, err := macs.has(mac)
+		if addr, mac, ok := vipctl.ParseConflict(frame); ok && watched[addr] {
+			own, err := macs.contains(mac)
 			if err != nil {
 				return err
 			}
 			if !own {
-				heard(Claim{addr, mac, dropped})
+				onClaim(Claim{addr, mac, dropped})
 				dropped = 0
 			}
 		}
@@ -80,31 +80,31 @@ func (on LANs) hearClaims(ctx context.Context, conn kernel.Frames, of map[netip.
 		if read < claimBurst {
 			return nil
 		}
-		syncx.After(ctx, claimRest-time.Since(began))
+		syncx.Sleep(ctx, claimBurstInterval-time.Since(start))
 		if s, err := conn.Stats(); err == nil {
 			dropped += int(s.Drops)
 		}
-		began, read = time.Now(), 0
+		start, read = time.Now(), 0
 		return nil
 	})
 }
 
 // ownMACs has this host's hardware addresses. They may be a second old, because claims can come fast.
 type ownMACs struct {
-	kernel *kernel.Kernel
-	known  map[string]bool
-	at     time.Time
+	kernel   *kernel.Kernel
+	known    map[string]bool
+	loadedAt time.Time
 }
 
 // has reports whether the hardware address is one of them. A virtual MAC address is not: the kernel does not pass on
 // what our own device sends, so a frame from it comes from another router.
-func (o *ownMACs) has(mac net.HardwareAddr) (bool, error) {
-	if o.known == nil || time.Since(o.at) > ownFor {
+func (o *ownMACs) contains(mac net.HardwareAddr) (bool, error) {
+	if o.known == nil || time.Since(o.loadedAt) > ownMACsTTL {
 		links, err := o.kernel.Links()
 		if err != nil {
 			return false, err
 		}
-		o.known, o.at = map[string]bool{}, time.Now()
+		o.known, o.loadedAt = map[string]bool{}, time.Now()
 		for _, l := range links {
 			if l.VirtualOn == 0 {
 				o.known[string(l.MAC)] = true

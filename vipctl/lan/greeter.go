@@ -28,17 +28,17 @@ type Greeter struct {
 // mostHeard is how many frames are read at a time. The socket has room for a few less. If so many are waiting, others
 // may have been lost.
 const (
-	mostHeard = 512
-	room      = 64 << 10 // bytes, for some 80 frames
-	flooded   = 64
+	maxHellosPerRead = 512
+	helloBufferSize  = 64 << 10 // bytes, for some 80 frames
+	floodThreshold   = 64
 )
 
 // ethernetHeader is the length of the header in front of every payload.
-const ethernetHeader = 14
+const ethernetHeaderLen = 14
 
 // Greeter opens the device. If that has no neighbours, like a loopback device, the error wraps errors.ErrUnsupported.
-func (on LANs) Greeter(link string, cluster hello.Tag) (*Greeter, error) {
-	l, err := on.kernel.Link(link)
+func (lans LANs) Greeter(link string, cluster hello.Tag) (*Greeter, error) {
+	l, err := lans.kernel.Link(link)
 	if err != nil {
 		return nil, fmt.Errorf("say hello: %w", err)
 	}
@@ -46,7 +46,7 @@ func (on LANs) Greeter(link string, cluster hello.Tag) (*Greeter, error) {
 		return nil, fmt.Errorf("say hello on %s, which has no neighbours: %w", link, errors.ErrUnsupported)
 	}
 	g := &Greeter{mac: l.MAC, frame: make([]byte, 1024)}
-	if err := on.kernel.In(func() error { return g.open(l, cluster) }); err != nil {
+	if err := lans.kernel.In(func() error { return g.open(l, cluster) }); err != nil {
 		return nil, fmt.Errorf("say hello on %s: %w", link, err)
 	}
 	return g, nil
@@ -58,7 +58,7 @@ func (g *Greeter) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
 	}
 	err = errors.Join(
 		rtnetlink.Attach(g.socket, helloFilter(cluster)),
-		unix.SetsockoptInt(g.socket, unix.SOL_SOCKET, unix.SO_RCVBUF, room),
+		unix.SetsockoptInt(g.socket, unix.SOL_SOCKET, unix.SO_RCVBUF, helloBufferSize),
 		unix.SetsockoptInt(g.socket, unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1),
 		unix.Bind(g.socket, &unix.SockaddrLinklayer{Protocol: hello.EtherType<<8&0xff00 | hello.EtherType>>8, Ifindex: l.Index}),
 	)
@@ -76,15 +76,15 @@ func helloFilter(cluster hello.Tag) []bpf.Instruction {
 	return slices.Concat(
 		dropUnless(broadcast, bpf.LoadExtension{Num: bpf.ExtType}),
 		dropUnless(0, bpf.LoadExtension{Num: bpf.ExtVLANTagPresent}), // of another LAN on the same cable
-		dropUnless(first, bpf.LoadAbsolute{Off: ethernetHeader, Size: 4}, bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: mask}),
-		dropUnless(second, bpf.LoadAbsolute{Off: ethernetHeader + 4, Size: 4}),
+		dropUnless(first, bpf.LoadAbsolute{Off: ethernetHeaderLen, Size: 4}, bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: mask}),
+		dropUnless(second, bpf.LoadAbsolute{Off: ethernetHeaderLen + 4, Size: 4}),
 		[]bpf.Instruction{bpf.RetConstant{Val: 1024}},
 	)
 }
 
 // dropUnless drops a frame from which another value is read.
-func dropUnless(value uint32, read ...bpf.Instruction) []bpf.Instruction {
-	return append(read, bpf.JumpIf{Cond: bpf.JumpEqual, Val: value, SkipTrue: 1}, bpf.RetConstant{Val: 0})
+func dropUnless(value uint32, load ...bpf.Instruction) []bpf.Instruction {
+	return append(load, bpf.JumpIf{Cond: bpf.JumpEqual, Val: value, SkipTrue: 1}, bpf.RetConstant{Val: 0})
 }
 
 // Say sends a hello to everybody on the LAN. It is no error if a full queue drops the frame, because the next one
@@ -103,22 +103,22 @@ func (g *Greeter) Say(h hello.Hello) error {
 
 // Heard calls take for each hello that has come in since the last time, with how long ago that was. many is true if
 // others may have been lost.
-func (g *Greeter) Heard(take func(ago time.Duration, h hello.Hello)) (many bool, err error) {
+func (g *Greeter) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow bool, err error) {
 	control := make([]byte, 64)
-	for i := range mostHeard {
-		n, of, _, _, err := unix.Recvmsg(g.socket, g.frame, control, 0)
+	for i := range maxHellosPerRead {
+		n, controlLen, _, _, err := unix.Recvmsg(g.socket, g.frame, control, 0)
 		switch {
 		case errors.Is(err, unix.EAGAIN):
-			return i >= flooded, nil
+			return i >= floodThreshold, nil
 		case errors.Is(err, unix.EINTR):
 			continue
 		case err != nil: // the device is down, or gone
 			return false, os.NewSyscallError("hear hellos", err)
-		case n < ethernetHeader:
+		case n < ethernetHeaderLen:
 			continue
 		}
-		if h, err := hello.Parse(g.frame[ethernetHeader:n]); err == nil {
-			take(kernel.Since(control[:of]), h)
+		if h, err := hello.Parse(g.frame[ethernetHeaderLen:n]); err == nil {
+			handle(kernel.Since(control[:controlLen]), h)
 		}
 	}
 	return true, nil

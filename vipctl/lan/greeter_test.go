@@ -30,7 +30,7 @@ func TestGreeter(t *testing.T) {
 	}
 	here, there, foreign := greeter(on, 7), greeter(Of(k), 7), greeter(Of(k), 8)
 	said := hello.Hello{Cluster: 7, From: 1, Hears: []hello.Tag{2, 3}}
-	raw := neighbour.Open(t, "eth0")
+	raw := neighbour.ListenPacket(t, "eth0")
 	for _, f := range []ethernet.Frame{
 		{Destination: host.MAC(t, "eth0"), EtherType: hello.EtherType, Payload: hello.Hello{Cluster: 7, From: 4}.Append(nil)}, // not to everybody
 		{Destination: ethernet.Broadcast, EtherType: hello.EtherType, Payload: []byte("qH\x01\x40\x00\x00\x00\x07")},          // names more than it has
@@ -58,7 +58,7 @@ func TestGreeter(t *testing.T) {
 	if !reflect.DeepEqual(got, []hello.Hello{said}) {
 		t.Errorf("heard %+v, want %+v", got, said)
 	}
-	for range 2 * flooded {
+	for range 2 * floodThreshold {
 		must.Do(t, there.Say(said))
 	}
 	nstest.Eventually(t, "a flood is told", func() bool {

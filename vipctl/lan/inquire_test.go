@@ -51,7 +51,7 @@ func TestInquire(t *testing.T) {
 			if _, n, _ := seen(); n != 0 {
 				t.Errorf("%d answers, and nobody has it", n)
 			}
-			neighbour.Addr(t, "eth0", p.String())
+			neighbour.AddAddr(t, "eth0", p.String())
 			nstest.Eventually(t, "answers", func() bool { _, n, _ := seen(); return n >= 5 })
 			if _, _, mac := seen(); mac != neighbour.MAC(t, "eth0").String() {
 				t.Errorf("answered by %s", mac)
@@ -73,7 +73,7 @@ func TestInquire(t *testing.T) {
 	}
 }
 
-func TestInquireNowhere(t *testing.T) {
+func TestInquireOnUnusableInterface(t *testing.T) {
 	on, _, _ := lan(t)
 	none := func(time.Time) {}
 	heard := func(time.Time, net.HardwareAddr) {}
@@ -84,8 +84,8 @@ func TestInquireNowhere(t *testing.T) {
 	}
 }
 
-// TestAnswersProbe tells answers to our questions from all else that names an owner.
-func TestAnswersProbe(t *testing.T) {
+// TestIsProbeReply tells answers to our questions from all else that names an owner.
+func TestIsProbeReply(t *testing.T) {
 	us, them := net.HardwareAddr{2, 0, 0, 0, 0, 1}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
 	frame := func(to net.HardwareAddr, operation byte, target [4]byte) []byte {
 		f := append(append(append([]byte{}, to...), them...), 8, 6, 0, 1, 8, 0, 6, 4, 0, operation)
@@ -103,7 +103,7 @@ func TestAnswersProbe(t *testing.T) {
 		"a gratuitous announcement": {frame(net.HardwareAddr{255, 255, 255, 255, 255, 255}, 2, [4]byte{10, 0, 0, 200}), false},
 		"less than a packet":        {frame(us, 2, [4]byte{})[:40], false},
 	} {
-		if got := answersProbe(tc.frame, us); got != tc.want {
+		if got := isProbeReply(tc.frame, us); got != tc.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}

@@ -24,7 +24,7 @@ var (
 	vips = []netip.Prefix{vip4, vip6}
 )
 
-const long, short = nstest.Long, nstest.Short
+const long, short = nstest.LongTimeout, nstest.QuietPeriod
 
 // lan is a host with its LANs, and a neighbour.
 func lan(t *testing.T) (on LANs, host, neighbour *nstest.Host) {
@@ -43,8 +43,8 @@ func lan(t *testing.T) (on LANs, host, neighbour *nstest.Host) {
 
 func number(t *testing.T, h *nstest.Host, last string) {
 	t.Helper()
-	h.Addr(t, "eth0", "192.0.2."+last+"/24")
-	h.Addr(t, "eth0", "2001:db8::"+last+"/64")
+	h.AddAddr(t, "eth0", "192.0.2."+last+"/24")
+	h.AddAddr(t, "eth0", "2001:db8::"+last+"/64")
 }
 
 func add(t *testing.T, on LANs, p netip.Prefix, valid time.Duration) {
@@ -78,7 +78,7 @@ func TestAnnounce(t *testing.T) {
 	on, host, neighbour := lan(t)
 	check := func() {
 		t.Helper()
-		conn, mac := neighbour.Open(t, "eth0"), host.MAC(t, "eth0")
+		conn, mac := neighbour.ListenPacket(t, "eth0"), host.MAC(t, "eth0")
 		for name, want := range map[string][]byte{
 			"request":  frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Request)),
 			"reply":    frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Reply)),
@@ -86,7 +86,7 @@ func TestAnnounce(t *testing.T) {
 		} {
 			announce(t, on, vip4.Addr())
 			announce(t, on, vip6.Addr())
-			if !nstest.Hears(t, conn, long, func(b []byte) bool { return slices.Equal(b, want) }) {
+			if !nstest.WaitForFrame(t, conn, long, func(b []byte) bool { return slices.Equal(b, want) }) {
 				t.Errorf("%s not heard", name)
 			}
 		}
@@ -112,7 +112,7 @@ func TestAnnounce(t *testing.T) {
 	host.Run(t, func() error {
 		return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/forwarding", []byte("1"), 0)
 	})
-	if !on.forwards("eth0") {
+	if !on.isIPv6Router("eth0") {
 		t.Error("a router is not seen as one")
 	}
 	if err := on.Announce("eth9", []netip.Addr{vip4.Addr()}); !errors.Is(err, kernel.ErrNoLink) {
@@ -163,8 +163,8 @@ func TestProbeSelf(t *testing.T) {
 	if _, mac, found, err := on.Probe(t.Context(), "loop0", []netip.Addr{vip4.Addr()}, 1, 0, short); err != nil || found {
 		t.Errorf("found itself: %v %v %v", mac, found, err)
 	}
-	conn := host.Open(t, "loop0")
-	if _, ok := nstest.Asks(t, conn, host.MAC(t, "loop0"), vip4.Addr(), long); !ok {
+	conn := host.ListenPacket(t, "loop0")
+	if _, ok := nstest.ProbeAddr(t, conn, host.MAC(t, "loop0"), vip4.Addr(), long); !ok {
 		t.Error("the other end did not answer at all: this test proves nothing")
 	}
 }

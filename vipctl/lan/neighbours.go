@@ -14,7 +14,7 @@ import (
 )
 
 // talked has the states that mean that a neighbour was heard.
-const talked = netlink.NUD_REACHABLE | netlink.NUD_STALE | netlink.NUD_DELAY | netlink.NUD_PROBE
+const resolvedStates = netlink.NUD_REACHABLE | netlink.NUD_STALE | netlink.NUD_DELAY | netlink.NUD_PROBE
 
 // clockTick is the unit of the kernel's ages: USER_HZ is 100 everywhere but on Alpha.
 const clockTick = 10 * time.Millisecond
@@ -22,13 +22,13 @@ const clockTick = 10 * time.Millisecond
 // Neighbours returns what the kernel knows about the LAN on a device. That is the networks in which this host has
 // addresses there, and the hosts that have talked with it, the latest first and at most vipctl.MaxNeighbours of each
 // family.
-func (on LANs) Neighbours(link string) (none vipctl.Segment, err error) {
-	l, err := on.kernel.Link(link)
+func (lans LANs) Neighbours(link string) (none vipctl.Segment, err error) {
+	l, err := lans.kernel.Link(link)
 	if err != nil {
 		return none, fmt.Errorf("list neighbours: %w", err)
 	}
 	addrs, err := rtnetlink.Dump("addresses of "+link, func() ([]netlink.Addr, error) {
-		return on.kernel.Netlink().AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: link, Index: l.Index}}, netlink.FAMILY_ALL)
+		return lans.kernel.Netlink().AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: link, Index: l.Index}}, netlink.FAMILY_ALL)
 	})
 	if err != nil {
 		return none, err
@@ -38,7 +38,7 @@ func (on LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 		own = append(own, rtnetlink.PrefixOf(a.IPNet))
 	}
 	table, err := rtnetlink.Dump("neighbours on "+link, func() ([]netlink.Neigh, error) {
-		return on.kernel.Netlink().NeighList(l.Index, netlink.FAMILY_ALL)
+		return lans.kernel.Netlink().NeighList(l.Index, netlink.FAMILY_ALL)
 	})
 	if err != nil {
 		return none, err
@@ -46,8 +46,8 @@ func (on LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 	var known []vipctl.Neighbour
 	for _, n := range table {
 		addr, ok := netip.AddrFromSlice(n.IP)
-		mac, one := vipctl.MACOf(n.HardwareAddr)
-		if ok && one && n.State&talked != 0 {
+		mac, unicast := vipctl.MACOf(n.HardwareAddr)
+		if ok && unicast && n.State&resolvedStates != 0 {
 			age := time.Duration(min(n.Confirmed, n.Used, n.Updated)) * clockTick
 			known = append(known, vipctl.Neighbour{Addr: addr.Unmap(), MAC: mac, Age: age})
 		}
@@ -59,19 +59,19 @@ func (on LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 // kernel can answer them without asking for their hardware address first, which hosts that hear no broadcasts would not
 // answer. Existing entries stay as they are. If a neighbour has moved, the kernel asks for it after some seconds, as
 // always. After an error Acquaint goes on, and it returns the first error.
-func (on LANs) Acquaint(link string, with []vipctl.Neighbour) error {
-	l, err := on.kernel.Link(link)
+func (lans LANs) Acquaint(link string, neighbours []vipctl.Neighbour) error {
+	l, err := lans.kernel.Link(link)
 	if err != nil {
 		return fmt.Errorf("get to know neighbours: %w", err)
 	}
-	var failed error
-	for _, n := range with {
-		err := on.kernel.Netlink().NeighAdd(&netlink.Neigh{
+	var firstErr error
+	for _, n := range neighbours {
+		err := lans.kernel.Netlink().NeighAdd(&netlink.Neigh{
 			LinkIndex: l.Index, State: netlink.NUD_STALE, IP: n.Addr.AsSlice(), HardwareAddr: n.MAC[:],
 		})
-		if err != nil && !errors.Is(err, unix.EEXIST) && failed == nil {
-			failed = fmt.Errorf("get to know neighbour %s on %s: %w", n.Addr, link, err)
+		if err != nil && !errors.Is(err, unix.EEXIST) && firstErr == nil {
+			firstErr = fmt.Errorf("get to know neighbour %s on %s: %w", n.Addr, link, err)
 		}
 	}
-	return failed
+	return firstErr
 }

@@ -113,9 +113,9 @@ func TestTell(t *testing.T) {
 	on, host, neighbour := lan(t)
 	number(t, neighbour, "9")
 	// IPv6 uses an address a little after it was added.
-	asker, from := host.Open(t, "eth0"), host.MAC(t, "eth0")
+	asker, from := host.ListenPacket(t, "eth0"), host.MAC(t, "eth0")
 	nstest.Eventually(t, "the neighbour answers", func() bool {
-		_, ok := nstest.Asks(t, asker, from, netip.MustParseAddr("2001:db8::9"), short)
+		_, ok := nstest.ProbeAddr(t, asker, from, netip.MustParseAddr("2001:db8::9"), short)
 		return ok
 	})
 	old := net.HardwareAddr{2, 0, 0, 0, 0, 0x99}
@@ -159,10 +159,10 @@ func TestTell(t *testing.T) {
 	for _, p := range vips {
 		add(t, on, p, time.Minute)
 	}
-	conn := neighbour.Open(t, "eth0")
+	conn := neighbour.ListenPacket(t, "eth0")
 	announce(t, on, vip4.Addr(), vip6.Addr())
 	for _, p := range vips {
-		if !nstest.Hears(t, conn, long, func(b []byte) bool { a, _, ok := vipctl.ParseConflict(b); return ok && a == p.Addr() }) {
+		if !nstest.WaitForFrame(t, conn, long, func(b []byte) bool { a, _, ok := vipctl.ParseConflict(b); return ok && a == p.Addr() }) {
 			t.Fatalf("%s was not announced", p.Addr())
 		}
 		if got := entry(p.Addr()); got != old.String() {
@@ -199,12 +199,12 @@ func many(n int, first string) (out []netip.Addr) {
 func TestAnnounceMany(t *testing.T) {
 	on, host, neighbour := lan(t)
 	addrs := append(many(300, "10.1.0.1"), many(300, "2001:db8:1::1")...)
-	conn, mac := neighbour.Open(t, "eth0"), host.MAC(t, "eth0").String()
+	conn, mac := neighbour.ListenPacket(t, "eth0"), host.MAC(t, "eth0").String()
 	forms, seen := map[netip.Addr]int{}, map[string]bool{}
 	for chunk := range slices.Chunk(addrs, vipctl.AnnounceChunk) {
 		announce(t, on, chunk...)
 		last := chunk[len(chunk)-1] // the socket has room for one chunk
-		nstest.Hears(t, conn, long, func(b []byte) bool {
+		nstest.WaitForFrame(t, conn, long, func(b []byte) bool {
 			if a, hw, ok := vipctl.ParseConflict(b); ok && hw.String() == mac && !seen[string(b)] {
 				seen[string(b)] = true
 				forms[a]++
@@ -229,7 +229,7 @@ func TestProbeMany(t *testing.T) {
 		t.Fatalf("nobody has any, but %s has %s, %v", mac, a, err)
 	}
 	for _, taken := range []netip.Addr{addrs[650], addrs[950]} {
-		neighbour.Addr(t, "eth0", taken.String()+map[bool]string{true: "/16", false: "/64"}[taken.Is4()])
+		neighbour.AddAddr(t, "eth0", taken.String()+map[bool]string{true: "/16", false: "/64"}[taken.Is4()])
 		a, mac, found, err := on.Probe(t.Context(), "eth0", addrs, 2, short/2, long)
 		if err != nil || !found || a != taken && a != addrs[650] || mac.String() != neighbour.MAC(t, "eth0").String() {
 			t.Errorf("%s is not found: %v %v %v %v", taken, a, mac, found, err)
@@ -281,7 +281,7 @@ func watching(t *testing.T, on LANs, link string, addrs ...netip.Addr) *hearing 
 func TestWatchClaims(t *testing.T) {
 	on, host, neighbour := lan(t)
 	h := watching(t, on, "eth0", vip4.Addr(), vip6.Addr())
-	conn, mac := neighbour.Open(t, "eth0"), neighbour.MAC(t, "eth0")
+	conn, mac := neighbour.ListenPacket(t, "eth0"), neighbour.MAC(t, "eth0")
 	own := host.MAC(t, "eth0")
 	other4, other6 := netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("2001:db9::200") // of the same last four bytes
 	send := func() {
@@ -318,7 +318,7 @@ func TestWatchClaims(t *testing.T) {
 func TestClaimFlood(t *testing.T) {
 	on, _, neighbour := lan(t)
 	h := watching(t, on, "eth0", vip4.Addr())
-	conn, mac := neighbour.Open(t, "eth0"), neighbour.MAC(t, "eth0")
+	conn, mac := neighbour.ListenPacket(t, "eth0"), neighbour.MAC(t, "eth0")
 	claim := frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Request))
 	nstest.Eventually(t, "a claim is heard", func() bool {
 		nstest.Send(t, conn, claim)
@@ -335,7 +335,7 @@ func TestClaimFlood(t *testing.T) {
 		return dropped > 5000
 	})
 	n, dropped, _ := h.of(vip4.Addr())
-	most := claimBurst * (2 + int(time.Since(began)/claimRest))
+	most := claimBurst * (2 + int(time.Since(began)/claimBurstInterval))
 	t.Logf("%d read and %d dropped in %v", n, dropped, time.Since(began))
 	if n > most+1000 {
 		t.Errorf("%d of 10,000 claims were read in %v, want %d at most", n, time.Since(began), most)
@@ -375,9 +375,9 @@ func packetSockets(t *testing.T, h *nstest.Host) (text string) {
 func TestClaimFilter(t *testing.T) {
 	mac := net.HardwareAddr{2, 0, 0, 0, 0, 1}
 	for _, first := range []string{"10.1.0.1", "2001:db8:1::1"} {
-		for _, n := range []int{1, 1000, maxFiltered, maxFiltered + 1} {
+		for _, n := range []int{1, 1000, maxFilteredAddrs, maxFilteredAddrs + 1} {
 			addrs := many(n, first)
-			prog := claimFilter(addrs, maxFiltered)
+			prog := claimFilter(addrs, maxFilteredAddrs)
 			raw, err := bpf.Assemble(prog)
 			if err != nil || len(raw) > 4096 {
 				t.Fatalf("%d addresses: %d instructions, %v", n, len(raw), err)
@@ -413,13 +413,13 @@ func TestClaimFilter(t *testing.T) {
 			must.Do(t, conn.Close())
 		}
 	}
-	if got, want := fmt.Sprint(families(append(many(2, "10.1.0.1"), many(1, "2001:db8::1%eth0")...))[1].addrs), "[2001:db8::1]"; got != want {
+	if got, want := fmt.Sprint(probesByFamily(append(many(2, "10.1.0.1"), many(1, "2001:db8::1%eth0")...))[1].addrs), "[2001:db8::1]"; got != want {
 		t.Errorf("families: %s, want %s", got, want)
 	}
 }
 
-// TestWatchWithLittleRoom: where the kernel has no memory for a filter of so many addresses, the watch hears claims all the same.
-func TestWatchWithLittleRoom(t *testing.T) {
+// TestWatchClaimsWithLowOptmem: where the kernel has no memory for a filter of so many addresses, the watch hears claims all the same.
+func TestWatchClaimsWithLowOptmem(t *testing.T) {
 	on, host, neighbour := lan(t)
 	host.Run(t, func() error {
 		const before = "20480" // Linux 6.7, for all network namespaces together, which then have no such file
@@ -431,7 +431,7 @@ func TestWatchWithLittleRoom(t *testing.T) {
 	})
 	addrs := many(700, "192.0.2.1")
 	h := watching(t, on, "eth0", addrs...)
-	conn, mac := neighbour.Open(t, "eth0"), neighbour.MAC(t, "eth0")
+	conn, mac := neighbour.ListenPacket(t, "eth0"), neighbour.MAC(t, "eth0")
 	last := addrs[len(addrs)-1]
 	nstest.Eventually(t, "a claim is heard", func() bool {
 		nstest.Send(t, conn, frame(t)(vipctl.GratuitousARP(last.Next(), mac, vipctl.Request)))

@@ -32,7 +32,7 @@ func (b *Batch) Add(kind, flags uint16, body []byte) {
 	b.buf = binary.NativeEndian.AppendUint16(b.buf, flags|unix.NLM_F_REQUEST)
 	b.buf = append(b.buf, make([]byte, 8)...) // sequence number, and the sender, which the kernel knows
 	b.buf = append(b.buf, body...)
-	b.grown()
+	b.updateLength()
 }
 
 // Attr adds an attribute to the last request.
@@ -43,7 +43,7 @@ func (b *Batch) Attr(kind uint16, value []byte) {
 	for len(b.buf)%unix.NLMSG_ALIGNTO != 0 {
 		b.buf = append(b.buf, 0)
 	}
-	b.grown()
+	b.updateLength()
 }
 
 // Attr32 adds an attribute that is a number.
@@ -51,7 +51,7 @@ func (b *Batch) Attr32(kind uint16, value uint32) {
 	b.Attr(kind, binary.NativeEndian.AppendUint32(nil, value))
 }
 
-func (b *Batch) grown() {
+func (b *Batch) updateLength() {
 	start := b.starts[len(b.starts)-1]
 	binary.NativeEndian.PutUint32(b.buf[start:], uint32(len(b.buf)-start))
 }
@@ -60,7 +60,7 @@ func (b *Batch) grown() {
 func (b *Batch) Len() int { return len(b.starts) }
 
 // from returns requests i to j-1.
-func (b *Batch) from(i, j int) []byte {
+func (b *Batch) slice(i, j int) []byte {
 	if j == b.Len() {
 		return b.buf[b.starts[i]:]
 	}

@@ -19,8 +19,8 @@ func addAddress(b *Batch, index uint32, p netip.Prefix, bits byte) {
 	b.Attr(unix.IFA_ADDRESS, p.Addr().AsSlice())
 }
 
-// TestAnswersMatch: each request has the answer that is its own, though only failures and the end of a chunk are answered.
-func TestAnswersMatch(t *testing.T) {
+// TestRepliesMatchRequests: each request has the answer that is its own, though only failures and the end of a chunk are answered.
+func TestRepliesMatchRequests(t *testing.T) {
 	host, neighbour := nstest.New(t), nstest.New(t)
 	nstest.Connect(t, host, "eth0", neighbour, "eth0")
 	var c *Conn
@@ -36,12 +36,12 @@ func TestAnswersMatch(t *testing.T) {
 	var b Batch
 	var want []error
 	p := netip.MustParsePrefix("10.0.0.1/32")
-	for i := range 2*chunk + 7 {
+	for i := range 2*chunkSize + 7 {
 		device, bits := uint32(index), byte(32)
 		switch {
 		case i%5 == 3:
 			device, want = 9999, append(want, unix.ENODEV)
-		case i == chunk-1 || i == 2*chunk+6: // the last of a chunk
+		case i == chunkSize-1 || i == 2*chunkSize+6: // the last of a chunk
 			bits, want = 33, append(want, unix.EINVAL)
 		default:
 			want = append(want, nil)
@@ -56,8 +56,8 @@ func TestAnswersMatch(t *testing.T) {
 	}
 	// And once more, stopping at the first chunk with a failure.
 	answers := c.Run(&b, true)
-	if !slices.ContainsFunc(answers[:chunk], func(err error) bool { return errors.Is(err, unix.ENODEV) }) ||
-		slices.ContainsFunc(answers[chunk:], func(err error) bool { return !errors.Is(err, ErrNotSent) }) {
+	if !slices.ContainsFunc(answers[:chunkSize], func(err error) bool { return errors.Is(err, unix.ENODEV) }) ||
+		slices.ContainsFunc(answers[chunkSize:], func(err error) bool { return !errors.Is(err, ErrNotSent) }) {
 		t.Errorf("answers with stop: %v", answers)
 	}
 	for _, name := range []string{"eth9", "", "a name that is too long"} {
@@ -67,8 +67,8 @@ func TestAnswersMatch(t *testing.T) {
 	}
 }
 
-// TestMessagesAreChecked: whatever comes is read within its bounds.
-func TestMessagesAreChecked(t *testing.T) {
+// TestMalformedMessages: whatever comes is read within its bounds.
+func TestMalformedMessages(t *testing.T) {
 	var b Batch
 	p := netip.MustParsePrefix("192.0.2.200/24")
 	addAddress(&b, 3, p, 24)

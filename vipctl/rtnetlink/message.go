@@ -28,12 +28,12 @@ func messages(b []byte) iter.Seq[message] {
 			if !yield(m) {
 				return
 			}
-			b = b[min(aligned(n), len(b)):]
+			b = b[min(align(n), len(b)):]
 		}
 	}
 }
 
-func aligned(n int) int { return (n + unix.NLMSG_ALIGNTO - 1) &^ (unix.NLMSG_ALIGNTO - 1) }
+func align(n int) int { return (n + unix.NLMSG_ALIGNTO - 1) &^ (unix.NLMSG_ALIGNTO - 1) }
 
 // sizeofNlMsgerr is that of struct nlmsgerr: the error, and the header of the request that it is about.
 const sizeofNlMsgerr = 4 + unix.SizeofNlMsghdr
@@ -69,7 +69,7 @@ func Attributes(b []byte) iter.Seq2[uint16, []byte] {
 			if !yield(binary.NativeEndian.Uint16(b[2:])&^(unix.NLA_F_NESTED|unix.NLA_F_NET_BYTEORDER), b[unix.SizeofRtAttr:n]) {
 				return
 			}
-			b = b[min(aligned(n), len(b)):]
+			b = b[min(align(n), len(b)):]
 		}
 	}
 }

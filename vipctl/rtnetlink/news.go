@@ -21,16 +21,16 @@ import (
 )
 
 // dumpTries is how often a list that was disturbed by changes is asked for again.
-const dumpTries = 10
+const maxDumpAttempts = 10
 
 // Dump asks again if a list came incomplete. If an entry is missing, an address could seem to be gone that is there.
-func Dump[T any](what string, list func() ([]T, error)) ([]T, error) {
+func Dump[T any](description string, list func() ([]T, error)) ([]T, error) {
 	all, err := list()
-	for tries := 1; tries < dumpTries && errors.Is(err, netlink.ErrDumpInterrupted); tries++ {
+	for attempts := 1; attempts < maxDumpAttempts && errors.Is(err, netlink.ErrDumpInterrupted); attempts++ {
 		all, err = list()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list %s: %w", what, err)
+		return nil, fmt.Errorf("list %s: %w", description, err)
 	}
 	return all, nil
 }
@@ -66,30 +66,30 @@ type Follower struct {
 func (f Follower) Run(ctx context.Context) error {
 	// There is a pause even after a round that worked. If there are more messages than can be followed, looking at
 	// everything must not take all the time.
-	const failures, pause = 500, 10 * time.Millisecond
+	const maxFailures, pause = 500, 10 * time.Millisecond
 	for failed := 0; ; {
-		looked, err := f.round(ctx)
+		synced, err := f.runOnce(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
 		failed++
-		if looked {
+		if synced {
 			failed = 0
 		}
-		if failed == failures {
+		if failed == maxFailures {
 			return err
 		}
-		if !syncx.After(ctx, pause) {
+		if !syncx.Sleep(ctx, pause) {
 			return nil
 		}
 	}
 }
 
 // round subscribes, looks, and follows the news until something fails.
-func (f Follower) round(ctx context.Context) (looked bool, err error) {
-	var s *feed
+func (f Follower) runOnce(ctx context.Context) (synced bool, err error) {
+	var s *subscription
 	if err := f.In(func() (err error) {
-		s, err = openFeed(f.Groups, f.Filter)
+		s, err = subscribe(f.Groups, f.Filter)
 		return err
 	}); err != nil {
 		return false, fmt.Errorf("subscribe to the kernel's news: %w", err)
@@ -98,24 +98,24 @@ func (f Follower) round(ctx context.Context) (looked bool, err error) {
 	defer context.AfterFunc(ctx, func() { s.file.Close() })()
 	// The first look comes after subscribing, so that a change falls into the one or the other.
 	for next := (time.Time{}); ; { // zero: never
-		if !looked || f.Every > 0 && !time.Now().Before(next) {
+		if !synced || f.Every > 0 && !time.Now().Before(next) {
 			if err := f.In(f.Look); err != nil {
-				return looked, err
+				return synced, err
 			}
-			if looked = true; f.Every > 0 {
-				next = time.Now().Add(syncx.Soon(f.Every))
+			if synced = true; f.Every > 0 {
+				next = time.Now().Add(syncx.AlignedDelay(f.Every))
 			}
 		}
-		news, err := s.receive(next)
+		msgs, err := s.receive(next)
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, unix.EINTR):
 			continue
 		case err != nil: // ENOBUFS, too: some was lost
-			return looked, fmt.Errorf("receive: %w", err)
+			return synced, fmt.Errorf("receive: %w", err)
 		}
-		for _, m := range news {
+		for _, m := range msgs {
 			if err := f.In(func() error { return f.Hear(m) }); err != nil {
-				return looked, err
+				return synced, err
 			}
 		}
 	}
@@ -123,19 +123,19 @@ func (f Follower) round(ctx context.Context) (looked bool, err error) {
 
 // A feed is a socket on which the kernel reports changes. It reads into one buffer. The library takes another 64 KB for
 // each message, and a thousand addresses are as many messages.
-type feed struct {
+type subscription struct {
 	file *os.File
 	raw  syscall.RawConn
 	buf  []byte
 }
 
 // openFeed opens a socket in the calling thread's network namespace.
-func openFeed(groups []uint, filter []bpf.Instruction) (*feed, error) {
+func subscribe(groups []uint, filter []bpf.Instruction) (*subscription, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
 	if err != nil {
 		return nil, err
 	}
-	s := &feed{file: os.NewFile(uintptr(fd), "netlink"), buf: make([]byte, receiveSize)}
+	s := &subscription{file: os.NewFile(uintptr(fd), "netlink"), buf: make([]byte, receiveBufferSize)}
 	err = GiveRoom(fd)
 	if err == nil && filter != nil {
 		err = Attach(fd, filter)
@@ -157,8 +157,8 @@ func openFeed(groups []uint, filter []bpf.Instruction) (*feed, error) {
 }
 
 // receive returns the next messages from the kernel. It ignores what others send to the socket.
-func (s *feed) receive(until time.Time) ([]syscall.NetlinkMessage, error) {
-	if err := s.file.SetReadDeadline(until); err != nil {
+func (s *subscription) receive(deadline time.Time) ([]syscall.NetlinkMessage, error) {
+	if err := s.file.SetReadDeadline(deadline); err != nil {
 		return nil, err
 	}
 	var (
@@ -166,17 +166,17 @@ func (s *feed) receive(until time.Time) ([]syscall.NetlinkMessage, error) {
 		from unix.Sockaddr
 		err  error
 	)
-	waited := s.raw.Read(func(fd uintptr) bool {
+	waitErr := s.raw.Read(func(fd uintptr) bool {
 		n, from, err = unix.Recvfrom(int(fd), s.buf, 0)
 		return !errors.Is(err, unix.EAGAIN)
 	})
-	if err := cmp.Or(waited, err); err != nil {
+	if err := cmp.Or(waitErr, err); err != nil {
 		return nil, err
 	}
 	if sender, ok := from.(*unix.SockaddrNetlink); !ok || sender.Pid != 0 {
 		return nil, nil
 	}
-	return syscall.ParseNetlinkMessage(slices.Clone(s.buf[:min(aligned(n), len(s.buf))])) // the caller may keep parts of it
+	return syscall.ParseNetlinkMessage(slices.Clone(s.buf[:min(align(n), len(s.buf))])) // the caller may keep parts of it
 }
 
 // Mark is the protocol number of what this program has put into the kernel: see kernel.Protocol.

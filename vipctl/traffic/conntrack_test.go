@@ -17,9 +17,9 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// TestEndTranslated: a container behind a published port no longer speaks as the address; one that
+// TestEndNATConnections: a container behind a published port no longer speaks as the address; one that
 // published another address goes on, and so does what is only forwarded.
-func TestEndTranslated(t *testing.T) {
+func TestEndNATConnections(t *testing.T) {
 	k, host, neighbour := pair(t)
 	if n, err := EndConnections(k, []netip.Addr{vip4.Addr(), vip6.Addr()}, lanOnly(t, k)); err != nil || n != 0 {
 		t.Fatalf("on a host without connections: %d, %v", n, err)
@@ -35,10 +35,10 @@ func TestEndTranslated(t *testing.T) {
 	put(t, k, vip4, vip6,
 		other4, other6)
 	for _, a := range []struct{ box, host string }{{"198.51.100.2/24", "198.51.100.1/24"}, {"2001:db8:b::2/64", "2001:db8:b::1/64"}} {
-		box.Addr(t, "eth0", a.box)
-		host.Addr(t, "box", a.host)
+		box.AddAddr(t, "eth0", a.box)
+		host.AddAddr(t, "box", a.host)
 	}
-	host.Addr(t, "box", "fe80::1/64") // without which the kernel asks for no neighbour on behalf of others
+	host.AddAddr(t, "box", "fe80::1/64") // without which the kernel asks for no neighbour on behalf of others
 	command(t, box, "ip", "route add default via 198.51.100.1")
 	command(t, box, "ip", "-6 route add default via 2001:db8:b::1")
 	host.Run(t, func() error {
@@ -122,8 +122,8 @@ func TestFollow(t *testing.T) {
 	for i, h := range []*nstest.Host{box, guest} {
 		link, net := []string{"box", "guest"}[i], []string{"198.51.100.", "203.0.113."}[i]
 		nstest.Connect(t, host, link, h, "eth0")
-		h.Addr(t, "eth0", net+"2/24")
-		host.Addr(t, link, net+"1/24")
+		h.AddAddr(t, "eth0", net+"2/24")
+		host.AddAddr(t, link, net+"1/24")
 		command(t, h, "ip", "route add default via "+net+"1")
 	}
 	host.Run(t, func() error { return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0) })

@@ -16,7 +16,7 @@ var (
 	vip6 = netip.MustParsePrefix("2001:db8::200/64")
 )
 
-const long, short = nstest.Long, nstest.Short
+const long, short = nstest.LongTimeout, nstest.QuietPeriod
 
 func ip(text string) netip.Addr { return netip.MustParseAddr(text) }
 
@@ -40,8 +40,8 @@ func open(t testing.TB, host *nstest.Host) (k *kernel.Kernel) {
 
 func number(t testing.TB, h *nstest.Host, last string) {
 	t.Helper()
-	h.Addr(t, "eth0", "192.0.2."+last+"/24")
-	h.Addr(t, "eth0", "2001:db8::"+last+"/64")
+	h.AddAddr(t, "eth0", "192.0.2."+last+"/24")
+	h.AddAddr(t, "eth0", "2001:db8::"+last+"/64")
 }
 
 func put(t testing.TB, k *kernel.Kernel, on ...netip.Prefix) {

@@ -26,7 +26,7 @@ const (
 
 // queueOf reads one entry of a list of disciplines or classes. It returns false for an entry that is neither, or that holds no
 // frames on their way out.
-func queueOf(entry []byte, class bool) (device int, q vipctl.Queue, ok bool) {
+func parseQueue(entry []byte, class bool) (device int, q vipctl.Queue, ok bool) {
 	q.Class = class
 	if len(entry) < sizeofTcMsg {
 		return 0, q, false
@@ -40,145 +40,145 @@ func queueOf(entry []byte, class bool) (device int, q vipctl.Queue, ok bool) {
 		case tcaOptions:
 			options = value
 		case tcaStats2:
-			q.QueueState = stateOf(value)
+			q.QueueState = parseQueueState(value)
 		}
 	}
 	if q.Kind == "" || q.Kind == "ingress" || q.Kind == "clsact" {
 		return 0, q, false
 	}
 	if q.Class {
-		classLimits(&q, options)
+		parseClassLimits(&q, options)
 	} else {
-		limits(&q, options)
+		parseQdiscLimits(&q, options)
 	}
 	return device, q, true
 }
 
-func stateOf(stats []byte) (s vipctl.QueueState) {
+func parseQueueState(stats []byte) (s vipctl.QueueState) {
 	for kind, value := range rtnetlink.Attributes(stats) {
 		switch kind {
 		case statsBasic:
-			s.Sent = uint64Of(value)
+			s.Sent = parseUint64(value)
 		case statsQueue:
-			s.Frames, s.Waiting = rtnetlink.Uint32(value), word(value, 4)
+			s.Frames, s.Waiting = rtnetlink.Uint32(value), uint32At(value, 4)
 		}
 	}
 	return s
 }
 
 // limits reads the options of a discipline, by include/uapi/linux/pkt_sched.h.
-func limits(q *vipctl.Queue, b []byte) {
+func parseQdiscLimits(q *vipctl.Queue, b []byte) {
 	switch q.Kind {
 	case "bfifo":
-		q.Bytes = word(b, 0)
+		q.Bytes = uint32At(b, 0)
 	case "pfifo", "pfifo_head_drop":
-		q.Packets = word(b, 0)
+		q.Packets = uint32At(b, 0)
 	case "sfq":
-		q.Packets = word(b, 8)
+		q.Packets = uint32At(b, 8)
 	case "netem":
-		netemLimits(q, b)
+		parseNetemLimits(q, b)
 	}
 	for kind, value := range rtnetlink.Attributes(b) {
-		limit := word(value, 0)
-		switch (option{q.Kind, kind}) {
-		case option{"tbf", 1}: // rate, peak rate, limit
-			q.Rate, q.Bytes = max(q.Rate, word(value, rateAt)), word(value, 2*sizeofRate)
-		case option{"tbf", 4}:
-			q.Rate = uint64Of(value)
-		case option{"red", 1}, option{"fq_codel", 9}:
+		limit := uint32At(value, 0)
+		switch (qdiscOption{q.Kind, kind}) {
+		case qdiscOption{"tbf", 1}: // rate, peak rate, limit
+			q.Rate, q.Bytes = max(q.Rate, uint32At(value, rateOffset)), uint32At(value, 2*sizeofRate)
+		case qdiscOption{"tbf", 4}:
+			q.Rate = parseUint64(value)
+		case qdiscOption{"red", 1}, qdiscOption{"fq_codel", 9}:
 			q.Bytes = limit
-		case option{"codel", 2}, option{"pie", 2}, option{"fq_codel", 2}, option{"fq_pie", 1}, option{"fq", 1}:
+		case qdiscOption{"codel", 2}, qdiscOption{"pie", 2}, qdiscOption{"fq_codel", 2}, qdiscOption{"fq_pie", 1}, qdiscOption{"fq", 1}:
 			q.Packets = limit
-		case option{"fq", 7}:
+		case qdiscOption{"fq", 7}:
 			if limit != math.MaxUint32 { // of each flow
 				q.Rate = limit
 			}
 		}
 	}
 	if q.Kind == "cake" {
-		cakeLimits(q, b)
+		parseCakeLimits(q, b)
 	}
 }
 
 // An option is an attribute of one kind of discipline.
-type option struct {
+type qdiscOption struct {
 	kind string
 	attr uint16
 }
 
 // A rate in bytes for each second stands at the end of struct tc_ratespec.
-const sizeofRate, rateAt = 12, 8
+const sizeofRate, rateOffset = 12, 8
 
 // classLimits reads which rate a class is sure to get. It may get more.
-func classLimits(q *vipctl.Queue, b []byte) {
-	var promised, shared uint64
+func parseClassLimits(q *vipctl.Queue, b []byte) {
+	var guaranteed, shared uint64
 	for kind, value := range rtnetlink.Attributes(b) {
-		switch (option{q.Kind, kind}) {
-		case option{"htb", 1}:
-			promised = max(promised, word(value, rateAt))
-		case option{"htb", 6}:
-			promised = uint64Of(value)
-		case option{"hfsc", 1}: // the rate at the end of the curve
-			promised = word(value, 8)
-		case option{"hfsc", 2}, option{"hfsc", 3}:
-			if r := word(value, 8); r > 0 && (shared == 0 || r < shared) {
+		switch (qdiscOption{q.Kind, kind}) {
+		case qdiscOption{"htb", 1}:
+			guaranteed = max(guaranteed, uint32At(value, rateOffset))
+		case qdiscOption{"htb", 6}:
+			guaranteed = parseUint64(value)
+		case qdiscOption{"hfsc", 1}: // the rate at the end of the curve
+			guaranteed = uint32At(value, 8)
+		case qdiscOption{"hfsc", 2}, qdiscOption{"hfsc", 3}:
+			if r := uint32At(value, 8); r > 0 && (shared == 0 || r < shared) {
 				shared = r
 			}
 		}
 	}
-	q.Rate = cmp.Or(promised, shared)
+	q.Rate = cmp.Or(guaranteed, shared)
 }
 
 // netemLimits reads struct tc_netem_qopt, which counts in ticks of 64 ns, and the attributes that follow it.
-func netemLimits(q *vipctl.Queue, b []byte) {
+func parseNetemLimits(q *vipctl.Queue, b []byte) {
 	const size, tick = 24, 64
-	delay, jitter := word(b, 0)*tick, word(b, 20)*tick
-	q.Packets = word(b, 4)
-	for kind, value := range rtnetlink.Attributes(from(b, size)) {
+	delay, jitter := uint32At(b, 0)*tick, uint32At(b, 20)*tick
+	q.Packets = uint32At(b, 4)
+	for kind, value := range rtnetlink.Attributes(skipBytes(b, size)) {
 		switch kind {
 		case 6:
-			q.Rate = max(q.Rate, word(value, 0))
+			q.Rate = max(q.Rate, uint32At(value, 0))
 		case 8:
-			q.Rate = uint64Of(value)
+			q.Rate = parseUint64(value)
 		case 10:
-			delay = uint64Of(value)
+			delay = parseUint64(value)
 		case 11:
-			jitter = uint64Of(value)
+			jitter = parseUint64(value)
 		}
 	}
 	// Its tables of distributions end at four times the jitter.
-	const longest = uint64(time.Hour)
-	q.Delay = time.Duration(min(delay, longest) + 4*min(jitter, longest))
+	const maxDelay = uint64(time.Hour)
+	q.Delay = time.Duration(min(delay, maxDelay) + 4*min(jitter, maxDelay))
 }
 
 // cakeLimits computes how much memory cake may use if no limit was set, in the same way as cake does. A frame takes more memory
 // than it has bytes.
-func cakeLimits(q *vipctl.Queue, b []byte) {
-	const least, trip = 4 << 20, 100_000 // bytes; µs
-	roundTrip := uint64(trip)
+func parseCakeLimits(q *vipctl.Queue, b []byte) {
+	const minMemory, defaultRTT = 4 << 20, 100_000 // bytes; µs
+	roundTrip := uint64(defaultRTT)
 	for kind, value := range rtnetlink.Attributes(b) {
 		switch kind {
 		case 2:
-			q.Rate = uint64Of(value)
+			q.Rate = parseUint64(value)
 		case 7:
-			roundTrip = word(value, 0)
+			roundTrip = uint32At(value, 0)
 		case 10:
-			q.Bytes = word(value, 0)
+			q.Bytes = uint32At(value, 0)
 		}
 	}
 	if q.Bytes == 0 {
 		perSecond := min(q.Rate, math.MaxUint32) * 4
-		q.Bytes = max(least, perSecond/1_000_000*min(roundTrip, math.MaxUint32))
+		q.Bytes = max(minMemory, perSecond/1_000_000*min(roundTrip, math.MaxUint32))
 	}
 }
 
 // from returns what follows the first n bytes, if there is anything.
-func from(b []byte, n int) []byte { return b[min(n, len(b)):] }
+func skipBytes(b []byte, n int) []byte { return b[min(n, len(b)):] }
 
 // word reads the number of 32 bits that follows the first n bytes. It is 0 if that is cut off.
-func word(b []byte, n int) uint64 { return uint64(rtnetlink.Uint32(from(b, n))) }
+func uint32At(b []byte, n int) uint64 { return uint64(rtnetlink.Uint32(skipBytes(b, n))) }
 
-func uint64Of(b []byte) uint64 {
+func parseUint64(b []byte) uint64 {
 	if len(b) < 8 {
 		return 0
 	}

@@ -22,10 +22,10 @@ import (
 // computes that from their settings. It leaves out devices whose queues are emptied as fast as the device takes frames.
 func Waits(k *kernel.Kernel) (map[string]vipctl.Wait, error) {
 	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, true)
-	if err != nil || !slices.ContainsFunc(queues, func(q queued) bool { return q.Rate > 0 || q.Delay > 0 || hasClasses(q.Queue) }) {
+	if err != nil || !slices.ContainsFunc(queues, func(q linkQueue) bool { return q.Rate > 0 || q.Delay > 0 || hasClasses(q.Queue) }) {
 		return nil, err
 	}
-	devices, err := stacked(k)
+	devices, err := linkStack(k)
 	if err != nil {
 		return nil, err
 	}
@@ -51,24 +51,24 @@ func Waits(k *kernel.Kernel) (map[string]vipctl.Wait, error) {
 func hasClasses(q vipctl.Queue) bool { return q.Kind == "htb" || q.Kind == "hfsc" }
 
 // A queued is a queue of the device with this number.
-type queued struct {
+type linkQueue struct {
 	device int
 	vipctl.Queue
 }
 
 // listQueues lists the disciplines or classes of a device, or of all devices if that is 0. With all it includes those that the kernel
 // has made by itself within others.
-func listQueues(k *kernel.Kernel, kind uint16, device int, all bool) ([]queued, error) {
+func listQueues(k *kernel.Kernel, kind uint16, device int, includeInvisible bool) ([]linkQueue, error) {
 	body := make([]byte, sizeofTcMsg)
 	binary.NativeEndian.PutUint32(body[4:], uint32(device))
-	return rtnetlink.Dump("queueing disciplines", func() (out []queued, err error) {
+	return rtnetlink.Dump("queueing disciplines", func() (out []linkQueue, err error) {
 		list := rtnetlink.List(kind, body)
-		if all {
+		if includeInvisible {
 			list.Attr(tcaDumpInvisible, nil)
 		}
 		err = k.Ask(list, func(entry []byte) {
-			if device, q, ok := queueOf(entry, kind == unix.RTM_GETTCLASS); ok {
-				out = append(out, queued{device, q})
+			if device, q, ok := parseQueue(entry, kind == unix.RTM_GETTCLASS); ok {
+				out = append(out, linkQueue{device, q})
 			}
 		})
 		return out, err
@@ -76,7 +76,7 @@ func listQueues(k *kernel.Kernel, kind uint16, device int, all bool) ([]queued, 
 }
 
 // stacked returns for every device the devices to which its frames go on.
-func stacked(k *kernel.Kernel) (map[int]vipctl.QueuedDevice, error) {
+func linkStack(k *kernel.Kernel) (map[int]vipctl.QueuedDevice, error) {
 	list, err := rtnetlink.Dump("devices", k.Netlink().LinkList)
 	if err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func stacked(k *kernel.Kernel) (map[int]vipctl.QueuedDevice, error) {
 	for _, l := range list {
 		out[l.Attrs().Index] = vipctl.QueuedDevice{Name: l.Attrs().Name, MTU: l.Attrs().MTU}
 	}
-	goesOnTo := func(above, below int) {
+	addLower := func(above, below int) {
 		if d, ok := out[above]; ok {
 			d.Below = append(d.Below, below)
 			out[above] = d
@@ -94,29 +94,29 @@ func stacked(k *kernel.Kernel) (map[int]vipctl.QueuedDevice, error) {
 	for _, l := range list {
 		a := l.Attrs()
 		if a.MasterIndex != 0 {
-			goesOnTo(a.MasterIndex, a.Index)
+			addLower(a.MasterIndex, a.Index)
 		}
-		if a.ParentIndex != 0 && a.NetNsID < 0 && slices.Contains(standOn, l.Type()) {
-			goesOnTo(a.Index, a.ParentIndex)
+		if a.ParentIndex != 0 && a.NetNsID < 0 && slices.Contains(stackedKinds, l.Type()) {
+			addLower(a.Index, a.ParentIndex)
 		}
 	}
 	return out, nil
 }
 
 // standOn has the kinds of devices whose frames leave by their parent.
-var standOn = []string{"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"}
+var stackedKinds = []string{"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"}
 
 // drainStep is the time between two looks at queues that are not empty yet.
-const drainStep = time.Millisecond
+const drainPollInterval = time.Millisecond
 
 // Drain returns when everything has left that waits now in the queues of the devices, or when ctx ends. If frames can overtake
 // each other, it waits until the queues are empty. For empty queues one question to the kernel is enough.
 func Drain(ctx context.Context, k *kernel.Kernel, links []string) error {
-	now, err := outermost(k)
+	now, err := rootQueues(k)
 	if err != nil || allEmpty(now) {
 		return err
 	}
-	devices, err := stacked(k)
+	devices, err := linkStack(k)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func Drain(ctx context.Context, k *kernel.Kernel, links []string) error {
 		}
 	}
 	for _, level := range levels {
-		if err := drainOne(ctx, k, level); err != nil {
+		if err := drainLevel(ctx, k, level); err != nil {
 			return err
 		}
 	}
@@ -141,35 +141,37 @@ func Drain(ctx context.Context, k *kernel.Kernel, links []string) error {
 }
 
 // drainOne waits for several devices at once.
-func drainOne(ctx context.Context, k *kernel.Kernel, devices []int) error {
-	then, err := outermost(k)
+func drainLevel(ctx context.Context, k *kernel.Kernel, devices []int) error {
+	initial, err := rootQueues(k)
 	if err != nil {
 		return err
 	}
-	for now := then; ; {
-		if !slices.ContainsFunc(devices, func(i int) bool { return !now[i].drained(then[i]) }) {
+	for now := initial; ; {
+		if !slices.ContainsFunc(devices, func(i int) bool { return !now[i].isDrained(initial[i]) }) {
 			return nil
 		}
-		if !syncx.After(ctx, drainStep) {
+		if !syncx.Sleep(ctx, drainPollInterval) {
 			return fmt.Errorf("wait for queues to drain: %w", ctx.Err())
 		}
-		if now, err = outermost(k); err != nil {
+		if now, err = rootQueues(k); err != nil {
 			return err
 		}
 	}
 }
 
 // An outlet is the outermost queue of a device. Its length includes all queues within it.
-type outlet struct {
+type rootQueue struct {
 	vipctl.QueueState
 	ordered bool
 }
 
-func (o outlet) drained(then outlet) bool { return o.Empty() || o.ordered && o.Passed(then.QueueState) }
+func (q rootQueue) isDrained(initial rootQueue) bool {
+	return q.Empty() || q.ordered && q.Passed(initial.QueueState)
+}
 
-func allEmpty(outlets map[int]outlet) bool {
-	for _, o := range outlets {
-		if !o.Empty() {
+func allEmpty(queues map[int]rootQueue) bool {
+	for _, q := range queues {
+		if !q.Empty() {
 			return false
 		}
 	}
@@ -177,20 +179,20 @@ func allEmpty(outlets map[int]outlet) bool {
 }
 
 // outermost returns the outermost queues of all devices.
-func outermost(k *kernel.Kernel) (map[int]outlet, error) {
+func rootQueues(k *kernel.Kernel) (map[int]rootQueue, error) {
 	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, false)
 	if err != nil {
 		return nil, err
 	}
-	of := map[int][]vipctl.Queue{}
+	byLink := map[int][]vipctl.Queue{}
 	for _, q := range queues {
-		of[q.device] = append(of[q.device], q.Queue)
+		byLink[q.device] = append(byLink[q.device], q.Queue)
 	}
-	out := map[int]outlet{}
-	for device, all := range of {
+	out := map[int]rootQueue{}
+	for device, all := range byLink {
 		for _, q := range all {
 			if q.Parent == vipctl.RootQueue {
-				out[device] = outlet{q.QueueState, vipctl.KeepsOrder(all)}
+				out[device] = rootQueue{q.QueueState, vipctl.KeepsOrder(all)}
 			}
 		}
 	}
@@ -200,11 +202,11 @@ func outermost(k *kernel.Kernel) (map[int]outlet, error) {
 // FollowQueues calls changed whenever a queueing discipline or a class may have been made, changed or removed on any device. It
 // also does so at its start. It returns nil when ctx ends.
 func FollowQueues(ctx context.Context, k *kernel.Kernel, changed func()) error {
-	look := func() error {
+	resync := func() error {
 		changed()
 		return nil
 	}
-	return rtnetlink.Follower{In: k.In, Groups: []uint{unix.RTNLGRP_TC}, Look: look, Hear: func(m syscall.NetlinkMessage) error {
+	return rtnetlink.Follower{In: k.In, Groups: []uint{unix.RTNLGRP_TC}, Look: resync, Hear: func(m syscall.NetlinkMessage) error {
 		if m.Header.Type >= unix.RTM_NEWQDISC && m.Header.Type <= unix.RTM_DELTCLASS {
 			changed()
 		}

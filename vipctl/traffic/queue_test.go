@@ -86,7 +86,7 @@ func TestWaitsOfClasses(t *testing.T) {
 func TestDrain(t *testing.T) {
 	here, there := queuedPair(t, tbf(8*mbit, 200_000))
 	k := open(t, here)
-	in, out := there.Open(t, "eth0"), here.Open(t, "eth0")
+	in, out := there.ListenPacket(t, "eth0"), here.ListenPacket(t, "eth0")
 	frames := kernel.Frames{Conn: in}
 	must.Do(t, frames.Stamp())
 	frame := func(mark byte) []byte {
@@ -142,10 +142,10 @@ func TestDrain(t *testing.T) {
 }
 
 // A queue that does not drain is waited for until the context ends.
-func TestDrainEnds(t *testing.T) {
+func TestDrainStopsWithContext(t *testing.T) {
 	here, _ := queuedPair(t, tbf(1000, 100_000))
 	k := open(t, here)
-	out := here.Open(t, "eth0")
+	out := here.ListenPacket(t, "eth0")
 	for range 20 {
 		nstest.Send(t, out, append(bytes.Repeat([]byte{0xff}, 12), make([]byte, 1000)...))
 	}
@@ -215,7 +215,7 @@ func encode(kind string, options ...[]byte) []byte {
 }
 
 // What this machine's kernel may not have is read from its description in pkt_sched.h.
-func TestQueueIsRead(t *testing.T) {
+func TestParseQueue(t *testing.T) {
 	t.Parallel()
 	word := binary.NativeEndian.AppendUint32
 	long := binary.NativeEndian.AppendUint64
@@ -232,7 +232,7 @@ func TestQueueIsRead(t *testing.T) {
 		"fq": {encode("fq", attribute(1, word(nil, 10_000)), attribute(7, word(nil, 1<<32-1))), vipctl.Queue{Packets: 10_000}},
 	} {
 		tt.want.Kind, tt.want.Handle, tt.want.Parent = name, 0x10000, vipctl.RootQueue
-		if device, got, ok := queueOf(tt.m, false); !ok || device != 2 || got != tt.want {
+		if device, got, ok := parseQueue(tt.m, false); !ok || device != 2 || got != tt.want {
 			t.Errorf("%s: read %d, %+v, %v, want device 2 and %+v", name, device, got, ok, tt.want)
 		}
 	}
@@ -245,7 +245,7 @@ func FuzzQueue(f *testing.F) {
 		f.Add(encode(kind, bytes.Repeat([]byte{0xff}, 60)), true)
 	}
 	f.Fuzz(func(t *testing.T, data []byte, class bool) {
-		_, q, ok := queueOf(data, class)
+		_, q, ok := parseQueue(data, class)
 		if !ok {
 			return
 		}

@@ -18,19 +18,19 @@ import (
 
 // resetTime bounds one call of ResetConnections, because an address that is leaving must not wait for a host with very many
 // connections.
-const resetTime = 500 * time.Millisecond
+const resetTimeout = 500 * time.Millisecond
 
 // A sockets is a kind of sockets that can be ended.
-type sockets struct {
+type socketKind struct {
 	protocol byte
 	states   uint32 // of include/net/tcp_states.h, which UDP uses too
 	name     string
-	option   string // of the kernel, to list them
+	kconfig  string // of the kernel, to list them
 }
 
 // tcpConnections are the TCP connections at whose other end somebody waits for this host. Listening sockets stay as they are,
 // because the service is needed again when its address comes back.
-var tcpConnections = sockets{unix.IPPROTO_TCP, resetStates, "TCP", "CONFIG_INET_TCP_DIAG"}
+var tcpConnections = socketKind{unix.IPPROTO_TCP, resetStates, "TCP", "CONFIG_INET_TCP_DIAG"}
 
 const resetStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_SYN_SENT | 1<<unix.BPF_TCP_SYN_RECV |
 	1<<unix.BPF_TCP_FIN_WAIT1 | 1<<unix.BPF_TCP_FIN_WAIT2 | 1<<unix.BPF_TCP_CLOSE_WAIT |
@@ -43,20 +43,20 @@ const resetStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_SYN_SENT | 1<<
 // It takes at most half a second, and if that is not enough, the error says so. The error wraps errors.ErrUnsupported if the
 // kernel cannot do it (CONFIG_INET_DIAG_DESTROY, Linux 4.5).
 func ResetConnections(k *kernel.Kernel, addrs []netip.Addr) (int, error) {
-	return end(k, tcpConnections, addrs)
+	return closeSockets(k, tcpConnections, addrs)
 }
 
 // end ends the sockets of a protocol whose local address is one of these.
-func end(k *kernel.Kernel, which sockets, addrs []netip.Addr) (int, error) {
+func closeSockets(k *kernel.Kernel, kind socketKind, addrs []netip.Addr) (int, error) {
 	if len(addrs) == 0 {
 		return 0, nil
 	}
-	on, err := devicesFor(k, addrs)
+	linksByAddr, err := resolveZones(k, addrs)
 	if err != nil {
 		return 0, err
 	}
-	n, err := ask(k, unix.NETLINK_INET_DIAG, func(c *rtnetlink.Conn) (int, error) {
-		return endSockets(c, which, on, time.Now().Add(resetTime))
+	n, err := withNetlinkConn(k, unix.NETLINK_INET_DIAG, func(c *rtnetlink.Conn) (int, error) {
+		return destroyMatching(c, kind, linksByAddr, time.Now().Add(resetTimeout))
 	})
 	if err != nil {
 		return n, fmt.Errorf("reset connections (%d done): %w", n, err)
@@ -66,12 +66,12 @@ func end(k *kernel.Kernel, which sockets, addrs []netip.Addr) (int, error) {
 
 // devicesFor returns the addresses without their zones. An address with a zone has the numbers of the devices on which a
 // connection can have it, and any other one has none.
-func devicesFor(k *kernel.Kernel, addrs []netip.Addr) (map[netip.Addr][]int, error) {
-	on := make(map[netip.Addr][]int, len(addrs))
+func resolveZones(k *kernel.Kernel, addrs []netip.Addr) (map[netip.Addr][]int, error) {
+	linksByAddr := make(map[netip.Addr][]int, len(addrs))
 	var links map[int]kernel.LinkInfo
 	for _, a := range addrs {
 		if a.Zone() == "" {
-			on[a] = nil
+			linksByAddr[a] = nil
 			continue
 		}
 		if links == nil {
@@ -81,14 +81,14 @@ func devicesFor(k *kernel.Kernel, addrs []netip.Addr) (map[netip.Addr][]int, err
 			}
 		}
 		plain := a.WithZone("")
-		on[plain] = append(on[plain], noDevice) // without any device it would stand for all
+		linksByAddr[plain] = append(linksByAddr[plain], noDevice) // without any device it would stand for all
 		for index, l := range links {
 			if l.Name == a.Zone() || slices.Contains(l.AltNames, a.Zone()) || links[l.VirtualOn].Name == a.Zone() {
-				on[plain] = append(on[plain], index)
+				linksByAddr[plain] = append(linksByAddr[plain], index)
 			}
 		}
 	}
-	return on, nil
+	return linksByAddr, nil
 }
 
 // noDevice is the number of no device.
@@ -96,7 +96,7 @@ const noDevice = -1
 
 // ask opens a socket for one question. If the answer is a list that is not read to its end, the rest of it still waits in the
 // socket, so no other question can use that.
-func ask(k *kernel.Kernel, protocol int, use func(*rtnetlink.Conn) (int, error)) (n int, err error) {
+func withNetlinkConn(k *kernel.Kernel, protocol int, fn func(*rtnetlink.Conn) (int, error)) (n int, err error) {
 	var c *rtnetlink.Conn
 	if err := k.In(func() (err error) {
 		c, err = rtnetlink.Open(protocol)
@@ -104,17 +104,17 @@ func ask(k *kernel.Kernel, protocol int, use func(*rtnetlink.Conn) (int, error))
 	}); err != nil {
 		return 0, err
 	}
-	n, err = use(c)
+	n, err = fn(c)
 	return n, errors.Join(err, c.Close())
 }
 
-var errTooSlow = fmt.Errorf("not done within %s; the others end when the programs at the other end find the address elsewhere", resetTime)
+var errTooSlow = fmt.Errorf("not done within %s; the others end when the programs at the other end find the address elsewhere", resetTimeout)
 
-func endSockets(c *rtnetlink.Conn, which sockets, wanted map[netip.Addr][]int, until time.Time) (n int, err error) {
+func destroyMatching(c *rtnetlink.Conn, kind socketKind, wanted map[netip.Addr][]int, deadline time.Time) (n int, err error) {
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		found, err := connections(c, which, family, wanted, until)
+		found, err := listSockets(c, kind, family, wanted, deadline)
 		if errors.Is(err, unix.ENOENT) {
-			err = fmt.Errorf("this kernel does not list %s sockets (%s): %w", which.name, which.option, errors.ErrUnsupported)
+			err = fmt.Errorf("this kernel does not list %s sockets (%s): %w", kind.name, kind.kconfig, errors.ErrUnsupported)
 		}
 		if errors.Is(err, rtnetlink.ErrTooSlow) {
 			err = errTooSlow
@@ -122,7 +122,7 @@ func endSockets(c *rtnetlink.Conn, which sockets, wanted map[netip.Addr][]int, u
 		if err != nil {
 			return n, err
 		}
-		done, err := destroy(c, which, family, found, until)
+		done, err := destroySockets(c, kind, family, found, deadline)
 		n += done
 		if err != nil {
 			return n, err
@@ -136,10 +136,10 @@ func endSockets(c *rtnetlink.Conn, which sockets, wanted map[netip.Addr][]int, u
 type socketID [48]byte
 
 // local returns the address on this side, and peer that on the other.
-func (id socketID) local(family byte) netip.Addr { return addrAt(id[4:], family) }
-func (id socketID) peer(family byte) netip.Addr  { return addrAt(id[20:], family) }
+func (id socketID) local(family byte) netip.Addr { return parseAddr(id[4:], family) }
+func (id socketID) peer(family byte) netip.Addr  { return parseAddr(id[20:], family) }
 
-func addrAt(b []byte, family byte) netip.Addr {
+func parseAddr(b []byte, family byte) netip.Addr {
 	if family == unix.AF_INET {
 		return netip.AddrFrom4([4]byte(b))
 	}
@@ -163,19 +163,19 @@ const (
 
 // connections lists the connections of a family with such local addresses. The kernel filters them by networks that contain the
 // addresses, so a host's other connections cost little.
-func connections(c *rtnetlink.Conn, which sockets, family byte, wanted map[netip.Addr][]int, until time.Time) (found []socketID, err error) {
-	filter := filterOf(family, wanted)
+func listSockets(c *rtnetlink.Conn, kind socketKind, family byte, wanted map[netip.Addr][]int, deadline time.Time) (found []socketID, err error) {
+	filter := buildDiagFilter(family, wanted)
 	if filter == nil {
 		return nil, nil
 	}
-	list := rtnetlink.List(sockDiagByFamily, diagRequest(family, which.protocol, which.states, socketID{}))
+	list := rtnetlink.List(sockDiagByFamily, diagRequest(family, kind.protocol, kind.states, socketID{}))
 	list.Attr(inetDiagReqBytecode, filter)
-	err = c.Ask(list, until, func(entry []byte) {
+	err = c.Ask(list, deadline, func(entry []byte) {
 		if len(entry) < sizeofInetDiagMsg || entry[0] != family {
 			return
 		}
 		id := socketID(entry[4:52])
-		if on, is := wanted[id.local(family)]; is && (len(on) == 0 || slices.Contains(on, id.device())) {
+		if links, ok := wanted[id.local(family)]; ok && (len(links) == 0 || slices.Contains(links, id.device())) {
 			found = append(found, id)
 		}
 	})
@@ -183,15 +183,15 @@ func connections(c *rtnetlink.Conn, which sockets, family byte, wanted map[netip
 }
 
 // destroy ends connections, and counts those that still existed.
-func destroy(c *rtnetlink.Conn, which sockets, family byte, found []socketID, until time.Time) (n int, err error) {
-	const atOnce = 128 // after that many it checks the time
-	for part := range slices.Chunk(found, atOnce) {
-		if time.Now().After(until) {
+func destroySockets(c *rtnetlink.Conn, kind socketKind, family byte, found []socketID, deadline time.Time) (n int, err error) {
+	const batchSize = 128 // after that many it checks the time
+	for batch := range slices.Chunk(found, batchSize) {
+		if time.Now().After(deadline) {
 			return n, errTooSlow
 		}
 		var b rtnetlink.Batch
-		for _, id := range part {
-			b.Add(unix.SOCK_DESTROY, 0, diagRequest(family, which.protocol, 0, id))
+		for _, id := range batch {
+			b.Add(unix.SOCK_DESTROY, 0, diagRequest(family, kind.protocol, 0, id))
 		}
 		for _, err := range c.Run(&b, false) {
 			switch {
@@ -210,10 +210,10 @@ func destroy(c *rtnetlink.Conn, which sockets, family byte, found []socketID, un
 
 // filterNetworks is the largest number of networks with which the kernel compares each connection. For more addresses wider
 // networks are used, and connections with other addresses are left out here.
-const filterNetworks = 16
+const maxFilterNetworks = 16
 
 // networksAround returns at most this many networks that contain all the addresses of a family.
-func networksAround(addrs []netip.Addr, most int) []netip.Prefix {
+func coveringNetworks(addrs []netip.Addr, limit int) []netip.Prefix {
 	var nets []netip.Prefix
 	for _, a := range addrs {
 		nets = append(nets, netip.PrefixFrom(a, a.BitLen()))
@@ -221,7 +221,7 @@ func networksAround(addrs []netip.Addr, most int) []netip.Prefix {
 	for {
 		slices.SortFunc(nets, func(a, b netip.Prefix) int { return a.Addr().Compare(b.Addr()) })
 		nets = slices.Compact(nets)
-		if len(nets) <= most {
+		if len(nets) <= limit {
 			return nets
 		}
 		for i, n := range nets {
@@ -241,7 +241,7 @@ const (
 // filterOf returns a program for the kernel that accepts connections with a local address in one of the networks around the
 // wanted ones. It returns nil if there are none in the family. A program accepts if it ends just behind its last instruction, and
 // refuses if it ends further on.
-func filterOf(family byte, wanted map[netip.Addr][]int) []byte {
+func buildDiagFilter(family byte, wanted map[netip.Addr][]int) []byte {
 	var v4, v6 []netip.Addr
 	for a := range wanted {
 		switch {
@@ -252,7 +252,7 @@ func filterOf(family byte, wanted map[netip.Addr][]int) []byte {
 		}
 	}
 	// In IPv6 sockets too, for which the kernel compares IPv4 networks with mapped addresses.
-	nets := slices.Concat(networksAround(v4, filterNetworks), networksAround(v6, filterNetworks))
+	nets := slices.Concat(coveringNetworks(v4, maxFilterNetworks), coveringNetworks(v6, maxFilterNetworks))
 	if len(nets) == 0 {
 		return nil
 	}

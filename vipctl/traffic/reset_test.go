@@ -124,7 +124,7 @@ func TestResetIsBounded(t *testing.T) {
 		return err
 	})
 	defer s.Close()
-	if n, err := endSockets(s, tcpConnections, map[netip.Addr][]int{ip("192.0.2.1"): nil}, time.Now().Add(-time.Second)); !errors.Is(err, errTooSlow) || n != 0 {
+	if n, err := destroyMatching(s, tcpConnections, map[netip.Addr][]int{ip("192.0.2.1"): nil}, time.Now().Add(-time.Second)); !errors.Is(err, errTooSlow) || n != 0 {
 		t.Errorf("reset %d, %v", n, err)
 	}
 	if !c.alive(t) {
@@ -133,14 +133,14 @@ func TestResetIsBounded(t *testing.T) {
 	_ = k
 }
 
-func TestNetworksAround(t *testing.T) {
+func TestCoveringNetworks(t *testing.T) {
 	var addrs []netip.Addr
 	for a := ip("10.0.3.0"); len(addrs) < 1000; a = a.Next() {
 		addrs = append(addrs, a)
 	}
 	addrs = append(addrs, ip("192.0.2.200"))
-	nets := networksAround(addrs, filterNetworks)
-	if len(nets) == 0 || len(nets) > filterNetworks {
+	nets := coveringNetworks(addrs, maxFilterNetworks)
+	if len(nets) == 0 || len(nets) > maxFilterNetworks {
 		t.Fatalf("%d networks: %v", len(nets), nets)
 	}
 	for _, a := range addrs {
@@ -152,7 +152,7 @@ func TestNetworksAround(t *testing.T) {
 			t.Errorf("%s is in none of %v", a, nets)
 		}
 	}
-	if got := networksAround([]netip.Addr{vip4.Addr(), vip6.Addr()}, 16); len(got) != 2 || !got[0].IsSingleIP() || !got[1].IsSingleIP() {
+	if got := coveringNetworks([]netip.Addr{vip4.Addr(), vip6.Addr()}, 16); len(got) != 2 || !got[0].IsSingleIP() || !got[1].IsSingleIP() {
 		t.Errorf("of two: %v", got)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-const long, short = nstest.Long, nstest.Short
+const long, short = nstest.LongTimeout, nstest.QuietPeriod
 
 // open returns the devices of a host, as a new life of the daemon has them.
 func open(t *testing.T, host *nstest.Host) *Devices {

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-func TestVirtualMACFoundAgain(t *testing.T) {
+func TestVirtualMACSurvivesRestart(t *testing.T) {
 	l := newSwitched(t)
 	for _, v := range vmacs {
 		first := ensure(t, l.ka, v.Device)
@@ -54,7 +54,7 @@ func TestVirtualMACFoundAgain(t *testing.T) {
 	}
 }
 
-func TestVirtualMACErrorsTeach(t *testing.T) {
+func TestVirtualMACErrorsAreActionable(t *testing.T) {
 	l := newSwitched(t)
 	l.a.Run(t, func() error {
 		eth0, err := netlink.LinkByName("eth0")
@@ -88,7 +88,7 @@ func TestVirtualMACErrorsTeach(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return netlink.LinkSetName(taken, Device{Family: vrrpcompat.IPv4, VRID: 9}.name(eth0.Attrs().Index))
+		return netlink.LinkSetName(taken, Device{Family: vrrpcompat.IPv4, VRID: 9}.linkName(eth0.Attrs().Index))
 	})
 	good := vmacs[0].Device
 	with := func(change func(*Device)) Device {

@@ -10,7 +10,7 @@ import (
 )
 
 // settings has the settings of a parent that its virtual MACs change, as text. A setting is empty if it was not read.
-type settings struct {
+type parentSettings struct {
 	arpIgnore, arpAnnounce string
 }
 
@@ -25,7 +25,7 @@ const (
 )
 
 // set only writes what differs, because the file may be read-only and have the right value.
-func (ds *Devices) set(version, device, name, value string) error {
+func (ds *Devices) setSysctl(version, device, name, value string) error {
 	if err := ds.kernel.Set(version, device, name, value); err != nil {
 		return fmt.Errorf("set net.%s.conf.%s.%s to %s (a virtual MAC needs it; in a container /proc/sys must be writable): %w",
 			version, device, name, value, err)
@@ -34,16 +34,16 @@ func (ds *Devices) set(version, device, name, value string) error {
 }
 
 // setAll sets several settings, each by its name, and goes on after an error.
-func (ds *Devices) setAll(version, device string, to [][2]string) (err error) {
-	for _, s := range to {
-		err = errors.Join(err, ds.set(version, device, s[0], s[1]))
+func (ds *Devices) setSysctls(version, device string, values [][2]string) (err error) {
+	for _, s := range values {
+		err = errors.Join(err, ds.setSysctl(version, device, s[0], s[1]))
 	}
 	return err
 }
 
 // refuseSilence returns an error if settings for all devices keep the host from answering for the virtual addresses. The settings
 // of one device cannot change that.
-func (ds *Devices) refuseSilence(d Device, parent kernel.LinkInfo) error {
+func (ds *Devices) checkGlobalSysctls(d Device, parent kernel.LinkInfo) error {
 	if d.Family != vrrpcompat.IPv4 {
 		return nil
 	}
@@ -67,10 +67,10 @@ func (ds *Devices) refuseSilence(d Device, parent kernel.LinkInfo) error {
 }
 
 // foundSettings returns the parent's settings from before the first virtual MAC.
-func (ds *Devices) foundSettings(parent kernel.LinkInfo, all []found) (s settings, err error) {
+func (ds *Devices) originalSettings(parent kernel.LinkInfo, all []installedDevice) (s parentSettings, err error) {
 	for _, m := range all {
 		if m.VirtualOn == parent.Index && m.Family == vrrpcompat.IPv4 {
-			return m.before, nil
+			return m.original, nil
 		}
 	}
 	if s.arpIgnore, err = ds.kernel.Setting("ipv4", parent.Name, "arp_ignore"); err != nil {
@@ -81,7 +81,7 @@ func (ds *Devices) foundSettings(parent kernel.LinkInfo, all []found) (s setting
 }
 
 // restore gives the parent its former settings back, except for those that somebody has changed meanwhile.
-func (ds *Devices) restore(m found) error {
+func (ds *Devices) restoreParent(m installedDevice) error {
 	links, err := ds.kernel.Links()
 	if err != nil {
 		return err
@@ -92,12 +92,12 @@ func (ds *Devices) restore(m found) error {
 	}
 	var errs []error
 	for _, s := range []struct{ name, ours, before string }{
-		{"arp_ignore", arpIgnoreOthers, m.before.arpIgnore},
-		{"arp_announce", arpAnnounceOwn, m.before.arpAnnounce},
+		{"arp_ignore", arpIgnoreOthers, m.original.arpIgnore},
+		{"arp_announce", arpAnnounceOwn, m.original.arpAnnounce},
 	} {
 		have, err := ds.kernel.Setting("ipv4", parent.Name, s.name)
 		if err == nil && s.before != "" && have == s.ours {
-			err = ds.set("ipv4", parent.Name, s.name, s.before)
+			err = ds.setSysctl("ipv4", parent.Name, s.name, s.before)
 		}
 		errs = append(errs, err)
 	}
@@ -106,30 +106,30 @@ func (ds *Devices) restore(m found) error {
 
 // tune changes the settings of the virtual MAC's device, and for IPv4 those of its parent, so that the right device answers, and
 // only that one.
-func (ds *Devices) tune(d Device, name string) error {
+func (ds *Devices) configure(d Device, name string) error {
 	forwarding, err := ds.kernel.Setting(d.Family.String(), d.Parent, "forwarding")
 	if err != nil {
 		return err
 	}
 	if d.Family == vrrpcompat.IPv4 {
-		return errors.Join(ds.tuneIPv4(name, forwarding), ds.tuneParent(d.Parent))
+		return errors.Join(ds.configureIPv4(name, forwarding), ds.configureParent(d.Parent))
 	}
-	return ds.tuneIPv6(name, forwarding)
+	return ds.configureIPv6(name, forwarding)
 }
 
-func (ds *Devices) tuneParent(parent string) error {
+func (ds *Devices) configureParent(parent string) error {
 	ignore, err := ds.kernel.Setting("ipv4", parent, "arp_ignore")
 	if err != nil {
 		return err
 	}
 	if ignore != "2" && ignore != arpIgnoreAll { // these are stricter
-		err = ds.set("ipv4", parent, "arp_ignore", arpIgnoreOthers)
+		err = ds.setSysctl("ipv4", parent, "arp_ignore", arpIgnoreOthers)
 	}
-	return errors.Join(err, ds.set("ipv4", parent, "arp_announce", arpAnnounceOwn))
+	return errors.Join(err, ds.setSysctl("ipv4", parent, "arp_announce", arpAnnounceOwn))
 }
 
-func (ds *Devices) tuneIPv4(device, forwarding string) error {
-	return errors.Join(ds.ipv6Off(device), ds.setAll("ipv4", device, [][2]string{
+func (ds *Devices) configureIPv4(device, forwarding string) error {
+	return errors.Join(ds.disableIPv6(device), ds.setSysctls("ipv4", device, [][2]string{
 		// The device answers for the virtual addresses, and not for those of the parent.
 		{"arp_ignore", arpIgnoreOthers},
 		{"arp_announce", arpAnnounceOwn},
@@ -142,17 +142,17 @@ func (ds *Devices) tuneIPv4(device, forwarding string) error {
 }
 
 // ipv6Off switches IPv6 off on the device of an IPv4 virtual router.
-func (ds *Devices) ipv6Off(device string) error {
-	err := ds.set("ipv6", device, "disable_ipv6", "1")
+func (ds *Devices) disableIPv6(device string) error {
+	err := ds.setSysctl("ipv6", device, "disable_ipv6", "1")
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // this host knows no IPv6
 	}
 	return err
 }
 
-func (ds *Devices) tuneIPv6(device, forwarding string) error {
+func (ds *Devices) configureIPv6(device, forwarding string) error {
 	// An IPv6 device has an IPv4 half too, which would answer ARP for the parent's addresses.
-	return errors.Join(ds.set("ipv4", device, "arp_ignore", arpIgnoreAll), ds.setAll("ipv6", device, [][2]string{
+	return errors.Join(ds.setSysctl("ipv4", device, "arp_ignore", arpIgnoreAll), ds.setSysctls("ipv6", device, [][2]string{
 		// The device must not make a link-local address of its hardware address, because each node of the virtual router would
 		// have the same one. This comes first, because the kernel makes that address as soon as IPv6 is on.
 		{"addr_gen_mode", "1"},

@@ -55,7 +55,7 @@ func allSettings(t *testing.T, h *nstest.Host, device string) map[string]string 
 }
 
 // The parent is left as it was found when the last virtual MAC goes, also by a later life of the daemon; and not before.
-func TestParentIsLeftAsFound(t *testing.T) {
+func TestParentSettingsAreRestored(t *testing.T) {
 	for _, c := range []struct{ ignore, announce, wantIgnore, wantAnnounce string }{
 		{"0", "0", "1", "2"},
 		{"1", "2", "1", "2"},
@@ -126,7 +126,7 @@ func TestSettingsChangedMeanwhile(t *testing.T) {
 	setting(t, l.a, conf("ipv4", link.Name, "rp_filter"), "1") // as udev would, by sysctl.d
 	setting(t, l.a, conf("ipv4", "eth0", "arp_announce"), "0")
 	must.Do(t, errors.Join(l.ka.Raise(v.Device), l.ka.kernel.AddAddresses([]vipctl.Address{{Link: link.Name, Prefix: v.vip}}, time.Minute)))
-	if !l.client.Connects(t, v.vip.Addr(), long) {
+	if !l.client.CanReach(t, v.vip.Addr(), long) {
 		t.Error("does not answer")
 	}
 	setting(t, l.a, conf("ipv4", "eth0", "arp_ignore"), "2")

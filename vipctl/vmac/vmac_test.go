@@ -35,7 +35,7 @@ func newSwitched(t *testing.T) *switched {
 		if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}); err != nil {
 			return err
 		}
-		return nstest.Up("br0")
+		return nstest.SetLinkUp("br0")
 	})
 	for i, h := range []*nstest.Host{l.a, l.b, l.client} {
 		port := []string{"a", "b", "client"}[i]
@@ -51,9 +51,9 @@ func newSwitched(t *testing.T) *switched {
 			}
 			return netlink.LinkSetMaster(p, br)
 		})
-		h.Addr(t, "eth0", []string{"192.0.2.1/24", "192.0.2.2/24", "192.0.2.9/24"}[i])
-		h.Addr(t, "eth0", []string{"2001:db8::1/64", "2001:db8::2/64", "2001:db8::9/64"}[i])
-		h.Addr(t, "eth0", []string{"fe80::1/64", "fe80::2/64", "fe80::9/64"}[i]) // by which the kernel asks for neighbours
+		h.AddAddr(t, "eth0", []string{"192.0.2.1/24", "192.0.2.2/24", "192.0.2.9/24"}[i])
+		h.AddAddr(t, "eth0", []string{"2001:db8::1/64", "2001:db8::2/64", "2001:db8::9/64"}[i])
+		h.AddAddr(t, "eth0", []string{"fe80::1/64", "fe80::2/64", "fe80::9/64"}[i]) // by which the kernel asks for neighbours
 	}
 	l.ka, l.kb = open(t, l.a), open(t, l.b)
 	return l
@@ -138,7 +138,7 @@ func TestVirtualMACAddress(t *testing.T) {
 		if got := c.v.MAC().String(); got != c.want {
 			t.Errorf("%v: %s, want %s", c.v, got, c.want)
 		}
-		if name := c.v.name(1<<31 - 1); len(name) > 15 || !IsName(name) {
+		if name := c.v.linkName(1<<31 - 1); len(name) > 15 || !IsName(name) {
 			t.Errorf("the name %q has %d characters, and is known as such: %v", name, len(name), IsName(name))
 		}
 	}
@@ -160,7 +160,7 @@ func TestVirtualMACAnswers(t *testing.T) {
 				if v.Family == vrrpcompat.IPv6 {
 					own = netip.MustParseAddr("2001:db8::1")
 				}
-				conn, mac := l.client.Open(t, "eth0"), l.client.MAC(t, "eth0")
+				conn, mac := l.client.ListenPacket(t, "eth0"), l.client.MAC(t, "eth0")
 				for addr, want := range map[netip.Addr]string{v.vip.Addr(): v.MAC().String(), own: l.a.MAC(t, "eth0").String()} {
 					if got := answers(t, conn, mac, addr); len(got) != 1 || got[0] != want {
 						t.Errorf("%v is answered for by %v, want %s", addr, got, want)
@@ -169,10 +169,10 @@ func TestVirtualMACAnswers(t *testing.T) {
 				// The host has to ask for the client, to answer it.
 				forget(t, l.a)
 				forget(t, l.client)
-				if !l.client.Connects(t, v.vip.Addr(), long) {
+				if !l.client.CanReach(t, v.vip.Addr(), long) {
 					t.Errorf("%v does not answer", v.vip.Addr())
 				}
-				nstest.Hears(t, conn, short, func(b []byte) bool {
+				nstest.WaitForFrame(t, conn, short, func(b []byte) bool {
 					if addr, sender, ok := vipctl.ParseConflict(b); ok && addr == v.vip.Addr() && sender.String() != v.MAC().String() {
 						t.Errorf("%v was told to be at %v", addr, sender)
 					}
@@ -189,12 +189,12 @@ func TestVirtualMACAnswers(t *testing.T) {
 // answers asks once and collects who answers.
 func answers(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr) (macs []string) {
 	t.Helper()
-	first, ok := nstest.Asks(t, conn, from, addr, long)
+	first, ok := nstest.ProbeAddr(t, conn, from, addr, long)
 	if !ok {
 		return nil
 	}
 	macs = append(macs, first.String())
-	nstest.Hears(t, conn, short, func(b []byte) bool {
+	nstest.WaitForFrame(t, conn, short, func(b []byte) bool {
 		if a, mac, ok := vipctl.ParseConflict(b); ok && a == addr {
 			macs = append(macs, mac.String())
 		}
@@ -229,7 +229,7 @@ func TestVirtualMACMoves(t *testing.T) {
 	for _, v := range vmacs {
 		ensure(t, l.kb, v.Device) // the Backup has it too, down
 		take(t, l.ka, v)
-		if !l.client.Connects(t, v.vip.Addr(), long) {
+		if !l.client.CanReach(t, v.vip.Addr(), long) {
 			t.Fatalf("%v does not answer", v.vip.Addr())
 		}
 		for _, step := range []struct {
@@ -244,7 +244,7 @@ func TestVirtualMACMoves(t *testing.T) {
 			if got := neighbour(t, l.client, v.vip.Addr()); got.String() != v.MAC().String() {
 				t.Errorf("the client has %v at %v, want %v", v.vip.Addr(), got, v.MAC())
 			}
-			if !l.client.Connects(t, v.vip.Addr(), long) {
+			if !l.client.CanReach(t, v.vip.Addr(), long) {
 				t.Errorf("%v does not answer at %s", v.vip.Addr(), step.port)
 			}
 			if got := neighbour(t, l.client, v.vip.Addr()); got.String() != v.MAC().String() {
@@ -255,20 +255,20 @@ func TestVirtualMACMoves(t *testing.T) {
 }
 
 // A Backup sends nothing from the virtual MAC: else the switch would send the Active router's frames to it.
-func TestLoweredVirtualMACIsSilent(t *testing.T) {
+func TestDownVirtualMACSendsNothing(t *testing.T) {
 	l := newSwitched(t)
-	conn := l.client.Open(t, "eth0")
+	conn := l.client.ListenPacket(t, "eth0")
 	for _, v := range vmacs {
 		take(t, l.kb, v)
 		letGo(t, l.kb, v)
-		if nstest.Hears(t, conn, time.Millisecond, func([]byte) bool { return false }) {
+		if nstest.WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false }) {
 			t.Fatal("unreachable")
 		}
 		must.Do(t, l.kb.Raise(v.Device))
 		must.Do(t, l.kb.Lower(v.Device))
-		nstest.Hears(t, conn, 10*time.Millisecond, func([]byte) bool { return false }) // what was sent while it was up
+		nstest.WaitForFrame(t, conn, 10*time.Millisecond, func([]byte) bool { return false }) // what was sent while it was up
 		mac := v.MAC()
-		if nstest.Hears(t, conn, short, func(b []byte) bool { return bytes.Equal(b[6:12], mac) }) {
+		if nstest.WaitForFrame(t, conn, short, func(b []byte) bool { return bytes.Equal(b[6:12], mac) }) {
 			t.Errorf("the lowered %v sends", v.Device)
 		}
 		if got := answersNow(t, conn, l.client.MAC(t, "eth0"), v.vip.Addr()); got {
@@ -279,13 +279,13 @@ func TestLoweredVirtualMACIsSilent(t *testing.T) {
 
 func answersNow(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr) bool {
 	t.Helper()
-	_, ok := nstest.Asks(t, conn, from, addr, short)
+	_, ok := nstest.ProbeAddr(t, conn, from, addr, short)
 	return ok
 }
 
 // What another router sends from the same hardware address reaches the parent, where it is listened for; and the question
 // whether somebody has the address finds it.
-func TestSameMACOfAnotherIsSeen(t *testing.T) {
+func TestFramesFromSameMACReachParent(t *testing.T) {
 	l := newSwitched(t)
 	for _, v := range vmacs {
 		take(t, l.kb, v)
@@ -296,9 +296,9 @@ func TestSameMACOfAnotherIsSeen(t *testing.T) {
 		}
 		// And while our own is up, as after a partition.
 		must.Do(t, l.ka.Raise(v.Device))
-		conn := l.a.Open(t, "eth0")
+		conn := l.a.ListenPacket(t, "eth0")
 		must.Do(t, lan.Of(l.kb.kernel).Announce(ensure(t, l.kb, v.Device).Name, []netip.Addr{v.vip.Addr()}))
-		if !nstest.Hears(t, conn, long, func(b []byte) bool {
+		if !nstest.WaitForFrame(t, conn, long, func(b []byte) bool {
 			addr, mac, ok := vipctl.ParseConflict(b)
 			return ok && addr == v.vip.Addr() && mac.String() == v.MAC().String()
 		}) {
@@ -308,14 +308,14 @@ func TestSameMACOfAnotherIsSeen(t *testing.T) {
 }
 
 // With a link-local virtual address the device does not ask for routers, and takes no notice of what they advertise.
-func TestVirtualMACSolicitsNobody(t *testing.T) {
+func TestVirtualMACIgnoresRouterDiscovery(t *testing.T) {
 	l := newSwitched(t)
 	v := vmac{vmacs[1].Device, netip.MustParsePrefix("fe80::33/64")}
-	conn, mac := l.client.Open(t, "eth0"), v.MAC()
+	conn, mac := l.client.ListenPacket(t, "eth0"), v.MAC()
 	take(t, l.ka, v)
 	seen := false
 	const icmpv6, routerSolicitation = 58, 133
-	if nstest.Hears(t, conn, 2*time.Second, func(b []byte) bool {
+	if nstest.WaitForFrame(t, conn, 2*time.Second, func(b []byte) bool {
 		if !bytes.Equal(b[6:12], mac) {
 			return false
 		}

@@ -34,26 +34,26 @@ type linkState struct {
 
 // hears returns the number of the device on which packets are heard that come by this one. The bridge receives what its ports
 // receive.
-func (l linkState) hears() int { return cmp.Or(l.bridge, l.index) }
+func (l linkState) receiveIndex() int { return cmp.Or(l.bridge, l.index) }
 
 // A hostState has what the kernel said about the host when it was last asked. It is never changed.
 type hostState struct {
-	asked time.Time
-	links map[string]linkState
-	addrs map[int][]hostAddr // by device number, in the kernel's order
-	macs  map[string]bool    // the bytes of each device's hardware address
-	group map[int]bool       // the devices on which anybody has joined the IPv6 group
+	readAt     time.Time
+	links      map[string]linkState
+	addrs      map[int][]hostAddr // by device number, in the kernel's order
+	macs       map[string]bool    // the bytes of each device's hardware address
+	joinedIPv6 map[int]bool       // the devices on which anybody has joined the IPv6 group
 }
 
 // has reports whether the address is one of this host's, seen from a device. An IPv6 link-local address can be another host's on
 // another device.
-func (h *hostState) has(index int, a netip.Addr) bool {
-	is := func(x hostAddr) bool { return x.prefix.Addr() == a && x.gone.IsZero() }
+func (h *hostState) hasAddr(index int, a netip.Addr) bool {
+	matches := func(x hostAddr) bool { return x.prefix.Addr() == a && x.lostAt.IsZero() }
 	if a.IsLinkLocalUnicast() && a.Is6() {
-		return slices.ContainsFunc(h.addrs[index], is)
+		return slices.ContainsFunc(h.addrs[index], matches)
 	}
 	for _, addrs := range h.addrs {
-		if slices.ContainsFunc(addrs, is) {
+		if slices.ContainsFunc(addrs, matches) {
 			return true
 		}
 	}
@@ -61,8 +61,8 @@ func (h *hostState) has(index int, a netip.Addr) bool {
 }
 
 // ask reads the host's state from the kernel.
-func (t *Transport) ask() (*hostState, error) {
-	h := &hostState{asked: time.Now(), links: map[string]linkState{}, addrs: map[int][]hostAddr{}, macs: map[string]bool{}}
+func (t *Transport) readHostState() (*hostState, error) {
+	h := &hostState{readAt: time.Now(), links: map[string]linkState{}, addrs: map[int][]hostAddr{}, macs: map[string]bool{}}
 	links, err := rtnetlink.Dump("devices", t.nl.LinkList)
 	if err != nil {
 		return nil, err
@@ -91,13 +91,13 @@ func (t *Transport) ask() (*hostState, error) {
 	}
 	var text []byte
 	if err := t.opts.In(func() (err error) { text, err = os.ReadFile("/proc/thread-self/net/igmp6"); return err }); err == nil {
-		h.group = groupMembers(string(text))
+		h.joinedIPv6 = parseGroupMembers(string(text))
 	}
 	return h, nil
 }
 
 // groupMembers reads the kernel's list of IPv6 memberships. Each entry has the number and name of the device, and the group.
-func groupMembers(igmp6 string) map[int]bool {
+func parseGroupMembers(igmp6 string) map[int]bool {
 	members, group := map[int]bool{}, hex.EncodeToString(vrrpcompat.GroupIPv6.AsSlice())
 	for line := range strings.Lines(igmp6) {
 		fields := strings.Fields(line)
@@ -113,29 +113,31 @@ func groupMembers(igmp6 string) map[int]bool {
 
 // refreshEvery is how soon the kernel may be asked again because of trouble with sending. Without that bound it could be asked a
 // hundred times a second.
-const refreshEvery = 100 * time.Millisecond
+const minRefreshInterval = 100 * time.Millisecond
 
 // due reports whether it makes sense to ask the kernel again.
-func (t *Transport) due() bool { return time.Since(t.host.Load().asked) >= refreshEvery }
+func (t *Transport) isRefreshDue() bool {
+	return time.Since(t.host.Load().readAt) >= minRefreshInterval
+}
 
 // refresh calls converge unless that was done a moment ago, and reports whether it did.
-func (t *Transport) refresh() bool { return t.due() && t.converge() == nil }
+func (t *Transport) refresh() bool { return t.isRefreshDue() && t.reconcile() == nil }
 
 // converge asks the kernel which devices and addresses there are, and makes the sockets fit. It opens listeners on devices that
 // are new, have changed or were made again, closes those on devices that are gone, and closes senders if their device is another
 // one now. It returns an error if the kernel could not be asked.
-func (t *Transport) converge() error {
-	t.follow.Lock()
-	defer t.follow.Unlock()
+func (t *Transport) reconcile() error {
+	t.reconcileMu.Lock()
+	defer t.reconcileMu.Unlock()
 	if t.isClosed() { // netlink would open another socket, in whatever namespace this thread is
 		return fmt.Errorf("vrrp transport: %w", net.ErrClosed)
 	}
-	host, err := t.ask()
+	host, err := t.readHostState()
 	if err != nil {
 		return fmt.Errorf("vrrp transport: %w", err)
 	}
 	for index, before := range t.host.Load().addrs {
-		host.addrs[index] = remember(before, host.addrs[index], host.asked, t.opts.IsVirtual)
+		host.addrs[index] = retainLostAddrs(before, host.addrs[index], host.readAt, t.opts.IsVirtual)
 	}
 	t.host.Store(host)
 	t.mu.Lock()
@@ -152,32 +154,32 @@ func (t *Transport) converge() error {
 		_ = s.close() // it is of no more use, whatever the error
 	}
 	for key, old := range listeners {
-		t.fit(key, old, host)
+		t.reconcileListener(key, old, host)
 	}
-	t.wake.Send()
+	t.sourcesDirty.Notify()
 	return nil
 }
 
 // fit makes one wanted listener fit the device as it is now.
-func (t *Transport) fit(key portKey, old *listener, host *hostState) {
+func (t *Transport) reconcileListener(key portKey, old *listener, host *hostState) {
 	link, ok := host.links[key.device]
 	if !ok {
-		t.swap(key, old, nil, unix.ENODEV)
+		t.replaceListener(key, old, nil, unix.ENODEV)
 		return
 	}
-	if old == nil || old.index != link.hears() {
+	if old == nil || old.index != link.receiveIndex() {
 		var l *listener
 		err := t.opts.In(func() (err error) {
 			l, err = openListener(key, link)
 			return err
 		})
-		t.swap(key, old, l, err)
+		t.replaceListener(key, old, l, err)
 		return
 	}
 	// If the MTU was too small for IPv6 for a moment, the kernel has forgotten the membership. A host without IPv6 has no list
 	// that could show it.
-	forgotten := key.family == vrrpcompat.IPv6 && host.group != nil && !host.group[link.hears()]
-	if old.state == link && !forgotten {
+	membershipLost := key.family == vrrpcompat.IPv6 && host.joinedIPv6 != nil && !host.joinedIPv6[link.receiveIndex()]
+	if old.state == link && !membershipLost {
 		return
 	}
 	// After a pause without a cable there may be another switch, which has to learn of the membership.
@@ -186,74 +188,74 @@ func (t *Transport) fit(key portKey, old *listener, host *hostState) {
 		return
 	}
 	if err := t.opts.In(old.join); err != nil {
-		t.swap(key, old, nil, err)
+		t.replaceListener(key, old, nil, err)
 	}
 }
 
 // swap replaces an old listener by a new one, or by none because of some trouble.
-func (t *Transport) swap(key portKey, old, l *listener, trouble error) {
+func (t *Transport) replaceListener(key portKey, old, l *listener, listenErr error) {
 	t.mu.Lock()
 	_, wanted := t.listeners[key]
 	if wanted {
 		t.listeners[key] = l
-		t.read(l)
-		delete(t.trouble, key)
-		if trouble != nil {
-			t.trouble[key] = fmt.Errorf("listen for vrrp, %v: %w", key, trouble)
+		t.startReader(l)
+		delete(t.listenErrs, key)
+		if listenErr != nil {
+			t.listenErrs[key] = fmt.Errorf("listen for vrrp, %v: %w", key, listenErr)
 		}
 	}
 	t.mu.Unlock()
-	t.retire(old)
+	t.closeListener(old)
 	if !wanted {
-		t.retire(l) // the Transport was closed meanwhile
+		t.closeListener(l) // the Transport was closed meanwhile
 	}
 }
 
 const (
 	// settle is the least time between two convergences, so that very many changes cost a bounded share of a processor.
-	settle = 50 * time.Millisecond
+	minReconcileInterval = 50 * time.Millisecond
 	// backstop is how long a change stays unseen that the kernel does not report, for instance if IPv6 is switched off and on
 	// again.
-	backstop = 2 * time.Second
+	pollInterval = 2 * time.Second
 )
 
 // followKernel converges whenever something has changed, and reports changed source addresses, until ctx ends.
-func (t *Transport) followKernel(ctx context.Context) error {
-	news := syncx.New()
-	kernel := rtnetlink.Follower{
+func (t *Transport) watchKernel(ctx context.Context) error {
+	changed := syncx.NewSignal()
+	follower := rtnetlink.Follower{
 		In: t.opts.In, Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
-		Filter: rtnetlink.WithoutOurs(), Look: t.converge, Every: backstop,
+		Filter: rtnetlink.WithoutOurs(), Look: t.reconcile, Every: pollInterval,
 		Hear: func(m syscall.NetlinkMessage) error {
-			if t.matters(m) {
-				news.Send()
+			if t.isRelevant(m) {
+				changed.Notify()
 			}
 			return nil
 		},
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- kernel.Run(ctx) }()
-	told := map[route]netip.Addr{}
+	done := make(chan error, 1)
+	go func() { done <- follower.Run(ctx) }()
+	reported := map[route]netip.Addr{}
 	for {
 		select {
-		case err := <-ended:
+		case err := <-done:
 			if err != nil {
 				return fmt.Errorf("vrrp transport: follow devices and addresses: %w", err)
 			}
 			return nil
-		case <-t.wake:
-			t.tellSources(told)
-		case <-news:
-			if t.converge() != nil {
-				news.Send() // this is tried again; if the trouble lasts, it also ends the follower, which asks the same
+		case <-t.sourcesDirty:
+			t.notifySources(reported)
+		case <-changed:
+			if t.reconcile() != nil {
+				changed.Notify() // this is tried again; if the trouble lasts, it also ends the follower, which asks the same
 			}
-			t.tellSources(told)
-			syncx.After(ctx, settle)
+			t.notifySources(reported)
+			syncx.Sleep(ctx, minReconcileInterval)
 		}
 	}
 }
 
 // matters returns false for virtual addresses, whose lifetimes are renewed all the time.
-func (t *Transport) matters(m syscall.NetlinkMessage) bool {
+func (t *Transport) isRelevant(m syscall.NetlinkMessage) bool {
 	if m.Header.Type != unix.RTM_NEWADDR && m.Header.Type != unix.RTM_DELADDR || len(m.Data) < unix.SizeofIfAddrmsg {
 		return true
 	}
@@ -290,13 +292,13 @@ func (t *Transport) routes() []route {
 }
 
 // tellSources reports the source addresses that have changed. Only Run's goroutine calls it, and holds no lock.
-func (t *Transport) tellSources(told map[route]netip.Addr) {
+func (t *Transport) notifySources(reported map[route]netip.Addr) {
 	routes := t.routes()
-	for r, last := range told {
+	for r, last := range reported {
 		if slices.Contains(routes, r) {
 			continue
 		}
-		delete(told, r)
+		delete(reported, r)
 		if last.IsValid() { // nobody follows this source any more; later another host may have the address, and it must not count as ours
 			t.opts.SourceChanged(r.device, r.family, r.peer, netip.Addr{})
 		}
@@ -306,9 +308,9 @@ func (t *Transport) tellSources(told map[route]netip.Addr) {
 		if !to.IsValid() {
 			to = r.family.Group()
 		}
-		source, _, _ := t.sourceNow(r.device, r.family, to) // without one it is not valid
-		if last, known := told[r]; !known || last != source {
-			told[r] = source
+		source, _, _ := t.cachedSource(r.device, r.family, to) // without one it is not valid
+		if last, known := reported[r]; !known || last != source {
+			reported[r] = source
 			t.opts.SourceChanged(r.device, r.family, r.peer, source)
 		}
 	}

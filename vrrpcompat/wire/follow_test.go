@@ -44,7 +44,7 @@ func (h host) rename(t *testing.T, name string) {
 }
 
 // A device that goes and comes back, by whatever way, is heard and spoken on again.
-func TestDeviceComesAndGoes(t *testing.T) {
+func TestInterfaceRemovedAndRestored(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		do   func(t *testing.T, a, b host)
@@ -109,7 +109,7 @@ func TestDeviceComesAndGoes(t *testing.T) {
 }
 
 // A device that is not there yet is listened on as soon as it comes.
-func TestDeviceComesLater(t *testing.T) {
+func TestInterfaceAppearsLater(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	sa, sb := a.station(t, nil), b.station(t, nil)

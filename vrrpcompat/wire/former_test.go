@@ -10,7 +10,7 @@ import (
 )
 
 // What a device had serves for a while when it has nothing else, and not when another host was found to have it.
-func TestRemember(t *testing.T) {
+func TestRetainLostAddrs(t *testing.T) {
 	const secondary, tentative, dadFailed = 0x01, 0x40, 0x08
 	begin := time.Unix(1000, 0)
 	at := func(prefix string, flags int) hostAddr {
@@ -26,8 +26,8 @@ func TestRemember(t *testing.T) {
 		want   string        // the source; empty: none
 	}{
 		{"lost", []hostAddr{own}, []hostAddr{vip}, 0, "192.0.2.1"},
-		{"lost for a while", []hostAddr{own}, []hostAddr{vip}, formerTime - 1, "192.0.2.1"},
-		{"lost for long", []hostAddr{own}, []hostAddr{vip}, formerTime, ""},
+		{"lost for a while", []hostAddr{own}, []hostAddr{vip}, lostAddrGrace - 1, "192.0.2.1"},
+		{"lost for long", []hostAddr{own}, []hostAddr{vip}, lostAddrGrace, ""},
 		{"another is there", []hostAddr{own}, []hostAddr{vip, at("198.51.100.1/24", 0)}, 0, "198.51.100.1"},
 		{"it was behind the virtual one", []hostAddr{vip, at("192.0.2.1/24", secondary)}, []hostAddr{vip}, 0, "192.0.2.1"},
 		{"another program's virtual address was lost too", []hostAddr{own, at("192.0.2.7/24", secondary)}, nil, 0, "192.0.2.1"},
@@ -36,15 +36,15 @@ func TestRemember(t *testing.T) {
 		{"on its way back", []hostAddr{ll}, []hostAddr{at("fe80::1/64", tentative)}, 0, "fe80::1"},
 		{"another host has it", []hostAddr{ll}, []hostAddr{at("fe80::1/64", tentative|dadFailed)}, 0, ""},
 	} {
-		has := remember(c.before, c.now, begin, virtual)
+		has := retainLostAddrs(c.before, c.now, begin, virtual)
 		if c.after > 0 {
-			has = remember(has, c.now, begin.Add(c.after), virtual)
+			has = retainLostAddrs(has, c.now, begin.Add(c.after), virtual)
 		}
 		to := vrrpcompat.GroupIPv4
 		if len(c.before) > 0 && c.before[0].prefix.Addr().Is6() {
 			to = vrrpcompat.GroupIPv6
 		}
-		got, why := choose(has, vrrpcompat.FamilyOf(to), to, virtual)
+		got, why := chooseSource(has, vrrpcompat.FamilyOf(to), to, virtual)
 		if want, _ := netip.ParseAddr(c.want); got != want || want.IsValid() != (why == "") {
 			t.Errorf("%s: %v, %q; want %q", c.name, got, why, c.want)
 		}
@@ -52,7 +52,7 @@ func TestRemember(t *testing.T) {
 }
 
 // Adverts go on while a device has lost its addresses, and when they are on the bridge of which it has become a port.
-func TestSpeaksWithoutAnAddressOfItsOwn(t *testing.T) {
+func TestSendsWithoutInterfaceAddress(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	sa, sb := a.station(t, nil), b.station(t, nil)

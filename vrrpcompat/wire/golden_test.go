@@ -104,7 +104,7 @@ func TestCapturedPackets(t *testing.T) {
 }
 
 // The filter in the kernel lets through what was captured, also behind an authentication header.
-func TestCapturedPacketsAreHeard(t *testing.T) {
+func TestCapturedPacketsAreReceived(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	sb, tap, mac := b.station(t, nil), a.tap(t), a.mac(t)

@@ -100,7 +100,7 @@ type Peer struct {
 // Admit says how a virtual router with these peers has to decode the packet, or why it must not. Without peers it uses multicast,
 // and with peers unicast. A packet that came in the other way is not for it. A packet that has a Reason already keeps that.
 // Decode checks whether the hop limit is within the bounds of the Meta.
-func (p *Packet) Admit(peers []Peer) (none vrrpcompat.Meta, why Reason) {
+func (p *Packet) Admit(peers []Peer) (none vrrpcompat.Meta, reason Reason) {
 	multicast := p.Destination == p.Family.Group()
 	switch {
 	case p.Reason != 0:

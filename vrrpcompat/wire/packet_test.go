@@ -241,7 +241,7 @@ func TestReasonsHaveNames(t *testing.T) {
 }
 
 // Each packet that must not be acted on comes with its reason, and the next good one is heard all the same.
-func TestRefusedPacketsAreHeardWithReason(t *testing.T) {
+func TestRejectedPacketsAreDeliveredWithReason(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	sb, tap := b.station(t, nil), a.tap(t)
@@ -309,7 +309,7 @@ func (h host) joins(t *testing.T, group netip.Addr) {
 }
 
 // Another program of this host that has its multicast looped back, as the sockets' default is, is not taken for a neighbour.
-func TestLoopedBackIsNotHeard(t *testing.T) {
+func TestLoopedBackMulticastIsIgnored(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	sa, sb := a.station(t, nil), b.station(t, nil)

@@ -55,7 +55,7 @@ func (t *Transport) Send(p Path, messages ...Encode) error {
 	key := senderKey{via: p.Device, family: p.Family, hops: vrrpcompat.HopLimit}
 	if len(p.Peers) == 0 {
 		if p.Via != "" && p.Via != p.Device {
-			key.via, key.foreign = p.Via, true
+			key.via, key.nonLocalSource = p.Via, true
 		}
 		return t.sendTo(p, key, p.Family.Group(), messages)
 	}
@@ -63,7 +63,7 @@ func (t *Transport) Send(p Path, messages ...Encode) error {
 	var errs []error
 	for _, peer := range p.Peers {
 		to := peer.Addr.WithZone("")
-		if host := t.host.Load(); host.has(host.links[p.Device].index, to) {
+		if host := t.host.Load(); host.hasAddr(host.links[p.Device].index, to) {
 			continue
 		}
 		key.peer = to
@@ -77,7 +77,7 @@ func (t *Transport) sendTo(p Path, key senderKey, to netip.Addr, messages []Enco
 	var errs []error
 	for _, encode := range messages {
 		err := t.sendOne(p, key, to, encode)
-		if gone(err) && t.refresh() {
+		if suggestsStaleState(err) && t.refresh() {
 			err = t.sendOne(p, key, to, encode)
 		}
 		errs = append(errs, err)
@@ -86,7 +86,7 @@ func (t *Transport) sendTo(p Path, key senderKey, to netip.Addr, messages []Enco
 }
 
 // gone reports whether an error can mean that the device or the source address has changed.
-func gone(err error) bool {
+func suggestsStaleState(err error) bool {
 	for _, e := range []error{unix.ENODEV, unix.ENXIO, unix.EINVAL, unix.EADDRNOTAVAIL, unix.ENETUNREACH, net.ErrClosed} {
 		if errors.Is(err, e) {
 			return true
@@ -98,12 +98,12 @@ func gone(err error) bool {
 func (t *Transport) sendOne(p Path, key senderKey, to netip.Addr, encode Encode) error {
 	source := p.Source.WithZone("")
 	if !p.Source.IsValid() {
-		var borrowed bool
+		var nonLocal bool
 		var err error
-		if source, borrowed, err = t.source(p.Device, p.Family, to); err != nil {
+		if source, nonLocal, err = t.sourceWithRefresh(p.Device, p.Family, to); err != nil {
 			return err
 		}
-		key.foreign = key.foreign || borrowed
+		key.nonLocalSource = key.nonLocalSource || nonLocal
 	}
 	b, err := encode(nil, source, to)
 	if err != nil {
@@ -153,7 +153,7 @@ type senderKey struct {
 	family vrrpcompat.Family
 	hops   uint8
 	// foreign means that the source is an address of another device, or one that this device had before.
-	foreign bool
+	nonLocalSource bool
 	// peer is the unicast destination, or zero for multicast. Each peer has its own socket, because
 	// adverts that wait for the MAC address of a dead peer would fill a shared send buffer.
 	peer netip.Addr
@@ -187,7 +187,7 @@ func openSender(key senderKey) (*sender, error) {
 		return nil, fmt.Errorf("%w%s", err, hint)
 	}
 	s := &sender{key: key, index: ifi.Index, file: os.NewFile(uintptr(fd), "vrrp on "+key.via)}
-	if err = setUp(fd, key); err == nil {
+	if err = configureSocket(fd, key); err == nil {
 		s.raw, err = s.file.SyscallConn()
 	}
 	if err != nil {
@@ -199,25 +199,25 @@ func openSender(key senderKey) (*sender, error) {
 // setUp makes the socket receive nothing, and binds it to the device. It also makes the kernel return an error for a packet that
 // is longer than the device's MTU. The setting "interface" does not fragment here, allows routers to do so, and ignores path
 // MTUs, which somebody may have forged.
-func setUp(fd int, key senderKey) error {
+func configureSocket(fd int, key senderKey) error {
 	if err := rtnetlink.Attach(fd, []bpf.Instruction{bpf.RetConstant{Val: 0}}); err != nil {
 		return err
 	}
 	if err := unix.BindToDevice(fd, key.via); err != nil {
 		return os.NewSyscallError("bind to device "+key.via, err)
 	}
-	level, foreign, options := unix.SOL_IP, unix.IP_TRANSPARENT, map[int]int{ // IP_FREEBIND is not enough to send from a foreign address
+	level, nonLocalOption, options := unix.SOL_IP, unix.IP_TRANSPARENT, map[int]int{ // IP_FREEBIND is not enough to send from a foreign address
 		unix.IP_MTU_DISCOVER: unix.IP_PMTUDISC_INTERFACE, unix.IP_MULTICAST_TTL: vrrpcompat.HopLimit, unix.IP_TTL: int(key.hops),
 		unix.IP_MULTICAST_LOOP: 0, unix.IP_TOS: internetControl,
 	}
 	if key.family == vrrpcompat.IPv6 { // the host has a link-local address only on that address's own device
-		level, foreign, options = unix.SOL_IPV6, unix.IPV6_FREEBIND, map[int]int{
+		level, nonLocalOption, options = unix.SOL_IPV6, unix.IPV6_FREEBIND, map[int]int{
 			unix.IPV6_MTU_DISCOVER: unix.IPV6_PMTUDISC_INTERFACE, unix.IPV6_MULTICAST_HOPS: vrrpcompat.HopLimit, unix.IPV6_UNICAST_HOPS: int(key.hops),
 			unix.IPV6_MULTICAST_LOOP: 0, unix.IPV6_TCLASS: internetControl,
 		}
 	}
-	if key.foreign {
-		options[foreign] = 1
+	if key.nonLocalSource {
+		options[nonLocalOption] = 1
 	}
 	for name, value := range options {
 		if err := unix.SetsockoptInt(fd, level, name, value); err != nil {
@@ -251,13 +251,13 @@ func (s *sender) send(b []byte, source, to netip.Addr) error {
 		err = os.NewSyscallError("sendmsg", inner)
 	}
 	if err != nil {
-		return fmt.Errorf("send advert on %s from %v to %v: %w%s", s.key.via, source, to, err, s.advice(err, len(b), source))
+		return fmt.Errorf("send advert on %s from %v to %v: %w%s", s.key.via, source, to, err, s.errorHint(err, len(b), source))
 	}
 	return nil
 }
 
 // advice says what to do about an error of send. It is empty if the error says that itself.
-func (s *sender) advice(err error, length int, source netip.Addr) string {
+func (s *sender) errorHint(err error, length int, source netip.Addr) string {
 	switch {
 	case errors.Is(err, unix.ENOBUFS), errors.Is(err, unix.EAGAIN):
 		return fmt.Sprintf(" (no room in the socket, or the fence drops it: %s does not take packets; this advert is lost)", s.key.via)

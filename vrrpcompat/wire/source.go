@@ -25,20 +25,20 @@ import (
 // secondary IPv4 addresses, because another program's virtual address would be one, unless the first address of their network is
 // a virtual one. If nothing is left, the error lists the addresses, and why they cannot be used.
 func (t *Transport) Source(device string, family vrrpcompat.Family, to netip.Addr) (netip.Addr, error) {
-	source, _, err := t.source(device, family, to)
+	source, _, err := t.sourceWithRefresh(device, family, to)
 	return source, err
 }
 
 // source also returns whether the address is borrowed, which means that the device itself does not have it.
-func (t *Transport) source(device string, family vrrpcompat.Family, to netip.Addr) (source netip.Addr, borrowed bool, err error) {
-	source, borrowed, err = t.sourceNow(device, family, to)
+func (t *Transport) sourceWithRefresh(device string, family vrrpcompat.Family, to netip.Addr) (source netip.Addr, nonLocal bool, err error) {
+	source, nonLocal, err = t.cachedSource(device, family, to)
 	if err == nil || !t.refresh() {
-		return source, borrowed, err
+		return source, nonLocal, err
 	}
-	return t.sourceNow(device, family, to)
+	return t.cachedSource(device, family, to)
 }
 
-func (t *Transport) sourceNow(device string, family vrrpcompat.Family, to netip.Addr) (source netip.Addr, borrowed bool, err error) {
+func (t *Transport) cachedSource(device string, family vrrpcompat.Family, to netip.Addr) (source netip.Addr, nonLocal bool, err error) {
 	if family != vrrpcompat.FamilyOf(to) || family == 0 {
 		return source, false, fmt.Errorf("find source address on %s: the destination %v is not of family %v", device, to, family)
 	}
@@ -47,64 +47,64 @@ func (t *Transport) sourceNow(device string, family vrrpcompat.Family, to netip.
 	if !ok {
 		return source, false, fmt.Errorf("find %v source address on %s: %w", family, device, unix.ENODEV)
 	}
-	source, why := choose(host.speaking(link), family, to.WithZone(""), t.opts.IsVirtual)
-	if why != "" {
-		return source, false, fmt.Errorf("find %v source address on %s: %s", family, device, why)
+	source, problem := chooseSource(host.sourceCandidates(link), family, to.WithZone(""), t.opts.IsVirtual)
+	if problem != "" {
+		return source, false, fmt.Errorf("find %v source address on %s: %s", family, device, problem)
 	}
-	return source, !host.has(link.index, source), nil
+	return source, !host.hasAddr(link.index, source), nil
 }
 
 // A hostAddr is an address on a device, with the kernel's flags.
 type hostAddr struct {
 	prefix netip.Prefix
 	flags  int
-	gone   time.Time // when it was missed; zero if it is there
+	lostAt time.Time // when it was missed; zero if it is there
 }
 
 // An isVirtual reports whether an address is a virtual one.
-type isVirtual = func(netip.Addr) bool
+type isVirtualFunc = func(netip.Addr) bool
 
 // choose picks one of a device's addresses. They are in the kernel's order, with IPv4 primary addresses before their secondary
 // ones. why is empty if it has found one.
-func choose(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isVirtual isVirtual) (best netip.Addr, why string) {
+func chooseSource(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isVirtual isVirtualFunc) (best netip.Addr, problem string) {
 	// These are the ranks of an address. The best one is in the network of the peer. The group has no such network.
-	const former, spare, own, near = 1, 2, 3, 4
-	enough, rank := own, 0
+	const rankLost, rankSecondary, rankPrimary, rankSameSubnet = 1, 2, 3, 4
+	bestPossible, rank := rankPrimary, 0
 	if !to.IsMulticast() {
-		enough = near
+		bestPossible = rankSameSubnet
 	}
-	var passed []string
+	var skipped []string
 	for i, a := range addrs {
 		addr := a.prefix.Addr()
 		if vrrpcompat.FamilyOf(addr) != family {
 			continue
 		}
-		this := own
+		addrRank := rankPrimary
 		if a.prefix.Contains(to) {
-			this = near
+			addrRank = rankSameSubnet
 		}
-		bad := unfit(addr, a.flags, family, to)
-		if bad == secondary {
-			this = spare
+		unusable := unusableReason(addr, a.flags, family, to)
+		if unusable == unusableSecondary {
+			addrRank = rankSecondary
 		}
-		if !a.gone.IsZero() {
-			this = former
+		if !a.lostAt.IsZero() {
+			addrRank = rankLost
 		}
-		if this <= rank {
+		if addrRank <= rank {
 			continue
 		}
-		if bad == secondary && behindVirtual(addrs[:i], a.prefix, isVirtual) {
-			bad = "" // the host's own address came back after a virtual one had become the first of the network
+		if unusable == unusableSecondary && primaryIsVirtual(addrs[:i], a.prefix, isVirtual) {
+			unusable = "" // the host's own address came back after a virtual one had become the first of the network
 		}
-		if bad == "" && isVirtual(addr) {
-			bad = "is a virtual address"
+		if unusable == "" && isVirtual(addr) {
+			unusable = "is a virtual address"
 		}
-		if bad != "" {
-			passed = append(passed, fmt.Sprintf("%v %s", addr, bad))
+		if unusable != "" {
+			skipped = append(skipped, fmt.Sprintf("%v %s", addr, unusable))
 			continue
 		}
-		best, rank = addr, this
-		if rank >= enough {
+		best, rank = addr, addrRank
+		if rank >= bestPossible {
 			return best, ""
 		}
 	}
@@ -114,18 +114,18 @@ func choose(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isVirtual
 	need := "a primary IPv4 address of its own, such as from `ip addr add`"
 	if family == vrrpcompat.IPv6 {
 		need = "an IPv6 link-local address (the interface must be up, with IPv6 not disabled on it)"
-		if wantsGlobal(to) {
+		if needsGlobalSource(to) {
 			need = fmt.Sprintf("an IPv6 address of its own that is not link-local, to reach %v", to)
 		}
 	}
-	if len(passed) == 0 {
-		passed = []string{"it has no address of the family"}
+	if len(skipped) == 0 {
+		skipped = []string{"it has no address of the family"}
 	}
-	return netip.Addr{}, strings.Join(passed, ", ") + "; adverts need " + need
+	return netip.Addr{}, strings.Join(skipped, ", ") + "; adverts need " + need
 }
 
 // behindVirtual reports whether the first address of the prefix's network is a virtual one.
-func behindVirtual(before []hostAddr, p netip.Prefix, isVirtual isVirtual) bool {
+func primaryIsVirtual(before []hostAddr, p netip.Prefix, isVirtual isVirtualFunc) bool {
 	for _, a := range before {
 		if a.prefix.Masked() == p.Masked() {
 			return isVirtual(a.prefix.Addr())
@@ -134,28 +134,28 @@ func behindVirtual(before []hostAddr, p netip.Prefix, isVirtual isVirtual) bool 
 	return false
 }
 
-func wantsGlobal(to netip.Addr) bool {
+func needsGlobalSource(to netip.Addr) bool {
 	return to.Is6() && !to.IsLinkLocalUnicast() && !to.IsLinkLocalMulticast()
 }
 
-const secondary = "is secondary"
+const unusableSecondary = "is secondary"
 
 // unfit returns the reason why no advert can come from the address, or an empty text.
-func unfit(addr netip.Addr, flags int, family vrrpcompat.Family, to netip.Addr) string {
+func unusableReason(addr netip.Addr, flags int, family vrrpcompat.Family, to netip.Addr) string {
 	if flags&unix.IFA_F_DEPRECATED != 0 {
 		return "is deprecated"
 	}
 	if family == vrrpcompat.IPv4 {
 		// The same bit means "temporary" for IPv6.
 		if flags&unix.IFA_F_SECONDARY != 0 {
-			return secondary
+			return unusableSecondary
 		}
 		return ""
 	}
 	switch {
-	case addr.IsLinkLocalUnicast() && wantsGlobal(to):
+	case addr.IsLinkLocalUnicast() && needsGlobalSource(to):
 		return "is link-local"
-	case !addr.IsLinkLocalUnicast() && !wantsGlobal(to):
+	case !addr.IsLinkLocalUnicast() && !needsGlobalSource(to):
 		return "is not link-local"
 	case flags&unix.IFA_F_DADFAILED != 0:
 		return "failed duplicate address detection: another host has it"

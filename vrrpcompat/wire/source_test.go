@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-func TestChoose(t *testing.T) {
+func TestChooseSource(t *testing.T) {
 	const deprecated, tentative, dadFailed, optimistic, sec, temporary = 0x20, 0x40, 0x08, 0x04, 0x01, 0x01
 	at := func(prefix string, flags int) hostAddr {
 		return hostAddr{prefix: netip.MustParsePrefix(prefix), flags: flags}
@@ -56,7 +56,7 @@ func TestChoose(t *testing.T) {
 	} {
 		to := netip.MustParseAddr(c.to)
 		virtual := []string{"192.0.2.100", "192.0.2.101", "fe80::33"}
-		got, why := choose(c.addrs, vrrpcompat.FamilyOf(to), to, func(a netip.Addr) bool { return slices.Contains(virtual, a.String()) })
+		got, why := chooseSource(c.addrs, vrrpcompat.FamilyOf(to), to, func(a netip.Addr) bool { return slices.Contains(virtual, a.String()) })
 		if want, err := netip.ParseAddr(c.want); err == nil && (got != want || why != "") || err != nil && !strings.Contains(why, c.want) {
 			t.Errorf("%s, to %s: %v, %q; want %s", c.name, to, got, why, c.want)
 		}

@@ -57,7 +57,7 @@ func TestUnicast(t *testing.T) {
 }
 
 // A peer without a route is an error that does not keep the others from theirs.
-func TestUnicastGoesOn(t *testing.T) {
+func TestUnicastContinuesAfterError(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	sa, sb := a.station(t, nil), b.station(t, nil)

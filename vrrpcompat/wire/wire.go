@@ -47,22 +47,22 @@ type Options struct {
 // A Transport sends and receives the VRRP messages of one network namespace. All methods are safe for concurrent use, except that
 // Run may be called only once, and Close only when Run is not running.
 type Transport struct {
-	opts Options
-	nl   *netlink.Handle
-	host atomic.Pointer[hostState]
-	wake syncx.Signal // source addresses may have changed
+	opts         Options
+	nl           *netlink.Handle
+	host         atomic.Pointer[hostState]
+	sourcesDirty syncx.Signal // source addresses may have changed
 
-	follow sync.Mutex // one convergence at a time, and none once nl is closed
+	reconcileMu sync.Mutex // one convergence at a time, and none once nl is closed
 
-	mu        sync.Mutex // guards what follows; held for map operations only
-	closed    bool
-	reading   context.Context // the context of Run; nil while that is not running
-	readers   sync.WaitGroup
-	listeners map[portKey]*listener    // nil for a wanted one that could not be opened
-	peers     map[portKey][]netip.Addr // the peers of Follow
-	trouble   map[portKey]error        // why
-	senders   map[senderKey]*sender
-	lost      uint64 // how many packets closed listeners had dropped
+	mu          sync.Mutex // guards what follows; held for map operations only
+	closed      bool
+	runCtx      context.Context // the context of Run; nil while that is not running
+	readers     sync.WaitGroup
+	listeners   map[portKey]*listener    // nil for a wanted one that could not be opened
+	peers       map[portKey][]netip.Addr // the peers of Follow
+	listenErrs  map[portKey]error        // why
+	senders     map[senderKey]*sender
+	closedDrops uint64 // how many packets closed listeners had dropped
 }
 
 // A portKey names a device and a family on it.
@@ -87,8 +87,8 @@ func New(opts Options) (*Transport, error) {
 	if opts.In == nil {
 		opts.In = func(f func() error) error { return f() }
 	}
-	t := &Transport{opts: opts, listeners: map[portKey]*listener{}, peers: map[portKey][]netip.Addr{}, trouble: map[portKey]error{},
-		senders: map[senderKey]*sender{}, wake: syncx.New()}
+	t := &Transport{opts: opts, listeners: map[portKey]*listener{}, peers: map[portKey][]netip.Addr{}, listenErrs: map[portKey]error{},
+		senders: map[senderKey]*sender{}, sourcesDirty: syncx.NewSignal()}
 	err := opts.In(func() (err error) {
 		t.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE)
 		return err
@@ -111,7 +111,7 @@ func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 	}
 	key := portKey{device, family}
 	t.mu.Lock()
-	l, trouble, closed := t.listeners[key], t.trouble[key], t.closed
+	l, listenErr, closed := t.listeners[key], t.listenErrs[key], t.closed
 	if l == nil && !closed {
 		t.listeners[key] = nil // wanted
 	}
@@ -121,15 +121,15 @@ func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 		return fmt.Errorf("listen for vrrp %v: %w", key, net.ErrClosed)
 	case l != nil:
 		return nil
-	case trouble != nil && !t.due():
-		return trouble // this was so a moment ago
+	case listenErr != nil && !t.isRefreshDue():
+		return listenErr // this was so a moment ago
 	}
-	if err := t.converge(); err != nil {
+	if err := t.reconcile(); err != nil {
 		return err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.trouble[key]
+	return t.listenErrs[key]
 }
 
 // Follow makes Options.SourceChanged report the source address for each of these peers, besides that for the group, while the
@@ -138,23 +138,23 @@ func (t *Transport) Follow(device string, family vrrpcompat.Family, peers []neti
 	t.mu.Lock()
 	t.peers[portKey{device, family}] = slices.Clone(peers)
 	t.mu.Unlock()
-	t.wake.Send()
+	t.sourcesDirty.Notify()
 }
 
 // Unlisten ends what Listen and Follow began. The Transport leaves the group, and receives nothing more of the family on the
 // device, except for a packet with which Receive is being called now.
 func (t *Transport) Unlisten(device string, family vrrpcompat.Family) {
 	key := portKey{device, family}
-	t.follow.Lock() // otherwise a convergence that is running could open it again
-	defer t.follow.Unlock()
+	t.reconcileMu.Lock() // otherwise a convergence that is running could open it again
+	defer t.reconcileMu.Unlock()
 	t.mu.Lock()
 	l := t.listeners[key]
 	delete(t.listeners, key)
 	delete(t.peers, key)
-	delete(t.trouble, key)
+	delete(t.listenErrs, key)
 	t.mu.Unlock()
-	t.retire(l)
-	t.wake.Send()
+	t.closeListener(l)
+	t.sourcesDirty.Notify()
 }
 
 // Listening returns whether the family can be heard on the device at present.
@@ -168,7 +168,7 @@ func (t *Transport) Listening(device string, family vrrpcompat.Family) bool {
 func (t *Transport) Overruns() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	sum := t.lost
+	sum := t.closedDrops
 	for _, l := range t.listeners {
 		if l != nil {
 			sum += l.overruns()
@@ -181,49 +181,49 @@ func (t *Transport) Overruns() uint64 {
 // nil. Messages can be sent before, during and after that. It returns an error if it cannot follow the kernel's news.
 func (t *Transport) Run(ctx context.Context) error {
 	t.mu.Lock()
-	if t.closed || t.reading != nil {
+	if t.closed || t.runCtx != nil {
 		t.mu.Unlock()
 		return errors.New("run vrrp transport: it is closed, or runs already")
 	}
-	t.reading = ctx
+	t.runCtx = ctx
 	for _, l := range t.listeners {
-		t.read(l)
+		t.startReader(l)
 	}
 	t.mu.Unlock()
 
-	err := t.followKernel(ctx)
+	err := t.watchKernel(ctx)
 
-	t.follow.Lock()
+	t.reconcileMu.Lock()
 	t.mu.Lock()
-	t.reading = nil
+	t.runCtx = nil
 	old := t.listeners
 	t.listeners = map[portKey]*listener{}
 	t.mu.Unlock()
 	for _, l := range old {
-		t.retire(l)
+		t.closeListener(l)
 	}
-	t.follow.Unlock()
+	t.reconcileMu.Unlock()
 	t.readers.Wait()
 	return err
 }
 
 // read starts the goroutine that reads from a listener, if Run is running. The caller holds t.mu.
-func (t *Transport) read(l *listener) {
-	if l == nil || t.reading == nil {
+func (t *Transport) startReader(l *listener) {
+	if l == nil || t.runCtx == nil {
 		return
 	}
 	t.readers.Go(func() { l.run(t.handle) })
 }
 
 // retire closes a listener that is not in any map any more. That also ends its reader.
-func (t *Transport) retire(l *listener) {
+func (t *Transport) closeListener(l *listener) {
 	if l == nil {
 		return
 	}
 	n := l.overruns()
 	l.close()
 	t.mu.Lock()
-	t.lost += n
+	t.closedDrops += n
 	t.mu.Unlock()
 }
 
@@ -243,8 +243,8 @@ func (t *Transport) Close() error {
 	for _, s := range senders {
 		errs = append(errs, s.close())
 	}
-	t.follow.Lock()
-	defer t.follow.Unlock()
+	t.reconcileMu.Lock()
+	defer t.reconcileMu.Unlock()
 	t.nl.Close()
 	return errors.Join(errs...)
 }

@@ -14,15 +14,15 @@ import (
 const LoopbackDevice = "lo"
 
 // Without returns what this holding has and the other has not.
-func (h Holding) Without(o Holding) Holding {
-	return Holding{At: slicesx.Minus(h.At, o.At), With: slicesx.Minus(h.With, o.With)}
+func (r Resources) Without(o Resources) Resources {
+	return Resources{Addrs: slicesx.Difference(r.Addrs, o.Addrs), RoutesAndRules: slicesx.Difference(r.RoutesAndRules, o.RoutesAndRules)}
 }
 
 // Empty reports whether the holding has nothing in it.
-func (h Holding) Empty() bool { return len(h.At)+len(h.With) == 0 }
+func (r Resources) IsEmpty() bool { return len(r.Addrs)+len(r.RoutesAndRules) == 0 }
 
 // Companions returns what goes with the addresses of a group.
-func Companions(def *fsm.Group) (all []Companion) {
+func RoutesAndRules(def *fsm.Group) (all []RouteOrRule) {
 	for _, r := range def.Routes {
 		all = append(all, r)
 	}
@@ -33,7 +33,7 @@ func Companions(def *fsm.Group) (all []Companion) {
 }
 
 // AddressOn returns one of the group's addresses on a device, with the settings that the document gives to it.
-func AddressOn(def fsm.Group, link string, p netip.Prefix) vipctl.Address {
+func AddressOnLink(def fsm.Group, link string, p netip.Prefix) vipctl.Address {
 	spec := def.Standing(p.Addr())
 	if fsm.OneLink(p.Addr()) {
 		spec.Interface = def.DeviceOf(p.Addr())
@@ -42,33 +42,35 @@ func AddressOn(def fsm.Group, link string, p netip.Prefix) vipctl.Address {
 }
 
 // Advertised returns the addresses that VRRP adverts list.
-func Advertised(def fsm.Group, at []vipctl.Address) []vipctl.Address {
+func AdvertisedAddrs(def fsm.Group, addrs []vipctl.Address) []vipctl.Address {
 	if len(def.Specs) == 0 {
-		return at
+		return addrs
 	}
-	return slices.DeleteFunc(slices.Clone(at), func(p vipctl.Address) bool { return def.Specs[p.Prefix.Addr()].Unadvertised })
+	return slices.DeleteFunc(slices.Clone(addrs), func(p vipctl.Address) bool { return def.Specs[p.Prefix.Addr()].Unadvertised })
 }
 
 // AddrsOf returns the addresses without their devices.
-func AddrsOf(at []vipctl.Address) []netip.Addr {
-	return slicesx.Map(at, func(p vipctl.Address) netip.Addr { return p.Prefix.Addr() })
+func PlainAddrs(addrs []vipctl.Address) []netip.Addr {
+	return slicesx.Map(addrs, func(p vipctl.Address) netip.Addr { return p.Prefix.Addr() })
 }
 
 // OnLinks returns them as a host tells them apart: see vipctl.Address.OnLink.
-func OnLinks(at []vipctl.Address) []netip.Addr { return slicesx.Map(at, vipctl.Address.OnLink) }
+func ZonedAddrs(addrs []vipctl.Address) []netip.Addr {
+	return slicesx.Map(addrs, vipctl.Address.OnLink)
+}
 
 // First returns the earliest instant of those that are not zero, or zero if all are.
-func First(instants ...election.Instant) (first election.Instant) {
+func Earliest(instants ...election.Instant) (earliest election.Instant) {
 	for _, at := range instants {
-		if at != 0 && (first == 0 || at < first) {
-			first = at
+		if at != 0 && (earliest == 0 || at < earliest) {
+			earliest = at
 		}
 	}
-	return first
+	return earliest
 }
 
 // Later returns the instant at if it is still to come, or else zero.
-func Later(now, at election.Instant) election.Instant {
+func IfFuture(now, at election.Instant) election.Instant {
 	if at > now {
 		return at
 	}
@@ -77,25 +79,25 @@ func Later(now, at election.Instant) election.Instant {
 
 // Divide splits the addresses into those that the group keeps by its new definition, and those that it loses. An
 // address whose settings change on the same device stays, and gets the new settings there.
-func Divide(at []vipctl.Address, def fsm.Group) (stay, away []vipctl.Address) {
-	for _, p := range at {
-		if is := AddressOn(def, p.Link, p.Prefix).Spec; slices.Contains(def.Addresses, p.Prefix) && is.Interface == p.Spec.Interface {
-			p.Spec = is
-			stay = append(stay, p)
+func PartitionAddrs(addrs []vipctl.Address, def fsm.Group) (kept, removed []vipctl.Address) {
+	for _, p := range addrs {
+		if spec := AddressOnLink(def, p.Link, p.Prefix).Spec; slices.Contains(def.Addresses, p.Prefix) && spec.Interface == p.Spec.Interface {
+			p.Spec = spec
+			kept = append(kept, p)
 		} else {
-			away = append(away, p)
+			removed = append(removed, p)
 		}
 	}
-	return stay, away
+	return kept, removed
 }
 
 // OthersOwn reports whether another node holds, or will hold, a group that gets one of these addresses. That group
 // would have to wait until the voters' notes of our lease have run out. Only a release ends notes sooner, and it is
 // always for a whole group.
-func OthersOwn(st *fsm.State, self fsm.InstanceID, at []vipctl.Address) bool {
+func OtherNodeOwnsAny(st *fsm.State, self fsm.InstanceID, addrs []vipctl.Address) bool {
 	return slices.ContainsFunc(st.Document.Groups, func(o fsm.Group) bool {
 		owner := st.Assignments[o.Name].Owner
-		return !owner.IsZero() && owner != self && slices.ContainsFunc(at, func(p vipctl.Address) bool { return slices.Contains(o.Addrs(), p.Prefix.Addr()) })
+		return !owner.IsZero() && owner != self && slices.ContainsFunc(addrs, func(p vipctl.Address) bool { return slices.Contains(o.Addrs(), p.Prefix.Addr()) })
 	})
 }
 
@@ -103,6 +105,6 @@ func OthersOwn(st *fsm.State, self fsm.InstanceID, at []vipctl.Address) bool {
 // frame that waits in a queue below the fence must not leave after the first frames of the next owner.
 //
 //quorate:rule announce-guard
-func QuietFrom(deadline election.Instant) election.Instant {
+func SendCutoff(deadline election.Instant) election.Instant {
 	return deadline.Add(-election.AnnounceGuard)
 }

@@ -14,24 +14,24 @@ type Config struct {
 	Self fsm.Node
 	Boot election.BootID
 	// Enrolled is true for the witness of many clusters. The nodes of each cluster say there what it is called and where it is.
-	Enrolled bool
-	Started  election.Instant // the process's start
-	Lease    time.Duration
-	Renew    time.Duration
-	Grace    time.Duration // the grace of this node's fence, unless a queue holds frames for longer: see Queued
+	SharedWitness bool
+	StartedAt     election.Instant // the process's start
+	Lease         time.Duration
+	RenewInterval time.Duration
+	Grace         time.Duration // the grace of this node's fence, unless a queue holds frames for longer: see Queued
 	// LifetimeFence is true if this node has no other fence than the lifetimes of the addresses. Then each lifetime has
 	// to follow the deadline exactly. Otherwise lifetimes are only a second line of defence.
 	LifetimeFence bool
 	// Unfenced is true if there is no cluster, and only the process itself keeps the host from answering.
-	Unfenced bool
-	Relays   bool          // this host can pass on what belongs to connections that the last owner of a group has kept
-	Longest  time.Duration // the longest hold that an earlier process confirmed
-	AtStart  election.LogAtStart
-	Left     []Leftover // addresses that an earlier process left; none with LifetimeFence
+	Unfenced       bool
+	CanRelay       bool          // this host can pass on what belongs to connections that the last owner of a group has kept
+	MaxLeaseBound  time.Duration // the longest hold that an earlier process confirmed
+	LogAtStart     election.LogAtStart
+	InheritedAddrs []InheritedAddr // addresses that an earlier process left; none with LifetimeFence
 	// Guarded are the addresses as which an earlier process kept this host from speaking. SpeaksFor are the groups for
 	// whose addresses this host may speak without owning them.
-	Guarded   []netip.Addr
-	SpeaksFor []string
+	InitialBlocklist []netip.Addr
+	SpeaksFor        []string
 }
 
 // ErrNoCluster is the answer to requests that only a cluster can fulfil.
@@ -40,8 +40,8 @@ var ErrNoCluster = errors.New("election: vrrp has no cluster: this node does wha
 
 // AloneConfig has what a new node with election: vrrp needs to know. Such a node is a VRRP router by itself, without a
 // cluster.
-type AloneConfig struct {
-	Node     string
-	Started  election.Instant // the process's start
-	Document fsm.Document     // has this node's priority in each group; MaxHold means nothing here
+type StandaloneConfig struct {
+	Node      string
+	StartedAt election.Instant // the process's start
+	Document  fsm.Document     // has this node's priority in each group; MaxHold means nothing here
 }

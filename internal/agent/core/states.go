@@ -21,26 +21,26 @@ const (
 )
 
 // A NodeState is how a node stands in its cluster. AtStep has the states of a node that has none yet.
-type NodeState string
+type NodePhase string
 
 const (
-	NodeRunning    NodeState = "running"
-	NodeStopping   NodeState = "stopping"
-	NodeRemoved    NodeState = "removed"    // the cluster has removed it
-	NodeSuperseded NodeState = "superseded" // its cluster stands back for another one of the same name
+	NodeRunning    NodePhase = "running"
+	NodeStopping   NodePhase = "stopping"
+	NodeRemoved    NodePhase = "removed"    // the cluster has removed it
+	NodeSuperseded NodePhase = "superseded" // its cluster stands back for another one of the same name
 )
 
 // AtStep returns the state of a node that is on its way to a cluster.
-func AtStep(s election.FormationStep) NodeState { return NodeState(s.String()) }
+func FormationPhase(s election.FormationStep) NodePhase { return NodePhase(s.String()) }
 
 // A LinkState is how the last connection to another node went. If one side refused the other, it is a peerlink.Reason.
 type LinkState string
 
 const (
-	LinkWell   LinkState = "well"
-	LinkClosed LinkState = "closed" // nobody listens there
-	LinkSilent LinkState = "silent" // there was no answer
-	LinkHangs  LinkState = "hangs"  // the host took the connection, and its daemon says nothing
+	LinkOK      LinkState = "well"
+	LinkClosed  LinkState = "closed" // nobody listens there
+	LinkNoReply LinkState = "silent" // there was no answer
+	LinkHung    LinkState = "hangs"  // the host took the connection, and its daemon says nothing
 )
 
 // These are the two ways to elect an owner, and the fences of a node that has a cluster, as the configuration has them.
@@ -52,17 +52,17 @@ const (
 )
 
 // Served reports whether somebody answers for the group.
-func (v *VIPStatus) Served() bool { return v.Open || v.State == GroupActive }
+func (v *VIPStatus) IsServed() bool { return v.Open || v.State == GroupActive }
 
 // Voters returns how many voters the cluster has, and how many of them are heard.
-func (s *Status) Voters() (all, heard int) {
+func (s *Status) VoterCounts() (total, reachable int) {
 	for _, m := range s.Members {
 		if m.Voter {
-			all++
+			total++
 			if m.Alive {
-				heard++
+				reachable++
 			}
 		}
 	}
-	return all, heard
+	return total, reachable
 }

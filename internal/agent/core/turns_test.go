@@ -11,11 +11,11 @@ import (
 
 // Whoever hears a list in turns knows the whole list after one round, also when it has become another list meanwhile, and when parts
 // were lost before.
-func TestTurns(t *testing.T) {
+func TestPager(t *testing.T) {
 	t.Parallel()
 	const room = 8
 	r := rand.New(rand.NewPCG(1, 2))
-	var turns core.Turns[uint32]
+	var turns core.Pager[uint32]
 	var known []uint32
 	for range 2000 {
 		var all []uint32
@@ -26,7 +26,7 @@ func TestTurns(t *testing.T) {
 		all = slices.Compact(all)
 		turns.Next(all, room, cmp.Compare) // is lost
 		for range 2 + len(all)/(room-1) {
-			known = core.WithPart(known, turns.Next(all, room, cmp.Compare), room)
+			known = core.MergePage(known, turns.Next(all, room, cmp.Compare), room)
 		}
 		if !slices.Equal(known, all) {
 			t.Fatalf("known: %v, and the list is %v", known, all)

@@ -11,7 +11,7 @@ import (
 )
 
 // A Virtual is one virtual router of a group on this host. A group has one for each device and address family.
-type Virtual struct {
+type VirtualRouter struct {
 	// Link is the device that sends its adverts and hears those of others. If there is a device for a virtual MAC
 	// address, Link is the one below it.
 	Link string
@@ -20,13 +20,13 @@ type Virtual struct {
 
 // Virtuals returns the virtual routers of a group whose addresses are on these devices, in the order of the document. A
 // group without a VRRP id has none.
-func Virtuals(v fsm.VRRP, at []vipctl.Address) ([]Virtual, error) {
+func VirtualRouters(v fsm.VRRP, addrs []vipctl.Address) ([]VirtualRouter, error) {
 	if v.ID == 0 {
 		return nil, nil
 	}
-	var out []Virtual
+	var out []VirtualRouter
 next:
-	for _, p := range at {
+	for _, p := range addrs {
 		addr := p.Prefix.Addr()
 		for i := range out {
 			if out[i].Link == p.Link && out[i].Family == vrrpcompat.FamilyOf(addr) {
@@ -34,11 +34,11 @@ next:
 				continue next
 			}
 		}
-		r, err := newVirtual(v, addr)
+		r, err := newVirtualRouter(v, addr)
 		if err != nil {
 			return nil, fmt.Errorf("virtual router %d: %w", v.ID, err)
 		}
-		out = append(out, Virtual{Link: p.Link, Virtual: r})
+		out = append(out, VirtualRouter{Link: p.Link, Virtual: r})
 	}
 	for i := range out {
 		if err := out[i].Validate(); err != nil {
@@ -50,7 +50,7 @@ next:
 
 // newVirtual returns the virtual router for the family of its first address. Version 2 and its password exist for IPv4
 // only.
-func newVirtual(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.Virtual, err error) {
+func newVirtualRouter(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.Virtual, err error) {
 	r = vrrpcompat.Virtual{
 		VRID: vrrpcompat.VRID(v.ID), Family: vrrpcompat.FamilyOf(addr), Version: vrrpcompat.Version(v.Version),
 		AlsoV2: v.AlsoV2 && addr.Is4(), Addresses: []netip.Addr{addr},
@@ -69,8 +69,8 @@ func SameVRRP(a, b fsm.VRRP) bool {
 }
 
 // AddressesOf returns the addresses that belong to the virtual router.
-func AddressesOf(at []vipctl.Address, v Virtual) (out []vipctl.Address) {
-	for _, p := range at {
+func RouterAddrs(addrs []vipctl.Address, v VirtualRouter) (out []vipctl.Address) {
+	for _, p := range addrs {
 		if p.Link == v.Link && vrrpcompat.FamilyOf(p.Prefix.Addr()) == v.Family {
 			out = append(out, p)
 		}
@@ -79,7 +79,7 @@ func AddressesOf(at []vipctl.Address, v Virtual) (out []vipctl.Address) {
 }
 
 // PeersOf returns the unicast peers of a virtual router. The zero address in the result stands for the multicast group.
-func PeersOf(v fsm.VRRP, family vrrpcompat.Family) (out []netip.Addr) {
+func AdvertPeers(v fsm.VRRP, family vrrpcompat.Family) (out []netip.Addr) {
 	for _, p := range v.Unicast {
 		if vrrpcompat.FamilyOf(p.Addr) == family {
 			out = append(out, p.Addr)

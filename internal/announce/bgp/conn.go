@@ -22,15 +22,15 @@ import (
 )
 
 const (
-	dialTime = 2 * time.Second
+	dialTimeout = 2 * time.Second
 	// openTime is for the neighbour's OPEN and first KEEPALIVE.
-	openTime = 10 * time.Second
+	openTimeout = 10 * time.Second
 	// writeTime bounds one message. A neighbour that takes none for so long is dead.
-	writeTime = 2 * time.Second
+	writeTimeout = 2 * time.Second
 	// asTrans stands for an AS of four octets where there is room for two (RFC 6793).
 	asTrans = 23456
 	// perUpdate is how many addresses one message has. It may have 4,096 bytes.
-	perUpdate = 200
+	maxAddrsPerUpdate = 200
 )
 
 // marker begins each message (RFC 4271, section 4.1).
@@ -43,9 +43,9 @@ type conn struct {
 }
 
 func (n *session) dial(ctx context.Context) (*conn, error) {
-	d := net.Dialer{Timeout: dialTime}
-	to := netip.AddrPortFrom(n.neighbor, n.of.cfg.Port).String()
-	if from, err := n.source(to); err != nil {
+	d := net.Dialer{Timeout: dialTimeout}
+	to := netip.AddrPortFrom(n.neighbor, n.speaker.cfg.Port).String()
+	if from, err := n.sourceAddr(to); err != nil {
 		return nil, err
 	} else if from.IsValid() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
@@ -53,7 +53,7 @@ func (n *session) dial(ctx context.Context) (*conn, error) {
 	d.Control = func(_, _ string, raw syscall.RawConn) error {
 		var failed error
 		err := raw.Control(func(fd uintptr) {
-			failed = errors.Join(mark(int(fd), n.neighbor.Is4()), sign(int(fd), n.neighbor, n.of.cfg.Password))
+			failed = errors.Join(setTTLAndDSCP(int(fd), n.neighbor.Is4()), setMD5Key(int(fd), n.neighbor, n.speaker.cfg.Password))
 		})
 		return errors.Join(err, failed)
 	}
@@ -63,18 +63,18 @@ func (n *session) dial(ctx context.Context) (*conn, error) {
 	}
 	local := c.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 	if local.IsLoopback() { // a routing daemon on this host
-		local = discard(local.Is4())
+		local = discardNextHop(local.Is4())
 	}
 	return &conn{Conn: c, local: local}, nil
 }
 
 // source returns the address to speak to a neighbour from, or none if that is left to the kernel. It takes one of the device on the way.
 // But where that has none, or for IPv6 only one for the link, it takes any that the host has, which may be a virtual IP.
-func (n *session) source(to string) (from netip.Addr, err error) {
-	for _, a := range n.of.cfg.Source {
+func (n *session) sourceAddr(to string) (from netip.Addr, err error) {
+	for _, a := range n.speaker.cfg.Source {
 		switch {
 		case a.Is4() != n.neighbor.Is4():
-		case n.of.cfg.Virtual(a):
+		case n.speaker.cfg.IsVirtual(a):
 			return from, fmt.Errorf("%s is a virtual IP, which moves from host to host: write another one as bgp.source", a)
 		default:
 			return a, nil
@@ -85,10 +85,10 @@ func (n *session) source(to string) (from netip.Addr, err error) {
 		return from, nil // the session fails for the same reason, and says so
 	}
 	defer c.Close()
-	if !n.of.cfg.Virtual(c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()) {
+	if !n.speaker.cfg.IsVirtual(c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()) {
 		return from, nil
 	}
-	own := []netip.Addr{n.of.cfg.Address}
+	own := []netip.Addr{n.speaker.cfg.Address}
 	all, err := net.InterfaceAddrs()
 	if err != nil {
 		return from, err
@@ -99,7 +99,7 @@ func (n *session) source(to string) (from netip.Addr, err error) {
 		}
 	}
 	for _, a := range own {
-		if a.Is4() == n.neighbor.Is4() && a.IsGlobalUnicast() && !n.of.cfg.Virtual(a) {
+		if a.Is4() == n.neighbor.Is4() && a.IsGlobalUnicast() && !n.speaker.cfg.IsVirtual(a) {
 			return a, nil
 		}
 	}
@@ -108,7 +108,7 @@ func (n *session) source(to string) (from netip.Addr, err error) {
 
 // discard is the next hop for a routing daemon on this host, which tells others its own. FRR refuses routes whose next hop is the host
 // itself. Where somebody passes this one on, packets are dropped, as is usual for these addresses (RFC 6666).
-func discard(is4 bool) netip.Addr {
+func discardNextHop(is4 bool) netip.Addr {
 	if is4 {
 		return netip.AddrFrom4([4]byte{192, 0, 2, 1})
 	}
@@ -117,7 +117,7 @@ func discard(is4 bool) netip.Addr {
 
 // mark has each packet leave with a TTL of 255, by which many neighbours see that it comes from their own link (RFC 5082), and in the
 // traffic class of routing protocols, CS6 (RFC 4594).
-func mark(fd int, is4 bool) error {
+func setTTLAndDSCP(fd int, is4 bool) error {
 	level, ttl, class := unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS
 	if !is4 {
 		level, ttl, class = unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS
@@ -126,7 +126,7 @@ func mark(fd int, is4 bool) error {
 }
 
 // sign has each segment bear an MD5 digest with the password, if there is one (RFC 2385).
-func sign(fd int, to netip.Addr, password string) error {
+func setMD5Key(fd int, to netip.Addr, password string) error {
 	if password == "" {
 		return nil
 	}
@@ -151,7 +151,7 @@ func (c *conn) send(m *bgp.BGPMessage) error {
 	if err != nil {
 		return fmt.Errorf("write a message: %w", err)
 	}
-	if err := c.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+	if err := c.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return errClosed
 	}
 	if _, err := c.Write(b); err != nil {
@@ -160,21 +160,21 @@ func (c *conn) send(m *bgp.BGPMessage) error {
 	return nil
 }
 
-func (c *conn) keepalive() error { return c.send(bgp.NewBGPKeepAliveMessage()) }
+func (c *conn) sendKeepalive() error { return c.send(bgp.NewBGPKeepAliveMessage()) }
 
 // goodbye has the neighbour drop the routes at once.
-func (c *conn) goodbye() error {
+func (c *conn) sendCease() error {
 	return c.send(bgp.NewBGPNotificationMessage(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN, nil))
 }
 
 // refuse tells the neighbour why the session ends, if that is an error of its own (RFC 4271, section 6).
-func (c *conn) refuse(err error) {
-	if why, ok := errors.AsType[*bgp.MessageError](err); ok {
-		_ = c.send(bgp.NewBGPNotificationMessage(why.TypeCode, why.SubTypeCode, why.Data)) // the session ends whether this arrives or not
+func (c *conn) notifyError(err error) {
+	if msgErr, ok := errors.AsType[*bgp.MessageError](err); ok {
+		_ = c.send(bgp.NewBGPNotificationMessage(msgErr.TypeCode, msgErr.SubTypeCode, msgErr.Data)) // the session ends whether this arrives or not
 	}
 }
 
-func family(is4 bool) bgp.Family {
+func addressFamily(is4 bool) bgp.Family {
 	if is4 {
 		return bgp.RF_IPv4_UC
 	}
@@ -182,25 +182,25 @@ func family(is4 bool) bgp.Family {
 }
 
 // open exchanges the first messages, and gives up when ctx ends. restarted says that an earlier process may have left routes there.
-func (c *conn) open(ctx context.Context, cfg Config, restarted bool) (p peer, err error) {
+func (c *conn) handshake(ctx context.Context, cfg Config, restarted bool) (p peerInfo, err error) {
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	f := family(c.local.Is4())
+	f := addressFamily(c.local.Is4())
 	caps := []bgp.ParameterCapabilityInterface{
 		bgp.NewCapMultiProtocol(f), bgp.NewCapFourOctetASNumber(cfg.AS), bgp.NewCapRouteRefresh(),
 		bgp.NewCapGracefulRestart(restarted, false, uint16(restartTime/time.Second), []*bgp.CapGracefulRestartTuple{bgp.NewCapGracefulRestartTuple(f, true)}),
 	}
-	short := uint16(asTrans)
+	as2 := uint16(asTrans)
 	if cfg.AS < 1<<16 {
-		short = uint16(cfg.AS)
+		as2 = uint16(cfg.AS)
 	}
-	hello, err := bgp.NewBGPOpenMessage(short, uint16(HoldTime/time.Second), routerID(cfg.Address), []bgp.OptionParameterInterface{bgp.NewOptionParameterCapability(caps)})
+	openMsg, err := bgp.NewBGPOpenMessage(as2, uint16(HoldTime/time.Second), routerID(cfg.Address), []bgp.OptionParameterInterface{bgp.NewOptionParameterCapability(caps)})
 	if err != nil {
 		return p, err
 	}
-	if err := c.send(hello); err != nil {
-		return p, c.lastWord(err)
+	if err := c.send(openMsg); err != nil {
+		return p, c.preferNotification(err)
 	}
-	if err := c.SetReadDeadline(time.Now().Add(openTime)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(openTimeout)); err != nil {
 		return p, errClosed
 	}
 	kind, body, err := c.read()
@@ -219,8 +219,8 @@ func (c *conn) open(ctx context.Context, cfg Config, restarted bool) (p peer, er
 		return p, bgp.NewMessageError(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, bgp.BGP_ERROR_SUB_BAD_PEER_AS, nil,
 			fmt.Sprintf("it has the same AS %d: write another one for the hosts, such as 64512, since only a path between two ASes has a length", p.as))
 	}
-	if err := c.keepalive(); err != nil {
-		return p, c.lastWord(err)
+	if err := c.sendKeepalive(); err != nil {
+		return p, c.preferNotification(err)
 	}
 	for kind != bgp.BGP_MSG_KEEPALIVE {
 		if kind, _, err = c.read(); err != nil {
@@ -255,20 +255,20 @@ func (c *conn) read() (kind uint8, body []byte, err error) {
 	}
 	kind = head[18]
 	if kind == bgp.BGP_MSG_NOTIFICATION {
-		return 0, nil, readFarewell(body)
+		return 0, nil, parseNotification(body)
 	}
 	return kind, body, nil
 }
 
 // lastWord returns why the neighbour takes nothing any more, if it has said so before it closed the connection, and else err.
-func (c *conn) lastWord(err error) error {
-	if c.SetReadDeadline(time.Now().Add(writeTime)) != nil {
+func (c *conn) preferNotification(err error) error {
+	if c.SetReadDeadline(time.Now().Add(writeTimeout)) != nil {
 		return err
 	}
 	for {
-		if _, _, end := c.read(); end != nil {
-			if _, said := errors.AsType[farewell](end); said {
-				return end
+		if _, _, readErr := c.read(); readErr != nil {
+			if _, ok := errors.AsType[notification](readErr); ok {
+				return readErr
 			}
 			return err
 		}
@@ -277,8 +277,8 @@ func (c *conn) lastWord(err error) error {
 
 // listen reads until the session ends, and tells when the neighbour wants to hear all routes again (RFC 2918). What it says of its own
 // routes is of use only to who has asked.
-func (c *conn) listen(hold time.Duration, again syncx.Signal, asked *atomic.Pointer[question]) error {
-	ours := family(c.local.Is4())
+func (c *conn) readLoop(hold time.Duration, resend syncx.Signal, query *atomic.Pointer[pathQuery]) error {
+	localFamily := addressFamily(c.local.Is4())
 	for {
 		if err := c.SetReadDeadline(time.Now().Add(hold)); err != nil {
 			return errClosed
@@ -290,33 +290,33 @@ func (c *conn) listen(hold time.Duration, again syncx.Signal, asked *atomic.Poin
 			}
 			return err
 		}
-		if q := asked.Load(); q != nil && kind == bgp.BGP_MSG_UPDATE {
-			q.heard(body)
+		if q := query.Load(); q != nil && kind == bgp.BGP_MSG_UPDATE {
+			q.handleUpdate(body)
 		}
-		if kind == bgp.BGP_MSG_ROUTE_REFRESH && len(body) == 4 && bgp.NewFamily(binary.BigEndian.Uint16(body), body[3]) == ours {
-			again.Send()
+		if kind == bgp.BGP_MSG_ROUTE_REFRESH && len(body) == 4 && bgp.NewFamily(binary.BigEndian.Uint16(body), body[3]) == localFamily {
+			resend.Notify()
 		}
 	}
 }
 
 // update tells the neighbour the difference between what was said and what is wanted.
-func (c *conn) update(cfg Config, said, want map[netip.Addr]int) error {
-	var gone []netip.Addr
+func (c *conn) sendUpdates(cfg Config, sent, want map[netip.Addr]int) error {
+	var withdrawn []netip.Addr
 	changed := map[int][]netip.Addr{}
-	for a := range said {
+	for a := range sent {
 		if _, stays := want[a]; !stays {
-			gone = append(gone, a)
+			withdrawn = append(withdrawn, a)
 		}
 	}
-	for a, times := range want {
-		if was, is := said[a]; !is || was != times {
-			changed[times] = append(changed[times], a)
+	for a, pathLen := range want {
+		if prevLen, ok := sent[a]; !ok || prevLen != pathLen {
+			changed[pathLen] = append(changed[pathLen], a)
 		}
 	}
-	for _, times := range slices.Sorted(maps.Keys(changed)) {
-		slices.SortFunc(changed[times], netip.Addr.Compare)
-		for some := range slices.Chunk(changed[times], perUpdate) {
-			m, err := reach(cfg.AS, c.local, times, some)
+	for _, pathLen := range slices.Sorted(maps.Keys(changed)) {
+		slices.SortFunc(changed[pathLen], netip.Addr.Compare)
+		for chunk := range slices.Chunk(changed[pathLen], maxAddrsPerUpdate) {
+			m, err := newUpdate(cfg.AS, c.local, pathLen, chunk)
 			if err == nil {
 				err = c.send(m)
 			}
@@ -325,16 +325,16 @@ func (c *conn) update(cfg Config, said, want map[netip.Addr]int) error {
 			}
 		}
 	}
-	slices.SortFunc(gone, netip.Addr.Compare)
-	for some := range slices.Chunk(gone, perUpdate) {
-		if err := c.withdraw(some); err != nil {
+	slices.SortFunc(withdrawn, netip.Addr.Compare)
+	for chunk := range slices.Chunk(withdrawn, maxAddrsPerUpdate) {
+		if err := c.withdraw(chunk); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func prefixes(addrs []netip.Addr) (out []bgp.PathNLRI, err error) {
+func hostPrefixes(addrs []netip.Addr) (out []bgp.PathNLRI, err error) {
 	for _, a := range addrs {
 		p, err := bgp.NewIPAddrPrefix(netip.PrefixFrom(a, a.BitLen()))
 		if err != nil {
@@ -346,21 +346,21 @@ func prefixes(addrs []netip.Addr) (out []bgp.PathNLRI, err error) {
 }
 
 // reach is the message that these addresses of one family are at the next hop.
-func reach(as uint32, next netip.Addr, times int, addrs []netip.Addr) (*bgp.BGPMessage, error) {
-	at, err := prefixes(addrs)
+func newUpdate(as uint32, nextHop netip.Addr, pathLen int, addrs []netip.Addr) (*bgp.BGPMessage, error) {
+	nlri, err := hostPrefixes(addrs)
 	if err != nil {
 		return nil, err
 	}
-	path := bgp.NewAs4PathParam(bgp.BGP_ASPATH_ATTR_TYPE_SEQ, slices.Repeat([]uint32{as}, max(1, times)))
+	path := bgp.NewAs4PathParam(bgp.BGP_ASPATH_ATTR_TYPE_SEQ, slices.Repeat([]uint32{as}, max(1, pathLen)))
 	attrs := []bgp.PathAttributeInterface{bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP), bgp.NewPathAttributeAsPath([]bgp.AsPathParamInterface{path})}
-	if next.Is4() {
-		hop, err := bgp.NewPathAttributeNextHop(next)
+	if nextHop.Is4() {
+		hop, err := bgp.NewPathAttributeNextHop(nextHop)
 		if err != nil {
 			return nil, err
 		}
-		return bgp.NewBGPUpdateMessage(nil, append(attrs, hop), at), nil
+		return bgp.NewBGPUpdateMessage(nil, append(attrs, hop), nlri), nil
 	}
-	mp, err := bgp.NewPathAttributeMpReachNLRI(bgp.RF_IPv6_UC, at, next)
+	mp, err := bgp.NewPathAttributeMpReachNLRI(bgp.RF_IPv6_UC, nlri, nextHop)
 	if err != nil {
 		return nil, err
 	}
@@ -369,14 +369,14 @@ func reach(as uint32, next netip.Addr, times int, addrs []netip.Addr) (*bgp.BGPM
 
 // withdraw says that these addresses are here no more.
 func (c *conn) withdraw(addrs []netip.Addr) error {
-	at, err := prefixes(addrs)
+	nlri, err := hostPrefixes(addrs)
 	if err != nil {
 		return err
 	}
 	if addrs[0].Is4() {
-		return c.send(bgp.NewBGPUpdateMessage(at, nil, nil))
+		return c.send(bgp.NewBGPUpdateMessage(nlri, nil, nil))
 	}
-	mp, err := bgp.NewPathAttributeMpUnreachNLRI(bgp.RF_IPv6_UC, at)
+	mp, err := bgp.NewPathAttributeMpUnreachNLRI(bgp.RF_IPv6_UC, nlri)
 	if err != nil {
 		return err
 	}

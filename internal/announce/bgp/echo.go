@@ -25,33 +25,33 @@ const (
 	// echoPort is where routers expect packets that they send back to where these came from (RFC 5881, section 4).
 	echoPort = 3785
 	// echoEvery is how often a neighbour that restarts is looked at, and how long it has for an answer.
-	echoEvery = time.Second
+	echoInterval = time.Second
 	// echoLost is for how long an answer counts.
-	echoLost = 3 * echoEvery
+	echoValidity = 3 * echoInterval
 	// perEcho is how many of this host's addresses are tried at once.
-	perEcho = 8
+	maxEchoAddrs = 8
 )
 
 // outlive looks whether a neighbour goes on forwarding that has lost its session, and said before that it would (RFC 4724). A dead one
 // looks the same to BGP.
-func (n *session) outlive(ctx context.Context) {
+func (n *session) monitorForwarding(ctx context.Context) {
 	var end time.Time // of the neighbour's restart
 	var next <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.lost:
+		case <-n.dropped:
 			n.mu.Lock()
 			end = time.Now().Add(n.peer.restart)
 			n.mu.Unlock()
 		case <-next:
 		}
 		next = nil
-		if left := time.Until(end); left > 0 && !n.look().Up {
-			next = time.After(echoEvery)
+		if left := time.Until(end); left > 0 && !n.currentState().Up {
+			next = time.After(echoInterval)
 			if n.echo(ctx) == nil {
-				n.extend(&n.led, min(echoLost, left))
+				n.setExpiry(&n.forwardingUntil, min(echoValidity, left))
 			}
 		}
 	}
@@ -63,11 +63,11 @@ func (n *session) echo(ctx context.Context) error {
 	n.mu.Lock()
 	from := n.local
 	n.mu.Unlock()
-	to := slices.SortedFunc(maps.Keys(n.of.wanted(from.Is4())), netip.Addr.Compare)
+	to := slices.SortedFunc(maps.Keys(n.speaker.desiredRoutes(from.Is4())), netip.Addr.Compare)
 	if len(to) == 0 {
 		return errors.New("nothing is announced")
 	}
-	link, mac, err := hardware(n.neighbor)
+	link, mac, err := lookupNeighbor(n.neighbor)
 	if err != nil {
 		return err
 	}
@@ -81,11 +81,11 @@ func (n *session) echo(ctx context.Context) error {
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
-	if err := c.SetDeadline(time.Now().Add(echoEvery)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(echoInterval)); err != nil {
 		return err
 	}
 	token := []byte(rand.Text())
-	for _, a := range to[:min(len(to), perEcho)] {
+	for _, a := range to[:min(len(to), maxEchoAddrs)] {
 		if _, err := c.WriteTo(echoPacket(from, a, token), &packet.Addr{HardwareAddr: mac}); err != nil {
 			return err
 		}
@@ -99,8 +99,8 @@ func (n *session) echo(ctx context.Context) error {
 }
 
 // hardware returns the device that a neighbour is at, and its hardware address there.
-func hardware(of netip.Addr) (link int, mac net.HardwareAddr, err error) {
-	routes, err := netlink.RouteGet(of.AsSlice())
+func lookupNeighbor(neighbor netip.Addr) (link int, mac net.HardwareAddr, err error) {
+	routes, err := netlink.RouteGet(neighbor.AsSlice())
 	if err != nil {
 		return 0, nil, fmt.Errorf("find the device that it is at: %w", err)
 	}
@@ -113,7 +113,7 @@ func hardware(of netip.Addr) (link int, mac net.HardwareAddr, err error) {
 			return 0, nil, fmt.Errorf("list neighbours: %w", err)
 		}
 		for _, k := range known {
-			if k.IP.Equal(of.AsSlice()) && len(k.HardwareAddr) > 0 {
+			if k.IP.Equal(neighbor.AsSlice()) && len(k.HardwareAddr) > 0 {
 				return r.LinkIndex, k.HardwareAddr, nil
 			}
 		}
@@ -138,12 +138,12 @@ func echoFilter(protocol, port uint32) []bpf.RawInstruction {
 }
 
 // echoPacket returns an IP packet with a UDP datagram.
-func echoPacket(from, to netip.Addr, text []byte) []byte {
+func echoPacket(from, to netip.Addr, payload []byte) []byte {
 	be := binary.BigEndian
-	size := 8 + len(text)
+	size := 8 + len(payload)
 	datagram := be.AppendUint16(be.AppendUint16(be.AppendUint16(be.AppendUint16(nil, echoPort), echoPort), uint16(size)), 0)
 	addrs := slices.Concat(from.AsSlice(), to.AsSlice())
-	datagram = append(datagram, text...)
+	datagram = append(datagram, payload...)
 	be.PutUint16(datagram[6:], checksum.Sum(unix.IPPROTO_UDP+size).Add(addrs).Add(datagram).Checksum())
 	if from.Is6() {
 		head := []byte{0x6c, 0, 0, 0, 0, byte(size), unix.IPPROTO_UDP, 255} // version and traffic class, size, next header, hop limit

@@ -44,7 +44,7 @@ func TestSource(t *testing.T) {
 for i in 1 2 3; do ip link add up$i type veth peer name leaf$i; ip link set up$i up; ip link set leaf$i up; done
 ip addr add 10.0.1.1/24 dev up1; ip addr add 10.0.2.1/24 dev up2; ip route add 10.0.3.0/24 dev up3
 ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
-		s := New(Config{Address: netip.MustParseAddr("10.0.1.1"), Port: 179, Virtual: virtual})
+		s := New(Config{Address: netip.MustParseAddr("10.0.1.1"), Port: 179, IsVirtual: virtual})
 		for _, tt := range []struct{ before, to, want string }{
 			{"", "10.0.1.254", ""},
 			{"", "10.0.2.254", ""},
@@ -55,7 +55,7 @@ ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
 			{"ip addr add 2001:db8:3::1/64 dev up3 nodad", "2001:db8:3::254", ""},
 		} {
 			do(tt.before)
-			from, err := (&session{of: s, neighbor: netip.MustParseAddr(tt.to)}).source(net.JoinHostPort(tt.to, "179"))
+			from, err := (&session{speaker: s, neighbor: netip.MustParseAddr(tt.to)}).sourceAddr(net.JoinHostPort(tt.to, "179"))
 			got := ""
 			if from.IsValid() {
 				got = from.String()
@@ -71,12 +71,12 @@ ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
 }
 
 // Another address can be written, but no virtual IP: the file may not name the groups that the cluster has.
-func TestWrittenSource(t *testing.T) {
-	s := New(Config{Virtual: virtual, Source: []netip.Addr{netip.MustParseAddr("127.0.0.9"), netip.MustParseAddr("2001:db8:99::1")}})
-	if a, err := (&session{of: s, neighbor: netip.MustParseAddr("127.0.0.1")}).source("127.0.0.1:179"); err != nil || a.String() != "127.0.0.9" {
+func TestConfiguredSource(t *testing.T) {
+	s := New(Config{IsVirtual: virtual, Source: []netip.Addr{netip.MustParseAddr("127.0.0.9"), netip.MustParseAddr("2001:db8:99::1")}})
+	if a, err := (&session{speaker: s, neighbor: netip.MustParseAddr("127.0.0.1")}).sourceAddr("127.0.0.1:179"); err != nil || a.String() != "127.0.0.9" {
 		t.Errorf("to an IPv4 neighbour it speaks from %v (%v)", a, err)
 	}
-	if a, err := (&session{of: s, neighbor: netip.MustParseAddr("::1")}).source("[::1]:179"); err == nil {
+	if a, err := (&session{speaker: s, neighbor: netip.MustParseAddr("::1")}).sourceAddr("[::1]:179"); err == nil {
 		t.Errorf("it speaks from the virtual IP %v", a)
 	}
 }
@@ -109,7 +109,7 @@ ip route add 10.99.0.1 via 10.0.1.1; ip route add 2001:db8:99::1 via 2001:db8:1:
 		} {
 			on(tt.before)
 			for neighbor, local := range map[string]string{"10.0.1.254": "10.0.1.1", "2001:db8:1::254": "2001:db8:1::1", "127.0.0.1": "192.0.2.1", "10.0.1.1": "10.0.1.1"} {
-				n := &session{of: s, neighbor: netip.MustParseAddr(neighbor), local: netip.MustParseAddr(local)}
+				n := &session{speaker: s, neighbor: netip.MustParseAddr(neighbor), local: netip.MustParseAddr(local)}
 				if err := n.echo(t.Context()); (err == nil) != (tt.back && strings.HasSuffix(neighbor, "254")) {
 					t.Errorf("%s: %s: %v", tt.what, neighbor, err)
 				}

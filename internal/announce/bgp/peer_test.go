@@ -19,20 +19,20 @@ import (
 // opens has OPEN messages behind their header, without spaces, and what is read there for IPv4.
 var opens = map[string]struct {
 	text string
-	want peer
+	want peerInfo
 	err  string
 }{
-	"only the long AS":                {text: "04 fde8 0009 0a000001 08 0206 4104 0000fde8", want: peer{as: 65000, hold: 9 * time.Second}},
-	"each capability by itself":       {text: "04 fde8 0003 0a000001 0c 0202 0200 0206 4104 0000fde8", want: peer{as: 65000, hold: 3 * time.Second, refresh: true}},
-	"restart, of both families":       {text: "04 fde8 00b4 0a000001 14 0212 4104 0000fde8 400a 4078 00020180 00010180", want: peer{as: 65000, hold: HoldTime, restart: 2 * time.Minute}},
-	"restart, of IPv6 only":           {text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 4078 00020180", want: peer{as: 65000, hold: HoldTime}},
-	"restart for an hour":             {text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 0fff 00010100", want: peer{as: 65000, hold: HoldTime, restart: longestRestart}},
-	"it only helps others":            {text: "04 fde8 00b4 0a000001 0c 020a 4104 0000fde8 4002 0078", want: peer{as: 65000, hold: HoldTime}},
-	"a version of newer drafts":       {text: "04 fde8 0009 0a000001 0f 020d 4b05 4652522f39 4104 0000fde8", want: peer{as: 65000, hold: HoldTime}},
-	"a name that is none":             {text: "04 fde8 0009 0a000001 0b 0209 4901 ff 4104 0000fde8", want: peer{as: 65000, hold: HoldTime}},
-	"long lengths (RFC 9072)":         {text: "04 fde8 0009 0a000001 ff ff 0009 02 0006 4104 0000fde8", want: peer{as: 65000, hold: HoldTime}},
-	"long lengths, length not 255":    {text: "04 fde8 0009 0a000001 01 ff 0009 02 0006 4104 0000fde8", want: peer{as: 65000, hold: HoldTime}},
-	"another parameter":               {text: "04 fde8 0009 0a000001 0b 0101 00 0206 4104 0000fde8", want: peer{as: 65000, hold: HoldTime}},
+	"only the long AS":                {text: "04 fde8 0009 0a000001 08 0206 4104 0000fde8", want: peerInfo{as: 65000, hold: 9 * time.Second}},
+	"each capability by itself":       {text: "04 fde8 0003 0a000001 0c 0202 0200 0206 4104 0000fde8", want: peerInfo{as: 65000, hold: 3 * time.Second, refresh: true}},
+	"restart, of both families":       {text: "04 fde8 00b4 0a000001 14 0212 4104 0000fde8 400a 4078 00020180 00010180", want: peerInfo{as: 65000, hold: HoldTime, restart: 2 * time.Minute}},
+	"restart, of IPv6 only":           {text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 4078 00020180", want: peerInfo{as: 65000, hold: HoldTime}},
+	"restart for an hour":             {text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 0fff 00010100", want: peerInfo{as: 65000, hold: HoldTime, restart: maxRestartTime}},
+	"it only helps others":            {text: "04 fde8 00b4 0a000001 0c 020a 4104 0000fde8 4002 0078", want: peerInfo{as: 65000, hold: HoldTime}},
+	"a version of newer drafts":       {text: "04 fde8 0009 0a000001 0f 020d 4b05 4652522f39 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
+	"a name that is none":             {text: "04 fde8 0009 0a000001 0b 0209 4901 ff 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
+	"long lengths (RFC 9072)":         {text: "04 fde8 0009 0a000001 ff ff 0009 02 0006 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
+	"long lengths, length not 255":    {text: "04 fde8 0009 0a000001 01 ff 0009 02 0006 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
+	"another parameter":               {text: "04 fde8 0009 0a000001 0b 0101 00 0206 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
 	"no capability":                   {text: "04 fde8 0009 0a000001 00", err: "four octets"},
 	"version 3":                       {text: "03 fde8 0009 0a000001 00", err: "version 3"},
 	"too short":                       {text: "04 fde8 0009 0a000001", err: "not complete"},
@@ -65,7 +65,7 @@ func FuzzParseOpen(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := parseOpen(b, bgp.RF_IPv4_UC)
-		if err == nil && (p.as == 0 || p.hold < 3*time.Second || p.hold > HoldTime || p.restart < 0 || p.restart > longestRestart) {
+		if err == nil && (p.as == 0 || p.hold < 3*time.Second || p.hold > HoldTime || p.restart < 0 || p.restart > maxRestartTime) {
 			t.Errorf("%x: %+v", b, p)
 		}
 	})
@@ -92,11 +92,11 @@ var farewells = []struct {
 	{"", "without a reason", false},
 }
 
-func TestFarewell(t *testing.T) {
+func TestNotification(t *testing.T) {
 	for _, tt := range farewells {
-		f := readFarewell(unhex(t, tt.text))
-		if got := f.Error(); !strings.Contains(got, tt.want) || f.lasts() != tt.lasts {
-			t.Errorf("%s: %s, lasts: %v; want %q and %v", tt.text, got, f.lasts(), tt.want, tt.lasts)
+		f := parseNotification(unhex(t, tt.text))
+		if got := f.Error(); !strings.Contains(got, tt.want) || f.isPermanent() != tt.lasts {
+			t.Errorf("%s: %s, lasts: %v; want %q and %v", tt.text, got, f.isPermanent(), tt.want, tt.lasts)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func FuzzReadFarewell(f *testing.F) {
 		f.Add(unhex(f, n.text))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		said := readFarewell(b).Error()
+		said := parseNotification(b).Error()
 		if len(said) > 1500 || strings.ContainsFunc(said, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 			t.Errorf("%x: %q", b, said)
 		}
@@ -174,7 +174,7 @@ func TestNoRefresh(t *testing.T) {
 }
 
 // A neighbour can refuse packets that may have crossed a router (RFC 5082).
-func TestMark(t *testing.T) {
+func TestTTLAndDSCP(t *testing.T) {
 	for _, tt := range []struct {
 		at                string
 		level, ttl, class int
@@ -184,7 +184,7 @@ func TestMark(t *testing.T) {
 			t.Skip("SKIPPED, NOT TESTED: ", err)
 		}
 		defer l.Close()
-		s := New(Config{Port: l.Addr().(*net.TCPAddr).AddrPort().Port(), Virtual: virtual, Neighbors: []netip.Addr{netip.MustParseAddr(tt.at)}})
+		s := New(Config{Port: l.Addr().(*net.TCPAddr).AddrPort().Port(), IsVirtual: virtual, Neighbors: []netip.Addr{netip.MustParseAddr(tt.at)}})
 		c, err := s.sessions[0].dial(t.Context())
 		if err != nil {
 			t.Fatalf("%s: %v", tt.at, err)

@@ -59,7 +59,7 @@ func (r *router) serve(c *conn) {
 	}
 	m, err := bgp.NewBGPOpenMessage(asTrans, r.hold, c.local, []bgp.OptionParameterInterface{
 		bgp.NewOptionParameterCapability(append([]bgp.ParameterCapabilityInterface{bgp.NewCapFourOctetASNumber(r.as)}, r.can...))})
-	if err := errors.Join(err, c.send(m), c.keepalive()); err != nil {
+	if err := errors.Join(err, c.send(m), c.sendKeepalive()); err != nil {
 		r.said <- err.Error()
 		return
 	}
@@ -146,7 +146,7 @@ func speakerTo(t *testing.T, r *router) (s *Speaker, changed chan [2]bool, end f
 	t.Helper()
 	changed = make(chan [2]bool, 99)
 	s = New(Config{AS: 4200000001, Address: netip.MustParseAddr("10.0.0.1"), Neighbors: []netip.Addr{netip.MustParseAddr("127.0.0.1")},
-		Port: r.l.Addr().(*net.TCPAddr).AddrPort().Port(), Virtual: virtual, Changed: func(r Reach) { changed <- [2]bool{r.V4, r.V6} }, Log: slog.New(slog.DiscardHandler)})
+		Port: r.l.Addr().(*net.TCPAddr).AddrPort().Port(), IsVirtual: virtual, OnChange: func(r RouteStatus) { changed <- [2]bool{r.V4, r.V6} }, Log: slog.New(slog.DiscardHandler)})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- s.Run(ctx) }()
@@ -183,19 +183,19 @@ func TestAnnounce(t *testing.T) {
 }
 
 // A route outlives its group for a moment, unless the group is announced again meanwhile.
-func TestRouteParts(t *testing.T) {
+func TestWithdrawalIsDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{})
 		web := Route{[]netip.Addr{netip.MustParseAddr("10.99.0.1")}, 4}
 		want := func(what string, routes int) {
 			t.Helper()
-			if got := s.wanted(true); len(got) != routes {
+			if got := s.desiredRoutes(true); len(got) != routes {
 				t.Errorf("%s: %v is announced, want %d routes", what, got, routes)
 			}
 		}
 		s.Announce("web", web)
 		s.Announce("web", Route{})
-		time.Sleep(partingTime - 1)
+		time.Sleep(withdrawDelay - 1)
 		want("it was let go a moment ago", 1)
 		s.Announce("web", Route{}) // this does not prolong it
 		time.Sleep(time.Nanosecond)
@@ -209,7 +209,7 @@ func TestRouteParts(t *testing.T) {
 }
 
 // A session that ends is made again, and the neighbour is told everything anew.
-func TestSessionEnds(t *testing.T) {
+func TestSessionReconnects(t *testing.T) {
 	r := newRouter(t)
 	first := make(chan net.Conn, 1)
 	go func() {
@@ -233,17 +233,17 @@ func TestSessionEnds(t *testing.T) {
 }
 
 // Each family is reported by itself, a loss after the hold time only, and the last report is right however fast sessions come and go.
-func TestChanged(t *testing.T) {
+func TestOnChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reports, last, calls := make(chan [2]bool, 999), [2]bool{}, 0
 		s := New(Config{Neighbors: []netip.Addr{netip.MustParseAddr("10.0.0.254"), netip.MustParseAddr("2001:db8::254"), netip.MustParseAddr("2001:db8::253")},
-			Changed: func(r Reach) { reports <- [2]bool{r.V4, r.V6} }})
+			OnChange: func(r RouteStatus) { reports <- [2]bool{r.V4, r.V6} }})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go s.tell(ctx)
+		go s.notifyChanges(ctx)
 		set := func(up bool, which ...int) {
 			for _, i := range which {
-				s.sessions[i].note(func(st *State) { st.Up = up })
+				s.sessions[i].updateState(func(st *State) { st.Up = up })
 			}
 		}
 		want := func(what string, v4, v6 bool) {
@@ -299,7 +299,7 @@ func TestPathLengths(t *testing.T) {
 	r := newRouter(t)
 	a, b, unknown := netip.MustParseAddr("10.99.0.1"), netip.MustParseAddr("10.99.0.2"), netip.MustParseAddr("10.99.0.3")
 	for times, at := range map[int]netip.Addr{5: a, 22: b} {
-		m := must.Get(reach(65000, netip.MustParseAddr("10.0.0.254"), times, []netip.Addr{at}))(t)
+		m := must.Get(newUpdate(65000, netip.MustParseAddr("10.0.0.254"), times, []netip.Addr{at}))(t)
 		r.knows = append(r.knows, m)
 	}
 	go r.run()
@@ -319,12 +319,12 @@ func TestPathLengths(t *testing.T) {
 // Only a question for the family of the session counts.
 func TestRefreshOfOtherFamily(t *testing.T) {
 	here, there := net.Pipe()
-	c, neighbor, again := &conn{Conn: here, local: netip.MustParseAddr("10.0.0.1")}, &conn{Conn: there}, syncx.New()
+	c, neighbor, again := &conn{Conn: here, local: netip.MustParseAddr("10.0.0.1")}, &conn{Conn: there}, syncx.NewSignal()
 	ended := make(chan error)
-	go func() { ended <- c.listen(HoldTime, again, &atomic.Pointer[question]{}) }()
+	go func() { ended <- c.readLoop(HoldTime, again, &atomic.Pointer[pathQuery]{}) }()
 	for i, afi := range []uint16{bgp.AFI_IP6, bgp.AFI_IP} {
 		// When the second message is taken, the first one was understood.
-		must.Do(t, errors.Join(neighbor.send(bgp.NewBGPRouteRefreshMessage(afi, 0, bgp.SAFI_UNICAST)), neighbor.keepalive()))
+		must.Do(t, errors.Join(neighbor.send(bgp.NewBGPRouteRefreshMessage(afi, 0, bgp.SAFI_UNICAST)), neighbor.sendKeepalive()))
 		if len(again) != i {
 			t.Errorf("a question for family %d: to be told again: %d, want %d", afi, len(again), i)
 		}
@@ -334,7 +334,7 @@ func TestRefreshOfOtherFamily(t *testing.T) {
 }
 
 // The daemon ends at once, although a neighbour has taken the connection and says nothing.
-func TestEndWhileNeighborIsSilent(t *testing.T) {
+func TestStopDuringStalledHandshake(t *testing.T) {
 	r := newRouter(t)
 	taken, gone := make(chan bool), make(chan error)
 	r.open = func(c net.Conn) {
@@ -348,7 +348,7 @@ func TestEndWhileNeighborIsSilent(t *testing.T) {
 	<-taken
 	began := time.Now()
 	end()
-	if took := time.Since(began); took > openTime/2 {
+	if took := time.Since(began); took > openTimeout/2 {
 		t.Errorf("it took %s", took)
 	}
 	if err := <-gone; err != nil {
@@ -369,7 +369,7 @@ func TestBadNeighbors(t *testing.T) {
 		"nothing":       {open: func(net.Conn) {}, want: "said nothing of itself"},
 		"the same AS":   {as: 4200000001, hold: 9, want: "same AS", told: "bad peer as"},
 		"no hold time":  {as: 1, hold: 0, want: "hold time is 0", told: "unacceptable hold time"},
-		"it wants none": {open: func(c net.Conn) { _ = (&conn{Conn: c}).goodbye(); time.Sleep(50 * time.Millisecond) }, want: "ends the session: "},
+		"it wants none": {open: func(c net.Conn) { _ = (&conn{Conn: c}).sendCease(); time.Sleep(50 * time.Millisecond) }, want: "ends the session: "},
 	} {
 		r := newRouter(t)
 		r.as, r.hold, r.open = tt.as, tt.hold, tt.open
@@ -391,7 +391,7 @@ func TestBadNeighbors(t *testing.T) {
 func FuzzReadUpdate(f *testing.F) {
 	for _, a := range []string{"10.99.0.1", "2001:db8::1"} {
 		addr := netip.MustParseAddr(a)
-		m, err := reach(65000, addr, 21, []netip.Addr{addr})
+		m, err := newUpdate(65000, addr, 21, []netip.Addr{addr})
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -399,13 +399,13 @@ func FuzzReadUpdate(f *testing.F) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		if n, to := readUpdate(b[bgp.BGP_HEADER_LENGTH:]); n != 21 || len(to) != 1 || to[0] != addr {
+		if n, to := parseUpdate(b[bgp.BGP_HEADER_LENGTH:]); n != 21 || len(to) != 1 || to[0] != addr {
 			f.Errorf("a path of 21 to %s: read as %d to %v", a, n, to)
 		}
 		f.Add(b[bgp.BGP_HEADER_LENGTH:])
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if n, to := readUpdate(b); n < 0 || n > 255*len(b) || len(to) > len(b) {
+		if n, to := parseUpdate(b); n < 0 || n > 255*len(b) || len(to) > len(b) {
 			t.Errorf("%x: a path of %d to %d addresses", b, n, len(to))
 		}
 	})

@@ -16,7 +16,7 @@ import (
 // in where the socket hands them over, and adverts come out where they would be sent.
 type flooded struct {
 	*speakerTest
-	core    *node.Alone
+	core    *node.Standalone
 	at      election.Instant
 	steps   int // of the core, because of an advert
 	adverts []election.Instant
@@ -24,9 +24,9 @@ type flooded struct {
 
 func newFlooded(t testing.TB, groups ...fsm.Group) *flooded {
 	f := &flooded{speakerTest: newSpeakerTest(t), at: election.Instant(start)}
-	f.core = node.NewAlone(core.AloneConfig{Node: "n1", Started: f.at, Document: fsm.Document{MaxHold: time.Second, Groups: groups}})
+	f.core = node.NewStandalone(core.StandaloneConfig{Node: "n1", StartedAt: f.at, Document: fsm.Document{MaxHold: time.Second, Groups: groups}})
 	f.cfg.Post = func(ev core.Event) {
-		if _, advert := ev.(core.AdvertHeard); advert {
+		if _, advert := ev.(core.AdvertReceived); advert {
 			f.steps++
 			f.step(ev)
 		}
@@ -48,8 +48,8 @@ func newFlooded(t testing.TB, groups ...fsm.Group) *flooded {
 // wait lets the time pass, and the core look at the clock when it wants to.
 func (f *flooded) wait(d time.Duration) {
 	f.at = f.at.Add(d)
-	if !f.at.Before(f.core.Wake()) {
-		f.step(core.Woke{})
+	if !f.at.Before(f.core.NextWakeup()) {
+		f.step(core.TimerFired{})
 	}
 }
 
@@ -57,12 +57,12 @@ func (f *flooded) wait(d time.Duration) {
 func (f *flooded) step(ev core.Event) {
 	for _, e := range f.core.Step(f.at, ev) {
 		switch e := e.(type) {
-		case core.Resolve:
-			f.step(core.Resolved{Group: e.Group.Name, Gen: e.Gen, At: places(e.Group)})
+		case core.ResolveLinks:
+			f.step(core.LinksResolved{Group: e.Group.Name, Gen: e.Gen, Addrs: places(e.Group)})
 		case core.Probe:
 			f.step(core.Probed{Group: e.Group, Gen: e.Gen})
-		case core.Have:
-			f.step(core.Has{Group: e.Group, Gen: e.Gen})
+		case core.Ensure:
+			f.step(core.EnsureResult{Group: e.Group, Gen: e.Gen})
 		case core.Advertise:
 			if e.VRRP.Priority > 0 {
 				f.adverts = append(f.adverts, f.at)
@@ -84,20 +84,20 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 	}{
 		"damaged": {from: func(int) netip.Addr { return source(1) }, say: func(int, *vrrpcompat.Advert) {}, bad: true},
 		"one router": {from: func(int) netip.Addr { return source(1) }, say: func(int, *vrrpcompat.Advert) {},
-			steps: perInterval},
+			steps: maxPerInterval},
 		"one that changes its mind": {from: func(int) netip.Addr { return source(1) },
-			say: func(i int, a *vrrpcompat.Advert) { a.Priority = vrrpcompat.Priority(1 + i%lower) }, steps: perInterval},
+			say: func(i int, a *vrrpcompat.Advert) { a.Priority = vrrpcompat.Priority(1 + i%lower) }, steps: maxPerInterval},
 		"one in a hurry": {from: func(int) netip.Addr { return source(1) },
 			say: func(i int, a *vrrpcompat.Advert) {
 				a.Priority, a.Interval = vrrpcompat.Priority(1+i%lower), 1
 			},
-			steps: int(time.Second / (leastInterval / perInterval))},
-		"forged sources": {from: source, say: func(int, *vrrpcompat.Advert) {}, steps: newcomers},
-		"sixteen in a hurry": {from: func(i int) netip.Addr { return source(i % maxSpeakers) },
+			steps: int(time.Second / (minInterval / maxPerInterval))},
+		"forged sources": {from: source, say: func(int, *vrrpcompat.Advert) {}, steps: maxNewSendersPerSecond},
+		"sixteen in a hurry": {from: func(i int) netip.Addr { return source(i % maxSenders) },
 			say: func(i int, a *vrrpcompat.Advert) {
 				a.Priority, a.Interval = vrrpcompat.Priority(1+i%lower), 1
 			},
-			steps: maxSpeakers*int(time.Second/(leastInterval/perInterval)) + newcomers},
+			steps: maxSenders*int(time.Second/(minInterval/maxPerInterval)) + maxNewSendersPerSecond},
 	}
 	for name, tc := range floods {
 		t.Run(name, func(t *testing.T) {
@@ -109,10 +109,10 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 				if tc.bad {
 					p.Payload[6] ^= 1
 				}
-				f.hear(p)
+				f.handlePacket(p)
 				f.wait(100 * time.Microsecond)
 			}
-			if most := tc.steps*seconds + newcomers + burst; f.steps > most || (f.steps == 0) != tc.bad || tc.bad && f.steps > 0 {
+			if most := tc.steps*seconds + maxNewSendersPerSecond + maxBurst; f.steps > most || (f.steps == 0) != tc.bad || tc.bad && f.steps > 0 {
 				t.Errorf("%d steps, want at most %d", f.steps, most)
 			}
 			last := began
@@ -122,7 +122,7 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 				}
 				last = at
 			}
-			if most := (1 + perInterval) * (seconds + 1); len(f.adverts) > most {
+			if most := (1 + maxPerInterval) * (seconds + 1); len(f.adverts) > most {
 				t.Errorf("%d adverts in %d s, want at most %d", len(f.adverts), seconds, most)
 			}
 			t.Logf("%d steps, %d adverts in %d s", f.steps, len(f.adverts), seconds)

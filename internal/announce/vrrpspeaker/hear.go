@@ -15,109 +15,109 @@ import (
 )
 
 // accepted is the result of an advert that may be acted on.
-const accepted = "accepted"
+const resultAccepted = "accepted"
 
 // A tally counts the packets with one result.
-type tally struct {
+type resultCounter struct {
 	count uint64
-	last  hearing
+	last  packetResult
 }
 
 // A hearing is one packet, and what came of it.
-type hearing struct {
-	result string
-	err    error // nil if it was accepted
-	quiet  bool  // nothing is wrong, so the log says nothing
-	key    routerKey
-	from   netip.Addr
-	mac    net.HardwareAddr
-	at     election.Instant
+type packetResult struct {
+	result  string
+	err     error // nil if it was accepted
+	quiet   bool  // nothing is wrong, so the log says nothing
+	key     routerKey
+	from    netip.Addr
+	mac     net.HardwareAddr
+	arrival election.Instant
 
-	group  string // the group for whose virtual router it is; empty if it is for none of ours, or refused
-	of     string // the same, but also there if it was refused
-	advert vrrpcompat.Advert
-	relay  bool // the agent has to know
-	lesson vrrpcompat.Lesson
-	form   vrrpcompat.Checksum
+	group        string // the group for whose virtual router it is; empty if it is for none of ours, or refused
+	matchedGroup string // the same, but also there if it was refused
+	advert       vrrpcompat.Advert
+	forward      bool // the agent has to know
+	lesson       vrrpcompat.Lesson
+	checksum     vrrpcompat.Checksum
 }
 
 // hear takes one packet. One goroutine for each device and family calls it. It has to keep up with floods, so it never waits, and
 // seldom writes to the log.
-func (s *Speaker) hear(p *wire.Packet) {
+func (s *Speaker) handlePacket(p *wire.Packet) {
 	if doctor.IsProtocolTest(p.Payload) {
 		return // the packet says nothing about any router
 	}
-	h := s.read(p)
-	if s.cfg.Overheard != nil && h.of != "" && h.advert.VRID != 0 {
-		s.cfg.Overheard(h.of, h.from, h.advert)
+	res := s.processPacket(p)
+	if s.cfg.OnAdvert != nil && res.matchedGroup != "" && res.advert.VRID != 0 {
+		s.cfg.OnAdvert(res.matchedGroup, res.from, res.advert)
 	}
-	if h.relay {
-		s.cfg.Post(core.AdvertHeard{Group: h.group, Link: p.Device, From: h.from, Advert: h.advert})
+	if res.forward {
+		s.cfg.Post(core.AdvertReceived{Group: res.group, Link: p.Device, From: res.from, Advert: res.advert})
 	}
-	s.report(h)
+	s.logResult(res)
 }
 
 // read notes the packet, and returns what came of it.
-func (s *Speaker) read(p *wire.Packet) hearing {
+func (s *Speaker) processPacket(p *wire.Packet) packetResult {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h := hearing{key: routerKey{port{p.Device, p.Family}, p.VRID()}, from: p.Source, mac: p.MAC, at: p.Arrival}
-	router := s.routers[h.key]
-	s.judge(p, router, &h)
-	s.tally(h)
-	s.adverts.Heard(uint8(h.key.vrid), router != nil, h.result)
+	res := packetResult{key: routerKey{port{p.Device, p.Family}, p.VRID()}, from: p.Source, mac: p.MAC, arrival: p.Arrival}
+	router := s.routers[res.key]
+	s.validatePacket(p, router, &res)
+	s.countResult(res)
+	s.adverts.Received(uint8(res.key.vrid), router != nil, res.result)
 	if router != nil {
-		h.of = router.group
+		res.matchedGroup = router.group
 	}
-	if h.err != nil || router == nil {
-		return h
+	if res.err != nil || router == nil {
+		return res
 	}
-	h.group = router.group
-	s.learn(router, &h)
-	if router.relay.pass(h.at, h.from, h.advert) {
-		h.relay = true
-		h.advert.Addresses = slices.Clone(h.advert.Addresses) // the others are in the scratch slice
+	res.group = router.group
+	s.learnChecksum(router, &res)
+	if router.limiter.allow(res.arrival, res.from, res.advert) {
+		res.forward = true
+		res.advert.Addresses = slices.Clone(res.advert.Addresses) // the others are in the scratch slice
 	}
-	return h
+	return res
 }
 
 // judge decodes the packet, and compares it with the virtual router for which it is, if that is one of ours. Listening notes the
 // result.
-func (s *Speaker) judge(p *wire.Packet, router *served, h *hearing) {
+func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *packetResult) {
 	var peers []wire.Peer
 	if router != nil {
 		peers = router.peers
 	}
-	meta, why := p.Admit(peers)
-	if why != 0 {
-		h.result, h.err, h.quiet = why.String(), errors.New(whyNot[why]), why == wire.ReasonOwn
-		s.noteRefused(p, why)
+	meta, reason := p.Admit(peers)
+	if reason != 0 {
+		res.result, res.err, res.quiet = reason.String(), errors.New(wireReasonText[reason]), reason == wire.ReasonOwn
+		s.recordRefusedSender(p, reason)
 		return
 	}
-	origin := originOf(p)
+	origin := packetOrigin(p)
 	a, sum, err := vrrpcompat.Decode(p.Payload, meta, s.scratch)
 	if reject, ok := errors.AsType[*vrrpcompat.Reject](err); ok {
-		s.listening.Undecoded(h.at, origin, reject, p.Payload)
-		h.result, h.err = reject.Reason.String(), reject
+		s.listening.Undecoded(res.arrival, origin, reject, p.Payload)
+		res.result, res.err = reject.Reason.String(), reject
 		return
 	}
 	var reject *vrrpcompat.Reject
 	if router == nil {
 		reject = &vrrpcompat.Reject{Reason: vrrpcompat.ReasonVRIDUnknown, VRID: a.VRID, Got: int(a.VRID)}
 	} else {
-		reject = router.virtual.Refuse(a, p.Source, s.own(h.key.port, router, p.Source))
+		reject = router.virtual.Refuse(a, p.Source, s.matchOwnSource(res.key.port, router, p.Source))
 	}
-	s.listening.Heard(h.at, origin, a, sum, reject)
-	h.result, h.advert, h.form = accepted, a, sum
+	s.listening.Heard(res.arrival, origin, a, sum, reject)
+	res.result, res.advert, res.checksum = resultAccepted, a, sum
 	if reject != nil {
-		h.result, h.err, h.quiet = reject.Reason.String(), reject, router == nil
+		res.result, res.err, res.quiet = reject.Reason.String(), reject, router == nil
 	}
 }
 
 // noteRefused notes routers whose packets were refused before they were decoded, so that people who look for them find them.
-func (s *Speaker) noteRefused(p *wire.Packet, why wire.Reason) {
+func (s *Speaker) recordRefusedSender(p *wire.Packet, reason wire.Reason) {
 	reject := &vrrpcompat.Reject{VRID: p.VRID()}
-	switch why {
+	switch reason {
 	case wire.ReasonAH:
 		reject.Reason, reject.Got = vrrpcompat.ReasonAuthType, int(vrrpcompat.AuthAH)
 	case wire.ReasonUnicast, wire.ReasonNotPeer:
@@ -127,16 +127,16 @@ func (s *Speaker) noteRefused(p *wire.Packet, why wire.Reason) {
 	}
 	a, sum, err := vrrpcompat.Decode(p.Payload, p.Meta(vrrpcompat.Hops{Min: 1, Max: vrrpcompat.HopLimit}), s.scratch)
 	if err == nil {
-		s.listening.Heard(p.Arrival, originOf(p), a, sum, reject)
+		s.listening.Heard(p.Arrival, packetOrigin(p), a, sum, reject)
 	}
 }
 
-func originOf(p *wire.Packet) vrrpcompat.Origin {
+func packetOrigin(p *wire.Packet) vrrpcompat.Origin {
 	return vrrpcompat.Origin{Interface: p.Device, From: p.Source, MAC: p.MAC}
 }
 
 // whyNot explains what is wrong with a packet besides its VRRP message.
-var whyNot = map[wire.Reason]string{
+var wireReasonText = map[wire.Reason]string{
 	wire.ReasonIPHeader:    "its IP header is damaged",
 	wire.ReasonFragment:    "it is a fragment; no router fragments adverts",
 	wire.ReasonOversize:    "it is longer than any advert",
@@ -150,44 +150,44 @@ var whyNot = map[wire.Reason]string{
 }
 
 // tally counts the packet. The caller holds s.mu.
-func (s *Speaker) tally(h hearing) {
-	t := s.heard[h.result]
-	if t == nil {
-		t = &tally{}
-		s.heard[h.result] = t
+func (s *Speaker) countResult(res packetResult) {
+	c := s.results[res.result]
+	if c == nil {
+		c = &resultCounter{}
+		s.results[res.result] = c
 	}
-	t.count++
-	if h.err == nil {
+	c.count++
+	if res.err == nil {
 		return
 	}
-	mac := append(t.last.mac[:0], h.mac...)
-	t.last = h
-	t.last.mac, t.last.advert = mac, vrrpcompat.Advert{}
+	mac := append(c.last.mac[:0], res.mac...)
+	c.last = res
+	c.last.mac, c.last.advert = mac, vrrpcompat.Advert{}
 }
 
 // learn notes which form of checksum a router outside uses. The cluster's other nodes do the same, so nothing is learned from
 // them. The caller holds s.mu.
-func (s *Speaker) learn(r *served, h *hearing) {
-	if r.vrrp.Checksum != fsm.ChecksumAuto || h.advert.Version != vrrpcompat.V3 || h.key.family != vrrpcompat.IPv4 || s.insiders[h.from] {
+func (s *Speaker) learnChecksum(r *virtualRouter, res *packetResult) {
+	if r.vrrp.Checksum != fsm.ChecksumAuto || res.advert.Version != vrrpcompat.V3 || res.key.family != vrrpcompat.IPv4 || s.clusterSources[res.from] {
 		return
 	}
-	if m := r.mirror(h.from); m != nil {
-		h.lesson = m.Learn(h.at, h.from, h.form)
+	if m := r.mirror(res.from); m != nil {
+		res.lesson = m.Learn(res.arrival, res.from, res.checksum)
 	}
 }
 
 // report writes to the log what a person should know, but seldom.
-func (s *Speaker) report(h hearing) {
+func (s *Speaker) logResult(res packetResult) {
 	switch {
-	case h.err != nil && !h.quiet && s.seldom.Allow(h.result):
-		s.log.Warn("refused a VRRP advert", "link", h.key.link, "vrid", uint8(h.key.vrid), "source", h.from, "mac", h.mac.String(),
-			"reason", h.result, "error", h.err)
-	case h.lesson == vrrpcompat.LessonLearned && s.seldom.Allow("learned "+h.group+h.key.link):
-		s.log.Info("adverts now have the checksum of a router outside", "group", h.group, "link", h.key.link, "vrid", uint8(h.key.vrid),
-			"checksum", h.form.String(), "of", h.from)
-	case h.lesson == vrrpcompat.LessonConflict && s.seldom.Allow("conflict "+h.group+h.key.link):
+	case res.err != nil && !res.quiet && s.logLimit.Allow(res.result):
+		s.log.Warn("refused a VRRP advert", "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "mac", res.mac.String(),
+			"reason", res.result, "error", res.err)
+	case res.lesson == vrrpcompat.LessonLearned && s.logLimit.Allow("learned "+res.group+res.key.link):
+		s.log.Info("adverts now have the checksum of a router outside", "group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid),
+			"checksum", res.checksum.String(), "of", res.from)
+	case res.lesson == vrrpcompat.LessonConflict && s.logLimit.Allow("conflict "+res.group+res.key.link):
 		s.log.Warn("routers outside use different checksums, and no form pleases both; write the same in all of them",
-			"group", h.group, "link", h.key.link, "vrid", uint8(h.key.vrid), "source", h.from, "checksum", h.form.String())
+			"group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "checksum", res.checksum.String())
 	}
 }
 
@@ -195,8 +195,8 @@ func (s *Speaker) report(h hearing) {
 func (s *Speaker) Counts() map[string]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make(map[string]uint64, len(s.heard))
-	for result, t := range s.heard {
+	out := make(map[string]uint64, len(s.results))
+	for result, t := range s.results {
 		out[result] = t.count
 	}
 	return out

@@ -25,7 +25,7 @@ func TestAdvertFloodIsRateLimited(t *testing.T) {
 		if i%2 == 1 {
 			p.Payload[6] ^= 1 // corrupt the checksum
 		}
-		st.hear(p)
+		st.handlePacket(p)
 	}
 	maxLines := 1 + int(time.Since(began)/time.Minute) // the log allows one line per minute
 
@@ -35,8 +35,8 @@ func TestAdvertFloodIsRateLimited(t *testing.T) {
 	if got := strings.Count(st.log.String(), "\n"); got == 0 || got > maxLines {
 		t.Errorf("logged %d lines, want 1 to %d", got, maxLines)
 	}
-	if got := len(st.told); got == 0 || got > 2*newcomers {
-		t.Errorf("posted %d events to the agent, want 1 to %d", got, 2*newcomers)
+	if got := len(st.told); got == 0 || got > 2*maxNewSendersPerSecond {
+		t.Errorf("posted %d events to the agent, want 1 to %d", got, 2*maxNewSendersPerSecond)
 	}
 	if got := len(st.View(st.now).Neighbours); got > vrrpcompat.MaxNeighbours {
 		t.Errorf("stored %d neighbours, want at most %d", got, vrrpcompat.MaxNeighbours)

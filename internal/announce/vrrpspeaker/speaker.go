@@ -31,16 +31,16 @@ type Speaker struct {
 	cfg       Config
 	log       *slog.Logger
 	transport *wire.Transport
-	seldom    loglimit.Log
+	logLimit  loglimit.Limiter
 	adverts   metrics.Adverts
 
-	mu        sync.Mutex // guards what follows; held for computing only
-	routers   map[routerKey]*served
-	sources   map[route]netip.Addr // the source addresses of our adverts; absent if there is none, or if it is not known yet
-	insiders  map[netip.Addr]bool  // sources of the cluster's other nodes
-	listening *vrrpcompat.Listening
-	heard     map[string]*tally // by result: accepted, or the reason of a refusal
-	scratch   []netip.Addr      // has the addresses of the advert that is being read
+	mu             sync.Mutex // guards what follows; held for computing only
+	routers        map[routerKey]*virtualRouter
+	sources        map[route]netip.Addr // the source addresses of our adverts; absent if there is none, or if it is not known yet
+	clusterSources map[netip.Addr]bool  // sources of the cluster's other nodes
+	listening      *vrrpcompat.Listening
+	results        map[string]*resultCounter // by result: accepted, or the reason of a refusal
+	scratch        []netip.Addr              // has the addresses of the advert that is being read
 }
 
 // A Config has what a Speaker needs. Only Overheard and Worst are optional.
@@ -54,12 +54,12 @@ type Config struct {
 	Post func(core.Event)
 	// Overheard gets each advert for a virtual router of this node, also if it is refused. It must not keep the addresses in it.
 	// It may be nil.
-	Overheard func(group string, from netip.Addr, a vrrpcompat.Advert)
+	OnAdvert func(group string, from netip.Addr, a vrrpcompat.Advert)
 	// Now reads the clock of the leases.
 	Now func() election.Instant
 	// Worst is the longest time that a failover in the cluster takes. It is zero if there is no cluster.
-	Worst time.Duration
-	Log   *slog.Logger
+	MaxFailoverTime time.Duration
+	Log             *slog.Logger
 }
 
 // A port is a device in one family.
@@ -81,39 +81,39 @@ type routerKey struct {
 }
 
 // A served is one virtual router of a group on this host.
-type served struct {
+type virtualRouter struct {
 	group   string
 	virtual vrrpcompat.Virtual
 	vrrp    fsm.VRRP
 	vmac    bool
 	peers   []wire.Peer                       // those of its family; empty for multicast
 	mirrors map[netip.Addr]*vrrpcompat.Mirror // by peer; the zero Addr stands for the multicast group
-	relay   relay
+	limiter advertLimiter
 }
 
 // New opens the sockets. Nothing is heard before Serve and Run are called.
 func New(cfg Config) (*Speaker, error) {
 	s := &Speaker{
-		cfg: cfg, log: cfg.Log, adverts: metrics.NewAdverts(), routers: map[routerKey]*served{}, sources: map[route]netip.Addr{},
-		listening: vrrpcompat.NewListening(), heard: map[string]*tally{}, scratch: make([]netip.Addr, 0, vrrpcompat.MaxAddresses),
+		cfg: cfg, log: cfg.Log, adverts: metrics.NewAdverts(), routers: map[routerKey]*virtualRouter{}, sources: map[route]netip.Addr{},
+		listening: vrrpcompat.NewListening(), results: map[string]*resultCounter{}, scratch: make([]netip.Addr, 0, vrrpcompat.MaxAddresses),
 	}
 	var err error
 	s.transport, err = wire.New(wire.Options{Receive: func(p *wire.Packet) {
 		p.Arrival = cfg.Now() // wire has another clock
-		s.hear(p)
+		s.handlePacket(p)
 	}, IsVirtual: cfg.IsVirtual, SourceChanged: s.sourceChanged})
 	return s, err
 }
 
 // forgetEvery is how often the Speaker forgets routers that have been silent for long.
-const forgetEvery = time.Minute
+const expireInterval = time.Minute
 
 // Run reads from all devices until ctx ends.
 func (s *Speaker) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.transport.Run(ctx) })
 	g.Go(func() error {
-		for syncx.After(ctx, forgetEvery) {
+		for syncx.Sleep(ctx, expireInterval) {
 			s.mu.Lock()
 			s.listening.Forget(s.cfg.Now())
 			s.mu.Unlock()
@@ -131,31 +131,31 @@ func (s *Speaker) Close() error { return s.transport.Close() }
 
 // Serve makes the Speaker hear the virtual routers of a group, instead of those that the group had before. Without addresses the
 // group is gone. An error says what cannot be heard at present. The Speaker tries that again by itself.
-func (s *Speaker) Serve(g fsm.Group, at []vipctl.Address) error {
-	routers, err := core.Virtuals(g.VRRP, core.Advertised(g, at))
+func (s *Speaker) WatchAdverts(g fsm.Group, addrs []vipctl.Address) error {
+	routers, err := core.VirtualRouters(g.VRRP, core.AdvertisedAddrs(g, addrs))
 	if err != nil {
 		return err
 	}
-	if text, do := config.Outrun(g.VRRP, s.cfg.Worst); len(routers) > 0 && s.cfg.Worst > 0 && text != "" && s.seldom.Allow("outrun "+g.Name) {
-		s.log.Warn(text, "group", g.Name, "advice", do)
+	if text, advice := config.CheckAdvertInterval(g.VRRP, s.cfg.MaxFailoverTime); len(routers) > 0 && s.cfg.MaxFailoverTime > 0 && text != "" && s.logLimit.Allow("outrun "+g.Name) {
+		s.log.Warn(text, "group", g.Name, "advice", advice)
 	}
-	begun, ended := s.serve(g, routers)
-	for _, p := range ended {
+	listen, unlisten := s.replaceRouters(g, routers)
+	for _, p := range unlisten {
 		s.transport.Unlisten(p.link, p.family)
 	}
 	var errs []error
-	for _, p := range begun {
+	for _, p := range listen {
 		errs = append(errs, s.transport.Listen(p.link, p.family))
 	}
 	return errors.Join(errs...)
 }
 
 // serve returns on which devices to listen, and on which no longer.
-func (s *Speaker) serve(g fsm.Group, routers []core.Virtual) (begun, ended []port) {
+func (s *Speaker) replaceRouters(g fsm.Group, routers []core.VirtualRouter) (listen, unlisten []port) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := map[port]bool{}
-	old := map[routerKey]*served{}
+	old := map[routerKey]*virtualRouter{}
 	for key, r := range s.routers {
 		before[key.port] = true
 		if r.group == g.Name {
@@ -165,24 +165,24 @@ func (s *Speaker) serve(g fsm.Group, routers []core.Virtual) (begun, ended []por
 	}
 	for _, v := range routers {
 		key := routerKey{port{v.Link, v.Family}, v.VRID}
-		r := newServed(g, v.Virtual)
-		if was := old[key]; was != nil && slices.Equal(was.peers, r.peers) {
-			r.mirrors, r.relay = was.mirrors, was.relay
+		r := newVirtualRouter(g, v.Virtual)
+		if prev := old[key]; prev != nil && slices.Equal(prev.peers, r.peers) {
+			r.mirrors, r.limiter = prev.mirrors, prev.limiter
 		}
 		s.routers[key] = r
-		if !slices.Contains(begun, key.port) {
-			begun = append(begun, key.port)
+		if !slices.Contains(listen, key.port) {
+			listen = append(listen, key.port)
 		}
 	}
 	for key := range s.routers {
 		delete(before, key.port)
 	}
-	s.follow()
-	return begun, slices.Collect(maps.Keys(before))
+	s.updateFollowedPeers()
+	return listen, slices.Collect(maps.Keys(before))
 }
 
 // follow asks for the source addresses of the adverts to every unicast peer. The caller holds s.mu.
-func (s *Speaker) follow() {
+func (s *Speaker) updateFollowedPeers() {
 	peers := map[port][]netip.Addr{}
 	for key, r := range s.routers {
 		all := peers[key.port]
@@ -197,8 +197,8 @@ func (s *Speaker) follow() {
 	}
 }
 
-func newServed(g fsm.Group, v vrrpcompat.Virtual) *served {
-	r := &served{group: g.Name, virtual: v, vrrp: g.VRRP, vmac: g.VMAC, mirrors: map[netip.Addr]*vrrpcompat.Mirror{}, peers: peersOf(g.VRRP, v.Family)}
+func newVirtualRouter(g fsm.Group, v vrrpcompat.Virtual) *virtualRouter {
+	r := &virtualRouter{group: g.Name, virtual: v, vrrp: g.VRRP, vmac: g.VMAC, mirrors: map[netip.Addr]*vrrpcompat.Mirror{}, peers: unicastPeers(g.VRRP, v.Family)}
 	for _, p := range r.peers {
 		r.mirrors[p.Addr] = &vrrpcompat.Mirror{}
 	}
@@ -209,7 +209,7 @@ func newServed(g fsm.Group, v vrrpcompat.Virtual) *served {
 }
 
 // peersOf returns the group's unicast peers of a family.
-func peersOf(v fsm.VRRP, family vrrpcompat.Family) []wire.Peer {
+func unicastPeers(v fsm.VRRP, family vrrpcompat.Family) []wire.Peer {
 	var out []wire.Peer
 	for _, p := range v.Unicast {
 		if vrrpcompat.FamilyOf(p.Addr) == family {
@@ -221,14 +221,14 @@ func peersOf(v fsm.VRRP, family vrrpcompat.Family) []wire.Peer {
 
 // Insiders says from which addresses the cluster's other nodes send adverts. Nothing is learned from those. The list replaces the
 // earlier one.
-func (s *Speaker) Insiders(from []netip.Addr) {
-	insiders := make(map[netip.Addr]bool, len(from))
+func (s *Speaker) SetClusterSources(from []netip.Addr) {
+	set := make(map[netip.Addr]bool, len(from))
 	for _, a := range from {
-		insiders[a.WithZone("")] = true
+		set[a.WithZone("")] = true
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.insiders = insiders
+	s.clusterSources = set
 }
 
 // sourceChanged notes the source address of our adverts to a peer on a device.
@@ -245,9 +245,9 @@ func (s *Speaker) sourceChanged(device string, family vrrpcompat.Family, peer, s
 }
 
 // own returns the address if our adverts for the virtual router come from it, or else the zero address. The caller holds s.mu.
-func (s *Speaker) own(at port, r *served, a netip.Addr) netip.Addr {
+func (s *Speaker) matchOwnSource(p port, r *virtualRouter, a netip.Addr) netip.Addr {
 	for to := range r.mirrors {
-		if s.sources[route{at, to}] == a {
+		if s.sources[route{p, to}] == a {
 			return a
 		}
 	}
@@ -256,40 +256,40 @@ func (s *Speaker) own(at port, r *served, a netip.Addr) netip.Addr {
 
 // source returns the one source address that stands for all adverts of the virtual router: that of the adverts to the first peer
 // that can be reached. The caller holds s.mu.
-func (s *Speaker) source(at port, r *served) netip.Addr {
+func (s *Speaker) primarySource(key port, r *virtualRouter) netip.Addr {
 	for _, p := range r.peers {
-		if a, ok := s.sources[route{at, p.Addr}]; ok {
+		if a, ok := s.sources[route{key, p.Addr}]; ok {
 			return a
 		}
 	}
 	if len(r.peers) > 0 {
 		return netip.Addr{}
 	}
-	return s.sources[route{port: at}]
+	return s.sources[route{port: key}]
 }
 
 // Advertise sends one advert, or one of each version, for the addresses, which are of one family. It sends the priority as it is.
 // 0 means that nobody holds the group any more.
 func (s *Speaker) Advertise(link string, v fsm.VRRP, addrs []netip.Addr) error {
-	at := make([]vipctl.Address, 0, len(addrs))
+	vips := make([]vipctl.Address, 0, len(addrs))
 	for _, a := range addrs {
-		at = append(at, vipctl.Address{Link: link, Prefix: netip.PrefixFrom(a, a.BitLen())})
+		vips = append(vips, vipctl.Address{Link: link, Prefix: netip.PrefixFrom(a, a.BitLen())})
 	}
-	routers, err := core.Virtuals(v, at)
+	routers, err := core.VirtualRouters(v, vips)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, r := range routers {
-		path := wire.Path{Device: link, Family: r.Family, Peers: peersOf(v, r.Family)}
+		path := wire.Path{Device: link, Family: r.Family, Peers: unicastPeers(v, r.Family)}
 		key := routerKey{port{link, r.Family}, r.VRID}
-		if s.hasMAC(key) {
+		if s.hasVirtualMAC(key) {
 			path.Via, _ = s.cfg.Via(key.link, key.family, key.vrid)
 		}
 		var messages []wire.Encode
 		for _, a := range r.Adverts(vrrpcompat.Priority(v.Priority)) {
 			messages = append(messages, func(dst []byte, from, to netip.Addr) ([]byte, error) {
-				return a.AppendTo(dst, from, to, s.form(key, v, to))
+				return a.AppendTo(dst, from, to, s.checksumFor(key, v, to))
 			})
 		}
 		err := s.transport.Send(path, messages...)
@@ -299,7 +299,7 @@ func (s *Speaker) Advertise(link string, v fsm.VRRP, addrs []netip.Addr) error {
 	return errors.Join(errs...)
 }
 
-func (s *Speaker) hasMAC(key routerKey) bool {
+func (s *Speaker) hasVirtualMAC(key routerKey) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.routers[key]
@@ -308,19 +308,19 @@ func (s *Speaker) hasMAC(key routerKey) bool {
 
 // form returns the form of checksum for an advert to a peer or the group. The virtual router remembers what was learned as long
 // as it is served.
-func (s *Speaker) form(key routerKey, v fsm.VRRP, to netip.Addr) vrrpcompat.Checksum {
+func (s *Speaker) checksumFor(key routerKey, v fsm.VRRP, to netip.Addr) vrrpcompat.Checksum {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := served{vrrp: v}
-	if now := s.routers[key]; now != nil {
-		r.peers, r.mirrors = now.peers, now.mirrors
+	r := virtualRouter{vrrp: v}
+	if cur := s.routers[key]; cur != nil {
+		r.peers, r.mirrors = cur.peers, cur.mirrors
 	}
-	return r.sends(to)
+	return r.checksumFor(to)
 }
 
 // sends returns the form of checksum for a router outside: the configured one, or with auto the one that was learned. Until
 // another was heard, that is the one of keepalived.
-func (r *served) sends(to netip.Addr) vrrpcompat.Checksum {
+func (r *virtualRouter) checksumFor(to netip.Addr) vrrpcompat.Checksum {
 	if r.vrrp.Checksum == fsm.ChecksumPlain {
 		return vrrpcompat.Plain
 	}
@@ -331,9 +331,9 @@ func (r *served) sends(to netip.Addr) vrrpcompat.Checksum {
 }
 
 // mirror returns the Mirror for a router outside, or nil if that is not a peer.
-func (r *served) mirror(of netip.Addr) *vrrpcompat.Mirror {
+func (r *virtualRouter) mirror(peer netip.Addr) *vrrpcompat.Mirror {
 	if len(r.peers) == 0 {
-		of = netip.Addr{}
+		peer = netip.Addr{}
 	}
-	return r.mirrors[of]
+	return r.mirrors[peer]
 }

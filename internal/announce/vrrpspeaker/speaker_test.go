@@ -34,7 +34,7 @@ type speakerTest struct {
 	*Speaker
 	t       testing.TB
 	now     election.Instant
-	told    []core.AdvertHeard
+	told    []core.AdvertReceived
 	sources []string // as the agent was told
 	log     strings.Builder
 }
@@ -48,7 +48,7 @@ func newSpeakerTest(t testing.TB) *speakerTest {
 		Via:       func(string, vrrpcompat.Family, vrrpcompat.VRID) (string, bool) { return "", false },
 		Post: func(ev core.Event) {
 			switch ev := ev.(type) {
-			case core.AdvertHeard:
+			case core.AdvertReceived:
 				st.told = append(st.told, ev)
 			case core.SourceChanged:
 				st.sources = append(st.sources, fmt.Sprintf("%s %v to %v from %v", ev.Link, ev.Family, ev.Peer, ev.Addr))
@@ -82,7 +82,7 @@ func places(g fsm.Group) (at []vipctl.Address) {
 
 func (st *speakerTest) serveGroup(g fsm.Group) {
 	st.t.Helper()
-	if err := st.Serve(g, places(g)); err == nil || !strings.Contains(err.Error(), nowhere) {
+	if err := st.WatchAdverts(g, places(g)); err == nil || !strings.Contains(err.Error(), nowhere) {
 		st.t.Fatalf("Serve on a device that is not there: %v", err)
 	}
 	st.sourceChanged(nowhere, vrrpcompat.IPv4, netip.Addr{}, self)
@@ -106,7 +106,7 @@ func (st *speakerTest) packet(from, to netip.Addr, a vrrpcompat.Advert, sum vrrp
 
 func (st *speakerTest) multicast(from netip.Addr, a vrrpcompat.Advert, sum vrrpcompat.Checksum) {
 	st.t.Helper()
-	st.hear(st.packet(from, vrrpcompat.FamilyOf(from).Group(), a, sum))
+	st.handlePacket(st.packet(from, vrrpcompat.FamilyOf(from).Group(), a, sum))
 }
 
 // TestSpeakerResults: every packet ends in one result, is counted, and goes on to the
@@ -157,18 +157,18 @@ func TestSpeakerResults(t *testing.T) {
 		t.Run(tt.result, func(t *testing.T) {
 			st := newSpeakerTest(t)
 			st.serveGroup(group(func(*fsm.Group) {}))
-			st.hear(tt.packet(st))
+			st.handlePacket(tt.packet(st))
 			if got := st.Counts(); len(got) != 1 || got[tt.result] != 1 {
 				t.Errorf("counted %v", got)
 			}
-			if want := tt.result == accepted; want != (len(st.told) == 1) {
+			if want := tt.result == resultAccepted; want != (len(st.told) == 1) {
 				t.Errorf("told the agent %v", st.told)
 			}
-			if want := tt.result != accepted && tt.result != "vrid-unknown"; want != strings.Contains(st.log.String(), "reason="+tt.result) {
+			if want := tt.result != resultAccepted && tt.result != "vrid-unknown"; want != strings.Contains(st.log.String(), "reason="+tt.result) {
 				t.Errorf("log %q", st.log.String())
 			}
 			v := st.View(st.now)
-			if tt.result != accepted && (len(v.Refused) != 1 || v.Refused[0].Reason != tt.result || v.Refused[0].Text == "" || v.Refused[0].Device != nowhere) {
+			if tt.result != resultAccepted && (len(v.Refused) != 1 || v.Refused[0].Reason != tt.result || v.Refused[0].Text == "" || v.Refused[0].Device != nowhere) {
 				t.Errorf("refused %+v", v.Refused)
 			}
 		})
@@ -176,13 +176,13 @@ func TestSpeakerResults(t *testing.T) {
 }
 
 // A router that is refused for how its packets come is among the neighbours all the same.
-func TestSpeakerNotesRefused(t *testing.T) {
+func TestSpeakerRecordsRefusedSenders(t *testing.T) {
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(*fsm.Group) {}))
-	st.hear(st.packet(stranger, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
+	st.handlePacket(st.packet(stranger, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
 	ah := st.packet(netip.MustParseAddr("10.0.0.8"), vrrpcompat.GroupIPv4, theirs(func(a *vrrpcompat.Advert) { a.Version = vrrpcompat.V2 }), vrrpcompat.Plain)
 	ah.Reason = wire.ReasonAH
-	st.hear(ah)
+	st.handlePacket(ah)
 	var got []string
 	for _, n := range st.View(st.now).Neighbours {
 		got = append(got, n.Address+" "+n.LastRefusal.Reason)
@@ -192,16 +192,16 @@ func TestSpeakerNotesRefused(t *testing.T) {
 	}
 }
 
-func TestWhyNotIsWhole(t *testing.T) {
+func TestWireReasonTextIsComplete(t *testing.T) {
 	for r := wire.Reason(1); !strings.HasPrefix(r.String(), "reason("); r++ {
-		if whyNot[r] == "" {
+		if wireReasonText[r] == "" {
 			t.Errorf("%v has no text", r)
 		}
 	}
 }
 
 // What the agent is told stays as it is when the next packet comes.
-func TestSpeakerTellsCopies(t *testing.T) {
+func TestSpeakerPostsCopies(t *testing.T) {
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(g *fsm.Group) { g.Addresses = append(g.Addresses, netip.MustParsePrefix("10.0.0.201/24")) }))
 	two := []netip.Addr{vip.Addr(), netip.MustParseAddr("10.0.0.201")}
@@ -215,17 +215,17 @@ func TestSpeakerTellsCopies(t *testing.T) {
 	}
 }
 
-// TestSpeakerMirrors: with checksum auto the adverts get the form of a router outside,
+// TestSpeakerLearnsChecksum: with checksum auto the adverts get the form of a router outside,
 // of no node of the cluster, and the log and the view say of whom.
-func TestSpeakerMirrors(t *testing.T) {
+func TestSpeakerLearnsChecksum(t *testing.T) {
 	st := newSpeakerTest(t)
 	g := group(func(*fsm.Group) {})
 	st.serveGroup(g)
 	key := routerKey{port{nowhere, vrrpcompat.IPv4}, 51}
-	form := func() vrrpcompat.Checksum { return st.form(key, g.VRRP, vrrpcompat.GroupIPv4) }
+	form := func() vrrpcompat.Checksum { return st.checksumFor(key, g.VRRP, vrrpcompat.GroupIPv4) }
 
 	node := netip.MustParseAddr("10.0.0.2")
-	st.Insiders([]netip.Addr{node})
+	st.SetClusterSources([]netip.Addr{node})
 	st.multicast(node, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.Plain)
 	if form() != vrrpcompat.PseudoHeader {
 		t.Error("learned from a node of the cluster")
@@ -239,7 +239,7 @@ func TestSpeakerMirrors(t *testing.T) {
 		t.Errorf("form %v, log %q", form(), st.log.String())
 	}
 	to := st.View(st.now).Routers[0].To
-	if want := (api.VRRPDestination{Address: "224.0.0.18", Checksum: "plain", Mirrored: true, Of: "10.0.0.9"}); len(to) != 1 || to[0] != want {
+	if want := (api.VRRPDestination{Address: "224.0.0.18", Checksum: "plain", Mirrored: true, LearnedFrom: "10.0.0.9"}); len(to) != 1 || to[0] != want {
 		t.Errorf("view %+v, want %+v", to, want)
 	}
 
@@ -266,23 +266,23 @@ func TestSpeakerUnicast(t *testing.T) {
 	})
 	st.serveGroup(g)
 	a := theirs(func(*vrrpcompat.Advert) {})
-	st.hear(st.packet(stranger, self, a, vrrpcompat.Plain))
+	st.handlePacket(st.packet(stranger, self, a, vrrpcompat.Plain))
 	far := st.packet(other, self, a, vrrpcompat.PseudoHeader)
 	far.HopLimit = 254
-	st.hear(far)
+	st.handlePacket(far)
 	st.multicast(stranger, a, vrrpcompat.Plain)
-	st.hear(st.packet(netip.MustParseAddr("10.0.0.7"), self, a, vrrpcompat.PseudoHeader))
+	st.handlePacket(st.packet(netip.MustParseAddr("10.0.0.7"), self, a, vrrpcompat.PseudoHeader))
 	if got := st.Counts(); got["accepted"] != 1 || got["hop-limit"] != 1 || got["multicast"] != 1 || got["not-a-peer"] != 1 {
 		t.Errorf("counted %v", got)
 	}
 	key := routerKey{port{nowhere, vrrpcompat.IPv4}, 51}
-	if got := st.form(key, g.VRRP, stranger); got != vrrpcompat.Plain {
+	if got := st.checksumFor(key, g.VRRP, stranger); got != vrrpcompat.Plain {
 		t.Errorf("to the teacher: %v", got)
 	}
-	if got := st.form(key, g.VRRP, other); got != vrrpcompat.PseudoHeader {
+	if got := st.checksumFor(key, g.VRRP, other); got != vrrpcompat.PseudoHeader {
 		t.Errorf("to another: %v", got)
 	}
-	if r := st.View(st.now).Routers; len(r) != 1 || len(r[0].To) != 2 || r[0].To[0].Checksum != "plain" || r[0].To[1].Of != "" {
+	if r := st.View(st.now).Routers; len(r) != 1 || len(r[0].To) != 2 || r[0].To[0].Checksum != "plain" || r[0].To[1].LearnedFrom != "" {
 		t.Errorf("view %+v", r)
 	}
 }
@@ -304,7 +304,7 @@ func TestSpeakerServes(t *testing.T) {
 	if got := names(); !slices.Equal(got, []string{"web ipv4 51", "db ipv4 52", "web ipv6 51"}) {
 		t.Fatalf("serves %q", got)
 	}
-	if begun, ended := st.serve(group(func(*fsm.Group) {}), nil); begun != nil || !slices.Equal(ended, []port{{nowhere, vrrpcompat.IPv6}}) {
+	if begun, ended := st.replaceRouters(group(func(*fsm.Group) {}), nil); begun != nil || !slices.Equal(ended, []port{{nowhere, vrrpcompat.IPv6}}) {
 		t.Errorf("begun %v, ended %v", begun, ended)
 	}
 	if got := names(); !slices.Equal(got, []string{"db ipv4 52"}) {
@@ -313,7 +313,7 @@ func TestSpeakerServes(t *testing.T) {
 	if st.multicast(stranger, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader); len(st.told) != 0 {
 		t.Errorf("told of a group that is gone: %v", st.told)
 	}
-	if err := st.Serve(group(func(g *fsm.Group) { g.VRRP.Interval = time.Millisecond }), places(group(func(*fsm.Group) {}))); err == nil {
+	if err := st.WatchAdverts(group(func(g *fsm.Group) { g.VRRP.Interval = time.Millisecond }), places(group(func(*fsm.Group) {}))); err == nil {
 		t.Error("an interval that no advert carries was taken")
 	}
 }
@@ -333,38 +333,38 @@ func TestSpeakerView(t *testing.T) {
 		t.Fatalf("neighbours %+v", v.Neighbours)
 	}
 	n := v.Neighbours[0]
-	if n.Address != "10.0.0.9" || n.MAC != "02:00:00:00:00:09" || !n.Speaking || n.Version != 2 || *n.Priority != 100 || n.Auth != "simple password" ||
+	if n.Address != "10.0.0.9" || n.MAC != "02:00:00:00:00:09" || !n.Active || n.Version != 2 || *n.Priority != 100 || n.Auth != "simple password" ||
 		n.LastAgoMS != 1000 || n.LastRefusal == nil || n.LastRefusal.Reason != "auth-data" {
 		t.Errorf("neighbour %+v", n)
 	}
 	var fields []string
 	for _, d := range n.Differences {
 		fields = append(fields, d.Field)
-		if strings.Contains(d.Here+d.There+d.Advice, "secret") || strings.Contains(d.There, "another\x00") || d.Group != "web" {
+		if strings.Contains(d.Local+d.Remote+d.Advice, "secret") || strings.Contains(d.Remote, "another\x00") || d.Group != "web" {
 			t.Errorf("difference %+v", d)
 		}
 	}
 	if !slices.Equal(fields, []string{"auth", "interval"}) {
 		t.Errorf("differences %q", fields)
 	}
-	st.Insiders([]netip.Addr{stranger})
-	if n := st.View(st.now).Neighbours[0]; !n.Insider || n.Differences != nil {
+	st.SetClusterSources([]netip.Addr{stranger})
+	if n := st.View(st.now).Neighbours[0]; !n.InCluster || n.Differences != nil {
 		t.Errorf("a node of the cluster: %+v", n)
 	}
 }
 
-// TestSpeakerTellsSources: the agent is told where adverts come from, each time that the
+// TestSpeakerPostsSourceChanges: the agent is told where adverts come from, each time that the
 // transport says so; that tells when a source is none any more, so what it said last is
 // not forgotten with the last group on a device.
-func TestSpeakerTellsSources(t *testing.T) {
+func TestSpeakerPostsSourceChanges(t *testing.T) {
 	st := newSpeakerTest(t)
 	g := group(func(*fsm.Group) {})
 	st.serveGroup(g)
 	st.sourceChanged(nowhere, vrrpcompat.IPv4, netip.Addr{}, netip.Addr{})
 	st.sourceChanged(nowhere, vrrpcompat.IPv4, netip.Addr{}, self)
 	st.sourceChanged(nowhere, vrrpcompat.IPv4, stranger, stranger.Next())
-	must.Do(t, st.Serve(g, nil))
-	_ = st.Serve(g, places(g)) // the device is not there
+	must.Do(t, st.WatchAdverts(g, nil))
+	_ = st.WatchAdverts(g, places(g)) // the device is not there
 	want := []string{"q-none ipv4 to invalid IP from 10.0.0.1", "q-none ipv4 to invalid IP from invalid IP",
 		"q-none ipv4 to invalid IP from 10.0.0.1", "q-none ipv4 to 10.0.0.9 from 10.0.0.10"}
 	if !slices.Equal(st.sources, want) {

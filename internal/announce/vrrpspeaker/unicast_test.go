@@ -33,7 +33,7 @@ func TestSpeakerUnicastSource(t *testing.T) {
 	if r := st.View(st.now).Routers[0]; r.Source != mine.String() {
 		t.Errorf("shows %s, want %v", r.Source, mine)
 	}
-	st.hear(st.packet(mine, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
+	st.handlePacket(st.packet(mine, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
 	if got := st.Counts(); got["own-source"] != 1 || len(st.told) > 0 {
 		t.Errorf("our own advert, sent back: counted %v, told %v", got, st.told)
 	}
@@ -41,7 +41,7 @@ func TestSpeakerUnicastSource(t *testing.T) {
 		t.Errorf("takes itself for a neighbour: %+v", n)
 	}
 	st.sourceChanged(nowhere, vrrpcompat.IPv4, far, netip.Addr{})
-	st.hear(st.packet(mine, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
+	st.handlePacket(st.packet(mine, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
 	if len(st.told) != 1 {
 		t.Errorf("an address that is ours no more: told %v", st.told)
 	}
@@ -94,7 +94,7 @@ func TestSpeakerFollowsPeers(t *testing.T) {
 		if len(peers) == 0 {
 			at = nil
 		}
-		must.Do(t, s.Serve(g, at))
+		must.Do(t, s.WatchAdverts(g, at))
 	}
 	us := netip.MustParseAddr("127.0.0.1")
 	a, b, c := netip.MustParseAddr("127.0.0.7"), netip.MustParseAddr("127.0.0.8"), netip.MustParseAddr("127.0.0.9")

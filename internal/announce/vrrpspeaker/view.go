@@ -22,8 +22,8 @@ func (s *Speaker) View(now election.Instant, groups ...core.VIPStatus) api.VRRP 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v := api.VRRP{Routers: []api.VRRPRouter{}, Neighbours: []api.VRRPNeighbour{}, Refused: s.refusals(now), Overruns: overruns,
-		Crowded: s.listening.Counts().Crowded}
-	if t := s.heard[accepted]; t != nil {
+		SenderOverflows: s.listening.Counts().Crowded}
+	if t := s.results[resultAccepted]; t != nil {
 		v.Accepted = t.count
 	}
 	keys := slices.SortedFunc(maps.Keys(s.routers), func(a, b routerKey) int {
@@ -37,29 +37,29 @@ func (s *Speaker) View(now election.Instant, groups ...core.VIPStatus) api.VRRP 
 	for _, n := range s.listening.Neighbours(now) {
 		out := viewNeighbour(now, n)
 		for _, key := range keys {
-			if r := s.routers[key]; key.link == n.Interface && !s.insiders[n.From] {
-				for _, d := range r.virtual.Differences(&n, vrrpcompat.Priority(r.vrrp.Priority), r.sends(n.From)) {
+			if r := s.routers[key]; key.link == n.Interface && !s.clusterSources[n.From] {
+				for _, d := range r.virtual.Differences(&n, vrrpcompat.Priority(r.vrrp.Priority), r.checksumFor(n.From)) {
 					out.Differences = append(out.Differences, api.VRRPDifference{
-						Group: r.group, Field: d.Field.String(), Here: d.Here, There: d.There, Breaks: d.Breaks, Advice: d.Advice})
+						Group: r.group, Field: d.Field.String(), Local: d.Here, Remote: d.There, Incompatible: d.Breaks, Advice: d.Advice})
 				}
 			}
 		}
-		out.Insider = s.insiders[n.From]
+		out.InCluster = s.clusterSources[n.From]
 		v.Neighbours = append(v.Neighbours, out)
 	}
 	return v
 }
 
-func (s *Speaker) viewRouter(key routerKey, r *served) api.VRRPRouter {
+func (s *Speaker) viewRouter(key routerKey, r *virtualRouter) api.VRRPRouter {
 	out := api.VRRPRouter{
 		Group: r.group, Device: key.link, Family: key.family.String(), VRID: uint8(key.vrid), Version: r.virtual.Version.String(),
-		Priority: r.vrrp.Priority, IntervalMS: election.Millis(r.virtual.Interval.Duration()), Addresses: humanize.Texts(r.virtual.Addresses),
+		Priority: r.vrrp.Priority, IntervalMS: election.Millis(r.virtual.Interval.Duration()), Addresses: humanize.Strings(r.virtual.Addresses),
 		Password: r.virtual.Auth.Type == vrrpcompat.AuthSimple, Listening: s.transport.Listening(key.link, key.family), To: []api.VRRPDestination{},
 	}
 	if r.virtual.AlsoV2 {
 		out.Version = "both"
 	}
-	if a := s.source(key.port, r); a.IsValid() {
+	if a := s.primarySource(key.port, r); a.IsValid() {
 		out.Source = a.String()
 	}
 	if r.vmac {
@@ -93,8 +93,8 @@ func fillState(r *api.VRRPRouter, groups []core.VIPStatus) {
 	}
 }
 
-func (r *served) destination(to netip.Addr) api.VRRPDestination {
-	d := api.VRRPDestination{Address: to.String(), Checksum: r.sends(to).String()}
+func (r *virtualRouter) destination(to netip.Addr) api.VRRPDestination {
+	d := api.VRRPDestination{Address: to.String(), Checksum: r.checksumFor(to).String()}
 	switch {
 	case r.virtual.Family == vrrpcompat.IPv6:
 		d.Checksum = vrrpcompat.PseudoHeader.String()
@@ -104,8 +104,8 @@ func (r *served) destination(to netip.Addr) api.VRRPDestination {
 		d.Mirrored = r.vrrp.Checksum == fsm.ChecksumAuto
 	}
 	if m := r.mirror(to); d.Mirrored && m != nil {
-		if of, ok := m.Teacher(); ok {
-			d.Of = of.String()
+		if from, ok := m.Teacher(); ok {
+			d.LearnedFrom = from.String()
 		}
 	}
 	return d
@@ -114,12 +114,12 @@ func (r *served) destination(to netip.Addr) api.VRRPDestination {
 func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbour {
 	out := api.VRRPNeighbour{
 		Device: n.Interface, Family: n.Family.String(), VRID: uint8(n.VRID), Address: n.From.String(), MAC: n.MAC.String(),
-		Dialect: n.Dialect.String(), Speaking: n.Speaking(now), FirstAgoMS: election.Millis(now.Sub(n.First)), LastAgoMS: election.Millis(now.Sub(n.Last)),
+		Dialect: n.Dialect.String(), Active: n.Speaking(now), FirstAgoMS: election.Millis(now.Sub(n.First)), LastAgoMS: election.Millis(now.Sub(n.Last)),
 		Adverts: n.Adverts, Refused: n.Refused,
 	}
 	switch n.Dialect {
 	case vrrpcompat.SpeaksVRRP:
-		out.Version, out.Priority, out.IntervalMS, out.Addresses = uint8(n.Version), new(uint8(n.Priority)), election.Millis(n.Interval.Duration()), humanize.Texts(n.Addresses)
+		out.Version, out.Priority, out.IntervalMS, out.Addresses = uint8(n.Version), new(uint8(n.Priority)), election.Millis(n.Interval.Duration()), humanize.Strings(n.Addresses)
 		out.Checksum = n.Checksum.String()
 		if n.Version == vrrpcompat.V2 {
 			out.Auth = n.AuthType.String()
@@ -129,7 +129,7 @@ func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbo
 		out.IntervalMS = election.Millis(time.Duration(n.CARP.AdvBase)*time.Second + time.Duration(n.CARP.AdvSkew)*time.Second/256)
 	}
 	if n.Refused > 0 {
-		out.LastRefusal = &api.VRRPWhy{Reason: n.Reject.Reason.String(), Text: n.Reject.Error(), AgoMS: election.Millis(now.Sub(n.RejectedAt))}
+		out.LastRefusal = &api.VRRPRefusalReason{Reason: n.Reject.Reason.String(), Text: n.Reject.Error(), AgoMS: election.Millis(now.Sub(n.RejectedAt))}
 	}
 	return out
 }
@@ -137,13 +137,13 @@ func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbo
 // refusals lists why packets were refused, the most frequent reason first. The caller holds s.mu.
 func (s *Speaker) refusals(now election.Instant) []api.VRRPRefusal {
 	out := []api.VRRPRefusal{}
-	for result, t := range s.heard {
-		if result == accepted {
+	for result, t := range s.results {
+		if result == resultAccepted {
 			continue
 		}
 		out = append(out, api.VRRPRefusal{
 			Reason: result, Count: t.count, Device: t.last.key.link, VRID: uint8(t.last.key.vrid), Address: t.last.from.String(),
-			MAC: t.last.mac.String(), Text: t.last.err.Error(), AgoMS: election.Millis(now.Sub(t.last.at)),
+			MAC: t.last.mac.String(), Text: t.last.err.Error(), AgoMS: election.Millis(now.Sub(t.last.arrival)),
 		})
 	}
 	slices.SortFunc(out, func(a, b api.VRRPRefusal) int {

@@ -21,45 +21,45 @@ import (
 )
 
 // A gathering has what several parts of a report use.
-type gathering struct {
+type collector struct {
 	Source
-	ctx       context.Context // of all parts
-	hide      redact.Hider
-	config    *config.Config
-	clean     config.Config // the configuration without secrets
-	configErr error
-	status    core.Status
-	statusErr error
+	ctx            context.Context // of all parts
+	redactor       redact.Redactor
+	config         *config.Config
+	redactedConfig config.Config // the configuration without secrets
+	configErr      error
+	status         core.Status
+	statusErr      error
 }
 
-func (g *gathering) parts() []part {
-	survey := sync.OnceValues(g.survey)
-	state := sync.OnceValues(g.state)
-	all := []part{
+func (col *collector) archiveFiles() []archiveFile {
+	probe := sync.OnceValues(col.runDoctor)
+	state := sync.OnceValues(col.redactedState)
+	all := []archiveFile{
 		{"status.txt", "what quorate status says", func() (any, error) {
-			if g.statusErr != nil {
-				return nil, g.statusErr
+			if col.statusErr != nil {
+				return nil, col.statusErr
 			}
-			return func(p *termui.Page) { g.Status(p, g.status) }, nil
+			return func(p *termui.Page) { col.RenderStatus(p, col.status) }, nil
 		}},
-		{"status.json", "the same, with all fields", func() (any, error) { return g.status, g.statusErr }},
+		{"status.json", "the same, with all fields", func() (any, error) { return col.status, col.statusErr }},
 		{"doctor.txt", "what quorate doctor finds", func() (any, error) {
-			s, err := survey()
+			s, err := probe()
 			if err != nil {
 				return nil, err
 			}
 			return func(p *termui.Page) { doctortext.Write(p, s.Report) }, nil
 		}},
 		{"nodes.json", "what each node says of itself, its kernel, its devices and the cluster", func() (any, error) {
-			s, err := survey()
-			return s.Answers, errors.Join(err, silent(s.Answers))
+			s, err := probe()
+			return s.Answers, errors.Join(err, unreachableNodesError(s.Answers))
 		}},
 		{"config.yaml", "the configuration file, as it was understood", func() (any, error) {
-			if g.configErr != nil {
-				return nil, g.configErr
+			if col.configErr != nil {
+				return nil, col.configErr
 			}
-			text := config.Render(g.clean)
-			if at := g.config.Witness.At; at.IsValid() {
+			text := config.Render(col.redactedConfig)
+			if at := col.config.Witness.Addr; at.IsValid() {
 				text = fmt.Appendf(text, "# The line of the witness at %s is left out.\n", at)
 			}
 			return text, nil
@@ -77,48 +77,48 @@ func (g *gathering) parts() []part {
 			if err != nil {
 				return nil, err
 			}
-			return timing.Of(g.status, st.Document), nil
+			return timing.NewReport(col.status, st.Document), nil
 		}},
-		{"vrrp.json", "the VRRP routers that are heard", func() (any, error) { return g.Client.VRRP(g.ctx) }},
-		{"events.txt", "what the node heard last, and what it decided at each event", func() (any, error) { return g.Client.Core(g.ctx) }},
+		{"vrrp.json", "the VRRP routers that are heard", func() (any, error) { return col.Client.VRRP(col.ctx) }},
+		{"events.txt", "what the node heard last, and what it decided at each event", func() (any, error) { return col.Client.CoreTrace(col.ctx) }},
 		{"stacks.txt", "what each goroutine of the daemon does", func() (any, error) {
-			text, err := g.Client.Stacks(g.ctx)
-			return arguments.ReplaceAll(text, []byte("$1(…)")), err
+			text, err := col.Client.Stacks(col.ctx)
+			return stackArgsPattern.ReplaceAll(text, []byte("$1(…)")), err
 		}},
-		{"log.txt", "the end of the daemon's log", g.journal},
-		{"host.txt", "this host: load, memory, addresses, routes, rules, queues", g.hostFacts},
-		{"process.txt", "what the kernel says of the daemon's process", g.process},
+		{"log.txt", "the end of the daemon's log", col.collectJournal},
+		{"host.txt", "this host: load, memory, addresses, routes, rules, queues", col.collectHostInfo},
+		{"process.txt", "what the kernel says of the daemon's process", col.collectProcessInfo},
 	}
-	if g.statusErr != nil {
-		all = append(all, part{"left.json", "why the daemon ended, and what it left on the host", func() (any, error) {
-			return stale.Look(g.Config, ""), nil
+	if col.statusErr != nil {
+		all = append(all, archiveFile{"left.json", "why the daemon ended, and what it left on the host", func() (any, error) {
+			return stale.Inspect(col.ConfigFile, ""), nil
 		}})
 	}
 	return all
 }
 
 // state returns the cluster's replicated state, without secrets.
-func (g *gathering) state() (*fsm.State, error) {
-	st, err := g.Client.State(g.ctx)
+func (col *collector) redactedState() (*fsm.State, error) {
+	st, err := col.Client.State(col.ctx)
 	if err != nil {
 		return nil, err
 	}
-	return new(redact.Of(&g.hide, *st)), nil
+	return new(redact.Copy(&col.redactor, *st)), nil
 }
 
 // survey asks all nodes about themselves. If the daemon does not answer, it examines only this host.
-func (g *gathering) survey() (api.Survey, error) {
-	s, err := g.Client.Doctor(g.ctx, api.DoctorRequest{Full: true})
-	if err == nil || g.configErr != nil {
+func (col *collector) runDoctor() (api.DoctorResponse, error) {
+	s, err := col.Client.Doctor(col.ctx, api.DoctorRequest{Full: true})
+	if err == nil || col.configErr != nil {
 		return s, err
 	}
-	s.Report, err = admin.ExamineHost(g.ctx, g.config, g.Version, err)
+	s.Report, err = admin.DiagnoseHost(col.ctx, col.config, col.Version, err)
 	s.Answers = s.Report.Answers
 	return s, err
 }
 
 // silent returns an error that names the nodes that did not answer.
-func silent(all []doctor.Answer) (err error) {
+func unreachableNodesError(all []doctor.Reply) (err error) {
 	for _, a := range all {
 		if a.Facts == nil {
 			err = errors.Join(err, fmt.Errorf("%s does not answer: %s", a.Name, a.Problem))
@@ -129,4 +129,4 @@ func silent(all []doctor.Answer) (err error) {
 
 // arguments finds the arguments of functions in the stacks. They are words of memory, and can contain parts of a
 // secret.
-var arguments = regexp.MustCompile(`(?m)^([^\s].*)\(.*\)$`)
+var stackArgsPattern = regexp.MustCompile(`(?m)^([^\s].*)\(.*\)$`)

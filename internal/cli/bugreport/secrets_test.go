@@ -82,7 +82,7 @@ func (p *planter) plant(v reflect.Value) {
 				*at = append(*at, p.next(), "--token="+p.next())
 			case *[8]byte:
 				copy(at[:], p.next())
-			case *witness.Line:
+			case *witness.Token:
 				_, token, _ := strings.Cut(at.String(), "/")
 				p.secrets = append(p.secrets, token)
 			default:
@@ -125,7 +125,7 @@ func (d told) Snapshot(context.Context) (api.Snapshot, error) {
 }
 func (d told) Doctor(context.Context, api.DoctorRequest) (doctor.Report, error) {
 	st, _ := d.Status(context.Background())
-	return doctor.Report{Node: "n1", Daemon: true, Answers: []doctor.Answer{
+	return doctor.Report{Node: "n1", Daemon: true, Answers: []doctor.Reply{
 		{Name: "n1", Facts: &doctor.Facts{Name: "n1", Status: &st}}, {Name: "n2", Problem: "connection refused"}}}, nil
 }
 
@@ -166,7 +166,7 @@ func TestNoSecrets(t *testing.T) {
 
 	state := &fsm.State{Cluster: fsm.ClusterID{1}, Index: 7, Document: clone(t, cfg.Document), Revisions: []fsm.Revision{{Revision: 1, Document: clone(t, cfg.Document)}}}
 	p.plant(reflect.ValueOf(state).Elem()) // these secrets are different from those in the file
-	heard := core.AdvertHeard{Group: "web", Link: "eth0", From: netip.MustParseAddr("10.0.0.9"), Advert: vrrpcompat.Advert{Auth: vrrpcompat.Auth{Type: vrrpcompat.AuthSimple}}}
+	heard := core.AdvertReceived{Group: "web", Link: "eth0", From: netip.MustParseAddr("10.0.0.9"), Advert: vrrpcompat.Advert{Auth: vrrpcompat.Auth{Type: vrrpcompat.AuthSimple}}}
 	p.plant(reflect.ValueOf(&heard).Elem())
 	all := map[string]bool{}
 	fields(reflect.TypeOf(cfg), map[reflect.Type]bool{}, all)
@@ -177,22 +177,22 @@ func TestNoSecrets(t *testing.T) {
 		}
 	}
 
-	node := agent.New(agent.Config{Core: core.Config{Self: fsm.Node{ID: fsm.InstanceID{1}, Name: "n1"}, Lease: time.Second, Renew: time.Second / 3},
+	node := agent.New(agent.Config{Core: core.Config{Self: fsm.Node{ID: fsm.InstanceID{1}, Name: "n1"}, Lease: time.Second, RenewInterval: time.Second / 3},
 		Now:   func() election.Instant { return election.Instant(time.Hour) },
-		Fence: agent.Idle{}, Host: agent.Idle{}, Speaker: agent.Idle{}, Recorded: 100, Log: slog.New(slog.DiscardHandler)})
+		Fence: agent.Nop{}, Host: agent.Nop{}, VRRP: agent.Nop{}, EventLogSize: 100, Log: slog.New(slog.DiscardHandler)})
 	for _, ev := range []core.Event{core.Applied{State: state}, heard, core.Proposed{Command: fsm.Command{Replace: &fsm.Replace{Document: state.Document}}},
-		core.Checked{Check: "page", Why: "GET " + state.Document.Checks[0].HTTP.URL + ": refused"}} {
+		core.CheckResult{Check: "page", Reason: "GET " + state.Document.Checks[0].HTTP.URL + ": refused"}} {
 		node.Post(ev)
-		node.Turn(false)
+		node.RunOnce(false)
 	}
-	s, err := api.Listen(cfg.Socket, told{state: state}, api.Options{Version: "1", Log: slog.New(slog.DiscardHandler), Record: node.Record})
+	s, err := api.Listen(cfg.Socket, told{state: state}, api.Options{Version: "1", Log: slog.New(slog.DiscardHandler), CoreTrace: node.EventLog})
 	must.Do(t, err)
 	defer background.Run(t, s.Run)()
 	client := api.NewClient(cfg.Socket, "1")
 	defer client.Close()
 
-	r := Gather(t.Context(), Source{Client: client, Socket: cfg.Socket, Config: file, Version: "1",
-		Status: func(p *termui.Page, st core.Status) { fmt.Fprintln(p, st.Problems) }})
+	r := Gather(t.Context(), Source{Client: client, Socket: cfg.Socket, ConfigFile: file, Version: "1",
+		RenderStatus: func(p *termui.Page, st core.Status) { fmt.Fprintln(p, st.Problems) }})
 	files := open(t, r.Archive)
 	for _, name := range []string{"README.txt", "status.txt", "status.json", "nodes.json", "config.yaml", "document.yaml", "state.json", "events.txt", "stacks.txt", "host.txt"} {
 		if len(files[name]) == 0 {
@@ -245,7 +245,7 @@ func TestBrokenFile(t *testing.T) {
 	must.Do(t, os.WriteFile(file, []byte("cluster: prod\nchecks:\n  page: {http: \"ftp://me:s3cr0001@127.0.0.1/\"}\n"), 0o600))
 	client := api.NewClient(socket, "1")
 	defer client.Close()
-	r := Gather(t.Context(), Source{Client: client, Socket: socket, Config: file, Version: "1"})
+	r := Gather(t.Context(), Source{Client: client, Socket: socket, ConfigFile: file, Version: "1"})
 	files := open(t, r.Archive)
 	for name, text := range files {
 		if bytes.Contains(text, []byte("s3cr0001")) {

@@ -15,61 +15,61 @@ import (
 func Write(p *termui.Page, r doctor.Report) {
 	asked, answered := len(r.Nodes), 0
 	for _, n := range r.Nodes {
-		if n.Answered {
+		if n.Replied {
 			answered++
 		}
 	}
 	fmt.Fprintf(p, "cluster: %s  asked by: %s  %d of %s answered  in %.0f ms\n", cmp.Or(r.Cluster, "none"), r.Node,
-		answered, humanize.Count(asked, "node"), r.TookMS)
+		answered, humanize.Count(asked, "node"), r.ElapsedMS)
 	if !r.Daemon {
-		p.WriteString(p.Paint(termui.Warn, p.Wrap("no daemon runs here: these are this host's own facts, and nothing "+
+		p.WriteString(p.Render(termui.Warn, p.Wrap("no daemon runs here: these are this host's own facts, and nothing "+
 			"between nodes was looked at", "")) + "\n")
 	}
-	var well []string
-	for _, f := range gathered(r.Findings) {
+	var passed []string
+	for _, f := range mergeFindings(r.Findings) {
 		if f.AliasOf != "" {
 			continue
 		}
 		if f.Severity == doctor.OK {
-			well = append(well, findingLine(f))
+			passed = append(passed, findingLine(f))
 			continue
 		}
 		severity := strings.ToUpper(f.Severity.String())
 		line := p.Wrap(severity+"  "+findingLine(f), "  ")
-		p.WriteString("\n" + strings.Replace(line, severity, p.Paint(severityPaint(f.Severity), severity), 1) + "\n")
-		for _, part := range []struct{ name, text string }{{"why", f.Why}, {"mend", f.Mend}} {
+		p.WriteString("\n" + strings.Replace(line, severity, p.Render(severityStyle(f.Severity), severity), 1) + "\n")
+		for _, part := range []struct{ name, text string }{{"why", f.Impact}, {"mend", f.Advice}} {
 			if part.text != "" {
-				p.Indented("    ", "  %s: %s", part.name, part.text)
+				p.HangingLine("    ", "  %s: %s", part.name, part.text)
 			}
 		}
 	}
-	if len(well) > 0 {
-		p.WriteString("\n" + p.Paint(termui.Good, "well:") + "\n")
-		for _, line := range well {
-			p.Indented("    ", "  %s", line)
+	if len(passed) > 0 {
+		p.WriteString("\n" + p.Render(termui.Good, "well:") + "\n")
+		for _, line := range passed {
+			p.HangingLine("    ", "  %s", line)
 		}
 	}
 	p.WriteString("\n")
 	switch {
 	case r.Broken > 0:
-		p.Say(termui.Bad, "%s would break a failover", humanize.Count(r.Broken, "finding"))
+		p.StyledLine(termui.Bad, "%s would break a failover", humanize.Count(r.Broken, "finding"))
 	case r.Warnings > 0:
-		p.Say(termui.Warn, "nothing was found that would break a failover; %s", humanize.Count(r.Warnings, "warning"))
+		p.StyledLine(termui.Warn, "nothing was found that would break a failover; %s", humanize.Count(r.Warnings, "warning"))
 	default:
-		p.Say(termui.Good, "nothing was found that would break a failover")
+		p.StyledLine(termui.Good, "nothing was found that would break a failover")
 	}
 }
 
 // gathered joins findings that say the same about several nodes.
-func gathered(all []doctor.Finding) []doctor.Finding {
+func mergeFindings(all []doctor.Finding) []doctor.Finding {
 	var out []doctor.Finding
-	at := map[doctor.Finding]int{}
+	indexByFinding := map[doctor.Finding]int{}
 	for _, f := range all {
-		same := f
-		same.Node = ""
-		i, known := at[same]
+		key := f
+		key.Node = ""
+		i, known := indexByFinding[key]
 		if !known || f.Node == "" || f.To != "" {
-			at[same] = len(out)
+			indexByFinding[key] = len(out)
 			out = append(out, f)
 			continue
 		}
@@ -80,11 +80,11 @@ func gathered(all []doctor.Finding) []doctor.Finding {
 
 // findingLine returns a finding in one line, without its reason and advice.
 func findingLine(f doctor.Finding) string {
-	where := f.Node + humanize.With(" → ", f.To) + humanize.Aside(f.Device)
-	return f.ID + humanize.With("  ", where) + ": " + f.What
+	where := f.Node + humanize.Prefixed(" → ", f.To) + humanize.Parenthesize(f.Interface)
+	return f.ID + humanize.Prefixed("  ", where) + ": " + f.Message
 }
 
-func severityPaint(s doctor.Severity) termui.Paint {
+func severityStyle(s doctor.Severity) termui.Style {
 	switch s {
 	case doctor.Broken:
 		return termui.Bad

@@ -26,7 +26,7 @@ func Columns(e api.Event, now time.Time) []string {
 	}
 	switch e.Kind {
 	case fsm.EventOwner.String():
-		row[2], row[4] = cmp.Or(e.From, "nobody")+" → "+cmp.Or(e.To, "nobody"), Outage(e)
+		row[2], row[4] = cmp.Or(e.From, "nobody")+" → "+cmp.Or(e.To, "nobody"), DescribeOutage(e)
 		if e.Checks != "" {
 			row[3] += ": " + e.Checks
 		}
@@ -36,7 +36,7 @@ func Columns(e api.Event, now time.Time) []string {
 	case fsm.EventReopened.String():
 		row[2] = e.To + " again"
 		if e.OutageMS != nil {
-			row[4] = humanize.Glance(*e.OutageMS) + " without an owner"
+			row[4] = humanize.ShortDuration(*e.OutageMS) + " without an owner"
 		}
 	case fsm.EventDocument.String():
 		row[2] = fmt.Sprint("revision ", e.Revision)
@@ -53,30 +53,30 @@ func Columns(e api.Event, now time.Time) []string {
 }
 
 // Outage says how long nobody held a group, and which phases that time consists of.
-func Outage(e api.Event) string {
+func DescribeOutage(e api.Event) string {
 	if e.Phases == nil {
 		return ""
 	}
 	var parts []string
-	add := func(what string, ms float64) { parts = append(parts, what+" "+humanize.Number(ms)) }
+	add := func(phase string, ms float64) { parts = append(parts, phase+" "+humanize.BareMillis(ms)) }
 	if e.Phases.DetectedMS+e.Phases.ElectedMS > 0 {
 		add("detected", e.Phases.DetectedMS)
 		add("elected", e.Phases.ElectedMS)
 	}
 	if e.Phases.WaitedMS == nil {
-		if complete(e) {
+		if isComplete(e) {
 			return ""
 		}
-		return strings.TrimSuffix(fmt.Sprintf("no report of the new owner (%s ms)", humanize.All(parts)), " ( ms)")
+		return strings.TrimSuffix(fmt.Sprintf("no report of the new owner (%s ms)", humanize.Join(parts)), " ( ms)")
 	}
 	add("waited", *e.Phases.WaitedMS)
 	if e.Phases.BoundMS != nil && e.Phases.AnnouncedMS != nil {
 		add("bound", *e.Phases.BoundMS)
 		add("announced", *e.Phases.AnnouncedMS)
 	}
-	text := "(" + humanize.All(parts) + " ms)"
+	text := "(" + humanize.Join(parts) + " ms)"
 	if e.OutageMS != nil {
-		text = humanize.Glance(*e.OutageMS) + " without an owner " + text
+		text = humanize.ShortDuration(*e.OutageMS) + " without an owner " + text
 	}
 	return text
 }

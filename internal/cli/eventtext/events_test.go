@@ -31,32 +31,32 @@ func TestFollower(t *testing.T) {
 
 	after := func(all ...api.Event) api.Events { return api.Events{Index: 9, Events: all} }
 	f := Follower{After: 5}
-	if got := f.Take(after(early, next), now); len(got) > 0 || f.After != 5 {
+	if got := f.Process(after(early, next), now); len(got) > 0 || f.After != 5 {
 		t.Fatalf("shown at once: %v, and asks behind %d", got, f.After)
 	}
-	got := f.Take(after(whole, next), now.Add(time.Second))
+	got := f.Process(after(whole, next), now.Add(time.Second))
 	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "263 ms without an owner") || !strings.HasSuffix(text, "leads, term 3\n") || f.After != 9 {
 		t.Fatalf("with the report: %q", text)
 	}
 
 	f = Follower{After: 5}
-	f.Take(after(early, next), now)
-	got = f.Take(after(early, next), now.Add(patience))
+	f.Process(after(early, next), now)
+	got = f.Process(after(early, next), now.Add(holdBackTimeout))
 	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "no report of the new owner (detected 250, elected 0 ms)") {
 		t.Fatalf("without a report: %q", text)
 	}
 	whole.Updated = 10
-	if got := f.Take(after(whole), now); len(got) != 1 || !strings.Contains(lines(got, now), "263 ms") {
+	if got := f.Process(after(whole), now); len(got) != 1 || !strings.Contains(lines(got, now), "263 ms") {
 		t.Fatalf("the report came late: %v", got)
 	}
 
 	// What was shown before is not shown again with what comes after the one that is held back.
 	f = Follower{After: 4}
 	before := api.Event{Index: 5, Updated: 8, At: now, Kind: "owner", Group: "db", To: "n1", Phases: whole.Phases}
-	if got := f.Take(after(before, early), now); len(got) != 1 {
+	if got := f.Process(after(before, early), now); len(got) != 1 {
 		t.Fatal(got)
 	}
-	if got := f.Take(after(before, early), now.Add(time.Second)); len(got) != 0 {
+	if got := f.Process(after(before, early), now.Add(time.Second)); len(got) != 0 {
 		t.Errorf("shown twice: %v", got)
 	}
 }

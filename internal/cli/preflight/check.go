@@ -53,73 +53,73 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 		return r, err
 	}
 	cfg, err := config.Host{Name: os.Hostname, Addresses: config.HostAddresses,
-		Elsewhere: func(cfg *config.Config) bool { return elsewhere(cfg, links) != "" }}.Parse(r.File, text)
+		IsNonMember: func(cfg *config.Config) bool { return notANodeReason(cfg, links) != "" }}.Parse(r.File, text)
 	if err != nil {
-		return r, r.add(err)
+		return r, r.addConfigErrors(err)
 	}
 	r.Notes, r.Warnings = cfg.Taken, append(r.Warnings, cfg.Warnings...)
-	if why := elsewhere(cfg, links); why != "" {
-		r.Notes = append([]string{why}, cfg.Taken...)
+	if reason := notANodeReason(cfg, links); reason != "" {
+		r.Notes = append([]string{reason}, cfg.Taken...)
 		if err := config.CheckLimits(cfg); err != nil {
-			return r, r.add(err)
+			return r, r.addConfigErrors(err)
 		}
-		r.Valid, r.Plan = true, planOf(cfg, nil)
+		r.Valid, r.Plan = true, newPlan(cfg, nil)
 		return r, nil
 	}
 	if links, err = Links(cfg.Document); err != nil {
 		return r, err
 	}
 	present := links
-	links = r.besideKeepalived(cfg, links)
-	if err := r.add(config.CheckHost(cfg, links)); err != nil {
+	links = r.excludeKeepalivedVIPs(cfg, links)
+	if err := r.addConfigErrors(config.CheckHost(cfg, links)); err != nil {
 		return r, err
 	}
 	n := len(r.Errors)
 	if cfg.Role == fsm.Member {
 		for _, p := range installed.Missing(cfg.Document) {
-			r.Warnings = append(r.Warnings, cfg.At(p).Error())
+			r.Warnings = append(r.Warnings, cfg.ErrorFor(p).Error())
 		}
 	}
 	if cfg.Election == config.ElectRaft {
-		r.keys(cfg)
+		r.checkKeys(cfg)
 	}
-	r.Starts = len(r.Errors) == n && checkOf(file, cfg)(cfg, present) == nil
+	r.Starts = len(r.Errors) == n && selectStartupCheck(file, cfg)(cfg, present) == nil
 	r.OK = len(r.Errors) == 0
 	if r.OK {
-		r.Plan = planOf(cfg, config.WithoutVIPs(cfg.Document, links))
-		r.fence(cfg)
-		r.settings(cfg, links)
-		r.witness(ctx, cfg)
+		r.Plan = newPlan(cfg, config.WithoutVIPs(cfg.Document, links))
+		r.checkFence(cfg)
+		r.checkHostSettings(cfg, links)
+		r.checkWitness(ctx, cfg)
 	}
 	return r, nil
 }
 
 // besideKeepalived returns the devices without the addresses that a running keepalived holds and that quorate is
 // to take over. During a migration such addresses are no error, so it only adds a warning for each.
-func (r *Report) besideKeepalived(cfg *config.Config, links []config.Link) []config.Link {
-	theirs := running.Addresses()
+func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) []config.Link {
+	keepalivedAddrs := running.Addresses()
 	var held []netip.Addr
 	serves := func(l config.Link, addr netip.Addr) bool {
 		return slices.ContainsFunc(cfg.Document.Groups, func(g fsm.Group) bool {
-			return slices.Contains(g.Addrs(), addr) && (!fsm.OneLink(addr) || config.DeviceOf(g, addr, links) == l.Name)
+			return slices.Contains(g.Addrs(), addr) && (!fsm.OneLink(addr) || config.VIPInterface(g, addr, links) == l.Name)
 		})
 	}
 	for _, l := range links {
 		for _, a := range l.Addresses {
-			if addr := a.Prefix.Addr(); a.Permanent && !l.Loopback && slices.Contains(theirs, addr) && serves(l, addr) {
+			if addr := a.Prefix.Addr(); a.Permanent && !l.Loopback && slices.Contains(keepalivedAddrs, addr) && serves(l, addr) {
 				held = append(held, addr)
-				r.warn("keepalived holds %s on %s of this host, and quorate does not start beside it. When its turn comes "+
+				r.warnf("keepalived holds %s on %s of this host, and quorate does not start beside it. When its turn comes "+
 					"(docs/migrate.md): systemctl disable --now keepalived && systemctl enable --now quorate", a.Prefix, l.Name)
 			}
 		}
 	}
-	return config.Without(links, func(a config.LinkAddress) bool { return slices.Contains(held, a.Prefix.Addr()) })
+	return config.WithoutAddresses(links, func(a config.LinkAddress) bool { return slices.Contains(held, a.Prefix.Addr()) })
 }
 
 // fence adds to the plan how the fence would be attached on this host. It warns if that could not be done, and if the
 // fence of another cluster's daemon guards an address of this one. It adds nothing if the user who runs the check may not
 // find that out.
-func (r *Report) fence(cfg *config.Config) {
+func (r *Report) checkFence(cfg *config.Config) {
 	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF {
 		return
 	}
@@ -132,35 +132,35 @@ func (r *Report) fence(cfg *config.Config) {
 		return
 	}
 	if err != nil {
-		r.warn("fence: the node would hold nothing: %v", err)
+		r.warnf("fence: the node would hold nothing: %v", err)
 	}
 	others, _ := fence.Others(host.FenceTag(cfg.Cluster)) // without them there is nothing to warn of
 	for _, a := range cfg.Document.Addrs() {
 		if slices.ContainsFunc(others, func(o fence.Other) bool { return slices.Contains(o.Guarded, a) }) {
-			r.warn("%s", host.InTwo(a))
+			r.warnf("%s", host.DuplicateVIPMessage(a))
 			return // one is enough if the cluster has got another name
 		}
 	}
 }
 
 // settings warns of this host's settings by which clients would get no answer.
-func (r *Report) settings(cfg *config.Config, links []config.Link) {
+func (r *Report) checkHostSettings(cfg *config.Config, links []config.Link) {
 	if cfg.Role != fsm.Member {
 		return
 	}
-	uses := collect.Uses(cfg.Document, func(g fsm.Group, a netip.Addr) string { return config.DeviceOf(g, a, links) })
-	for _, s := range diagnose.Settings(&doctor.Facts{Devices: collect.Describe(uses, nil)}) {
-		r.warn("%s; %s", s.What, s.Do)
+	uses := collect.InterfaceUses(cfg.Document, func(g fsm.Group, a netip.Addr) string { return config.VIPInterface(g, a, links) })
+	for _, s := range diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(uses, nil)}) {
+		r.warnf("%s; %s", s.Description, s.Hint)
 	}
 }
 
 // warn adds a warning about the file as a whole.
-func (r *Report) warn(format string, args ...any) {
+func (r *Report) warnf(format string, args ...any) {
 	r.Warnings = append(r.Warnings, r.File+": "+fmt.Sprintf(format, args...))
 }
 
 // add adds the errors that are about the file to the report. It returns any other error.
-func (r *Report) add(err error) error {
+func (r *Report) addConfigErrors(err error) error {
 	all, ok := errors.AsType[config.Errors](err)
 	if !ok {
 		return err
@@ -171,20 +171,20 @@ func (r *Report) add(err error) error {
 
 // keys checks the files with the keys that protect the nodes' traffic. If the user who runs the check
 // may not read one of them, it adds a warning.
-func (r *Report) keys(cfg *config.Config) {
+func (r *Report) checkKeys(cfg *config.Config) {
 	if t := cfg.TLS; t != nil {
 		if _, err := (peerlink.TLSFiles{CA: t.CA, Cert: t.Cert, Key: t.Key}).Credentials(); err != nil {
-			r.secret("tls", err)
+			r.addKeyError("tls", err)
 		}
 	}
 	if _, err := peerlink.LoadKeys(cfg.KeyFile); err != nil {
-		r.secret("key_file", err)
+		r.addKeyError("key_file", err)
 	}
 }
 
-func (r *Report) secret(path string, err error) {
+func (r *Report) addKeyError(path string, err error) {
 	if errors.Is(err, fs.ErrPermission) {
-		r.warn("%s: not checked: %v; check as the daemon's user", path, err)
+		r.warnf("%s: not checked: %v; check as the daemon's user", path, err)
 		return
 	}
 	r.Errors = append(r.Errors, &config.Error{File: r.File, Path: path, Text: err.Error()})

@@ -29,8 +29,8 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 			return err
 		}
 		for cluster, warnings := range map[string]int{"first": 0, "second": 1} {
-			r := Report{Plan: &Plan{membership: &membership{}}}
-			r.fence(&config.Config{Cluster: cluster, Role: fsm.Member, Election: config.ElectRaft, Fence: config.BPF,
+			r := Report{Plan: &Plan{clusterPlan: &clusterPlan{}}}
+			r.checkFence(&config.Config{Cluster: cluster, Role: fsm.Member, Election: config.ElectRaft, Fence: config.BPF,
 				Document: fsm.Document{Groups: []fsm.Group{{Addresses: []netip.Prefix{gateway}}}}})
 			if len(r.Warnings) != warnings || warnings > 0 && !strings.Contains(r.Warnings[0], "one cluster can have it on several") {
 				t.Errorf("cluster %s: %q", cluster, r.Warnings)

@@ -9,9 +9,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestElsewhere checks which machines count as a node. A machine is one if it has a node's address or a
+// TestNotANodeReason checks which machines count as a node. A machine is one if it has a node's address or a
 // data directory. With election: vrrp it is one if it has a device for a group.
-func TestElsewhere(t *testing.T) {
+func TestNotANodeReason(t *testing.T) {
 	const cluster = "cluster: prod\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\nkey_file: /k\nvips: {web: {addresses: [10.0.0.200/24]}}\n"
 	const router = "election: vrrp\nsocket: /nowhere/s\nvips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51}}}\n"
 	for name, tc := range map[string]struct {
@@ -30,7 +30,7 @@ func TestElsewhere(t *testing.T) {
 			cfg := must.Get(config.Host{Name: func() (string, error) { return "n1", nil }}.Parse("a file", []byte(tc.text)))(t)
 			links := []config.Link{{Name: "lo", Loopback: true, Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("127.0.0.1/8")}}},
 				{Name: "eth0", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix(tc.has)}}}}
-			if got := elsewhere(cfg, links); got == "" != (tc.want == "") || !strings.Contains(got, tc.want) {
+			if got := notANodeReason(cfg, links); got == "" != (tc.want == "") || !strings.Contains(got, tc.want) {
 				t.Errorf("%q, want %q", got, tc.want)
 			}
 		})

@@ -17,8 +17,8 @@ func TestClusterLimitsApplyOnAnyMachine(t *testing.T) {
 		groups, addressesEach int
 		keys, want            string
 	}{
-		"at the limit": {config.MostGroups, 2, "", ""},
-		"groups":       {config.MostGroups + 1, 1, "", "has 2001 groups"},
+		"at the limit": {config.MaxGroups, 2, "", ""},
+		"groups":       {config.MaxGroups + 1, 1, "", "has 2001 groups"},
 		"addresses":    {17, 241, "", "has 4097 addresses"},
 		"encoded size": {300, 1, "hooks: {active: [/h, " + strings.Repeat("x", 3200) + "]}", "nodes can send each other at most"},
 	} {

@@ -28,26 +28,28 @@ func Load(file string) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	return cfg, fit(cfg, links, checkOf(file, cfg))
+	return cfg, validateWith(cfg, links, selectStartupCheck(file, cfg))
 }
 
 // checkOf returns the check that the host must pass for the daemon to start. It depends on whether this
 // host was a member before.
-func checkOf(file string, cfg *config.Config) func(*config.Config, []config.Link) error {
-	if l, _ := guard.Known(file, cfg); !l.Empty() { // an error is reported later, when the fence is opened
+func selectStartupCheck(file string, cfg *config.Config) func(*config.Config, []config.Link) error {
+	if l, _ := guard.Load(file, cfg); !l.IsEmpty() { // an error is reported later, when the fence is opened
 		return config.CheckMember
 	}
-	if there, err := os.ReadDir(cfg.DataDir); len(there) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist)) {
-		return config.CheckFirst
+	if entries, err := os.ReadDir(cfg.DataDir); len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist)) {
+		return config.CheckFirstStart
 	}
 	return config.CheckNode
 }
 
 // Fit fails if the daemon cannot run on a host with these devices. If only some groups cannot be served
 // there, it adds a warning for each to the configuration, because the daemon serves the others.
-func Fit(cfg *config.Config, links []config.Link) error { return fit(cfg, links, config.CheckNode) }
+func ValidateForHost(cfg *config.Config, links []config.Link) error {
+	return validateWith(cfg, links, config.CheckNode)
+}
 
-func fit(cfg *config.Config, links []config.Link, check func(*config.Config, []config.Link) error) error {
+func validateWith(cfg *config.Config, links []config.Link, check func(*config.Config, []config.Link) error) error {
 	for _, e := range config.CheckGroups(cfg, links) {
 		cfg.Warnings = append(cfg.Warnings, e.Error()+" (the daemon runs without, and serves the rest)")
 	}
@@ -56,7 +58,7 @@ func fit(cfg *config.Config, links []config.Link, check func(*config.Config, []c
 
 // Links returns the network devices of this host with their addresses, in the kernel's order. They are meant for config.CheckHost, and have
 // the host's own routes and rules with which those of a document could collide.
-func Links(beside fsm.Document) ([]config.Link, error) {
+func Links(doc fsm.Document) ([]config.Link, error) {
 	links, err := rtnetlink.Dump("this host's devices", netlink.LinkList)
 	if err != nil {
 		return nil, err
@@ -78,21 +80,21 @@ func Links(beside fsm.Document) ([]config.Link, error) {
 		}
 		link := config.Link{Name: a.Name, AltNames: a.AltNames, Loopback: a.Flags&net.FlagLoopback != 0}
 		if l.Type() == "macvlan" || l.Type() == "macvtap" {
-			link.Macvlan = "?"
-			if below := names[a.ParentIndex]; below != "" && a.NetNsID < 0 {
-				link.Macvlan = below
+			link.MacvlanParent = "?"
+			if parent := names[a.ParentIndex]; parent != "" && a.NetNsID < 0 {
+				link.MacvlanParent = parent
 			}
 		}
-		link.Answered = link.Loopback && kernel.AnswersForLoopback()
-		for _, at := range addrs {
-			if at.LinkIndex == a.Index {
+		link.AnswersARP = link.Loopback && kernel.AnswersForLoopback()
+		for _, addr := range addrs {
+			if addr.LinkIndex == a.Index {
 				link.Addresses = append(link.Addresses, config.LinkAddress{
-					Prefix:    rtnetlink.PrefixOf(at.IPNet),
-					Permanent: at.Flags&unix.IFA_F_PERMANENT != 0 || uint32(at.ValidLft) == math.MaxUint32,
+					Prefix:    rtnetlink.PrefixOf(addr.IPNet),
+					Permanent: addr.Flags&unix.IFA_F_PERMANENT != 0 || uint32(addr.ValidLft) == math.MaxUint32,
 				})
 			}
 		}
 		out = append(out, link)
 	}
-	return out, addRoutes(out, names, beside)
+	return out, addHostRoutes(out, names, doc)
 }

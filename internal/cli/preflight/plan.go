@@ -19,48 +19,48 @@ type Plan struct {
 	Node        string `json:"node"`         // the node's name
 	Socket      string `json:"socket"`       // the socket for commands
 	// the address of the web page and the metrics; absent if they are not served
-	HTTP        string  `json:"http,omitempty"`
-	*membership         // absent with election: vrrp
-	VIPs        []group `json:"vips"`             // the groups
-	Checks      []check `json:"checks,omitempty"` // the checks that they name
+	HTTP         string            `json:"http,omitempty"`
+	*clusterPlan                   // absent with election: vrrp
+	VIPs         []groupPlan       `json:"vips"`             // the groups
+	Checks       []healthCheckPlan `json:"checks,omitempty"` // the checks that they name
 }
 
 // A membership is the node's part in its cluster.
-type membership struct {
+type clusterPlan struct {
 	Role    string         `json:"role"`     // member or witness
 	Address netip.AddrPort `json:"address"`  // the host and port for the other nodes
 	Peers   []string       `json:"peers"`    // the nodes of the cluster, by host and port
 	DataDir string         `json:"data_dir"` // where the node keeps its log
 	Fence   string         `json:"fence"`    // bpf or lifetime
 	// how the fence is attached to the devices: tcx or clsact; absent if that could not be found out
-	FenceAttached   string      `json:"fence_attached,omitempty"`
-	LeaseMS         float64     `json:"lease_ms"`          // the lease
-	RenewMS         float64     `json:"renew_ms"`          // the time between two renewals of the lease
-	WorstFailoverMS float64     `json:"worst_failover_ms"` // a lost owner is replaced within this time
-	Witness         *witnessWay `json:"witness,omitempty"` // the witness of many clusters; absent if the file names none
+	FenceAttached   string       `json:"fence_attached,omitempty"`
+	LeaseMS         float64      `json:"lease_ms"`          // the lease
+	RenewMS         float64      `json:"renew_ms"`          // the time between two renewals of the lease
+	WorstFailoverMS float64      `json:"worst_failover_ms"` // a lost owner is replaced within this time
+	Witness         *witnessPlan `json:"witness,omitempty"` // the witness of many clusters; absent if the file names none
 }
 
-type group struct {
-	Name      string    `json:"name"`                // the group's name
-	Addresses []address `json:"addresses"`           // its addresses
-	Routes    []route   `json:"routes,omitempty"`    // the routes that go with them
-	Rules     []rule    `json:"rules,omitempty"`     // rules for policy routing
-	Placement string    `json:"placement,omitempty"` // how the owner is chosen; absent with election: vrrp
+type groupPlan struct {
+	Name      string        `json:"name"`                // the group's name
+	Addresses []addressPlan `json:"addresses"`           // its addresses
+	Routes    []routePlan   `json:"routes,omitempty"`    // the routes that go with them
+	Rules     []rulePlan    `json:"rules,omitempty"`     // rules for policy routing
+	Placement string        `json:"placement,omitempty"` // how the owner is chosen; absent with election: vrrp
 	// the checks that say whether a node may hold it, and how well
 	Checks []string `json:"checks,omitempty"`
 	// the first of the groups with which it moves as one; absent if it is that one, or alone
 	MovesWith string           `json:"moves_with,omitempty"`
 	Priority  map[string]uint8 `json:"priority,omitempty"` // of the nodes that the file names; absent with election: vrrp
 	// when it goes back to a better node; absent if it does not, and with election: vrrp
-	Preempt          *preempt `json:"preempt,omitempty"`
-	Announce         announce `json:"announce"`          // how often its addresses are announced
-	ResetConnections bool     `json:"reset_connections"` // its TCP connections are reset in a planned move
+	Preempt          *preemptPlan `json:"preempt,omitempty"`
+	Announce         announcePlan `json:"announce"`          // how often its addresses are announced
+	ResetConnections bool         `json:"reset_connections"` // its TCP connections are reset in a planned move
 	// for how long its open TCP connections go on at the old host after a planned move; absent if they do not
-	KeepConnectionsMS float64 `json:"keep_connections_ms,omitempty"`
-	VRRP              *vrrp   `json:"vrrp,omitempty"` // absent if it sends no adverts
+	KeepConnectionsMS float64   `json:"keep_connections_ms,omitempty"`
+	VRRP              *vrrpPlan `json:"vrrp,omitempty"` // absent if it sends no adverts
 }
 
-type address struct {
+type addressPlan struct {
 	Address       netip.Prefix `json:"address"`                 // with its prefix length
 	Device        string       `json:"device,omitempty"`        // absent on a witness
 	Scope         string       `json:"scope,omitempty"`         // absent if it is global
@@ -69,7 +69,7 @@ type address struct {
 }
 
 // A route is an fsm.Route with names for JSON.
-type route struct {
+type routePlan struct {
 	To        netip.Prefix `json:"to"`               // the destination
 	Via       netip.Addr   `json:"via,omitzero"`     // the next hop
 	Interface string       `json:"device,omitempty"` // absent on a witness
@@ -80,7 +80,7 @@ type route struct {
 }
 
 // A rule is an fsm.Rule with names for JSON.
-type rule struct {
+type rulePlan struct {
 	From      netip.Prefix `json:"from,omitzero"`      // the source of the packets
 	To        netip.Prefix `json:"to,omitzero"`        // their destination
 	Interface string       `json:"device,omitempty"`   // the device on which the packets come in
@@ -89,12 +89,12 @@ type rule struct {
 	Priority  uint32       `json:"priority,omitempty"` // absent if the kernel chooses it
 }
 
-type announce struct {
+type announcePlan struct {
 	Repeat    int     `json:"repeat"`     // how often the addresses are announced after a takeover
 	RefreshMS float64 `json:"refresh_ms"` // the time between further announcements; 0 if there are none
 }
 
-type vrrp struct {
+type vrrpPlan struct {
 	ID         uint8    `json:"id"`          // the virtual router id
 	Version    string   `json:"version"`     // 2, 3 or both
 	Priority   uint8    `json:"priority"`    // the priority that its adverts state
@@ -104,30 +104,30 @@ type vrrp struct {
 	Unicast    []string `json:"unicast"`     // the unicast peers; empty if the adverts are multicast
 	VMAC       bool     `json:"vmac"`        // the addresses have a virtual MAC address
 	// what happens if a router outside has a better claim: yield or hold; absent with election: vrrp
-	Outranked string   `json:"outranked,omitempty"`
-	Preempt   *preempt `json:"preempt,omitempty"` // when it takes over from a worse router; only with election: vrrp
+	Outranked string       `json:"outranked,omitempty"`
+	Preempt   *preemptPlan `json:"preempt,omitempty"` // when it takes over from a worse router; only with election: vrrp
 }
 
-type preempt struct {
-	Yes     bool    `json:"yes"`      // it takes over from a worse router
+type preemptPlan struct {
+	Enabled bool    `json:"yes"`      // it takes over from a worse router
 	DelayMS float64 `json:"delay_ms"` // how long it waits before that
 }
 
-func planOf(cfg *config.Config, links []config.Link) *Plan {
+func newPlan(cfg *config.Config, links []config.Link) *Plan {
 	p := &Plan{Election: cfg.Election.String(), Cluster: cfg.Cluster, Node: cfg.Node, Socket: cfg.Socket,
-		HTTP: cfg.HTTP, VIPs: []group{}, Checks: slicesx.Map(cfg.Document.Checks, understood)}
+		HTTP: cfg.HTTP, VIPs: []groupPlan{}, Checks: slicesx.Map(cfg.Document.Checks, newHealthCheckPlan)}
 	if cfg.Election == config.ElectRaft {
 		p.SingleOwner = true
-		p.membership = &membership{
-			Role: cfg.Role.String(), Address: cfg.Address, Peers: humanize.Texts(cfg.Peers), DataDir: cfg.DataDir, Fence: cfg.Fence.String(),
+		p.clusterPlan = &clusterPlan{
+			Role: cfg.Role.String(), Address: cfg.Address, Peers: humanize.Strings(cfg.Peers), DataDir: cfg.DataDir, Fence: cfg.Fence.String(),
 			LeaseMS: election.Millis(cfg.Lease), RenewMS: election.Millis(cfg.Renew),
 			WorstFailoverMS: election.Millis(config.WorstFailover(cfg.Lease, cfg.Grace())),
-			Witness:         witnessOf(cfg),
+			Witness:         newWitnessPlan(cfg),
 		}
 	}
 	heads := cfg.Document.Heads()
 	for i, g := range cfg.Document.Groups {
-		p.VIPs = append(p.VIPs, groupOf(cfg, g, links))
+		p.VIPs = append(p.VIPs, newGroupPlan(cfg, g, links))
 		if p.SingleOwner && heads[i] != i {
 			p.VIPs[i].MovesWith = cfg.Document.Groups[heads[i]].Name
 		}
@@ -135,48 +135,48 @@ func planOf(cfg *config.Config, links []config.Link) *Plan {
 	return p
 }
 
-func groupOf(cfg *config.Config, g fsm.Group, links []config.Link) group {
-	pg := group{
-		Name: g.Name, Announce: announce{g.Announce.Repeat, election.Millis(g.Announce.Refresh)},
+func newGroupPlan(cfg *config.Config, g fsm.Group, links []config.Link) groupPlan {
+	pg := groupPlan{
+		Name: g.Name, Announce: announcePlan{g.Announce.Repeat, election.Millis(g.Announce.Refresh)},
 		ResetConnections: !g.KeepConnections && g.KeepFor == 0, KeepConnectionsMS: election.Millis(g.KeepFor), Checks: g.Checks,
 	}
 	if cfg.Election == config.ElectRaft {
 		pg.Placement, pg.Priority = g.Placement.String(), g.Priority
 		if g.Preempt.Yes {
-			pg.Preempt = &preempt{Yes: true, DelayMS: election.Millis(g.Preempt.Delay)}
+			pg.Preempt = &preemptPlan{Enabled: true, DelayMS: election.Millis(g.Preempt.Delay)}
 		}
 	}
-	here := cfg.Role != fsm.Witness
+	canHoldVIPs := cfg.Role != fsm.Witness
 	for _, a := range g.Addresses {
 		s := g.Specs[a.Addr()]
-		pa := address{Address: a, Label: s.Label, NoPrefixRoute: s.NoPrefixRoute}
+		pa := addressPlan{Address: a, Label: s.Label, NoPrefixRoute: s.NoPrefixRoute}
 		if s.Scope != 0 {
 			pa.Scope = s.Scope.String()
 		}
-		if here {
-			pa.Device = config.DeviceOf(g, a.Addr(), links)
+		if canHoldVIPs {
+			pa.Device = config.VIPInterface(g, a.Addr(), links)
 		}
 		pg.Addresses = append(pg.Addresses, pa)
 	}
 	for _, r := range g.Routes {
-		way := route(r)
-		way.Interface = ""
-		if here {
-			way.Interface = config.RouteDevice(g, r, links)
+		planned := routePlan(r)
+		planned.Interface = ""
+		if canHoldVIPs {
+			planned.Interface = config.RouteInterface(g, r, links)
 		}
-		pg.Routes = append(pg.Routes, way)
+		pg.Routes = append(pg.Routes, planned)
 	}
 	for _, r := range g.Rules {
-		pg.Rules = append(pg.Rules, rule(r))
+		pg.Rules = append(pg.Rules, rulePlan(r))
 	}
 	if g.VRRP.ID != 0 {
-		pg.VRRP = vrrpOf(cfg, g)
+		pg.VRRP = newVRRPPlan(cfg, g)
 	}
 	return pg
 }
 
-func vrrpOf(cfg *config.Config, g fsm.Group) *vrrp {
-	v := &vrrp{
+func newVRRPPlan(cfg *config.Config, g fsm.Group) *vrrpPlan {
+	v := &vrrpPlan{
 		ID: g.VRRP.ID, Version: fmt.Sprint(g.VRRP.Version), Priority: g.VRRP.Priority,
 		IntervalMS: election.Millis(g.VRRP.Interval),
 		Checksum:   g.VRRP.Checksum.String(), Password: g.VRRP.Password != "", VMAC: g.VMAC,
@@ -186,7 +186,7 @@ func vrrpOf(cfg *config.Config, g fsm.Group) *vrrp {
 		v.Version = "both"
 	}
 	if cfg.Election == config.ElectVRRP {
-		v.Preempt = &preempt{Yes: g.Preempt.Yes, DelayMS: election.Millis(g.Preempt.Delay)}
+		v.Preempt = &preemptPlan{Enabled: g.Preempt.Yes, DelayMS: election.Millis(g.Preempt.Delay)}
 	} else {
 		v.Outranked = g.VRRP.Outranked.String()
 	}

@@ -34,7 +34,7 @@ checks:
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, got, _ := strings.Cut(planOf(cfg, links).Text(), "group ")
+	_, got, _ := strings.Cut(newPlan(cfg, links).Text(), "group ")
 	want := `web: 10.0.0.200/24 on eth0, 10.0.0.201/24 on eth0 (label eth0:x, no route for its network); placement priority; no VRRP adverts
   checked by page, proxy; priority of n1 150, n2 100; goes back to a better node after 5 s
   route to 0.0.0.0/0 via 10.0.0.254 on eth0, table 100

@@ -16,7 +16,7 @@ import (
 
 // addRoutes adds the host's own routes and rules to its devices, as far as a document's routes and rules could collide with them or
 // need them. A router can have a million others.
-func addRoutes(links []config.Link, names map[int]string, doc fsm.Document) error {
+func addHostRoutes(links []config.Link, names map[int]string, doc fsm.Document) error {
 	wanted, rules := map[netip.Prefix]bool{}, false
 	for _, g := range doc.Groups {
 		for _, r := range g.Routes {
@@ -25,25 +25,25 @@ func addRoutes(links []config.Link, names map[int]string, doc fsm.Document) erro
 		rules = rules || len(g.Rules) > 0
 	}
 	if len(links) > 0 && len(wanted) > 0 {
-		own, err := rtnetlink.Dump("this host's routes", func() ([]netlink.Route, error) { return ownRoutes(wanted) })
+		dumped, err := rtnetlink.Dump("this host's routes", func() ([]netlink.Route, error) { return listHostRoutes(wanted) })
 		if err != nil {
 			return err
 		}
-		for _, r := range own {
-			l := linkOf(links, names[r.LinkIndex])
+		for _, r := range dumped {
+			l := findLinkOrLoopback(links, names[r.LinkIndex])
 			via, _ := netip.AddrFromSlice(r.Gw)
-			l.Routes = append(l.Routes, fsm.Route{To: prefixOf(r.Dst, r.Family), Via: via.Unmap(), Interface: names[r.LinkIndex],
+			l.Routes = append(l.Routes, fsm.Route{To: destinationPrefix(r.Dst, r.Family), Via: via.Unmap(), Interface: names[r.LinkIndex],
 				Table: uint32(r.Table), Metric: uint32(r.Priority)})
 		}
 	}
 	if len(links) == 0 || !rules {
 		return nil
 	}
-	own, err := rtnetlink.Dump("this host's rules", func() ([]netlink.Rule, error) { return netlink.RuleList(netlink.FAMILY_ALL) })
-	for _, r := range own {
-		if !isOurs(int(r.Protocol)) {
-			l := linkOf(links, "")
-			l.Rules = append(l.Rules, fsm.Rule{From: fromOf(r.Src), To: fromOf(r.Dst), Interface: r.IifName, Mark: r.Mark, Table: uint32(r.Table),
+	dumped, err := rtnetlink.Dump("this host's rules", func() ([]netlink.Rule, error) { return netlink.RuleList(netlink.FAMILY_ALL) })
+	for _, r := range dumped {
+		if !isManagedProtocol(int(r.Protocol)) {
+			l := findLinkOrLoopback(links, "")
+			l.Rules = append(l.Rules, fsm.Rule{From: rulePrefix(r.Src), To: rulePrefix(r.Dst), Interface: r.IifName, Mark: r.Mark, Table: uint32(r.Table),
 				Priority: uint32(r.Priority)})
 		}
 	}
@@ -51,15 +51,15 @@ func addRoutes(links []config.Link, names map[int]string, doc fsm.Document) erro
 }
 
 // isOurs reports whether the daemon has made a route or rule, or the keepalived from which somebody is moving over.
-func isOurs(protocol int) bool {
+func isManagedProtocol(protocol int) bool {
 	return protocol == kernel.Protocol || protocol == unix.RTPROT_KEEPALIVED
 }
 
 // ownRoutes returns the host's routes to the wanted destinations, and those that lead to a neighbour without a next hop.
-func ownRoutes(wanted map[netip.Prefix]bool) (out []netlink.Route, err error) {
+func listHostRoutes(wanted map[netip.Prefix]bool) (out []netlink.Route, err error) {
 	err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE, func(r netlink.Route) bool {
 		direct := r.Gw == nil && r.Via == nil && len(r.MultiPath) == 0 && r.Type == unix.RTN_UNICAST
-		if r.Table != unix.RT_TABLE_LOCAL && !isOurs(int(r.Protocol)) && (direct || wanted[prefixOf(r.Dst, r.Family)]) {
+		if r.Table != unix.RT_TABLE_LOCAL && !isManagedProtocol(int(r.Protocol)) && (direct || wanted[destinationPrefix(r.Dst, r.Family)]) {
 			out = append(out, r)
 		}
 		return true
@@ -68,7 +68,7 @@ func ownRoutes(wanted map[netip.Prefix]bool) (out []netlink.Route, err error) {
 }
 
 // linkOf returns the device of a name, or else the loopback device.
-func linkOf(links []config.Link, name string) *config.Link {
+func findLinkOrLoopback(links []config.Link, name string) *config.Link {
 	i := slices.IndexFunc(links, func(l config.Link) bool { return l.Name == name })
 	if i < 0 {
 		i = max(0, slices.IndexFunc(links, func(l config.Link) bool { return l.Loopback }))
@@ -77,7 +77,7 @@ func linkOf(links []config.Link, name string) *config.Link {
 }
 
 // prefixOf returns a destination. The default route has none, or one of length 0.
-func prefixOf(n *net.IPNet, family int) netip.Prefix {
+func destinationPrefix(n *net.IPNet, family int) netip.Prefix {
 	if p := rtnetlink.PrefixOf(n); p.IsValid() {
 		return p
 	}
@@ -88,7 +88,7 @@ func prefixOf(n *net.IPNet, family int) netip.Prefix {
 }
 
 // fromOf returns the addresses for which a rule is; zero: any.
-func fromOf(n *net.IPNet) netip.Prefix {
+func rulePrefix(n *net.IPNet) netip.Prefix {
 	if p := rtnetlink.PrefixOf(n); p.Bits() > 0 {
 		return p
 	}

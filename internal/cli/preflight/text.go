@@ -15,14 +15,14 @@ import (
 // Text writes the plan for people.
 func (p *Plan) Text() string {
 	b := &strings.Builder{}
-	if m := p.membership; m != nil {
+	if m := p.clusterPlan; m != nil {
 		fmt.Fprintf(b, "node %s of cluster %s: %s, at %s, TCP and UDP\n", p.Node, p.Cluster, m.Role, m.Address)
 		fmt.Fprintf(b, "forms or finds the cluster with %s: %s\n", humanize.Count(len(m.Peers), "peer"),
-			humanize.All(m.Peers))
+			humanize.Join(m.Peers))
 		fmt.Fprintf(b, "votes are kept in %s; the API is on %s\n", m.DataDir, p.Socket)
 		fmt.Fprintf(b, "lease %s, asked for every %s, kept by fence %s; a lost owner is replaced within %s at worst\n",
-			humanize.Exact(m.LeaseMS), humanize.Exact(m.RenewMS), diagnose.Fence(m.Fence, m.FenceAttached),
-			humanize.Exact(math.Ceil(m.WorstFailoverMS*10)/10))
+			humanize.PreciseDuration(m.LeaseMS), humanize.PreciseDuration(m.RenewMS), diagnose.DescribeFence(m.Fence, m.FenceAttached),
+			humanize.PreciseDuration(math.Ceil(m.WorstFailoverMS*10)/10))
 		if m.Witness != nil {
 			b.WriteString(m.Witness.text() + "\n")
 		}
@@ -37,7 +37,7 @@ func (p *Plan) Text() string {
 		b.WriteString("no VIP groups\n")
 	}
 	for _, g := range p.VIPs {
-		p.groupText(b, g)
+		p.writeGroup(b, g)
 	}
 	for _, c := range p.Checks {
 		b.WriteString(c.text() + "\n")
@@ -45,9 +45,9 @@ func (p *Plan) Text() string {
 	return b.String()
 }
 
-func (p *Plan) groupText(b *strings.Builder, g group) {
-	fmt.Fprintf(b, "group %s: %s%s", g.Name, humanize.All(slicesx.Map(g.Addresses, address.text)), humanize.With("; placement ", g.Placement))
-	if p.membership != nil && p.Role == fsm.Witness.String() {
+func (p *Plan) writeGroup(b *strings.Builder, g groupPlan) {
+	fmt.Fprintf(b, "group %s: %s%s", g.Name, humanize.Join(slicesx.Map(g.Addresses, addressPlan.text)), humanize.Prefixed("; placement ", g.Placement))
+	if p.clusterPlan != nil && p.Role == fsm.Witness.String() {
 		b.WriteString("; never held here")
 	}
 	if g.VRRP == nil {
@@ -55,7 +55,7 @@ func (p *Plan) groupText(b *strings.Builder, g group) {
 	} else {
 		b.WriteString(g.VRRP.text() + "\n")
 	}
-	if c := g.choice(); c != "" {
+	if c := g.placementText(); c != "" {
 		b.WriteString("  " + c + "\n")
 	}
 	for _, r := range g.Routes {
@@ -70,46 +70,46 @@ func (p *Plan) groupText(b *strings.Builder, g group) {
 	}
 	if g.KeepConnectionsMS > 0 {
 		fmt.Fprintf(b, "\n  after a planned move its open TCP connections go on at the old host for up to %s: two hosts serve clients meanwhile, which the "+
-			"primary of a database must not", humanize.Exact(g.KeepConnectionsMS))
-		if p.membership != nil && p.Fence == config.Lifetime.String() {
+			"primary of a database must not", humanize.PreciseDuration(g.KeepConnectionsMS))
+		if p.clusterPlan != nil && p.Fence == config.Lifetime.String() {
 			b.WriteString("; this node resets them, because of fence: lifetime")
 		}
 	}
 	b.WriteByte('\n')
 }
 
-func (a address) text() string {
-	odd := humanize.Joined(", ", humanize.With("scope ", a.Scope), humanize.With("label ", a.Label))
+func (a addressPlan) text() string {
+	options := humanize.JoinNonEmpty(", ", humanize.Prefixed("scope ", a.Scope), humanize.Prefixed("label ", a.Label))
 	if a.NoPrefixRoute {
-		odd = humanize.Joined(", ", odd, "no route for its network")
+		options = humanize.JoinNonEmpty(", ", options, "no route for its network")
 	}
-	return a.Address.String() + humanize.With(" on ", a.Device) + humanize.Aside(odd)
+	return a.Address.String() + humanize.Prefixed(" on ", a.Device) + humanize.Parenthesize(options)
 }
 
-func (r route) text() string {
-	way := humanize.With(" via ", r.Via) + humanize.With(" on ", r.Interface)
+func (r routePlan) text() string {
+	nextHop := humanize.Prefixed(" via ", r.Via) + humanize.Prefixed(" on ", r.Interface)
 	if r.OnLink {
-		way += ", which is on the link"
+		nextHop += ", which is on the link"
 	}
-	return "route to " + r.To.String() + way + humanize.With(" from ", r.Source) + humanize.With(", table ", r.Table) +
-		humanize.With(", metric ", r.Metric)
+	return "route to " + r.To.String() + nextHop + humanize.Prefixed(" from ", r.Source) + humanize.Prefixed(", table ", r.Table) +
+		humanize.Prefixed(", metric ", r.Metric)
 }
 
-func (r rule) text() string {
-	return "rule for traffic" + humanize.With(" from ", r.From) + humanize.With(" to ", r.To) + humanize.With(" in by ", r.Interface) +
-		humanize.With(" with mark ", r.Mark) + fmt.Sprintf(": table %d", r.Table) + humanize.With(", priority ", r.Priority)
+func (r rulePlan) text() string {
+	return "rule for traffic" + humanize.Prefixed(" from ", r.From) + humanize.Prefixed(" to ", r.To) + humanize.Prefixed(" in by ", r.Interface) +
+		humanize.Prefixed(" with mark ", r.Mark) + fmt.Sprintf(": table %d", r.Table) + humanize.Prefixed(", priority ", r.Priority)
 }
 
-func (a announce) text() string {
+func (a announcePlan) text() string {
 	s := "announced " + humanize.Count(a.Repeat, "time") + " after a takeover"
 	if a.RefreshMS > 0 {
-		s += ", then every " + humanize.Exact(a.RefreshMS)
+		s += ", then every " + humanize.PreciseDuration(a.RefreshMS)
 	}
 	return s
 }
 
-func (v *vrrp) text() string {
-	s := fmt.Sprintf("; VRRP id %d, priority %d, an advert every %s", v.ID, v.Priority, humanize.Exact(v.IntervalMS))
+func (v *vrrpPlan) text() string {
+	s := fmt.Sprintf("; VRRP id %d, priority %d, an advert every %s", v.ID, v.Priority, humanize.PreciseDuration(v.IntervalMS))
 	switch v.Version {
 	case "both":
 		s += " in versions 3 and 2"
@@ -119,7 +119,7 @@ func (v *vrrp) text() string {
 	if v.Password {
 		s += " with a password"
 	}
-	s += humanize.With(" to ", humanize.All(v.Unicast))
+	s += humanize.Prefixed(" to ", humanize.Join(v.Unicast))
 	if v.VMAC {
 		s += fmt.Sprintf(" from the virtual MAC address; what clients send to it comes in by a device qv4-%d-… or qv6-%[1]d-…, which a firewall has to let pass too", v.ID)
 	}
@@ -128,10 +128,10 @@ func (v *vrrp) text() string {
 	}
 	switch p := v.Preempt; {
 	case p == nil:
-	case !p.Yes:
+	case !p.Enabled:
 		s += "; leaves a worse router alone"
 	default:
-		s += "; takes over from a worse router" + humanize.With(" after ", p.after())
+		s += "; takes over from a worse router" + humanize.Prefixed(" after ", p.delayText())
 	}
 	return s
 }

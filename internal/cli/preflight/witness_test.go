@@ -12,10 +12,10 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestWayToTheWitness checks what is said about witnesses at several distances. A lease must last six ways.
-func TestWayToTheWitness(t *testing.T) {
+// TestWitnessLatency checks what is said about witnesses at several distances. A lease must last six ways.
+func TestWitnessLatency(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)).Public().(ed25519.PublicKey)
-	line := witness.NewLine(netip.MustParseAddrPort("198.51.100.7:7950"), key, witness.Ticket{})
+	line := witness.NewToken(netip.MustParseAddrPort("198.51.100.7:7950"), key, witness.Ticket{})
 	text := "cluster: prod\nnode: n1\naddress: 10.0.0.1:7950\npeers: [10.0.0.1:7950, 10.0.0.2:7950]\nkey_file: /k\nwitness: " + line.String() + "\nvips: {web: {addresses: [10.0.0.200/24]}}\n"
 	for name, tc := range map[string]struct {
 		lease, plan, warning string
@@ -30,9 +30,9 @@ func TestWayToTheWitness(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := must.Get(config.Parse("a file", []byte(text+tc.lease)))(t)
-			r := Report{Plan: planOf(cfg, nil)}
+			r := Report{Plan: newPlan(cfg, nil)}
 			if tc.trip != 0 {
-				r.reaches(cfg, tc.trip)
+				r.recordWitnessLatency(cfg, tc.trip)
 			}
 			if got := r.Plan.Text(); !strings.Contains(got, tc.plan) {
 				t.Errorf("the plan is\n%s\nwant %s", got, tc.plan)

@@ -16,17 +16,17 @@ type Files struct {
 	Key    []byte // the text of the key file
 }
 
-const header = `# Written by quorate init. Every key, explained: quorate check --example
+const configHeader = `# Written by quorate init. Every key, explained: quorate check --example
 # What this file does here: quorate check %s
 `
 
 // Vacant fails if the host is a node already. It is one if the configuration exists or a daemon has left votes in dataDir.
-func Vacant(file, dataDir string) error {
+func CheckUninitialized(file, dataDir string) error {
 	if _, err := os.Stat(file); err == nil {
 		return fmt.Errorf("%s is there and is not replaced: this host has been set up. To let others join, run `quorate init --invite`; "+
 			"to begin anew, `quorate init --undo`, which removes what makes this host a node", file)
 	}
-	if kept, err := os.ReadDir(dataDir); err == nil && len(kept) > 0 {
+	if entries, err := os.ReadDir(dataDir); err == nil && len(entries) > 0 {
 		return fmt.Errorf("%s has the votes of an earlier node on this host: put its configuration back at %s, "+
 			"or, if it was removed from its cluster or that is no more, remove the directory", dataDir, file)
 	}
@@ -38,24 +38,24 @@ func Vacant(file, dataDir string) error {
 func (f Files) Write(path string) error {
 	for _, dir := range []string{filepath.Dir(path), filepath.Dir(f.Config.KeyFile)} {
 		if err := os.MkdirAll(dir, 0o750); err != nil {
-			return explainWrite(dir, err)
+			return wrapWriteError(dir, err)
 		}
 	}
-	if err := create(f.Config.KeyFile, f.Key, 0o600); err != nil {
+	if err := createExclusive(f.Config.KeyFile, f.Key, 0o600); err != nil {
 		return err
 	}
-	text := append(fmt.Appendf(nil, header, path), config.Render(*f.Config)...)
-	if err := create(path, text, 0o640); err != nil {
+	text := append(fmt.Appendf(nil, configHeader, path), config.Render(*f.Config)...)
+	if err := createExclusive(path, text, 0o640); err != nil {
 		return errors.Join(err, os.Remove(f.Config.KeyFile))
 	}
 	return nil
 }
 
 // create writes a new file. If that fails half-way, it removes the file.
-func create(path string, text []byte, mode fs.FileMode) error {
+func createExclusive(path string, text []byte, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
-		return explainWrite(path, err)
+		return wrapWriteError(path, err)
 	}
 	_, err = f.Write(text)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
@@ -64,7 +64,7 @@ func create(path string, text []byte, mode fs.FileMode) error {
 	return nil
 }
 
-func explainWrite(path string, err error) error {
+func wrapWriteError(path string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		return fmt.Errorf("%s is there and is not replaced: remove it if nothing uses it any more, and try again", path)

@@ -36,20 +36,20 @@ type Answers struct {
 const DefaultGroup = "web"
 
 // flags has the flag of the command line for each key of the file.
-var flags = []struct{ key, flag string }{
+var flagsByConfigKey = []struct{ key, flag string }{
 	{"vips", "--vip"}, {"peers", "--peers"}, {"address", "--address"}, {"node", "--node"}, {"cluster", "--cluster"}, {"witness", "--witness"},
 }
 
 // First makes the files of a cluster's first node from the answers. The configuration is to be written to path, and the key
 // beside it. links are the devices of this host. First checks the configuration as any other, but writes nothing.
-func First(a Answers, path string, links []config.Link) (Files, error) {
-	peers := []string{values.WithPort(a.Address)}
-	for _, p := range nodes(a.Peers) {
-		if !slices.Contains(peers, p) && !slices.Equal(a.Peers, []string{Alone}) {
+func FirstNodeFiles(a Answers, path string, links []config.Link) (Files, error) {
+	peers := []string{values.WithDefaultPort(a.Address)}
+	for _, p := range splitPeers(a.Peers) {
+		if !slices.Contains(peers, p) && !slices.Equal(a.Peers, []string{NoneAnswer}) {
 			peers = append(peers, p)
 		}
 	}
-	slices.SortFunc(peers, byAddress)
+	slices.SortFunc(peers, compareAddrPorts)
 	type group struct {
 		Addresses []string `yaml:"addresses,flow"`
 		Interface string   `yaml:"interface,omitempty"`
@@ -63,10 +63,10 @@ func First(a Answers, path string, links []config.Link) (Files, error) {
 		if groups[name] == nil {
 			groups[name] = &group{Interface: a.Interface}
 		}
-		groups[name].Addresses = append(groups[name].Addresses, withLength(address, links))
+		groups[name].Addresses = append(groups[name].Addresses, withPrefixLength(address, links))
 	}
 	file := map[string]any{
-		"cluster": a.Cluster, "node": a.Node, "address": values.WithPort(a.Address), "peers": peers,
+		"cluster": a.Cluster, "node": a.Node, "address": values.WithDefaultPort(a.Address), "peers": peers,
 		"key_file": filepath.Join(filepath.Dir(path), "cluster.key"), "vips": groups,
 	}
 	if a.Witness != "" {
@@ -81,13 +81,13 @@ func First(a Answers, path string, links []config.Link) (Files, error) {
 		err = config.CheckHost(cfg, links)
 	}
 	if err != nil {
-		return Files{}, byFlag(err)
+		return Files{}, toFlagErrors(err)
 	}
 	return Files{Config: cfg, Key: peerlink.GenerateKey()}, nil
 }
 
 // byFlag changes errors so that they name flags. The places in the file would help nobody, since the user has not seen the file.
-func byFlag(err error) error {
+func toFlagErrors(err error) error {
 	all, ok := errors.AsType[config.Errors](err)
 	if !ok {
 		return err
@@ -95,7 +95,7 @@ func byFlag(err error) error {
 	var out []error
 	for _, e := range all {
 		name := e.Path
-		for _, f := range flags {
+		for _, f := range flagsByConfigKey {
 			if strings.HasPrefix(e.Path, f.key) {
 				name = f.flag
 			}
@@ -103,7 +103,7 @@ func byFlag(err error) error {
 		if strings.HasSuffix(e.Path, ".interface") {
 			name = "--interface"
 		}
-		text := e.Text + humanize.With(", got ", e.Value) + humanize.With("; ", strings.ReplaceAll(e.Do, "write interface:", "write --interface"))
+		text := e.Text + humanize.Prefixed(", got ", e.Value) + humanize.Prefixed("; ", strings.ReplaceAll(e.Hint, "write interface:", "write --interface"))
 		out = append(out, &flagError{name, text})
 	}
 	return errors.Join(out...)
@@ -115,10 +115,10 @@ type flagError struct{ flag, text string }
 func (e *flagError) Error() string { return e.flag + ": " + e.text }
 
 // nodes returns the addresses that the user wrote for other nodes, each with a port. There may be several in one text.
-func nodes(peers []string) (out []string) {
+func splitPeers(peers []string) (out []string) {
 	for _, p := range peers {
 		for one := range strings.FieldsFuncSeq(p, func(r rune) bool { return r <= ' ' || r == ';' || r == ',' }) {
-			out = append(out, values.WithPort(one))
+			out = append(out, values.WithDefaultPort(one))
 		}
 	}
 	return out
@@ -126,9 +126,9 @@ func nodes(peers []string) (out []string) {
 
 // withLength adds the prefix length to an address without one. The length is that of the host's network that contains the
 // address.
-func withLength(s string, links []config.Link) string {
+func withPrefixLength(s string, links []config.Link) string {
 	a, err := netip.ParseAddr(s)
-	names := config.DevicesFor(a, links)
+	names := config.InterfacesFor(a, links)
 	if err != nil || len(names) == 0 {
 		return s
 	}
@@ -144,63 +144,63 @@ func withLength(s string, links []config.Link) string {
 }
 
 // byAddress compares two nodes by their addresses as numbers, so that 10.0.0.9 comes before 10.0.0.10.
-func byAddress(a, b string) int {
+func compareAddrPorts(a, b string) int {
 	x, _ := netip.ParseAddrPort(a)
 	y, _ := netip.ParseAddrPort(b)
 	return cmp.Or(x.Compare(y), cmp.Compare(a, b))
 }
 
 // An Own is one of this host's addresses, by which other hosts could reach it.
-type Own struct {
-	Address netip.Addr
-	Device  string
+type LocalAddr struct {
+	Address   netip.Addr
+	Interface string
 }
 
 // OwnAddresses returns this host's addresses. Those that the other nodes probably use come first: addresses on the device of
 // the default route, then IPv4 before IPv6, then private before public ones.
-func OwnAddresses(links []config.Link) ([]Own, error) {
+func LocalAddrs(links []config.Link) ([]LocalAddr, error) {
 	routes, err := rtnetlink.Dump("this host's routes", func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, err
 	}
-	out := -1 // the device of the default route
+	defaultIndex := -1 // the device of the default route
 	for _, r := range routes {
 		if r.Dst == nil || r.Dst.IP.IsUnspecified() {
-			out = r.LinkIndex
+			defaultIndex = r.LinkIndex
 			break
 		}
 	}
-	way := ""
-	if l, err := netlink.LinkByIndex(out); err == nil {
-		way = l.Attrs().Name
+	defaultInterface := ""
+	if l, err := netlink.LinkByIndex(defaultIndex); err == nil {
+		defaultInterface = l.Attrs().Name
 	}
-	return ownAddresses(links, way), nil
+	return rankLocalAddrs(links, defaultInterface), nil
 }
 
-func ownAddresses(links []config.Link, way string) []Own {
-	var all []Own
+func rankLocalAddrs(links []config.Link, defaultInterface string) []LocalAddr {
+	var all []LocalAddr
 	for _, l := range links {
 		for _, a := range l.Addresses {
 			if ip := a.Prefix.Addr(); !l.Loopback && ip.IsGlobalUnicast() {
-				all = append(all, Own{ip, l.Name})
+				all = append(all, LocalAddr{ip, l.Name})
 			}
 		}
 	}
-	rank := func(o Own) (n int) {
-		for i, good := range []bool{o.Address.IsPrivate(), o.Address.Is4(), o.Device == way} {
+	rank := func(o LocalAddr) (n int) {
+		for i, good := range []bool{o.Address.IsPrivate(), o.Address.Is4(), o.Interface == defaultInterface} {
 			if !good {
 				n += 1 << i
 			}
 		}
 		return n
 	}
-	slices.SortStableFunc(all, func(a, b Own) int { return cmp.Compare(rank(a), rank(b)) })
+	slices.SortStableFunc(all, func(a, b LocalAddr) int { return cmp.Compare(rank(a), rank(b)) })
 	return all
 }
 
 // Towards returns the address from which this host's kernel sends to another host. It is not valid if there is no route to it.
-func Towards(other netip.Addr) netip.Addr {
-	routes, err := netlink.RouteGet(other.AsSlice())
+func RouteSource(dst netip.Addr) netip.Addr {
+	routes, err := netlink.RouteGet(dst.AsSlice())
 	if err != nil || len(routes) == 0 {
 		return netip.Addr{}
 	}
@@ -211,26 +211,28 @@ func Towards(other netip.Addr) netip.Addr {
 // Likeliest guesses the address by which the other nodes reach this host. If one of the peers is an address of this host, it
 // is that one. Else it is the address from which this host sends to a peer, which towards returns. If there is none either,
 // it is the host's first address. It is empty if the host has no address.
-func Likeliest(own []Own, peers []string, towards func(netip.Addr) netip.Addr) string {
-	has := func(a netip.Addr) bool { return slices.ContainsFunc(own, func(o Own) bool { return o.Address == a }) }
+func GuessNodeAddress(local []LocalAddr, peers []string, routeSource func(netip.Addr) netip.Addr) string {
+	isLocal := func(a netip.Addr) bool {
+		return slices.ContainsFunc(local, func(o LocalAddr) bool { return o.Address == a })
+	}
 	var others []netip.Addr
-	for _, p := range nodes(peers) {
-		at, err := netip.ParseAddrPort(p)
+	for _, p := range splitPeers(peers) {
+		addr, err := netip.ParseAddrPort(p)
 		if err != nil {
 			continue // the checks will say later what is wrong with it
 		}
-		if has(at.Addr()) {
+		if isLocal(addr.Addr()) {
 			return p
 		}
-		others = append(others, at.Addr())
+		others = append(others, addr.Addr())
 	}
 	for _, o := range others {
-		if from := towards(o); has(from) {
+		if from := routeSource(o); isLocal(from) {
 			return from.String()
 		}
 	}
-	if len(own) == 0 {
+	if len(local) == 0 {
 		return ""
 	}
-	return own[0].Address.String()
+	return local[0].Address.String()
 }

@@ -24,23 +24,23 @@ import (
 //
 // Whoever knows its secret may fetch them. Both sides derive their TLS keys from the secret, and so each proves to the other
 // that it knows the secret. So nobody without the secret can answer in the place of the node that invites.
-type Invitation struct {
-	At     netip.AddrPort // where the node serves the invitation
-	Until  time.Time      // when it ends, in whole seconds
-	secret [16]byte       // so long that nobody can guess it, even with a recorded connection
+type JoinToken struct {
+	Addr    netip.AddrPort // where the node serves the invitation
+	Expires time.Time      // when it ends, in whole seconds
+	secret  [16]byte       // so long that nobody can guess it, even with a recorded connection
 }
 
 // NewInvitation makes an invitation with a new secret. Some chat and mail programs change hyphens and underscores, so it tries
 // up to 100 secrets to find a token without them. At some times that is not possible, because the encoded end of the invitation
 // has one itself. Then it returns the token with the fewest.
-func NewInvitation(at netip.AddrPort, until time.Time) (best Invitation) {
-	fewest := tokenLetters + 1
+func NewJoinToken(addr netip.AddrPort, expires time.Time) (best JoinToken) {
+	fewest := payloadChars + 1
 	for i := 0; i < 100 && fewest > 0; i++ {
-		v := Invitation{At: at, Until: until.Truncate(time.Second)}
-		rand.Read(v.secret[:]) // never fails: package crypto/rand ends the program instead
-		text := v.token()
-		if odd := strings.Count(text, "-") + strings.Count(text, "_"); odd < fewest {
-			best, fewest = v, odd
+		t := JoinToken{Addr: addr, Expires: expires.Truncate(time.Second)}
+		rand.Read(t.secret[:]) // never fails: package crypto/rand ends the program instead
+		text := t.encodePayload()
+		if punctuation := strings.Count(text, "-") + strings.Count(text, "_"); punctuation < fewest {
+			best, fewest = t, punctuation
 		}
 	}
 	return best
@@ -48,36 +48,36 @@ func NewInvitation(at netip.AddrPort, until time.Time) (best Invitation) {
 
 // A token has the secret, the time when the invitation ends, and a checksum of both and the address.
 const (
-	tokenSize    = 16 + 4 + 4
-	tokenLetters = tokenSize * 4 / 3
+	payloadBytes = 16 + 4 + 4
+	payloadChars = payloadBytes * 4 / 3
 )
 
 // String returns the line that the user pastes on another node. It contains the secret.
-func (v Invitation) String() string { return v.At.String() + "/" + v.token() }
+func (t JoinToken) String() string { return t.Addr.String() + "/" + t.encodePayload() }
 
-func (v Invitation) token() string {
-	b := binary.BigEndian.AppendUint32(v.secret[:], uint32(v.Until.Unix()))
-	return base64.RawURLEncoding.EncodeToString(tokentext.Seal(v.At, b))
+func (t JoinToken) encodePayload() string {
+	b := binary.BigEndian.AppendUint32(t.secret[:], uint32(t.Expires.Unix()))
+	return base64.RawURLEncoding.EncodeToString(tokentext.AppendChecksum(t.Addr, b))
 }
 
 // ParseInvitation finds an invitation in a text that a user pasted. No error contains the secret.
-func ParseInvitation(text string) (Invitation, error) {
-	v, err := tokentext.Line(text, tokenLetters, decode)
+func ParseJoinToken(text string) (JoinToken, error) {
+	t, err := tokentext.Parse(text, payloadChars, decodePayload)
 	if err != nil {
-		return v, fmt.Errorf("the invitation %w: copy the whole line that `quorate init` has printed on the first node", err)
+		return t, fmt.Errorf("the invitation %w: copy the whole line that `quorate init` has printed on the first node", err)
 	}
-	return v, nil
+	return t, nil
 }
 
 // decode reads a token, and checks that it belongs to the address.
-func decode(at netip.AddrPort, token string) (v Invitation, ok bool) {
-	b, err := base64.RawURLEncoding.Strict().DecodeString(token)
-	if err != nil || len(b) != tokenSize || !bytes.Equal(b, tokentext.Seal(at, b[:20])) {
-		return v, false
+func decodePayload(addr netip.AddrPort, payload string) (t JoinToken, ok bool) {
+	b, err := base64.RawURLEncoding.Strict().DecodeString(payload)
+	if err != nil || len(b) != payloadBytes || !bytes.Equal(b, tokentext.AppendChecksum(addr, b[:20])) {
+		return t, false
 	}
-	copy(v.secret[:], b)
-	v.At, v.Until = at, time.Unix(int64(binary.BigEndian.Uint32(b[16:])), 0)
-	return v, true
+	copy(t.secret[:], b)
+	t.Addr, t.Expires = addr, time.Unix(int64(binary.BigEndian.Uint32(b[16:])), 0)
+	return t, true
 }
 
 // A side is one end of a connection. Each side has its own key. So an attacker cannot pass a check by sending a side's own
@@ -85,12 +85,12 @@ func decode(at netip.AddrPort, token string) (v Invitation, ok bool) {
 type side string
 
 const (
-	inviting side = "quorate invitation: the node that invites"
-	joining  side = "quorate invitation: the node that joins"
+	serverSide side = "quorate invitation: the node that invites"
+	clientSide side = "quorate invitation: the node that joins"
 )
 
-func (v Invitation) key(s side) ed25519.PrivateKey {
-	seed, err := hkdf.Key(sha256.New, v.secret[:], nil, string(s), ed25519.SeedSize)
+func (t JoinToken) deriveKey(s side) ed25519.PrivateKey {
+	seed, err := hkdf.Key(sha256.New, t.secret[:], nil, string(s), ed25519.SeedSize)
 	if err != nil {
 		panic(fmt.Sprintf("setup: derive a key: %v", err)) // only for lengths past 8160
 	}
@@ -98,14 +98,14 @@ func (v Invitation) key(s side) ed25519.PrivateKey {
 }
 
 // errStranger means that the other side does not know the invitation's secret.
-var errStranger = errors.New("it does not know the invitation's secret")
+var errWrongSecret = errors.New("it does not know the invitation's secret")
 
 // tls returns the TLS settings of one side.
-func (v Invitation) tls(own, other side) (*tls.Config, error) {
-	want := v.key(other).Public().(ed25519.PublicKey)
-	return peerlink.BareTLS(v.key(own), func(key ed25519.PublicKey) error {
+func (t JoinToken) tlsConfig(local, remote side) (*tls.Config, error) {
+	want := t.deriveKey(remote).Public().(ed25519.PublicKey)
+	return peerlink.BareTLS(t.deriveKey(local), func(key ed25519.PublicKey) error {
 		if !want.Equal(key) {
-			return errStranger
+			return errWrongSecret
 		}
 		return nil
 	})

@@ -28,7 +28,7 @@ var here = []config.Link{
 	{Name: "eth0", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("10.0.0.9/16")}, {Prefix: netip.MustParsePrefix("fd00::9/64")}}},
 }
 
-func TestFirst(t *testing.T) {
+func TestFirstNodeFiles(t *testing.T) {
 	good := func(change func(*Answers)) Answers {
 		a := Answers{Cluster: "prod", Node: "n1", Address: "10.0.0.9", Peers: []string{"10.0.0.10", "10.0.0.8:7000"}, VIPs: []string{"10.0.0.200"}}
 		change(&a)
@@ -46,7 +46,7 @@ func TestFirst(t *testing.T) {
 		"groups": {answers: good(func(a *Answers) { a.VIPs = []string{"db=10.0.0.201/16", "10.0.0.200", "db=fd00::201"} }),
 			want: "vips:\n  db:\n    addresses: [10.0.0.201/16, 'fd00::201/64']\n  web:"},
 		"a device":                      {answers: good(func(a *Answers) { a.VIPs, a.Interface = []string{"192.0.2.200/24"}, "eth1" }), want: "interface: eth1"},
-		"alone":                         {answers: good(func(a *Answers) { a.Peers = []string{Alone} }), want: "peers: ['10.0.0.9:7950']"},
+		"alone":                         {answers: good(func(a *Answers) { a.Peers = []string{NoneAnswer} }), want: "peers: ['10.0.0.9:7950']"},
 		"two nodes":                     {answers: good(func(a *Answers) { a.Peers = a.Peers[:1] }), want: "--peers: two nodes are no safe cluster", wrong: true},
 		"nodes in one text":             {answers: good(func(a *Answers) { a.Peers = []string{"10.0.0.8; 10.0.0.10 "} }), want: "peers: ['10.0.0.8:7950', '10.0.0.9:7950', '10.0.0.10:7950']"},
 		"a port behind IPv6":            {answers: good(func(a *Answers) { a.Peers[0] = "fd00::1:7950" }), want: "--peers: must be ADDRESS:PORT, got fd00::1:7950; write \"[fd00::1]:7950\"", wrong: true},
@@ -59,7 +59,7 @@ func TestFirst(t *testing.T) {
 		"a node's own address":          {answers: good(func(a *Answers) { a.VIPs = []string{"10.0.0.9/16"} }), want: "--", wrong: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, err := First(tc.answers, "/x/quorate.yaml", here)
+			f, err := FirstNodeFiles(tc.answers, "/x/quorate.yaml", here)
 			got := fmt.Sprint(err)
 			if err == nil {
 				got = string(config.Render(*f.Config))
@@ -71,23 +71,23 @@ func TestFirst(t *testing.T) {
 	}
 }
 
-// TestOwnAddresses checks that the address by which the others most likely reach this host comes first.
-func TestOwnAddresses(t *testing.T) {
+// TestLocalAddrsOrder checks that the address by which the others most likely reach this host comes first.
+func TestLocalAddrsOrder(t *testing.T) {
 	for way, want := range map[string]string{"eth0": "10.0.0.9", "eth1": "203.0.113.7", "": "10.0.0.9"} {
-		own := ownAddresses(here, way)
+		own := rankLocalAddrs(here, way)
 		if len(own) != 3 || own[0].Address.String() != want {
 			t.Errorf("with the way out by %q: %v, want %s first", way, own, want)
 		}
 	}
-	if own := ownAddresses([]config.Link{here[1], {Name: "eth1", Addresses: here[2].Addresses[1:]}}, "eth1"); !own[0].Address.Is4() {
+	if own := rankLocalAddrs([]config.Link{here[1], {Name: "eth1", Addresses: here[2].Addresses[1:]}}, "eth1"); !own[0].Address.Is4() {
 		t.Errorf("of a public IPv4 address and a private IPv6 one the latter comes first: %v", own)
 	}
 }
 
-// TestLikeliest checks that the proposed address is the one by which the other nodes reach this host, even if the default route
+// TestGuessNodeAddress checks that the proposed address is the one by which the other nodes reach this host, even if the default route
 // uses another device.
-func TestLikeliest(t *testing.T) {
-	own := ownAddresses(here, "eth1")
+func TestGuessNodeAddress(t *testing.T) {
+	own := rankLocalAddrs(here, "eth1")
 	towards := func(a netip.Addr) netip.Addr {
 		for _, l := range here[1:] {
 			for _, la := range l.Addresses {
@@ -100,7 +100,7 @@ func TestLikeliest(t *testing.T) {
 	}
 	for peers, want := range map[string]string{
 		"":                            "203.0.113.7",
-		Alone:                         "203.0.113.7",
+		NoneAnswer:                    "203.0.113.7",
 		"10.0.0.8 10.0.0.9:7000":      "10.0.0.9:7000", // this host is in the list itself
 		"10.0.0.8:7000 10.0.0.10":     "10.0.0.9",
 		"[fd00::8]:7950 [fd00::a]:1":  "fd00::9",
@@ -108,23 +108,23 @@ func TestLikeliest(t *testing.T) {
 		"192.0.2.8 192.0.2.10":        "203.0.113.7",
 		"203.0.113.8 203.0.113.9:795": "203.0.113.7",
 	} {
-		if got := Likeliest(own, strings.Fields(peers), towards); got != want {
+		if got := GuessNodeAddress(own, strings.Fields(peers), towards); got != want {
 			t.Errorf("with the nodes %q: %s, want %s", peers, got, want)
 		}
 	}
-	if got := Likeliest(nil, nil, towards); got != "" {
+	if got := GuessNodeAddress(nil, nil, towards); got != "" {
 		t.Errorf("a host without an address has %q", got)
 	}
-	if got := Towards(netip.MustParseAddr("127.0.0.2")); got.String() != "127.0.0.1" {
+	if got := RouteSource(netip.MustParseAddr("127.0.0.2")); got.String() != "127.0.0.1" {
 		t.Errorf("the kernel sends to loopback from %s", got)
 	}
 }
 
-// TestAsk checks that an empty line accepts the proposed answer, that a wrong answer is asked for again at once, and that all questions
+// TestPrompt checks that an empty line accepts the proposed answer, that a wrong answer is asked for again at once, and that all questions
 // must be answered.
-func TestAsk(t *testing.T) {
-	host := Here{here, ownAddresses(here, "eth1"), func(netip.Addr) netip.Addr { return netip.MustParseAddr("10.0.0.9") }}
-	line := witness.NewLine(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32), witness.Ticket{}).String()
+func TestPrompt(t *testing.T) {
+	host := HostNetwork{here, rankLocalAddrs(here, "eth1"), func(netip.Addr) netip.Addr { return netip.MustParseAddr("10.0.0.9") }}
+	line := witness.NewToken(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32), witness.Ticket{}).String()
 	for name, tc := range map[string]struct{ typed, want, says string }{
 		"three": {"\nalpha\n\n10.0.0.8, 10.0.0.10\n\n10.0.0.200\n", `{"prod" "alpha" "10.0.0.9" ["10.0.0.8" "10.0.0.10"] ["10.0.0.200"] "" ""}`,
 			"The address of this node (by which the others reach it; or 203.0.113.7 on eth1; or fd00::9 on eth0) [10.0.0.9]: "},
@@ -133,14 +133,14 @@ func TestAsk(t *testing.T) {
 		"a pair": {"\n\n10.0.0.8\nline\n" + line + "\n\n10.0.0.200\n", `{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" "` + line + `"}`,
 			"two nodes need a third vote"},
 		"a pair for now": {"\n\n10.0.0.8\nnone\n\n10.0.0.200\n", `{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" ""}`, "neither may fail yet"},
-		"a network of its own": {"\n\n" + Alone + "\n\n192.0.2.200/24\neth7\neth1\n", `{"prod" "n1" "203.0.113.7" ["none"] ["192.0.2.200/24"] "eth1" ""}`,
+		"a network of its own": {"\n\n" + NoneAnswer + "\n\n192.0.2.200/24\neth7\neth1\n", `{"prod" "n1" "203.0.113.7" ["none"] ["192.0.2.200/24"] "eth1" ""}`,
 			"no such device on this host, got eth7"},
 		"the end too early": {"\n\n\n", "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := Answers{Cluster: "prod", Node: "n1"}
 			var out strings.Builder
-			err := a.Ask(strings.NewReader(tc.typed), &out, host)
+			err := a.Prompt(strings.NewReader(tc.typed), &out, host)
 			if (err != nil) != (tc.want == "") || err == nil && fmt.Sprintf("%q", a) != tc.want || !strings.Contains(out.String(), tc.says) {
 				t.Errorf("%v, %q\n%s", err, a, out.String())
 			}
@@ -151,12 +151,12 @@ func TestAsk(t *testing.T) {
 // TestWrite checks that Write writes both files or none, and never replaces one.
 func TestWrite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "new", "quorate.yaml")
-	f := must.Get(First(Answers{Cluster: "prod", Node: "n1", Address: "10.0.0.9", Peers: []string{Alone}, VIPs: []string{"10.0.0.200"}}, path, here))(t)
-	must.Do(t, errors.Join(Vacant(path, "/nowhere"), f.Write(path)))
+	f := must.Get(FirstNodeFiles(Answers{Cluster: "prod", Node: "n1", Address: "10.0.0.9", Peers: []string{NoneAnswer}, VIPs: []string{"10.0.0.200"}}, path, here))(t)
+	must.Do(t, errors.Join(CheckUninitialized(path, "/nowhere"), f.Write(path)))
 	if info, err := os.Stat(f.Config.KeyFile); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("key file: %v, %v", info, err)
 	}
-	if err := Vacant(path, "/nowhere"); err == nil || !strings.Contains(err.Error(), "--invite") || !strings.Contains(err.Error(), "--undo") {
+	if err := CheckUninitialized(path, "/nowhere"); err == nil || !strings.Contains(err.Error(), "--invite") || !strings.Contains(err.Error(), "--undo") {
 		t.Errorf("a second time: %v", err)
 	}
 	must.Do(t, os.Remove(f.Config.KeyFile))
@@ -166,13 +166,13 @@ func TestWrite(t *testing.T) {
 	if _, err := os.Stat(f.Config.KeyFile); err == nil {
 		t.Error("a key file is left without its configuration")
 	}
-	if err := Vacant(path+"2", filepath.Dir(path)); err == nil || !strings.Contains(err.Error(), "votes of an earlier node") {
+	if err := CheckUninitialized(path+"2", filepath.Dir(path)); err == nil || !strings.Contains(err.Error(), "votes of an earlier node") {
 		t.Errorf("beside an earlier life: %v", err)
 	}
 }
 
 // invited serves an invitation to a cluster on loopback until the test ends.
-func invited(t *testing.T, valid time.Duration, says Cluster) (v Invitation, served chan error) {
+func invited(t *testing.T, valid time.Duration, says ClusterInfo) (v JoinToken, served chan error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "quorate.yaml")
 	key := filepath.Join(filepath.Dir(path), "cluster.key")
@@ -181,7 +181,7 @@ func invited(t *testing.T, valid time.Duration, says Cluster) (v Invitation, ser
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, err := First(Answers{Cluster: "x", Node: "n1", Address: "10.0.0.9", Peers: []string{Alone}, VIPs: []string{"10.0.0.200"}}, path, here)
+	f, err := FirstNodeFiles(Answers{Cluster: "x", Node: "n1", Address: "10.0.0.9", Peers: []string{NoneAnswer}, VIPs: []string{"10.0.0.200"}}, path, here)
 	if err == nil {
 		f.Config = cfg
 		err = f.Write(path)
@@ -190,27 +190,27 @@ func invited(t *testing.T, valid time.Duration, says Cluster) (v Invitation, ser
 		t.Fatal(err)
 	}
 	l := must.Get(net.Listen("tcp", fmt.Sprint("127.0.0.1:", ports.Reserve(t))))(t)
-	v = NewInvitation(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(valid))
+	v = NewJoinToken(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(valid))
 	served = make(chan error, 1)
-	ask := func(context.Context, *config.Config) Cluster { return says }
+	ask := func(context.Context, *config.Config) ClusterInfo { return says }
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
-		served <- (&Host{Invitation: v, File: path, Log: slog.New(slog.DiscardHandler), Ask: ask}).Serve(ctx, l)
+		served <- (&JoinServer{Token: v, ConfigFile: path, Log: slog.New(slog.DiscardHandler), QueryCluster: ask}).Serve(ctx, l)
 		close(done)
 	}()
 	t.Cleanup(func() { cancel(); <-done })
 	return v, served
 }
 
-func joiner(name, address string) Joiner {
-	return Joiner{Node: name, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr(address)}}
+func joiner(name, address string) JoinRequest {
+	return JoinRequest{Node: name, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr(address)}}
 }
 
 // TestJoin checks that each node gets the key and its own configuration, and that the invitation ends after the last node.
 func TestJoin(t *testing.T) {
-	v, served := invited(t, time.Hour, Cluster{})
-	read, err := ParseInvitation("quorate init --join '" + v.String() + "'\n")
+	v, served := invited(t, time.Hour, ClusterInfo{})
+	read, err := ParseJoinToken("quorate init --join '" + v.String() + "'\n")
 	if err != nil || read != v {
 		t.Fatalf("%v, %v; want %v", read, err, v)
 	}
@@ -246,16 +246,16 @@ func TestJoin(t *testing.T) {
 	}
 }
 
-// TestJoinRunning lets a node join a cluster that runs already. The node must get the groups in force, and not those of the file.
+// TestJoinRunningCluster lets a node join a cluster that runs already. The node must get the groups in force, and not those of the file.
 // The invitation must not wait for nodes that are members already.
-func TestJoinRunning(t *testing.T) {
+func TestJoinRunningCluster(t *testing.T) {
 	inForce, err := config.Parse("applied", []byte("cluster: prod\nnode: n1\naddress: 127.0.0.1:7950\npeers: [127.0.0.1:7950]\nkey_file: /x\n"+
 		"vips: {db: {addresses: [10.0.0.201/24], interface: eth0}}\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	v, served := invited(t, time.Hour, Cluster{Document: &inForce.Document,
-		Heard: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:7950"), netip.MustParseAddrPort("127.0.0.2:7950")}})
+	v, served := invited(t, time.Hour, ClusterInfo{Document: &inForce.Document,
+		Reachable: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:7950"), netip.MustParseAddrPort("127.0.0.2:7950")}})
 	var got Files
 	must.Do(t, Join(t.Context(), v, joiner("n3", "127.0.0.3"), func(f Files) error { got = f; return nil }))
 	if g := got.Config.Document.Groups; len(g) != 1 || g[0].Name != "db" || got.Config.Lease != time.Second {
@@ -266,17 +266,17 @@ func TestJoinRunning(t *testing.T) {
 	}
 }
 
-// TestStrangers checks that callers without the secret learn nothing, and that the invitation ends after too many of them.
-func TestStrangers(t *testing.T) {
-	v, served := invited(t, time.Hour, Cluster{})
-	if conn, err := tls.Dial("tcp", v.At.String(), &tls.Config{InsecureSkipVerify: true}); err == nil { // no certificate at all
+// TestJoinWithWrongSecret checks that callers without the secret learn nothing, and that the invitation ends after too many of them.
+func TestJoinWithWrongSecret(t *testing.T) {
+	v, served := invited(t, time.Hour, ClusterInfo{})
+	if conn, err := tls.Dial("tcp", v.Addr.String(), &tls.Config{InsecureSkipVerify: true}); err == nil { // no certificate at all
 		if _, err := conn.Read(make([]byte, 1)); err == nil {
 			t.Error("a caller without a certificate is answered")
 		}
 		conn.Close()
 	}
-	for range maxStrangers {
-		err := Join(t.Context(), NewInvitation(v.At, v.Until), joiner("n2", "127.0.0.2"), func(Files) error { return nil })
+	for range maxAuthFailures {
+		err := Join(t.Context(), NewJoinToken(v.Addr, v.Expires), joiner("n2", "127.0.0.2"), func(Files) error { return nil })
 		if err == nil || !strings.Contains(err.Error(), "does not know it") && !strings.Contains(err.Error(), "nobody serves it") {
 			t.Errorf("with another secret: %v", err)
 		}
@@ -286,11 +286,11 @@ func TestStrangers(t *testing.T) {
 	}
 }
 
-// TestSilence has somebody open as many connections as there may be, and say nothing. Whoever was invited must be able to join.
-func TestSilence(t *testing.T) {
-	v, _ := invited(t, time.Hour, Cluster{})
-	for range maxCallers {
-		conn := must.Get(net.Dial("tcp", v.At.String()))(t)
+// TestJoinDespiteIdleConnections has somebody open as many connections as there may be, and say nothing. Whoever was invited must be able to join.
+func TestJoinDespiteIdleConnections(t *testing.T) {
+	v, _ := invited(t, time.Hour, ClusterInfo{})
+	for range maxUnauthenticatedConns {
+		conn := must.Get(net.Dial("tcp", v.Addr.String()))(t)
 		defer conn.Close()
 	}
 	if err := Join(t.Context(), v, joiner("n2", "127.0.0.2"), func(Files) error { return nil }); err != nil {
@@ -298,9 +298,9 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// TestLate checks that somebody who uses an invitation too late is told until when it was valid.
-func TestLate(t *testing.T) {
-	v, served := invited(t, 0, Cluster{})
+// TestExpiredJoinToken checks that somebody who uses an invitation too late is told until when it was valid.
+func TestExpiredJoinToken(t *testing.T) {
+	v, served := invited(t, 0, ClusterInfo{})
 	if err := <-served; err != nil {
 		t.Errorf("it ended with %v", err)
 	}
@@ -309,9 +309,9 @@ func TestLate(t *testing.T) {
 	}
 }
 
-// TestParseInvitation checks that the error says what is wrong with the line: it is empty, cut off or changed.
-func TestParseInvitation(t *testing.T) {
-	v := NewInvitation(netip.MustParseAddrPort("[fd00::1]:7952"), time.Unix(1_800_000_000, 0))
+// TestParseJoinToken checks that the error says what is wrong with the line: it is empty, cut off or changed.
+func TestParseJoinToken(t *testing.T) {
+	v := NewJoinToken(netip.MustParseAddrPort("[fd00::1]:7952"), time.Unix(1_800_000_000, 0))
 	s := v.String()
 	other := "A"
 	if strings.HasSuffix(s, other) {
@@ -325,34 +325,34 @@ func TestParseInvitation(t *testing.T) {
 		s[:len(s)-1] + other:                "was changed on its way",
 		strings.Replace(s, "::1", "::2", 1): "was changed on its way",
 	} {
-		if _, err := ParseInvitation(text); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := ParseJoinToken(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
 }
 
-// TestInvitationAtAnyTime makes invitations whose end cannot be written without a hyphen or an underscore. They must work, and
+// TestJoinTokenWithAnyExpiry makes invitations whose end cannot be written without a hyphen or an underscore. They must work, and
 // have only few of these letters.
-func TestInvitationAtAnyTime(t *testing.T) {
+func TestJoinTokenWithAnyExpiry(t *testing.T) {
 	at := netip.MustParseAddrPort("10.0.0.1:7952")
 	for _, until := range []int64{1_800_000_000, 0x6b3ffbff, 0x6b7effff, 0x6bffffff, 1<<32 - 1} {
-		v := NewInvitation(at, time.Unix(until, 0))
-		odd := strings.Count(v.token(), "-") + strings.Count(v.token(), "_")
-		if got, err := ParseInvitation(v.String()); err != nil || got != v || odd > 5 {
+		v := NewJoinToken(at, time.Unix(until, 0))
+		odd := strings.Count(v.encodePayload(), "-") + strings.Count(v.encodePayload(), "_")
+		if got, err := ParseJoinToken(v.String()); err != nil || got != v || odd > 5 {
 			t.Errorf("until %d: %s, %d hyphens and underscores: %v", until, v, odd, err)
 		}
 	}
 }
 
-// TestPastedInvitation checks that a line can still be read after what chats, mails and terminals do to it. This must also work
+// TestPastedJoinToken checks that a line can still be read after what chats, mails and terminals do to it. This must also work
 // for a line of an earlier version, which may have many hyphens and underscores.
-func TestPastedInvitation(t *testing.T) {
+func TestPastedJoinToken(t *testing.T) {
 	until := time.Unix(1_800_000_000, 0)
-	old := Invitation{At: netip.MustParseAddrPort("10.0.0.1:7952"), Until: until, secret: [16]byte{0xfb, 0xff, 0xbe, 1, 2, 3}}
+	old := JoinToken{Addr: netip.MustParseAddrPort("10.0.0.1:7952"), Expires: until, secret: [16]byte{0xfb, 0xff, 0xbe, 1, 2, 3}}
 	if !strings.Contains(old.String(), "-_") {
 		t.Fatalf("%s has no hyphen", old)
 	}
-	for _, v := range []Invitation{old, NewInvitation(old.At, until), NewInvitation(netip.MustParseAddrPort("[fd00::1]:7952"), until)} {
+	for _, v := range []JoinToken{old, NewJoinToken(old.Addr, until), NewJoinToken(netip.MustParseAddrPort("[fd00::1]:7952"), until)} {
 		s := v.String()
 		middle := len(s) - 10
 		for _, text := range []string{
@@ -361,22 +361,22 @@ func TestPastedInvitation(t *testing.T) {
 			s[:middle] + " " + s[middle:], s[:middle] + "\r\n" + s[middle:], s[:middle] + "\n> " + s[middle:], s[:5] + "\n" + s[5:], s[:middle] + "=\n" + s[middle:], s[:middle] + "\u200b" + s[middle:],
 			"\ufeff" + s, strings.ReplaceAll(s, "-", "–"), strings.ReplaceAll(s, "-", "\u2011"), strings.Replace(s, "/", " / ", 1), s + "xy",
 		} {
-			if got, err := ParseInvitation(text); err != nil || got != v {
+			if got, err := ParseJoinToken(text); err != nil || got != v {
 				t.Errorf("%q: error %v", text, err)
 			}
 		}
 	}
 }
 
-func FuzzParseInvitation(f *testing.F) {
-	f.Add(NewInvitation(netip.MustParseAddrPort("10.0.0.1:7952"), time.Unix(1_800_000_000, 0)).String())
-	f.Add("[::1%eth0]:1/" + strings.Repeat("A", tokenLetters))
+func FuzzParseJoinToken(f *testing.F) {
+	f.Add(NewJoinToken(netip.MustParseAddrPort("10.0.0.1:7952"), time.Unix(1_800_000_000, 0)).String())
+	f.Add("[::1%eth0]:1/" + strings.Repeat("A", payloadChars))
 	f.Fuzz(func(t *testing.T, text string) {
-		v, err := ParseInvitation(text)
+		v, err := ParseJoinToken(text)
 		if err != nil {
 			return
 		}
-		if again, err := ParseInvitation(v.String()); err != nil || again != v {
+		if again, err := ParseJoinToken(v.String()); err != nil || again != v {
 			t.Errorf("%q is read as %v, and that as %v, %v", text, v, again, err)
 		}
 	})

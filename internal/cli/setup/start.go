@@ -22,25 +22,25 @@ import (
 
 const (
 	// unitConfig is the configuration file of the daemon that systemd starts.
-	unitConfig = "/etc/quorate/quorate.yaml"
+	systemdConfigFile = "/etc/quorate/quorate.yaml"
 	// startTime is how long to wait until the daemon answers on its socket. Usually it takes some ten milliseconds.
-	startTime = 20 * time.Second
+	startTimeout = 20 * time.Second
 	// lookEvery is how often the socket is tried during that time.
-	lookEvery = 20 * time.Millisecond
+	pollInterval = 20 * time.Millisecond
 	// These files have the process ids of the daemon and of the process that serves an invitation. They are in the directory of
 	// the socket. The scripts of the deb and rpm packages use them too, to end these processes.
-	daemonPID, invitationPID = "quorate.pid", "invitation.pid"
+	daemonPIDFile, joinServerPIDFile = "quorate.pid", "invitation.pid"
 )
 
 // Start starts the daemon with the configuration at file. If systemd runs on this host, the daemon becomes a service of it.
 // Else, as in a container, it becomes a process of its own, and Start waits until it answers on its socket. how says in words
 // which of the two it is.
-func Start(ctx context.Context, file string, cfg *config.Config) (how string, err error) {
+func StartDaemon(ctx context.Context, file string, cfg *config.Config) (how string, err error) {
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
-		return startAlone(ctx, file, cfg)
+		return startDetached(ctx, file, cfg)
 	}
-	if file != unitConfig {
-		return "", fmt.Errorf("the service reads %s: start this one yourself: quorate run --config %s", unitConfig, file)
+	if file != systemdConfigFile {
+		return "", fmt.Errorf("the service reads %s: start this one yourself: quorate run --config %s", systemdConfigFile, file)
 	}
 	if out, err := exec.CommandContext(ctx, "systemctl", "enable", "--now", "quorate").CombinedOutput(); err != nil {
 		return "", fmt.Errorf("systemctl enable --now quorate: %w: %s; journalctl -u quorate says more", err, bytes.TrimSpace(out))
@@ -49,10 +49,10 @@ func Start(ctx context.Context, file string, cfg *config.Config) (how string, er
 }
 
 // startAlone starts the daemon in a session of its own, so that it goes on when this program ends.
-func startAlone(ctx context.Context, file string, cfg *config.Config) (string, error) {
-	run := filepath.Dir(cfg.Socket)
-	if err := os.MkdirAll(run, 0o755); err != nil {
-		return "", explainWrite(run, err)
+func startDetached(ctx context.Context, file string, cfg *config.Config) (string, error) {
+	runDir := filepath.Dir(cfg.Socket)
+	if err := os.MkdirAll(runDir, 0o755); err != nil {
+		return "", wrapWriteError(runDir, err)
 	}
 	path := filepath.Join(filepath.Dir(cfg.DataDir), "quorate.log")
 	if cfg.DataDir == config.DefaultDataDir {
@@ -60,10 +60,10 @@ func startAlone(ctx context.Context, file string, cfg *config.Config) (string, e
 	}
 	log, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o640)
 	if err != nil {
-		return "", explainWrite(path, err)
+		return "", wrapWriteError(path, err)
 	}
 	defer log.Close()
-	cmd, err := detached("run", "--config", file)
+	cmd, err := detachedCommand("run", "--config", file)
 	if err != nil {
 		return "", err
 	}
@@ -71,9 +71,9 @@ func startAlone(ctx context.Context, file string, cfg *config.Config) (string, e
 	if err := cmd.Start(); err != nil {
 		return "", fmt.Errorf("start the daemon: %w", err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
-	ctx, cancel := context.WithTimeout(ctx, startTime)
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
 		if conn, err := net.Dial("unix", cfg.Socket); err == nil {
@@ -81,14 +81,14 @@ func startAlone(ctx context.Context, file string, cfg *config.Config) (string, e
 			break
 		}
 		select {
-		case err := <-ended:
+		case err := <-exited:
 			return "", fmt.Errorf("the daemon ended at once (%v); %s says why: %s", err, path, lastLine(path))
 		case <-ctx.Done():
 			return "", fmt.Errorf("the daemon does not answer on %s; see %s: %w", cfg.Socket, path, ctx.Err())
-		case <-time.After(lookEvery):
+		case <-time.After(pollInterval):
 		}
 	}
-	if err := writePID(cfg, daemonPID, cmd.Process.Pid); err != nil {
+	if err := writePID(cfg, daemonPIDFile, cmd.Process.Pid); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("by itself, until the next boot, since there is no systemd: process %d, log %s", cmd.Process.Pid, path), nil
@@ -101,7 +101,7 @@ func lastLine(path string) string {
 }
 
 // detached returns a command that runs this program with other arguments, in a session of its own.
-func detached(args ...string) (*exec.Cmd, error) {
+func detachedCommand(args ...string) (*exec.Cmd, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
@@ -112,33 +112,33 @@ func detached(args ...string) (*exec.Cmd, error) {
 }
 
 // portAbove is the difference between the node's port and the port for invitations. If that port is in use, another one is taken.
-const portAbove = 2
+const joinPortOffset = 2
 
 // ServeCommand is the hidden command with which Invite starts this program again to serve an invitation.
 const ServeCommand = "serve-invitation"
 
 // Invite makes an invitation to the cluster of the configuration at file, and starts a process that serves it as long as it is
 // valid. An earlier invitation ends.
-func Invite(file string, cfg *config.Config, valid time.Duration) (Invitation, error) {
-	revoke(cfg)
-	at := netip.AddrPortFrom(cfg.Address.Addr(), cfg.Address.Port()+portAbove)
-	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(at))
+func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (JoinToken, error) {
+	revokeJoinToken(cfg)
+	addr := netip.AddrPortFrom(cfg.Address.Addr(), cfg.Address.Port()+joinPortOffset)
+	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(addr))
 	if errors.Is(err, syscall.EADDRINUSE) { // Any free port will do, because the invitation names it.
-		l, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(at.Addr(), 0)))
+		l, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(addr.Addr(), 0)))
 	}
 	if err != nil {
-		return Invitation{}, fmt.Errorf("serve an invitation: %w", err)
+		return JoinToken{}, fmt.Errorf("serve an invitation: %w", err)
 	}
 	defer l.Close()
 	socket, err := l.File()
 	if err != nil {
-		return Invitation{}, fmt.Errorf("serve an invitation: %w", err)
+		return JoinToken{}, fmt.Errorf("serve an invitation: %w", err)
 	}
 	defer socket.Close()
-	v := NewInvitation(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(valid))
-	cmd, err := detached(ServeCommand, file)
+	token := NewJoinToken(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(ttl))
+	cmd, err := detachedCommand(ServeCommand, file)
 	if err != nil {
-		return v, err
+		return token, err
 	}
 	cmd.ExtraFiles = []*os.File{socket}
 	in, err := cmd.StdinPipe() // The secret goes this way because other users can read the command line of a process.
@@ -146,13 +146,13 @@ func Invite(file string, cfg *config.Config, valid time.Duration) (Invitation, e
 		err = cmd.Start()
 	}
 	if err == nil {
-		_, err = in.Write([]byte(v.String() + "\n"))
-		err = errors.Join(err, in.Close(), writePID(cfg, invitationPID, cmd.Process.Pid), cmd.Process.Release())
+		_, err = in.Write([]byte(token.String() + "\n"))
+		err = errors.Join(err, in.Close(), writePID(cfg, joinServerPIDFile, cmd.Process.Pid), cmd.Process.Release())
 	}
 	if err != nil {
-		return v, fmt.Errorf("serve an invitation: %w", err)
+		return token, fmt.Errorf("serve an invitation: %w", err)
 	}
-	return v, nil
+	return token, nil
 }
 
 // writePID notes the id of a process in a file beside the socket.
@@ -163,20 +163,20 @@ func writePID(cfg *config.Config, file string, pid int) error {
 		err = os.WriteFile(path, []byte(strconv.Itoa(pid)+"\n"), 0o644)
 	}
 	if err != nil {
-		return explainWrite(path, err)
+		return wrapWriteError(path, err)
 	}
 	return nil
 }
 
 // ServeInvitation serves an invitation in the process that Invite has started. text is the invitation, and ask becomes the
 // field Ask of Host. Messages go to the system's log.
-func ServeInvitation(ctx context.Context, file, text string, ask func(context.Context, *config.Config) Cluster) error {
-	v, err := ParseInvitation(text)
+func ServeJoinToken(ctx context.Context, file, text string, queryCluster func(context.Context, *config.Config) ClusterInfo) error {
+	token, err := ParseJoinToken(text)
 	if err != nil {
 		return err
 	}
-	const first = 3 // the first file descriptor after standard input, output and error
-	l, err := net.FileListener(os.NewFile(first, "invitation"))
+	const listenerFD = 3 // the first file descriptor after standard input, output and error
+	l, err := net.FileListener(os.NewFile(listenerFD, "invitation"))
 	if err != nil {
 		return fmt.Errorf("serve an invitation: no socket was handed over, this is `quorate init --invite`'s: %w", err)
 	}
@@ -184,7 +184,7 @@ func ServeInvitation(ctx context.Context, file, text string, ask func(context.Co
 	if to, err := syslog.New(syslog.LOG_DAEMON|syslog.LOG_INFO, "quorate"); err == nil {
 		log = slog.New(slog.NewTextHandler(to, nil))
 	}
-	err = (&Host{Invitation: v, File: file, Log: log, Ask: ask}).Serve(ctx, l)
-	log.Info("the invitation has ended", "address", v.At, "error", err)
+	err = (&JoinServer{Token: token, ConfigFile: file, Log: log, QueryCluster: queryCluster}).Serve(ctx, l)
+	log.Info("the invitation has ended", "address", token.Addr, "error", err)
 	return err
 }

@@ -18,17 +18,17 @@ import (
 )
 
 // endTime is how long to wait until a daemon has ended. It first hands its addresses over to other nodes.
-const endTime = 20 * time.Second
+const stopTimeout = 20 * time.Second
 
 // Stop ends what Start and Invite have started: the daemon with the configuration at file, and the invitation. The daemon does
 // not start again at the next boot.
-func Stop(ctx context.Context, file string, cfg *config.Config) error {
-	revoke(cfg)
+func StopDaemon(ctx context.Context, file string, cfg *config.Config) error {
+	revokeJoinToken(cfg)
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
-		end(cfg, daemonPID, "run")
+		terminateProcess(cfg, daemonPIDFile, "run")
 		return nil
 	}
-	if file != unitConfig {
+	if file != systemdConfigFile {
 		return nil
 	}
 	if out, err := exec.CommandContext(ctx, "systemctl", "disable", "--now", "quorate").CombinedOutput(); err != nil {
@@ -40,8 +40,8 @@ func Stop(ctx context.Context, file string, cfg *config.Config) error {
 // Remove removes what makes this host a node: the directory with the daemon's votes, the key, and the configuration. The
 // configuration comes last because it names the others. Remove returns the paths that it has removed. The daemon must have
 // ended before.
-func Remove(file string, cfg *config.Config) (removed []string, err error) {
-	for _, path := range append(guard.MemoryOf(file, cfg), cfg.DataDir, cfg.KeyFile, file) {
+func RemoveNodeFiles(file string, cfg *config.Config) (removed []string, err error) {
+	for _, path := range append(guard.NewStore(file, cfg), cfg.DataDir, cfg.KeyFile, file) {
 		if path == "" { // with election: vrrp there is no data directory and no key
 			continue
 		}
@@ -59,13 +59,13 @@ func Remove(file string, cfg *config.Config) (removed []string, err error) {
 }
 
 // revoke ends the process that serves an earlier invitation, if there is one. After that its port is free.
-func revoke(cfg *config.Config) {
-	end(cfg, invitationPID, ServeCommand)
+func revokeJoinToken(cfg *config.Config) {
+	terminateProcess(cfg, joinServerPIDFile, ServeCommand)
 }
 
 // end ends the process whose id is in a file beside the socket, and waits until it has ended. It does so only if the process runs
 // the command, because the id may belong to another program by now.
-func end(cfg *config.Config, file, command string) {
+func terminateProcess(cfg *config.Config, file, command string) {
 	text, _ := os.ReadFile(filepath.Join(filepath.Dir(cfg.Socket), file)) // if the file is missing or has no number, there is no process to end
 	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	if pid <= 1 {
@@ -78,6 +78,6 @@ func end(cfg *config.Config, file, command string) {
 	if !running() || syscall.Kill(pid, syscall.SIGTERM) != nil {
 		return
 	}
-	for deadline := time.Now().Add(endTime); running() && time.Now().Before(deadline); time.Sleep(lookEvery) {
+	for deadline := time.Now().Add(stopTimeout); running() && time.Now().Before(deadline); time.Sleep(pollInterval) {
 	}
 }

@@ -13,34 +13,34 @@ import (
 
 // WitnessAt returns the address by which clusters reach a witness on this host, and the address on which it has to listen. An
 // empty argument means that WitnessAt chooses the address itself.
-func WitnessAt(address, listen string) (reached, at netip.AddrPort, err error) {
+func WitnessAddrs(address, listen string) (advertised, bind netip.AddrPort, err error) {
 	if address == "" {
 		links, err := preflight.Links(fsm.Document{})
 		if err != nil {
-			return reached, at, err
+			return advertised, bind, err
 		}
-		own, err := OwnAddresses(links)
+		local, err := LocalAddrs(links)
 		if err != nil {
-			return reached, at, err
+			return advertised, bind, err
 		}
-		if len(own) == 0 {
-			return reached, at, errors.New("this host has no address: give --address")
+		if len(local) == 0 {
+			return advertised, bind, errors.New("this host has no address: give --address")
 		}
-		address = own[0].Address.String()
+		address = local[0].Address.String()
 	}
-	reached, err = netip.ParseAddrPort(values.WithPort(address))
-	if err != nil || reached.Addr().IsUnspecified() || reached.Port() == 0 {
-		return reached, at, fmt.Errorf("--address must be one by which other hosts reach this one, such as 198.51.100.7, got %s", address)
+	advertised, err = netip.ParseAddrPort(values.WithDefaultPort(address))
+	if err != nil || advertised.Addr().IsUnspecified() || advertised.Port() == 0 {
+		return advertised, bind, fmt.Errorf("--address must be one by which other hosts reach this one, such as 198.51.100.7, got %s", address)
 	}
 	if listen == "" {
 		all := netip.IPv4Unspecified()
-		if reached.Addr().Is6() {
+		if advertised.Addr().Is6() {
 			all = netip.IPv6Unspecified()
 		}
-		return reached, netip.AddrPortFrom(all, reached.Port()), nil
+		return advertised, netip.AddrPortFrom(all, advertised.Port()), nil
 	}
-	if at, err = netip.ParseAddrPort(listen); err != nil || at.Port() == 0 {
-		return reached, at, fmt.Errorf("--listen must be ADDRESS:PORT, such as 0.0.0.0:%d, got %s", config.DefaultPort, listen)
+	if bind, err = netip.ParseAddrPort(listen); err != nil || bind.Port() == 0 {
+		return advertised, bind, fmt.Errorf("--listen must be ADDRESS:PORT, such as 0.0.0.0:%d, got %s", config.DefaultPort, listen)
 	}
-	return reached, at, nil
+	return advertised, bind, nil
 }

@@ -11,27 +11,27 @@ import (
 )
 
 // row is an address with its device, its fence, when it goes, and when this host reaches its owner.
-func row(a stale.Address) []termui.Cell {
-	guard := termui.Good.Cell(a.Fence)
+func addressRow(a stale.Address) []termui.Cell {
+	fenceCell := termui.Good.Cell(a.Fence)
 	switch {
 	case a.Fence == "open":
-		guard = termui.Warn.Cell("open for " + humanize.Exact(a.FenceMS))
-	case a.Fence == "none" && a.Device != "":
-		guard.Paint = termui.Bad
+		fenceCell = termui.Warn.Cell("open for " + humanize.PreciseDuration(a.FenceMS))
+	case a.Fence == "none" && a.Interface != "":
+		fenceCell.Style = termui.Bad
 	}
 	expires := "-"
 	switch {
 	case a.ExpiresMS > 0:
-		expires = "in " + humanize.Duration(a.ExpiresMS).Round(time.Second).String()
-	case a.Device != "":
+		expires = "in " + humanize.FromMillis(a.ExpiresMS).Round(time.Second).String()
+	case a.Interface != "":
 		expires = "never"
 	}
 	reached := termui.Cell{Text: "yes"}
 	switch {
 	case a.ReachedMS > 0:
-		reached.Text = "in " + humanize.Duration(a.ReachedMS).Round(time.Second).String()
+		reached.Text = "in " + humanize.FromMillis(a.ReachedMS).Round(time.Second).String()
 	case a.ReachedMS < 0:
 		reached = termui.Warn.Cell("after quorate release")
 	}
-	return termui.Row(a.Address, cmp.Or(a.Device, "-"), guard, expires, reached)
+	return termui.Row(a.Address, cmp.Or(a.Interface, "-"), fenceCell, expires, reached)
 }

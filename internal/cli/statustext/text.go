@@ -15,59 +15,59 @@ import (
 )
 
 // Status is all of it: the headline, the groups, the nodes, and what is wrong besides.
-func Status(p *termui.Page, st core.Status, all []diagnose.Finding) {
+func WriteStatus(p *termui.Page, st core.Status, findings []diagnose.Finding) {
 	if st.Shadow {
 		p.Line("SHADOW: this node only looks on; what it says of owners is what would be, and REALLY is what is")
 	}
-	Headline(p, st, all)
+	WriteHeadline(p, st, findings)
 	if len(st.VIPs) == 0 {
 		p.WriteString("no VIP groups\n")
 	} else {
-		p.Rows(groupRows(st))
+		p.AddTable(groupRows(st))
 	}
 	if len(st.Members) > 0 {
 		p.WriteString("\n")
-		p.Rows(nodeRows(st))
+		p.AddTable(nodeRows(st))
 	}
-	if len(all) < 2 {
+	if len(findings) < 2 {
 		return
 	}
 	p.Heading("besides")
-	for _, f := range all[1:] { // the first is in the headline
-		Graded(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, f.What), f.Do)
+	for _, f := range findings[1:] { // the first is in the headline
+		WriteFinding(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, f.Message), f.Advice)
 	}
 }
 
 // Headline is what a glance should say, and an empty line.
-func Headline(p *termui.Page, st core.Status, all []diagnose.Finding) {
-	v := diagnose.Summarize(st, all)
-	Graded(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.What, v.Do)
+func WriteHeadline(p *termui.Page, st core.Status, findings []diagnose.Finding) {
+	v := diagnose.Summarize(st, findings)
+	WriteFinding(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.Message, v.Advice)
 	p.Line("%s", v.Basis)
 	p.WriteString("\n")
 }
 
 // Graded is a line that looks as bad as it is, and below it what to do.
-func Graded(p *termui.Page, g diagnose.Grade, line, do string) {
-	look := termui.Bad
+func WriteFinding(p *termui.Page, g diagnose.Grade, line, hint string) {
+	style := termui.Bad
 	switch g {
-	case diagnose.Fine:
-		look = termui.Good
+	case diagnose.Healthy:
+		style = termui.Good
 	case diagnose.Warning, diagnose.Broken:
-		look = termui.Warn
+		style = termui.Warn
 	}
-	p.Say(look, "%s", line)
-	if do != "" {
-		p.Indented("      ", "  do: %s", do)
+	p.StyledLine(style, "%s", line)
+	if hint != "" {
+		p.HangingLine("      ", "  do: %s", hint)
 	}
 }
 
 func groupRows(st core.Status) termui.Table {
-	rows := plainGroupRows(st)
+	rows := baseGroupRows(st)
 	if slices.ContainsFunc(st.VIPs, func(v core.VIPStatus) bool { return v.Part != "" }) {
 		addColumn(rows, st, "PART", func(v core.VIPStatus) string { return cmp.Or(v.Part, "-") })
 	}
 	if st.Shadow {
-		addColumn(rows, st, "REALLY", func(v core.VIPStatus) string { return cmp.Or(v.Really, "nobody") })
+		addColumn(rows, st, "REALLY", func(v core.VIPStatus) string { return cmp.Or(v.ActualHolder, "nobody") })
 	}
 	return rows
 }
@@ -79,32 +79,32 @@ func addColumn(rows termui.Table, st core.Status, name string, text func(core.VI
 	}
 }
 
-func plainGroupRows(st core.Status) termui.Table {
+func baseGroupRows(st core.Status) termui.Table {
 	if st.Election == core.ElectionVRRP {
-		rows := termui.Columns("GROUP", "STATE", "ADDRESSES", "VRRP")
+		rows := termui.NewTable("GROUP", "STATE", "ADDRESSES", "VRRP")
 		for _, v := range st.VIPs {
-			rows.Add(v.Name, StateCell(st, v), humanize.All(v.Addresses), vrrpCell(st, v))
+			rows.Add(v.Name, StateCell(st, v), humanize.Join(v.Addresses), vrrpCell(st, v))
 		}
 		return rows
 	}
-	rows := termui.Columns("GROUP", "OWNER", "STATE", "LEASE", "SINCE", "WHY", "ADDRESSES", "VRRP")
+	rows := termui.NewTable("GROUP", "OWNER", "STATE", "LEASE", "SINCE", "WHY", "ADDRESSES", "VRRP")
 	for _, v := range st.VIPs {
 		lease := termui.Cell{Text: "-"}
 		if v.State == core.GroupActive {
-			lease = LeasePaint(v.LeaseRemainingMS, st.LeaseMS).Cell(humanize.Tenths(v.LeaseRemainingMS))
+			lease = LeaseStyle(v.LeaseRemainingMS, st.LeaseMS).Cell(humanize.FixedMillis(v.LeaseRemainingMS))
 		}
-		rows.Add(v.Name, cmp.Or(v.Owner, "none"), StateCell(st, v), lease, termui.Date(v.Since), cmp.Or(v.Reason, "-"),
-			humanize.All(v.Addresses), vrrpCell(st, v))
+		rows.Add(v.Name, cmp.Or(v.Owner, "none"), StateCell(st, v), lease, termui.FormatTime(v.Since), cmp.Or(v.Reason, "-"),
+			humanize.Join(v.Addresses), vrrpCell(st, v))
 	}
 	return rows
 }
 
 // LeasePaint warns when half of the lease is gone: an answer comes each quarter of it.
-func LeasePaint(left, lease float64) termui.Paint {
+func LeaseStyle(remaining, lease float64) termui.Style {
 	switch {
-	case left >= lease/2:
+	case remaining >= lease/2:
 		return termui.Good
-	case left > 0:
+	case remaining > 0:
 		return termui.Warn
 	}
 	return termui.Bad
@@ -114,15 +114,15 @@ func LeasePaint(left, lease float64) termui.Paint {
 func StateCell(st core.Status, v core.VIPStatus) termui.Cell {
 	c := termui.Cell{Text: string(v.State)}
 	switch {
-	case v.WithoutProof:
+	case v.Unconfirmed:
 		c = termui.Bad.Cell(c.Text + ", WITHOUT PROOF")
 	case v.State == core.GroupActive:
-		c.Paint = termui.Good
+		c.Style = termui.Good
 	case v.State == core.GroupFault || v.State == core.GroupUnowned:
-		c.Paint = termui.Bad
+		c.Style = termui.Bad
 	case st.Election == core.ElectionVRRP:
-	case diagnose.Outranked(v):
-		c.Paint = termui.Warn
+	case diagnose.IsOutranked(v):
+		c.Style = termui.Warn
 	case !v.Open && !v.Moving:
 		c = termui.Bad.Cell(c.Text + ", NOT SERVED")
 	}
@@ -133,13 +133,13 @@ func StateCell(st core.Status, v core.VIPStatus) termui.Cell {
 }
 
 func nodeRows(st core.Status) termui.Table {
-	rows := termui.Columns("NODE", "ROLE", "HEARD", "READY", "ADDRESS", "")
+	rows := termui.NewTable("NODE", "ROLE", "HEARD", "READY", "ADDRESS", "")
 	for _, m := range st.Members {
 		role := m.Role
 		if !m.Voter {
 			role += ", no vote"
 		}
-		rows.Add(m.Name, role, termui.YesNo(m.Alive), termui.YesNo(diagnose.Counts(st, m)), m.Address, MemberNote(st, m))
+		rows.Add(m.Name, role, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(st, m)), m.Address, MemberLabels(st, m))
 	}
 	return rows
 }
@@ -163,15 +163,15 @@ func vrrpCell(st core.Status, v core.VIPStatus) string {
 
 // vrrpState is the state of the group's virtual routers: it moves as one.
 func vrrpState(v *core.VRRPStatus) string {
-	begun := func(r core.RouterStatus) bool { return r.State != vrrpcompat.Initialize.String() }
-	if len(v.Routers) > 0 && !slices.ContainsFunc(v.Routers, begun) {
+	started := func(r core.RouterStatus) bool { return r.State != vrrpcompat.Initialize.String() }
+	if len(v.Routers) > 0 && !slices.ContainsFunc(v.Routers, started) {
 		return "Initialize"
 	}
 	return v.State
 }
 
 // MemberNote is what sets a member apart from the others.
-func MemberNote(s core.Status, m core.MemberStatus) string {
+func MemberLabels(s core.Status, m core.MemberStatus) string {
 	var notes []string
 	if m.Name == s.Leader {
 		notes = append(notes, "leader")
@@ -182,8 +182,8 @@ func MemberNote(s core.Status, m core.MemberStatus) string {
 	if m.Drained {
 		notes = append(notes, "drained")
 	}
-	if m.Behind {
+	if m.Lagging {
 		notes = append(notes, "catching up")
 	}
-	return humanize.All(notes)
+	return humanize.Join(notes)
 }

@@ -27,16 +27,16 @@ type Report struct {
 	// the longest time from the loss of an owner to the first advert of the next one
 	WorstFailoverMS float64   `json:"worst_failover_ms"`
 	Timeouts        []Timeout `json:"timeouts"` // every timeout of the node
-	Why             []string  `json:"why"`      // why two nodes cannot answer at the same time, in a sentence each
+	SafetyArgument  []string  `json:"why"`      // why two nodes cannot answer at the same time, in a sentence each
 	Groups          []Group   `json:"groups"`   // when each group is announced, and how long routers outside wait
 	Leases          []Lease   `json:"leases"`   // what other leases would mean
 }
 
 // A Timeout is one of them.
 type Timeout struct {
-	Name string  `json:"name"` // a fixed name, such as renew, lease, grace or note
-	MS   float64 `json:"ms"`   // how long it is
-	Text string  `json:"text"` // what it is for, and what it follows from
+	Name        string  `json:"name"` // a fixed name, such as renew, lease, grace or note
+	MS          float64 `json:"ms"`   // how long it is
+	Description string  `json:"text"` // what it is for, and what it follows from
 }
 
 // A Group is when a group is announced, and how long routers outside wait.
@@ -48,38 +48,38 @@ type Group struct {
 	AdvertMS float64 `json:"advert_ms,omitempty"`
 	DownMS   float64 `json:"down_ms,omitempty"` // how long a backup outside of equal priority waits for an advert
 	// when a backup outside may claim the group at the earliest, after its owner was lost
-	ClaimMS float64 `json:"claim_ms,omitempty"`
-	Outruns bool    `json:"outruns,omitempty"` // that can be sooner than the failover in the cluster
+	ClaimMS             float64 `json:"claim_ms,omitempty"`
+	BackupMayClaimFirst bool    `json:"outruns,omitempty"` // that can be sooner than the failover in the cluster
 }
 
 // A Lease is what a lease would mean for this cluster.
 type Lease struct {
 	LeaseMS         float64 `json:"lease_ms"`          // another lease that the cluster could have
-	Present         bool    `json:"present"`           // this is the lease of this node
+	Current         bool    `json:"present"`           // this is the lease of this node
 	RenewMS         float64 `json:"renew_ms"`          // the time between two renewals, in the configured proportion
 	WorstFailoverMS float64 `json:"worst_failover_ms"` // how long a failover would take at worst
 	// for how long the owner's process or the network can stand still, at the worst moment, without losing the lease
 	StallMS float64 `json:"stall_ms"`
 	// how many datagrams each node sends in a second, including answers
-	Datagrams float64 `json:"datagrams_per_second"`
+	DatagramsPerSecond float64 `json:"datagrams_per_second"`
 	// the shortest VRRPv3 interval with which routers outside wait for a failover
-	AdvertMS float64 `json:"shortest_advert_ms"`
+	MinAdvertMS float64 `json:"shortest_advert_ms"`
 }
 
 // Of returns the report of a node with that status, in a cluster with that document.
-func Of(st core.Status, doc fsm.Document) *Report {
-	lease, renew := humanize.Duration(st.LeaseMS), humanize.Duration(st.RenewMS)
+func NewReport(st core.Status, doc fsm.Document) *Report {
+	lease, renew := humanize.FromMillis(st.LeaseMS), humanize.FromMillis(st.RenewMS)
 	grace := election.GraceBPF
 	switch {
 	case st.GraceMS > 0:
-		grace = humanize.Duration(st.GraceMS)
+		grace = humanize.FromMillis(st.GraceMS)
 	case st.Fence == core.FenceLifetime: // the daemon is of an earlier version, which does not say it
 		grace = election.GraceLifetime
 	}
 	worst := config.WorstFailover(lease, grace)
 	r := &Report{Node: st.Node, Fence: st.Fence, WorstFailoverMS: election.Millis(worst)}
-	r.Voters, _ = st.Voters()
-	note, wait := election.WithDrift(lease+grace), election.RestartWait(lease+grace)
+	r.Voters, _ = st.VoterCounts()
+	recordLifetime, restartWait := election.WithDrift(lease+grace), election.RestartWait(lease+grace)
 	add := func(name string, d time.Duration, text string) {
 		r.Timeouts = append(r.Timeouts, Timeout{name, election.Millis(d), text})
 	}
@@ -87,29 +87,29 @@ func Of(st core.Status, doc fsm.Document) *Report {
 	add("lease", lease, "how long it may answer after it sent a question that a majority confirmed; and a node that "+
 		"no majority hears for so long is lost")
 	add("grace", grace, "how long after the deadline the fence may still let a frame out")
-	add("note", note, "how long a voter keeps others off after it confirmed: lease and grace, and 1 % for clocks that differ")
+	add("note", recordLifetime, "how long a voter keeps others off after it confirmed: lease and grace, and 1 % for clocks that differ")
 	add("announce-guard", election.AnnounceGuard, "nothing is announced within so long of the deadline")
 	add("campaign-step", election.CampaignStep, "when the leader is lost too: how far apart the voters stand for leader, in a fixed order")
 	add("not-open", election.NotOpenLeases*lease, "an owner that has not opened its group by then is replaced; the "+
 		"patience doubles with each failure in a row")
-	add("probe", host.ProbeTime, "for so long the LAN is asked whether another host has an address, before a group "+
+	add("probe", host.ProbeDuration, "for so long the LAN is asked whether another host has an address, before a group "+
 		"is opened there for the first time")
-	add("restart-wait", wait, "for so long a voter confirms nothing after its start; restart the next node only when it is ready")
+	add("restart-wait", restartWait, "for so long a voter confirms nothing after its start; restart the next node only when it is ready")
 	add("max-hold", doc.MaxHold, "the longest lease and grace that the cluster's document lets any node ask for")
 	add("voter-spacing", election.Spacing(doc.MaxHold), "between two changes of the voters: a node that joins gets "+
 		"its vote, and one that is removed loses it, after so long")
 	add("raft-heartbeat", raftnode.Timeout(lease), "Raft's own: a follower that hears no leader for one to two of "+
 		"these stands for leader, if every campaign before failed")
 	add("raft-election", raftnode.Timeout(lease), "Raft's own: an election that has no winner after one to two of these is held again")
-	r.Why = whyOne(r.Voters, lease, grace, note, wait)
-	r.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) Group { return timingOf(g, worst) })
-	r.Leases = choices(lease, renew, grace, len(st.Members))
+	r.SafetyArgument = safetyArgument(r.Voters, lease, grace, recordLifetime, restartWait)
+	r.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) Group { return groupTiming(g, worst) })
+	r.Leases = compareLeases(lease, renew, grace, len(st.Members))
 	return r
 }
 
 // whyOne is the argument of docs/safety.md in five sentences, with this cluster's figures.
-func whyOne(voters int, lease, grace, note, wait time.Duration) []string {
-	exact := func(d time.Duration) string { return humanize.Exact(election.Millis(d)) }
+func safetyArgument(voters int, lease, grace, recordLifetime, restartWait time.Duration) []string {
+	exact := func(d time.Duration) string { return humanize.PreciseDuration(election.Millis(d)) }
 	return []string{
 		fmt.Sprintf("An owner answers only until a deadline that %d of the %s confirmed: %s after it "+
 			"sent its question, by its own clock.", voters/2+1, humanize.Count(voters, "voter"), exact(lease)),
@@ -117,14 +117,14 @@ func whyOne(voters int, lease, grace, note, wait time.Duration) []string {
 			"and %s after it nothing is on its way any more.", exact(grace)),
 		fmt.Sprintf("Each voter that confirms keeps every other node off for %s from when it got the question, which "+
 			"is later than the sending, and so long that clocks may differ by 1 %%: "+
-			"that ends after the deadline.", exact(note)),
+			"that ends after the deadline.", exact(recordLifetime)),
 		fmt.Sprintf("The next owner needs %d of the voters too, and two majorities have a voter in common, which "+
 			"tells it how long it must still wait.", voters/2+1),
-		fmt.Sprintf("A voter that has restarted, and forgotten whom it confirmed, confirms nothing for %s.", exact(wait)),
+		fmt.Sprintf("A voter that has restarted, and forgotten whom it confirmed, confirms nothing for %s.", exact(restartWait)),
 	}
 }
 
-func timingOf(g fsm.Group, worst time.Duration) Group {
+func groupTiming(g fsm.Group, worst time.Duration) Group {
 	t := Group{Group: g.Name, AnnounceMS: []float64{}, RefreshMS: election.Millis(g.Announce.Refresh)}
 	schedule := vipctl.Schedule(g.Announce.Repeat, g.Announce.Refresh)
 	for n := range g.Announce.Repeat {
@@ -136,32 +136,32 @@ func timingOf(g fsm.Group, worst time.Duration) Group {
 		t.AdvertMS = election.Millis(g.VRRP.Interval)
 		t.DownMS = election.Millis(version.DownInterval(priority, interval))
 		t.ClaimMS = election.Millis(version.EarliestClaim(priority, interval))
-		t.Outruns = version.Outruns(priority, interval, worst)
+		t.BackupMayClaimFirst = version.Outruns(priority, interval, worst)
 	}
 	return t
 }
 
 // candidates are the leases that are compared, by fence; each is one that a configuration
 // may have.
-var candidates = map[bool][]time.Duration{
+var candidateLeases = map[bool][]time.Duration{
 	false: {50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond, time.Second,
 		3 * time.Second},
 	true: {3 * time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second},
 }
 
 // choices compares leases, with renewals in the proportion that is configured.
-func choices(lease, renew, grace time.Duration, nodes int) []Lease {
-	all := append([]time.Duration{lease}, candidates[grace == election.GraceLifetime]...)
+func compareLeases(lease, renew, grace time.Duration, nodes int) []Lease {
+	all := append([]time.Duration{lease}, candidateLeases[grace == election.GraceLifetime]...)
 	slices.Sort(all)
 	var out []Lease
 	for _, l := range slices.Compact(all) {
-		every := time.Duration(float64(l) * (float64(renew) / float64(lease)))
+		interval := time.Duration(float64(l) * (float64(renew) / float64(lease)))
 		worst := config.WorstFailover(l, grace)
-		c := Lease{LeaseMS: election.Millis(l), Present: l == lease, RenewMS: election.Millis(every),
-			WorstFailoverMS: election.Millis(worst), StallMS: election.Millis(l - every)}
-		c.Datagrams = 2 * float64(max(nodes-1, 0)) / every.Seconds()
+		c := Lease{LeaseMS: election.Millis(l), Current: l == lease, RenewMS: election.Millis(interval),
+			WorstFailoverMS: election.Millis(worst), StallMS: election.Millis(l - interval)}
+		c.DatagramsPerSecond = 2 * float64(max(nodes-1, 0)) / interval.Seconds()
 		if advert, ok := vrrpcompat.V3.ShortestInterval(config.DefaultPriority, worst); ok {
-			c.AdvertMS = election.Millis(advert.Duration())
+			c.MinAdvertMS = election.Millis(advert.Duration())
 		}
 		out = append(out, c)
 	}

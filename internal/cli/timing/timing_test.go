@@ -7,9 +7,9 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// TestLeasesThatAreCompared: each is one that a file may have.
-func TestLeasesThatAreCompared(t *testing.T) {
-	for lifetime, leases := range candidates {
+// TestCandidateLeasesAreValid: each is one that a file may have.
+func TestCandidateLeasesAreValid(t *testing.T) {
+	for lifetime, leases := range candidateLeases {
 		for _, l := range leases {
 			text := fmt.Sprintf("cluster: prod\nnode: n1\naddress: 10.0.0.1:7950\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\nkey_file: /k\n"+
 				"vips: {web: {addresses: [10.0.0.200/24]}}\nlease: %s\n", l)

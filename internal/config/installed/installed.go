@@ -15,26 +15,26 @@ import (
 // Missing returns what the checks and hooks of a document need and this host lacks: programs, users and certificates. Only a
 // member needs them. It looks with the rights of the caller, and runs nothing.
 func Missing(doc fsm.Document) []config.Problem {
-	var p programs
+	var p problemList
 	for _, a := range doc.Actions() {
-		switch does := a.Does.(type) {
+		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
-			p.program(a.Path, does.Argv)
-			p.user(a.Path+".user", does.User)
+			p.checkProgram(a.Path, action.Argv)
+			p.checkUser(a.Path+".user", action.User)
 		case fsm.HTTPCheck:
-			p.certificates(a.Path+".ca", does.CA)
+			p.checkCAFile(a.Path+".ca", action.CA)
 		}
 	}
 	return p
 }
 
-type programs []config.Problem
+type problemList []config.Problem
 
-func (p *programs) add(path, text, value, do string) {
-	*p = append(*p, config.Problem{Path: path, Text: text, Value: value, Do: do})
+func (p *problemList) add(path, text, value, hint string) {
+	*p = append(*p, config.Problem{Path: path, Text: text, Value: value, Hint: hint})
 }
 
-func (p *programs) program(path string, argv []string) {
+func (p *problemList) checkProgram(path string, argv []string) {
 	if len(argv) == 0 {
 		return
 	}
@@ -43,7 +43,7 @@ func (p *programs) program(path string, argv []string) {
 	case errors.Is(err, fs.ErrNotExist):
 		p.add(path, "no such program on this host", argv[0], "install it, or write another path")
 	case err != nil:
-		p.add(path, "the program cannot be looked at: "+reason(err), argv[0],
+		p.add(path, "the program cannot be looked at: "+errorWithoutPath(err), argv[0],
 			"see to its directories, or check as the daemon's user")
 	case !info.Mode().IsRegular():
 		p.add(path, "is not a plain file", argv[0], "write the path of a program")
@@ -52,12 +52,12 @@ func (p *programs) program(path string, argv []string) {
 	}
 }
 
-func (p *programs) user(path, name string) {
+func (p *problemList) checkUser(path, name string) {
 	if name == "" {
 		return
 	}
 	_, err := user.Lookup(name)
-	if _, number := strconv.ParseUint(name, 10, 32); err != nil && number == nil {
+	if _, parseErr := strconv.ParseUint(name, 10, 32); err != nil && parseErr == nil {
 		_, err = user.LookupId(name)
 	}
 	if err != nil {
@@ -65,13 +65,13 @@ func (p *programs) user(path, name string) {
 	}
 }
 
-func (p *programs) certificates(path, name string) {
+func (p *problemList) checkCAFile(path, name string) {
 	if name == "" {
 		return
 	}
 	f, err := os.Open(name)
 	if err != nil {
-		p.add(path, "the certificates cannot be read: "+reason(err), name,
+		p.add(path, "the certificates cannot be read: "+errorWithoutPath(err), name,
 			"put them there on every node, or remove the key to trust the system's")
 		return
 	}
@@ -79,7 +79,7 @@ func (p *programs) certificates(path, name string) {
 }
 
 // reason returns the text of an error without the path, which the message shows already.
-func reason(err error) string {
+func errorWithoutPath(err error) string {
 	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		err = path.Err
 	}

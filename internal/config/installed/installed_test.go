@@ -53,14 +53,14 @@ func TestMissing(t *testing.T) {
 	}
 }
 
-// TestPlaces checks that a problem which is found later is shown with its place in the file.
-func TestPlaces(t *testing.T) {
+// TestProblemPositions checks that a problem which is found later is shown with its place in the file.
+func TestProblemPositions(t *testing.T) {
 	cfg := must.Get(config.Host{Name: os.Hostname}.Parse("q.yaml", []byte("cluster: prod\npeers: [10.0.0.1:7950]\nkey_file: /k\n"+
 		"checks: {a: {command: {argv: [/none/x], user: no-such-user-here}}, b: {http: {url: \"https://a/\", ca: /none/ca}}}\n"+
 		"hooks: {fault: [/none/x]}\nvips: {web: {addresses: [10.0.0.200/24], checks: [a, b], hooks: {active: [/none/x]}}}\n")))(t)
 	var got []string
 	for _, p := range Missing(cfg.Document) {
-		e := cfg.At(p)
+		e := cfg.ErrorFor(p)
 		got = append(got, fmt.Sprintf("%d:%d %s", e.Line, e.Column, e.Path))
 	}
 	want := []string{"4:23 checks.a.command", "4:47 checks.a.command.user", "4:102 checks.b.http.ca", "5:16 hooks.fault", "6:74 vips.web.hooks.active"}

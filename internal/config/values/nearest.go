@@ -11,7 +11,7 @@ func Nearest(key string, known []string) (string, bool) {
 	fold := func(s string) string { return strings.ReplaceAll(strings.ToLower(s), "-", "_") }
 	best, cost := "", 1+max(1, len(key)/3)
 	for _, k := range known {
-		if d := distance(fold(key), k); d < cost {
+		if d := editDistance(fold(key), k); d < cost {
 			best, cost = k, d
 		}
 	}
@@ -19,7 +19,7 @@ func Nearest(key string, known []string) (string, bool) {
 }
 
 // distance counts how many letters have to be inserted, deleted, replaced, or swapped with the next one, to turn a into b.
-func distance(a, b string) int {
+func editDistance(a, b string) int {
 	var older []int
 	prev := make([]int, len(b)+1)
 	for j := range prev {

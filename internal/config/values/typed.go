@@ -15,20 +15,20 @@ import (
 // unchanged, and it is refused later.
 
 // units has the units of time by the words that people use for them.
-var units = map[string]string{
+var unitAliases = map[string]string{
 	"msec": "ms", "msecs": "ms", "millisecond": "ms", "milliseconds": "ms", "sec": "s", "secs": "s", "second": "s", "seconds": "s",
 	"min": "m", "mins": "m", "minute": "m", "minutes": "m", "hr": "h", "hrs": "h", "hour": "h", "hours": "h",
 }
 
 var (
-	letters = regexp.MustCompile(`[a-zµ]+`)
-	spaced  = regexp.MustCompile(`^(?: *[0-9.]+ *[a-zµ]+)+$`)
+	unitWord       = regexp.MustCompile(`[a-zµ]+`)
+	spacedDuration = regexp.MustCompile(`^(?: *[0-9.]+ *[a-zµ]+)+$`)
 )
 
 // Duration accepts 3 s, 3000 MS and 1 min 30 sec.
-func Duration(s string) string {
-	s = letters.ReplaceAllStringFunc(strings.ToLower(s), func(word string) string { return cmp.Or(units[word], word) })
-	if spaced.MatchString(s) {
+func NormalizeDuration(s string) string {
+	s = unitWord.ReplaceAllStringFunc(strings.ToLower(s), func(word string) string { return cmp.Or(unitAliases[word], word) })
+	if spacedDuration.MatchString(s) {
 		return strings.ReplaceAll(s, " ", "")
 	}
 	return s
@@ -36,28 +36,28 @@ func Duration(s string) string {
 
 // WithUnit returns what a duration without a unit, or with a comma, may have been meant to be. It only proposes what is within the
 // bounds; longest is 0 if there is none.
-func WithUnit(s string, shortest, longest time.Duration) (fit []string) {
+func SuggestDurations(s string, minDuration, maxDuration time.Duration) (suggestions []string) {
 	number := strings.ReplaceAll(s, ",", ".")
 	for _, unit := range []string{"", "s", "ms"} {
-		if d, err := time.ParseDuration(number + unit); err == nil && d >= shortest && (d <= longest || longest == 0) && d > 0 {
-			fit = append(fit, number+unit)
+		if d, err := time.ParseDuration(number + unit); err == nil && d >= minDuration && (d <= maxDuration || maxDuration == 0) && d > 0 {
+			suggestions = append(suggestions, number+unit)
 		}
 	}
-	return fit
+	return suggestions
 }
 
 // A Length is a duration on the command line. It may be typed as in a configuration file.
-type Length time.Duration
+type DurationFlag time.Duration
 
 // Flag makes the flag for a duration, and sets the duration to its default.
-func Flag(d *time.Duration, standard time.Duration) *Length {
-	*d = standard
-	return (*Length)(d)
+func NewDurationFlag(d *time.Duration, def time.Duration) *DurationFlag {
+	*d = def
+	return (*DurationFlag)(d)
 }
 
 // Set reads it.
-func (l *Length) Set(s string) error {
-	d, err := time.ParseDuration(Duration(strings.TrimSpace(s)))
+func (f *DurationFlag) Set(s string) error {
+	d, err := time.ParseDuration(NormalizeDuration(strings.TrimSpace(s)))
 	if err != nil {
 		number := "15"
 		if v, err := strconv.ParseFloat(strings.ReplaceAll(s, ",", "."), 64); err == nil {
@@ -65,23 +65,23 @@ func (l *Length) Set(s string) error {
 		}
 		return fmt.Errorf("must be a duration with its unit; write one such as %[1]ss, %[1]sm or %[1]sh", number)
 	}
-	*l = Length(d)
+	*f = DurationFlag(d)
 	return nil
 }
 
 // String returns it as its default is shown in the help text, which is not at all for 0.
-func (l *Length) String() string {
-	if *l == 0 {
+func (f *DurationFlag) String() string {
+	if *f == 0 {
 		return "0"
 	}
-	return time.Duration(*l).String()
+	return time.Duration(*f).String()
 }
 
 // Type is what the help text calls it.
-func (l *Length) Type() string { return "duration" }
+func (l *DurationFlag) Type() string { return "duration" }
 
 // Truth accepts yes and no, and on and off, also in capitals.
-func Truth(s string) string {
+func NormalizeBool(s string) string {
 	s = strings.ToLower(s)
 	switch s {
 	case "yes", "on":
@@ -93,19 +93,19 @@ func Truth(s string) string {
 }
 
 // Number accepts a number with a plus before it.
-func Number(s string) string { return strings.TrimPrefix(s, "+") }
+func NormalizeNumber(s string) string { return strings.TrimPrefix(s, "+") }
 
 // Table accepts the name of the only routing table that is called the same on every host.
-func Table(s string) string {
+func NormalizeTable(s string) string {
 	if s == "main" {
 		return "254"
 	}
-	return Number(s)
+	return NormalizeNumber(s)
 }
 
 // Whole accepts a single address in place of a network, and the word default in capitals.
-func Whole(s string) string {
-	s = Address(strings.ToLower(s))
+func NormalizeNetwork(s string) string {
+	s = NormalizeAddress(strings.ToLower(s))
 	if a, err := netip.ParseAddr(s); err == nil && a.Zone() == "" {
 		return netip.PrefixFrom(a, a.BitLen()).String()
 	}
@@ -113,12 +113,12 @@ func Whole(s string) string {
 }
 
 // lengthBehind matches an address with the length of its prefix, or a netmask, in the ways in which other programs have them.
-var lengthBehind = regexp.MustCompile(`^\[?([0-9A-Fa-f.:]*[.:][0-9A-Fa-f.:]*)\]?(?: *[/\\] *| +(?:(?:net)?mask +)?)([0-9.]+)$`)
+var addrWithMask = regexp.MustCompile(`^\[?([0-9A-Fa-f.:]*[.:][0-9A-Fa-f.:]*)\]?(?: *[/\\] *| +(?:(?:net)?mask +)?)([0-9.]+)$`)
 
 // Address accepts an address with a comma or full stop behind it, spaces around its slash or a backslash in its place, and a
 // netmask in place of the length of a prefix.
-func Address(s string) string {
-	s = lengthBehind.ReplaceAllString(strings.TrimRight(s, ",;."), "$1/$2")
+func NormalizeAddress(s string) string {
+	s = addrWithMask.ReplaceAllString(strings.TrimRight(s, ",;."), "$1/$2")
 	address, mask, _ := strings.Cut(s, "/")
 	m, err := netip.ParseAddr(mask)
 	if err != nil || !m.Is4() {

@@ -3,10 +3,10 @@ package values
 import "github.com/quorate/quorate/internal/witness"
 
 // Witness reads the line of a witness that serves many clusters.
-func Witness(s string) (l witness.Line, text, do string) {
-	l, err := witness.ParseLine(s)
+func ParseWitnessToken(s string) (token witness.Token, text, hint string) {
+	token, err := witness.ParseToken(s)
 	if err != nil {
-		return l, "is not the line of a witness: " + err.Error(), "write the line that quorate witness prints"
+		return token, "is not the line of a witness: " + err.Error(), "write the line that quorate witness prints"
 	}
-	return l, "", ""
+	return token, "", ""
 }

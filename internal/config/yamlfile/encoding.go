@@ -13,54 +13,54 @@ import (
 )
 
 // utf32 is the byte-order mark of UTF-32. It begins with that of UTF-16.
-var utf32 = []byte("\xff\xfe\x00\x00")
+var utf32BOM = []byte("\xff\xfe\x00\x00")
 
 // decoded returns the text of the file without a byte-order mark, if it is UTF-8. If it is not, it reports the first place that
 // is wrong, because the YAML parser would name no place.
-func (r *Report) decoded(b []byte) ([]byte, bool) {
-	b = Marked(b)
-	if text, do := Wide(b); text != "" {
-		r.unread(Pos{}, text, do)
+func (r *Report) decode(b []byte) ([]byte, bool) {
+	b = DecodeBOM(b)
+	if text, hint := CheckWideEncoding(b); text != "" {
+		r.addFileError(Pos{}, text, hint)
 		return nil, false
 	}
-	whole := bytes.ToValidUTF8(b, []byte("\ufffd")) // such letters do no harm in comments, and misread finds the others
-	r.src = newSource(string(whole))
-	if at := control.FindIndex(whole); at != nil {
-		c, _ := utf8.DecodeRune(whole[at[0]:])
-		r.unread(place(whole[:at[0]]), fmt.Sprintf("the control character U+%04X, which YAML does not allow", c), "see that it is the configuration and whole, and remove it")
+	valid := bytes.ToValidUTF8(b, []byte("\ufffd")) // such letters do no harm in comments, and misread finds the others
+	r.src = newSource(string(valid))
+	if loc := controlChars.FindIndex(valid); loc != nil {
+		c, _ := utf8.DecodeRune(valid[loc[0]:])
+		r.addFileError(posAfter(valid[:loc[0]]), fmt.Sprintf("the control character U+%04X, which YAML does not allow", c), "see that it is the configuration and whole, and remove it")
 		return nil, false
 	}
-	return whole, true
+	return valid, true
 }
 
 // Marked returns the text of a file in UTF-8 and without a byte-order mark, if such a mark shows how the file is encoded. It
 // returns other files unchanged.
-func Marked(b []byte) []byte {
-	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil && !bytes.HasPrefix(b, utf32) {
+func DecodeBOM(b []byte) []byte {
+	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil && !bytes.HasPrefix(b, utf32BOM) {
 		return text
 	}
 	return b
 }
 
 // control matches the characters that no YAML file may have.
-var control = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f\x{fffe}\x{ffff}]`)
+var controlChars = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f\x{fffe}\x{ffff}]`)
 
 // misread reports the values with letters that are not UTF-8.
-func (r *Report) misread(n *yaml.Node) {
+func (r *Report) reportInvalidUTF8(n *yaml.Node) {
 	if strings.ContainsRune(n.Value, utf8.RuneError) {
-		r.unread(At(n), "letters that are not UTF-8, so the file is in another encoding", ToUTF8)
+		r.addFileError(NodePos(n), "letters that are not UTF-8, so the file is in another encoding", HintConvertToUTF8)
 	}
 	for _, c := range n.Content {
-		r.misread(c)
+		r.reportInvalidUTF8(c)
 	}
 }
 
 // Wide returns what to do with a file whose letters have two or four bytes each, as Windows and PowerShell save them. It returns
 // nothing for other files.
-func Wide(b []byte) (text, do string) {
+func CheckWideEncoding(b []byte) (text, hint string) {
 	from := ""
 	switch {
-	case bytes.HasPrefix(b, []byte("\x00\x00\xfe\xff")) || bytes.HasPrefix(b, utf32):
+	case bytes.HasPrefix(b, []byte("\x00\x00\xfe\xff")) || bytes.HasPrefix(b, utf32BOM):
 		from = "UTF-32"
 	case bytes.HasPrefix(b, []byte("\xff\xfe")) || bytes.HasPrefix(b, []byte("\xfe\xff")):
 		from = "UTF-16"
@@ -75,10 +75,10 @@ func Wide(b []byte) (text, do string) {
 }
 
 // ToUTF8 is what to do with a file if nothing shows its encoding.
-const ToUTF8 = "save the file as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 FILE > NEW, with the encoding that it has, such as GBK or SHIFT_JIS"
+const HintConvertToUTF8 = "save the file as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 FILE > NEW, with the encoding that it has, such as GBK or SHIFT_JIS"
 
 // place returns the place of the character after a text.
-func place(before []byte) Pos {
-	lines := breaks.Split(strings.ToValidUTF8(string(before), "\ufffd"), -1)
+func posAfter(before []byte) Pos {
+	lines := lineBreak.Split(strings.ToValidUTF8(string(before), "\ufffd"), -1)
 	return Pos{len(lines), 1 + utf8.RuneCountInString(lines[len(lines)-1])}
 }

@@ -9,12 +9,12 @@ import (
 )
 
 // odd replaces characters that a word processor, a phone or an input method writes in place of those on a keyboard.
-var odd = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`, "«", `"`, "»", `"`, "‘", "'", "’", "'", "‚", "'",
+var typographyReplacer = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`, "«", `"`, "»", `"`, "‘", "'", "’", "'", "‚", "'",
 	"\u2010", "-", "\u2011", "-", "\u2012", "-", "–", "-", "—", "-", "−", "-", "…", "...", "。", ".", "、", ",", "\u00ad", "", "\u200b", "", "\u2060", "", "\ufeff", "")
 
 // keyboard returns a text with the characters of a keyboard. If the text has odd quotes around it, it removes them.
-func keyboard(s string) string {
-	plain := odd.Replace(strings.Map(func(r rune) rune {
+func toKeyboardChars(s string) string {
+	plain := typographyReplacer.Replace(strings.Map(func(r rune) rune {
 		switch {
 		case r >= '！' && r <= '～': // Chinese and Japanese input methods write these wide characters
 			return r - '！' + '!'
@@ -30,11 +30,11 @@ func keyboard(s string) string {
 }
 
 // Retype is the advice for a character that nobody types.
-const Retype = "type the character anew, or leave it out"
+const HintRetype = "type the character anew, or leave it out"
 
 // Pasted returns what a text contains that nobody types, and what the text was probably meant to be. Both are empty if there is
 // no such thing.
-func Pasted(s string) (what, meant string) {
+func FindPasteArtifact(s string) (problem, cleaned string) {
 	if inner := strings.Trim(s, "<>"); strings.HasPrefix(s, "<") && strings.Contains(inner, "://") {
 		return "is in angle brackets, as mails have links", inner
 	}
@@ -48,39 +48,39 @@ func Pasted(s string) (what, meant string) {
 		if r <= unicode.MaxASCII {
 			continue
 		}
-		if plain := keyboard(string(r)); strings.TrimSpace(plain) == "" && r > ' ' {
-			return fmt.Sprintf("has the character U+%04X in it, which looks like a space or like nothing", r), keyboard(s)
+		if plain := toKeyboardChars(string(r)); strings.TrimSpace(plain) == "" && r > ' ' {
+			return fmt.Sprintf("has the character U+%04X in it, which looks like a space or like nothing", r), toKeyboardChars(s)
 		} else if plain != string(r) {
-			return fmt.Sprintf("has %c in it (U+%04X), which is not the %s of a keyboard", r, r, plain), keyboard(s)
+			return fmt.Sprintf("has %c in it (U+%04X), which is not the %s of a keyboard", r, r, plain), toKeyboardChars(s)
 		}
 	}
 	return "", ""
 }
 
 // pastedAt returns where that begins.
-func pastedAt(s string) int {
-	if at := placeholder.FindStringIndex(s); at != nil {
-		return at[0]
+func pasteArtifactIndex(s string) int {
+	if loc := placeholder.FindStringIndex(s); loc != nil {
+		return loc[0]
 	}
-	return strings.IndexFunc(s, func(r rune) bool { return keyboard(string(r)) != string(r) })
+	return strings.IndexFunc(s, func(r rune) bool { return toKeyboardChars(string(r)) != string(r) })
 }
 
 // AsPasted does the same for a text that may contain such characters on purpose. So it ignores one in the middle of the text that
 // only stands for another character.
-func AsPasted(s string) (what, meant string) {
+func FindPasteArtifactInText(s string) (problem, cleaned string) {
 	first, _ := utf8.DecodeRuneInString(s)
-	what, meant = Pasted(s)
-	if meant != "" && keyboard(string(first)) == string(first) && len([]rune(meant)) == len([]rune(s)) {
+	problem, cleaned = FindPasteArtifact(s)
+	if cleaned != "" && toKeyboardChars(string(first)) == string(first) && len([]rune(cleaned)) == len([]rune(s)) {
 		return "", ""
 	}
-	return what, meant
+	return problem, cleaned
 }
 
 // FillIn is the advice for a placeholder.
-const FillIn = "write the value itself"
+const HintFillIn = "write the value itself"
 
 // placeholder matches the place in a template where somebody should have written a value.
-var placeholder = regexp.MustCompile(`\$[A-Z][A-Z0-9_]+|\$\{[^{}]*\}|` + Template.String())
+var placeholder = regexp.MustCompile(`\$[A-Z][A-Z0-9_]+|\$\{[^{}]*\}|` + TemplatePlaceholder.String())
 
 // Template matches placeholders that only template languages have. No other configuration file contains them.
-var Template = regexp.MustCompile(`\{\{.*\}\}|\{%.*%\}|<-*[A-Za-z][^<>@]*>|@[A-Z][A-Z0-9_]+@`)
+var TemplatePlaceholder = regexp.MustCompile(`\{\{.*\}\}|\{%.*%\}|<-*[A-Za-z][^<>@]*>|@[A-Z][A-Z0-9_]+@`)

@@ -12,12 +12,12 @@ import (
 
 // likeSpace has the characters that look like a space or like nothing, but that YAML reads as letters. They come with text that
 // was copied from a web page or a word processor.
-const likeSpace = "\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u200b\u202f\u205f\u2060\u3000\ufeff"
+const fakeSpaces = "\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u200b\u202f\u205f\u2060\u3000\ufeff"
 
 // Spaced returns a text with a plain space in place of each such character, and the first of them. It is 0 if there is none.
-func Spaced(s string) (plain string, first rune) {
+func NormalizeSpaces(s string) (plain string, first rune) {
 	plain = strings.Map(func(r rune) rune {
-		if !strings.ContainsRune(likeSpace, r) {
+		if !strings.ContainsRune(fakeSpaces, r) {
 			return r
 		}
 		first = cmp.Or(first, r)
@@ -27,49 +27,49 @@ func Spaced(s string) (plain string, first rune) {
 }
 
 // instead matches such a character where a line is indented, or where YAML needs a space.
-var instead = regexp.MustCompile(`^[ \t]*(?:- +)*-?([` + likeSpace + `])|:([` + likeSpace + `])`)
+var misplacedFakeSpace = regexp.MustCompile(`^[ \t]*(?:- +)*-?([` + fakeSpaces + `])|:([` + fakeSpaces + `])`)
 
 // likeSpaces reports each value without quotes that begins or ends with such a character, or has one after a colon.
-func (r *Report) likeSpaces(n *yaml.Node) {
+func (r *Report) reportFakeSpaces(n *yaml.Node) {
 	if n.Kind == yaml.ScalarNode && n.Style == 0 {
-		at := -1
-		switch first := strings.IndexAny(n.Value, likeSpace); {
+		offset := -1
+		switch first := strings.IndexAny(n.Value, fakeSpaces); {
 		case first == 0, first == 1 && n.Value[0] == '-', first > 0 && n.Value[first-1] == ':':
-			at = first
-		case first > 0 && strings.TrimRight(n.Value, likeSpace) != n.Value:
-			at = len(strings.TrimRight(n.Value, likeSpace))
+			offset = first
+		case first > 0 && strings.TrimRight(n.Value, fakeSpaces) != n.Value:
+			offset = len(strings.TrimRight(n.Value, fakeSpaces))
 		}
-		if at >= 0 {
-			r.likeSpace(Pos{n.Line, n.Column + utf8.RuneCountInString(n.Value[:at])}, n.Value[at:])
+		if offset >= 0 {
+			r.addFakeSpaceError(Pos{n.Line, n.Column + utf8.RuneCountInString(n.Value[:offset])}, n.Value[offset:])
 		}
 	}
 	for _, c := range n.Content {
-		r.likeSpaces(c)
+		r.reportFakeSpaces(c)
 	}
 }
 
 // likeSpaceIn returns the first such character in the lines where the parser failed.
-func (r *Report) likeSpaceIn(from, to int) (found bool) {
+func (r *Report) reportFakeSpaceInLines(from, to int) (found bool) {
 	for line := max(from, 1); line <= to; line++ {
 		text := r.src.line(line)
-		m := instead.FindStringSubmatchIndex(text)
+		m := misplacedFakeSpace.FindStringSubmatchIndex(text)
 		if m == nil {
 			continue
 		}
-		at := max(m[2], m[4])
-		r.likeSpace(Pos{line, 1 + utf8.RuneCountInString(text[:at])}, text[at:])
+		offset := max(m[2], m[4])
+		r.addFakeSpaceError(Pos{line, 1 + utf8.RuneCountInString(text[:offset])}, text[offset:])
 		return true
 	}
 	return false
 }
 
-func (r *Report) likeSpace(at Pos, text string) {
+func (r *Report) addFakeSpaceError(pos Pos, text string) {
 	c, _ := utf8.DecodeRuneInString(text)
 	if c == '\u00a0' {
-		r.unread(at, "a non-breaking space, which YAML takes for a letter",
+		r.addFileError(pos, "a non-breaking space, which YAML takes for a letter",
 			`write a plain space; in the whole file: sed -i 's/\xC2\xA0/ /g' FILE`)
 		return
 	}
-	r.unread(at, fmt.Sprintf("the character U+%04X, which looks like a space or like nothing, and is a letter to YAML", c),
+	r.addFileError(pos, fmt.Sprintf("the character U+%04X, which looks like a space or like nothing, and is a letter to YAML", c),
 		"write a plain space, or remove it")
 }

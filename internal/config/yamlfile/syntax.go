@@ -16,13 +16,13 @@ import (
 
 // A syntaxNote explains an error of the YAML parser in simpler words, and says what to do. If the parser notices a mistake late,
 // the note finds the place where it began.
-type syntaxNote struct {
-	said, text, do string
-	late           bool
+type syntaxHelp struct {
+	match, text, hint string
+	useContextPos     bool
 }
 
 // syntaxNotes has notes for the most frequent mistakes. Other errors are shown in the parser's own words.
-var syntaxNotes = []syntaxNote{
+var syntaxHelpTable = []syntaxHelp{
 	{"found a tab character", "a tab where the line is indented", "indent with spaces", false},
 	{"found mixed spaces and tabs", "spaces and tabs mixed where the line is indented",
 		"indent with spaces", false},
@@ -56,81 +56,83 @@ var syntaxNotes = []syntaxNote{
 }
 
 // syntax reports an error of the YAML parser at its place.
-func (r *Report) syntax(err error) {
+func (r *Report) addSyntaxError(err error) {
 	le, ok := errors.AsType[*yaml.LoadError](err)
 	if !ok {
-		r.unread(Pos{}, "not YAML: "+err.Error(), "see that it is the configuration")
+		r.addFileError(Pos{}, "not YAML: "+err.Error(), "see that it is the configuration")
 		return
 	}
-	where := Pos{le.Mark.Line, le.Mark.Column}
-	from := min(cmp.Or(le.ContextMark.Line, where.Line), where.Line-1) // the line before may continue in this one
+	pos := Pos{le.Mark.Line, le.Mark.Column}
+	from := min(cmp.Or(le.ContextMark.Line, pos.Line), pos.Line-1) // the line before may continue in this one
 	if strings.Contains(le.Message, "<document start>") {
 		from = 1 // the parser has read everything before it as one text
 	}
-	if r.likeSpaceIn(from, where.Line) {
+	if r.reportFakeSpaceInLines(from, pos.Line) {
 		return
 	}
-	text, do := le.Message+humanize.With(" ", le.ContextMsg), "correct the indentation (spaces only), quotes or brackets before this place"
-	for _, n := range syntaxNotes {
-		if strings.Contains(le.Message, n.said) {
-			text, do = n.text, n.do
-			if n.late && le.ContextMark.Line > 0 {
-				where = Pos{le.ContextMark.Line, le.ContextMark.Column}
+	text, hint := le.Message+humanize.Prefixed(" ", le.ContextMsg), "correct the indentation (spaces only), quotes or brackets before this place"
+	for _, n := range syntaxHelpTable {
+		if strings.Contains(le.Message, n.match) {
+			text, hint = n.text, n.hint
+			if n.useContextPos && le.ContextMark.Line > 0 {
+				pos = Pos{le.ContextMark.Line, le.ContextMark.Column}
 			}
 			break
 		}
 	}
-	if c := r.src.at(where); strings.Contains(le.Message, "cannot start any token") && c != 0 {
-		text, do = fmt.Sprintf("no value begins with %c", c), "put it in quotes"
+	if c := r.src.runeAt(pos); strings.Contains(le.Message, "cannot start any token") && c != 0 {
+		text, hint = fmt.Sprintf("no value begins with %c", c), "put it in quotes"
 		if c == '\t' {
-			text, do = "a tab where the line is indented", "indent with spaces"
+			text, hint = "a tab where the line is indented", "indent with spaces"
 		} else if c == '`' {
-			do = "remove it, and the one at the end of the value"
+			hint = "remove it, and the one at the end of the value"
 		}
 	}
-	if le.ContextMark.Line > 0 && le.ContextMark.Line != where.Line {
-		do += fmt.Sprintf("; it began in line %d", le.ContextMark.Line)
+	if le.ContextMark.Line > 0 && le.ContextMark.Line != pos.Line {
+		hint += fmt.Sprintf("; it began in line %d", le.ContextMark.Line)
 	}
-	if conflict.MatchString(r.src.line(where.Line)) {
-		text, do = "two versions of the file that were not merged", "keep one of the two sides, and remove the marks"
+	if conflictMarker.MatchString(r.src.line(pos.Line)) {
+		text, hint = "two versions of the file that were not merged", "keep one of the two sides, and remove the marks"
 	}
-	if strings.HasPrefix(strings.TrimSpace(r.src.line(where.Line)), "```") {
-		text, do = "the mark of a block of code in Markdown", "remove this line, and the one that ends the block"
+	if strings.HasPrefix(strings.TrimSpace(r.src.line(pos.Line)), "```") {
+		text, hint = "the mark of a block of code in Markdown", "remove this line, and the one that ends the block"
 	}
-	for _, at := range []int{where.Line, where.Line - 1} { // a line may continue in the next one
-		line, _, _ := strings.Cut(r.src.line(at), " #")
-		if what, meant := Pasted(line); what != "" {
-			where, text, do = Pos{at, 1 + utf8.RuneCountInString(line[:pastedAt(line)])}, "the line "+what, FillIn
-			if meant != "" {
-				do = Retype
+	for _, lineNum := range []int{pos.Line, pos.Line - 1} { // a line may continue in the next one
+		line, _, _ := strings.Cut(r.src.line(lineNum), " #")
+		if problem, cleaned := FindPasteArtifact(line); problem != "" {
+			pos, text, hint = Pos{lineNum, 1 + utf8.RuneCountInString(line[:pasteArtifactIndex(line)])}, "the line "+problem, HintFillIn
+			if cleaned != "" {
+				hint = HintRetype
 			}
 			break
 		}
 	}
-	if line := r.src.line(where.Line); bracketed.MatchString(line) {
-		m := bracketed.FindStringSubmatchIndex(line)
-		where.Column = 1 + utf8.RuneCountInString(line[:m[2]])
-		text, do = "an address in brackets, which YAML takes for a list", "write "+strconv.Quote(line[m[2]:m[3]])
+	if line := r.src.line(pos.Line); unquotedIPv6Port.MatchString(line) {
+		m := unquotedIPv6Port.FindStringSubmatchIndex(line)
+		pos.Column = 1 + utf8.RuneCountInString(line[:m[2]])
+		text, hint = "an address in brackets, which YAML takes for a list", "write "+strconv.Quote(line[m[2]:m[3]])
 	}
-	if r.src.foreign() {
-		do = importIt
+	if r.src.isKeepalivedConf() {
+		hint = hintImport
 	}
-	r.unread(where, "not YAML: "+text, do)
+	r.addFileError(pos, "not YAML: "+text, hint)
 }
 
 // bracketed matches an IPv6 address with its port and without quotes.
-var bracketed = regexp.MustCompile(`(?:^|[^"'])(\[[0-9A-Fa-f:]+\]:\d+)`)
+var unquotedIPv6Port = regexp.MustCompile(`(?:^|[^"'])(\[[0-9A-Fa-f:]+\]:\d+)`)
 
 // conflict matches a line that a version control system writes between two versions.
-var conflict = regexp.MustCompile(`^(<<<<<<<|=======|>>>>>>>)`)
+var conflictMarker = regexp.MustCompile(`^(<<<<<<<|=======|>>>>>>>)`)
 
 // importIt is the advice for a file of keepalived.
-const importIt = "it looks like a configuration of keepalived: quorate import FILE makes one of quorate of it"
+const hintImport = "it looks like a configuration of keepalived: quorate import FILE makes one of quorate of it"
 
-var keepalived = regexp.MustCompile(`(?m)^\s*(global_defs|vrrp_instance|vrrp_sync_group|virtual_server)\b[^:\n]*\{`)
+var keepalivedBlock = regexp.MustCompile(`(?m)^\s*(global_defs|vrrp_instance|vrrp_sync_group|virtual_server)\b[^:\n]*\{`)
 
 // foreign reports whether the text is a configuration of keepalived.
-func (s *source) foreign() bool { return keepalived.MatchString(strings.Join(s.lines, "\n")) }
+func (s *source) isKeepalivedConf() bool {
+	return keepalivedBlock.MatchString(strings.Join(s.lines, "\n"))
+}
 
 // line returns a line of the file. It is empty if there is no such line.
 func (s *source) line(n int) string {

@@ -21,38 +21,38 @@ import (
 type Pos struct{ Line, Column int }
 
 // At returns the place of a node.
-func At(n *yaml.Node) Pos { return Pos{n.Line, n.Column} }
+func NodePos(n *yaml.Node) Pos { return Pos{n.Line, n.Column} }
 
 // MaxFile is the size of the largest file that is read, in bytes.
 const MaxFile = 1 << 20
 
 // Document parses b and returns the root mapping of its only document. It refuses aliases, anchors and merge keys. So each value
 // has one place in the file, and a small file cannot expand into a huge one.
-func (r *Report) Document(b []byte) *yaml.Node {
+func (r *Report) Parse(b []byte) *yaml.Node {
 	if len(b) > MaxFile {
-		r.unread(Pos{}, fmt.Sprintf("the file is longer than %d bytes", MaxFile), "see that it is the configuration")
+		r.addFileError(Pos{}, fmt.Sprintf("the file is longer than %d bytes", MaxFile), "see that it is the configuration")
 		return nil
 	}
-	mixed := !utf8.Valid(Marked(b))
-	b, ok := r.decoded(b)
+	invalidUTF8 := !utf8.Valid(DecodeBOM(b))
+	b, ok := r.decode(b)
 	if !ok {
 		return nil
 	}
 	loader, err := yaml.NewLoader(bytes.NewReader(b))
 	if err != nil {
-		r.unread(Pos{}, err.Error(), "")
+		r.addFileError(Pos{}, err.Error(), "")
 		return nil
 	}
 	var doc, second yaml.Node
 	if err := loader.Load(&doc); err != nil && !errors.Is(err, io.EOF) {
-		r.syntax(err)
+		r.addSyntaxError(err)
 		return nil
 	}
 	if err := loader.Load(&second); err == nil {
-		r.unread(At(&second), "a second YAML document begins", "keep one document in a file: remove the --- and what does not belong here")
+		r.addFileError(NodePos(&second), "a second YAML document begins", "keep one document in a file: remove the --- and what does not belong here")
 		return nil
 	} else if !errors.Is(err, io.EOF) {
-		r.syntax(err)
+		r.addSyntaxError(err)
 		return nil
 	}
 	root := &doc
@@ -60,19 +60,19 @@ func (r *Report) Document(b []byte) *yaml.Node {
 		root = doc.Content[0]
 	}
 	if root.Kind == yaml.DocumentNode || root.ShortTag() == "!!null" {
-		r.unread(Pos{}, "the file is empty", r.Least)
+		r.addFileError(Pos{}, "the file is empty", r.EmptyFileHint)
 		return nil
 	}
-	if root.Kind != yaml.MappingNode && r.src.foreign() {
-		r.unread(At(root), "not a configuration of quorate", importIt)
+	if root.Kind != yaml.MappingNode && r.src.isKeepalivedConf() {
+		r.addFileError(NodePos(root), "not a configuration of quorate", hintImport)
 		return nil
 	}
 	before := len(r.errs)
-	r.top = At(root)
-	r.refuseAliases(root)
-	r.likeSpaces(root)
-	if mixed {
-		r.misread(root)
+	r.firstKeyPos = NodePos(root)
+	r.rejectAliases(root)
+	r.reportFakeSpaces(root)
+	if invalidUTF8 {
+		r.reportInvalidUTF8(root)
 	}
 	if len(r.errs) > before {
 		return nil
@@ -81,24 +81,24 @@ func (r *Report) Document(b []byte) *yaml.Node {
 }
 
 // plainTags has the tags that YAML gives to values without a written tag.
-var plainTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!map", "!!seq"}
+var implicitTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!map", "!!seq"}
 
-func (r *Report) refuseAliases(n *yaml.Node) {
+func (r *Report) rejectAliases(n *yaml.Node) {
 	if n.Kind == yaml.AliasNode {
-		r.Add(At(n), "", "aliases are not allowed", "*"+n.Value, "write the value out")
+		r.Add(NodePos(n), "", "aliases are not allowed", "*"+n.Value, "write the value out")
 		return
 	}
 	if n.Anchor != "" {
-		r.Add(At(n), "", "anchors are not allowed", "&"+n.Anchor, "remove the anchor and write the value out where it is needed")
+		r.Add(NodePos(n), "", "anchors are not allowed", "&"+n.Anchor, "remove the anchor and write the value out where it is needed")
 	}
-	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(plainTags, n.ShortTag()) {
-		r.Add(At(n), "", "tags are not allowed", n.Tag, "remove the tag")
+	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(implicitTags, n.ShortTag()) {
+		r.Add(NodePos(n), "", "tags are not allowed", n.Tag, "remove the tag")
 	}
 	if n.ShortTag() == "!!merge" {
-		r.Add(At(n), "", "merge keys are not allowed", n.Value, "write the keys out")
+		r.Add(NodePos(n), "", "merge keys are not allowed", n.Value, "write the keys out")
 	}
 	for _, c := range n.Content {
-		r.refuseAliases(c)
+		r.rejectAliases(c)
 	}
 }
 
@@ -111,7 +111,7 @@ type Entry struct {
 // Entries returns the keys of a mapping in the order of the file, each once.
 func (r *Report) Entries(n *yaml.Node, path string) ([]Entry, bool) {
 	if n.Kind != yaml.MappingNode {
-		r.WrongType(n, path, "keys with values", "write key: value pairs under it")
+		r.AddWrongType(n, path, "keys with values", "write key: value pairs under it")
 		return nil, false
 	}
 	var out []Entry
@@ -119,21 +119,21 @@ func (r *Report) Entries(n *yaml.Node, path string) ([]Entry, bool) {
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		k, v := n.Content[i], n.Content[i+1]
 		if k.Kind != yaml.ScalarNode || (k.ShortTag() != "!!str" && k.ShortTag() != "!!int") {
-			r.WrongType(k, path, "a key that is a word", "write a name, in quotes if need be")
+			r.AddWrongType(k, path, "a key that is a word", "write a name, in quotes if need be")
 			continue
 		}
 		if p, dup := first[k.Value]; dup {
-			r.Add(At(k), Join(path, k.Value), fmt.Sprintf("duplicate key, first at line %d column %d", p.Line, p.Column), "", "keep one of the two")
+			r.Add(NodePos(k), JoinPath(path, k.Value), fmt.Sprintf("duplicate key, first at line %d column %d", p.Line, p.Column), "", "keep one of the two")
 			continue
 		}
-		first[k.Value] = At(k)
+		first[k.Value] = NodePos(k)
 		out = append(out, Entry{k.Value, k, v})
 	}
 	return out, true
 }
 
 // Join returns the path of a key below another path. An empty path is the file itself.
-func Join(path, key string) string {
+func JoinPath(path, key string) string {
 	if path == "" {
 		return key
 	}
@@ -141,12 +141,12 @@ func Join(path, key string) string {
 }
 
 // WrongType reports a node of another type than the key needs.
-func (r *Report) WrongType(n *yaml.Node, path, want, do string) {
+func (r *Report) AddWrongType(n *yaml.Node, path, want, hint string) {
 	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" {
-		r.Add(At(n), path, "is empty, must be "+want, "", do+", or leave the key out")
+		r.Add(NodePos(n), path, "is empty, must be "+want, "", hint+", or leave the key out")
 		return
 	}
-	r.Add(At(n), path, "must be "+want, describe(n), do)
+	r.Add(NodePos(n), path, "must be "+want, describe(n), hint)
 }
 
 // describe returns the value of a scalar, or the type of another node.
@@ -164,46 +164,46 @@ func describe(n *yaml.Node) string {
 }
 
 // Bracketed returns an address such as [fd00::1]:7950 as a text. Without quotes YAML reads it as a key that is a list.
-func Bracketed(n *yaml.Node) *yaml.Node {
+func FixUnquotedIPv6(n *yaml.Node) *yaml.Node {
 	if n.Kind != yaml.MappingNode || len(n.Content) != 2 || n.Content[0].Kind != yaml.SequenceNode || len(n.Content[0].Content) != 1 || n.Content[1].Kind != yaml.ScalarNode {
 		return n
 	}
-	return TextAt(n, "["+n.Content[0].Content[0].Value+"]:"+n.Content[1].Value)
+	return StringAt(n, "["+n.Content[0].Content[0].Value+"]:"+n.Content[1].Value)
 }
 
 // TextAt returns a text with the place of another node.
-func TextAt(n *yaml.Node, text string) *yaml.Node {
+func StringAt(n *yaml.Node, text string) *yaml.Node {
 	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text, Line: n.Line, Column: n.Column}
 }
 
 // Inline returns a value as it is written on one line.
-func Inline(n *yaml.Node) string {
+func FormatInline(n *yaml.Node) string {
 	var parts []string
 	for i, c := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 1 {
-			parts[len(parts)-1] += ": " + Inline(c)
+			parts[len(parts)-1] += ": " + FormatInline(c)
 			continue
 		}
-		parts = append(parts, Inline(c))
+		parts = append(parts, FormatInline(c))
 	}
 	switch n.Kind {
 	case yaml.MappingNode:
-		return "{" + humanize.All(parts) + "}"
+		return "{" + humanize.Join(parts) + "}"
 	case yaml.SequenceNode:
-		return "[" + humanize.All(parts) + "]"
+		return "[" + humanize.Join(parts) + "]"
 	}
 	return Printable(n.Value)
 }
 
 // CommandLine returns a program with its arguments that was written as one text. It returns nil if the text has a character that
 // a shell would treat in a special way.
-func CommandLine(n *yaml.Node) *yaml.Node {
+func SplitCommandLine(n *yaml.Node) *yaml.Node {
 	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!str" || strings.TrimSpace(n.Value) == "" || strings.ContainsAny(n.Value, "'\"\\$&|;<>()*?[]{}~#!`\n") {
 		return nil
 	}
 	out := &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Column: n.Column}
 	for word := range strings.FieldsSeq(n.Value) {
-		out.Content = append(out.Content, TextAt(n, word))
+		out.Content = append(out.Content, StringAt(n, word))
 	}
 	return out
 }

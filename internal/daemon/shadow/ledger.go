@@ -18,7 +18,7 @@ import (
 )
 
 // maxNotes limits each list in a report, because a shadow may run for weeks.
-const maxNotes = 500
+const maxListEntries = 500
 
 // maxSenders limits how many senders are remembered for one group, because anybody on the LAN can forge adverts from any number of
 // them.
@@ -29,22 +29,22 @@ type Group struct {
 	Name      string
 	Addresses []string
 	// Here has the devices of this host, such as eth0, on which another program has put addresses of the group.
-	Here []string
+	LocalInterfaces []string
 	// Would is the node that would have the group. It is empty if no node would, or if another router would (with a router of its
 	// own). Known says whether that is decided at all.
-	Would  string
-	Known  bool
-	Reason string
+	PredictedOwner string
+	Decided        bool
+	Reason         string
 	// Priority is the priority that the node's adverts would have, and Interval the time between them.
 	Priority uint8
 	Interval time.Duration
 }
 
 // Listen returns how long an Active router may be silent at most.
-func (g Group) Listen() time.Duration { return 4 * g.Interval }
+func (g Group) MaxSilence() time.Duration { return 4 * g.Interval }
 
 // A Heard is one advert for a group. Priority 0 means that the sender gives up the group.
-type Heard struct {
+type Advert struct {
 	From     netip.Addr
 	Priority uint8
 	Interval time.Duration
@@ -52,57 +52,57 @@ type Heard struct {
 
 // These are the verdicts after a look at a group.
 const (
-	Open    = "open"    // not known yet
-	Agreed  = "agreed"  // the node that would have the group has it
-	Differs = "differs" // another host has it
-	Nobody  = "nobody"  // no host was heard to have it
+	VerdictUnknown = "open"    // not known yet
+	VerdictAgreed  = "agreed"  // the node that would have the group has it
+	VerdictDiffers = "differs" // another host has it
+	VerdictNobody  = "nobody"  // no host was heard to have it
 )
 
 // A Ledger has the records of all groups. Only one goroutine at a time may call its methods.
 type Ledger struct {
-	node   string
-	alone  bool
-	name   func(netip.Addr) string
-	began  time.Time
-	groups map[string]*group
-	order  []*group
+	node       string
+	standalone bool
+	nodeName   func(netip.Addr) string
+	startedAt  time.Time
+	groups     map[string]*groupRecord
+	order      []*groupRecord
 }
 
 // New returns an empty Ledger. alone says that the node is a router of its own and knows no other node. name returns the node
 // that has an address, or an empty string if that is not known.
-func New(began time.Time, node string, alone bool, name func(netip.Addr) string) *Ledger {
-	return &Ledger{node: node, alone: alone, name: name, began: began, groups: map[string]*group{}}
+func New(startedAt time.Time, node string, standalone bool, nodeName func(netip.Addr) string) *Ledger {
+	return &Ledger{node: node, standalone: standalone, nodeName: nodeName, startedAt: startedAt, groups: map[string]*groupRecord{}}
 }
 
 // A group has the records of one group, with who has it and who would have it, as of the last look.
-type group struct {
+type groupRecord struct {
 	GroupReport
-	senders map[netip.Addr]*sender
-	looked  time.Time
-	spent   map[string]time.Duration // by the verdict
+	senders       map[netip.Addr]*sender
+	comparedAt    time.Time
+	timeByVerdict map[string]time.Duration // by the verdict
 }
 
 // A sender claims to be Active. This host is one too, without an address, while it has addresses of the group.
 type sender struct {
-	Heard
+	Advert
 	first, last time.Time // when it began to send, and when it sent last
 }
 
 // beside reports whether both can be Active for one virtual router. There is one for each address family.
-func (s *sender) beside(o *sender) bool {
+func (s *sender) competesWith(o *sender) bool {
 	return s != o && (!s.From.IsValid() || !o.From.IsValid() || s.From.Is4() == o.From.Is4())
 }
 
 // gaveWay reports whether the other sender has taken over from this one, which is silent since then.
-func (s *sender) gaveWay(o *sender) bool {
-	return s.beside(o) && (o.first.After(s.last) || o.last.Sub(s.last) > s.Interval*3/2)
+func (s *sender) wasReplacedBy(o *sender) bool {
+	return s.competesWith(o) && (o.first.After(s.last) || o.last.Sub(s.last) > s.Interval*3/2)
 }
 
-func (l *Ledger) group(name string) *group {
+func (l *Ledger) record(name string) *groupRecord {
 	g := l.groups[name]
 	if g == nil {
-		g = &group{senders: map[netip.Addr]*sender{}, spent: map[string]time.Duration{}, GroupReport: GroupReport{Group: name, Verdict: Open,
-			Heard: []Router{}, Differences: []Difference{}, Changes: []Change{}, Decisions: []Decision{}, TwoHosts: []TwoHosts{}}}
+		g = &groupRecord{senders: map[netip.Addr]*sender{}, timeByVerdict: map[string]time.Duration{}, GroupReport: GroupReport{Group: name, Verdict: VerdictUnknown,
+			Routers: []Router{}, Differences: []Difference{}, Changes: []Change{}, Decisions: []Decision{}, Overlaps: []Overlap{}}}
 		l.groups[name] = g
 		l.order = append(l.order, g)
 	}
@@ -110,111 +110,113 @@ func (l *Ledger) group(name string) *group {
 }
 
 // Hear records an advert.
-func (l *Ledger) Hear(now time.Time, name string, h Heard) {
-	g := l.group(name)
-	if h.Priority == 0 {
-		delete(g.senders, h.From)
+func (l *Ledger) RecordAdvert(now time.Time, name string, advert Advert) {
+	g := l.record(name)
+	if advert.Priority == 0 {
+		delete(g.senders, advert.From)
 		return
 	}
-	r := Router{Address: h.From.String(), Node: l.name(h.From), Priority: h.Priority}
-	if i := slices.IndexFunc(g.Heard, func(o Router) bool { return o.Address == r.Address }); i >= 0 {
-		r.Priority = max(r.Priority, g.Heard[i].Priority)
-		g.Heard[i] = r
-	} else if len(g.Heard) < maxNotes {
-		g.Heard = append(g.Heard, r)
+	r := Router{Address: advert.From.String(), Node: l.nodeName(advert.From), Priority: advert.Priority}
+	if i := slices.IndexFunc(g.Routers, func(o Router) bool { return o.Address == r.Address }); i >= 0 {
+		r.Priority = max(r.Priority, g.Routers[i].Priority)
+		g.Routers[i] = r
+	} else if len(g.Routers) < maxListEntries {
+		g.Routers = append(g.Routers, r)
 	}
-	g.hear(now, h)
+	g.updateSender(now, advert)
 }
 
-func (g *group) hear(now time.Time, h Heard) {
-	s := g.senders[h.From]
+func (g *groupRecord) updateSender(now time.Time, advert Advert) {
+	s := g.senders[advert.From]
 	if s == nil && len(g.senders) >= maxSenders {
 		return
 	}
 	if s == nil || now.Sub(s.last) > s.Interval*3/2 {
 		s = &sender{first: now}
-		g.senders[h.From] = s
+		g.senders[advert.From] = s
 	}
-	s.Heard, s.last = h, now
+	s.Advert, s.last = advert, now
 }
 
 // Gone records that another program has removed an address of the group from this host.
-func (l *Ledger) Gone(group string) { delete(l.group(group).senders, netip.Addr{}) }
+func (l *Ledger) RecordAddressRemoved(group string) { delete(l.record(group).senders, netip.Addr{}) }
 
 // note appends to a list, or counts the value as left out if the list is full.
-func note[T any](g *group, list *[]T, v T) {
-	if len(*list) < maxNotes {
+func appendBounded[T any](g *groupRecord, list *[]T, v T) {
+	if len(*list) < maxListEntries {
 		*list = append(*list, v)
 		return
 	}
-	g.Left++
+	g.Omitted++
 }
 
 // Look compares what is with what would be, and reports whether something is new that can be told. It must be called once a second for
 // each group.
-func (l *Ledger) Look(now time.Time, def Group) (r GroupReport, changed bool) {
-	g := l.group(def.Name)
+func (l *Ledger) Compare(now time.Time, def Group) (r GroupReport, changed bool) {
+	g := l.record(def.Name)
 	g.Addresses, g.Priority = def.Addresses, def.Priority
-	if len(def.Here) > 0 {
-		g.hear(now, Heard{Interval: time.Minute}) // much longer than the time between two looks
+	if len(def.LocalInterfaces) > 0 {
+		g.updateSender(now, Advert{Interval: time.Minute}) // much longer than the time between two looks
 	} else {
-		l.Gone(def.Name)
+		l.RecordAddressRemoved(def.Name)
 	}
-	verdict, really, since := l.judge(now, g, def)
-	g.spend(now)
-	if verdict == g.Verdict && really == g.Really && def.Would == g.Would {
+	verdict, actual, since := l.evaluate(now, g, def)
+	g.accumulateTime(now)
+	if verdict == g.Verdict && actual == g.ActualOwner && def.PredictedOwner == g.PredictedOwner {
 		return g.GroupReport, false
 	}
-	if really != g.Really {
-		note(g, &g.Changes, Change{At: since, From: g.Really, To: really, Would: def.Would})
+	if actual != g.ActualOwner {
+		appendBounded(g, &g.Changes, Change{At: since, From: g.ActualOwner, To: actual, PredictedOwner: def.PredictedOwner})
 	}
-	if def.Would != g.Would {
-		note(g, &g.Decisions, Decision{At: now, From: g.Would, To: def.Would, Reason: def.Reason})
+	if def.PredictedOwner != g.PredictedOwner {
+		appendBounded(g, &g.Decisions, Decision{At: now, From: g.PredictedOwner, To: def.PredictedOwner, Reason: def.Reason})
 	}
-	g.Verdict, g.Really, g.Would = verdict, really, def.Would
-	if g.apart() {
-		note(g, &g.Differences, Difference{At: now, Until: now, Really: really, Would: def.Would})
+	g.Verdict, g.ActualOwner, g.PredictedOwner = verdict, actual, def.PredictedOwner
+	if g.isMismatch() {
+		appendBounded(g, &g.Differences, Difference{At: now, Until: now, ActualOwner: actual, PredictedOwner: def.PredictedOwner})
 	}
-	return g.GroupReport, verdict != Open
+	return g.GroupReport, verdict != VerdictUnknown
 }
 
-func (g *group) apart() bool { return g.Verdict == Differs || g.Verdict == Nobody }
+func (g *groupRecord) isMismatch() bool {
+	return g.Verdict == VerdictDiffers || g.Verdict == VerdictNobody
+}
 
 // spend adds the time since the last look to the total of that look's verdict.
-func (g *group) spend(now time.Time) {
-	if !g.looked.IsZero() {
-		g.spent[g.Verdict] += now.Sub(g.looked)
+func (g *groupRecord) accumulateTime(now time.Time) {
+	if !g.comparedAt.IsZero() {
+		g.timeByVerdict[g.Verdict] += now.Sub(g.comparedAt)
 	}
-	if n := len(g.Differences); n > 0 && g.apart() && g.Differences[n-1].Until.Equal(g.looked) {
+	if n := len(g.Differences); n > 0 && g.isMismatch() && g.Differences[n-1].Until.Equal(g.comparedAt) {
 		g.Differences[n-1].Until = now
 	}
-	g.looked = now
+	g.comparedAt = now
 }
 
 // judge finds out who has the group, and whether that is the node that would have it. since is when the last of them took it, if that was
 // after the last look.
-func (l *Ledger) judge(now time.Time, g *group, def Group) (verdict, really string, since time.Time) {
+func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, actual string, since time.Time) {
 	maps.DeleteFunc(g.senders, func(_ netip.Addr, s *sender) bool { return now.Sub(s.last) > 4*s.Interval })
 	all := slices.SortedFunc(maps.Values(g.senders), func(a, b *sender) int { return a.From.Compare(b.From) })
-	active := slices.DeleteFunc(slices.Clone(all), func(s *sender) bool { return slices.ContainsFunc(all, s.gaveWay) })
+	active := slices.DeleteFunc(slices.Clone(all), func(s *sender) bool { return slices.ContainsFunc(all, s.wasReplacedBy) })
 	since = now
-	var two TwoHosts
+	var overlap Overlap
 	var texts, nodes []string
 	for _, s := range active {
-		node, suffix := l.name(s.From), fmt.Sprintf(" (priority %d)", s.Priority)
+		node, suffix := l.nodeName(s.From), fmt.Sprintf(" (priority %d)", s.Priority)
 		text := s.From.String() + suffix
 		if !s.From.IsValid() {
 			node = l.node
-			text = fmt.Sprintf("%s (this host, on %s)", node, humanize.All(def.Here))
+			text = fmt.Sprintf("%s (this host, on %s)", node, humanize.Join(def.LocalInterfaces))
 		} else if node != "" {
 			text = fmt.Sprintf("%s (%s, priority %d)", node, s.From, s.Priority)
 		}
-		if s.first.After(g.looked) {
+		if s.first.After(g.comparedAt) {
 			since = s.first
 		}
-		if slices.ContainsFunc(active, s.beside) {
-			two.Who = append(two.Who, text)
-			two.At, two.Until = later(two.At, s.first), later(two.Until, s.last)
+		if slices.ContainsFunc(active, s.competesWith) {
+			overlap.Hosts = append(overlap.Hosts, text)
+			overlap.At, overlap.Until = later(overlap.At, s.first), later(overlap.Until, s.last)
 		}
 		if last := len(texts) - 1; last >= 0 && strings.HasSuffix(texts[last], suffix) { // perhaps one router, with an address for each family
 			texts[last] = strings.TrimSuffix(texts[last], suffix) + " and " + text
@@ -223,22 +225,22 @@ func (l *Ledger) judge(now time.Time, g *group, def Group) (verdict, really stri
 		}
 		nodes = append(nodes, node)
 	}
-	if n := len(g.TwoHosts); n > 0 && g.TwoHosts[n-1].At.Equal(two.At) {
-		g.TwoHosts[n-1] = two
-	} else if two.Who != nil {
-		note(g, &g.TwoHosts, two)
+	if n := len(g.Overlaps); n > 0 && g.Overlaps[n-1].At.Equal(overlap.At) {
+		g.Overlaps[n-1] = overlap
+	} else if overlap.Hosts != nil {
+		appendBounded(g, &g.Overlaps, overlap)
 	}
-	really = strings.Join(texts, " and ")
+	actual = strings.Join(texts, " and ")
 	nodes = slices.Compact(nodes)
 	switch {
-	case !def.Known, len(nodes) == 0 && now.Sub(l.began) < def.Listen():
-		return Open, really, since
+	case !def.Decided, len(nodes) == 0 && now.Sub(l.startedAt) < def.MaxSilence():
+		return VerdictUnknown, actual, since
 	case len(nodes) == 0:
-		return Nobody, really, since
-	case two.Who == nil && len(nodes) == 1 && (nodes[0] == def.Would || l.alone && def.Would == "" && nodes[0] != l.node):
-		return Agreed, really, since
+		return VerdictNobody, actual, since
+	case overlap.Hosts == nil && len(nodes) == 1 && (nodes[0] == def.PredictedOwner || l.standalone && def.PredictedOwner == "" && nodes[0] != l.node):
+		return VerdictAgreed, actual, since
 	}
-	return Differs, really, since
+	return VerdictDiffers, actual, since
 }
 
 func later(a, b time.Time) time.Time {
@@ -249,22 +251,22 @@ func later(a, b time.Time) time.Time {
 }
 
 // Really returns who had the group at the last look, or an empty string if nobody was heard.
-func (l *Ledger) Really(name string) string { return l.group(name).Really }
+func (l *Ledger) ActualOwner(name string) string { return l.record(name).ActualOwner }
 
 // Report returns all records as of now.
 func (l *Ledger) Report(now time.Time) Report {
-	r := Report{Node: l.node, Election: "raft", From: l.began, Until: now, Groups: []GroupReport{}}
-	if l.alone {
+	r := Report{Node: l.node, Election: "raft", From: l.startedAt, Until: now, Groups: []GroupReport{}}
+	if l.standalone {
 		r.Election = "vrrp"
 	}
 	for _, g := range l.order {
-		if g.looked.IsZero() { // it was heard of, and is none of ours any more
+		if g.comparedAt.IsZero() { // it was heard of, and is none of ours any more
 			continue
 		}
-		slices.SortFunc(g.Heard, func(a, b Router) int {
+		slices.SortFunc(g.Routers, func(a, b Router) int {
 			return cmp.Or(int(b.Priority)-int(a.Priority), cmp.Compare(a.Address, b.Address))
 		})
-		g.AgreedMS, g.DifferedMS, g.NobodyMS = election.Millis(g.spent[Agreed]), election.Millis(g.spent[Differs]), election.Millis(g.spent[Nobody])
+		g.AgreedMS, g.DifferedMS, g.NobodyMS = election.Millis(g.timeByVerdict[VerdictAgreed]), election.Millis(g.timeByVerdict[VerdictDiffers]), election.Millis(g.timeByVerdict[VerdictNobody])
 		r.Groups = append(r.Groups, g.GroupReport)
 	}
 	return r

@@ -35,16 +35,16 @@ func newTale(t *testing.T, node string, alone bool) *tale {
 func at(s float64) time.Time { return began.Add(time.Duration(s * float64(time.Second))) }
 
 func (x *tale) hear(s float64, from netip.Addr, priority uint8) {
-	x.l.Hear(at(s), "web", Heard{From: from, Priority: priority, Interval: time.Second})
+	x.l.RecordAdvert(at(s), "web", Advert{From: from, Priority: priority, Interval: time.Second})
 }
 
 func (x *tale) look(s float64) {
-	g := Group{Name: "web", Addresses: []string{"10.0.0.200/24"}, Would: x.would, Known: true, Reason: "first", Priority: 254, Interval: time.Second}
+	g := Group{Name: "web", Addresses: []string{"10.0.0.200/24"}, PredictedOwner: x.would, Decided: true, Reason: "first", Priority: 254, Interval: time.Second}
 	if x.here {
-		g.Here = []string{"eth0"}
+		g.LocalInterfaces = []string{"eth0"}
 	}
-	if said, changed := x.l.Look(at(s), g); changed {
-		x.said = append(x.said, fmt.Sprintf("%g %v %s|%s", s, said.Verdict, said.Really, said.Would))
+	if said, changed := x.l.Compare(at(s), g); changed {
+		x.said = append(x.said, fmt.Sprintf("%g %v %s|%s", s, said.Verdict, said.ActualOwner, said.PredictedOwner))
 	}
 }
 
@@ -85,17 +85,17 @@ func TestOwnerDies(t *testing.T) {
 	if r.AgreedMS != 13000 || r.NobodyMS != 1000 || r.DifferedMS != 4000 {
 		t.Errorf("agreed %g, nobody %g, differed %g", r.AgreedMS, r.NobodyMS, r.DifferedMS)
 	}
-	if len(r.Changes) != 3 || !r.Changes[2].At.Equal(at(14.2)) || r.Changes[2].From != "" || r.Changes[2].Would != "n1" {
+	if len(r.Changes) != 3 || !r.Changes[2].At.Equal(at(14.2)) || r.Changes[2].From != "" || r.Changes[2].PredictedOwner != "n1" {
 		t.Errorf("changes %+v", r.Changes)
 	}
-	if len(r.Differences) != 2 || r.Differences[0].Really != "" || !r.Differences[0].Until.Equal(at(15)) || !r.Differences[1].Until.Equal(at(19)) {
+	if len(r.Differences) != 2 || r.Differences[0].ActualOwner != "" || !r.Differences[0].Until.Equal(at(15)) || !r.Differences[1].Until.Equal(at(19)) {
 		t.Errorf("differences %+v", r.Differences)
 	}
-	if len(r.TwoHosts) != 0 || len(r.Decisions) != 1 || r.Decisions[0].To != "n1" || r.Decisions[0].Reason != "first" {
-		t.Errorf("two hosts %+v, decisions %+v", r.TwoHosts, r.Decisions)
+	if len(r.Overlaps) != 0 || len(r.Decisions) != 1 || r.Decisions[0].To != "n1" || r.Decisions[0].Reason != "first" {
+		t.Errorf("two hosts %+v, decisions %+v", r.Overlaps, r.Decisions)
 	}
-	if want := []Router{{"10.0.0.1", "n1", 150}, {"10.0.0.2", "n2", 100}}; !slices.Equal(r.Heard, want) {
-		t.Errorf("heard %+v", r.Heard)
+	if want := []Router{{"10.0.0.1", "n1", 150}, {"10.0.0.2", "n2", 100}}; !slices.Equal(r.Routers, want) {
+		t.Errorf("heard %+v", r.Routers)
 	}
 }
 
@@ -113,13 +113,13 @@ func TestHandover(t *testing.T) {
 	x.hear(4.1, two, 100)
 	x.look(4.5)
 	x.wantSaid("2 agreed n1 (10.0.0.1, priority 150)|n1", "3.5 differs n2 (10.0.0.2, priority 100)|n1")
-	if r := x.report(5); len(r.TwoHosts) != 0 {
-		t.Errorf("two hosts %+v", r.TwoHosts)
+	if r := x.report(5); len(r.Overlaps) != 0 {
+		t.Errorf("two hosts %+v", r.Overlaps)
 	}
 }
 
 // Two that go on beside each other are two hosts, for as long as both do.
-func TestTwoSpeak(t *testing.T) {
+func TestTwoActiveRouters(t *testing.T) {
 	x := newTale(t, "n3", false)
 	for s := range 5 {
 		x.hear(float64(s), one, 150)
@@ -131,9 +131,9 @@ func TestTwoSpeak(t *testing.T) {
 		x.look(5.5 + float64(s))
 	}
 	r := x.report(10)
-	want := TwoHosts{At: at(.4), Until: at(5), Who: []string{"n1 (10.0.0.1, priority 150)", "n2 (10.0.0.2, priority 100)"}}
-	if len(r.TwoHosts) != 1 || !r.TwoHosts[0].At.Equal(want.At) || !r.TwoHosts[0].Until.Equal(want.Until) || !slices.Equal(r.TwoHosts[0].Who, want.Who) {
-		t.Errorf("two hosts %+v, want %+v", r.TwoHosts, want)
+	want := Overlap{At: at(.4), Until: at(5), Hosts: []string{"n1 (10.0.0.1, priority 150)", "n2 (10.0.0.2, priority 100)"}}
+	if len(r.Overlaps) != 1 || !r.Overlaps[0].At.Equal(want.At) || !r.Overlaps[0].Until.Equal(want.Until) || !slices.Equal(r.Overlaps[0].Hosts, want.Hosts) {
+		t.Errorf("two hosts %+v, want %+v", r.Overlaps, want)
 	}
 	x.wantSaid("0.9 differs n2 (10.0.0.2, priority 100)|n1", "1.9 differs n1 (10.0.0.1, priority 150) and n2 (10.0.0.2, priority 100)|n1",
 		"6.5 agreed n1 (10.0.0.1, priority 150)|n1")
@@ -141,37 +141,37 @@ func TestTwoSpeak(t *testing.T) {
 
 // The address stands here while another router claims it: only if it does before and
 // after the claim are these two hosts.
-func TestHereAndHeard(t *testing.T) {
+func TestLocalAddressAndRemoteAdvert(t *testing.T) {
 	x := newTale(t, "n1", false)
 	x.hear(.5, two, 100)
 	x.here = true // taken from it
 	x.look(1)
 	x.look(2)
-	if r := x.report(2); len(r.TwoHosts) != 0 {
-		t.Errorf("after a take-over: two hosts %+v", r.TwoHosts)
+	if r := x.report(2); len(r.Overlaps) != 0 {
+		t.Errorf("after a take-over: two hosts %+v", r.Overlaps)
 	}
 	x.hear(2.5, two, 200) // takes it back
-	x.l.Gone("web")
+	x.l.RecordAddressRemoved("web")
 	x.here = false
 	x.look(3)
 	x.hear(3.5, two, 200)
 	x.look(4)
-	if r := x.report(4); len(r.TwoHosts) != 0 {
-		t.Errorf("given up: two hosts %+v", r.TwoHosts)
+	if r := x.report(4); len(r.Overlaps) != 0 {
+		t.Errorf("given up: two hosts %+v", r.Overlaps)
 	}
 	x.here = true
 	x.look(5)
 	x.hear(5.5, two, 200)
 	x.look(6)
-	if r := x.report(6); len(r.TwoHosts) != 1 || !strings.Contains(r.TwoHosts[0].Who[0], "this host, on eth0") {
-		t.Errorf("two hosts %+v, want one", r.TwoHosts)
+	if r := x.report(6); len(r.Overlaps) != 1 || !strings.Contains(r.Overlaps[0].Hosts[0], "this host, on eth0") {
+		t.Errorf("two hosts %+v, want one", r.Overlaps)
 	}
 	x.wantSaid("1 agreed n1 (this host, on eth0)|n1", "3 differs n2 (10.0.0.2, priority 200)|n1", "5 agreed n1 (this host, on eth0)|n1",
 		"6 differs n1 (this host, on eth0) and n2 (10.0.0.2, priority 200)|n1")
 }
 
 // A router of its own knows whether it would have the group, and not who else would.
-func TestAlone(t *testing.T) {
+func TestStandalone(t *testing.T) {
 	x := newTale(t, "n2", true)
 	x.would = ""
 	x.hear(.5, one, 150)
@@ -191,15 +191,15 @@ func TestTwoFamilies(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		x := newTale(t, "n3", alone)
 		six := netip.MustParseAddr("fe80::1")
-		name := x.l.name
-		x.l.name = func(a netip.Addr) string {
+		name := x.l.nodeName
+		x.l.nodeName = func(a netip.Addr) string {
 			if a == six && !alone {
 				return "n1"
 			}
 			return name(a)
 		}
 		x.hear(.5, one, 150)
-		x.l.Hear(at(.5), "web", Heard{From: six, Priority: 150, Interval: time.Second})
+		x.l.RecordAdvert(at(.5), "web", Advert{From: six, Priority: 150, Interval: time.Second})
 		if alone {
 			x.would = ""
 		}
@@ -219,20 +219,20 @@ func TestSilence(t *testing.T) {
 	x.look(3)
 	x.look(5)
 	x.wantSaid("5 nobody |n1")
-	if r := x.report(5); r.NobodyMS != 0 || r.Changes == nil || r.TwoHosts == nil || r.Heard == nil {
+	if r := x.report(5); r.NobodyMS != 0 || r.Changes == nil || r.Overlaps == nil || r.Routers == nil {
 		t.Errorf("report %+v", r)
 	}
 }
 
 // What does not fit into a list is counted.
-func TestBounded(t *testing.T) {
+func TestListsAreBounded(t *testing.T) {
 	x := newTale(t, "n1", false)
-	for s := range 2 * maxNotes {
+	for s := range 2 * maxListEntries {
 		x.here = s%2 == 0
 		x.look(float64(10 + s))
 	}
-	if r := x.report(1e4); len(r.Changes) != maxNotes || len(r.Differences) != maxNotes || r.Left != maxNotes {
-		t.Errorf("%d changes, %d differences, %d left out", len(r.Changes), len(r.Differences), r.Left)
+	if r := x.report(1e4); len(r.Changes) != maxListEntries || len(r.Differences) != maxListEntries || r.Omitted != maxListEntries {
+		t.Errorf("%d changes, %d differences, %d left out", len(r.Changes), len(r.Differences), r.Omitted)
 	}
 }
 

@@ -15,23 +15,23 @@ type Report struct {
 // A GroupReport is a Report's part of one group. What is not counted as agreed, differed
 // or nobody was before anything could be said.
 type GroupReport struct {
-	Group     string   `json:"group"`     // the group's name
-	Addresses []string `json:"addresses"` // with their prefix lengths
-	Really    string   `json:"really"`    // who had it at the end; empty if nobody was heard
+	Group       string   `json:"group"`     // the group's name
+	Addresses   []string `json:"addresses"` // with their prefix lengths
+	ActualOwner string   `json:"really"`    // who had it at the end; empty if nobody was heard
 	// who would have had it at the end; empty if nobody, or with election: vrrp another router
-	Would string `json:"would"`
+	PredictedOwner string `json:"would"`
 	// at the end: agreed, differs, nobody (was heard) or open (nothing can be said)
 	Verdict     string       `json:"verdict"`
 	AgreedMS    float64      `json:"agreed_ms"`   // for how long it was where quorate would have had it
 	DifferedMS  float64      `json:"differed_ms"` // for how long it was elsewhere
 	NobodyMS    float64      `json:"nobody_ms"`   // for how long nobody was heard to have it
 	Priority    uint8        `json:"priority"`    // the priority that quorate's adverts would have
-	Heard       []Router     `json:"heard"`       // the routers that claimed it, the highest priority first
+	Routers     []Router     `json:"heard"`       // the routers that claimed it, the highest priority first
 	Differences []Difference `json:"differences"` // the times in which it was not where quorate would have had it
 	Changes     []Change     `json:"changes"`     // its real moves
 	Decisions   []Decision   `json:"decisions"`   // the moves that quorate would have made
-	TwoHosts    []TwoHosts   `json:"two_hosts"`   // the times in which two hosts had it
-	Left        int          `json:"left_out"`    // how many entries were left out, because a list has at most 500
+	Overlaps    []Overlap    `json:"two_hosts"`   // the times in which two hosts had it
+	Omitted     int          `json:"left_out"`    // how many entries were left out, because a list has at most 500
 }
 
 // A Router is one that claimed a group.
@@ -43,19 +43,19 @@ type Router struct {
 
 // A Difference is a time in which somebody had a group who would not have had it.
 type Difference struct {
-	At     time.Time `json:"at"`     // when it began
-	Until  time.Time `json:"until"`  // when it ended
-	Really string    `json:"really"` // the host that had the group
-	Would  string    `json:"would"`  // the node that would have had it
+	At             time.Time `json:"at"`     // when it began
+	Until          time.Time `json:"until"`  // when it ended
+	ActualOwner    string    `json:"really"` // the host that had the group
+	PredictedOwner string    `json:"would"`  // the node that would have had it
 }
 
 // A Change is one of who really had a group; empty: nobody was heard. Would is who would
 // have had it then.
 type Change struct {
-	At    time.Time `json:"at"`    // when it happened
-	From  string    `json:"from"`  // empty if nobody was heard
-	To    string    `json:"to"`    // empty if nobody was heard
-	Would string    `json:"would"` // who would have had it then
+	At             time.Time `json:"at"`    // when it happened
+	From           string    `json:"from"`  // empty if nobody was heard
+	To             string    `json:"to"`    // empty if nobody was heard
+	PredictedOwner string    `json:"would"` // who would have had it then
 }
 
 // A Decision is one of quorate's: who would have had the group from then on.
@@ -67,8 +67,8 @@ type Decision struct {
 }
 
 // A TwoHosts is a time in which two hosts had a group at once.
-type TwoHosts struct {
+type Overlap struct {
 	At    time.Time `json:"at"`    // when it began
 	Until time.Time `json:"until"` // when it ended
-	Who   []string  `json:"who"`   // both hosts
+	Hosts []string  `json:"who"`   // both hosts
 }

@@ -14,63 +14,63 @@ import (
 )
 
 const (
-	diskWrites = 9
-	diskTime   = 1200 * time.Millisecond // how long to wait for the writes; none begins in the second half
-	diskBlock  = 4 << 10                 // in bytes; a commit of Raft writes a few such blocks
-	diskFile   = "doctor.tmp"
+	diskWrites      = 9
+	diskTestTimeout = 1200 * time.Millisecond // how long to wait for the writes; none begins in the second half
+	diskBlockSize   = 4 << 10                 // in bytes; a commit of Raft writes a few such blocks
+	diskFile        = "doctor.tmp"
 )
 
 // trying is full during the writes. If one hangs, it cannot be ended, and another one would only hang too.
-var trying = make(chan struct{}, 1)
+var diskTestSem = make(chan struct{}, 1)
 
 // tryDisk writes as Raft does: a block at a time, and then it waits until the block is on the disk.
-func tryDisk(ctx context.Context, dir string) doctor.Disk {
+func measureDisk(ctx context.Context, dir string) doctor.Disk {
 	d := doctor.Disk{Path: dir}
-	ctx, cancel := context.WithTimeout(ctx, diskTime)
+	ctx, cancel := context.WithTimeout(ctx, diskTestTimeout)
 	defer cancel()
-	begun := time.Now()
-	var took []time.Duration
+	start := time.Now()
+	var latencies []time.Duration
 	var err error
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	select {
-	case trying <- struct{}{}: // another doctor may have been at it
+	case diskTestSem <- struct{}{}: // another doctor may have been at it
 		go func() {
-			took, err = writes(filepath.Join(dir, diskFile))
-			<-trying
-			close(ended)
+			latencies, err = timeWrites(filepath.Join(dir, diskFile))
+			<-diskTestSem
+			close(done)
 		}()
 	case <-ctx.Done():
 	}
 	select {
-	case <-ended:
+	case <-done:
 	case <-ctx.Done():
-		d.PendingMS = election.Millis(time.Since(begun))
+		d.PendingMS = election.Millis(time.Since(start))
 		return d
 	}
 	if err != nil {
 		d.Problem = err.Error()
 	}
-	if d.Writes = len(took); d.Writes > 0 {
-		slices.Sort(took)
-		d.MedianMS, d.WorstMS = election.Millis(took[len(took)/2]), election.Millis(took[len(took)-1])
+	if d.Writes = len(latencies); d.Writes > 0 {
+		slices.Sort(latencies)
+		d.MedianMS, d.MaxMS = election.Millis(latencies[len(latencies)/2]), election.Millis(latencies[len(latencies)-1])
 	}
 	return d
 }
 
 // writes returns how long each write took.
-func writes(path string) (took []time.Duration, err error) {
+func timeWrites(path string) (latencies []time.Duration, err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("make a file to try the disk with: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(path)) }()
-	for begun := time.Now(); len(took) < diskWrites && time.Since(begun) < diskTime/2; {
-		at := time.Now()
-		_, err := f.Write(make([]byte, diskBlock))
+	for start := time.Now(); len(latencies) < diskWrites && time.Since(start) < diskTestTimeout/2; {
+		writeStart := time.Now()
+		_, err := f.Write(make([]byte, diskBlockSize))
 		if err = errors.Join(err, f.Sync()); err != nil {
-			return took, fmt.Errorf("write to it: %w", err)
+			return latencies, fmt.Errorf("write to it: %w", err)
 		}
-		took = append(took, time.Since(at))
+		latencies = append(latencies, time.Since(writeStart))
 	}
-	return took, nil
+	return latencies, nil
 }

@@ -10,10 +10,10 @@ import (
 )
 
 // nobody is an address that no ARP packet has, so that a filter for it drops nothing.
-var nobody = netip.AddrFrom4([4]byte{255, 255, 255, 255})
+var unusedAddr = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
 // examineFence finds out whether this host can have the fence.
-func examineFence(out *doctor.Fence) {
+func checkFenceSupport(out *doctor.Fence) {
 	kind, err := fence.Examine()
 	if kind != 0 {
 		out.Kind = kind.String()
@@ -23,7 +23,7 @@ func examineFence(out *doctor.Fence) {
 		return
 	}
 	filter := arpfilter.New("doctor")
-	if err := errors.Join(filter.Set([]netip.Addr{nobody}, nil), filter.Remove()); err != nil {
-		out.NewDevices = err.Error()
+	if err := errors.Join(filter.Set([]netip.Addr{unusedAddr}, nil), filter.Remove()); err != nil {
+		out.NewInterfaceProblem = err.Error()
 	}
 }

@@ -33,33 +33,33 @@ type Options struct {
 
 // Gather finds out the facts about this host. On a healthy host it takes a second at most, and it always ends with ctx.
 func Gather(ctx context.Context, opt Options) doctor.Host {
-	h := doctor.Host{Missing: missing(), Kernel: kernel.Release(), Fabric: fabric(), NonlocalBind: -1}
-	h.Root, h.MACs = len(h.Missing) == 0, hardware()
+	h := doctor.Host{MissingCaps: missingCaps(), Kernel: kernel.Release(), Cloud: detectCloud(), NonlocalBind: -1}
+	h.Privileged, h.MACs = len(h.MissingCaps) == 0, hostMACs()
 	if err := fence.CheckTimeNamespace(); err != nil {
-		h.TimeShifted = err.Error()
+		h.TimeNamespaceProblem = err.Error()
 	}
-	if v, err := sysctl("ipv4/ip_nonlocal_bind"); err == nil {
+	if v, err := readSysctl("ipv4/ip_nonlocal_bind"); err == nil {
 		h.NonlocalBind = v
 	}
-	if v, err := sysctl("core/optmem_max"); err == nil { // only the first network namespace has it
+	if v, err := readSysctl("core/optmem_max"); err == nil { // only the first network namespace has it
 		h.OptmemMax = v
 	}
 	h.AddressProto = kernel.MarksAddresses()
-	h.SockDestroy = sockDestroy()
-	h.Fence = doctor.Fence{Want: opt.Fence}
-	var side sync.WaitGroup
+	h.SockDestroy = sockDestroySupport()
+	h.Fence = doctor.Fence{Mode: opt.Fence}
+	var wg sync.WaitGroup
 	if opt.DataDir != "" {
-		side.Go(func() { h.Disk = tryDisk(ctx, opt.DataDir) })
+		wg.Go(func() { h.Disk = measureDisk(ctx, opt.DataDir) })
 	}
 	if opt.Fence == core.FenceBPF {
-		examineFence(&h.Fence)
+		checkFenceSupport(&h.Fence)
 	}
-	side.Wait()
+	wg.Wait()
 	return h
 }
 
 // needed are the capabilities that the daemon uses, with their bits (capabilities(7)).
-var needed = []struct {
+var requiredCaps = []struct {
 	bit  uint
 	name string
 }{
@@ -68,14 +68,14 @@ var needed = []struct {
 	{unix.CAP_SYS_ADMIN, "CAP_SYS_ADMIN"},
 }
 
-func missing() []string {
+func missingCaps() []string {
 	out := []string{}
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
 	if err := unix.Capget(&header, &data[0]); err != nil {
 		return append(out, "what it has, which cannot be read: "+err.Error())
 	}
-	for _, n := range needed {
+	for _, n := range requiredCaps {
 		if data[n.bit/32].Effective&(1<<(n.bit%32)) == 0 {
 			out = append(out, n.name)
 		}
@@ -84,7 +84,7 @@ func missing() []string {
 }
 
 // hardware returns all hardware addresses by which this host may answer.
-func hardware() []string {
+func hostMACs() []string {
 	out := []string{}
 	list, _ := net.Interfaces() // without them the facts still have the devices of the groups
 	for _, d := range list {
@@ -96,7 +96,7 @@ func hardware() []string {
 }
 
 // sysctl reads a number by the parts of its path below /proc/sys/net.
-func sysctl(path ...string) (int, error) {
+func readSysctl(path ...string) (int, error) {
 	text, err := os.ReadFile("/proc/sys/net/" + filepath.Join(path...))
 	if err != nil {
 		return 0, err
@@ -106,16 +106,16 @@ func sysctl(path ...string) (int, error) {
 
 // effective returns sysctls of a device as the kernel uses them. For these the kernel takes the greater value of "all" and the
 // device's own (Documentation/networking/ip-sysctl.rst).
-func effective(device string) map[string]int {
+func effectiveSysctls(device string) map[string]int {
 	out := map[string]int{}
 	for _, name := range []string{"arp_ignore", "arp_announce", "rp_filter", "promote_secondaries", "drop_gratuitous_arp"} {
-		own, err := sysctl("ipv4/conf", device, name)
-		all, aerr := sysctl("ipv4/conf", "all", name)
+		own, err := readSysctl("ipv4/conf", device, name)
+		all, aerr := readSysctl("ipv4/conf", "all", name)
 		if err == nil && aerr == nil {
 			out[name] = max(own, all)
 		}
 	}
-	if own, err := sysctl("ipv6/conf", device, "disable_ipv6"); err == nil {
+	if own, err := readSysctl("ipv6/conf", device, "disable_ipv6"); err == nil {
 		out["disable_ipv6"] = own
 	}
 	return out
@@ -123,19 +123,19 @@ func effective(device string) map[string]int {
 
 // clouds are the words by which a machine's firmware shows that it runs in a cloud. The networks of these clouds are no real
 // LANs.
-var clouds = []struct{ word, name string }{
+var cloudVendors = []struct{ word, name string }{
 	{"amazon ec2", "Amazon EC2"}, {"google", "Google Cloud"}, {"7783-7084-3265-9085-8269-3286-77", "Microsoft Azure"},
 	{"alibaba", "Alibaba Cloud"}, {"oraclecloud", "Oracle Cloud"}, {"digitalocean", "DigitalOcean"}, {"hetzner", "Hetzner"},
 	{"tencent", "Tencent Cloud"}, {"scaleway", "Scaleway"}, {"linode", "Linode"}, {"vultr", "Vultr"},
 }
 
-func fabric() string {
+func detectCloud() string {
 	for _, file := range []string{"sys_vendor", "bios_vendor", "product_name", "chassis_asset_tag"} {
 		text, err := os.ReadFile("/sys/class/dmi/id/" + file)
 		if err != nil {
 			continue
 		}
-		for _, c := range clouds {
+		for _, c := range cloudVendors {
 			if strings.Contains(strings.ToLower(string(text)), c.word) {
 				return c.name
 			}
@@ -146,13 +146,13 @@ func fabric() string {
 
 // sockDestroy asks the kernel to destroy a connection that cannot exist. If the kernel is able to destroy connections, it answers
 // that it does not find this one.
-func sockDestroy() doctor.Has {
-	nobody := &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} // no connection has port 0
-	switch err := netlink.SocketDestroy(nobody, nobody); {
+func sockDestroySupport() doctor.Support {
+	bogus := &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} // no connection has port 0
+	switch err := netlink.SocketDestroy(bogus, bogus); {
 	case errors.Is(err, unix.ENOENT):
-		return doctor.Yes
+		return doctor.Supported
 	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EINVAL):
-		return doctor.No
+		return doctor.Unsupported
 	}
 	return 0
 }

@@ -23,7 +23,7 @@ func TestGather(t *testing.T) {
 	}
 	dir := t.TempDir()
 	h := Gather(t.Context(), Options{DataDir: dir, Fence: "bpf"})
-	if !h.Root || h.Kernel == "" || h.TimeShifted != "" || len(h.MACs) == 0 || h.NonlocalBind < 0 || h.SockDestroy == 0 {
+	if !h.Privileged || h.Kernel == "" || h.TimeNamespaceProblem != "" || len(h.MACs) == 0 || h.NonlocalBind < 0 || h.SockDestroy == 0 {
 		t.Errorf("%+v", h)
 	}
 	if f := h.Fence; f.Problem != "" || f.Kind == "" {
@@ -38,11 +38,11 @@ func TestGather(t *testing.T) {
 	t.Logf("%+v", h)
 }
 
-func TestDiskThatCannotBeWritten(t *testing.T) {
-	free := func() { trying <- struct{}{}; <-trying }
+func TestUnwritableDisk(t *testing.T) {
+	free := func() { diskTestSem <- struct{}{}; <-diskTestSem }
 	free()          // on a busy machine the writes of another test may still go on
 	for range 100 { // one that has just ended is none that hangs
-		if d := tryDisk(t.Context(), filepath.Join(t.TempDir(), "none")); d.Problem == "" && d.PendingMS < 1000 || d.Writes != 0 {
+		if d := measureDisk(t.Context(), filepath.Join(t.TempDir(), "none")); d.Problem == "" && d.PendingMS < 1000 || d.Writes != 0 {
 			t.Fatalf("%+v", d)
 		}
 	}
@@ -51,7 +51,7 @@ func TestDiskThatCannotBeWritten(t *testing.T) {
 	dir := t.TempDir()
 	must.Do(t, unix.Mkfifo(filepath.Join(dir, diskFile), 0o600))
 	for _, which := range []string{"a write that hangs", "a second one beside it"} {
-		if d := tryDisk(t.Context(), dir); d.PendingMS == 0 || d.Problem != "" || d.Writes != 0 {
+		if d := measureDisk(t.Context(), dir); d.PendingMS == 0 || d.Problem != "" || d.Writes != 0 {
 			t.Errorf("%s: %+v", which, d)
 		}
 	}
@@ -59,7 +59,7 @@ func TestDiskThatCannotBeWritten(t *testing.T) {
 	free()
 }
 
-func TestUses(t *testing.T) {
+func TestInterfaceUses(t *testing.T) {
 	p := netip.MustParsePrefix
 	doc := fsm.Document{Groups: []fsm.Group{
 		{Addresses: []netip.Prefix{p("10.0.0.1/24"), p("2001:db8::1/64"), p("10.0.0.2/24")}, Interface: "eth0", VRRP: fsm.VRRP{ID: 1}, VMAC: true,
@@ -67,32 +67,32 @@ func TestUses(t *testing.T) {
 		{Addresses: []netip.Prefix{p("10.0.1.1/24")}, VRRP: fsm.VRRP{ID: 2, Unicast: []fsm.Peer{{}}}},
 		{Addresses: []netip.Prefix{p("10.0.2.1/24")}},
 	}}
-	got := Uses(doc, func(g fsm.Group, a netip.Addr) string {
+	got := InterfaceUses(doc, func(g fsm.Group, a netip.Addr) string {
 		return cmp.Or(g.DeviceOf(a), map[string]string{"10.0.1.1": "eth2"}[a.String()])
 	})
 	a := netip.MustParseAddr
-	want := []Use{
-		{Device: "eth0", Serves: []netip.Addr{a("10.0.0.1"), a("2001:db8::1")}, Adverts4: true, Adverts6: true, VMAC: true},
-		{Device: "eth1", Serves: []netip.Addr{a("10.0.0.2")}, Adverts4: true, VMAC: true},
-		{Device: "eth2", Serves: []netip.Addr{a("10.0.1.1")}},
-		{Device: noDevice, Serves: []netip.Addr{a("10.0.2.1")}},
+	want := []InterfaceUse{
+		{Interface: "eth0", VIPs: []netip.Addr{a("10.0.0.1"), a("2001:db8::1")}, Adverts4: true, Adverts6: true, VMAC: true},
+		{Interface: "eth1", VIPs: []netip.Addr{a("10.0.0.2")}, Adverts4: true, VMAC: true},
+		{Interface: "eth2", VIPs: []netip.Addr{a("10.0.1.1")}},
+		{Interface: noInterface, VIPs: []netip.Addr{a("10.0.2.1")}},
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v", got)
 	}
-	if d := Describe(got[3:], nil); d[0].Index != 0 {
+	if d := DescribeInterfaces(got[3:], nil); d[0].Index != 0 {
 		t.Errorf("%+v", d)
 	}
-	if d := Describe([]Use{{Device: "lo"}}, nil); d[0].Index != 1 || d[0].MTU == 0 || d[0].Sysctls == nil {
+	if d := DescribeInterfaces([]InterfaceUse{{Interface: "lo"}}, nil); d[0].Index != 1 || d[0].MTU == 0 || d[0].Sysctls == nil {
 		t.Errorf("%+v", d)
 	}
 }
 
 func TestRounds(t *testing.T) {
-	if Round(doctor.MinMeasure, 0) != Settle || Round(doctor.MinMeasure, Rounds) != doctor.MinMeasure-tail {
-		t.Errorf("from %s to %s", Round(doctor.MinMeasure, 0), Round(doctor.MinMeasure, Rounds))
+	if RoundStart(doctor.MinProbeDuration, 0) != StartDelay || RoundStart(doctor.MinProbeDuration, Rounds) != doctor.MinProbeDuration-drainTime {
+		t.Errorf("from %s to %s", RoundStart(doctor.MinProbeDuration, 0), RoundStart(doctor.MinProbeDuration, Rounds))
 	}
-	if again := Round(doctor.MinMeasure, Rounds-1) - Round(doctor.MinMeasure, 0); again <= time.Second {
+	if again := RoundStart(doctor.MinProbeDuration, Rounds-1) - RoundStart(doctor.MinProbeDuration, 0); again <= time.Second {
 		t.Errorf("the last announcement comes %s after the first: some ignore one for a second", again)
 	}
 }

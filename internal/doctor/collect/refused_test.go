@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestRefused asks a real kernel with strict rp_filter whether it would take the packets of clients, before and after it has the address.
-func TestRefused(t *testing.T) {
-	nstest.NeedRoot(t)
+// TestRPFilteredVIPs asks a real kernel with strict rp_filter whether it would take the packets of clients, before and after it has the address.
+func TestRPFilteredVIPs(t *testing.T) {
+	nstest.RequireRoot(t)
 	for name, c := range map[string]struct {
 		address string
 		own     []string // the host's own addresses, by "device address"
@@ -33,7 +33,7 @@ func TestRefused(t *testing.T) {
 			nstest.Connect(t, h, "eth0", other, "eth0")
 			nstest.Connect(t, h, "eth1", other, "eth1")
 			for _, own := range c.own {
-				h.Addr(t, own[:4], own[5:])
+				h.AddAddr(t, own[:4], own[5:])
 			}
 			h.Run(t, func() error {
 				l, err := netlink.LinkByName("eth1")
@@ -44,16 +44,16 @@ func TestRefused(t *testing.T) {
 				return errors.Join(err, os.WriteFile("/proc/sys/net/ipv4/conf/eth1/rp_filter", []byte("1"), 0o644))
 			})
 			p := netip.MustParsePrefix(c.address)
-			u := Use{Device: "eth1", Serves: []netip.Addr{p.Addr()}}
+			u := InterfaceUse{Interface: "eth1", VIPs: []netip.Addr{p.Addr()}}
 			if p.IsSingleIP() {
-				u.Single = u.Serves
+				u.Slash32 = u.VIPs
 			}
 			for _, there := range []bool{false, true} {
 				if there {
-					h.Addr(t, "eth1", c.address)
+					h.AddAddr(t, "eth1", c.address)
 				}
 				h.Run(t, func() error {
-					if got := Describe([]Use{u}, nil)[0].Refused; slices.Contains(got, p.Addr().String()) != c.want {
+					if got := DescribeInterfaces([]InterfaceUse{u}, nil)[0].RPFiltered; slices.Contains(got, p.Addr().String()) != c.want {
 						t.Errorf("with the address %v: refused %q, want %v", there, got, c.want)
 					}
 					return nil

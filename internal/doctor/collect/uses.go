@@ -10,13 +10,13 @@ import (
 )
 
 // noDevice stands for the device of an address if there is none.
-const noDevice = "any device"
+const noInterface = "any device"
 
 // A DeviceOf says to which device of this host an address of a group belongs. The name is empty if there is none.
-type DeviceOf func(fsm.Group, netip.Addr) string
+type InterfaceResolver func(fsm.Group, netip.Addr) string
 
 // Look looks at the host once, for all addresses that will be asked for: there may be thousands.
-func Look(k *kernel.Kernel) DeviceOf {
+func NewInterfaceResolver(k *kernel.Kernel) InterfaceResolver {
 	v, err := k.Look()
 	return func(g fsm.Group, a netip.Addr) string {
 		name := g.DeviceOf(a)
@@ -28,27 +28,27 @@ func Look(k *kernel.Kernel) DeviceOf {
 }
 
 // Uses returns the devices that a document's groups use on this host. Groups that are announced by BGP use no device.
-func Uses(doc fsm.Document, deviceOf DeviceOf) []Use {
-	var out []Use
+func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
+	var out []InterfaceUse
 	for _, g := range doc.Groups {
 		if g.Routed() {
 			continue // clients find it by the routers, and not on a LAN
 		}
 		for _, p := range g.Addresses {
 			addr := p.Addr()
-			name := cmp.Or(deviceOf(g, addr), noDevice)
-			i := slices.IndexFunc(out, func(u Use) bool { return u.Device == name })
+			name := cmp.Or(resolve(g, addr), noInterface)
+			i := slices.IndexFunc(out, func(u InterfaceUse) bool { return u.Interface == name })
 			if i < 0 {
 				i = len(out)
-				out = append(out, Use{Device: name})
+				out = append(out, InterfaceUse{Interface: name})
 			}
 			u := &out[i]
-			u.Serves = append(u.Serves, addr)
+			u.VIPs = append(u.VIPs, addr)
 			if addr.Is4() && p.IsSingleIP() {
-				u.Single = append(u.Single, addr)
+				u.Slash32 = append(u.Slash32, addr)
 			}
 			if len(g.Routes)+len(g.Rules) > 0 {
-				u.Led = append(u.Led, addr)
+				u.WithRoutes = append(u.WithRoutes, addr)
 			}
 			u.VMAC = u.VMAC || g.VMAC
 			if g.VRRP.ID != 0 && len(g.VRRP.Unicast) == 0 {

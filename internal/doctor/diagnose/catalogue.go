@@ -1,305 +1,305 @@
 package diagnose
 
 // An entry has the texts that all findings with one id share.
-type entry struct {
-	why, mend string
-	well      string // what the summary says if all was well
-	page      string // the page of the manual that helps, if another one does than docs/troubleshooting.md
+type catalogEntry struct {
+	impact, advice string
+	okText         string // what the summary says if all was well
+	page           string // the page of the manual that helps, if another one does than docs/troubleshooting.md
 }
 
 // catalogue has an entry for each id that a finding can have.
-var catalogue = map[string]entry{
+var catalog = map[string]catalogEntry{
 	"daemon": {
-		why:  "nothing on this host takes part in the cluster, and what lies between the nodes was not looked at",
-		mend: "start it (systemctl start quorate), then run quorate doctor again",
+		impact: "nothing on this host takes part in the cluster, and what lies between the nodes was not looked at",
+		advice: "start it (systemctl start quorate), then run quorate doctor again",
 	},
 	"keepalived": {
-		why:  "so it is on the way over from keepalived: the address answers, and quorate leaves it there",
-		mend: "nothing; what comes next is in docs/migrate.md: quorate as a backup (3), as the owner (4), and in keepalived's place (5)",
+		impact: "so it is on the way over from keepalived: the address answers, and quorate leaves it there",
+		advice: "nothing; what comes next is in docs/migrate.md: quorate as a backup (3), as the owner (4), and in keepalived's place (5)",
 	},
 	"node-silent": {
-		why:  "a node that does not answer takes nothing over, and if it is a voter, each further failure is nearer to the last majority",
-		mend: "look whether it runs (systemctl status quorate there), then at the findings tcp and udp; quorate remove NODE if it is gone for good",
+		impact: "a node that does not answer takes nothing over, and if it is a voter, each further failure is nearer to the last majority",
+		advice: "look whether it runs (systemctl status quorate there), then at the findings tcp and udp; quorate remove NODE if it is gone for good",
 	},
 	"quorum": {
-		why:  "without a majority of voters nobody may hold a VIP, and nothing can be moved",
-		mend: "bring voters back; if most are lost for good, see quorate recover",
+		impact: "without a majority of voters nobody may hold a VIP, and nothing can be moved",
+		advice: "bring voters back; if most are lost for good, see quorate recover",
 	},
 	"voters": {
-		why:  "the majority must outlive the loss of one node, or its VIPs are answered by nobody",
-		mend: "run three or five voters; a small host with role: witness is enough for the third",
+		impact: "the majority must outlive the loss of one node, or its VIPs are answered by nobody",
+		advice: "run three or five voters; a small host with role: witness is enough for the third",
 	},
 	"group": {
-		why:  "nobody may be answering for this group now",
-		mend: "quorate explain GROUP says why it is where it is",
+		impact: "nobody may be answering for this group now",
+		advice: "quorate explain GROUP says why it is where it is",
 	},
 	"standby": {
-		why:  "when the owner goes, nobody may take the group",
-		mend: "undrain or start another member, or give it a priority above 0 in vips.GROUP.priority",
+		impact: "when the owner goes, nobody may take the group",
+		advice: "undrain or start another member, or give it a priority above 0 in vips.GROUP.priority",
 	},
 	"problem": {
-		why:  "the node itself says that something keeps it from its part",
-		mend: "quorate status on that node, and its log",
+		impact: "the node itself says that something keeps it from its part",
+		advice: "quorate status on that node, and its log",
 	},
 	"versions": {
-		why:  "nodes of different versions are meant for the time of a rolling update only",
-		mend: "finish the update on all nodes",
+		impact: "nodes of different versions are meant for the time of a rolling update only",
+		advice: "finish the update on all nodes",
 	},
 	"lease-differs": {
-		why:  "how long a lost owner may still answer depends on which node it is",
-		mend: "write the same lease: in every file",
+		impact: "how long a lost owner may still answer depends on which node it is",
+		advice: "write the same lease: in every file",
 	},
 	"capabilities": {
-		why:  "the daemon sets addresses, opens raw sockets and attaches the fence; without these it does not start, or holds nothing",
-		mend: "run it as root or with the capabilities of deploy/systemd; in a container add them there. By hand: sudo quorate doctor",
+		impact: "the daemon sets addresses, opens raw sockets and attaches the fence; without these it does not start, or holds nothing",
+		advice: "run it as root or with the capabilities of deploy/systemd; in a container add them there. By hand: sudo quorate doctor",
 	},
 	"kernel": {},
 	"time-namespace": {
-		why:  "the fence compares deadlines with the host's clock, and this process reads another one",
-		mend: "start the daemon outside that time namespace",
+		impact: "the fence compares deadlines with the host's clock, and this process reads another one",
+		advice: "start the daemon outside that time namespace",
 	},
 	"address-proto": {
-		why:  "addresses cannot be marked as ours; they are known by their lifetime instead",
-		mend: "nothing need be done; Linux 5.18 or later marks them",
+		impact: "addresses cannot be marked as ours; they are known by their lifetime instead",
+		advice: "nothing need be done; Linux 5.18 or later marks them",
 	},
 	"sock-destroy": {
-		why:  "TCP connections to a VIP that leaves cannot be reset: clients notice by their own timeouts",
-		mend: "a kernel with CONFIG_INET_DIAG_DESTROY=y resets them at once",
+		impact: "TCP connections to a VIP that leaves cannot be reset: clients notice by their own timeouts",
+		advice: "a kernel with CONFIG_INET_DIAG_DESTROY=y resets them at once",
 	},
 	"new-devices": {
-		why:  "Linux answers ARP for a virtual address on every device, and nothing covers one that appears beside a dead daemon",
-		mend: "load the kernel's module nf_tables (CONFIG_NF_TABLES_ARP); systemd, which restarts a killed daemon at once, covers new devices too",
+		impact: "Linux answers ARP for a virtual address on every device, and nothing covers one that appears beside a dead daemon",
+		advice: "load the kernel's module nf_tables (CONFIG_NF_TABLES_ARP); systemd, which restarts a killed daemon at once, covers new devices too",
 	},
 	"claims-filter": {
-		why:  "the kernel has no room to pick out claims of so many addresses, so more of the LAN's ARP wakes the daemon",
-		mend: "nothing need be done; sysctl net.core.optmem_max=131072, which Linux has from 6.7 on, makes room",
+		impact: "the kernel has no room to pick out claims of so many addresses, so more of the LAN's ARP wakes the daemon",
+		advice: "nothing need be done; sysctl net.core.optmem_max=131072, which Linux has from 6.7 on, makes room",
 	},
 	"fence": {
-		why:  "the fence is what stops a host from answering when its lease is over, whatever its process does",
-		mend: "see docs/safety.md; with fence: bpf a Linux of 5.8 or later, 6.6 for tcx, with CONFIG_BPF_SYSCALL and CONFIG_NET_CLS_BPF",
+		impact: "the fence is what stops a host from answering when its lease is over, whatever its process does",
+		advice: "see docs/safety.md; with fence: bpf a Linux of 5.8 or later, 6.6 for tcx, with CONFIG_BPF_SYSCALL and CONFIG_NET_CLS_BPF",
 	},
 	"device": {
-		why:  "addresses can stand only on a device that is there, is up, has a carrier, and answers ARP",
-		mend: "ip link show DEVICE; bring it up, or correct vips.GROUP.interface",
+		impact: "addresses can stand only on a device that is there, is up, has a carrier, and answers ARP",
+		advice: "ip link show DEVICE; bring it up, or correct vips.GROUP.interface",
 	},
 	"queue": {
-		why: "what the fence let pass just before a lease ended may leave so much later: after a failure the next owner waits for that, " +
+		impact: "what the fence let pass just before a lease ended may leave so much later: after a failure the next owner waits for that, " +
 			"and for a queue that no lease covers this node holds nothing there",
-		mend: "a smaller limit or latency for it (tc -s qdisc show dev DEVICE), or a higher rate",
+		advice: "a smaller limit or latency for it (tc -s qdisc show dev DEVICE), or a higher rate",
 	},
 	"infiniband": {
-		why:  "the announcements are Ethernet frames; neighbours go on sending to the last owner until their own cache is over, up to minutes",
-		mend: "put the group on an Ethernet device, or have a hook (hooks: {active: …}) tell the neighbours",
+		impact: "the announcements are Ethernet frames; neighbours go on sending to the last owner until their own cache is over, up to minutes",
+		advice: "put the group on an Ethernet device, or have a hook (hooks: {active: …}) tell the neighbours",
 	},
 	"arp-ignore": {
-		why:  "with arp_ignore at 8 the kernel answers no ARP question, and at 2 only those from the address's own network: neighbours cannot reach the VIP",
-		mend: "sysctl -w net.ipv4.conf.all.arp_ignore=0 net.ipv4.conf.DEVICE.arp_ignore=0 (1 is fine too), and in /etc/sysctl.d",
+		impact: "with arp_ignore at 8 the kernel answers no ARP question, and at 2 only those from the address's own network: neighbours cannot reach the VIP",
+		advice: "sysctl -w net.ipv4.conf.all.arp_ignore=0 net.ipv4.conf.DEVICE.arp_ignore=0 (1 is fine too), and in /etc/sysctl.d",
 	},
 	"arp-announce": {},
 	"rp-filter": {
-		why:  "strict reverse path filtering drops what comes in by another device than answers would leave by",
-		mend: "give the host an address or a route on that device, or sysctl -w net.ipv4.conf.all.rp_filter=2 net.ipv4.conf.DEVICE.rp_filter=2",
+		impact: "strict reverse path filtering drops what comes in by another device than answers would leave by",
+		advice: "give the host an address or a route on that device, or sysctl -w net.ipv4.conf.all.rp_filter=2 net.ipv4.conf.DEVICE.rp_filter=2",
 	},
 	"nonlocal-bind": {},
 	"promote-secondaries": {
-		why: "when the device's main address goes, as when DHCP gives another one, the kernel removes with it all other addresses of " +
+		impact: "when the device's main address goes, as when DHCP gives another one, the kernel removes with it all other addresses of " +
 			"that network, VIPs too; quorate puts them back, and connections may notice",
-		mend: "sysctl -w net.ipv4.conf.all.promote_secondaries=1, and in /etc/sysctl.d",
+		advice: "sysctl -w net.ipv4.conf.all.promote_secondaries=1, and in /etc/sysctl.d",
 	},
 	"ipv6-disabled": {
-		why:  "IPv6 addresses cannot stand on a device where IPv6 is disabled: this node cannot take the group",
-		mend: "sysctl -w net.ipv6.conf.DEVICE.disable_ipv6=0, and look who disabled it",
+		impact: "IPv6 addresses cannot stand on a device where IPv6 is disabled: this node cannot take the group",
+		advice: "sysctl -w net.ipv6.conf.DEVICE.disable_ipv6=0, and look who disabled it",
 	},
 	"disk": {
-		why: "a change of owner is a commit, which waits for the disk of a majority; Raft calls an election off when a write takes " +
+		impact: "a change of owner is a commit, which waits for the disk of a majority; Raft calls an election off when a write takes " +
 			"longer than its timeout of 500 ms",
-		mend: "put data_dir on a local disk that is not shared with heavy writers; ionice those; look for a failing disk (smartctl, dmesg)",
+		advice: "put data_dir on a local disk that is not shared with heavy writers; ionice those; look for a failing disk (smartctl, dmesg)",
 	},
 	"fabric": {
-		why: "clouds without a real LAN deliver neither broadcast nor gratuitous ARP: an address that moves is not found again " +
+		impact: "clouds without a real LAN deliver neither broadcast nor gratuitous ARP: an address that moves is not found again " +
 			"until the cloud itself is told",
-		mend: "where the findings lan and garp are broken, have hooks: {active: …} call the provider's API to move the address",
+		advice: "where the findings lan and garp are broken, have hooks: {active: …} call the provider's API to move the address",
 	},
 	"udp": {
-		why:  "leases go by UDP on the nodes' port: a node that does not hear another neither confirms nor notices it",
-		mend: "let UDP on that port through from node to node, both ways (nft list ruleset, security groups), and see quorate status for refused or foreign",
-		well: "datagrams arrive from every node at every other on the nodes' port",
+		impact: "leases go by UDP on the nodes' port: a node that does not hear another neither confirms nor notices it",
+		advice: "let UDP on that port through from node to node, both ways (nft list ruleset, security groups), and see quorate status for refused or foreign",
+		okText: "datagrams arrive from every node at every other on the nodes' port",
 	},
 	"tcp": {
-		why:  "Raft goes by TCP on the nodes' port: without it no owner can be named and no log copied between these two",
-		mend: "let TCP on that port through from node to node, both ways (nft list ruleset, security groups)",
-		well: "each node can connect to every other on the nodes' port",
+		impact: "Raft goes by TCP on the nodes' port: without it no owner can be named and no log copied between these two",
+		advice: "let TCP on that port through from node to node, both ways (nft list ruleset, security groups)",
+		okText: "each node can connect to every other on the nodes' port",
 	},
 	"mtu": {
-		why:  "short packets arrive and long ones are lost without a word: leases of many groups, and Raft's longer messages, never arrive",
-		mend: "find the link with the smaller MTU (tracepath NODE), and set it on all or lower it on the nodes' devices",
-		well: "the largest datagrams and frames arrive whole between all nodes",
+		impact: "short packets arrive and long ones are lost without a word: leases of many groups, and Raft's longer messages, never arrive",
+		advice: "find the link with the smaller MTU (tracepath NODE), and set it on all or lower it on the nodes' devices",
+		okText: "the largest datagrams and frames arrive whole between all nodes",
 	},
 	"mtu-differs": {
-		why:  "hosts on one LAN must agree on the MTU; what the larger one sends, the smaller one loses",
-		mend: "ip link set dev DEVICE mtu N, the same everywhere",
+		impact: "hosts on one LAN must agree on the MTU; what the larger one sends, the smaller one loses",
+		advice: "ip link set dev DEVICE mtu N, the same everywhere",
 	},
 	"fragments": {
-		why:  "a lease datagram in two fragments is lost twice as often, and many firewalls drop fragments",
-		mend: "raise the MTU on that path to what a datagram needs",
+		impact: "a lease datagram in two fragments is lost twice as often, and many firewalls drop fragments",
+		advice: "raise the MTU on that path to what a datagram needs",
 	},
 	"rtt": {
-		why:  "a renewal is a question and its answer; when they take as long as the time between two, leases run out without a fault",
-		mend: "set a longer lease: (a quarter of it is the time between renewals), or find what delays (ping, load, nice)",
-		well: "round trips are short against the lease",
+		impact: "a renewal is a question and its answer; when they take as long as the time between two, leases run out without a fault",
+		advice: "set a longer lease: (a quarter of it is the time between renewals), or find what delays (ping, load, nice)",
+		okText: "round trips are short against the lease",
 	},
 	"witness": {
-		why:  "without the witness no host may fail, and where it is far away, an owner that has only its word needs it within the lease",
-		mend: "look whether quorate witness runs there and whether its port lets this host in (TCP and UDP), or set a longer lease:",
-		well: "the witness is reached, and near enough for the lease",
+		impact: "without the witness no host may fail, and where it is far away, an owner that has only its word needs it within the lease",
+		advice: "look whether quorate witness runs there and whether its port lets this host in (TCP and UDP), or set a longer lease:",
+		okText: "the witness is reached, and near enough for the lease",
 	},
 	"route": {
-		why:  "clients come to the owner by the routes that it announces, and no router leads there",
-		mend: "look whether the leaf accepts single addresses (/32, /128) from this AS, and passes them on: docs/fabric.md",
-		well: "the routers lead to the owners of groups with announce: bgp",
+		impact: "clients come to the owner by the routes that it announces, and no router leads there",
+		advice: "look whether the leaf accepts single addresses (/32, /128) from this AS, and passes them on: docs/fabric.md",
+		okText: "the routers lead to the owners of groups with announce: bgp",
 	},
 	"path": {
-		why: "routers change to the next owner at once because its path is shorter than that of a lost one; where something on the way " +
+		impact: "routers change to the next owner at once because its path is shorter than that of a lost one; where something on the way " +
 			"shortens paths, or makes them alike, some clients wait for the hold time",
-		mend: "ask the network's people to leave the path alone, or to have remove-private-as put another AS in place of each: docs/fabric.md",
-		well: "the routers leave the length of the paths alone",
+		advice: "ask the network's people to leave the path alone, or to have remove-private-as put another AS in place of each: docs/fabric.md",
+		okText: "the routers leave the length of the paths alone",
 	},
 	"hold-time": {
-		why: "it is for how long routers keep the route of a dead host: with less than 9 s a busy host can lose its session without a fault, " +
+		impact: "it is for how long routers keep the route of a dead host: with less than 9 s a busy host can lose its session without a fault, " +
 			"and with more the next owner's path does not stay shorter for long enough",
-		mend: "ask the network's people to set 9 s (FRR: timers 3 9; BIRD: hold time 9), also between a routing daemon on the host and the leaf",
-		well: "routers take a host for dead after 9 s without a word",
+		advice: "ask the network's people to set 9 s (FRR: timers 3 9; BIRD: hold time 9), also between a routing daemon on the host and the leaf",
+		okText: "routers take a host for dead after 9 s without a word",
 	},
 	"clock-rate": {
-		why:  "leases are measured by each host's own clock; the promise of one owner allows two clocks to differ by 1 % in rate",
-		mend: "look at the clock sources of the hosts and of their hypervisors (/sys/devices/system/clocksource): no time service can mend this",
-		well: "the clocks run at one rate",
+		impact: "leases are measured by each host's own clock; the promise of one owner allows two clocks to differ by 1 % in rate",
+		advice: "look at the clock sources of the hosts and of their hypervisors (/sys/devices/system/clocksource): no time service can mend this",
+		okText: "the clocks run at one rate",
 	},
 	"clock-wall": {
-		why:  "nothing of quorate rests on the time of day; logs and histories of the nodes are hard to compare, and tls: files may seem invalid",
-		mend: "run an NTP client on every node",
-		well: "the nodes agree on the time of day",
+		impact: "nothing of quorate rests on the time of day; logs and histories of the nodes are hard to compare, and tls: files may seem invalid",
+		advice: "run an NTP client on every node",
+		okText: "the nodes agree on the time of day",
 	},
 	"lan": {
-		why: "frames to everybody do not arrive on the device of the VIPs although the nodes reach each other: the two are not on one " +
+		impact: "frames to everybody do not arrive on the device of the VIPs although the nodes reach each other: the two are not on one " +
 			"LAN, or it is a cloud's fabric that only looks like one. After a failover neighbours would not learn where the address is",
-		mend: "check VLANs and vips.GROUP.interface; in a cloud, move the address by the provider's API from hooks",
-		well: "broadcasts arrive between all nodes on the devices of the VIPs",
+		advice: "check VLANs and vips.GROUP.interface; in a cloud, move the address by the provider's API from hooks",
+		okText: "broadcasts arrive between all nodes on the devices of the VIPs",
 	},
 	"multicast": {
-		why: "the switch does not deliver VRRP's multicast groups, as IGMP snooping without a querier does: a VRRP router behind that " +
+		impact: "the switch does not deliver VRRP's multicast groups, as IGMP snooping without a querier does: a VRRP router behind that " +
 			"port believes that nobody is Active and takes the addresses too",
-		mend: "enable an IGMP/MLD querier on the VLAN, or disable snooping for 224.0.0.0/24; or write vrrp.unicast",
-		well: "multicast to VRRP's groups arrives between all nodes",
+		advice: "enable an IGMP/MLD querier on the VLAN, or disable snooping for 224.0.0.0/24; or write vrrp.unicast",
+		okText: "multicast to VRRP's groups arrives between all nodes",
 	},
 	"protocol-112": {
-		why:  "multicast arrives and IP protocol 112 does not: something filters VRRP, and routers behind it do not hear who is Active",
-		mend: "allow protocol 112 (vrrp) to 224.0.0.18 and ff02::12 in host firewalls and switch ACLs",
-		well: "IP protocol 112 arrives between all nodes",
+		impact: "multicast arrives and IP protocol 112 does not: something filters VRRP, and routers behind it do not hear who is Active",
+		advice: "allow protocol 112 (vrrp) to 224.0.0.18 and ff02::12 in host firewalls and switch ACLs",
+		okText: "IP protocol 112 arrives between all nodes",
 	},
 	"garp": {
-		why: "a neighbour did not learn from a gratuitous ARP where an address had moved: after a failover it sends to the old owner " +
+		impact: "a neighbour did not learn from a gratuitous ARP where an address had moved: after a failover it sends to the old owner " +
 			"until its own cache is over, up to minutes",
-		mend: "look for ARP inspection or ARP suppression on the switch or hypervisor, and for net.ipv4.conf.*.drop_gratuitous_arp or " +
+		advice: "look for ARP inspection or ARP suppression on the switch or hypervisor, and for net.ipv4.conf.*.drop_gratuitous_arp or " +
 			"arptables on that host",
-		well: "neighbours follow gratuitous ARP",
+		okText: "neighbours follow gratuitous ARP",
 	},
 	"na": {
-		why:  "a neighbour did not learn from an unsolicited Neighbor Advertisement where an address had moved: after a failover it sends to the old owner",
-		mend: "look for ND inspection or MLD snooping on the switch, and for net.ipv6.conf.*.drop_unsolicited_na on that host",
-		well: "neighbours follow unsolicited Neighbor Advertisements",
+		impact: "a neighbour did not learn from an unsolicited Neighbor Advertisement where an address had moved: after a failover it sends to the old owner",
+		advice: "look for ND inspection or MLD snooping on the switch, and for net.ipv6.conf.*.drop_unsolicited_na on that host",
+		okText: "neighbours follow unsolicited Neighbor Advertisements",
 	},
 	"forged-mac": {
-		why:  "frames with another source address than the device's are dropped, as hypervisors do by default: with vmac: true nothing of the group gets out",
-		mend: "allow forged transmits and MAC address changes on the port group (VMware), MAC spoofing (Hyper-V), or set vmac: false",
-		well: "frames from a hardware address that is not the device's arrive",
+		impact: "frames with another source address than the device's are dropped, as hypervisors do by default: with vmac: true nothing of the group gets out",
+		advice: "allow forged transmits and MAC address changes on the port group (VMware), MAC spoofing (Hyper-V), or set vmac: false",
+		okText: "frames from a hardware address that is not the device's arrive",
 	},
 	"duplicate-address": {
-		why:  "another host answers for this VIP: clients reach now the one, now the other",
-		mend: "find the host by its hardware address in the switch's table, and take the address off it",
-		well: "nobody else answers for a VIP",
+		impact: "another host answers for this VIP: clients reach now the one, now the other",
+		advice: "find the host by its hardware address in the switch's table, and take the address off it",
+		okText: "nobody else answers for a VIP",
 	},
 	"vrid-collision": {
-		why: "another router uses the same virtual router id for other addresses: each refuses or outranks the other, and with virtual " +
+		impact: "another router uses the same virtual router id for other addresses: each refuses or outranks the other, and with virtual " +
 			"MAC addresses the switch sends one's frames to the other",
-		mend: "give one of the two another id (vips.GROUP.vrrp.id)",
-		well: "no other router uses our virtual router ids for other addresses",
+		advice: "give one of the two another id (vips.GROUP.vrrp.id)",
+		okText: "no other router uses our virtual router ids for other addresses",
 	},
 	"vrrp-differs": {
-		why:  "a router of the same virtual router and this cluster refuse each other's adverts, so that both become Active",
-		mend: "quorate vrrp lists the differences with advice",
+		impact: "a router of the same virtual router and this cluster refuse each other's adverts, so that both become Active",
+		advice: "quorate vrrp lists the differences with advice",
 	},
 	"other-key": {
-		why: "nodes with different keys or certificates refuse each other",
+		impact: "nodes with different keys or certificates refuse each other",
 	},
 	"other-cluster": {
-		why: "nodes with different cluster names refuse each other",
+		impact: "nodes with different cluster names refuse each other",
 	},
 	"other-version": {
-		why:  "these versions do not understand each other",
-		page: "docs/operations.md#upgrade",
+		impact: "these versions do not understand each other",
+		page:   "docs/operations.md#upgrade",
 	},
 	"other-formation": {
-		why:  "two clusters of one name and key do not know of each other's owners",
-		page: "docs/safety.md#5-two-clusters-of-one-name-and-key",
+		impact: "two clusters of one name and key do not know of each other's owners",
+		page:   "docs/safety.md#5-two-clusters-of-one-name-and-key",
 	},
 	"bad-certificate": {
-		why:  "without a valid certificate the nodes refuse each other",
-		page: "docs/security.md",
+		impact: "without a valid certificate the nodes refuse each other",
+		page:   "docs/security.md",
 	},
 	"joining": {
-		why: "it takes no part until it has the log and a vote",
+		impact: "it takes no part until it has the log and a vote",
 	},
 	"removed": {
-		why:  "a removed node holds nothing and has no vote",
-		page: "docs/operations.md#replace-or-remove-a-node",
+		impact: "a removed node holds nothing and has no vote",
+		page:   "docs/operations.md#replace-or-remove-a-node",
 	},
 	"superseded": {
-		why:  "of two clusters with one name and key, one stands back so that no address has two owners",
-		page: "docs/safety.md#5-two-clusters-of-one-name-and-key",
+		impact: "of two clusters with one name and key, one stands back so that no address has two owners",
+		page:   "docs/safety.md#5-two-clusters-of-one-name-and-key",
 	},
 	"address-gone": {
-		why: "the other nodes do not reach this one",
+		impact: "the other nodes do not reach this one",
 	},
 	"node-unable": {
-		why: "its vote does not count, so each further failure is nearer to the last majority",
+		impact: "its vote does not count, so each further failure is nearer to the last majority",
 	},
 	"not-ready": {
-		why:  "if another voter stops meanwhile, there may be no majority, and nobody answers",
-		page: "docs/operations.md#restart-node-by-node",
+		impact: "if another voter stops meanwhile, there may be no majority, and nobody answers",
+		page:   "docs/operations.md#restart-node-by-node",
 	},
 	"starting": {
-		why: "in the first two seconds a node does not know enough",
+		impact: "in the first two seconds a node does not know enough",
 	},
 	"unfit": {
-		why: "a group goes there only if no other node is better, or not at all",
+		impact: "a group goes there only if no other node is better, or not at all",
 	},
 	"check": {
-		why:  "the service behind the address may not answer",
-		page: "docs/health.md",
+		impact: "the service behind the address may not answer",
+		page:   "docs/health.md",
 	},
 	"no-lan": {
-		why:  "frames do not pass between this host and the LAN of the addresses",
-		page: "docs/network.md#is-the-lan-reached",
+		impact: "frames do not pass between this host and the LAN of the addresses",
+		page:   "docs/network.md#is-the-lan-reached",
 	},
 	"by-hand": {
-		why: "without the fence two hosts would answer",
+		impact: "without the fence two hosts would answer",
 	},
 	"outranked": {
-		why:  "a VRRP router outside the cluster has the better claim",
-		page: "docs/network.md#vrrp",
+		impact: "a VRRP router outside the cluster has the better claim",
+		page:   "docs/network.md#vrrp",
 	},
 	"without-proof": {
-		why:  "nobody confirms that no other node has the group",
-		page: "docs/safety.md",
+		impact: "nobody confirms that no other node has the group",
+		page:   "docs/safety.md",
 	},
 	"unanswered": {
-		why:  "clients need the address, and not only its owner",
-		mend: "let the switch port or hypervisor of every node pass frames from the address too (port security, filters of source addresses, allowed address pairs)",
-		page: "docs/network.md",
+		impact: "clients need the address, and not only its owner",
+		advice: "let the switch port or hypervisor of every node pass frames from the address too (port security, filters of source addresses, allowed address pairs)",
+		page:   "docs/network.md",
 	},
 	"unknown": {
-		why:  "this was not looked at",
-		mend: "remove the reason and run quorate doctor again",
+		impact: "this was not looked at",
+		advice: "remove the reason and run quorate doctor again",
 	},
 }

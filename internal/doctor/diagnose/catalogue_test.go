@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestManual: the manual has a line for each finding, and for nothing else, and the page to which a finding refers has that heading.
-func TestManual(t *testing.T) {
+// TestManualListsAllFindings: the manual has a line for each finding, and for nothing else, and the page to which a finding refers has that heading.
+func TestManualListsAllFindings(t *testing.T) {
 	read := func(page string) string {
 		text, err := os.ReadFile("../../../" + page)
 		if err != nil {
@@ -29,10 +29,10 @@ func TestManual(t *testing.T) {
 		}
 	}
 	slices.Sort(lines)
-	if want := slices.Sorted(maps.Keys(catalogue)); !slices.Equal(lines, want) {
+	if want := slices.Sorted(maps.Keys(catalog)); !slices.Equal(lines, want) {
 		t.Errorf("the manual has %q, and the findings are %q", lines, want)
 	}
-	for id, e := range catalogue {
+	for id, e := range catalog {
 		page, anchor, _ := strings.Cut(e.page, "#")
 		if page == "" {
 			continue

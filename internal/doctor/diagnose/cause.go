@@ -12,7 +12,7 @@ import (
 
 // strangers describes the differences for which two nodes refuse each other, by the state of their link. %[1]s is the node that
 // differs, and %[2]s are the nodes from which it differs.
-var strangers = map[core.LinkState]struct{ what, do string }{
+var mismatchTexts = map[core.LinkState]struct{ what, do string }{
 	"other-key": {"%[1]s has another cluster key than %[2]s",
 		"copy the key_file of %[2]s to %[1]s, then restart quorate on %[1]s"},
 	"other-cluster": {"%[1]s has another `cluster` name than %[2]s",
@@ -28,48 +28,48 @@ var strangers = map[core.LinkState]struct{ what, do string }{
 // strange looks for nodes that refuse each other, because such a problem does not pass by itself. It also returns the addresses
 // of the other nodes concerned. If this node gets on with no other, it is taken for the one that differs. In a formed cluster,
 // only members that are not heard count.
-func strange(s core.Status) (f Finding, who []string) {
-	state, well := core.LinkState(""), 0
+func findMismatch(s core.Status) (f Finding, addrs []string) {
+	state, healthy := core.LinkState(""), 0
 	var names, clusters []string
 	for _, l := range s.Links {
 		m, member := slicesx.Find(s.Members, func(m core.MemberStatus) bool { return m.Address == l.Address })
-		_, refused := strangers[l.State]
+		_, refused := mismatchTexts[l.State]
 		switch {
 		case s.ClusterID != "" && !member:
-		case m.Alive || l.State == core.LinkWell:
-			well++
+		case m.Alive || l.State == core.LinkOK:
+			healthy++
 		case refused && (state == "" || state == l.State):
-			state, who = l.State, append(who, l.Address)
-			names, clusters = append(names, nameOf(m, l.Address)), append(clusters, l.Cluster)
+			state, addrs = l.State, append(addrs, l.Address)
+			names, clusters = append(names, memberLabel(m, l.Address)), append(clusters, l.Cluster)
 		}
 	}
 	if state == "" {
 		return f, nil
 	}
-	differs, from, unsure := strings.Join(names, " and "), "this node", ""
+	differs, from, caveat := strings.Join(names, " and "), "this node", ""
 	switch {
-	case well > 0:
+	case healthy > 0:
 	case len(names) > 1:
 		differs, from = from, names[0]
 	default: // either node may be wrong, and only a third one could tell
-		unsure = "; if it is this node's that is wrong, the other way round"
+		caveat = "; if it is this node's that is wrong, the other way round"
 	}
-	text := strangers[state]
-	f = found(string(state), Warning, fmt.Sprintf(text.what, differs, from), fmt.Sprintf(text.do, differs, from)+unsure)
-	if there := clusters[0]; there != "" {
-		f.What += fmt.Sprintf(": here it is %q, and there %q", s.Cluster, there)
+	text := mismatchTexts[state]
+	f = newFinding(string(state), Warning, fmt.Sprintf(text.what, differs, from), fmt.Sprintf(text.do, differs, from)+caveat)
+	if peerCluster := clusters[0]; peerCluster != "" {
+		f.Message += fmt.Sprintf(": here it is %q, and there %q", s.Cluster, peerCluster)
 	}
-	if state == "other-key" && !s.CertificateEnds.IsZero() { // the operator issued the certificates
-		f.What = fmt.Sprintf("%s has a certificate of another authority than %s", differs, from)
-		f.Do = "bring the `tls` files of all nodes into line: docs/security.md"
+	if state == "other-key" && !s.CertificateExpiry.IsZero() { // the operator issued the certificates
+		f.Message = fmt.Sprintf("%s has a certificate of another authority than %s", differs, from)
+		f.Advice = "bring the `tls` files of all nodes into line: docs/security.md"
 	}
 	if !s.Quorum {
 		f.Grade = Outage
 	}
-	return f, who
+	return f, addrs
 }
 
-func nameOf(m core.MemberStatus, address string) string {
+func memberLabel(m core.MemberStatus, address string) string {
 	if m.Name == "" {
 		return address
 	}
@@ -77,21 +77,21 @@ func nameOf(m core.MemberStatus, address string) string {
 }
 
 // unformed returns why a node has no cluster.
-func unformed(s core.Status) Finding {
+func unformedFinding(s core.Status) Finding {
 	f := s.Formation
 	switch {
 	case f == nil:
-		return found("quorum", Outage, fmt.Sprintf("the cluster is not formed yet (%s)", s.State),
+		return newFinding("quorum", Outage, fmt.Sprintf("the cluster is not formed yet (%s)", s.State),
 			"start quorate on every node of peers; all of them must be reached once")
-	case f.Step == core.AtStep(election.StepJoin):
-		return found("joining", Warning, "this node is joining its cluster: "+f.Reason, "wait until quorate members says READY yes")
+	case f.Step == core.FormationPhase(election.StepJoin):
+		return newFinding("joining", Warning, "this node is joining its cluster: "+f.Reason, "wait until quorate members says READY yes")
 	}
-	return found("quorum", Outage, "this node has no cluster: "+f.Reason, f.Do)
+	return newFinding("quorum", Outage, "this node has no cluster: "+f.Reason, f.Hint)
 }
 
 // homeless says that the other nodes cannot reach this one, because its own address is gone.
-func homeless(s core.Status) Finding {
-	f := found("address-gone", Warning, "this node's own address is gone: "+s.AddressGone,
+func addressGoneFinding(s core.Status) Finding {
+	f := newFinding("address-gone", Warning, "this node's own address is gone: "+s.NodeAddressMissing,
 		"give the address back to its device; if the host has another one for good, write that one as address: in this node's file and restart the daemon")
 	if !s.Quorum {
 		f.Grade = Outage
@@ -100,8 +100,8 @@ func homeless(s core.Status) Finding {
 }
 
 // noQuorum names the voters that are missing, and says where to look first.
-func noQuorum(s core.Status) Finding {
-	var silent, stopped []string
+func noQuorumFinding(s core.Status) Finding {
+	var unreachable, stopped []string
 	others := 0
 	for _, m := range s.Members {
 		if m.Instance == s.Instance || !m.Voter {
@@ -111,33 +111,33 @@ func noQuorum(s core.Status) Finding {
 		if m.Alive {
 			continue
 		}
-		silent = append(silent, m.Name)
-		if linkTo(s, m.Address) == core.LinkClosed {
+		unreachable = append(unreachable, m.Name)
+		if linkStateTo(s, m.Address) == core.LinkClosed {
 			stopped = append(stopped, m.Name)
 		}
 	}
-	f := found("quorum", Outage, "no quorum: this node is not in touch with a majority, so no VIP can be held or moved from here",
+	f := newFinding("quorum", Outage, "no quorum: this node is not in touch with a majority, so no VIP can be held or moved from here",
 		"start the nodes that are not heard, or mend the network to them; if a majority is lost for good: quorate recover --help")
-	if slices.ContainsFunc(s.VIPs, func(v core.VIPStatus) bool { return v.WithoutProof }) {
+	if slices.ContainsFunc(s.VIPs, func(v core.VIPStatus) bool { return v.Unconfirmed }) {
 		f.Grade = Unsafe // so that it comes before what follows from it
 	}
-	if silent == nil {
+	if unreachable == nil {
 		return f
 	}
-	f.What = fmt.Sprintf("no quorum: %s not heard, so no VIP can be held or moved from here", are(silent))
+	f.Message = fmt.Sprintf("no quorum: %s not heard, so no VIP can be held or moved from here", joinWithVerb(unreachable))
 	if f.Grade == Unsafe {
-		f.What = fmt.Sprintf("no quorum: %s not heard, and may answer for what is held here without proof", are(silent))
+		f.Message = fmt.Sprintf("no quorum: %s not heard, and may answer for what is held here without proof", joinWithVerb(unreachable))
 	}
-	switch unreached := func(l core.LinkStatus) bool { return l.State != core.LinkSilent }; {
+	switch responds := func(l core.LinkStatus) bool { return l.State != core.LinkNoReply }; {
 	case stopped != nil:
-		f.Do = "start quorate on " + strings.Join(stopped, " and ")
-	case len(silent) == others && len(s.Links) > 0 && !slices.ContainsFunc(s.Links, unreached):
-		f.Do = "this node reaches no other host: look at its own cable, device and network first"
+		f.Advice = "start quorate on " + strings.Join(stopped, " and ")
+	case len(unreachable) == others && len(s.Links) > 0 && !slices.ContainsFunc(s.Links, responds):
+		f.Advice = "this node reaches no other host: look at its own cable, device and network first"
 	}
 	return f
 }
 
-func are(names []string) string {
+func joinWithVerb(names []string) string {
 	if len(names) == 1 {
 		return names[0] + " is"
 	}
@@ -145,7 +145,7 @@ func are(names []string) string {
 }
 
 // linkTo returns the state of the link to an address, or an empty state if there was no connection.
-func linkTo(s core.Status, address string) core.LinkState {
+func linkStateTo(s core.Status, address string) core.LinkState {
 	for _, l := range s.Links {
 		if l.Address == address {
 			return l.State
@@ -156,33 +156,33 @@ func linkTo(s core.Status, address string) core.LinkState {
 
 // unheard returns why a member is not heard, as far as that is known. It recommends to remove the member only if it cannot come
 // back.
-func unheard(s core.Status, m core.MemberStatus) Finding {
-	name, service, lost := nameOf(m, m.Address), "quorate", "quorate remove "+m.Name
+func unreachableFinding(s core.Status, m core.MemberStatus) Finding {
+	name, service, lostAdvice := memberLabel(m, m.Address), "quorate", "quorate remove "+m.Name
 	if m.Address == s.Witness {
-		service, lost = "quorate-witness", "docs/witness.md, Another witness"
+		service, lostAdvice = "quorate-witness", "docs/witness.md, Another witness"
 	}
-	f := found("node-silent", Warning, "node "+name+" is not heard", fmt.Sprintf("look at its host, at its network and at systemctl status %s there; "+
-		"if it is lost for good: %s", service, lost))
-	if m.Voter && MayFail(s.Members) < 1 {
+	f := newFinding("node-silent", Warning, "node "+name+" is not heard", fmt.Sprintf("look at its host, at its network and at systemctl status %s there; "+
+		"if it is lost for good: %s", service, lostAdvice))
+	if m.Voter && FaultTolerance(s.Members) < 1 {
 		f.Grade = Broken
 	}
-	switch link := linkTo(s, m.Address); {
-	case m.Replaced != "":
-		f.What = "node " + name + " came back with a new data_dir, and the cluster counts on the old one"
-		f.Do = fmt.Sprintf("if the old one is lost: quorate remove %s; the node then joins by itself", m.Name)
+	switch link := linkStateTo(s, m.Address); {
+	case m.ReplacedBy != "":
+		f.Message = "node " + name + " came back with a new data_dir, and the cluster counts on the old one"
+		f.Advice = fmt.Sprintf("if the old one is lost: quorate remove %s; the node then joins by itself", m.Name)
 	case !m.Voter && m.Version != "": // the member is heard by gossip but does not take part in leases yet
-		f = found("joining", Warning, "node "+name+" is joining", "wait until quorate members says READY yes")
-	case m.Failed != "":
-		f.What = "quorate does not start on node " + name + ": " + m.Failed
-		f.Do = "correct that there; the fence keeps that host silent meanwhile"
+		f = newFinding("joining", Warning, "node "+name+" is joining", "wait until quorate members says READY yes")
+	case m.FailureReason != "":
+		f.Message = "quorate does not start on node " + name + ": " + m.FailureReason
+		f.Advice = "correct that there; the fence keeps that host silent meanwhile"
 	case link == core.LinkClosed:
-		f.What += ": quorate does not run there"
-		f.Do = fmt.Sprintf("systemctl start %s there; journalctl -u %[1]s says why it ended", service)
-	case link == core.LinkHangs:
-		f.What += ": its host answers, and quorate there does not"
-		f.Do = fmt.Sprintf("systemctl restart %s there; journalctl -u %[1]s says what it did last", service)
-	case link == core.LinkSilent:
-		f.What += ", nor does its host answer"
+		f.Message += ": quorate does not run there"
+		f.Advice = fmt.Sprintf("systemctl start %s there; journalctl -u %[1]s says why it ended", service)
+	case link == core.LinkHung:
+		f.Message += ": its host answers, and quorate there does not"
+		f.Advice = fmt.Sprintf("systemctl restart %s there; journalctl -u %[1]s says what it did last", service)
+	case link == core.LinkNoReply:
+		f.Message += ", nor does its host answer"
 	}
 	return f
 }

@@ -16,7 +16,7 @@ const noStandbyReasons = "each is drained, not heard, a witness, of priority 0, 
 func DerivedProblems(s core.Status) []string {
 	var problems []string
 	for _, setting := range s.Settings {
-		problems = append(problems, setting.What+": "+setting.Do)
+		problems = append(problems, setting.Description+": "+setting.Hint)
 	}
 	var groups []string
 	for _, v := range s.VIPs {
@@ -25,7 +25,7 @@ func DerivedProblems(s core.Status) []string {
 		}
 	}
 	if len(groups) > 0 {
-		problems = append(problems, "no other node may take "+humanize.List(groups)+", should the owner fail: "+noStandbyReasons)
+		problems = append(problems, "no other node may take "+humanize.JoinTruncated(groups)+", should the owner fail: "+noStandbyReasons)
 	}
 	return problems
 }
@@ -39,4 +39,4 @@ func PrimaryProblems(s core.Status) []string {
 
 // lacksStandby reports whether no other node could take over the group. A node without quorum
 // cannot tell, because the nodes that it does not hear may be healthy.
-func lacksStandby(s core.Status, v core.VIPStatus) bool { return v.Alone && s.Quorum }
+func lacksStandby(s core.Status, v core.VIPStatus) bool { return v.NoStandby && s.Quorum }

@@ -12,20 +12,20 @@ import (
 // TestDerivedProblems checks which conditions are listed in Status.Problems, and that listing them
 // there does not add a second finding.
 func TestDerivedProblems(t *testing.T) {
-	arpIgnore := core.SettingStatus{ID: "arp-ignore", What: "arp_ignore is 8", Do: "set it to 0"}
+	arpIgnore := core.SettingStatus{ID: "arp-ignore", Description: "arp_ignore is 8", Hint: "set it to 0"}
 	for name, tc := range map[string]struct {
 		change func(*core.Status)
 		want   []string // prefixes
 	}{
 		"healthy":    {func(*core.Status) {}, nil},
-		"no standby": {func(s *core.Status) { s.VIPs[1].Alone = true }, []string{"no other node may take database, should"}},
-		"no standby for two groups": {func(s *core.Status) { s.VIPs[0].Alone, s.VIPs[1].Alone = true, true },
+		"no standby": {func(s *core.Status) { s.VIPs[1].NoStandby = true }, []string{"no other node may take database, should"}},
+		"no standby for two groups": {func(s *core.Status) { s.VIPs[0].NoStandby, s.VIPs[1].NoStandby = true, true },
 			[]string{"no other node may take web, database, should"}},
-		"no quorum":    {func(s *core.Status) { s.VIPs[0].Alone, s.Quorum = true, false }, nil},
+		"no quorum":    {func(s *core.Status) { s.VIPs[0].NoStandby, s.Quorum = true, false }, nil},
 		"host setting": {func(s *core.Status) { s.Settings = []core.SettingStatus{arpIgnore} }, []string{"arp_ignore is 8: set it to 0"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := well()
+			s := healthyStatus()
 			s.Problems = []string{"the disk is full"}
 			tc.change(&s)
 			derived := DerivedProblems(s)
@@ -46,9 +46,9 @@ func TestDerivedProblems(t *testing.T) {
 
 // A daemon that does not set VIPStatus.Alone reports a missing standby only as a problem.
 func TestStandbyProblemFromOlderDaemon(t *testing.T) {
-	s := well()
+	s := healthyStatus()
 	s.Problems = []string{"no other node may take web, should the owner fail: each is drained, not heard, a witness, or of priority 0"}
-	if got := Findings(s); len(got) != 1 || got[0].What != s.Problems[0] {
+	if got := Findings(s); len(got) != 1 || got[0].Message != s.Problems[0] {
 		t.Errorf("Findings = %+v, want the problem", got)
 	}
 }

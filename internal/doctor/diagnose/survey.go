@@ -12,68 +12,68 @@ import (
 )
 
 // A judge collects the findings of a survey.
-type judge struct {
-	in       doctor.Survey
-	facts    []*doctor.Facts
-	byID     map[string]*doctor.Facts // the same facts by the node's instance
-	findings []Finding
-	looked   map[string]int // how often each check was made, by its id
-	settings []core.SettingStatus
+type evaluator struct {
+	in          doctor.ProbeResult
+	facts       []*doctor.Facts
+	byID        map[string]*doctor.Facts // the same facts by the node's instance
+	findings    []Finding
+	checkCounts map[string]int // how often each check was made, by its id
+	settings    []core.SettingStatus
 }
 
 // Examine makes a report of what the nodes answered: would a failover work? It has all that the status says, and what was measured.
-func Examine(in doctor.Survey) doctor.Report {
-	j := &judge{in: in, byID: map[string]*doctor.Facts{}, looked: map[string]int{}}
+func Examine(in doctor.ProbeResult) doctor.Report {
+	e := &evaluator{in: in, byID: map[string]*doctor.Facts{}, checkCounts: map[string]int{}}
 	for _, a := range in.Answers {
 		if f := a.Facts; f != nil {
-			j.byID[f.Instance] = f
-			j.facts = append(j.facts, f)
+			e.byID[f.Instance] = f
+			e.facts = append(e.facts, f)
 		}
 	}
 	switch {
 	case in.Daemon:
 	case len(in.Keepalived) > 0:
-		j.find(Note, "keepalived", place{node: in.Node}, "keepalived runs here for %s, and quorate does not yet", humanize.List(in.Keepalived))
+		e.addFinding(Note, "keepalived", location{node: in.Node}, "keepalived runs here for %s, and quorate does not yet", humanize.JoinTruncated(in.Keepalived))
 	default:
-		j.find(Broken, "daemon", place{node: in.Node}, "%s", in.NoDaemon)
+		e.addFinding(Broken, "daemon", location{node: in.Node}, "%s", in.NoDaemon)
 	}
-	for _, f := range j.facts {
-		hostJudge{judge: j, Facts: f}.host()
+	for _, f := range e.facts {
+		hostEvaluator{evaluator: e, Facts: f}.checkHost()
 	}
-	j.pairs()
-	j.lan()
+	e.checkPairs()
+	e.checkLAN()
 	if in.Status != nil {
-		j.silent(*in.Status)
-		j.status(*in.Status)
+		e.checkMissingReplies(*in.Status)
+		e.addStatusFindings(*in.Status)
 	}
-	j.leases()
-	j.summaries()
-	r := doctor.Report{Cluster: in.Cluster, Node: in.Node, Daemon: in.Daemon, TookMS: in.TookMS, Findings: slicesx.Map(j.findings, reported)}
-	r.Findings = append(r.Findings, aliases(j.findings)...)
-	r.Nodes = slicesx.Map(in.Answers, func(a doctor.Answer) doctor.Asked {
-		return doctor.Asked{Name: a.Name, Answered: a.Facts != nil, Problem: a.Problem}
+	e.checkLeases()
+	e.addPassedChecks()
+	r := doctor.Report{Cluster: in.Cluster, Node: in.Node, Daemon: in.Daemon, ElapsedMS: in.TookMS, Findings: slicesx.Map(e.findings, toDoctorFinding)}
+	r.Findings = append(r.Findings, aliasFindings(e.findings)...)
+	r.Nodes = slicesx.Map(in.Answers, func(a doctor.Reply) doctor.NodeResult {
+		return doctor.NodeResult{Name: a.Name, Replied: a.Facts != nil, Problem: a.Problem}
 	})
-	r.Count()
+	r.SortAndCount()
 	return r
 }
 
 // reported returns a finding as the doctor shows it. If something is wrong, the catalogue says why it matters, and also what to do if the
 // finding itself does not.
-func reported(f Finding) doctor.Finding {
-	out := doctor.Finding{ID: f.ID, Severity: grades[f.Grade].next, Node: f.at.node, To: f.at.to, Device: f.at.device, What: f.What, Mend: f.Do}
-	if f.Grade > Fine {
-		of := catalogue[f.ID]
-		out.Why, out.Mend = of.why, cmp.Or(f.Do, of.mend)
+func toDoctorFinding(f Finding) doctor.Finding {
+	out := doctor.Finding{ID: f.ID, Severity: gradeTable[f.Grade].next, Node: f.loc.node, To: f.loc.to, Interface: f.loc.device, Message: f.Message, Advice: f.Advice}
+	if f.Grade > Healthy {
+		texts := catalog[f.ID]
+		out.Impact, out.Advice = texts.impact, cmp.Or(f.Advice, texts.advice)
 	}
 	return out
 }
 
 // aliases returns a copy of each renamed finding under its former id.
-func aliases(all []Finding) []doctor.Finding {
+func aliasFindings(all []Finding) []doctor.Finding {
 	var out []doctor.Finding
 	for _, f := range all {
 		if f.formerID != "" {
-			alias := reported(f)
+			alias := toDoctorFinding(f)
 			alias.ID, alias.AliasOf = f.formerID, f.ID
 			out = append(out, alias)
 		}
@@ -83,13 +83,13 @@ func aliases(all []Finding) []doctor.Finding {
 
 // inheritFormerID passes the former id of a status finding on to the measured findings that
 // replace it in the report.
-func (j *judge) inheritFormerID(replaced Finding) {
+func (e *evaluator) inheritFormerID(replaced Finding) {
 	if replaced.formerID == "" {
 		return
 	}
-	for i := range j.findings {
-		if j.findings[i].ID == replaced.ID {
-			j.findings[i].formerID = replaced.formerID
+	for i := range e.findings {
+		if e.findings[i].ID == replaced.ID {
+			e.findings[i].formerID = replaced.formerID
 		}
 	}
 }
@@ -97,138 +97,138 @@ func (j *judge) inheritFormerID(replaced Finding) {
 // explainsNoCluster reports whether findings with this id can take the place of the finding
 // "quorum" on a node that has no cluster yet.
 func explainsNoCluster(id string) bool {
-	_, refused := strangers[core.LinkState(id)]
+	_, refused := mismatchTexts[core.LinkState(id)]
 	return refused || id == "address-gone" || id == "joining" || id == "starting"
 }
 
 // find adds a finding.
-func (j *judge) find(g Grade, id string, at place, format string, args ...any) {
-	f := found(id, g, fmt.Sprintf(format, args...), "")
-	f.at = at
-	j.findings = append(j.findings, f)
+func (e *evaluator) addFinding(g Grade, id string, loc location, format string, args ...any) {
+	f := newFinding(id, g, fmt.Sprintf(format, args...), "")
+	f.loc = loc
+	e.findings = append(e.findings, f)
 }
 
 // between adds a finding about the way from one node to another, and overall one about the cluster.
-func (j *judge) between(from, to *doctor.Facts, g Grade, id, format string, args ...any) {
-	j.find(g, id, place{node: from.Name, to: to.Name}, format, args...)
+func (e *evaluator) addPairFinding(from, to *doctor.Facts, g Grade, id, format string, args ...any) {
+	e.addFinding(g, id, location{node: from.Name, to: to.Name}, format, args...)
 }
 
-func (j *judge) overall(g Grade, id, format string, args ...any) {
-	j.find(g, id, place{}, format, args...)
+func (e *evaluator) addClusterFinding(g Grade, id, format string, args ...any) {
+	e.addFinding(g, id, location{}, format, args...)
 }
 
 // look counts that a check was made once more.
-func (j *judge) look(id string) { j.looked[id]++ }
+func (e *evaluator) countCheck(id string) { e.checkCounts[id]++ }
 
 // has reports whether there is a finding of this kind.
-func (j *judge) has(id string) bool {
-	return slices.ContainsFunc(j.findings, func(f Finding) bool { return f.ID == id })
+func (e *evaluator) hasFinding(id string) bool {
+	return slices.ContainsFunc(e.findings, func(f Finding) bool { return f.ID == id })
 }
 
 // summaries adds a finding for each check that was made and found nothing wrong.
-func (j *judge) summaries() {
-	for id, n := range j.looked {
-		if !j.has(id) {
-			j.overall(Fine, id, "%s (%d looked at)", catalogue[id].well, n)
+func (e *evaluator) addPassedChecks() {
+	for id, n := range e.checkCounts {
+		if !e.hasFinding(id) {
+			e.addClusterFinding(Healthy, id, "%s (%d looked at)", catalog[id].okText, n)
 		}
 	}
 }
 
 // status adds what the status of the node that asked says, except for what was measured too. That says more, and what it does not find is over.
-func (j *judge) status(st core.Status) {
-	var said []Finding
-	all, heard := st.Voters()
+func (e *evaluator) addStatusFindings(st core.Status) {
+	var fromStatus []Finding
+	all, reachable := st.VoterCounts()
 	unformed := all == 0 && st.Election != core.ElectionVRRP
-	for _, f := range judged(st) {
+	for _, f := range findingsWithNotes(st) {
 		if unformed && explainsNoCluster(f.ID) {
 			f.formerID = "quorum"
 		}
 		switch {
 		case f.ID == "problem": // those of other nodes are in their facts
-			f.at.node = st.Node
+			f.loc.node = st.Node
 		case f.ID == "voters" && all == 1: // clients are served, but there is no failover
 			f.Grade = Broken
 		case f.ID == "witness": // that it answers does not say that it votes
-		case j.looked[f.ID] > 0 || j.has(f.ID):
-			j.inheritFormerID(f)
+		case e.checkCounts[f.ID] > 0 || e.hasFinding(f.ID):
+			e.inheritFormerID(f)
 			continue
 		}
-		said = append(said, j.besideRouters(st, f))
+		fromStatus = append(fromStatus, e.adjustForMigration(st, f))
 	}
-	j.findings = append(j.findings, said...)
+	e.findings = append(e.findings, fromStatus...)
 	switch {
-	case all == 0 || j.has("quorum"):
+	case all == 0 || e.hasFinding("quorum"):
 	case st.Quorum && st.Leader != "":
-		j.overall(Fine, "quorum", "%d of %s are heard, the leader is %s", heard, humanize.Count(all, "voter"), st.Leader)
+		e.addClusterFinding(Healthy, "quorum", "%d of %s are heard, the leader is %s", reachable, humanize.Count(all, "voter"), st.Leader)
 	default: // the status has named the cause instead
-		j.overall(Broken, "quorum", "%d of %s are heard, and there is no majority with a leader", heard, humanize.Count(all, "voter"))
+		e.addClusterFinding(Broken, "quorum", "%d of %s are heard, and there is no majority with a leader", reachable, humanize.Count(all, "voter"))
 	}
-	if n := MayFail(st.Members); n > 0 && !j.has("voters") {
-		j.overall(Fine, "voters", "there are %d voters: %d may be lost", all, n)
+	if n := FaultTolerance(st.Members); n > 0 && !e.hasFinding("voters") {
+		e.addClusterFinding(Healthy, "voters", "there are %d voters: %d may be lost", all, n)
 	}
 	for id, text := range map[string]string{"group": "held by their owners: %s", "standby": "another node may take %s"} {
-		var well []string
+		var healthy []string
 		for _, v := range st.VIPs {
 			concernsGroup := func(f Finding) bool { return (f.ID == id || f.formerID == id) && slices.Contains(f.groups, v.Name) }
-			if !slices.ContainsFunc(said, concernsGroup) && v.Served() {
-				well = append(well, v.Name)
+			if !slices.ContainsFunc(fromStatus, concernsGroup) && v.IsServed() {
+				healthy = append(healthy, v.Name)
 			}
 		}
-		if len(well) > 0 {
-			j.overall(Fine, id, text, humanize.List(well))
+		if len(healthy) > 0 {
+			e.addClusterFinding(Healthy, id, text, humanize.JoinTruncated(healthy))
 		}
 	}
 }
 
 // besideRouters returns a finding as it is while people move over from keepalived: a VRRP router outside the cluster has the group, or takes
 // it if the owner fails.
-func (j *judge) besideRouters(st core.Status, f Finding) Finding {
+func (e *evaluator) adjustForMigration(st core.Status, f Finding) Finding {
 	groups := f.groups
 	if f.ID == "voters" {
 		for _, v := range st.VIPs {
 			groups = append(groups, v.Name)
 		}
 	}
-	var r *doctor.Rival
-	speaks := true
+	var r *doctor.ForeignRouter
+	allActive := true
 	for _, g := range groups {
-		if r = j.outside(g); r == nil {
+		if r = e.migrationPeer(g); r == nil {
 			break
 		}
-		speaks = speaks && r.Speaking
+		allActive = allActive && r.Active
 	}
 	switch {
 	case r == nil:
 	case f.ID == "voters":
-		f.Grade, f.What = Note, f.What+"; VRRP routers outside have the groups then"
+		f.Grade, f.Message = Note, f.Message+"; VRRP routers outside have the groups then"
 	case f.ID == "standby":
-		f.Grade, f.What = Note, fmt.Sprintf("no other node may take %s; %s does, if its VRRP router runs on", humanize.List(groups), r.From)
-	case speaks && (f.ID == "group" || f.ID == "outranked"):
-		return found("keepalived", Note, fmt.Sprintf("%s, a VRRP router outside the cluster, has %s", r.From, humanize.List(groups)), "")
+		f.Grade, f.Message = Note, fmt.Sprintf("no other node may take %s; %s does, if its VRRP router runs on", humanize.JoinTruncated(groups), r.From)
+	case allActive && (f.ID == "group" || f.ID == "outranked"):
+		return newFinding("keepalived", Note, fmt.Sprintf("%s, a VRRP router outside the cluster, has %s", r.From, humanize.JoinTruncated(groups)), "")
 	}
 	return f
 }
 
 // silent reports the nodes that did not answer the doctor.
-func (j *judge) silent(st core.Status) {
-	for _, a := range j.in.Answers {
+func (e *evaluator) checkMissingReplies(st core.Status) {
+	for _, a := range e.in.Answers {
 		if a.Facts != nil {
 			continue
 		}
 		grade := Warning
 		m, _ := slicesx.Find(st.Members, func(m core.MemberStatus) bool { return m.Instance == a.Instance })
-		if m.Voter && (m.Alive || MayFail(st.Members) < 1) {
+		if m.Voter && (m.Alive || FaultTolerance(st.Members) < 1) {
 			grade = Broken
 		}
-		j.find(grade, "node-silent", place{node: a.Name}, "%s does not answer %s: %s", a.Name, j.in.Node, a.Problem)
+		e.addFinding(grade, "node-silent", location{node: a.Name}, "%s does not answer %s: %s", a.Name, e.in.Node, a.Problem)
 	}
 }
 
 // leases compares the nodes' leases, which should be the same.
-func (j *judge) leases() {
-	for _, f := range j.facts {
-		if first := j.facts[0]; f.LeaseMS != first.LeaseMS {
-			j.find(Note, "lease-differs", place{node: f.Name}, "%s has a lease of %s, and %s one of %s", f.Name, humanize.Tenths(f.LeaseMS), first.Name, humanize.Tenths(first.LeaseMS))
+func (e *evaluator) checkLeases() {
+	for _, f := range e.facts {
+		if first := e.facts[0]; f.LeaseMS != first.LeaseMS {
+			e.addFinding(Note, "lease-differs", location{node: f.Name}, "%s has a lease of %s, and %s one of %s", f.Name, humanize.FixedMillis(f.LeaseMS), first.Name, humanize.FixedMillis(first.LeaseMS))
 		}
 	}
 }

@@ -18,183 +18,183 @@ const (
 )
 
 // perFiltered is how much of a socket's memory the kernel needs for each address in a filter, in bytes.
-const perFiltered = 32
+const filterBytesPerAddr = 32
 
 // coveredMS is the delay by queues that the voters always allow for (election.GraceBPF).
-const coveredMS = 5
+const allowedQueueDelayMS = 5
 
 // holdTimeMS is what a node asks routers for, in milliseconds (internal/announce/bgp). It never agrees on more.
 const holdTimeMS = 9000
 
 // A hostJudge judges the facts of one node.
-type hostJudge struct {
-	*judge
+type hostEvaluator struct {
+	*evaluator
 	*doctor.Facts
-	about string // the device that its findings are about; empty if they are about the whole node
+	iface string // the device that its findings are about; empty if they are about the whole node
 }
 
 // on returns the judge for one device of the node.
-func (j hostJudge) on(device string) hostJudge {
-	j.about = device
-	return j
+func (e hostEvaluator) forInterface(device string) hostEvaluator {
+	e.iface = device
+	return e
 }
 
 // here adds a finding about the node, or about its device.
-func (j hostJudge) here(g Grade, id, format string, args ...any) {
-	j.find(g, id, place{node: j.Name, device: j.about}, format, args...)
+func (e hostEvaluator) addHostFinding(g Grade, id, format string, args ...any) {
+	e.addFinding(g, id, location{node: e.Name, device: e.iface}, format, args...)
 }
 
 // host judges what a node says about itself.
-func (j hostJudge) host() {
-	j.witness()
-	j.routes()
-	j.sessions()
-	h := j.Host
-	for _, p := range j.Problems {
-		if j.in.Status == nil || j.Name != j.in.Node { // otherwise the status says the same
-			j.here(Warning, "problem", "%s", p)
+func (e hostEvaluator) checkHost() {
+	e.checkWitness()
+	e.checkRoutes()
+	e.checkBGPSessions()
+	h := e.Host
+	for _, p := range e.Problems {
+		if e.in.Status == nil || e.Name != e.in.Node { // otherwise the status says the same
+			e.addHostFinding(Warning, "problem", "%s", p)
 		}
 	}
-	if len(h.Missing) > 0 {
-		j.here(Broken, "capabilities", "the process lacks %s", humanize.All(h.Missing))
+	if len(h.MissingCaps) > 0 {
+		e.addHostFinding(Broken, "capabilities", "the process lacks %s", humanize.Join(h.MissingCaps))
 	} else {
-		j.here(Fine, "capabilities", "all that are needed are there")
+		e.addHostFinding(Healthy, "capabilities", "all that are needed are there")
 	}
-	if h.TimeShifted != "" {
-		j.here(Broken, "time-namespace", "%s", h.TimeShifted)
+	if h.TimeNamespaceProblem != "" {
+		e.addHostFinding(Broken, "time-namespace", "%s", h.TimeNamespaceProblem)
 	}
-	j.kernel()
-	j.fence()
-	j.disk()
-	for _, d := range j.Devices {
-		j.on(d.Name).device(d)
+	e.checkKernel()
+	e.checkFence()
+	e.checkDisk()
+	for _, d := range e.Interfaces {
+		e.forInterface(d.Name).checkInterface(d)
 	}
 	if h.NonlocalBind == 0 {
-		j.here(Fine, "nonlocal-bind", "ip_nonlocal_bind is 0: a service that is to start on a node without the VIP "+
+		e.addHostFinding(Healthy, "nonlocal-bind", "ip_nonlocal_bind is 0: a service that is to start on a node without the VIP "+
 			"must listen on all addresses, or the sysctl be 1")
 	}
-	if h.Fabric != "" {
-		j.here(Note, "fabric", "the machine's firmware names %s", h.Fabric)
+	if h.Cloud != "" {
+		e.addHostFinding(Note, "fabric", "the machine's firmware names %s", h.Cloud)
 	}
-	for _, u := range j.Unknown {
-		j.on(u.Device).here(Note, "unknown", "%s: %s", u.ID, u.Why)
+	for _, u := range e.Skipped {
+		e.forInterface(u.Interface).addHostFinding(Note, "unknown", "%s: %s", u.ID, u.Reason)
 	}
 }
 
-func (j hostJudge) kernel() {
-	h := j.Host
-	j.here(Fine, "kernel", "Linux %s", h.Kernel)
+func (e hostEvaluator) checkKernel() {
+	h := e.Host
+	e.addHostFinding(Healthy, "kernel", "Linux %s", h.Kernel)
 	if !h.AddressProto {
-		j.here(Note, "address-proto", "this kernel keeps no protocol number with an address (IFA_PROTO)")
+		e.addHostFinding(Note, "address-proto", "this kernel keeps no protocol number with an address (IFA_PROTO)")
 	}
-	if h.SockDestroy == doctor.No {
-		j.here(Note, "sock-destroy", "this kernel has no SOCK_DESTROY")
+	if h.SockDestroy == doctor.Unsupported {
+		e.addHostFinding(Note, "sock-destroy", "this kernel has no SOCK_DESTROY")
 	}
 }
 
-func (j hostJudge) fence() {
-	n := j.Host.Fence
+func (e hostEvaluator) checkFence() {
+	n := e.Host.Fence
 	switch {
-	case n.Want == "":
+	case n.Mode == "":
 		return
-	case n.Want == core.FenceLifetime:
-		j.here(Warning, "fence", "fence: lifetime: whole seconds, and a process frozen at the wrong moment can show two owners")
+	case n.Mode == core.FenceLifetime:
+		e.addHostFinding(Warning, "fence", "fence: lifetime: whole seconds, and a process frozen at the wrong moment can show two owners")
 		return
 	case n.Problem != "":
 		severity := Broken
-		if !j.Host.Root {
+		if !e.Host.Privileged {
 			severity = Note // an ordinary user may not ask the kernel, but the daemon perhaps can
 		}
-		j.here(severity, "fence", "%s", n.Problem)
+		e.addHostFinding(severity, "fence", "%s", n.Problem)
 		return
 	}
-	j.here(Fine, "fence", "%s", n.Kind)
-	if n.NewDevices != "" {
-		j.here(Note, "new-devices", "a device that appears when the daemon is dead may answer for 10 s: %s", n.NewDevices)
+	e.addHostFinding(Healthy, "fence", "%s", n.Kind)
+	if n.NewInterfaceProblem != "" {
+		e.addHostFinding(Note, "new-devices", "a device that appears when the daemon is dead may answer for 10 s: %s", n.NewInterfaceProblem)
 	}
 }
 
-func (j hostJudge) disk() {
-	d := j.Host.Disk
+func (e hostEvaluator) checkDisk() {
+	d := e.Host.Disk
 	switch {
 	case d.Path == "":
 	case d.Problem != "":
-		j.here(Broken, "disk", "%s: %s", d.Path, d.Problem)
+		e.addHostFinding(Broken, "disk", "%s: %s", d.Path, d.Problem)
 	case d.PendingMS >= brokenDiskMS || d.Writes > 0 && d.MedianMS >= brokenDiskMS:
-		j.here(Broken, "disk", "%s: a write takes %s to be on the disk, or longer", d.Path, humanize.Tenths(max(d.MedianMS, d.PendingMS)))
+		e.addHostFinding(Broken, "disk", "%s: a write takes %s to be on the disk, or longer", d.Path, humanize.FixedMillis(max(d.MedianMS, d.PendingMS)))
 	case d.MedianMS >= slowDiskMS:
-		j.here(Warning, "disk", "%s: a write takes %s to be on the disk, at worst %s, which each failover waits for", d.Path, humanize.Tenths(d.MedianMS), humanize.Tenths(d.WorstMS))
-	case d.WorstMS >= brokenDiskMS:
-		j.here(Note, "disk", "%s: one write of %d took %s to be on the disk, the median is %s", d.Path, d.Writes, humanize.Tenths(d.WorstMS), humanize.Tenths(d.MedianMS))
+		e.addHostFinding(Warning, "disk", "%s: a write takes %s to be on the disk, at worst %s, which each failover waits for", d.Path, humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
+	case d.MaxMS >= brokenDiskMS:
+		e.addHostFinding(Note, "disk", "%s: one write of %d took %s to be on the disk, the median is %s", d.Path, d.Writes, humanize.FixedMillis(d.MaxMS), humanize.FixedMillis(d.MedianMS))
 	default:
-		j.here(Fine, "disk", "a write takes %s to be on the disk, at worst %s", humanize.Tenths(d.MedianMS), humanize.Tenths(d.WorstMS))
+		e.addHostFinding(Healthy, "disk", "a write takes %s to be on the disk, at worst %s", humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
 	}
 }
 
 // witness judges the way to a witness of many clusters.
-func (j hostJudge) witness() {
-	w := j.Witness
+func (e hostEvaluator) checkWitness() {
+	w := e.Witness
 	if w == nil {
 		return
 	}
-	j.look("witness")
+	e.countCheck("witness")
 	if w.Problem != "" {
-		j.here(Broken, "witness", "%s", w.Problem)
-	} else if j.LeaseMS > 0 && j.LeaseMS < w.TripMS/2*doctor.WaysInLease {
-		j.here(Warning, "witness", "the way to the witness and back takes %s, and a lease lasts %s: it should last %s at least",
-			humanize.Tenths(w.TripMS), humanize.Tenths(j.LeaseMS), humanize.Tenths(w.TripMS/2*doctor.WaysInLease))
+		e.addHostFinding(Broken, "witness", "%s", w.Problem)
+	} else if e.LeaseMS > 0 && e.LeaseMS < w.RoundTripMS/2*doctor.MinOneWayTripsPerLease {
+		e.addHostFinding(Warning, "witness", "the way to the witness and back takes %s, and a lease lasts %s: it should last %s at least",
+			humanize.FixedMillis(w.RoundTripMS), humanize.FixedMillis(e.LeaseMS), humanize.FixedMillis(w.RoundTripMS/2*doctor.MinOneWayTripsPerLease))
 	}
 }
 
 // routes judges whether routers have taken the routes of groups with announce: bgp.
-func (j hostJudge) routes() {
-	for _, r := range j.Routes {
-		j.look("route")
+func (e hostEvaluator) checkRoutes() {
+	for _, r := range e.Routes {
+		e.countCheck("route")
 		if r.Problem != "" {
-			j.here(Broken, "route", "%s of group %q is not reached: %s", r.Address, r.Group, r.Problem)
+			e.addHostFinding(Broken, "route", "%s of group %q is not reached: %s", r.Address, r.Group, r.Problem)
 		}
-		if r.Path > 0 {
-			j.look("path")
+		if r.ASPathLen > 0 {
+			e.countCheck("path")
 		}
-		if r.Path > 0 && r.Path <= fsm.LongestPath { // each router on the way adds its own AS
-			j.here(Warning, "path", "the path to %s of group %q has a length of %d, and its owner announces one of %d",
-				r.Address, r.Group, r.Path, fsm.LongestPath)
+		if r.ASPathLen > 0 && r.ASPathLen <= fsm.LongestPath { // each router on the way adds its own AS
+			e.addHostFinding(Warning, "path", "the path to %s of group %q has a length of %d, and its owner announces one of %d",
+				r.Address, r.Group, r.ASPathLen, fsm.LongestPath)
 		}
 	}
 }
 
 // sessions judges what was agreed on with the routers of a fabric.
-func (j hostJudge) sessions() {
-	for _, s := range j.Sessions {
-		j.look("hold-time")
+func (e hostEvaluator) checkBGPSessions() {
+	for _, s := range e.Sessions {
+		e.countCheck("hold-time")
 		switch {
-		case s.Here:
-			j.here(Note, "hold-time", "%s is on this host, and what it has agreed on with the leaf is not seen from here", s.Neighbor)
-		case s.HoldMS < holdTimeMS:
-			j.here(Note, "hold-time", "%s takes this host for dead after %g s without a word", s.Neighbor, s.HoldMS/1000)
+		case s.Local:
+			e.addHostFinding(Note, "hold-time", "%s is on this host, and what it has agreed on with the leaf is not seen from here", s.Neighbor)
+		case s.HoldTimeMS < holdTimeMS:
+			e.addHostFinding(Note, "hold-time", "%s takes this host for dead after %g s without a word", s.Neighbor, s.HoldTimeMS/1000)
 		}
 	}
 }
 
 // Settings returns the settings of a host by which clients get no answer from it, on devices that are well otherwise.
-func Settings(f *doctor.Facts) []core.SettingStatus {
-	j := hostJudge{judge: &judge{}, Facts: f}
-	for _, d := range f.Devices {
-		j.on(d.Name).device(d)
+func BlockingSettings(f *doctor.Facts) []core.SettingStatus {
+	e := hostEvaluator{evaluator: &evaluator{}, Facts: f}
+	for _, d := range f.Interfaces {
+		e.forInterface(d.Name).checkInterface(d)
 	}
-	return j.settings
+	return e.settings
 }
 
 // mute adds a finding about a setting of a host by which clients get no answer for these addresses, or would not find them after a takeover if
 // there are none.
-func (j hostJudge) mute(id string, addresses []string, format string, args ...any) {
-	j.here(Broken, id, format, args...)
-	j.settings = append(j.settings, core.SettingStatus{ID: id, Addresses: addresses, What: fmt.Sprintf(format, args...), Do: catalogue[id].mend})
+func (e hostEvaluator) addBlockingSetting(id string, addresses []string, format string, args ...any) {
+	e.addHostFinding(Broken, id, format, args...)
+	e.settings = append(e.settings, core.SettingStatus{ID: id, Addresses: addresses, Description: fmt.Sprintf(format, args...), Hint: catalog[id].advice})
 }
 
 // device judges a device for virtual addresses, and its sysctls.
-func (j hostJudge) device(d doctor.Device) {
-	if j.Role != fsm.Member.String() && j.Role != "" {
+func (e hostEvaluator) checkInterface(d doctor.Interface) {
+	if e.Role != fsm.Member.String() && e.Role != "" {
 		return // a witness holds nothing
 	}
 	state := ""
@@ -209,53 +209,53 @@ func (j hostJudge) device(d doctor.Device) {
 		state = "it does not answer ARP (flag NOARP)"
 	}
 	if state != "" {
-		j.here(Broken, "device", "%s, which %s need: %s", d.Name, humanize.List(d.Serves), state)
+		e.addHostFinding(Broken, "device", "%s, which %s need: %s", d.Name, humanize.JoinTruncated(d.VIPs), state)
 		return
 	}
-	j.here(Fine, "device", "%s is up, MTU %d", d.Name, d.MTU)
+	e.addHostFinding(Healthy, "device", "%s is up, MTU %d", d.Name, d.MTU)
 	if mac, err := net.ParseMAC(d.MAC); err == nil && len(mac) != 6 {
-		j.mute("infiniband", []string{}, "%s is no Ethernet device, and takeovers of %s are not announced there", d.Name, humanize.List(d.Serves))
+		e.addBlockingSetting("infiniband", []string{}, "%s is no Ethernet device, and takeovers of %s are not announced there", d.Name, humanize.JoinTruncated(d.VIPs))
 	}
-	var four, six []string
-	for _, a := range d.Serves {
+	var v4, v6 []string
+	for _, a := range d.VIPs {
 		if strings.Contains(a, ":") {
-			six = append(six, a)
+			v6 = append(v6, a)
 		} else {
-			four = append(four, a)
+			v4 = append(v4, a)
 		}
 	}
-	if four != nil {
-		j.sysctls4(d, four)
+	if v4 != nil {
+		e.checkIPv4Sysctls(d, v4)
 	}
-	if j.Host.Fence.Want != "" && d.QueueMS > coveredMS {
-		j.here(Warning, "queue", "%s can hold frames back for %s", d.Queue, humanize.Tenths(d.QueueMS))
+	if e.Host.Fence.Mode != "" && d.QueueDelayMS > allowedQueueDelayMS {
+		e.addHostFinding(Warning, "queue", "%s can hold frames back for %s", d.Queue, humanize.FixedMillis(d.QueueDelayMS))
 	}
-	if room := j.Host.OptmemMax; room > 0 && len(d.Serves)*perFiltered > room {
-		j.here(Note, "claims-filter", "net.core.optmem_max is %d, which is too little for %d addresses", room, len(d.Serves))
+	if optmemMax := e.Host.OptmemMax; optmemMax > 0 && len(d.VIPs)*filterBytesPerAddr > optmemMax {
+		e.addHostFinding(Note, "claims-filter", "net.core.optmem_max is %d, which is too little for %d addresses", optmemMax, len(d.VIPs))
 	}
-	if six != nil && d.Sysctls["disable_ipv6"] != 0 {
-		j.mute("ipv6-disabled", six, "IPv6 is disabled on %s, which is to have IPv6 addresses", d.Name)
+	if v6 != nil && d.Sysctls["disable_ipv6"] != 0 {
+		e.addBlockingSetting("ipv6-disabled", v6, "IPv6 is disabled on %s, which is to have IPv6 addresses", d.Name)
 	}
 }
 
-func (j hostJudge) sysctls4(d doctor.Device, four []string) {
+func (e hostEvaluator) checkIPv4Sysctls(d doctor.Interface, vips []string) {
 	switch v := d.Sysctls["arp_ignore"]; {
 	case v == 8:
-		j.mute("arp-ignore", four, "arp_ignore is 8 on %s: no ARP question is answered", d.Name)
-	case v == 2 && len(d.Apart) > 0:
-		j.mute("arp-ignore", d.Apart, "arp_ignore is 2 on %s: nobody gets an ARP answer for %s, which is in no network there",
-			d.Name, humanize.List(d.Apart))
+		e.addBlockingSetting("arp-ignore", vips, "arp_ignore is 8 on %s: no ARP question is answered", d.Name)
+	case v == 2 && len(d.OffSubnet) > 0:
+		e.addBlockingSetting("arp-ignore", d.OffSubnet, "arp_ignore is 2 on %s: nobody gets an ARP answer for %s, which is in no network there",
+			d.Name, humanize.JoinTruncated(d.OffSubnet))
 	default:
-		j.here(Fine, "arp-ignore", "arp_ignore is %d", v)
+		e.addHostFinding(Healthy, "arp-ignore", "arp_ignore is %d", v)
 	}
 	if v, ok := d.Sysctls["arp_announce"]; ok {
-		j.here(Fine, "arp-announce", "arp_announce is %d", v)
+		e.addHostFinding(Healthy, "arp-announce", "arp_announce is %d", v)
 	}
-	if len(d.Refused) > 0 {
-		j.mute("rp-filter", d.Refused, "rp_filter is 1 (strict) on %s: the kernel drops what comes in there for %s, because its way back is by another device",
-			d.Name, humanize.List(d.Refused))
+	if len(d.RPFiltered) > 0 {
+		e.addBlockingSetting("rp-filter", d.RPFiltered, "rp_filter is 1 (strict) on %s: the kernel drops what comes in there for %s, because its way back is by another device",
+			d.Name, humanize.JoinTruncated(d.RPFiltered))
 	}
 	if v, ok := d.Sysctls["promote_secondaries"]; ok && v == 0 {
-		j.here(Note, "promote-secondaries", "promote_secondaries is 0 on %s", d.Name)
+		e.addHostFinding(Note, "promote-secondaries", "promote_secondaries is 0 on %s", d.Name)
 	}
 }

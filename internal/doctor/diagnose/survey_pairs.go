@@ -12,38 +12,38 @@ import (
 
 // These are the bounds for what two nodes measure of each other.
 const (
-	noteRatePPM   = 1000 // a smaller difference between the rates of two clocks is not reported
-	brokenRatePPM = 8000 // each clock alone may be off by 4,000 (election.MaxClockDeviation)
-	noteWallMS    = 1000
+	warnRatePPM      = 1000 // a smaller difference between the rates of two clocks is not reported
+	brokenRatePPM    = 8000 // each clock alone may be off by 4,000 (election.MaxClockDeviation)
+	noteWallOffsetMS = 1000
 )
 
 // pairs judges what each node received from each other one.
-func (j *judge) pairs() {
-	for _, from := range j.facts {
-		for _, to := range j.facts {
+func (e *evaluator) checkPairs() {
+	for _, from := range e.facts {
+		for _, to := range e.facts {
 			if from != to {
-				j.ports(from, to)
-				j.segments(from, to)
+				e.checkClusterPort(from, to)
+				e.checkSharedLANs(from, to)
 			}
 		}
 		for _, p := range from.Paths {
-			if j.byID[p.To] == nil && j.reachedBySome(p.To) { // if nobody reaches it, the finding node-silent is enough
-				j.tcp(from, j.nameOf(p.To), p)
+			if e.byID[p.To] == nil && e.isReachedByAny(p.To) { // if nobody reaches it, the finding node-silent is enough
+				e.checkTCP(from, e.nodeName(p.To), p)
 			}
 		}
 	}
 }
 
 // reachedBySome reports whether a node that did not answer is up, because another node can connect to it.
-func (j *judge) reachedBySome(instance string) bool {
-	return slices.ContainsFunc(j.facts, func(f *doctor.Facts) bool {
-		p, ok := pathFrom(f, instance)
+func (e *evaluator) isReachedByAny(instance string) bool {
+	return slices.ContainsFunc(e.facts, func(f *doctor.Facts) bool {
+		p, ok := findPath(f, instance)
 		return ok && p.TCPProblem == ""
 	})
 }
 
-func (j *judge) nameOf(instance string) string {
-	for _, a := range j.in.Answers {
+func (e *evaluator) nodeName(instance string) string {
+	for _, a := range e.in.Answers {
 		if a.Instance == instance {
 			return a.Name
 		}
@@ -53,119 +53,119 @@ func (j *judge) nameOf(instance string) string {
 
 // heard returns how many packets of a kind came from a node. They came from the device with this index, or from the nodes' own
 // port if the index is 0.
-func heard(f *doctor.Facts, from string, index int, device string, kind doctor.Kind) int {
-	for _, h := range f.Heard {
-		if h.From == from && h.Index == index && h.Device == device && h.Kind == kind.String() {
+func receivedCount(f *doctor.Facts, from string, index int, device string, kind doctor.Kind) int {
+	for _, h := range f.Received {
+		if h.From == from && h.Index == index && h.Interface == device && h.Kind == kind.String() {
 			return h.Count
 		}
 	}
 	return 0
 }
 
-func pathFrom(f *doctor.Facts, to string) (doctor.PathTo, bool) {
-	return slicesx.Find(f.Paths, func(p doctor.PathTo) bool { return p.To == to })
+func findPath(f *doctor.Facts, to string) (doctor.PathStats, bool) {
+	return slicesx.Find(f.Paths, func(p doctor.PathStats) bool { return p.To == to })
 }
 
 // ports judges the nodes' own port, which leases and Raft use.
-func (j *judge) ports(from, to *doctor.Facts) {
-	path, measured := pathFrom(from, to.Instance)
+func (e *evaluator) checkClusterPort(from, to *doctor.Facts) {
+	path, measured := findPath(from, to.Instance)
 	if !measured {
 		return
 	}
-	j.tcp(from, to.Name, path)
-	j.look("udp")
-	if heard(to, from.Instance, 0, "", doctor.Small) == 0 {
-		j.between(from, to, Broken, "udp", "no datagram of %s arrives at %s", from.Name, to.Name)
+	e.checkTCP(from, to.Name, path)
+	e.countCheck("udp")
+	if receivedCount(to, from.Instance, 0, "", doctor.Small) == 0 {
+		e.addPairFinding(from, to, Broken, "udp", "no datagram of %s arrives at %s", from.Name, to.Name)
 		return // the other checks of this way would fail for the same reason
 	}
-	j.look("mtu")
+	e.countCheck("mtu")
 	switch {
-	case heard(to, from.Instance, 0, "", doctor.Large) == 0:
-		j.between(from, to, Broken, "mtu", "short datagrams of %s arrive at %s, and those of %d bytes do not", from.Name, to.Name, from.Datagram)
-	case path.PathMTU > 0 && path.PathMTU < from.Datagram:
-		j.between(from, to, Warning, "fragments", "the path has an MTU of %d, and a datagram of leases up to %d bytes", path.PathMTU, from.Datagram)
+	case receivedCount(to, from.Instance, 0, "", doctor.Large) == 0:
+		e.addPairFinding(from, to, Broken, "mtu", "short datagrams of %s arrive at %s, and those of %d bytes do not", from.Name, to.Name, from.MaxDatagramSize)
+	case path.PathMTU > 0 && path.PathMTU < from.MaxDatagramSize:
+		e.addPairFinding(from, to, Warning, "fragments", "the path has an MTU of %d, and a datagram of leases up to %d bytes", path.PathMTU, from.MaxDatagramSize)
 	}
-	j.trips(from, to, path)
+	e.checkRTTAndClocks(from, to, path)
 }
 
-func (j *judge) tcp(from *doctor.Facts, to string, path doctor.PathTo) {
-	j.look("tcp")
+func (e *evaluator) checkTCP(from *doctor.Facts, to string, path doctor.PathStats) {
+	e.countCheck("tcp")
 	if path.TCPProblem != "" {
-		j.find(Broken, "tcp", place{node: from.Name, to: to}, "%s cannot connect to %s: %s", from.Name, to, path.TCPProblem)
+		e.addFinding(Broken, "tcp", location{node: from.Name, to: to}, "%s cannot connect to %s: %s", from.Name, to, path.TCPProblem)
 	}
 }
 
 // trips judges round trips and clocks. Where no answer came at all, that is the finding
 // udp of one of the two ways.
-func (j *judge) trips(from, to *doctor.Facts, p doctor.PathTo) {
-	if p.Answered == 0 {
+func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats) {
+	if p.Replies == 0 {
 		return
 	}
-	j.look("rtt")
-	lost := 1 - float64(p.Answered)/float64(max(p.Sent, 1))
+	e.countCheck("rtt")
+	lost := 1 - float64(p.Replies)/float64(max(p.Sent, 1))
 	switch {
 	case from.RenewMS > 0 && p.MedianMS > from.RenewMS:
-		j.between(from, to, Broken, "rtt", "an answer takes %s, and leases are renewed every %s", humanize.Tenths(p.MedianMS), humanize.Tenths(from.RenewMS))
+		e.addPairFinding(from, to, Broken, "rtt", "an answer takes %s, and leases are renewed every %s", humanize.FixedMillis(p.MedianMS), humanize.FixedMillis(from.RenewMS))
 	case lost > 0.3:
-		j.between(from, to, Broken, "rtt", "of %d questions %d were answered", p.Sent, p.Answered)
-	case from.LeaseMS > 0 && p.HighMS > from.LeaseMS/2:
-		j.between(from, to, Warning, "rtt", "one answer of ten takes %s or longer, at worst %s, and a lease lasts %s", humanize.Tenths(p.HighMS), humanize.Tenths(p.WorstMS), humanize.Tenths(from.LeaseMS))
+		e.addPairFinding(from, to, Broken, "rtt", "of %d questions %d were answered", p.Sent, p.Replies)
+	case from.LeaseMS > 0 && p.P90MS > from.LeaseMS/2:
+		e.addPairFinding(from, to, Warning, "rtt", "one answer of ten takes %s or longer, at worst %s, and a lease lasts %s", humanize.FixedMillis(p.P90MS), humanize.FixedMillis(p.MaxMS), humanize.FixedMillis(from.LeaseMS))
 	case lost > 0.1:
-		j.between(from, to, Warning, "rtt", "of %d questions %d were answered", p.Sent, p.Answered)
+		e.addPairFinding(from, to, Warning, "rtt", "of %d questions %d were answered", p.Sent, p.Replies)
 	}
 	if from.Instance > to.Instance {
 		return // one of the two nodes is enough to compare their clocks
 	}
 	if p.RateErrPPM > 0 {
-		j.look("clock-rate")
-		if off := math.Abs(p.RatePPM) - p.RateErrPPM; off > noteRatePPM {
+		e.countCheck("clock-rate")
+		if off := math.Abs(p.RatePPM) - p.RateErrPPM; off > warnRatePPM {
 			grade := Warning
 			if off > brokenRatePPM {
 				grade = Broken
 			}
-			j.between(from, to, grade, "clock-rate", "the clock of %s runs %.0f ppm differently, ±%.0f, from that of %s", to.Name, p.RatePPM, p.RateErrPPM, from.Name)
+			e.addPairFinding(from, to, grade, "clock-rate", "the clock of %s runs %.0f ppm differently, ±%.0f, from that of %s", to.Name, p.RatePPM, p.RateErrPPM, from.Name)
 		}
 	}
-	j.look("clock-wall")
-	if math.Abs(p.WallMS) > noteWallMS+p.MedianMS {
-		j.between(from, to, Note, "clock-wall", "the time of day of %s is %.1f s ahead of that of %s", to.Name, p.WallMS/1000, from.Name)
+	e.countCheck("clock-wall")
+	if math.Abs(p.WallOffsetMS) > noteWallOffsetMS+p.MedianMS {
+		e.addPairFinding(from, to, Note, "clock-wall", "the time of day of %s is %.1f s ahead of that of %s", to.Name, p.WallOffsetMS/1000, from.Name)
 	}
 }
 
 // segments judges each LAN that the two nodes should share.
-func (j *judge) segments(from, to *doctor.Facts) {
-	for _, out := range from.Devices {
-		for _, in := range to.Devices {
-			if out.Index != 0 && in.Index != 0 && out.Up && in.Up && out.Carrier && in.Carrier && out.Shares(in) {
-				j.segment(from, to, out, in)
+func (e *evaluator) checkSharedLANs(from, to *doctor.Facts) {
+	for _, out := range from.Interfaces {
+		for _, in := range to.Interfaces {
+			if out.Index != 0 && in.Index != 0 && out.Up && in.Up && out.Carrier && in.Carrier && out.SharesLAN(in) {
+				e.checkSharedLAN(from, to, out, in)
 			}
 		}
 	}
 }
 
-func (j *judge) segment(from, to *doctor.Facts, out, in doctor.Device) {
-	came := func(k doctor.Kind) bool { return heard(to, from.Instance, out.Index, in.Name, k) > 0 }
-	ask := func(id, format string, well bool, args ...any) {
-		j.look(id)
-		if !well {
-			j.find(Broken, id, place{from.Name, to.Name, in.Name}, format, args...)
+func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interface) {
+	arrived := func(k doctor.Kind) bool { return receivedCount(to, from.Instance, out.Index, in.Name, k) > 0 }
+	require := func(id, format string, passed bool, args ...any) {
+		e.countCheck(id)
+		if !passed {
+			e.addFinding(Broken, id, location{from.Name, to.Name, in.Name}, format, args...)
 		}
 	}
 	if from.Instance < to.Instance && out.MTU != in.MTU {
-		j.find(Warning, "mtu-differs", place{from.Name, to.Name, in.Name}, "%s of %s has an MTU of %d, and %s of %s one of %d", out.Name, from.Name, out.MTU, in.Name, to.Name, in.MTU)
+		e.addFinding(Warning, "mtu-differs", location{from.Name, to.Name, in.Name}, "%s of %s has an MTU of %d, and %s of %s one of %d", out.Name, from.Name, out.MTU, in.Name, to.Name, in.MTU)
 	}
-	ask("lan", "broadcasts of %s do not arrive at %s", came(doctor.Broadcast), from.Name, to.Name)
-	if !came(doctor.Broadcast) {
+	require("lan", "broadcasts of %s do not arrive at %s", arrived(doctor.Broadcast), from.Name, to.Name)
+	if !arrived(doctor.Broadcast) {
 		return // the other checks would fail for the same reason
 	}
 	if out.MTU <= in.MTU {
-		ask("mtu", "frames of %s with %d bytes do not arrive at %s, and short ones do", came(doctor.Full), from.Name, out.MTU, to.Name)
+		require("mtu", "frames of %s with %d bytes do not arrive at %s, and short ones do", arrived(doctor.FullSize), from.Name, out.MTU, to.Name)
 	}
 	adverts := func(multicast, vrrp doctor.Kind, group netip.Addr) {
-		arrives := came(vrrp) || came(multicast)
-		ask("multicast", "multicast to %s from %s does not arrive at %s", arrives, group, from.Name, to.Name)
+		arrives := arrived(vrrp) || arrived(multicast)
+		require("multicast", "multicast to %s from %s does not arrive at %s", arrives, group, from.Name, to.Name)
 		if arrives {
-			ask("protocol-112", "protocol 112 to %s from %s does not arrive at %s, and UDP does", came(vrrp), group, from.Name, to.Name)
+			require("protocol-112", "protocol 112 to %s from %s does not arrive at %s, and UDP does", arrived(vrrp), group, from.Name, to.Name)
 		}
 	}
 	if out.Adverts4 && in.Adverts4 {
@@ -175,28 +175,28 @@ func (j *judge) segment(from, to *doctor.Facts, out, in doctor.Device) {
 		adverts(doctor.Multicast6, doctor.Protocol6, doctor.Group6)
 	}
 	if out.VMAC {
-		ask("forged-mac", "frames of %s from a hardware address that is not its own do not arrive at %s", came(doctor.Forged), from.Name, to.Name)
+		require("forged-mac", "frames of %s from a hardware address that is not its own do not arrive at %s", arrived(doctor.Forged), from.Name, to.Name)
 	}
-	j.learnt(from, to, in)
+	e.checkNeighborUpdates(from, to, in)
 }
 
 // learnt judges whether the neighbour table of one node changed as the other node announced.
-func (j *judge) learnt(from, to *doctor.Facts, in doctor.Device) {
-	for _, l := range to.Learnt {
-		if l.From != from.Instance || l.Device != in.Name {
+func (e *evaluator) checkNeighborUpdates(from, to *doctor.Facts, in doctor.Interface) {
+	for _, l := range to.NeighborUpdates {
+		if l.From != from.Instance || l.Interface != in.Name {
 			continue
 		}
 		id, what := "garp", "a gratuitous ARP"
 		if l.IPv6 {
 			id, what = "na", "a Neighbor Advertisement"
 		}
-		j.look(id)
+		e.countCheck(id)
 		if !l.Changed {
 			because := ""
 			if !l.IPv6 && in.Sysctls["drop_gratuitous_arp"] == 1 {
 				because = ": drop_gratuitous_arp is 1 there"
 			}
-			j.find(Broken, id, place{from.Name, to.Name, in.Name}, "%s of %s does not change the neighbour entry of %s%s", what, from.Name, to.Name, because)
+			e.addFinding(Broken, id, location{from.Name, to.Name, in.Name}, "%s of %s does not change the neighbour entry of %s%s", what, from.Name, to.Name, because)
 		}
 	}
 }

@@ -15,49 +15,49 @@ import (
 )
 
 // well returns a survey of three healthy nodes with one device each.
-func surveyed() doctor.Survey {
-	s := doctor.Survey{Cluster: "demo", Node: "n1", Daemon: true, Status: &core.Status{ClusterID: "fedc", Node: "n1", State: "running", Quorum: true, Ready: true, Leader: "n1",
+func healthyProbeResult() doctor.ProbeResult {
+	s := doctor.ProbeResult{Cluster: "demo", Node: "n1", Daemon: true, Status: &core.Status{ClusterID: "fedc", Node: "n1", State: "running", Quorum: true, Ready: true, Leader: "n1",
 		VIPs: []core.VIPStatus{{Name: "web", Addresses: []string{"10.0.0.200/24"}, Owner: "n1", State: "active", Open: true}}}}
 	names := []string{"n1", "n2", "n3"}
 	for i, name := range names {
-		f := &doctor.Facts{Name: name, Instance: "id-" + name, Version: "1", Role: "member", LeaseMS: 250, RenewMS: 83, Datagram: 1300,
-			Host: doctor.Host{Root: true, Missing: []string{}, Kernel: "6.18.1", AddressProto: true, SockDestroy: doctor.Yes, MACs: []string{"02:00:00:00:00:0" + name[1:]},
-				Fence: doctor.Fence{Want: "bpf", Kind: "tcx"}, Disk: doctor.Disk{Path: "/d", Writes: 9, MedianMS: 1, WorstMS: 4}},
-			Devices: []doctor.Device{{Name: "eth0", Index: 2 + i, MAC: "02:00:00:00:00:0" + name[1:], MTU: 1500, Up: true, Carrier: true,
-				Serves: []string{"10.0.0.200", "2001:db8::200"}, Adverts4: true, Adverts6: true, VMAC: true,
+		f := &doctor.Facts{Name: name, Instance: "id-" + name, Version: "1", Role: "member", LeaseMS: 250, RenewMS: 83, MaxDatagramSize: 1300,
+			Host: doctor.Host{Privileged: true, MissingCaps: []string{}, Kernel: "6.18.1", AddressProto: true, SockDestroy: doctor.Supported, MACs: []string{"02:00:00:00:00:0" + name[1:]},
+				Fence: doctor.Fence{Mode: "bpf", Kind: "tcx"}, Disk: doctor.Disk{Path: "/d", Writes: 9, MedianMS: 1, MaxMS: 4}},
+			Interfaces: []doctor.Interface{{Name: "eth0", Index: 2 + i, MAC: "02:00:00:00:00:0" + name[1:], MTU: 1500, Up: true, Carrier: true,
+				VIPs: []string{"10.0.0.200", "2001:db8::200"}, Adverts4: true, Adverts6: true, VMAC: true,
 				Sysctls: map[string]int{"arp_ignore": 1, "rp_filter": 2, "promote_secondaries": 1, "arp_announce": 0, "disable_ipv6": 0}}}}
 		for k, from := range names {
 			if from == name {
 				continue
 			}
 			id := "id-" + from
-			for _, kind := range []doctor.Kind{doctor.Broadcast, doctor.Full, doctor.Forged, doctor.Multicast4, doctor.Multicast6, doctor.Protocol4, doctor.Protocol6} {
-				f.Heard = append(f.Heard, doctor.Heard{Device: "eth0", From: id, Index: 2 + k, Kind: kind.String(), Count: 5})
+			for _, kind := range []doctor.Kind{doctor.Broadcast, doctor.FullSize, doctor.Forged, doctor.Multicast4, doctor.Multicast6, doctor.Protocol4, doctor.Protocol6} {
+				f.Received = append(f.Received, doctor.PacketCount{Interface: "eth0", From: id, Index: 2 + k, Kind: kind.String(), Count: 5})
 			}
 			for _, kind := range []doctor.Kind{doctor.Small, doctor.Large} {
-				f.Heard = append(f.Heard, doctor.Heard{From: id, Kind: kind.String(), Count: 5})
+				f.Received = append(f.Received, doctor.PacketCount{From: id, Kind: kind.String(), Count: 5})
 			}
-			f.Learnt = append(f.Learnt, doctor.Learnt{Device: "eth0", From: id, Changed: true}, doctor.Learnt{Device: "eth0", From: id, IPv6: true, Changed: true})
-			f.Paths = append(f.Paths, doctor.PathTo{To: id, Sent: 25, Answered: 25, MedianMS: 0.3, HighMS: 0.5, WorstMS: 2, RatePPM: 3, RateErrPPM: 50, PathMTU: 1500})
+			f.NeighborUpdates = append(f.NeighborUpdates, doctor.NeighborUpdate{Interface: "eth0", From: id, Changed: true}, doctor.NeighborUpdate{Interface: "eth0", From: id, IPv6: true, Changed: true})
+			f.Paths = append(f.Paths, doctor.PathStats{To: id, Sent: 25, Replies: 25, MedianMS: 0.3, P90MS: 0.5, MaxMS: 2, RatePPM: 3, RateErrPPM: 50, PathMTU: 1500})
 		}
-		s.Answers = append(s.Answers, doctor.Answer{Name: name, Instance: f.Instance, Facts: f})
+		s.Answers = append(s.Answers, doctor.Reply{Name: name, Instance: f.Instance, Facts: f})
 		s.Status.Members = append(s.Status.Members, core.MemberStatus{Name: name, Instance: f.Instance, Role: "member", Voter: true, Alive: true, Ready: true})
 	}
 	return s
 }
 
 // lose removes what one node has heard from another.
-func lose(s *doctor.Survey, from, to int, kinds ...doctor.Kind) {
+func lose(s *doctor.ProbeResult, from, to int, kinds ...doctor.Kind) {
 	f := s.Answers[to].Facts
-	f.Heard = slices.DeleteFunc(f.Heard, func(h doctor.Heard) bool {
+	f.Received = slices.DeleteFunc(f.Received, func(h doctor.PacketCount) bool {
 		return h.From == s.Answers[from].Instance && slices.ContainsFunc(kinds, func(k doctor.Kind) bool { return k.String() == h.Kind })
 	})
 }
 
 func TestHealthy(t *testing.T) {
-	r := Examine(surveyed())
+	r := Examine(healthyProbeResult())
 	for _, f := range r.Findings {
-		if f.Severity != doctor.OK || f.Why != "" || f.Mend != "" {
+		if f.Severity != doctor.OK || f.Impact != "" || f.Advice != "" {
 			t.Errorf("in a healthy cluster: %+v", f)
 		}
 	}
@@ -73,169 +73,186 @@ func TestHealthy(t *testing.T) {
 
 // TestFindings changes one thing at a time, and wants exactly the findings that it causes.
 func TestExamine(t *testing.T) {
-	facts := func(s *doctor.Survey, i int) *doctor.Facts { return s.Answers[i].Facts }
-	path := func(s *doctor.Survey, do func(*doctor.PathTo)) { do(&facts(s, 0).Paths[0]) } // n1 to n2
-	device := func(s *doctor.Survey) *doctor.Device { return &facts(s, 1).Devices[0] }
-	silence := func(s *doctor.Survey, i int) {
+	facts := func(s *doctor.ProbeResult, i int) *doctor.Facts { return s.Answers[i].Facts }
+	path := func(s *doctor.ProbeResult, do func(*doctor.PathStats)) { do(&facts(s, 0).Paths[0]) } // n1 to n2
+	device := func(s *doctor.ProbeResult) *doctor.Interface { return &facts(s, 1).Interfaces[0] }
+	silence := func(s *doctor.ProbeResult, i int) {
 		s.Answers[i].Facts, s.Answers[i].Problem = nil, "connection refused"
 		s.Status.Members[i].Alive = false
 	}
 	for name, tc := range map[string]struct {
-		plant func(*doctor.Survey)
+		plant func(*doctor.ProbeResult)
 		want  []string // "severity id node>to"
 	}{
-		"a node is silent": {func(s *doctor.Survey) { silence(s, 2) }, []string{"broken node-silent n3"}},
-		"a witness more is silent": {func(s *doctor.Survey) {
+		"a node is silent": {func(s *doctor.ProbeResult) { silence(s, 2) }, []string{"broken node-silent n3"}},
+		"a witness more is silent": {func(s *doctor.ProbeResult) {
 			s.Status.Members[2].Voter = false
 			s.Status.Members = append(s.Status.Members, witnesses(2)...)
 			silence(s, 2)
 		}, []string{"warning node-silent n3", "note voters "}},
-		"alive and does not answer": {func(s *doctor.Survey) { silence(s, 2); s.Status.Members[2].Alive = true },
+		"alive and does not answer": {func(s *doctor.ProbeResult) { silence(s, 2); s.Status.Members[2].Alive = true },
 			[]string{"broken node-silent n3"}},
-		"no quorum":         {func(s *doctor.Survey) { s.Status.Quorum = false }, []string{"broken quorum "}},
-		"not formed":        {func(s *doctor.Survey) { *s.Status = core.Status{State: "waiting"} }, []string{"broken quorum "}},
-		"no leader":         {func(s *doctor.Survey) { s.Status.Leader = "" }, []string{"broken quorum "}},
-		"two voters":        {func(s *doctor.Survey) { s.Status.Members[2].Voter = false }, []string{"broken voters "}},
-		"no owner":          {func(s *doctor.Survey) { s.Status.VIPs[0] = core.VIPStatus{Name: "web", State: "unowned", Epoch: 3} }, []string{"broken group "}},
-		"an owner asleep":   {func(s *doctor.Survey) { s.Status.VIPs[0].Open, s.Status.VIPs[0].State = false, "backup" }, []string{"broken group "}},
-		"a group's problem": {func(s *doctor.Survey) { s.Status.VIPs[0].Problem = "x" }, []string{"warning group "}},
-		"a claim that is over": {func(s *doctor.Survey) {
+		"no quorum":  {func(s *doctor.ProbeResult) { s.Status.Quorum = false }, []string{"broken quorum "}},
+		"not formed": {func(s *doctor.ProbeResult) { *s.Status = core.Status{State: "waiting"} }, []string{"broken quorum "}},
+		"no leader":  {func(s *doctor.ProbeResult) { s.Status.Leader = "" }, []string{"broken quorum "}},
+		"two voters": {func(s *doctor.ProbeResult) { s.Status.Members[2].Voter = false }, []string{"broken voters "}},
+		"no owner": {func(s *doctor.ProbeResult) {
+			s.Status.VIPs[0] = core.VIPStatus{Name: "web", State: "unowned", Epoch: 3}
+		}, []string{"broken group "}},
+		"an owner asleep":   {func(s *doctor.ProbeResult) { s.Status.VIPs[0].Open, s.Status.VIPs[0].State = false, "backup" }, []string{"broken group "}},
+		"a group's problem": {func(s *doctor.ProbeResult) { s.Status.VIPs[0].Problem = "x" }, []string{"warning group "}},
+		"a claim that is over": {func(s *doctor.ProbeResult) {
 			s.Status.VIPs[0].Problem, s.Status.VIPs[0].Claims = "10.0.0.200 is claimed", []core.ClaimStatus{{Address: "10.0.0.200"}}
 		}, nil},
-		"a claim, which the facts have": {func(s *doctor.Survey) {
+		"a claim, which the facts have": {func(s *doctor.ProbeResult) {
 			s.Status.VIPs[0].Problem, s.Status.VIPs[0].Claims = "10.0.0.200 is claimed", []core.ClaimStatus{{Address: "10.0.0.200"}}
 			claim(s, "0a:00:00:00:00:01")
 		}, []string{"broken duplicate-address n1"}},
-		"no standby":                    {func(s *doctor.Survey) { s.Status.VIPs[0].Alone = true }, []string{"broken standby "}},
-		"a late voter":                  {func(s *doctor.Survey) { s.Status.Members[2].Ready = false }, []string{"warning not-ready "}},
-		"versions":                      {func(s *doctor.Survey) { s.Status.Members[0].Version, s.Status.Members[1].Version = "1", "2" }, []string{"warning versions "}},
-		"leases":                        {func(s *doctor.Survey) { facts(s, 1).LeaseMS = 500 }, []string{"note lease-differs n2"}},
-		"a problem":                     {func(s *doctor.Survey) { facts(s, 1).Problems = []string{"x"} }, []string{"warning problem n2"}},
-		"capabilities":                  {func(s *doctor.Survey) { facts(s, 1).Host.Missing = []string{"CAP_NET_RAW"} }, []string{"broken capabilities n2"}},
-		"time namespace":                {func(s *doctor.Survey) { facts(s, 1).Host.TimeShifted = "x" }, []string{"broken time-namespace n2"}},
-		"no address proto":              {func(s *doctor.Survey) { facts(s, 1).Host.AddressProto = false }, []string{"note address-proto n2"}},
-		"no destroying":                 {func(s *doctor.Survey) { facts(s, 1).Host.SockDestroy = doctor.No }, []string{"note sock-destroy n2"}},
-		"a cloud":                       {func(s *doctor.Survey) { facts(s, 1).Host.Fabric = "X" }, []string{"note fabric n2"}},
-		"not looked at":                 {func(s *doctor.Survey) { facts(s, 1).Unknown = []doctor.Unlooked{{ID: "garp", Why: "x"}} }, []string{"note unknown n2"}},
-		"no fence":                      {func(s *doctor.Survey) { facts(s, 1).Host.Fence.Problem = "x" }, []string{"broken fence n2"}},
-		"new devices":                   {func(s *doctor.Survey) { facts(s, 1).Host.Fence.NewDevices = "x" }, []string{"note new-devices n2"}},
-		"lifetime":                      {func(s *doctor.Survey) { facts(s, 1).Host.Fence.Want = "lifetime" }, []string{"warning fence n2"}},
-		"slow disk":                     {func(s *doctor.Survey) { facts(s, 1).Host.Disk.MedianMS = 120 }, []string{"warning disk n2"}},
-		"one slow write":                {func(s *doctor.Survey) { facts(s, 1).Host.Disk.WorstMS = 600 }, []string{"note disk n2"}},
-		"very slow disk":                {func(s *doctor.Survey) { facts(s, 1).Host.Disk.MedianMS = 600 }, []string{"broken disk n2"}},
-		"hanging disk":                  {func(s *doctor.Survey) { facts(s, 1).Host.Disk = doctor.Disk{Path: "/d", PendingMS: 1200} }, []string{"broken disk n2"}},
-		"failing disk":                  {func(s *doctor.Survey) { facts(s, 1).Host.Disk.Problem = "x" }, []string{"broken disk n2"}},
-		"no device":                     {func(s *doctor.Survey) { device(s).Index = 0 }, []string{"broken device n2"}},
-		"device down":                   {func(s *doctor.Survey) { device(s).Up = false }, []string{"broken device n2"}},
-		"no carrier":                    {func(s *doctor.Survey) { device(s).Carrier = false }, []string{"broken device n2"}},
-		"no ARP":                        {func(s *doctor.Survey) { device(s).NoARP = true }, []string{"broken device n2"}},
-		"InfiniBand":                    {func(s *doctor.Survey) { device(s).MAC = strings.Repeat("80:", 19) + "01" }, []string{"broken infiniband n2"}},
-		"arp_ignore":                    {func(s *doctor.Survey) { device(s).Sysctls["arp_ignore"] = 8 }, []string{"broken arp-ignore n2"}},
-		"arp_ignore, with a network":    {func(s *doctor.Survey) { device(s).Sysctls["arp_ignore"] = 2 }, nil},
-		"arp_ignore, without a network": {func(s *doctor.Survey) { device(s).Sysctls["arp_ignore"], device(s).Apart = 2, []string{"192.0.2.10"} }, []string{"broken arp-ignore n2"}},
-		"a long queue":                  {func(s *doctor.Survey) { device(s).QueueMS, device(s).Queue = 150, "tbf on eth0" }, []string{"warning queue n2"}},
-		"little room": {func(s *doctor.Survey) {
-			facts(s, 1).Host.OptmemMax, device(s).Serves = 20480, slices.Repeat([]string{"10.0.0.200"}, 700)
+		"no standby":                 {func(s *doctor.ProbeResult) { s.Status.VIPs[0].NoStandby = true }, []string{"broken standby "}},
+		"a late voter":               {func(s *doctor.ProbeResult) { s.Status.Members[2].Ready = false }, []string{"warning not-ready "}},
+		"versions":                   {func(s *doctor.ProbeResult) { s.Status.Members[0].Version, s.Status.Members[1].Version = "1", "2" }, []string{"warning versions "}},
+		"leases":                     {func(s *doctor.ProbeResult) { facts(s, 1).LeaseMS = 500 }, []string{"note lease-differs n2"}},
+		"a problem":                  {func(s *doctor.ProbeResult) { facts(s, 1).Problems = []string{"x"} }, []string{"warning problem n2"}},
+		"capabilities":               {func(s *doctor.ProbeResult) { facts(s, 1).Host.MissingCaps = []string{"CAP_NET_RAW"} }, []string{"broken capabilities n2"}},
+		"time namespace":             {func(s *doctor.ProbeResult) { facts(s, 1).Host.TimeNamespaceProblem = "x" }, []string{"broken time-namespace n2"}},
+		"no address proto":           {func(s *doctor.ProbeResult) { facts(s, 1).Host.AddressProto = false }, []string{"note address-proto n2"}},
+		"no destroying":              {func(s *doctor.ProbeResult) { facts(s, 1).Host.SockDestroy = doctor.Unsupported }, []string{"note sock-destroy n2"}},
+		"a cloud":                    {func(s *doctor.ProbeResult) { facts(s, 1).Host.Cloud = "X" }, []string{"note fabric n2"}},
+		"not looked at":              {func(s *doctor.ProbeResult) { facts(s, 1).Skipped = []doctor.SkippedCheck{{ID: "garp", Reason: "x"}} }, []string{"note unknown n2"}},
+		"no fence":                   {func(s *doctor.ProbeResult) { facts(s, 1).Host.Fence.Problem = "x" }, []string{"broken fence n2"}},
+		"new devices":                {func(s *doctor.ProbeResult) { facts(s, 1).Host.Fence.NewInterfaceProblem = "x" }, []string{"note new-devices n2"}},
+		"lifetime":                   {func(s *doctor.ProbeResult) { facts(s, 1).Host.Fence.Mode = "lifetime" }, []string{"warning fence n2"}},
+		"slow disk":                  {func(s *doctor.ProbeResult) { facts(s, 1).Host.Disk.MedianMS = 120 }, []string{"warning disk n2"}},
+		"one slow write":             {func(s *doctor.ProbeResult) { facts(s, 1).Host.Disk.MaxMS = 600 }, []string{"note disk n2"}},
+		"very slow disk":             {func(s *doctor.ProbeResult) { facts(s, 1).Host.Disk.MedianMS = 600 }, []string{"broken disk n2"}},
+		"hanging disk":               {func(s *doctor.ProbeResult) { facts(s, 1).Host.Disk = doctor.Disk{Path: "/d", PendingMS: 1200} }, []string{"broken disk n2"}},
+		"failing disk":               {func(s *doctor.ProbeResult) { facts(s, 1).Host.Disk.Problem = "x" }, []string{"broken disk n2"}},
+		"no device":                  {func(s *doctor.ProbeResult) { device(s).Index = 0 }, []string{"broken device n2"}},
+		"device down":                {func(s *doctor.ProbeResult) { device(s).Up = false }, []string{"broken device n2"}},
+		"no carrier":                 {func(s *doctor.ProbeResult) { device(s).Carrier = false }, []string{"broken device n2"}},
+		"no ARP":                     {func(s *doctor.ProbeResult) { device(s).NoARP = true }, []string{"broken device n2"}},
+		"InfiniBand":                 {func(s *doctor.ProbeResult) { device(s).MAC = strings.Repeat("80:", 19) + "01" }, []string{"broken infiniband n2"}},
+		"arp_ignore":                 {func(s *doctor.ProbeResult) { device(s).Sysctls["arp_ignore"] = 8 }, []string{"broken arp-ignore n2"}},
+		"arp_ignore, with a network": {func(s *doctor.ProbeResult) { device(s).Sysctls["arp_ignore"] = 2 }, nil},
+		"arp_ignore, without a network": {func(s *doctor.ProbeResult) {
+			device(s).Sysctls["arp_ignore"], device(s).OffSubnet = 2, []string{"192.0.2.10"}
+		}, []string{"broken arp-ignore n2"}},
+		"a long queue": {func(s *doctor.ProbeResult) { device(s).QueueDelayMS, device(s).Queue = 150, "tbf on eth0" }, []string{"warning queue n2"}},
+		"little room": {func(s *doctor.ProbeResult) {
+			facts(s, 1).Host.OptmemMax, device(s).VIPs = 20480, slices.Repeat([]string{"10.0.0.200"}, 700)
 		}, []string{"note claims-filter n2"}},
-		"a short queue": {func(s *doctor.Survey) { device(s).QueueMS, device(s).Queue = 4, "tbf on eth0" }, nil},
-		"rp_filter":     {func(s *doctor.Survey) { device(s).Refused = []string{"10.0.0.200"} }, []string{"broken rp-filter n2"}},
-		"secondaries":   {func(s *doctor.Survey) { device(s).Sysctls["promote_secondaries"] = 0 }, []string{"note promote-secondaries n2"}},
-		"no IPv6":       {func(s *doctor.Survey) { device(s).Sysctls["disable_ipv6"] = 1 }, []string{"broken ipv6-disabled n2"}},
-		"udp":           {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Small, doctor.Large) }, []string{"broken udp n1>n2"}},
-		"udp, long":     {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Large) }, []string{"broken mtu n1>n2"}},
-		"tcp":           {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.TCPProblem = "timeout" }) }, []string{"broken tcp n1>n2"}},
-		"tcp to one who does not answer": {func(s *doctor.Survey) { silence(s, 1); path(s, func(p *doctor.PathTo) { p.TCPProblem = "timeout" }) },
-			[]string{"broken node-silent n2", "broken tcp n1>n2"}},
-		"nobody can connect": {func(s *doctor.Survey) {
+		"a short queue": {func(s *doctor.ProbeResult) { device(s).QueueDelayMS, device(s).Queue = 4, "tbf on eth0" }, nil},
+		"rp_filter":     {func(s *doctor.ProbeResult) { device(s).RPFiltered = []string{"10.0.0.200"} }, []string{"broken rp-filter n2"}},
+		"secondaries":   {func(s *doctor.ProbeResult) { device(s).Sysctls["promote_secondaries"] = 0 }, []string{"note promote-secondaries n2"}},
+		"no IPv6":       {func(s *doctor.ProbeResult) { device(s).Sysctls["disable_ipv6"] = 1 }, []string{"broken ipv6-disabled n2"}},
+		"udp":           {func(s *doctor.ProbeResult) { lose(s, 0, 1, doctor.Small, doctor.Large) }, []string{"broken udp n1>n2"}},
+		"udp, long":     {func(s *doctor.ProbeResult) { lose(s, 0, 1, doctor.Large) }, []string{"broken mtu n1>n2"}},
+		"tcp":           {func(s *doctor.ProbeResult) { path(s, func(p *doctor.PathStats) { p.TCPProblem = "timeout" }) }, []string{"broken tcp n1>n2"}},
+		"tcp to one who does not answer": {func(s *doctor.ProbeResult) {
 			silence(s, 1)
-			path(s, func(p *doctor.PathTo) { p.TCPProblem = "refused" })
+			path(s, func(p *doctor.PathStats) { p.TCPProblem = "timeout" })
+		},
+			[]string{"broken node-silent n2", "broken tcp n1>n2"}},
+		"nobody can connect": {func(s *doctor.ProbeResult) {
+			silence(s, 1)
+			path(s, func(p *doctor.PathStats) { p.TCPProblem = "refused" })
 			facts(s, 2).Paths[1].TCPProblem = "refused"
 		}, []string{"broken node-silent n2"}},
-		"witness": {func(s *doctor.Survey) { facts(s, 0).Witness = &doctor.Witness{Problem: "silent"} }, []string{"broken witness n1"}},
-		"a witness far away": {func(s *doctor.Survey) { facts(s, 0).Witness = &doctor.Witness{TripMS: facts(s, 0).LeaseMS / 2} },
+		"witness": {func(s *doctor.ProbeResult) { facts(s, 0).Witness = &doctor.Witness{Problem: "silent"} }, []string{"broken witness n1"}},
+		"a witness far away": {func(s *doctor.ProbeResult) {
+			facts(s, 0).Witness = &doctor.Witness{RoundTripMS: facts(s, 0).LeaseMS / 2}
+		},
 			[]string{"warning witness n1"}},
-		"a route": {func(s *doctor.Survey) {
+		"a route": {func(s *doctor.ProbeResult) {
 			facts(s, 0).Routes = []doctor.Route{{Address: "10.0.0.9"}, {Address: "10.0.0.8", Problem: "timeout"}}
 		},
 			[]string{"broken route n1"}},
-		"a path as announced": {func(s *doctor.Survey) {
-			facts(s, 0).Routes = []doctor.Route{{Address: "10.0.0.9", Path: fsm.LongestPath + 1}}
+		"a path as announced": {func(s *doctor.ProbeResult) {
+			facts(s, 0).Routes = []doctor.Route{{Address: "10.0.0.9", ASPathLen: fsm.LongestPath + 1}}
 		}, nil},
-		"a path made shorter": {func(s *doctor.Survey) { facts(s, 0).Routes = []doctor.Route{{Address: "10.0.0.9", Path: 2}} }, []string{"warning path n1"}},
-		"the hold time":       {func(s *doctor.Survey) { facts(s, 0).Sessions = []doctor.Session{{HoldMS: 9000}} }, nil},
-		"a short hold time":   {func(s *doctor.Survey) { facts(s, 0).Sessions = []doctor.Session{{HoldMS: 3000}} }, []string{"note hold-time n1"}},
-		"a hold time unseen":  {func(s *doctor.Survey) { facts(s, 0).Sessions = []doctor.Session{{HoldMS: 9000, Here: true}} }, []string{"note hold-time n1"}},
-		"fragments":           {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.PathMTU = 1280 }) }, []string{"warning fragments n1>n2"}},
-		"slow":                {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.MedianMS, p.HighMS = 100, 110 }) }, []string{"broken rtt n1>n2"}},
-		"jitter":              {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.HighMS = 130 }) }, []string{"warning rtt n1>n2"}},
-		"loss":                {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.Answered = 20 }) }, []string{"warning rtt n1>n2"}},
-		"much loss":           {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.Answered = 10 }) }, []string{"broken rtt n1>n2"}},
-		"clock":               {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.RatePPM = -1500 }) }, []string{"warning clock-rate n1>n2"}},
-		"clock, much":         {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.RatePPM = 9000 }) }, []string{"broken clock-rate n1>n2"}},
-		"time of day":         {func(s *doctor.Survey) { path(s, func(p *doctor.PathTo) { p.WallMS = -5000 }) }, []string{"note clock-wall n1>n2"}},
-		"no LAN": {func(s *doctor.Survey) {
-			lose(s, 0, 1, doctor.Broadcast, doctor.Full, doctor.Multicast4, doctor.Protocol4)
+		"a path made shorter": {func(s *doctor.ProbeResult) { facts(s, 0).Routes = []doctor.Route{{Address: "10.0.0.9", ASPathLen: 2}} }, []string{"warning path n1"}},
+		"the hold time":       {func(s *doctor.ProbeResult) { facts(s, 0).Sessions = []doctor.BGPSession{{HoldTimeMS: 9000}} }, nil},
+		"a short hold time":   {func(s *doctor.ProbeResult) { facts(s, 0).Sessions = []doctor.BGPSession{{HoldTimeMS: 3000}} }, []string{"note hold-time n1"}},
+		"a hold time unseen": {func(s *doctor.ProbeResult) {
+			facts(s, 0).Sessions = []doctor.BGPSession{{HoldTimeMS: 9000, Local: true}}
+		}, []string{"note hold-time n1"}},
+		"fragments":   {func(s *doctor.ProbeResult) { path(s, func(p *doctor.PathStats) { p.PathMTU = 1280 }) }, []string{"warning fragments n1>n2"}},
+		"slow":        {func(s *doctor.ProbeResult) { path(s, func(p *doctor.PathStats) { p.MedianMS, p.P90MS = 100, 110 }) }, []string{"broken rtt n1>n2"}},
+		"jitter":      {func(s *doctor.ProbeResult) { path(s, func(p *doctor.PathStats) { p.P90MS = 130 }) }, []string{"warning rtt n1>n2"}},
+		"loss":        {func(s *doctor.ProbeResult) { path(s, func(p *doctor.PathStats) { p.Replies = 20 }) }, []string{"warning rtt n1>n2"}},
+		"much loss":   {func(s *doctor.ProbeResult) { path(s, func(p *doctor.PathStats) { p.Replies = 10 }) }, []string{"broken rtt n1>n2"}},
+		"clock":       {func(s *doctor.ProbeResult) { path(s, func(p *doctor.PathStats) { p.RatePPM = -1500 }) }, []string{"warning clock-rate n1>n2"}},
+		"clock, much": {func(s *doctor.ProbeResult) { path(s, func(p *doctor.PathStats) { p.RatePPM = 9000 }) }, []string{"broken clock-rate n1>n2"}},
+		"time of day": {func(s *doctor.ProbeResult) { path(s, func(p *doctor.PathStats) { p.WallOffsetMS = -5000 }) }, []string{"note clock-wall n1>n2"}},
+		"no LAN": {func(s *doctor.ProbeResult) {
+			lose(s, 0, 1, doctor.Broadcast, doctor.FullSize, doctor.Multicast4, doctor.Protocol4)
 		}, []string{"broken lan n1>n2"}},
-		"frames, long": {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Full) }, []string{"broken mtu n1>n2"}},
-		"MTU":          {func(s *doctor.Survey) { device(s).MTU = 9000; lose(s, 1, 0, doctor.Full); lose(s, 1, 2, doctor.Full) }, []string{"warning mtu-differs n1>n2", "warning mtu-differs n2>n3"}},
-		"multicast":    {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Multicast4, doctor.Protocol4) }, []string{"broken multicast n1>n2"}},
-		"protocol 112": {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Protocol6) }, []string{"broken protocol-112 n1>n2"}},
-		"forged":       {func(s *doctor.Survey) { lose(s, 0, 1, doctor.Forged) }, []string{"broken forged-mac n1>n2"}},
-		"garp":         {func(s *doctor.Survey) { facts(s, 1).Learnt[0].Changed = false }, []string{"broken garp n1>n2"}},
-		"na":           {func(s *doctor.Survey) { facts(s, 1).Learnt[1].Changed = false }, []string{"broken na n1>n2"}},
-		"duplicate":    {func(s *doctor.Survey) { claim(s, "0a:00:00:00:00:01") }, []string{"broken duplicate-address n1"}},
-		"unanswered":   {func(s *doctor.Survey) { s.Status.VIPs[0].Unanswered = []string{"n2"} }, []string{"broken unanswered "}},
-		"own claim":    {func(s *doctor.Survey) { claim(s, "02:00:00:00:00:02") }, nil},
-		"virtual MAC":  {func(s *doctor.Survey) { claim(s, "00:00:5e:00:01:33") }, nil},
-		"perhaps a duplicate": {func(s *doctor.Survey) { claim(s, "0a:00:00:00:00:01"); silence(s, 2) },
+		"frames, long": {func(s *doctor.ProbeResult) { lose(s, 0, 1, doctor.FullSize) }, []string{"broken mtu n1>n2"}},
+		"MTU": {func(s *doctor.ProbeResult) {
+			device(s).MTU = 9000
+			lose(s, 1, 0, doctor.FullSize)
+			lose(s, 1, 2, doctor.FullSize)
+		}, []string{"warning mtu-differs n1>n2", "warning mtu-differs n2>n3"}},
+		"multicast":    {func(s *doctor.ProbeResult) { lose(s, 0, 1, doctor.Multicast4, doctor.Protocol4) }, []string{"broken multicast n1>n2"}},
+		"protocol 112": {func(s *doctor.ProbeResult) { lose(s, 0, 1, doctor.Protocol6) }, []string{"broken protocol-112 n1>n2"}},
+		"forged":       {func(s *doctor.ProbeResult) { lose(s, 0, 1, doctor.Forged) }, []string{"broken forged-mac n1>n2"}},
+		"garp":         {func(s *doctor.ProbeResult) { facts(s, 1).NeighborUpdates[0].Changed = false }, []string{"broken garp n1>n2"}},
+		"na":           {func(s *doctor.ProbeResult) { facts(s, 1).NeighborUpdates[1].Changed = false }, []string{"broken na n1>n2"}},
+		"duplicate":    {func(s *doctor.ProbeResult) { claim(s, "0a:00:00:00:00:01") }, []string{"broken duplicate-address n1"}},
+		"unanswered":   {func(s *doctor.ProbeResult) { s.Status.VIPs[0].Unanswered = []string{"n2"} }, []string{"broken unanswered "}},
+		"own claim":    {func(s *doctor.ProbeResult) { claim(s, "02:00:00:00:00:02") }, nil},
+		"virtual MAC":  {func(s *doctor.ProbeResult) { claim(s, "00:00:5e:00:01:33") }, nil},
+		"perhaps a duplicate": {func(s *doctor.ProbeResult) { claim(s, "0a:00:00:00:00:01"); silence(s, 2) },
 			[]string{"broken node-silent n3", "warning duplicate-address n1"}},
-		"a backup of keepalived's": {func(s *doctor.Survey) { yield(s, "0a:00:00:00:00:01") },
+		"a backup of keepalived's": {func(s *doctor.ProbeResult) { yield(s, "0a:00:00:00:00:01") },
 			[]string{"note keepalived ", "note standby ", "note voters "}},
-		"a backup of keepalived's, and a third host": {func(s *doctor.Survey) { yield(s, "0a:00:00:00:00:02") },
+		"a backup of keepalived's, and a third host": {func(s *doctor.ProbeResult) { yield(s, "0a:00:00:00:00:02") },
 			[]string{"broken duplicate-address n1", "note keepalived ", "note standby ", "note voters "}},
-		"an owner, and keepalived as its backup": {func(s *doctor.Survey) {
+		"an owner, and keepalived as its backup": {func(s *doctor.ProbeResult) {
 			last(s)
-			rival(s, doctor.Rival{Dialect: "vrrp", Addresses: []string{"10.0.0.200"}, Ours: []string{"10.0.0.200"}})
+			rival(s, doctor.ForeignRouter{Dialect: "vrrp", Addresses: []string{"10.0.0.200"}, GroupVIPs: []string{"10.0.0.200"}})
 		}, []string{"note standby ", "note voters "}},
-		"an owner beside another": {func(s *doctor.Survey) {
+		"an owner beside another": {func(s *doctor.ProbeResult) {
 			claim(s, "0a:00:00:00:00:01")
-			rival(s, doctor.Rival{Dialect: "vrrp", Speaking: true, MAC: "0a:00:00:00:00:01", Addresses: []string{"10.0.0.200"}, Ours: []string{"10.0.0.200"}})
+			rival(s, doctor.ForeignRouter{Dialect: "vrrp", Active: true, MAC: "0a:00:00:00:00:01", Addresses: []string{"10.0.0.200"}, GroupVIPs: []string{"10.0.0.200"}})
 		}, []string{"broken duplicate-address n1", "note vrrp-differs n2"}},
-		"two groups, and keepalived as their backup": {func(s *doctor.Survey) {
+		"two groups, and keepalived as their backup": {func(s *doctor.ProbeResult) {
 			last(s)
-			rival(s, doctor.Rival{Dialect: "vrrp", Addresses: []string{"10.0.0.200"}, Ours: []string{"10.0.0.200"}})
-			s.Status.VIPs, facts(s, 1).Rivals = slices.Repeat(s.Status.VIPs, 2), slices.Repeat(facts(s, 1).Rivals, 2)
-			s.Status.VIPs[1].Name, facts(s, 1).Rivals[1].Group = "db", "db"
+			rival(s, doctor.ForeignRouter{Dialect: "vrrp", Addresses: []string{"10.0.0.200"}, GroupVIPs: []string{"10.0.0.200"}})
+			s.Status.VIPs, facts(s, 1).ForeignRouters = slices.Repeat(s.Status.VIPs, 2), slices.Repeat(facts(s, 1).ForeignRouters, 2)
+			s.Status.VIPs[1].Name, facts(s, 1).ForeignRouters[1].Group = "db", "db"
 		}, []string{"note standby ", "note voters "}},
-		"one node": {func(s *doctor.Survey) {
+		"one node": {func(s *doctor.ProbeResult) {
 			s.Status.Members, s.Answers, facts(s, 0).Paths = s.Status.Members[:1], s.Answers[:1], nil
 		}, []string{"broken voters "}},
-		"a problem here and there": {func(s *doctor.Survey) { s.Status.Problems, facts(s, 1).Problems = []string{"y"}, []string{"x"} },
+		"a problem here and there": {func(s *doctor.ProbeResult) { s.Status.Problems, facts(s, 1).Problems = []string{"y"}, []string{"x"} },
 			[]string{"warning problem n1", "warning problem n2"}},
-		"a witness that answers, without a vote": {func(s *doctor.Survey) {
+		"a witness that answers, without a vote": {func(s *doctor.ProbeResult) {
 			s.Status.Members, s.Status.Witness, facts(s, 0).Witness = s.Status.Members[:2], "198.51.100.7:7950", &doctor.Witness{}
 		}, []string{"broken witness ", "broken voters "}},
-		"no quorum at the start": {func(s *doctor.Survey) { s.Status.Quorum, s.Status.Starting = false, true }, []string{"broken quorum ", "warning starting "}},
+		"no quorum at the start": {func(s *doctor.ProbeResult) { s.Status.Quorum, s.Status.Starting = false, true }, []string{"broken quorum ", "warning starting "}},
 		"the last node":          {last, []string{"broken standby ", "broken voters "}},
-		"other addresses": {func(s *doctor.Survey) {
-			rival(s, doctor.Rival{Dialect: "vrrp", Addresses: []string{"10.0.0.9"}, Ours: []string{"10.0.0.200"}})
+		"other addresses": {func(s *doctor.ProbeResult) {
+			rival(s, doctor.ForeignRouter{Dialect: "vrrp", Addresses: []string{"10.0.0.9"}, GroupVIPs: []string{"10.0.0.200"}})
 		},
 			[]string{"broken vrid-collision n2"}},
-		"same router":    {func(s *doctor.Survey) { rival(s, doctor.Rival{Dialect: "vrrp", Speaking: true}) }, []string{"note vrrp-differs n2"}},
-		"router differs": {func(s *doctor.Survey) { rival(s, doctor.Rival{Dialect: "vrrp", Differs: []string{"x"}}) }, []string{"broken vrrp-differs n2"}},
-		"carp":           {func(s *doctor.Survey) { rival(s, doctor.Rival{Dialect: "carp"}) }, []string{"note vrid-collision n2"}},
-		"carp and vmac":  {func(s *doctor.Survey) { rival(s, doctor.Rival{Dialect: "carp", VMAC: true}) }, []string{"broken vrid-collision n2"}},
-		"no daemon": {func(s *doctor.Survey) {
+		"same router": {func(s *doctor.ProbeResult) { rival(s, doctor.ForeignRouter{Dialect: "vrrp", Active: true}) }, []string{"note vrrp-differs n2"}},
+		"router differs": {func(s *doctor.ProbeResult) {
+			rival(s, doctor.ForeignRouter{Dialect: "vrrp", Mismatches: []string{"x"}})
+		}, []string{"broken vrrp-differs n2"}},
+		"carp":          {func(s *doctor.ProbeResult) { rival(s, doctor.ForeignRouter{Dialect: "carp"}) }, []string{"note vrid-collision n2"}},
+		"carp and vmac": {func(s *doctor.ProbeResult) { rival(s, doctor.ForeignRouter{Dialect: "carp", VMAC: true}) }, []string{"broken vrid-collision n2"}},
+		"no daemon": {func(s *doctor.ProbeResult) {
 			s.Daemon, s.NoDaemon, s.Status, s.Answers = false, "x", nil, s.Answers[:1]
 			s.Answers[0].Facts.Paths = nil
 		}, []string{"broken daemon n1"}},
-		"no daemon, but keepalived": {func(s *doctor.Survey) {
+		"no daemon, but keepalived": {func(s *doctor.ProbeResult) {
 			s.Daemon, s.Keepalived, s.Status, s.Answers = false, []string{"10.0.0.200"}, nil, s.Answers[:1]
 			s.Answers[0].Facts.Paths = nil
 		}, []string{"note keepalived n1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := surveyed()
+			s := healthyProbeResult()
 			tc.plant(&s)
 			r := Examine(s)
 			var got []string
@@ -248,7 +265,7 @@ func TestExamine(t *testing.T) {
 					line += ">" + f.To
 				}
 				got = append(got, line)
-				if f.What == "" || f.Why == "" || f.Mend == "" {
+				if f.Message == "" || f.Impact == "" || f.Advice == "" {
 					t.Errorf("%s does not say what, why and how to mend it: %+v", f.ID, f)
 				}
 			}
@@ -268,39 +285,39 @@ func TestExamine(t *testing.T) {
 // TestFormerIDs checks that a finding whose id changed between releases is listed under both ids,
 // and is counted once.
 func TestFormerIDs(t *testing.T) {
-	web := func(s *doctor.Survey) *core.VIPStatus { return &s.Status.VIPs[0] }
+	web := func(s *doctor.ProbeResult) *core.VIPStatus { return &s.Status.VIPs[0] }
 	for name, tc := range map[string]struct {
-		plant        func(*doctor.Survey)
+		plant        func(*doctor.ProbeResult)
 		id, formerID string
 	}{
-		"failing health check": {func(s *doctor.Survey) {
-			web(s).Failing, web(s).FailingWhy, web(s).Problem = true, []string{"http: refused"}, "check-failed: http: refused"
+		"failing health check": {func(s *doctor.ProbeResult) {
+			web(s).Failing, web(s).FailingReasons, web(s).Problem = true, []string{"http: refused"}, "check-failed: http: refused"
 		}, "check", "group"},
-		"failing weighted check": {func(s *doctor.Survey) { web(s).Lowered = []string{"http"} }, "check", ""},
-		"held without proof":     {func(s *doctor.Survey) { web(s).WithoutProof, web(s).Problem = true, "x" }, "without-proof", "group"},
-		"outranked": {func(s *doctor.Survey) {
+		"failing weighted check": {func(s *doctor.ProbeResult) { web(s).FailingWeighted = []string{"http"} }, "check", ""},
+		"held without proof":     {func(s *doctor.ProbeResult) { web(s).Unconfirmed, web(s).Problem = true, "x" }, "without-proof", "group"},
+		"outranked": {func(s *doctor.ProbeResult) {
 			web(s).Open, web(s).State, web(s).Problem = false, core.GroupYielded, "x"
 			web(s).VRRP = &core.VRRPStatus{Routers: []core.RouterStatus{{Outranked: &core.RivalStatus{}}}}
 		}, "outranked", "group"},
-		"address taken by another host": {func(s *doctor.Survey) {
+		"address taken by another host": {func(s *doctor.ProbeResult) {
 			web(s).Open, web(s).State = false, core.GroupFault
-			web(s).Taken = &core.TakenStatus{Address: "10.0.0.200", MAC: "0a:00:00:00:00:01"}
+			web(s).Conflict = &core.TakenStatus{Address: "10.0.0.200", MAC: "0a:00:00:00:00:01"}
 			claim(s, "0a:00:00:00:00:01")
 		}, "duplicate-address", "group"},
-		"witness without a vote": {func(s *doctor.Survey) {
+		"witness without a vote": {func(s *doctor.ProbeResult) {
 			s.Status.Members, s.Status.Witness = s.Status.Members[:2], "198.51.100.7:7950"
 		}, "witness", "voters"},
-		"no cluster, wrong key": {func(s *doctor.Survey) {
+		"no cluster, wrong key": {func(s *doctor.ProbeResult) {
 			*s.Status = core.Status{Around: core.Around{Links: []core.LinkStatus{{Address: "10.0.0.2:7950", State: "other-key"}}}}
 		}, "other-key", "quorum"},
-		"no cluster, address gone": {func(s *doctor.Survey) { *s.Status = core.Status{Around: core.Around{AddressGone: "x"}} }, "address-gone", "quorum"},
-		"no cluster, starting":     {func(s *doctor.Survey) { *s.Status = core.Status{Starting: true} }, "starting", "quorum"},
-		"no cluster, joining": {func(s *doctor.Survey) {
-			*s.Status = core.Status{Around: core.Around{Formation: &core.FormationStatus{Step: core.AtStep(election.StepJoin)}}}
+		"no cluster, address gone": {func(s *doctor.ProbeResult) { *s.Status = core.Status{Around: core.Around{NodeAddressMissing: "x"}} }, "address-gone", "quorum"},
+		"no cluster, starting":     {func(s *doctor.ProbeResult) { *s.Status = core.Status{Starting: true} }, "starting", "quorum"},
+		"no cluster, joining": {func(s *doctor.ProbeResult) {
+			*s.Status = core.Status{Around: core.Around{Formation: &core.FormationStatus{Step: core.FormationPhase(election.StepJoin)}}}
 		}, "joining", "quorum"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := surveyed()
+			s := healthyProbeResult()
 			tc.plant(&s)
 			r := Examine(s)
 			byID := map[string][]doctor.Finding{}
@@ -339,49 +356,49 @@ func witnesses(n int) (out []core.MemberStatus) {
 	return out
 }
 
-func claim(s *doctor.Survey, mac string) {
+func claim(s *doctor.ProbeResult, mac string) {
 	f := s.Answers[0].Facts
-	f.Claims = append(f.Claims, doctor.Claim{Device: "eth0", Address: "10.0.0.200", MAC: mac}, doctor.Claim{Device: "eth0", Address: "10.0.0.200", MAC: mac})
+	f.Claims = append(f.Claims, doctor.Claim{Interface: "eth0", Address: "10.0.0.200", MAC: mac}, doctor.Claim{Interface: "eth0", Address: "10.0.0.200", MAC: mac})
 }
 
 // last leaves the cluster with one node that may hold the group, and with two voters.
-func last(s *doctor.Survey) {
+func last(s *doctor.ProbeResult) {
 	s.Status.Members[1].Role, s.Status.Members[2].Role, s.Status.Members[2].Voter = "witness", "witness", false
-	s.Status.VIPs[0].Alone = true
+	s.Status.VIPs[0].NoStandby = true
 }
 
 // yield gives the group to a router outside the cluster, as in the middle of a migration from keepalived. The router answers by
 // this hardware address.
-func yield(s *doctor.Survey, mac string) {
+func yield(s *doctor.ProbeResult, mac string) {
 	last(s)
 	v := &s.Status.VIPs[0]
 	v.Open, v.State, v.Problem = false, "yielded", "router 10.0.0.77 (priority 150) has the better claim"
 	claim(s, mac)
-	rival(s, doctor.Rival{Dialect: "vrrp", Speaking: true, MAC: "0a:00:00:00:00:01", Addresses: []string{"10.0.0.200"}, Ours: []string{"10.0.0.200"}})
+	rival(s, doctor.ForeignRouter{Dialect: "vrrp", Active: true, MAC: "0a:00:00:00:00:01", Addresses: []string{"10.0.0.200"}, GroupVIPs: []string{"10.0.0.200"}})
 }
 
-func rival(s *doctor.Survey, r doctor.Rival) {
-	r.Device, r.Group, r.VRID, r.From = "eth0", "web", 51, "10.0.0.77"
-	s.Answers[1].Facts.Rivals = append(s.Answers[1].Facts.Rivals, r)
+func rival(s *doctor.ProbeResult, r doctor.ForeignRouter) {
+	r.Interface, r.Group, r.VRID, r.From = "eth0", "web", 51, "10.0.0.77"
+	s.Answers[1].Facts.ForeignRouters = append(s.Answers[1].Facts.ForeignRouters, r)
 }
 
-func TestOf(t *testing.T) {
-	s := surveyed()
+func TestReportForNode(t *testing.T) {
+	s := healthyProbeResult()
 	lose(&s, 0, 1, doctor.Broadcast)
 	r := Examine(s)
-	if of, ok := r.Of("n2"); !ok || of.Broken != 1 || of.Findings[0].ID != "lan" {
+	if of, ok := r.ForNode("n2"); !ok || of.Broken != 1 || of.Findings[0].ID != "lan" {
 		t.Errorf("n2: %v %+v", ok, of)
 	}
-	if of, ok := r.Of("n3"); !ok || of.Broken != 0 {
+	if of, ok := r.ForNode("n3"); !ok || of.Broken != 0 {
 		t.Errorf("n3: %v %+v", ok, of)
 	}
-	if _, ok := r.Of("n4"); ok {
+	if _, ok := r.ForNode("n4"); ok {
 		t.Error("a node that there is not")
 	}
 }
 
 func TestReportIsJSON(t *testing.T) {
-	s := surveyed()
+	s := healthyProbeResult()
 	lose(&s, 0, 1, doctor.Broadcast)
 	want := Examine(s)
 	b := must.Get(json.Marshal(want))(t)

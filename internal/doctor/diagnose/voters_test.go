@@ -19,7 +19,7 @@ func voters(n int, pairs ...string) []core.MemberStatus {
 		from, to, _ := strings.Cut(p, ">")
 		for i := range all {
 			if all[i].Name == from {
-				all[i].Unreached = append(all[i].Unreached, to)
+				all[i].UnreachableVoters = append(all[i].UnreachableVoters, to)
 			}
 		}
 	}
@@ -30,12 +30,12 @@ func voters(n int, pairs ...string) []core.MemberStatus {
 func with(members []core.MemberStatus, behind ...int) []core.MemberStatus {
 	members[2].Role = "witness"
 	for _, n := range behind {
-		members[n-1].Behind = true
+		members[n-1].Lagging = true
 	}
 	return members
 }
 
-func TestMayFail(t *testing.T) {
+func TestFaultTolerance(t *testing.T) {
 	for _, tc := range []struct {
 		members []core.MemberStatus
 		want    int
@@ -57,7 +57,7 @@ func TestMayFail(t *testing.T) {
 		{with(voters(3), 2), 0},     // if 1 fails, only the witness has everything
 		{with(voters(3, "1>3")), 0}, // if 2 fails, 1 reaches nobody, and the witness does not lead
 	} {
-		if got := MayFail(tc.members); got != tc.want {
+		if got := FaultTolerance(tc.members); got != tc.want {
 			t.Errorf("%v: %d, want %d", tc.members, got, tc.want)
 		}
 	}
@@ -66,26 +66,26 @@ func TestMayFail(t *testing.T) {
 // A voter that is heard and cannot do its part is as good as lost.
 func TestUnableVoter(t *testing.T) {
 	s := core.Status{Node: "1", Members: voters(3)}
-	s.Members[1].Unable = "it hears nobody"
-	if got := MayFail(s.Members); got != 0 {
+	s.Members[1].UnableReason = "it hears nobody"
+	if got := FaultTolerance(s.Members); got != 0 {
 		t.Errorf("%d of three may fail, want none", got)
 	}
 	cut := voters(3, "1>2", "2>1")
-	if cut[1].Unable = s.Members[1].Unable; len(unreached(cut)) > 0 {
-		t.Errorf("connections: %q, which the node's own trouble explains", unreached(cut))
+	if cut[1].UnableReason = s.Members[1].UnableReason; len(tcpBlockedPairs(cut)) > 0 {
+		t.Errorf("connections: %q, which the node's own trouble explains", tcpBlockedPairs(cut))
 	}
 	restarted := voters(3)
 	restarted[2].Ready = false
-	if got := MayFail(restarted); got != 0 {
+	if got := FaultTolerance(restarted); got != 0 {
 		t.Errorf("%d of three may fail while one of them does not confirm leases yet, want none", got)
 	}
-	if f := hostFindings(s, nil); len(f) != 1 || f[0].Grade != Warning || !strings.Contains(f[0].What, "node 2 is heard and cannot do its part: it hears nobody") {
+	if f := hostFindings(s, nil); len(f) != 1 || f[0].Grade != Warning || !strings.Contains(f[0].Message, "node 2 is heard and cannot do its part: it hears nobody") {
 		t.Errorf("findings: %+v", f)
 	}
 }
 
-// TestWait: one answer to "may I stop the next one now?".
-func TestWait(t *testing.T) {
+// TestWaitReason: one answer to "may I stop the next one now?".
+func TestWaitReason(t *testing.T) {
 	for name, tc := range map[string]struct {
 		voters int
 		change func(*core.Status)
@@ -97,10 +97,10 @@ func TestWait(t *testing.T) {
 		"two nodes, one silent":      {2, func(s *core.Status) { s.Members[1].Alive = false }, "not heard"},
 		"this node has started":      {3, func(s *core.Status) { s.Ready, s.Members[0].Ready = false, false }, "this node does not confirm leases yet"},
 		"another node has started":   {3, func(s *core.Status) { s.Members[2].Ready = false }, "the vote of 3"},
-		"another one is behind":      {3, func(s *core.Status) { s.Members[2].Behind = true }, "3 does not have everything"},
+		"another one is behind":      {3, func(s *core.Status) { s.Members[2].Lagging = true }, "3 does not have everything"},
 		"one host and two witnesses": {3, func(s *core.Status) { s.Members[1].Role, s.Members[2].Role = "witness", "witness" }, ""},
 		"another has no vote yet":    {3, func(s *core.Status) { s.Members[2].Voter = false }, "the vote of 3"},
-		"another cannot do its part": {5, func(s *core.Status) { s.Members[2].Unable = "its disk is full" }, "the vote of 3"},
+		"another cannot do its part": {5, func(s *core.Status) { s.Members[2].UnableReason = "its disk is full" }, "the vote of 3"},
 		"one of three is silent":     {3, func(s *core.Status) { s.Members[2].Alive = false }, "not heard"},
 		"one of five is silent":      {5, func(s *core.Status) { s.Members[2].Alive = false }, ""},
 		"an eighth node has no vote": {8, func(s *core.Status) { s.Members[7].Voter = false }, ""},
@@ -110,7 +110,7 @@ func TestWait(t *testing.T) {
 	} {
 		s := core.Status{ClusterID: "fedc", Node: "1", Ready: true, Members: voters(tc.voters)}
 		tc.change(&s)
-		if got := Wait(s); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
+		if got := WaitReason(s); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
 		}
 	}
@@ -133,7 +133,7 @@ func survives(members []core.MemberStatus, k int) bool {
 		for _, m := range members {
 			reached := 0
 			for _, o := range members {
-				if !gone[o.Name] && !strings.Contains(" "+strings.Join(m.Unreached, " ")+" ", " "+o.Name+" ") {
+				if !gone[o.Name] && !strings.Contains(" "+strings.Join(m.UnreachableVoters, " ")+" ", " "+o.Name+" ") {
 					reached++
 				}
 			}
@@ -147,7 +147,7 @@ func survives(members []core.MemberStatus, k int) bool {
 }
 
 // What MayFail promises holds for each loss of so many nodes.
-func TestMayFailIsNoBoast(t *testing.T) {
+func TestFaultToleranceHoldsForAnyFailure(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		n := 1 + r.IntN(7)
@@ -161,7 +161,7 @@ func TestMayFailIsNoBoast(t *testing.T) {
 		if r.IntN(2) == 0 {
 			m[0].Role = "witness"
 		}
-		if k := MayFail(m); k >= 0 && !survives(m, k) {
+		if k := FaultTolerance(m); k >= 0 && !survives(m, k) {
 			t.Fatalf("%d nodes, cut %v: %d may fail, and do not", n, pairs, k)
 		}
 	}

@@ -13,50 +13,50 @@ import (
 
 const (
 	// Every is how often an observer asks.
-	Every = 5 * time.Millisecond
+	RequestInterval = 5 * time.Millisecond
 	// Late is how late an answer may come, by the kernel's time stamp. An answer does not say which
 	// question it is for. So if two hosts answer at the same time for less than this, it could also
 	// be one late answer, and it is not counted.
-	Late = 20 * time.Millisecond
+	MaxReplyDelay = 20 * time.Millisecond
 	// runGap is the longest time between two answers of one run.
-	runGap = 3 * Every
+	maxRunGap = 3 * RequestInterval
 	// endTime is how old the last answer may be at the end of a record, if the address is still to
 	// count as answered.
-	endTime = 100 * time.Millisecond
+	finalReplyWindow = 100 * time.Millisecond
 )
 
 // A Record has what one observer asked and heard. Its times count from any instant that the
 // observer chose.
 type Record struct {
-	Asked   []time.Duration // when each question was sent, in rising order
-	Answers []Answer
+	Requests []time.Duration // when each question was sent, in rising order
+	Replies  []Reply
 }
 
 // An Answer is one answer for the address, from any host.
-type Answer struct {
+type Reply struct {
 	At  time.Duration
 	MAC string
 }
 
 // A Seen is the result of a record. Its times are in milliseconds.
-type Seen struct {
-	Asked     int     `json:"asked"`       // how many questions were asked
-	Answered  int     `json:"answered"`    // how many of them were answered before the next one
-	OutageMS  float64 `json:"outage_ms"`   // the outage lasted no longer than this
-	AtLeastMS float64 `json:"at_least_ms"` // the outage lasted at least so long
+type Analysis struct {
+	Requests    int     `json:"asked"`       // how many questions were asked
+	Answered    int     `json:"answered"`    // how many of them were answered before the next one
+	OutageMS    float64 `json:"outage_ms"`   // the outage lasted no longer than this
+	MinOutageMS float64 `json:"at_least_ms"` // the outage lasted at least so long
 	// the longest time between two questions; a shorter outage can have gone unseen
 	ResolutionMS float64 `json:"resolution_ms"`
 	// for how long two hosts answered, by what all probes saw; it must be 0
-	TwoOwnersMS  float64 `json:"two_owners_ms"`
-	AnsweredLast bool    `json:"answered_last"` // the address was answered at the end
-	Hosts        []Host  `json:"hosts"`         // the hosts that answered, in the order of their first answers
+	TwoOwnersMS float64 `json:"two_owners_ms"`
+	UpAtEnd     bool    `json:"answered_last"` // the address was answered at the end
+	Hosts       []Host  `json:"hosts"`         // the hosts that answered, in the order of their first answers
 }
 
 // A Host is a host that answered for the address.
 type Host struct {
 	MAC     string  `json:"mac"`            // its hardware address
 	Node    string  `json:"node,omitempty"` // the node that has this hardware address, if that is known
-	Answers int     `json:"answers"`        // how many answers it sent
+	Replies int     `json:"answers"`        // how many answers it sent
 	FirstMS float64 `json:"first_ms"`       // when its first answer came, since the first question
 	LastMS  float64 `json:"last_ms"`        // when its last answer came, since the first question
 }
@@ -65,81 +65,81 @@ type Host struct {
 //
 // The outage is the time between two answers in which the most questions went unanswered. A time without questions is only a pause
 // of the observer. The time before the first answer does not count, because the observer cannot know about it.
-func Judge(r Record) Seen {
-	s := Seen{Asked: len(r.Asked), Hosts: []Host{}}
-	if len(r.Asked) == 0 {
+func Analyze(r Record) Analysis {
+	s := Analysis{Requests: len(r.Requests), Hosts: []Host{}}
+	if len(r.Requests) == 0 {
 		return s
 	}
-	r.Answers = slices.SortedStableFunc(slices.Values(r.Answers), func(a, b Answer) int { return cmp.Compare(a.At, b.At) })
-	first, last := r.Asked[0], r.Asked[len(r.Asked)-1]
-	from, open, most := first, 0, 0 // the last answer, the index of the next question, and how many went unanswered in the outage
-	look := func(to time.Duration, without []time.Duration) {
-		outage := election.Millis(max(0, to-from))
-		if len(without) < most || len(without) == most && outage <= s.OutageMS {
+	r.Replies = slices.SortedStableFunc(slices.Values(r.Replies), func(a, b Reply) int { return cmp.Compare(a.At, b.At) })
+	first, last := r.Requests[0], r.Requests[len(r.Requests)-1]
+	lastReply, nextRequest, maxUnanswered := first, 0, 0 // the last answer, the index of the next question, and how many went unanswered in the outage
+	considerGap := func(to time.Duration, unanswered []time.Duration) {
+		outage := election.Millis(max(0, to-lastReply))
+		if len(unanswered) < maxUnanswered || len(unanswered) == maxUnanswered && outage <= s.OutageMS {
 			return
 		}
-		s.OutageMS, s.AtLeastMS, most = outage, 0, len(without)
-		if most > 0 {
-			s.AtLeastMS = election.Millis(without[most-1] - without[0])
+		s.OutageMS, s.MinOutageMS, maxUnanswered = outage, 0, len(unanswered)
+		if maxUnanswered > 0 {
+			s.MinOutageMS = election.Millis(unanswered[maxUnanswered-1] - unanswered[0])
 		}
 	}
-	for i, at := range r.Asked {
-		next := last + endTime
-		if i+1 < len(r.Asked) {
-			next = r.Asked[i+1]
+	for i, at := range r.Requests {
+		next := last + finalReplyWindow
+		if i+1 < len(r.Requests) {
+			next = r.Requests[i+1]
 			s.ResolutionMS = max(s.ResolutionMS, election.Millis(next-at))
 		}
-		n, _ := slices.BinarySearchFunc(r.Answers, at, func(a Answer, at time.Duration) int { return cmp.Compare(a.At, at) })
-		if n == len(r.Answers) || r.Answers[n].At >= next {
+		n, _ := slices.BinarySearchFunc(r.Replies, at, func(a Reply, at time.Duration) int { return cmp.Compare(a.At, at) })
+		if n == len(r.Replies) || r.Replies[n].At >= next {
 			continue
 		}
 		if s.Answered++; s.Answered > 1 {
-			look(r.Answers[n].At, r.Asked[open:i])
+			considerGap(r.Replies[n].At, r.Requests[nextRequest:i])
 		}
-		from, open = r.Answers[n].At, i+1
+		lastReply, nextRequest = r.Replies[n].At, i+1
 	}
-	look(last, r.Asked[open:])
-	s.TwoOwnersMS = election.Millis(r.twoOwners())
+	considerGap(last, r.Requests[nextRequest:])
+	s.TwoOwnersMS = election.Millis(r.twoOwnerDuration())
 	at := map[string]int{}
-	for _, a := range r.Answers {
+	for _, a := range r.Replies {
 		i, known := at[a.MAC]
 		if !known {
 			i = len(s.Hosts)
 			at[a.MAC] = i
 			s.Hosts = append(s.Hosts, Host{MAC: a.MAC, FirstMS: election.Millis(a.At - first)})
 		}
-		s.Hosts[i].Answers++
+		s.Hosts[i].Replies++
 		s.Hosts[i].LastMS = election.Millis(a.At - first)
-		s.AnsweredLast = a.At >= last-endTime
+		s.UpAtEnd = a.At >= last-finalReplyWindow
 	}
 	return s
 }
 
 // Steady reports whether there was always an answer in less than gap during the last part of a
 // record. over is the length of that part.
-func (r Record) Steady(over, gap time.Duration) bool {
-	if len(r.Asked) == 0 {
+func (r Record) IsSteady(window, maxGap time.Duration) bool {
+	if len(r.Requests) == 0 {
 		return false
 	}
-	last := r.Asked[len(r.Asked)-1]
-	before := last - over
-	if before < r.Asked[0] {
+	last := r.Requests[len(r.Requests)-1]
+	prev := last - window
+	if prev < r.Requests[0] {
 		return false
 	}
-	for _, a := range r.Answers {
-		if a.At < before {
+	for _, a := range r.Replies {
+		if a.At < prev {
 			continue
 		}
-		if a.At-before >= gap {
+		if a.At-prev >= maxGap {
 			return false
 		}
-		before = a.At
+		prev = a.At
 	}
-	return last-before < gap
+	return last-prev < maxGap
 }
 
 // A run is a time in which one host answered without a break.
-type run struct {
+type replyRun struct {
 	mac      string
 	from, to time.Duration
 }
@@ -147,24 +147,26 @@ type run struct {
 // twoOwners returns for how long two hosts certainly had the address. Each answer counts as the time of one question if another
 // host had the address then. That host had it from its first answer on, and until Late before its last one, because that one can
 // be for a question of then.
-func (r Record) twoOwners() (sum time.Duration) {
-	runs, until := r.runs(), time.Duration(0)
-	for _, a := range r.Answers {
-		if slices.ContainsFunc(runs, func(o run) bool { return o.mac != a.MAC && o.from <= a.At-Late && a.At <= o.to-Late }) {
-			sum += min(Every, a.At-until)
+func (r Record) twoOwnerDuration() (sum time.Duration) {
+	runs, until := r.replyRuns(), time.Duration(0)
+	for _, a := range r.Replies {
+		if slices.ContainsFunc(runs, func(o replyRun) bool {
+			return o.mac != a.MAC && o.from <= a.At-MaxReplyDelay && a.At <= o.to-MaxReplyDelay
+		}) {
+			sum += min(RequestInterval, a.At-until)
 			until = a.At
 		}
 	}
 	return sum
 }
 
-func (r Record) runs() (out []run) {
-	open := map[string]int{}
-	for _, a := range r.Answers {
-		i, known := open[a.MAC]
-		if !known || a.At-out[i].to > runGap {
-			open[a.MAC] = len(out)
-			out = append(out, run{a.MAC, a.At, a.At})
+func (r Record) replyRuns() (out []replyRun) {
+	latestRun := map[string]int{}
+	for _, a := range r.Replies {
+		i, known := latestRun[a.MAC]
+		if !known || a.At-out[i].to > maxRunGap {
+			latestRun[a.MAC] = len(out)
+			out = append(out, replyRun{a.MAC, a.At, a.At})
 			continue
 		}
 		out[i].to = a.At

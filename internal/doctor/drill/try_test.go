@@ -24,63 +24,63 @@ func observed(end int, pause [2]int, answers ...stretch) (r Record) {
 		if pause[0] < at && at < pause[1] {
 			continue
 		}
-		r.Asked = append(r.Asked, time.Duration(at)*time.Millisecond)
+		r.Requests = append(r.Requests, time.Duration(at)*time.Millisecond)
 		for _, s := range answers {
 			if s.from <= at && at <= s.to {
-				r.Answers = append(r.Answers, Answer{time.Duration(at)*time.Millisecond + 100*time.Microsecond, s.mac})
+				r.Replies = append(r.Replies, Reply{time.Duration(at)*time.Millisecond + 100*time.Microsecond, s.mac})
 			}
 		}
 	}
 	return r
 }
 
-func TestJudge(t *testing.T) {
+func TestAnalyze(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		record Record
-		want   Seen
+		want   Analysis
 	}{
-		{"nothing asked", Record{}, Seen{Hosts: []Host{}}},
-		{"nobody ever", observed(100, [2]int{}), Seen{Asked: 21, OutageMS: 100, AtLeastMS: 100, ResolutionMS: 5, Hosts: []Host{}}},
-		{"no fault", observed(1000, [2]int{}, stretch{one, 0, 1000}), Seen{Asked: 201, Answered: 201, OutageMS: 5, ResolutionMS: 5, AnsweredLast: true,
-			Hosts: []Host{{MAC: one, Answers: 201, FirstMS: 0.1, LastMS: 1000.1}}}},
+		{"nothing asked", Record{}, Analysis{Hosts: []Host{}}},
+		{"nobody ever", observed(100, [2]int{}), Analysis{Requests: 21, OutageMS: 100, MinOutageMS: 100, ResolutionMS: 5, Hosts: []Host{}}},
+		{"no fault", observed(1000, [2]int{}, stretch{one, 0, 1000}), Analysis{Requests: 201, Answered: 201, OutageMS: 5, ResolutionMS: 5, UpAtEnd: true,
+			Hosts: []Host{{MAC: one, Replies: 201, FirstMS: 0.1, LastMS: 1000.1}}}},
 		{"taken over", observed(1000, [2]int{}, stretch{one, 0, 200}, stretch{two, 500, 1000}),
-			Seen{Asked: 201, Answered: 142, OutageMS: 300, AtLeastMS: 290, ResolutionMS: 5, AnsweredLast: true, Hosts: []Host{
-				{MAC: one, Answers: 41, FirstMS: 0.1, LastMS: 200.1}, {MAC: two, Answers: 101, FirstMS: 500.1, LastMS: 1000.1}}}},
-		{"nobody took over", observed(1000, [2]int{}, stretch{one, 0, 200}), Seen{Asked: 201, Answered: 41, OutageMS: 799.9, AtLeastMS: 795, ResolutionMS: 5,
-			Hosts: []Host{{MAC: one, Answers: 41, FirstMS: 0.1, LastMS: 200.1}}}},
+			Analysis{Requests: 201, Answered: 142, OutageMS: 300, MinOutageMS: 290, ResolutionMS: 5, UpAtEnd: true, Hosts: []Host{
+				{MAC: one, Replies: 41, FirstMS: 0.1, LastMS: 200.1}, {MAC: two, Replies: 101, FirstMS: 500.1, LastMS: 1000.1}}}},
+		{"nobody took over", observed(1000, [2]int{}, stretch{one, 0, 200}), Analysis{Requests: 201, Answered: 41, OutageMS: 799.9, MinOutageMS: 795, ResolutionMS: 5,
+			Hosts: []Host{{MAC: one, Replies: 41, FirstMS: 0.1, LastMS: 200.1}}}},
 		{"it was blind for most of it", observed(1000, [2]int{250, 480}, stretch{one, 0, 200}, stretch{two, 500, 1000}),
-			Seen{Asked: 156, Answered: 142, OutageMS: 300, AtLeastMS: 290, ResolutionMS: 230, AnsweredLast: true, Hosts: []Host{
-				{MAC: one, Answers: 41, FirstMS: 0.1, LastMS: 200.1}, {MAC: two, Answers: 101, FirstMS: 500.1, LastMS: 1000.1}}}},
+			Analysis{Requests: 156, Answered: 142, OutageMS: 300, MinOutageMS: 290, ResolutionMS: 230, UpAtEnd: true, Hosts: []Host{
+				{MAC: one, Replies: 41, FirstMS: 0.1, LastMS: 200.1}, {MAC: two, Replies: 101, FirstMS: 500.1, LastMS: 1000.1}}}},
 		{"it was blind elsewhere", observed(1000, [2]int{600, 900}, stretch{one, 0, 200}, stretch{two, 220, 1000}),
-			Seen{Asked: 142, Answered: 139, OutageMS: 20, AtLeastMS: 10, ResolutionMS: 300, AnsweredLast: true, Hosts: []Host{
-				{MAC: one, Answers: 41, FirstMS: 0.1, LastMS: 200.1}, {MAC: two, Answers: 98, FirstMS: 220.1, LastMS: 1000.1}}}},
+			Analysis{Requests: 142, Answered: 139, OutageMS: 20, MinOutageMS: 10, ResolutionMS: 300, UpAtEnd: true, Hosts: []Host{
+				{MAC: one, Replies: 41, FirstMS: 0.1, LastMS: 200.1}, {MAC: two, Replies: 98, FirstMS: 220.1, LastMS: 1000.1}}}},
 		{"one question was lost, and it was blind elsewhere", observed(1000, [2]int{600, 900}, stretch{one, 0, 200}, stretch{one, 210, 1000}),
-			Seen{Asked: 142, Answered: 141, OutageMS: 10, ResolutionMS: 300, AnsweredLast: true, Hosts: []Host{{MAC: one, Answers: 141, FirstMS: 0.1, LastMS: 1000.1}}}},
+			Analysis{Requests: 142, Answered: 141, OutageMS: 10, ResolutionMS: 300, UpAtEnd: true, Hosts: []Host{{MAC: one, Replies: 141, FirstMS: 0.1, LastMS: 1000.1}}}},
 		{"a late answer is no second owner", observed(1000, [2]int{}, stretch{one, 0, 215}, stretch{two, 200, 1000}),
-			Seen{Asked: 201, Answered: 201, OutageMS: 5, ResolutionMS: 5, AnsweredLast: true, Hosts: []Host{
-				{MAC: one, Answers: 44, FirstMS: 0.1, LastMS: 215.1}, {MAC: two, Answers: 161, FirstMS: 200.1, LastMS: 1000.1}}}},
+			Analysis{Requests: 201, Answered: 201, OutageMS: 5, ResolutionMS: 5, UpAtEnd: true, Hosts: []Host{
+				{MAC: one, Replies: 44, FirstMS: 0.1, LastMS: 215.1}, {MAC: two, Replies: 161, FirstMS: 200.1, LastMS: 1000.1}}}},
 		{"two owners", observed(1000, [2]int{}, stretch{one, 0, 300}, stretch{two, 200, 1000}),
-			Seen{Asked: 201, Answered: 201, OutageMS: 5, ResolutionMS: 5, TwoOwnersMS: 105, AnsweredLast: true, Hosts: []Host{
-				{MAC: one, Answers: 61, FirstMS: 0.1, LastMS: 300.1}, {MAC: two, Answers: 161, FirstMS: 200.1, LastMS: 1000.1}}}},
+			Analysis{Requests: 201, Answered: 201, OutageMS: 5, ResolutionMS: 5, TwoOwnersMS: 105, UpAtEnd: true, Hosts: []Host{
+				{MAC: one, Replies: 61, FirstMS: 0.1, LastMS: 300.1}, {MAC: two, Replies: 161, FirstMS: 200.1, LastMS: 1000.1}}}},
 		{"another answers once", observed(1000, [2]int{}, stretch{one, 0, 1000}, stretch{two, 500, 500}),
-			Seen{Asked: 201, Answered: 201, OutageMS: 5, ResolutionMS: 5, TwoOwnersMS: 5, AnsweredLast: true, Hosts: []Host{
-				{MAC: one, Answers: 201, FirstMS: 0.1, LastMS: 1000.1}, {MAC: two, Answers: 1, FirstMS: 500.1, LastMS: 500.1}}}},
+			Analysis{Requests: 201, Answered: 201, OutageMS: 5, ResolutionMS: 5, TwoOwnersMS: 5, UpAtEnd: true, Hosts: []Host{
+				{MAC: one, Replies: 201, FirstMS: 0.1, LastMS: 1000.1}, {MAC: two, Replies: 1, FirstMS: 500.1, LastMS: 500.1}}}},
 		{"there and back", observed(1000, [2]int{}, stretch{one, 0, 200}, stretch{two, 205, 400}, stretch{one, 405, 1000}),
-			Seen{Asked: 201, Answered: 201, OutageMS: 5, ResolutionMS: 5, AnsweredLast: true, Hosts: []Host{
-				{MAC: one, Answers: 161, FirstMS: 0.1, LastMS: 1000.1}, {MAC: two, Answers: 40, FirstMS: 205.1, LastMS: 400.1}}}},
-		{"asked late", observed(300, [2]int{}, stretch{one, 100, 300}), Seen{Asked: 61, Answered: 41, OutageMS: 5, ResolutionMS: 5, AnsweredLast: true,
-			Hosts: []Host{{MAC: one, Answers: 41, FirstMS: 100.1, LastMS: 300.1}}}},
+			Analysis{Requests: 201, Answered: 201, OutageMS: 5, ResolutionMS: 5, UpAtEnd: true, Hosts: []Host{
+				{MAC: one, Replies: 161, FirstMS: 0.1, LastMS: 1000.1}, {MAC: two, Replies: 40, FirstMS: 205.1, LastMS: 400.1}}}},
+		{"asked late", observed(300, [2]int{}, stretch{one, 100, 300}), Analysis{Requests: 61, Answered: 41, OutageMS: 5, ResolutionMS: 5, UpAtEnd: true,
+			Hosts: []Host{{MAC: one, Replies: 41, FirstMS: 100.1, LastMS: 300.1}}}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			if d := cmp.Diff(tc.want, Judge(tc.record)); d != "" {
+			if d := cmp.Diff(tc.want, Analyze(tc.record)); d != "" {
 				t.Errorf("(-want +got)\n%s", d)
 			}
 		})
 	}
 }
 
-func TestSteady(t *testing.T) {
+func TestIsSteady(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		record Record
@@ -94,7 +94,7 @@ func TestSteady(t *testing.T) {
 		{"not any more", observed(2000, [2]int{}, stretch{one, 0, 1890}), false},
 		{"with a break", observed(2000, [2]int{}, stretch{one, 0, 1500}, stretch{one, 1600, 2000}), false},
 	} {
-		if got := tc.record.Steady(time.Second, 100*time.Millisecond); got != tc.want {
+		if got := tc.record.IsSteady(time.Second, 100*time.Millisecond); got != tc.want {
 			t.Errorf("%s: %t", tc.name, got)
 		}
 	}

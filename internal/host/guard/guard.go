@@ -24,26 +24,26 @@ import (
 
 // Enforce makes the fence drop what this host sends from the addresses of the list. Addresses that the fence guards already
 // remain guarded, and their deadlines stay as they are.
-func (l List) Enforce(f *fence.Fence, k *kernel.Kernel) error {
-	addrs, devices := slices.Clone(l.Addresses), slices.Clone(l.Devices)
-	standing, err := k.Foreign(func(a netip.Addr) bool { return slices.Contains(l.Addresses, a) || slices.Contains(l.SpeaksFor, a) })
+func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
+	addrs, devices := slices.Clone(l.Addresses), slices.Clone(l.Interfaces)
+	manual, err := k.Foreign(func(a netip.Addr) bool { return slices.Contains(l.Addresses, a) || slices.Contains(l.SpeaksFor, a) })
 	if err != nil {
 		return err
 	}
-	for _, s := range standing { // includes those of SpeaksFor for which this host answers
+	for _, s := range manual { // includes those of SpeaksFor for which this host answers
 		addrs, devices = append(addrs, s.Prefix.Addr()), append(devices, s.Link)
 	}
-	if err := host.SetOutlets(f, k, addrs, devices); err != nil {
+	if err := host.SetEgressInterfaces(f, k, addrs, devices); err != nil {
 		return err
 	}
-	have, err := f.Guarded()
+	current, err := f.Guarded()
 	if err != nil {
 		return err
 	}
-	if err := f.Guard(slices.Concat(have, addrs)); err != nil {
+	if err := f.Guard(slices.Concat(current, addrs)); err != nil {
 		return err
 	}
-	if err := l.serve(f, k); err != nil {
+	if err := l.allowRealServer(f, k); err != nil {
 		return err
 	}
 	_ = f.GuardNewDevices() // the daemon and quorate doctor report a kernel that cannot do this
@@ -51,28 +51,28 @@ func (l List) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 }
 
 // serve allows a real server behind a load balancer to send from the addresses on its loopback device.
-func (l List) serve(f *fence.Fence, k *kernel.Kernel) error {
+func (l Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
 	v, err := k.Look()
 	if err != nil {
 		return err
 	}
-	lo, err := host.Loopback(k, v)
+	lo, err := host.InspectLoopback(k, v)
 	if err != nil {
 		return err
 	}
-	return f.Serve(slices.DeleteFunc(lo.Addrs, func(a netip.Addr) bool { return !slices.Contains(l.Addresses, a) || !inherit.OnPurpose(a, lo) }))
+	return f.Serve(slices.DeleteFunc(lo.Addrs, func(a netip.Addr) bool { return !slices.Contains(l.Addresses, a) || !inherit.IsRealServerSetup(a, lo) }))
 }
 
 // A post is the fence of a host without a running daemon.
-type post struct {
-	fence  *fence.Fence
-	kernel *kernel.Kernel
-	bare   error // names the devices on which there is no fence
+type offlineFence struct {
+	fence     *fence.Fence
+	kernel    *kernel.Kernel
+	attachErr error // names the devices on which there is no fence
 }
 
 // open puts the fence on every device and guards the list.
-func open(l List) (p *post, err error) {
-	p = &post{}
+func openOfflineFence(l Blocklist) (p *offlineFence, err error) {
+	p = &offlineFence{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, p.close())
@@ -85,24 +85,24 @@ func open(l List) (p *post, err error) {
 	if p.fence, err = fence.Open(fence.Options{Tag: host.FenceTag(l.Cluster)}); err != nil {
 		return p, err
 	}
-	_, p.bare = p.fence.Cover()
+	_, p.attachErr = p.fence.Cover()
 	return p, l.Enforce(p.fence, p.kernel)
 }
 
-func (p *post) close() (err error) {
-	if p.fence != nil {
-		err = p.fence.Close()
+func (f *offlineFence) close() (err error) {
+	if f.fence != nil {
+		err = f.fence.Close()
 	}
-	if p.kernel != nil {
-		err = errors.Join(err, p.kernel.Close())
+	if f.kernel != nil {
+		err = errors.Join(err, f.kernel.Close())
 	}
 	return err
 }
 
 // Alone puts up the fence on a host whose daemon does not run, and reports whether it had to. It does nothing if there is nothing
 // to guard or if another process guards it already.
-func Alone(l List) (guards bool, err error) {
-	if l.Empty() {
+func EnforceOnce(l Blocklist) (attempted bool, err error) {
+	if l.IsEmpty() {
 		return false, nil
 	}
 	unlock, err := host.LockFence(l.Cluster)
@@ -113,40 +113,40 @@ func Alone(l List) (guards bool, err error) {
 		return false, err
 	}
 	defer unlock()
-	p, err := open(l)
+	p, err := openOfflineFence(l)
 	if err != nil {
-		return true, withoutFence(l, err)
+		return true, handleOpenError(l, err)
 	}
-	return true, errors.Join(p.bare, p.close())
+	return true, errors.Join(p.attachErr, p.close())
 }
 
 // withoutFence does what is possible if the fence could not be opened. Its error says what the host may still do wrong.
-func withoutFence(l List, err error) error {
+func handleOpenError(l Blocklist, err error) error {
 	switch {
 	case errors.Is(err, ebpf.ErrMapIncompatible):
 		return nil // the fence of another version is there and guards
-	case errors.Is(err, fence.ErrUnavailable) && silentByARP(l) == nil:
+	case errors.Is(err, fence.ErrUnavailable) && blockARP(l) == nil:
 		return errors.New("without the fence this host is kept from answering ARP for the cluster's addresses, and from nothing else")
 	}
 	return fmt.Errorf("nothing keeps this host from answering for addresses of the cluster that stand on it: %w", err)
 }
 
 // silentByARP does what a process without BPF can do. See package arpfilter.
-func silentByARP(l List) error {
+func blockARP(l Blocklist) error {
 	return arpfilter.New(host.FenceTag(l.Cluster)).Set(slices.Concat(l.Addresses, l.SpeaksFor), nil)
 }
 
 // lookEvery is how often all devices are checked, even without news from the kernel.
-const lookEvery = 5 * time.Second
+const recheckInterval = 5 * time.Second
 
 // Until guards the list from the start of the host to the start of its daemon. Unlike Alone, it also covers devices and addresses
 // that appear in that time. It returns when the daemon wants the fence or ctx ends, and leaves the fence in place. It calls ready
 // when everything that exists is guarded.
-func Until(ctx context.Context, l List, ready func()) error {
-	if l.Empty() {
+func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) error {
+	if l.IsEmpty() {
 		return nil
 	}
-	asked, unlock, err := host.LockUntilAsked(l.Cluster)
+	requested, unlock, err := host.LockUntilRequested(l.Cluster)
 	if errors.Is(err, host.ErrFenceLocked) {
 		return nil
 	}
@@ -154,26 +154,26 @@ func Until(ctx context.Context, l List, ready func()) error {
 		return err
 	}
 	defer unlock()
-	p, err := open(l)
+	p, err := openOfflineFence(l)
 	if err != nil {
-		return withoutFence(l, err)
+		return handleOpenError(l, err)
 	}
 	ready()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)
-	news := syncx.New() // while a host starts, many changes come at once, and they are handled together
-	g.Go(func() error { return followDevices(ctx, news) })
-	g.Go(func() error { return p.fence.Keep(ctx, lookEvery, func(fence.News) {}) })
+	changed := syncx.NewSignal() // while a host starts, many changes come at once, and they are handled together
+	g.Go(func() error { return watchInterfaces(ctx, changed) })
+	g.Go(func() error { return p.fence.Keep(ctx, recheckInterval, func(fence.News) {}) })
 	g.Go(func() error {
 		defer cancel()
 		for {
 			select {
-			case <-asked:
+			case <-requested:
 				return nil
 			case <-ctx.Done():
 				return nil
-			case <-news: // the fence has to know each new device by which the host speaks to others
+			case <-changed: // the fence has to know each new device by which the host speaks to others
 				_ = l.Enforce(p.fence, p.kernel) // it fails if a device has just disappeared, and then there is more news
 			}
 		}
@@ -182,14 +182,14 @@ func Until(ctx context.Context, l List, ready func()) error {
 }
 
 // followDevices signals when a device or an address may have changed, until ctx ends.
-func followDevices(ctx context.Context, news syncx.Signal) error {
-	say := func() error {
-		news.Send()
+func watchInterfaces(ctx context.Context, changed syncx.Signal) error {
+	notify := func() error {
+		changed.Notify()
 		return nil
 	}
 	return rtnetlink.Follower{
 		In:     func(do func() error) error { return do() },
 		Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
-		Look:   say, Every: lookEvery, Hear: func(syscall.NetlinkMessage) error { return say() },
+		Look:   notify, Every: recheckInterval, Hear: func(syscall.NetlinkMessage) error { return notify() },
 	}.Run(ctx)
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // A List contains what a member guards.
-type List struct {
+type Blocklist struct {
 	// Serial counts the changes. Of two copies, the one with the greater Serial is up to date.
 	Serial    uint64       `json:"serial"`
 	Cluster   string       `json:"cluster"`
@@ -30,40 +30,40 @@ type List struct {
 	SpeaksFor []netip.Addr `json:"speaks_for,omitempty"`
 	// Devices are the devices by which the host speaks to others. They are stored, because the device of a container cannot be
 	// recognised before it has an address.
-	Devices []string `json:"devices,omitempty"`
+	Interfaces []string `json:"devices,omitempty"`
 	// LinkLocal has the link-local addresses with the devices for which they are. On other links they are somebody else's.
 	LinkLocal map[netip.Addr][]string `json:"link_local,omitempty"`
 }
 
 // Empty reports whether there is nothing to guard.
-func (l List) Empty() bool { return len(l.Addresses)+len(l.SpeaksFor) == 0 }
+func (l Blocklist) IsEmpty() bool { return len(l.Addresses)+len(l.SpeaksFor) == 0 }
 
 // A Memory has the paths of the files that contain the list. One is beside the configuration file, where it is found even if the
 // configuration cannot be read. The other is in data_dir. There are two because each place may be lost, full or read-only.
-type Memory []string
+type Store []string
 
 // MemoryOf returns the Memory of the daemon with this configuration file. cfg is nil if the file cannot be read.
-func MemoryOf(file string, cfg *config.Config) Memory {
+func NewStore(file string, cfg *config.Config) Store {
 	var dir string
 	if cfg != nil {
 		dir = cfg.DataDir
 	} else {
-		dir = dirIn(file)
+		dir = guessDataDir(file)
 	}
-	m := Memory{file + ".guarded"}
+	s := Store{file + ".guarded"}
 	if dir == "" { // election: vrrp
-		return m
+		return s
 	}
-	return append(m, filepath.Join(dir, "guarded"))
+	return append(s, filepath.Join(dir, "guarded"))
 }
 
-var dirLine = regexp.MustCompile(`(?m)^data_dir:[ \t]+["']?([^"'#\r\n]*[^"'#\s])`)
+var dataDirPattern = regexp.MustCompile(`(?m)^data_dir:[ \t]+["']?([^"'#\r\n]*[^"'#\s])`)
 
 // dirIn finds data_dir in a configuration file that has an error elsewhere. If the directory of the file is read-only, as in a
 // container, the only list is in data_dir.
-func dirIn(file string) string {
+func guessDataDir(file string) string {
 	text, _ := os.ReadFile(file) // if the file cannot be read, the default is the best guess
-	if m := dirLine.FindSubmatch(text); m != nil {
+	if m := dataDirPattern.FindSubmatch(text); m != nil {
 		return string(m[1])
 	}
 	return config.DefaultDataDir
@@ -71,32 +71,32 @@ func dirIn(file string) string {
 
 // Read returns the newest copy of the list, or an empty list if none was written. A copy that cannot be read is an error only if
 // there is no other.
-func (m Memory) Read() (newest List, err error) {
+func (s Store) Read() (newest Blocklist, err error) {
 	var errs []error
 	found := false
-	for _, path := range m {
-		l, err := read(path)
+	for _, path := range s {
+		l, err := readBlocklist(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
 			errs = append(errs, err)
-		case !found || l.follows(newest):
+		case !found || l.isNewerThan(newest):
 			newest, found = l, true
 		}
 	}
 	if found {
 		return newest, nil
 	}
-	return List{}, errors.Join(errs...)
+	return Blocklist{}, errors.Join(errs...)
 }
 
 // follows reports whether l is newer than the other copy. An older copy remains if its place could not be written when the list
 // changed, and it may lack addresses.
 //
 //quorate:rule guard-newest
-func (l List) follows(other List) bool { return l.Serial > other.Serial }
+func (l Blocklist) isNewerThan(other Blocklist) bool { return l.Serial > other.Serial }
 
-func read(path string) (l List, err error) {
+func readBlocklist(path string) (l Blocklist, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return l, err
@@ -108,10 +108,10 @@ func read(path string) (l List, err error) {
 }
 
 // Write writes the list to each place that does not have it yet. It fails only if no place has it afterwards.
-func (m Memory) Write(l List) error {
-	was, _ := m.Read() // a copy that cannot be read is replaced
-	l.Serial = was.Serial
-	if !same(l, was) {
+func (s Store) Write(l Blocklist) error {
+	prev, _ := s.Read() // a copy that cannot be read is replaced
+	l.Serial = prev.Serial
+	if !equalJSON(l, prev) {
 		l.Serial++
 	}
 	text, err := json.Marshal(l)
@@ -120,21 +120,21 @@ func (m Memory) Write(l List) error {
 	}
 	text = append(text, '\n')
 	var errs []error
-	for _, path := range m {
-		if have, err := os.ReadFile(path); err == nil && bytes.Equal(have, text) {
+	for _, path := range s {
+		if current, err := os.ReadFile(path); err == nil && bytes.Equal(current, text) {
 			continue
 		}
 		if err := durable.Replace(path, text, 0o600); err != nil {
 			errs = append(errs, err)
 		}
 	}
-	if len(errs) < len(m) {
+	if len(errs) < len(s) {
 		return nil
 	}
 	return errors.Join(errs...)
 }
 
-func same(a, b List) bool {
+func equalJSON(a, b Blocklist) bool {
 	x, errA := json.Marshal(a)
 	y, errB := json.Marshal(b)
 	return errA == nil && errB == nil && bytes.Equal(x, y)
@@ -145,49 +145,49 @@ func same(a, b List) bool {
 // A host may have been a member according to its data_dir but have no list, because its release wrote none. Then the list is made
 // from the configuration file. If the stored list has another cluster's name, either the name or the whole file may be wrong, so
 // the addresses of both are guarded.
-func (m Memory) Of(cfg *config.Config) (List, error) {
-	l, err := m.Read()
+func (s Store) ForConfig(cfg *config.Config) (Blocklist, error) {
+	l, err := s.Read()
 	switch {
-	case l.Cluster == cfg.Cluster && !l.Empty():
+	case l.Cluster == cfg.Cluster && !l.IsEmpty():
 		return l.without(cfg.Address.Addr()), err
 	case !raftnode.HadState(cfg.DataDir):
-		return List{}, err
+		return Blocklist{}, err
 	}
-	return listOf(cfg, slices.Concat(l.Addresses, l.SpeaksFor)), err
+	return blocklistFromConfig(cfg, slices.Concat(l.Addresses, l.SpeaksFor)), err
 }
 
 // without removes this host's own address, which may have been an address of the cluster before. If that address were guarded,
 // the daemon could never learn that the cluster has given it up.
-func (l List) without(own netip.Addr) List {
-	is := func(a netip.Addr) bool { return a == own }
-	l.Addresses, l.SpeaksFor = slices.DeleteFunc(slices.Clone(l.Addresses), is), slices.DeleteFunc(slices.Clone(l.SpeaksFor), is)
+func (l Blocklist) without(own netip.Addr) Blocklist {
+	isOwn := func(a netip.Addr) bool { return a == own }
+	l.Addresses, l.SpeaksFor = slices.DeleteFunc(slices.Clone(l.Addresses), isOwn), slices.DeleteFunc(slices.Clone(l.SpeaksFor), isOwn)
 	return l
 }
 
 // Known returns what the host with this configuration file must guard. cfg is nil if the file cannot be read. The list is empty
 // if the host never was a member or uses no fence.
-func Known(file string, cfg *config.Config) (List, error) {
-	m := MemoryOf(file, cfg)
+func Load(file string, cfg *config.Config) (Blocklist, error) {
+	store := NewStore(file, cfg)
 	switch {
 	case cfg == nil:
-		return m.Read()
+		return store.Read()
 	case cfg.Election != config.ElectRaft || cfg.Fence != config.BPF:
-		return List{}, nil
+		return Blocklist{}, nil
 	}
-	return m.Of(cfg)
+	return store.ForConfig(cfg)
 }
 
 // listOf returns a list with the addresses of the configuration file and some more. It never contains this host's own address.
-func listOf(cfg *config.Config, more []netip.Addr) List {
-	addrs := slices.Concat(cfg.Document.Addrs(), more)
+func blocklistFromConfig(cfg *config.Config, extra []netip.Addr) Blocklist {
+	addrs := slices.Concat(cfg.Document.Addrs(), extra)
 	slices.SortFunc(addrs, netip.Addr.Compare)
 	addrs = slices.DeleteFunc(slices.Compact(addrs), func(a netip.Addr) bool { return a == cfg.Address.Addr() })
-	return New(cfg, cfg.Document, addrs, nil)
+	return NewBlocklist(cfg, cfg.Document, addrs, nil)
 }
 
 // New returns the list of a host that guards these addresses while the cluster has this document.
-func New(cfg *config.Config, doc fsm.Document, addrs []netip.Addr, devices []string) List {
-	l := List{Cluster: cfg.Cluster, Devices: devices, LinkLocal: host.LinkLocal(doc)}
+func NewBlocklist(cfg *config.Config, doc fsm.Document, addrs []netip.Addr, devices []string) Blocklist {
+	l := Blocklist{Cluster: cfg.Cluster, Interfaces: devices, LinkLocal: host.LinkLocalInterfaces(doc)}
 	for _, name := range cfg.SpeaksFor {
 		if g, ok := doc.Group(name); ok {
 			l.SpeaksFor = append(l.SpeaksFor, g.Addrs()...)

@@ -21,17 +21,17 @@ func addrs(all ...string) (out []netip.Addr) {
 	return out
 }
 
-func listed(t *testing.T, m Memory) []netip.Addr {
+func listed(t *testing.T, m Store) []netip.Addr {
 	t.Helper()
 	l := must.Get(m.Read())(t)
 	return l.Addresses
 }
 
-// TestNewestCopyCounts: each of the two places can be lost, damaged or not be written.
-func TestNewestCopyCounts(t *testing.T) {
+// TestNewestCopyWins: each of the two places can be lost, damaged or not be written.
+func TestNewestCopyWins(t *testing.T) {
 	dir := t.TempDir()
-	m := MemoryOf(filepath.Join(dir, "quorate.yaml"), &config.Config{DataDir: filepath.Join(dir, "data")})
-	if l, err := m.Read(); err != nil || !l.Empty() {
+	m := NewStore(filepath.Join(dir, "quorate.yaml"), &config.Config{DataDir: filepath.Join(dir, "data")})
+	if l, err := m.Read(); err != nil || !l.IsEmpty() {
 		t.Fatalf("on a new host: %+v, %v", l, err)
 	}
 	one, two := addrs("192.0.2.1"), addrs("192.0.2.1", "2001:db8::1")
@@ -43,7 +43,7 @@ func TestNewestCopyCounts(t *testing.T) {
 	}
 	write := func(a []netip.Addr) {
 		t.Helper()
-		must.Do(t, m.Write(List{Cluster: "c", Addresses: a}))
+		must.Do(t, m.Write(Blocklist{Cluster: "c", Addresses: a}))
 	}
 	write(one) // there is no data directory
 	check("beside the file alone", one)
@@ -71,17 +71,17 @@ func TestNewestCopyCounts(t *testing.T) {
 	}
 }
 
-// TestListUnderAnotherName: with state in data_dir, a file that names another cluster takes nothing off the list.
-func TestListUnderAnotherName(t *testing.T) {
+// TestBlocklistSurvivesClusterRename: with state in data_dir, a file that names another cluster takes nothing off the list.
+func TestBlocklistSurvivesClusterRename(t *testing.T) {
 	dir := t.TempDir()
 	own, written, inFile := netip.MustParsePrefix("192.0.2.9/24"), addrs("192.0.2.1", "192.0.2.9"), netip.MustParsePrefix("192.0.2.2/24")
 	cfg := &config.Config{Cluster: "other", DataDir: dir, Address: netip.AddrPortFrom(own.Addr(), 7950),
 		Document: fsm.Document{Groups: []fsm.Group{{Name: "web", Addresses: []netip.Prefix{inFile}}}}}
-	m := MemoryOf(filepath.Join(dir, "quorate.yaml"), cfg)
-	must.Do(t, m.Write(List{Cluster: "c", Addresses: written}))
+	m := NewStore(filepath.Join(dir, "quorate.yaml"), cfg)
+	must.Do(t, m.Write(Blocklist{Cluster: "c", Addresses: written}))
 	check := func(when string, want []netip.Addr) {
 		t.Helper()
-		if l, err := m.Of(cfg); err != nil || !slices.Equal(l.Addresses, want) {
+		if l, err := m.ForConfig(cfg); err != nil || !slices.Equal(l.Addresses, want) {
 			t.Errorf("%s: %v, %v, want %v", when, l.Addresses, err, want)
 		}
 	}
@@ -90,8 +90,8 @@ func TestListUnderAnotherName(t *testing.T) {
 	check("with that of a member", addrs("192.0.2.1", "192.0.2.2"))
 }
 
-// TestDirOfABrokenFile: where the file's own directory is read-only, the only list is in data_dir.
-func TestDirOfABrokenFile(t *testing.T) {
+// TestDataDirFromInvalidConfig: where the file's own directory is read-only, the only list is in data_dir.
+func TestDataDirFromInvalidConfig(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
 	for text, want := range map[string]string{
 		"cluster: [c\ndata_dir: /srv/quorate\nnode: a\n":   "/srv/quorate",
@@ -101,7 +101,7 @@ func TestDirOfABrokenFile(t *testing.T) {
 		"data_dir:\ncluster: c\n":                          config.DefaultDataDir,
 	} {
 		must.Do(t, os.WriteFile(file, []byte(text), 0o600))
-		if m := MemoryOf(file, nil); !slices.Equal(m, Memory{file + ".guarded", filepath.Join(want, "guarded")}) {
+		if m := NewStore(file, nil); !slices.Equal(m, Store{file + ".guarded", filepath.Join(want, "guarded")}) {
 			t.Errorf("%q: %q, want it in %s", text, m, want)
 		}
 	}

@@ -20,22 +20,22 @@ import (
 
 // A Report is what is known of this host without its daemon.
 type Report struct {
-	Config    string    `json:"config"`            // the configuration file that was read; node, cluster and socket are from it
-	Node      string    `json:"node,omitempty"`    // the node's name, by its file
-	Cluster   string    `json:"cluster,omitempty"` // the cluster's name, by its file
-	Socket    string    `json:"socket,omitempty"`  // the socket that does not answer
-	Addresses []Address `json:"addresses"`         // the virtual addresses that are on this host or in its fence
-	Unknown   []string  `json:"unknown"`           // what could not be examined, and why
-	Ended     string    `json:"ended,omitempty"`   // the error with which the daemon ended last, if that is known
-	Wrong     string    `json:"wrong,omitempty"`   // what keeps the daemon from starting, in the file or on this host
+	Config     string    `json:"config"`            // the configuration file that was read; node, cluster and socket are from it
+	Node       string    `json:"node,omitempty"`    // the node's name, by its file
+	Cluster    string    `json:"cluster,omitempty"` // the cluster's name, by its file
+	Socket     string    `json:"socket,omitempty"`  // the socket that does not answer
+	Addresses  []Address `json:"addresses"`         // the virtual addresses that are on this host or in its fence
+	Unknown    []string  `json:"unknown"`           // what could not be examined, and why
+	ExitError  string    `json:"ended,omitempty"`   // the error with which the daemon ended last, if that is known
+	StartError string    `json:"wrong,omitempty"`   // what keeps the daemon from starting, in the file or on this host
 }
 
 // An Address is a virtual address that the daemon left on this host.
 type Address struct {
-	Address string  `json:"address"`            // with its prefix length if it is on the host
-	Device  string  `json:"device,omitempty"`   // absent if it is on none
-	Fence   string  `json:"fence"`              // open, shut or none
-	FenceMS float64 `json:"fence_ms,omitempty"` // the time until the fence shuts
+	Address   string  `json:"address"`            // with its prefix length if it is on the host
+	Interface string  `json:"device,omitempty"`   // absent if it is on none
+	Fence     string  `json:"fence"`              // open, shut or none
+	FenceMS   float64 `json:"fence_ms,omitempty"` // the time until the fence shuts
 	// the time until the kernel removes the address; absent if it never does
 	ExpiresMS float64 `json:"expires_ms,omitempty"`
 	// quorate has not left it there: another program or the host's own configuration has put it there
@@ -46,28 +46,30 @@ type Address struct {
 }
 
 // discard is the prefix of the fence's entries for virtual hardware addresses (fence.OfMAC).
-var discard = netip.MustParsePrefix("100::/64")
+var vmacEntryPrefix = netip.MustParsePrefix("100::/64")
 
 // Look reports what is left on this host, and changes nothing. If socket is not empty and not the socket in the configuration
 // file, nothing is examined, because the file belongs to another daemon.
-func Look(file, socket string) Report {
-	h := Report{Config: file, Addresses: []Address{}, Unknown: []string{}}
-	unknown := func(what string, err error) { h.Unknown = append(h.Unknown, fmt.Sprintf("%s: %v", what, err)) }
+func Inspect(file, socket string) Report {
+	report := Report{Config: file, Addresses: []Address{}, Unknown: []string{}}
+	unknown := func(subject string, err error) {
+		report.Unknown = append(report.Unknown, fmt.Sprintf("%s: %v", subject, err))
+	}
 	cfg, err := config.Load(file)
 	if err != nil {
 		unknown("the configuration", err)
 		if all, ok := errors.AsType[config.Errors](err); ok { // else the file does not exist, or may not be read
-			h.Wrong = all[0].Error()
+			report.StartError = all[0].Error()
 		}
-		return h
+		return report
 	}
 	if socket != "" && socket != cfg.Socket {
 		unknown("this host", fmt.Errorf("%s is of the daemon at %s, not of the one that was asked; name its own with "+
 			"--config instead of --socket", file, cfg.Socket))
-		return h
+		return report
 	}
-	h.Node, h.Cluster, h.Socket = cfg.Node, cfg.Cluster, cfg.Socket
-	if h.Ended, err = endedWith(cfg.DataDir); err != nil {
+	report.Node, report.Cluster, report.Socket = cfg.Node, cfg.Cluster, cfg.Socket
+	if report.ExitError, err = readExitError(cfg.DataDir); err != nil {
 		unknown("why the daemon ended", err)
 	}
 	var entries map[netip.Addr]election.Instant
@@ -75,37 +77,37 @@ func Look(file, socket string) Report {
 		if entries, err = fence.Look(host.FenceTag(cfg.Cluster)); err != nil {
 			unknown("the fence", err)
 		}
-		maps.DeleteFunc(entries, func(a netip.Addr, _ election.Instant) bool { return discard.Contains(a) })
+		maps.DeleteFunc(entries, func(a netip.Addr, _ election.Instant) bool { return vmacEntryPrefix.Contains(a) })
 	}
-	ours, foreign, err := addressesOf(cfg, entries)
+	ours, foreign, err := findVIPs(cfg, entries)
 	if err != nil {
 		unknown("the addresses", err)
 	}
-	h.Addresses = append(h.Addresses, left(ours, foreign, entries, election.Instant(clock.Read().Boot))...)
-	return h
+	report.Addresses = append(report.Addresses, buildAddressList(ours, foreign, entries, election.Instant(clock.Read().Boot))...)
+	return report
 }
 
 // addressesOf returns the virtual addresses on this host, from the configuration and from the fence. ours are those that the
 // daemon has bound, and foreign are all others.
-func addressesOf(cfg *config.Config, entries map[netip.Addr]election.Instant) (ours, foreign []kernel.Found, err error) {
+func findVIPs(cfg *config.Config, entries map[netip.Addr]election.Instant) (ours, foreign []kernel.Found, err error) {
 	k, err := kernel.Open()
 	if err != nil {
 		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, k.Close()) }()
-	k.LinkLocalOn(func() map[netip.Addr][]string { return host.LinkLocal(cfg.Document) }, nil)
-	virtual := func(a netip.Addr) bool {
+	k.LinkLocalOn(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
+	isVIP := func(a netip.Addr) bool {
 		_, guarded := entries[a]
 		return guarded || slices.Contains(cfg.Document.Addrs(), a)
 	}
-	if ours, err = k.Leftovers(virtual); err != nil {
+	if ours, err = k.Leftovers(isVIP); err != nil {
 		return nil, nil, err
 	}
-	foreign, err = k.Foreign(virtual)
+	foreign, err = k.Foreign(isVIP)
 	return ours, foreign, err
 }
 
-func left(ours, foreign []kernel.Found, entries map[netip.Addr]election.Instant, now election.Instant) []Address {
+func buildAddressList(ours, foreign []kernel.Found, entries map[netip.Addr]election.Instant, now election.Instant) []Address {
 	var out []Address
 	add := func(a netip.Addr, l Address) {
 		l.Fence = "none"
@@ -116,14 +118,14 @@ func left(ours, foreign []kernel.Found, entries map[netip.Addr]election.Instant,
 			}
 		}
 		l.ReachedMS = l.ExpiresMS // this host reaches the new owner when the address is gone from this host
-		if l.Device != "" && l.ExpiresMS == 0 {
+		if l.Interface != "" && l.ExpiresMS == 0 {
 			l.ReachedMS = -1
 		}
 		out = append(out, l)
 	}
 	found := slices.Concat(ours, foreign)
 	for i, f := range found {
-		add(f.Prefix.Addr(), Address{Address: f.Prefix.String(), Device: f.Link, ExpiresMS: election.Millis(f.Valid), Foreign: i >= len(ours)})
+		add(f.Prefix.Addr(), Address{Address: f.Prefix.String(), Interface: f.Link, ExpiresMS: election.Millis(f.Valid), Foreign: i >= len(ours)})
 	}
 	for a := range entries {
 		if !slices.ContainsFunc(found, func(f kernel.Found) bool { return f.Prefix.Addr() == a }) {

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// TestLeft: what stands here and what is guarded are put together, each address once.
-func TestLeft(t *testing.T) {
+// TestBuildAddressList: what stands here and what is guarded are put together, each address once.
+func TestBuildAddressList(t *testing.T) {
 	const now = election.Instant(time.Hour)
 	on := func(prefix string, valid time.Duration) kernel.Found {
 		return kernel.Found{Link: "eth0", Prefix: netip.MustParsePrefix(prefix), Valid: valid}
@@ -30,27 +30,27 @@ func TestLeft(t *testing.T) {
 		netip.MustParseAddr("10.0.0.5"): 0,
 	}
 	want := []Address{
-		{Address: "10.0.0.1/24", Device: "eth0", Fence: "none", ExpiresMS: 1000, ReachedMS: 1000},
-		{Address: "10.0.0.2/24", Device: "eth0", Fence: "open", FenceMS: 1000, ExpiresMS: 2000, ReachedMS: 2000},
-		{Address: "10.0.0.3/24", Device: "eth0", Fence: "none", ReachedMS: -1, Foreign: true},
+		{Address: "10.0.0.1/24", Interface: "eth0", Fence: "none", ExpiresMS: 1000, ReachedMS: 1000},
+		{Address: "10.0.0.2/24", Interface: "eth0", Fence: "open", FenceMS: 1000, ExpiresMS: 2000, ReachedMS: 2000},
+		{Address: "10.0.0.3/24", Interface: "eth0", Fence: "none", ReachedMS: -1, Foreign: true},
 		{Address: "10.0.0.4", Fence: "shut"},
 		{Address: "10.0.0.5", Fence: "shut"},
-		{Address: "10.0.0.6/24", Device: "eth0", Fence: "none", ExpiresMS: 3_600_000, ReachedMS: 3_600_000, Foreign: true},
+		{Address: "10.0.0.6/24", Interface: "eth0", Fence: "none", ExpiresMS: 3_600_000, ReachedMS: 3_600_000, Foreign: true},
 	}
-	if d := cmp.Diff(want, left(ours, foreign, entries, now)); d != "" {
+	if d := cmp.Diff(want, buildAddressList(ours, foreign, entries, now)); d != "" {
 		t.Errorf("-want +got\n%s", d)
 	}
 }
 
-// TestOtherDaemonsHost: nothing is said of a host by the file of another daemon.
-func TestOtherDaemonsHost(t *testing.T) {
+// TestInspectSkipsOtherDaemonsConfig: nothing is said of a host by the file of another daemon.
+func TestInspectSkipsOtherDaemonsConfig(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
 	text := "election: vrrp\nnode: n1\nsocket: /run/s\nvips: {web: {addresses: [192.0.2.200/24], vrrp: {id: 51}}}\n"
 	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
-	if r := Look(file, "/run/other"); len(r.Unknown) != 1 || !strings.Contains(r.Unknown[0], "is of the daemon at /run/s") || r.Node != "" {
+	if r := Inspect(file, "/run/other"); len(r.Unknown) != 1 || !strings.Contains(r.Unknown[0], "is of the daemon at /run/s") || r.Node != "" {
 		t.Errorf("%+v", r)
 	}
-	if r := Look(file, "/run/s"); r.Node != "n1" {
+	if r := Inspect(file, "/run/s"); r.Node != "n1" {
 		t.Errorf("%+v", r)
 	}
 }

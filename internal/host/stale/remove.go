@@ -33,7 +33,7 @@ func Remove(cfg *config.Config, unguard bool, warn func(error)) ([]string, error
 		}
 		defer unlock()
 	}
-	return RemoveGuard(cfg, unguard, warn)
+	return RemoveWithoutDataDir(cfg, unguard, warn)
 }
 
 // RemoveGuard does the same for a member whose configuration file or data_dir cannot be read. cfg contains what is known from
@@ -41,7 +41,7 @@ func Remove(cfg *config.Config, unguard bool, warn func(error)) ([]string, error
 //
 // It first shuts the fence and then removes the addresses. The fence forgets an address only when it is seen to be gone.
 // Addresses without a lifetime belong to the host and stay.
-func RemoveGuard(cfg *config.Config, unguard bool, warn func(error)) (removed []string, err error) {
+func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (removed []string, err error) {
 	k, err := kernel.Open()
 	if err != nil {
 		return nil, err
@@ -53,8 +53,8 @@ func RemoveGuard(cfg *config.Config, unguard bool, warn func(error)) (removed []
 		return nil, err
 	}
 	defer unlock()
-	host.NewOthers(k, cfg.Cluster, slog.Default()) // keeps what the daemons of other clusters have on this host
-	k.LinkLocalOn(func() map[netip.Addr][]string { return host.LinkLocal(cfg.Document) }, nil)
+	host.NewOtherClusters(k, cfg.Cluster, slog.Default()) // keeps what the daemons of other clusters have on this host
+	k.LinkLocalOn(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
 	ours, tag := cfg.Document.Addrs(), host.FenceTag(cfg.Cluster)
 	var f *fence.Fence
 	var fenceErr error
@@ -67,19 +67,19 @@ func RemoveGuard(cfg *config.Config, unguard bool, warn func(error)) (removed []
 	if f == nil {
 		// Even without the fence, the addresses must go, because nobody renews their lease.
 		found, err := k.RemoveLeftovers(ours)
-		return describe(found), errors.Join(err, host.RemoveDevices(k, tag), arpfilter.New(tag).Remove(), fenceErr)
+		return describe(found), errors.Join(err, host.RemoveStaleInterfaces(k, tag), arpfilter.New(tag).Remove(), fenceErr)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	l, err := host.Leave(f, k, tag, cfg.Document, unguard, ours...)
-	removed = describe(l.Removed)
-	if l.Spoke != nil {
-		warn(fmt.Errorf("connections of addresses that have left this host may go on: %w", l.Spoke))
+	res, err := host.Teardown(f, k, tag, cfg.Document, unguard, ours...)
+	removed = describe(res.Removed)
+	if res.ConnResetErr != nil {
+		warn(fmt.Errorf("connections of addresses that have left this host may go on: %w", res.ConnResetErr))
 	}
-	if err == nil && l.Fenced {
+	if err == nil && res.HadFenceEntries {
 		removed = append(removed, "the fence")
 	}
-	for _, s := range l.Standing {
-		err = errors.Join(err, errors.New(host.StandingText(s)))
+	for _, s := range res.ManualVIPs {
+		err = errors.Join(err, errors.New(host.ManualVIPMessage(s)))
 	}
 	return removed, err
 }

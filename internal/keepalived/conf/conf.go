@@ -20,7 +20,7 @@ import (
 
 // maxLine is keepalived's own limit: it ignores a line of so many bytes or more, or takes it for
 // several lines, depending on its version.
-const maxLine = 1024
+const maxLineLen = 1024
 
 // A Pos is a line of a file. The first line has the number 1, and 0 means the whole file.
 type Pos struct {
@@ -43,31 +43,31 @@ type Line struct {
 }
 
 // A Note says what is wrong with a line, or that keepalived reads it in another way than it seems.
-type Note struct {
+type Diagnostic struct {
 	Pos
 	Subject, Text string
-	Do            string // what to do about it; empty if keepalived accepts the line
-	Spare         bool   // true if the other lines still make sense without this one
+	Hint          string // what to do about it; empty if keepalived accepts the line
+	Skippable     bool   // true if the other lines still make sense without this one
 	// Only is set for a line that was left out because it is for another config-id, and is that
 	// config-id. With a ^ before it, the line is for all others.
-	Only string
+	OnlyFor string
 	// Here is true if any line of the files names the config-id that they were read with.
-	Here bool
+	ConfigIDUsed bool
 }
 
 // A reader reads one node's files.
 type reader struct {
-	fsys *lookupFS
-	id   string // the config-id
+	fsys     *lookupFS
+	configID string // the config-id
 
-	defs   map[string]definition
-	out    []Line
-	notes  []Note
-	within []string // the paths of the files that are being read; each one includes the next
-	shown  []string // the names of the same files in messages
-	named  bool     // true if a line names the config-id
-	full   bool     // true if a bound was reached, so that nothing more is read
-	blank  bool     // true if there are placeholders that were never filled in
+	defs            map[string]definition
+	out             []Line
+	diags           []Diagnostic
+	includeStack    []string // the paths of the files that are being read; each one includes the next
+	displayStack    []string // the names of the same files in messages
+	configIDUsed    bool     // true if a line names the config-id
+	stopped         bool     // true if a bound was reached, so that nothing more is read
+	hasPlaceholders bool     // true if there are placeholders that were never filled in
 
 	steps    int // counts against maxSteps
 	expanded int // counts against maxExpanded
@@ -77,69 +77,69 @@ type reader struct {
 // Read reads the file at a path as keepalived with the config-id id would. Notes call the file by name. It returns no lines if
 // a bound was reached, because the missing end would leave braces open. It also returns none if placeholders were not filled
 // in, because their braces would be taken for blocks.
-func Read(fsys fs.FS, path, name, id string) ([]Line, []Note) {
-	r := &reader{fsys: &lookupFS{FS: fsys}, id: id, defs: map[string]definition{}}
-	r.file(path, name)
-	for i := range r.notes {
-		r.notes[i].Here = r.named
+func Read(fsys fs.FS, path, name, configID string) ([]Line, []Diagnostic) {
+	r := &reader{fsys: &lookupFS{FS: fsys}, configID: configID, defs: map[string]definition{}}
+	r.readFile(path, name)
+	for i := range r.diags {
+		r.diags[i].ConfigIDUsed = r.configIDUsed
 	}
-	if r.full || r.blank {
-		return nil, r.notes
+	if r.stopped || r.hasPlaceholders {
+		return nil, r.diags
 	}
-	return r.out, r.notes
+	return r.out, r.diags
 }
 
-func (r *reader) wrong(at Pos, text, do string) {
-	r.notes = append(r.notes, Note{Pos: at, Text: text, Do: do})
+func (r *reader) addError(pos Pos, text, hint string) {
+	r.diags = append(r.diags, Diagnostic{Pos: pos, Text: text, Hint: hint})
 }
 
-func (r *reader) trap(at Pos, subject, text string) {
-	r.notes = append(r.notes, Note{Pos: at, Subject: subject, Text: text})
+func (r *reader) addWarning(pos Pos, subject, text string) {
+	r.diags = append(r.diags, Diagnostic{Pos: pos, Subject: subject, Text: text})
 }
 
 // file reads one file and all files that it includes.
-func (r *reader) file(name, shown string) {
-	at := Pos{File: shown}
-	if slices.Contains(r.within, name) {
-		r.wrong(at, "includes itself: "+strings.Join(append(r.shown, shown), " → "), "remove one of the include lines")
+func (r *reader) readFile(name, displayName string) {
+	pos := Pos{File: displayName}
+	if slices.Contains(r.includeStack, name) {
+		r.addError(pos, "includes itself: "+strings.Join(append(r.displayStack, displayName), " → "), "remove one of the include lines")
 		return
 	}
-	saved, err := r.load(name)
-	r.input += len(saved)
-	text := yamlfile.Marked(saved)
-	wide, do := yamlfile.Wide(text)
+	raw, err := r.load(name)
+	r.input += len(raw)
+	text := yamlfile.DecodeBOM(raw)
+	problem, hint := yamlfile.CheckWideEncoding(text)
 	switch {
 	case err != nil:
-		wide, do = "cannot be read: "+err.Error(), seeWhole
-	case len(bytes.TrimSpace(text)) == 0 && len(r.within) == 0:
-		wide, do = "the file is empty", seeWhole
-	case wide == "" && bytes.IndexByte(text, 0) >= 0:
-		wide, do = "is not text: there is a zero byte", seeWhole
-	case wide == "" && endsLinesWithCR(text):
-		wide, do = "its lines end with a carriage return alone, so keepalived reads them as one line", `convert it with tr '\r' '\n'`
-	case !bytes.Equal(text, saved):
-		r.trap(at, "", "begins with a byte-order mark or is saved as UTF-16, which keepalived does not understand; save the file as UTF-8 without a mark")
+		problem, hint = "cannot be read: "+err.Error(), hintCheckFile
+	case len(bytes.TrimSpace(text)) == 0 && len(r.includeStack) == 0:
+		problem, hint = "the file is empty", hintCheckFile
+	case problem == "" && bytes.IndexByte(text, 0) >= 0:
+		problem, hint = "is not text: there is a zero byte", hintCheckFile
+	case problem == "" && endsLinesWithCR(text):
+		problem, hint = "its lines end with a carriage return alone, so keepalived reads them as one line", `convert it with tr '\r' '\n'`
+	case !bytes.Equal(text, raw):
+		r.addWarning(pos, "", "begins with a byte-order mark or is saved as UTF-16, which keepalived does not understand; save the file as UTF-8 without a mark")
 	}
-	if wide != "" {
-		r.wrong(at, wide, do)
+	if problem != "" {
+		r.addError(pos, problem, hint)
 		return
 	}
-	r.within, r.shown = append(r.within, name), append(r.shown, shown)
+	r.includeStack, r.displayStack = append(r.includeStack, name), append(r.displayStack, displayName)
 	defer func() {
-		r.within, r.shown = r.within[:len(r.within)-1], r.shown[:len(r.shown)-1]
+		r.includeStack, r.displayStack = r.includeStack[:len(r.includeStack)-1], r.displayStack[:len(r.displayStack)-1]
 	}()
 	lines, vars := strings.Split(string(text), "\n"), map[string]string{}
-	for i := 0; i < len(lines) && !r.full; i++ {
-		at.Line = i + 1
-		text := r.clean(lines[i], at)
-		m := definitionOf.FindStringSubmatch(text)
+	for i := 0; i < len(lines) && !r.stopped; i++ {
+		pos.Line = i + 1
+		text := r.cleanLine(lines[i], pos)
+		m := definitionLine.FindStringSubmatch(text)
 		if m == nil {
-			r.line(text, at, vars, 0)
+			r.expandLine(text, pos, vars, 0)
 			continue
 		}
 		def := definition{strings.TrimSpace(m[2])}
-		for i+1 < len(lines) && !r.full {
-			r.charge(Pos{shown, i + 1}, 0)
+		for i+1 < len(lines) && !r.stopped {
+			r.charge(Pos{displayName, i + 1}, 0)
 			last := &def[len(def)-1]
 			more, ok := strings.CutSuffix(strings.TrimRight(*last, " \t"), `\`)
 			if !ok {
@@ -147,9 +147,9 @@ func (r *reader) file(name, shown string) {
 			}
 			*last = more
 			i++
-			def = append(def, r.clean(lines[i], Pos{shown, i + 1}))
+			def = append(def, r.cleanLine(lines[i], Pos{displayName, i + 1}))
 		}
-		if _, keep := r.condition(text, at); keep {
+		if _, keep := r.applyCondition(text, pos); keep {
 			r.defs[m[1]] = def
 		}
 	}
@@ -161,7 +161,7 @@ func endsLinesWithCR(text []byte) bool {
 	return bytes.ContainsRune(text, '\r') && !bytes.ContainsRune(text, '\n')
 }
 
-const seeWhole = "see that it is the keepalived.conf, and whole"
+const hintCheckFile = "see that it is the keepalived.conf, and whole"
 
 func (r *reader) load(name string) ([]byte, error) {
 	f, err := r.fsys.Open(name)
@@ -179,43 +179,43 @@ func (r *reader) load(name string) ([]byte, error) {
 }
 
 // clean removes a line's end and comment. It returns an empty text if the line cannot be used.
-func (r *reader) clean(text string, at Pos) string {
+func (r *reader) cleanLine(text string, pos Pos) string {
 	text = strings.TrimRight(text, "\r")
 	cut := len(beforeComment.FindString(text))
-	if cut >= maxLine {
-		text := fmt.Sprintf("a line of %d bytes: keepalived reads less than %d, and what it makes of the rest depends on its version", len(text), maxLine)
-		r.notes = append(r.notes, Note{Pos: at, Text: text, Do: "make several lines of it, or leave it out with --lenient", Spare: true})
+	if cut >= maxLineLen {
+		text := fmt.Sprintf("a line of %d bytes: keepalived reads less than %d, and what it makes of the rest depends on its version", len(text), maxLineLen)
+		r.diags = append(r.diags, Diagnostic{Pos: pos, Text: text, Hint: "make several lines of it, or leave it out with --lenient", Skippable: true})
 		return ""
 	}
 	first, _, _ := strings.Cut(strings.TrimSpace(text), " ")
-	if free.MatchString(text) && cut < len(text) && strings.IndexByte(" \t{}\"", text[cut-1]) < 0 {
-		r.trap(at, first, fmt.Sprintf("%c begins a comment also within a word, so keepalived has only what is before it; write it in double quotes", text[cut]))
+	if freeFormLine.MatchString(text) && cut < len(text) && strings.IndexByte(" \t{}\"", text[cut-1]) < 0 {
+		r.addWarning(pos, first, fmt.Sprintf("%c begins a comment also within a word, so keepalived has only what is before it; write it in double quotes", text[cut]))
 	}
 	text = text[:cut]
 	if !utf8.ValidString(text) {
-		r.wrong(at, "is not UTF-8 text", yamlfile.ToUTF8)
+		r.addError(pos, "is not UTF-8 text", yamlfile.HintConvertToUTF8)
 		return ""
 	}
-	if found := yamlfile.Template.FindString(text); found != "" && !free.MatchString(text) {
-		r.placeholder(at, found, "")
+	if found := yamlfile.TemplatePlaceholder.FindString(text); found != "" && !freeFormLine.MatchString(text) {
+		r.reportPlaceholder(pos, found, "")
 		return ""
 	}
-	if what, meant := yamlfile.Pasted(text); meant != "" {
+	if problem, cleaned := yamlfile.FindPasteArtifact(text); cleaned != "" {
 		if strings.Contains(text, "auth_pass") {
-			what = "has a character in it that no keyboard has"
+			problem = "has a character in it that no keyboard has"
 		}
-		r.trap(at, first, what+"; keepalived takes it for a letter of the value")
+		r.addWarning(pos, first, problem+"; keepalived takes it for a letter of the value")
 	}
-	text, _ = yamlfile.Spaced(text)
+	text, _ = yamlfile.NormalizeSpaces(text)
 	return text
 }
 
 // free matches a line whose value may have any characters: a command, or a password that does not begin with a brace.
-var free = regexp.MustCompile(`^\s*(?:(?:script|notify\w*|quorum_\w+|misc_path)\s|auth_pass\s+[^{])`)
+var freeFormLine = regexp.MustCompile(`^\s*(?:(?:script|notify\w*|quorum_\w+|misc_path)\s|auth_pass\s+[^{])`)
 
-func (r *reader) placeholder(at Pos, found, or string) {
-	r.blank = true
-	r.wrong(at, found+" is a placeholder that was never filled in", yamlfile.FillIn+or)
+func (r *reader) reportPlaceholder(pos Pos, found, extraHint string) {
+	r.hasPlaceholders = true
+	r.addError(pos, found+" is a placeholder that was never filled in", yamlfile.HintFillIn+extraHint)
 }
 
 // beforeComment matches a line up to the first # or ! that is neither escaped nor in double quotes.
@@ -226,42 +226,42 @@ var conditional = regexp.MustCompile(`^[ \t]*@((\^?)([^ \t]*))(.*)`)
 
 // condition removes @id from the beginning of a line, and reports whether the line is for this
 // config-id. If not, it notes that, but not twice in a row.
-func (r *reader) condition(text string, at Pos) (rest string, keep bool) {
+func (r *reader) applyCondition(text string, pos Pos) (rest string, keep bool) {
 	m := conditional.FindStringSubmatch(text)
 	if m == nil {
 		return text, true
 	}
-	r.named = r.named || m[3] == r.id
-	keep = (m[3] == r.id) == (m[2] == "")
-	note := Note{Pos: at, Only: m[1]}
-	if !keep && (len(r.notes) == 0 || r.notes[len(r.notes)-1] != note) {
-		r.notes = append(r.notes, note)
+	r.configIDUsed = r.configIDUsed || m[3] == r.configID
+	keep = (m[3] == r.configID) == (m[2] == "")
+	diag := Diagnostic{Pos: pos, OnlyFor: m[1]}
+	if !keep && (len(r.diags) == 0 || r.diags[len(r.diags)-1] != diag) {
+		r.diags = append(r.diags, diag)
 	}
 	return m[4], keep
 }
 
 // includes are the forms of the include keyword. In keepalived some of them are stricter than
 // others. Here all are equally strict.
-var includes = []string{"include", "includer", "includem", "includew", "includeb", "includea"}
+var includeKeywords = []string{"include", "includer", "includem", "includew", "includeb", "includea"}
 
 // include reads all files that match the pattern. A relative pattern begins at the directory of the
 // file that has the line.
-func (r *reader) include(pattern string, at Pos) {
+func (r *reader) include(pattern string, pos Pos) {
 	pattern = strings.Trim(pattern, `"`)
 	if pattern == "" {
-		r.wrong(at, "include without a file", "name the file")
+		r.addError(pos, "include without a file", "name the file")
 		return
 	}
-	dir, shownDir := path.Dir(r.within[len(r.within)-1]), path.Dir(r.shown[len(r.shown)-1])
+	dir, displayDir := path.Dir(r.includeStack[len(r.includeStack)-1]), path.Dir(r.displayStack[len(r.displayStack)-1])
 	found := false
-	for _, p := range r.expandBraces(pattern, at) {
+	for _, p := range r.expandBraces(pattern, pos) {
 		name := path.Join(dir, p)
 		if path.IsAbs(p) {
 			name = path.Clean(p)[1:]
 		}
 		all, err := fs.Glob(r.fsys, name)
 		if err != nil {
-			r.wrong(at, fmt.Sprintf("include %s: %v", pattern, err), "correct the pattern")
+			r.addError(pos, fmt.Sprintf("include %s: %v", pattern, err), "correct the pattern")
 			return
 		}
 		all = slices.DeleteFunc(all, func(m string) bool {
@@ -269,41 +269,41 @@ func (r *reader) include(pattern string, at Pos) {
 			return err == nil && info.IsDir()
 		})
 		if r.fsys.exhausted() {
-			r.stop(at, lookupLimit)
+			r.stop(pos, lookupLimit)
 		}
 		for _, m := range all {
-			if len(r.within) > maxNested {
-				r.stop(at, includeDepthLimit)
+			if len(r.includeStack) > maxDepth {
+				r.stop(pos, includeDepthLimit)
 			}
-			if r.full {
+			if r.stopped {
 				return
 			}
 			found = true
-			shown := "/" + m
-			if rest, beside := strings.CutPrefix(m, dir+"/"); !path.IsAbs(p) && (beside || dir == ".") {
-				shown = path.Join(shownDir, rest)
+			displayName := "/" + m
+			if rest, inDir := strings.CutPrefix(m, dir+"/"); !path.IsAbs(p) && (inDir || dir == ".") {
+				displayName = path.Join(displayDir, rest)
 			}
-			r.file(m, shown)
+			r.readFile(m, displayName)
 			if r.input > maxInput {
-				r.stop(at, inputLimit)
+				r.stop(pos, inputLimit)
 			}
 		}
 	}
 	switch {
-	case found || r.full:
+	case found || r.stopped:
 	case strings.ContainsAny(pattern, "*?[{"):
-		r.trap(at, "include "+pattern, "there is no such file; keepalived goes on without, and so does this")
+		r.addWarning(pos, "include "+pattern, "there is no such file; keepalived goes on without, and so does this")
 	default:
-		r.notes = append(r.notes, Note{Pos: at, Subject: "include " + pattern, Text: "there is no such file",
-			Do: "copy it beside this one, or leave it out with --lenient", Spare: true})
+		r.diags = append(r.diags, Diagnostic{Pos: pos, Subject: "include " + pattern, Text: "there is no such file",
+			Hint: "copy it beside this one, or leave it out with --lenient", Skippable: true})
 	}
 }
 
 // expandBraces returns the patterns that a pattern with {a,b} stands for, or nil if it exceeds a
 // limit.
-func (r *reader) expandBraces(pattern string, at Pos) (out []string) {
+func (r *reader) expandBraces(pattern string, pos Pos) (out []string) {
 	pending := []string{pattern} // a stack; the next pattern is last
-	for len(pending) > 0 && !r.full {
+	for len(pending) > 0 && !r.stopped {
 		p := pending[len(pending)-1]
 		pending = pending[:len(pending)-1]
 		before, rest, open := strings.Cut(p, "{")
@@ -314,10 +314,10 @@ func (r *reader) expandBraces(pattern string, at Pos) (out []string) {
 		}
 		alternatives := strings.Split(inner, ",")
 		if len(out)+len(pending)+len(alternatives) > maxAlternatives {
-			r.stop(at, alternativesLimit)
+			r.stop(pos, alternativesLimit)
 		}
-		r.charge(at, len(inner)+len(alternatives)*(len(before)+len(after)))
-		if r.full {
+		r.charge(pos, len(inner)+len(alternatives)*(len(before)+len(after)))
+		if r.stopped {
 			return nil
 		}
 		for _, alt := range slices.Backward(alternatives) {

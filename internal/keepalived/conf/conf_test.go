@@ -49,8 +49,8 @@ func TestRead(t *testing.T) {
 				got = append(got, l.Text)
 			}
 			for _, n := range notes {
-				if n.Only != "" {
-					n.Subject = "@" + n.Only
+				if n.OnlyFor != "" {
+					n.Subject = "@" + n.OnlyFor
 				}
 				got = append(got, "! "+n.Subject+": "+n.Text)
 			}

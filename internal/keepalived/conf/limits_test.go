@@ -55,7 +55,7 @@ func TestLimits(t *testing.T) {
 			if len(lines) > 0 || len(notes) == 0 {
 				t.Fatalf("%d lines and %d notes, want only notes", len(lines), len(notes))
 			}
-			if last := notes[len(notes)-1]; last.Pos.String() != tc.at || last.Text != tc.want.text || last.Spare {
+			if last := notes[len(notes)-1]; last.Pos.String() != tc.at || last.Text != tc.want.text || last.Skippable {
 				t.Errorf("got  %s: %s\nwant %s: %s", last.Pos, last.Text, tc.at, tc.want.text)
 			}
 			if n := after.TotalAlloc - before.TotalAlloc; n > maxAllocated {

@@ -16,68 +16,68 @@ import (
 type definition []string
 
 var (
-	variable = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+	variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
 	// definitionOf matches $NAME=value. Only spaces and a condition may stand before the $, and nothing between the
 	// name and the =.
-	definitionOf = regexp.MustCompile(`^[ \t]*(?:@[^ \t]*[ \t]+)?\$([A-Za-z_]\w*)=(.*)$`)
+	definitionLine = regexp.MustCompile(`^[ \t]*(?:@[^ \t]*[ \t]+)?\$([A-Za-z_]\w*)=(.*)$`)
 	// nameIn matches a name that is used. ${NAME} may stand anywhere. After $NAME there must be a
 	// space, a comma, a closing parenthesis or the end of the line.
-	nameIn = regexp.MustCompile(`\$(?:\{([A-Za-z_][^}]*)\}|([A-Za-z_]\w*)(?:[ \t,)]|$))`)
+	variableRef = regexp.MustCompile(`\$(?:\{([A-Za-z_][^}]*)\}|([A-Za-z_]\w*)(?:[ \t,)]|$))`)
 	// alone matches a line that has nothing but a name.
-	alone = regexp.MustCompile(`^\$(?:(\w+)|\{(\w+)\})$`)
+	loneVariable = regexp.MustCompile(`^\$(?:(\w+)|\{(\w+)\})$`)
 )
 
 // line handles the condition, the include, the repetition and the names of one line, and adds the
 // result to r.out. vars has the variables of the repetitions that the line stands in.
-func (r *reader) line(text string, at Pos, vars map[string]string, depth int) {
-	r.charge(at, len(text))
-	if depth > maxNested {
-		r.stop(at, depthLimit)
+func (r *reader) expandLine(text string, pos Pos, vars map[string]string, depth int) {
+	r.charge(pos, len(text))
+	if depth > maxDepth {
+		r.stop(pos, depthLimit)
 	}
-	if r.full {
+	if r.stopped {
 		return
 	}
-	text, keep := r.condition(text, at)
+	text, keep := r.applyCondition(text, pos)
 	text = strings.TrimSpace(text)
 	if !keep || text == "" {
 		return
 	}
-	if word, rest, _ := strings.Cut(strings.ReplaceAll(text, "\t", " "), " "); slices.Contains(includes, word) {
-		name, _ := r.replace(strings.TrimSpace(rest), at, vars, depth)
-		if !r.full {
-			r.include(name, at)
+	if word, rest, _ := strings.Cut(strings.ReplaceAll(text, "\t", " "), " "); slices.Contains(includeKeywords, word) {
+		name, _ := r.substitute(strings.TrimSpace(rest), pos, vars, depth)
+		if !r.stopped {
+			r.include(name, pos)
 		}
 		return
 	}
 	if strings.HasPrefix(text, "~SEQ") || strings.HasPrefix(text, "~LST") {
-		r.repeat(text, at, vars, depth)
+		r.expandLoop(text, pos, vars, depth)
 		return
 	}
-	if m := alone.FindStringSubmatch(text); m != nil {
+	if m := loneVariable.FindStringSubmatch(text); m != nil {
 		name := m[1] + m[2]
 		if _, shadowed := vars[name]; !shadowed && len(r.defs[name]) > 1 {
 			for _, l := range r.defs[name] {
-				r.line(l, at, vars, depth+1)
+				r.expandLine(l, pos, vars, depth+1)
 			}
 			return
 		}
 	}
-	replaced, changed := r.replace(text, at, vars, depth)
+	replaced, changed := r.substitute(text, pos, vars, depth)
 	if changed && (strings.HasPrefix(replaced, "~") || strings.HasPrefix(replaced, "@")) {
-		r.line(replaced, at, vars, depth+1)
+		r.expandLine(replaced, pos, vars, depth+1)
 		return
 	}
 	if len(r.out) == maxLines {
-		r.stop(at, linesLimit)
+		r.stop(pos, linesLimit)
 	}
-	r.out = append(r.out, Line{replaced, at})
+	r.out = append(r.out, Line{replaced, pos})
 }
 
 // replace replaces the names in a text by their values, and reports whether there were any.
-func (r *reader) replace(text string, at Pos, vars map[string]string, depth int) (out string, changed bool) {
+func (r *reader) substitute(text string, pos Pos, vars map[string]string, depth int) (out string, changed bool) {
 	var b strings.Builder
 	quoted, done := false, 0
-	for _, m := range nameIn.FindAllStringSubmatchIndex(text, -1) {
+	for _, m := range variableRef.FindAllStringSubmatchIndex(text, -1) {
 		start, end, name := m[0], m[1], ""
 		if m[2] >= 0 {
 			name = text[m[2]:m[3]]
@@ -87,56 +87,56 @@ func (r *reader) replace(text string, at Pos, vars map[string]string, depth int)
 		if before := text[done:start]; (strings.Count(before, `"`)-strings.Count(before, `\"`))%2 == 1 {
 			quoted = !quoted
 		}
-		value, known := r.value(name, at, vars, depth)
+		value, known := r.lookup(name, pos, vars, depth)
 		if !known {
 			value = text[start:end]
-			r.reportUndefined(at, value, quoted)
+			r.reportUndefined(pos, value, quoted)
 		}
 		changed = changed || known
 		b.WriteString(text[done:start])
 		b.WriteString(value)
 		done = end
-		r.charge(at, len(value))
-		if b.Len() > maxText {
-			r.stop(at, textLimit)
+		r.charge(pos, len(value))
+		if b.Len() > maxExpandedLineLen {
+			r.stop(pos, textLimit)
 		}
-		if r.full {
+		if r.stopped {
 			return "", false
 		}
 	}
 	b.WriteString(text[done:])
-	if b.Len() > maxText {
-		r.stop(at, textLimit)
+	if b.Len() > maxExpandedLineLen {
+		r.stop(pos, textLimit)
 	}
 	return b.String(), changed
 }
 
 // reportUndefined reports a $NAME or ${NAME} that has no definition.
-func (r *reader) reportUndefined(at Pos, use string, quoted bool) {
+func (r *reader) reportUndefined(pos Pos, use string, quoted bool) {
 	switch {
 	case quoted: // it may be a shell variable
 	case strings.HasPrefix(use, "${"): // its brace would begin a block
-		r.placeholder(at, use, ", or define it above: $NAME=VALUE")
+		r.reportPlaceholder(pos, use, ", or define it above: $NAME=VALUE")
 	default:
-		r.trap(at, use, "not defined before this line, so it stays as it is written")
+		r.addWarning(pos, use, "not defined before this line, so it stays as it is written")
 	}
 }
 
 // value returns the text that a name stands for. Names in that text are replaced too.
-func (r *reader) value(name string, at Pos, vars map[string]string, depth int) (string, bool) {
+func (r *reader) lookup(name string, pos Pos, vars map[string]string, depth int) (string, bool) {
 	if v, ok := vars[name]; ok {
 		return v, true
 	}
 	if d, ok := r.defs[name]; ok {
 		text := strings.Join(d, " ")
-		r.charge(at, len(text))
-		if depth >= maxNested {
-			r.stop(at, depthLimit)
+		r.charge(pos, len(text))
+		if depth >= maxDepth {
+			r.stop(pos, depthLimit)
 		}
-		if r.full {
+		if r.stopped {
 			return "", true
 		}
-		v, _ := r.replace(text, at, vars, depth+1)
+		v, _ := r.substitute(text, pos, vars, depth+1)
 		return v, true
 	}
 	word, _, _ := strings.Cut(name, " ")
@@ -146,41 +146,41 @@ func (r *reader) value(name string, at Pos, vars map[string]string, depth int) (
 	case "_BANG":
 		return `\!`, true
 	case "_PWD":
-		return path.Dir(r.shown[len(r.shown)-1]), true
+		return path.Dir(r.displayStack[len(r.displayStack)-1]), true
 	case "_RANDOM", "_ENV", "_INSTANCE":
-		r.wrong(at, fmt.Sprintf("${%s} has its value when keepalived starts, and none here", name), "write the value in the place of the name")
+		r.addError(pos, fmt.Sprintf("${%s} has its value when keepalived starts, and none here", name), "write the value in the place of the name")
 		return "", true
 	}
 	return "", false
 }
 
 // repeated matches a line that begins with ~SEQ(…) or ~LST(…).
-var repeated = regexp.MustCompile(`^~(SEQx?|LST)\(([^)]*)\)(.*)$`)
+var loopLine = regexp.MustCompile(`^~(SEQx?|LST)\(([^)]*)\)(.*)$`)
 
 // A loop is a parsed ~SEQ or ~LST. The zero value stands for one that is invalid.
 type loop struct {
-	names  []string
-	rounds int64
-	values func(round int64) []string // one for each name
+	names      []string
+	iterations int64
+	values     func(round int64) []string // one for each name
 }
 
 // repeat expands such a line. It sets the loop's variables in vars, and restores them afterwards.
-func (r *reader) repeat(text string, at Pos, vars map[string]string, depth int) {
+func (r *reader) expandLoop(text string, pos Pos, vars map[string]string, depth int) {
 	var l loop
-	m := repeated.FindStringSubmatch(text)
+	m := loopLine.FindStringSubmatch(text)
 	if m != nil {
-		inner, _ := r.replace(m[2], at, vars, depth)
-		if r.full {
+		inner, _ := r.substitute(m[2], pos, vars, depth)
+		if r.stopped {
 			return
 		}
 		l = parseLoop(m[1], inner)
 	}
-	if l.rounds <= 0 {
-		r.wrong(at, "cannot be repeated: "+text, "write ~SEQ(VARIABLE, 1, 10) or ~LST(VARIABLE, first, second)")
+	if l.iterations <= 0 {
+		r.addError(pos, "cannot be repeated: "+text, "write ~SEQ(VARIABLE, 1, 10) or ~LST(VARIABLE, first, second)")
 		return
 	}
-	if l.rounds > maxLines {
-		r.wrong(at, fmt.Sprintf("%s repeats %d times, beyond the limit of %d lines", text, l.rounds, maxLines), checkExpansion)
+	if l.iterations > maxLines {
+		r.addError(pos, fmt.Sprintf("%s repeats %d times, beyond the limit of %d lines", text, l.iterations, maxLines), hintExpansion)
 		return
 	}
 	outer := map[string]string{}
@@ -189,12 +189,12 @@ func (r *reader) repeat(text string, at Pos, vars map[string]string, depth int) 
 			outer[name] = v
 		}
 	}
-	for round := int64(0); round < l.rounds && !r.full; round++ {
+	for round := int64(0); round < l.iterations && !r.stopped; round++ {
 		for i, v := range l.values(round) {
 			vars[l.names[i]] = v
 			r.expanded += len(l.names[i]) // hashing a long name is work too
 		}
-		r.line(m[3], at, vars, depth+1)
+		r.expandLine(m[3], pos, vars, depth+1)
 	}
 	for _, name := range l.names {
 		delete(vars, name)
@@ -207,10 +207,10 @@ func parseLoop(kind, args string) loop {
 	if strings.Count(args, "{") != strings.Count(args, "}") {
 		return loop{}
 	}
-	parts := split(args)
-	names := members(parts[0])
+	parts := splitArgs(args)
+	names := splitTuple(parts[0])
 	switch {
-	case !slices.ContainsFunc(names, variable.MatchString):
+	case !slices.ContainsFunc(names, variableName.MatchString):
 		return loop{}
 	case kind == "LST":
 		return parseList(names, parts[1:])
@@ -256,22 +256,24 @@ func parseSequence(name string, args []string, base int) loop {
 
 // parseList parses "a, b" for one name, or "{1, 2}, {3, 4}" for several.
 func parseList(names, args []string) loop {
-	rows := slicesx.Map(args, members)
+	rows := slicesx.Map(args, splitTuple)
 	if slices.ContainsFunc(rows, func(row []string) bool { return len(row) != len(names) }) {
 		return loop{}
 	}
 	return loop{names, int64(len(rows)), func(round int64) []string { return rows[round] }}
 }
 
-func members(s string) []string {
+func splitTuple(s string) []string {
 	if inner, ok := strings.CutPrefix(s, "{"); ok {
-		return split(strings.TrimSuffix(inner, "}"))
+		return splitArgs(strings.TrimSuffix(inner, "}"))
 	}
 	return []string{s}
 }
 
 // item matches a text up to the next comma that is not in braces.
-var item = regexp.MustCompile(`(?:\{[^}]*\}|[^,])*`)
+var listItem = regexp.MustCompile(`(?:\{[^}]*\}|[^,])*`)
 
 // split splits a text at such commas.
-func split(s string) []string { return slicesx.Map(item.FindAllString(s, -1), strings.TrimSpace) }
+func splitArgs(s string) []string {
+	return slicesx.Map(listItem.FindAllString(s, -1), strings.TrimSpace)
+}

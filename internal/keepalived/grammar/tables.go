@@ -14,61 +14,61 @@ const (
 )
 
 var (
-	multicast = Keyword{Shape: Value, Class: Lost, Usual: "224.0.0.18 ff02::12",
+	multicast = Keyword{Shape: Value, Class: Lost, HarmlessValues: "224.0.0.18 ff02::12",
 		Text: "adverts go to the standard's group, 224.0.0.18 or ff02::12; choose: that in the outside routers too, or vrrp.unicast"}
 	// In a cluster a lost owner is known by its lease.
-	downTimer = Keyword{Shape: Value, Usual: "3",
-		Plain: "always 3, as RFC 9568 has it (6.1): with another number there the two sides wait for different times"}
+	downTimer = Keyword{Shape: Value, HarmlessValues: "3",
+		StandaloneLoss: "always 3, as RFC 9568 has it (6.1): with another number there the two sides wait for different times"}
 )
 
 // Root has the keywords at the top of a file, and through them the whole grammar.
-var Root = build(everywhere, []row{
-	{"global_defs", blockOf(Global)},
-	{"vrrp_instance", blockOf(Instance)},
-	{"vrrp_sync_group", blockOf(Sync)},
-	{"vrrp_script", blockOf(scriptKeywords)},
-	{"vrrp_track_process", blockOf(processKeywords)},
-	{"track_file vrrp_track_file", blockOf(trackFileKeywords)},
-	{"bfd_instance", ignored(Lost, bfdText)},
-	{"track_group static_ipaddress static_routes static_rules", ignored(Lost,
+var Root = build(rootAndGlobalRows, []row{
+	{"global_defs", translatedBlock(Global)},
+	{"vrrp_instance", translatedBlock(Instance)},
+	{"vrrp_sync_group", translatedBlock(Sync)},
+	{"vrrp_script", translatedBlock(scriptKeywords)},
+	{"vrrp_track_process", translatedBlock(processKeywords)},
+	{"track_file vrrp_track_file", translatedBlock(trackFileKeywords)},
+	{"bfd_instance", reportedBlock(Lost, bfdText)},
+	{"track_group static_ipaddress static_routes static_rules", reportedBlock(Lost,
 		"addresses, routes and rules that never move are the host's: write them in its own network configuration before keepalived goes")},
-	{"virtual_server virtual_server_group SSL", ignored(LVS, lvsText)},
+	{"virtual_server virtual_server_group SSL", reportedBlock(LVS, lvsText)},
 	{"garp_group", Keyword{Shape: Opaque}},
 })
 
 // everywhere has the keywords that may stand at the top of a file and in global_defs.
-var everywhere = []row{
-	{"interface_up_down_delays", ignored(Lost,
+var rootAndGlobalRows = []row{
+	{"interface_up_down_delays", reportedBlock(Lost,
 		"a device counts from the moment that the kernel says so; choose: a check with rise and fall for one that flaps")},
-	{"net_namespace", always(Decision,
+	{"net_namespace", reportedValue(Decision,
 		"choose: NetworkNamespacePath= in the systemd unit, or run the daemon in the namespace that has the devices")},
-	{"net_namespace_ipvs", always(LVS, lvsText)},
+	{"net_namespace_ipvs", reportedValue(LVS, lvsText)},
 	{"linkbeat_interfaces", Keyword{Shape: Opaque}},
-	{"linkbeat_use_polling namespace_with_ipsets instance use_pid_dir child_wait_time", needless},
+	{"linkbeat_use_polling namespace_with_ipsets instance use_pid_dir child_wait_time", unneeded},
 }
 
-var Global = build(everywhere, []row{
+var Global = build(rootAndGlobalRows, []row{
 	{`vrrp_version vrrp_garp_master_repeat vrrp_garp_master_refresh vrrp_min_garp vrrp_strict
-		notify_fifo vrrp_notify_fifo router_id default_interface v3_checksum_as_v2 script_user`, read},
+		notify_fifo vrrp_notify_fifo router_id default_interface v3_checksum_as_v2 script_user`, translatedValue},
 	{"vrrp_mcast_group4 vrrp_mcast_group6", multicast},
 	{"vrrp_down_timer_adverts", downTimer},
-	{"disable_local_igmp", always(Changed, "the host's own sysctl: set it there if it is needed")},
-	{"vrrp_notify_priority_changes", always(Lost, priorityText)},
-	{"notify_fifo_script vrrp_notify_fifo_script", always(Lost, "write a systemd unit for the reader of the pipe")},
-	{"startup_script startup_script_timeout", always(Lost, startText)},
-	{"shutdown_script shutdown_script_timeout", always(Lost, stopText)},
-	{"vrrp_startup_delay vrrp_delay_after_boot", Keyword{Shape: Value, Plain: "a router waits for its down time after its start, and no longer"}},
-	{"max_auto_priority min_auto_priority_delay", Keyword{Shape: Value, Plain: lateText}},
-	{"smtp_alert smtp_alert_vrrp", always(Lost, mailText)}, // without one of these keepalived sends no mail
+	{"disable_local_igmp", reportedValue(Changed, "the host's own sysctl: set it there if it is needed")},
+	{"vrrp_notify_priority_changes", reportedValue(Lost, priorityText)},
+	{"notify_fifo_script vrrp_notify_fifo_script", reportedValue(Lost, "write a systemd unit for the reader of the pipe")},
+	{"startup_script startup_script_timeout", reportedValue(Lost, startText)},
+	{"shutdown_script shutdown_script_timeout", reportedValue(Lost, stopText)},
+	{"vrrp_startup_delay vrrp_delay_after_boot", Keyword{Shape: Value, StandaloneLoss: "a router waits for its down time after its start, and no longer"}},
+	{"max_auto_priority min_auto_priority_delay", Keyword{Shape: Value, StandaloneLoss: lateText}},
+	{"smtp_alert smtp_alert_vrrp", reportedValue(Lost, mailText)}, // without one of these keepalived sends no mail
 	{"notification_email", Keyword{Shape: Opaque}},
 	{"enable_snmp_vrrp enable_snmp_keepalived enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 enable_traps snmp_socket",
-		always(Lost, "no SNMP agent: the metrics are for Prometheus")},
-	{"enable_dbus dbus_service_name dbus_no_interface_name", always(Lost, "no D-Bus interface: use the API on the unix socket")},
+		reportedValue(Lost, "no SNMP agent: the metrics are for Prometheus")},
+	{"enable_dbus dbus_service_name dbus_no_interface_name", reportedValue(Lost, "no D-Bus interface: use the API on the unix socket")},
 	{"set_supplementary_groups umask vrrp_priority vrrp_no_swap vrrp_rt_priority vrrp_cpu_affinity vrrp_rlimit_rttime vrrp_rlimit_rtime",
-		always(Changed, serviceText)},
+		reportedValue(Changed, serviceText)},
 	{`lvs_sync_daemon lvs_flush lvs_flush_on_stop lvs_flush_onstop lvs_timeouts lvs_notify_fifo lvs_notify_fifo_script disable_lvs
 		lvs_netlink_cmd_rcv_bufs lvs_netlink_cmd_rcv_bufs_force lvs_netlink_monitor_rcv_bufs lvs_netlink_monitor_rcv_bufs_force
-		smtp_alert_checker enable_snmp_checker checker_log_all_failures`, always(LVS, lvsText)},
+		smtp_alert_checker enable_snmp_checker checker_log_all_failures`, reportedValue(LVS, lvsText)},
 	{`vrrp_garp_interval vrrp_gna_interval vrrp_garp_master_delay vrrp_garp_master_refresh_repeat vrrp_garp_extra_if vrrp_vmac_garp_intvl
 		vrrp_garp_lower_prio_delay vrrp_garp_lower_prio_repeat vrrp_lower_prio_no_advert vrrp_higher_prio_send_advert
 		vrrp_skip_check_adv_addr vrrp_owner_ignore_adverts vrrp_check_unicast_src log_unknown_vrids vmac_prefix vmac_addr_prefix
@@ -80,72 +80,72 @@ var Global = build(everywhere, []row{
 		process_names vrrp_process_name checker_process_name bfd_process_name parent_process_name use_symlink_paths
 		checker_priority checker_no_swap checker_rt_priority checker_cpu_affinity checker_rlimit_rttime checker_rlimit_rtime
 		bfd_priority bfd_no_swap bfd_rt_priority bfd_cpu_affinity bfd_rlimit_rttime bfd_rlimit_rtime
-		data_use_instance state_dump_file stats_dump_file json_dump_file json_version random_seed iproute_usr_dir iproute_etc_dir`, needless},
+		data_use_instance state_dump_file stats_dump_file json_dump_file json_version random_seed iproute_usr_dir iproute_etc_dir`, unneeded},
 })
 
 // following has the keywords that instances and sync groups share. They say what is tracked and which commands are run.
-var following = []row{
-	{"track_interface track_script track_file track_process", list},
-	{"track_bfd", ignored(Lost, bfdText)},
-	{"notify_master notify_backup notify_fault notify", read},
-	{"notify_stop", always(Lost, stopText)},
-	{"notify_priority_changes", always(Lost, priorityText)},
-	{"smtp_alert", always(Lost, mailText)},
+var trackAndNotifyRows = []row{
+	{"track_interface track_script track_file track_process", translatedList},
+	{"track_bfd", reportedBlock(Lost, bfdText)},
+	{"notify_master notify_backup notify_fault notify", translatedValue},
+	{"notify_stop", reportedValue(Lost, stopText)},
+	{"notify_priority_changes", reportedValue(Lost, priorityText)},
+	{"smtp_alert", reportedValue(Lost, mailText)},
 }
 
-var Instance = build(following, []row{
+var Instance = build(trackAndNotifyRows, []row{
 	{`state interface virtual_router_id priority version advert_int nopreempt preempt_delay mcast_src_ip unicast_src_ip
-		v3_checksum_as_v2 strict_mode use_vmac garp_master_repeat garp_master_refresh native_ipv6`, read},
-	{"unicast_peer virtual_ipaddress virtual_ipaddress_excluded virtual_routes virtual_rules", list},
-	{"authentication", blockOf(Auth)},
+		v3_checksum_as_v2 strict_mode use_vmac garp_master_repeat garp_master_refresh native_ipv6`, translatedValue},
+	{"unicast_peer virtual_ipaddress virtual_ipaddress_excluded virtual_routes virtual_rules", translatedList},
+	{"authentication", translatedBlock(Auth)},
 	{"mcast_dst_ip", multicast},
 	{"down_timer_adverts", downTimer},
-	{"unicast_ttl", Keyword{Shape: Value, Class: Lost, Text: "adverts are always sent with TTL 255", Usual: "255"}},
-	{"no_accept", always(Lost, "the owner always takes packets to the addresses; choose: a firewall rule on the host")},
-	{"vrf", always(Lost, "groups on devices of a VRF are not tried in this version")},
-	{"timer_expired_backup thread_timer_expired", Keyword{Shape: Value, Plain: lateText}},
-	{"use_vmac_addr", always(Lost, "a virtual MAC device is made on the group's own device only")},
-	{"vmac_xmit_base", always(Changed, "with vmac: adverts are sent from the virtual MAC's own device")},
-	{"use_ipvlan", always(Lost, "there is no ipvlan; choose: vmac: true, or none")},
-	{"dont_track_primary", always(Lost, "the state of the group's own device always counts: without carrier the address moves")},
-	{"notify_deleted", always(Lost, "there is no hook for a group that is deleted")},
-	{"notify_master_rx_lower_pri", always(Lost, "no hook runs for it; quorate vrrp shows the routers that are heard")},
-	{"lvs_sync_daemon_interface", always(LVS, lvsText)},
-	{"auth_hmac", ignored(Lost,
+	{"unicast_ttl", Keyword{Shape: Value, Class: Lost, Text: "adverts are always sent with TTL 255", HarmlessValues: "255"}},
+	{"no_accept", reportedValue(Lost, "the owner always takes packets to the addresses; choose: a firewall rule on the host")},
+	{"vrf", reportedValue(Lost, "groups on devices of a VRF are not tried in this version")},
+	{"timer_expired_backup thread_timer_expired", Keyword{Shape: Value, StandaloneLoss: lateText}},
+	{"use_vmac_addr", reportedValue(Lost, "a virtual MAC device is made on the group's own device only")},
+	{"vmac_xmit_base", reportedValue(Changed, "with vmac: adverts are sent from the virtual MAC's own device")},
+	{"use_ipvlan", reportedValue(Lost, "there is no ipvlan; choose: vmac: true, or none")},
+	{"dont_track_primary", reportedValue(Lost, "the state of the group's own device always counts: without carrier the address moves")},
+	{"notify_deleted", reportedValue(Lost, "there is no hook for a group that is deleted")},
+	{"notify_master_rx_lower_pri", reportedValue(Lost, "no hook runs for it; quorate vrrp shows the routers that are heard")},
+	{"lvs_sync_daemon_interface", reportedValue(LVS, lvsText)},
+	{"auth_hmac", reportedBlock(Lost,
 		"keepalived's own trailer is not spoken, and its peers with mode enforce refuse us; choose: mode receive-only there while both run")},
 	{`preempt accept debug owner_ignore_adverts lower_prio_no_advert garp_lower_prio_delay garp_lower_prio_repeat higher_prio_send_advert
 		skip_check_adv_addr track_src_ip unicast_fault_no_peer check_unicast_src old_unicast_checksum kernel_rx_buf_size no_virtual_ipaddress
-		promote_secondaries garp_master_delay garp_master_refresh_repeat garp_extra_if vmac_garp_intvl linkbeat_use_polling`, needless},
+		promote_secondaries garp_master_delay garp_master_refresh_repeat garp_extra_if vmac_garp_intvl linkbeat_use_polling`, unneeded},
 })
 
-var Auth = build([]row{{"auth_type auth_pass", read}})
+var Auth = build([]row{{"auth_type auth_pass", translatedValue}})
 
-var Sync = build(following, []row{
-	{"group", list},
-	{"notify_deleted global_tracking sync_group_tracking_weight", needless},
+var Sync = build(trackAndNotifyRows, []row{
+	{"group", translatedList},
+	{"notify_deleted global_tracking sync_group_tracking_weight", unneeded},
 })
 
-var scriptKeywords = build([]row{{"script interval timeout weight rise fall user", read}, {"init_fail", needless}})
+var scriptKeywords = build([]row{{"script interval timeout weight rise fall user", translatedValue}, {"init_fail", unneeded}})
 
 var processKeywords = build([]row{
-	{"process weight quorum", read},
-	{"delay fork_delay terminate_delay", always(Lost, "no delay as such; choose: rise and fall")},
-	{"quorum_max", always(Lost, QuorumText)},
-	{"param_match full_command", always(Lost, "a check process: looks at the program's name only; choose: a command: with pgrep -f")},
+	{"process weight quorum", translatedValue},
+	{"delay fork_delay terminate_delay", reportedValue(Lost, "no delay as such; choose: rise and fall")},
+	{"quorum_max", reportedValue(Lost, QuorumText)},
+	{"param_match full_command", reportedValue(Lost, "a check process: looks at the program's name only; choose: a command: with pgrep -f")},
 })
 
 var trackFileKeywords = build([]row{
-	{"file weight", read},
-	{"init_file", always(Lost, "the file is not made: make it before the daemon starts, such as by tmpfiles.d")},
+	{"file weight", translatedValue},
+	{"init_file", reportedValue(Lost, "the file is not made: make it before the daemon starts, such as by tmpfiles.d")},
 })
 
 // VIP has the options that may follow an address.
-var VIP = build([]row{
-	{"dev scope label", Keyword{Read: true, Follow: true}},
-	{"noprefixroute", read},
-	{"use_vmac", always(Lost, "vmac is of a whole group; choose: vmac: true there")},
-	{"peer", Keyword{Class: Lost, Text: "there are no point-to-point addresses", Follow: true}},
-	{"autojoin", always(Lost, "no such flag is set")},
-	{"brd broadcast preferred_lft", Keyword{Follow: true}},
-	{"home nodad -nodad mngtmpaddr no_track", needless},
+var VIPOptions = build([]row{
+	{"dev scope label", Keyword{Translated: true, TakesArg: true}},
+	{"noprefixroute", translatedValue},
+	{"use_vmac", reportedValue(Lost, "vmac is of a whole group; choose: vmac: true there")},
+	{"peer", Keyword{Class: Lost, Text: "there are no point-to-point addresses", TakesArg: true}},
+	{"autojoin", reportedValue(Lost, "no such flag is set")},
+	{"brd broadcast preferred_lft", Keyword{TakesArg: true}},
+	{"home nodad -nodad mngtmpaddr no_track", unneeded},
 })

@@ -20,9 +20,9 @@ import (
 )
 
 // Addresses returns the addresses in the configuration of a running keepalived. It may hold them now or not.
-func Addresses() []netip.Addr { return addresses("/proc") }
+func Addresses() []netip.Addr { return addressesInProc("/proc") }
 
-func addresses(proc string) (out []netip.Addr) {
+func addressesInProc(proc string) (out []netip.Addr) {
 	own, _ := os.Readlink(proc + "/thread-self/ns/net")
 	names, _ := filepath.Glob(proc + "/[0-9]*/comm") // this fails only if the pattern is wrong
 	for _, name := range names {
@@ -44,16 +44,16 @@ func addresses(proc string) (out []netip.Addr) {
 			root = "/"
 		}
 		host, _ := os.Hostname() // keepalived's default for its config-id
-		file := cmp.Or(option(args, "-f", "--use-file"), "/etc/keepalived/keepalived.conf")
-		out = append(out, keepalived.Addresses(files(root), keepalived.Source{Path: strings.TrimPrefix(file, "/")},
-			cmp.Or(option(args, "-i", "--config-id"), host))...)
+		file := cmp.Or(flagValue(args, "-f", "--use-file"), "/etc/keepalived/keepalived.conf")
+		out = append(out, keepalived.Addresses(regularFileFS(root), keepalived.Source{Path: strings.TrimPrefix(file, "/")},
+			cmp.Or(flagValue(args, "-i", "--config-id"), host))...)
 	}
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out) // keepalived runs as two processes, so each address was found twice
 }
 
 // option returns the value of an option on a command line. It is empty if the option is not there.
-func option(args []string, short, long string) string {
+func flagValue(args []string, short, long string) string {
 	for i, a := range args {
 		if value, ok := strings.CutPrefix(a, long+"="); ok {
 			return value
@@ -67,22 +67,22 @@ func option(args []string, short, long string) string {
 
 // files are the files below a directory. Any user may run a process that is called keepalived, and give it any path. So only regular
 // files and directories are opened: a pipe would wait for ever, and opening a device may do something.
-type files string
+type regularFileFS string
 
 // Open opens a file by its path below the directory.
-func (root files) Open(name string) (fs.File, error) {
+func (root regularFileFS) Open(name string) (fs.File, error) {
 	fd, err := unix.Open(filepath.Join(string(root), name), unix.O_PATH|unix.O_CLOEXEC, 0) // which only finds the file
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
 	}
 	defer unix.Close(fd)
-	found := fmt.Sprintf("/proc/self/fd/%d", fd)
-	info, err := os.Stat(found)
+	fdPath := fmt.Sprintf("/proc/self/fd/%d", fd)
+	info, err := os.Stat(fdPath)
 	if err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 		err = &fs.PathError{Op: "open", Path: name, Err: errors.New("is no regular file")}
 	}
 	if err != nil {
 		return nil, err
 	}
-	return os.Open(found)
+	return os.Open(fdPath)
 }

@@ -51,7 +51,7 @@ func TestAddresses(t *testing.T) {
 		must.Do(t, unix.Mkfifo(filepath.Join(proc, pid, "root/pipe"), 0o600))
 	}
 
-	got := addresses(proc)
+	got := addressesInProc(proc)
 	want := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("2001:db8::3")}
 	if !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)

@@ -11,23 +11,23 @@ import (
 
 var (
 	// operator matches a word that only a shell understands, such as > or |.
-	operator = regexp.MustCompile(`^(?:\d*[<>]|[|&;])`)
+	shellOperator = regexp.MustCompile(`^(?:\d*[<>]|[|&;])`)
 	// quotedPart matches text in quotes that a shell would not change either.
 	quotedPart = regexp.MustCompile(`'[^']*'|"(?:[^"\\` + "`" + `$]|\\.)*"|\\.`)
 	// forShell matches what only a shell understands, in a text without its quoted parts. It does not
 	// match an & inside a word, because that is usually part of a URL.
-	forShell = regexp.MustCompile("[|;<>`*]|&&|\\$\\(|(?:^|\\s)&|&(?:\\s|$)|^(?:!|\\(|exit|[A-Za-z_]\\w*=\\S*)(?:\\s|$)")
+	shellSyntax = regexp.MustCompile("[|;<>`*]|&&|\\$\\(|(?:^|\\s)&|&(?:\\s|$)|^(?:!|\\(|exit|[A-Za-z_]\\w*=\\S*)(?:\\s|$)")
 )
 
 // ForShell reports whether the command was written for a shell, which keepalived does not use.
-func (c Command) ForShell() bool {
-	return forShell.MatchString(quotedPart.ReplaceAllString(c.Text, "x"))
+func (c Command) NeedsShell() bool {
+	return shellSyntax.MatchString(quotedPart.ReplaceAllString(c.Text, "x"))
 }
 
 // Program returns the command with the absolute path of its program. That may be a shell, or env, which looks in PATH.
-func (c Command) Program() []string {
+func (c Command) ExecArgs() []string {
 	switch {
-	case c.ForShell():
+	case c.NeedsShell():
 		return []string{"/bin/sh", "-c", c.Text}
 	case !strings.HasPrefix(c.Argv[0], "/"):
 		return append([]string{"/usr/bin/env"}, c.Argv...)
@@ -37,26 +37,26 @@ func (c Command) Program() []string {
 
 var (
 	// silent matches parts of a command that only hide its output, or that only repeat that it failed.
-	silent  = regexp.MustCompile(`\s*(?:(?:\d|&)?>>?\s*/dev/null|2>&1|\|\|\s*exit\s+[1-9]\d*|;\s*$)`)
-	devTCP  = regexp.MustCompile(`^(?:\d*<|true\s*<|: *<|cat\s*<|exec \d*<>?)\s*/dev/tcp/([A-Za-z0-9.:_-]+)/(\d{1,5})$`)
-	present = regexp.MustCompile(`^(?:/\S*/)?(?:killall -0|killall -s 0|pkill -0 -x|pidof|pgrep -x) ([A-Za-z0-9_.-]{1,15})$`)
+	ignorableSyntax = regexp.MustCompile(`\s*(?:(?:\d|&)?>>?\s*/dev/null|2>&1|\|\|\s*exit\s+[1-9]\d*|;\s*$)`)
+	devTCP          = regexp.MustCompile(`^(?:\d*<|true\s*<|: *<|cat\s*<|exec \d*<>?)\s*/dev/tcp/([A-Za-z0-9.:_-]+)/(\d{1,5})$`)
+	processProbe    = regexp.MustCompile(`^(?:/\S*/)?(?:killall -0|killall -s 0|pkill -0 -x|pidof|pgrep -x) ([A-Za-z0-9_.-]{1,15})$`)
 )
 
 // Asks recognises commands that only ask whether a port is open or whether a program runs. It returns
 // the port or the program. Both are empty if the command does something else.
-func (c Command) Asks() (tcp, process string) {
-	line := silent.ReplaceAllString(strings.Join(c.Argv, " "), "")
+func (c Command) ProbeTarget() (tcp, process string) {
+	line := ignorableSyntax.ReplaceAllString(strings.Join(c.Argv, " "), "")
 	if m := devTCP.FindStringSubmatch(line); m != nil {
 		return net.JoinHostPort(m[1], m[2]), ""
 	}
-	if m := present.FindStringSubmatch(line); m != nil {
+	if m := processProbe.FindStringSubmatch(line); m != nil {
 		return "", m[1]
 	}
 	return "", ""
 }
 
 // With adds arguments to a command. This also works if the command is run by a shell.
-func With(argv []string, more ...string) []string {
+func AppendArgs(argv []string, more ...string) []string {
 	if len(argv) == 3 && argv[0] == "/bin/sh" && argv[1] == "-c" {
 		return []string{argv[0], argv[1], argv[2] + " " + Quote(more)}
 	}
@@ -64,7 +64,7 @@ func With(argv []string, more ...string) []string {
 }
 
 // InTurn returns one command that runs several commands one after the other.
-func InTurn(argvs [][]string) []string {
+func Chain(argvs [][]string) []string {
 	switch len(argvs) {
 	case 0:
 		return nil

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestProgram checks that a shell runs the commands that were written for a shell, and no others.
-func TestProgram(t *testing.T) {
+// TestExecArgs checks that a shell runs the commands that were written for a shell, and no others.
+func TestExecArgs(t *testing.T) {
 	for line, want := range map[string]string{
 		`script "/usr/bin/check a b"`:                       "/usr/bin/check|a|b",
 		`script "check 'a b'"`:                              "/usr/bin/env|check|a b",
@@ -24,24 +24,24 @@ func TestProgram(t *testing.T) {
 		`script "/usr/bin/test \"$(cat /run/state)\" = up"`: `/bin/sh|-c|/usr/bin/test "$(cat /run/state)" = up`,
 		`script /usr/bin/check 'two words' > /dev/null`:     "/bin/sh|-c|/usr/bin/check 'two words' > /dev/null",
 	} {
-		c, ok := Read(line)
+		c, ok := Parse(line)
 		if !ok {
 			t.Errorf("%s: no command", line)
 			continue
 		}
-		if got := strings.Join(c.Whole().Program(), "|"); got != want {
+		if got := strings.Join(c.WithTrailingArgs().ExecArgs(), "|"); got != want {
 			t.Errorf("%s\ngot  %s\nwant %s", line, got, want)
 		}
 	}
 	for _, line := range []string{`script`, `script ""`, `script "it's"`, `script " "`} {
-		if c, ok := Read(line); ok {
+		if c, ok := Parse(line); ok {
 			t.Errorf("%s: %q", line, c)
 		}
 	}
 }
 
-// TestAsks checks which commands are recognised as a question for a program or a port.
-func TestAsks(t *testing.T) {
+// TestProbeTarget checks which commands are recognised as a question for a program or a port.
+func TestProbeTarget(t *testing.T) {
 	for line, want := range map[string]string{
 		"killall -0 nginx":                          " nginx",
 		"/usr/bin/killall -0 nginx >/dev/null 2>&1": " nginx",
@@ -51,8 +51,8 @@ func TestAsks(t *testing.T) {
 		"killall -0 nginx || killall -0 apache2":    " ",
 		"killall nginx":                             " ",
 	} {
-		c, _ := Read(`script "` + line + `"`)
-		if tcp, process := c.Whole().Asks(); tcp+" "+process != want {
+		c, _ := Parse(`script "` + line + `"`)
+		if tcp, process := c.WithTrailingArgs().ProbeTarget(); tcp+" "+process != want {
 			t.Errorf("%s: %q %q, want %q", line, tcp, process, want)
 		}
 	}

@@ -16,80 +16,80 @@ type Command struct {
 	Argv []string // the program and the arguments that keepalived would start
 	// After has the words that follow a command in quotes. For a check they are arguments. For notify
 	// they are a user and a group.
-	After []string
+	Trailing []string
 }
 
 // Read reads a line with a keyword and a command. It returns false if there is no command, or if a quote
 // in it is not closed.
-func Read(line string) (c Command, ok bool) {
-	all, whole := split(straight.Replace(line))
-	if len(all) < 2 || !whole {
+func Parse(line string) (c Command, ok bool) {
+	all, closed := split(quoteReplacer.Replace(line))
+	if len(all) < 2 || !closed {
 		return c, false
 	}
-	c.Text, c.After = all[1], all[2:]
+	c.Text, c.Trailing = all[1], all[2:]
 	// The text is split a second time here. Doubled backslashes make sure that they are kept.
-	c.Argv, whole = split(strings.ReplaceAll(c.Text, `\`, `\\`))
-	return c, whole && len(c.Argv) > 0
+	c.Argv, closed = split(strings.ReplaceAll(c.Text, `\`, `\\`))
+	return c, closed && len(c.Argv) > 0
 }
 
 // Whole returns the command with the words of After as further arguments.
-func (c Command) Whole() Command {
-	for _, w := range c.After {
-		if !operator.MatchString(w) {
+func (c Command) WithTrailingArgs() Command {
+	for _, w := range c.Trailing {
+		if !shellOperator.MatchString(w) {
 			w = Quote([]string{w})
 		}
 		c.Text += " " + w
 	}
-	return Command{Text: c.Text, Argv: slices.Concat(c.Argv, c.After)}
+	return Command{Text: c.Text, Argv: slices.Concat(c.Argv, c.Trailing)}
 }
 
 // straight replaces the quotes that word processors and web pages write. keepalived takes them for
 // ordinary letters.
-var straight = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`, "‟", `"`, "‘", "'", "’", "'", "‚", "'", "‛", "'")
+var quoteReplacer = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`, "‟", `"`, "‘", "'", "’", "'", "‚", "'", "‛", "'")
 
 // split splits a text into words as keepalived does for commands. Both ' and " are quotes, and
 // backslashes mean the same as in C. whole is false if a quote is not closed.
-func split(s string) (out []string, whole bool) {
+func split(s string) (out []string, closed bool) {
 	var b strings.Builder
-	in, quote := false, byte(0)
+	inWord, quote := false, byte(0)
 	for i := 0; i < len(s); i++ {
 		c := s[i]
 		switch {
 		case c == '\\' && i+1 < len(s) && quote != '\'':
-			v, used := escape(s[i+1:])
+			v, used := decodeEscape(s[i+1:])
 			b.WriteByte(v)
 			i += used
-			in = true
+			inWord = true
 		case quote != 0 && c == quote:
 			quote = 0
 		case quote == 0 && (c == '"' || c == '\''):
-			quote, in = c, true
+			quote, inWord = c, true
 		case quote == 0 && (c == ' ' || c == '\t'):
-			if in {
+			if inWord {
 				out = append(out, b.String())
 				b.Reset()
 			}
-			in = false
+			inWord = false
 		default:
 			b.WriteByte(c)
-			in = true
+			inWord = true
 		}
 	}
-	if in {
+	if inWord {
 		out = append(out, b.String())
 	}
 	return out, quote == 0
 }
 
 // coded matches a letter that is written as a number in C, or as a control letter.
-var coded = regexp.MustCompile(`^(?:[0-7]{1,3}|x[0-9A-Fa-f]{1,2}|c.)`)
+var numericEscape = regexp.MustCompile(`^(?:[0-7]{1,3}|x[0-9A-Fa-f]{1,2}|c.)`)
 
 // escape returns the byte that the text after a backslash stands for, and how long that text is.
-func escape(s string) (byte, int) {
+func decodeEscape(s string) (byte, int) {
 	if i := strings.IndexByte("abEfnrtv", s[0]); i >= 0 {
 		return "\a\b\x1b\f\n\r\t\v"[i], 1
 	}
-	m := coded.FindString(s)
+	m := numericEscape.FindString(s)
 	if m == "" {
 		return s[0], 1
 	}

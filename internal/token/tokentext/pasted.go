@@ -14,11 +14,11 @@ import (
 )
 
 // longestAddress is how many letters an ADDRESS:PORT with a zone can have. A token has fewer, even if a link was put into it.
-const longestAddress = 80
+const maxAddressLen = 80
 
 // Seal returns the token with a checksum of it and its address behind it.
-func Seal(at netip.AddrPort, token []byte) []byte {
-	sum := crc32.ChecksumIEEE(append([]byte(at.String()), token...))
+func AppendChecksum(addr netip.AddrPort, token []byte) []byte {
+	sum := crc32.ChecksumIEEE(append([]byte(addr.String()), token...))
 	return binary.BigEndian.AppendUint32(slices.Clip(token), sum)
 }
 
@@ -26,12 +26,12 @@ func Seal(at netip.AddrPort, token []byte) []byte {
 // line, spaces, line ends, quotes, or a link. So decode gets each text that may be the token, with more behind it, and says by
 // the token's checksum whether it is one. A token has this many letters. The error continues a sentence about the line, and does
 // not contain the token, which may be a secret.
-func Line[T any](text string, letters int, decode func(at netip.AddrPort, token string) (T, bool)) (line T, err error) {
+func Parse[T any](text string, tokenLen int, decode func(at netip.AddrPort, token string) (T, bool)) (line T, err error) {
 	text = strings.Map(func(r rune) rune {
 		switch {
 		case r == '\u2010' || r == '\u2011' || r == '–':
 			return '-'
-		case humanize.Plain(r, "-_.:/[]%"):
+		case humanize.IsAlnumOr(r, "-_.:/[]%"):
 			return r
 		}
 		return -1
@@ -39,7 +39,7 @@ func Line[T any](text string, letters int, decode func(at netip.AddrPort, token 
 	if text == "" {
 		return line, errors.New("is empty")
 	}
-	most := -1 // the most letters that were found behind an address
+	maxFound := -1 // the most letters that were found behind an address
 	for i, r := range text {
 		if r != '/' {
 			continue
@@ -49,23 +49,23 @@ func Line[T any](text string, letters int, decode func(at netip.AddrPort, token 
 				return -1
 			}
 			return r
-		}, text[i:min(len(text), i+longestAddress)])
-		for from := max(0, i-longestAddress); from < i; from++ {
+		}, text[i:min(len(text), i+maxAddressLen)])
+		for from := max(0, i-maxAddressLen); from < i; from++ {
 			at, err := netip.ParseAddrPort(text[from:i])
 			if err != nil {
 				continue
 			}
-			if line, ok := decode(at, token[:min(len(token), letters)]); ok {
+			if line, ok := decode(at, token[:min(len(token), tokenLen)]); ok {
 				return line, nil
 			}
-			most = max(most, len(token))
+			maxFound = max(maxFound, len(token))
 		}
 	}
 	switch {
-	case most < 0:
+	case maxFound < 0:
 		return line, errors.New("has no ADDRESS:PORT/TOKEN in it")
-	case most < letters:
-		return line, fmt.Errorf("is cut off: its token has %d of %d letters", most, letters)
+	case maxFound < tokenLen:
+		return line, fmt.Errorf("is cut off: its token has %d of %d letters", maxFound, tokenLen)
 	}
 	return line, errors.New("was changed on its way, its checksum is wrong")
 }

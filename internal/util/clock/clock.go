@@ -19,12 +19,12 @@ func Now() election.Instant { return Read().Now }
 
 // Read reads both clocks.
 func Read() Reading {
-	boot, monotonic, raw := read(unix.CLOCK_BOOTTIME), read(unix.CLOCK_MONOTONIC), read(unix.CLOCK_MONOTONIC_RAW)
-	return Reading{Boot: Boottime(boot), Now: election.Instant(raw + slept.atLeast(boot-monotonic))}
+	boot, monotonic, raw := readClock(unix.CLOCK_BOOTTIME), readClock(unix.CLOCK_MONOTONIC), readClock(unix.CLOCK_MONOTONIC_RAW)
+	return Reading{Boot: Boottime(boot), Now: election.Instant(raw + suspended.observe(boot-monotonic))}
 }
 
 // read returns the value of a POSIX clock.
-func read(clock int32) time.Duration {
+func readClock(clock int32) time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(clock, &ts); err != nil {
 		panic(fmt.Sprintf("read clock %d, which every Linux has: %v", clock, err))
@@ -35,26 +35,26 @@ func read(clock int32) time.Duration {
 // A sleep is how long the host has slept since its boot. CLOCK_BOOTTIME is ahead of CLOCK_MONOTONIC by exactly that. But the two
 // are read one after the other, and the process may have to wait in between. So a pair of readings shows only that it was no less.
 // As it never becomes less either, the greatest value of all is right, and no instant is before an earlier one.
-type sleep struct{ atomic.Int64 }
+type suspendTracker struct{ atomic.Int64 }
 
-var slept = firstLook()
+var suspended = newSuspendTracker()
 
 // firstLook reads the two until that took less than a millisecond, which is at once unless the process had to wait. With a greater
 // error this process could begin with stamps that are older than the last ones of the process before it.
-func firstLook() *sleep {
-	s := &sleep{}
+func newSuspendTracker() *suspendTracker {
+	s := &suspendTracker{}
 	s.Store(math.MinInt64)
 	for {
-		boot := read(unix.CLOCK_BOOTTIME)
-		s.atLeast(boot - read(unix.CLOCK_MONOTONIC))
-		if read(unix.CLOCK_BOOTTIME)-boot < time.Millisecond {
+		boot := readClock(unix.CLOCK_BOOTTIME)
+		s.observe(boot - readClock(unix.CLOCK_MONOTONIC))
+		if readClock(unix.CLOCK_BOOTTIME)-boot < time.Millisecond {
 			return s
 		}
 	}
 }
 
 // atLeast notes a pair of readings, and returns the greatest value.
-func (s *sleep) atLeast(d time.Duration) time.Duration {
+func (s *suspendTracker) observe(d time.Duration) time.Duration {
 	for {
 		known := s.Load()
 		if int64(d) <= known {

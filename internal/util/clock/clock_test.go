@@ -25,12 +25,12 @@ func TestNow(t *testing.T) {
 	}
 }
 
-// TestSleep: a process that had to wait between two readings does not take that for sleep, nor forget what it knows.
-func TestSleep(t *testing.T) {
-	s := &sleep{}
+// TestSuspendTracker: a process that had to wait between two readings does not take that for sleep, nor forget what it knows.
+func TestSuspendTracker(t *testing.T) {
+	s := &suspendTracker{}
 	s.Store(math.MinInt64)
 	for i, c := range []struct{ seen, want time.Duration }{{-200, -200}, {-90, -90}, {-8_000_000, -90}, {3e9 - 70, 3e9 - 70}, {2e9, 3e9 - 70}, {3e9, 3e9}} {
-		if got := s.atLeast(c.seen); got != c.want {
+		if got := s.observe(c.seen); got != c.want {
 			t.Errorf("%d: after %d it is %d, want %d", i, c.seen, got, c.want)
 		}
 	}
@@ -39,11 +39,11 @@ func TestSleep(t *testing.T) {
 // rates are those at which the fence's clock may run.
 var rates = []float64{0.9, 0.917, 1, 1.1}
 
-// TestShutAt: the fence is shut at the deadline, however its clock is steered, and never much more than a tenth too early.
-func TestShutAt(t *testing.T) {
+// TestFenceDeadline: the fence is shut at the deadline, however its clock is steered, and never much more than a tenth too early.
+func TestFenceDeadline(t *testing.T) {
 	const boot, now = Boottime(7e9), election.Instant(5e9)
 	for _, left := range []time.Duration{1, 9, 3 * time.Millisecond, 250 * time.Millisecond, 30 * time.Second} {
-		entry := Reading{boot, now}.ShutAt(now.Add(left))
+		entry := Reading{boot, now}.FenceDeadline(now.Add(left))
 		for _, rate := range rates {
 			after := time.Duration(float64(entry-boot) / rate)
 			if after > left || after < time.Duration(float64(left)*0.9/rate)-2 {
@@ -51,10 +51,10 @@ func TestShutAt(t *testing.T) {
 			}
 		}
 	}
-	if got := (Reading{boot, now}).ShutAt(0); got != 0 {
+	if got := (Reading{boot, now}).FenceDeadline(0); got != 0 {
 		t.Errorf("no deadline became %v", got)
 	}
-	if got := (Reading{3, now}).ShutAt(1); got <= 0 || got > 3 {
+	if got := (Reading{3, now}).FenceDeadline(1); got <= 0 || got > 3 {
 		t.Errorf("a deadline that has long passed became %v", got)
 	}
 }
@@ -63,7 +63,7 @@ func TestShutAt(t *testing.T) {
 // fence has surely shut.
 func TestInherit(t *testing.T) {
 	const boot, now, lease = Boottime(7e9), election.Instant(5e9), 250 * time.Millisecond
-	entry := Reading{boot, now}.ShutAt(now.Add(lease))
+	entry := Reading{boot, now}.FenceDeadline(now.Add(lease))
 	for _, before := range rates { // of the new process
 		for _, after := range rates {
 			const passed = 100 * time.Millisecond

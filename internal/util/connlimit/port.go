@@ -9,13 +9,13 @@ import (
 )
 
 // NoPort explains why a port between the nodes cannot be opened. network is tcp or udp.
-func NoPort(network string, at netip.AddrPort, err error) error {
+func ListenError(network string, addr netip.AddrPort, err error) error {
 	advice := ""
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		advice = fmt.Sprintf("another process has this port (see `ss -ln%sp 'sport = :%d'`): stop it, or set another port in `address:` here and in `peers:` everywhere: ", network[:1], at.Port())
+		advice = fmt.Sprintf("another process has this port (see `ss -ln%sp 'sport = :%d'`): stop it, or set another port in `address:` here and in `peers:` everywhere: ", network[:1], addr.Port())
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		advice = fmt.Sprintf("no device of this host has the address %s: correct `address:`, or bring the device up first: ", at.Addr())
+		advice = fmt.Sprintf("no device of this host has the address %s: correct `address:`, or bring the device up first: ", addr.Addr())
 	}
-	return fmt.Errorf("listen on %s %s: %s%w", strings.ToUpper(network), at, advice, err)
+	return fmt.Errorf("listen on %s %s: %s%w", strings.ToUpper(network), addr, advice, err)
 }

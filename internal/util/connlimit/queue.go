@@ -15,8 +15,8 @@ type Queue struct {
 }
 
 // NewQueue returns the queue of a port. That many connections may wait in it.
-func NewQueue(port net.Listener, most int) *Queue {
-	return &Queue{addr: port.Addr(), ready: make(chan net.Conn, most)}
+func NewQueue(listener net.Listener, capacity int) *Queue {
+	return &Queue{addr: listener.Addr(), ready: make(chan net.Conn, capacity)}
 }
 
 // Put adds a connection to the queue. It returns false if the queue is closed or full.

@@ -18,24 +18,24 @@ import (
 // A Gate has such connections. One address may have only a part of the places, and the last part is reserved for addresses that have none. So
 // strangers with few addresses cannot keep others out, not even others behind the same address translation: if an address has its part, its
 // oldest connection makes room for the next one. A Gate may be used concurrently.
-type Gate struct {
-	Most  int            // how many there may be at the same time
-	OfOne int            // how many of them one address may have
-	Out   func(net.Conn) // is told which connections had to go; may be nil
+type Limiter struct {
+	MaxTotal   int            // how many there may be at the same time
+	MaxPerAddr int            // how many of them one address may have
+	OnDrop     func(net.Conn) // is told which connections had to go; may be nil
 
-	mu    sync.Mutex
-	total int
-	of    map[netip.Addr][]*net.Conn // the oldest first; by pointer, since not every connection can be compared
+	mu     sync.Mutex
+	total  int
+	byAddr map[netip.Addr][]*net.Conn // the oldest first; by pointer, since not every connection can be compared
 }
 
 // Serve takes connections from a port until ctx ends, and returns when all is done that it has begun. Each connection has a goroutine of its own,
 // so that a slow stranger delays nobody. That calls known as soon as it knows who has opened the connection. Until then the end of ctx closes it.
-func (g *Gate) Serve(ctx context.Context, port net.Listener, log *slog.Logger, each func(conn net.Conn, known func())) error {
-	var all sync.WaitGroup
-	defer all.Wait()
-	const first = 5 * time.Millisecond
-	for pause := first; ; {
-		conn, err := port.Accept()
+func (l *Limiter) Serve(ctx context.Context, listener net.Listener, log *slog.Logger, handle func(conn net.Conn, authenticated func())) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	const minBackoff = 5 * time.Millisecond
+	for backoff := minBackoff; ; {
+		conn, err := listener.Accept()
 		switch {
 		case ctx.Err() != nil:
 			if err == nil {
@@ -46,61 +46,61 @@ func (g *Gate) Serve(ctx context.Context, port net.Listener, log *slog.Logger, e
 			return fmt.Errorf("accept connections: %w", err)
 		case err != nil: // mostly a lack of file descriptors, which passes
 			log.Warn("cannot accept a connection", "error", err)
-			syncx.After(ctx, pause)
-			pause = min(2*pause, time.Second)
+			syncx.Sleep(ctx, backoff)
+			backoff = min(2*backoff, time.Second)
 			continue
 		}
-		pause = first
+		backoff = minBackoff
 		from, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
-		out := g.enter(from.Addr().Unmap(), &conn)
-		if out != nil {
-			_ = (*out).Close() // its goroutine ends by that
-			if g.Out != nil {
-				g.Out(*out)
+		dropped := l.admit(from.Addr().Unmap(), &conn)
+		if dropped != nil {
+			_ = (*dropped).Close() // its goroutine ends by that
+			if l.OnDrop != nil {
+				l.OnDrop(*dropped)
 			}
 		}
-		if out != &conn {
-			all.Go(func() {
+		if dropped != &conn {
+			wg.Go(func() {
 				stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-				known := func() { stop(); g.leave(from.Addr().Unmap(), &conn) }
-				defer known()
-				each(conn, known)
+				authenticated := func() { stop(); l.release(from.Addr().Unmap(), &conn) }
+				defer authenticated()
+				handle(conn, authenticated)
 			})
 		}
 	}
 }
 
 // enter takes a connection in. It returns the one that has to go, if any: an older one, or this one itself.
-func (g *Gate) enter(a netip.Addr, conn *net.Conn) (out *net.Conn) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.of == nil {
-		g.of = map[netip.Addr][]*net.Conn{}
+func (l *Limiter) admit(a netip.Addr, conn *net.Conn) (dropped *net.Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.byAddr == nil {
+		l.byAddr = map[netip.Addr][]*net.Conn{}
 	}
-	all := g.of[a]
+	all := l.byAddr[a]
 	switch n := len(all); {
-	case n >= g.OfOne || n > 0 && g.total >= g.Most-g.OfOne:
-		out, all = all[0], all[1:]
-	case g.total >= g.Most:
+	case n >= l.MaxPerAddr || n > 0 && l.total >= l.MaxTotal-l.MaxPerAddr:
+		dropped, all = all[0], all[1:]
+	case l.total >= l.MaxTotal:
 		return conn
 	default:
-		g.total++
+		l.total++
 	}
-	g.of[a] = append(all, conn)
-	return out
+	l.byAddr[a] = append(all, conn)
+	return dropped
 }
 
 // leave takes a connection out, because it has ended or it is known now who has opened it.
-func (g *Gate) leave(a netip.Addr, conn *net.Conn) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	i := slices.Index(g.of[a], conn)
+func (l *Limiter) release(a netip.Addr, conn *net.Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	i := slices.Index(l.byAddr[a], conn)
 	if i < 0 {
 		return // it had to go
 	}
-	g.total--
-	g.of[a] = slices.Delete(slices.Clone(g.of[a]), i, i+1)
-	if len(g.of[a]) == 0 {
-		delete(g.of, a)
+	l.total--
+	l.byAddr[a] = slices.Delete(slices.Clone(l.byAddr[a]), i, i+1)
+	if len(l.byAddr[a]) == 0 {
+		delete(l.byAddr, a)
 	}
 }

@@ -50,4 +50,4 @@ var reasons = map[string]string{
 }
 
 // Reason returns what the name of a reason means. It is empty if this version does not know the name.
-func Reason(name string) string { return reasons[name] }
+func DescribeReason(name string) string { return reasons[name] }

@@ -22,7 +22,7 @@ func TestReasons(t *testing.T) {
 		named = append(named, c.String())
 	}
 	for _, name := range named {
-		if humanize.Reason(name) == "" {
+		if humanize.DescribeReason(name) == "" {
 			t.Errorf("there is no %s in the list", name)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-func TestLengths(t *testing.T) {
+func TestDurationFormats(t *testing.T) {
 	for _, tc := range []struct {
 		ms                            float64
 		exact, tenths, glance, number string
@@ -24,16 +24,16 @@ func TestLengths(t *testing.T) {
 		{60_000, "1 min", "60000.0 ms", "60.0 s", "60000"},
 		{90_000, "90 s", "90000.0 ms", "90.0 s", "90000"},
 	} {
-		if got := Exact(tc.ms); got != tc.exact {
+		if got := PreciseDuration(tc.ms); got != tc.exact {
 			t.Errorf("Exact(%v) = %q, want %q", tc.ms, got, tc.exact)
 		}
-		if got := Tenths(tc.ms); got != tc.tenths {
+		if got := FixedMillis(tc.ms); got != tc.tenths {
 			t.Errorf("Tenths(%v) = %q, want %q", tc.ms, got, tc.tenths)
 		}
-		if got := Glance(tc.ms); got != tc.glance {
+		if got := ShortDuration(tc.ms); got != tc.glance {
 			t.Errorf("Glance(%v) = %q, want %q", tc.ms, got, tc.glance)
 		}
-		if got := Number(tc.ms); got != tc.number {
+		if got := BareMillis(tc.ms); got != tc.number {
 			t.Errorf("Number(%v) = %q, want %q", tc.ms, got, tc.number)
 		}
 	}
@@ -65,20 +65,20 @@ func TestReasonsInManual(t *testing.T) {
 	}
 }
 
-// TestAdvice: in a container nobody is told to type what only systemd has.
-func TestAdvice(t *testing.T) {
+// TestAdaptAdvice: in a container nobody is told to type what only systemd has.
+func TestAdaptAdvice(t *testing.T) {
 	const text = "correct that; then systemctl start quorate: journalctl -u quorate says more"
-	if got := Advice(text); got != text {
+	if got := AdaptAdvice(text); got != text {
 		t.Errorf("with systemd: %q", got)
 	}
-	defer func() { elsewhere = nil }()
-	WithoutSystemd()
+	defer func() { noSystemdReplacer = nil }()
+	DisableSystemdAdvice()
 	for said, want := range map[string]string{
 		text: "correct that; then start the daemon: the daemon's log says more",
 		"restart the daemon with the installed one (systemctl restart quorate)": "restart the daemon with the installed one",
 		"look at systemctl status quorate there":                                "look at the daemon's log there",
 	} {
-		if got := Advice(said); got != want {
+		if got := AdaptAdvice(said); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

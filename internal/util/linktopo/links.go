@@ -13,7 +13,7 @@ import (
 // whose own frames are judged at the bridge, the pairs and taps of containers and virtual machines, bridges that have
 // no other ports, and devices that lead nowhere. The ports of a bond count as devices of their own, because in some
 // modes the bond's driver answers ARP on a port.
-func Inside(list []netlink.Link) map[int]bool {
+func HostInternal(list []netlink.Link) map[int]bool {
 	kind, inside := map[int]string{}, map[int]bool{}
 	for _, l := range list {
 		kind[l.Attrs().Index] = l.Type()
@@ -42,23 +42,23 @@ func Inside(list []netlink.Link) map[int]bool {
 // cluster's link-local addresses is another address. While a named device is missing, it may be any, and the value is false.
 //
 //quorate:rule other-link
-func Elsewhere(list []netlink.Link, names []string) map[vipctl.Place]bool {
-	on, own := linksOf(list), map[int]bool{1: true} // the loopback device, which has this number everywhere, is on no link
+func OtherLinks(list []netlink.Link, names []string) map[vipctl.Place]bool {
+	sets, own := groupByLink(list), map[int]bool{1: true} // the loopback device, which has this number everywhere, is on no link
 	ports, missing := map[int][]int{}, slicesx.Set(names)
 	for _, l := range list {
 		a := l.Attrs()
 		ports[a.MasterIndex] = append(ports[a.MasterIndex], a.Index)
 		for _, name := range append([]string{a.Name}, a.AltNames...) {
 			if missing[name] {
-				own[on.find(a.Index)] = true
+				own[sets.find(a.Index)] = true
 				delete(missing, name)
 			}
 		}
 	}
-	inside, out := Inside(list), map[vipctl.Place]bool{}
+	inside, out := HostInternal(list), map[vipctl.Place]bool{}
 	for _, l := range list {
 		a := l.Attrs()
-		if own[on.find(a.Index)] {
+		if own[sets.find(a.Index)] {
 			continue
 		}
 		bridge := l.Type() == "bridge" || a.MasterIndex != 0 // the other end of a pair by itself may be on any LAN
@@ -77,46 +77,46 @@ func Elsewhere(list []netlink.Link, names []string) map[vipctl.Place]bool {
 }
 
 // links has for each device another one on the same link, or the device itself.
-type links map[int]int
+type linkSets map[int]int
 
 // linksOf finds out which devices are on one link, because the host passes frames between them without a router: a bridge or
 // bond with its ports, what stands on a device with a hardware address of its own, and the two ends of a pair. A VLAN is a link of
 // its own. The kernel does not say what Open vSwitch connects, so all of that counts as one link.
-func linksOf(list []netlink.Link) links {
-	on, kind, ovs := links{}, map[int]string{}, 0
+func groupByLink(list []netlink.Link) linkSets {
+	sets, kind, ovs := linkSets{}, map[int]string{}, 0
 	for _, l := range list {
-		on[l.Attrs().Index], kind[l.Attrs().Index] = l.Attrs().Index, l.Type()
+		sets[l.Attrs().Index], kind[l.Attrs().Index] = l.Attrs().Index, l.Type()
 	}
 	for _, l := range list {
 		a := l.Attrs()
 		if kind[a.MasterIndex] != "vrf" { // that routes between its ports
-			on.join(a.Index, a.MasterIndex)
+			sets.union(a.Index, a.MasterIndex)
 		}
 		switch l.Type() {
 		case "macvlan", "macvtap", "ipvlan", "ipvtap", "veth":
 			if a.NetNsID < 0 { // else the number is that of a device in another namespace
-				on.join(a.Index, a.ParentIndex)
+				sets.union(a.Index, a.ParentIndex)
 			}
 		case "openvswitch":
-			on.join(a.Index, ovs)
+			sets.union(a.Index, ovs)
 			ovs = a.Index
 		}
 	}
-	return on
+	return sets
 }
 
 // find returns the device that stands for the link.
-func (on links) find(index int) int {
-	for on[index] != index {
-		on[index] = on[on[index]]
-		index = on[index]
+func (s linkSets) find(index int) int {
+	for s[index] != index {
+		s[index] = s[s[index]]
+		index = s[index]
 	}
 	return index
 }
 
 // join notes that two devices are on one link, if there are both.
-func (on links) join(a, b int) {
-	if _, there := on[b]; there {
-		on[on.find(a)] = on.find(b)
+func (s linkSets) union(a, b int) {
+	if _, ok := s[b]; ok {
+		s[s.find(a)] = s.find(b)
 	}
 }

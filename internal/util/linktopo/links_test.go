@@ -9,9 +9,9 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// TestElsewhere has the devices of several hosts. The cluster has fe80::1 on the device "lan", so that address is somebody else's on
+// TestOtherLinks has the devices of several hosts. The cluster has fe80::1 on the device "lan", so that address is somebody else's on
 // every device that is named, and in doubt on no other.
-func TestElsewhere(t *testing.T) {
+func TestOtherLinks(t *testing.T) {
 	at := func(index int, name string, master, parent int) netlink.LinkAttrs {
 		a := netlink.NewLinkAttrs()
 		a.Index, a.Name, a.MasterIndex, a.ParentIndex = index, name, master, parent
@@ -50,7 +50,7 @@ func TestElsewhere(t *testing.T) {
 			&netlink.GenericLink{LinkAttrs: at(4, "lan", 0, 0), LinkType: "openvswitch"}, &netlink.GenericLink{LinkAttrs: at(5, "br-int", 0, 0), LinkType: "openvswitch"}},
 			map[vipctl.Place]bool{}},
 	} {
-		if d := cmp.Diff(c.want, Elsewhere(c.devices, []string{"lan"})); d != "" {
+		if d := cmp.Diff(c.want, OtherLinks(c.devices, []string{"lan"})); d != "" {
 			t.Errorf("%s: -want +got\n%s", name, d)
 		}
 	}

@@ -9,36 +9,36 @@ import (
 
 const (
 	// every is how often the same problem is logged.
-	every = time.Minute
+	logInterval = time.Minute
 	// most is how many problems are remembered. Strangers may cause any number of them.
-	most = 256
+	maxKeys = 256
 )
 
 // A Log remembers what was logged lately. The zero value is ready to use, from any goroutine.
-type Log struct {
+type Limiter struct {
 	mu   sync.Mutex
 	last map[string]time.Time
 }
 
 // Allow reports whether it has not allowed the same what within the last minute.
-func (l *Log) Allow(what string) bool { return l.AllowAt(time.Now(), what) }
+func (l *Limiter) Allow(key string) bool { return l.AllowAt(time.Now(), key) }
 
 // AllowAt does the same for a caller with a clock of its own.
-func (l *Log) AllowAt(now time.Time, what string) bool {
+func (l *Limiter) AllowAt(now time.Time, key string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if last, said := l.last[what]; said && now.Sub(last) < every {
+	if last, ok := l.last[key]; ok && now.Sub(last) < logInterval {
 		return false
 	}
-	if l.last == nil || len(l.last) >= most {
+	if l.last == nil || len(l.last) >= maxKeys {
 		l.last = map[string]time.Time{}
 	}
-	l.last[what] = now
+	l.last[key] = now
 	return true
 }
 
 // Counts returns how often each kind of problem was counted. The first count is that of 0, which is no kind.
-func Counts[K ~uint8](counts []atomic.Uint64) map[K]uint64 {
+func SnapshotCounts[K ~uint8](counts []atomic.Uint64) map[K]uint64 {
 	out := map[K]uint64{}
 	for i := 1; i < len(counts); i++ {
 		out[K(i)] = counts[i].Load()

@@ -7,19 +7,19 @@ import (
 )
 
 func TestAllow(t *testing.T) {
-	var l Log
+	var l Limiter
 	now := time.Unix(1_800_000_000, 0)
 	for i := range 180 {
 		if got, want := l.AllowAt(now.Add(time.Duration(i)*time.Second), "disk"), i%60 == 0; got != want {
 			t.Errorf("after %d s: %v, want %v", i, got, want)
 		}
 	}
-	for i := range 10 * most {
+	for i := range 10 * maxKeys {
 		if !l.AllowAt(now, strconv.Itoa(i)) {
 			t.Errorf("the first of problem %d is not allowed", i)
 		}
 	}
-	if len(l.last) > most {
-		t.Errorf("remembers %d problems, want %d at most", len(l.last), most)
+	if len(l.last) > maxKeys {
+		t.Errorf("remembers %d problems, want %d at most", len(l.last), maxKeys)
 	}
 }

@@ -26,11 +26,11 @@ const MaxSize = 64 << 20
 type File struct {
 	log *slog.Logger
 
-	mu      sync.Mutex
-	file    *os.File
-	mapping []byte // MaxSize bytes of address space; nil after Close
-	tried   int64  // the file size at the last attempt to lock
-	warned  bool
+	mu            sync.Mutex
+	file          *os.File
+	mapping       []byte // MaxSize bytes of address space; nil after Close
+	attemptedSize int64  // the file size at the last attempt to lock
+	warned        bool
 }
 
 // Lock locks the file at path. A failure is logged and not returned, because the caller continues
@@ -69,15 +69,15 @@ func (f *File) Extend() {
 
 func (f *File) extend() error {
 	info, err := f.file.Stat()
-	if err != nil || info.Size() <= f.tried {
+	if err != nil || info.Size() <= f.attemptedSize {
 		return err
 	}
-	f.tried = info.Size()
-	if err := unix.Mlock(f.mapping[:min(f.tried, MaxSize)]); err != nil {
-		return fmt.Errorf("lock %d bytes: %w; raise the limit for locked memory (ulimit -l) or grant CAP_IPC_LOCK", f.tried, err)
+	f.attemptedSize = info.Size()
+	if err := unix.Mlock(f.mapping[:min(f.attemptedSize, MaxSize)]); err != nil {
+		return fmt.Errorf("lock %d bytes: %w; raise the limit for locked memory (ulimit -l) or grant CAP_IPC_LOCK", f.attemptedSize, err)
 	}
-	if f.tried > MaxSize {
-		return fmt.Errorf("the file has %d bytes, and only the first %d are locked", f.tried, MaxSize)
+	if f.attemptedSize > MaxSize {
+		return fmt.Errorf("the file has %d bytes, and only the first %d are locked", f.attemptedSize, MaxSize)
 	}
 	return nil
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/quorate/quorate/tests/testutil/resident"
 )
 
-func TestLockFollowsTheFile(t *testing.T) {
+func TestLockGrowsWithFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	var logged bytes.Buffer
 	must.Do(t, os.WriteFile(path, make([]byte, 64<<10), 0o600))
 	f := Lock(path, slog.New(slog.NewTextHandler(&logged, nil)))
 	want := func(when string, size int64) {
 		t.Helper()
-		if got := resident.Locked(t, os.Getpid(), path); got != size {
+		if got := resident.LockedBytes(t, os.Getpid(), path); got != size {
 			t.Errorf("%s: %d bytes are locked, want %d; log: %s", when, got, size, &logged)
 		}
 	}
@@ -51,7 +51,7 @@ func TestLockWarnsOnce(t *testing.T) {
 	if n := strings.Count(logged.String(), "cannot lock the database"); n != 1 {
 		t.Errorf("%d warnings, want 1:\n%s", n, &logged)
 	}
-	if got := resident.Locked(t, os.Getpid(), path); got > MaxSize {
+	if got := resident.LockedBytes(t, os.Getpid(), path); got > MaxSize {
 		t.Errorf("%d bytes are locked, want at most %d", got, MaxSize)
 	}
 }

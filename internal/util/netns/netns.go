@@ -20,11 +20,11 @@ type Handle struct {
 	ino  uint64
 }
 
-const self = "/proc/thread-self/ns/net"
+const threadNSPath = "/proc/thread-self/ns/net"
 
 // Current returns the network namespace of the calling thread.
 func Current() (*Handle, error) {
-	f, err := os.Open(self)
+	f, err := os.Open(threadNSPath)
 	if err != nil {
 		return nil, fmt.Errorf("open this thread's network namespace (is /proc mounted?): %w", err)
 	}
@@ -37,12 +37,12 @@ func Current() (*Handle, error) {
 
 // New makes an empty network namespace, which lives until the last handle, process or device link that needs it is gone. It needs
 // CAP_SYS_ADMIN.
-func New() (made *Handle, err error) {
-	home, err := Current()
+func New() (ns *Handle, err error) {
+	origin, err := Current()
 	if err != nil {
 		return nil, err
 	}
-	defer home.Close()
+	defer origin.Close()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -50,16 +50,16 @@ func New() (made *Handle, err error) {
 		if err = unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			err = fmt.Errorf("make a network namespace: %w", err)
 		} else {
-			made, err = Current()
+			ns, err = Current()
 		}
 		// A thread that stays locked ends with its goroutine, but not the first one of the process. That one would stay in the new
 		// namespace, and all who look at the process from outside would take it for the daemon's.
-		if unix.Setns(home.Fd(), unix.CLONE_NEWNET) == nil {
+		if unix.Setns(origin.Fd(), unix.CLONE_NEWNET) == nil {
 			runtime.UnlockOSThread()
 		}
 	}()
 	<-done
-	return made, err
+	return ns, err
 }
 
 // Fd is the descriptor of the namespace, for netlink messages that name one.
@@ -82,20 +82,20 @@ func (h *Handle) Do(f func() error) error {
 		}
 	}()
 	var st unix.Stat_t
-	if err := unix.Stat(self, &st); err != nil {
+	if err := unix.Stat(threadNSPath, &st); err != nil {
 		return fmt.Errorf("identify this thread's network namespace: %w", err)
 	}
 	if st.Ino == h.ino {
 		return f()
 	}
-	home, err := os.Open(self)
+	origin, err := os.Open(threadNSPath)
 	if err != nil {
 		return fmt.Errorf("open this thread's network namespace: %w", err)
 	}
-	defer home.Close()
+	defer origin.Close()
 	if err := unix.Setns(h.Fd(), unix.CLONE_NEWNET); err != nil {
 		return fmt.Errorf("enter the network namespace: %w", err)
 	}
-	defer func() { unlock = unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil }()
+	defer func() { unlock = unix.Setns(int(origin.Fd()), unix.CLONE_NEWNET) == nil }()
 	return f()
 }

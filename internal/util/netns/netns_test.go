@@ -12,7 +12,7 @@ import (
 
 // TestNew: whichever thread makes a namespace, the process stays in its own one.
 func TestNew(t *testing.T) {
-	nstest.NeedRoot(t)
+	nstest.RequireRoot(t)
 	const process, thread = "/proc/self/ns/net", "/proc/thread-self/ns/net"
 	was := must.Get(os.Readlink(process))(t)
 	for range 20 {

@@ -23,30 +23,30 @@ import (
 
 // A Hider replaces each secret by a name. The same secret always gets the same name, so that equal values stay equal. The zero
 // value is ready for use. It may be used concurrently.
-type Hider struct {
-	mu    sync.Mutex
-	names map[string]string
+type Redactor struct {
+	mu           sync.Mutex
+	placeholders map[string]string
 }
 
 // Name returns the name for a secret, and has Scrub look for it. It is not longer than a VRRP password may be.
-func (h *Hider) Name(s string) string {
+func (r *Redactor) Placeholder(s string) string {
 	if s == "" {
 		return ""
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.names == nil {
-		h.names = map[string]string{}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.placeholders == nil {
+		r.placeholders = map[string]string{}
 	}
-	if h.names[s] == "" {
-		number := fmt.Sprintf("%02d", len(h.names)+1)
-		h.names[strings.Clone(s)] = "hidden"[:8-min(len(number), 8)] + number
+	if r.placeholders[s] == "" {
+		number := fmt.Sprintf("%02d", len(r.placeholders)+1)
+		r.placeholders[strings.Clone(s)] = "hidden"[:8-min(len(number), 8)] + number
 	}
-	return h.names[s]
+	return r.placeholders[s]
 }
 
 // field returns the value of a struct's field without its secret.
-func (h *Hider) field(f reflect.StructField, v reflect.Value) reflect.Value {
+func (r *Redactor) redactField(f reflect.StructField, v reflect.Value) reflect.Value {
 	tag, ok := f.Tag.Lookup("secret")
 	if !ok || v.IsZero() {
 		return v
@@ -54,83 +54,85 @@ func (h *Hider) field(f reflect.StructField, v reflect.Value) reflect.Value {
 	out := reflect.New(v.Type()).Elem()
 	switch {
 	case tag == "all" && v.Kind() == reflect.String:
-		out.SetString(h.Name(v.String()))
+		out.SetString(r.Placeholder(v.String()))
 	case tag == "all" && v.Kind() == reflect.Array && v.Type().Elem().Kind() == reflect.Uint8: // the text is filled up with zeros
 		text := make([]byte, v.Len())
 		reflect.Copy(reflect.ValueOf(text), v)
-		reflect.Copy(out, reflect.ValueOf([]byte(h.Name(strings.TrimRight(string(text), "\x00")))))
+		reflect.Copy(out, reflect.ValueOf([]byte(r.Placeholder(strings.TrimRight(string(text), "\x00")))))
 	case tag == "url" && v.Kind() == reflect.String:
-		out.SetString(h.url(v.String()))
+		out.SetString(r.redactURL(v.String()))
 	case tag == "arguments" && v.Type() == reflect.TypeFor[[]string]():
 		words := slices.Clone(v.Interface().([]string))
 		for i := 1; i < len(words); i++ {
-			words[i] = h.Name(words[i])
+			words[i] = r.Placeholder(words[i])
 		}
 		out.Set(reflect.ValueOf(words))
 	default: // the whole value is left out
 		if text, ok := v.Interface().(encoding.TextMarshaler); ok { // Scrub must know it all the same
 			b, _ := text.MarshalText()
-			h.Name(string(b))
+			r.Placeholder(string(b))
 		}
 	}
 	return out
 }
 
 // url hides everything in a URL but scheme and host.
-func (h *Hider) url(text string) string {
+func (r *Redactor) redactURL(text string) string {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" {
-		return h.Name(text)
+		return r.Placeholder(text)
 	}
 	for _, part := range append(strings.Split(u.Path, "/"), u.RawQuery) {
-		h.Name(part)
+		r.Placeholder(part)
 	}
 	password, _ := u.User.Password() // both are empty if there is no user
-	h.Name(u.User.Username())
-	h.Name(password)
+	r.Placeholder(u.User.Username())
+	r.Placeholder(password)
 	for _, values := range u.Query() {
 		for _, v := range values {
-			h.Name(v)
+			r.Placeholder(v)
 		}
 	}
 	origin := u.Scheme + "://" + u.Host + "/"
 	if rest := strings.TrimPrefix(text, origin); rest != "" && rest != text || u.User != nil {
-		return origin + h.Name(text)
+		return origin + r.Placeholder(text)
 	}
 	return text
 }
 
 // Of returns a copy of a value, such as a configuration, without its secrets.
-func Of[T any](h *Hider, v T) T { return h.copy(reflect.ValueOf(&v).Elem()).Interface().(T) }
+func Copy[T any](r *Redactor, v T) T {
+	return r.redactValue(reflect.ValueOf(&v).Elem()).Interface().(T)
+}
 
-func (h *Hider) copy(v reflect.Value) reflect.Value {
+func (r *Redactor) redactValue(v reflect.Value) reflect.Value {
 	out := reflect.New(v.Type()).Elem()
 	out.Set(v)
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() {
-				out.Field(i).Set(h.copy(h.field(f, v.Field(i))))
+				out.Field(i).Set(r.redactValue(r.redactField(f, v.Field(i))))
 			}
 		}
 	case reflect.Pointer:
 		if !v.IsNil() {
 			out.Set(reflect.New(v.Type().Elem()))
-			out.Elem().Set(h.copy(v.Elem()))
+			out.Elem().Set(r.redactValue(v.Elem()))
 		}
 	case reflect.Slice:
 		if !v.IsNil() {
 			out.Set(reflect.MakeSlice(v.Type(), v.Len(), v.Len()))
 		}
 		for i := range v.Len() {
-			out.Index(i).Set(h.copy(v.Index(i)))
+			out.Index(i).Set(r.redactValue(v.Index(i)))
 		}
 	case reflect.Map:
 		if !v.IsNil() {
 			out.Set(reflect.MakeMapWithSize(v.Type(), v.Len()))
 		}
 		for k, e := range v.Seq2() {
-			out.SetMapIndex(k, h.copy(e))
+			out.SetMapIndex(k, r.redactValue(e))
 		}
 	}
 	return out
@@ -138,11 +140,11 @@ func (h *Hider) copy(v reflect.Value) reflect.Value {
 
 // Scrub replaces every secret that was hidden before in a text, such as a line of a log or an answer in JSON. It only looks for
 // values that look like secrets, because an argument may be an ordinary word that often appears in the text.
-func (h *Hider) Scrub(text []byte) []byte {
-	h.mu.Lock()
+func (r *Redactor) Scrub(text []byte) []byte {
+	r.mu.Lock()
 	var pairs [][]string
-	for s, name := range h.names {
-		if !tellsMuch(s) {
+	for s, name := range r.placeholders {
+		if !looksLikeSecret(s) {
 			continue
 		}
 		quoted, err := json.Marshal(s)
@@ -153,7 +155,7 @@ func (h *Hider) Scrub(text []byte) []byte {
 			pairs = append(pairs, []string{form, name})
 		}
 	}
-	h.mu.Unlock()
+	r.mu.Unlock()
 	if len(pairs) == 0 {
 		return text
 	}
@@ -163,7 +165,7 @@ func (h *Hider) Scrub(text []byte) []byte {
 }
 
 // tellsMuch reports whether a value looks like a secret: it contains both letters and digits, or it is long and not a path.
-func tellsMuch(s string) bool {
+func looksLikeSecret(s string) bool {
 	digits := strings.ContainsAny(s, "0123456789")
 	letters := strings.ContainsFunc(s, func(r rune) bool { return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' })
 	return len(s) >= 6 && digits && letters || len(s) >= 16 && !strings.HasPrefix(s, "/")

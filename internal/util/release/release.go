@@ -10,25 +10,25 @@ import (
 )
 
 //go:embed VERSION
-var file string
+var versionFile string
 
 // Next is the release that is being made, or was made last: the one place that says it.
-func Next() string { return strings.TrimSpace(file) }
+func BaseVersion() string { return strings.TrimSpace(versionFile) }
 
 // tagged is a version that Go knows by a tag, and made is one that it makes up where there is none.
 var (
-	tagged = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z]+)?$`)
-	made   = regexp.MustCompile(`^v.*[-.](\d{8})(\d{6})-([0-9a-f]{7})[0-9a-f]{5}$`)
+	taggedVersionRE = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z]+)?$`)
+	pseudoVersionRE = regexp.MustCompile(`^v.*[-.](\d{8})(\d{6})-([0-9a-f]{7})[0-9a-f]{5}$`)
 )
 
 // Of is the version of a program that was built without the Makefile, as with go install, in the form that
 // deploy/version.sh gives it.
-func Of(b *debug.BuildInfo) string {
-	v, changed := strings.CutSuffix(b.Main.Version, "+dirty")
-	at, commit := "", ""
-	if m := made.FindStringSubmatch(v); m != nil {
-		at, commit = m[1]+"."+m[2], m[3]
-	} else if tagged.MatchString(v) && !changed {
+func FromBuildInfo(b *debug.BuildInfo) string {
+	v, dirty := strings.CutSuffix(b.Main.Version, "+dirty")
+	timestamp, commit := "", ""
+	if m := pseudoVersionRE.FindStringSubmatch(v); m != nil {
+		timestamp, commit = m[1]+"."+m[2], m[3]
+	} else if taggedVersionRE.MatchString(v) && !dirty {
 		return strings.Replace(v[1:], "-", "~", 1)
 	}
 	for _, s := range b.Settings {
@@ -37,17 +37,17 @@ func Of(b *debug.BuildInfo) string {
 			commit = s.Value[:min(len(s.Value), 7)]
 		case "vcs.time":
 			if t, err := time.Parse(time.RFC3339, s.Value); err == nil {
-				at = t.UTC().Format("20060102.150405")
+				timestamp = t.UTC().Format("20060102.150405")
 			}
 		case "vcs.modified":
-			changed = s.Value == "true"
+			dirty = s.Value == "true"
 		}
 	}
-	out := Next() + "~dev"
+	out := BaseVersion() + "~dev"
 	if commit != "" {
-		out += at + "." + commit
+		out += timestamp + "." + commit
 	}
-	if changed {
+	if dirty {
 		out += ".dirty"
 	}
 	return out

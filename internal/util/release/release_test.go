@@ -11,13 +11,13 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-func TestOf(t *testing.T) {
+func TestFromBuildInfo(t *testing.T) {
 	vcs := func(revision, modified string) []debug.BuildSetting {
 		return []debug.BuildSetting{{Key: "vcs", Value: "git"}, {Key: "vcs.revision", Value: revision}, {Key: "vcs.time", Value: "2026-12-20T17:14:01Z"},
 			{Key: "vcs.modified", Value: modified}}
 	}
 	const commit = "4b455dd0123456789abcdef0123456789abcdef0"
-	dev := Next() + "~dev"
+	dev := BaseVersion() + "~dev"
 	for name, tc := range map[string]struct {
 		version  string
 		settings []debug.BuildSetting
@@ -33,15 +33,15 @@ func TestOf(t *testing.T) {
 	} {
 		b := &debug.BuildInfo{Settings: tc.settings}
 		b.Main.Version = tc.version
-		if got := Of(b); got != tc.want {
+		if got := FromBuildInfo(b); got != tc.want {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
 		}
 	}
 }
 
-// TestOrder: deploy/version.sh names the builds of a history so that dpkg and rpm take each for an upgrade of the one
+// TestVersionOrder: deploy/version.sh names the builds of a history so that dpkg and rpm take each for an upgrade of the one
 // before, and the packages from before there were releases for the oldest.
-func TestOrder(t *testing.T) {
+func TestVersionOrder(t *testing.T) {
 	dir := t.TempDir()
 	script := must.Get(os.ReadFile("../../../deploy/version.sh"))(t)
 	write := func(name, text string) {

@@ -6,7 +6,7 @@ import (
 )
 
 // Long lists are compared in another way than short ones, with the same result.
-func TestMinus(t *testing.T) {
+func TestDifference(t *testing.T) {
 	for _, n := range []int{4, 1000} {
 		var all, even, odd []int
 		for i := range n {
@@ -17,7 +17,7 @@ func TestMinus(t *testing.T) {
 				odd = append(odd, i)
 			}
 		}
-		if got := Minus(all, even); !slices.Equal(got, odd) {
+		if got := Difference(all, even); !slices.Equal(got, odd) {
 			t.Errorf("of %d: %v", n, got)
 		}
 	}

@@ -19,7 +19,7 @@ type account struct {
 }
 
 // lookUp finds an account by its name or number.
-func lookUp(name string) (account, error) {
+func lookupAccount(name string) (account, error) {
 	u, err := user.Lookup(name)
 	if err != nil {
 		if _, number := strconv.ParseUint(name, 10, 32); number == nil {
@@ -51,40 +51,40 @@ func lookUp(name string) (account, error) {
 }
 
 // explain says why a program could not be started, and how to mend that.
-func explain(j Job, err error) error {
+func startError(j Job, err error) error {
 	as := ""
 	if j.User != "" {
 		as = " by user " + j.User
 	}
-	do := ""
+	advice := ""
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
-		do = "it is not in the daemon's PATH; install it on this node, or write its whole path"
-	case errors.Is(err, fs.ErrNotExist) && exists(j.Argv[0]):
-		do = "it is there, but the interpreter that its first line names, or its loader, is not; install that"
+		advice = "it is not in the daemon's PATH; install it on this node, or write its whole path"
+	case errors.Is(err, fs.ErrNotExist) && fileExists(j.Argv[0]):
+		advice = "it is there, but the interpreter that its first line names, or its loader, is not; install that"
 	case errors.Is(err, fs.ErrNotExist):
-		do = "it is not on this node; install it, or write another path"
+		advice = "it is not on this node; install it, or write another path"
 	case errors.Is(err, syscall.EPERM) && j.User != "":
-		do = "the daemon may not change to another user; run it as root with CAP_SETUID and CAP_SETGID, or leave user out"
+		advice = "the daemon may not change to another user; run it as root with CAP_SETUID and CAP_SETGID, or leave user out"
 	case errors.Is(err, fs.ErrPermission):
-		do = "it cannot be executed" + as + "; chmod +x it, and see to its directories and mount options"
+		advice = "it cannot be executed" + as + "; chmod +x it, and see to its directories and mount options"
 	case errors.Is(err, syscall.ENOEXEC):
-		do = "it is neither a binary for this machine nor a script; begin a script with #!/bin/sh"
+		advice = "it is neither a binary for this machine nor a script; begin a script with #!/bin/sh"
 	case errors.Is(err, exec.ErrDot):
-		do = "write its whole path"
+		advice = "write its whole path"
 	}
-	why := err // the innermost error; the others repeat the path
+	cause := err // the innermost error; the others repeat the path
 	for inner := err; inner != nil; inner = errors.Unwrap(inner) {
-		why = inner
+		cause = inner
 	}
 	name := strings.ToValidUTF8(j.Argv[0], "?")
-	if do == "" {
-		return fmt.Errorf("cannot run %s: %w", name, why)
+	if advice == "" {
+		return fmt.Errorf("cannot run %s: %w", name, cause)
 	}
-	return fmt.Errorf("cannot run %s: %w: %s", name, why, do)
+	return fmt.Errorf("cannot run %s: %w: %s", name, cause, advice)
 }
 
-func exists(path string) bool {
+func fileExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }

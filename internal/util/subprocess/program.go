@@ -26,7 +26,7 @@ const MaxOutput = 4 << 10
 
 // outputWait is how long Run waits for the rest of the output after the program has ended, if another process still has the
 // output open.
-const outputWait = 100 * time.Millisecond
+const outputTimeout = 100 * time.Millisecond
 
 // A Job is one run of a program.
 type Job struct {
@@ -35,7 +35,7 @@ type Job struct {
 	Env   []string // KEY=value, added to the environment of the daemon (see Environment)
 	Stdin []byte   // nil: nothing to read
 	// Alone kills the processes that the program left behind when it ended.
-	Alone bool
+	KillOrphans bool
 }
 
 // ErrKilled means that the program was killed because the context ended.
@@ -52,7 +52,7 @@ func Run(ctx context.Context, j Job) (output string, err error) {
 	thread.Go(func() {
 		// The goroutine keeps its thread, and both end together, because the priority of the thread cannot be raised again.
 		runtime.LockOSThread()
-		beOrdinary()
+		resetThreadPriority()
 		output, err = run(ctx, j)
 	})
 	thread.Wait()
@@ -61,7 +61,7 @@ func Run(ctx context.Context, j Job) (output string, err error) {
 
 // beOrdinary gives this thread ordinary priority, so that the program does not inherit the high priority of the daemon. On Linux,
 // each thread has its own niceness (setpriority(2)).
-func beOrdinary() {
+func resetThreadPriority() {
 	// The kernel returns 20 minus the niceness. A daemon that already has a low priority keeps it.
 	if p, err := unix.Getpriority(unix.PRIO_PROCESS, 0); err == nil && 20-p < 0 {
 		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, 0) // lowering the priority is always allowed
@@ -72,17 +72,17 @@ func run(ctx context.Context, j Job) (string, error) {
 	if ctx.Err() != nil {
 		return "", fmt.Errorf("%w before it began", ErrKilled)
 	}
-	cmd, err := command(j)
+	cmd, err := buildCommand(j)
 	if err != nil {
 		return "", err
 	}
-	var out tail
+	var out tailBuffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {
-		return "", explain(j, err)
+		return "", startError(j, err)
 	}
-	beExpendable(cmd.Process.Pid)
-	killed := await(ctx, cmd.Process.Pid, j.Alone)
+	resetOOMScore(cmd.Process.Pid)
+	killed := waitForExit(ctx, cmd.Process.Pid, j.KillOrphans)
 	err = cmd.Wait()
 	if errors.Is(err, exec.ErrWaitDelay) {
 		err = nil // the program exited with 0, and another process has its output open
@@ -94,20 +94,20 @@ func run(ctx context.Context, j Job) (string, error) {
 }
 
 // command builds the command for a job.
-func command(j Job) (*exec.Cmd, error) {
+func buildCommand(j Job) (*exec.Cmd, error) {
 	if len(j.Argv) == 0 || j.Argv[0] == "" {
 		return nil, errors.New("no program is named: write its path and arguments")
 	}
 	cmd := exec.Command(j.Argv[0], j.Argv[1:]...)
 	cmd.Dir = "/"
-	cmd.Env = Environment(os.Environ())
-	cmd.WaitDelay = outputWait
+	cmd.Env = FilterEnv(os.Environ())
+	cmd.WaitDelay = outputTimeout
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if j.Stdin != nil {
 		cmd.Stdin = bytes.NewReader(j.Stdin)
 	}
 	if j.User != "" {
-		a, err := lookUp(j.User)
+		a, err := lookupAccount(j.User)
 		if err != nil {
 			return nil, err
 		}
@@ -122,16 +122,16 @@ func command(j Job) (*exec.Cmd, error) {
 
 // beExpendable makes the kernel kill the program before the daemon when memory is short. Without it, the program would inherit
 // the daemon's score. An error is ignored.
-func beExpendable(pid int) {
+func resetOOMScore(pid int) {
 	_ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/oom_score_adj", []byte("0"), 0)
 }
 
 // await waits until the program has ended, and reports whether it was killed because ctx ended. The process is not reaped yet
 // when await returns. So its number still belongs to it, and killing its group hits nobody else.
-func await(ctx context.Context, pid int, alone bool) (killed bool) {
-	ended := make(chan struct{})
+func waitForExit(ctx context.Context, pid int, killOrphans bool) (killed bool) {
+	exited := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(exited)
 		for {
 			if err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil); !errors.Is(err, unix.EINTR) {
 				return
@@ -139,13 +139,13 @@ func await(ctx context.Context, pid int, alone bool) (killed bool) {
 		}
 	}()
 	select {
-	case <-ended:
+	case <-exited:
 	case <-ctx.Done():
 		killed = true
 		killGroup(pid)
-		<-ended
+		<-exited
 	}
-	if killed || alone {
+	if killed || killOrphans {
 		killGroup(pid) // also the processes that it started in between
 	}
 	return killed
@@ -155,38 +155,38 @@ func await(ctx context.Context, pid int, alone bool) (killed bool) {
 func killGroup(pid int) { _ = unix.Kill(-pid, unix.SIGKILL) }
 
 // Environment returns the environment of the daemon without the variables that systemd set for the daemon alone.
-func Environment(daemon []string) []string {
+func FilterEnv(env []string) []string {
 	var out []string
-	path := false
-	for _, kv := range daemon {
+	hasPath := false
+	for _, kv := range env {
 		key, _, _ := strings.Cut(kv, "=")
 		switch key {
 		case "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES", "INVOCATION_ID", "JOURNAL_STREAM":
 			continue
 		case "PATH":
-			path = true
+			hasPath = true
 		}
 		out = append(out, kv)
 	}
-	if !path {
+	if !hasPath {
 		out = append(out, "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
 	}
 	return out
 }
 
 // printed introduces a program's output in a sentence that says why the program failed.
-const printed = "; it printed last: "
+const outputPrefix = "; it printed last: "
 
 // WithOutput appends the last output of a program, cut to a number of letters, to the sentence that says why it failed.
 func WithOutput(err error, output string, maxRunes int) error {
-	if said := OneLine(output, maxRunes); err != nil && said != "" {
-		return fmt.Errorf("%w%s%s", err, printed, said)
+	if line := OneLine(output, maxRunes); err != nil && line != "" {
+		return fmt.Errorf("%w%s%s", err, outputPrefix, line)
 	}
 	return err
 }
 
 // WithoutOutput returns the sentence without what WithOutput appended.
-func WithoutOutput(why string) string {
-	why, _, _ = strings.Cut(why, printed)
-	return why
+func StripOutput(msg string) string {
+	msg, _, _ = strings.Cut(msg, outputPrefix)
+	return msg
 }

@@ -25,7 +25,7 @@ func script(t *testing.T, mode os.FileMode, text string) string {
 	return p
 }
 
-func TestRunSaysHowItEnded(t *testing.T) {
+func TestRunReportsExitStatus(t *testing.T) {
 	out, err := Run(t.Context(), Job{Argv: sh("cat; echo here; echo there >&2"), Stdin: []byte("said\n")})
 	if err != nil || out != "said\nhere\nthere\n" {
 		t.Errorf("a program that ends well: %q, %v", out, err)
@@ -40,7 +40,7 @@ func TestRunSaysHowItEnded(t *testing.T) {
 }
 
 // What cannot be started says what to do.
-func TestWhatCannotBeStarted(t *testing.T) {
+func TestStartErrors(t *testing.T) {
 	for name, c := range map[string]struct {
 		job  Job
 		want string
@@ -70,12 +70,12 @@ func TestWhatCannotBeStarted(t *testing.T) {
 }
 
 // When the time is over, the children go with their parent.
-func TestKilledWithItsChildren(t *testing.T) {
+func TestTimeoutKillsChildren(t *testing.T) {
 	pidFile := filepath.Join(t.TempDir(), "pid")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() {
-		for !exists(pidFile) && ctx.Err() == nil {
+		for !fileExists(pidFile) && ctx.Err() == nil {
 			time.Sleep(time.Millisecond)
 		}
 		cancel()
@@ -92,11 +92,11 @@ func TestKilledWithItsChildren(t *testing.T) {
 
 // A child that keeps the output open is not waited for; it is killed if the program is
 // to be alone, and lives on if not.
-func TestChildLeftBehind(t *testing.T) {
+func TestOrphanedChild(t *testing.T) {
 	for _, alone := range []bool{true, false} {
 		t.Run("alone="+strconv.FormatBool(alone), func(t *testing.T) {
 			pidFile := filepath.Join(t.TempDir(), "pid")
-			out, err := Run(t.Context(), Job{Argv: sh("sleep 1000 & echo $! >" + pidFile + "; echo left"), Alone: alone})
+			out, err := Run(t.Context(), Job{Argv: sh("sleep 1000 & echo $! >" + pidFile + "; echo left"), KillOrphans: alone})
 			pid := readPID(t, pidFile)
 			if !alone {
 				defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
@@ -114,16 +114,16 @@ func TestChildLeftBehind(t *testing.T) {
 }
 
 // Even one that left the group and keeps the output does not make us wait.
-func TestChildOutsideTheGroup(t *testing.T) {
+func TestChildOutsideProcessGroup(t *testing.T) {
 	pidFile := filepath.Join(t.TempDir(), "pid")
-	_, err := Run(t.Context(), Job{Argv: sh("setsid sh -c 'echo $$ >" + pidFile + "; exec sleep 1000' & until [ -s " + pidFile + " ]; do :; done"), Alone: true})
+	_, err := Run(t.Context(), Job{Argv: sh("setsid sh -c 'echo $$ >" + pidFile + "; exec sleep 1000' & until [ -s " + pidFile + " ]; do :; done"), KillOrphans: true})
 	defer func() { _ = unix.Kill(readPID(t, pidFile), unix.SIGKILL) }()
 	if err != nil {
 		t.Error(err)
 	}
 }
 
-func TestMuchOutput(t *testing.T) {
+func TestLargeOutput(t *testing.T) {
 	out := must.Get(Run(t.Context(), Job{Argv: sh("yes 0123456789 | head -c 64M; echo; echo the end")}))(t)
 	if len(out) != MaxOutput || !strings.HasSuffix(out, "\nthe end\n") {
 		t.Errorf("%d bytes that end in %q, want %d", len(out), out[max(0, len(out)-20):], MaxOutput)
@@ -148,7 +148,7 @@ func TestUser(t *testing.T) {
 }
 
 // The daemon is more urgent than others, and what it starts is not.
-func TestOrdinaryUrgency(t *testing.T) {
+func TestChildRunsAtNormalPriority(t *testing.T) {
 	const score = "/proc/self/oom_score_adj"
 	before, err := os.ReadFile(score)
 	must.Do(t, err)
@@ -178,15 +178,15 @@ func setNice(n int) error {
 	return err
 }
 
-func TestEnvironment(t *testing.T) {
-	got := Environment([]string{"NOTIFY_SOCKET=/run/x", "WATCHDOG_USEC=1", "A=b", "LISTEN_FDS=1"})
+func TestFilterEnv(t *testing.T) {
+	got := FilterEnv([]string{"NOTIFY_SOCKET=/run/x", "WATCHDOG_USEC=1", "A=b", "LISTEN_FDS=1"})
 	if !slices.Contains(got, "A=b") || slices.ContainsFunc(got, func(s string) bool { return strings.HasPrefix(s, "NOTIFY") || strings.HasPrefix(s, "WATCH") }) {
 		t.Errorf("environment %q", got)
 	}
 	if !slices.ContainsFunc(got, func(s string) bool { return strings.HasPrefix(s, "PATH=/usr/local/sbin") }) {
 		t.Errorf("no PATH in %q", got)
 	}
-	if got := Environment([]string{"PATH=/opt"}); !slices.Equal(got, []string{"PATH=/opt"}) {
+	if got := FilterEnv([]string{"PATH=/opt"}); !slices.Equal(got, []string{"PATH=/opt"}) {
 		t.Errorf("environment %q", got)
 	}
 	out, err := Run(t.Context(), Job{Argv: sh("echo $QUORATE_X"), Env: []string{"QUORATE_X=1 2"}})
@@ -195,9 +195,9 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-func TestTailKeepsTheLast(t *testing.T) {
+func TestTailBufferKeepsLastBytes(t *testing.T) {
 	var all strings.Builder
-	var got tail
+	var got tailBuffer
 	for i := range 3000 {
 		s := strings.Repeat(strconv.Itoa(i), 1+i%7)
 		if i%500 == 0 {

@@ -7,12 +7,12 @@ import (
 
 // A tail keeps the last MaxOutput bytes of what is written to it. The zero value is
 // ready to use, from one goroutine.
-type tail struct {
+type tailBuffer struct {
 	b []byte
 }
 
 // Write never fails.
-func (t *tail) Write(p []byte) (int, error) {
+func (t *tailBuffer) Write(p []byte) (int, error) {
 	n := len(p)
 	if n > MaxOutput {
 		p = p[n-MaxOutput:]
@@ -24,7 +24,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-func (t *tail) String() string { return string(t.b) }
+func (t *tailBuffer) String() string { return string(t.b) }
 
 // OneLine makes a text fit for a log line or a status: one line without control
 // characters, of at most maxRunes runes, of which the last ones are kept.

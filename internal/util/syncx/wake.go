@@ -11,10 +11,10 @@ import (
 type Signal chan struct{}
 
 // New returns a Signal.
-func New() Signal { return make(Signal, 1) }
+func NewSignal() Signal { return make(Signal, 1) }
 
 // Send says that there is news. It never waits.
-func (s Signal) Send() {
+func (s Signal) Notify() {
 	select {
 	case s <- struct{}{}:
 	default:
@@ -22,7 +22,7 @@ func (s Signal) Send() {
 }
 
 // After waits for this long, or until ctx ends. It reports whether ctx goes on.
-func After(ctx context.Context, d time.Duration) bool {
+func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
@@ -31,18 +31,18 @@ func After(ctx context.Context, d time.Duration) bool {
 }
 
 // phase differs from one process to the next, so that not all hosts use a disk or call a witness at the same instant.
-var phase = rand.N(time.Minute)
+var processPhase = rand.N(time.Minute)
 
 // Soon returns how long a chore waits that is done at an interval of whole seconds, which is that interval at most. All such chores of a process are
 // due at the same point within a second, so that it wakes once for them.
-func Soon(every time.Duration) time.Duration {
-	return every - time.Duration(time.Now().Add(phase).UnixNano())%every
+func AlignedDelay(interval time.Duration) time.Duration {
+	return interval - time.Duration(time.Now().Add(processPhase).UnixNano())%interval
 }
 
 // Every is for a loop that looks at something at once, and then at regular intervals until ctx ends.
-func Every(ctx context.Context, d time.Duration) func(look func() bool) {
-	return func(look func() bool) {
-		for tick := time.Tick(d); look(); {
+func Ticks(ctx context.Context, interval time.Duration) func(yield func() bool) {
+	return func(yield func() bool) {
+		for tick := time.Tick(interval); yield(); {
 			select {
 			case <-tick:
 			case <-ctx.Done():

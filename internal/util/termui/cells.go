@@ -3,7 +3,7 @@ package termui
 import "time"
 
 // Cell returns a cell that has a text with this look.
-func (p Paint) Cell(text string) Cell { return Cell{text, p} }
+func (s Style) Cell(text string) Cell { return Cell{text, s} }
 
 // YesNo returns a cell for something that should be true: a good yes, or a bad NO.
 func YesNo(b bool) Cell {
@@ -14,7 +14,7 @@ func YesNo(b bool) Cell {
 }
 
 // Date writes a time in the local time zone, or a hyphen if the time is zero.
-func Date(t time.Time) string {
+func FormatTime(t time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}

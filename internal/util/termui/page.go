@@ -15,20 +15,20 @@ type Page struct {
 
 // Say adds a line. If it is too long for the screen, it continues in further lines, which are
 // indented by two columns.
-func (p *Page) Say(look Paint, format string, args ...any) {
-	p.WriteString(p.Paint(look, p.Wrap(humanize.Advice(fmt.Sprintf(format, args...)), "  ")) + "\n")
+func (p *Page) StyledLine(style Style, format string, args ...any) {
+	p.WriteString(p.Render(style, p.Wrap(humanize.AdaptAdvice(fmt.Sprintf(format, args...)), "  ")) + "\n")
 }
 
 // Line does the same as Say for a line that has no special look.
-func (p *Page) Line(format string, args ...any) { p.Say(Plain, format, args...) }
+func (p *Page) Line(format string, args ...any) { p.StyledLine(Plain, format, args...) }
 
 // Indented adds a line. If it is too long for the screen, the further lines begin with the indent.
-func (p *Page) Indented(indent, format string, args ...any) {
-	p.WriteString(p.Wrap(humanize.Advice(fmt.Sprintf(format, args...)), indent) + "\n")
+func (p *Page) HangingLine(indent, format string, args ...any) {
+	p.WriteString(p.Wrap(humanize.AdaptAdvice(fmt.Sprintf(format, args...)), indent) + "\n")
 }
 
 // Heading adds an empty line and a title.
-func (p *Page) Heading(title string) { p.WriteString("\n" + p.Paint(Strong, title) + "\n") }
+func (p *Page) Heading(title string) { p.WriteString("\n" + p.Render(Strong, title) + "\n") }
 
 // Rows adds a table.
-func (p *Page) Rows(t Table) { p.WriteString(p.Table(t)) }
+func (p *Page) AddTable(t Table) { p.WriteString(p.FormatTable(t)) }

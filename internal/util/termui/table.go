@@ -9,7 +9,7 @@ import (
 // A Cell is one field of a table: plain text and its look.
 type Cell struct {
 	Text  string
-	Paint Paint
+	Style Style
 }
 
 // Row makes a cell from each field. A Cell stays as it is, and any other value becomes plain text.
@@ -29,18 +29,18 @@ func Row(fields ...any) []Cell {
 type Table [][]Cell
 
 // Columns makes a table that has only the names of its columns.
-func Columns(names ...any) Table { return Table{Row(names...)} }
+func NewTable(names ...any) Table { return Table{Row(names...)} }
 
 // Add adds a row.
 func (t *Table) Add(fields ...any) { *t = append(*t, Row(fields...)) }
 
 // between is the space between columns.
-const between = "  "
+const columnGap = "  "
 
 // Table writes a table in columns. If the screen is too narrow, long fields continue in further
 // lines. If that is not enough, each row becomes a block of lines: the first field, and then one
 // line for each other field with the name of its column.
-func (s Screen) Table(rows Table) string {
+func (s Screen) FormatTable(rows Table) string {
 	if len(rows) == 0 {
 		return ""
 	}
@@ -48,37 +48,37 @@ func (s Screen) Table(rows Table) string {
 	for _, r := range rows {
 		columns = max(columns, len(r))
 	}
-	wide, least := make([]int, columns), make([]int, columns)
+	widths, minWidths := make([]int, columns), make([]int, columns)
 	for _, r := range rows {
 		for i, c := range r {
-			wide[i] = max(wide[i], width(c.Text))
-			least[i] = max(least[i], longest(c.Text))
+			widths[i] = max(widths[i], width(c.Text))
+			minWidths[i] = max(minWidths[i], minCellWidth(c.Text))
 		}
 	}
-	if s.Width > 0 && !shrink(wide, least, s.Width-len(between)*(columns-1)) {
-		return s.records(rows)
+	if s.Width > 0 && !shrinkColumns(widths, minWidths, s.Width-len(columnGap)*(columns-1)) {
+		return s.formatRecords(rows)
 	}
 	var b strings.Builder
 	for i, r := range rows {
 		if i == 0 {
-			r = heading(r)
+			r = styleHeader(r)
 		}
-		s.row(&b, r, wide)
+		s.writeRow(&b, r, widths)
 	}
 	return b.String()
 }
 
-func heading(r []Cell) []Cell {
+func styleHeader(r []Cell) []Cell {
 	out := slices.Clone(r)
 	for i := range out {
-		out[i].Paint = Strong
+		out[i].Style = Strong
 	}
 	return out
 }
 
 // longest returns the width of the longest piece of a text that Table does not break: a word, or a
 // part of a word that ends with a comma.
-func longest(text string) int {
+func minCellWidth(text string) int {
 	n := 0
 	for word := range strings.SplitSeq(text, " ") {
 		for piece := range strings.SplitAfterSeq(word, ",") {
@@ -90,31 +90,31 @@ func longest(text string) int {
 
 // shrink makes the widest columns narrower until all of them fit into the room. It returns false
 // if they cannot fit.
-func shrink(wide, least []int, room int) bool {
+func shrinkColumns(widths, minWidths []int, avail int) bool {
 	sum := 0
-	for _, w := range wide {
+	for _, w := range widths {
 		sum += w
 	}
-	for ; sum > room; sum-- {
+	for ; sum > avail; sum-- {
 		widest := -1
-		for i, w := range wide {
-			if w > least[i] && (widest < 0 || w > wide[widest]) {
+		for i, w := range widths {
+			if w > minWidths[i] && (widest < 0 || w > widths[widest]) {
 				widest = i
 			}
 		}
 		if widest < 0 {
 			return false
 		}
-		wide[widest]--
+		widths[widest]--
 	}
 	return true
 }
 
-func (s Screen) row(b *strings.Builder, r []Cell, wide []int) {
+func (s Screen) writeRow(b *strings.Builder, r []Cell, widths []int) {
 	parts := make([][]string, len(r))
 	height := 1
 	for i, c := range r {
-		parts[i] = fold(c.Text, wide[i], wide[i])
+		parts[i] = wrapLine(c.Text, widths[i], widths[i])
 		height = max(height, len(parts[i]))
 	}
 	for line := range height {
@@ -125,37 +125,37 @@ func (s Screen) row(b *strings.Builder, r []Cell, wide []int) {
 				text = parts[i][line]
 			}
 			if text != "" {
-				b.WriteString(pending + s.Paint(c.Paint, text))
+				b.WriteString(pending + s.Render(c.Style, text))
 				pending = ""
 			}
-			pending += strings.Repeat(" ", wide[i]-width(text)) + between
+			pending += strings.Repeat(" ", widths[i]-width(text)) + columnGap
 		}
 		b.WriteByte('\n')
 	}
 }
 
-func (s Screen) records(rows [][]Cell) string {
+func (s Screen) formatRecords(rows [][]Cell) string {
 	names, label := rows[0], 0
 	for _, n := range names[1:] {
 		label = max(label, width(n.Text))
 	}
 	var b strings.Builder
 	for _, r := range rows[1:] {
-		b.WriteString(s.Paint(Strong, strings.Join(fold(r[0].Text, s.Width, s.Width), "\n")) + "\n")
+		b.WriteString(s.Render(Strong, strings.Join(wrapLine(r[0].Text, s.Width, s.Width), "\n")) + "\n")
 		for i, c := range r[1:] {
 			if c.Text == "" || c.Text == "-" {
 				continue
 			}
-			lead := between + names[i+1].Text + strings.Repeat(" ", label-width(names[i+1].Text)) + between
+			lead := columnGap + names[i+1].Text + strings.Repeat(" ", label-width(names[i+1].Text)) + columnGap
 			if label == 0 {
-				lead = between
+				lead = columnGap
 			}
-			room := max(s.Width-width(lead), 1)
-			for j, l := range fold(c.Text, room, room) {
+			avail := max(s.Width-width(lead), 1)
+			for j, l := range wrapLine(c.Text, avail, avail) {
 				if j > 0 {
 					lead = strings.Repeat(" ", width(lead))
 				}
-				b.WriteString(lead + s.Paint(c.Paint, l) + "\n")
+				b.WriteString(lead + s.Render(c.Style, l) + "\n")
 			}
 		}
 	}

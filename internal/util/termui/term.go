@@ -15,49 +15,49 @@ import (
 )
 
 // A When says when output has colours. It is the value of the flag --color.
-type When string
+type ColorMode string
 
 const (
-	Auto   When = "auto"   // on a terminal, unless NO_COLOR is set or TERM is dumb
-	Always When = "always" // whatever the output is
-	Never  When = "never"
+	ColorAuto   ColorMode = "auto"   // on a terminal, unless NO_COLOR is set or TERM is dumb
+	ColorAlways ColorMode = "always" // whatever the output is
+	ColorNever  ColorMode = "never"
 )
 
 // Whens are all of them.
-var Whens = []string{string(Auto), string(Always), string(Never)}
+var ColorModes = []string{string(ColorAuto), string(ColorAlways), string(ColorNever)}
 
 // String returns the word for --color.
-func (w *When) String() string { return string(*w) }
+func (m *ColorMode) String() string { return string(*m) }
 
 // Set reads the word that was given to --color.
-func (w *When) Set(text string) error {
-	if !slices.Contains(Whens, text) {
+func (m *ColorMode) Set(text string) error {
+	if !slices.Contains(ColorModes, text) {
 		return fmt.Errorf("must be auto, always or never, got %q", text)
 	}
-	*w = When(text)
+	*m = ColorMode(text)
 	return nil
 }
 
 // Type returns what help texts show as the flag's values.
-func (w *When) Type() string { return strings.Join(Whens, "|") }
+func (m *ColorMode) Type() string { return strings.Join(ColorModes, "|") }
 
 // A Screen describes an output. The zero value is for files and pipes: lines may have any
 // length, and there are no colours.
 type Screen struct {
-	Width  int // in columns; zero means that lines may have any length
-	Colour bool
+	Width int // in columns; zero means that lines may have any length
+	Color bool
 }
 
 // Is reports whether an input or output is a terminal.
-func Is(stream any) bool {
+func IsTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && xterm.IsTerminal(int(f.Fd()))
 }
 
 // Of returns the Screen of an output. Its width is the variable COLUMNS if that is set, and
 // else the width of the terminal.
-func Of(w io.Writer, when When) Screen {
-	terminal := Is(w)
+func NewScreen(w io.Writer, mode ColorMode) Screen {
+	terminal := IsTerminal(w)
 	var s Screen
 	if n, err := strconv.Atoi(os.Getenv("COLUMNS")); err == nil && n > 0 {
 		s.Width = n
@@ -66,15 +66,15 @@ func Of(w io.Writer, when When) Screen {
 	}
 	// NO_COLOR counts if it is set and not empty, see https://no-color.org.
 	plain := os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb"
-	s.Colour = when == Always || when != Never && terminal && !plain
+	s.Color = mode == ColorAlways || mode != ColorNever && terminal && !plain
 	return s
 }
 
 // A Paint is the look of a piece of text. It tells the reader how important or how good something is.
-type Paint uint8
+type Style uint8
 
 const (
-	Plain  Paint = iota
+	Plain  Style = iota
 	Strong       // headings
 	Good         // all is well
 	Warn         // somebody should look at it
@@ -84,11 +84,11 @@ const (
 
 // String returns the SGR parameter (ECMA-48). The colours are the terminal's own, so they
 // fit its background.
-func (p Paint) String() string { return [...]string{"0", "1", "32", "33", "31", "2"}[p] }
+func (s Style) String() string { return [...]string{"0", "1", "32", "33", "31", "2"}[s] }
 
 // Paint gives each line of the text a look.
-func (s Screen) Paint(p Paint, text string) string {
-	if !s.Colour || p == Plain || text == "" {
+func (s Screen) Render(p Style, text string) string {
+	if !s.Color || p == Plain || text == "" {
 		return text
 	}
 	lines := strings.Split(text, "\n")
@@ -112,11 +112,11 @@ func (s Screen) Wrap(text, indent string) string {
 	}
 	var out []string
 	for i, line := range strings.Split(text, "\n") {
-		room := s.Width
+		avail := s.Width
 		if i > 0 {
-			room -= width(indent)
+			avail -= width(indent)
 		}
-		for j, l := range fold(line, room, s.Width-width(indent)) {
+		for j, l := range wrapLine(line, avail, s.Width-width(indent)) {
 			if i+j > 0 {
 				l = indent + l
 			}
@@ -130,33 +130,33 @@ func (s Screen) Wrap(text, indent string) string {
 // others get at most rest columns. It breaks at a space. If there is none, it breaks after
 // a comma or slash, and if there is none either, anywhere. Spaces at the beginning of the
 // line stay.
-func fold(line string, room, rest int) (out []string) {
-	room, rest = max(room, 1), max(rest, 1)
-	for width(line) > room {
-		cut := cutAt(line, room)
+func wrapLine(line string, firstWidth, restWidth int) (out []string) {
+	firstWidth, restWidth = max(firstWidth, 1), max(restWidth, 1)
+	for width(line) > firstWidth {
+		cut := breakIndex(line, firstWidth)
 		out = append(out, strings.TrimRight(line[:cut], " "))
-		line, room = strings.TrimLeft(line[cut:], " "), rest
+		line, firstWidth = strings.TrimLeft(line[cut:], " "), restWidth
 	}
 	return append(out, line)
 }
 
 // cutAt returns the index in bytes at which the line is to be broken. The text before it
 // has at most room columns.
-func cutAt(line string, room int) int {
+func breakIndex(line string, avail int) int {
 	indented := len(line) - len(strings.TrimLeft(line, " "))
 	end, space, mark := 0, 0, 0
 	for i, r := range line {
 		if r == ' ' && i > indented {
 			space = i
 		}
-		if room == 0 {
+		if avail == 0 {
 			end = i
 			break
 		}
 		if r == ',' || r == '/' {
 			mark = i + 1
 		}
-		room--
+		avail--
 	}
 	switch {
 	case space > 0:

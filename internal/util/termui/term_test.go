@@ -35,7 +35,7 @@ func TestWrap(t *testing.T) {
 	}
 }
 
-var rows = [][]Cell{Row("NAME", "ADDRESSES", "NOTE"), {{Text: "web", Paint: Good}, {Text: "10.0.0.1/24, 10.0.0.2/24"}, {Text: "-"}}, Row("database", "10.0.0.3/24", "a note on it"), Row("x", "", "")}
+var rows = [][]Cell{Row("NAME", "ADDRESSES", "NOTE"), {{Text: "web", Style: Good}, {Text: "10.0.0.1/24, 10.0.0.2/24"}, {Text: "-"}}, Row("database", "10.0.0.3/24", "a note on it"), Row("x", "", "")}
 
 func TestTable(t *testing.T) {
 	for width, want := range map[int]string{
@@ -76,11 +76,11 @@ database
 x
 `,
 	} {
-		if got := (Screen{Width: width}).Table(rows); got != strings.TrimPrefix(want, "\n") {
+		if got := (Screen{Width: width}).FormatTable(rows); got != strings.TrimPrefix(want, "\n") {
 			t.Errorf("%d columns:\n%s\nwant%s", width, got, want)
 		}
 	}
-	if got := (Screen{}).Table(nil); got != "" {
+	if got := (Screen{}).FormatTable(nil); got != "" {
 		t.Errorf("nothing: %q", got)
 	}
 }
@@ -88,7 +88,7 @@ x
 // TestTableFits checks for many widths that no line of a table is too wide, and that no name is missing.
 func TestTableFits(t *testing.T) {
 	for width := 14; width < 60; width++ {
-		text := Screen{Width: width}.Table(rows)
+		text := Screen{Width: width}.FormatTable(rows)
 		for line := range strings.Lines(text) {
 			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > width {
 				t.Errorf("%d columns at %d: %q", n, width, line)
@@ -103,57 +103,57 @@ func TestTableFits(t *testing.T) {
 	}
 }
 
-func TestPaint(t *testing.T) {
-	s := Screen{Colour: true}
-	for paint, want := range map[Paint]string{0: "a\nb", Strong: "\x1b[1ma\x1b[0m\n\x1b[1mb\x1b[0m", Bad: "\x1b[31ma\x1b[0m\n\x1b[31mb\x1b[0m"} {
-		if got := s.Paint(paint, "a\nb"); got != want {
+func TestRender(t *testing.T) {
+	s := Screen{Color: true}
+	for paint, want := range map[Style]string{0: "a\nb", Strong: "\x1b[1ma\x1b[0m\n\x1b[1mb\x1b[0m", Bad: "\x1b[31ma\x1b[0m\n\x1b[31mb\x1b[0m"} {
+		if got := s.Render(paint, "a\nb"); got != want {
 			t.Errorf("paint %s: %q, want %q", paint, got, want)
 		}
-		if got := (Screen{}).Paint(paint, "a\nb"); got != "a\nb" {
+		if got := (Screen{}).Render(paint, "a\nb"); got != "a\nb" {
 			t.Errorf("without colours: %q", got)
 		}
 	}
-	if got := (Screen{Colour: true}).Table(rows); !strings.Contains(got, "\x1b[32mweb\x1b[0m       10.") || !strings.Contains(got, "\x1b[1mNAME\x1b[0m      \x1b[1mADDRESSES") {
+	if got := (Screen{Color: true}).FormatTable(rows); !strings.Contains(got, "\x1b[32mweb\x1b[0m       10.") || !strings.Contains(got, "\x1b[1mNAME\x1b[0m      \x1b[1mADDRESSES") {
 		t.Errorf("a table with colours: %q", got)
 	}
 }
 
-func TestWhen(t *testing.T) {
-	w := Auto
+func TestColorMode(t *testing.T) {
+	w := ColorAuto
 	for _, text := range []string{"never", "always", "auto"} {
 		if err := w.Set(text); err != nil || w.String() != text {
 			t.Errorf("%s: %s, %v", text, w, err)
 		}
 	}
-	if err := w.Set("sometimes"); err == nil || w != Auto {
+	if err := w.Set("sometimes"); err == nil || w != ColorAuto {
 		t.Errorf("sometimes: %s, %v", w, err)
 	}
 }
 
-// TestOf checks that a file, which is no terminal, gets colours only if the user asks for them.
-func TestOf(t *testing.T) {
+// TestNewScreen checks that a file, which is no terminal, gets colours only if the user asks for them.
+func TestNewScreen(t *testing.T) {
 	file := must.Get(os.CreateTemp(t.TempDir(), ""))(t)
 	defer file.Close()
 	t.Setenv("COLUMNS", "")
-	for when, want := range map[When]Screen{Auto: {}, Never: {}, Always: {Colour: true}} {
-		if got := Of(file, when); got != want {
+	for when, want := range map[ColorMode]Screen{ColorAuto: {}, ColorNever: {}, ColorAlways: {Color: true}} {
+		if got := NewScreen(file, when); got != want {
 			t.Errorf("%s: %+v, want %+v", when, got, want)
 		}
 	}
 	t.Setenv("COLUMNS", "72")
-	if got := Of(&strings.Builder{}, Auto); got != (Screen{Width: 72}) {
+	if got := NewScreen(&strings.Builder{}, ColorAuto); got != (Screen{Width: 72}) {
 		t.Errorf("COLUMNS=72: %+v", got)
 	}
 	t.Setenv("COLUMNS", "-1")
-	if got := Of(&strings.Builder{}, Auto); got != (Screen{}) {
+	if got := NewScreen(&strings.Builder{}, ColorAuto); got != (Screen{}) {
 		t.Errorf("COLUMNS=-1: %+v", got)
 	}
 }
 
 // TestRow checks that a cell keeps its look, and that any other value becomes plain text.
 func TestRow(t *testing.T) {
-	got := Row("web", uint8(51), Cell{Text: "NO", Paint: Bad})
-	if want := []Cell{{Text: "web"}, {Text: "51"}, {Text: "NO", Paint: Bad}}; !slices.Equal(got, want) {
+	got := Row("web", uint8(51), Cell{Text: "NO", Style: Bad})
+	if want := []Cell{{Text: "web"}, {Text: "51"}, {Text: "NO", Style: Bad}}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }

@@ -173,7 +173,7 @@ func (frozen) Release() {}
 
 // lean returns what the follower keeps of a state.
 func lean(s *fsm.State) *fsm.State {
-	l, _ := new(Follower).lean(s, 0)
+	l, _ := new(Follower).trimState(s, 0)
 	return l
 }
 
@@ -285,7 +285,7 @@ func (c *trio) handle(request any, snapshot []byte) (any, error) {
 		return nil, errLost
 	}
 	r, news, err := c.follow.Handle(time.Now(), request, snapshot)
-	if errors.Is(err, ErrTwoHistories) {
+	if errors.Is(err, ErrLogDiverged) {
 		c.t.Errorf("seed %d: %v", c.seed, err)
 	}
 	for _, ev := range news {
@@ -423,7 +423,7 @@ func (c *trio) end() {
 	time.Sleep(20 * time.Second)
 	c.mu.Lock()
 	if c.told < index {
-		c.t.Errorf("seed %d: entry %d is committed, and the follower has told of %d; it has %+v, applied %d, last %+v", c.seed, index, c.told, c.disk, c.follow.applied, c.follow.last())
+		c.t.Errorf("seed %d: entry %d is committed, and the follower has told of %d; it has %+v, applied %d, last %+v", c.seed, index, c.told, c.disk, c.follow.applied, c.follow.lastPosition())
 	}
 	for i, s := range c.early {
 		if want := c.states[i]; want != nil && !reflect.DeepEqual(lean(s), want) {

@@ -22,9 +22,9 @@ func entry(term, index uint64, kind raft.LogType, data string) *raft.Log {
 	return &raft.Log{Term: term, Index: index, Type: kind, Data: []byte(data)}
 }
 
-// TestWhatNoLeaderSends begins with three entries of term 2, of which two are committed. None of the messages may change anything. The library
+// TestInvalidMessagesAreRejected begins with three entries of term 2, of which two are committed. None of the messages may change anything. The library
 // would end the process by some of them.
-func TestWhatNoLeaderSends(t *testing.T) {
+func TestInvalidMessagesAreRejected(t *testing.T) {
 	now := time.Unix(0, 0)
 	f := New(Record{}, func(Record) error { return nil })
 	first := &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 2, LeaderCommitIndex: 2,
@@ -43,7 +43,7 @@ func TestWhatNoLeaderSends(t *testing.T) {
 		want     string
 	}{
 		{"a list of servers that is none", after(3, entry(5, 4, raft.LogConfiguration, "x")), "", "list of servers is damaged"},
-		{"a very long one", after(3, entry(5, 4, raft.LogConfiguration, strings.Repeat("x", mostServers+1))), "", "65537 bytes"},
+		{"a very long one", after(3, entry(5, 4, raft.LogConfiguration, strings.Repeat("x", maxConfigurationSize+1))), "", "65537 bytes"},
 		{"a gap", after(3, noop(5, 4), noop(5, 7)), "", "not followed by the next one"},
 		{"a gap at once", after(3, noop(5, 5)), "", "not followed by the next one"},
 		{"terms that fall", after(3, noop(5, 4), noop(4, 5)), "", "not followed by the next one"},
@@ -55,7 +55,7 @@ func TestWhatNoLeaderSends(t *testing.T) {
 		{"an earlier entry of another term", &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 5, PrevLogEntry: 2, PrevLogTerm: 1}, "", "two histories"},
 		{"a command of nobody", after(3, entry(5, 4, raft.LogCommand, "{}")), "", "apply entry 4"},
 		{"a snapshot that is none", &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5}, "x", "snapshot"},
-		{"a snapshot that grows", &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5}, strings.Repeat("{}", mostObjects+1), "400001 objects"},
+		{"a snapshot that grows", &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5}, strings.Repeat("{}", maxJSONObjects+1), "400001 objects"},
 		{"to lead", &raft.TimeoutNowRequest{RPCHeader: from(1)}, "", "does not lead"},
 	} {
 		_, news, err := f.Handle(now, tt.request, []byte(tt.snapshot))
@@ -78,15 +78,15 @@ func TestLargeEntries(t *testing.T) {
 		if err != nil || !r.(*raft.AppendEntriesResponse).Success {
 			t.Fatal(r, err)
 		}
-		if held := f.Weight() > 32<<20-1; held != (commit == 0) {
-			t.Errorf("after a commit of %d entries it weighs %d bytes", commit, f.Weight())
+		if held := f.MemoryUsage() > 32<<20-1; held != (commit == 0) {
+			t.Errorf("after a commit of %d entries it weighs %d bytes", commit, f.MemoryUsage())
 		}
 	}
 }
 
-// TestCommitsWhatItWasSent keeps an entry of a leader that is gone, and hears of a commit beyond what the next leader has sent. That entry
+// TestCommitsOnlyReceivedEntries keeps an entry of a leader that is gone, and hears of a commit beyond what the next leader has sent. That entry
 // was never committed.
-func TestCommitsWhatItWasSent(t *testing.T) {
+func TestCommitsOnlyReceivedEntries(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
 	for _, a := range []*raft.AppendEntriesRequest{
 		{RPCHeader: from(1), Term: 2, Entries: []*raft.Log{entry(2, 1, raft.LogNoop, ""), entry(2, 2, raft.LogNoop, "")}},
@@ -143,7 +143,7 @@ func TestVotes(t *testing.T) {
 		{"an entry too few", 2, 5, Position{3, 6}, false},
 		{"an earlier leader's log", 2, 5, Position{2, 99}, false},
 		{"a shorter log of a later leader", 2, 5, Position{4, 1}, true},
-		{"a term near the end", 2, mostTerm, enough, false},
+		{"a term near the end", 2, maxTerm, enough, false},
 		{"an address of many bytes", 0, 5, enough, false}, // the vote would be on the disk
 	} {
 		if got := ask(tt.by, tt.term, tt.last, false); got != tt.want {
@@ -173,27 +173,27 @@ func TestVotes(t *testing.T) {
 	}
 }
 
-// TestWeight sends entries that take memory without having data. They must count as long as they are kept.
-func TestWeight(t *testing.T) {
+// TestMemoryUsage sends entries that take memory without having data. They must count as long as they are kept.
+func TestMemoryUsage(t *testing.T) {
 	f, a := New(Record{}, func(Record) error { return nil }), &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 1}
 	for i := range uint64(1000) {
 		e := entry(1, i+1, raft.LogNoop, "")
 		e.Extensions = make([]byte, 1<<10)
 		a.Entries = append(a.Entries, e)
 	}
-	if _, _, err := f.Handle(time.Unix(0, 0), a, nil); err != nil || f.Weight() < 100_000 || f.log[0].Extensions != nil {
-		t.Errorf("%v, 1000 entries count as %d bytes, and %d bytes beside the first are kept", err, f.Weight(), len(f.log[0].Extensions))
+	if _, _, err := f.Handle(time.Unix(0, 0), a, nil); err != nil || f.MemoryUsage() < 100_000 || f.log[0].Extensions != nil {
+		t.Errorf("%v, 1000 entries count as %d bytes, and %d bytes beside the first are kept", err, f.MemoryUsage(), len(f.log[0].Extensions))
 	}
 }
 
 // TestRefusedSnapshot has a leader send a state that is too large, again and again. What is refused takes nothing, so it must not count.
 func TestRefusedSnapshot(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
-	large := must.Get((&fsm.State{Cluster: fsm.ClusterID{1}, Document: fsm.Document{Groups: []fsm.Group{{Name: strings.Repeat("x", mostState)}}}}).Encode())(t)
+	large := must.Get((&fsm.State{Cluster: fsm.ClusterID{1}, Document: fsm.Document{Groups: []fsm.Group{{Name: strings.Repeat("x", maxStateSize)}}}}).Encode())(t)
 	for range 2 {
 		s := &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5, Configuration: raft.EncodeConfiguration(raft.Configuration{})}
-		if _, _, err := f.Handle(time.Unix(0, 0), s, large); err == nil || !strings.Contains(err.Error(), "are allowed") || f.Weight() != 0 {
-			t.Errorf("%v; it counts as %d bytes", err, f.Weight())
+		if _, _, err := f.Handle(time.Unix(0, 0), s, large); err == nil || !strings.Contains(err.Error(), "are allowed") || f.MemoryUsage() != 0 {
+			t.Errorf("%v; it counts as %d bytes", err, f.MemoryUsage())
 		}
 	}
 }

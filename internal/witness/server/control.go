@@ -23,26 +23,26 @@ import (
 const fileControl = "control"
 
 // Served asks the witness that runs with this directory for its clusters. The silent ones come first.
-func Served(ctx context.Context, dir string) ([]Cluster, error) {
-	return ask[[]Cluster](ctx, dir, http.MethodGet, "/v1/clusters")
+func ListClusters(ctx context.Context, dir string) ([]Cluster, error) {
+	return controlRequest[[]Cluster](ctx, dir, http.MethodGet, "/v1/clusters")
 }
 
 // Forget has the witness that runs with this directory end a cluster, by its name or id. With force it does so although the cluster
 // is heard.
-func Forget(ctx context.Context, dir, which string, force bool) (Cluster, error) {
-	return ask[Cluster](ctx, dir, http.MethodDelete, "/v1/clusters/"+url.PathEscape(which)+"?force="+strconv.FormatBool(force))
+func Forget(ctx context.Context, dir, nameOrID string, force bool) (Cluster, error) {
+	return controlRequest[Cluster](ctx, dir, http.MethodDelete, "/v1/clusters/"+url.PathEscape(nameOrID)+"?force="+strconv.FormatBool(force))
 }
 
 // Renew has the witness that runs with this directory change its line for new clusters. Those that are served keep theirs.
-func Renew(ctx context.Context, dir string) (witness.Line, error) {
-	if _, err := ask[struct{}](ctx, dir, http.MethodPost, "/v1/line"); err != nil {
-		return witness.Line{}, err
+func RenewToken(ctx context.Context, dir string) (witness.Token, error) {
+	if _, err := controlRequest[struct{}](ctx, dir, http.MethodPost, "/v1/line"); err != nil {
+		return witness.Token{}, err
 	}
-	return LineOf(dir)
+	return ReadToken(dir)
 }
 
-func ask[T any](ctx context.Context, dir, method, path string) (T, error) {
-	out, err := api.Ask[T](ctx, filepath.Join(dir, fileControl), method, path)
+func controlRequest[T any](ctx context.Context, dir, method, path string) (T, error) {
+	out, err := api.Request[T](ctx, filepath.Join(dir, fileControl), method, path)
 	switch {
 	case errors.Is(err, api.ErrNoDaemon):
 		err = fmt.Errorf("no witness runs with --dir %s: start it first, because only a running one hears which clusters still live", dir)
@@ -53,58 +53,60 @@ func ask[T any](ctx context.Context, dir, method, path string) (T, error) {
 }
 
 // control opens the socket, and returns what answers the commands until ctx ends. If that fails, the clusters are served all the same.
-func (w *Server) control(ctx context.Context) func() error {
+func (w *Server) listenControl(ctx context.Context) func() error {
 	l, err := api.ListenUnix(filepath.Join(w.opt.Dir, fileControl))
 	if err != nil {
 		w.opt.Log.Warn("`quorate witness list` and `quorate witness forget` cannot reach this witness", "error", err)
 		return func() error { return nil }
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v1/clusters", w.list)
+	mux.HandleFunc("GET /v1/clusters", w.handleList)
 	mux.HandleFunc("DELETE /v1/clusters/{which}", func(out http.ResponseWriter, req *http.Request) {
-		c, err := w.end(req.PathValue("which"), req.FormValue("force") == "true")
-		answer(out, c, err)
+		c, err := w.forgetByName(req.PathValue("which"), req.FormValue("force") == "true")
+		writeJSONResponse(out, c, err)
 	})
-	mux.HandleFunc("POST /v1/line", func(out http.ResponseWriter, _ *http.Request) { answer(out, struct{}{}, w.renew()) })
+	mux.HandleFunc("POST /v1/line", func(out http.ResponseWriter, _ *http.Request) { writeJSONResponse(out, struct{}{}, w.renewTicket()) })
 	return func() error { return api.Serve(ctx, l, mux, w.opt.Log) }
 }
 
-func (w *Server) list(out http.ResponseWriter, _ *http.Request) { answer(out, w.Clusters(), nil) }
+func (w *Server) handleList(out http.ResponseWriter, _ *http.Request) {
+	writeJSONResponse(out, w.Clusters(), nil)
+}
 
 // answer answers in JSON, as the daemon does.
-func answer(out http.ResponseWriter, what any, err error) {
+func writeJSONResponse(out http.ResponseWriter, body any, err error) {
 	out.Header().Set("Content-Type", "application/json")
 	if err != nil {
 		out.WriteHeader(http.StatusConflict)
-		what = map[string]string{"error": err.Error()}
+		body = map[string]string{"error": err.Error()}
 	}
-	_ = json.NewEncoder(out).Encode(what) // the caller may be gone
+	_ = json.NewEncoder(out).Encode(body) // the caller may be gone
 }
 
 // end ends a cluster for good. While a node of the cluster is heard that is refused without force, because the cluster would have the
 // witness back within a minute, unless the line was changed since. If a cluster comes back, the witness has another identity there, and so
 // no votes that it has forgotten: begin makes a new one.
-func (w *Server) end(which string, force bool) (Cluster, error) {
-	c, err := pick(w.Clusters(), which)
+func (w *Server) forgetByName(nameOrID string, force bool) (Cluster, error) {
+	c, err := findCluster(w.Clusters(), nameOrID)
 	if err != nil {
 		return c, err
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s, listened := w.sites[c.ID], time.Since(w.began)
+	t, uptime := w.tenants[c.ID], time.Since(w.started)
 	switch {
-	case force || s == nil || s.ctx.Err() != nil:
+	case force || t == nil || t.ctx.Err() != nil:
 	case !c.Silent:
 		return c, fmt.Errorf("cluster %s was heard %s, and would be served again within a minute: first stop quorate on its hosts, "+
 			"or give them another witness; --force has the witness begin anew there, for which both hosts must be up", c, c.LastHeard())
-	case listened < silentAfter:
+	case uptime < silenceTimeout:
 		return c, fmt.Errorf("this witness has just started, and does not know yet whether cluster %s still lives: try again in %d s",
-			c, (silentAfter-listened)/time.Second+1)
+			c, (silenceTimeout-uptime)/time.Second+1)
 	}
-	if err = w.forget(c.ID); err == nil {
-		id := w.who
+	if err = w.deleteTenant(c.ID); err == nil {
+		id := w.ident
 		id.Known = slices.DeleteFunc(slices.Clone(id.Known), func(known fsm.ClusterID) bool { return known == c.ID })
-		err = w.become(id)
+		err = w.saveIdentity(id)
 	}
 	if err != nil {
 		return c, fmt.Errorf("forget cluster %s: %w", c, err)
@@ -114,10 +116,10 @@ func (w *Server) end(which string, force bool) (Cluster, error) {
 }
 
 // pick returns the cluster that a person means.
-func pick(all []Cluster, which string) (found Cluster, err error) {
+func findCluster(all []Cluster, nameOrID string) (found Cluster, err error) {
 	var ids []string
 	for _, c := range all {
-		if which == c.Name || which == c.ID.Short() || which == c.ID.String() {
+		if nameOrID == c.Name || nameOrID == c.ID.Short() || nameOrID == c.ID.String() {
 			found, ids = c, append(ids, c.ID.Short())
 		}
 	}
@@ -127,5 +129,5 @@ func pick(all []Cluster, which string) (found Cluster, err error) {
 	case 1:
 		return found, nil
 	}
-	return Cluster{}, fmt.Errorf("%d clusters are called %s: say which one by its id: %s", len(ids), which, strings.Join(ids, ", "))
+	return Cluster{}, fmt.Errorf("%d clusters are called %s: say which one by its id: %s", len(ids), nameOrID, strings.Join(ids, ", "))
 }

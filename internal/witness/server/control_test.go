@@ -27,7 +27,7 @@ func TestForget(t *testing.T) {
 	keys := peerlink.NewKey()
 	introduce := func(id fsm.ClusterID) fsm.InstanceID {
 		t.Helper()
-		is, problem := (&fakeCluster{t, w.Line(), id}).says(witness.Introduction{}, keys)
+		is, problem := (&fakeCluster{t, w.Token(), id}).says(witness.RegisterRequest{}, keys)
 		if problem != "" {
 			t.Fatal(problem)
 		}
@@ -39,9 +39,9 @@ func TestForget(t *testing.T) {
 		introduce(id)
 	}
 	w.mu.Lock()
-	w.began = w.began.Add(-silentAfter)
+	w.started = w.started.Add(-silenceTimeout)
 	now := time.Now()
-	w.sites[ids[2]].heard.Store(&now)
+	w.tenants[ids[2]].lastSeen.Store(&now)
 	w.mu.Unlock()
 
 	forget("shop", "3 clusters are called shop: say which one by its id: ")
@@ -50,25 +50,25 @@ func TestForget(t *testing.T) {
 	forget(ids[2].Short(), " s ago, and would be served again within a minute: first stop quorate")
 	forget(ids[0].Short(), "")
 	forget(ids[0].Short(), "no cluster of that name or id")
-	if _, err := os.Stat(w.dirOf(ids[0])); !os.IsNotExist(err) {
+	if _, err := os.Stat(w.clusterDir(ids[0])); !os.IsNotExist(err) {
 		t.Errorf("its files are still there: %v", err)
 	}
 	if now := introduce(ids[0]); now == was {
 		t.Errorf("it came back, and the witness is %s there as before", now.Short())
 	}
-	all, err := Served(t.Context(), dir)
-	if err != nil || len(all) != 3 || all[2].ID != ids[2] || all[2].Silent || time.Since(all[2].Heard) > time.Minute {
+	all, err := ListClusters(t.Context(), dir)
+	if err != nil || len(all) != 3 || all[2].ID != ids[2] || all[2].Silent || time.Since(all[2].LastSeen) > time.Minute {
 		t.Errorf("%v, %+v", err, all)
 	}
 
 	end()
 	forget(ids[1].String(), "no witness runs")
-	must.Do(t, os.Remove(w.dirOf(ids[1])+"/"+fileSite))
+	must.Do(t, os.Remove(w.clusterDir(ids[1])+"/"+fileTenantMeta))
 	w, end = serve(t, dir, freePort(t), 9)
 	defer end()
 	introduce(ids[0])
 	forget(ids[1].String(), "") // it is not served, since its files are damaged
-	if _, err := os.Stat(w.dirOf(ids[1])); !os.IsNotExist(err) {
+	if _, err := os.Stat(w.clusterDir(ids[1])); !os.IsNotExist(err) {
 		t.Errorf("its damaged files are still there: %v", err)
 	}
 }

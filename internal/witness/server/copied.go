@@ -22,16 +22,16 @@ import (
 // file has anyway, as Kubernetes and restorecon do. Then the file is still the same one, and nothing that is newer was ever beside it.
 
 // copiedAfter is how much later than its last write a file may have been changed without a reason.
-const copiedAfter = 10 * time.Second
+const timestampTolerance = 10 * time.Second
 
 // copied returns why the file may be an earlier copy. It is empty if the file is what this witness has written last, as far as that can be known.
-func copied(path string, file unix.Stat_t, last int64, votes *bbolt.Bucket) string {
-	written := int64(number(votes.Get(keyWritten)))
-	after := func(t unix.Timespec) bool { return time.Duration(t.Nano()-written) > copiedAfter }
-	switch was := string(votes.Get(keyFile)); {
+func detectRollback(path string, file unix.Stat_t, last int64, votes *bbolt.Bucket) string {
+	written := int64(decodeUint64(votes.Get(keyWritten)))
+	after := func(t unix.Timespec) bool { return time.Duration(t.Nano()-written) > timestampTolerance }
+	switch storedID := string(votes.Get(keyFile)); {
 	case !after(file.Ctim):
 		return ""
-	case was == "" || inodeOf(path) != was:
+	case storedID == "" || fileFingerprint(path) != storedID:
 		return "the file was put there by somebody else, and may be an earlier copy"
 	case after(file.Mtim):
 		return "somebody else has written to the file"
@@ -42,7 +42,7 @@ func copied(path string, file unix.Stat_t, last int64, votes *bbolt.Bucket) stri
 }
 
 // stat returns what the kernel knows of a file; nothing if there is none.
-func stat(path string) (file unix.Stat_t) {
+func statOrZero(path string) (file unix.Stat_t) {
 	_ = unix.Stat(path, &file)
 	return file
 }
@@ -51,7 +51,7 @@ var statx = unix.Statx // but for tests
 
 // inodeOf returns what tells a file from every other one that the disk has had: its number, and when it was made. It is empty where the
 // disk or the kernel does not know the latter, because numbers are used again.
-func inodeOf(path string) string {
+func fileFingerprint(path string) string {
 	var file unix.Statx_t
 	if statx(unix.AT_FDCWD, path, 0, unix.STATX_INO|unix.STATX_BTIME, &file) != nil || file.Mask&unix.STATX_BTIME == 0 {
 		return ""
@@ -61,39 +61,41 @@ func inodeOf(path string) string {
 
 // A trace is an empty file that has in its name when votes were last written. Programs that copy files put an earlier trace beside it, and
 // not in its place.
-type trace struct {
-	mu  sync.Mutex
-	dir string
-	at  int64
+type writeMarker struct {
+	mu        sync.Mutex
+	dir       string
+	timestamp int64
 }
 
-const traceName = "written-"
+const markerPrefix = "written-"
 
 // find returns what the latest trace says.
-func (t *trace) find(dir string) int64 {
-	t.dir = dir
-	all, _ := filepath.Glob(filepath.Join(dir, traceName+"*")) // the pattern is a good one
+func (m *writeMarker) load(dir string) int64 {
+	m.dir = dir
+	all, _ := filepath.Glob(filepath.Join(dir, markerPrefix+"*")) // the pattern is a good one
 	for _, path := range all {
-		var at int64
-		_, _ = fmt.Sscanf(filepath.Base(path), traceName+"%d", &at) // another name is no trace
-		t.at = max(t.at, at)
+		var ts int64
+		_, _ = fmt.Sscanf(filepath.Base(path), markerPrefix+"%d", &ts) // another name is no trace
+		m.timestamp = max(m.timestamp, ts)
 	}
-	return t.at
+	return m.timestamp
 }
 
 // leave notes a time, at most once a second. If that fails, only one way to notice a copy is missing.
-func (t *trace) leave(at int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if at-t.at > int64(time.Second) && os.WriteFile(t.path(at), nil, 0o600) == nil {
-		_ = os.Remove(t.path(t.at)) // an earlier one does no harm
-		t.at = at
+func (m *writeMarker) update(ts int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if ts-m.timestamp > int64(time.Second) && os.WriteFile(m.path(ts), nil, 0o600) == nil {
+		_ = os.Remove(m.path(m.timestamp)) // an earlier one does no harm
+		m.timestamp = ts
 	}
 }
 
-func (t *trace) path(at int64) string { return filepath.Join(t.dir, fmt.Sprint(traceName, at)) }
+func (m *writeMarker) path(ts int64) string {
+	return filepath.Join(m.dir, fmt.Sprint(markerPrefix, ts))
+}
 
 // mayPass reports whether an error says nothing about what is in a file, because there are too many open ones, or the disk does not answer.
-func mayPass(err error) bool {
+func isTransient(err error) bool {
 	return errors.As(err, new(syscall.Errno)) && !errors.Is(err, fs.ErrNotExist) || errors.Is(err, bolterrors.ErrTimeout) || errors.Is(err, raftnode.ErrLocked)
 }

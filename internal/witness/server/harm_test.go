@@ -28,7 +28,7 @@ import (
 )
 
 // A villain is a cluster that has nothing but a line, and means harm.
-type villain struct {
+type hostileCluster struct {
 	id   fsm.ClusterID
 	self fsm.InstanceID
 	is   fsm.InstanceID // who the witness is there
@@ -37,11 +37,11 @@ type villain struct {
 	term uint64
 }
 
-func newVillain(t testing.TB, line witness.Line, i int) *villain {
+func newHostileCluster(t testing.TB, line witness.Token, i int) *hostileCluster {
 	t.Helper()
-	v := &villain{id: fsm.ClusterID{0x66, 0x66, byte(i)}, self: fsm.InstanceID{9}, to: line.At}
+	v := &hostileCluster{id: fsm.ClusterID{0x66, 0x66, byte(i)}, self: fsm.InstanceID{9}, to: line.Addr}
 	key := peerlink.Keys{peerlink.NewKey()}
-	a := must.Get(line.Introduce(t.Context(), peerlink.HostNetwork(loopback), witness.Introduction{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())}))(t)
+	a := must.Get(line.Register(t.Context(), peerlink.HostNetwork(loopback), witness.RegisterRequest{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())}))(t)
 	v.is = a.Instance
 	creds, err := key.Credentials(v.self)
 	if err == nil {
@@ -49,7 +49,7 @@ func newVillain(t testing.TB, line witness.Line, i int) *villain {
 			Identity: func() peerlink.Identity {
 				return peerlink.Identity{Cluster: "\x1b]0;title\x07\x1b[2J", Instance: v.self}
 			},
-			Network: witness.Towards(v.id, peerlink.HostNetwork(loopback))})
+			Network: witness.WithPreface(v.id, peerlink.HostNetwork(loopback))})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +59,7 @@ func newVillain(t testing.TB, line witness.Line, i int) *villain {
 }
 
 // says sends a request of Raft, and what follows it. It returns false if that gets no answer.
-func (v *villain) says(ctx context.Context, kind byte, what any, more []byte) bool {
+func (v *hostileCluster) says(ctx context.Context, kind byte, what any, more []byte) bool {
 	conn, err := v.link.DialRaft(ctx, v.to, v.is)
 	if err != nil {
 		return false
@@ -77,7 +77,7 @@ func (v *villain) says(ctx context.Context, kind byte, what any, more []byte) bo
 }
 
 // entries is a message with entries that begin at an index. They are committed at once.
-func (v *villain) entries(from uint64, all ...*raft.Log) *raft.AppendEntriesRequest {
+func (v *hostileCluster) entries(from uint64, all ...*raft.Log) *raft.AppendEntriesRequest {
 	v.term++
 	for i, l := range all {
 		l.Term, l.Index = v.term, max(l.Index, from+uint64(i))
@@ -85,13 +85,13 @@ func (v *villain) entries(from uint64, all ...*raft.Log) *raft.AppendEntriesRequ
 	return &raft.AppendEntriesRequest{RPCHeader: v.header(), Term: v.term, Entries: all, LeaderCommitIndex: from + uint64(len(all))}
 }
 
-func (v *villain) header() raft.RPCHeader {
+func (v *hostileCluster) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: 3, ID: []byte(v.self.String()), Addr: []byte("127.0.0.1:1")}
 }
 
 // harm does what a cluster can do with a line, again and again.
-func (v *villain) harm(ctx context.Context) {
-	tooMuch, states := make([]byte, raftwire.MostRequest+1<<20), [][]byte{[]byte(`{"Nodes":{},"Document":{"Groups":[` + strings.Repeat("{},", 1<<20) + `{}]}}`),
+func (v *hostileCluster) harm(ctx context.Context) {
+	tooMuch, states := make([]byte, raftwire.MaxRequestSize+1<<20), [][]byte{[]byte(`{"Nodes":{},"Document":{"Groups":[` + strings.Repeat("{},", 1<<20) + `{}]}}`),
 		[]byte(`{"Cluster":"66660000000000000000000000000000","Index":9,"Term":9,"Document":{"Groups":[{},{}]},"Assignments":{"":{}}}`)}
 	for ctx.Err() == nil {
 		v.says(ctx, 0, v.entries(1, &raft.Log{Type: raft.LogConfiguration, Data: []byte("x")}), nil)
@@ -126,7 +126,7 @@ func intrude(ctx context.Context, at netip.AddrPort, victim fsm.ClusterID) {
 		all.Go(func() {
 			by := peerlink.HostNetwork(loopback)
 			if i%2 == 0 {
-				by = witness.Towards(victim, by)
+				by = witness.WithPreface(victim, by)
 			}
 			for ctx.Err() == nil {
 				if conn, err := by.Dial(ctx, at); err == nil {
@@ -150,7 +150,7 @@ func TestVillains(t *testing.T) {
 	if len(f) != 3 {
 		t.Skip("nobody asks for it")
 	}
-	line, err := witness.ParseLine(f[0])
+	line, err := witness.ParseToken(f[0])
 	victim, wrong := fsm.ParseInstanceID(f[1])
 	d, other := time.ParseDuration(f[2])
 	if err != nil || wrong != nil || other != nil {
@@ -158,34 +158,34 @@ func TestVillains(t *testing.T) {
 	}
 	ctx, stop := context.WithTimeout(t.Context(), d)
 	defer stop()
-	go newVillain(t, line, 0).harm(ctx)
-	intrude(ctx, line.At, victim)
+	go newHostileCluster(t, line, 0).harm(ctx)
+	intrude(ctx, line.Addr, victim)
 }
 
-// TestHarm has a host that serves alone with the witness's word, while others mean harm. They want more memory than there is for all. The host
+// TestHostileClustersAreIsolated has a host that serves alone with the witness's word, while others mean harm. They want more memory than there is for all. The host
 // must go on, and the other one must be able to come back.
-func TestHarm(t *testing.T) {
+func TestHostileClustersAreIsolated(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	w, end := serve(t, dir, freePort(t), 9)
 	defer end()
-	s := newPair(t, 0, w.Line())
+	s := newPair(t, 0, w.Token())
 	startAll(t, []*pair{s})
 	s.await(t, "the witness to vote", func() bool { return len(s.hosts[0].raft().VoterLog().Last.Voters) == 3 })
 	s.loseOne(t)
 	ctx, stop := context.WithCancel(t.Context())
 	var others sync.WaitGroup
-	w.memory.mu.Lock()
-	w.memory.most = 8 << 20
-	w.memory.mu.Unlock()
+	w.memoryQuota.mu.Lock()
+	w.memoryQuota.limit = 8 << 20
+	w.memoryQuota.mu.Unlock()
 	for i := range 4 {
-		v := newVillain(t, w.Line(), i)
+		v := newHostileCluster(t, w.Token(), i)
 		others.Go(func() { v.harm(ctx) })
 	}
 	others.Go(func() { intrude(ctx, w.opt.Listen, s.hosts[0].raft().State().Cluster) })
 	time.Sleep(5 * time.Second)
 	s.await(t, "a villain to be ended for what it takes", func() bool {
-		return slices.ContainsFunc(w.Clusters(), func(c Cluster) bool { return c.Problem == errMemory.Error() })
+		return slices.ContainsFunc(w.Clusters(), func(c Cluster) bool { return c.Problem == errMemoryQuota.Error() })
 	})
 	s.await(t, "the one that is left, among villains", s.served)
 	s.kill()
@@ -209,14 +209,14 @@ func TestHarm(t *testing.T) {
 	s.kill()
 }
 
-// TestLongWords has a cluster send what would make an error of a megabyte. The list of clusters must stay readable.
-func TestLongWords(t *testing.T) {
+// TestLongErrorsAreTruncated has a cluster send what would make an error of a megabyte. The list of clusters must stay readable.
+func TestLongErrorsAreTruncated(t *testing.T) {
 	dir := t.TempDir()
 	w, end := serve(t, dir, freePort(t), 9)
 	defer end()
-	v := newVillain(t, w.Line(), 0)
+	v := newHostileCluster(t, w.Token(), 0)
 	v.says(t.Context(), 0, v.entries(1, &raft.Log{Data: []byte(`{"` + strings.Repeat("x", 1<<20) + `\u001b":1}`)}), nil)
-	if all, err := Served(t.Context(), dir); err != nil || len(all) != 1 || !strings.Contains(all[0].Problem, "apply entry 1") || len(all[0].Problem) > 1000 {
+	if all, err := ListClusters(t.Context(), dir); err != nil || len(all) != 1 || !strings.Contains(all[0].Problem, "apply entry 1") || len(all[0].Problem) > 1000 {
 		t.Errorf("%v, and it lists %.2000v", err, all)
 	}
 }
@@ -225,7 +225,7 @@ func TestLongWords(t *testing.T) {
 func TestLongNames(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
-	v := newVillain(t, w.Line(), 0)
+	v := newHostileCluster(t, w.Token(), 0)
 	b, err := (&fsm.State{Cluster: v.id, Index: 9, Term: 1, Nodes: map[fsm.InstanceID]fsm.Node{{1}: {Name: strings.Repeat("x", 1<<20)}}}).Encode()
 	if err != nil || !v.says(t.Context(), 2, &raft.InstallSnapshotRequest{RPCHeader: v.header(), SnapshotVersion: 1, Term: 1, LastLogTerm: 1, LastLogIndex: 9,
 		Configuration: raft.EncodeConfiguration(raft.Configuration{}), Size: int64(len(b))}, b) {
@@ -256,14 +256,14 @@ func (h *pairHost) serves() bool {
 func TestDamagedFiles(t *testing.T) {
 	dir, at, key := t.TempDir(), freePort(t), peerlink.NewKey()
 	w, end := serve(t, dir, at, 9)
-	all := []*fakeCluster{{t, w.Line(), fsm.ClusterID{1}}, {t, w.Line(), fsm.ClusterID{2}}}
+	all := []*fakeCluster{{t, w.Token(), fsm.ClusterID{1}}, {t, w.Token(), fsm.ClusterID{2}}}
 	for _, c := range all {
-		if _, problem := c.says(witness.Introduction{}, key); problem != "" {
+		if _, problem := c.says(witness.RegisterRequest{}, key); problem != "" {
 			t.Fatal(problem)
 		}
 	}
 	end()
-	must.Do(t, os.Chmod(filepath.Join(w.dirOf(all[0].id), fileKeys), 0o644))
+	must.Do(t, os.Chmod(filepath.Join(w.clusterDir(all[0].id), fileKeys), 0o644))
 	w, end = serve(t, dir, at, 9)
 	defer end()
 	for len(w.Clusters()) < 2 { // until Run has read them
@@ -272,39 +272,39 @@ func TestDamagedFiles(t *testing.T) {
 	if c := w.Clusters()[0]; healthy(w) != 1 || c.ID != all[0].id || !strings.Contains(c.Problem, fileKeys) {
 		t.Errorf("%+v", w.Clusters())
 	}
-	if _, problem := all[0].says(witness.Introduction{}, key); problem != "" || healthy(w) != 2 {
+	if _, problem := all[0].says(witness.RegisterRequest{}, key); problem != "" || healthy(w) != 2 {
 		t.Errorf("it is not served again: %s, %+v", problem, w.Clusters())
 	}
 }
 
-// TestEndedPart has the witness's part in a cluster end, and then something keeps it from beginning again. Its votes stay, and nobody else may take
+// TestStoppedTenantKeepsVotes has the witness's part in a cluster end, and then something keeps it from beginning again. Its votes stay, and nobody else may take
 // the cluster's place.
-func TestEndedPart(t *testing.T) {
+func TestStoppedTenantKeepsVotes(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
-	c, key, other := &fakeCluster{t, w.Line(), fsm.ClusterID{1}}, peerlink.NewKey(), peerlink.NewKey()
-	was, problem := c.says(witness.Introduction{}, key)
+	c, key, other := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}, peerlink.NewKey(), peerlink.NewKey()
+	was, problem := c.says(witness.RegisterRequest{}, key)
 	if problem != "" {
 		t.Fatal(problem)
 	}
-	must.Do(t, w.journal.save(c.id, raftvoter.Record{Term: 7}))
-	w.sites[c.id].end(errMemory)
-	<-w.sites[c.id].ended
-	unlock := must.Get(raftnode.TryLock(w.dirOf(c.id)))(t) // it passes, as a lack of file descriptors does
+	must.Do(t, w.store.save(c.id, raftvoter.Record{Term: 7}))
+	w.tenants[c.id].cancel(errMemoryQuota)
+	<-w.tenants[c.id].done
+	unlock := must.Get(raftnode.TryLock(w.clusterDir(c.id)))(t) // it passes, as a lack of file descriptors does
 	says := func(key peerlink.Key, want string) {
 		t.Helper()
-		if is, problem := c.says(witness.Introduction{}, key); !strings.Contains(problem, want) || want == "" && (is != was || problem != "") {
+		if is, problem := c.says(witness.RegisterRequest{}, key); !strings.Contains(problem, want) || want == "" && (is != was || problem != "") {
 			t.Errorf("%s, and it was %s; %q, want %q", is.Short(), was.Short(), problem, want)
 		}
 	}
 	says(other, "another key")
 	says(key, "keeps its votes")
 	unlock()
-	must.Do(t, os.WriteFile(filepath.Join(w.dirOf(c.id), fileKeys), nil, 0o600))
+	must.Do(t, os.WriteFile(filepath.Join(w.clusterDir(c.id), fileKeys), nil, 0o600))
 	says(other, "witness forget")
-	must.Do(t, peerlink.Keys.Write(peerlink.Keys{key}, filepath.Join(w.dirOf(c.id), fileKeys)))
+	must.Do(t, peerlink.Keys.Write(peerlink.Keys{key}, filepath.Join(w.clusterDir(c.id), fileKeys)))
 	says(key, "")
-	if r, err := w.journal.load(c.id); r.Term != 7 {
+	if r, err := w.store.load(c.id); r.Term != 7 {
 		t.Errorf("it remembers %+v, %v", r, err)
 	}
 }
@@ -314,54 +314,54 @@ func TestPanic(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
 	key := peerlink.NewKey()
-	all := []*fakeCluster{{t, w.Line(), fsm.ClusterID{1}}, {t, w.Line(), fsm.ClusterID{2}}}
+	all := []*fakeCluster{{t, w.Token(), fsm.ClusterID{1}}, {t, w.Token(), fsm.ClusterID{2}}}
 	for _, c := range all {
-		if _, problem := c.says(witness.Introduction{}, key); problem != "" {
+		if _, problem := c.says(witness.RegisterRequest{}, key); problem != "" {
 			t.Fatal(problem)
 		}
 	}
-	was := w.sites[all[0].id]
-	was.thinking.Lock()
+	was := w.tenants[all[0].id]
+	was.coreMu.Lock()
 	was.core = nil
-	was.thinking.Unlock()
-	was.step(core.Woke{})
+	was.coreMu.Unlock()
+	was.step(core.TimerFired{})
 	for healthy(w) != 1 {
 		time.Sleep(time.Millisecond)
 	}
 	if c := w.Clusters()[0]; c.ID != all[0].id || !strings.Contains(c.Problem, "cannot be dealt with") {
 		t.Errorf("%+v", w.Clusters())
 	}
-	if is, problem := all[0].says(witness.Introduction{}, key); is != was.dir.Instance() || problem != "" {
+	if is, problem := all[0].says(witness.RegisterRequest{}, key); is != was.dir.Instance() || problem != "" {
 		t.Errorf("it is served as %s, and was as %s: %s", is, was.dir.Instance(), problem)
 	}
 }
 
-// TestRenewLine changes the line. Who is served goes on with the old one, and nobody else.
-func TestRenewLine(t *testing.T) {
+// TestRenewToken changes the line. Who is served goes on with the old one, and nobody else.
+func TestRenewToken(t *testing.T) {
 	dir, at, key := t.TempDir(), freePort(t), peerlink.NewKey()
 	w, end := serve(t, dir, at, 9)
-	known, late := &fakeCluster{t, w.Line(), fsm.ClusterID{1}}, &fakeCluster{t, w.Line(), fsm.ClusterID{2}}
-	was, problem := known.says(witness.Introduction{}, key)
-	line, err := Renew(t.Context(), dir)
+	known, late := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}, &fakeCluster{t, w.Token(), fsm.ClusterID{2}}
+	was, problem := known.says(witness.RegisterRequest{}, key)
+	line, err := RenewToken(t.Context(), dir)
 	if err != nil || problem != "" || line == known.line || line.ID() != known.line.ID() {
 		t.Fatal(line, err, problem)
 	}
 	for range 2 { // before and after a restart
-		if is, problem := known.says(witness.Introduction{}, key); is != was || problem != "" {
+		if is, problem := known.says(witness.RegisterRequest{}, key); is != was || problem != "" {
 			t.Errorf("a cluster with the old line: %s, %s", is, problem)
 		}
-		if _, problem := late.says(witness.Introduction{}, key); !strings.Contains(problem, "was changed since") {
+		if _, problem := late.says(witness.RegisterRequest{}, key); !strings.Contains(problem, "was changed since") {
 			t.Errorf("a new cluster with the old line: %q", problem)
 		}
 		end()
 		_, end = serve(t, dir, at, 9)
 	}
 	defer end()
-	if _, problem := (&fakeCluster{t, line, late.id}).says(witness.Introduction{}, key); problem != "" {
+	if _, problem := (&fakeCluster{t, line, late.id}).says(witness.RegisterRequest{}, key); problem != "" {
 		t.Errorf("a new cluster with the new line: %s", problem)
 	}
 	must.Get(Forget(t.Context(), dir, known.id.String(), true))(t)
-	if _, problem := known.says(witness.Introduction{}, key); !strings.Contains(problem, "was changed since") {
+	if _, problem := known.says(witness.RegisterRequest{}, key); !strings.Contains(problem, "was changed since") {
 		t.Errorf("it was forgotten, and comes back with the old line: %q", problem)
 	}
 }
@@ -371,12 +371,12 @@ func TestSameNames(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
 	for i := range byte(2) {
-		if _, problem := (&fakeCluster{t, w.Line(), fsm.ClusterID{1, 1, 1, 1, i}}).says(witness.Introduction{}, peerlink.NewKey()); problem != "" {
+		if _, problem := (&fakeCluster{t, w.Token(), fsm.ClusterID{1, 1, 1, 1, i}}).says(witness.RegisterRequest{}, peerlink.NewKey()); problem != "" {
 			t.Fatal(problem)
 		}
 	}
 	r := prometheus.NewRegistry()
-	r.MustRegister(prometheus.CollectorFunc(w.gauges))
+	r.MustRegister(prometheus.CollectorFunc(w.collectMetrics))
 	if all, err := r.Gather(); err != nil || len(all) != 2 || len(all[0].Metric) != 2 {
 		t.Errorf("%v, %v", all, err)
 	}

@@ -17,7 +17,7 @@ func TestLargeDocuments(t *testing.T) {
 	*pairLease = 4 * time.Second // a busy machine needs more than a second for so many groups
 	dir, at := t.TempDir(), freePort(t)
 	w, end := serve(t, dir, at, 9)
-	s := newPair(t, 0, w.Line())
+	s := newPair(t, 0, w.Token())
 	startAll(t, []*pair{s})
 	defer s.kill()
 	s.await(t, "the witness to vote", func() bool { return len(s.hosts[0].raft().VoterLog().Last.Voters) == 3 })

@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestWitnessComesBack restarts the witness after many kinds of trouble: it has lost files, the cluster has another key, or an
+// TestWitnessRejoins restarts the witness after many kinds of trouble: it has lost files, the cluster has another key, or an
 // operator removes it. Each time it must vote again without help. If it has lost votes, it must have a new identity.
-func TestWitnessComesBack(t *testing.T) {
+func TestWitnessRejoins(t *testing.T) {
 	t.Parallel()
 	for n := range 3 { // they share the troubles, since each takes seconds of waiting
 		t.Run(fmt.Sprint("pair ", n), func(t *testing.T) { comesBack(t, n) })
@@ -26,7 +26,7 @@ func comesBack(t *testing.T, n int) {
 	t.Parallel()
 	dir, at := t.TempDir(), freePort(t)
 	w, end := serve(t, dir, at, 9)
-	s := newPair(t, 0, w.Line())
+	s := newPair(t, 0, w.Token())
 	startAll(t, []*pair{s})
 	listed := func() (id fsm.InstanceID) {
 		for _, m := range s.hosts[0].raft().State().Nodes {
@@ -73,9 +73,9 @@ func comesBack(t *testing.T, n int) {
 		{pair: 2, what: "an operator ends the cluster there, and it comes back", then: func() {
 			s.kill()
 			w.mu.Lock() // nobody wants to wait until it counts as silent
-			w.began = w.began.Add(-silentAfter)
-			for _, site := range w.sites {
-				site.heard.Store(&time.Time{})
+			w.started = w.started.Add(-silenceTimeout)
+			for _, site := range w.tenants {
+				site.lastSeen.Store(&time.Time{})
 			}
 			w.mu.Unlock()
 			must.Get(Forget(t.Context(), dir, "shop", false))(t)

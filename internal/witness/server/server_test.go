@@ -28,7 +28,7 @@ func freePort(t *testing.T) netip.AddrPort { return netip.AddrPortFrom(loopback,
 // serve runs a witness until end is called.
 func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, end func()) {
 	t.Helper()
-	w = must.Get(Open(Options{Dir: dir, Listen: at, Reached: at, Most: most, Version: "1.2.3", Log: slog.New(slog.DiscardHandler)}))(t)
+	w = must.Get(Open(Options{Dir: dir, Listen: at, Advertise: at, MaxClusters: most, Version: "1.2.3", Log: slog.New(slog.DiscardHandler)}))(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(ctx) }()
@@ -43,15 +43,15 @@ func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, en
 // A cluster is a cluster that a test introduces to the witness.
 type fakeCluster struct {
 	t    *testing.T
-	line witness.Line
+	line witness.Token
 	id   fsm.ClusterID
 }
 
 // says introduces the cluster. It returns who the witness is there, or why it refuses the cluster.
-func (c *fakeCluster) says(i witness.Introduction, keys ...peerlink.Key) (fsm.InstanceID, string) {
+func (c *fakeCluster) says(i witness.RegisterRequest, keys ...peerlink.Key) (fsm.InstanceID, string) {
 	c.t.Helper()
 	i.Cluster, i.Name, i.Keys = c.id, "shop", string(peerlink.Keys(keys).Text())
-	a, err := c.line.Introduce(c.t.Context(), peerlink.HostNetwork(loopback), i)
+	a, err := c.line.Register(c.t.Context(), peerlink.HostNetwork(loopback), i)
 	if err != nil {
 		return a.Instance, err.Error()
 	}
@@ -61,51 +61,51 @@ func (c *fakeCluster) says(i witness.Introduction, keys ...peerlink.Key) (fsm.In
 	return a.Instance, ""
 }
 
-func TestIntroductions(t *testing.T) {
+func TestRegistration(t *testing.T) {
 	dir, at := t.TempDir(), freePort(t)
 	w, end := serve(t, dir, at, 1)
-	c := &fakeCluster{t, w.Line(), fsm.ClusterID{1}}
+	c := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
 	old, next, last := peerlink.NewKey(), peerlink.NewKey(), peerlink.NewKey()
-	first, problem := c.says(witness.Introduction{}, old)
+	first, problem := c.says(witness.RegisterRequest{}, old)
 	if problem != "" {
 		t.Fatal(problem)
 	}
 	before := string(peerlink.Keys{next}.Text())
 	for _, tt := range []struct {
 		what    string
-		i       witness.Introduction
+		i       witness.RegisterRequest
 		keys    peerlink.Keys
 		refused string
 	}{
-		{"again", witness.Introduction{}, peerlink.Keys{old}, ""},
-		{"another cluster of that id", witness.Introduction{Leads: true}, peerlink.Keys{last}, "has another key"},
-		{"a node that does not lead has another key too", witness.Introduction{}, peerlink.Keys{old, next}, ""},
-		{"that was not taken over", witness.Introduction{}, peerlink.Keys{next}, "has another key"},
-		{"the leader has it", witness.Introduction{Leads: true}, peerlink.Keys{next, old}, ""},
-		{"the leader has only that", witness.Introduction{Leads: true}, peerlink.Keys{next}, ""},
-		{"the key of before", witness.Introduction{}, peerlink.Keys{old}, "has another key"},
-		{"the key changed at once, and the last one proves who that is", witness.Introduction{Leads: true, Before: before}, peerlink.Keys{last}, ""},
+		{"again", witness.RegisterRequest{}, peerlink.Keys{old}, ""},
+		{"another cluster of that id", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{last}, "has another key"},
+		{"a node that does not lead has another key too", witness.RegisterRequest{}, peerlink.Keys{old, next}, ""},
+		{"that was not taken over", witness.RegisterRequest{}, peerlink.Keys{next}, "has another key"},
+		{"the leader has it", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{next, old}, ""},
+		{"the leader has only that", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{next}, ""},
+		{"the key of before", witness.RegisterRequest{}, peerlink.Keys{old}, "has another key"},
+		{"the key changed at once, and the last one proves who that is", witness.RegisterRequest{FromLeader: true, PreviousKeys: before}, peerlink.Keys{last}, ""},
 	} {
 		id, problem := c.says(tt.i, tt.keys...)
 		if !strings.Contains(problem, tt.refused) || (problem == "") != (tt.refused == "") || problem == "" && id != first {
 			t.Errorf("%s: instance %s, %q, want %q", tt.what, id.Short(), problem, tt.refused)
 		}
 	}
-	other := &fakeCluster{t, w.Line(), fsm.ClusterID{2}}
-	if _, problem := other.says(witness.Introduction{}, old); !strings.Contains(problem, "--most") {
+	other := &fakeCluster{t, w.Token(), fsm.ClusterID{2}}
+	if _, problem := other.says(witness.RegisterRequest{}, old); !strings.Contains(problem, "--most") {
 		t.Errorf("one cluster too many: %q", problem)
 	}
 
 	end()
 	w, end = serve(t, dir, at, 2)
-	if id, problem := c.says(witness.Introduction{}, last); id != first {
+	if id, problem := c.says(witness.RegisterRequest{}, last); id != first {
 		t.Errorf("after a restart the witness is %s, %q, want %s", id.Short(), problem, first.Short())
 	}
-	second, problem := c.says(witness.Introduction{Not: first}, last)
+	second, problem := c.says(witness.RegisterRequest{RejectedInstance: first}, last)
 	if problem != "" || second == first {
 		t.Errorf("the witness must begin anew, and is %s, %q", second.Short(), problem)
 	}
-	if id, _ := c.says(witness.Introduction{Not: first}, last); id != second {
+	if id, _ := c.says(witness.RegisterRequest{RejectedInstance: first}, last); id != second {
 		t.Errorf("the same word again made it another one: %s, want %s", id.Short(), second.Short())
 	}
 	if all := w.Clusters(); len(all) != 1 || all[0].Name != "shop" || !all[0].Silent {
@@ -115,16 +115,16 @@ func TestIntroductions(t *testing.T) {
 
 	_, end = serve(t, t.TempDir(), at, 1)
 	defer end()
-	if _, problem := c.says(witness.Introduction{}, last); !strings.Contains(problem, "not the witness of this line") {
+	if _, problem := c.says(witness.RegisterRequest{}, last); !strings.Contains(problem, "not the witness of this line") {
 		t.Errorf("another witness at that address: %q", problem)
 	}
 }
 
-// TestStrangers sends nonsense to the port. The witness must still answer others, and no cluster may receive the nonsense.
-func TestStrangers(t *testing.T) {
+// TestGarbageInput sends nonsense to the port. The witness must still answer others, and no cluster may receive the nonsense.
+func TestGarbageInput(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
-	c := &fakeCluster{t, w.Line(), fsm.ClusterID{1}}
+	c := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
 	for _, text := range []string{"", "GET / HTTP/1.1\r\n\r\n", "QRTW", "QRTW\x01\x00\x00\x00" + strings.Repeat("\x07", 16)} {
 		conn := must.Get(net.Dial("tcp", w.opt.Listen.String()))(t)
 		defer conn.Close()
@@ -135,36 +135,36 @@ func TestStrangers(t *testing.T) {
 	for _, text := range []string{"x", "\xf4\xff", "\xf4\x20" + witness.Label(fsm.ClusterID{1}) + "not sealed"} {
 		must.Get(udp.Write([]byte(text)))(t)
 	}
-	if _, problem := c.says(witness.Introduction{}, peerlink.NewKey()); problem != "" {
+	if _, problem := c.says(witness.RegisterRequest{}, peerlink.NewKey()); problem != "" {
 		t.Error(problem)
 	}
-	if all := w.Clusters(); len(all) != 1 || !all[0].Heard.IsZero() {
+	if all := w.Clusters(); len(all) != 1 || !all[0].LastSeen.IsZero() {
 		t.Error("a packet that no key opens counts as heard")
 	}
 }
 
-// TestEachHasItsLimit checks that a cluster which does not read what comes in its name loses packets, and that other clusters lose none.
-func TestEachHasItsLimit(t *testing.T) {
-	f := must.Get(openFront(Options{Listen: freePort(t)}, mostStrangers))(t)
+// TestPacketQueueIsPerCluster checks that a cluster which does not read what comes in its name loses packets, and that other clusters lose none.
+func TestPacketQueueIsPerCluster(t *testing.T) {
+	f := must.Get(openPortMux(Options{Listen: freePort(t)}, maxPreauthConns))(t)
 	defer f.close()
-	loud, quiet := f.open(fsm.ClusterID{1}, nil), f.open(fsm.ClusterID{2}, nil)
-	for range 2 * packetsWaiting {
-		loud.put(&packet{b: []byte{1}})
+	loud, quiet := f.addCluster(fsm.ClusterID{1}, nil), f.addCluster(fsm.ClusterID{2}, nil)
+	for range 2 * packetQueueLength {
+		loud.enqueue(&packet{b: []byte{1}})
 	}
-	quiet.put(&packet{b: []byte{2}, back: way{to: netip.AddrPortFrom(loopback, 9)}})
+	quiet.enqueue(&packet{b: []byte{2}, returnTo: returnPath{to: netip.AddrPortFrom(loopback, 9)}})
 	b := make([]byte, 9)
 	if n, from, err := quiet.ReadFromUDPAddrPort(b); err != nil || n != 1 || b[0] != 2 || from.Port() != 9 {
 		t.Errorf("the quiet cluster got %x from %s, %v", b[:n], from, err)
 	}
-	if n := len(loud.packets); n != packetsWaiting {
+	if n := len(loud.packets); n != packetQueueLength {
 		t.Errorf("%d packets of the loud cluster wait", n)
 	}
 	full := election.Renewal{Groups: make([]election.GroupState, 2000)} // what a host alone sends that has all groups of the largest document
 	for i := range full.Groups {
 		full.Groups[i].Group = fmt.Sprintf("%063d", i)
 	}
-	if n := len(election.AppendRenewal(nil, full)); n < 100 || 4*n > packetsWaiting {
-		t.Errorf("a host sends %d packets at once, and only %d may wait", n, packetsWaiting)
+	if n := len(election.AppendRenewal(nil, full)); n < 100 || 4*n > packetQueueLength {
+		t.Errorf("a host sends %d packets at once, and only %d may wait", n, packetQueueLength)
 	}
 	if _, err := quiet.Dial(t.Context(), netip.AddrPort{}); err == nil {
 		t.Error("it called somebody")
@@ -177,7 +177,7 @@ func TestVotesAreLockedInMemory(t *testing.T) {
 	_, end := serve(t, dir, freePort(t), 1)
 	defer end()
 	path := filepath.Join(dir, fileVotes)
-	if locked, size := resident.Locked(t, os.Getpid(), path), stat(path).Size; locked != size {
+	if locked, size := resident.LockedBytes(t, os.Getpid(), path), statOrZero(path).Size; locked != size {
 		t.Errorf("%d of %d bytes are locked", locked, size)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestAnswersFromWhereItWasAsked writes to one of several addresses of this host. A connected socket takes the answer only from there.
-func TestAnswersFromWhereItWasAsked(t *testing.T) {
+// TestReplySourceAddress writes to one of several addresses of this host. A connected socket takes the answer only from there.
+func TestReplySourceAddress(t *testing.T) {
 	for _, tt := range []struct{ listen, asked string }{
 		{"0.0.0.0", "127.0.0.5"}, {"::", "127.0.0.5"}, {"::", "::1"}, {"127.0.0.5", "127.0.0.5"},
 	} {
@@ -26,7 +26,7 @@ func TestAnswersFromWhereItWasAsked(t *testing.T) {
 			defer node.Close()
 			must.Get(node.Write([]byte("question")))(t)
 			b := make([]byte, 99)
-			n, back, err := receive(s, b)
+			n, back, err := readPacket(s, b)
 			if err != nil || string(b[:n]) != "question" || back.to != node.LocalAddr().(*net.UDPAddr).AddrPort() {
 				t.Fatalf("read %q from %s, %v", b[:n], back.to, err)
 			}
@@ -41,8 +41,8 @@ func TestAnswersFromWhereItWasAsked(t *testing.T) {
 	}
 }
 
-// TestPortTaken has another process on the port. The error says how to find it.
-func TestPortTaken(t *testing.T) {
+// TestPortInUse has another process on the port. The error says how to find it.
+func TestPortInUse(t *testing.T) {
 	taken := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	defer taken.Close()
 	if _, err := listenUDP(taken.LocalAddr().(*net.UDPAddr).AddrPort()); err == nil || !strings.Contains(err.Error(), "another process has this port") {

@@ -20,25 +20,25 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-func journalAt(t testing.TB, dir string) *journal {
+func voteStoreAt(t testing.TB, dir string) *voteStore {
 	t.Helper()
-	j := must.Get(openJournal(dir))(t)
+	j := must.Get(openVoteStore(dir))(t)
 	return j
 }
 
 // TestVotes writes what the witness remembers of some clusters, opens the file again and again, and compares.
 func TestVotes(t *testing.T) {
 	dir, want := t.TempDir(), map[fsm.ClusterID]raftvoter.Record{}
-	j := journalAt(t, dir)
+	j := voteStoreAt(t, dir)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for range 200 {
 		id := fsm.ClusterID{byte(rng.IntN(5))}
 		switch rng.IntN(10) {
 		case 0:
 			must.Do(t, j.close())
-			j = journalAt(t, dir)
+			j = voteStoreAt(t, dir)
 		case 1:
-			must.Do(t, (&Server{run: t.Context(), journal: j, opt: Options{Dir: dir}}).forget(id))
+			must.Do(t, (&Server{runCtx: t.Context(), store: j, opt: Options{Dir: dir}}).deleteTenant(id))
 			delete(want, id)
 		default:
 			want[id] = raftvoter.Record{Term: rng.Uint64(), Vote: "10.0.0.1:7950", Last: raftvoter.Position{Term: rng.Uint64(), Index: rng.Uint64()}}
@@ -47,7 +47,7 @@ func TestVotes(t *testing.T) {
 		for n := range byte(5) {
 			id := fsm.ClusterID{n}
 			got, err := j.load(id)
-			if r, known := want[id]; got != r || known != (err == nil) || !known && !errors.Is(err, errForgotten) {
+			if r, known := want[id]; got != r || known != (err == nil) || !known && !errors.Is(err, errVotesLost) {
 				t.Fatalf("cluster %d: %+v, %v, want %+v", n, got, err, r)
 			}
 		}
@@ -60,7 +60,7 @@ func writtenAt(t *testing.T, dir string, at time.Time) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(dir, "clusters.db"), 0o600, nil)
 	if err == nil {
-		err = errors.Join(db.Update(func(tx *bolt) error {
+		err = errors.Join(db.Update(func(tx *boltTx) error {
 			if b := tx.Bucket(bucketVotes); b != nil {
 				return b.Put(keyWritten, binary.BigEndian.AppendUint64(nil, uint64(at.UnixNano())))
 			}
@@ -75,7 +75,7 @@ func writtenAt(t *testing.T, dir string, at time.Time) {
 // TestCopiedVotes puts a copy in the place of the file. Votes that were given since must not be given again, so none of them count. They do if
 // somebody has only set the mode or the owner of the file.
 func TestCopiedVotes(t *testing.T) {
-	earlier := time.Now().Add(-2 * copiedAfter)
+	earlier := time.Now().Add(-2 * timestampTolerance)
 	for what, tt := range map[string]struct {
 		do   func(dir, file string) error
 		want string // why the votes are removed; empty if they are not
@@ -83,9 +83,9 @@ func TestCopiedVotes(t *testing.T) {
 		"nothing": {func(string, string) error { return nil }, ""},
 		"the mode is set again": {func(dir, file string) error {
 			writtenAt(t, dir, earlier)
-			new(trace).find(dir)
-			all, _ := filepath.Glob(filepath.Join(dir, traceName+"*"))
-			return errors.Join(os.Rename(all[0], filepath.Join(dir, traceName+"1")), os.Chtimes(file, earlier, earlier))
+			new(writeMarker).load(dir)
+			all, _ := filepath.Glob(filepath.Join(dir, markerPrefix+"*"))
+			return errors.Join(os.Rename(all[0], filepath.Join(dir, markerPrefix+"1")), os.Chtimes(file, earlier, earlier))
 		}, ""},
 		"cp": {func(dir, _ string) error { writtenAt(t, dir, earlier); return nil }, "somebody else has written"},
 		"cp -p": {func(dir, file string) error {
@@ -109,11 +109,11 @@ func TestCopiedVotes(t *testing.T) {
 		"nothing is in it, as if the disk had been full": {func(_, file string) error { return os.Truncate(file, 0) }, "its votes are gone"},
 	} {
 		dir, id := t.TempDir(), fsm.ClusterID{1}
-		j := journalAt(t, dir)
+		j := voteStoreAt(t, dir)
 		must.Do(t, errors.Join(j.save(id, raftvoter.Record{Term: 7}), j.close(), tt.do(dir, filepath.Join(dir, fileVotes))))
-		j = journalAt(t, dir)
+		j = voteStoreAt(t, dir)
 		r, err := j.load(id)
-		if lost := tt.want != ""; lost != errors.Is(err, errForgotten) || lost != (r.Term == 0) || lost && !strings.Contains(err.Error(), tt.want) {
+		if lost := tt.want != ""; lost != errors.Is(err, errVotesLost) || lost != (r.Term == 0) || lost && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %+v, %v, want %q", what, r, err, tt.want)
 		}
 		must.Do(t, j.close())
@@ -123,7 +123,7 @@ func TestCopiedVotes(t *testing.T) {
 // The library ends the process if the keys are not in order, as after a letter of one was damaged. So they are looked at before.
 func TestDamagedKey(t *testing.T) {
 	dir := t.TempDir()
-	j := journalAt(t, dir)
+	j := voteStoreAt(t, dir)
 	err := j.write(func(votes *bbolt.Bucket) error {
 		for i := range byte(200) {
 			if err := votes.Put(bytes.Repeat([]byte{i}, 16), make([]byte, 60)); err != nil {
@@ -140,9 +140,9 @@ func TestDamagedKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	j = journalAt(t, dir)
-	if !strings.Contains(j.lost, "damaged") {
-		t.Errorf("the votes are removed because %q", j.lost)
+	j = voteStoreAt(t, dir)
+	if !strings.Contains(j.resetReason, "damaged") {
+		t.Errorf("the votes are removed because %q", j.resetReason)
 	}
 	must.Do(t, j.close())
 }
@@ -154,11 +154,11 @@ func TestCopiedVotesOnOldKernel(t *testing.T) {
 	dir := t.TempDir()
 	for _, copied := range []bool{false, false, true} {
 		if copied {
-			writtenAt(t, dir, time.Now().Add(-2*copiedAfter))
+			writtenAt(t, dir, time.Now().Add(-2*timestampTolerance))
 		}
-		j := journalAt(t, dir)
-		if lost := j.lost != ""; lost != copied {
-			t.Errorf("copied: %v, and the votes are removed because %q", copied, j.lost)
+		j := voteStoreAt(t, dir)
+		if lost := j.resetReason != ""; lost != copied {
+			t.Errorf("copied: %v, and the votes are removed because %q", copied, j.resetReason)
 		}
 		must.Do(t, j.close())
 	}
@@ -167,12 +167,12 @@ func TestCopiedVotesOnOldKernel(t *testing.T) {
 // TestOpenedWithoutVotes opens the file, in which nothing is written for a long time after that. The next start must not take it for a copy.
 func TestOpenedWithoutVotes(t *testing.T) {
 	dir := t.TempDir()
-	must.Do(t, journalAt(t, dir).close())
-	writtenAt(t, dir, time.Now().Add(-copiedAfter/2))
+	must.Do(t, voteStoreAt(t, dir).close())
+	writtenAt(t, dir, time.Now().Add(-timestampTolerance/2))
 	opened := time.Now()
-	j := journalAt(t, dir)
-	err := j.db.View(func(tx *bolt) error {
-		if at := number(tx.Bucket(bucketVotes).Get(keyWritten)); int64(at) < opened.UnixNano() {
+	j := voteStoreAt(t, dir)
+	err := j.db.View(func(tx *boltTx) error {
+		if at := decodeUint64(tx.Bucket(bucketVotes).Get(keyWritten)); int64(at) < opened.UnixNano() {
 			t.Errorf("opening the file has changed it, and it says that it was last written %v before", time.Duration(opened.UnixNano()-int64(at)))
 		}
 		return nil
@@ -180,9 +180,9 @@ func TestOpenedWithoutVotes(t *testing.T) {
 	must.Do(t, errors.Join(err, j.close()))
 }
 
-// TestWritesTogether checks that the writes of many clusters at the same time need only few transactions.
-func TestWritesTogether(t *testing.T) {
-	j := journalAt(t, t.TempDir())
+// TestWritesAreBatched checks that the writes of many clusters at the same time need only few transactions.
+func TestWritesAreBatched(t *testing.T) {
+	j := voteStoreAt(t, t.TempDir())
 	j.db.MaxBatchDelay = time.Second // so that a slow machine has them together too
 	const clusters = 50
 	writes := func() int64 { s := j.db.Stats(); return s.TxStats.GetWrite() }
@@ -203,25 +203,25 @@ func TestWritesTogether(t *testing.T) {
 	must.Do(t, j.close())
 }
 
-func TestJournalInUse(t *testing.T) {
+func TestVoteStoreInUse(t *testing.T) {
 	dir := t.TempDir()
-	j := journalAt(t, dir)
+	j := voteStoreAt(t, dir)
 	defer j.close()
-	if _, err := openJournal(dir); err == nil {
+	if _, err := openVoteStore(dir); err == nil {
 		t.Errorf("%s was opened twice", filepath.Join(dir, "clusters.db"))
 	}
 }
 
 // What is not on the disk must be told to the clusters.
 func TestDiskProblem(t *testing.T) {
-	j := journalAt(t, t.TempDir())
+	j := voteStoreAt(t, t.TempDir())
 	for _, wrong := range []bool{false, true} {
 		if wrong {
 			must.Do(t, j.db.Close())
 		}
 		_ = j.save(fsm.ClusterID{1}, raftvoter.Record{}) // the journal remembers the result
-		if strings.Contains(j.problem(), "cannot write its votes") != wrong {
-			t.Errorf("the file is closed: %v, and it says %q", wrong, j.problem())
+		if strings.Contains(j.diskProblem(), "cannot write its votes") != wrong {
+			t.Errorf("the file is closed: %v, and it says %q", wrong, j.diskProblem())
 		}
 	}
 }

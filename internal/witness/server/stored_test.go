@@ -39,11 +39,11 @@ func openStored(t *testing.T, file string) {
 		t.Fatalf("unpack %s: %v\n%s", file, err, out)
 	}
 	writtenAt(t, dir, time.Now()) // as if it was not a copy
-	was := must.Get(LineOf(dir))(t)
+	was := must.Get(ReadToken(dir))(t)
 	w, end := serve(t, dir, freePort(t), 9)
 	defer end()
-	now := w.Line()
-	if now.At = was.At; now != was {
+	now := w.Token()
+	if now.Addr = was.Addr; now != was {
 		t.Errorf("the witness is %s, and was %s", now, was)
 	}
 	all := w.Clusters()
@@ -53,15 +53,15 @@ func openStored(t *testing.T, file string) {
 	if c := all[0]; len(all) != 1 || c.Name != "shop" || !slices.Equal(c.Hosts, []string{"n1", "n2"}) {
 		t.Fatalf("it serves %+v", all)
 	}
-	site := w.sites[all[0].ID]
-	c := &fakeCluster{t, w.Line(), all[0].ID}
-	if id, problem := c.says(witness.Introduction{}, site.keys...); problem != "" || id != site.dir.Instance() {
+	site := w.tenants[all[0].ID]
+	c := &fakeCluster{t, w.Token(), all[0].ID}
+	if id, problem := c.says(witness.RegisterRequest{}, site.keys...); problem != "" || id != site.dir.Instance() {
 		t.Errorf("the cluster is met as %s: %s", id, problem)
 	}
-	if _, problem := c.says(witness.Introduction{}, peerlink.NewKey()); problem == "" {
+	if _, problem := c.says(witness.RegisterRequest{}, peerlink.NewKey()); problem == "" {
 		t.Error("a cluster with another key is taken for it")
 	}
-	if r, _ := w.journal.load(c.id); r.Term < r.Last.Term || r.Last.Term < 2 || r.Last.Index < 9 {
+	if r, _ := w.store.load(c.id); r.Term < r.Last.Term || r.Last.Term < 2 || r.Last.Index < 9 {
 		t.Errorf("of its votes it remembers %+v", r)
 	}
 }
@@ -71,7 +71,7 @@ func keep(t *testing.T, file string) {
 	t.Helper()
 	dir := t.TempDir()
 	w, end := serve(t, dir, freePort(t), 9)
-	s := newPair(t, 0, w.Line())
+	s := newPair(t, 0, w.Token())
 	startAll(t, []*pair{s})
 	s.await(t, "the witness to vote", func() bool {
 		all := w.Clusters()
@@ -80,7 +80,7 @@ func keep(t *testing.T, file string) {
 	s.kill()
 	startAll(t, []*pair{s}) // from its second introduction on the witness's disk has the names of the hosts
 	s.await(t, "the witness to write down who they are", func() bool {
-		text, err := os.ReadFile(filepath.Join(w.dirOf(w.Clusters()[0].ID), fileSite))
+		text, err := os.ReadFile(filepath.Join(w.clusterDir(w.Clusters()[0].ID), fileTenantMeta))
 		return err == nil && strings.Contains(string(text), "n2")
 	})
 	end()

@@ -15,14 +15,14 @@ import (
 )
 
 // A Look is how a reader sees the page.
-type Look struct {
+type Viewport struct {
 	Name          string
 	Width, Height int64
 	Dark, Phone   bool
 }
 
 // Looks are those that the page is made for.
-var Looks = []Look{
+var Viewports = []Viewport{
 	{Name: "desktop", Width: 1200, Height: 900},
 	{Name: "desktop-dark", Width: 1200, Height: 900, Dark: true},
 	{Name: "phone", Width: 390, Height: 844, Phone: true},
@@ -30,7 +30,7 @@ var Looks = []Look{
 }
 
 // Find is the path of Chromium; empty: there is none on PATH.
-func Find() string {
+func FindChromium() string {
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path
@@ -41,13 +41,13 @@ func Find() string {
 
 // A Browser has one tab. It is to be used by one goroutine at a time.
 type Browser struct {
-	ctx  context.Context
-	mu   sync.Mutex
-	said []string
+	ctx     context.Context
+	mu      sync.Mutex
+	console []string
 }
 
 // Open starts the Chromium at path, and opens the page at url. end ends it.
-func Open(ctx context.Context, path, url string) (b *Browser, end func(), err error) {
+func Open(ctx context.Context, path, url string) (b *Browser, closeBrowser func(), err error) {
 	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.StartTimeout(time.Minute),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))
 	if os.Geteuid() == 0 { // it does not start otherwise
@@ -55,31 +55,31 @@ func Open(ctx context.Context, path, url string) (b *Browser, end func(), err er
 	}
 	ctx, stop := chromedp.NewExecAllocator(ctx, opts...)
 	b = &Browser{}
-	tab, closeTab := chromedp.NewContext(ctx, chromedp.WithBrowserOption(chromedp.WithConsolef(b.hear)))
-	end = func() { closeTab(); stop() }
+	tab, closeTab := chromedp.NewContext(ctx, chromedp.WithBrowserOption(chromedp.WithConsolef(b.logConsole)))
+	closeBrowser = func() { closeTab(); stop() }
 	b.ctx = tab
 	if err := chromedp.Do(tab, chromedp.Navigate(url)); err != nil {
-		end()
+		closeBrowser()
 		return nil, nil, fmt.Errorf("open %s in %s: %w", url, path, err)
 	}
-	return b, end, nil
+	return b, closeBrowser, nil
 }
 
-func (b *Browser) hear(format string, args ...any) {
+func (b *Browser) logConsole(format string, args ...any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.said = append(b.said, fmt.Sprintf(format, args...))
+	b.console = append(b.console, fmt.Sprintf(format, args...))
 }
 
 // Complaints are what the browser's console has had to say against the page.
-func (b *Browser) Complaints() []string {
+func (b *Browser) ConsoleMessages() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.said
+	return b.console
 }
 
 // Text evaluates an expression in the page, and returns the result as text.
-func (b *Browser) Text(expression string) (string, error) {
+func (b *Browser) Eval(expression string) (string, error) {
 	text, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("String("+expression+")"))
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", expression, err)
@@ -88,46 +88,46 @@ func (b *Browser) Text(expression string) (string, error) {
 }
 
 // Until waits until an expression is true in the page. Its error has what the page shows instead.
-func (b *Browser) Until(expression string, limit time.Duration) error {
-	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		if is, err := b.Text("Boolean(" + expression + ")"); err != nil || is == "true" {
+func (b *Browser) WaitFor(expression string, timeout time.Duration) error {
+	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		if result, err := b.Eval("Boolean(" + expression + ")"); err != nil || result == "true" {
 			return err
 		}
 	}
-	text, err := b.Text("document.body.innerText")
+	text, err := b.Eval("document.body.innerText")
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("it did not come to this within %s: %s\nthe page:\n%s\nthe console: %q", limit, expression, text, b.Complaints())
+	return fmt.Errorf("it did not come to this within %s: %s\nthe page:\n%s\nthe console: %q", timeout, expression, text, b.ConsoleMessages())
 }
 
 // Type presses keys, as package kb of chromedp names them.
 func (b *Browser) Type(keys string) error { return chromedp.Do(b.ctx, chromedp.KeyEvent(keys)) }
 
 // Picture is the page as a PNG: the whole, or what the screen has room for.
-func (b *Browser) Picture(l Look, screen bool) ([]byte, error) {
+func (b *Browser) Screenshot(vp Viewport, viewportOnly bool) ([]byte, error) {
 	scheme, size := "light", []chromedp.EmulateViewportOption{chromedp.EmulateScale(1)}
-	if l.Dark {
+	if vp.Dark {
 		scheme = "dark"
 	}
-	if l.Phone {
+	if vp.Phone {
 		size = []chromedp.EmulateViewportOption{chromedp.EmulateScale(2), chromedp.EmulateMobile, chromedp.EmulateTouch}
 	}
-	err := chromedp.Do(b.ctx, chromedp.EmulateViewport(l.Width, l.Height, size...), chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+	err := chromedp.Do(b.ctx, chromedp.EmulateViewport(vp.Width, vp.Height, size...), chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}
 		_, err := cdp.Call(ctx, t, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: features})
 		return err
 	}), chromedp.Sleep(1500*time.Millisecond)) // the lanes are drawn anew each second
 	if err != nil {
-		return nil, fmt.Errorf("have the page look like %s: %w", l.Name, err)
+		return nil, fmt.Errorf("have the page look like %s: %w", vp.Name, err)
 	}
-	take := chromedp.FullScreenshot(100)
-	if screen {
-		take = chromedp.CaptureScreenshot()
+	capture := chromedp.FullScreenshot(100)
+	if viewportOnly {
+		capture = chromedp.CaptureScreenshot()
 	}
-	png, err := chromedp.Run(b.ctx, take)
+	png, err := chromedp.Run(b.ctx, capture)
 	if err != nil {
-		return nil, fmt.Errorf("take a picture of %s: %w", l.Name, err)
+		return nil, fmt.Errorf("take a picture of %s: %w", vp.Name, err)
 	}
 	return png, nil
 }

@@ -43,7 +43,7 @@ func (n *node) VRRP(context.Context) (api.VRRP, error) {
 	priority := uint8(100)
 	return api.VRRP{Node: "n1", Neighbours: []api.VRRPNeighbour{
 		{Device: "eth0", Family: "ipv4", VRID: 51, Address: "10.0.0.102", Dialect: "vrrp", Version: 3, Priority: &priority, Addresses: []string{"10.0.0.200"}},
-		{Device: "eth0", Family: "ipv4", VRID: 51, Address: "10.0.0.2", Insider: true},
+		{Device: "eth0", Family: "ipv4", VRID: 51, Address: "10.0.0.2", InCluster: true},
 	}}, nil
 }
 
@@ -80,8 +80,8 @@ func well(now time.Time) *node {
 				{Name: "n1", Address: "10.0.0.1:7950", Role: "full", Voter: true, Alive: true, Ready: true}, {Name: "n2", Address: "10.0.0.2:7950", Role: "full", Voter: true, Alive: true, Ready: true},
 				{Name: "n3", Address: "10.0.0.3:7950", Role: "full", Voter: true, Alive: true, Ready: true}},
 			VIPs: []core.VIPStatus{
-				{Name: "database", Addresses: []string{"10.0.0.201/24"}, Owner: "n2", Epoch: 12, State: "backup", Open: true, NotedMS: 221, Reason: "drain", Since: at(31 * time.Minute)},
-				{Name: hostile, Addresses: []string{"10.0.0.202/24"}, Owner: "n3", Epoch: 4, State: "backup", Open: true, NotedMS: 199, Reason: "first", Since: at(50 * time.Minute)},
+				{Name: "database", Addresses: []string{"10.0.0.201/24"}, Owner: "n2", Epoch: 12, State: "backup", Open: true, LeaseRecordMS: 221, Reason: "drain", Since: at(31 * time.Minute)},
+				{Name: hostile, Addresses: []string{"10.0.0.202/24"}, Owner: "n3", Epoch: 4, State: "backup", Open: true, LeaseRecordMS: 199, Reason: "first", Since: at(50 * time.Minute)},
 				{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, Owner: "n1", Epoch: 20, State: "active", Open: true, LeaseRemainingMS: 231.4, Reason: "owner-lost", Since: at(12 * time.Minute)},
 			},
 		},
@@ -101,7 +101,7 @@ func well(now time.Time) *node {
 // shown serves a node's page and opens it.
 func shown(t *testing.T, n *node) (b *Browser, end func()) {
 	t.Helper()
-	path := Find()
+	path := FindChromium()
 	if path == "" {
 		t.Skip("no chromium here: apt-get install chromium")
 	}
@@ -117,7 +117,7 @@ func shown(t *testing.T, n *node) (b *Browser, end func()) {
 // until waits until an expression is true in the page.
 func until(t *testing.T, b *Browser, expression string) {
 	t.Helper()
-	must.Do(t, b.Until(expression, 30*time.Second))
+	must.Do(t, b.WaitFor(expression, 30*time.Second))
 }
 
 func photograph(t *testing.T, b *Browser, name string) {
@@ -125,8 +125,8 @@ func photograph(t *testing.T, b *Browser, name string) {
 	if *pictures == "" {
 		return
 	}
-	for _, l := range Looks {
-		png, err := b.Picture(l, false)
+	for _, l := range Viewports {
+		png, err := b.Screenshot(l, false)
 		if err == nil {
 			err = os.WriteFile(filepath.Join(*pictures, name+"-"+l.Name+".png"), png, 0o644)
 		}
@@ -136,7 +136,7 @@ func photograph(t *testing.T, b *Browser, name string) {
 
 func uncomplaining(t *testing.T, b *Browser) {
 	t.Helper()
-	if said := b.Complaints(); len(said) > 0 {
+	if said := b.ConsoleMessages(); len(said) > 0 {
 		t.Errorf("the browser complains: %s", strings.Join(said, "\n"))
 	}
 }
@@ -164,7 +164,7 @@ func TestPage(t *testing.T) {
 		n.status.Members[1].Alive, n.status.Members[2].Alive = false, false
 		for i := range n.status.VIPs {
 			v := &n.status.VIPs[i]
-			v.Open, v.State, v.LeaseRemainingMS, v.NotedMS = false, "backup", 0, 0
+			v.Open, v.State, v.LeaseRemainingMS, v.LeaseRecordMS = false, "backup", 0, 0
 		}
 	})
 	until(t, b, `/^OUTAGE no quorum/.test(document.querySelector('h1').innerText)`)

@@ -136,7 +136,7 @@ func (h *bookHost) run(t *testing.T, line string) string {
 	t.Helper()
 	began := time.Now()
 	out, err := h.command(line).CombinedOutput()
-	for err != nil && strings.HasPrefix(line, "quorate ") && time.Since(began) < eventually.More {
+	for err != nil && strings.HasPrefix(line, "quorate ") && time.Since(began) < eventually.Slack {
 		time.Sleep(100 * time.Millisecond) // the page's readers type more slowly than nodes start and join
 		out, err = h.command(line).CombinedOutput()
 	}
@@ -195,11 +195,11 @@ func bookHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*boo
 	return hosts, all
 }
 
-// TestMigrationByTheBook runs the commands of docs/migrate.md word for word, beside the real
+// TestMigrationGuide runs the commands of docs/migrate.md word for word, beside the real
 // keepalived of both hosts. After each step the addresses are where the page's table says, and in the end one host may fail.
-func TestMigrationByTheBook(t *testing.T) {
+func TestMigrationGuide(t *testing.T) {
 	t.Parallel()
-	l := lab.For(t)
+	l := lab.NewForTest(t)
 	hosts, all := bookHosts(t, l, bookConf(1), bookConf(2), "")
 	w := watch(t, addHost(t, l, "judge", judgeNumber), all, []netip.Addr{shadowVIP4.Addr(), bookVIP.Addr(), bookVIP6.Addr(), bookExcluded.Addr()})
 	hosts["n1"].run(t, "systemctl enable --now keepalived")
@@ -268,10 +268,10 @@ func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 	}
 }
 
-// TestPairInAMinute moves an ordinary pair of keepalived over at once: from the first command to the answer that one host may fail.
-func TestPairInAMinute(t *testing.T) {
+// TestQuickMigration moves an ordinary pair of keepalived over at once: from the first command to the answer that one host may fail.
+func TestQuickMigration(t *testing.T) {
 	t.Parallel()
-	l := lab.For(t)
+	l := lab.NewForTest(t)
 	hosts, _ := bookHosts(t, l, bookConf(1), bookConf(2), "")
 	for _, n := range []string{"n1", "n2"} {
 		hosts[n].run(t, "systemctl enable --now keepalived")

@@ -39,7 +39,7 @@ const (
 // A beside is a cluster with one group in both families, and a Backup outside.
 type beside struct {
 	t       *testing.T
-	spoilt  eventually.Spoilt
+	spoilt  eventually.RetryFunc
 	cluster *lab.Cluster
 	router  *lab.Host
 	watch   *lab.VRRPWatch
@@ -48,18 +48,18 @@ type beside struct {
 
 func testFailovers(t *testing.T, start func(*testing.T, *lab.Host) peer) {
 	t.Helper()
-	eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) { failOver(t, spoilt, start) })
+	eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { failOver(t, spoilt, start) })
 }
 
-func failOver(t *testing.T, spoilt eventually.Spoilt, start func(*testing.T, *lab.Host) peer) {
+func failOver(t *testing.T, spoilt eventually.RetryFunc, start func(*testing.T, *lab.Host) peer) {
 	t.Helper()
-	l := lab.For(t)
+	l := lab.NewForTest(t)
 	binary := must.Get(build())(t)
 	b := &beside{t: t, spoilt: spoilt, router: addHost(t, l, "outside", 104)}
-	b.watch = must.Get(b.router.Watch(lab.VIP4.Addr(), lab.VIP6.Addr()))(t)
+	b.watch = must.Get(b.router.StartVRRPWatch(lab.VIP4.Addr(), lab.VIP6.Addr()))(t)
 	outside := start(t, b.router)
 	b.cluster = must.Get(lab.StartCluster(t.Context(), l, lab.ClusterOptions{
-		Binary: binary, Nice: lab.PackagedNice, IPv6: true, Interval: besideInterval, Lease: besideLease, Stable: 500 * time.Millisecond,
+		Binary: binary, Nice: lab.PackagedNice, IPv6: true, AdvertInterval: besideInterval, Lease: besideLease, StablePeriod: 500 * time.Millisecond,
 	}))(t)
 	var sayings []saying
 	for _, v := range []netip.Prefix{lab.VIP4, lab.VIP6} {
@@ -87,12 +87,12 @@ func (b *beside) failovers(began lab.Instant) {
 	count := 0
 	for end := lab.Now().Add(*failoversFor); lab.Now() < end; {
 		for _, name := range []string{"kill", "move", "freeze", "stop"} {
-			f, ok := lab.Named(name)
+			f, ok := lab.FaultByName(name)
 			if !ok {
 				b.t.Fatalf("the lab knows no fault %q", name)
 			}
-			row := must.Get(b.cluster.RunFault(b.t.Context(), f.Lasting(faultFor)))(b.t)
-			if b.watch.Acted(began, lab.Now()) {
+			row := must.Get(b.cluster.RunFault(b.t.Context(), f.WithDuration(faultFor)))(b.t)
+			if b.watch.WasActive(began, lab.Now()) {
 				b.spoilt("the outside router left Backup during %s at %s: outage %v, IPv6 %v; its adverts: %+v",
 					row.Fault, row.Node, row.Verdict.Outage, row.Verdict.Outage6, b.watch.Adverts(began, lab.Now()))
 				return
@@ -179,7 +179,7 @@ func (b *beside) lastAdvert(since lab.Instant) (last lab.Advert) {
 // answeredBy waits until the outside router answers in both families.
 func (b *beside) answeredBy(since, deadline lab.Instant) {
 	b.t.Helper()
-	for lab.Now() < deadline.Add(eventually.More) {
+	for lab.Now() < deadline.Add(eventually.Slack) {
 		if b.firstAnswer(b.cluster.Probes4[0], since) > 0 && b.firstAnswer(b.cluster.Probes6[0], since) > 0 {
 			return
 		}
@@ -191,7 +191,7 @@ func (b *beside) answeredBy(since, deadline lab.Instant) {
 // firstAnswer is when a probe was first answered after an instant by somebody who is no
 // node of the cluster; 0: not at all. FRR answers from a virtual hardware address.
 func (b *beside) firstAnswer(p *lab.Probe, since lab.Instant) lab.Instant {
-	for _, a := range p.TraceBetween(since, lab.Now()).Answers {
+	for _, a := range p.TraceBetween(since, lab.Now()).Replies {
 		if b.cluster.Node(a.Host) == nil {
 			return a.At
 		}

@@ -132,7 +132,7 @@ func (b *leaf) await(what string, want ...string) {
 			b.t.Logf("%s: it has %q, want %q", what, got, want)
 		}
 	}()
-	until(b.t, what, eventually.More, func() bool { got = b.routes(); return slices.Equal(got, want) })
+	until(b.t, what, eventually.Slack, func() bool { got = b.routes(); return slices.Equal(got, want) })
 }
 
 // TestLeaf has BIRD or FRR as the leaf of three nodes, and asks it for its routes in both families. The nodes speak with it themselves,
@@ -145,7 +145,7 @@ func TestLeaf(t *testing.T) {
 	}{{"bird", "leaf", startBIRD}, {"bird", "host", startBIRD}, {"frr", "leaf", startFRRouting}, {"frr", "host", startFRRouting}} {
 		t.Run(tt.by+" "+tt.way, func(t *testing.T) {
 			t.Parallel()
-			l := lab.For(t)
+			l := lab.NewForTest(t)
 			leaf := addHost(t, l, "leaf", 9)
 			here := []string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254", leaf.IPv4.String(), "2001:db8:1::254", leaf.IPv6.String()}
 			section, more, signed := fmt.Sprintf("{as: 64512, neighbors: [%s, %q], password: lab}", leaf.IPv4, leaf.IPv6), 0, []string{"as 65001;", `as 65001; password "lab";`, "neighbor HOSTS passive\n", "neighbor HOSTS passive\n neighbor HOSTS password lab\n"}
@@ -215,25 +215,25 @@ func (b *leaf) follows(f *fleet, long int) {
 		return []string{fmt.Sprintf("10.99.0.1/32 %s %d", host, times), fmt.Sprintf("2001:db8:99::1/128 %s %d", host, times)}
 	}
 	first := 0 // whoever was ready first has it, and no earlier owner shortens the path
-	until(b.t, "somebody announces the group", eventually.More, func() bool {
+	until(b.t, "somebody announces the group", eventually.Slack, func() bool {
 		first = slices.IndexFunc([]string{"n1", "n2", "n3"}, func(name string) bool { return slices.Equal(b.routes(), at(name, long)) })
 		return first >= 0
 	})
 	next, third := (first+1)%3, f.nodes[(first+2)%3]
 	name := fmt.Sprintf("n%d", next+1)
-	until(b.t, "the group moves to "+name, eventually.More, func() bool {
+	until(b.t, "the group moves to "+name, eventually.Slack, func() bool {
 		out, err := exec.Command(third.binary, "move", "web", name, "--socket", third.socket).CombinedOutput()
 		return err == nil || strings.Contains(string(out), "is on "+name+" already")
 	})
 	b.await("the next owner has a shorter path", at(name, long-shorter)...)
 	b.await("which gets long again", at(name, long)...)
 	must.Do(b.t, f.nodes[next].proc.Kill())
-	until(b.t, "a killed owner's routes are kept beside those of the next one", eventually.More, func() bool {
+	until(b.t, "a killed owner's routes are kept beside those of the next one", eventually.Slack, func() bool {
 		got := strings.Join(b.routes(), ", ")
 		// Until 20 s after a change the next path is shorter than that of this change, by whatever clock it was made long again.
 		return strings.Count(got, " "+name+" ") == 2 && strings.Count(got, fmt.Sprintf(" %d", long-2*shorter)) == 2
 	})
-	until(b.t, "they are gone after the time for a restart", eventually.More, func() bool { return !strings.Contains(strings.Join(b.routes(), ", "), " "+name+" ") })
+	until(b.t, "they are gone after the time for a restart", eventually.Slack, func() bool { return !strings.Contains(strings.Join(b.routes(), ", "), " "+name+" ") })
 	must.Do(b.t, f.nodes[first].proc.Stop(20*time.Second))
 	must.Do(b.t, third.proc.Stop(20*time.Second))
 	b.await("all are stopped")

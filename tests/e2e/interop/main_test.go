@@ -40,4 +40,4 @@ func addHost(t *testing.T, l *lab.Lab, name string, n int) *lab.Host {
 // pause lets time pass in which others are watched.
 func pause(d time.Duration) { <-time.After(d) }
 
-var until = eventually.Until
+var until = eventually.True

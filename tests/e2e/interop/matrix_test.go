@@ -133,7 +133,7 @@ func (n *network) theyAreActive() {
 func (n *network) theyAreGone() {
 	n.begin(takeoverToUs)
 	cut := lab.Now()
-	must.Do(n.t, n.host.Cut())
+	must.Do(n.t, n.host.Isolate())
 	took := n.awaitBehindCut(n.us(), "we take over from a silent router", cut, longestDown+grace)
 	for r, d := range took {
 		if least := downTimer(r.virtual, ourPriority) - r.virtual.interval - 2*askEvery; d < least {
@@ -141,7 +141,7 @@ func (n *network) theyAreGone() {
 		}
 	}
 	n.t.Logf("their silence: we answered after %v", span(took))
-	must.Do(n.t, n.host.Mend())
+	must.Do(n.t, n.host.ClearLoss())
 	mended := lab.Now()
 	n.await(n.rows, n.them(), "we let go of it again", mended, longestDown+grace)
 	two := n.oneAtATime(n.rows, cut, afterACut)
@@ -163,7 +163,7 @@ func (n *network) theyAreGone() {
 func (n *network) awaitBehindCut(by side, what string, since lab.Instant, limit time.Duration) map[*row]time.Duration {
 	n.t.Helper()
 	took := map[*row]time.Duration{}
-	for deadline := since.Add(limit + eventually.More); len(took) < len(n.rows) && lab.Now() < deadline; pause(20 * time.Millisecond) {
+	for deadline := since.Add(limit + eventually.Slack); len(took) < len(n.rows) && lab.Now() < deadline; pause(20 * time.Millisecond) {
 		n.wire.catchUp()
 		for _, r := range n.rows {
 			// By unicast nothing need be on the wire: the kernel does not find the one neighbour.
@@ -177,7 +177,7 @@ func (n *network) awaitBehindCut(by side, what string, since lab.Instant, limit 
 	}
 	for _, r := range n.rows {
 		if _, done := took[r]; !done {
-			n.fail(r, "not within %v: %s", limit+eventually.More, what)
+			n.fail(r, "not within %v: %s", limit+eventually.Slack, what)
 		}
 	}
 	return took
@@ -191,7 +191,7 @@ func (n *network) equalPriority() {
 	from := lab.Now()
 	pause(longestDown + time.Second)
 	n.onlyActive(n.rows, n.us(), from, lab.Now())
-	must.Do(n.t, n.host.Cut())
+	must.Do(n.t, n.host.Isolate())
 	cut := lab.Now()
 	pause(longestDown + interval2) // now both are Active, and have sent something from where they will be compared
 	winners := map[bool][]*row{}
@@ -203,7 +203,7 @@ func (n *network) equalPriority() {
 		}
 		winners[theirs] = append(winners[theirs], r)
 	}
-	must.Do(n.t, n.host.Mend())
+	must.Do(n.t, n.host.ClearLoss())
 	mended := lab.Now()
 	n.await(winners[false], n.us(), "our address is the higher one and we stay Active alone", mended, longestDown+grace)
 	n.await(winners[true], n.them(), "their address is the higher one and they stay Active alone", mended, longestDown+grace)

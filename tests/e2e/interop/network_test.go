@@ -38,13 +38,13 @@ type network struct {
 	now  scenario
 
 	failures []string
-	spoilt   eventually.Spoilt // takes them; nil: they count at once
+	spoilt   eventually.RetryFunc // takes them; nil: they count at once
 }
 
 // try has a network go through what run does with it. VRRP is a protocol of timers, and on a busy machine real routers miss theirs.
 func try(t *testing.T, run func(t *testing.T) *network) {
 	t.Helper()
-	eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) { run(t).spoilt = spoilt })
+	eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { run(t).spoilt = spoilt })
 }
 
 // numbers are what the hosts' addresses end in; ours begin there. The peer's are above
@@ -83,7 +83,7 @@ func assemble(t *testing.T, k kind, m mode, rows []*row, lease time.Duration) *n
 // assembleAt is assemble with other numbers for the hosts.
 func assembleAt(t *testing.T, k kind, m mode, at numbers, rows []*row, lease time.Duration) *network {
 	t.Helper()
-	l := lab.For(t)
+	l := lab.NewForTest(t)
 	size := map[mode]int{cluster: 3, alone: 1}[m]
 	var hosts []*lab.Host
 	for i := range size {
@@ -252,7 +252,7 @@ func (n *network) await(rows []*row, by side, what string, since lab.Instant, li
 	n.t.Helper()
 	took := map[*row]time.Duration{}
 	left := slices.Clone(rows)
-	for deadline := since.Add(limit + eventually.More); len(left) > 0 && lab.Now() < deadline; pause(20 * time.Millisecond) {
+	for deadline := since.Add(limit + eventually.Slack); len(left) > 0 && lab.Now() < deadline; pause(20 * time.Millisecond) {
 		n.wire.catchUp()
 		left = slices.DeleteFunc(left, func(r *row) bool {
 			window := lab.Now().Add(-max(awaited, r.virtual.interval+awaited))
@@ -264,7 +264,7 @@ func (n *network) await(rows []*row, by side, what string, since lab.Instant, li
 		})
 	}
 	for _, r := range left {
-		n.fail(r, "not within %v: %s", limit+eventually.More, what)
+		n.fail(r, "not within %v: %s", limit+eventually.Slack, what)
 	}
 	return took
 }

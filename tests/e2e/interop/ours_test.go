@@ -173,7 +173,7 @@ type heard struct {
 // heard is what a node hears of routers outside, by VRID.
 func (n *node) heard(ctx context.Context) (map[uint8][]heard, error) {
 	var v struct{ Neighbours []heard }
-	if err := lab.Ask(ctx, n.socket, "/v1/vrrp", &v); err != nil {
+	if err := lab.GetJSON(ctx, n.socket, "/v1/vrrp", &v); err != nil {
 		return nil, fmt.Errorf("ask %s what it hears: %w", n.host.Name, err)
 	}
 	out := map[uint8][]heard{}

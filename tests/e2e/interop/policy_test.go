@@ -40,7 +40,7 @@ func outrankedHold(t *testing.T) *network {
 	var problems []string
 	for _, node := range n.ours.nodes {
 		var s lab.Status
-		must.Do(t, lab.Ask(t.Context(), node.socket, "/v1/status", &s))
+		must.Do(t, lab.GetJSON(t.Context(), node.socket, "/v1/status", &s))
 		for _, v := range s.VIPs {
 			problems = append(problems, v.Problem)
 		}

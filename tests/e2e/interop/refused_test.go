@@ -31,7 +31,7 @@ func (n *network) refuses(all []spoilt, before map[*row]uint64, since lab.Instan
 	left := slices.Clone(all)
 	last := map[*row]string{}
 	least := since.Add(2*interval2 + grace/4) // in which adverts of ours are due in every row
-	for deadline := since.Add(limit + eventually.More); (len(left) > 0 || lab.Now() < least) && lab.Now() < deadline; pause(100 * time.Millisecond) {
+	for deadline := since.Add(limit + eventually.Slack); (len(left) > 0 || lab.Now() < least) && lab.Now() < deadline; pause(100 * time.Millisecond) {
 		all := must.Get(n.hear())(n.t)
 		n.wire.catchUp()
 		left = slices.DeleteFunc(left, func(s spoilt) bool {
@@ -41,7 +41,7 @@ func (n *network) refuses(all []spoilt, before map[*row]uint64, since lab.Instan
 		})
 	}
 	for _, s := range left {
-		n.fail(s.row, "not within %v: %d packets counted as %s; %s", limit+eventually.More, counted, s.reason, last[s.row])
+		n.fail(s.row, "not within %v: %d packets counted as %s; %s", limit+eventually.Slack, counted, s.reason, last[s.row])
 	}
 	n.wire.catchUp()
 	for _, s := range all {

@@ -25,7 +25,7 @@ type setting struct {
 // routesOf waits until the leaf has these routes of the only host.
 func (b *leaf) routesOf(what string, routes int) {
 	b.t.Helper()
-	until(b.t, what, eventually.More, func() bool { return len(b.routes()) == routes })
+	until(b.t, what, eventually.Slack, func() bool { return len(b.routes()) == routes })
 }
 
 // says waits until the host's status names a problem with all of these words.
@@ -37,8 +37,8 @@ func says(t *testing.T, n *node, words ...string) {
 			t.Logf("it says %q, want %q", s.Problems, words)
 		}
 	}()
-	until(t, "the status says why there is no session", eventually.More, func() bool {
-		return lab.Ask(t.Context(), n.socket, "/v1/status", &s) == nil && slices.ContainsFunc(s.Problems, func(p string) bool {
+	until(t, "the status says why there is no session", eventually.Slack, func() bool {
+		return lab.GetJSON(t.Context(), n.socket, "/v1/status", &s) == nil && slices.ContainsFunc(s.Problems, func(p string) bool {
 			return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(p, w) })
 		})
 	})
@@ -70,7 +70,7 @@ func TestLeafSettings(t *testing.T) {
 	for what, s := range settings {
 		t.Run(s.by+" "+what, func(t *testing.T) {
 			t.Parallel()
-			l := lab.For(t)
+			l := lab.NewForTest(t)
 			at, h := addHost(t, l, "leaf", 9), addHost(t, l, "n1", 1)
 			b := s.start(t, at, "fabric-leaf-"+s.by+".conf", slices.Concat(s.oldnew, named([]*lab.Host{h}),
 				[]string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254", at.IPv4.String()})...)
@@ -112,13 +112,13 @@ func notAsked(t *testing.T, b *leaf, n *node) {
 func silent(t *testing.T, b *leaf, n *node) {
 	both(t, b, n)
 	must.Do(t, n.proc.Freeze())
-	until(t, "the leaf takes the host for dead", eventually.More, func() bool {
+	until(t, "the leaf takes the host for dead", eventually.Slack, func() bool {
 		out, err := exec.Command("birdc", "-s", b.socket, "show", "protocols", "all").CombinedOutput()
 		return err == nil && strings.Contains(string(out), "Hold timer expired")
 	})
 	must.Do(t, n.proc.Thaw())
 	// As it comes, BIRD refuses the host for a minute. So a busy machine gets a little less than that here.
-	until(t, "it has the routes again", 45*time.Second-eventually.More, func() bool { return len(b.routes()) == 2 })
+	until(t, "it has the routes again", 45*time.Second-eventually.Slack, func() bool { return len(b.routes()) == 2 })
 }
 
 // shutDown has a person end the session. What they say must stay to be read.

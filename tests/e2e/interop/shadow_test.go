@@ -36,18 +36,18 @@ func TestShadowBesideKeepalived(t *testing.T) {
 	t.Parallel()
 	t.Run("router", func(t *testing.T) {
 		t.Parallel()
-		eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) { shadowed(t, spoilt, alone) })
+		eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { shadowed(t, spoilt, alone) })
 	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
-		eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) { shadowed(t, spoilt, cluster) })
+		eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { shadowed(t, spoilt, cluster) })
 	})
 }
 
-func shadowed(t *testing.T, spoilt eventually.Spoilt, m mode) {
+func shadowed(t *testing.T, spoilt eventually.RetryFunc, m mode) {
 	t.Helper()
 	needs(t, "keepalived", "keepalived")
-	l := lab.For(t)
+	l := lab.NewForTest(t)
 	hosts := []*lab.Host{addHost(t, l, "n1", 1), addHost(t, l, "n2", 2), addHost(t, l, "n3", 3)}
 	judge := addHost(t, l, "judge", judgeNumber)
 	w := watch(t, judge, hosts, []netip.Addr{shadowVIP4.Addr(), shadowVIP6.Addr()})
@@ -99,7 +99,7 @@ func shadowed(t *testing.T, spoilt eventually.Spoilt, m mode) {
 }
 
 // told: the summaries have what happened.
-func told(t *testing.T, spoilt eventually.Spoilt, m mode, reports []shadow.GroupReport) {
+func told(t *testing.T, spoilt eventually.RetryFunc, m mode, reports []shadow.GroupReport) {
 	t.Helper()
 	moves := []string{"n1", "n2", "n1"}
 	if m == alone { // nobody tells it which node an address is of
@@ -107,9 +107,9 @@ func told(t *testing.T, spoilt eventually.Spoilt, m mode, reports []shadow.Group
 	}
 	for i, r := range reports {
 		t.Logf("n%d: agreed %gs, differed %gs, nobody %gs; changes %+v; decisions %+v", i+1, r.AgreedMS/1000, r.DifferedMS/1000, r.NobodyMS/1000, r.Changes, r.Decisions)
-		tooLong := func(b shadow.TwoHosts) bool { return b.Until.Sub(b.At) > time.Second } // VRRP lets both answer until the next advert
-		if r.AgreedMS < 1000 || slices.ContainsFunc(r.TwoHosts, tooLong) || r.Verdict != "agreed" {
-			spoilt("n%d: agreed %g ms, two hosts %v, at the end %s", i+1, r.AgreedMS, r.TwoHosts, r.Verdict)
+		tooLong := func(b shadow.Overlap) bool { return b.Until.Sub(b.At) > time.Second } // VRRP lets both answer until the next advert
+		if r.AgreedMS < 1000 || slices.ContainsFunc(r.Overlaps, tooLong) || r.Verdict != "agreed" {
+			spoilt("n%d: agreed %g ms, two hosts %v, at the end %s", i+1, r.AgreedMS, r.Overlaps, r.Verdict)
 		}
 		var seen []string
 		for _, c := range r.Changes {
@@ -139,7 +139,7 @@ func told(t *testing.T, spoilt eventually.Spoilt, m mode, reports []shadow.Group
 		// Only of n1 is it known to a router of its own that it would go on. One of the looks, a second apart, can fall between
 		// the steps of keepalived and of the shadow.
 		if differs := m == cluster || i == 0; differs != (r.DifferedMS > 1100) || differs != slices.ContainsFunc(r.Differences, func(d shadow.Difference) bool {
-			return d.Would == "n1" && strings.Contains(d.Really, moves[1])
+			return d.PredictedOwner == "n1" && strings.Contains(d.ActualOwner, moves[1])
 		}) {
 			spoilt("n%d: differed %g ms, %+v", i+1, r.DifferedMS, r.Differences)
 		}
@@ -190,8 +190,8 @@ func keepalivedOnly(t *testing.T, w *wire, sent *sentFrames, begun, stopped, ret
 	}
 }
 
-func shadowKeepalived(i int) lab.Keepalived {
-	return lab.Keepalived{Priority: 150 - 50*i, VRID: 51, Interval: time.Second, VIPs: []netip.Prefix{shadowVIP4, shadowVIP6}}
+func shadowKeepalived(i int) lab.KeepalivedOptions {
+	return lab.KeepalivedOptions{Priority: 150 - 50*i, VRID: 51, Interval: time.Second, VIPs: []netip.Prefix{shadowVIP4, shadowVIP6}}
 }
 
 // hostState is all of a host's network configuration.
@@ -254,7 +254,7 @@ func (n *shadowNode) awaitStatus(t *testing.T, would, really string) {
 			Cluster string
 			VIPs    []struct{ Owner, Really string }
 		}
-		if err := lab.Ask(t.Context(), n.socket, "/v1/status", &st); err != nil || len(st.VIPs) == 0 {
+		if err := lab.GetJSON(t.Context(), n.socket, "/v1/status", &st); err != nil || len(st.VIPs) == 0 {
 			if !n.proc.Running() {
 				log, _ := os.ReadFile(n.proc.Log)
 				t.Fatalf("%s ended: %s", n.host.Name, log)

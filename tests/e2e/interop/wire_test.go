@@ -69,7 +69,7 @@ type question struct {
 type wire struct {
 	captures []*lab.Capture
 	asker    *packet.Conn
-	to       map[netip.Addr]*lab.Questions
+	to       map[netip.Addr]*lab.ProbeRequests
 	order    []netip.Addr
 	done     chan struct{}
 	wg       sync.WaitGroup
@@ -84,12 +84,12 @@ type wire struct {
 func watch(t *testing.T, judge *lab.Host, hosts []*lab.Host, addresses []netip.Addr) *wire {
 	t.Helper()
 	w := &wire{
-		to: map[netip.Addr]*lab.Questions{}, order: addresses, done: make(chan struct{}),
+		to: map[netip.Addr]*lab.ProbeRequests{}, order: addresses, done: make(chan struct{}),
 		adverts: map[uint8][]sighting{}, asked: map[netip.Addr][]question{},
 	}
 	var err error
 	for _, a := range addresses {
-		w.to[a], err = judge.Questions(a)
+		w.to[a], err = judge.NewProbeRequests(a)
 		must.Do(t, err)
 	}
 	must.Do(t, judge.Do(func() error {
@@ -171,7 +171,7 @@ func (w *wire) take(host string, frame []byte, at lab.Instant) {
 		return
 	}
 	for _, a := range w.order {
-		if id, ok := w.to[a].Answered(frame); ok {
+		if id, ok := w.to[a].MatchReply(frame); ok {
 			w.mu.Lock()
 			w.answered(a, id, host, at)
 			w.mu.Unlock()

@@ -49,7 +49,7 @@ const (
 
 func start(t *testing.T, bin string) *kube {
 	t.Helper()
-	must.Get(lab.Sweep())(t)
+	must.Get(lab.CleanUpStale())(t)
 	binary, err := testbin.Build(buildDir)
 	must.Do(t, err)
 	k := &kube{t: t, bin: bin, program: filepath.Join(buildDir, "quorate-services"), beside: map[*lab.Node]*lab.Process{}}
@@ -195,7 +195,7 @@ func (k *kube) until(what string, is func() bool) time.Duration {
 	k.t.Helper()
 	begun := time.Now()
 	for !is() {
-		if time.Since(begun) > eventually.More {
+		if time.Since(begun) > eventually.Slack {
 			k.t.Fatalf("it does not come about that %s", what)
 		}
 		time.Sleep(10 * time.Millisecond)

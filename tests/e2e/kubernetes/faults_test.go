@@ -20,7 +20,7 @@ var (
 // owner returns who holds an address.
 func (k *kube) owner(a netip.Addr) *lab.Node {
 	for _, n := range k.Nodes {
-		if _, on, err := n.Host.Holds(a); err == nil && on && n.Process().Running() {
+		if _, on, err := n.Host.LookupAddress(a); err == nil && on && n.Process().Running() {
 			return n
 		}
 	}
@@ -62,7 +62,7 @@ func (k *kube) faults(a netip.Addr, client *lab.Process, probe *lab.Probe) {
 	}{
 		{"killed", func(n *lab.Node) error { return n.Process().Kill() }, (*lab.Node).Start},
 		{"frozen", func(n *lab.Node) error { return n.Process().Freeze() }, func(n *lab.Node) error { return n.Process().Thaw() }},
-		{"cut off", func(n *lab.Node) error { return n.Host.Cut() }, func(n *lab.Node) error { return n.Host.Mend() }},
+		{"cut off", func(n *lab.Node) error { return n.Host.Isolate() }, func(n *lab.Node) error { return n.Host.ClearLoss() }},
 		{"stopped", func(n *lab.Node) error { return n.Process().Stop(10 * time.Second) }, (*lab.Node).Start},
 	} {
 		for range *rounds {
@@ -77,7 +77,7 @@ func (k *kube) faults(a netip.Addr, client *lab.Process, probe *lab.Probe) {
 			must.Do(k.t, f.undo(owner))
 			time.Sleep(time.Second) // for answers of requests that are under way
 			gap := lab.Outage(answers(k.t, client), from, to).Length()
-			k.t.Logf("%s %s: %v without an answer by HTTP, %v by ARP", owner.Name, f.name, gap, lab.Outage(probe.TraceBetween(from, to).Answers, from, to).Length())
+			k.t.Logf("%s %s: %v without an answer by HTTP, %v by ARP", owner.Name, f.name, gap, lab.Outage(probe.TraceBetween(from, to).Replies, from, to).Length())
 			if gap > 2*time.Second {
 				k.t.Errorf("nobody took over from %s, which was %s", owner.Name, f.name)
 			}

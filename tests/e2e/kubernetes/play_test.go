@@ -59,13 +59,13 @@ func (k *kube) play(h *lab.Host, what, name string) *lab.Process {
 }
 
 // answers reads what a client has printed so far.
-func answers(t *testing.T, p *lab.Process) (out []lab.Answer) {
+func answers(t *testing.T, p *lab.Process) (out []lab.Reply) {
 	t.Helper()
 	f, err := os.Open(p.Log)
 	must.Do(t, err)
 	defer f.Close()
 	for s := bufio.NewScanner(f); s.Scan(); {
-		var a lab.Answer
+		var a lab.Reply
 		if _, err := fmt.Sscan(s.Text(), &a.At, &a.Host); err == nil {
 			out = append(out, a)
 		}

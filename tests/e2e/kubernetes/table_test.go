@@ -115,16 +115,16 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		a := k.given("talks")
 		answers := func() bool { return from(user, netip.AddrPortFrom(a, lab.EchoPort).String()) == nil }
 		k.until("it answers", answers)
-		talks, err := user.Talk([]netip.Addr{a}, 100, 1000, 50*time.Millisecond)
+		talks, err := user.StartStreams([]netip.Addr{a}, 100, 1000, 50*time.Millisecond)
 		must.Do(t, err)
 		before := k.owner(a)
 		k.send("PATCH", "/api/v1/nodes/"+before.Name, object{"spec": object{"unschedulable": true}})
 		defer k.send("PATCH", "/api/v1/nodes/"+before.Name, object{"spec": object{"unschedulable": false}})
 		k.until("another node answers", func() bool { return k.owner(a) != nil && k.owner(a) != before && answers() })
-		passed := talks.Passed.Load()
-		k.until("they go on", func() bool { return talks.Passed.Load() > passed+100*1000*100 || talks.Ended() > 0 })
-		if err := talks.End(); err != nil {
-			t.Errorf("%d are broken: %.200v", len(talks.Broken), err)
+		passed := talks.BytesEchoed.Load()
+		k.until("they go on", func() bool { return talks.BytesEchoed.Load() > passed+100*1000*100 || talks.NumFailed() > 0 })
+		if err := talks.Close(); err != nil {
+			t.Errorf("%d are broken: %.200v", len(talks.Errors), err)
 		}
 	})
 	k.try("a local policy goes where the pods are", func(t *testing.T) {

@@ -17,7 +17,7 @@ func order(t *testing.T, c *Cluster, n *Node, code int, words []string, args ...
 	t.Helper()
 	var got int
 	var out string
-	_ = insist(t.Context(), func() error { // what it said is judged below
+	_ = retryTransient(t.Context(), func() error { // what it said is judged below
 		if got, out = call(t, n.Host, append([]string{c.opt.Binary}, args...)...); got != code {
 			return errors.New(out)
 		}
@@ -29,17 +29,17 @@ func order(t *testing.T, c *Cluster, n *Node, code int, words []string, args ...
 	return out
 }
 
-// TestAdminDocuments applies documents: what one node cannot do changes nothing, what
+// TestAdminApplyConfig applies documents: what one node cannot do changes nothing, what
 // was made for another revision is refused, and a group that does not change is not
 // touched.
-func TestAdminDocuments(t *testing.T) {
+func TestAdminApplyConfig(t *testing.T) {
 	t.Parallel()
-	eventually.Attempts(t, testAdminDocuments)
+	eventually.Passes(t, testAdminDocuments)
 }
 
-func testAdminDocuments(t *testing.T, spoilt eventually.Spoilt) {
+func testAdminDocuments(t *testing.T, spoilt eventually.RetryFunc) {
 	c := formedCluster(t, ClusterOptions{
-		Groups: "api:\n  addresses: [10.0.0.201/24]\n  interface: eth0\n",
+		ExtraGroups: "api:\n  addresses: [10.0.0.201/24]\n  interface: eth0\n",
 	})
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	file := filepath.Join(t.TempDir(), "vips.yaml")
@@ -92,7 +92,7 @@ func TestAdminDrain(t *testing.T) {
 	t.Parallel()
 	c := formedCluster(t, ClusterOptions{})
 	owner := ownerOf(t, c)
-	other := c.Other(owner)
+	other := c.OtherNode(owner)
 	order(t, c, other, 1, []string{owner.Name + " is alive and owns " + Group, "quorate drain"}, "remove", owner.Name, "--socket", other.Socket)
 	order(t, c, owner, 0, []string{owner.Name + " is drained; moved " + Group}, "drain", "--socket", owner.Socket)
 	order(t, c, other, 1, []string{"is drained"}, "move", Group, owner.Name, "--socket", other.Socket)

@@ -67,7 +67,7 @@ var badInputs = []badInput{
 		spoil: func(t *testing.T, _ *Host, dir string) {
 			data := filepath.Join(dir, "data")
 			mountTmpfs(t, data, 0, "size=16k")
-			must(t, fill(filepath.Join(data, "fill")))
+			must(t, fillFile(filepath.Join(data, "fill")))
 		},
 		want: []string{"DIR/data", "the disk is full"}},
 	{name: "port in use by TCP",
@@ -105,7 +105,7 @@ var badInputs = []badInput{
 // say why, and leave nothing on the host.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
-	l := For(t)
+	l := NewForTest(t)
 	path := need(buildQuorate())(t)
 	for i, tt := range badInputs {
 		t.Run(strings.ReplaceAll(tt.name, " ", "_"), func(t *testing.T) {
@@ -145,7 +145,7 @@ func soundInput(t *testing.T, path string, tt badInput) (dir string) {
 			t.Error(err)
 		}
 	})
-	_, err = quorate(t.Context(), path, "keygen", "--out", filepath.Join(dir, "key"))
+	_, err = runCLI(t.Context(), path, "keygen", "--out", filepath.Join(dir, "key"))
 	must(t, err)
 	must(t, os.Mkdir(filepath.Join(dir, "data"), 0o700))
 	config := fmt.Sprintf(soundConfig, dir)
@@ -177,7 +177,7 @@ func refusesToRun(t *testing.T, h *Host, path, dir string, want []string) {
 		}
 	}
 	noPanic(t, p)
-	if _, held, err := h.Holds(VIP4.Addr()); err != nil || held {
+	if _, held, err := h.LookupAddress(VIP4.Addr()); err != nil || held {
 		t.Errorf("it left %v on the host: %v, %v", VIP4.Addr(), held, err)
 	}
 	if on := fenced(t, h); len(on) > 0 {

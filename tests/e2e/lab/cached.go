@@ -19,25 +19,25 @@ import (
 // with the old owner until the new one announces itself.
 
 // claims lets the ARP packets pass whose sender asks for its own address, or tells it: the four bytes of both addresses are the same.
-var claims = []bpf.Instruction{
+var gratuitousARPFilter = []bpf.Instruction{
 	bpf.LoadAbsolute{Off: 28, Size: 4}, bpf.TAX{}, bpf.LoadAbsolute{Off: 38, Size: 4},
 	bpf.JumpIfX{Cond: bpf.JumpEqual, SkipFalse: 1}, bpf.RetConstant{Val: 64}, bpf.RetConstant{},
 }
 
 // A Cache learns from announcements where addresses are.
-type Cache struct {
-	frames *frameReader
-	left   map[netip.Addr]bool // those that nobody has announced yet
-	not    MAC                 // the announcements of the old owner do not count
+type ARPCache struct {
+	receiver *frameReader
+	pending  map[netip.Addr]bool // those that nobody has announced yet
+	oldOwner MAC                 // the announcements of the old owner do not count
 }
 
 // NewCache returns the cache of a client on this host that has talked with the addresses when the host of that hardware address had them.
-func (h *Host) NewCache(addrs []netip.Prefix, not MAC) (*Cache, error) {
-	c := &Cache{left: map[netip.Addr]bool{}, not: not}
+func (h *Host) NewARPCache(addrs []netip.Prefix, oldOwner MAC) (*ARPCache, error) {
+	c := &ARPCache{pending: map[netip.Addr]bool{}, oldOwner: oldOwner}
 	for _, a := range addrs {
-		c.left[a.Addr()] = true
+		c.pending[a.Addr()] = true
 	}
-	filter, err := bpf.Assemble(claims)
+	filter, err := bpf.Assemble(gratuitousARPFilter)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (h *Host) NewCache(addrs []netip.Prefix, not MAC) (*Cache, error) {
 		if err != nil {
 			return err
 		}
-		c.frames, err = readFrames(conn)
+		c.receiver, err = newFrameReader(conn)
 		return err
 	})
 	if err != nil {
@@ -60,25 +60,25 @@ func (h *Host) NewCache(addrs []netip.Prefix, not MAC) (*Cache, error) {
 }
 
 // Learn returns when the last of the addresses was announced by a new owner. The cache cannot be used again.
-func (c *Cache) Learn(ctx context.Context) (last Instant, err error) {
-	stop := context.AfterFunc(ctx, func() { _ = c.frames.conn.SetReadDeadline(time.Unix(1, 0)) })
+func (c *ARPCache) WaitForAnnouncements(ctx context.Context) (last Instant, err error) {
+	stop := context.AfterFunc(ctx, func() { _ = c.receiver.conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer func() {
 		stop()
-		err = errors.Join(err, c.frames.conn.Close())
+		err = errors.Join(err, c.receiver.conn.Close())
 	}()
-	for buffer := make([]byte, 128); len(c.left) > 0; {
-		n, at, err := c.frames.next(buffer)
+	for buffer := make([]byte, 128); len(c.pending) > 0; {
+		n, at, err := c.receiver.next(buffer)
 		if err != nil {
-			return last, fmt.Errorf("%d addresses were not announced: %w", len(c.left), err)
+			return last, fmt.Errorf("%d addresses were not announced: %w", len(c.pending), err)
 		}
 		var f ethernet.Frame
-		var said arp.Packet
-		if f.UnmarshalBinary(buffer[:n]) != nil || said.UnmarshalBinary(f.Payload) != nil || MAC(said.SenderHardwareAddr) == c.not {
+		var pkt arp.Packet
+		if f.UnmarshalBinary(buffer[:n]) != nil || pkt.UnmarshalBinary(f.Payload) != nil || MAC(pkt.SenderHardwareAddr) == c.oldOwner {
 			continue
 		}
-		if c.left[said.SenderIP] {
+		if c.pending[pkt.SenderIP] {
 			last = max(last, at)
-			delete(c.left, said.SenderIP)
+			delete(c.pending, pkt.SenderIP)
 		}
 	}
 	return last, nil

@@ -110,8 +110,8 @@ func (h *Host) StartClient(target netip.Addr, period time.Duration) (*Client, er
 		return nil, fmt.Errorf("open the client's socket on %s: %w", h.Name, err)
 	}
 	c.wg.Add(2)
-	go c.ask()
-	go c.listen()
+	go c.sendLoop()
+	go c.readLoop()
 	h.lab.onClose(c.Close)
 	return c, nil
 }
@@ -130,8 +130,8 @@ func (c *Client) Trace() Trace {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := c.trace
-	t.Asked = slices.Clone(t.Asked)
-	t.Answers = slices.Clone(t.Answers)
+	t.Requests = slices.Clone(t.Requests)
+	t.Replies = slices.Clone(t.Replies)
 	return t
 }
 
@@ -140,11 +140,11 @@ func (c *Client) TraceBetween(from, to Instant) Trace {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := c.trace
-	t.Asked, t.Answers = nil, within(t.Answers, from, to)
+	t.Requests, t.Replies = nil, repliesBetween(t.Replies, from, to)
 	return t
 }
 
-func (c *Client) ask() {
+func (c *Client) sendLoop() {
 	defer c.wg.Done()
 	to := netip.AddrPortFrom(c.trace.Target, EchoPort)
 	for n := 0; ; n++ {
@@ -154,16 +154,16 @@ func (c *Client) ask() {
 		default:
 		}
 		c.mu.Lock()
-		c.trace.Asked = append(c.trace.Asked, Now())
+		c.trace.Requests = append(c.trace.Requests, Now())
 		c.mu.Unlock()
 		// An address without an owner, or a cable that is out, is what a client sits through.
 		_, _ = c.conn.WriteToUDPAddrPort(binary.BigEndian.AppendUint64(nil, uint64(n)), to)
 		// Sleeping the ordinary way, as a client does: it is no measuring device. All clients wake together, which costs less.
-		time.Sleep(rhythm{period: c.trace.Period}.next().Sub(Now()))
+		time.Sleep(sendSchedule{period: c.trace.Period}.next().Sub(Now()))
 	}
 }
 
-func (c *Client) listen() {
+func (c *Client) readLoop() {
 	defer c.wg.Done()
 	buf := make([]byte, 128)
 	for {
@@ -177,9 +177,9 @@ func (c *Client) listen() {
 		}
 		seq := int(binary.BigEndian.Uint64(buf))
 		c.mu.Lock()
-		if seq < len(c.trace.Asked) {
-			c.trace.Answers = append(c.trace.Answers, Answer{
-				Host: string(buf[8:n]), At: at, Seq: seq, Sent: c.trace.Asked[seq],
+		if seq < len(c.trace.Requests) {
+			c.trace.Replies = append(c.trace.Replies, Reply{
+				Host: string(buf[8:n]), At: at, Seq: seq, Sent: c.trace.Requests[seq],
 			})
 		}
 		c.mu.Unlock()

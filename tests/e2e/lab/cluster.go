@@ -28,9 +28,9 @@ var (
 )
 
 const (
-	commandLimit = time.Minute            // for one call of the command line
-	pollEvery    = 100 * time.Millisecond // between two looks at every node's status
-	lookLimit    = 2 * time.Second        // for one question to a daemon
+	commandTimeout = time.Minute            // for one call of the command line
+	pollInterval   = 100 * time.Millisecond // between two looks at every node's status
+	apiTimeout     = 2 * time.Second        // for one question to a daemon
 )
 
 // ClusterOptions say what to form. Binary is required.
@@ -44,18 +44,18 @@ type ClusterOptions struct {
 	// cluster, once it is formed.
 	Keepalived bool
 	// Inside gives the lab a second probe, for [Lab.Partition] to put beside a node.
-	Inside    bool
-	Interval  time.Duration // of VRRP adverts; 0: 1 s
-	OwnMounts bool          // each daemon in a mount namespace of its own, see [Command]
-	Disks     bool          // each data directory on a disk of its own, see [Disk]
-	Memory    bool          // each daemon in a memory group of its own
-	HTTP      bool          // each node serves `http` at HTTPPort
-	Nice      int           // of the daemons, as `nice -n` has it: see PackagedNice
-	Stable    time.Duration // one owner for as long as this is "stable"; 0: 2 s
-	Asks      time.Duration // how often the client sends a datagram; 0: DefaultPeriod
-	GroupKeys string        // more keys of the group, a line each
-	Groups    string        // more groups, as they stand under vips
-	Checks    string        // the checks section, as it stands in the file
+	InsideProbe    bool
+	AdvertInterval time.Duration // of VRRP adverts; 0: 1 s
+	PrivateMounts  bool          // each daemon in a mount namespace of its own, see [Command]
+	Disks          bool          // each data directory on a disk of its own, see [Disk]
+	MemoryCgroups  bool          // each daemon in a memory group of its own
+	HTTP           bool          // each node serves `http` at HTTPPort
+	Nice           int           // of the daemons, as `nice -n` has it: see PackagedNice
+	StablePeriod   time.Duration // one owner for as long as this is "stable"; 0: 2 s
+	ClientInterval time.Duration // how often the client sends a datagram; 0: DefaultPeriod
+	ExtraGroupKeys string        // more keys of the group, a line each
+	ExtraGroups    string        // more groups, as they stand under vips
+	Checks         string        // the checks section, as it stands in the file
 }
 
 // A Cluster is quorate on hosts n1, n2, …, with a judge, a client and perhaps a
@@ -70,9 +70,9 @@ type Cluster struct {
 	Probes6    []*Probe              // the same for VIP6; empty without IPv6
 	Watches    map[string]*VRRPWatch // by host
 
-	opt    ClusterOptions
-	key    string // path of the cluster's key
-	router *Host  // keepalived's
+	opt            ClusterOptions
+	keyFile        string // path of the cluster's key
+	keepalivedHost *Host  // keepalived's
 }
 
 // StartCluster makes the hosts in l, starts the observers and the nodes, and waits
@@ -95,7 +95,7 @@ func (c *Cluster) Form(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := c.WaitHealthy(ctx, eventually.More); err != nil {
+	if err := c.WaitHealthy(ctx, eventually.Slack); err != nil {
 		return fmt.Errorf("form the cluster: %w", err)
 	}
 	if c.opt.Keepalived {
@@ -109,13 +109,13 @@ func (c *Cluster) Form(ctx context.Context) error {
 func NewCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, error) {
 	opt.Nodes = cmp.Or(opt.Nodes, 3)
 	opt.Lease = cmp.Or(opt.Lease, 250*time.Millisecond)
-	opt.Interval = cmp.Or(opt.Interval, time.Second)
-	opt.Stable = cmp.Or(opt.Stable, 2*time.Second)
+	opt.AdvertInterval = cmp.Or(opt.AdvertInterval, time.Second)
+	opt.StablePeriod = cmp.Or(opt.StablePeriod, 2*time.Second)
 	c := &Cluster{Lab: l, opt: opt, Watches: map[string]*VRRPWatch{}}
 	if err := c.prepare(ctx); err != nil {
 		return nil, fmt.Errorf("prepare the cluster: %w", err)
 	}
-	if err := c.observe(); err != nil {
+	if err := c.startObservers(); err != nil {
 		return nil, fmt.Errorf("start the observers: %w", err)
 	}
 	return c, nil
@@ -123,8 +123,8 @@ func NewCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, erro
 
 // prepare makes the nodes' hosts, key and configurations.
 func (c *Cluster) prepare(ctx context.Context) error {
-	c.key = filepath.Join(c.Lab.dir, "cluster.key")
-	if _, err := quorate(ctx, c.opt.Binary, "keygen", "--out", c.key); err != nil {
+	c.keyFile = filepath.Join(c.Lab.dir, "cluster.key")
+	if _, err := runCLI(ctx, c.opt.Binary, "keygen", "--out", c.keyFile); err != nil {
 		return err
 	}
 	for i := range c.opt.Nodes {
@@ -144,7 +144,7 @@ func (c *Cluster) makeNode(name string, i int) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		Name: name, Host: h, binary: c.opt.Binary, ownMounts: c.opt.OwnMounts, nice: c.opt.Nice,
+		Name: name, Host: h, binary: c.opt.Binary, privateMounts: c.opt.PrivateMounts, nice: c.opt.Nice,
 		Config: filepath.Join(c.Lab.dir, name+".yaml"), Socket: filepath.Join(c.Lab.dir, name+".sock"),
 		Data: filepath.Join(c.Lab.dir, name),
 	}
@@ -159,8 +159,8 @@ func (c *Cluster) makeNode(name string, i int) (*Node, error) {
 			return nil, err
 		}
 	}
-	if c.opt.Memory {
-		if n.memory, err = c.Lab.NewMemoryGroup(name); err != nil {
+	if c.opt.MemoryCgroups {
+		if n.memory, err = c.Lab.NewMemoryCgroup(name); err != nil {
 			return nil, err
 		}
 	}
@@ -179,12 +179,12 @@ func (c *Cluster) config(n *Node) string {
 	for _, v := range c.vips() {
 		vips = append(vips, v.String())
 	}
-	var more string
+	var extra string
 	if c.opt.Fence != "" {
-		more = "fence: " + c.opt.Fence + "\n"
+		extra = "fence: " + c.opt.Fence + "\n"
 	}
 	if c.opt.HTTP {
-		more += fmt.Sprintf("http: %s:%s\n", n.Host.IPv4, HTTPPort)
+		extra += fmt.Sprintf("http: %s:%s\n", n.Host.IPv4, HTTPPort)
 	}
 	return fmt.Sprintf(`cluster: demo
 node: %s
@@ -199,9 +199,9 @@ vips:
     addresses: [%s]
     interface: eth0
     vrrp: {id: %d, priority: 254, interval: %v}
-%s%s%s`, n.Name, n.Host.IPv4, strings.Join(peers, ", "), c.key, n.Data, c.opt.Lease, more, n.Socket,
-		Group, strings.Join(vips, ", "), VRID, c.opt.Interval,
-		indent(c.opt.GroupKeys, 4), indent(c.opt.Groups, 2), indent(c.opt.Checks, 0))
+%s%s%s`, n.Name, n.Host.IPv4, strings.Join(peers, ", "), c.keyFile, n.Data, c.opt.Lease, extra, n.Socket,
+		Group, strings.Join(vips, ", "), VRID, c.opt.AdvertInterval,
+		indent(c.opt.ExtraGroupKeys, 4), indent(c.opt.ExtraGroups, 2), indent(c.opt.Checks, 0))
 }
 
 // indent makes every line of a text begin with so many more blanks.
@@ -229,12 +229,12 @@ func (c *Cluster) vipAddrs() (out []netip.Addr) {
 }
 
 // observe adds the outside hosts and starts everything that records.
-func (c *Cluster) observe() error {
+func (c *Cluster) startObservers() error {
 	for _, n := range c.Nodes {
 		if err := errors.Join(n.Host.ServeEcho(), n.Host.ServeTCP()); err != nil {
 			return err
 		}
-		if err := c.watch(n.Host); err != nil {
+		if err := c.startWatch(n.Host); err != nil {
 			return err
 		}
 	}
@@ -242,7 +242,7 @@ func (c *Cluster) observe() error {
 	if err != nil {
 		return err
 	}
-	if c.Client, err = user.StartClient(VIP4.Addr(), cmp.Or(c.opt.Asks, DefaultPeriod)); err != nil {
+	if c.Client, err = user.StartClient(VIP4.Addr(), cmp.Or(c.opt.ClientInterval, DefaultPeriod)); err != nil {
 		return err
 	}
 	judge, err := c.Lab.AddHost("judge", 102)
@@ -252,7 +252,7 @@ func (c *Cluster) observe() error {
 	if err := c.startProbes(judge, 0); err != nil {
 		return err
 	}
-	if c.opt.Inside {
+	if c.opt.InsideProbe {
 		if c.Inside, err = c.Lab.AddHost("inside", 103); err != nil {
 			return err
 		}
@@ -277,8 +277,8 @@ func (c *Cluster) startProbes(h *Host, index int) error {
 	return nil
 }
 
-func (c *Cluster) watch(h *Host) error {
-	w, err := h.Watch(c.vipAddrs()...)
+func (c *Cluster) startWatch(h *Host) error {
+	w, err := h.StartVRRPWatch(c.vipAddrs()...)
 	if err != nil {
 		return err
 	}
@@ -292,29 +292,29 @@ func (c *Cluster) startKeepalived(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.router = h
-	if err := c.watch(h); err != nil {
+	c.keepalivedHost = h
+	if err := c.startWatch(h); err != nil {
 		return err
 	}
-	c.Keepalived, err = h.StartKeepalived(Keepalived{
-		Priority: 100, VRID: VRID, Interval: max(c.opt.Interval, time.Second), VIPs: c.vips(),
+	c.Keepalived, err = h.StartKeepalived(KeepalivedOptions{
+		Priority: 100, VRID: VRID, Interval: max(c.opt.AdvertInterval, time.Second), VIPs: c.vips(),
 	})
 	if err != nil {
 		return err
 	}
 	// It says so for each family. Had it heard nobody, it would leave Backup three intervals later, which is judged.
 	for listening := 0; listening < len(c.vips()); {
-		if err := Sleep(ctx, pollEvery); err != nil {
+		if err := Sleep(ctx, pollInterval); err != nil {
 			return err
 		}
 		if !c.Keepalived.Running() {
 			return fmt.Errorf("keepalived ended: %w; its log is %s", c.Keepalived.Wait(0), c.Keepalived.Log)
 		}
-		said, err := os.ReadFile(c.Keepalived.Log)
+		logText, err := os.ReadFile(c.Keepalived.Log)
 		if err != nil {
 			return fmt.Errorf("read the log of keepalived: %w", err)
 		}
-		listening = strings.Count(string(said), "VRRP sockpool")
+		listening = strings.Count(string(logText), "VRRP sockpool")
 	}
 	return nil
 }
@@ -322,45 +322,45 @@ func (c *Cluster) startKeepalived(ctx context.Context) error {
 // WaitHealthy waits until every node runs and sees every other, all agree on leader
 // and owner, exactly the owner is active, and the judge has had answers from it alone
 // for the time of ClusterOptions.Stable. A node that does not run ends the waiting.
-func (c *Cluster) WaitHealthy(ctx context.Context, limit time.Duration) error {
-	deadline := Now().Add(limit)
+func (c *Cluster) WaitHealthy(ctx context.Context, timeout time.Duration) error {
+	deadline := Now().Add(timeout)
 	for {
-		err := c.healthy(ctx)
+		err := c.checkHealthy(ctx)
 		if err == nil {
 			return nil
 		}
 		for _, n := range c.Nodes {
 			if n.proc == nil || !n.proc.Running() {
-				return n.ended()
+				return n.exitError()
 			}
 		}
 		if Now() > deadline {
-			return fmt.Errorf("the cluster is not healthy after %v: %w; logs are in %s", limit, err, c.Lab.dir)
+			return fmt.Errorf("the cluster is not healthy after %v: %w; logs are in %s", timeout, err, c.Lab.dir)
 		}
-		if serr := Sleep(ctx, pollEvery); serr != nil {
+		if serr := Sleep(ctx, pollInterval); serr != nil {
 			return errors.Join(serr, err)
 		}
 	}
 }
 
-func (c *Cluster) healthy(ctx context.Context) error {
-	owner, _, err := c.agreement(ctx)
+func (c *Cluster) checkHealthy(ctx context.Context) error {
+	owner, _, err := c.checkAgreement(ctx)
 	if err != nil {
 		return err
 	}
 	now := Now()
-	stable := c.opt.Stable
+	stable := c.opt.StablePeriod
 	from := now.Add(-stable)
 	for _, p := range append(slices.Clone(c.Probes4), c.Probes6...) {
 		if err := p.Err(); err != nil {
 			return err
 		}
-		from := min(from, p.asked.ago(int(stable/p.trace.Period))) // on a busy machine it asks less
+		from := min(from, p.requests.nthLatest(int(stable/p.trace.Period))) // on a busy machine it asks less
 		tr := p.TraceBetween(from, now)
-		if got := Owners(tr.Answers, from, now); len(got) != 1 || got[0] != owner.Host.Name {
+		if got := Owners(tr.Replies, from, now); len(got) != 1 || got[0] != owner.Host.Name {
 			return fmt.Errorf("%s is owner, and in the last %v %v answered for %s", owner.Name, stable, got, tr.Target)
 		}
-		if gap := Outage(tr.Answers, from, now); gap.Length() > stable/2+Blind(tr, from, now).Length() {
+		if gap := Outage(tr.Replies, from, now); gap.Length() > stable/2+LongestProbeGap(tr, from, now).Length() {
 			return fmt.Errorf("%s left %s unanswered for %v in the last %v", owner.Name, tr.Target, gap.Length(), stable)
 		}
 	}
@@ -369,22 +369,22 @@ func (c *Cluster) healthy(ctx context.Context) error {
 
 // agreed waits until all nodes say the same of owner and leader, and returns them: on a busy machine either may change
 // at any time, and its lease may run out.
-func (c *Cluster) agreed(ctx context.Context) (owner, leader *Node, err error) {
-	for deadline := Now().Add(eventually.More); ; {
-		if owner, leader, err = c.agreement(ctx); err == nil || Now() > deadline {
+func (c *Cluster) waitForAgreement(ctx context.Context) (owner, leader *Node, err error) {
+	for deadline := Now().Add(eventually.Slack); ; {
+		if owner, leader, err = c.checkAgreement(ctx); err == nil || Now() > deadline {
 			return owner, leader, err
 		}
-		if serr := Sleep(ctx, pollEvery); serr != nil {
+		if serr := Sleep(ctx, pollInterval); serr != nil {
 			return nil, nil, errors.Join(serr, err)
 		}
 	}
 }
 
 // agreement asks every node and returns owner and leader if all say the same.
-func (c *Cluster) agreement(ctx context.Context) (owner, leader *Node, err error) {
+func (c *Cluster) checkAgreement(ctx context.Context) (owner, leader *Node, err error) {
 	var names, leaders []string
 	for _, n := range c.Nodes {
-		s, err := n.Look(ctx)
+		s, err := n.APIStatus(ctx)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -423,13 +423,13 @@ func (c *Cluster) agreement(ctx context.Context) (owner, leader *Node, err error
 
 // Owner returns the node that all nodes call owner.
 func (c *Cluster) Owner(ctx context.Context) (*Node, error) {
-	owner, _, err := c.agreed(ctx)
+	owner, _, err := c.waitForAgreement(ctx)
 	return owner, err
 }
 
 // Leader returns the node that all nodes call Raft leader.
 func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
-	_, leader, err := c.agreed(ctx)
+	_, leader, err := c.waitForAgreement(ctx)
 	return leader, err
 }
 
@@ -444,7 +444,7 @@ func (c *Cluster) Node(name string) *Node {
 }
 
 // Other returns a node that is not n.
-func (c *Cluster) Other(n *Node) *Node {
+func (c *Cluster) OtherNode(n *Node) *Node {
 	i := slices.Index(c.Nodes, n)
 	return c.Nodes[(i+1)%len(c.Nodes)]
 }
@@ -453,26 +453,26 @@ func (c *Cluster) Other(n *Node) *Node {
 func (c *Cluster) Move(ctx context.Context, from, to *Node) error { return from.Move(ctx, to) }
 
 // insist gives an order again for as long as a busy machine can be why it fails.
-func insist(ctx context.Context, order func() error) error {
-	for deadline := Now().Add(eventually.More); ; {
-		err := order()
-		if err == nil || !tooSlow(err.Error()) || Now() > deadline {
+func retryTransient(ctx context.Context, op func() error) error {
+	for deadline := Now().Add(eventually.Slack); ; {
+		err := op()
+		if err == nil || !isTransient(err.Error()) || Now() > deadline {
 			return err
 		}
-		if serr := Sleep(ctx, pollEvery); serr != nil {
+		if serr := Sleep(ctx, pollInterval); serr != nil {
 			return errors.Join(serr, err)
 		}
 	}
 }
 
 // excuses are what an order says that failed because somebody had no processor or disk in time.
-var excuses = []string{
+var transientErrors = []string{
 	"(not-open", "(owner-lost", "did not answer for it within", "no answer within", "is not heard by a majority", // the new owner
 	"the outcome is not known", "no Raft leader is known", "this node is not the Raft leader", "the Raft leader is busy", // the leader
 }
 
-func tooSlow(said string) bool {
-	return slices.ContainsFunc(excuses, func(e string) bool { return strings.Contains(said, e) })
+func isTransient(msg string) bool {
+	return slices.ContainsFunc(transientErrors, func(e string) bool { return strings.Contains(msg, e) })
 }
 
 // Sleep lets time pass, or returns why ctx ended earlier.

@@ -13,7 +13,7 @@ import (
 )
 
 // questions returns the codec for an address as the host asks for it, and its questions.
-func (h *Host) questions(target netip.Addr, index int) (c codec, frames [senderIDs][]byte, err error) {
+func (h *Host) buildRequests(target netip.Addr, index int) (c codec, frames [senderIDs][]byte, err error) {
 	if target.Is4() {
 		c = newARPCodec(h.MAC, target, index)
 	} else {
@@ -23,7 +23,7 @@ func (h *Host) questions(target netip.Addr, index int) (c codec, frames [senderI
 		}
 	}
 	for id := range frames {
-		if frames[id], err = c.question(id); err != nil {
+		if frames[id], err = c.request(id); err != nil {
 			return nil, frames, err
 		}
 	}
@@ -32,20 +32,20 @@ func (h *Host) questions(target netip.Addr, index int) (c codec, frames [senderI
 
 // Questions are those of a probe, for an observer that looks for the answers where they
 // come from: see [Host.Capture].
-type Questions struct {
+type ProbeRequests struct {
 	Frames [senderIDs][]byte // to be sent in turn, from the host
 	codec  codec
 }
 
 // Questions returns the questions for an address, asked from the host.
-func (h *Host) Questions(target netip.Addr) (*Questions, error) {
-	c, frames, err := h.questions(target, 0)
-	return &Questions{frames, c}, err
+func (h *Host) NewProbeRequests(target netip.Addr) (*ProbeRequests, error) {
+	c, frames, err := h.buildRequests(target, 0)
+	return &ProbeRequests{frames, c}, err
 }
 
 // Answered returns which of the questions a frame answers; not ok: none.
-func (q *Questions) Answered(frame []byte) (id int, ok bool) {
-	_, id, ok = q.codec.parse(frame)
+func (r *ProbeRequests) MatchReply(frame []byte) (id int, ok bool) {
+	_, id, ok = r.codec.parse(frame)
 	return id, ok && id >= 0
 }
 
@@ -75,9 +75,9 @@ func senderID(self, mac MAC, ip netip.Addr, sender func(id int) netip.Addr) int 
 // arpCodec asks by ARP request. Its sender addresses are 10.0.0.128 and up: nobody's
 // own, since an ARP answer goes straight to the hardware address in the question.
 type arpCodec struct {
-	self   MAC
-	target netip.Addr
-	first  byte // last octet of the first sender address
+	self       MAC
+	target     netip.Addr
+	firstOctet byte // last octet of the first sender address
 }
 
 func newARPCodec(self MAC, target netip.Addr, index int) arpCodec {
@@ -88,11 +88,11 @@ func (c arpCodec) protocol() int { return unix.ETH_P_ARP }
 
 func (c arpCodec) sender(id int) netip.Addr {
 	b := c.target.As4()
-	b[3] = c.first + byte(id%senderIPs)
+	b[3] = c.firstOctet + byte(id%senderIPs)
 	return netip.AddrFrom4(b)
 }
 
-func (c arpCodec) question(id int) ([]byte, error) {
+func (c arpCodec) request(id int) ([]byte, error) {
 	from := senderMAC(c.self, id)
 	pkt, err := arp.NewPacket(arp.OperationRequest, from[:], c.sender(id), make(net.HardwareAddr, 6), c.target)
 	if err != nil {
@@ -136,13 +136,13 @@ func newNDPCodec(self MAC, target netip.Addr, index int) ndpCodec {
 
 func (c ndpCodec) sender(id int) netip.Addr { return sender6(c.index, id%senderIPs) }
 
-func sender6(index, n int) netip.Addr { return numbered6(0xa5+uint16(index), n) }
+func sender6(index, n int) netip.Addr { return numberedIPv6(0xa5+uint16(index), n) }
 
 // addSenders6 gives the host the sender addresses of an IPv6 probe.
 func (h *Host) addSenders6(index int) error {
-	eth0 := device("eth0")
+	eth0 := namedLink("eth0")
 	for n := range senderIPs {
-		addr := onLAN(sender6(index, n))
+		addr := lanAddr(sender6(index, n))
 		if err := h.nl.AddrReplace(eth0, addr); err != nil {
 			return fmt.Errorf("give %s the probe's sender address %v: %w", h.Name, addr.IPNet, err)
 		}
@@ -157,7 +157,7 @@ const (
 	protoICMP6 = 58
 )
 
-func (c ndpCodec) question(id int) ([]byte, error) {
+func (c ndpCodec) request(id int) ([]byte, error) {
 	src, from := c.sender(id), senderMAC(c.self, id)
 	dst, err := ndp.SolicitedNodeMulticast(c.target)
 	if err != nil {

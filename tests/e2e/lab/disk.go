@@ -47,7 +47,7 @@ func (l *Lab) NewDisk(path string) (*Disk, error) {
 	// A process that waits for a hanging disk cannot be killed: thaw before processes are
 	// ended. Detached at the end, it goes when the last of them has.
 	l.onClose(func() { _ = d.Thaw() })
-	l.onEnd(d.unmount)
+	l.addFinalizer(d.unmount)
 	return d, nil
 }
 
@@ -68,12 +68,12 @@ const fiFreeze, fiThaw = 0xc0045877, 0xc0045878
 
 // Hang makes every write to the disk, and every sync, wait until Thaw, as those to a
 // disk do that does not answer. Reads go on.
-func (d *Disk) Hang() error { return freezer(d.path, fiFreeze) }
+func (d *Disk) Freeze() error { return freezeIoctl(d.path, fiFreeze) }
 
 // Thaw lets the writes go on that waited. Thawing a disk that does not hang is an error.
-func (d *Disk) Thaw() error { return freezer(d.path, fiThaw) }
+func (d *Disk) Thaw() error { return freezeIoctl(d.path, fiThaw) }
 
-func freezer(path string, request uint) error {
+func freezeIoctl(path string, request uint) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return fmt.Errorf("open a disk: %w", err)
@@ -86,9 +86,9 @@ func freezer(path string, request uint) error {
 }
 
 // Fill writes a file until there is no room left for anything.
-func (d *Disk) Fill() error { return fill(d.filler()) }
+func (d *Disk) Fill() error { return fillFile(d.fillerPath()) }
 
-func fill(path string) error {
+func fillFile(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("fill a disk: %w", err)
@@ -107,13 +107,13 @@ func fill(path string) error {
 }
 
 // Empty undoes Fill.
-func (d *Disk) Empty() error { return os.Remove(d.filler()) }
+func (d *Disk) Unfill() error { return os.Remove(d.fillerPath()) }
 
 // Fail has the disk turn itself read-only, as one does on which an error was found.
-func (d *Disk) Fail() error {
-	said := run("mount", "-o", "remount,abort", d.path) // it reports the error that it makes
-	if err := os.WriteFile(d.filler(), nil, 0o600); !errors.Is(err, unix.EROFS) {
-		return fmt.Errorf("%s should be read-only, and writing a file says %w: %w", d.path, err, said)
+func (d *Disk) FailReadOnly() error {
+	mountErr := run("mount", "-o", "remount,abort", d.path) // it reports the error that it makes
+	if err := os.WriteFile(d.fillerPath(), nil, 0o600); !errors.Is(err, unix.EROFS) {
+		return fmt.Errorf("%s should be read-only, and writing a file says %w: %w", d.path, err, mountErr)
 	}
 	return nil
 }
@@ -121,15 +121,15 @@ func (d *Disk) Fail() error {
 // Replace puts a copy in the place of a disk that failed, which nobody may use. The disk itself is as it was for as long as the mount
 // namespace of another process has it too.
 func (d *Disk) Replace() error {
-	was := d.image
+	oldImage := d.image
 	d.image += "-copy"
-	return errors.Join(unix.Unmount(d.path, 0), run("cp", "--sparse=always", was, d.image), d.Mount())
+	return errors.Join(unix.Unmount(d.path, 0), run("cp", "--sparse=always", oldImage, d.image), d.Mount())
 }
 
-func (d *Disk) filler() string { return filepath.Join(d.path, "filler") }
+func (d *Disk) fillerPath() string { return filepath.Join(d.path, "filler") }
 
 // sweepDisks unmounts what killed runs left mounted.
-func sweepDisks() error {
+func cleanUpStaleDisks() error {
 	table, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
 		return fmt.Errorf("list mounts: %w", err)
@@ -140,8 +140,8 @@ func sweepDisks() error {
 		if len(fields) < 3 || fields[2] != "ext4" { // namespaces are mounts of such names too
 			continue
 		}
-		pid, ok := maker(filepath.Base(fields[1]))
-		if !ok || alive(pid) {
+		pid, ok := creatorPID(filepath.Base(fields[1]))
+		if !ok || isAlive(pid) {
 			continue
 		}
 		d := &Disk{path: fields[1]}

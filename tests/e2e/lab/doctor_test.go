@@ -49,7 +49,7 @@ func (c *clinic) examine(t *testing.T, args ...string) doctor.Report {
 	if (code == 1) != (r.Broken > 0) || code > 1 {
 		t.Errorf("exit %d, and %d findings would break a failover", code, r.Broken)
 	}
-	if took := Now().Sub(begun); took > 10*time.Second+eventually.More {
+	if took := Now().Sub(begun); took > 10*time.Second+eventually.Slack {
 		t.Errorf("it took %v", took)
 	}
 	return r
@@ -59,7 +59,7 @@ func (c *clinic) examine(t *testing.T, args ...string) doctor.Report {
 func grave(r doctor.Report) (out []string) {
 	for _, f := range r.Findings {
 		if f.Severity > doctor.Note {
-			out = append(out, fmt.Sprintf("%s %s %s>%s: %s", f.Severity, f.ID, f.Node, f.To, f.What))
+			out = append(out, fmt.Sprintf("%s %s %s>%s: %s", f.Severity, f.ID, f.Node, f.To, f.Message))
 		}
 	}
 	return out
@@ -159,7 +159,7 @@ var lesions = []lesion{
 			if c.other.disk == nil {
 				return nil, ErrNoDisks
 			}
-			return c.other.disk.Thaw, c.other.disk.Hang()
+			return c.other.disk.Thaw, c.other.disk.Freeze()
 		}},
 }
 
@@ -200,24 +200,24 @@ func forgeAdverts(h *Host, a vrrpcompat.Advert) (undo func() error, err error) {
 // one at a time, by its id; and nothing else that would break a failover.
 func TestDoctor(t *testing.T) {
 	t.Parallel()
-	eventually.Attempts(t, testDoctor)
+	eventually.Passes(t, testDoctor)
 }
 
-func testDoctor(t *testing.T, spoilt eventually.Spoilt) {
+func testDoctor(t *testing.T, spoilt eventually.RetryFunc) {
 	c := &clinic{Cluster: doctorCluster(t)}
 	c.owner = ownerOf(t, c.Cluster)
-	c.one = c.Other(c.owner)
-	c.other = c.Other(c.one)
+	c.one = c.OtherNode(c.owner)
+	c.other = c.OtherNode(c.one)
 	before := status(t, c.owner)
 	c.nothing(t)
 	for _, l := range lesions {
 		t.Run(l.name, func(t *testing.T) { c.try(t, l) })
 	}
-	must(t, c.WaitHealthy(t.Context(), eventually.More))
-	until(t, "every node could take over again", eventually.More, func() bool {
+	must(t, c.WaitHealthy(t.Context(), eventually.Slack))
+	until(t, "every node could take over again", eventually.Slack, func() bool {
 		var s core.Status
-		must(t, Ask(t.Context(), c.owner.Socket, "/v1/status", &s))
-		return !slices.ContainsFunc(s.Members, func(m core.MemberStatus) bool { return len(m.Unfit) > 0 })
+		must(t, GetJSON(t.Context(), c.owner.Socket, "/v1/status", &s))
+		return !slices.ContainsFunc(s.Members, func(m core.MemberStatus) bool { return len(m.Ineligible) > 0 })
 	})
 	c.nothing(t)
 	onlyOwnerHolds(t, c.Cluster)
@@ -228,7 +228,7 @@ func testDoctor(t *testing.T, spoilt eventually.Spoilt) {
 	}
 	for _, n := range c.Nodes {
 		_, out := call(t, n.Host, "ip", "neigh")
-		for _, test := range []string{"192.0.2.", "198.51.100.", "203.0.113.", "3fff:", net.HardwareAddr(doctor.PlantedMAC()).String()} {
+		for _, test := range []string{"192.0.2.", "198.51.100.", "203.0.113.", "3fff:", net.HardwareAddr(doctor.PlaceholderMAC()).String()} {
 			if strings.Contains(out, test) {
 				t.Errorf("left on %s:\n%s", n.Name, out)
 			}
@@ -239,7 +239,7 @@ func testDoctor(t *testing.T, spoilt eventually.Spoilt) {
 
 func doctorCluster(t *testing.T) *Cluster {
 	opt := ClusterOptions{IPv6: true, Disks: hasDisks(t),
-		Groups: fmt.Sprintf("%s:\n  addresses: [%s/24]\n  interface: eth0\n  vmac: true\n  vrrp: {id: %d}\n", sideGroup, sideVIP, sideVRID)}
+		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [%s/24]\n  interface: eth0\n  vmac: true\n  vrrp: {id: %d}\n", sideGroup, sideVIP, sideVRID)}
 	return formedCluster(t, opt)
 }
 
@@ -258,11 +258,11 @@ func (c *clinic) nothing(t *testing.T) {
 	}
 	for _, f := range r.Findings {
 		if f.ID == "unknown" {
-			t.Errorf("not looked at on %s: %s", f.Node, f.What)
+			t.Errorf("not looked at on %s: %s", f.Node, f.Message)
 		}
 	}
 	for _, n := range r.Nodes {
-		if !n.Answered {
+		if !n.Replied {
 			t.Errorf("%s did not answer: %s", n.Name, n.Problem)
 		}
 	}
@@ -289,9 +289,9 @@ func (c *clinic) try(t *testing.T, l lesion) {
 		switch {
 		case f.ID == l.id && f.Severity == doctor.Broken:
 			named = append(named, f.Node+">"+f.To)
-			t.Logf("%v: %s → %s: %s", Now().Sub(begun).Round(10*time.Millisecond), f.Node, f.To, f.What)
+			t.Logf("%v: %s → %s: %s", Now().Sub(begun).Round(10*time.Millisecond), f.Node, f.To, f.Message)
 		case f.Severity == doctor.Broken && !slices.Contains(l.with, f.ID) && !busy(f):
-			t.Errorf("found besides: %s %s>%s: %s", f.ID, f.Node, f.To, f.What)
+			t.Errorf("found besides: %s %s>%s: %s", f.ID, f.Node, f.To, f.Message)
 		}
 	}
 	if named == nil {

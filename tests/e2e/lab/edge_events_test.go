@@ -12,8 +12,8 @@ import (
 // fetch asks what a node serves over TCP, from its own host.
 func fetch(t *testing.T, n *Node, path string) (int, string) {
 	t.Helper()
-	web := http.Client{Timeout: lookLimit, Transport: &http.Transport{DisableKeepAlives: true, DialContext: n.dial}}
-	req := need(http.NewRequestWithContext(t.Context(), http.MethodGet, n.web().String()+path, nil))(t)
+	web := http.Client{Timeout: apiTimeout, Transport: &http.Transport{DisableKeepAlives: true, DialContext: n.dial}}
+	req := need(http.NewRequestWithContext(t.Context(), http.MethodGet, n.httpURL().String()+path, nil))(t)
 	answer := need(web.Do(req))(t)
 	defer func() { _ = answer.Body.Close() }()
 	body := need(io.ReadAll(answer.Body))(t)
@@ -23,7 +23,7 @@ func fetch(t *testing.T, n *Node, path string) (int, string) {
 // told is the history as a node's command line tells it.
 func told(t *testing.T, n *Node, args ...string) (out api.Events) {
 	t.Helper()
-	text := need(quorate(t.Context(), n.binary, append([]string{"events", "--json", "--socket", n.Socket}, args...)...))(t)
+	text := need(runCLI(t.Context(), n.binary, append([]string{"events", "--json", "--socket", n.Socket}, args...)...))(t)
 	must(t, json.Unmarshal(text, &out))
 	return out
 }

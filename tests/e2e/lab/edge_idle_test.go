@@ -17,11 +17,11 @@ func TestEdgeIdle(t *testing.T) {
 	const most = 56 << 20 // a third more than usual
 	// With a short lease, three such nodes on one busy machine pass the groups round, and take the processors from all other tests.
 	const lease = 2 * time.Second
-	c := formedCluster(t, ClusterOptions{Groups: idleGroups(249), Lease: lease, Interval: lease})
+	c := formedCluster(t, ClusterOptions{ExtraGroups: idleGroups(249), Lease: lease, AdvertInterval: lease})
 	served := func(when string, from Instant, asked *Node) {
 		t.Helper()
-		until(t, "every group is served "+when, eventually.More, func() bool {
-			s, err := asked.Look(t.Context())
+		until(t, "every group is served "+when, eventually.Slack, func() bool {
+			s, err := asked.APIStatus(t.Context())
 			return err == nil && len(s.VIPs) == 250 && !slices.ContainsFunc(s.VIPs, func(v StatusVIP) bool {
 				owner := c.Node(v.Owner)
 				return !v.Open || owner == nil || !owner.proc.Running()
@@ -40,7 +40,7 @@ func TestEdgeIdle(t *testing.T) {
 
 	owner, killed := ownerOf(t, c), Now()
 	must(t, owner.proc.Kill())
-	served("after the owner's end", killed, c.Other(owner))
+	served("after the owner's end", killed, c.OtherNode(owner))
 	must(t, owner.Start())
 	healthy(t, c)
 	for _, n := range c.Nodes {

@@ -20,11 +20,11 @@ const deaf = `table netdev deaf { chain in { type filter hook ingress device "et
 // host that has the addresses of another group: nobody holds them until it has given them up. When it claims the owner's, it is named.
 func TestEdgeNeighbours(t *testing.T) {
 	t.Parallel()
-	eventually.Attempts(t, testEdgeNeighbours)
+	eventually.Passes(t, testEdgeNeighbours)
 }
 
-func testEdgeNeighbours(t *testing.T, spoilt eventually.Spoilt) {
-	c := newCluster(t, ClusterOptions{IPv6: true, Groups: "taken: {addresses: [10.0.0.201/24, \"2001:db8::201/64\"], interface: eth0}\n"})
+func testEdgeNeighbours(t *testing.T, spoilt eventually.RetryFunc) {
+	c := newCluster(t, ClusterOptions{IPv6: true, ExtraGroups: "taken: {addresses: [10.0.0.201/24, \"2001:db8::201/64\"], interface: eth0}\n"})
 	filter(t, c.Client.host, deaf)
 	clients := []*Client{c.Client, need(c.Client.host.StartClient(VIP6.Addr(), DefaultPeriod))(t)}
 	printer := addHost(t, c.Lab, "printer", 20)
@@ -41,8 +41,8 @@ func testEdgeNeighbours(t *testing.T, spoilt eventually.Spoilt) {
 	taken := func(ok func(StatusVIP) bool) func() bool {
 		return func() bool {
 			return slices.ContainsFunc(c.Nodes, func(n *Node) bool {
-				s, err := n.Look(t.Context())
-				v, _ := s.vip("taken")
+				s, err := n.APIStatus(t.Context())
+				v, _ := s.groupByName("taken")
 				return err == nil && ok(v)
 			})
 		}
@@ -51,14 +51,14 @@ func testEdgeNeighbours(t *testing.T, spoilt eventually.Spoilt) {
 		return v.State == "fault" && hasAll(v.Problem, "::201", printer.MAC.String()) || hasAll(v.Problem, "10.0.0.201", printer.MAC.String())
 	}))
 
-	next := c.Other(ownerOf(t, c))
+	next := c.OtherNode(ownerOf(t, c))
 	until(t, "the next owner knows the neighbours", 15*time.Second, func() bool { return status(t, next).Neighbours >= 4 }) // two of the judge and two of the client
 	from := Now()
 	must(t, c.Move(t.Context(), next, next))
 	healthy(t, c)
 	pause(3 * time.Second)
 	for _, client := range clients {
-		away := Outage(client.TraceBetween(from, Now()).Answers, from, Now()).Length()
+		away := Outage(client.TraceBetween(from, Now()).Replies, from, Now()).Length()
 		if t.Logf("the client does not reach %s for %v", client.trace.Target, away); away > 2*time.Second { // who is not told needs more than 3 s
 			spoilt("who hears no announcement does not reach %s for %v", client.trace.Target, away)
 		}
@@ -77,5 +77,5 @@ func testEdgeNeighbours(t *testing.T, spoilt eventually.Spoilt) {
 		}
 	}
 	addresses("del")
-	until(t, "the addresses are held that nobody else has any more", eventually.More, taken(func(v StatusVIP) bool { return v.State == "active" }))
+	until(t, "the addresses are held that nobody else has any more", eventually.Slack, taken(func(v StatusVIP) bool { return v.State == "active" }))
 }

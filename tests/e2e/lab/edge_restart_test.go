@@ -17,22 +17,22 @@ var restartRounds = flag.Int("restart-rounds", 1, "how often TestEdgeRestart kil
 func TestEdgeRestart(t *testing.T) {
 	t.Parallel()
 	const lease = 3 * time.Second
-	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, Interval: 3 * time.Second})
+	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, AdvertInterval: 3 * time.Second})
 	for _, of := range []struct {
 		name  string
 		leads bool
 	}{{"owner", false}, {"leader", true}} {
 		t.Run(of.name, func(t *testing.T) {
 			for range *restartRounds {
-				eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) {
-					must(t, c.Arrange(t.Context(), of.leads))
+				eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) {
+					must(t, c.ArrangeOwner(t.Context(), of.leads))
 					restartOwner(t, spoilt, c, lease)
 				})
 			}
 		})
 	}
 	t.Run("stopped", func(t *testing.T) { // it ends as soon as it has let go, and the next owner does not wait for the lease
-		eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) {
+		eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) {
 			owner, from := ownerOf(t, c), Now()
 			must(t, owner.proc.Stop(20*time.Second))
 			took := Now().Sub(from)
@@ -48,7 +48,7 @@ func TestEdgeRestart(t *testing.T) {
 }
 
 // restartOwner kills the owner, starts it again and watches for two leases.
-func restartOwner(t *testing.T, spoilt eventually.Spoilt, c *Cluster, lease time.Duration) {
+func restartOwner(t *testing.T, spoilt eventually.RetryFunc, c *Cluster, lease time.Duration) {
 	t.Helper()
 	owner := ownerOf(t, c)
 	epoch := groupOf(t, owner).Epoch
@@ -60,7 +60,7 @@ func restartOwner(t *testing.T, spoilt eventually.Spoilt, c *Cluster, lease time
 	kept := false
 	until(t, owner.Name+" keeps the addresses, or is ready without them", lease, func() bool {
 		kept = strings.Count(output(t, owner.proc), said) > before
-		s, err := owner.Look(t.Context())
+		s, err := owner.APIStatus(t.Context())
 		return kept || err == nil && s.Ready
 	})
 	took := Now().Sub(from)
@@ -69,12 +69,12 @@ func restartOwner(t *testing.T, spoilt eventually.Spoilt, c *Cluster, lease time
 		return
 	}
 	until(t, "the lease is asked for", 2*lease, func() bool { return Now() > from.Add(lease) && groupOf(t, owner).State == "active" })
-	must(t, c.WaitHealthy(t.Context(), eventually.More))
+	must(t, c.WaitHealthy(t.Context(), eventually.Slack))
 	v := need(c.Judge(from.Add(-20*DefaultPeriod), Now()))(t)
 	t.Logf("kept %v after the kill; the client got nothing for %v", took.Round(time.Millisecond), v.ClientOutage.Round(time.Millisecond))
 	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
 		tr := p.TraceBetween(v.From, v.To)
-		gap, blind := Outage(tr.Answers, v.From, v.To).Length(), Blind(tr, v.From, v.To).Length()
+		gap, blind := Outage(tr.Replies, v.From, v.To).Length(), LongestProbeGap(tr, v.From, v.To).Length()
 		t.Logf("%s unanswered for %v at most, not asked for %v", tr.Target, gap.Round(time.Millisecond), blind.Round(time.Millisecond))
 		if gap > blind+4*DefaultPeriod {
 			spoilt("%s was unanswered for %v, and asked all the time but for %v", tr.Target, gap, blind)

@@ -34,7 +34,7 @@ const edgeGroup = `edge:
 // edgeCluster has a second device on each host, with a network of its own.
 func edgeCluster(t *testing.T, opt ClusterOptions) *Cluster {
 	t.Helper()
-	opt.Groups = edgeGroup
+	opt.ExtraGroups = edgeGroup
 	c := newCluster(t, opt)
 	for _, n := range c.Nodes {
 		plugEdge(t, n.Host)
@@ -69,8 +69,8 @@ func edgeOwner(t *testing.T, c *Cluster) (owner *Node) {
 	until(t, "somebody holds "+edge, 10*time.Second, func() bool {
 		owner = nil
 		for _, n := range c.Nodes {
-			s, err := n.Look(t.Context())
-			if v, ok := s.vip(edge); err == nil && ok && v.State == "active" {
+			s, err := n.APIStatus(t.Context())
+			if v, ok := s.groupByName(edge); err == nil && ok && v.State == "active" {
 				owner = n
 			}
 		}
@@ -82,7 +82,7 @@ func edgeOwner(t *testing.T, c *Cluster) (owner *Node) {
 func moveEdge(t *testing.T, c *Cluster, to *Node) {
 	t.Helper()
 	until(t, "the move is accepted", 10*time.Second, func() bool { // its device may just have come
-		_, err := quorate(t.Context(), c.opt.Binary, "move", edge, to.Name, "--socket", to.Socket)
+		_, err := runCLI(t.Context(), c.opt.Binary, "move", edge, to.Name, "--socket", to.Socket)
 		return err == nil
 	})
 	held(t, to, edge, to, 5*time.Second)
@@ -165,7 +165,7 @@ func absence(t *testing.T, h *Host, addr netip.Addr, takeOff func()) time.Durati
 	select {
 	case was := <-back:
 		return was
-	case <-time.After(eventually.More):
+	case <-time.After(eventually.Slack):
 		t.Fatalf("%s is not back on %s", addr, h.Name)
 		return 0
 	}
@@ -178,7 +178,7 @@ func TestEdgeAddress(t *testing.T) {
 	c := edgeCluster(t, ClusterOptions{IPv6: true})
 
 	t.Run("taken off by hand", func(t *testing.T) {
-		eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) {
+		eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) {
 			owner := ownerOf(t, c)
 			time.Sleep(300 * time.Millisecond) // news of an address within a moment of the takeover may be old
 			var quickest time.Duration
@@ -199,7 +199,7 @@ func TestEdgeAddress(t *testing.T) {
 		for n := 1; ; n++ {
 			owner := ownerOf(t, c)
 			conn := talk(t, c, owner)
-			must(t, c.Move(t.Context(), owner, c.Other(owner)))
+			must(t, c.Move(t.Context(), owner, c.OtherNode(owner)))
 			must(t, conn.SetReadDeadline(time.Now().Add(time.Second)))
 			_, err := conn.Read(make([]byte, 1))
 			t.Logf("after move %d the client's connection says: %v", n, err)
@@ -220,15 +220,15 @@ func TestEdgeAddress(t *testing.T) {
 		onlyHas(t, c, owner, 3*time.Second)
 		call(t, owner.Host, "ip", "addr", "flush", "dev", "eth1", "scope", "link") // it gives up when addresses come back as fast as they go
 		onlyHas(t, c, owner, 3*time.Second)
-		next := c.Other(owner)
+		next := c.OtherNode(owner)
 		moveEdge(t, c, next)
 		onlyHas(t, c, next, 3*time.Second)
 	})
 	t.Run("all or nothing", func(t *testing.T) {
 		owner := edgeOwner(t, c)
-		broken := c.Other(owner)
+		broken := c.OtherNode(owner)
 		ip(t, broken.Host, "route", "add", "192.0.2.0/24", "via", "10.0.0.250") // the same, of somebody else
-		if _, err := quorate(t.Context(), c.opt.Binary, "move", edge, broken.Name, "--socket", owner.Socket); err != nil {
+		if _, err := runCLI(t.Context(), c.opt.Binary, "move", edge, broken.Name, "--socket", owner.Socket); err != nil {
 			t.Logf("the move: %v", err)
 		}
 		logged(t, broken, 5*time.Second, "group=edge", "192.0.2.0/24")
@@ -241,7 +241,7 @@ func TestEdgeAddress(t *testing.T) {
 		onlyHas(t, c, next, 3*time.Second)
 	})
 	t.Run("where it is not held", func(t *testing.T) {
-		other := c.Other(edgeOwner(t, c))
+		other := c.OtherNode(edgeOwner(t, c))
 		must(t, other.Host.Do(func() error {
 			k, err := kernel.Open()
 			if err != nil {
@@ -279,7 +279,7 @@ func talk(t *testing.T, c *Cluster, owner *Node) (conn net.Conn) {
 		}
 	}()
 	must(t, c.Client.host.Do(func() (err error) {
-		conn, err = net.DialTimeout("tcp4", netip.AddrPortFrom(VIP4.Addr(), 9999).String(), eventually.More)
+		conn, err = net.DialTimeout("tcp4", netip.AddrPortFrom(VIP4.Addr(), 9999).String(), eventually.Slack)
 		return err
 	}))
 	t.Cleanup(func() { conn.Close() })

@@ -27,34 +27,34 @@ type Fabric struct {
 	Leaves  []*FRR
 	Nodes   []*Node
 
-	cables  int
-	clients []*Client
+	numLinks int
+	clients  []*Client
 }
 
 // A side is one end of a cable.
-type side struct {
+type linkEnd struct {
 	host   *Host
 	device string
 }
 
 // NewFabric makes the routers and starts them, and makes the nodes of a cluster that has the addresses in one group.
 // The error wraps fs.ErrNotExist when FRR is not installed. The routers can have more lines about BGP.
-func (l *Lab) NewFabric(binary string, more ...string) (*Fabric, error) {
+func (l *Lab) NewFabric(binary string, extraBGP ...string) (*Fabric, error) {
 	f := &Fabric{}
 	hosts := map[string]*Host{}
 	for _, name := range []string{"spine", "leaf1", "leaf2", "client", "inside1", "inside2", "n1", "n2", "n3"} {
-		h, err := l.addUnplugged(name)
+		h, err := l.addDetachedHost(name)
 		if err != nil {
 			return nil, err
 		}
-		if err := errors.Join(h.Do(forward), run("ip", "-n", h.ns.name, "link", "set", "lo", "up")); err != nil {
+		if err := errors.Join(h.Do(enableForwarding), run("ip", "-n", h.ns.name, "link", "set", "lo", "up")); err != nil {
 			return nil, err
 		}
 		hosts[name] = h
 	}
 	f.Clients = []*Host{hosts["client"], hosts["inside1"], hosts["inside2"]}
 	for _, c := range [][2]string{{"leaf1", "n1"}, {"leaf2", "n2"}, {"leaf2", "n3"}, {"spine", "leaf1"}, {"spine", "leaf2"}, {"spine", "client"}, {"leaf2", "inside2"}, {"leaf1", "inside1"}} {
-		if err := f.cable(side{hosts[c[0]], c[1]}, side{hosts[c[1]], "eth0"}); err != nil {
+		if err := f.connect(linkEnd{hosts[c[0]], c[1]}, linkEnd{hosts[c[1]], "eth0"}); err != nil {
 			return nil, err
 		}
 	}
@@ -67,7 +67,7 @@ func (l *Lab) NewFabric(binary string, more ...string) (*Fabric, error) {
 		{"leaf1", 65001, map[int]int{1: 65500, 4: 0}},
 		{"leaf2", 65002, map[int]int{2: 65500, 3: 65500, 5: 0}},
 	} {
-		frr, err := hosts[r.name].NewBGP(bgpConfig(r.as, r.neighbours, more))
+		frr, err := hosts[r.name].NewBGP(bgpConfig(r.as, r.neighbours, extraBGP))
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +84,7 @@ func (l *Lab) NewFabric(binary string, more ...string) (*Fabric, error) {
 }
 
 // forward makes a host a router. Flows are spread over routes that are as good as each other.
-func forward() error {
+func enableForwarding() error {
 	for key, value := range map[string]string{
 		"ipv4/ip_forward": "1", "ipv6/conf/all/forwarding": "1", "ipv4/conf/all/rp_filter": "0", "ipv4/conf/default/rp_filter": "0",
 		"ipv4/fib_multipath_hash_policy": "1", "ipv6/fib_multipath_hash_policy": "1",
@@ -97,21 +97,21 @@ func forward() error {
 }
 
 // ends returns the addresses at the two ends of a cable, the upper one first.
-func ends(cable int) (v4, v6 [2]netip.Addr) {
+func linkAddrs(link int) (v4, v6 [2]netip.Addr) {
 	for i := range 2 {
-		v4[i] = netip.AddrFrom4([4]byte{10, 91, byte(cable), byte(i + 1)})
-		v6[i] = netip.MustParseAddr(fmt.Sprintf("2001:db8:91:%d::%d", cable, i+1))
+		v4[i] = netip.AddrFrom4([4]byte{10, 91, byte(link), byte(i + 1)})
+		v6[i] = netip.MustParseAddr(fmt.Sprintf("2001:db8:91:%d::%d", link, i+1))
 	}
 	return v4, v6
 }
 
 // cable connects two hosts by a network of their own. What the lower one does not know it sends up.
-func (f *Fabric) cable(upper, lower side) error {
-	f.cables++
-	v4, v6 := ends(f.cables)
+func (f *Fabric) connect(upper, lower linkEnd) error {
+	f.numLinks++
+	v4, v6 := linkAddrs(f.numLinks)
 	up, low := upper.host.ns.name, lower.host.ns.name
 	steps := [][]string{{"link", "add", upper.device, "netns", up, "type", "veth", "peer", "name", lower.device, "netns", low}}
-	for i, s := range []side{upper, lower} {
+	for i, s := range []linkEnd{upper, lower} {
 		ns := s.host.ns.name
 		steps = append(steps, []string{"-n", ns, "addr", "add", v4[i].String() + "/30", "dev", s.device},
 			[]string{"-n", ns, "addr", "add", v6[i].String() + "/64", "dev", s.device, "nodad"}, []string{"-n", ns, "link", "set", s.device, "up"})
@@ -131,19 +131,19 @@ func (f *Fabric) cable(upper, lower side) error {
 	})
 }
 
-func bgpConfig(as int, neighbours map[int]int, more []string) string {
+func bgpConfig(as int, neighbours map[int]int, extra []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "router bgp %d\n no bgp ebgp-requires-policy\n no bgp default ipv4-unicast\n bgp bestpath as-path multipath-relax\n timers bgp 3 9\n", as)
-	for _, line := range more {
+	for _, line := range extra {
 		fmt.Fprintf(&b, " %s\n", line)
 	}
 	family := [2]string{}
-	for cable, other := range neighbours {
+	for link, other := range neighbours {
 		end := 1
 		if other == 0 {
 			end, other = 0, 65100
 		}
-		v4, v6 := ends(cable)
+		v4, v6 := linkAddrs(link)
 		for i, addr := range []netip.Addr{v4[end], v6[end]} {
 			fmt.Fprintf(&b, " neighbor %s remote-as %d\n neighbor %s timers connect 1\n", addr, other, addr)
 			family[i] += fmt.Sprintf("  neighbor %s activate\n", addr)
@@ -167,7 +167,7 @@ func (f *Fabric) makeNodes(l *Lab, binary string, hosts map[string]*Host) error 
 	for i := range peers {
 		name := fmt.Sprintf("n%d", i+1)
 		h := hosts[name]
-		v4, v6 := ends(i + 1)
+		v4, v6 := linkAddrs(i + 1)
 		base := filepath.Join(l.dir, "fabric-"+name)
 		n := &Node{Name: name, Host: h, Config: base + ".yaml", Socket: base + ".sock", Data: base + ".data", binary: binary, nice: PackagedNice}
 		config := fmt.Sprintf("cluster: fabric\nnode: %s\naddress: %s\npeers: [%s]\nkey_file: %s\ndata_dir: %s\nsocket: %s\n"+
@@ -190,23 +190,23 @@ func (f *Fabric) LeafOf(n *Node) *FRR {
 }
 
 // Cut loses all frames from and to a node without a trace: the leaf still sees a carrier.
-func (f *Fabric) Cut(n *Node) error {
+func (f *Fabric) Isolate(n *Node) error {
 	return run("ip", "netns", "exec", f.LeafOf(n).Host.ns.name, "nft", fmt.Sprintf(`add table netdev %[1]s
 add chain netdev %[1]s i { type filter hook ingress device %[1]s priority 0; policy drop; }
 add chain netdev %[1]s o { type filter hook egress device %[1]s priority 0; policy drop; }`, n.Name))
 }
 
 // Mend ends that.
-func (f *Fabric) Mend(n *Node) error {
+func (f *Fabric) Reconnect(n *Node) error {
 	return run("ip", "netns", "exec", f.LeafOf(n).Host.ns.name, "nft", "delete", "table", "netdev", n.Name)
 }
 
 // flows is how many clients of each host ask for each address: the routers may send each another way.
-const flows = 4
+const flowsPerVIP = 4
 
 // StartClients has all clients' hosts ask for both addresses.
 func (f *Fabric) StartClients(period time.Duration) error {
-	for range flows {
+	for range flowsPerVIP {
 		for _, h := range f.Clients {
 			for _, vip := range []netip.Addr{RoutedVIP4, RoutedVIP6} {
 				c, err := h.StartClient(vip, period)
@@ -221,13 +221,13 @@ func (f *Fabric) StartClients(period time.Duration) error {
 }
 
 // lately is for how long one node has to answer before all clients are led to it.
-const lately = 200 * time.Millisecond
+const recentWindow = 200 * time.Millisecond
 
 // Answers returns the node that all clients are led to, or nil.
-func (f *Fabric) Answers() *Node {
+func (f *Fabric) ServingNode() *Node {
 	now, name := Now(), ""
 	for _, c := range f.clients {
-		a := c.TraceBetween(now.Add(-lately), now).Answers
+		a := c.TraceBetween(now.Add(-recentWindow), now).Replies
 		if len(a) == 0 || name != "" && a[len(a)-1].Host != name {
 			return nil
 		}
@@ -237,31 +237,31 @@ func (f *Fabric) Answers() *Node {
 }
 
 // A Lead is whom the routers lead to.
-type Lead struct {
+type Ownership struct {
 	Owner *Node
 	Epoch uint64
 }
 
 // Look returns an error unless one node answers all clients, and each node hears the others and has its sessions.
-func (f *Fabric) Look(ctx context.Context) (to Lead, err error) {
-	if to.Owner = f.Answers(); to.Owner == nil {
-		return to, errors.New("the clients are not all answered by one node")
+func (f *Fabric) CheckHealthy(ctx context.Context) (current Ownership, err error) {
+	if current.Owner = f.ServingNode(); current.Owner == nil {
+		return current, errors.New("the clients are not all answered by one node")
 	}
 	for _, n := range f.Nodes {
-		s, err := n.Look(ctx)
+		s, err := n.APIStatus(ctx)
 		if err != nil {
-			return to, err
+			return current, err
 		}
 		if slices.ContainsFunc(s.Members, func(m StatusMember) bool { return !m.Alive }) || len(s.Problems) > 0 {
-			return to, fmt.Errorf("%s is not well: members %v, problems %q", n.Name, s.Members, s.Problems)
+			return current, fmt.Errorf("%s is not well: members %v, problems %q", n.Name, s.Members, s.Problems)
 		}
 		g, _ := s.Group()
-		if g.Owner != to.Owner.Name || to.Epoch != 0 && g.Epoch != to.Epoch {
-			return to, fmt.Errorf("%s answers, and %s says that %s is owner in epoch %d", to.Owner.Name, n.Name, g.Owner, g.Epoch)
+		if g.Owner != current.Owner.Name || current.Epoch != 0 && g.Epoch != current.Epoch {
+			return current, fmt.Errorf("%s answers, and %s says that %s is owner in epoch %d", current.Owner.Name, n.Name, g.Owner, g.Epoch)
 		}
-		to.Epoch = g.Epoch
+		current.Epoch = g.Epoch
 	}
-	return to, nil
+	return current, nil
 }
 
 // Judge returns what the clients saw. An outage is that of the client who had the longest.
@@ -274,11 +274,11 @@ func (f *Fabric) Judge(from, to Instant) Verdict {
 		if t.Target.Is6() {
 			outage = &v.Outage6
 		}
-		*outage = max(*outage, Outage(t.Answers, from, to).Length())
-		v.Blind = max(v.Blind, Blind(t, from, to).Length())
+		*outage = max(*outage, Outage(t.Replies, from, to).Length())
+		v.ProbeGap = max(v.ProbeGap, LongestProbeGap(t, from, to).Length())
 		traces[t.Target] = append(traces[t.Target], t)
 	}
 	v.Overlaps = union(append(Overlaps(traces[RoutedVIP4]), Overlaps(traces[RoutedVIP6])...))
-	v.TwoOwners = Total(v.Overlaps)
+	v.TwoOwners = TotalLength(v.Overlaps)
 	return v
 }

@@ -34,7 +34,7 @@ func TestFabric(t *testing.T) {
 		do, undo func(*Node) error
 	}{
 		{"its daemon killed", func(n *Node) error { return n.proc.Kill() }, (*Node).Start},
-		{"cut off", f.Cut, f.Mend},
+		{"cut off", f.Isolate, f.Reconnect},
 		{"frozen", func(n *Node) error { return n.proc.Freeze() }, func(n *Node) error { return n.proc.Thaw() }},
 	} {
 		t.Log(row.what)
@@ -63,7 +63,7 @@ func TestFabric(t *testing.T) {
 // ever have answered.
 func newFabric(t *testing.T, bgp ...string) (f *Fabric, binary string) {
 	t.Helper()
-	l := For(t)
+	l := NewForTest(t)
 	binary, err := buildQuorate()
 	must(t, err)
 	f, err = l.NewFabric(binary, bgp...)
@@ -112,7 +112,7 @@ func TestFabricLeafRestarts(t *testing.T) {
 	for _, vip := range []string{RoutedVIP4.String(), RoutedVIP6.String()} {
 		ip(t, leaf.Host, "route", "add", "blackhole", vip, "metric", "1")
 	}
-	until(t, "another node is owner", eventually.More, func() bool {
+	until(t, "another node is owner", eventually.Slack, func() bool {
 		s, err := f.Nodes[2].Status(t.Context())
 		g, ok := s.Group()
 		return err == nil && ok && g.Owner != first.Name
@@ -132,7 +132,7 @@ func TestFabricDoctor(t *testing.T) {
 		must(t, json.Unmarshal([]byte(text), &r))
 		for _, x := range r.Findings {
 			if x.Severity > doctor.OK && slices.Contains([]string{"route", "path", "hold-time"}, x.ID) {
-				t.Logf("%s: %s", x.Node, x.What)
+				t.Logf("%s: %s", x.Node, x.Message)
 				out = append(out, x.ID+" "+x.Node)
 			}
 		}
@@ -143,7 +143,7 @@ func TestFabricDoctor(t *testing.T) {
 		t.Errorf("all is well, and it finds %v", got)
 	}
 	leaf := f.LeafOf(at.Owner)
-	v4, v6 := ends(3 + slices.Index(f.Leaves, leaf) + 1) // the cable to the spine
+	v4, v6 := linkAddrs(3 + slices.Index(f.Leaves, leaf) + 1) // the cable to the spine
 	_, err := leaf.Vtysh("-c", "configure terminal", "-c", "router bgp",
 		"-c", "address-family ipv4 unicast", "-c", fmt.Sprintf("neighbor %s remove-private-AS", v4[0]), "-c", "exit",
 		"-c", "address-family ipv6 unicast", "-c", fmt.Sprintf("neighbor %s remove-private-AS", v6[0]))
@@ -154,15 +154,15 @@ func TestFabricDoctor(t *testing.T) {
 			want = append(want, "path "+n.Name)
 		}
 	}
-	until(t, "the doctor sees that the path is shorter", eventually.More, func() bool { return slices.Equal(found(), want) })
+	until(t, "the doctor sees that the path is shorter", eventually.Slack, func() bool { return slices.Equal(found(), want) })
 }
 
 // well waits until all is well.
-func well(t *testing.T, f *Fabric) (to Lead) {
+func well(t *testing.T, f *Fabric) (to Ownership) {
 	t.Helper()
-	until(t, "all is well", eventually.More, func() (yes bool) {
+	until(t, "all is well", eventually.Slack, func() (yes bool) {
 		var err error
-		to, err = f.Look(t.Context())
+		to, err = f.CheckHealthy(t.Context())
 		return err == nil
 	})
 	return to
@@ -172,8 +172,8 @@ func well(t *testing.T, f *Fabric) (to Lead) {
 func ledTo(t *testing.T, f *Fabric, not *Node) (owner *Node) {
 	t.Helper()
 	from := Now()
-	until(t, "one node answers all clients", eventually.More, func() bool {
-		owner = f.Answers()
+	until(t, "one node answers all clients", eventually.Slack, func() bool {
+		owner = f.ServingNode()
 		return owner != nil && owner != not
 	})
 	t.Logf("%s answers all clients after %v", owner.Name, Now().Sub(from).Round(10*time.Millisecond))

@@ -34,21 +34,21 @@ var buildQuorate = sync.OnceValues(func() (string, error) { return testbin.Build
 const outageBound = 5 * time.Second
 
 // testFault judges one doing of a fault; its error says that it did not come to its end.
-func testFault(t *testing.T, c *Cluster, f Fault) (Row, error) {
+func testFault(t *testing.T, c *Cluster, f Fault) (FaultResult, error) {
 	t.Helper()
 	said := c.watchStatus(t)
 	row, err := c.RunFault(t.Context(), f)
 	v := row.Verdict
 	c.wantNoFalseOK(t, said(), v.From, v.To)
 	t.Logf("%s at %s, leader %s: outage %v, IPv6 %v, client %v; two owners %v; answered by %v; longest time without a question %v",
-		row.Fault, row.Node, row.Leader, v.Outage, v.Outage6, v.ClientOutage, v.TwoOwners, v.Owners, v.Blind)
+		row.Fault, row.Node, row.Leader, v.Outage, v.Outage6, v.ClientOutage, v.TwoOwners, v.Owners, v.ProbeGap)
 	if err != nil {
 		t.Error(err)
 	}
 	if v.TwoOwners != 0 {
 		t.Errorf("%v with two owners, want none: %v", v.TwoOwners, v.Overlaps)
 	}
-	if v.Left {
+	if v.KeepalivedActive {
 		t.Error("keepalived left Backup")
 	}
 	return row, err
@@ -69,16 +69,16 @@ func TestKillAll(t *testing.T) {
 	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease})
 	owner := need(c.Owner(t.Context()))(t)
 	for _, vip := range c.vips() {
-		a, held, err := owner.Host.Holds(vip.Addr())
+		a, held, err := owner.Host.LookupAddress(vip.Addr())
 		must(t, err)
 		if !held || a.Prefix != vip {
 			t.Fatalf("owner %s holds %v (%v), want %v", owner.Name, a.Prefix, held, vip)
 		}
-		if a.ValidLft == Forever || a.ValidLft > 11 {
+		if a.ValidLft == InfiniteLifetime || a.ValidLft > 11 {
 			t.Errorf("owner %s holds %v for %d s, want a lifetime of about 10 s", owner.Name, vip, a.ValidLft)
 		}
 		for _, n := range c.Nodes {
-			if _, held, err := n.Host.Holds(vip.Addr()); err != nil || held && n != owner {
+			if _, held, err := n.Host.LookupAddress(vip.Addr()); err != nil || held && n != owner {
 				t.Errorf("%s beside owner %s: holds %v: %v, %v", n.Name, owner.Name, vip, held, err)
 			}
 		}
@@ -105,7 +105,7 @@ func TestKillAll(t *testing.T) {
 		must(t, p.Err())
 		if answering(p.Trace, end) {
 			t.Errorf("%s was answered %v after the last daemon died, with a lease of %v",
-				tr.Target, tr.Answers[len(tr.Answers)-1].At.Sub(killed), lease)
+				tr.Target, tr.Replies[len(tr.Replies)-1].At.Sub(killed), lease)
 		}
 		if got := Overlaps([]Trace{tr}); len(got) > 0 {
 			t.Errorf("%s: two owners at %v", tr.Target, got)

@@ -21,13 +21,13 @@ const clockSlack = 20 * time.Microsecond
 // A frameReader takes the frames of a packet socket, with the instants at which the kernel got them. On a busy
 // machine it may be seconds late, which changes nothing about what was recorded: see catchUp.
 type frameReader struct {
-	conn *packet.Conn
-	raw  syscall.RawConn
-	read atomic.Int64 // an Instant: whatever had arrived by then has been taken
+	conn        *packet.Conn
+	raw         syscall.RawConn
+	handledUpTo atomic.Int64 // an Instant: whatever had arrived by then has been taken
 }
 
 // readFrames asks the kernel for receive times, and for room for what comes while the reader has no processor.
-func readFrames(conn *packet.Conn) (*frameReader, error) {
+func newFrameReader(conn *packet.Conn) (*frameReader, error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return nil, err
@@ -42,8 +42,8 @@ func readFrames(conn *packet.Conn) (*frameReader, error) {
 }
 
 // all takes every frame until the socket is closed or fails, and returns why.
-func (r *frameReader) all(take func(frame []byte, at Instant)) error {
-	defer r.read.Store(math.MaxInt64)
+func (r *frameReader) forEach(onFrame func(frame []byte, at Instant)) error {
+	defer r.handledUpTo.Store(math.MaxInt64)
 	buf := make([]byte, 2048)
 	for {
 		n, at, err := r.next(buf)
@@ -57,8 +57,8 @@ func (r *frameReader) all(take func(frame []byte, at Instant)) error {
 		case err != nil:
 			return err
 		default:
-			take(buf[:n], at)
-			r.read.Store(max(r.read.Load(), int64(at))) // they come in about the order of their instants
+			onFrame(buf[:n], at)
+			r.handledUpTo.Store(max(r.handledUpTo.Load(), int64(at))) // they come in about the order of their instants
 		}
 	}
 }
@@ -68,16 +68,16 @@ func (r *frameReader) next(buf []byte) (n int, at Instant, err error) {
 	oob := make([]byte, 128)
 	rerr := r.raw.Read(func(fd uintptr) bool {
 		var oobn int
-		looked := Now()
+		polledAt := Now()
 		n, oobn, _, _, err = unix.Recvmsg(int(fd), buf, oob, 0)
 		if err == unix.EAGAIN {
-			r.read.Store(int64(looked))
+			r.handledUpTo.Store(int64(polledAt))
 		}
 		if err == unix.EAGAIN || err == unix.EINTR {
 			return false
 		}
 		if err == nil {
-			at = arrival(oob[:oobn])
+			at = arrivalTime(oob[:oobn])
 		}
 		return true
 	})
@@ -89,9 +89,9 @@ func (r *frameReader) next(buf []byte) (n int, at Instant, err error) {
 
 // catchUp waits until whatever had arrived at an instant has been taken.
 func (r *frameReader) catchUp(to Instant) {
-	deadline := Now().Add(eventually.More)
+	deadline := Now().Add(eventually.Slack)
 	// Each time a reader is woken to whom nothing comes. It needs some time in between, or it would read nothing at all.
-	for pause := time.Millisecond; Instant(r.read.Load()) < to && Now() < deadline; pause = min(2*pause, 50*time.Millisecond) {
+	for pause := time.Millisecond; Instant(r.handledUpTo.Load()) < to && Now() < deadline; pause = min(2*pause, 50*time.Millisecond) {
 		if r.conn.SetReadDeadline(time.Now()) != nil {
 			return // the socket is closed
 		}
@@ -102,8 +102,8 @@ func (r *frameReader) catchUp(to Instant) {
 // arrival turns the kernel's wall-clock stamp into boot time by the age that it has
 // now. An age that is no time that a reader can be late by means that the wall clock was
 // stepped in between: then now is the honest answer.
-func arrival(oob []byte) Instant {
-	now, wall := bothClocks()
+func arrivalTime(oob []byte) Instant {
+	now, wall := readClocks()
 	msgs, err := unix.ParseSocketControlMessage(oob)
 	if err != nil {
 		return now
@@ -115,7 +115,7 @@ func arrival(oob []byte) Instant {
 		}
 		stamp := *(*unix.Timespec)(unsafe.Pointer(&m.Data[0]))
 		age := time.Duration(wall - stamp.Nano())
-		if age < 0 || age > eventually.More {
+		if age < 0 || age > eventually.Slack {
 			return now
 		}
 		return now.Add(-age)
@@ -125,14 +125,14 @@ func arrival(oob []byte) Instant {
 
 // bothClocks reads boot time and wall clock (ns) at one instant: again if the processor
 // was taken away between the two, for then they would be of two instants.
-func bothClocks() (boot Instant, wall int64) {
-	const together, tries = 10 * time.Microsecond, 20
+func readClocks() (boot Instant, wall int64) {
+	const maxSkew, tries = 10 * time.Microsecond, 20
 	for range tries {
 		var ts unix.Timespec
 		before := Now()
 		_ = unix.ClockGettime(unix.CLOCK_REALTIME, &ts) // as with Now, it cannot fail
 		boot, wall = Now(), ts.Nano()
-		if boot.Sub(before) < together {
+		if boot.Sub(before) < maxSkew {
 			break
 		}
 	}

@@ -31,7 +31,7 @@ func (c *Cluster) watchStatus(t *testing.T) (end func() []glance) {
 			for _, n := range c.Nodes {
 				var s core.Status
 				from := Now()
-				if Ask(ctx, n.Socket, "/v1/status", &s) == nil {
+				if GetJSON(ctx, n.Socket, "/v1/status", &s) == nil {
 					agree(t, s)
 					seen = append(seen, glance{from, Now(), n.Name, diagnose.Summarize(s, diagnose.Findings(s))})
 					break
@@ -47,25 +47,25 @@ func (c *Cluster) watchStatus(t *testing.T) (end func() []glance) {
 // stopped.
 func agree(t *testing.T, s core.Status) {
 	found := diagnose.Findings(s)
-	worst, report := diagnose.Worst(found), diagnose.Examine(doctor.Survey{Node: s.Node, Daemon: true, Status: &s})
+	worst, report := diagnose.WorstGrade(found), diagnose.Examine(doctor.ProbeResult{Node: s.Node, Daemon: true, Status: &s})
 	for _, f := range found {
 		if f.ID == "unanswered" { // no fault of this lab keeps an owner's answers away and lets its other frames pass
-			t.Errorf("%s says %q", s.Node, f.What)
+			t.Errorf("%s says %q", s.Node, f.Message)
 		}
 		if !slices.ContainsFunc(report.Findings, func(r doctor.Finding) bool { return r.ID == f.ID && r.Severity >= doctor.Warning }) {
-			t.Errorf("%s says %q, and its doctor nothing of %s: %+v", s.Node, f.What, f.ID, report.Findings)
+			t.Errorf("%s says %q, and its doctor nothing of %s: %+v", s.Node, f.Message, f.ID, report.Findings)
 		}
 	}
-	voters, _ := s.Voters()
-	if broken := report.Broken > 0; worst >= diagnose.Outage && !broken || worst == diagnose.Fine && broken {
+	voters, _ := s.VoterCounts()
+	if broken := report.Broken > 0; worst >= diagnose.Outage && !broken || worst == diagnose.Healthy && broken {
 		t.Errorf("%s says %s, and its doctor found %d that would break a failover", s.Node, worst, report.Broken)
-	} else if may := diagnose.MayFail(s.Members); voters > 2 && may < 1 && (diagnose.Wait(s) == "" || worst == diagnose.Fine && !slices.ContainsFunc(s.Members, behind)) {
-		t.Errorf("%s says %s and to wait %q, and %d may fail", s.Node, worst, diagnose.Wait(s), may)
+	} else if may := diagnose.FaultTolerance(s.Members); voters > 2 && may < 1 && (diagnose.WaitReason(s) == "" || worst == diagnose.Healthy && !slices.ContainsFunc(s.Members, behind)) {
+		t.Errorf("%s says %s and to wait %q, and %d may fail", s.Node, worst, diagnose.WaitReason(s), may)
 	}
 }
 
 // behind reports whether a node still lacks something that was decided. After each decision that is so for a moment, and nothing is wrong then.
-func behind(m core.MemberStatus) bool { return m.Behind }
+func behind(m core.MemberStatus) bool { return m.Lagging }
 
 // wantNoFalseOK demands that no status was OK while a client had got no answer for longer than two leases and a second. An OK
 // is not false if the client has its answer within a second: an owner is there a moment before it is asked.
@@ -73,15 +73,15 @@ func (c *Cluster) wantNoFalseOK(t *testing.T, seen []glance, from, to Instant) {
 	t.Helper()
 	late := 2*c.opt.Lease + time.Second
 	times := []Instant{from}
-	for _, a := range c.Client.TraceBetween(from, to).Answers {
+	for _, a := range c.Client.TraceBetween(from, to).Replies {
 		times = append(times, a.At)
 	}
 	times = append(times, to)
 	slices.Sort(times)
 	for i, at := range times[1:] {
 		for _, g := range seen {
-			if g.Grade == diagnose.Fine && g.from > times[i].Add(late) && g.to.Add(time.Second) < at {
-				t.Errorf("%s says %q %v after the client had its last answer; the next one came %v later", g.node, g.What, g.from.Sub(times[i]), at.Sub(g.from))
+			if g.Grade == diagnose.Healthy && g.from > times[i].Add(late) && g.to.Add(time.Second) < at {
+				t.Errorf("%s says %q %v after the client had its last answer; the next one came %v later", g.node, g.Message, g.from.Sub(times[i]), at.Sub(g.from))
 				return
 			}
 		}
@@ -96,16 +96,16 @@ func TestVoterWithoutTCP(t *testing.T) {
 	owner := need(c.Owner(t.Context()))(t)
 	summary := func() diagnose.Summary {
 		var s core.Status
-		must(t, Ask(t.Context(), owner.Socket, "/v1/status", &s))
+		must(t, GetJSON(t.Context(), owner.Socket, "/v1/status", &s))
 		return diagnose.Summarize(s, diagnose.Findings(s))
 	}
-	until(t, "the status is OK", eventually.More, func() bool { return summary().Grade == diagnose.Fine })
-	cut := c.Other(owner)
+	until(t, "the status is OK", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })
+	cut := c.OtherNode(owner)
 	filter(t, cut.Host, "table inet firewall { chain in { type filter hook input priority 0; meta l4proto tcp drop; }; }")
-	until(t, "the status names the voter", eventually.More, func() bool {
+	until(t, "the status names the voter", eventually.Slack, func() bool {
 		s := summary()
-		return s.Grade == diagnose.Warning && strings.Contains(s.What, "cannot connect by TCP") && strings.Contains(s.What, cut.Name) && strings.Contains(s.Basis, "can lose none")
+		return s.Grade == diagnose.Warning && strings.Contains(s.Message, "cannot connect by TCP") && strings.Contains(s.Message, cut.Name) && strings.Contains(s.Basis, "can lose none")
 	})
 	filter(t, cut.Host, "delete table inet firewall")
-	until(t, "the status is OK again", eventually.More, func() bool { return summary().Grade == diagnose.Fine })
+	until(t, "the status is OK again", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })
 }

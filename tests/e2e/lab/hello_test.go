@@ -13,7 +13,7 @@ import (
 // clientsCluster has the group edge on a second LAN, with a client that asks for it there. The nodes hear each other by the first.
 func clientsCluster(t *testing.T, keys string) (c *Cluster, client *Client) {
 	t.Helper()
-	c = newCluster(t, ClusterOptions{Lease: time.Second, Groups: "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n"})
+	c = newCluster(t, ClusterOptions{Lease: time.Second, ExtraGroups: "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n"})
 	br := c.Lab.bridge.name
 	must(t, run("ip", "-n", br, "link", "add", "clients", "type", "bridge", "stp_state", "0", "forward_delay", "0", "mcast_snooping", "0"))
 	must(t, run("ip", "-n", br, "link", "set", "clients", "up"))
@@ -44,7 +44,7 @@ func passes(t *testing.T, n *Node, yes bool) {
 // speak with each other.
 func greeted(t *testing.T, c *Cluster) {
 	t.Helper()
-	until(t, "the cluster has its level", eventually.More, func() bool {
+	until(t, "the cluster has its level", eventually.Slack, func() bool {
 		return strings.Contains(says(t, c, c.Nodes[0], "status", "--json"), fmt.Sprintf(`"level": %d`, fsm.Level))
 	})
 	time.Sleep(5 * time.Second)
@@ -53,7 +53,7 @@ func greeted(t *testing.T, c *Cluster) {
 // says is what a command prints that asks a node, or its error.
 func says(t *testing.T, c *Cluster, n *Node, args ...string) string {
 	t.Helper()
-	out, err := quorate(t.Context(), c.opt.Binary, append(args, "--socket", n.Socket)...)
+	out, err := runCLI(t.Context(), c.opt.Binary, append(args, "--socket", n.Socket)...)
 	if err != nil {
 		return err.Error()
 	}
@@ -61,19 +61,19 @@ func says(t *testing.T, c *Cluster, n *Node, args ...string) string {
 }
 
 // The owner's port passes nothing any more. Another node serves the clients, and the reason is said by its name.
-func TestDeadLANOfClients(t *testing.T) {
+func TestClientLANFailure(t *testing.T) {
 	t.Parallel()
 	c, client := clientsCluster(t, "placement: leader")
 	greeted(t, c)
 	owner, since := edgeOwner(t, c), Now()
-	until(t, "the client is served", eventually.More, func() bool { return answering(client.Trace, since) })
+	until(t, "the client is served", eventually.Slack, func() bool { return answering(client.Trace, since) })
 	died := Now()
 	passes(t, owner, false)
-	until(t, "another node serves the client", eventually.More, func() bool {
-		answers := client.Trace().Answers
+	until(t, "another node serves the client", eventually.Slack, func() bool {
+		answers := client.Trace().Replies
 		return len(answers) > 0 && answers[len(answers)-1].Sent > died && answers[len(answers)-1].Host != owner.Name
 	})
-	for _, a := range client.Trace().Answers {
+	for _, a := range client.Trace().Replies {
 		if a.Host != owner.Name && a.At > died {
 			t.Logf("no answer for %v", a.At.Sub(died))
 			break

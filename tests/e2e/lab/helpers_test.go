@@ -26,10 +26,10 @@ import (
 // ends, nobody may ever have seen two owners, and no daemon may have panicked.
 func newCluster(t *testing.T, opt ClusterOptions) *Cluster {
 	t.Helper()
-	l := For(t)
+	l := NewForTest(t)
 	path := need(buildQuorate())(t)
-	opt.Binary, opt.Nice, opt.Stable = path, PackagedNice, cmp.Or(opt.Stable, 500*time.Millisecond)
-	opt.Asks = 10 * DefaultPeriod // what the client notices is judged in seconds here, and two owners are seen by the probes
+	opt.Binary, opt.Nice, opt.StablePeriod = path, PackagedNice, cmp.Or(opt.StablePeriod, 500*time.Millisecond)
+	opt.ClientInterval = 10 * DefaultPeriod // what the client notices is judged in seconds here, and two owners are seen by the probes
 	c := need(NewCluster(t.Context(), l, opt))(t)
 	t.Cleanup(func() { judgeWhole(t, c) })
 	return c
@@ -49,7 +49,7 @@ func formedCluster(t *testing.T, opt ClusterOptions) *Cluster {
 // hasDisks reports whether this machine can mount a file as a disk.
 func hasDisks(t *testing.T) bool {
 	t.Helper()
-	l := For(t)
+	l := NewForTest(t)
 	path := filepath.Join(l.dir, l.id+"-disks")
 	must(t, os.Mkdir(path, 0o700))
 	_, err := l.NewDisk(path)
@@ -62,7 +62,7 @@ func hasDisks(t *testing.T) bool {
 
 func healthy(t *testing.T, c *Cluster) {
 	t.Helper()
-	must(t, c.WaitHealthy(t.Context(), eventually.More))
+	must(t, c.WaitHealthy(t.Context(), eventually.Slack))
 }
 
 func ownerOf(t *testing.T, c *Cluster) *Node {
@@ -133,7 +133,7 @@ func hasAll(text string, words ...string) bool {
 // status asks a node that is there to answer, again if it is too busy.
 func status(t *testing.T, n *Node) Status {
 	t.Helper()
-	for deadline := Now().Add(eventually.More); ; pause(pollEvery) {
+	for deadline := Now().Add(eventually.Slack); ; pause(pollInterval) {
 		s, err := n.Status(t.Context())
 		if err == nil {
 			return s
@@ -166,7 +166,7 @@ func addNode(t *testing.T, c *Cluster, name string, i int) *Node {
 // call runs a command inside the host and returns its exit code and all it printed.
 func call(t *testing.T, h *Host, args ...string) (code int, out string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), commandLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
 	defer cancel()
 	var buf bytes.Buffer
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
@@ -226,7 +226,7 @@ func hasPrograms(index int) (bool, error) {
 
 func holds(t *testing.T, n *Node, ip netip.Addr) bool {
 	t.Helper()
-	_, held, err := n.Host.Holds(ip)
+	_, held, err := n.Host.LookupAddress(ip)
 	must(t, err)
 	return held
 }
@@ -253,7 +253,7 @@ func quietFrom(t *testing.T, c *Cluster, h *Host, end Instant) {
 	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
 		tr := p.Trace()
 		must(t, p.Err())
-		for _, a := range tr.Answers {
+		for _, a := range tr.Replies {
 			if a.Host == h.Name && a.Sent >= end {
 				t.Errorf("%s answered for %s %v after it had to be quiet", h.Name, tr.Target, a.Sent.Sub(end))
 				break

@@ -58,12 +58,12 @@ type Host struct {
 	IPv6 netip.Addr // 2001:db8::N
 	MAC  MAC        // of eth0
 
-	lab   *Lab
-	ns    *netns
-	port  string // the bridge's end of the cable
-	nl    *netlink.Handle
-	ifi   *net.Interface
-	drops map[Direction]int // percent of frames lost, by direction
+	lab         *Lab
+	ns          *netns
+	port        string // the bridge's end of the cable
+	nl          *netlink.Handle
+	ifi         *net.Interface
+	lossPercent map[Direction]int // percent of frames lost, by direction
 }
 
 // AddHost makes host number n (1 to MaxHost) and plugs it in. Names are lower-case
@@ -72,27 +72,27 @@ func (l *Lab) AddHost(name string, n int) (*Host, error) {
 	if n < 1 || n > MaxHost {
 		return nil, fmt.Errorf("host %s: number %d is outside 1 to %d", name, n, MaxHost)
 	}
-	h, err := l.addUnplugged(name)
+	h, err := l.addDetachedHost(name)
 	if err != nil {
 		return nil, err
 	}
-	h.IPv4, h.IPv6 = netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), numbered6(0, n)
-	if err := h.plug(); err != nil {
+	h.IPv4, h.IPv6 = netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), numberedIPv6(0, n)
+	if err := h.attachToBridge(); err != nil {
 		return nil, fmt.Errorf("make host %s: %w", name, err)
 	}
 	return h, nil
 }
 
 // addUnplugged makes a host without any device but lo. Close takes it away.
-func (l *Lab) addUnplugged(name string) (*Host, error) {
-	if !hostName.MatchString(name) {
+func (l *Lab) addDetachedHost(name string) (*Host, error) {
+	if !hostNamePattern.MatchString(name) {
 		return nil, fmt.Errorf("host name %q: want a lower-case letter, then at most 12 lower-case letters or digits", name)
 	}
 	ns, err := newNetns(l.id + "-" + name)
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{Name: name, lab: l, ns: ns, port: "p" + name, drops: map[Direction]int{}}
+	h := &Host{Name: name, lab: l, ns: ns, port: "p" + name, lossPercent: map[Direction]int{}}
 	l.mu.Lock()
 	l.hosts = append(l.hosts, h)
 	l.mu.Unlock()
@@ -101,19 +101,19 @@ func (l *Lab) addUnplugged(name string) (*Host, error) {
 
 // numbered6 returns 2001:db8::GROUP:N with N's decimal digits read as hexadecimal, so
 // that host 12 is 2001:db8::12.
-func numbered6(group uint16, n int) netip.Addr {
+func numberedIPv6(group uint16, n int) netip.Addr {
 	return netip.MustParseAddr(fmt.Sprintf("2001:db8::%x:%d", group, n))
 }
 
-func (h *Host) plug() error {
+func (h *Host) attachToBridge() error {
 	var thread int
-	if err := h.ns.do(func() error { thread = unix.Gettid(); return quietIPv6() }); err != nil {
+	if err := h.ns.do(func() error { thread = unix.Gettid(); return disableDADAndRA() }); err != nil {
 		return err
 	}
 	err := h.lab.bridge.do(func() error {
 		cable := netlink.NewVeth(netlink.LinkAttrs{Name: h.port, Flags: net.FlagUp, TxQLen: -1})
 		cable.PeerName, cable.PeerNamespace = "eth0", netlink.NsPid(thread)
-		return errors.Join(netlink.LinkAdd(cable), netlink.LinkSetMaster(cable, device("br0")))
+		return errors.Join(netlink.LinkAdd(cable), netlink.LinkSetMaster(cable, namedLink("br0")))
 	})
 	if err != nil {
 		return err
@@ -122,8 +122,8 @@ func (h *Host) plug() error {
 		if h.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
 			return err
 		}
-		eth0 := device("eth0")
-		err = errors.Join(h.nl.LinkSetUp(device("lo")), h.nl.AddrAdd(eth0, onLAN(h.IPv4)), h.nl.AddrAdd(eth0, onLAN(h.IPv6)), h.nl.LinkSetUp(eth0))
+		eth0 := namedLink("eth0")
+		err = errors.Join(h.nl.LinkSetUp(namedLink("lo")), h.nl.AddrAdd(eth0, lanAddr(h.IPv4)), h.nl.AddrAdd(eth0, lanAddr(h.IPv6)), h.nl.LinkSetUp(eth0))
 		if err != nil {
 			return err
 		}
@@ -135,12 +135,12 @@ func (h *Host) plug() error {
 }
 
 // device names a device for netlink, which looks it up.
-func device(name string) netlink.Link {
+func namedLink(name string) netlink.Link {
 	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: name}}
 }
 
 // onLAN is an address with the prefix of the lab's LAN, which can be used at once.
-func onLAN(a netip.Addr) *netlink.Addr {
+func lanAddr(a netip.Addr) *netlink.Addr {
 	if a.Is4() {
 		return &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(24, 32)}}
 	}
@@ -149,7 +149,7 @@ func onLAN(a netip.Addr) *netlink.Addr {
 
 // quietIPv6 spares the host's own link-local address the second of duplicate address
 // detection: nobody else is on the LAN before the lab says so.
-func quietIPv6() error {
+func disableDADAndRA() error {
 	for _, key := range []string{"accept_dad", "dad_transmits", "accept_ra"} {
 		for _, scope := range []string{"all", "default"} {
 			path := filepath.Join("/proc/sys/net/ipv6/conf", scope, key)
@@ -190,7 +190,7 @@ type Address struct {
 }
 
 // Forever is the ValidLft of an address without an end.
-const Forever = 1<<32 - 1
+const InfiniteLifetime = 1<<32 - 1
 
 // Addresses lists what eth0 holds, both families.
 func (h *Host) Addresses() ([]Address, error) {
@@ -215,7 +215,7 @@ func (h *Host) Addresses() ([]Address, error) {
 }
 
 // Holds says whether eth0 has the address, and how it has it.
-func (h *Host) Holds(ip netip.Addr) (Address, bool, error) {
+func (h *Host) LookupAddress(ip netip.Addr) (Address, bool, error) {
 	list, err := h.Addresses()
 	if err != nil {
 		return Address{}, false, err
@@ -229,25 +229,25 @@ func (h *Host) Holds(ip netip.Addr) (Address, bool, error) {
 }
 
 // Cut loses all frames from and to the host without a trace: its carrier stays up.
-func (h *Host) Cut() error { return h.setDrops(map[Direction]int{Inbound: 100, Outbound: 100}) }
+func (h *Host) Isolate() error { return h.applyLoss(map[Direction]int{Inbound: 100, Outbound: 100}) }
 
 // CutOneWay loses all frames in one direction; the other direction works.
-func (h *Host) CutOneWay(d Direction) error { return h.setDrops(map[Direction]int{d: 100}) }
+func (h *Host) IsolateOneWay(d Direction) error { return h.applyLoss(map[Direction]int{d: 100}) }
 
 // Lossy loses a random percentage (0 to 100) of frames in each direction.
-func (h *Host) Lossy(percent int) error {
-	return h.setDrops(map[Direction]int{Inbound: percent, Outbound: percent})
+func (h *Host) SetLoss(percent int) error {
+	return h.applyLoss(map[Direction]int{Inbound: percent, Outbound: percent})
 }
 
 // Mend ends every kind of loss at this host's port. Partitions stay: see [Lab.Heal].
-func (h *Host) Mend() error { return h.setDrops(nil) }
+func (h *Host) ClearLoss() error { return h.applyLoss(nil) }
 
 // setDrops brings the port's loss to want in one step.
-func (h *Host) setDrops(want map[Direction]int) error {
+func (h *Host) applyLoss(want map[Direction]int) error {
 	var script strings.Builder
 	for _, d := range []Direction{Inbound, Outbound} { // nothing is done before both are checked
 		chain := d.String() + "_" + h.port
-		if h.drops[d] > 0 {
+		if h.lossPercent[d] > 0 {
 			fmt.Fprintf(&script, "flush chain netdev lab %s\ndelete chain netdev lab %s\n", chain, chain)
 		}
 		p := want[d]
@@ -266,7 +266,7 @@ func (h *Host) setDrops(want map[Direction]int) error {
 	if err := h.lab.nft(script.String()); err != nil {
 		return fmt.Errorf("set loss at %s: %w", h.Name, err)
 	}
-	h.drops = want
+	h.lossPercent = want
 	return nil
 }
 
@@ -278,7 +278,7 @@ func dropRule(percent int) string {
 }
 
 // Pull takes the cable out at the switch: the host sees its carrier go.
-func (h *Host) Pull() error { return h.setPort("down") }
+func (h *Host) Unplug() error { return h.setPort("down") }
 
 // Replug puts the cable back.
 func (h *Host) Replug() error { return h.setPort("up") }

@@ -20,10 +20,10 @@ const clusterPort = 7950
 // group. Then the owner is killed, and all that the nodes had said to each other is sent again: the dead one stays dead, and its group moves once.
 func TestHostile(t *testing.T) {
 	t.Parallel()
-	eventually.Attempts(t, testHostile)
+	eventually.Passes(t, testHostile)
 }
 
-func testHostile(t *testing.T, spoilt eventually.Spoilt) {
+func testHostile(t *testing.T, spoilt eventually.RetryFunc) {
 	c := formedCluster(t, ClusterOptions{})
 	stranger := addHost(t, c.Lab, "stranger", 60)
 	dead := ownerOf(t, c)
@@ -78,7 +78,7 @@ func testHostile(t *testing.T, spoilt eventually.Spoilt) {
 func talkNonsense(t *testing.T, from, to *Host) {
 	words := []string{"", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "SSH-2.0-x\r\n", string(make([]byte, 5000))}
 	runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
-	if err := enter(from.ns.name); err != nil {
+	if err := enterNetns(from.ns.name); err != nil {
 		t.Error(err)
 		return
 	}

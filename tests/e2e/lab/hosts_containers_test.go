@@ -21,16 +21,16 @@ const (
 // nothing is let go nor said for the devices' sake.
 func TestHostsContainers(t *testing.T) {
 	t.Parallel()
-	eventually.Attempts(t, testHostsContainers)
+	eventually.Passes(t, testHostsContainers)
 }
 
-func testHostsContainers(t *testing.T, spoilt eventually.Spoilt) {
+func testHostsContainers(t *testing.T, spoilt eventually.RetryFunc) {
 	c := edgeCluster(t, ClusterOptions{})
 	inside := addHost(t, c.Lab, "inside", 110)
 	pull := func(owner *Node) time.Duration {
 		from, port := Now(), "e"+owner.Name
 		must(t, run("ip", "-n", c.Lab.bridge.name, "link", "set", port, "down"))
-		until(t, "another node holds "+edge, eventually.More, func() bool { return edgeOwner(t, c) != owner })
+		until(t, "another node holds "+edge, eventually.Slack, func() bool { return edgeOwner(t, c) != owner })
 		took := Now().Sub(from)
 		must(t, run("ip", "-n", c.Lab.bridge.name, "link", "set", port, "up"))
 		return took

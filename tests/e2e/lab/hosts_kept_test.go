@@ -13,15 +13,15 @@ import (
 func TestHostsKept(t *testing.T) {
 	t.Parallel()
 	const keep = 8 * time.Second
-	c := formedCluster(t, ClusterOptions{IPv6: true, GroupKeys: "keep_connections: " + keep.String()})
+	c := formedCluster(t, ClusterOptions{IPv6: true, ExtraGroupKeys: "keep_connections: " + keep.String()})
 	move := func(from, to *Node) { must(t, from.Move(t.Context(), to)) }
 	route := func(n *Node, verb string) {
 		call(t, n.Host, "ip", "route", verb, "unreachable", c.Client.host.IPv4.String())
 	}
-	until(t, "the nodes have heard each other on the LAN", eventually.More, func() bool {
+	until(t, "the nodes have heard each other on the LAN", eventually.Slack, func() bool {
 		healthy(t, c)
 		old := ownerOf(t, c)
-		move(old, c.Other(old))
+		move(old, c.OtherNode(old))
 		return hasAll(output(t, old.proc), "open connections go on here")
 	})
 	for _, tt := range []struct {
@@ -34,55 +34,55 @@ func TestHostsKept(t *testing.T) {
 		{name: "moved", each: 500},
 		{name: "moved back", then: func(old, owner, _ *Node) { move(owner, old) }},
 		{name: "the owner's daemon is killed", then: func(_, owner, _ *Node) { must(t, owner.proc.Kill()) }, heal: func(_, owner, _ *Node) { must(t, owner.Start()) }},
-		{name: "the owner is cut off", then: func(_, owner, _ *Node) { must(t, owner.Host.Cut()) }, heal: func(_, owner, _ *Node) { must(t, owner.Host.Mend()) }},
+		{name: "the owner is cut off", then: func(_, owner, _ *Node) { must(t, owner.Host.Isolate()) }, heal: func(_, owner, _ *Node) { must(t, owner.Host.ClearLoss()) }},
 		{name: "moved on to a third", then: func(_, owner, third *Node) { move(owner, third) }, ends: true},
 		{name: "the old host's daemon is killed", then: func(old, _, _ *Node) { must(t, old.proc.Kill()) }, ends: true, heal: func(old, _, _ *Node) { must(t, old.Start()) }},
-		{name: "the old host is cut off", then: func(old, _, _ *Node) { must(t, old.Host.Cut()) }, ends: true, heal: func(old, _, _ *Node) { must(t, old.Host.Mend()) }},
+		{name: "the old host is cut off", then: func(old, _, _ *Node) { must(t, old.Host.Isolate()) }, ends: true, heal: func(old, _, _ *Node) { must(t, old.Host.ClearLoss()) }},
 		{name: "the old host's daemon is frozen", then: func(old, _, _ *Node) { must(t, old.proc.Freeze()) }, ends: true, heal: func(old, _, _ *Node) { must(t, old.proc.Thaw()) }},
 		{name: "the old host has no way to a client", then: func(old, _, _ *Node) { route(old, "add") }, ends: true,
 			heal: func(old, _, _ *Node) {
 				route(old, "del")
-				logged(t, old, eventually.More, "all are reset, because this host does not reach")
+				logged(t, old, eventually.Slack, "all are reset, because this host does not reach")
 			}},
 		{name: "the time is over", then: func(_, _, _ *Node) { pause(keep) }, ends: true},
 	} {
-		attempt := func(t *testing.T, spoilt eventually.Spoilt) {
+		attempt := func(t *testing.T, spoilt eventually.RetryFunc) {
 			healthy(t, c)
 			old := ownerOf(t, c)
-			owner := c.Other(old)
-			third := c.third(old, owner)
+			owner := c.OtherNode(old)
+			third := c.thirdNode(old, owner)
 			stalls := func() int {
 				return strings.Count(output(t, old.proc)+output(t, owner.proc)+output(t, third.proc), "reason=not-open")
 			}
 			each, stalled := max(tt.each, 10), stalls()
-			talks, err := c.Talk(each, 100, 300*time.Millisecond)
+			talks, err := c.StartStreams(each, 100, 300*time.Millisecond)
 			must(t, err)
-			defer func() { _ = talks.End() }()
-			own := need(old.Host.Talk(c.vipAddrs(), 1, 100, 100*time.Millisecond))(t)
+			defer func() { _ = talks.Close() }()
+			own := need(old.Host.StartStreams(c.vipAddrs(), 1, 100, 100*time.Millisecond))(t)
 			move(old, owner)
-			until(t, "those of the old host's own programs are reset", eventually.More, func() bool { return own.Ended() == 2 })
-			_ = own.End()
+			until(t, "those of the old host's own programs are reset", eventually.Slack, func() bool { return own.NumFailed() == 2 })
+			_ = own.Close()
 			if tt.then != nil {
 				pause(500 * time.Millisecond)
 				tt.then(old, owner, third)
 			}
 			if tt.ends {
-				until(t, "all connections are reset", eventually.More, func() bool { return talks.Ended() == 2*each })
+				until(t, "all connections are reset", eventually.Slack, func() bool { return talks.NumFailed() == 2*each })
 			} else {
 				pause(3 * time.Second)
-				passed := talks.Passed.Load()
-				until(t, "they go on", eventually.More, func() bool { return talks.Passed.Load() > passed || talks.Ended() > 0 })
+				passed := talks.BytesEchoed.Load()
+				until(t, "they go on", eventually.Slack, func() bool { return talks.BytesEchoed.Load() > passed || talks.NumFailed() > 0 })
 				if stalls() == stalled { // only an owner that did not open in time, and so lost the group, is an excuse
 					spoilt = t.Errorf
 				}
-				if err := talks.End(); err != nil {
-					spoilt("%d of %d connections are broken: %.300v", len(talks.Broken), 2*each, err)
+				if err := talks.Close(); err != nil {
+					spoilt("%d of %d connections are broken: %.300v", len(talks.Errors), 2*each, err)
 				}
 			}
 			if tt.heal != nil {
 				tt.heal(old, owner, third)
 			}
 		}
-		t.Run(tt.name, func(t *testing.T) { eventually.Attempts(t, attempt) })
+		t.Run(tt.name, func(t *testing.T) { eventually.Passes(t, attempt) })
 	}
 }

@@ -58,7 +58,7 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 	for i, lan := range lans {
 		groups += fmt.Sprintf("%s: {addresses: [\"fe80::1/64\"], interface: %[1]s, vmac: %v, vrrp: {id: %d}}\n", lan, i > 0, 100+i)
 	}
-	c := newCluster(t, ClusterOptions{Groups: groups})
+	c := newCluster(t, ClusterOptions{ExtraGroups: groups})
 	client := addHost(t, c.Lab, "guest", 110)
 	hosts := []*Host{client}
 	for _, n := range c.Nodes {
@@ -75,17 +75,17 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 	}
 	served := func(when string, by func(owner string) bool) (owner string) {
 		t.Helper()
-		until(t, "all LANs are served by one node "+when, eventually.More, func() bool {
-			first, err := c.Nodes[0].Look(t.Context())
+		until(t, "all LANs are served by one node "+when, eventually.Slack, func() bool {
+			first, err := c.Nodes[0].APIStatus(t.Context())
 			if err != nil {
-				first, err = c.Nodes[1].Look(t.Context())
+				first, err = c.Nodes[1].APIStatus(t.Context())
 			}
 			if err != nil {
 				return false
 			}
 			owner = ""
 			for _, lan := range lans {
-				g, ok := first.vip(lan)
+				g, ok := first.groupByName(lan)
 				if !ok || !g.Open || owner != "" && g.Owner != owner || gateway(t, client, lan) == "" {
 					return false
 				}
@@ -100,7 +100,7 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 	if other.Name == owner {
 		other = c.Nodes[1]
 	}
-	must(t, insist(t.Context(), func() error { return run(other.binary, "move", "green", other.Name, "--socket", other.Socket) }))
+	must(t, retryTransient(t.Context(), func() error { return run(other.binary, "move", "green", other.Name, "--socket", other.Socket) }))
 	owner = served("after one was moved", func(now string) bool { return now == other.Name })
 	ip(t, other.Host, "link", "set", "blue", "down")
 	owner = served("after the owner has lost one of them", func(now string) bool { return now != owner })
@@ -135,7 +135,7 @@ func TestHostsGatewayByVRRP(t *testing.T) {
 		t.Helper()
 		for i, lan := range lans {
 			mac := strings.Fields(ip(t, by[i].Host, "-br", "link", "show", lan))[2]
-			until(t, by[i].Name+" serves "+lan+" "+when, eventually.More, func() bool { return gateway(t, client, lan) == mac })
+			until(t, by[i].Name+" serves "+lan+" "+when, eventually.Slack, func() bool { return gateway(t, client, lan) == mac })
 		}
 	}
 	best, backup := c.Nodes[0], c.Nodes[1]

@@ -11,9 +11,9 @@ import (
 func TestOtherNamespace(t *testing.T) {
 	t.Parallel()
 	const lease = 10 * time.Second // longer than a daemon takes to start on a busy machine
-	c := formedCluster(t, ClusterOptions{Lease: lease, Interval: 6 * time.Second})
+	c := formedCluster(t, ClusterOptions{Lease: lease, AdvertInterval: 6 * time.Second})
 	spare := need(c.Lab.AddHost("spare", 9))(t)
-	must(t, c.Arrange(t.Context(), false))
+	must(t, c.ArrangeOwner(t.Context(), false))
 	owner := ownerOf(t, c)
 	from, own := Now(), owner.Host.IPv4.String()+"/24"
 	must(t, owner.proc.Kill())
@@ -27,7 +27,7 @@ func TestOtherNamespace(t *testing.T) {
 	for _, n := range c.Nodes {
 		must(t, run("ip", "-n", n.Host.Namespace(), "neigh", "flush", "all")) // as after an announcement
 	}
-	if _, there, err := owner.Host.Holds(VIP4.Addr()); err != nil || !there {
+	if _, there, err := owner.Host.LookupAddress(VIP4.Addr()); err != nil || !there {
 		t.Fatalf("the first namespace has lost the address (%v): this test proves nothing", err)
 	}
 	left := owner.Host

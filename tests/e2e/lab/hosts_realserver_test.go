@@ -62,12 +62,12 @@ func TestHostsRealServer(t *testing.T) {
 		t.Helper()
 		for _, n := range c.Nodes {
 			balance(t, balancer, n)
-			until(t, n.Name+" serves as a real server", eventually.More, func() bool { return servedBy(t, balancer, service) == n.Host.Name })
+			until(t, n.Name+" serves as a real server", eventually.Slack, func() bool { return servedBy(t, balancer, service) == n.Host.Name })
 		}
 	}
 	serve()
 	owner := ownerOf(t, c)
-	to := c.Other(owner)
+	to := c.OtherNode(owner)
 	must(t, owner.Move(t.Context(), to))
 	healthy(t, c)
 	serve()
@@ -99,13 +99,13 @@ func TestHostsRealServerUpgrade(t *testing.T) {
 	replace := func(n *Node, binary string) {
 		t.Helper()
 		if ownerOf(t, c) == n {
-			must(t, c.Move(t.Context(), n, c.Other(n)))
+			must(t, c.Move(t.Context(), n, c.OtherNode(n)))
 			healthy(t, c)
 		}
 		balance(t, balancer, n)
 		client := need(balancer.StartClient(VIP4.Addr(), 20*time.Millisecond))(t)
 		defer client.Close()
-		until(t, n.Name+" serves as a real server", eventually.More, func() bool { return len(client.Trace().Answers) > 0 })
+		until(t, n.Name+" serves as a real server", eventually.Slack, func() bool { return len(client.Trace().Replies) > 0 })
 		must(t, n.proc.Stop(20*time.Second))
 		n.binary = binary
 		if binary == old { // which does not start beside an address without a lifetime
@@ -114,11 +114,11 @@ func TestHostsRealServerUpgrade(t *testing.T) {
 		must(t, n.Start())
 		healthy(t, c)
 		onLoopback(t, n.Host, "forever")
-		until(t, "its host is looked at", eventually.More, func() bool {
+		until(t, "its host is looked at", eventually.Slack, func() bool {
 			return binary == old || hasAll(statusText(t, n), "serves web from its loopback device", "speaks_for: [web]")
 		})
 		client.Close()
-		answers := client.Trace().Answers
+		answers := client.Trace().Replies
 		for i, a := range answers[1:] {
 			if gap := a.At.Sub(answers[i].At); a.Host != n.Host.Name || gap > 200*time.Millisecond+hiccup {
 				t.Errorf("%s: an answer of %s after %v", n.Name, a.Host, gap)
@@ -132,9 +132,9 @@ func TestHostsRealServerUpgrade(t *testing.T) {
 	}
 	judgeWhole(t, c)
 
-	n := c.Other(ownerOf(t, c))
+	n := c.OtherNode(ownerOf(t, c))
 	must(t, n.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/conf/all/arp_ignore", []byte("0"), 0) }))
-	until(t, "the host that answers ARP is silent, and says so", eventually.More, func() bool {
+	until(t, "the host that answers ARP is silent, and says so", eventually.Slack, func() bool {
 		return strings.Contains(statusText(t, n), "arp_ignore=1") && servedBy(t, balancer, net.JoinHostPort(VIP4.Addr().String(), strconv.Itoa(EchoPort))) != n.Host.Name
 	})
 	judgeWhole(t, c)

@@ -14,7 +14,7 @@ import (
 // nodes, so the nodes hear each other all the time.
 func TestHostsRebuilt(t *testing.T) {
 	t.Parallel()
-	eventually.Attempts(t, testHostsRebuilt)
+	eventually.Passes(t, testHostsRebuilt)
 }
 
 // served is how soon somebody has to answer again after each change.
@@ -27,8 +27,8 @@ type change struct {
 	device string // on which the host would have the address then; empty if another host must be the owner
 }
 
-func testHostsRebuilt(t *testing.T, spoilt eventually.Spoilt) {
-	c := newCluster(t, ClusterOptions{Groups: "edge: {addresses: [10.9.0.200/24, {address: 10.9.0.201/24, interface: lan}, {address: \"2001:db8::200/64\", interface: lan}]}\n"})
+func testHostsRebuilt(t *testing.T, spoilt eventually.RetryFunc) {
+	c := newCluster(t, ClusterOptions{ExtraGroups: "edge: {addresses: [10.9.0.200/24, {address: 10.9.0.201/24, interface: lan}, {address: \"2001:db8::200/64\", interface: lan}]}\n"})
 	br := c.Lab.bridge.name
 	for _, lan := range []string{"clients", "elsewhere"} {
 		must(t, run("ip", "-n", br, "link", "add", lan, "type", "bridge", "stp_state", "0", "forward_delay", "0", "mcast_snooping", "0"))
@@ -53,7 +53,7 @@ func testHostsRebuilt(t *testing.T, spoilt eventually.Spoilt) {
 		rebuilt(t, spoilt, c, probe, edgeOwner(t, c), one)
 	}
 	if both := Overlaps([]Trace{probe.Trace()}); len(both) > 0 {
-		t.Errorf("two owners for %v", Total(both))
+		t.Errorf("two owners for %v", TotalLength(both))
 	}
 	must(t, probe.Err())
 
@@ -70,22 +70,22 @@ func testHostsRebuilt(t *testing.T, spoilt eventually.Spoilt) {
 }
 
 // rebuilt changes the networks of a node's host, and waits until the group is served as it should be.
-func rebuilt(t *testing.T, spoilt eventually.Spoilt, c *Cluster, probe *Probe, n *Node, to change) {
+func rebuilt(t *testing.T, spoilt eventually.RetryFunc, c *Cluster, probe *Probe, n *Node, to change) {
 	from := Now()
 	to.do(n.Host)
 	problem := func(of *Node) string {
-		s, err := of.Look(t.Context())
+		s, err := of.APIStatus(t.Context())
 		if err != nil {
 			return err.Error()
 		}
-		v, _ := s.vip(edge)
+		v, _ := s.groupByName(edge)
 		return v.Problem
 	}
 	until(t, to.name+": somebody answers, and the status is true", 15*time.Second, func() bool {
 		owner := edgeOwner(t, c)
 		there := ip(t, owner.Host, "-br", "addr", "show", "to", "10.9.0.200/31")
 		whole := strings.Count(there, "\n") == 1 && strings.Contains(there, " 10.9.0.200/24 10.9.0.201/24 ")
-		answered := len(probe.TraceBetween(Now().Add(-10*DefaultPeriod), Now()).Answers) > 0
+		answered := len(probe.TraceBetween(Now().Add(-10*DefaultPeriod), Now()).Replies) > 0
 		able := owner != n || strings.HasPrefix(there, to.device)
 		if to.device == "" {
 			able = owner != n && strings.Contains(problem(n), "no device's network contains 10.9.0.200")
@@ -93,7 +93,7 @@ func rebuilt(t *testing.T, spoilt eventually.Spoilt, c *Cluster, probe *Probe, n
 		return answered && whole && able && problem(owner) == "" && (to.device == "" || problem(n) == "")
 	})
 	t.Logf("%s: all was well after %v", to.name, Now().Sub(from).Round(time.Millisecond))
-	if away := Outage(probe.TraceBetween(from, Now()).Answers, from, Now()).Length(); away > served {
+	if away := Outage(probe.TraceBetween(from, Now()).Replies, from, Now()).Length(); away > served {
 		spoilt("%s: nobody answered for %v, want %v at most", to.name, away, served)
 	}
 }

@@ -61,7 +61,7 @@ var sabotages = []sabotage{
 			t.Skip("SKIPPED: this machine cannot mount a file as a disk")
 		}
 		must(t, n.disk.Fill())
-		return func() { must(t, n.disk.Empty()) }
+		return func() { must(t, n.disk.Unfill()) }
 	}},
 	{name: "file of another cluster", spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
 		whole := need(os.ReadFile(n.Config))(t)
@@ -142,11 +142,11 @@ func TestHostsSabotage(t *testing.T) {
 
 func (s sabotage) try(t *testing.T, c *Cluster) {
 	owner := ownerOf(t, c)
-	n := c.Other(owner)
+	n := c.OtherNode(owner)
 	if s.prepare != nil {
 		s.prepare(t, c, n)
 	}
-	until(t, "the status is OK", eventually.More, func() bool { return len(complaints(t, owner)) == 0 })
+	until(t, "the status is OK", eventually.Slack, func() bool { return len(complaints(t, owner)) == 0 })
 	since := Now()
 	mend := func() {}
 	defer func() { // also after a failure, for the next row
@@ -202,21 +202,21 @@ func (s sabotage) silent(t *testing.T, c *Cluster, n *Node, since Instant, when 
 	t.Helper()
 	begun := Now()
 	if runs {
-		until(t, when+": "+n.Name+" runs", 10*time.Second, func() bool { _, err := n.Look(t.Context()); return err == nil })
+		until(t, when+": "+n.Name+" runs", 10*time.Second, func() bool { _, err := n.APIStatus(t.Context()); return err == nil })
 	} else {
 		until(t, when+": "+n.Name+" ends", 10*time.Second, func() bool { return !n.proc.Running() })
 	}
 	if when == "started" && !strings.Contains(output(t, n.proc), s.says) {
 		t.Errorf("%s: the log lacks %q:\n%s", when, s.says, output(t, n.proc))
 	}
-	other := c.Other(n)
+	other := c.OtherNode(n)
 	until(t, when+": "+other.Name+" names "+n.Name, 10*time.Second, func() bool {
 		return strings.Contains(strings.Join(complaints(t, other), "\n"), n.Name)
 	})
 	named := Now()
-	until(t, when+": an owner has answered for a while", eventually.More, func() bool {
+	until(t, when+": an owner has answered for a while", eventually.Slack, func() bool {
 		v := need(c.Judge(named, Now()))(t)
-		return Now().Sub(named) > c.opt.Stable && len(v.Owners) > 0
+		return Now().Sub(named) > c.opt.StablePeriod && len(v.Owners) > 0
 	})
 	t.Logf("%s: named after %v", when, named.Sub(begun).Round(time.Millisecond))
 	for _, vip := range s.addresses() {
@@ -231,10 +231,10 @@ func (s sabotage) silent(t *testing.T, c *Cluster, n *Node, since Instant, when 
 func complaints(t *testing.T, n *Node) (all []string) {
 	t.Helper()
 	var s core.Status
-	until(t, n.Name+" answers", eventually.More, func() bool { return Ask(t.Context(), n.Socket, "/v1/status", &s) == nil })
+	until(t, n.Name+" answers", eventually.Slack, func() bool { return GetJSON(t.Context(), n.Socket, "/v1/status", &s) == nil })
 	for _, f := range diagnose.Findings(s) {
-		if f.Grade > diagnose.Fine {
-			all = append(all, f.What)
+		if f.Grade > diagnose.Healthy {
+			all = append(all, f.Message)
 		}
 	}
 	return all
@@ -261,7 +261,7 @@ func (s sabotage) reboot(t *testing.T, n *Node) {
 		Name: "guard", Args: []string{n.binary, "guard", "--for", "1m", "--config", n.Config}, Env: []string{"NOTIFY_SOCKET=" + path},
 	})
 	must(t, err)
-	must(t, ready.SetReadDeadline(time.Now().Add(eventually.More)))
+	must(t, ready.SetReadDeadline(time.Now().Add(eventually.Slack)))
 	for b, said := make([]byte, 1024), ""; said != "READY=1"; {
 		said = string(b[:need(ready.Read(b))(t)])
 	}

@@ -21,11 +21,11 @@ const needy = `db:
 six: {addresses: ["2001:db8::201/64"], interface: eth0}
 `
 
-// TestHostsLack starts nodes on hosts without the devices, the programs and the IPv6 that two of three groups need. The other one is served, the
+// TestHostsMissingPrerequisites starts nodes on hosts without the devices, the programs and the IPv6 that two of three groups need. The other one is served, the
 // nodes vote, and status and explain name what is missing. A group is held as soon as it is there, and a node starts again when it has gone.
-func TestHostsLack(t *testing.T) {
+func TestHostsMissingPrerequisites(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, ClusterOptions{Groups: needy, Checks: "checks:\n  gone: {command: [/nowhere/check], weight: 1}\n"})
+	c := newCluster(t, ClusterOptions{ExtraGroups: needy, Checks: "checks:\n  gone: {command: [/nowhere/check], weight: 1}\n"})
 	for _, n := range c.Nodes {
 		must(t, n.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/disable_ipv6", []byte("1"), 0) }))
 		if code, out := call(t, n.Host, n.binary, "check", n.Config); code != 1 || !hasAll(out, "card1", "the daemon runs all the same") {
@@ -37,8 +37,8 @@ func TestHostsLack(t *testing.T) {
 	n := c.Nodes[0]
 	says := func(group string, words ...string) {
 		t.Helper()
-		until(t, "status and explain name what "+group+" lacks", eventually.More, func() bool {
-			v, _ := status(t, n).vip(group)
+		until(t, "status and explain name what "+group+" lacks", eventually.Slack, func() bool {
+			v, _ := status(t, n).groupByName(group)
 			_, out := call(t, n.Host, n.binary, "explain", group, "--socket", n.Socket)
 			return hasAll(v.Problem, words...) && hasAll(strings.Join(strings.Fields(out), " "), words...)
 		})
@@ -51,7 +51,7 @@ func TestHostsLack(t *testing.T) {
 		ip(t, n.Host, "link", "set", card, "up")
 	}
 	ip(t, n.Host, "addr", "add", "10.7.0.9/24", "dev", "card1")
-	held(t, n, "db", n, eventually.More)
+	held(t, n, "db", n, eventually.Slack)
 
 	ip(t, n.Host, "link", "del", "card1")
 	says("db", "card1")

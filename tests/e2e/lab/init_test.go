@@ -45,7 +45,7 @@ func TestInit(t *testing.T) {
 			text, _ := os.ReadFile(filepath.Join(root(h), "run/quorate/quorate.pid"))
 			if pid, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil {
 				must(t, syscall.Kill(pid, syscall.SIGTERM))
-				until(t, h.Name+" ends", eventually.More, func() bool { return syscall.Kill(pid, 0) != nil })
+				until(t, h.Name+" ends", eventually.Slack, func() bool { return syscall.Kill(pid, 0) != nil })
 			}
 		}
 	})
@@ -79,7 +79,7 @@ func TestInit(t *testing.T) {
 			Verdict string `json:"verdict"`
 			Members []any  `json:"members"`
 		}
-		until(t, h.Name+" says that all is well", eventually.More, func() bool {
+		until(t, h.Name+" says that all is well", eventually.Slack, func() bool {
 			out, err := on(h, "status", "--json")
 			return err == nil && json.Unmarshal([]byte(out), &st) == nil && st.Verdict == "ok" && len(st.Members) == 3
 		})
@@ -87,11 +87,11 @@ func TestInit(t *testing.T) {
 	if out, err := on(hosts[0], "init", "--undo"); err == nil || !strings.Contains(out, "is in cluster prod with others") {
 		t.Errorf("--undo in a cluster that serves: %v\n%s", err, out)
 	}
-	until(t, "--invite says that there is nobody to join", eventually.More, func() bool { // a node that stood still is missed for a moment
+	until(t, "--invite says that there is nobody to join", eventually.Slack, func() bool { // a node that stood still is missed for a moment
 		out, err := on(hosts[0], "init", "--invite")
 		return err != nil && strings.Contains(out, "have joined and run")
 	})
-	until(t, "one host has the address", eventually.More, func() bool {
+	until(t, "one host has the address", eventually.Slack, func() bool {
 		have := slices.DeleteFunc(slices.Clone(hosts), func(h *Host) bool { return !holds(t, &Node{Host: h}, VIP4.Addr()) })
 		if len(have) > 1 {
 			t.Fatalf("%d hosts have the address", len(have))

@@ -48,13 +48,13 @@ import (
 const DefaultPeriod = 5 * time.Millisecond
 
 // runGap is how many periods may lie between two answers of one run.
-const runGap = 3
+const maxRunGap = 3
 
 // promptly is how soon two answers to one question prove two owners at one instant.
-const promptly = time.Millisecond
+const maxPromptDelay = time.Millisecond
 
 // An Answer is one answer for the address, as seen by one observer.
-type Answer struct {
+type Reply struct {
 	MAC  MAC     `json:"mac"`            // who answered, as it calls itself; zero for a Client's answer
 	Host string  `json:"host,omitempty"` // which host that is
 	At   Instant `json:"at"`             // when it arrived, stamped by the kernel
@@ -68,7 +68,7 @@ type identity struct {
 	host string
 }
 
-func (a Answer) identity() identity { return identity{a.MAC, a.Host} }
+func (a Reply) identity() identity { return identity{a.MAC, a.Host} }
 
 // An Announcement is an unsolicited claim: gratuitous ARP or neighbour advertisement.
 type Announcement struct {
@@ -82,8 +82,8 @@ type Trace struct {
 	Observer      string         `json:"observer"`
 	Target        netip.Addr     `json:"target"`
 	Period        time.Duration  `json:"period"`
-	Asked         []Instant      `json:"asked"`   // question by question, rising
-	Answers       []Answer       `json:"answers"` // in order of At
+	Requests      []Instant      `json:"asked"`   // question by question, rising
+	Replies       []Reply        `json:"answers"` // in order of At
 	Announcements []Announcement `json:"announcements"`
 }
 
@@ -91,15 +91,15 @@ type Trace struct {
 // their meaning as labels, not as indices.
 func (t Trace) Between(from, to Instant) Trace {
 	out := t
-	out.Asked, out.Answers, out.Announcements = nil, nil, nil
-	for _, at := range t.Asked {
+	out.Requests, out.Replies, out.Announcements = nil, nil, nil
+	for _, at := range t.Requests {
 		if from <= at && at <= to {
-			out.Asked = append(out.Asked, at)
+			out.Requests = append(out.Requests, at)
 		}
 	}
-	for _, a := range t.Answers {
+	for _, a := range t.Replies {
 		if from <= a.At && a.At <= to {
-			out.Answers = append(out.Answers, a)
+			out.Replies = append(out.Replies, a)
 		}
 	}
 	for _, a := range t.Announcements {
@@ -120,9 +120,9 @@ type Span struct {
 func (s Span) Length() time.Duration { return s.To.Sub(s.From) }
 
 // Outage returns the longest stretch of [from, to] without an answer.
-func Outage(answers []Answer, from, to Instant) Span {
-	times := make([]Instant, 0, len(answers))
-	for _, a := range answers {
+func Outage(replies []Reply, from, to Instant) Span {
+	times := make([]Instant, 0, len(replies))
+	for _, a := range replies {
 		times = append(times, a.At)
 	}
 	return longestGap(times, from, to)
@@ -130,7 +130,7 @@ func Outage(answers []Answer, from, to Instant) Span {
 
 // Blind returns the longest stretch of [from, to] in which a probe asked nothing. An
 // outage that is not much longer than it says little about the hosts.
-func Blind(t Trace, from, to Instant) Span { return longestGap(t.Asked, from, to) }
+func LongestProbeGap(t Trace, from, to Instant) Span { return longestGap(t.Requests, from, to) }
 
 func longestGap(times []Instant, from, to Instant) Span {
 	inside := []Instant{from}
@@ -155,25 +155,25 @@ type Run struct {
 	MAC  MAC
 	Host string
 	Span
-	Answers int
+	Replies int
 }
 
 // Runs returns the runs of every sender by times of arrival, ordered by their
 // beginnings: what an observer got, for people to look at.
-func Runs(answers []Answer, period time.Duration) []Run {
-	sorted := slices.Clone(answers)
-	slices.SortStableFunc(sorted, func(a, b Answer) int { return cmp.Compare(a.At, b.At) })
+func Runs(replies []Reply, period time.Duration) []Run {
+	sorted := slices.Clone(replies)
+	slices.SortStableFunc(sorted, func(a, b Reply) int { return cmp.Compare(a.At, b.At) })
 	open := map[identity]*Run{}
 	var all []*Run
 	for _, a := range sorted {
 		r := open[a.identity()]
-		if r == nil || a.At.Sub(r.To) > runGap*period {
+		if r == nil || a.At.Sub(r.To) > maxRunGap*period {
 			r = &Run{MAC: a.MAC, Host: a.Host, Span: Span{a.At, a.At}}
 			open[a.identity()] = r
 			all = append(all, r)
 		}
 		r.To = a.At
-		r.Answers++
+		r.Replies++
 	}
 	out := make([]Run, 0, len(all))
 	for _, r := range all {
@@ -187,23 +187,23 @@ func Runs(answers []Answer, period time.Duration) []Run {
 // no question prove nothing here.
 func Overlaps(traces []Trace) []Span {
 	var spans []Span
-	var all []Answer
+	var all []Reply
 	period := DefaultPeriod
 	for i, t := range traces {
 		if i == 0 || t.Period > period {
 			period = t.Period
 		}
-		all = append(all, t.Answers...)
-		spans = append(spans, sharedQuestions(t)...)
+		all = append(all, t.Replies...)
+		spans = append(spans, duplicateReplySpans(t)...)
 	}
-	chains := chainsOf(all, period)
+	chains := buildChains(all, period)
 	for i, a := range chains {
 		for _, b := range chains[i+1:] {
 			if b.first > a.last {
 				break // chains are ordered by their first question: the rest begin later still
 			}
-			if a.who != b.who {
-				spans = append(spans, a.both(b, period)...)
+			if a.sender != b.sender {
+				spans = append(spans, a.overlaps(b, period)...)
 			}
 		}
 	}
@@ -212,41 +212,41 @@ func Overlaps(traces []Trace) []Span {
 
 // A chain is a sender's answers to questions that follow each other closely.
 type chain struct {
-	who         identity
-	answers     []Answer
+	sender      identity
+	replies     []Reply
 	first, last Instant // first sending and latest arrival: it says nothing outside
-	proved      Span    // earliest arrival to latest sending; To < From when it proves no stretch
+	proven      Span    // earliest arrival to latest sending; To < From when it proves no stretch
 }
 
 // chainsOf puts answers into chains, ordered by their first question.
-func chainsOf(answers []Answer, period time.Duration) []*chain {
-	sorted := slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool { return a.Seq < 0 })
-	slices.SortStableFunc(sorted, func(a, b Answer) int { return cmp.Compare(a.Sent, b.Sent) })
+func buildChains(replies []Reply, period time.Duration) []*chain {
+	sorted := slices.DeleteFunc(slices.Clone(replies), func(a Reply) bool { return a.Seq < 0 })
+	slices.SortStableFunc(sorted, func(a, b Reply) int { return cmp.Compare(a.Sent, b.Sent) })
 	open := map[identity]*chain{}
 	var all []*chain
 	for _, a := range sorted {
 		c := open[a.identity()]
-		if c == nil || a.Sent.Sub(c.proved.To) > runGap*period {
-			c = &chain{who: a.identity(), first: a.Sent, last: a.At, proved: Span{a.At, a.Sent}}
+		if c == nil || a.Sent.Sub(c.proven.To) > maxRunGap*period {
+			c = &chain{sender: a.identity(), first: a.Sent, last: a.At, proven: Span{a.At, a.Sent}}
 			open[a.identity()] = c
 			all = append(all, c)
 		}
-		c.answers = append(c.answers, a)
+		c.replies = append(c.replies, a)
 		c.last = max(c.last, a.At)
-		c.proved = Span{min(c.proved.From, a.At), max(c.proved.To, a.Sent)}
+		c.proven = Span{min(c.proven.From, a.At), max(c.proven.To, a.Sent)}
 	}
 	return all
 }
 
 // both returns when the senders of two chains owned the address at once.
-func (c *chain) both(o *chain, period time.Duration) []Span {
+func (c *chain) overlaps(o *chain, period time.Duration) []Span {
 	var spans []Span
-	if from, to := max(c.proved.From, o.proved.From), min(c.proved.To, o.proved.To); from < to {
+	if from, to := max(c.proven.From, o.proven.From), min(c.proven.To, o.proven.To); from < to {
 		spans = append(spans, Span{from, to})
 	}
 	for _, pair := range [][2]*chain{{c, o}, {o, c}} {
-		for _, a := range pair[1].answers {
-			if pair[0].proved.From <= a.Sent && a.At <= pair[0].proved.To {
+		for _, a := range pair[1].replies {
+			if pair[0].proven.From <= a.Sent && a.At <= pair[0].proven.To {
 				spans = append(spans, Span{a.Sent, a.Sent.Add(period)})
 			}
 		}
@@ -255,16 +255,16 @@ func (c *chain) both(o *chain, period time.Duration) []Span {
 }
 
 // sharedQuestions returns a period for each question that two senders answered promptly.
-func sharedQuestions(t Trace) []Span {
+func duplicateReplySpans(t Trace) []Span {
 	prompt := map[int]identity{} // by question
 	var spans []Span
-	for _, a := range t.Answers {
-		if a.Seq < 0 || a.At.Sub(a.Sent) > promptly {
+	for _, a := range t.Replies {
+		if a.Seq < 0 || a.At.Sub(a.Sent) > maxPromptDelay {
 			continue
 		}
-		if who, ok := prompt[a.Seq]; !ok {
+		if first, ok := prompt[a.Seq]; !ok {
 			prompt[a.Seq] = a.identity()
-		} else if who != a.identity() {
+		} else if first != a.identity() {
 			spans = append(spans, Span{a.Sent, a.Sent.Add(t.Period)})
 		}
 	}
@@ -286,7 +286,7 @@ func union(spans []Span) []Span {
 }
 
 // Total returns the sum of the spans' lengths.
-func Total(spans []Span) time.Duration {
+func TotalLength(spans []Span) time.Duration {
 	var sum time.Duration
 	for _, s := range spans {
 		sum += s.Length()
@@ -296,8 +296,8 @@ func Total(spans []Span) time.Duration {
 
 // Owners returns who answered in [from, to], by the beginnings of their runs; a name
 // again only after another.
-func Owners(answers []Answer, from, to Instant) []string {
-	inside := slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool { return a.At < from || a.At > to })
+func Owners(replies []Reply, from, to Instant) []string {
+	inside := slices.DeleteFunc(slices.Clone(replies), func(a Reply) bool { return a.At < from || a.At > to })
 	var out []string
 	for _, r := range Runs(inside, DefaultPeriod) {
 		if len(out) == 0 || out[len(out)-1] != r.Host {

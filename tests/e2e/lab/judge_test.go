@@ -16,7 +16,7 @@ func script(words ...string) Trace {
 	macs := map[rune]MAC{'a': macA, 'b': macB, 'c': macC, 'A': macA, 'B': macB}
 	for n, w := range words {
 		asked := Instant(time.Second).Add(time.Duration(n) * DefaultPeriod)
-		t.Asked = append(t.Asked, asked)
+		t.Requests = append(t.Requests, asked)
 		for i, r := range w {
 			if r == '-' {
 				continue
@@ -26,13 +26,13 @@ func script(words ...string) Trace {
 				late = 6 * time.Millisecond
 				r += 'a' - 'A'
 			}
-			t.Answers = append(t.Answers, Answer{
+			t.Replies = append(t.Replies, Reply{
 				MAC: macs[r], Host: string(r), Seq: n, Sent: asked,
 				At: asked.Add(late + time.Duration(i)*30*time.Microsecond),
 			})
 		}
 	}
-	slices.SortStableFunc(t.Answers, func(a, b Answer) int { return int(a.At - b.At) })
+	slices.SortStableFunc(t.Replies, func(a, b Reply) int { return int(a.At - b.At) })
 	return t
 }
 
@@ -64,7 +64,7 @@ func TestOverlaps(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			got := Overlaps([]Trace{script(tt.words...)})
 			// Hosts answer 30 µs apart, so spans begin and end that much beside a period.
-			if d := Total(got).Round(time.Millisecond); d != tt.want {
+			if d := TotalLength(got).Round(time.Millisecond); d != tt.want {
 				t.Errorf("Overlaps(%v) = %v, together %v; want %v", tt.words, got, d, tt.want)
 			}
 		})
@@ -76,14 +76,14 @@ func TestOverlaps(t *testing.T) {
 func TestOverlapsAcrossObservers(t *testing.T) {
 	inside := script("a", "a", "a", "a", "a", "-", "-", "-")
 	outside := script("-", "-", "b", "b", "b", "b", "b", "b")
-	for i := range outside.Answers {
-		outside.Answers[i].At += Instant(time.Millisecond)
+	for i := range outside.Replies {
+		outside.Replies[i].At += Instant(time.Millisecond)
 	}
-	got := Total(Overlaps([]Trace{inside, outside}))
+	got := TotalLength(Overlaps([]Trace{inside, outside}))
 	if want := 15 * time.Millisecond; got != want {
 		t.Errorf("two observers: %v with two owners, want %v", got, want)
 	}
-	if d := Total(Overlaps([]Trace{outside})); d != 0 {
+	if d := TotalLength(Overlaps([]Trace{outside})); d != 0 {
 		t.Errorf("one observer alone: %v with two owners, want 0", d)
 	}
 }
@@ -91,39 +91,39 @@ func TestOverlapsAcrossObservers(t *testing.T) {
 // A client's answers have no hardware address, and still show that two hosts answer.
 func TestOverlapsForClients(t *testing.T) {
 	tr := script("ab", "ab", "ab")
-	for i, a := range tr.Answers {
-		tr.Answers[i].MAC, tr.Answers[i].Host = MAC{}, a.MAC.String()
+	for i, a := range tr.Replies {
+		tr.Replies[i].MAC, tr.Replies[i].Host = MAC{}, a.MAC.String()
 	}
-	if got, want := Total(Overlaps([]Trace{tr})).Round(time.Millisecond), 15*time.Millisecond; got != want {
+	if got, want := TotalLength(Overlaps([]Trace{tr})).Round(time.Millisecond), 15*time.Millisecond; got != want {
 		t.Errorf("%v with two owners, want %v", got, want)
 	}
 }
 
 func TestOutage(t *testing.T) {
 	tr := script("a", "a", "-", "-", "-", "b", "b", "-")
-	from, to := tr.Asked[0], tr.Asked[7]
-	got := Outage(tr.Answers, from, to)
-	want := Span{tr.Answers[1].At, tr.Answers[2].At}
+	from, to := tr.Requests[0], tr.Requests[7]
+	got := Outage(tr.Replies, from, to)
+	want := Span{tr.Replies[1].At, tr.Replies[2].At}
 	if got != want {
 		t.Errorf("Outage = %v (%v), want %v (%v)", got, got.Length(), want, want.Length())
 	}
 	if got := Outage(nil, from, to); got != (Span{from, to}) {
 		t.Errorf("Outage without answers = %v, want the whole window", got)
 	}
-	if got := Outage(tr.Answers[:2], from, to); got != (Span{tr.Answers[1].At, to}) {
+	if got := Outage(tr.Replies[:2], from, to); got != (Span{tr.Replies[1].At, to}) {
 		t.Errorf("Outage that lasts to the end = %v", got)
 	}
-	if got := Owners(tr.Answers, from, to); !slices.Equal(got, []string{"a", "b"}) {
+	if got := Owners(tr.Replies, from, to); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("Owners = %v", got)
 	}
-	tr.Asked = slices.Delete(tr.Asked, 2, 5)
-	if got := Blind(tr, from, to).Length(); got != 20*time.Millisecond {
+	tr.Requests = slices.Delete(tr.Requests, 2, 5)
+	if got := LongestProbeGap(tr, from, to).Length(); got != 20*time.Millisecond {
 		t.Errorf("Blind = %v, want 20ms", got)
 	}
 }
 
-func TestAskLog_find(t *testing.T) {
-	var asked askLog
+func TestRequestLog_match(t *testing.T) {
+	var asked requestLog
 	const ms, round = Instant(time.Millisecond), senderIDs
 	for n := range 2*round + round/2 {
 		asked.add(Instant(n) * ms)
@@ -140,16 +140,16 @@ func TestAskLog_find(t *testing.T) {
 		{31, 30 * ms, 0, false},
 		{7, 3 * round * ms, 2*round + 7, true},
 	} {
-		got, ok := asked.find(tt.id, tt.at)
+		got, ok := asked.match(tt.id, tt.at)
 		if got != tt.want || ok != tt.ok {
 			t.Errorf("find(id %d, at %d) = %d, %v; want %d, %v", tt.id, tt.at, got, ok, tt.want, tt.ok)
 		}
 	}
 }
 
-func TestMaker(t *testing.T) {
+func TestCreatorPID(t *testing.T) {
 	for name, want := range map[string]int{"qlab-123-1-n1": 123, "qlab-x-1": 0, "other-1-2": 0, "qlab-7": 0, "qlab--3-x": 0} {
-		if got, ok := maker(name); ok != (want != 0) || ok && got != want {
+		if got, ok := creatorPID(name); ok != (want != 0) || ok && got != want {
 			t.Errorf("maker(%q) = %d, %v; want %d", name, got, ok, want)
 		}
 	}

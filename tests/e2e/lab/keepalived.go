@@ -14,7 +14,7 @@ import (
 
 // A Keepalived says how a keepalived is to be run: as the outside router beside a
 // cluster, or as the daemon under test.
-type Keepalived struct {
+type KeepalivedOptions struct {
 	State    string        // MASTER or BACKUP; empty: BACKUP
 	Priority int           // 1 to 255
 	VRID     int           // of the instance, or of both when VIPs have two families
@@ -22,16 +22,16 @@ type Keepalived struct {
 	// VIPs with prefix length. Each family gets an instance of its own, as VRRPv3 has it.
 	VIPs []netip.Prefix
 	// Track is the path of a file with a number that is added to the priority; empty: there is none.
-	Track string
+	TrackFile string
 }
 
 // StartKeepalived writes a configuration and starts the machine's keepalived with it.
-func (h *Host) StartKeepalived(k Keepalived) (*Process, error) {
+func (h *Host) StartKeepalived(k KeepalivedOptions) (*Process, error) {
 	return h.RunKeepalived(KeepalivedConfig(h.Name, k), LogDetail)
 }
 
 // KeepalivedConfig is a configuration file with these instances.
-func KeepalivedConfig(router string, instances ...Keepalived) string {
+func KeepalivedConfig(router string, instances ...KeepalivedOptions) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "global_defs {\n\trouter_id %s\n\tvrrp_version 3\n}\n", router)
 	for _, k := range instances {
@@ -66,16 +66,16 @@ func (h *Host) RunKeepalived(config string, flags ...string) (*Process, error) {
 }
 
 // advertRoom is how many addresses keepalived puts into an advert at most. Its manual wants the others beside them.
-const advertRoom = 20
+const maxAdvertAddrs = 20
 
-func (k Keepalived) write(b *strings.Builder) {
+func (k KeepalivedOptions) write(b *strings.Builder) {
 	state := k.State
 	if state == "" {
 		state = "BACKUP"
 	}
 	var track string
-	if k.Track != "" {
-		fmt.Fprintf(b, "track_file track%d {\n\tfile %q\n\tweight 1\n\tinit_file 0 overwrite\n}\n", k.VRID, k.Track)
+	if k.TrackFile != "" {
+		fmt.Fprintf(b, "track_file track%d {\n\tfile %q\n\tweight 1\n\tinit_file 0 overwrite\n}\n", k.VRID, k.TrackFile)
 		track = fmt.Sprintf("\ttrack_file {\n\t\ttrack%d\n\t}\n", k.VRID)
 	}
 	for _, family := range []struct {
@@ -91,7 +91,7 @@ func (k Keepalived) write(b *strings.Builder) {
 		if len(vips) == 0 {
 			continue
 		}
-		listed := min(len(vips), advertRoom)
+		listed := min(len(vips), maxAdvertAddrs)
 		fmt.Fprintf(b, `vrrp_instance group%d_%s {
 	state %s
 	interface eth0

@@ -26,7 +26,7 @@ func startPair(t *testing.T, interval time.Duration) *keepalivedPair {
 	if _, err := exec.LookPath("keepalived"); err != nil {
 		t.Skip("SKIPPED: keepalived is not installed (apt-get install keepalived)")
 	}
-	l := For(t)
+	l := NewForTest(t)
 	k := &keepalivedPair{lab: l}
 	judge, user := addHost(t, l, "judge", 12), addHost(t, l, "user", 13)
 	var err error
@@ -37,9 +37,9 @@ func startPair(t *testing.T, interval time.Duration) *keepalivedPair {
 	for i, name := range []string{"k1", "k2"} {
 		h := addHost(t, l, name, i+1)
 		must(t, h.ServeEcho())
-		k.watches[i], err = h.Watch(testVIP.Addr())
+		k.watches[i], err = h.StartVRRPWatch(testVIP.Addr())
 		must(t, err)
-		k.procs[i], err = h.StartKeepalived(Keepalived{
+		k.procs[i], err = h.StartKeepalived(KeepalivedOptions{
 			Priority: 150 - 50*i, VRID: 51, Interval: interval, VIPs: []netip.Prefix{testVIP},
 		})
 		must(t, err)
@@ -48,10 +48,10 @@ func startPair(t *testing.T, interval time.Duration) *keepalivedPair {
 		until(t, "k1 answers", 15*time.Second, func() bool { return k.latest() == "k1" })
 	}
 	pause(time.Second)
-	if k.watches[1].Acted(0, Now()) {
+	if k.watches[1].WasActive(0, Now()) {
 		t.Error("the keepalived of lower priority was not Backup all the time")
 	}
-	if !k.watches[0].Acted(0, Now()) {
+	if !k.watches[0].WasActive(0, Now()) {
 		t.Error("the watch saw nothing of the master")
 	}
 	return k
@@ -62,7 +62,7 @@ func pause(d time.Duration) { <-time.After(d) }
 
 // latest names the host of the latest answer.
 func (k *keepalivedPair) latest() string {
-	if a := k.probe.Trace().Answers; len(a) > 0 {
+	if a := k.probe.Trace().Replies; len(a) > 0 {
 		return a[len(a)-1].Host
 	}
 	return ""
@@ -73,7 +73,7 @@ func (k *keepalivedPair) split(t *testing.T, why string, from Instant) {
 	t.Helper()
 	until(t, "two hosts answer: "+why, 3*time.Second, func() bool {
 		pause(100 * time.Millisecond)
-		return Total(Overlaps([]Trace{k.probe.TraceBetween(from, Now())})) > 2*time.Second
+		return TotalLength(Overlaps([]Trace{k.probe.TraceBetween(from, Now())})) > 2*time.Second
 	})
 }
 
@@ -83,10 +83,10 @@ func (k *keepalivedPair) verdict(t *testing.T, row string, from Instant) (two, o
 	must(t, k.probe.Err())
 	to := Now()
 	tr := k.probe.Trace().Between(from, to)
-	two = Total(Overlaps([]Trace{tr}))
-	outage = Outage(tr.Answers, from, to).Length()
+	two = TotalLength(Overlaps([]Trace{tr}))
+	outage = Outage(tr.Replies, from, to).Length()
 	t.Logf("keepalived, %s: outage %v, client outage %v, two owners %v, %d announcements, longest time without a question %v",
-		row, outage, Outage(k.client.Trace().Answers, from, to).Length(), two, len(tr.Announcements), Blind(tr, from, to).Length())
+		row, outage, Outage(k.client.Trace().Replies, from, to).Length(), two, len(tr.Announcements), LongestProbeGap(tr, from, to).Length())
 	return two, outage
 }
 
@@ -113,7 +113,7 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 		thawed := Now()
 		until(t, "k1 alone answers in the end", 5*time.Second, func() bool {
 			now := Now()
-			return now.Sub(thawed) > time.Second && slices.Equal(Owners(k.probe.TraceBetween(now.Add(-time.Second), now).Answers, 0, now), []string{"k1"})
+			return now.Sub(thawed) > time.Second && slices.Equal(Owners(k.probe.TraceBetween(now.Add(-time.Second), now).Replies, 0, now), []string{"k1"})
 		})
 		k.verdict(t, "frozen and thawed", from)
 	})
@@ -125,9 +125,9 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 		var two time.Duration
 		for range 3 {
 			from := Now()
-			must(t, k.hosts[0].Cut())
+			must(t, k.hosts[0].Isolate())
 			until(t, "k2 takes over", 5*time.Second, func() bool { return k.latest() == "k2" })
-			must(t, k.hosts[0].Mend())
+			must(t, k.hosts[0].ClearLoss())
 			pause(2500 * time.Millisecond)
 			var outage time.Duration
 			if two, outage = k.verdict(t, "cut and mended", from); outage < time.Second {
@@ -143,14 +143,14 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 		t.Parallel() // they wait most of the time
 		k := startPair(t, 100*time.Millisecond)
 		from := Now()
-		must(t, k.hosts[0].Pull())
+		must(t, k.hosts[0].Unplug())
 		pause(2 * time.Second)
 		must(t, k.hosts[0].Replug())
 		pause(3 * time.Second)
 		k.verdict(t, "cable out 2 s and in again", from)
 		until(t, "k1 is back", 5*time.Second, func() bool { return k.latest() == "k1" })
 		from = Now()
-		must(t, k.procs[0].Stop(eventually.More))
+		must(t, k.procs[0].Stop(eventually.Slack))
 		until(t, "k2 answers after the clean stop", 5*time.Second, func() bool { return k.latest() == "k2" })
 		pause(time.Second)
 		if two, _ := k.verdict(t, "clean stop", from); two != 0 {

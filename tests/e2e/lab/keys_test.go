@@ -17,10 +17,10 @@ import (
 // is kept out from then on.
 func TestKeys(t *testing.T) {
 	t.Parallel()
-	eventually.Attempts(t, testKeys)
+	eventually.Passes(t, testKeys)
 }
 
-func testKeys(t *testing.T, spoilt eventually.Spoilt) {
+func testKeys(t *testing.T, spoilt eventually.RetryFunc) {
 	c := newCluster(t, ClusterOptions{IPv6: true})
 	file := func(n *Node) string { return filepath.Join(filepath.Dir(n.Config), n.Name+".key") }
 	read := func(n *Node) []byte { return need(os.ReadFile(file(n)))(t) }
@@ -31,13 +31,13 @@ func testKeys(t *testing.T, spoilt eventually.Spoilt) {
 		must(t, n.Start())
 	}
 	for _, n := range c.Nodes {
-		must(t, os.WriteFile(file(n), need(os.ReadFile(c.key))(t), 0o600))
-		edit(t, n, "key_file: "+c.key, "key_file: "+file(n))
+		must(t, os.WriteFile(file(n), need(os.ReadFile(c.keyFile))(t), 0o600))
+		edit(t, n, "key_file: "+c.keyFile, "key_file: "+file(n))
 		must(t, n.Start())
 	}
 	healthy(t, c)
 	owner := ownerOf(t, c)
-	epoch, third := groupOf(t, owner).Epoch, c.Other(owner)
+	epoch, third := groupOf(t, owner).Epoch, c.OtherNode(owner)
 	agreed(t, c, fsm.Level)
 	rotate := func() {
 		t.Helper()
@@ -70,8 +70,8 @@ func testKeys(t *testing.T, spoilt eventually.Spoilt) {
 
 	present := read(third)
 	again(third, old)
-	until(t, "the old key is refused", eventually.More, func() bool {
-		s, err := third.Look(t.Context())
+	until(t, "the old key is refused", eventually.Slack, func() bool {
+		s, err := third.APIStatus(t.Context())
 		return err == nil && s.Refused["other-key"] > 0
 	})
 	again(third, present)

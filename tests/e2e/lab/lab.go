@@ -40,7 +40,7 @@ const (
 	FirstVIP, LastVIP = firstSender + 2*senderIPs, 254
 )
 
-var counter atomic.Int64
+var labCounter atomic.Int64
 
 // An Instant is a reading of CLOCK_BOOTTIME in nanoseconds: one clock for every
 // namespace of the machine.
@@ -75,14 +75,14 @@ type Lab struct {
 	dir    string
 	bridge *netns
 
-	mu      sync.Mutex
-	hosts   []*Host
-	procs   []*Process
-	closers []func()
-	ends    []func() error
-	closed  bool
-	blocked map[[2]string]int // how many cuts lose the frames from one port to another
-	parted  [][2]string       // what Partition added to it
+	mu             sync.Mutex
+	hosts          []*Host
+	procs          []*Process
+	closers        []func()
+	finalizers     []func() error
+	closed         bool
+	blocked        map[[2]string]int // how many cuts lose the frames from one port to another
+	partitionPairs [][2]string       // what Partition added to it
 }
 
 // New makes a lab with a bridge and no hosts. It fails when not root or when ip or
@@ -105,7 +105,7 @@ func New(opt Options) (*Lab, error) {
 		dir = d
 	}
 	l := &Lab{
-		id:      fmt.Sprintf("%s-%d-%d", namePrefix, os.Getpid(), counter.Add(1)),
+		id:      fmt.Sprintf("%s-%d-%d", namePrefix, os.Getpid(), labCounter.Add(1)),
 		dir:     dir,
 		blocked: map[[2]string]int{},
 	}
@@ -159,10 +159,10 @@ func (l *Lab) onClose(f func()) {
 }
 
 // onEnd has f run by Close after processes were ended.
-func (l *Lab) onEnd(f func() error) {
+func (l *Lab) addFinalizer(f func() error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.ends = append(l.ends, f)
+	l.finalizers = append(l.finalizers, f)
 }
 
 // Close ends the lab's observers and processes and removes its namespaces. It may be
@@ -174,7 +174,7 @@ func (l *Lab) Close() error {
 		return nil
 	}
 	l.closed = true
-	closers, procs, ends, hosts := l.closers, l.procs, l.ends, l.hosts
+	closers, procs, finalizers, hosts := l.closers, l.procs, l.finalizers, l.hosts
 	l.mu.Unlock()
 
 	for i := len(closers) - 1; i >= 0; i-- {
@@ -186,7 +186,7 @@ func (l *Lab) Close() error {
 			errs = append(errs, err)
 		}
 	}
-	for _, f := range ends {
+	for _, f := range finalizers {
 		errs = append(errs, f())
 	}
 	for _, h := range hosts {
@@ -212,7 +212,7 @@ func (l *Lab) nft(script string) error {
 	return nil
 }
 
-var hostName = regexp.MustCompile(`^[a-z][a-z0-9]{0,12}$`)
+var hostNamePattern = regexp.MustCompile(`^[a-z][a-z0-9]{0,12}$`)
 
 // run carries out a command and puts what it printed into the error.
 func run(name string, args ...string) error {

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-var until = eventually.Until
+var until = eventually.True
 
 var testVIP = netip.MustParsePrefix("10.0.0.200/24")
 
@@ -43,7 +43,7 @@ func need[T any](v T, err error) func(*testing.T) T {
 
 // answering says whether the observer got an answer sent after since.
 func answering(tr func() Trace, since Instant) bool {
-	a := tr().Answers
+	a := tr().Replies
 	return len(a) > 0 && a[len(a)-1].Sent >= since
 }
 
@@ -52,7 +52,7 @@ func silent(t *testing.T, what string, tr func() Trace) {
 	t.Helper()
 	since := Now().Add(50 * time.Millisecond) // what is on its way may arrive
 	until(t, what+": 30 questions", 10*time.Second, func() bool {
-		asked := tr().Asked
+		asked := tr().Requests
 		return len(asked) > 30 && asked[len(asked)-30] > since
 	})
 	if answering(tr, since) {
@@ -61,7 +61,7 @@ func silent(t *testing.T, what string, tr func() Trace) {
 }
 
 func TestFaults_atPort(t *testing.T) {
-	l := For(t)
+	l := NewForTest(t)
 	a, judge, user := addHost(t, l, "a", 1), addHost(t, l, "judge", 12), addHost(t, l, "user", 13)
 	must(t, a.ServeEcho())
 	p4 := need(judge.StartProbe(a.IPv4, DefaultPeriod, 0))(t)
@@ -85,36 +85,36 @@ func TestFaults_atPort(t *testing.T) {
 	}
 	allAnswer("at first")
 
-	must(t, a.Cut())
+	must(t, a.Isolate())
 	noneAnswers("in a cut")
 	if !carrier(t, a) {
 		t.Error("a silent cut took the carrier away")
 	}
-	must(t, a.Mend())
+	must(t, a.ClearLoss())
 	allAnswer("after mending")
 
-	must(t, a.CutOneWay(Inbound))
+	must(t, a.IsolateOneWay(Inbound))
 	noneAnswers("with frames to the host lost")
-	must(t, a.CutOneWay(Outbound))
+	must(t, a.IsolateOneWay(Outbound))
 	noneAnswers("with frames from the host lost")
-	must(t, a.Mend())
-	must(t, a.Mend())
+	must(t, a.ClearLoss())
+	must(t, a.ClearLoss())
 	allAnswer("after mending twice")
 
-	must(t, a.Lossy(50))
+	must(t, a.SetLoss(50))
 	since := Now()
-	until(t, "200 questions", 10*time.Second, func() bool { return len(p4.Trace().Between(since, Now()).Asked) >= 200 })
+	until(t, "200 questions", 10*time.Second, func() bool { return len(p4.Trace().Between(since, Now()).Requests) >= 200 })
 	// Each of question and answer gets through half the time: a quarter of 200 is 50.
-	if got := len(p4.Trace().Between(since, Now()).Answers); got < 10 || got > 120 {
+	if got := len(p4.Trace().Between(since, Now()).Replies); got < 10 || got > 120 {
 		t.Errorf("with half of the frames lost each way, %d of 200 questions were answered", got)
 	}
-	if err := a.Lossy(101); err == nil {
+	if err := a.SetLoss(101); err == nil {
 		t.Error("a loss of 101 percent was accepted")
 	}
-	must(t, a.Mend())
+	must(t, a.ClearLoss())
 	allAnswer("after a lossy time")
 
-	must(t, a.Pull())
+	must(t, a.Unplug())
 	until(t, "carrier gone", 5*time.Second, func() bool { return !carrier(t, a) })
 	noneAnswers("with the cable out")
 	must(t, a.Replug())
@@ -141,7 +141,7 @@ func TestFaults_atPort(t *testing.T) {
 	}
 	allAnswer("after unblocking")
 
-	for _, ans := range p4.Trace().Answers {
+	for _, ans := range p4.Trace().Replies {
 		if ans.MAC != a.MAC || ans.Host != "a" || ans.Seq < 0 {
 			t.Fatalf("ARP answer %+v: want one of host a (%v) with its question", ans, a.MAC)
 		}
@@ -165,7 +165,7 @@ func carrier(t *testing.T, h *Host) (up bool) {
 
 // Two hosts with one address: the plainest case of what the judge is for.
 func TestJudge_seesDuplicateAddress(t *testing.T) {
-	l := For(t)
+	l := NewForTest(t)
 	a, b, judge := addHost(t, l, "a", 1), addHost(t, l, "b", 2), addHost(t, l, "judge", 12)
 	vip6 := netip.MustParsePrefix("2001:db8::200/64")
 	p4 := need(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
@@ -176,7 +176,7 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 		must(t, run("ip", "-n", h.Namespace(), "addr", verb, vip6.String(), "dev", "eth0", "nodad"))
 	}
 	give(a, "replace")
-	until(t, "a answers", 5*time.Second, func() bool { return len(p4.Trace().Answers) > 20 && len(p6.Trace().Answers) > 20 })
+	until(t, "a answers", 5*time.Second, func() bool { return len(p4.Trace().Replies) > 20 && len(p6.Trace().Replies) > 20 })
 	if got := Overlaps([]Trace{p4.Trace()}); len(got) != 0 {
 		t.Errorf("one owner: Overlaps = %v", got)
 	}
@@ -188,8 +188,8 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 		since := Now()
 		until(t, name+": b answers", 5*time.Second, func() bool { return answering(p.Trace, since) })
 		tr := p.Trace()
-		if got := Total(Overlaps([]Trace{tr})); got < 150*time.Millisecond {
-			t.Errorf("%s: %v with two owners, want at least 150ms; owners %v", name, got, Owners(tr.Answers, 0, Now()))
+		if got := TotalLength(Overlaps([]Trace{tr})); got < 150*time.Millisecond {
+			t.Errorf("%s: %v with two owners, want at least 150ms; owners %v", name, got, Owners(tr.Replies, 0, Now()))
 		}
 		must(t, p.Err())
 	}
@@ -197,7 +197,7 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 
 // Hand-overs as close as two calls of the kernel: never two owners, and none imagined.
 func TestJudge_seesHandOvers(t *testing.T) {
-	l := For(t)
+	l := NewForTest(t)
 	hosts := [2]*Host{addHost(t, l, "a", 1), addHost(t, l, "b", 2)}
 	judge := addHost(t, l, "judge", 12)
 	p := need(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
@@ -219,15 +219,15 @@ func TestJudge_seesHandOvers(t *testing.T) {
 	if got := Overlaps([]Trace{tr}); len(got) != 0 {
 		t.Errorf("Overlaps = %v, want none", got)
 	}
-	if got := Owners(tr.Answers, 0, Now()); len(got) < 50 {
+	if got := Owners(tr.Replies, 0, Now()); len(got) < 50 {
 		t.Errorf("%d owners one after the other, want at least 50", len(got))
 	}
 }
 
-// TestStepWall steps the time of day of a process that tells it, ahead and back, while its
+// TestStepWallClock steps the time of day of a process that tells it, ahead and back, while its
 // other clock and everybody else's go on as they were.
-func TestStepWall(t *testing.T) {
-	l := For(t)
+func TestStepWallClock(t *testing.T) {
+	l := NewForTest(t)
 	self := need(os.Executable())(t)
 	p := need(addHost(t, l, "a", 1).Start(Command{Name: "time", Args: []string{self}, Env: []string{tellTime + "=1"}}))(t)
 	told := func() (wall time.Time, monotonic Instant) {
@@ -241,8 +241,8 @@ func TestStepWall(t *testing.T) {
 		return time.Unix(unix, 0), Instant(boot)
 	}
 	for _, by := range []time.Duration{0, 40 * time.Hour, 10 * time.Hour, -50 * time.Hour} {
-		err := p.StepWall(by)
-		if errors.Is(err, ErrNoWallStep) {
+		err := p.StepWallClock(by)
+		if errors.Is(err, ErrNoClockStep) {
 			t.Skip("SKIPPED: ", err)
 		}
 		must(t, err)
@@ -254,11 +254,11 @@ func TestStepWall(t *testing.T) {
 		})
 	}
 	must(t, p.Kill())
-	must(t, p.StepWall(time.Hour))
+	must(t, p.StepWallClock(time.Hour))
 }
 
 func TestProcess(t *testing.T) {
-	l := For(t)
+	l := NewForTest(t)
 	a := addHost(t, l, "a", 1)
 	inode := func(c Command) string {
 		t.Helper()
@@ -271,7 +271,7 @@ func TestProcess(t *testing.T) {
 	mine := need(exec.Command(link[0], link[1:]...).Output())(t)
 	own := strings.Fields(string(mine))
 	plain := strings.Fields(inode(Command{Name: "plain", Args: link}))
-	apart := strings.Fields(inode(Command{Name: "apart", Args: link, OwnMounts: true}))
+	apart := strings.Fields(inode(Command{Name: "apart", Args: link, PrivateMounts: true}))
 	if plain[0] == own[0] || plain[1] != own[1] {
 		t.Errorf("plain start: namespaces %v, the test's own %v; want another net and the same mnt", plain, own)
 	}
@@ -281,7 +281,7 @@ func TestProcess(t *testing.T) {
 
 	// A family: the shell's child leaves the group, and is to be reached all the same.
 	p := need(a.Start(Command{Name: "family", Args: []string{"sh", "-c", "setsid sleep 1000 & sleep 1000 & wait"}}))(t)
-	until(t, "the family is complete", 5*time.Second, func() bool { return len(descendants(p.Pid())) == 2 && len(p.strays()) == 1 })
+	until(t, "the family is complete", 5*time.Second, func() bool { return len(descendants(p.Pid())) == 2 && len(p.escapedDescendants()) == 1 })
 	family := append(descendants(p.Pid()), p.Pid())
 	states := func() string {
 		var s strings.Builder

@@ -20,7 +20,7 @@ const fenceLate = 20 * time.Millisecond
 func TestKillInPrivateMountNamespace(t *testing.T) {
 	t.Parallel()
 	const lease = 250 * time.Millisecond
-	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, OwnMounts: true})
+	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, PrivateMounts: true})
 	owner := ownerOf(t, c)
 	must(t, owner.proc.Kill())
 	end := Now().Add(lease + fenceLate)
@@ -76,7 +76,7 @@ func TestSecondSignal(t *testing.T) {
 	for _, n := range rest {
 		must(t, n.proc.Thaw())
 	}
-	must(t, c.without(owner).WaitHealthy(t.Context(), eventually.More))
+	must(t, c.without(owner).WaitHealthy(t.Context(), eventually.Slack))
 	must(t, owner.Start())
 	healthy(t, c)
 	onlyOwnerHolds(t, c)
@@ -90,7 +90,7 @@ func TestLifetimeFence(t *testing.T) {
 		lease = 3 * time.Second
 		grace = 1500 * time.Millisecond
 	)
-	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, Fence: "lifetime", Interval: 3 * time.Second})
+	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, Fence: "lifetime", AdvertInterval: 3 * time.Second})
 	owner := ownerOf(t, c)
 	if on := fenced(t, owner.Host); len(on) > 0 {
 		t.Errorf("with fence: lifetime there are programs on %v", on)
@@ -101,7 +101,7 @@ func TestLifetimeFence(t *testing.T) {
 		return !slices.ContainsFunc(c.vipAddrs(), func(vip netip.Addr) bool { return holds(t, owner, vip) })
 	})
 	t.Logf("the addresses were gone %v after the kill", Now().Sub(killed))
-	must(t, c.without(owner).WaitHealthy(t.Context(), eventually.More))
+	must(t, c.without(owner).WaitHealthy(t.Context(), eventually.Slack))
 	quietFrom(t, c, owner.Host, killed.Add(lease+grace))
 	v := need(c.Judge(killed.Add(-4*DefaultPeriod), Now()))(t)
 	t.Logf("outage %v, IPv6 %v, owners %v", v.Outage, v.Outage6, v.Owners)
@@ -115,7 +115,7 @@ func TestLifetimeFence(t *testing.T) {
 func TestShortLease(t *testing.T) {
 	t.Parallel()
 	c := formedCluster(t, ClusterOptions{Nodes: 5, Lease: 60 * time.Millisecond})
-	if _, err := testFault(t, c, Faults()[0]); err != nil {
+	if _, err := testFault(t, c, DemoFaults()[0]); err != nil {
 		t.FailNow()
 	}
 	onlyOwnerHolds(t, c)

@@ -6,11 +6,11 @@ import (
 )
 
 // A Load is busy loops beside the daemons under test, of the same priority as they.
-type Load struct{ loops []*Process }
+type CPULoad struct{ loops []*Process }
 
 // Starve starts twice as many busy loops as the machine has processors.
-func (l *Lab) Starve() (*Load, error) {
-	ld := &Load{}
+func (l *Lab) StartCPULoad() (*CPULoad, error) {
+	ld := &CPULoad{}
 	for range 2 * runtime.NumCPU() {
 		p, err := l.start(l.bridge, Command{Name: "busy", Args: []string{"sh", "-c", "while :; do :; done"}})
 		if err != nil {
@@ -22,7 +22,7 @@ func (l *Lab) Starve() (*Load, error) {
 }
 
 // Stop ends these loops. It may be called again.
-func (ld *Load) Stop() error {
+func (ld *CPULoad) Stop() error {
 	var errs []error
 	for _, p := range ld.loops {
 		errs = append(errs, p.Kill())

@@ -5,8 +5,8 @@ import "fmt"
 // StartMachine starts the program of a virtual machine beside the switch, where it finds
 // a tap device of the machine's name, plugged in. The device stays when the machine ends,
 // for the next one of that name.
-func (l *Lab) StartMachine(name string, c Command) (*Process, error) {
-	if !hostName.MatchString(name) {
+func (l *Lab) StartVM(name string, c Command) (*Process, error) {
+	if !hostNamePattern.MatchString(name) {
 		return nil, fmt.Errorf("machine name %q: want a lower-case letter, then at most 12 lower-case letters or digits", name)
 	}
 	sw := l.bridge.name

@@ -12,10 +12,10 @@ import (
 // TestJoinAndWipe has a fourth node join, then a node lose its memory and come back.
 func TestJoinAndWipe(t *testing.T) {
 	t.Parallel()
-	eventually.Attempts(t, testJoinAndWipe)
+	eventually.Passes(t, testJoinAndWipe)
 }
 
-func testJoinAndWipe(t *testing.T, spoilt eventually.Spoilt) {
+func testJoinAndWipe(t *testing.T, spoilt eventually.RetryFunc) {
 	c := formedCluster(t, ClusterOptions{})
 	id := status(t, c.Nodes[0]).ClusterID
 	inCluster := func(t *testing.T, nodes ...*Node) {
@@ -31,7 +31,7 @@ func testJoinAndWipe(t *testing.T, spoilt eventually.Spoilt) {
 		asked := Now()
 		until(t, n.Name+" votes, as every node sees", 30*time.Second, func() bool {
 			for _, m := range c.Nodes {
-				s, err := m.Look(t.Context())
+				s, err := m.APIStatus(t.Context())
 				if err != nil || !votes(s, n.Name) {
 					return false
 				}
@@ -46,13 +46,13 @@ func testJoinAndWipe(t *testing.T, spoilt eventually.Spoilt) {
 	c.Nodes = append(c.Nodes, fourth)
 	voter(t, fourth)
 	inCluster(t, c.Nodes...)
-	if _, err := testFault(t, c, Faults()[0]); err != nil {
+	if _, err := testFault(t, c, DemoFaults()[0]); err != nil {
 		t.FailNow()
 	}
 
 	owner := ownerOf(t, c)
 	group, _ := status(t, owner).Group()
-	wiped := c.Other(owner)
+	wiped := c.OtherNode(owner)
 	must(t, wiped.proc.Stop(10*time.Second))
 	must(t, os.RemoveAll(wiped.Data))
 	rest := c.without(wiped)

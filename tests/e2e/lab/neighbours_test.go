@@ -13,7 +13,7 @@ func problem(t *testing.T, n *Node, limit time.Duration, words ...string) Status
 	until(t, n.Name+" has the problem "+strings.Join(words, ", "), limit, func() bool {
 		var err error
 		// It may not have its socket yet.
-		s, err = n.Look(t.Context())
+		s, err = n.APIStatus(t.Context())
 		return err == nil && hasAll(strings.Join(s.Problems, "\n"), words...)
 	})
 	return s

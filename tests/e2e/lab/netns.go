@@ -46,13 +46,13 @@ func newNetns(name string) (*netns, error) {
 func (n *netns) serve(entered chan<- error) {
 	defer close(n.done)
 	runtime.LockOSThread()
-	entered <- enter(n.name)
+	entered <- enterNetns(n.name)
 	for f := range n.calls {
 		f()
 	}
 }
 
-func enter(name string) error {
+func enterNetns(name string) error {
 	f, err := os.Open(filepath.Join(netnsDir, name))
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func removeNetns(name string) error {
 // Sweep removes what earlier runs left when they were killed: processes that still
 // live in a namespace of ours whose maker is gone, and those namespaces. It returns
 // the names removed. It touches nothing that lies outside such a namespace.
-func Sweep() ([]string, error) {
+func CleanUpStale() ([]string, error) {
 	entries, err := os.ReadDir(netnsDir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -99,27 +99,27 @@ func Sweep() ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list network namespaces: %w", err)
 	}
-	var swept []string
-	errs := []error{sweepDisks(), sweepFRR()}
+	var removed []string
+	errs := []error{cleanUpStaleDisks(), cleanUpStaleFRR()}
 	for _, e := range entries {
-		pid, ok := maker(e.Name())
-		if !ok || alive(pid) {
+		pid, ok := creatorPID(e.Name())
+		if !ok || isAlive(pid) {
 			continue
 		}
-		if err := endProcessesIn(e.Name()); err != nil {
+		if err := killProcessesIn(e.Name()); err != nil {
 			errs = append(errs, err)
 		}
 		if err := removeNetns(e.Name()); err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		swept = append(swept, e.Name())
+		removed = append(removed, e.Name())
 	}
-	return swept, errors.Join(errs...)
+	return removed, errors.Join(errs...)
 }
 
 // maker returns the pid in a namespace name of ours, "qlab-PID-COUNTER-HOST".
-func maker(name string) (pid int, ok bool) {
+func creatorPID(name string) (pid int, ok bool) {
 	rest, ok := strings.CutPrefix(name, namePrefix+"-")
 	if !ok {
 		return 0, false
@@ -132,10 +132,10 @@ func maker(name string) (pid int, ok bool) {
 	return pid, err == nil && pid > 0
 }
 
-func alive(pid int) bool { return !errors.Is(unix.Kill(pid, 0), unix.ESRCH) }
+func isAlive(pid int) bool { return !errors.Is(unix.Kill(pid, 0), unix.ESRCH) }
 
 // endProcessesIn kills the processes whose network namespace is the named one.
-func endProcessesIn(name string) error {
+func killProcessesIn(name string) error {
 	var want unix.Stat_t
 	err := unix.Stat(filepath.Join(netnsDir, name), &want)
 	if errors.Is(err, unix.ENOENT) {

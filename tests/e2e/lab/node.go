@@ -21,12 +21,12 @@ type Node struct {
 	Socket string // path
 	Data   string // path of its data_dir
 
-	binary    string
-	ownMounts bool
-	nice      int
-	disk      *Disk        // nil unless asked for
-	memory    *MemoryGroup // nil unless asked for
-	proc      *Process
+	binary        string
+	privateMounts bool
+	nice          int
+	disk          *Disk         // nil unless asked for
+	memory        *MemoryCgroup // nil unless asked for
+	proc          *Process
 }
 
 // Start starts the node's daemon; it must not be running.
@@ -36,7 +36,7 @@ func (n *Node) Start() error {
 	}
 	p, err := n.Host.Start(Command{
 		Name: "quorate", Args: []string{n.binary, "run", "--config", n.Config},
-		OwnMounts: n.ownMounts, Memory: n.memory, Nice: n.nice,
+		PrivateMounts: n.privateMounts, Memory: n.memory, Nice: n.nice,
 	})
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func (n *Node) Start() error {
 func (n *Node) Process() *Process { return n.proc }
 
 // ended says how the node's daemon ended, with the end of its log.
-func (n *Node) ended() error {
+func (n *Node) exitError() error {
 	if n.proc == nil {
 		return fmt.Errorf("%s was not started", n.Name)
 	}
@@ -68,8 +68,8 @@ func (n *Node) ended() error {
 
 // Move asks the node's daemon to have the group moved to another.
 func (n *Node) Move(ctx context.Context, to *Node) error {
-	return insist(ctx, func() error {
-		err := n.move(ctx, to)
+	return retryTransient(ctx, func() error {
+		err := n.moveOnce(ctx, to)
 		if err != nil && strings.Contains(err.Error(), "is on "+to.Name+" already") { // by an earlier order, or since the owner stood still
 			return nil
 		}
@@ -78,8 +78,8 @@ func (n *Node) Move(ctx context.Context, to *Node) error {
 }
 
 // move is Move without another try.
-func (n *Node) move(ctx context.Context, to *Node) error {
-	_, err := quorate(ctx, n.binary, "move", Group, to.Name, "--socket", n.Socket)
+func (n *Node) moveOnce(ctx context.Context, to *Node) error {
+	_, err := runCLI(ctx, n.binary, "move", Group, to.Name, "--socket", n.Socket)
 	return err
 }
 
@@ -89,50 +89,50 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	if n.proc == nil || !n.proc.Running() {
 		return s, fmt.Errorf("%s does not run", n.Name)
 	}
-	out, asked := quorate(ctx, n.binary, "status", "--json", "--socket", n.Socket)
-	if err := json.Unmarshal(out, &s); err != nil && asked == nil {
+	out, cliErr := runCLI(ctx, n.binary, "status", "--json", "--socket", n.Socket)
+	if err := json.Unmarshal(out, &s); err != nil && cliErr == nil {
 		return s, fmt.Errorf("read the status of %s: %w; it was: %s", n.Name, err, out)
 	}
 	if s.Node == "" { // else the daemon has answered: without a quorum that is exit code 1 all the same
-		return s, asked
+		return s, cliErr
 	}
 	return s, nil
 }
 
 // Look asks the daemon the same without the command line, which costs a process each time.
-func (n *Node) Look(ctx context.Context) (Status, error) {
+func (n *Node) APIStatus(ctx context.Context) (Status, error) {
 	var s Status
 	if n.proc == nil || !n.proc.Running() {
 		return s, fmt.Errorf("%s does not run", n.Name)
 	}
-	if err := Ask(ctx, n.Socket, "/v1/status", &s); err != nil {
+	if err := GetJSON(ctx, n.Socket, "/v1/status", &s); err != nil {
 		return s, fmt.Errorf("ask %s: %w", n.Name, err)
 	}
 	return s, nil
 }
 
 // Ask asks the daemon at a socket and decodes its answer into v.
-func Ask(ctx context.Context, socket, path string, v any) error {
-	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+func GetJSON(ctx context.Context, socket, path string, v any) error {
+	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://quorate"+path, nil)
 	if err != nil {
 		return err
 	}
 	var d net.Dialer
-	web := http.Client{Transport: &http.Transport{
+	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return d.DialContext(ctx, "unix", socket) },
 	}}
-	answer, err := web.Do(req)
+	resp, err := client.Do(req)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = answer.Body.Close() }()
-	if answer.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s %s", path, answer.Status)
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s %s", path, resp.Status)
 	}
-	return json.NewDecoder(answer.Body).Decode(v)
+	return json.NewDecoder(resp.Body).Decode(v)
 }
 
 // Status is the part of `quorate status --json` that outside tools rely on.
@@ -190,9 +190,9 @@ type StatusClaim struct {
 }
 
 // Group returns the lab's group in a status.
-func (s Status) Group() (StatusVIP, bool) { return s.vip(Group) }
+func (s Status) Group() (StatusVIP, bool) { return s.groupByName(Group) }
 
-func (s Status) vip(name string) (StatusVIP, bool) {
+func (s Status) groupByName(name string) (StatusVIP, bool) {
 	i := slices.IndexFunc(s.VIPs, func(v StatusVIP) bool { return v.Name == name })
 	if i < 0 {
 		return StatusVIP{}, false
@@ -201,17 +201,17 @@ func (s Status) vip(name string) (StatusVIP, bool) {
 }
 
 // quorate calls the command line and returns what it printed, also when it fails.
-func quorate(ctx context.Context, binary string, args ...string) ([]byte, error) {
-	return quorateIn(ctx, nil, binary, args...)
+func runCLI(ctx context.Context, binary string, args ...string) ([]byte, error) {
+	return runCLIOn(ctx, nil, binary, args...)
 }
 
 // quorateIn does it on a host; nil: outside all of them.
-func quorateIn(ctx context.Context, h *Host, binary string, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandLimit)
+func runCLIOn(ctx context.Context, h *Host, binary string, args ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	var out, problem bytes.Buffer
+	var out, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Stdout, cmd.Stderr = &out, &problem
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	start := cmd.Start
 	if h != nil {
 		start = func() error { return h.Do(cmd.Start) }
@@ -221,7 +221,7 @@ func quorateIn(ctx context.Context, h *Host, binary string, args ...string) ([]b
 		err = cmd.Wait()
 	}
 	if err != nil {
-		err = fmt.Errorf("quorate %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(out.String()+problem.String()))
+		err = fmt.Errorf("quorate %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(out.String()+stderr.String()))
 	}
 	return out.Bytes(), err
 }

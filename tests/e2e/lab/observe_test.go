@@ -18,26 +18,26 @@ import (
 // log agree on who has the group now, why, since when, and for how long nobody had it.
 func TestObserve(t *testing.T) {
 	t.Parallel()
-	path := browser.Find()
+	path := browser.FindChromium()
 	if path == "" {
 		t.Skip("no chromium here: apt-get install chromium")
 	}
 	c := formedCluster(t, ClusterOptions{HTTP: true})
 	owner := ownerOf(t, c)
 	rest := c.without(owner)
-	address, end, err := rest.Nodes[0].ServeWeb()
+	address, end, err := rest.Nodes[0].ProxyHTTP()
 	must(t, err)
 	t.Cleanup(end)
 	b, closeBrowser, err := browser.Open(t.Context(), path, address)
 	must(t, err)
 	t.Cleanup(closeBrowser)
 	const limit = time.Minute
-	must(t, b.Until(`/^OK /.test(document.querySelector('h1').innerText)`, limit))
-	must(t, b.Until(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, owner.Name), limit))
+	must(t, b.WaitFor(`/^OK /.test(document.querySelector('h1').innerText)`, limit))
+	must(t, b.WaitFor(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, owner.Name), limit))
 
 	must(t, owner.Process().Kill())
-	must(t, b.Until(fmt.Sprintf(`/node %s .* is not heard/.test(document.querySelector('h1').innerText)`, owner.Name), limit))
-	must(t, b.Until(`/owner-lost.*without an owner/s.test(document.querySelector('.event[aria-label*=owner-lost]')?.innerText)`, limit))
+	must(t, b.WaitFor(fmt.Sprintf(`/node %s .* is not heard/.test(document.querySelector('h1').innerText)`, owner.Name), limit))
+	must(t, b.WaitFor(`/owner-lost.*without an owner/s.test(document.querySelector('.event[aria-label*=owner-lost]')?.innerText)`, limit))
 
 	var e api.Event
 	for _, one := range told(t, rest.Nodes[0], "--group", Group, "-n", "0").Events {
@@ -77,12 +77,12 @@ func TestObserve(t *testing.T) {
 
 	// The page: in its list, and in what it tells of the change.
 	shown := `document.querySelector('.event[aria-label*=owner-lost]').getAttribute('aria-label')`
-	must(t, b.Until(fmt.Sprintf(`%s.includes(%q)`, shown, humanize.Glance(ms)+" without an owner"), limit))
-	text := need(b.Text(shown))(t)
+	must(t, b.WaitFor(fmt.Sprintf(`%s.includes(%q)`, shown, humanize.ShortDuration(ms)+" without an owner"), limit))
+	text := need(b.Eval(shown))(t)
 	if want := []string{e.At.Local().Format("15:04:05.000"), Group, owner.Name + " → " + e.To, e.Reason}; !hasAll(text, want...) {
 		t.Errorf("the page has %q, want %q", text, want)
 	}
-	must(t, b.Until(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, e.To), limit))
+	must(t, b.WaitFor(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, e.To), limit))
 
 	fetch(t, heir, "/metrics") // a series of a counter begins with 0
 	code, scraped := fetch(t, heir, "/metrics")
@@ -92,7 +92,7 @@ func TestObserve(t *testing.T) {
 		i := max(0, strings.Index(scraped, "quorate_failover_outage_seconds_sum"))
 		t.Errorf("%d; want %s the metrics have %.80s", code, sum, scraped[i:])
 	}
-	if said := b.Complaints(); len(said) > 0 {
+	if said := b.ConsoleMessages(); len(said) > 0 {
 		t.Errorf("the browser complains: %q", said)
 	}
 	must(t, owner.Start())

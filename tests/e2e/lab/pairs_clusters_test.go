@@ -27,7 +27,7 @@ func TestPairs(t *testing.T) {
 	for _, r := range covering() {
 		t.Run(r.String(), func(t *testing.T) {
 			t.Parallel()
-			eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) { newTrial(t, r).run(t, spoilt) })
+			eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { newTrial(t, r).run(t, spoilt) })
 		})
 	}
 }
@@ -46,12 +46,12 @@ const firstTable = 100 // of the routes of the first group
 var trialGroups = []string{"web", "db"}
 
 func newTrial(t *testing.T, r row) *trial {
-	l := For(t)
+	l := NewForTest(t)
 	c := &trial{row: r, dir: l.Dir(), probes: map[string][]*Probe{}}
 	var err error
 	c.binary, err = buildQuorate()
 	must(t, err)
-	need(quorate(t.Context(), c.binary, "keygen", "--out", c.dir+"/key"))(t)
+	need(runCLI(t.Context(), c.binary, "keygen", "--out", c.dir+"/key"))(t)
 	for i := range 3 {
 		h := need(l.AddHost(fmt.Sprintf("n%d", i+1), i+1))(t)
 		n := &Node{Name: h.Name, Host: h, binary: c.binary, nice: PackagedNice, Config: c.dir + "/" + h.Name + ".yaml", Socket: c.dir + "/" + h.Name + ".sock"}
@@ -80,8 +80,8 @@ func (c *trial) startWitness(t *testing.T) (line string) {
 	h, dir := c.nodes[2].Host, filepath.Join(c.dir, "witness")
 	c.nodes = c.nodes[:2]
 	need(h.Start(Command{Name: "witness", Args: []string{c.binary, "witness", "--address", c.address(h), "--dir", dir}}))(t)
-	eventually.Until(t, "the witness has a line", 5*time.Second, func() bool {
-		out, err := quorateIn(t.Context(), h, c.binary, "witness", "--line", "--dir", dir)
+	eventually.True(t, "the witness has a line", 5*time.Second, func() bool {
+		out, err := runCLIOn(t.Context(), h, c.binary, "witness", "--line", "--dir", dir)
 		line = strings.TrimSpace(string(out))
 		return err == nil && line != ""
 	})
@@ -187,13 +187,13 @@ func (c *trial) vrrp(i int) string {
 	return fmt.Sprintf("    vrrp: {id: %d, interval: %s%s}\n", VRID+i, interval, more)
 }
 
-func (c *trial) run(t *testing.T, spoilt eventually.Spoilt) {
+func (c *trial) run(t *testing.T, spoilt eventually.RetryFunc) {
 	for _, n := range c.nodes {
 		must(t, n.Start())
 	}
 	if c.row["groups"] == "applied" {
-		eventually.Until(t, "the cluster takes a document", 10*time.Second, func() bool {
-			_, err := quorate(t.Context(), c.binary, "apply", c.dir+"/document.yaml", "--socket", c.nodes[0].Socket)
+		eventually.True(t, "the cluster takes a document", 10*time.Second, func() bool {
+			_, err := runCLI(t.Context(), c.binary, "apply", c.dir+"/document.yaml", "--socket", c.nodes[0].Socket)
 			if err != nil && !strings.Contains(err.Error(), "not in a cluster") {
 				t.Log(err)
 			}
@@ -206,7 +206,7 @@ func (c *trial) run(t *testing.T, spoilt eventually.Spoilt) {
 		from := Now()
 		must(t, n.Process().Kill())
 		for _, g := range trialGroups {
-			eventually.Until(t, fmt.Sprintf("another host than %s answers for %s", n.Name, g), 6*time.Second, func() bool {
+			eventually.True(t, fmt.Sprintf("another host than %s answers for %s", n.Name, g), 6*time.Second, func() bool {
 				o := c.owners()[g]
 				return o != "" && o != n.Name
 			})
@@ -217,7 +217,7 @@ func (c *trial) run(t *testing.T, spoilt eventually.Spoilt) {
 			}
 			for _, p := range c.probes[g] {
 				tr := p.TraceBetween(from, Now())
-				if gap, blind := Outage(tr.Answers, from, Now()).Length(), Blind(tr, from, Now()).Length(); gap > 300*time.Millisecond+blind {
+				if gap, blind := Outage(tr.Replies, from, Now()).Length(), LongestProbeGap(tr, from, Now()).Length(); gap > 300*time.Millisecond+blind {
 					spoilt("%s was killed, and %v of %s, on %s, was silent for %v", n.Name, tr.Target, g, owners[g], gap)
 				}
 			}
@@ -242,7 +242,7 @@ func (c *trial) owners() map[string]string {
 		for _, p := range probes {
 			from := now.Add(-200 * time.Millisecond)
 			name := ""
-			if one := Owners(p.TraceBetween(from, now).Answers, from, now); len(one) == 1 {
+			if one := Owners(p.TraceBetween(from, now).Replies, from, now); len(one) == 1 {
 				name = c.hostOf(one[0], p.trace.Target)
 			}
 			all = append(all, name)
@@ -277,7 +277,7 @@ func (c *trial) settle(t *testing.T) {
 		if err = c.settled(t.Context()); err == nil {
 			return
 		}
-		if time.Since(begun) > 25*time.Second+eventually.More {
+		if time.Since(begun) > 25*time.Second+eventually.Slack {
 			t.Fatalf("the cluster does not settle: %v; logs are in %s", err, c.dir)
 		}
 	}
@@ -287,7 +287,7 @@ func (c *trial) settle(t *testing.T) {
 func (c *trial) settled(ctx context.Context) error {
 	for _, n := range c.nodes {
 		var s core.Status
-		if err := Ask(ctx, n.Socket, "/v1/status", &s); err != nil {
+		if err := GetJSON(ctx, n.Socket, "/v1/status", &s); err != nil {
 			return err
 		}
 		if said := diagnose.Summarize(s, diagnose.Findings(s)); !strings.Contains(said.Basis, ", can lose 1") {
@@ -309,7 +309,7 @@ func (c *trial) settled(ctx context.Context) error {
 			return err
 		}
 	}
-	if out, err := quorate(ctx, c.binary, "status", "--socket", c.nodes[0].Socket); !strings.Contains(string(out), ", can lose 1") {
+	if out, err := runCLI(ctx, c.binary, "status", "--socket", c.nodes[0].Socket); !strings.Contains(string(out), ", can lose 1") {
 		return fmt.Errorf("quorate status does not say that one may fail: %w\n%s", err, out)
 	}
 	return nil

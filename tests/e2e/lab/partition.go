@@ -10,14 +10,14 @@ import (
 func (l *Lab) Block(from, to *Host) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.block([][2]string{{from.port, to.port}}, +1)
+	return l.updateBlocks([][2]string{{from.port, to.port}}, +1)
 }
 
 // Unblock undoes one Block of the same pair.
 func (l *Lab) Unblock(from, to *Host) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.block([][2]string{{from.port, to.port}}, -1)
+	return l.updateBlocks([][2]string{{from.port, to.port}}, -1)
 }
 
 // Partition separates the given hosts from all others; among themselves they hear
@@ -38,10 +38,10 @@ func (l *Lab) Partition(inside ...*Host) error {
 			}
 		}
 	}
-	if err := l.block(pairs, +1); err != nil {
+	if err := l.updateBlocks(pairs, +1); err != nil {
 		return err
 	}
-	l.parted = append(l.parted, pairs...)
+	l.partitionPairs = append(l.partitionPairs, pairs...)
 	return nil
 }
 
@@ -49,19 +49,19 @@ func (l *Lab) Partition(inside ...*Host) error {
 func (l *Lab) Heal() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.block(l.parted, -1); err != nil {
+	if err := l.updateBlocks(l.partitionPairs, -1); err != nil {
 		return err
 	}
-	l.parted = nil
+	l.partitionPairs = nil
 	return nil
 }
 
 // block counts cuts of the pairs up or down, and has the bridge follow in one step. The
 // caller holds the lock.
-func (l *Lab) block(pairs [][2]string, by int) error {
+func (l *Lab) updateBlocks(pairs [][2]string, delta int) error {
 	want := map[[2]string]int{}
 	for _, p := range pairs {
-		want[p] += by
+		want[p] += delta
 	}
 	var script strings.Builder
 	if len(l.blocked) == 0 && len(want) > 0 { // no sooner, for every frame has to pass it
@@ -71,8 +71,8 @@ func (l *Lab) block(pairs [][2]string, by int) error {
 }
 `)
 	}
-	for p, by := range want {
-		before, after := l.blocked[p], l.blocked[p]+by
+	for p, delta := range want {
+		before, after := l.blocked[p], l.blocked[p]+delta
 		switch {
 		case after < 0:
 			return fmt.Errorf("unblock %s to %s: it is not blocked", p[0], p[1])
@@ -87,8 +87,8 @@ func (l *Lab) block(pairs [][2]string, by int) error {
 			return err
 		}
 	}
-	for p, by := range want {
-		l.blocked[p] += by
+	for p, delta := range want {
+		l.blocked[p] += delta
 	}
 	return nil
 }

@@ -24,8 +24,8 @@ func held(t *testing.T, asked *Node, group string, by *Node, limit time.Duration
 	t.Helper()
 	var v StatusVIP
 	until(t, fmt.Sprintf("%s is held by %s, as %s sees it", group, by.Name, asked.Name), limit, func() bool {
-		s, err := asked.Look(t.Context())
-		v, _ = s.vip(group)
+		s, err := asked.APIStatus(t.Context())
+		v, _ = s.groupByName(group)
 		return err == nil && v.Owner == by.Name && (v.Open || v.State == "active")
 	})
 	return v
@@ -48,13 +48,13 @@ func secondProbe(t *testing.T, c *Cluster, addr netip.Addr, period time.Duration
 // still serves, so it costs no more than a planned move does.
 func TestPlacementHealth(t *testing.T) {
 	t.Parallel()
-	eventually.Attempts(t, testPlacementHealth)
+	eventually.Passes(t, testPlacementHealth)
 }
 
-func testPlacementHealth(t *testing.T, spoilt eventually.Spoilt) {
+func testPlacementHealth(t *testing.T, spoilt eventually.RetryFunc) {
 	dir := t.TempDir()
 	c := formedCluster(t, ClusterOptions{
-		GroupKeys: "checks: [service]\n",
+		ExtraGroupKeys: "checks: [service]\n",
 		Checks: fmt.Sprintf("checks:\n  service:\n    command: [/bin/sh, -c, 'test ! -e %s/$QUORATE_NODE']\n"+
 			"    interval: 200ms\n    timeout: 2s\n    rise: 2\n    fall: 2\n", dir),
 	})
@@ -66,22 +66,22 @@ func testPlacementHealth(t *testing.T, spoilt eventually.Spoilt) {
 		mark := filepath.Join(dir, owner.Name)
 		must(t, os.WriteFile(mark, nil, 0o600))
 		until(t, Group+" leaves "+owner.Name, 10*time.Second, func() bool {
-			got := Owners(probe.TraceBetween(from, Now()).Answers, from, Now())
+			got := Owners(probe.TraceBetween(from, Now()).Replies, from, Now())
 			return len(got) == 2
 		})
 		pause(300 * time.Millisecond)
 		v := need(c.Judge(from, Now()))(t)
-		outage := Outage(probe.TraceBetween(from, Now()).Answers, from, Now()).Length()
+		outage := Outage(probe.TraceBetween(from, Now()).Replies, from, Now()).Length()
 		t.Logf("check failed on %s: answered by %v; outage %v, as the client saw it %v", owner.Name, v.Owners, outage, v.ClientOutage)
-		if bound := HandOver.Bound(0) + hiccup; outage > bound {
+		if bound := Handover.MaxOutage(0) + hiccup; outage > bound {
 			t.Errorf("a move by a check took %v without an answer, want at most %v", outage, bound)
 		}
-		other := c.Other(owner)
-		until(t, "explain on another node names the check", eventually.More, func() bool {
+		other := c.OtherNode(owner)
+		until(t, "explain on another node names the check", eventually.Slack, func() bool {
 			_, out := call(t, other.Host, other.binary, "explain", Group, "--socket", other.Socket)
 			return strings.Contains(strings.Join(strings.Fields(out), " "), "check service:")
 		})
-		until(t, "the events name the check", eventually.More, func() bool {
+		until(t, "the events name the check", eventually.Slack, func() bool {
 			return strings.Contains(command(t, c, other, "events"), "check-failed: check service")
 		})
 		must(t, os.Remove(mark))
@@ -105,8 +105,8 @@ func testPlacementHealth(t *testing.T, spoilt eventually.Spoilt) {
 func command(t *testing.T, c *Cluster, n *Node, args ...string) string {
 	t.Helper()
 	var out []byte
-	must(t, insist(t.Context(), func() (err error) {
-		out, err = quorate(t.Context(), c.opt.Binary, append(args, "--socket", n.Socket)...)
+	must(t, retryTransient(t.Context(), func() (err error) {
+		out, err = runCLI(t.Context(), c.opt.Binary, append(args, "--socket", n.Socket)...)
 		return err
 	}))
 	return string(out)
@@ -116,19 +116,19 @@ func command(t *testing.T, c *Cluster, n *Node, args ...string) string {
 // name and once under another, as docs/operations.md has it.
 func TestPlacementReplace(t *testing.T) {
 	t.Parallel()
-	eventually.Attempts(t, testPlacementReplace)
+	eventually.Passes(t, testPlacementReplace)
 }
 
-func testPlacementReplace(t *testing.T, spoilt eventually.Spoilt) {
+func testPlacementReplace(t *testing.T, spoilt eventually.RetryFunc) {
 	c := formedCluster(t, ClusterOptions{})
 	owner := ownerOf(t, c)
 	seen := func(n *Node, voting bool) {
 		until(t, fmt.Sprintf("%s votes: %v", n.Name, voting), time.Minute, func() bool {
-			s, err := owner.Look(t.Context())
+			s, err := owner.APIStatus(t.Context())
 			return err == nil && votes(s, n.Name) == voting
 		})
 	}
-	dead := c.Other(owner)
+	dead := c.OtherNode(owner)
 	from := Now()
 	must(t, dead.proc.Kill())
 	must(t, os.RemoveAll(dead.Data))
@@ -148,12 +148,12 @@ func testPlacementReplace(t *testing.T, spoilt eventually.Spoilt) {
 	must(t, fresh.Start())
 	seen(fresh, true)
 	rest.Nodes = append(rest.Nodes, fresh)
-	must(t, rest.WaitHealthy(t.Context(), eventually.More))
+	must(t, rest.WaitHealthy(t.Context(), eventually.Slack))
 	v := need(c.Judge(from, Now()))(t)
-	if len(v.Owners) != 1 || v.Outage > HandOver.Bound(0)+hiccup {
+	if len(v.Owners) != 1 || v.Outage > Handover.MaxOutage(0)+hiccup {
 		spoilt("answered by %v, longest outage %v; want %s all the time", v.Owners, v.Outage, owner.Name)
 	}
-	t.Logf("a dead node was replaced twice: longest time without an answer %v, in which the probe itself asked nothing for %v", v.Outage, v.Blind)
+	t.Logf("a dead node was replaced twice: longest time without an answer %v, in which the probe itself asked nothing for %v", v.Outage, v.ProbeGap)
 	c.Nodes = rest.Nodes
 	if len(status(t, owner).Members) != 3 {
 		t.Errorf("members: %+v, want three", status(t, owner).Members)

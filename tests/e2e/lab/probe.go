@@ -27,16 +27,16 @@ const (
 // solicitation for IPv6), and records every answer and announcement. It works on raw
 // frames, so neither its host's neighbour cache nor anyone else's has a part in it.
 type Probe struct {
-	host   *Host
-	codec  codec
-	conn   *packet.Conn
-	read   *frameReader
-	frames [senderIDs][]byte // the questions
-	cancel chan struct{}
-	asker  sync.WaitGroup
-	reader sync.WaitGroup
-	once   sync.Once
-	asked  askLog
+	host          *Host
+	codec         codec
+	conn          *packet.Conn
+	receiver      *frameReader
+	requestFrames [senderIDs][]byte // the questions
+	cancel        chan struct{}
+	sendWG        sync.WaitGroup
+	readWG        sync.WaitGroup
+	once          sync.Once
+	requests      requestLog
 
 	mu    sync.Mutex
 	trace Trace // but for Asked
@@ -46,7 +46,7 @@ type Probe struct {
 // A codec builds questions and reads answers of one address family.
 type codec interface {
 	protocol() int
-	question(id int) ([]byte, error)
+	request(id int) ([]byte, error)
 	// parse returns the sender of a claim to the target, and the sender id that it
 	// answers or -1 when it answers none of ours.
 	parse(frame []byte) (mac MAC, id int, ok bool)
@@ -58,12 +58,12 @@ func (h *Host) StartProbe(target netip.Addr, period time.Duration, index int) (*
 	if index < 0 || index > 1 {
 		return nil, fmt.Errorf("probe on %s: index %d is neither 0 nor 1", h.Name, index)
 	}
-	c, frames, err := h.questions(target, index)
+	c, frames, err := h.buildRequests(target, index)
 	if err != nil {
 		return nil, err
 	}
 	p := &Probe{
-		host: h, codec: c, frames: frames, cancel: make(chan struct{}),
+		host: h, codec: c, requestFrames: frames, cancel: make(chan struct{}),
 		trace: Trace{Observer: h.Name, Target: target, Period: period},
 	}
 	err = h.Do(func() (err error) {
@@ -73,20 +73,20 @@ func (h *Host) StartProbe(target netip.Addr, period time.Duration, index int) (*
 	if err != nil {
 		return nil, fmt.Errorf("open the probe's socket on %s: %w", h.Name, err)
 	}
-	if p.read, err = readFrames(p.conn); err != nil {
+	if p.receiver, err = newFrameReader(p.conn); err != nil {
 		return nil, errors.Join(fmt.Errorf("prepare the probe's socket on %s: %w", h.Name, err), p.conn.Close())
 	}
-	r := rhythm{period: period}
+	sched := sendSchedule{period: period}
 	if (index == 1) != target.Is6() { // two probes of a cluster see more if they ask in turn
-		r.offset = period / 2
+		sched.offset = period / 2
 	}
-	come, running := askers.LoadOrStore(r, make(chan *Probe, 64))
+	newProbes, running := sendLoops.LoadOrStore(sched, make(chan *Probe, 64))
 	if !running {
-		go r.askFor(come.(chan *Probe))
+		go sched.sendLoop(newProbes.(chan *Probe))
 	}
-	p.asker.Add(1)
-	come.(chan *Probe) <- p
-	p.reader.Go(p.listen)
+	p.sendWG.Add(1)
+	newProbes.(chan *Probe) <- p
+	p.readWG.Go(p.readLoop)
 	h.lab.onClose(p.Close)
 	return p, nil
 }
@@ -95,47 +95,47 @@ func (h *Host) StartProbe(target netip.Addr, period time.Duration, index int) (*
 func (p *Probe) Close() {
 	p.once.Do(func() {
 		close(p.cancel)
-		p.asker.Wait()     // else it might be the one that closes the socket, which takes long, and the other probes would wait
+		p.sendWG.Wait()    // else it might be the one that closes the socket, which takes long, and the other probes would wait
 		_ = p.conn.Close() // ends the reader
-		p.reader.Wait()
+		p.readWG.Wait()
 	})
 }
 
 // Trace returns a copy of what was recorded so far.
 func (p *Probe) Trace() Trace {
-	p.read.catchUp(Now())
+	p.receiver.catchUp(Now())
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.trace
-	t.Asked = p.asked.all()
-	t.Answers = append([]Answer(nil), t.Answers...)
+	t.Requests = p.requests.snapshot()
+	t.Replies = append([]Reply(nil), t.Replies...)
 	t.Announcements = append([]Announcement(nil), t.Announcements...)
 	return t
 }
 
 // TraceBetween returns the part of the trace in [from, to] without copying all of it.
 func (p *Probe) TraceBetween(from, to Instant) Trace {
-	p.read.catchUp(min(to, Now()))
+	p.receiver.catchUp(min(to, Now()))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.trace
-	t.Asked = nil
-	for n := p.asked.first(from); n < p.asked.len() && p.asked.at(n) <= to; n++ {
-		t.Asked = append(t.Asked, p.asked.at(n))
+	t.Requests = nil
+	for n := p.requests.indexFrom(from); n < p.requests.len() && p.requests.at(n) <= to; n++ {
+		t.Requests = append(t.Requests, p.requests.at(n))
 	}
-	t.Answers = within(t.Answers, from, to)
+	t.Replies = repliesBetween(t.Replies, from, to)
 	t.Announcements = slices.DeleteFunc(slices.Clone(t.Announcements), func(a Announcement) bool { return a.At < from || a.At > to })
 	return t
 }
 
 // answersSlack is how far answers may be out of the order of their times of arrival.
-const answersSlack = time.Second
+const maxReplyReordering = time.Second
 
 // within returns the answers that arrived in [from, to] out of those in about that order.
-func within(answers []Answer, from, to Instant) (out []Answer) {
-	i, _ := slices.BinarySearchFunc(answers, from.Add(-answersSlack), func(a Answer, at Instant) int { return cmp.Compare(a.At, at) })
-	for _, a := range answers[i:] {
-		if a.At > to.Add(answersSlack) {
+func repliesBetween(replies []Reply, from, to Instant) (out []Reply) {
+	i, _ := slices.BinarySearchFunc(replies, from.Add(-maxReplyReordering), func(a Reply, at Instant) int { return cmp.Compare(a.At, at) })
+	for _, a := range replies[i:] {
+		if a.At > to.Add(maxReplyReordering) {
 			break
 		}
 		if from <= a.At && a.At <= to {
@@ -153,7 +153,7 @@ func (p *Probe) Err() error {
 	return p.err
 }
 
-func (p *Probe) fail(err error) {
+func (p *Probe) setErr(err error) {
 	select {
 	case <-p.cancel:
 		return // closing the socket under its reader is how a probe ends
@@ -167,35 +167,35 @@ func (p *Probe) fail(err error) {
 }
 
 // ask sends the next question, and reports whether the probe goes on.
-func (p *Probe) ask() (more bool) {
+func (p *Probe) sendRequest() (more bool) {
 	select {
 	case <-p.cancel:
 	default:
-		n, errno := p.asked.len(), unix.Errno(0)
-		if !p.asked.add(Now()) {
-			p.fail(fmt.Errorf("asked %d times, which is all it can log", n))
-		} else if err := p.read.raw.Control(func(fd uintptr) { errno = send(fd, p.frames[n%senderIDs]) }); err != nil || errno != 0 && !carrierGone(errno) {
-			p.fail(fmt.Errorf("send question %d: %w", n, cmp.Or(err, error(errno))))
+		n, errno := p.requests.len(), unix.Errno(0)
+		if !p.requests.add(Now()) {
+			p.setErr(fmt.Errorf("asked %d times, which is all it can log", n))
+		} else if err := p.receiver.raw.Control(func(fd uintptr) { errno = sendRaw(fd, p.requestFrames[n%senderIDs]) }); err != nil || errno != 0 && !isLinkDown(errno) {
+			p.setErr(fmt.Errorf("send question %d: %w", n, cmp.Or(err, error(errno))))
 		} else {
 			return true
 		}
 	}
-	p.asker.Done()
+	p.sendWG.Done()
 	return false
 }
 
 // A rhythm is when probes ask: whenever the clock shows a multiple of the period, and the offset more.
-type rhythm struct{ period, offset time.Duration }
+type sendSchedule struct{ period, offset time.Duration }
 
 // next returns its first instant after now.
-func (r rhythm) next() Instant {
+func (s sendSchedule) next() Instant {
 	now := Now()
-	return now.Add(r.period - time.Duration(now.Add(-r.offset))%r.period)
+	return now.Add(s.period - time.Duration(now.Add(-s.offset))%s.period)
 }
 
 // askers has a channel for each rhythm, which takes new probes. Waking a thread costs more than a question, so all probes of
 // a rhythm share one.
-var askers sync.Map
+var sendLoops sync.Map
 
 // askFor asks for the probes that come, from a thread of its own on one processor, ahead of ordinary
 // load. A veth handles a frame on the processor that sent it, so most frames of all
@@ -203,23 +203,23 @@ var askers sync.Map
 //
 // Its system calls are raw ones: an ordinary one gives the goroutine's place in the
 // scheduler away, and on a busy machine it takes up to a second to get one back.
-func (r rhythm) askFor(come <-chan *Probe) {
+func (s sendSchedule) sendLoop(newProbes <-chan *Probe) {
 	runtime.LockOSThread() // never unlocked: the thread's priority must not be inherited
-	preferThread()
-	for first := range come {
-		moreProcs(1)
-		for probes := []*Probe{first}; len(probes) > 0; sleepUntil(r.next()) {
-			for len(come) > 0 {
-				probes = append(probes, <-come)
+	prioritizeThread()
+	for first := range newProbes {
+		tuneRuntime(1)
+		for probes := []*Probe{first}; len(probes) > 0; sleepUntil(s.next()) {
+			for len(newProbes) > 0 {
+				probes = append(probes, <-newProbes)
 			}
-			probes = slices.DeleteFunc(probes, func(p *Probe) bool { return !p.ask() })
+			probes = slices.DeleteFunc(probes, func(p *Probe) bool { return !p.sendRequest() })
 		}
-		moreProcs(-1)
+		tuneRuntime(-1)
 	}
 }
 
 // send sends a frame on a bound packet socket.
-func send(fd uintptr, frame []byte) unix.Errno {
+func sendRaw(fd uintptr, frame []byte) unix.Errno {
 	_, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, fd,
 		uintptr(unsafe.Pointer(&frame[0])), uintptr(len(frame)), unix.MSG_DONTWAIT, 0, 0)
 	return errno
@@ -234,7 +234,7 @@ func sleepUntil(due Instant) {
 }
 
 // scheduler is what the running probes have changed about this process.
-var scheduler struct {
+var runtimeTuning struct {
 	sync.Mutex
 	probes    int
 	gcPercent int // as it was before the first
@@ -243,21 +243,21 @@ var scheduler struct {
 // moreProcs gives the process's scheduler n more places, of which each thread that asks takes one,
 // and has it collect garbage seldom while probes run: a collection halts all threads,
 // also these, until the last one that lost its processor has got it back.
-func moreProcs(n int) {
-	const seldom = 1000
-	scheduler.Lock()
-	defer scheduler.Unlock()
+func tuneRuntime(n int) {
+	const relaxedGCPercent = 1000
+	runtimeTuning.Lock()
+	defer runtimeTuning.Unlock()
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + n)
-	if scheduler.probes == 0 {
-		scheduler.gcPercent = debug.SetGCPercent(seldom)
+	if runtimeTuning.probes == 0 {
+		runtimeTuning.gcPercent = debug.SetGCPercent(relaxedGCPercent)
 	}
-	if scheduler.probes += n; scheduler.probes == 0 {
-		debug.SetGCPercent(scheduler.gcPercent)
+	if runtimeTuning.probes += n; runtimeTuning.probes == 0 {
+		debug.SetGCPercent(runtimeTuning.gcPercent)
 	}
 }
 
 // carrierGone tells the errors of a host whose cable is out, which an observer sits through.
-func carrierGone(err unix.Errno) bool {
+func isLinkDown(err unix.Errno) bool {
 	switch err {
 	case unix.ENETDOWN, unix.ENETUNREACH, unix.EHOSTUNREACH, unix.ENOBUFS, unix.ENXIO, unix.EAGAIN:
 		return true
@@ -268,7 +268,7 @@ func carrierGone(err unix.Errno) bool {
 // preferThread pins the calling thread to the first processor it may use and asks for
 // the lowest real-time priority. Both only sharpen the measurement, which records what
 // it missed, so refusals are left at that.
-func preferThread() {
+func prioritizeThread() {
 	var set unix.CPUSet
 	if unix.SchedGetaffinity(0, &set) == nil {
 		for cpu := range 1024 {
@@ -286,8 +286,8 @@ func preferThread() {
 	_ = unix.SchedSetAttr(0, &attr, 0)
 }
 
-func (p *Probe) listen() {
-	p.fail(p.read.all(func(frame []byte, at Instant) {
+func (p *Probe) readLoop() {
+	p.setErr(p.receiver.forEach(func(frame []byte, at Instant) {
 		if mac, id, ok := p.codec.parse(frame); ok {
 			p.record(mac, id, at)
 		}
@@ -302,9 +302,9 @@ func (p *Probe) record(mac MAC, id int, at Instant) {
 		p.trace.Announcements = append(p.trace.Announcements, Announcement{MAC: mac, Host: host, At: at})
 		return
 	}
-	a := Answer{MAC: mac, Host: host, At: at, Seq: -1}
-	if n, ok := p.asked.find(id, at); ok {
-		a.Seq, a.Sent = n, p.asked.at(n)
+	a := Reply{MAC: mac, Host: host, At: at, Seq: -1}
+	if n, ok := p.requests.match(id, at); ok {
+		a.Seq, a.Sent = n, p.requests.at(n)
 	}
-	p.trace.Answers = append(p.trace.Answers, a)
+	p.trace.Replies = append(p.trace.Replies, a)
 }

@@ -27,10 +27,10 @@ type Command struct {
 	Env  []string // added to the environment
 	// OwnMounts starts it through `ip netns exec`, that is in a mount namespace of
 	// its own with a fresh /sys, in which bpffs is not mounted.
-	OwnMounts bool
-	Nice      int // added to this process's
+	PrivateMounts bool
+	Nice          int // added to this process's
 	// Memory starts it in a memory group; nil: in this process's.
-	Memory *MemoryGroup
+	Memory *MemoryCgroup
 }
 
 // A Process is a daemon under test with all its children. Its methods may be called
@@ -39,10 +39,10 @@ type Process struct {
 	Name string
 	Log  string // path of its output
 
-	cmd   *exec.Cmd
-	began Instant
-	done  chan struct{}
-	err   error // how it ended; read after done
+	cmd       *exec.Cmd
+	startedAt Instant
+	done      chan struct{}
+	err       error // how it ended; read after done
 }
 
 // Start starts a command in the host's network namespace, in a session and a process group
@@ -55,7 +55,7 @@ func (h *Host) Start(c Command) (*Process, error) {
 	if c.Nice != 0 {
 		args = append([]string{"nice", "-n", strconv.Itoa(c.Nice)}, args...)
 	}
-	if c.OwnMounts {
+	if c.PrivateMounts {
 		args = append([]string{"ip", "netns", "exec", h.ns.name}, args...)
 	}
 	if c.Memory != nil {
@@ -86,7 +86,7 @@ func (l *Lab) start(ns *netns, c Command) (*Process, error) {
 	if err := ns.do(p.cmd.Start); err != nil {
 		return nil, fmt.Errorf("start %s: %w", p.Name, err)
 	}
-	l.procs, p.began = append(l.procs, p), Now()
+	l.procs, p.startedAt = append(l.procs, p), Now()
 	go func() {
 		p.err = p.cmd.Wait()
 		close(p.done)
@@ -132,8 +132,8 @@ func (p *Process) Wait(timeout time.Duration) error {
 	select {
 	case <-p.done:
 		return p.err
-	case <-time.After(timeout + eventually.More):
-		return fmt.Errorf("%s (pid %d) still runs after %v; its log is %s", p.Name, p.Pid(), timeout+eventually.More, p.Log)
+	case <-time.After(timeout + eventually.Slack):
+		return fmt.Errorf("%s (pid %d) still runs after %v; its log is %s", p.Name, p.Pid(), timeout+eventually.Slack, p.Log)
 	}
 }
 
@@ -158,20 +158,20 @@ func (p *Process) Freeze() error { return p.signal(unix.SIGSTOP) }
 func (p *Process) Thaw() error { return p.signal(unix.SIGCONT) }
 
 // starting is for how long a process may still read its configuration, and not listen for signals yet.
-const starting = 3 * time.Second
+const startupPeriod = 3 * time.Second
 
 // Stop asks the process itself to end cleanly (SIGTERM) and waits. One that does not listen for signals yet is ended by the kernel.
 func (p *Process) Stop(timeout time.Duration) error {
 	if !p.Running() {
 		return nil
 	}
-	young := Now().Sub(p.began) < starting
+	justStarted := Now().Sub(p.startedAt) < startupPeriod
 	if err := kill(p.Pid(), unix.SIGTERM); err != nil {
 		return fmt.Errorf("stop %s: %w", p.Name, err)
 	}
 	err := p.Wait(timeout)
 	var exit *exec.ExitError
-	if young && errors.As(err, &exit) && exit.Sys().(syscall.WaitStatus).Signal() == unix.SIGTERM {
+	if justStarted && errors.As(err, &exit) && exit.Sys().(syscall.WaitStatus).Signal() == unix.SIGTERM {
 		return nil
 	}
 	return err
@@ -184,13 +184,13 @@ func (p *Process) signal(sig unix.Signal) error {
 	if !p.Running() {
 		return nil
 	}
-	strays := p.strays()
-	if sig == unix.SIGKILL && len(strays) > 0 {
+	escaped := p.escapedDescendants()
+	if sig == unix.SIGKILL && len(escaped) > 0 {
 		if err := kill(-p.Pid(), unix.SIGSTOP); err != nil {
 			return fmt.Errorf("hold %s still: %w", p.Name, err)
 		}
 	}
-	for _, pid := range append(strays, -p.Pid()) {
+	for _, pid := range append(escaped, -p.Pid()) {
 		if err := kill(pid, sig); err != nil {
 			return fmt.Errorf("send %v to %d of %s: %w", sig, pid, p.Name, err)
 		}
@@ -207,7 +207,7 @@ func kill(pid int, sig unix.Signal) error {
 }
 
 // strays lists descendants that are not in the process's group.
-func (p *Process) strays() []int {
+func (p *Process) escapedDescendants() []int {
 	var out []int
 	for _, pid := range descendants(p.Pid()) {
 		if g, err := unix.Getpgid(pid); err == nil && g != p.Pid() {

@@ -38,12 +38,12 @@ func TestQueue(t *testing.T) {
 	}
 
 	t.Run("killed", func(t *testing.T) {
-		must(t, c.Arrange(t.Context(), false)) // who leads goes on, and names another as soon as it may
+		must(t, c.ArrangeOwner(t.Context(), false)) // who leads goes on, and names another as soon as it may
 		owner := ownerOf(t, c)
 		from := Now()
 		must(t, owner.proc.Kill())
 		stop := flood(t, owner.Host, c.Client) // after its last question, so that none is late
-		until(t, "another node answers", eventually.More, func() bool { return wordOf(c, owner.Host, from, false) > from })
+		until(t, "another node answers", eventually.Slack, func() bool { return wordOf(c, owner.Host, from, false) > from })
 		pause(300 * time.Millisecond) // longer than a frame can wait
 		stop()
 		inTurn(t, c, owner.Host, from)
@@ -54,8 +54,8 @@ func TestQueue(t *testing.T) {
 		owner := ownerOf(t, c)
 		stop := flood(t, owner.Host, c.Client)
 		from := Now()
-		must(t, c.Move(t.Context(), owner, c.Other(owner)))
-		until(t, "another node answers", eventually.More, func() bool { return wordOf(c, owner.Host, from, false) > from })
+		must(t, c.Move(t.Context(), owner, c.OtherNode(owner)))
+		until(t, "another node answers", eventually.Slack, func() bool { return wordOf(c, owner.Host, from, false) > from })
 		pause(300 * time.Millisecond)
 		stop()
 		inTurn(t, c, owner.Host, from)
@@ -69,7 +69,7 @@ func inTurn(t *testing.T, c *Cluster, was *Host, from Instant) {
 	var late time.Duration
 	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
 		must(t, p.Err())
-		for _, a := range p.TraceBetween(from, Now()).Answers {
+		for _, a := range p.TraceBetween(from, Now()).Replies {
 			if a.Host == was.Name && a.Seq >= 0 {
 				late = max(late, a.At.Sub(a.Sent))
 			}
@@ -93,7 +93,7 @@ func wordOf(c *Cluster, h *Host, from Instant, last bool) (at Instant) {
 	}
 	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
 		tr := p.TraceBetween(from, Now())
-		for _, a := range tr.Answers {
+		for _, a := range tr.Replies {
 			take(a.Host, a.At)
 		}
 		for _, a := range tr.Announcements {

@@ -17,14 +17,14 @@ import (
 )
 
 // A RollCall is when each of many IPv4 addresses was first answered for by a new host.
-type RollCall struct {
-	Began    Instant // of the asking
-	Answered map[netip.Addr]Instant
+type ARPScan struct {
+	Started    Instant // of the asking
+	FirstReply map[netip.Addr]Instant
 }
 
 // Span returns the first and the last answer.
-func (r RollCall) Span() (first, last Instant) {
-	for _, at := range r.Answered {
+func (s ARPScan) Span() (first, last Instant) {
+	for _, at := range s.FirstReply {
 		if first == 0 || at < first {
 			first = at
 		}
@@ -36,18 +36,18 @@ func (r RollCall) Span() (first, last Instant) {
 // A roll call asks so many questions each so often: each of 1,000 addresses once in 100 ms
 // at first, and those that are still missing more often.
 const (
-	rollQuestions = 10
-	rollPeriod    = time.Millisecond
+	scanBatchSize = 10
+	scanInterval  = time.Millisecond
 )
 
 // CallRoll asks by ARP in turn for each address that no host but the one of MAC not has
 // answered for yet (zero: no host at all), until all are, or ctx ends: then what is
 // missing is an error, and what came is returned beside it.
-func (h *Host) CallRoll(ctx context.Context, addrs []netip.Addr, not MAC) (RollCall, error) {
-	roll := RollCall{Answered: make(map[netip.Addr]Instant, len(addrs))}
-	frames, err := h.rollQuestions(addrs)
+func (h *Host) ScanARP(ctx context.Context, addrs []netip.Addr, ignore MAC) (ARPScan, error) {
+	scan := ARPScan{FirstReply: make(map[netip.Addr]Instant, len(addrs))}
+	frames, err := h.buildScanRequests(addrs)
 	if err != nil {
-		return roll, err
+		return scan, err
 	}
 	var conn *packet.Conn
 	err = h.Do(func() (err error) {
@@ -55,49 +55,49 @@ func (h *Host) CallRoll(ctx context.Context, addrs []netip.Addr, not MAC) (RollC
 		return err
 	})
 	if err != nil {
-		return roll, fmt.Errorf("open the roll call's socket on %s: %w", h.Name, err)
+		return scan, fmt.Errorf("open the roll call's socket on %s: %w", h.Name, err)
 	}
-	read, err := readFrames(conn)
+	read, err := newFrameReader(conn)
 	if err != nil {
-		return roll, errors.Join(fmt.Errorf("prepare the roll call's socket on %s: %w", h.Name, err), conn.Close())
+		return scan, errors.Join(fmt.Errorf("prepare the roll call's socket on %s: %w", h.Name, err), conn.Close())
 	}
-	moreProcs(1)
-	defer moreProcs(-1)
+	tuneRuntime(1)
+	defer tuneRuntime(-1)
 
 	var mu sync.Mutex
 	var reader sync.WaitGroup
 	reader.Go(func() {
-		_ = read.all(func(frame []byte, at Instant) { // it ends when the socket is closed below
+		_ = read.forEach(func(frame []byte, at Instant) { // it ends when the socket is closed below
 			var f ethernet.Frame
 			var pkt arp.Packet
 			if f.UnmarshalBinary(frame) != nil || pkt.UnmarshalBinary(f.Payload) != nil || pkt.Operation != arp.OperationReply {
 				return
 			}
-			if mac := toMAC(pkt.SenderHardwareAddr); mac == not || mac == h.MAC || toMAC(pkt.TargetHardwareAddr) != h.MAC {
+			if mac := toMAC(pkt.SenderHardwareAddr); mac == ignore || mac == h.MAC || toMAC(pkt.TargetHardwareAddr) != h.MAC {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if _, had := roll.Answered[pkt.SenderIP]; !had && frames[pkt.SenderIP] != nil {
-				roll.Answered[pkt.SenderIP] = at
+			if _, had := scan.FirstReply[pkt.SenderIP]; !had && frames[pkt.SenderIP] != nil {
+				scan.FirstReply[pkt.SenderIP] = at
 			}
 		})
 	})
 	missing := func(a netip.Addr) bool {
 		mu.Lock()
 		defer mu.Unlock()
-		return roll.Answered[a] == 0
+		return scan.FirstReply[a] == 0
 	}
-	roll.Began = Now()
+	scan.Started = Now()
 	done := make(chan error, 1)
-	go func() { done <- askRoll(ctx, read.raw.Control, addrs, frames, missing) }()
+	go func() { done <- sendScanRequests(ctx, read.raw.Control, addrs, frames, missing) }()
 	err = <-done
 	_ = conn.Close()
 	reader.Wait()
-	return roll, err
+	return scan, err
 }
 
-func (h *Host) rollQuestions(addrs []netip.Addr) (map[netip.Addr][]byte, error) {
+func (h *Host) buildScanRequests(addrs []netip.Addr) (map[netip.Addr][]byte, error) {
 	frames := make(map[netip.Addr][]byte, len(addrs))
 	for _, a := range addrs {
 		pkt, err := arp.NewPacket(arp.OperationRequest, h.MAC[:], h.IPv4, make(net.HardwareAddr, 6), a)
@@ -117,32 +117,32 @@ func (h *Host) rollQuestions(addrs []netip.Addr) (map[netip.Addr][]byte, error) 
 }
 
 // askRoll asks from a thread of its own, as [Probe] does.
-func askRoll(ctx context.Context, control func(func(uintptr)) error, addrs []netip.Addr, frames map[netip.Addr][]byte,
+func sendScanRequests(ctx context.Context, control func(func(uintptr)) error, addrs []netip.Addr, frames map[netip.Addr][]byte,
 	missing func(netip.Addr) bool) (err error) {
 	runtime.LockOSThread() // never unlocked: the thread's priority must not be inherited
-	preferThread()
+	prioritizeThread()
 	cerr := control(func(fd uintptr) {
-		left := append([]netip.Addr(nil), addrs...)
+		pending := append([]netip.Addr(nil), addrs...)
 		for next := 0; ; {
-			for range min(rollQuestions, len(left)) {
-				if next %= len(left); !missing(left[next]) {
-					left = append(left[:next], left[next+1:]...)
-					if len(left) == 0 {
+			for range min(scanBatchSize, len(pending)) {
+				if next %= len(pending); !missing(pending[next]) {
+					pending = append(pending[:next], pending[next+1:]...)
+					if len(pending) == 0 {
 						return
 					}
 					continue
 				}
-				if errno := send(fd, frames[left[next]]); errno != 0 && !carrierGone(errno) {
-					err = fmt.Errorf("ask for %s: %w", left[next], errno)
+				if errno := sendRaw(fd, frames[pending[next]]); errno != 0 && !isLinkDown(errno) {
+					err = fmt.Errorf("ask for %s: %w", pending[next], errno)
 					return
 				}
 				next++
 			}
 			if ctx.Err() != nil {
-				err = fmt.Errorf("%d of %d addresses are not answered for, %s among them: %w", len(left), len(addrs), left[0], context.Cause(ctx))
+				err = fmt.Errorf("%d of %d addresses are not answered for, %s among them: %w", len(pending), len(addrs), pending[0], context.Cause(ctx))
 				return
 			}
-			sleepUntil(rhythm{period: rollPeriod}.next())
+			sleepUntil(sendSchedule{period: scanInterval}.next())
 		}
 	})
 	return errors.Join(cerr, err)

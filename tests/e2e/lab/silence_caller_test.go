@@ -42,7 +42,7 @@ func callAll(t *testing.T, h *Host) *caller {
 		}
 		c.wg.Go(func() {
 			runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
-			if err := enter(h.ns.name); err != nil {
+			if err := enterNetns(h.ns.name); err != nil {
 				t.Error(err)
 				return
 			}

@@ -108,7 +108,7 @@ func (b *backend) makeBox(t *testing.T) {
 	var err error
 	b.box, err = newNetns(h.lab.id + "-box" + h.Name)
 	must(t, err)
-	h.lab.onEnd(b.box.close)
+	h.lab.addFinalizer(b.box.close)
 	for _, step := range [][]string{
 		{"link", "add", "box", "netns", h.ns.name, "type", "veth", "peer", "name", "eth0", "netns", b.box.name},
 		{"-n", h.ns.name, "addr", "add", nodeAddr + "/30", "dev", "box"},

@@ -29,7 +29,7 @@ type speech struct {
 type speeches struct {
 	nodes []string
 	vips  []netip.Addr
-	asked []*Questions // the judge's
+	asked []*ProbeRequests // the judge's
 
 	mu    sync.Mutex
 	heard []speech
@@ -41,7 +41,7 @@ func hearSpeeches(t *testing.T, c *Cluster) *speeches {
 	t.Helper()
 	s := &speeches{vips: c.vipAddrs()}
 	for _, vip := range s.vips {
-		q := need(c.Probes4[0].host.Questions(vip))(t)
+		q := need(c.Probes4[0].host.NewProbeRequests(vip))(t)
 		s.asked = append(s.asked, q)
 	}
 	for _, n := range c.Nodes {
@@ -59,7 +59,7 @@ func (s *speeches) take(h *Host, frame []byte, at Instant) {
 		return // bridged: whoever it is speaks with another hardware address
 	}
 	f, ok := speaks(frame)
-	answer := slices.ContainsFunc(s.asked, func(q *Questions) bool { _, is := q.Answered(frame); return is })
+	answer := slices.ContainsFunc(s.asked, func(q *ProbeRequests) bool { _, is := q.MatchReply(frame); return is })
 	if !ok || !slices.Contains(s.vips, f.as) {
 		return
 	}
@@ -194,8 +194,8 @@ func (f *spoken) carries(protocol byte, b []byte) {
 	}
 }
 
-// TestBeside: the judge of silence, on what it may hear.
-func TestBeside(t *testing.T) {
+// TestFramesFromNonOwner: the judge of silence, on what it may hear.
+func TestFramesFromNonOwner(t *testing.T) {
 	vip := VIP4.Addr()
 	says := func(by string, at Instant) speech { return speech{at: at, as: vip, by: by, begun: by, what: "says"} }
 	answers := func(by string, at Instant) speech { return speech{at: at, as: vip, by: by, begun: by, answer: true} }

@@ -30,14 +30,14 @@ func TestSilence(t *testing.T) {
 	s := newSilence(t)
 	t.Run("a planned move", func(t *testing.T) {
 		owner, end := s.begin(t)
-		must(t, s.Move(t.Context(), owner, s.Other(owner)))
+		must(t, s.Move(t.Context(), owner, s.OtherNode(owner)))
 		end(s.settled(t, owner), true)
 	})
 	t.Run("a cut that is mended", func(t *testing.T) {
 		owner, end := s.begin(t)
-		must(t, owner.Host.Cut())
+		must(t, owner.Host.Isolate())
 		s.listen(t, owner, s.heir(t, owner))
-		must(t, owner.Host.Mend())
+		must(t, owner.Host.ClearLoss())
 		end(s.settled(t, owner), true)
 	})
 	t.Run("a freeze and a thaw", func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestSilence(t *testing.T) {
 	t.Run("a planned move from a full queue", func(t *testing.T) {
 		owner, end := s.begin(t)
 		defer flood(t, owner.Host, s.Client)()
-		must(t, s.Move(t.Context(), owner, s.Other(owner)))
+		must(t, s.Move(t.Context(), owner, s.OtherNode(owner)))
 		end(s.settled(t, owner), false)
 	})
 	t.Run("a kill with a full queue", func(t *testing.T) {
@@ -174,7 +174,7 @@ func (s *silence) settled(t *testing.T, earlier *Node) *Node {
 		if owner := ownerOf(t, s.Cluster); owner != earlier {
 			return owner
 		}
-		must(t, s.Move(t.Context(), earlier, s.Other(earlier)))
+		must(t, s.Move(t.Context(), earlier, s.OtherNode(earlier)))
 	}
 }
 
@@ -183,7 +183,7 @@ func (s *silence) heir(t *testing.T, earlier *Node) (heir *Node) {
 	t.Helper()
 	until(t, "another than "+earlier.Name+" has the group", 20*time.Second, func() bool {
 		for _, n := range s.without(earlier).Nodes {
-			l, err := n.Look(t.Context())
+			l, err := n.APIStatus(t.Context())
 			if g, ok := l.Group(); err == nil && ok && g.State == "active" {
 				heir = n
 				return true

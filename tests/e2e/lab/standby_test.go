@@ -20,8 +20,8 @@ func TestNoStandbyIsAProblem(t *testing.T) {
 	}
 	const text = "no other node may take " + Group
 	for _, n := range c.Nodes {
-		problem(t, n, eventually.More, text)
-		until(t, n.Name+" counts the missing standby once", eventually.More, func() bool {
+		problem(t, n, eventually.Slack, text)
+		until(t, n.Name+" counts the missing standby once", eventually.Slack, func() bool {
 			_, scraped := fetch(t, n, "/metrics")
 			return hasAll(scraped, "\nquorate_problems 1\n", `id="standby"} 1`) && !strings.Contains(scraped, `id="problem"`)
 		})
@@ -29,7 +29,7 @@ func TestNoStandbyIsAProblem(t *testing.T) {
 
 	var found []doctor.Finding
 	for _, f := range (&clinic{Cluster: c, owner: owner}).examine(t).Findings {
-		if strings.Contains(f.What, "no other node may take") {
+		if strings.Contains(f.Message, "no other node may take") {
 			found = append(found, f)
 		}
 	}
@@ -38,7 +38,7 @@ func TestNoStandbyIsAProblem(t *testing.T) {
 	}
 
 	order(t, c, owner, 0, nil, "undrain", standbys[0].Name, "--socket", owner.Socket)
-	until(t, "the problem is gone", eventually.More, func() bool {
+	until(t, "the problem is gone", eventually.Slack, func() bool {
 		_, scraped := fetch(t, owner, "/metrics")
 		return strings.Contains(scraped, "\nquorate_problems 0\n")
 	})

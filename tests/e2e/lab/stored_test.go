@@ -116,10 +116,10 @@ func recordStored(t *testing.T, r release) {
 		command(t, c, c.Nodes[0], "undrain", c.Nodes[2].Name)
 	}
 	owner := ownerOf(t, c)
-	must(t, c.Move(t.Context(), owner, c.Other(owner)))
+	must(t, c.Move(t.Context(), owner, c.OtherNode(owner)))
 	healthy(t, c)
 	for name, args := range asked {
-		out := need(quorate(t.Context(), old, append(args, "--json", "--socket", c.Nodes[0].Socket)...))(t)
+		out := need(runCLI(t.Context(), old, append(args, "--json", "--socket", c.Nodes[0].Socket)...))(t)
 		must(t, os.WriteFile(r.stored(name+".json"), out, 0o644))
 	}
 	args := []string{"-C", c.Lab.Dir(), "-czf", r.stored("data.tar.gz")}

@@ -15,7 +15,7 @@ import (
 
 // boot makes a host out of this machine's Debian: what is changed there is in its own memory, and it has no systemd.
 // Its first process goes on as a shell, which also buries the orphans of others.
-const boot = `set -e
+const bootScript = `set -e
 cd "$0"
 mount -t tmpfs host .
 cd "$0"
@@ -34,7 +34,7 @@ while sleep 1d; do :; done`
 // A System is a host whose programs see files, processes and a host name of their own.
 type System struct {
 	*Host
-	init string // its first process
+	initPID string // its first process
 }
 
 // Boot gives a host files, processes and a name of its own. They go with the lab.
@@ -44,11 +44,11 @@ func (h *Host) Boot(ctx context.Context) (*System, error) {
 		return nil, fmt.Errorf("boot %s: %w", h.Name, err)
 	}
 	p, err := h.Start(Command{Name: "init", Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc",
-		"sh", "-c", boot, own, h.Name, up}})
+		"sh", "-c", bootScript, own, h.Name, up}})
 	if err != nil {
 		return nil, err
 	}
-	for deadline := Now().Add(eventually.More); ; {
+	for deadline := Now().Add(eventually.Slack); ; {
 		if _, err := os.Stat(up); err == nil {
 			break
 		}
@@ -69,7 +69,7 @@ func (h *Host) Boot(ctx context.Context) (*System, error) {
 
 // Command is a program that is run there, with its arguments.
 func (s *System) Command(args ...string) *exec.Cmd {
-	cmd := exec.Command("nsenter", append([]string{"--target", s.init, "--mount", "--uts", "--pid", "--net"}, args...)...)
+	cmd := exec.Command("nsenter", append([]string{"--target", s.initPID, "--mount", "--uts", "--pid", "--net"}, args...)...)
 	cmd.Env = append(os.Environ(), "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "TERM=xterm")
 	return cmd
 }

@@ -11,19 +11,19 @@ import (
 )
 
 const (
-	stopLimit  = 15 * time.Second
-	moveLimit  = 3 * time.Second       // for a refused move to be tried again
-	inLease    = 20 * time.Millisecond // much shorter than a lease
-	dayAndMore = 400 * 24 * time.Hour  // a step of the time of day that nothing survives that counts by it
+	stopTimeout       = 15 * time.Second
+	moveRetryTimeout  = 3 * time.Second       // for a refused move to be tried again
+	quickRestartDelay = 20 * time.Millisecond // much shorter than a lease
+	wallClockStep     = 400 * 24 * time.Hour  // a step of the time of day that nothing survives that counts by it
 )
 
 // A doing is what a fault does.
-type doing = func(context.Context, *Case) (func() error, error)
+type injectFunc = func(context.Context, *Injection) (func() error, error)
 
 // Faults returns what the demo shows, the first of [Table].
-func Faults() (out []Fault) {
-	for _, f := range Table() {
-		if f.Shown {
+func DemoFaults() (out []Fault) {
+	for _, f := range FaultTable() {
+		if f.InDemo {
 			out = append(out, f)
 		}
 	}
@@ -31,8 +31,8 @@ func Faults() (out []Fault) {
 }
 
 // Named returns the fault of that name in [Table].
-func Named(name string) (Fault, bool) {
-	table := Table()
+func FaultByName(name string) (Fault, bool) {
+	table := FaultTable()
 	i := slices.IndexFunc(table, func(f Fault) bool { return f.Name == name })
 	if i < 0 {
 		return Fault{}, false
@@ -43,58 +43,58 @@ func Named(name string) (Fault, bool) {
 // Table returns all faults that need no more than a cluster; the partition needs one
 // with an inside probe, since only that sees what an owner says that is cut off with its
 // clients. Those that a cluster's disks and memory groups are for follow in [Squeezes].
-func Table() []Fault {
+func FaultTable() []Fault {
 	return slices.Concat(processFaults(), linkFaults(), commandFaults(), pairFaults(), leaderFaults(), clockFaults(), loadFaults())
 }
 
 func processFaults() []Fault {
 	return []Fault{
-		{Name: "kill", Text: "kill -9", At: Owner, Effect: TakeOver, Layer: ProcessLayer, Hold: 3 * time.Second, Shown: true, Do: killed},
-		{Name: "freeze", Text: "frozen %v, thawed", At: Owner, Effect: TakeOver, Layer: ProcessLayer, Hold: 5 * time.Second, Shown: true, Do: frozen},
-		{Name: "cut", Text: "cut %v, mended", At: Owner, Effect: TakeOver, Layer: LinkLayer, Hold: 5 * time.Second, Shown: true, Do: atLink((*Host).Cut, (*Host).Mend)},
-		{Name: "pull", Text: "cable out %v, in", At: Owner, Effect: TakeOver, Layer: LinkLayer, Hold: 5 * time.Second, Shown: true, Do: atLink((*Host).Pull, (*Host).Replug)},
-		{Name: "stop", Text: "clean stop, restart", At: Owner, Effect: HandOver, Layer: ProcessLayer, Hold: 3 * time.Second, Shown: true, Do: stopped},
-		{Name: "move", Text: "planned move", At: Owner, Effect: HandOver, Layer: CommandLayer, Hold: 2 * time.Second, Shown: true, Do: moved},
-		{Name: "kill-start", Text: "kill -9, started within the lease", At: Owner, Effect: TakeOver, Hold: inLease, Fixed: true, Do: killed},
-		{Name: "stop-start", Text: "clean stop, started at once", At: Owner, Effect: HandOver, Fixed: true, Do: stopped},
-		{Name: "kill-all", Text: "all three killed for %v, started", At: Owner, Effect: Dark, Hold: 3 * time.Second, Do: allKilled},
-		{Name: "two-killed", Text: "the owner and another killed for %v, started", At: Owner, Effect: Dark, Hold: 5 * time.Second, Do: twoKilled},
+		{Name: "kill", Description: "kill -9", Target: TargetOwner, Effect: Takeover, Layer: ProcessLayer, Duration: 3 * time.Second, InDemo: true, Inject: killNode},
+		{Name: "freeze", Description: "frozen %v, thawed", Target: TargetOwner, Effect: Takeover, Layer: ProcessLayer, Duration: 5 * time.Second, InDemo: true, Inject: freezeNode},
+		{Name: "cut", Description: "cut %v, mended", Target: TargetOwner, Effect: Takeover, Layer: LinkLayer, Duration: 5 * time.Second, InDemo: true, Inject: injectOnLink((*Host).Isolate, (*Host).ClearLoss)},
+		{Name: "pull", Description: "cable out %v, in", Target: TargetOwner, Effect: Takeover, Layer: LinkLayer, Duration: 5 * time.Second, InDemo: true, Inject: injectOnLink((*Host).Unplug, (*Host).Replug)},
+		{Name: "stop", Description: "clean stop, restart", Target: TargetOwner, Effect: Handover, Layer: ProcessLayer, Duration: 3 * time.Second, InDemo: true, Inject: stopNode},
+		{Name: "move", Description: "planned move", Target: TargetOwner, Effect: Handover, Layer: CommandLayer, Duration: 2 * time.Second, InDemo: true, Inject: moveToPeer},
+		{Name: "kill-start", Description: "kill -9, started within the lease", Target: TargetOwner, Effect: Takeover, Duration: quickRestartDelay, FixedDuration: true, Inject: killNode},
+		{Name: "stop-start", Description: "clean stop, started at once", Target: TargetOwner, Effect: Handover, FixedDuration: true, Inject: stopNode},
+		{Name: "kill-all", Description: "all three killed for %v, started", Target: TargetOwner, Effect: UnboundedOutage, Duration: 3 * time.Second, Inject: killAllNodes},
+		{Name: "two-killed", Description: "the owner and another killed for %v, started", Target: TargetOwner, Effect: UnboundedOutage, Duration: 5 * time.Second, Inject: killNodeAndPeer},
 	}
 }
 
 func linkFaults() []Fault {
-	deaf := func(h *Host) error { return h.CutOneWay(Inbound) }
-	mute := func(h *Host) error { return h.CutOneWay(Outbound) }
-	lossy := func(h *Host) error { return h.Lossy(30) }
+	dropInbound := func(h *Host) error { return h.IsolateOneWay(Inbound) }
+	dropOutbound := func(h *Host) error { return h.IsolateOneWay(Outbound) }
+	lossy := func(h *Host) error { return h.SetLoss(30) }
 	return []Fault{
-		{Name: "partition", Text: "partitioned %v with a client, healed", At: Owner, Effect: TakeOver, Layer: PartitionLayer, Hold: 5 * time.Second, Do: partitioned},
-		{Name: "deaf", Text: "deaf %v", At: Owner, Effect: LateTakeOver, Layer: LinkLayer, Hold: 5 * time.Second, Do: atLink(deaf, (*Host).Mend)},
-		{Name: "mute", Text: "mute %v", At: Owner, Effect: TakeOver, Layer: LinkLayer, Hold: 5 * time.Second, Do: atLink(mute, (*Host).Mend)},
-		{Name: "flap", Text: "cable out and in, 8 times 60 ms", At: Owner, Effect: LateTakeOver, Layer: LinkLayer, Fixed: true, Do: flapped},
-		{Name: "lossy", Text: "30 % of frames lost each way for %v", At: Owner, Effect: Dark, Layer: LinkLayer, Hold: 5 * time.Second, Do: atLink(lossy, (*Host).Mend)},
+		{Name: "partition", Description: "partitioned %v with a client, healed", Target: TargetOwner, Effect: Takeover, Layer: PartitionLayer, Duration: 5 * time.Second, Inject: partitionNode},
+		{Name: "deaf", Description: "deaf %v", Target: TargetOwner, Effect: LateTakeover, Layer: LinkLayer, Duration: 5 * time.Second, Inject: injectOnLink(dropInbound, (*Host).ClearLoss)},
+		{Name: "mute", Description: "mute %v", Target: TargetOwner, Effect: Takeover, Layer: LinkLayer, Duration: 5 * time.Second, Inject: injectOnLink(dropOutbound, (*Host).ClearLoss)},
+		{Name: "flap", Description: "cable out and in, 8 times 60 ms", Target: TargetOwner, Effect: LateTakeover, Layer: LinkLayer, FixedDuration: true, Inject: flapLink},
+		{Name: "lossy", Description: "30 % of frames lost each way for %v", Target: TargetOwner, Effect: UnboundedOutage, Layer: LinkLayer, Duration: 5 * time.Second, Inject: injectOnLink(lossy, (*Host).ClearLoss)},
 	}
 }
 
 func commandFaults() []Fault {
 	return []Fault{
-		{Name: "release", Text: "release by hand", At: Owner, Effect: TakeOver, Layer: CommandLayer, Do: released},
-		{Name: "release-frozen", Text: "release by hand while frozen", At: Owner, Effect: TakeOver, Hold: 500 * time.Millisecond, Do: releasedFrozen},
+		{Name: "release", Description: "release by hand", Target: TargetOwner, Effect: Takeover, Layer: CommandLayer, Inject: releaseManually},
+		{Name: "release-frozen", Description: "release by hand while frozen", Target: TargetOwner, Effect: Takeover, Duration: 500 * time.Millisecond, Inject: releaseWhileFrozen},
 	}
 }
 
 func pairFaults() []Fault {
 	return []Fault{
-		{Name: "pair", Text: "one pair cut for %v", At: Owner, Effect: Unnoticed, Layer: PairLayer, Hold: 5 * time.Second, Do: unheard(true, true)},
-		{Name: "pair-from", Text: "not heard by one other for %v", At: Owner, Effect: Unnoticed, Layer: PairLayer, Hold: 5 * time.Second, Do: unheard(true, false)},
-		{Name: "pair-to", Text: "deaf to one other for %v", At: Owner, Effect: Unnoticed, Layer: PairLayer, Hold: 5 * time.Second, Do: unheard(false, true)},
+		{Name: "pair", Description: "one pair cut for %v", Target: TargetOwner, Effect: NoOutage, Layer: PairLayer, Duration: 5 * time.Second, Inject: blockPair(true, true)},
+		{Name: "pair-from", Description: "not heard by one other for %v", Target: TargetOwner, Effect: NoOutage, Layer: PairLayer, Duration: 5 * time.Second, Inject: blockPair(true, false)},
+		{Name: "pair-to", Description: "deaf to one other for %v", Target: TargetOwner, Effect: NoOutage, Layer: PairLayer, Duration: 5 * time.Second, Inject: blockPair(false, true)},
 	}
 }
 
 // leaderFaults are done to a leader that is not the owner.
 func leaderFaults() (out []Fault) {
 	for _, f := range append(processFaults()[:4], linkFaults()[1:3]...) {
-		f.Name, f.Text = "leader-"+f.Name, "leader: "+f.Text
-		f.At, f.Effect, f.Layer, f.Shown = Leader, Unnoticed, 0, false
+		f.Name, f.Description = "leader-"+f.Name, "leader: "+f.Description
+		f.Target, f.Effect, f.Layer, f.InDemo = TargetLeader, NoOutage, 0, false
 		out = append(out, f)
 	}
 	return out
@@ -102,58 +102,58 @@ func leaderFaults() (out []Fault) {
 
 func clockFaults() []Fault {
 	return []Fault{
-		{Name: "wall-step", Text: "time of day stepped 400 days ahead for %v, then back", At: Owner, Effect: Unnoticed, Layer: ProcessLayer, Hold: 5 * time.Second, Do: steppedWall},
-		{Name: "wall-kill", Text: "time of day stepped 400 days at all, ahead and back; kill -9", At: Owner, Effect: TakeOver, Hold: 3 * time.Second,
-			Do: wallsThenKilled, Check: wallsLogged},
+		{Name: "wall-step", Description: "time of day stepped 400 days ahead for %v, then back", Target: TargetOwner, Effect: NoOutage, Layer: ProcessLayer, Duration: 5 * time.Second, Inject: stepNodeClock},
+		{Name: "wall-kill", Description: "time of day stepped 400 days at all, ahead and back; kill -9", Target: TargetOwner, Effect: Takeover, Duration: 3 * time.Second,
+			Inject: stepClocksAndKill, Verify: verifyClockStepLogged},
 	}
 }
 
 func loadFaults() []Fault {
 	return []Fault{
-		{Name: "starve", Text: "busy loops, 2 to a processor, for %v", At: Owner, Effect: Unnoticed, Layer: LoadLayer, Hold: 5 * time.Second, Do: starved},
-		{Name: "starve-kill", Text: "starved, and kill -9", At: Owner, Effect: TakeOver, Hold: 3 * time.Second, Do: starvedAnd(killed)},
-		{Name: "starve-cut", Text: "starved, and cut %v", At: Owner, Effect: TakeOver, Hold: 5 * time.Second, Do: starvedAnd(atLink((*Host).Cut, (*Host).Mend))},
+		{Name: "starve", Description: "busy loops, 2 to a processor, for %v", Target: TargetOwner, Effect: NoOutage, Layer: LoadLayer, Duration: 5 * time.Second, Inject: injectCPULoad},
+		{Name: "starve-kill", Description: "starved, and kill -9", Target: TargetOwner, Effect: Takeover, Duration: 3 * time.Second, Inject: underCPULoad(killNode)},
+		{Name: "starve-cut", Description: "starved, and cut %v", Target: TargetOwner, Effect: Takeover, Duration: 5 * time.Second, Inject: underCPULoad(injectOnLink((*Host).Isolate, (*Host).ClearLoss))},
 	}
 }
 
-func killed(_ context.Context, k *Case) (func() error, error) {
-	return k.Node.Start, k.Node.proc.Kill()
+func killNode(_ context.Context, inj *Injection) (func() error, error) {
+	return inj.Node.Start, inj.Node.proc.Kill()
 }
 
-func frozen(_ context.Context, k *Case) (func() error, error) {
-	p := k.Node.proc
+func freezeNode(_ context.Context, inj *Injection) (func() error, error) {
+	p := inj.Node.proc
 	return p.Thaw, p.Freeze()
 }
 
-func stopped(_ context.Context, k *Case) (func() error, error) {
-	return k.Node.Start, k.Node.proc.Stop(stopLimit)
+func stopNode(_ context.Context, inj *Injection) (func() error, error) {
+	return inj.Node.Start, inj.Node.proc.Stop(stopTimeout)
 }
 
 // moved has the group moved to the peer. One that was stopped and started just now is
 // refused until everybody has heard of its new life.
-func moved(ctx context.Context, k *Case) (func() error, error) {
-	deadline := Now().Add(moveLimit)
+func moveToPeer(ctx context.Context, inj *Injection) (func() error, error) {
+	deadline := Now().Add(moveRetryTimeout)
 	for {
-		err := k.Cluster.Move(ctx, k.Node, k.Peer)
+		err := inj.Cluster.Move(ctx, inj.Node, inj.Peer)
 		if err == nil || Now() > deadline {
 			return nil, err
 		}
-		if serr := Sleep(ctx, pollEvery); serr != nil {
+		if serr := Sleep(ctx, pollInterval); serr != nil {
 			return nil, errors.Join(serr, err)
 		}
 	}
 }
 
-func allKilled(_ context.Context, k *Case) (func() error, error) {
-	errs := make([]error, len(k.Cluster.Nodes))
+func killAllNodes(_ context.Context, inj *Injection) (func() error, error) {
+	errs := make([]error, len(inj.Cluster.Nodes))
 	var wg sync.WaitGroup
-	for i, n := range k.Cluster.Nodes {
+	for i, n := range inj.Cluster.Nodes {
 		wg.Go(func() { errs[i] = n.proc.Kill() })
 	}
 	wg.Wait()
 	return func() error {
 		var errs []error
-		for _, n := range k.Cluster.Nodes {
+		for _, n := range inj.Cluster.Nodes {
 			errs = append(errs, n.Start())
 		}
 		return errors.Join(errs...)
@@ -161,28 +161,28 @@ func allKilled(_ context.Context, k *Case) (func() error, error) {
 }
 
 // twoKilled leaves one node alive, which is no majority.
-func twoKilled(_ context.Context, k *Case) (func() error, error) {
-	start := func() error { return errors.Join(k.Node.Start(), k.Peer.Start()) }
-	return start, errors.Join(k.Node.proc.Kill(), k.Peer.proc.Kill())
+func killNodeAndPeer(_ context.Context, inj *Injection) (func() error, error) {
+	start := func() error { return errors.Join(inj.Node.Start(), inj.Peer.Start()) }
+	return start, errors.Join(inj.Node.proc.Kill(), inj.Peer.proc.Kill())
 }
 
 // atLink makes a doing of what is done to a host's cable.
-func atLink(do, undo func(*Host) error) doing {
-	return func(_ context.Context, k *Case) (func() error, error) {
-		return func() error { return undo(k.Node.Host) }, do(k.Node.Host)
+func injectOnLink(do, undo func(*Host) error) injectFunc {
+	return func(_ context.Context, inj *Injection) (func() error, error) {
+		return func() error { return undo(inj.Node.Host) }, do(inj.Node.Host)
 	}
 }
 
-func partitioned(_ context.Context, k *Case) (func() error, error) {
-	l := k.Cluster.Lab
-	return l.Heal, l.Partition(k.Node.Host, k.Cluster.Inside)
+func partitionNode(_ context.Context, inj *Injection) (func() error, error) {
+	l := inj.Cluster.Lab
+	return l.Heal, l.Partition(inj.Node.Host, inj.Cluster.Inside)
 }
 
-func flapped(ctx context.Context, k *Case) (func() error, error) {
+func flapLink(ctx context.Context, inj *Injection) (func() error, error) {
 	const times, length = 8, 60 * time.Millisecond
-	h := k.Node.Host
+	h := inj.Node.Host
 	for range times {
-		err := h.Pull()
+		err := h.Unplug()
 		if err == nil {
 			err = Sleep(ctx, length)
 		}
@@ -197,19 +197,19 @@ func flapped(ctx context.Context, k *Case) (func() error, error) {
 }
 
 // released has the daemon let go by hand. The command is to succeed.
-func released(ctx context.Context, k *Case) (func() error, error) {
-	_, err := k.release(ctx)
+func releaseManually(ctx context.Context, inj *Injection) (func() error, error) {
+	_, err := inj.runRelease(ctx)
 	return nil, err
 }
 
 // releasedFrozen calls the same while the daemon cannot answer: it is to refuse, and to
 // leave the daemon's fence alone.
-func releasedFrozen(ctx context.Context, k *Case) (func() error, error) {
-	p := k.Node.proc
+func releaseWhileFrozen(ctx context.Context, inj *Injection) (func() error, error) {
+	p := inj.Node.proc
 	if err := p.Freeze(); err != nil {
 		return nil, err
 	}
-	out, err := k.release(ctx)
+	out, err := inj.runRelease(ctx)
 	if err == nil {
 		return p.Thaw, fmt.Errorf("quorate release succeeded beside a frozen daemon: %s", out)
 	}
@@ -220,19 +220,19 @@ func releasedFrozen(ctx context.Context, k *Case) (func() error, error) {
 }
 
 // release calls quorate release on the node's host.
-func (k *Case) release(ctx context.Context) ([]byte, error) {
-	return quorateIn(ctx, k.Node.Host, k.Node.binary, "release", "--config", k.Node.Config)
+func (inj *Injection) runRelease(ctx context.Context) ([]byte, error) {
+	return runCLIOn(ctx, inj.Node.Host, inj.Node.binary, "release", "--config", inj.Node.Config)
 }
 
 // unheard cuts the way from the node to its peer, the way back, or both.
-func unheard(there, back bool) doing {
-	return func(_ context.Context, k *Case) (func() error, error) {
+func blockPair(toPeer, fromPeer bool) injectFunc {
+	return func(_ context.Context, inj *Injection) (func() error, error) {
 		var pairs [][2]*Host
-		if there {
-			pairs = append(pairs, [2]*Host{k.Node.Host, k.Peer.Host})
+		if toPeer {
+			pairs = append(pairs, [2]*Host{inj.Node.Host, inj.Peer.Host})
 		}
-		if back {
-			pairs = append(pairs, [2]*Host{k.Peer.Host, k.Node.Host})
+		if fromPeer {
+			pairs = append(pairs, [2]*Host{inj.Peer.Host, inj.Node.Host})
 		}
 		each := func(f func(a, b *Host) error) error {
 			var errs []error
@@ -241,39 +241,39 @@ func unheard(there, back bool) doing {
 			}
 			return errors.Join(errs...)
 		}
-		l := k.Cluster.Lab
+		l := inj.Cluster.Lab
 		return func() error { return each(l.Unblock) }, each(l.Block)
 	}
 }
 
-func steppedWall(_ context.Context, k *Case) (func() error, error) {
-	p := k.Node.proc
-	return func() error { return p.StepWall(-dayAndMore) }, p.StepWall(dayAndMore)
+func stepNodeClock(_ context.Context, inj *Injection) (func() error, error) {
+	p := inj.Node.proc
+	return func() error { return p.StepWallClock(-wallClockStep) }, p.StepWallClock(wallClockStep)
 }
 
 // wallsThenKilled steps one node ahead and the others back, then kills the owner, so
 // that all that follows is decided by nodes of different days.
-func wallsThenKilled(ctx context.Context, k *Case) (func() error, error) {
-	step := -dayAndMore
-	for _, n := range k.Cluster.Nodes {
-		if n == k.Node {
+func stepClocksAndKill(ctx context.Context, inj *Injection) (func() error, error) {
+	step := -wallClockStep
+	for _, n := range inj.Cluster.Nodes {
+		if n == inj.Node {
 			continue
 		}
-		if err := n.proc.StepWall(step); err != nil {
+		if err := n.proc.StepWallClock(step); err != nil {
 			return nil, err
 		}
-		step = dayAndMore
+		step = wallClockStep
 	}
-	if err := k.Node.proc.StepWall(dayAndMore); err != nil {
+	if err := inj.Node.proc.StepWallClock(wallClockStep); err != nil {
 		return nil, err
 	}
-	back, err := killed(ctx, k)
+	restart, err := killNode(ctx, inj)
 	return func() error { // steps are undone by a second one the other way
-		errs := []error{back()}
-		step := dayAndMore
-		for _, n := range k.Cluster.Nodes {
-			if n != k.Node {
-				errs = append(errs, n.proc.StepWall(step))
+		errs := []error{restart()}
+		step := wallClockStep
+		for _, n := range inj.Cluster.Nodes {
+			if n != inj.Node {
+				errs = append(errs, n.proc.StepWallClock(step))
 				step = -step
 			}
 		}
@@ -283,12 +283,12 @@ func wallsThenKilled(ctx context.Context, k *Case) (func() error, error) {
 
 // wallsLogged looks whether the daemons took the stepped time for the time: each line of
 // their logs begins with it.
-func wallsLogged(_ context.Context, k *Case) error {
-	ahead := "time=" + time.Now().Add(dayAndMore).Format("2006-01-")
-	back := "time=" + time.Now().Add(-dayAndMore).Format("2006-01-")
+func verifyClockStepLogged(_ context.Context, inj *Injection) error {
+	ahead := "time=" + time.Now().Add(wallClockStep).Format("2006-01-")
+	back := "time=" + time.Now().Add(-wallClockStep).Format("2006-01-")
 	var all strings.Builder
-	for _, n := range k.Cluster.Nodes {
-		text, err := k.logged(n)
+	for _, n := range inj.Cluster.Nodes {
+		text, err := inj.logSinceStart(n)
 		if err != nil {
 			return err
 		}
@@ -301,8 +301,8 @@ func wallsLogged(_ context.Context, k *Case) error {
 	return nil
 }
 
-func starved(_ context.Context, k *Case) (func() error, error) {
-	ld, err := k.Cluster.Lab.Starve()
+func injectCPULoad(_ context.Context, inj *Injection) (func() error, error) {
+	ld, err := inj.Cluster.Lab.StartCPULoad()
 	if err != nil {
 		return nil, err
 	}
@@ -310,17 +310,17 @@ func starved(_ context.Context, k *Case) (func() error, error) {
 }
 
 // starvedAnd does something on a machine that was starved a while before.
-func starvedAnd(do doing) doing {
-	return func(ctx context.Context, k *Case) (func() error, error) {
-		fed, err := starved(ctx, k)
+func underCPULoad(inject injectFunc) injectFunc {
+	return func(ctx context.Context, inj *Injection) (func() error, error) {
+		stopLoad, err := injectCPULoad(ctx, inj)
 		if err != nil {
 			return nil, err
 		}
 		err = Sleep(ctx, 300*time.Millisecond)
 		if err != nil {
-			return nil, errors.Join(err, fed())
+			return nil, errors.Join(err, stopLoad())
 		}
-		undo, err := do(ctx, k)
-		return func() error { return errors.Join(undo(), fed()) }, err
+		undo, err := inject(ctx, inj)
+		return func() error { return errors.Join(undo(), stopLoad()) }, err
 	}
 }

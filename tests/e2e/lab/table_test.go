@@ -40,9 +40,9 @@ func TestFaults(t *testing.T) {
 		t.Skip("SKIPPED: keepalived is not installed (apt-get install keepalived)")
 	}
 	usual := ClusterOptions{
-		IPv6: true, Keepalived: true, Inside: true, Stable: 500 * time.Millisecond,
+		IPv6: true, Keepalived: true, InsideProbe: true, StablePeriod: 500 * time.Millisecond,
 		// When all nodes are down a router beside them does right to take over, after three of these.
-		Interval: 5 * time.Second,
+		AdvertInterval: 5 * time.Second,
 	}
 	beside, alone := append(ownerLeads(usual).halves(), anotherLeads(usual), lifetimeFence(usual)), squeezed(usual)
 	all := newResults(append(slices.Clone(beside), alone)...)
@@ -64,30 +64,30 @@ func TestFaults(t *testing.T) {
 // Every fault is complete, and the demo's six are among them.
 func TestTable(t *testing.T) {
 	names := map[string]bool{}
-	for _, f := range append(Table(), Squeezes()...) {
+	for _, f := range append(FaultTable(), ResourceFaults()...) {
 		if names[f.Name] {
 			t.Errorf("two faults are called %s", f.Name)
 		}
 		names[f.Name] = true
-		if f.Text == "" || f.At < Owner || f.At > Leader || f.Effect < Unnoticed || f.Effect > Dark || f.Do == nil {
+		if f.Description == "" || f.Target < TargetOwner || f.Target > TargetLeader || f.Effect < NoOutage || f.Effect > UnboundedOutage || f.Inject == nil {
 			t.Errorf("fault %s lacks something: %+v", f.Name, f)
 		}
-		if f.Fixed && f.Lasting(time.Hour).Hold == time.Hour {
+		if f.FixedDuration && f.WithDuration(time.Hour).Duration == time.Hour {
 			t.Errorf("fault %s is of a fixed length, and has another", f.Name)
 		}
-		if f.Layer != 0 && f.At != Owner {
-			t.Errorf("fault %s is done to the %v, and is to be done to any node beside others", f.Name, f.At)
+		if f.Layer != 0 && f.Target != TargetOwner {
+			t.Errorf("fault %s is done to the %v, and is to be done to any node beside others", f.Name, f.Target)
 		}
 	}
 	var shown []string
-	for _, f := range Faults() {
+	for _, f := range DemoFaults() {
 		shown = append(shown, f.Title())
 	}
 	want := []string{"kill -9", "frozen 5 s, thawed", "cut 5 s, mended", "cable out 5 s, in", "clean stop, restart", "planned move"}
 	if !slices.Equal(shown, want) {
 		t.Errorf("the demo shows %q, want %q", shown, want)
 	}
-	if f, ok := Named("freeze"); !ok || f.Lasting(750*time.Millisecond).Title() != "frozen 750 ms, thawed" {
+	if f, ok := FaultByName("freeze"); !ok || f.WithDuration(750*time.Millisecond).Title() != "frozen 750 ms, thawed" {
 		t.Errorf("freeze is %+v, %v", f, ok)
 	}
 }
@@ -95,8 +95,8 @@ func TestTable(t *testing.T) {
 // ownerLeads and anotherLeads share the doings of a fault.
 func ownerLeads(opt ClusterOptions) lane {
 	l := lane{name: "owner_leads", opt: opt}
-	for _, f := range Table() {
-		if f.At == Owner && f.Layer != LoadLayer && !strings.HasPrefix(f.Name, "starve-") {
+	for _, f := range FaultTable() {
+		if f.Target == TargetOwner && f.Layer != LoadLayer && !strings.HasPrefix(f.Name, "starve-") {
 			l.add(f, (*runs+1)/2, true)
 		}
 	}
@@ -116,8 +116,8 @@ func anotherLeads(opt ClusterOptions) lane {
 	for _, f := range ownerLeads(opt).faults {
 		l.add(f.Fault, *runs/2, false)
 	}
-	for _, f := range Table() {
-		if f.At == Leader {
+	for _, f := range FaultTable() {
+		if f.Target == TargetLeader {
 			l.add(f, *runs, false)
 		}
 	}
@@ -129,34 +129,34 @@ func lifetimeFence(opt ClusterOptions) lane {
 	opt.Fence, opt.Lease = "lifetime", 3*time.Second
 	l := lane{name: "lifetime", opt: opt}
 	for _, name := range []string{"kill", "cut", "stop", "move"} {
-		f, _ := Named(name)
-		f.Text = "fence: lifetime; " + f.Text
+		f, _ := FaultByName(name)
+		f.Description = "fence: lifetime; " + f.Description
 		l.add(f, *runs, true)
 		hold := 2 * opt.Lease
-		if f.Effect == HandOver { // no lease is waited for
+		if f.Effect == Handover { // no lease is waited for
 			hold = time.Second
 		}
-		l.faults[len(l.faults)-1].Fault = f.Lasting(hold)
+		l.faults[len(l.faults)-1].Fault = f.WithDuration(hold)
 	}
 	return l
 }
 
 func squeezed(opt ClusterOptions) lane {
-	opt.Disks, opt.Memory = true, true
+	opt.Disks, opt.MemoryCgroups = true, true
 	l := lane{name: "squeezed", opt: opt}
-	for _, f := range append(loadFaults(), Squeezes()...) {
-		l.add(f, *runs, f.At != Leader)
+	for _, f := range append(loadFaults(), ResourceFaults()...) {
+		l.add(f, *runs, f.Target != TargetLeader)
 		last := &l.faults[len(l.faults)-1]
-		last.also = f.At == Owner
-		if f.Effect == Unnoticed { // what is not to be noticed has to last
-			last.Fault = f.Lasting(2 * time.Second)
+		last.also = f.Target == TargetOwner
+		if f.Effect == NoOutage { // what is not to be noticed has to last
+			last.Fault = f.WithDuration(2 * time.Second)
 		}
 	}
 	return l
 }
 
 func (l *lane) add(f Fault, times int, leads bool) {
-	f = f.Lasting(lastingLeases * cmp.Or(l.opt.Lease, 250*time.Millisecond))
+	f = f.WithDuration(lastingLeases * cmp.Or(l.opt.Lease, 250*time.Millisecond))
 	l.faults = append(l.faults, laneFault{Fault: f, times: times, leads: leads})
 }
 
@@ -168,8 +168,8 @@ func (l lane) run(t *testing.T, all *results) {
 		t.Run(fmt.Sprintf("round_%d", n+1), func(t *testing.T) { well = l.round(t, c, n, all) })
 	}
 	v := need(c.Judge(0, Now()))(t)
-	if v.TwoOwners != 0 || v.Left {
-		t.Errorf("from start to end: %v with two owners at %v, keepalived left Backup: %v", v.TwoOwners, v.Overlaps, v.Left)
+	if v.TwoOwners != 0 || v.KeepalivedActive {
+		t.Errorf("from start to end: %v with two owners at %v, keepalived left Backup: %v", v.TwoOwners, v.Overlaps, v.KeepalivedActive)
 	}
 	for _, n := range c.Nodes {
 		noPanic(t, n.proc)
@@ -185,11 +185,11 @@ func (l lane) round(t *testing.T, c *Cluster, n int, all *results) (well bool) {
 		}
 		well = true
 		t.Run(f.Name, func(t *testing.T) {
-			if err := c.Possible(f.Fault); err != nil {
+			if err := c.CheckSupported(f.Fault); err != nil {
 				t.Skip("SKIPPED: ", err)
 			}
 			well = false
-			must(t, c.Arrange(t.Context(), f.leads != (f.also && n%2 == 1)))
+			must(t, c.ArrangeOwner(t.Context(), f.leads != (f.also && n%2 == 1)))
 			row, err := testFault(t, c, f.Fault)
 			if err == nil {
 				all.add(row)
@@ -209,12 +209,12 @@ func (l lane) cluster(t *testing.T) *Cluster {
 	path := need(buildQuorate())(t)
 	l.opt.Binary, l.opt.Nice = path, PackagedNice
 	for {
-		c, err := StartCluster(t.Context(), For(t), l.opt)
+		c, err := StartCluster(t.Context(), NewForTest(t), l.opt)
 		switch {
 		case errors.Is(err, ErrNoDisks) && l.opt.Disks:
 			l.opt.Disks = false
-		case errors.Is(err, ErrNoMemoryGroups) && l.opt.Memory:
-			l.opt.Memory = false
+		case errors.Is(err, ErrNoMemoryCgroups) && l.opt.MemoryCgroups:
+			l.opt.MemoryCgroups = false
 		default:
 			must(t, err)
 			return c
@@ -227,12 +227,12 @@ func (l lane) cluster(t *testing.T) *Cluster {
 type results struct {
 	mu    sync.Mutex
 	order []string
-	rows  map[string][]Row
+	rows  map[string][]FaultResult
 }
 
 // newResults has a line for every fault of the lanes, in their order.
 func newResults(lanes ...lane) *results {
-	r := &results{rows: map[string][]Row{}}
+	r := &results{rows: map[string][]FaultResult{}}
 	for _, l := range lanes {
 		for _, f := range l.faults {
 			if !slices.Contains(r.order, f.Title()) {
@@ -243,7 +243,7 @@ func newResults(lanes ...lane) *results {
 	return r
 }
 
-func (r *results) add(row Row) {
+func (r *results) add(row FaultResult) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rows[row.Fault] = append(r.rows[row.Fault], row)
@@ -256,8 +256,8 @@ func (r *results) lateness() time.Duration {
 	var late []time.Duration
 	for _, rows := range r.rows {
 		for _, row := range rows {
-			if row.Bound != 0 {
-				late = append(late, max(row.Outage(), row.Verdict.ClientOutage)-row.Bound)
+			if row.MaxOutage != 0 {
+				late = append(late, max(row.Outage(), row.Verdict.ClientOutage)-row.MaxOutage)
 			}
 		}
 	}
@@ -286,7 +286,7 @@ func (r *results) markdown() string {
 	return b.String()
 }
 
-func summary(fault string, rows []Row) string {
+func summary(fault string, rows []FaultResult) string {
 	var outages []time.Duration
 	var two time.Duration
 	changed, left := 0, false
@@ -296,7 +296,7 @@ func summary(fault string, rows []Row) string {
 		if len(r.Verdict.Owners) > 1 {
 			changed++
 		}
-		left = left || r.Verdict.Left
+		left = left || r.Verdict.KeepalivedActive
 	}
 	if two > 0 {
 		fault += ": **two owners for " + millis(two) + "**"
@@ -305,8 +305,8 @@ func summary(fault string, rows []Row) string {
 		fault += ": **keepalived left Backup**"
 	}
 	bound := "none"
-	if rows[0].Bound != 0 {
-		bound = millis(rows[0].Bound)
+	if rows[0].MaxOutage != 0 {
+		bound = millis(rows[0].MaxOutage)
 	}
 	slices.Sort(outages)
 	return fmt.Sprintf("| %s | %s | %s | %s | %d of %d |", fault,
@@ -319,10 +319,10 @@ func millis(d time.Duration) string {
 
 // A row says that there were two owners, or that keepalived took over, only where it was so.
 func TestSummary(t *testing.T) {
-	well := Row{Bound: 400 * time.Millisecond, Verdict: Verdict{Outage: 10 * time.Millisecond, Owners: []string{"n1", "n2"}}}
+	well := FaultResult{MaxOutage: 400 * time.Millisecond, Verdict: Verdict{Outage: 10 * time.Millisecond, Owners: []string{"n1", "n2"}}}
 	bad := well
-	bad.Verdict.TwoOwners, bad.Verdict.Left = 7*time.Millisecond, true
-	for want, rows := range map[string][]Row{
+	bad.Verdict.TwoOwners, bad.Verdict.KeepalivedActive = 7*time.Millisecond, true
+	for want, rows := range map[string][]FaultResult{
 		"| kill -9 | 10 ms | 10 ms | 400 ms | 2 of 2 |":                                                      {well, well},
 		"| kill -9: **two owners for 7 ms**: **keepalived left Backup** | 10 ms | 10 ms | 400 ms | 2 of 2 |": {well, bad},
 	} {

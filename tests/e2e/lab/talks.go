@@ -41,29 +41,29 @@ func (h *Host) ServeTCP() error {
 }
 
 // Talks are open connections. Over each of them bytes go there and back, which is checked.
-type Talks struct {
-	wg     sync.WaitGroup
-	conns  []net.Conn
-	over   atomic.Bool
-	Passed atomic.Int64 // bytes that came back right
+type TCPStreams struct {
+	wg          sync.WaitGroup
+	conns       []net.Conn
+	closing     atomic.Bool
+	BytesEchoed atomic.Int64 // bytes that came back right
 
 	mu     sync.Mutex
-	Broken []error
+	Errors []error
 }
 
 // MovedWhileTalking is a planned move during a transfer that is checked. The group must have keep_connections, and the transfer goes on.
-func MovedWhileTalking() Fault {
-	return Fault{Name: "move-talking", Text: "planned move, a transfer goes on", At: Owner, Effect: HandOver, Layer: CommandLayer, Hold: 2 * time.Second,
-		Do: func(ctx context.Context, k *Case) (func() error, error) {
-			talks, err := k.Cluster.Talk(1, 1<<16, 0)
+func MoveDuringTransfer() Fault {
+	return Fault{Name: "move-talking", Description: "planned move, a transfer goes on", Target: TargetOwner, Effect: Handover, Layer: CommandLayer, Duration: 2 * time.Second,
+		Inject: func(ctx context.Context, inj *Injection) (func() error, error) {
+			streams, err := inj.Cluster.StartStreams(1, 1<<16, 0)
 			if err != nil {
 				return nil, err
 			}
-			_, err = moved(ctx, k)
-			before := talks.Passed.Load()
+			_, err = moveToPeer(ctx, inj)
+			before := streams.BytesEchoed.Load()
 			return func() error {
-				after := talks.Passed.Load()
-				if err := talks.End(); err != nil || after > before {
+				after := streams.BytesEchoed.Load()
+				if err := streams.Close(); err != nil || after > before {
 					return err
 				}
 				return errors.New("nothing has passed since the move")
@@ -72,40 +72,40 @@ func MovedWhileTalking() Fault {
 }
 
 // Talk has the cluster's client open connections: see [Host.Talk].
-func (c *Cluster) Talk(each, size int, every time.Duration) (*Talks, error) {
-	return c.Client.host.Talk(c.vipAddrs(), each, size, every)
+func (c *Cluster) StartStreams(perAddr, size int, interval time.Duration) (*TCPStreams, error) {
+	return c.Client.host.StartStreams(c.vipAddrs(), perAddr, size, interval)
 }
 
 // Talk opens so many connections to each address, and sends a block of that size over each of them again and again.
-func (h *Host) Talk(to []netip.Addr, each, size int, every time.Duration) (*Talks, error) {
-	t := &Talks{}
+func (h *Host) StartStreams(to []netip.Addr, perAddr, size int, interval time.Duration) (*TCPStreams, error) {
+	s := &TCPStreams{}
 	err := h.Do(func() error {
-		for i := range each * len(to) {
+		for i := range perAddr * len(to) {
 			c, err := net.DialTimeout("tcp", netip.AddrPortFrom(to[i%len(to)], EchoPort).String(), 10*time.Second)
 			if err != nil {
 				return fmt.Errorf("connection %d: %w", i, err)
 			}
-			t.conns = append(t.conns, c)
+			s.conns = append(s.conns, c)
 		}
 		return nil
 	})
 	if err != nil {
-		return t, errors.Join(err, t.End())
+		return s, errors.Join(err, s.Close())
 	}
-	for _, c := range t.conns {
-		t.wg.Go(func() {
-			if err := t.talk(c, size, every); !t.over.Load() {
-				t.mu.Lock()
-				defer t.mu.Unlock()
-				t.Broken = append(t.Broken, err)
+	for _, c := range s.conns {
+		s.wg.Go(func() {
+			if err := s.echoLoop(c, size, interval); !s.closing.Load() {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				s.Errors = append(s.Errors, err)
 			}
 		})
 	}
-	return t, nil
+	return s, nil
 }
 
 // talk returns why the connection has ended.
-func (t *Talks) talk(c net.Conn, size int, every time.Duration) error {
+func (s *TCPStreams) echoLoop(c net.Conn, size int, interval time.Duration) error {
 	block, back := make([]byte, size), make([]byte, size)
 	for n := byte(1); ; n++ {
 		for i := range block {
@@ -123,24 +123,24 @@ func (t *Talks) talk(c net.Conn, size int, every time.Duration) error {
 		if !bytes.Equal(block, back) {
 			return errors.New("other bytes came back")
 		}
-		t.Passed.Add(int64(size))
-		<-time.After(every)
+		s.BytesEchoed.Add(int64(size))
+		<-time.After(interval)
 	}
 }
 
 // Ended returns how many connections have ended.
-func (t *Talks) Ended() int {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.Broken)
+func (s *TCPStreams) NumFailed() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.Errors)
 }
 
 // End closes what is still open, and returns why the others have ended.
-func (t *Talks) End() error {
-	t.over.Store(true)
-	for _, c := range t.conns {
+func (s *TCPStreams) Close() error {
+	s.closing.Store(true)
+	for _, c := range s.conns {
 		_ = c.Close()
 	}
-	t.wg.Wait()
-	return errors.Join(t.Broken...)
+	s.wg.Wait()
+	return errors.Join(s.Errors...)
 }

@@ -19,23 +19,23 @@ func TestTry(t *testing.T) {
 	t.Parallel()
 	const six = "six"
 	c := formedCluster(t, ClusterOptions{
-		Groups: fmt.Sprintf("%s:\n  addresses: [2001:db8::201/64]\n  interface: eth0\n  vmac: true\n  vrrp: {id: 53}\n%s:\n  addresses: [%s/24]\n  interface: eth0\n",
+		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [2001:db8::201/64]\n  interface: eth0\n  vmac: true\n  vrrp: {id: 53}\n%s:\n  addresses: [%s/24]\n  interface: eth0\n",
 			six, sideGroup, sideVIP)})
 	t.Run("move", func(t *testing.T) {
-		eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) {
+		eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) {
 			owner := ownerOf(t, c)
-			r := c.tried(t, spoilt, c.Other(owner), 0, "--move", Group)
+			r := c.tried(t, spoilt, c.OtherNode(owner), 0, "--move", Group)
 			if now := ownerOf(t, c); now == owner || r.Owner != owner.Name || r.NewOwner != now.Name || r.NewOwner != r.Next || r.Event == nil || r.Event.Reason != "move" {
 				spoilt("%s owns the group, and the report says %+v", now.Name, r)
 			}
 		})
 	})
 	t.Run("kill", func(t *testing.T) {
-		eventually.Attempts(t, func(t *testing.T, spoilt eventually.Spoilt) {
+		eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) {
 			owner := ownerOf(t, c)
-			asker := c.Other(owner)
+			asker := c.OtherNode(owner)
 			r := c.tried(t, spoilt, asker, 0, "--kill", Group)
-			until(t, "the daemon is gone", eventually.More, func() bool { return !owner.proc.Running() })
+			until(t, "the daemon is gone", eventually.Slack, func() bool { return !owner.proc.Running() })
 			if g := groupOf(t, asker); g.Owner == owner.Name || r.NewOwner != g.Owner || r.Event == nil || r.Event.Phases == nil || r.Event.Phases.AnnouncedMS == nil {
 				spoilt("%s owns the group, and the report says %+v", g.Owner, r)
 			}
@@ -46,10 +46,10 @@ func TestTry(t *testing.T) {
 			before := groupOf(t, asker)
 			other := c.Node(before.Owner)
 			if other == asker {
-				other = c.Other(owner)
-				asker = c.without(owner).Other(other)
+				other = c.OtherNode(owner)
+				asker = c.without(owner).OtherNode(other)
 			}
-			until(t, owner.Name+" counts as lost", eventually.More, func() bool {
+			until(t, owner.Name+" counts as lost", eventually.Slack, func() bool {
 				return slices.ContainsFunc(status(t, asker).Members, func(m StatusMember) bool { return m.Name == owner.Name && !m.Alive })
 			})
 			for _, fault := range []string{"--kill", "--move"} {
@@ -68,7 +68,7 @@ func TestTry(t *testing.T) {
 	t.Run("by IPv6, with a virtual MAC", func(t *testing.T) {
 		asker := c.Nodes[0]
 		r := c.trying(t, asker, 0, "--move", six)
-		if v, _ := status(t, asker).vip(six); v.Owner != r.NewOwner || r.NewOwner == r.Owner || r.TwoOwnersMS != 0 || len(r.Notes) != 1 || r.Answered == 0 {
+		if v, _ := status(t, asker).groupByName(six); v.Owner != r.NewOwner || r.NewOwner == r.Owner || r.TwoOwnersMS != 0 || len(r.Notes) != 1 || r.Answered == 0 {
 			t.Errorf("%s owns the group, and the report says %+v", v.Owner, r)
 		}
 	})
@@ -102,7 +102,7 @@ func (c *Cluster) trying(t *testing.T, from *Node, want int, args ...string) (r 
 	if i < 0 || json.Unmarshal([]byte(out[i:]), &r) != nil {
 		t.Fatalf("exit %d, no JSON in:\n%s", code, out)
 	}
-	t.Logf("%v: %s saw %g ms (at least %g, to within %g): %+v", Now().Sub(begun).Round(time.Millisecond), r.Probe, r.OutageMS, r.AtLeastMS, r.ResolutionMS, r)
+	t.Logf("%v: %s saw %g ms (at least %g, to within %g): %+v", Now().Sub(begun).Round(time.Millisecond), r.Probe, r.OutageMS, r.MinOutageMS, r.ResolutionMS, r)
 	if code != want || r.Passed != (want == 0) {
 		t.Errorf("exit %d, want %d:\n%s", code, want, out)
 	}
@@ -110,18 +110,18 @@ func (c *Cluster) trying(t *testing.T, from *Node, want int, args ...string) (r 
 }
 
 // tried is trying with the judge's group, and wants that the report agrees with the judge.
-func (c *Cluster) tried(t *testing.T, spoilt eventually.Spoilt, from *Node, want int, args ...string) api.TryReport {
+func (c *Cluster) tried(t *testing.T, spoilt eventually.RetryFunc, from *Node, want int, args ...string) api.TryReport {
 	t.Helper()
 	begun := Now()
 	r := c.trying(t, from, want, args...)
 	v := need(c.Judge(begun, Now()))(t)
-	t.Logf("the judge saw %v (blind for %v)", v.Outage.Round(time.Millisecond), v.Blind.Round(time.Millisecond))
+	t.Logf("the judge saw %v (blind for %v)", v.Outage.Round(time.Millisecond), v.ProbeGap.Round(time.Millisecond))
 	if v.TwoOwners != 0 || r.TwoOwnersMS != 0 {
 		t.Errorf("two owners for %v, and by the report for %g ms", v.TwoOwners, r.TwoOwnersMS)
 	}
 	const slack = 50 * time.Millisecond
 	seen, paused := time.Duration(r.OutageMS*float64(time.Millisecond)), time.Duration(r.ResolutionMS*float64(time.Millisecond))
-	if differ := time.Duration(math.Abs(float64(seen - v.Outage))); differ > slack+paused+v.Blind {
+	if differ := time.Duration(math.Abs(float64(seen - v.Outage))); differ > slack+paused+v.ProbeGap {
 		spoilt("it reports %v, and the judge saw %v", seen, v.Outage)
 	}
 	var nodes []string

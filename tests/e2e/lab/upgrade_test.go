@@ -42,7 +42,7 @@ func buildRelease(t *testing.T, commit string) string {
 // agreed waits until the cluster goes by what all its nodes understand.
 func agreed(t *testing.T, c *Cluster, level uint8) {
 	t.Helper()
-	until(t, "the cluster goes by what all understand", eventually.More, func() bool {
+	until(t, "the cluster goes by what all understand", eventually.Slack, func() bool {
 		return strings.Contains(command(t, c, c.Nodes[0], "members"), fmt.Sprintf("; level %d\n", level))
 	})
 }
@@ -82,7 +82,7 @@ func upgrade(t *testing.T, r release) {
 		healthy(t, c)
 		v := need(c.Judge(from, Now()))(t)
 		t.Logf("%s is replaced, the owner: %v; nobody answered for %v", n.Name, owned, max(v.Outage, v.Outage6, v.ClientOutage))
-		if bound := HandOver.Bound(0) + hiccup; max(v.Outage, v.Outage6, v.ClientOutage) > bound {
+		if bound := Handover.MaxOutage(0) + hiccup; max(v.Outage, v.Outage6, v.ClientOutage) > bound {
 			t.Errorf("nobody answered for %v, %v and %v, want what a planned move costs", v.Outage, v.Outage6, v.ClientOutage)
 		}
 	}
@@ -93,8 +93,8 @@ func upgrade(t *testing.T, r release) {
 			owner := ownerOf(t, c)
 			// A node that has just started does not know yet that it reaches the LAN. As long as there are nodes that
 			// do not know this reason, it says that a check fails.
-			until(t, "the other node can hold the group", eventually.More, func() bool {
-				err := c.Move(t.Context(), owner, c.Other(owner))
+			until(t, "the other node can hold the group", eventually.Slack, func() bool {
+				err := c.Move(t.Context(), owner, c.OtherNode(owner))
 				if err != nil && strings.Contains(err.Error(), "cannot hold group "+Group+": check-failed") {
 					return false
 				}
@@ -131,11 +131,11 @@ func upgrade(t *testing.T, r release) {
 	}
 
 	// From here there is no way back, and nothing goes on as if there were.
-	last := c.Other(ownerOf(t, c))
+	last := c.OtherNode(ownerOf(t, c))
 	must(t, last.proc.Stop(20*time.Second))
 	last.binary = old
 	must(t, last.Start())
-	until(t, "the release says that it is too old", eventually.More, func() bool {
+	until(t, "the release says that it is too old", eventually.Slack, func() bool {
 		return strings.Contains(output(t, last.proc), "a newer version of quorate wrote it: install that version here")
 	})
 	_ = last.proc.Stop(20 * time.Second) // it has ended by itself, or will

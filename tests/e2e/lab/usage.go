@@ -14,21 +14,21 @@ import (
 // Usage is what a daemon and its children have taken: processor time in all, how often a thread of theirs was given a processor for it, and
 // memory now.
 type Usage struct {
-	Processor time.Duration
-	Woken     int
-	Memory    int // bytes
-	At        Instant
+	CPUTime time.Duration
+	Wakeups int
+	Memory  int // bytes
+	At      Instant
 }
 
 // Share is how much of one processor, in percent, was taken from an earlier reading to this one.
-func (u Usage) Share(since Usage) float64 {
-	return 100 * float64(u.Processor-since.Processor) / float64(u.At.Sub(since.At))
+func (u Usage) CPUPercent(since Usage) float64 {
+	return 100 * float64(u.CPUTime-since.CPUTime) / float64(u.At.Sub(since.At))
 }
 
 // Wakes is how often in a second a thread was woken from an earlier reading to this one. On a busy machine it is more, since a thread that had to
 // make room counts once more.
-func (u Usage) Wakes(since Usage) float64 {
-	return float64(u.Woken-since.Woken) / u.At.Sub(since.At).Seconds()
+func (u Usage) WakeupsPerSecond(since Usage) float64 {
+	return float64(u.Wakeups-since.Wakeups) / u.At.Sub(since.At).Seconds()
 }
 
 // Usage reads it from /proc. The processor time is what the scheduler has measured for each
@@ -63,8 +63,8 @@ func (u *Usage) add(dir string) error {
 		if _, err := fmt.Sscan(string(text), &ran, &waited, &times); err != nil {
 			return fmt.Errorf("%s has %q: %w", thread, text, err)
 		}
-		u.Processor += ran
-		u.Woken += times
+		u.CPUTime += ran
+		u.Wakeups += times
 	}
 	text, err := os.ReadFile(filepath.Join(dir, "statm"))
 	if err != nil {

@@ -24,7 +24,7 @@ type Advert struct {
 }
 
 // A Holding is one observation that a host got (Held) or lost an address.
-type Holding struct {
+type AddressChange struct {
 	Host string     `json:"host"`
 	Addr netip.Addr `json:"addr"`
 	At   Instant    `json:"at"`
@@ -37,28 +37,28 @@ type Holding struct {
 // adverts the host sends, also those that a cut swallows, and when it holds which of
 // the watched addresses.
 type VRRPWatch struct {
-	host    *Host
-	capture *Capture
-	changes *os.File // where the kernel tells that an address has come or gone
-	cancel  chan struct{}
-	wg      sync.WaitGroup
-	once    sync.Once
+	host       *Host
+	capture    *Capture
+	addrEvents *os.File // where the kernel tells that an address has come or gone
+	cancel     chan struct{}
+	wg         sync.WaitGroup
+	once       sync.Once
 
-	mu       sync.Mutex
-	adverts  []Advert
-	holdings []Holding
-	err      error
+	mu          sync.Mutex
+	adverts     []Advert
+	addrChanges []AddressChange
+	err         error
 }
 
 // Watch starts a watch of the host for the given addresses. It ends with Close of the
 // watch or of the lab.
-func (h *Host) Watch(addrs ...netip.Addr) (*VRRPWatch, error) {
+func (h *Host) StartVRRPWatch(addrs ...netip.Addr) (*VRRPWatch, error) {
 	w := &VRRPWatch{host: h, cancel: make(chan struct{})}
 	filter, err := vrrpFilter()
 	if err != nil {
 		return nil, err
 	}
-	if w.capture, err = h.Capture(filter, w.take); err != nil {
+	if w.capture, err = h.Capture(filter, w.recordAdvert); err != nil {
 		return nil, err
 	}
 	err = h.Do(func() error {
@@ -66,14 +66,14 @@ func (h *Host) Watch(addrs ...netip.Addr) (*VRRPWatch, error) {
 		if err != nil {
 			return err
 		}
-		w.changes = os.NewFile(uintptr(fd), "netlink")
+		w.addrEvents = os.NewFile(uintptr(fd), "netlink")
 		return unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR})
 	})
 	h.lab.onClose(w.Close)
 	if err != nil {
 		return nil, fmt.Errorf("follow the addresses of %s: %w", h.Name, err)
 	}
-	w.wg.Go(func() { w.fail(w.follow(addrs)) })
+	w.wg.Go(func() { w.setErr(w.trackAddresses(addrs)) })
 	return w, nil
 }
 
@@ -107,7 +107,7 @@ func (w *VRRPWatch) Close() {
 	w.once.Do(func() {
 		close(w.cancel)
 		w.capture.Close()
-		_ = w.changes.Close() // ends follow
+		_ = w.addrEvents.Close() // ends follow
 		w.wg.Wait()
 	})
 }
@@ -121,20 +121,20 @@ func (w *VRRPWatch) Adverts(from, to Instant) []Advert {
 }
 
 // Holdings returns all changes so far.
-func (w *VRRPWatch) Holdings() []Holding {
+func (w *VRRPWatch) AddressChanges() []AddressChange {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.Clone(w.holdings)
+	return slices.Clone(w.addrChanges)
 }
 
 // Acted says whether in [from, to] the host sent an advert or held a watched address:
 // for a router that should have been Backup throughout, it left that state.
-func (w *VRRPWatch) Acted(from, to Instant) bool {
+func (w *VRRPWatch) WasActive(from, to Instant) bool {
 	if len(w.Adverts(from, to)) > 0 {
 		return true
 	}
 	held := map[netip.Addr]bool{}
-	for _, c := range w.Holdings() {
+	for _, c := range w.AddressChanges() {
 		if c.At > to {
 			break
 		}
@@ -158,7 +158,7 @@ func (w *VRRPWatch) Err() error {
 	return errors.Join(w.err, w.capture.Err())
 }
 
-func (w *VRRPWatch) fail(err error) {
+func (w *VRRPWatch) setErr(err error) {
 	select {
 	case <-w.cancel:
 		return
@@ -171,7 +171,7 @@ func (w *VRRPWatch) fail(err error) {
 	}
 }
 
-func (w *VRRPWatch) take(frame []byte, at Instant) {
+func (w *VRRPWatch) recordAdvert(frame []byte, at Instant) {
 	a, ok := parseAdvert(frame)
 	if !ok {
 		return
@@ -212,7 +212,7 @@ func parseAdvert(frame []byte) (Advert, bool) {
 }
 
 // follow looks at the host's addresses whenever they have changed, and returns why it cannot go on.
-func (w *VRRPWatch) follow(addrs []netip.Addr) error {
+func (w *VRRPWatch) trackAddresses(addrs []netip.Addr) error {
 	held := map[netip.Addr]bool{}
 	for {
 		list, err := w.host.Addresses()
@@ -226,15 +226,15 @@ func (w *VRRPWatch) follow(addrs []netip.Addr) error {
 				continue
 			}
 			held[addr] = i >= 0
-			change := Holding{Host: w.host.Name, Addr: addr, At: at, Held: i >= 0}
+			change := AddressChange{Host: w.host.Name, Addr: addr, At: at, Held: i >= 0}
 			if i >= 0 {
 				change.ValidLft = list[i].ValidLft
 			}
 			w.mu.Lock()
-			w.holdings = append(w.holdings, change)
+			w.addrChanges = append(w.addrChanges, change)
 			w.mu.Unlock()
 		}
-		if _, err := w.changes.Read(make([]byte, 1)); err != nil && !errors.Is(err, unix.ENOBUFS) { // too many changes are a change too
+		if _, err := w.addrEvents.Read(make([]byte, 1)); err != nil && !errors.Is(err, unix.ENOBUFS) { // too many changes are a change too
 			return err
 		}
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // ErrNoWallStep means that the time of day of a single process cannot be stepped here.
-var ErrNoWallStep = errors.New("the time of day of one process can be stepped on amd64 only")
+var ErrNoClockStep = errors.New("the time of day of one process can be stepped on amd64 only")
 
 // Stepping the machine's time of day would hit everybody on it. Programs read it
 // through a function that the kernel maps into each of them (vdso(7)), and a debugger
@@ -31,24 +31,24 @@ var ErrNoWallStep = errors.New("the time of day of one process can be stepped on
 //	1: ret
 //
 // so that one process finds its time of day stepped, and its other clocks as they were.
-var wallStub = []byte{0xb8, 0xe4, 0, 0, 0, 0x0f, 0x05, 0x85, 0xff, 0x75, 0x07, 0x48, 0x81, 0x06, 0, 0, 0, 0, 0xc3}
+var clockGettimeStub = []byte{0xb8, 0xe4, 0, 0, 0, 0x0f, 0x05, 0x85, 0xff, 0x75, 0x07, 0x48, 0x81, 0x06, 0, 0, 0, 0, 0xc3}
 
 // stepAt is where in the stub the step is, a signed number of 32 bits.
-const stepAt = 14
+const stubStepOffset = 14
 
 // StepWall moves the process's time of day, by whole seconds, for the rest of its life
 // or until it is stepped back. The process is stopped for a moment; it must not be
 // frozen otherwise meanwhile. With one that has ended there is nothing to do.
-func (p *Process) StepWall(by time.Duration) error {
+func (p *Process) StepWallClock(by time.Duration) error {
 	if runtime.GOARCH != "amd64" {
-		return ErrNoWallStep
+		return ErrNoClockStep
 	}
 	const tries = 20
 	for range tries {
 		if !p.Running() {
 			return nil
 		}
-		done, err := p.stepWall(int64(by / time.Second))
+		done, err := p.tryStepWallClock(int64(by / time.Second))
 		if err != nil {
 			return fmt.Errorf("step the time of day of %s: %w", p.Name, err)
 		}
@@ -60,12 +60,12 @@ func (p *Process) StepWall(by time.Duration) error {
 }
 
 // stepWall says false when a thread was just where it would have written.
-func (p *Process) stepWall(seconds int64) (done bool, err error) {
+func (p *Process) tryStepWallClock(seconds int64) (done bool, err error) {
 	if err := p.Freeze(); err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, p.Thaw()) }()
-	if err := p.stopped(); err != nil {
+	if err := p.waitStopped(); err != nil {
 		return false, err
 	}
 	start, err := vdsoStart(strconv.Itoa(p.Pid()))
@@ -76,41 +76,41 @@ func (p *Process) stepWall(seconds int64) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	at := start + offset
-	if busy, err := p.inside(at, at+uint64(len(wallStub))); err != nil || busy {
+	addr := start + offset
+	if busy, err := p.hasThreadIn(addr, addr+uint64(len(clockGettimeStub))); err != nil || busy {
 		return false, err
 	}
-	mem, err := os.OpenFile(p.proc("mem"), os.O_RDWR, 0)
+	mem, err := os.OpenFile(p.procPath("mem"), os.O_RDWR, 0)
 	if err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, mem.Close()) }()
-	code := bytes.Clone(wallStub)
-	was := make([]byte, len(code))
-	if _, err := mem.ReadAt(was, int64(at)); err != nil {
+	code := bytes.Clone(clockGettimeStub)
+	oldCode := make([]byte, len(code))
+	if _, err := mem.ReadAt(oldCode, int64(addr)); err != nil {
 		return false, err
 	}
-	if bytes.Equal(was[:stepAt], code[:stepAt]) { // it was stepped before
-		seconds += int64(int32(binary.LittleEndian.Uint32(was[stepAt:])))
+	if bytes.Equal(oldCode[:stubStepOffset], code[:stubStepOffset]) { // it was stepped before
+		seconds += int64(int32(binary.LittleEndian.Uint32(oldCode[stubStepOffset:])))
 	}
 	if seconds < math.MinInt32 || seconds > math.MaxInt32 {
 		return false, fmt.Errorf("%d seconds do not fit 32 bits", seconds)
 	}
-	binary.LittleEndian.PutUint32(code[stepAt:], uint32(int32(seconds)))
-	_, err = mem.WriteAt(code, int64(at))
+	binary.LittleEndian.PutUint32(code[stubStepOffset:], uint32(int32(seconds)))
+	_, err = mem.WriteAt(code, int64(addr))
 	return err == nil, err
 }
 
-func (p *Process) proc(name string) string {
+func (p *Process) procPath(name string) string {
 	return filepath.Join("/proc", strconv.Itoa(p.Pid()), name)
 }
 
 // stopped waits until every thread of a process that was sent SIGSTOP has stopped.
-func (p *Process) stopped() error {
+func (p *Process) waitStopped() error {
 	deadline := Now().Add(5 * time.Second)
 	for {
 		all := true
-		stats, err := filepath.Glob(p.proc("task/*/stat"))
+		stats, err := filepath.Glob(p.procPath("task/*/stat"))
 		if err != nil {
 			return err
 		}
@@ -133,8 +133,8 @@ func (p *Process) stopped() error {
 }
 
 // inside says whether a stopped thread stands in [from, to).
-func (p *Process) inside(from, to uint64) (bool, error) {
-	paths, err := filepath.Glob(p.proc("task/*/syscall"))
+func (p *Process) hasThreadIn(from, to uint64) (bool, error) {
+	paths, err := filepath.Glob(p.procPath("task/*/syscall"))
 	if err != nil {
 		return false, err
 	}
@@ -183,8 +183,8 @@ func clockGettimeOffset() (offset uint64, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, mem.Close()) }()
-	const most = 1 << 20 // bytes; the image is two pages
-	image, err := elf.NewFile(io.NewSectionReader(mem, int64(start), most))
+	const maxImageSize = 1 << 20 // bytes; the image is two pages
+	image, err := elf.NewFile(io.NewSectionReader(mem, int64(start), maxImageSize))
 	if err != nil {
 		return 0, err
 	}

@@ -47,5 +47,5 @@ func until(t *testing.T, what string, try func() error) {
 			t.Log(err)
 		}
 	}()
-	eventually.Until(t, what, 0, func() bool { err = try(); return err == nil })
+	eventually.True(t, what, 0, func() bool { err = try(); return err == nil })
 }

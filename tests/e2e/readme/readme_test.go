@@ -158,7 +158,7 @@ func TestCommands(t *testing.T) {
 	n.replace(t)
 
 	// The other way to begin asks nothing, and gives the same file.
-	alone := newHost(t, lab.For(t), 1, dist)
+	alone := newHost(t, lab.NewForTest(t), 1, dist)
 	i := slices.IndexFunc(p.inline, func(line string) bool { return strings.HasPrefix(line, initByFlags) })
 	if i < 0 {
 		t.Fatalf("the page has no %s", initByFlags)
@@ -194,7 +194,7 @@ func packed(t *testing.T) (*lab.Lab, string) {
 		t.Skip("SKIPPED: the page installs the deb for amd64, which this machine cannot")
 	}
 	t.Parallel()
-	l := lab.For(t)
+	l := lab.NewForTest(t)
 	if out, err := pack(); err != nil {
 		t.Fatalf("make package: %v\n%s", err, out)
 	}
@@ -222,7 +222,7 @@ func (n *newcomer) do(t *testing.T, c command) {
 	}
 	var where []int
 	for place, numbers := range places {
-		if strings.HasPrefix(c.note, place) {
+		if strings.HasPrefix(c.comment, place) {
 			where = numbers
 		}
 	}
@@ -290,7 +290,7 @@ func (n *newcomer) replace(t *testing.T) {
 	t.Helper()
 	text := must.Get(os.ReadFile(operations))(t)
 	_, section, _ := strings.Cut(string(text), "\n## Replace or remove a node\n")
-	commands := strings.Split(strings.TrimSpace(fence.FindStringSubmatch(section)[2]), "\n")
+	commands := strings.Split(strings.TrimSpace(codeBlockPattern.FindStringSubmatch(section)[2]), "\n")
 	if len(commands) != 3 {
 		t.Fatalf("%s: %q: want three commands", operations, commands)
 	}
@@ -349,5 +349,5 @@ func show(t *testing.T, h *host, line string, run func(string) (string, error)) 
 
 func mustRead(t *testing.T, file string) page {
 	t.Helper()
-	return must.Get(read(file))(t)
+	return must.Get(parsePage(file))(t)
 }

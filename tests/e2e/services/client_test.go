@@ -143,7 +143,7 @@ func (c *client) movesFrom(t *testing.T, s *site, what string, owner *host, do f
 	do()
 	until(t, what+": another host answers", func() bool {
 		n := lab.Now()
-		who := lab.Owners(s.probe.TraceBetween(from, n).Answers, from, n)
+		who := lab.Owners(s.probe.TraceBetween(from, n).Replies, from, n)
 		return len(who) > 0 && who[len(who)-1] != owner.Name
 	})
 	next := s.answers(t)

@@ -172,8 +172,8 @@ func TestFirewalls(t *testing.T) {
 	stopped := g.fail(t, "quorate is stopped", func() { g.owner.signal(t, "quorate", "TERM") })
 	stopped.startQuorate(t)
 	g.whole(t)
-	cut := g.fail(t, "the firewall is cut off", func() { must.Do(t, g.owner.Cut()) })
-	must.Do(t, cut.Mend())
+	cut := g.fail(t, "the firewall is cut off", func() { must.Do(t, g.owner.Isolate()) })
+	must.Do(t, cut.ClearLoss())
 	cable := "-n " + g.wan.Namespace() + " link set "
 	pulled := g.fail(t, "the outer cable is out", func() { ip(t, cable+g.owner.Name+" down") })
 	ip(t, cable+pulled.Name+" up")

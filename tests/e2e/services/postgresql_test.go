@@ -64,7 +64,7 @@ func newDatabase(t *testing.T) *database {
 	}
 	n1, n2 := s.hosts[0], s.hosts[1]
 	time.Sleep(5 * time.Second)
-	if early := s.probe.Trace().Answers; len(early) > 0 {
+	if early := s.probe.Trace().Replies; len(early) > 0 {
 		t.Errorf("%s answered for the address before there was a primary", early[0].Host)
 	}
 	n1.start(t, "patroni", startPatroni)
@@ -102,7 +102,7 @@ func (d *database) failover(t *testing.T, what string, do func(owner, other *hos
 		t.Fatalf("%s: %s has the address and is not primary", what, other.Name)
 	}
 	gone := from
-	for _, a := range d.probe.Trace().Answers {
+	for _, a := range d.probe.Trace().Replies {
 		if a.Host == owner.Name {
 			gone = max(gone, a.At)
 		}
@@ -179,7 +179,7 @@ func TestPostgreSQL(t *testing.T) {
 	}
 	time.Sleep(15 * time.Second)
 
-	d.failover(t, "the host is cut off", func(owner, _ *host) { must.Do(t, owner.Cut()) })
+	d.failover(t, "the host is cut off", func(owner, _ *host) { must.Do(t, owner.Isolate()) })
 }
 
 // first returns when somebody served the client first, of the questions that were asked from an instant on.

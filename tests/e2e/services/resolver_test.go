@@ -72,8 +72,8 @@ func TestResolver(t *testing.T) {
 	first.start(t, "unbound", start)
 	third := c.movesFrom(t, s, "unbound is frozen", second, func() { second.signal(t, "unbound", "STOP") })
 	second.signal(t, "unbound", "CONT")
-	last := c.movesFrom(t, s, "the host is cut off", third, func() { must.Do(t, third.Cut()) })
-	must.Do(t, third.Mend())
+	last := c.movesFrom(t, s, "the host is cut off", third, func() { must.Do(t, third.Isolate()) })
+	must.Do(t, third.ClearLoss())
 
 	// What the comment in the file warns of.
 	for _, h := range s.hosts {

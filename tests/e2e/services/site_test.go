@@ -47,7 +47,7 @@ type host struct{ *lab.System }
 // nobody may have seen two owners of the address.
 func newSite(t *testing.T, config string, programs ...string) *site {
 	t.Helper()
-	l := lab.For(t)
+	l := lab.NewForTest(t)
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
 			t.Skipf("SKIPPED, NOT TESTED: %s is not installed (make needs)", p)
@@ -185,7 +185,7 @@ func (s *site) answers(t *testing.T) *host {
 	var name string
 	until(t, "one host answers for the address", func() bool {
 		now := lab.Now()
-		answers := s.probe.TraceBetween(now.Add(-time.Second), now).Answers
+		answers := s.probe.TraceBetween(now.Add(-time.Second), now).Replies
 		who := lab.Owners(answers, now.Add(-time.Second), now)
 		if len(who) != 1 || lab.Outage(answers, now.Add(-time.Second), now).Length() > 500*time.Millisecond {
 			return false
@@ -205,5 +205,5 @@ func (s *site) answers(t *testing.T) *host {
 // until polls for something that real programs do.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	eventually.Until(t, what, time.Minute, ok)
+	eventually.True(t, what, time.Minute, ok)
 }

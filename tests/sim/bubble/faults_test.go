@@ -182,9 +182,9 @@ func (c *testCluster) carrier(h *host) {
 	}
 	c.cutOff(h)
 	l := h.life
-	l.part.Agent().Post(core.Link{Name: "eth0"})
+	l.part.Agent().Post(core.LinkChanged{Name: "eth0"})
 	c.later(c.jitter(10*time.Millisecond, time.Second), func() {
-		l.part.Agent().Post(core.Link{Name: "eth0", OK: true})
+		l.part.Agent().Post(core.LinkChanged{Name: "eth0", OK: true})
 		c.others(h, func(o *host) {
 			c.net.cut(h.addr.Addr(), o.addr.Addr(), false)
 			c.net.cut(o.addr.Addr(), h.addr.Addr(), false)
@@ -298,7 +298,7 @@ func (c *testCluster) heal() {
 			h.start()
 		}
 		h.life.gate.open()
-		h.life.part.Agent().Post(core.Link{Name: "eth0", OK: true})
+		h.life.part.Agent().Post(core.LinkChanged{Name: "eth0", OK: true})
 	}
 	for _, h := range c.hosts {
 		if !h.up() {

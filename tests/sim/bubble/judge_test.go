@@ -39,7 +39,7 @@ func (c *testCluster) sees(what string) {
 
 // A fence that forgets its deadlines lets a dead owner go on answering: the judge
 // must see two.
-func TestJudgeSeesAFenceThatSleeps(t *testing.T) {
+func TestCheckerDetectsBrokenFence(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *testCluster) {
 		old := c.owner()
 		c.judge.mu.Lock()
@@ -53,7 +53,7 @@ func TestJudgeSeesAFenceThatSleeps(t *testing.T) {
 
 // A host whose clock runs far too slow, and says that it is well, is outside of what
 // the promise assumes: its lease lasts longer than the others think.
-func TestJudgeSeesASlowClock(t *testing.T) {
+func TestCheckerDetectsSlowClock(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *testCluster) {
 		old := c.owner()
 		c.judge.mu.Lock()
@@ -69,7 +69,7 @@ func TestJudgeSeesASlowClock(t *testing.T) {
 }
 
 // Without a majority nobody serves, and the test's idea of being well says so.
-func TestNobodyServesWithoutAMajority(t *testing.T) {
+func TestNoServiceWithoutMajority(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *testCluster) {
 		if wrong := c.unsettled(); wrong != "" {
 			t.Errorf("a cluster that is well: %s", wrong)

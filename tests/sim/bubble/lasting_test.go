@@ -164,7 +164,7 @@ func TestBlockedConnectionsAreReported(t *testing.T) {
 			leader := c.owner()
 			c.prepare(leader)
 			c.run(wait)
-			tolerant := func() bool { return diagnose.MayFail(leader.status().Members) == 1 }
+			tolerant := func() bool { return diagnose.FaultTolerance(leader.status().Members) == 1 }
 			c.await("fault tolerance", settleBound, tolerant)
 			blocked := c.otherHost(leader)
 			c.others(blocked, func(o *host) { c.net.unlink(blocked.addr.Addr(), o.addr.Addr()) })

@@ -91,7 +91,7 @@ func TestFirstHostLosesItsDisk(t *testing.T) {
 
 // It is cut off when it comes back, and begins anew. A new host joins it there, which the others never heard of. When the cut is
 // mended the cluster that was there before goes on, and the other one stands back, also after a restart.
-func TestYoungerClusterStandsBack(t *testing.T) {
+func TestYoungerClusterIsSuperseded(t *testing.T) {
 	grown(t, 4, 1, func(c *testCluster) {
 		old, young := c.hosts[1:4], []*host{c.hosts[0], c.hosts[4]}
 		young[0].life.kill(true)
@@ -109,7 +109,7 @@ func TestYoungerClusterStandsBack(t *testing.T) {
 		c.servedBy(rivalBound, old...)
 		for _, h := range young { // the new host is kept from holding anything before it knows why
 			took := c.await(h.name()+" to say so", gossipBound, func() bool { return h.status().State == "superseded" })
-			t.Logf("%s after another %v: %s", h.name(), took, h.status().Formation.Do)
+			t.Logf("%s after another %v: %s", h.name(), took, h.status().Formation.Hint)
 		}
 		for _, o := range old {
 			c.cutBoth(young[0], o)
@@ -139,7 +139,7 @@ func TestYoungerClusterStandsBack(t *testing.T) {
 
 // Two clusters stand back for each other, and one goes on while a host of it is away. That learns so from its own cluster, since nobody is
 // left of the other one.
-func TestAwayWhenItsClusterWentOn(t *testing.T) {
+func TestAbsentNodeLearnsClusterResumed(t *testing.T) {
 	grown(t, 5, 0, func(c *testCluster) {
 		young, old, away := c.hosts[0], c.hosts[1:4], c.hosts[4]
 		young.life.kill(true)
@@ -175,7 +175,7 @@ func TestAwayWhenItsClusterWentOn(t *testing.T) {
 }
 
 // An older cluster that has no majority silences nobody, however loud its last node is.
-func TestStrayNodeSilencesNobody(t *testing.T) {
+func TestClusterWithoutQuorumCannotSupersede(t *testing.T) {
 	grown(t, 3, 0, func(c *testCluster) {
 		for _, h := range c.hosts {
 			h.life.kill(true)

@@ -9,10 +9,10 @@ import (
 func stutter(w *World, n *Node, every, late time.Duration) {
 	w.after(every, func() {
 		at := w.now + late
-		n.busy, n.wakeAt = at, at
+		n.busyUntil, n.wakeAt = at, at
 		w.after(late, func() {
 			if n.wakeAt == at && n.alive {
-				n.turn(true)
+				n.runLoopOnce(true)
 			}
 		})
 		stutter(w, n, every, late)
@@ -20,15 +20,15 @@ func stutter(w *World, n *Node, every, late time.Duration) {
 }
 
 // A leader that is 50 ms late now and then, and for ever, harms nobody who is served. So new groups must not wait for it to become quick.
-func TestNewGroupsBesideALateLeader(t *testing.T) {
+func TestNewGroupsWithSlowLeader(t *testing.T) {
 	const groups = 60
 	w := formed(t, Env{Nodes: 3, Document: Document(1)})
 	defer w.fine(t)
 	stutter(w, w.Leader(), 150*time.Millisecond, 50*time.Millisecond)
 	w.Run(10 * time.Second)
-	w.Forget()
+	w.ResetStats()
 	w.apply(Document(groups))
-	if took, all := w.Until(3*time.Minute, func() bool { return w.Served() == groups }); !all {
+	if took, all := w.RunUntil(3*time.Minute, func() bool { return w.Served() == groups }); !all {
 		t.Errorf("after %v %d of %d groups are served", took, w.Served(), groups)
 	}
 	if gap := w.Gap(Address(0).Addr()); gap > 0 {

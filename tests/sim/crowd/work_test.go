@@ -43,7 +43,7 @@ var scenes = []struct {
 // TestScene plays the first scenes in the program that counts.
 func TestScene(t *testing.T) {
 	if *scene < 0 {
-		t.Skip("for TestWork")
+		t.Skip("for TestWorkScalesLinearly")
 	}
 	w := formed(t, Env{Nodes: *sceneNodes, Document: Document(1)})
 	w.Run(3 * time.Second)
@@ -113,7 +113,7 @@ func profile(t *testing.T, program string, scenes, nodes, groups int) work {
 
 // Ten times as many groups or nodes must take about ten times the work. The test counts statements and no time, so a busy machine
 // changes nothing.
-func TestWork(t *testing.T) {
+func TestWorkScalesLinearly(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}

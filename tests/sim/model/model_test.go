@@ -94,7 +94,7 @@ func TestRules(t *testing.T) {
 }
 
 // Every rule that can be taken out of the model is taken out.
-func TestEveryRuleIsTakenOut(t *testing.T) {
+func TestEveryModelRuleIsMutated(t *testing.T) {
 	text := must.Get(os.ReadFile("lease.pml"))(t)
 	there, listed := map[string]bool{}, map[string]bool{}
 	for line := range strings.Lines(string(text)) {

@@ -59,9 +59,9 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// TestMutantsAreTheRules compares what the sources mark, what is taken out, and what
+// TestMutantsMatchRules compares what the sources mark, what is taken out, and what
 // the tables of docs/maintainers/lease.md have.
-func TestMutantsAreTheRules(t *testing.T) {
+func TestMutantsMatchRules(t *testing.T) {
 	t.Parallel()
 	top := must.Get(filepath.Abs("../../.."))(t)
 	rules := findRules(t, top)

@@ -21,17 +21,17 @@ var mutants = []mutant{
 	{rule: "never-superseded", body: `return false`},
 	{rule: "never-older-state", body: `return false`, behind: "anew", script: "a snapshot that comes late"},
 	{rule: "asked-in-order", body: `return false`, test: "./election TestVoterRefuses"},
-	{rule: "asked-since-release", body: `return false`, test: "./election TestReleaseThenOlderQuestion"},
+	{rule: "asked-since-release", body: `return false`, test: "./election TestReleaseVoidsOlderRenewal"},
 	{rule: "parts-numbered", body: `return true`, test: "./election TestRenewalOfManyParts"},
 	{rule: "whole-list", body: `return told.Is(r.List)`, test: "./internal/agent/core/node TestWronglyNumberedParts"},
-	{rule: "same-list", body: `return true`, test: "./election TestAnotherList"},
+	{rule: "same-list", body: `return true`, test: "./election TestDigestMismatch"},
 	{rule: "hold-bounded", body: `return true`, test: "./election TestVoterRefuses"},
-	{rule: "note", body: `v.asked[groupKey{g.Group, r.From}] = r.Stamp
-		delete(v.behind, groupKey{g.Group, r.From})`},
-	{rule: "note-max", body: `return by`, script: "a shorter lease after a restart"},
+	{rule: "note", body: `v.lastConfirmed[groupKey{g.Group, r.From}] = r.Stamp
+		delete(v.deferred, groupKey{g.Group, r.From})`},
+	{rule: "note-max", body: `return other`, script: "a shorter lease after a restart"},
 	{rule: "note-per-address", body: `
-		return func(yield func(noted) bool) {
-			for _, on := range v.notes {
+		return func(yield func(leaseRecord) bool) {
+			for _, on := range v.records {
 				for _, n := range on {
 					if n.group == g.Name && !yield(n) {
 						return
@@ -39,9 +39,9 @@ var mutants = []mutant{
 				}
 			}
 		}`},
-	{rule: "boots-block", body: `return k.node != asks.From`, test: "./internal/agent/core/lease TestCopiedDataDirIsBlocked"},
-	{rule: "others-keep-theirs", body: `return false`, test: "./internal/host TestIsTheirs"},
-	{rule: "namespaces-block", body: `return boot`, test: "./internal/host TestBootIn"},
+	{rule: "boots-block", body: `return k.node != renewal.From`, test: "./internal/agent/core/lease TestCopiedDataDirIsBlocked"},
+	{rule: "others-keep-theirs", body: `return false`, test: "./internal/host TestBelongsToOtherDaemon"},
+	{rule: "namespaces-block", body: `return boot`, test: "./internal/host TestBootIDForNamespace"},
 	{rule: "grace-counts", body: `return r.Lease`},
 	{rule: "drift", body: `return d`},
 	{rule: "blocked", body: `return 0`},
@@ -57,8 +57,8 @@ var mutants = []mutant{
 	{rule: "start-after-blocked", body: `return from`},
 	{rule: "stated-lease", body: `return from.Add(max(stated, 400*time.Millisecond))`},
 	{rule: "one-answer", behind: "never-superseded", body: `
-		c := confirmation{start: notBlockedUntil(claimFrom(a.Echo.At, receipt), g.Blocked),
-			deadline: holdUntil(letGoFrom(a.Echo.At, receipt), a.Lease), log: a.Log}
+		c := confirmation{start: earliestStart(startBase(a.Echo.At, receipt), g.Blocked),
+			deadline: leaseDeadline(deadlineBase(a.Echo.At, receipt), a.Lease), log: a.Log}
 		for _, o := range h.answers[a.From] {
 			c.start = min(c.start, o.start)
 		}
@@ -77,33 +77,33 @@ var mutants = []mutant{
 		return d, ok`},
 	{rule: "every-member", body: `return ascending[len(ascending)-1]`},
 	{rule: "unexpired", body: `return false`, test: "./election TestRolledBackVoterSetIsForgotten"},
-	{rule: "answer-epoch", body: `return true`, test: "./election TestAnswersThatDoNotCount"},
-	{rule: "same-list-answered", body: `return true`, test: "./internal/agent/core/lease TestYesToAnEarlierList"},
-	{rule: "answer-boot", body: `return true`, test: "./election TestAnswersThatDoNotCount"},
+	{rule: "answer-epoch", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
+	{rule: "same-list-answered", body: `return true`, test: "./internal/agent/core/lease TestConfirmationOfOldListIsIgnored"},
+	{rule: "answer-boot", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
 	{rule: "answer-not-of-the-future", body: `return true`, behind: "answer-boot", script: "late answer to an earlier boot"},
 	{rule: "answer-since", body: `return true`, script: "late answer after a release"},
 	{rule: "this-life", body: `return &Holder{boot: boot, notBefore: -1 << 62, answers: map[fsm.InstanceID][]confirmation{}}`, behind: "release-voids", script: "late answer to an earlier life"},
 	{rule: "epoch-forgets", body: `h.epoch = epoch`, test: "./election TestNewEpochForgetsAnswers"},
 	{rule: "own-vote", body: `
-		a, need := k.Voter.Renewal(k.Poll(), r)
-		k.WriteHold(need)
+		a, need := m.Voter.Renewal(m.VoterInput(), r)
+		m.PersistLeaseBound(need)
 		for i := range a.Groups {
 			a.Groups[i].Blocked = 0
 		}
-		k.Holder.Answered(a)`},
-	{rule: "shut-when-named-away", body: `return g.State.Assignments[g.def.Name].Owner == g.Self.ID || g.open()`, test: "./internal/agent/core/groups TestNamedAwayLetsGo"},
-	{rule: "shut-when-stale", body: `return false`, test: "./internal/agent/core/groups TestCalledStaleLetsGo"},
+		m.Holder.HandleReply(a)`},
+	{rule: "shut-when-named-away", body: `return g.State.Assignments[g.def.Name].Owner == g.Self.ID || g.isOpen()`, test: "./internal/agent/core/groups TestReassignmentReleasesGroup"},
+	{rule: "shut-when-stale", body: `return false`, test: "./internal/agent/core/groups TestStaleReplyReleasesGroup"},
 	{rule: "hold-asked", body: `return true`},
 	{rule: "witness-remembers", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
-	{rule: "one-history", body: `return nil`, test: "./election/raftnode TestTwoHistories"},
+	{rule: "one-history", body: `return nil`, test: "./election/raftnode TestDivergedLogIsDetected"},
 	{rule: "held-on-listed", body: ``, test: "./tests/sim TestHeldOn"},
 	{rule: "held-on-awaited", body: `return nil`, test: "./tests/sim TestHeldOn"},
 	{rule: "held-on-known", body: `return true`, test: "./tests/sim TestHeldOn"},
-	{rule: "held-on-removed", body: `return a, false`, test: "./internal/agent/core/leader TestRemoveWhoMayHoldOn"},
+	{rule: "held-on-removed", body: `return a, false`, test: "./internal/agent/core/leader TestRemoveUnconfirmedHolder"},
 	{rule: "removed-by-state", body: `return false`, test: "./fsm TestRetireWhoMayHoldOn"},
-	{rule: "removed-holds-by-proof", body: `return true`, test: "./tests/sim TestRemovedNodeHoldsNothingOn"},
-	{rule: "held-on-over", body: `return true`, test: "./tests/sim TestHeldOnToTheDeadline"},
-	{rule: "join-by-answers", body: `return true`, test: "./tests/sim TestJoinsWhatWasKept"},
+	{rule: "removed-holds-by-proof", body: `return true`, test: "./tests/sim TestRemovedNodeDoesNotHoldUnconfirmed"},
+	{rule: "held-on-over", body: `return true`, test: "./tests/sim TestUnconfirmedDeadlineIsAwaited"},
+	{rule: "join-by-answers", body: `return true`, test: "./tests/sim TestAddedVIPDoesNotInheritDeadline"},
 
 	// The voter sets.
 	{rule: "majority", body: `return max(1, len(s.Voters)/2)`},
@@ -114,7 +114,7 @@ var mutants = []mutant{
 	{rule: "change-after-commit", body: `return true`, test: "./internal/agent/core/leader TestChangeWaitsForTheCommit"},
 
 	// The release.
-	{rule: "release-order", body: `return boot == left.Boot`},
+	{rule: "release-order", body: `return boot == released.Boot`},
 	{rule: "release-stamp", body: `return l.Now`},
 	{rule: "release-forgets", body: `h.voidBefore(at)`},
 	{rule: "release-voids", body: ``, script: "late answer after a release"},
@@ -126,19 +126,19 @@ var mutants = []mutant{
 
 	// The order of things on the host.
 	{rule: "sweep-first", body: `return true`},
-	{rule: "inherit-by-log", body: `return false`, test: "./internal/agent/core/inherit TestEmptyLogKeepsNothing"},
-	{rule: "inherit-in-place", body: `return true`, test: "./internal/agent/core/groups TestKeptIsLetGo"},
+	{rule: "inherit-by-log", body: `return false`, test: "./internal/agent/core/inherit TestEmptyLogInheritsNothing"},
+	{rule: "inherit-in-place", body: `return true`, test: "./internal/agent/core/groups TestAdoptedGroupIsReleased"},
 	{rule: "inherited-deadline", body: `return left[0].Until.Add(1e9)`},
-	{rule: "inherit-when-fit", body: ``, test: "./internal/agent/core/inherit TestRenounced"},
+	{rule: "inherit-when-fit", body: ``, test: "./internal/agent/core/inherit TestIneligibleHostDropsInherited"},
 	{rule: "release-outlives", body: `return true`, script: "addresses in other groups after a restart"},
-	{rule: "sweep-replayed", body: `return true`, test: "./internal/agent/core/inherit TestSweepWaitsForTheLog"},
-	{rule: "sweep-all", body: `return true`, test: "./internal/agent/core/inherit TestSweepFollowsTheDocument"},
+	{rule: "sweep-replayed", body: `return true`, test: "./internal/agent/core/inherit TestCleanupWaitsForLogReplay"},
+	{rule: "sweep-all", body: `return true`, test: "./internal/agent/core/inherit TestCleanupFollowsConfig"},
 	{rule: "address-free", body: `return false`},
 	{rule: "own-replies", body: `return 1`},
 	{rule: "fence-first", body: `
-		g.Do(
-			g.having(at, gen),
-			core.SetFence{Group: g.def.Name, Addrs: core.AddrsOf(at), Until: g.deadline},
+		g.Emit(
+			g.ensureRequest(addrs, gen),
+			core.SetFence{Group: g.def.Name, Addrs: core.PlainAddrs(addrs), Until: g.deadline},
 		)`},
 	{rule: "no-fence-no-address", body: `return false`},
 	{rule: "fence-everywhere", body: `return false`},
@@ -146,23 +146,23 @@ var mutants = []mutant{
 	{rule: "gone-first", body: `return true`},
 	{rule: "drained-first", body: `return gone`},
 	{rule: "queue-stated", body: `return h.Grace`, test: queuedRuns},
-	{rule: "queue-outlasts", body: `return q.waits[link]`, test: "./tests/sim TestStories/moved-from-a-shortened-queue"},
-	{rule: "queue-of-routes", body: `return g.waitsAt(places)`, test: "./internal/agent/core/groups TestQueueOfRoutes"},
+	{rule: "queue-outlasts", body: `return q.current[link]`, test: "./tests/sim TestStories/moved-from-a-shortened-queue"},
+	{rule: "queue-of-routes", body: `return g.maxLinkQueueDelay(addrLists)`, test: "./internal/agent/core/groups TestRoutedGroupCountsAllQueues"},
 	{rule: "queue-lengthened", body: `return false`, test: queuedRuns},
 	{rule: "queue-keeps-nothing", body: `return false`, test: "./tests/sim TestStories/queue-grows-at-a-restart"},
-	{rule: "part-briefly", body: `return g.conns.until != 0`, test: "./internal/agent/core/groups TestPartingIsShort"},
+	{rule: "part-briefly", body: `return g.handover.closeAt != 0`, test: "./internal/agent/core/groups TestHandoverIsBounded"},
 	{rule: "reset-over", body: `return true`},
 	{rule: "kept-gone-first", body: `return s.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
-	{rule: "kept-silent", body: `return false`, test: "./internal/agent/core/groups TestNotKeptBehind"},
+	{rule: "kept-silent", body: `return false`, test: "./internal/agent/core/groups TestConnectionsAreResetWithoutRelay"},
 	{rule: "last-word-first", body: `a.Post(ev)`},
 	{rule: "nothing-late", body: `return false`},
 	{rule: "announce-guard", body: `return deadline`},
-	{rule: "guard-by-document", body: `return nil`, test: "./internal/agent/core/inherit TestGuardFollowsTheDocument"},
+	{rule: "guard-by-document", body: `return nil`, test: "./internal/agent/core/inherit TestBlocklistFollowsConfig"},
 	{rule: "guard-after-document", body: `return true`},
-	{rule: "guard-outlives", body: `return nil`, test: "./internal/agent/core/inherit TestGuardOutlivesTheProcess"},
-	{rule: "serve-on-purpose", body: `return true`, test: "./internal/agent/core/inherit TestGuardKnowsARealServer"},
+	{rule: "guard-outlives", body: `return nil`, test: "./internal/agent/core/inherit TestBlocklistSurvivesRestart"},
+	{rule: "serve-on-purpose", body: `return true`, test: "./internal/agent/core/inherit TestBlocklistDetectsRealServer"},
 	{rule: "led-by-routes", body: `return nil`, test: "./internal/agent/core/inherit TestNoRealServerOnAFabric"},
-	{rule: "guard-what-is-served", body: `return false`, test: "./internal/agent/core/inherit TestGuardWhatIsServed"},
+	{rule: "guard-what-is-served", body: `return false`, test: "./internal/agent/core/inherit TestBlocklistIncludesVIPServedElsewhere"},
 	{rule: "one-node-on-all-links", body: `
 		alone := make([]int, len(d.Groups))
 		for i := range alone {
@@ -175,15 +175,15 @@ var mutants = []mutant{
 			out[vipctl.Place{Index: l.Attrs().Index}] = true
 		}
 		return out`, test: "./tests/sim TestStories/gateway-of-a-frozen-owner"},
-	{rule: "guard-newest", body: `return false`, test: "./internal/host/guard TestNewestCopyCounts"},
+	{rule: "guard-newest", body: `return false`, test: "./internal/host/guard TestNewestCopyWins"},
 
 	// One cluster.
 	{rule: "known-must-answer", body: `return nil`, test: "./election TestDecideFormation"},
-	{rule: "listen-first", body: `return false`, test: "./election/raftnode TestFirstHostComesBackWithNothing"},
+	{rule: "listen-first", body: `return false`, test: "./election/raftnode TestWipedFirstHostFormsNoSecondCluster"},
 	{rule: "recover-waits", body: `return 0`, test: "./cmd/quorate TestRecoverWaitsForOldLeases"},
-	{rule: "only-for-a-majority", body: `return true`, test: "./election TestStandsBackFor"},
-	{rule: "one-yields", body: `return false`, test: "./election TestStandsBackFor"},
-	{rule: "back-for-good", body: `return true`, test: "./election TestOneOfTwoStays"},
-	{rule: "younger-holds-nothing", body: `return false`, test: "./internal/agent/core/groups TestStandsBack"},
-	{rule: "younger-confirms-nothing", body: `return true`, test: "./internal/agent/core/groups TestStandsBack"},
+	{rule: "only-for-a-majority", body: `return true`, test: "./election TestJudgeSupersedesExactlyOneCluster"},
+	{rule: "one-yields", body: `return false`, test: "./election TestJudgeSupersedesExactlyOneCluster"},
+	{rule: "back-for-good", body: `return true`, test: "./election TestExactlyOneClusterSurvives"},
+	{rule: "younger-holds-nothing", body: `return false`, test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups"},
+	{rule: "younger-confirms-nothing", body: `return true`, test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups"},
 }

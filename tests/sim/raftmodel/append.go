@@ -13,7 +13,7 @@ var (
 	ErrNotLeader = errors.New("the server does not lead")
 	// ErrNotOpened means that the leader's term does not have its Lead yet, which
 	// goes before everything else.
-	ErrNotOpened = errors.New("the first command of a term must be Lead")
+	ErrLeadRequired = errors.New("the first command of a term must be Lead")
 	// ErrUnstable means that the previous change of configuration is not committed, or
 	// that the leader has committed nothing of its own term yet.
 	ErrUnstable = errors.New("the configuration is not stable")
@@ -27,16 +27,16 @@ func (c *Cluster) Append(l int, cmd fsm.Command) (Position, error) {
 	switch {
 	case sv.role != leader:
 		return Position{}, ErrNotLeader
-	case !sv.opened && cmd.Lead == nil:
-		return Position{}, ErrNotOpened
+	case !sv.leadAppended && cmd.Lead == nil:
+		return Position{}, ErrLeadRequired
 	}
-	sv.opened = true
+	sv.leadAppended = true
 	return c.appendOwn(l, Entry{Kind: KindCommand, Command: &cmd}), nil
 }
 
 // AddNonvoter has a server get the log without a vote.
 func (c *Cluster) AddNonvoter(l, s int) (Position, error) {
-	return c.change(l, func(v Configuration) Configuration {
+	return c.changeConfiguration(l, func(v Configuration) Configuration {
 		if !v.Voters.Has(s) {
 			v.Nonvoters = v.Nonvoters.With(s)
 		}
@@ -47,7 +47,7 @@ func (c *Cluster) AddNonvoter(l, s int) (Position, error) {
 // AddVoter gives a non-voter its vote. As with raftnode it must have been added
 // without one before.
 func (c *Cluster) AddVoter(l, s int) (Position, error) {
-	return c.change(l, func(v Configuration) Configuration {
+	return c.changeConfiguration(l, func(v Configuration) Configuration {
 		if v.Nonvoters.Has(s) {
 			v.Voters, v.Nonvoters = v.Voters.With(s), v.Nonvoters.Without(s)
 		}
@@ -57,7 +57,7 @@ func (c *Cluster) AddVoter(l, s int) (Position, error) {
 
 // Demote takes a voter's vote and leaves it the log.
 func (c *Cluster) Demote(l, s int) (Position, error) {
-	return c.change(l, func(v Configuration) Configuration {
+	return c.changeConfiguration(l, func(v Configuration) Configuration {
 		if v.Voters.Has(s) {
 			v.Voters, v.Nonvoters = v.Voters.Without(s), v.Nonvoters.With(s)
 		}
@@ -67,21 +67,21 @@ func (c *Cluster) Demote(l, s int) (Position, error) {
 
 // Remove takes a server out of the cluster.
 func (c *Cluster) Remove(l, s int) (Position, error) {
-	return c.change(l, func(v Configuration) Configuration {
+	return c.changeConfiguration(l, func(v Configuration) Configuration {
 		return Configuration{Voters: v.Voters.Without(s), Nonvoters: v.Nonvoters.Without(s)}
 	})
 }
 
 // change appends a configuration on a leader. It counts from when it is appended, as
 // in Raft, and takes the marks of those that lose their vote.
-func (c *Cluster) change(l int, edit func(Configuration) Configuration) (Position, error) {
+func (c *Cluster) changeConfiguration(l int, edit func(Configuration) Configuration) (Position, error) {
 	sv := c.servers[l]
 	switch {
 	case sv.role != leader:
 		return Position{}, ErrNotLeader
-	case !sv.opened:
-		return Position{}, ErrNotOpened
-	case sv.latest.index != sv.committed.index || sv.commit < sv.first:
+	case !sv.leadAppended:
+		return Position{}, ErrLeadRequired
+	case sv.latest.index != sv.committed.index || sv.commit < sv.termStart:
 		return Position{}, ErrUnstable
 	}
 	was := sv.latest.Configuration
@@ -96,7 +96,7 @@ func (c *Cluster) change(l int, edit func(Configuration) Configuration) (Positio
 	for added := now.all() &^ was.all(); added != 0; added = added.rest() {
 		sv.next[added.first()] = at.Index + 1
 	}
-	c.count(l)
+	c.advanceCommit(l)
 	return at, nil
 }
 
@@ -105,7 +105,7 @@ func (c *Cluster) appendOwn(l int, e Entry) Position {
 	sv := c.servers[l]
 	e.Position = Position{Term: sv.term, Index: sv.last().Index + 1}
 	c.store(l, e)
-	c.acknowledged(l, l, e.Index)
+	c.recordMatch(l, l, e.Index)
 	return e.Position
 }
 
@@ -119,22 +119,22 @@ func (c *Cluster) store(s int, entries ...Entry) {
 		}
 	}
 	sv.log = append(sv.log, entries...)
-	c.viewChanged(s, sv.trail.Stored(entries[0].Index, c.setsIn(entries, 0, ^uint64(0))...))
+	c.notifyVoters(s, sv.voterTrail.Stored(entries[0].Index, c.voterSetsIn(entries, 0, ^uint64(0))...))
 }
 
 // acknowledged notes on a leader that a server has its log up to an index. Who has no
 // vote does not count, be it the leader.
-func (c *Cluster) acknowledged(l, s int, index uint64) {
+func (c *Cluster) recordMatch(l, s int, index uint64) {
 	sv := c.servers[l]
 	if sv.latest.Voters.Has(s) && index > sv.match[s] {
 		sv.match[s] = index
-		c.count(l)
+		c.advanceCommit(l)
 	}
 }
 
 // count raises a leader's commit index to what a majority of its newest
 // configuration has, if that is of its own term.
-func (c *Cluster) count(l int) {
+func (c *Cluster) advanceCommit(l int) {
 	sv := c.servers[l]
 	var matched [MaxServers]uint64 // ascending
 	n := 0
@@ -147,24 +147,24 @@ func (c *Cluster) count(l int) {
 		matched[i] = m
 		n++
 	}
-	if index := matched[(n-1)/2]; index >= sv.first && index > sv.commit {
-		c.committed(l, index)
+	if index := matched[(n-1)/2]; index >= sv.termStart && index > sv.commit {
+		c.commitTo(l, index)
 		if !sv.committed.Voters.Has(l) && sv.committed.index == sv.latest.index {
-			sv.follow() // it was removed
+			sv.becomeFollower() // it was removed
 		}
 	}
 }
 
 // committed raises a server's commit index and hands the entries to its state machine.
-func (c *Cluster) committed(s int, index uint64) {
+func (c *Cluster) commitTo(s int, index uint64) {
 	sv := c.servers[s]
-	c.truth.committed(s, sv, index)
+	c.safety.recordCommit(s, sv, index)
 	sv.commit = index
 	if sv.latest.index <= index {
 		sv.committed = sv.latest
 	}
-	if index > sv.handed {
-		sv.handed = index
+	if index > sv.dispatched {
+		sv.dispatched = index
 	}
 }
 
@@ -185,12 +185,12 @@ func (o Outcome) String() string {
 }
 
 // Outcome says what a server that appended an entry as leader knows of it.
-func (c *Cluster) Outcome(l int, at Position) Outcome {
+func (c *Cluster) Outcome(l int, pos Position) Outcome {
 	sv := c.servers[l]
 	switch {
-	case sv.role != leader || sv.term != at.Term:
+	case sv.role != leader || sv.term != pos.Term:
 		return Unknown
-	case sv.applied >= at.Index:
+	case sv.applied >= pos.Index:
 		return Done
 	}
 	return Pending

@@ -31,34 +31,34 @@ func (c *Cluster) Apply(s int, n int) ([]Applied, error) {
 
 func (c *Cluster) apply(s, n int) error {
 	sv := c.servers[s]
-	for ; n != 0 && sv.applied < sv.handed; n-- {
-		e := sv.at(sv.applied + 1)
+	for ; n != 0 && sv.applied < sv.dispatched; n-- {
+		e := sv.entryAt(sv.applied + 1)
 		if e == nil {
 			return fmt.Errorf("entry %d: %w", sv.applied+1, ErrGap)
 		}
 		sv.applied = e.Index
 		switch e.Kind {
 		case KindCommand:
-			sv.seen = e.Position
-			st := c.step(sv.state, e)
+			sv.lastSeen = e.Position
+			st := c.applyCached(sv.state, e)
 			sv.state = st.to
 			c.out = append(c.out, Applied{State: st.to, Command: e.Command, Err: st.err, Position: e.Position})
 		case KindConfiguration:
-			sv.seen = e.Position
-			c.viewChanged(s, sv.trail.Commit(e.Index))
+			sv.lastSeen = e.Position
+			c.notifyVoters(s, sv.voterTrail.Commit(e.Index))
 		}
 	}
 	return nil
 }
 
 // step applies a command, or finds the result of when another server did.
-func (c *Cluster) step(from *fsm.State, e *Entry) step {
-	for uint64(len(c.steps)) <= e.Index {
-		c.steps = append(c.steps, step{})
+func (c *Cluster) applyCached(from *fsm.State, e *Entry) applyResult {
+	for uint64(len(c.applyCache)) <= e.Index {
+		c.applyCache = append(c.applyCache, applyResult{})
 	}
-	st := &c.steps[e.Index]
-	if st.from != from || st.command != e.Command || st.at != e.Position {
-		*st = step{from: from, command: e.Command, at: e.Position}
+	st := &c.applyCache[e.Index]
+	if st.from != from || st.command != e.Command || st.pos != e.Position {
+		*st = applyResult{from: from, command: e.Command, pos: e.Position}
 		st.to, st.err = from.Apply(e.Index, e.Term, *e.Command)
 	}
 	return *st

@@ -23,11 +23,11 @@ func (w Campaign) String() string {
 }
 
 // A ballot is what a candidate asks with.
-type ballot struct {
+type voteRequest struct {
 	from int
 	term uint64
 	last Position
-	way  Campaign
+	mode Campaign
 }
 
 // Elect has a server stand for election and reports whether it leads now. Of each
@@ -37,27 +37,27 @@ type ballot struct {
 // does not stand.
 //
 // A new leader appends the no-op of its term. Its first command must be Lead.
-func (c *Cluster) Elect(s int, way Campaign, reach func(from, to int) bool) bool {
+func (c *Cluster) Elect(s int, mode Campaign, reach func(from, to int) bool) bool {
 	sv := c.servers[s]
 	if !sv.up || sv.role == leader || !sv.latest.Voters.Has(s) {
 		return false
 	}
-	sv.role, sv.leader = candidate, nobody
-	b := ballot{from: s, term: sv.term + 1, last: sv.last(), way: way}
-	if way == Ordinary && !c.poll(b, reach, (*server).preVote) {
+	sv.role, sv.leader = candidate, noServer
+	b := voteRequest{from: s, term: sv.term + 1, last: sv.last(), mode: mode}
+	if mode == Ordinary && !c.requestVotes(b, reach, (*server).preVote) {
 		return false
 	}
 	sv.term, sv.votedTerm, sv.votedFor = b.term, b.term, s
-	if !c.poll(b, reach, (*server).vote) {
+	if !c.requestVotes(b, reach, (*server).vote) {
 		return false
 	}
-	c.lead(s)
+	c.becomeLeader(s)
 	return true
 }
 
 // poll asks everyone for a vote and reports whether a majority gave it. A candidate
 // that did not win and hears of a newer term follows.
-func (c *Cluster) poll(b ballot, reach func(from, to int) bool, ask func(*server, ballot) (bool, uint64)) bool {
+func (c *Cluster) requestVotes(b voteRequest, reach func(from, to int) bool, ask func(*server, voteRequest) (bool, uint64)) bool {
 	sv := c.servers[b.from]
 	granted, newest := 1, b.term
 	for set := sv.latest.Voters.Without(b.from); set != 0; set = set.rest() {
@@ -80,45 +80,45 @@ func (c *Cluster) poll(b ballot, reach func(from, to int) bool, ask func(*server
 	}
 	if newest > b.term {
 		sv.term = newest
-		sv.follow()
+		sv.becomeFollower()
 	}
 	return false
 }
 
 // preVote says whether the server would vote, and its term.
-func (s *server) preVote(b ballot) (bool, uint64) {
-	return !s.refuses(b) && b.term >= s.term && s.votesFor(b.from) && !newer(s.last(), b.last), s.term
+func (s *server) preVote(b voteRequest) (bool, uint64) {
+	return !s.ignoresRequest(b) && b.term >= s.term && s.isEligibleCandidate(b.from) && !isNewer(s.last(), b.last), s.term
 }
 
 // refuses reports whether the server does not even look at a ballot's term: the
 // candidate is unknown to it, or it has a leader. A server without a configuration
 // knows nobody and refuses nobody.
-func (s *server) refuses(b ballot) bool {
+func (s *server) ignoresRequest(b voteRequest) bool {
 	known := s.latest.all()
-	return known != 0 && !known.Has(b.from) || b.way != Forced && s.leader != nobody && s.leader != b.from
+	return known != 0 && !known.Has(b.from) || b.mode != Forced && s.leader != noServer && s.leader != b.from
 }
 
-func (s *server) votesFor(candidate int) bool {
+func (s *server) isEligibleCandidate(candidate int) bool {
 	return s.latest.all() == 0 || s.latest.Voters.Has(candidate)
 }
 
 // vote gives a vote or not, and says the server's term before or, if that was raised,
 // after.
-func (s *server) vote(b ballot) (bool, uint64) {
-	if s.refuses(b) || b.term < s.term {
+func (s *server) vote(b voteRequest) (bool, uint64) {
+	if s.ignoresRequest(b) || b.term < s.term {
 		return false, s.term
 	}
 	if b.term > s.term {
-		s.follow()
+		s.becomeFollower()
 		s.term = b.term
 	}
-	if !s.votesFor(b.from) {
+	if !s.isEligibleCandidate(b.from) {
 		return false, s.term
 	}
 	if s.votedTerm == b.term {
 		return s.votedFor == b.from, s.term
 	}
-	if newer(s.last(), b.last) {
+	if isNewer(s.last(), b.last) {
 		return false, s.term
 	}
 	s.votedTerm, s.votedFor = b.term, b.from
@@ -126,21 +126,21 @@ func (s *server) vote(b ballot) (bool, uint64) {
 }
 
 // lead makes a server that won its election the leader.
-func (c *Cluster) lead(s int) {
+func (c *Cluster) becomeLeader(s int) {
 	sv := c.servers[s]
 	sv.role, sv.leader = leader, s
-	sv.replication = replication{first: sv.last().Index + 1}
+	sv.replication = replication{termStart: sv.last().Index + 1}
 	for set := sv.latest.all(); set != 0; set = set.rest() {
-		sv.next[set.first()] = sv.first
+		sv.next[set.first()] = sv.termStart
 	}
-	c.truth.leads(s, sv)
+	c.safety.recordLeader(s, sv)
 	c.appendOwn(s, Entry{Kind: KindNoop})
 }
 
 // Lapse tells a server that its election timeout, or as a leader the library's own
 // leader lease, has passed without a word: it knows no leader any more.
-func (c *Cluster) Lapse(s int) {
+func (c *Cluster) ExpireTimeout(s int) {
 	if sv := c.servers[s]; sv.up && sv.role != candidate {
-		sv.follow()
+		sv.becomeFollower()
 	}
 }

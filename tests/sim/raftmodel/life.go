@@ -25,7 +25,7 @@ func (c *Cluster) Start(s int) Started {
 		panic(fmt.Sprintf("raftmodel: server %d was started and runs already", s))
 	}
 	sv.up, sv.state = true, c.empty
-	sv.follow()
+	sv.becomeFollower()
 	c.out = c.out[:0]
 	snap := c.Snapshot(s)
 	if snap != nil {
@@ -33,29 +33,29 @@ func (c *Cluster) Start(s int) Started {
 		c.out = append(c.out, Applied{State: snap.State, Restored: true, Position: snap.Position})
 	}
 	sv.readConfigurations()
-	c.readTrail(sv, snap)
-	return Started{AtStart: sv.atStart(), Applied: c.out, Voters: sv.trail.View()}
+	c.loadVoterTrail(sv, snap)
+	return Started{AtStart: sv.atStart(), Applied: c.out, Voters: sv.voterTrail.View()}
 }
 
 // readTrail reads the voter sets as raftnode does when it opens its stores. What the
 // log holds behind the snapshot comes first: a snapshot lacks the term of its set.
-func (c *Cluster) readTrail(sv *server, snap *Snapshot) {
-	sv.trail = election.VoterTrail{}
+func (c *Cluster) loadVoterTrail(sv *server, snap *Snapshot) {
+	sv.voterTrail = election.VoterTrail{}
 	from := uint64(0)
 	if snap != nil {
 		from = snap.Index + 1
-		sv.trail.Stored(0, c.setsIn(sv.log, 0, from)...)
-		sv.trail.Snapshot(snap.Term, snap.Index, c.setOf(snap))
+		sv.voterTrail.Stored(0, c.voterSetsIn(sv.log, 0, from)...)
+		sv.voterTrail.Snapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap))
 	}
-	sv.trail.Stored(from, c.setsIn(sv.log, from, ^uint64(0))...)
+	sv.voterTrail.Stored(from, c.voterSetsIn(sv.log, from, ^uint64(0))...)
 }
 
-func (c *Cluster) setOf(snap *Snapshot) election.VoterSet {
-	return election.VoterSet{Index: snap.ConfiguredAt, Voters: c.sorted(snap.Configuration.Voters)}
+func (c *Cluster) snapshotVoterSet(snap *Snapshot) election.VoterSet {
+	return election.VoterSet{Index: snap.ConfiguredAt, Voters: c.sortedIDs(snap.Configuration.Voters)}
 }
 
 // setsIn returns the voter sets that stand in a log from one index up to before another.
-func (c *Cluster) setsIn(log []Entry, from, before uint64) []election.VoterSet {
+func (c *Cluster) voterSetsIn(log []Entry, from, before uint64) []election.VoterSet {
 	var sets []election.VoterSet
 	for i := range log {
 		if e := &log[i]; e.Kind == KindConfiguration && e.Index >= from && e.Index < before {
@@ -67,10 +67,10 @@ func (c *Cluster) setsIn(log []Entry, from, before uint64) []election.VoterSet {
 
 // atStart is raftnode's Node.AtStart: no-ops and configurations are not waited for.
 func (s *server) atStart() election.LogAtStart {
-	at := election.LogAtStart{LastTerm: s.top().Term, LastCommand: s.state.Index}
+	at := election.LogAtStart{LastTerm: s.snapshotPosition().Term, LastCommand: s.state.Index}
 	for i := range s.log {
 		e := &s.log[i]
-		if e.Index > s.top().Index && e.Kind == KindCommand {
+		if e.Index > s.snapshotPosition().Index && e.Kind == KindCommand {
 			at.LastCommand = e.Index
 		}
 		at.LastTerm = max(at.LastTerm, e.Term)
@@ -82,7 +82,7 @@ func (s *server) atStart() election.LogAtStart {
 // stays as it is.
 func (c *Cluster) Crash(s int) {
 	sv := c.servers[s]
-	*sv = server{id: sv.id, leader: nobody,
+	*sv = server{id: sv.id, leader: noServer,
 		term: sv.term, votedTerm: sv.votedTerm, votedFor: sv.votedFor, log: sv.log, snapshots: sv.snapshots}
 }
 
@@ -123,29 +123,29 @@ var ErrDown = errors.New("the server does not run")
 // could not say so.
 func (c *Cluster) Compact(s int) bool {
 	sv := c.servers[s]
-	if !sv.up || sv.seen.Index <= sv.top().Index || sv.seen.Index < sv.committed.index {
+	if !sv.up || sv.lastSeen.Index <= sv.snapshotPosition().Index || sv.lastSeen.Index < sv.committed.index {
 		return false
 	}
-	snap := &Snapshot{Position: sv.seen, State: sv.state, Configuration: sv.committed.Configuration, ConfiguredAt: sv.committed.index}
-	c.keep(s, snap)
+	snap := &Snapshot{Position: sv.lastSeen, State: sv.state, Configuration: sv.committed.Configuration, ConfiguredAt: sv.committed.index}
+	c.storeSnapshot(s, snap)
 	c.compactLog(s, snap.Index)
 	return true
 }
 
 // keep puts a snapshot on the disk.
-func (c *Cluster) keep(s int, snap *Snapshot) {
+func (c *Cluster) storeSnapshot(s int, snap *Snapshot) {
 	sv := c.servers[s]
 	i := 0
-	for i < len(sv.snapshots) && newer(sv.snapshots[i].Position, snap.Position) {
+	for i < len(sv.snapshots) && isNewer(sv.snapshots[i].Position, snap.Position) {
 		i++
 	}
 	all := append(append(sv.snapshots[:i:i], snap), sv.snapshots[i:]...)
-	sv.snapshots = all[:min(len(all), snapshotsKept)]
-	c.viewChanged(s, sv.trail.Snapshot(snap.Term, snap.Index, c.setOf(snap)))
+	sv.snapshots = all[:min(len(all), maxSnapshots)]
+	c.notifyVoters(s, sv.voterTrail.Snapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap)))
 }
 
 // newer orders positions as Raft orders last entries.
-func newer(a, b Position) bool {
+func isNewer(a, b Position) bool {
 	return a.Term > b.Term || a.Term == b.Term && a.Index > b.Index
 }
 
@@ -161,29 +161,29 @@ func (c *Cluster) compactLog(s int, index uint64) {
 	}
 	if to := min(index, last-c.Trailing); to >= first {
 		sv.log = sv.log[:copy(sv.log, sv.log[to-first+1:])]
-		c.viewChanged(s, sv.trail.Deleted(first, to))
+		c.notifyVoters(s, sv.voterTrail.Deleted(first, to))
 	}
 }
 
 // restore puts a snapshot in the place of the state. As in the library the commit
 // index stays, and nothing asks whether the snapshot is older than the state.
 func (s *server) restore(snap *Snapshot) {
-	s.seen, s.state = snap.Position, snap.State
-	s.handed, s.applied = snap.Index, snap.Index
-	s.latest = configured{snap.Configuration, snap.ConfiguredAt}
+	s.lastSeen, s.state = snap.Position, snap.State
+	s.dispatched, s.applied = snap.Index, snap.Index
+	s.latest = indexedConfiguration{snap.Configuration, snap.ConfiguredAt}
 	s.committed = s.latest
 }
 
 // readConfigurations looks for them in the newest snapshot and in the log behind it.
 func (s *server) readConfigurations() {
-	s.latest, s.committed = configured{}, configured{}
+	s.latest, s.committed = indexedConfiguration{}, indexedConfiguration{}
 	if len(s.snapshots) > 0 {
 		snap := s.snapshots[0]
-		s.latest = configured{snap.Configuration, snap.ConfiguredAt}
+		s.latest = indexedConfiguration{snap.Configuration, snap.ConfiguredAt}
 		s.committed = s.latest
 	}
 	for i := range s.log {
-		if e := &s.log[i]; e.Index > s.top().Index && e.Kind == KindConfiguration {
+		if e := &s.log[i]; e.Index > s.snapshotPosition().Index && e.Kind == KindConfiguration {
 			s.reconfigure(e)
 		}
 	}
@@ -196,5 +196,5 @@ func (s *server) readConfigurations() {
 // next only when the one before is committed.
 func (s *server) reconfigure(e *Entry) {
 	s.committed = s.latest
-	s.latest = configured{e.Configuration, e.Index}
+	s.latest = indexedConfiguration{e.Configuration, e.Index}
 }

@@ -25,7 +25,7 @@ const MaxServers = 16
 type Set uint16
 
 // SetOf returns the set of the given servers.
-func SetOf(servers ...int) Set {
+func NewSet(servers ...int) Set {
 	var s Set
 	for _, i := range servers {
 		s = s.With(i)
@@ -115,19 +115,19 @@ type Cluster struct {
 	// voter sets changed. It must not call the Cluster.
 	OnVoters func(server int, log election.VoterLog)
 
-	servers []*server
-	empty   *fsm.State
-	voters  map[Set][]fsm.InstanceID // sorted, as election wants them
-	steps   []step                   // by index: the last application of an entry there
-	out     []Applied
-	truth   truth
+	servers    []*server
+	empty      *fsm.State
+	voters     map[Set][]fsm.InstanceID // sorted, as election wants them
+	applyCache []applyResult            // by index: the last application of an entry there
+	out        []Applied
+	safety     safetyChecker
 }
 
 // A step remembers an application, so that servers with the same log share states.
-type step struct {
+type applyResult struct {
 	from    *fsm.State
 	command *fsm.Command
-	at      Position
+	pos     Position
 	to      *fsm.State
 	err     error
 }
@@ -141,7 +141,7 @@ const (
 	leader
 )
 
-const nobody = -1
+const noServer = -1
 
 // A server is one instance: what is on its disk, and what its process knows.
 type server struct {
@@ -158,32 +158,32 @@ type server struct {
 	up          bool
 	role        role
 	leader      int // whom it takes for the leader
-	latest      configured
-	committed   configured // the latest that is known to be committed
+	latest      indexedConfiguration
+	committed   indexedConfiguration // the latest that is known to be committed
 	commit      uint64
-	handed      uint64 // entries up to here were handed to the state machine
+	dispatched  uint64 // entries up to here were handed to the state machine
 	applied     uint64 // up to here it has taken them
 	state       *fsm.State
-	seen        Position // the last entry that the state machine saw: no no-op
-	trail       election.VoterTrail
+	lastSeen    Position // the last entry that the state machine saw: no no-op
+	voterTrail  election.VoterTrail
 	replication // while it leads
 }
 
 // configured is a configuration and the index of its entry.
-type configured struct {
+type indexedConfiguration struct {
 	Configuration
 	index uint64
 }
 
 // replication is what a leader keeps.
 type replication struct {
-	first  uint64 // the first index of its term
-	opened bool   // it has appended the Lead of its term
-	next   [MaxServers]uint64
-	match  [MaxServers]uint64 // voters only
+	termStart    uint64 // the first index of its term
+	leadAppended bool   // it has appended the Lead of its term
+	next         [MaxServers]uint64
+	match        [MaxServers]uint64 // voters only
 }
 
-const snapshotsKept = 2
+const maxSnapshots = 2
 
 // New returns a cluster of stopped servers with empty disks, one for each id.
 func New(ids ...fsm.InstanceID) *Cluster {
@@ -213,7 +213,7 @@ func (c *Cluster) Len() int { return len(c.servers) }
 func (c *Cluster) ID(s int) fsm.InstanceID { return c.servers[s].id }
 
 // Up reports whether a server's process runs.
-func (c *Cluster) Up(s int) bool { return c.servers[s].up }
+func (c *Cluster) IsUp(s int) bool { return c.servers[s].up }
 
 // Term is a server's current term.
 func (c *Cluster) Term(s int) uint64 { return c.servers[s].term }
@@ -226,8 +226,8 @@ func (c *Cluster) CommitIndex(s int) uint64 { return c.servers[s].commit }
 
 // Pending is how many entries a server knows to be committed and has not applied.
 func (c *Cluster) Pending(s int) int {
-	if sv := c.servers[s]; sv.handed > sv.applied {
-		return int(sv.handed - sv.applied)
+	if sv := c.servers[s]; sv.dispatched > sv.applied {
+		return int(sv.dispatched - sv.applied)
 	}
 	return 0
 }
@@ -239,7 +239,7 @@ func (c *Cluster) State(s int) *fsm.State { return c.servers[s].state }
 func (c *Cluster) Configuration(s int) Configuration { return c.servers[s].latest.Configuration }
 
 // Voters is what a server's log says about who votes (lease.md, V5).
-func (c *Cluster) Voters(s int) election.VoterLog { return c.servers[s].trail.View() }
+func (c *Cluster) Voters(s int) election.VoterLog { return c.servers[s].voterTrail.View() }
 
 // Snapshot is the newest snapshot on a server's disk, nil if there is none.
 func (c *Cluster) Snapshot(s int) *Snapshot {
@@ -268,11 +268,11 @@ func (c *Cluster) Leader(s int) Leader {
 
 // Leads reports whether a server thinks that it leads. More than one can, in
 // different terms.
-func (c *Cluster) Leads(s int) bool { return c.servers[s].role == leader }
+func (c *Cluster) IsLeader(s int) bool { return c.servers[s].role == leader }
 
 // last is the position of the last entry that the server holds in any form.
 func (s *server) last() Position {
-	top := s.top()
+	top := s.snapshotPosition()
 	if n := len(s.log); n > 0 && s.log[n-1].Index >= top.Index {
 		return s.log[n-1].Position
 	}
@@ -280,7 +280,7 @@ func (s *server) last() Position {
 }
 
 // top is where the newest snapshot on the disk ends.
-func (s *server) top() Position {
+func (s *server) snapshotPosition() Position {
 	if len(s.snapshots) == 0 {
 		return Position{}
 	}
@@ -288,7 +288,7 @@ func (s *server) top() Position {
 }
 
 // at returns the entry at an index, nil if the log does not hold it.
-func (s *server) at(index uint64) *Entry {
+func (s *server) entryAt(index uint64) *Entry {
 	if len(s.log) == 0 || index < s.log[0].Index || index > s.log[len(s.log)-1].Index {
 		return nil
 	}
@@ -296,15 +296,15 @@ func (s *server) at(index uint64) *Entry {
 }
 
 // follow makes the server a follower that knows no leader.
-func (s *server) follow() { s.role, s.leader = follower, nobody }
+func (s *server) becomeFollower() { s.role, s.leader = follower, noServer }
 
 // wipe empties the disk and stops the process.
 func (s *server) wipe() {
-	*s = server{id: s.id, votedFor: nobody, leader: nobody}
+	*s = server{id: s.id, votedFor: noServer, leader: noServer}
 }
 
 // sorted returns the instances of a set in the order that election wants.
-func (c *Cluster) sorted(set Set) []fsm.InstanceID {
+func (c *Cluster) sortedIDs(set Set) []fsm.InstanceID {
 	if v, ok := c.voters[set]; ok {
 		return v
 	}
@@ -318,12 +318,12 @@ func (c *Cluster) sorted(set Set) []fsm.InstanceID {
 }
 
 func (c *Cluster) voterSet(e *Entry) election.VoterSet {
-	return election.VoterSet{Term: e.Term, Index: e.Index, Voters: c.sorted(e.Configuration.Voters)}
+	return election.VoterSet{Term: e.Term, Index: e.Index, Voters: c.sortedIDs(e.Configuration.Voters)}
 }
 
 // viewChanged tells that a server's view of the voter sets changed, if it did.
-func (c *Cluster) viewChanged(s int, changed bool) {
+func (c *Cluster) notifyVoters(s int, changed bool) {
 	if changed && c.OnVoters != nil {
-		c.OnVoters(s, c.servers[s].trail.View())
+		c.OnVoters(s, c.servers[s].voterTrail.View())
 	}
 }

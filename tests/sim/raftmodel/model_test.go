@@ -16,7 +16,7 @@ func three(t *testing.T) *Cluster {
 	for s := range c.Len() {
 		c.Start(s)
 	}
-	must.Do(t, c.Bootstrap(0, Configuration{Voters: SetOf(0, 1, 2)}))
+	must.Do(t, c.Bootstrap(0, Configuration{Voters: NewSet(0, 1, 2)}))
 	if !c.Elect(0, Forced, nil) {
 		t.Fatal("server 0 was not elected")
 	}
@@ -46,14 +46,14 @@ func TestRemovedLeader(t *testing.T) {
 	c := three(t)
 	at := must.Get(c.Remove(0, 0))(t)
 	c.Replicate(0, 1, 0, true)
-	if c.CommitIndex(0) >= at.Index || !c.Leads(0) {
+	if c.CommitIndex(0) >= at.Index || !c.IsLeader(0) {
 		t.Fatal("committed by the removed leader and one of two others")
 	}
 	if o := c.Outcome(0, at); o != Pending {
 		t.Errorf("the outcome is %s, want pending", o)
 	}
 	c.Replicate(0, 2, 0, true)
-	if c.CommitIndex(0) != at.Index || c.Leads(0) {
+	if c.CommitIndex(0) != at.Index || c.IsLeader(0) {
 		t.Fatal("both others have it, and it is not committed, or the leader still leads")
 	}
 	if o := c.Outcome(0, at); o != Unknown {
@@ -66,12 +66,12 @@ func TestRemovedLeader(t *testing.T) {
 
 // A server that knows no configuration votes for anyone; one that knows a leader only
 // when it is forced; one that knows the candidate to have no vote for nobody.
-func TestWhoVotes(t *testing.T) {
+func TestVoteGranting(t *testing.T) {
 	c := three(t)
 	c.Wipe(1)
 	c.Start(1)
 	c.Crash(2)
-	c.Lapse(0)
+	c.ExpireTimeout(0)
 	if !c.Elect(0, Ordinary, nil) {
 		t.Error("the empty server did not vote")
 	}
@@ -80,7 +80,7 @@ func TestWhoVotes(t *testing.T) {
 	if c.Elect(1, Ordinary, nil) || c.Term(1) != c.Term(2) {
 		t.Error("server 2 knows a leader, and voted or went to a new term")
 	}
-	c.Lapse(2)
+	c.ExpireTimeout(2)
 	if !c.Elect(1, Ordinary, nil) || c.Elect(2, Ordinary, nil) {
 		t.Error("without a leader server 1 can be elected, and then nobody")
 	}

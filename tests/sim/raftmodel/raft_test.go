@@ -10,9 +10,9 @@ import (
 
 var seeds = flag.Int("seeds", 300, "how many runs of each kind are made")
 
-// TestIsRaft drives clusters at random and asks after each operation whether what
+// TestRaftSafetyProperties drives clusters at random and asks after each operation whether what
 // Raft promises holds: see Violation.
-func TestIsRaft(t *testing.T) {
+func TestRaftSafetyProperties(t *testing.T) {
 	for name, kinds := range map[string]runKinds{
 		"five voters":    {},
 		"members change": {members: true},
@@ -27,8 +27,8 @@ func TestIsRaft(t *testing.T) {
 				if err := x.all(); err != nil {
 					t.Fatalf("seed %d: %v", seed, err)
 				}
-				progress += len(x.truth.chosen)
-				terms += len(x.truth.led)
+				progress += len(x.safety.chosen)
+				terms += len(x.safety.leaders)
 				snapshots += len(x.old)
 			}
 			t.Logf("%d runs: %d entries committed in %d terms, %d snapshots sent", *seeds, progress, terms, snapshots)
@@ -57,15 +57,15 @@ func TestMutants(t *testing.T) {
 			each(x, func(s int, sv *server) {
 				if sv.role == candidate && x.rng.IntN(4) == 0 {
 					x.servers[s].term = x.newestTerm() + 1
-					x.lead(s)
+					x.becomeLeader(s)
 				}
 			})
 		}},
 		"what a follower has beyond the message counts as committed": {runKinds{}, func(x *run) {
 			each(x, func(s int, sv *server) {
-				if l := sv.leader; sv.up && l != nobody && l != s && x.servers[l].role == leader && x.servers[l].term == sv.term {
+				if l := sv.leader; sv.up && l != noServer && l != s && x.servers[l].role == leader && x.servers[l].term == sv.term {
 					if i := min(x.servers[l].commit, sv.last().Index); i > sv.commit {
-						x.committed(s, i)
+						x.commitTo(s, i)
 					}
 				}
 			})
@@ -73,14 +73,14 @@ func TestMutants(t *testing.T) {
 		"a minority commits": {runKinds{}, func(x *run) {
 			each(x, func(s int, sv *server) {
 				if i := sv.last().Index; sv.role == leader && i > sv.commit && x.rng.IntN(8) == 0 {
-					x.committed(s, i)
+					x.commitTo(s, i)
 				}
 			})
 		}},
 		"a change of voters does not wait for the one before": {runKinds{members: true}, func(x *run) {
 			each(x, func(s int, sv *server) {
 				if sv.role == leader {
-					sv.committed, sv.first = sv.latest, 0
+					sv.committed, sv.termStart = sv.latest, 0
 				}
 			})
 		}},
@@ -107,10 +107,10 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// TestEarlierTerms is the story of figure 8 of the Raft paper: an entry of an earlier
+// TestEarlierTermEntryIsNotCommittedByCount is the story of figure 8 of the Raft paper: an entry of an earlier
 // term is on a majority, and the leader must not count it, for one who lacks it can
 // still win. A leader that does count it is found out.
-func TestEarlierTerms(t *testing.T) {
+func TestEarlierTermEntryIsNotCommittedByCount(t *testing.T) {
 	for _, mutant := range []bool{false, true} {
 		c := New(fsm.InstanceID{1}, fsm.InstanceID{2}, fsm.InstanceID{3}, fsm.InstanceID{4}, fsm.InstanceID{5})
 		for s := range c.Len() {
@@ -121,7 +121,7 @@ func TestEarlierTerms(t *testing.T) {
 		}
 		elect := func(s int, set Set) {
 			t.Helper()
-			c.Lapse(s)
+			c.ExpireTimeout(s)
 			for range 2 { // the first try may only teach it the others' term
 				if c.Elect(s, Forced, among(set)) {
 					return
@@ -129,24 +129,24 @@ func TestEarlierTerms(t *testing.T) {
 			}
 			t.Fatalf("server %d was not elected", s)
 		}
-		must.Do(t, c.Bootstrap(0, Configuration{Voters: SetOf(0, 1, 2, 3, 4)}))
-		elect(0, SetOf(0, 1, 2)) // term 2: entries 1 and 2 come to all
+		must.Do(t, c.Bootstrap(0, Configuration{Voters: NewSet(0, 1, 2, 3, 4)}))
+		elect(0, NewSet(0, 1, 2)) // term 2: entries 1 and 2 come to all
 		for f := 1; f < 5; f++ {
 			c.Replicate(0, f, 0, true)
 		}
 		first, _ := c.Append(0, fsm.Command{Lead: &fsm.Lead{Node: c.ID(0)}}) // to server 1 only
 		c.Replicate(0, 1, 0, true)
-		elect(4, SetOf(2, 3, 4)) // term 3: an entry at the same index, for itself only
-		elect(0, SetOf(0, 1, 2)) // term 4
+		elect(4, NewSet(2, 3, 4)) // term 3: an entry at the same index, for itself only
+		elect(0, NewSet(0, 1, 2)) // term 4
 		if mutant {
-			c.servers[0].first = 1
+			c.servers[0].termStart = 1
 		}
 		c.Replicate(0, 1, 0, true)
 		c.Replicate(0, 2, first.Index, true) // not the entry of term 4 behind it
 		if committed := c.CommitIndex(0) >= first.Index; committed != mutant {
 			t.Errorf("mutant %v: the old entry is committed: %v", mutant, committed)
 		}
-		elect(4, SetOf(2, 3, 4))
+		elect(4, NewSet(2, 3, 4))
 		if err := c.Violation(); (err != nil) != mutant {
 			t.Errorf("mutant %v: %v", mutant, err)
 		}

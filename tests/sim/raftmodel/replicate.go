@@ -1,11 +1,11 @@
 package raftmodel
 
 // A Sent says what became of a message from a leader.
-type Sent uint8
+type SendResult uint8
 
 // What can become of it.
 const (
-	_ Sent = iota
+	_ SendResult = iota
 	// NotSent: the sender does not lead, the other does not run, or is not in the
 	// leader's configuration.
 	NotSent
@@ -20,41 +20,41 @@ const (
 )
 
 // String is the word in stories.
-func (s Sent) String() string {
+func (s SendResult) String() string {
 	return [...]string{"sent(0)", "not sent", "accepted", "newer term", "needs a snapshot", "refused"}[s]
 }
 
 // reached brings a message of a leader's term to a server. Without an accepting
 // answer there is no more to do.
-func (c *Cluster) reached(from int, term uint64, to int, answered bool) Sent {
+func (c *Cluster) handleTerm(from int, term uint64, to int, answered bool) SendResult {
 	f := c.servers[to]
 	if term < f.term {
 		if l := c.servers[from]; answered && l.role == leader && l.term == term {
-			l.follow()
+			l.becomeFollower()
 			l.term = f.term // the library only steps down; raftnode makes it adopt the term
 		}
 		return NewerTerm
 	}
 	if term > f.term || f.role != follower {
-		f.follow()
+		f.becomeFollower()
 		f.term = term
 	}
 	f.leader = from
 	return Accepted
 }
 
-func (c *Cluster) sends(l, f int) bool {
+func (c *Cluster) canSend(l, f int) bool {
 	sv := c.servers[l]
 	return sv.role == leader && l != f && c.servers[f].up && sv.latest.all().Has(f)
 }
 
 // Heartbeat tells a follower who leads, and no more. With answered false the leader
 // does not hear the answer.
-func (c *Cluster) Heartbeat(l, f int, answered bool) Sent {
-	if !c.sends(l, f) {
+func (c *Cluster) Heartbeat(l, f int, answered bool) SendResult {
+	if !c.canSend(l, f) {
 		return NotSent
 	}
-	return c.reached(l, c.servers[l].term, f, answered)
+	return c.handleTerm(l, c.servers[l].term, f, answered)
 }
 
 // Replicate gives a follower the leader's entries up to an index, 0 for all, and the
@@ -62,12 +62,12 @@ func (c *Cluster) Heartbeat(l, f int, answered bool) Sent {
 // by message, is part of it. With answered false the follower stored the entries and
 // the leader does not know. An index behind what the follower has only tells it what
 // is committed.
-func (c *Cluster) Replicate(l, f int, upTo uint64, answered bool) Sent {
-	if !c.sends(l, f) {
+func (c *Cluster) Replicate(l, f int, upTo uint64, answered bool) SendResult {
+	if !c.canSend(l, f) {
 		return NotSent
 	}
 	sv := c.servers[l]
-	if sent := c.reached(l, sv.term, f, answered); sent != Accepted {
+	if sent := c.handleTerm(l, sv.term, f, answered); sent != Accepted {
 		return sent
 	}
 	if last := sv.last().Index; upTo == 0 || upTo > last {
@@ -76,14 +76,14 @@ func (c *Cluster) Replicate(l, f int, upTo uint64, answered bool) Sent {
 	for {
 		next := sv.next[f]
 		entries, ok := sv.entries(next, upTo)
-		prev, known := sv.before(next)
+		prev, known := sv.positionBefore(next)
 		if !ok || !known {
 			return NeedsSnapshot
 		}
-		if c.take(f, prev, entries, sv.commit) {
+		if c.appendEntries(f, prev, entries, sv.commit) {
 			if n := len(entries); n > 0 && answered {
 				sv.next[f] = entries[n-1].Index + 1
-				c.acknowledged(l, f, entries[n-1].Index)
+				c.recordMatch(l, f, entries[n-1].Index)
 			}
 			return Accepted
 		}
@@ -109,14 +109,14 @@ func (s *server) entries(from, to uint64) ([]Entry, bool) {
 }
 
 // before returns the position before an index, and whether the server knows it.
-func (s *server) before(index uint64) (Position, bool) {
+func (s *server) positionBefore(index uint64) (Position, bool) {
 	if index == 1 {
 		return Position{}, true
 	}
-	if top := s.top(); index-1 == top.Index {
+	if top := s.snapshotPosition(); index-1 == top.Index {
 		return top, true
 	}
-	if e := s.at(index - 1); e != nil {
+	if e := s.entryAt(index - 1); e != nil {
 		return e.Position, true
 	}
 	return Position{}, false
@@ -130,37 +130,37 @@ func (s *server) before(index uint64) (Position, bool) {
 // what would cut off a wrong tail. And what a follower has under its snapshot is
 // taken to be the same as the leader's, which it is; the library, which keeps some
 // hundreds of entries behind a snapshot, has no need of that.
-func (c *Cluster) take(s int, prev Position, entries []Entry, leaderCommit uint64) bool {
+func (c *Cluster) appendEntries(s int, prev Position, entries []Entry, leaderCommit uint64) bool {
 	sv := c.servers[s]
-	under := sv.top().Index
-	if prev.Index > under && !sv.has(prev) {
+	snapIndex := sv.snapshotPosition().Index
+	if prev.Index > snapIndex && !sv.hasEntry(prev) {
 		return false
 	}
-	same := prev.Index
-	for len(entries) > 0 && entries[0].Index <= max(sv.logEnd(), under) {
-		if own := sv.at(entries[0].Index); own != nil && own.Term != entries[0].Term {
-			c.cutOff(s, own.Index)
+	matched := prev.Index
+	for len(entries) > 0 && entries[0].Index <= max(sv.logEnd(), snapIndex) {
+		if own := sv.entryAt(entries[0].Index); own != nil && own.Term != entries[0].Term {
+			c.truncateLog(s, own.Index)
 			break
 		}
-		same = entries[0].Index
+		matched = entries[0].Index
 		entries = entries[1:]
 	}
 	if n := len(entries); n > 0 {
 		c.store(s, entries...)
-		same = entries[n-1].Index
+		matched = entries[n-1].Index
 	}
-	if index := min(leaderCommit, same); index > sv.commit {
-		c.committed(s, index)
+	if index := min(leaderCommit, matched); index > sv.commit {
+		c.commitTo(s, index)
 	}
 	return true
 }
 
 // has reports whether the server has an entry, or a snapshot that ends with it.
-func (s *server) has(p Position) bool {
+func (s *server) hasEntry(p Position) bool {
 	if s.last() == p {
 		return true
 	}
-	e := s.at(p.Index)
+	e := s.entryAt(p.Index)
 	return e != nil && e.Term == p.Term
 }
 
@@ -172,11 +172,11 @@ func (s *server) logEnd() uint64 {
 }
 
 // cutOff removes the entries from an index on, which another leader never committed.
-func (c *Cluster) cutOff(s int, index uint64) {
+func (c *Cluster) truncateLog(s int, index uint64) {
 	sv := c.servers[s]
 	last := sv.logEnd()
 	sv.log = sv.log[:index-sv.log[0].Index]
-	c.viewChanged(s, sv.trail.Deleted(index, last))
+	c.notifyVoters(s, sv.voterTrail.Deleted(index, last))
 	if index <= sv.latest.index {
 		sv.latest = sv.committed
 	}
@@ -196,12 +196,12 @@ func (c *Cluster) cutOff(s int, index uint64) {
 //
 // A log that does not continue the snapshot is dropped. The library keeps such a tail
 // until the leader's next message; it would have to be longer than Trailing to be there.
-func (c *Cluster) InstallSnapshot(l int, term uint64, f int, snap *Snapshot, answered bool) (Sent, []Applied) {
+func (c *Cluster) InstallSnapshot(l int, term uint64, f int, snap *Snapshot, answered bool) (SendResult, []Applied) {
 	sv := c.servers[f]
 	if !sv.up || l == f {
 		return NotSent, nil
 	}
-	if sent := c.reached(l, term, f, answered); sent != Accepted {
+	if sent := c.handleTerm(l, term, f, answered); sent != Accepted {
 		return sent, nil
 	}
 	c.out = c.out[:0]
@@ -211,17 +211,17 @@ func (c *Cluster) InstallSnapshot(l int, term uint64, f int, snap *Snapshot, ans
 	c.install(f, snap)
 	if from := c.servers[l]; answered && from.role == leader && from.term == term {
 		from.next[f] = snap.Index + 1
-		c.acknowledged(l, f, snap.Index)
+		c.recordMatch(l, f, snap.Index)
 	}
 	return Accepted, c.out
 }
 
 func (c *Cluster) install(s int, snap *Snapshot) {
 	sv := c.servers[s]
-	c.keep(s, snap)
+	c.storeSnapshot(s, snap)
 	sv.restore(snap)
 	c.out = append(c.out, Applied{State: snap.State, Restored: true, Position: snap.Position})
-	c.dropUnjoined(s, snap)
+	c.dropDivergentLog(s, snap)
 	if !c.LostConfigurations {
 		sv.readConfigurations()
 	}
@@ -229,14 +229,14 @@ func (c *Cluster) install(s int, snap *Snapshot) {
 }
 
 // dropUnjoined empties a log that went another way than a snapshot, or ended before it.
-func (c *Cluster) dropUnjoined(s int, snap *Snapshot) {
+func (c *Cluster) dropDivergentLog(s int, snap *Snapshot) {
 	sv := c.servers[s]
 	if len(sv.log) == 0 || snap.Index < sv.log[0].Index {
 		return
 	}
-	if e := sv.at(snap.Index); e == nil || e.Term != snap.Term {
+	if e := sv.entryAt(snap.Index); e == nil || e.Term != snap.Term {
 		first, last := sv.log[0].Index, sv.logEnd()
 		sv.log = sv.log[:0]
-		c.viewChanged(s, sv.trail.Deleted(first, last))
+		c.notifyVoters(s, sv.voterTrail.Deleted(first, last))
 	}
 }

@@ -49,9 +49,9 @@ func newRun(seed uint64, kinds runKinds) *run {
 		x.AddServer(fsm.InstanceID{byte(0x10 * (7 - i)), byte(i)}) // their order is not the servers'
 		x.Start(i)
 	}
-	voters := SetOf(0, 1, 2, 3, 4)
+	voters := NewSet(0, 1, 2, 3, 4)
 	if kinds.members {
-		voters = SetOf(0, 1, 2)
+		voters = NewSet(0, 1, 2)
 	}
 	x.LostConfigurations = kinds.lost
 	x.Trailing = []uint64{0, 0, 3}[x.rng.IntN(3)]
@@ -91,7 +91,7 @@ func (x *run) do(s int) {
 	}
 	switch n := x.rng.IntN(200); {
 	case n < 10:
-		x.Lapse(s)
+		x.ExpireTimeout(s)
 	case n < 135:
 		x.send(s)
 	case n < 155:
@@ -108,7 +108,7 @@ func (x *run) do(s int) {
 	case n < 193:
 		x.start(s)
 	case n < 196:
-		x.cut[s] = Set(x.rng.Uint64()) & SetOf(0, 1, 2, 3, 4)
+		x.cut[s] = Set(x.rng.Uint64()) & NewSet(0, 1, 2, 3, 4)
 	default:
 		clear(x.cut)
 	}
@@ -116,7 +116,7 @@ func (x *run) do(s int) {
 
 // start starts a server if it is stopped, and looks at what it says of its log.
 func (x *run) start(s int) {
-	if x.Up(s) {
+	if x.IsUp(s) {
 		return
 	}
 	want := election.LogAtStart{LastTerm: x.Last(s).Term}
@@ -136,7 +136,7 @@ func (x *run) start(s int) {
 // send has a leader, if there is one, send something.
 func (x *run) send(s int) {
 	for i := range x.Len() {
-		if l := (s + i) % x.Len(); x.Leads(l) {
+		if l := (s + i) % x.Len(); x.IsLeader(l) {
 			for range 1 + x.rng.IntN(4) {
 				x.sendFrom(l)
 			}
@@ -177,10 +177,10 @@ func (x *run) sendFrom(l int) {
 func (x *run) propose(s int) {
 	for i := range x.Len() {
 		l := (s + i) % x.Len()
-		if !x.Leads(l) {
+		if !x.IsLeader(l) {
 			continue
 		}
-		if _, err := x.Append(l, x.command(l)); err == ErrNotOpened {
+		if _, err := x.Append(l, x.command(l)); err == ErrLeadRequired {
 			_, _ = x.Append(l, fsm.Command{Lead: &fsm.Lead{Node: x.ID(l)}})
 		}
 		if x.kinds.members && x.rng.IntN(2) == 0 {

@@ -13,40 +13,40 @@ import (
 )
 
 // A Crowd has the core of a leader, and plays the other nodes as far as the leader hears them.
-type Crowd struct {
-	*Solo
-	Nodes  []fsm.Node // the first is this one
-	Dead   map[fsm.InstanceID]bool
-	index  uint64
-	toldAt election.Instant
-	Behind map[fsm.InstanceID]bool // nodes that have not applied everything
-	Old    map[fsm.InstanceID]uint64
-	Adjust map[fsm.InstanceID]int16
-	Alter  func(fsm.Node, *election.Renewal) // changes what a node says; nil: nothing does
-	obeyed int                               // how many of Did Obey has seen
-	Open   fsm.InstanceID                    // the other node that says it has the group open
-	Seen   int                               // how many of Did Run has seen
+type Cluster struct {
+	*SingleNode
+	Nodes          []fsm.Node // the first is this one
+	Dead           map[fsm.InstanceID]bool
+	index          uint64
+	lastRenewalAt  election.Instant
+	Lagging        map[fsm.InstanceID]bool // nodes that have not applied everything
+	AppliedIndex   map[fsm.InstanceID]uint64
+	PriorityAdjust map[fsm.InstanceID]int16
+	EditRenewal    func(fsm.Node, *election.Renewal) // changes what a node says; nil: nothing does
+	commitCursor   int                               // how many of Did Obey has seen
+	OpenOn         fsm.InstanceID                    // the other node that says it has the group open
+	RunCursor      int                               // how many of Did Run has seen
 
-	Cut     bool // nobody else is heard, nor hears this node
-	Silent  bool // the others send renewals and do not answer
-	Verdict election.Verdict
-	Blocked election.Instant // until then the others' notes of another owner run
+	Partitioned  bool // nobody else is heard, nor hears this node
+	NoReplies    bool // the others send renewals and do not answer
+	Verdict      election.Verdict
+	BlockedUntil election.Instant // until then the others' notes of another owner run
 }
 
 // NewCrowd returns the leader of a cluster with so many voters and so many other nodes.
-func NewCrowd(t *testing.T, voters, besides int) *Crowd {
+func NewCluster(t *testing.T, voters, nonvoters int) *Cluster {
 	t.Helper()
-	c := &Crowd{Solo: NewSolo(t, time.Hour), Dead: map[fsm.InstanceID]bool{}, Behind: map[fsm.InstanceID]bool{}, index: 1,
-		Old: map[fsm.InstanceID]uint64{}, Adjust: map[fsm.InstanceID]int16{}, Verdict: election.Confirmed}
-	for i := range voters + besides {
+	c := &Cluster{SingleNode: NewSingleNode(t, time.Hour), Dead: map[fsm.InstanceID]bool{}, Lagging: map[fsm.InstanceID]bool{}, index: 1,
+		AppliedIndex: map[fsm.InstanceID]uint64{}, PriorityAdjust: map[fsm.InstanceID]int16{}, Verdict: election.Confirmed}
+	for i := range voters + nonvoters {
 		c.Nodes = append(c.Nodes, fsm.Node{ID: fsm.InstanceID{byte(i + 1)}, Name: fmt.Sprintf("n%d", i+1), Role: fsm.Member,
 			Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 7950)})
 	}
 	doc := Document()
 	doc.Groups[0].VRRP = fsm.VRRP{}
-	c.Vote(c.Nodes[:voters]...)
+	c.SetVoters(c.Nodes[:voters]...)
 	c.Apply(fsm.Command{Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "x", Nodes: c.Nodes[:voters], Document: doc}})
-	c.Step(core.Leader{ID: c.Self.ID, Self: true, Term: 1})
+	c.Step(core.LeaderChanged{ID: c.Self.ID, Self: true, Term: 1})
 	c.Apply(fsm.Command{Lead: &fsm.Lead{Node: c.Self.ID}})
 	for _, n := range c.Nodes[voters:] {
 		c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: n}})
@@ -55,14 +55,14 @@ func NewCrowd(t *testing.T, voters, besides int) *Crowd {
 }
 
 // NewPair returns the leader of two voters, which owns and holds its group with both votes.
-func NewPair(t *testing.T, loss fsm.QuorumLoss) *Crowd {
+func NewPair(t *testing.T, loss fsm.QuorumLoss) *Cluster {
 	t.Helper()
-	c := NewCrowd(t, 2, 0)
+	c := NewCluster(t, 2, 0)
 	if loss != 0 {
 		doc := c.State.Document
 		doc.Groups = slices.Clone(doc.Groups)
 		doc.Groups[0].OnQuorumLoss = loss
-		c.Replace(doc)
+		c.ReplaceConfig(doc)
 	}
 	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Reason: fsm.ReasonFirst}})
 	c.Run(2 * time.Second)
@@ -71,80 +71,80 @@ func NewPair(t *testing.T, loss fsm.QuorumLoss) *Crowd {
 }
 
 // Vote makes these nodes the voters, by an entry that is committed.
-func (c *Crowd) Vote(nodes ...fsm.Node) {
+func (c *Cluster) SetVoters(nodes ...fsm.Node) {
 	c.index++
 	set := election.VoterSet{Term: 1, Index: c.index}
 	for _, n := range nodes {
 		set.Voters = append(set.Voters, n.ID)
 	}
-	c.Step(core.Voters{Log: election.VoterLog{Last: set, Previous: c.Core.Log.Last, LastCommitted: true}})
+	c.Step(core.VotersChanged{Log: election.VoterLog{Last: set, Previous: c.Core.VoterLog.Last, LastCommitted: true}})
 }
 
 // Voters returns the nodes that have a vote.
-func (c *Crowd) Voters() []fsm.Node {
-	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n fsm.Node) bool { return !c.Core.Log.Last.Has(n.ID) })
+func (c *Cluster) Voters() []fsm.Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n fsm.Node) bool { return !c.Core.VoterLog.Last.Has(n.ID) })
 }
 
 // Run lets time pass. Meanwhile the others say that they are well, and Raft does at once what it is asked to do. Run
 // returns what Raft was asked to do.
-func (c *Crowd) Run(d time.Duration) []string {
-	var asked []string
+func (c *Cluster) Run(d time.Duration) []string {
+	var calls []string
 	for end := c.Now.Add(d); c.Now.Before(end); {
-		if !c.Cut && c.Now.Sub(c.toldAt) >= Renew {
-			c.toldAt = c.Now
-			c.tellAll()
+		if !c.Partitioned && c.Now.Sub(c.lastRenewalAt) >= RenewInterval {
+			c.lastRenewalAt = c.Now
+			c.deliverRenewals()
 		}
-		c.Attend(time.Millisecond)
-		for ; c.Seen < len(c.Did); c.Seen++ {
-			switch e := c.Did[c.Seen].(type) {
+		c.Advance(time.Millisecond)
+		for ; c.RunCursor < len(c.Emitted); c.RunCursor++ {
+			switch e := c.Emitted[c.RunCursor].(type) {
 			case core.Send:
-				c.answer(e)
+				c.replyToRenewal(e)
 			case core.AddNonvoter:
-				asked = append(asked, "log "+e.Node.Name)
-				c.Step(core.ServersChanged{By: e})
+				calls = append(calls, "log "+e.Node.Name)
+				c.Step(core.ServersChanged{Request: e})
 			case core.AddVoter:
-				asked = append(asked, "vote "+e.Node.Name)
-				c.Vote(append(c.Voters(), e.Node)...)
-				c.Step(core.ServersChanged{By: e})
+				calls = append(calls, "vote "+e.Node.Name)
+				c.SetVoters(append(c.Voters(), e.Node)...)
+				c.Step(core.ServersChanged{Request: e})
 			case core.RemoveServer:
-				asked = append(asked, "remove "+c.Core.Name(e.ID))
-				c.Vote(slices.DeleteFunc(c.Voters(), func(n fsm.Node) bool { return n.ID == e.ID })...)
-				c.Step(core.ServersChanged{By: e})
-			case core.AskCampaign:
-				asked = append(asked, "hand over to "+e.Node.Name)
+				calls = append(calls, "remove "+c.Core.NodeName(e.ID))
+				c.SetVoters(slices.DeleteFunc(c.Voters(), func(n fsm.Node) bool { return n.ID == e.ID })...)
+				c.Step(core.ServersChanged{Request: e})
+			case core.RequestCampaign:
+				calls = append(calls, "hand over to "+e.Node.Name)
 			case core.Campaign:
-				asked = append(asked, "campaign")
+				calls = append(calls, "campaign")
 			}
 		}
 	}
-	return asked
+	return calls
 }
 
 // answer makes every other living voter answer what the datagram asks for.
-func (c *Crowd) answer(e core.Send) {
-	r, is := Decoded(c.t, e).(election.Renewal)
-	if !is || c.Cut || c.Silent {
+func (c *Cluster) replyToRenewal(e core.Send) {
+	r, is := DecodeFirst(c.t, e).(election.Renewal)
+	if !is || c.Partitioned || c.NoReplies {
 		return
 	}
 	for _, n := range c.Nodes[1:] {
-		if c.Dead[n.ID] || !c.Core.Log.Last.Has(n.ID) {
+		if c.Dead[n.ID] || !c.Core.VoterLog.Last.Has(n.ID) {
 			continue
 		}
-		a := election.Answer{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Echo: r.Stamp, Lease: r.Lease, Log: c.Core.Log}
+		a := election.Answer{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Echo: r.Stamp, Lease: r.Lease, Log: c.Core.VoterLog}
 		for _, g := range r.Groups {
 			if g.Asks() {
-				a.Groups = append(a.Groups, election.GroupAnswer{Group: g.Group, Epoch: g.Epoch, Verdict: c.Verdict, Blocked: max(0, c.Blocked.Sub(c.Now))})
+				a.Groups = append(a.Groups, election.GroupAnswer{Group: g.Group, Epoch: g.Epoch, Verdict: c.Verdict, Blocked: max(0, c.BlockedUntil.Sub(c.Now))})
 			}
 		}
 		c.Step(core.Datagram{Message: a})
 	}
 }
 
-func (c *Crowd) tellAll() {
-	var hears []election.Hearsay
+func (c *Cluster) deliverRenewals() {
+	var reachable []election.Hearsay
 	for _, n := range c.Nodes {
 		if !c.Dead[n.ID] {
-			hears = append(hears, election.Hearsay{Node: n.ID})
+			reachable = append(reachable, election.Hearsay{Node: n.ID})
 		}
 	}
 	for _, n := range c.Nodes[1:] {
@@ -152,56 +152,56 @@ func (c *Crowd) tellAll() {
 			continue
 		}
 		r := election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Lease: Lease, Applied: c.State.Index,
-			Stamp: election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now}, Health: election.Health{VoterReady: true, Proven: true}, Hears: hears}
-		if c.Behind[n.ID] {
+			Stamp: election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now}, Health: election.Health{VoterReady: true, Proven: true}, Hears: reachable}
+		if c.Lagging[n.ID] {
 			r.Applied--
 		}
-		if at := c.Old[n.ID]; at != 0 {
+		if at := c.AppliedIndex[n.ID]; at != 0 {
 			r.Applied = at
 		}
-		if n.ID == c.Open {
+		if n.ID == c.OpenOn {
 			r.Groups = append(r.Groups, election.GroupState{Group: "web", Epoch: c.State.Assignments["web"].Epoch, Phase: election.PhaseOpen})
 		}
-		if a := c.Adjust[n.ID]; a != 0 {
+		if a := c.PriorityAdjust[n.ID]; a != 0 {
 			r.Groups = append(r.Groups, election.GroupState{Group: "web", Phase: election.PhaseIdle, Adjust: a})
 		}
-		if c.Alter != nil {
-			c.Alter(n, &r)
+		if c.EditRenewal != nil {
+			c.EditRenewal(n, &r)
 		}
 		c.Step(core.Datagram{Message: r})
 	}
 }
 
 // Retire removes a node from the cluster.
-func (c *Crowd) Retire(n fsm.Node) { c.Apply(fsm.Command{Retire: &fsm.Retire{Node: n.ID}}) }
+func (c *Cluster) RemoveNode(n fsm.Node) { c.Apply(fsm.Command{Retire: &fsm.Retire{Node: n.ID}}) }
 
 // Want fails the test unless Raft was asked to do exactly this.
-func (c *Crowd) Want(what string, got []string, want ...string) {
+func (c *Cluster) WantRaftCalls(desc string, got []string, want ...string) {
 	c.t.Helper()
 	if !slices.Equal(got, want) {
-		c.t.Fatalf("%s: Raft is asked for %q, want %q", what, got, want)
+		c.t.Fatalf("%s: Raft is asked for %q, want %q", desc, got, want)
 	}
 }
 
 // Drain drains a node. Like the methods below, it counts the nodes from zero.
-func (c *Crowd) Drain(i int) {
+func (c *Cluster) Drain(i int) {
 	c.Apply(fsm.Command{Drain: &fsm.Drain{Node: c.Nodes[i].ID, Drained: true}})
 }
 
 // Assign moves the group to a node.
-func (c *Crowd) Assign(i int) {
+func (c *Cluster) Assign(i int) {
 	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Nodes[i].ID, Seen: c.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 }
 
 // Prioritize gives the nodes these priorities for the group.
-func (c *Crowd) Prioritize(p map[string]uint8) {
+func (c *Cluster) SetPriorities(p map[string]uint8) {
 	doc := c.State.Document
 	doc.Groups[0].Priority = p
-	c.Replace(doc)
+	c.ReplaceConfig(doc)
 }
 
 // Says makes a node say that it is unfit for the group.
-func (c *Crowd) Says(i int, u election.Unfit) {
+func (c *Cluster) ReportIneligible(i int, u election.Unfit) {
 	n := c.Nodes[i]
 	c.Step(core.Datagram{Message: election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Lease: Lease,
 		Stamp: election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now}, Hears: []election.Hearsay{{Node: c.Self.ID}, {Node: c.Nodes[2].ID}},
@@ -209,57 +209,57 @@ func (c *Crowd) Says(i int, u election.Unfit) {
 }
 
 // Obey lets time pass while all proposals are committed, and returns the owners that were named.
-func (c *Crowd) Obey(d time.Duration) []string {
-	var named []string
+func (c *Cluster) RunAndCommit(d time.Duration) []string {
+	var assigned []string
 	for end := c.Now.Add(d); c.Now.Before(end); {
 		c.Run(5 * time.Millisecond)
-		for ; c.obeyed < len(c.Did); c.obeyed++ {
-			e, is := c.Did[c.obeyed].(core.Propose)
+		for ; c.commitCursor < len(c.Emitted); c.commitCursor++ {
+			e, is := c.Emitted[c.commitCursor].(core.Propose)
 			if !is || e.Command.Assign == nil {
 				continue
 			}
 			if a := e.Command.Assign; a.Seen == c.State.Assignments[a.Group].Epoch {
 				c.Apply(e.Command)
 				c.Step(core.Proposed{Command: e.Command})
-				named = append(named, c.Core.Name(a.Owner)+" "+a.Reason.String())
+				assigned = append(assigned, c.Core.NodeName(a.Owner)+" "+a.Reason.String())
 			}
 		}
 	}
-	return named
+	return assigned
 }
 
 // Freeze lets time pass while the process stands still.
-func (c *Crowd) Freeze(d time.Duration) { c.Now = c.Now.Add(d) }
+func (c *Cluster) Freeze(d time.Duration) { c.Now = c.Now.Add(d) }
 
 // MustHold fails the test unless the node holds its group, or does not, and with or without proof.
-func (c *Crowd) MustHold(held, unproven bool) {
+func (c *Cluster) MustHold(held, unconfirmed bool) {
 	c.t.Helper()
-	if v := c.VIP(); (v.State == "active") != held || v.WithoutProof != unproven {
-		c.t.Fatalf("state %s, without proof: %v; want held: %v, without proof: %v", v.State, v.WithoutProof, held, unproven)
+	if v := c.VIP(); (v.State == "active") != held || v.Unconfirmed != unconfirmed {
+		c.t.Fatalf("state %s, without proof: %v; want held: %v, without proof: %v", v.State, v.Unconfirmed, held, unconfirmed)
 	}
 }
 
 // Succeed makes this node the owner again after another one, whose notes still run for a while.
-func (c *Crowd) Succeed(why fsm.Reason, notes time.Duration) {
-	c.NameOther()
+func (c *Cluster) TakeOver(reason fsm.Reason, blockedFor time.Duration) {
+	c.AssignToOther()
 	c.Run(time.Second)
-	c.Blocked = c.Now.Add(notes)
-	c.Did, c.Served, c.Seen = nil, 0, 0
-	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Seen: c.State.Assignments["web"].Epoch, Reason: why}})
+	c.BlockedUntil = c.Now.Add(blockedFor)
+	c.Emitted, c.EffectCursor, c.RunCursor = nil, 0, 0
+	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Seen: c.State.Assignments["web"].Epoch, Reason: reason}})
 }
 
 // MustBeSilent checks that the fence was shut before the address came, and that nothing is sent.
-func (c *Crowd) MustBeSilent() {
+func (c *Cluster) MustNotAnnounce() {
 	c.t.Helper()
-	if shut, moved := Shuts(c.Did); shut == 0 || moved != 0 {
-		c.t.Fatalf("the fence was shut %d times and opened %d times", shut, moved)
+	if closed, opened := CountFenceUpdates(c.Emitted); closed == 0 || opened != 0 {
+		c.t.Fatalf("the fence was shut %d times and opened %d times", closed, opened)
 	}
-	for _, e := range c.Did {
+	for _, e := range c.Emitted {
 		switch e := e.(type) {
-		case core.Announce, core.Advertise, core.Tell, core.Transition:
+		case core.Announce, core.Advertise, core.AnnounceUnicast, core.Transition:
 			c.t.Fatalf("%+v before the group is open", e)
-		case core.Have:
-			if !e.Holding.Empty() {
+		case core.Ensure:
+			if !e.Resources.IsEmpty() {
 				return
 			}
 		}

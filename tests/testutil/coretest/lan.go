@@ -18,11 +18,11 @@ import (
 
 // A LAN has some routers with election: vrrp on one link, in virtual time.
 type LAN struct {
-	t     *testing.T
-	Now   election.Instant
-	queue []delivery // in order
-	Hosts []*Router
-	probe time.Duration // how long a probe of the LAN takes
+	t             *testing.T
+	Now           election.Instant
+	queue         []delivery // in order
+	Routers       []*Router
+	probeDuration time.Duration // how long a probe of the LAN takes
 }
 
 type delivery struct {
@@ -32,18 +32,20 @@ type delivery struct {
 
 // A Router is one router. Its work takes no time, and its frames arrive a tenth of a millisecond later.
 type Router struct {
-	LAN     *LAN
-	name    string
-	Core    *node.Alone
-	Sources map[vrrpcompat.Family]netip.Addr
-	Deaf    bool // it hears nothing, and nobody hears it
-	Bound   map[netip.Addr]bool
-	Did     []string // what it sent and did, with the time
-	Ended   bool
+	LAN      *LAN
+	name     string
+	Core     *node.Standalone
+	Sources  map[vrrpcompat.Family]netip.Addr
+	Isolated bool // it hears nothing, and nobody hears it
+	Bound    map[netip.Addr]bool
+	Actions  []string // what it sent and did, with the time
+	Stopped  bool
 }
 
 // NewLAN returns a link without routers.
-func NewLAN(t *testing.T) *LAN { return &LAN{t: t, Now: lanStart, probe: 350 * time.Millisecond} }
+func NewLAN(t *testing.T) *LAN {
+	return &LAN{t: t, Now: lanStart, probeDuration: 350 * time.Millisecond}
+}
 
 // Add starts a router. Its source addresses end in these numbers.
 func (l *LAN) Add(name string, v fsm.VRRP, preempt fsm.Preempt, end4, end6 byte, addrs ...netip.Prefix) *Router {
@@ -58,18 +60,18 @@ func (l *LAN) Add(name string, v fsm.VRRP, preempt fsm.Preempt, end4, end6 byte,
 		Name: "web", Addresses: addrs, Interface: "eth0", Placement: fsm.PlacementLeader, Announce: fsm.Announce{Repeat: 2}, VRRP: v, Preempt: preempt,
 	}}}
 	must.Do(l.t, doc.Check())
-	h := &Router{LAN: l, name: name, Bound: map[netip.Addr]bool{}, Core: node.NewAlone(core.AloneConfig{Node: name, Started: l.Now, Document: doc})}
+	h := &Router{LAN: l, name: name, Bound: map[netip.Addr]bool{}, Core: node.NewStandalone(core.StandaloneConfig{Node: name, StartedAt: l.Now, Document: doc})}
 	h.Sources = map[vrrpcompat.Family]netip.Addr{
 		vrrpcompat.IPv4: netip.AddrFrom4([4]byte{10, 0, 0, end4}), vrrpcompat.IPv6: netip.AddrFrom16([16]byte{0xfe, 0x80, 15: end6}),
 	}
-	l.Hosts = append(l.Hosts, h)
+	l.Routers = append(l.Routers, h)
 	for _, f := range []vrrpcompat.Family{vrrpcompat.IPv4, vrrpcompat.IPv6} {
 		h.Step(core.SourceChanged{Link: "eth0", Family: f, Addr: h.Sources[f]})
 	}
 	return h
 }
 
-func (l *LAN) after(d time.Duration, do func()) {
+func (l *LAN) schedule(d time.Duration, do func()) {
 	at := l.Now.Add(d)
 	i := 0
 	for i < len(l.queue) && l.queue[i].at <= at {
@@ -86,8 +88,8 @@ func (l *LAN) Run(d time.Duration) {
 			next = min(next, l.queue[0].at)
 		}
 		var woken []*Router
-		for _, h := range l.Hosts {
-			if w := max(h.Core.Wake(), l.Now); !h.Ended && w <= next {
+		for _, h := range l.Routers {
+			if w := max(h.Core.NextWakeup(), l.Now); !h.Stopped && w <= next {
 				if w < next {
 					next, woken = w, nil
 				}
@@ -102,7 +104,7 @@ func (l *LAN) Run(d time.Duration) {
 			continue
 		}
 		for _, h := range woken {
-			h.Step(core.Woke{})
+			h.Step(core.TimerFired{})
 		}
 		if next == end && len(woken) == 0 {
 			return
@@ -110,97 +112,99 @@ func (l *LAN) Run(d time.Duration) {
 	}
 }
 
-func (h *Router) note(format string, args ...any) {
-	h.Did = append(h.Did, fmt.Sprintf("%v ", h.LAN.Elapsed())+fmt.Sprintf(format, args...))
+func (rt *Router) record(format string, args ...any) {
+	rt.Actions = append(rt.Actions, fmt.Sprintf("%v ", rt.LAN.Elapsed())+fmt.Sprintf(format, args...))
 }
 
 // Step gives the router's core an event, and does what the core wants.
-func (h *Router) Step(ev core.Event) {
-	if h.Ended {
+func (rt *Router) Step(ev core.Event) {
+	if rt.Stopped {
 		return
 	}
-	for _, e := range h.Core.Step(h.LAN.Now, ev) {
-		h.do(e)
+	for _, e := range rt.Core.Step(rt.LAN.Now, ev) {
+		rt.execute(e)
 	}
 }
 
 // Later delivers an event to the router after some time.
-func (h *Router) Later(d time.Duration, ev core.Event) { h.LAN.after(d, func() { h.Step(ev) }) }
+func (rt *Router) StepAfter(d time.Duration, ev core.Event) {
+	rt.LAN.schedule(d, func() { rt.Step(ev) })
+}
 
-func (h *Router) do(e core.Effect) {
+func (rt *Router) execute(e core.Effect) {
 	switch e := e.(type) {
-	case core.Resolve:
-		h.Later(0, ResolvedOn("eth0", e))
+	case core.ResolveLinks:
+		rt.StepAfter(0, ResolvedOn("eth0", e))
 	case core.Probe:
-		h.note("probe")
+		rt.record("probe")
 		p := core.Probed{Group: e.Group, Gen: e.Gen}
-		for _, at := range e.At {
-			for _, o := range h.LAN.Hosts {
-				if o != h && o.Bound[at.Prefix.Addr()] {
+		for _, at := range e.Addrs {
+			for _, o := range rt.LAN.Routers {
+				if o != rt && o.Bound[at.Prefix.Addr()] {
 					p.Addr, p.MAC = at.Prefix.Addr(), "02:00:00:00:00:09"
 				}
 			}
 		}
-		h.Later(h.LAN.probe, p)
-	case core.Have:
+		rt.StepAfter(rt.LAN.probeDuration, p)
+	case core.Ensure:
 		switch {
-		case !e.Holding.Empty():
-			h.note("bind")
+		case !e.Resources.IsEmpty():
+			rt.record("bind")
 		case e.Group != "":
-			h.note("unbind")
-			clear(h.Bound)
+			rt.record("unbind")
+			clear(rt.Bound)
 		}
-		for _, p := range e.At {
-			h.Bound[p.Prefix.Addr()] = true
+		for _, p := range e.Addrs {
+			rt.Bound[p.Prefix.Addr()] = true
 		}
-		h.Later(0, core.Has{Group: e.Group, Gen: e.Gen})
-	case core.Look:
-		out := AllThere(e, nil)
+		rt.StepAfter(0, core.EnsureResult{Group: e.Group, Gen: e.Gen})
+	case core.Reconcile:
+		out := AllPresent(e, nil)
 		for range out.Groups {
-			h.note("refresh")
+			rt.record("refresh")
 		}
-		h.Later(0, out)
+		rt.StepAfter(0, out)
 	case core.Advertise:
-		h.advertise(e)
+		rt.advertise(e)
 	case core.Send, core.Propose, core.Campaign:
-		h.LAN.t.Fatalf("%s does what only a cluster does: %#v", h.name, e)
+		rt.LAN.t.Fatalf("%s does what only a cluster does: %#v", rt.name, e)
 	case core.Done:
-		h.note("done")
-		h.Ended = true
+		rt.record("done")
+		rt.Stopped = true
 	}
 }
 
-func (h *Router) advertise(e core.Advertise) {
-	routers := must.Get(core.Virtuals(e.VRRP, e.At))(h.LAN.t)
+func (rt *Router) advertise(e core.Advertise) {
+	routers := must.Get(core.VirtualRouters(e.VRRP, e.Addrs))(rt.LAN.t)
 	for _, r := range routers {
-		h.note("advert %v %d", r.Family, e.VRRP.Priority)
+		rt.record("advert %v %d", r.Family, e.VRRP.Priority)
 		for _, a := range r.Adverts(vrrpcompat.Priority(e.VRRP.Priority)) {
-			h.LAN.Broadcast(h, h.Sources[r.Family], a)
+			rt.LAN.Broadcast(rt, rt.Sources[r.Family], a)
 		}
 	}
 }
 
 // Broadcast delivers the advert to all other routers.
-func (l *LAN) Broadcast(by *Router, from netip.Addr, a vrrpcompat.Advert) {
-	for _, o := range l.Hosts {
-		if o != by && !o.Deaf && (by == nil || !by.Deaf) {
-			o.Later(LANDelay, core.AdvertHeard{Group: "web", Link: "eth0", From: from, Advert: a})
+func (l *LAN) Broadcast(sender *Router, from netip.Addr, a vrrpcompat.Advert) {
+	for _, o := range l.Routers {
+		if o != sender && !o.Isolated && (sender == nil || !sender.Isolated) {
+			o.StepAfter(LANDelay, core.AdvertReceived{Group: "web", Link: "eth0", From: from, Advert: a})
 		}
 	}
 }
 
 // Kill ends the router without a last advert. The kernel keeps its addresses.
-func (h *Router) Kill() { h.Ended = true }
+func (rt *Router) Kill() { rt.Stopped = true }
 
 // Active reports whether the router has the addresses.
-func (h *Router) Active() bool { return !h.Ended && len(h.Bound) > 0 }
+func (rt *Router) IsActive() bool { return !rt.Stopped && len(rt.Bound) > 0 }
 
 // Only fails the test unless this router holds the group, says so, and is the only one.
-func (l *LAN) Only(h *Router) {
+func (l *LAN) MustBeOnlyActive(h *Router) {
 	l.t.Helper()
-	for _, o := range l.Hosts {
-		if o.Active() != (o == h) {
-			l.t.Fatalf("at %v %s holds the group: %v\n%s", l.Elapsed(), o.name, o.Active(), strings.Join(o.Did, "\n"))
+	for _, o := range l.Routers {
+		if o.IsActive() != (o == h) {
+			l.t.Fatalf("at %v %s holds the group: %v\n%s", l.Elapsed(), o.name, o.IsActive(), strings.Join(o.Actions, "\n"))
 		}
 	}
 	if h != nil {
@@ -211,15 +215,15 @@ func (l *LAN) Only(h *Router) {
 }
 
 // When returns the time at which the router last did something. It fails the test if the router never did.
-func (h *Router) When(what string) time.Duration {
-	h.LAN.t.Helper()
-	for _, line := range slices.Backward(h.Did) {
-		if at, did, _ := strings.Cut(line, " "); did == what {
-			d := must.Get(time.ParseDuration(at))(h.LAN.t)
+func (rt *Router) LastTime(action string) time.Duration {
+	rt.LAN.t.Helper()
+	for _, line := range slices.Backward(rt.Actions) {
+		if at, got, _ := strings.Cut(line, " "); got == action {
+			d := must.Get(time.ParseDuration(at))(rt.LAN.t)
 			return d
 		}
 	}
-	h.LAN.t.Fatalf("%s never did %q:\n%s", h.name, what, strings.Join(h.Did, "\n"))
+	rt.LAN.t.Fatalf("%s never did %q:\n%s", rt.name, action, strings.Join(rt.Actions, "\n"))
 	return 0
 }
 
@@ -227,14 +231,14 @@ func (h *Router) When(what string) time.Duration {
 func (l *LAN) Elapsed() time.Duration { return l.Now.Sub(lanStart) }
 
 // AddChecked starts a router whose group has the check "c".
-func (l *LAN) AddChecked(name string, priority uint8, weight int) *Router {
-	h := l.Add(name, fsm.VRRP{Priority: priority}, Preempts, 1, 1, Addr)
+func (l *LAN) AddWithCheck(name string, priority uint8, weight int) *Router {
+	h := l.Add(name, fsm.VRRP{Priority: priority}, PreemptEnabled, 1, 1, Addr)
 	doc := h.Core.State.Document
 	doc.Checks = []fsm.Check{{Name: "c", File: &fsm.FileCheck{Path: "/x"}, Weight: weight, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1}}
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Checks = []string{"c"}
 	must.Do(l.t, doc.Check())
-	h.Core = node.NewAlone(core.AloneConfig{Node: name, Started: l.Now, Document: doc})
+	h.Core = node.NewStandalone(core.StandaloneConfig{Node: name, StartedAt: l.Now, Document: doc})
 	for _, f := range []vrrpcompat.Family{vrrpcompat.IPv4, vrrpcompat.IPv6} {
 		h.Step(core.SourceChanged{Link: "eth0", Family: f, Addr: h.Sources[f]})
 	}

@@ -14,20 +14,20 @@ import (
 )
 
 // A Relict is the core of a process that has just started, on a node where an earlier process held groups.
-type Relict struct {
-	Stamps map[string]election.Instant // of the last releases
-	*Solo
-	Left []core.Leftover
+type RestartedNode struct {
+	ReleaseStamps map[string]election.Instant // of the last releases
+	*SingleNode
+	Inherited []core.InheritedAddr
 }
 
 // Restarted returns a relict that finds these addresses on eth0, with open entries in the fence. By its log it owns
 // every group of the document. Its own voter does not confirm anything yet.
-func Restarted(t *testing.T, doc fsm.Document, left ...netip.Prefix) *Relict {
+func NewRestartedNode(t *testing.T, doc fsm.Document, inherited ...netip.Prefix) *RestartedNode {
 	t.Helper()
-	r := &Relict{Solo: NewSolo(t, time.Hour)}
-	for i, p := range left {
-		until := r.Now.Add(LeftFor + time.Duration(i)*time.Millisecond)
-		r.Left = append(r.Left, core.Leftover{At: vipctl.Address{Link: "eth0", Prefix: p}, Until: until, Over: until})
+	r := &RestartedNode{SingleNode: NewSingleNode(t, time.Hour)}
+	for i, p := range inherited {
+		until := r.Now.Add(InheritedLease + time.Duration(i)*time.Millisecond)
+		r.Inherited = append(r.Inherited, core.InheritedAddr{Addr: vipctl.Address{Link: "eth0", Prefix: p}, Until: until, ClosedBy: until})
 	}
 	cmds := []fsm.Command{{Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "x", Nodes: []fsm.Node{r.Self, r.Other}, Document: doc}}}
 	for _, g := range doc.Groups {
@@ -39,34 +39,34 @@ func Restarted(t *testing.T, doc fsm.Document, left ...netip.Prefix) *Relict {
 			t.Fatal(err)
 		}
 	}
-	r.Begin(election.LogAtStart{LastCommand: r.State.Index, LastTerm: 1})
+	r.Start(election.LogAtStart{LastCommand: r.State.Index, LastTerm: 1})
 	return r
 }
 
 // Begin starts the process with a log of this length.
-func (r *Relict) Begin(at election.LogAtStart) {
-	r.Core = node.New(core.Config{Self: r.Self, Boot: election.BootID{1}, Started: r.Now, Lease: Lease, Renew: Renew,
-		Grace: election.GraceBPF, Longest: 2 * Lease, AtStart: at, Left: r.Left})
-	r.Did, r.Served = nil, 0
+func (r *RestartedNode) Start(logAtStart election.LogAtStart) {
+	r.Core = node.New(core.Config{Self: r.Self, Boot: election.BootID{1}, StartedAt: r.Now, Lease: Lease, RenewInterval: RenewInterval,
+		Grace: election.GraceBPF, MaxLeaseBound: 2 * Lease, LogAtStart: logAtStart, InheritedAddrs: r.Inherited})
+	r.Emitted, r.EffectCursor = nil, 0
 	set := election.VoterSet{Term: 1, Index: 1, Voters: []fsm.InstanceID{r.Self.ID}}
-	r.Step(core.Voters{Log: election.VoterLog{Last: set, LastCommitted: true}})
+	r.Step(core.VotersChanged{Log: election.VoterLog{Last: set, LastCommitted: true}})
 }
 
 // Sweep makes the core apply its log, find its devices, and finish its sweep.
-func (r *Relict) Sweep(link string) {
+func (r *RestartedNode) FinishStartup(link string) {
 	r.Step(core.Applied{State: r.State})
-	for _, e := range Effects[core.Resolve](r.Did) {
+	for _, e := range Effects[core.ResolveLinks](r.Emitted) {
 		r.Step(ResolvedOn(link, e))
 	}
-	r.Clean()
-	for _, e := range Puts(r.Did) {
-		r.Step(core.Has{Group: e.Group, Gen: e.Gen})
+	r.FinishCleanup()
+	for _, e := range Installs(r.Emitted) {
+		r.Step(core.EnsureResult{Group: e.Group, Gen: e.Gen})
 	}
 }
 
 // Shut returns the addresses whose entries were shut so far.
-func (r *Relict) Shut() (out []netip.Addr) {
-	for _, e := range Effects[core.SetFence](r.Did) {
+func (r *RestartedNode) ClosedAddrs() (out []netip.Addr) {
+	for _, e := range Effects[core.SetFence](r.Emitted) {
 		if e.Until == 0 {
 			out = append(out, e.Addrs...)
 		}
@@ -76,13 +76,13 @@ func (r *Relict) Shut() (out []netip.Addr) {
 }
 
 // Releases returns the groups whose release was sent so far.
-func (r *Relict) Releases() (out []string) {
-	r.Stamps = map[string]election.Instant{}
-	for _, e := range Effects[core.Send](r.Did) {
-		if m, ok := Decoded(r.t, e).(election.Release); ok {
+func (r *RestartedNode) Releases() (out []string) {
+	r.ReleaseStamps = map[string]election.Instant{}
+	for _, e := range Effects[core.Send](r.Emitted) {
+		if m, ok := DecodeFirst(r.t, e).(election.Release); ok {
 			for _, g := range m.Groups {
 				out = append(out, g.Group)
-				r.Stamps[g.Group] = g.At
+				r.ReleaseStamps[g.Group] = g.At
 			}
 		}
 	}

@@ -2,18 +2,18 @@ package eventually
 
 import "testing"
 
-func TestAttempts(t *testing.T) {
+func TestPasses(t *testing.T) {
 	tried := 0
-	Attempts(t, func(t *testing.T, spoilt Spoilt) {
-		if tried++; tried < attempts {
-			spoilt("%d of %d", tried, attempts)
+	Passes(t, func(t *testing.T, spoilt RetryFunc) {
+		if tried++; tried < maxAttempts {
+			spoilt("%d of %d", tried, maxAttempts)
 		}
 	})
-	if tried != attempts {
-		t.Errorf("%d attempts, want %d", tried, attempts)
+	if tried != maxAttempts {
+		t.Errorf("%d attempts, want %d", tried, maxAttempts)
 	}
-	Attempts(t, func(*testing.T, Spoilt) { tried++ })
-	if tried != attempts+1 {
+	Passes(t, func(*testing.T, RetryFunc) { tried++ })
+	if tried != maxAttempts+1 {
 		t.Error("what was well is tried again")
 	}
 }

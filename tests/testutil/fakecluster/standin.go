@@ -25,20 +25,20 @@ type Cluster struct {
 	// Socket is where it answers. Program is the path of this version's quorate.
 	Socket, Program string
 	// Broken is a file that is not there. Once somebody has made it, n2 is not ready.
-	Broken string
+	BreakFile string
 
-	mu      sync.Mutex
-	moves   uint64
-	owners  map[string]string
-	sick    map[string]bool
-	drained map[string]bool
+	mu       sync.Mutex
+	moves    uint64
+	owners   map[string]string
+	notReady map[string]bool
+	drained  map[string]bool
 }
 
 // New serves a cluster with these owners, by group, until the test ends.
 func New(t *testing.T, owners map[string]string) *Cluster {
 	t.Helper()
 	dir := t.TempDir()
-	c := &Cluster{Socket: filepath.Join(dir, "s"), Program: filepath.Join(dir, "quorate"), Broken: filepath.Join(dir, "broken"), owners: owners, sick: map[string]bool{}, drained: map[string]bool{}}
+	c := &Cluster{Socket: filepath.Join(dir, "s"), Program: filepath.Join(dir, "quorate"), BreakFile: filepath.Join(dir, "broken"), owners: owners, notReady: map[string]bool{}, drained: map[string]bool{}}
 	program, err := build()
 	if err == nil {
 		err = os.Symlink(program, c.Program)
@@ -61,10 +61,10 @@ var build = sync.OnceValues(func() (string, error) {
 })
 
 // Sicken has a node not be ready any more.
-func (c *Cluster) Sicken(node string) {
+func (c *Cluster) SetNotReady(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.sick[node] = true
+	c.notReady[node] = true
 }
 
 // Status is that of node n1.
@@ -73,14 +73,14 @@ func (c *Cluster) Status(context.Context) (core.Status, error) {
 	defer c.mu.Unlock()
 	s := core.Status{
 		Cluster: "prod", ClusterID: "fedcba9876543210fedcba9876543210", Node: "n1", Instance: "01", Leader: "n1", Quorum: true, Ready: true,
-		Fence: "bpf", LeaseMS: 600, RenewMS: 200, State: "running", Level: 1, Election: "raft", SingleOwner: true,
+		Fence: "bpf", LeaseMS: 600, RenewMS: 200, State: "running", FormatVersion: 1, Election: "raft", SingleOwner: true,
 	}
-	if _, err := os.Stat(c.Broken); err == nil {
-		c.sick["n2"] = true
+	if _, err := os.Stat(c.BreakFile); err == nil {
+		c.notReady["n2"] = true
 	}
 	for i, name := range []string{"n1", "n2", "n3"} {
 		s.Members = append(s.Members, core.MemberStatus{Name: name, Instance: fmt.Sprintf("%032d", i+1), Address: fmt.Sprintf("10.0.0.%d:7950", i+1),
-			Role: "member", Voter: true, Alive: true, Ready: !c.sick[name], Drained: c.drained[name], Version: "1.0.0", Level: 1})
+			Role: "member", Voter: true, Alive: true, Ready: !c.notReady[name], Drained: c.drained[name], Version: "1.0.0", MaxFormatVersion: 1})
 	}
 	for _, group := range c.groups() {
 		s.VIPs = append(s.VIPs, core.VIPStatus{Name: group, Addresses: []string{"10.0.0.200/24"}, Owner: c.owners[group], Epoch: 5 + c.moves, State: "backup", Open: true})
@@ -106,12 +106,12 @@ func (c *Cluster) Move(_ context.Context, group, node string) error {
 }
 
 // Drain gives what a node has to the last of the others.
-func (c *Cluster) Drain(_ context.Context, node string, yes bool, _ string) error {
+func (c *Cluster) Drain(_ context.Context, node string, drained bool, _ string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.drained[node] = yes
+	c.drained[node] = drained
 	for group, owner := range c.owners {
-		if yes && owner == node {
+		if drained && owner == node {
 			c.owners[group] = map[bool]string{true: "n2", false: "n3"}[node == "n3"]
 		}
 	}

@@ -24,7 +24,7 @@ import (
 )
 
 // NeedRoot skips the test, saying why, unless it runs as root.
-func NeedRoot(t testing.TB) {
+func RequireRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: needs root, to make network namespaces; run: sudo go test")
@@ -39,7 +39,7 @@ type Host struct {
 // New makes a host.
 func New(t testing.TB) *Host {
 	t.Helper()
-	NeedRoot(t)
+	RequireRoot(t)
 	ns, err := netns.New()
 	if err != nil {
 		t.Fatal(err)
@@ -74,16 +74,16 @@ func Connect(t testing.TB, a *Host, aName string, b *Host, bName string) {
 		}); err != nil {
 			return err
 		}
-		return Up(aName)
+		return SetLinkUp(aName)
 	})
-	b.Run(t, func() error { return Up(bName) })
-	a.running(t, aName)
-	b.running(t, bName)
+	b.Run(t, func() error { return SetLinkUp(bName) })
+	a.waitOperUp(t, aName)
+	b.waitOperUp(t, bName)
 }
 
 // running waits until the kernel passes frames on a device, which is a little
 // after it has been set up; what is sent before is lost.
-func (h *Host) running(t testing.TB, name string) {
+func (h *Host) waitOperUp(t testing.TB, name string) {
 	t.Helper()
 	Eventually(t, name+" runs", func() bool {
 		var l netlink.Link
@@ -98,7 +98,7 @@ func (h *Host) running(t testing.TB, name string) {
 const genModeNone = 1 // IN6_ADDR_GEN_MODE_NONE of include/uapi/linux/if_link.h
 
 // Up brings a device of the calling thread's namespace up.
-func Up(name string) error {
+func SetLinkUp(name string) error {
 	l, err := netlink.LinkByName(name)
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func Up(name string) error {
 }
 
 // Addr adds a permanent address.
-func (h *Host) Addr(t testing.TB, name, prefix string) {
+func (h *Host) AddAddr(t testing.TB, name, prefix string) {
 	t.Helper()
 	h.Run(t, func() error {
 		l, err := netlink.LinkByName(name)
@@ -143,7 +143,7 @@ func (h *Host) MAC(t testing.TB, name string) net.HardwareAddr {
 }
 
 // Open opens a packet socket for all frames of a device.
-func (h *Host) Open(t testing.TB, name string) *packet.Conn {
+func (h *Host) ListenPacket(t testing.TB, name string) *packet.Conn {
 	t.Helper()
 	var conn *packet.Conn
 	h.Run(t, func() error {
@@ -164,21 +164,21 @@ func (h *Host) Open(t testing.TB, name string) *packet.Conn {
 // Asks sends one ARP probe, or a Neighbor Solicitation, for the address, and
 // reports whether anybody answers within the time given, and by which hardware
 // address.
-func Asks(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr, within time.Duration) (net.HardwareAddr, bool) {
+func ProbeAddr(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr, timeout time.Duration) (net.HardwareAddr, bool) {
 	t.Helper()
-	ask := vipctl.ProbeARP
+	build := vipctl.ProbeARP
 	if addr.Is6() {
-		ask = vipctl.NeighborSolicitation
+		build = vipctl.NeighborSolicitation
 	}
-	frame, err := ask(addr, from)
+	frame, err := build(addr, from)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// What came before the question is no answer to it.
-	Hears(t, conn, time.Millisecond, func([]byte) bool { return false })
+	WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false })
 	Send(t, conn, frame)
 	var mac net.HardwareAddr
-	ok := Hears(t, conn, within, func(b []byte) bool {
+	ok := WaitForFrame(t, conn, timeout, func(b []byte) bool {
 		var a netip.Addr
 		var ok bool
 		a, mac, ok = vipctl.ParseConflict(b)
@@ -197,9 +197,9 @@ func Send(t testing.TB, conn *packet.Conn, frame []byte) {
 }
 
 // Hears reads frames until one pleases the function or the time is over.
-func Hears(t testing.TB, conn *packet.Conn, within time.Duration, pleases func([]byte) bool) bool {
+func WaitForFrame(t testing.TB, conn *packet.Conn, timeout time.Duration, match func([]byte) bool) bool {
 	t.Helper()
-	if err := conn.SetReadDeadline(time.Now().Add(within)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		t.Fatal(err)
 	}
 	b := make([]byte, 2048)
@@ -207,19 +207,19 @@ func Hears(t testing.TB, conn *packet.Conn, within time.Duration, pleases func([
 		n, _, err := conn.ReadFrom(b)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			// On a busy machine the time may be over before the first look at what has come.
-			return slices.ContainsFunc(waiting(t, conn), pleases)
+			return slices.ContainsFunc(drainFrames(t, conn), match)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if pleases(b[:n]) {
+		if match(b[:n]) {
 			return true
 		}
 	}
 }
 
 // waiting returns the frames that have come and were not read.
-func waiting(t testing.TB, conn *packet.Conn) (frames [][]byte) {
+func drainFrames(t testing.TB, conn *packet.Conn) (frames [][]byte) {
 	t.Helper()
 	raw, err := conn.SyscallConn()
 	if err == nil {
@@ -247,11 +247,11 @@ func waiting(t testing.TB, conn *packet.Conn) (frames [][]byte) {
 
 // Connects reports whether a TCP connection attempt to a closed port of the
 // address is refused, which says that the host there answered by IP.
-func (h *Host) Connects(t testing.TB, addr netip.Addr, within time.Duration) bool {
+func (h *Host) CanReach(t testing.TB, addr netip.Addr, timeout time.Duration) bool {
 	t.Helper()
 	var answered bool
 	h.Run(t, func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), within)
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		var d net.Dialer
 		// Control runs where the socket is made, but Go may make it on another
@@ -278,13 +278,13 @@ func Boottime(t testing.TB) int64 {
 
 const (
 	// Long bounds a wait for what will come: a busy machine may take as long.
-	Long = eventually.More
+	LongTimeout = eventually.Slack
 	// Short is how long silence is listened to.
-	Short = 150 * time.Millisecond
+	QuietPeriod = 150 * time.Millisecond
 )
 
 // Eventually polls until the condition holds.
-func Eventually(t testing.TB, what string, holds func() bool) {
+func Eventually(t testing.TB, desc string, cond func() bool) {
 	t.Helper()
-	eventually.Until(t, what, 0, holds)
+	eventually.True(t, desc, 0, cond)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // The kernel chooses ports from 32768 on. No service is known to have one of these.
-const first, count = 21000, 1000
+const firstPort, numPorts = 21000, 1000
 
 // The tests of other packages run at the same time, and begin with other ports.
 var next atomic.Uint32
@@ -23,8 +23,8 @@ func init() { next.Store(uint32(os.Getpid()) * 37) }
 // Reserve returns a port that is free for TCP and UDP on every loopback address but the last, until the test ends.
 func Reserve(t testing.TB) uint16 {
 	t.Helper()
-	for range count {
-		port := uint16(first + next.Add(1)%count)
+	for range numPorts {
+		port := uint16(firstPort + next.Add(1)%numPorts)
 		// Whoever listens here has the port. Nobody uses this address for anything else.
 		l, err := net.Listen("tcp", fmt.Sprintf("127.255.255.254:%d", port))
 		if err == nil {
@@ -32,6 +32,6 @@ func Reserve(t testing.TB) uint16 {
 			return port
 		}
 	}
-	t.Fatalf("each port from %d to %d is taken", first, first+count-1)
+	t.Fatalf("each port from %d to %d is taken", firstPort, firstPort+numPorts-1)
 	return 0
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Locked returns the total size of the locked mappings of the file at path in a process.
-func Locked(t testing.TB, pid int, path string) (bytes int64) {
+func LockedBytes(t testing.TB, pid int, path string) (bytes int64) {
 	t.Helper()
 	smaps := must.Get(os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid)))(t)
 	var size int64 // of the current mapping; zero if that belongs to another file

@@ -24,7 +24,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-const quoted = " (quoted)"
+const quotedSuffix = " (quoted)"
 
 // A Set is the files of all archives in one folder, as a file system.
 type Set struct {
@@ -44,7 +44,7 @@ func Read(t testing.TB, dir string) *Set {
 		archive, err := txtar.ParseFile(path)
 		must.Do(t, err)
 		for _, f := range archive.Files {
-			name, isQuoted := strings.CutSuffix(f.Name, quoted)
+			name, isQuoted := strings.CutSuffix(f.Name, quotedSuffix)
 			if isQuoted {
 				if f.Data, err = unquote(f.Data); err != nil {
 					t.Fatalf("%s: %s: %v", path, f.Name, err)
@@ -83,7 +83,7 @@ func (s *Set) Archive(name string) string { return s.archives[name] }
 func (s *Set) Compare(t testing.TB, archive, name string, got []byte, update bool) {
 	t.Helper()
 	if update {
-		must.Do(t, write(archive, name, got))
+		must.Do(t, updateArchive(archive, name, got))
 		return
 	}
 	var want []byte
@@ -96,49 +96,49 @@ func (s *Set) Compare(t testing.TB, archive, name string, got []byte, update boo
 }
 
 // write puts a file into an archive, in the place that it has or behind those of its case, and takes it out if it is empty.
-func write(path, name string, data []byte) error {
+func updateArchive(path, name string, data []byte) error {
 	archive, err := txtar.ParseFile(path)
 	if err != nil {
 		return err
 	}
-	at := len(archive.Files)
+	idx := len(archive.Files)
 	for i, f := range archive.Files {
-		if strings.TrimSuffix(f.Name, quoted) == name {
+		if strings.TrimSuffix(f.Name, quotedSuffix) == name {
 			archive.Files = slices.Delete(archive.Files, i, i+1)
-			at = i
+			idx = i
 			break
 		}
-		if caseOf(f.Name) == caseOf(name) {
-			at = i + 1
+		if caseName(f.Name) == caseName(name) {
+			idx = i + 1
 		}
 	}
 	if len(data) > 0 {
-		archive.Files = slices.Insert(archive.Files, at, file(name, data))
+		archive.Files = slices.Insert(archive.Files, idx, encodeFile(name, data))
 	}
 	return os.WriteFile(path, txtar.Format(archive), 0o644)
 }
 
 // caseOf is the name of the case that a file belongs to: NAME of NAME.yaml, NAME.txt and NAME.n1.conf.
-func caseOf(file string) string {
+func caseName(file string) string {
 	name, _, _ := strings.Cut(file, ".")
 	return name
 }
 
 // file is a file as its archive has it.
-func file(name string, data []byte) txtar.File {
+func encodeFile(name string, data []byte) txtar.File {
 	f := txtar.File{Name: name, Data: data}
-	if alone := txtar.Parse(txtar.Format(&txtar.Archive{Files: []txtar.File{f}})); len(alone.Files) == 1 && bytes.Equal(alone.Files[0].Data, data) && visible(data) {
+	if alone := txtar.Parse(txtar.Format(&txtar.Archive{Files: []txtar.File{f}})); len(alone.Files) == 1 && bytes.Equal(alone.Files[0].Data, data) && isPrintable(data) {
 		return f
 	}
 	var b bytes.Buffer
 	for line := range bytes.Lines(data) {
 		fmt.Fprintf(&b, "%q\n", line)
 	}
-	return txtar.File{Name: name + quoted, Data: b.Bytes()}
+	return txtar.File{Name: name + quotedSuffix, Data: b.Bytes()}
 }
 
 // visible reports whether a reader sees all that is there.
-func visible(data []byte) bool {
+func isPrintable(data []byte) bool {
 	return utf8.Valid(data) && !bytes.ContainsFunc(data, func(r rune) bool { return r != '\n' && r != '\t' && !strconv.IsPrint(r) })
 }
 

@@ -29,7 +29,7 @@ func TestWrite(t *testing.T) {
 	}
 	b := must.Get(os.ReadFile(path))(t)
 	got := string(b)
-	if !strings.HasPrefix(got, "The subject.\n\n-- web.yaml --\na: 1\n-- web.") || strings.Count(got, quoted+" --\n") != 7 || !strings.Contains(got, "-- crlf (quoted) --\n\"a\\r\\n\"\n\"b\\r\\n\"\n") {
+	if !strings.HasPrefix(got, "The subject.\n\n-- web.yaml --\na: 1\n-- web.") || strings.Count(got, quotedSuffix+" --\n") != 7 || !strings.Contains(got, "-- crlf (quoted) --\n\"a\\r\\n\"\n\"b\\r\\n\"\n") {
 		t.Error(got)
 	}
 	set.Compare(t, path, "web.txt", nil, true)

@@ -7,19 +7,19 @@ import (
 )
 
 // A Text is written by some goroutines and read by others. The zero value is ready to use.
-type Text struct {
-	mu sync.Mutex
-	b  strings.Builder
+type Buffer struct {
+	mu      sync.Mutex
+	builder strings.Builder
 }
 
-func (t *Text) Write(p []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.b.Write(p)
+func (buf *Buffer) Write(p []byte) (int, error) {
+	buf.mu.Lock()
+	defer buf.mu.Unlock()
+	return buf.builder.Write(p)
 }
 
-func (t *Text) String() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.b.String()
+func (buf *Buffer) String() string {
+	buf.mu.Lock()
+	defer buf.mu.Unlock()
+	return buf.builder.String()
 }

@@ -22,8 +22,8 @@ type fabricFault struct {
 var fabricFaults = []fabricFault{
 	{"cut", faultNames["cut"], func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
 		return func() error {
-			return errors.Join(f.Mend(owner), lab.Sleep(ctx, 2*steady)) // until then TCP may wait before it speaks to the leaf again
-		}, f.Cut(owner)
+			return errors.Join(f.Reconnect(owner), lab.Sleep(ctx, 2*steady)) // until then TCP may wait before it speaks to the leaf again
+		}, f.Isolate(owner)
 	}},
 	{"move", faultNames["move"], func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
 		return func() error { return nil }, owner.Move(ctx, f.Nodes[1])
@@ -138,9 +138,9 @@ func (b *run) tryFabric(ctx context.Context, f *lab.Fabric, fault fabricFault) e
 }
 
 // routed waits until all is well.
-func routed(ctx context.Context, f *lab.Fabric) (lab.Lead, error) {
+func routed(ctx context.Context, f *lab.Fabric) (lab.Ownership, error) {
 	for deadline := lab.Now().Add(settled); ; {
-		to, err := f.Look(ctx)
+		to, err := f.CheckHealthy(ctx)
 		if err == nil || lab.Now() > deadline {
 			return to, err
 		}

@@ -81,7 +81,7 @@ func (r *report) measure(ctx context.Context, opt options) error {
 	if info, err := os.Stat(binary); err != nil || info.IsDir() {
 		return fmt.Errorf("there is no program %s: run `make build` first, or name it by -binary", opt.binary)
 	}
-	if _, err := lab.Sweep(); err != nil {
+	if _, err := lab.CleanUpStale(); err != nil {
 		return err
 	}
 	b := &run{report: r, binary: binary, began: time.Now(), limit: opt.limit, fewest: opt.runs}

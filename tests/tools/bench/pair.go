@@ -91,7 +91,7 @@ func (p *pair) settle(ctx context.Context) error {
 	for deadline := lab.Now().Add(settled); ; {
 		to := lab.Now()
 		from := to.Add(-steady)
-		answers := p.probe.TraceBetween(from, to).Answers
+		answers := p.probe.TraceBetween(from, to).Replies
 		owners := lab.Owners(answers, from, to)
 		active, err := p.routers[0].active()
 		switch {
@@ -130,7 +130,7 @@ func (p *pair) try(ctx context.Context, fault string) (outcome, error) {
 		return outcome{}, fmt.Errorf("after %s: %w", fault, err)
 	}
 	t := p.probe.TraceBetween(from, lab.Now())
-	return seen(p.fine, from, to, lab.Total(lab.Overlaps([]lab.Trace{t})))
+	return seen(p.fine, from, to, lab.TotalLength(lab.Overlaps([]lab.Trace{t})))
 }
 
 // do does a fault to the first and returns how it is undone. The names are those of the lab's table.
@@ -147,9 +147,9 @@ func (p *pair) do(fault string) (undo func() error, err error) {
 	restart := func() error { return errors.Join(r.clean(), r.start()) }
 	switch fault {
 	case "cut":
-		return h.Mend, h.Cut()
+		return h.ClearLoss, h.Isolate()
 	case "pull":
-		return h.Replug, h.Pull()
+		return h.Replug, h.Unplug()
 	case "kill":
 		return restart, each((*lab.Process).Kill)()
 	case "freeze":
@@ -165,7 +165,7 @@ func (p *pair) do(fault string) (undo func() error, err error) {
 // A keepalived is the machine's.
 type keepalived struct {
 	host   *lab.Host
-	config []lab.Keepalived
+	config []lab.KeepalivedOptions
 	track  string // path of the number that is added to its priority
 	proc   *lab.Process
 }
@@ -175,9 +175,9 @@ func (b *run) startKeepalived(ctx context.Context, heartbeat time.Duration, of [
 	return b.startPair(ctx, of, func(l *lab.Lab, h *lab.Host, priority int) (router, error) {
 		k := &keepalived{host: h, track: filepath.Join(l.Dir(), h.Name+"-track")}
 		for i, addrs := range groups {
-			k.config = append(k.config, lab.Keepalived{Priority: priority, VRID: 1 + i, Interval: heartbeat, VIPs: addrs})
+			k.config = append(k.config, lab.KeepalivedOptions{Priority: priority, VRID: 1 + i, Interval: heartbeat, VIPs: addrs})
 		}
-		k.config[0].Track = k.track
+		k.config[0].TrackFile = k.track
 		return k, nil
 	})
 }

@@ -39,7 +39,7 @@ func fineProbe(l *lab.Lab) (*lab.Probe, error) {
 // seen returns what the fine probe saw in a window, beside the time with two owners.
 func seen(p *lab.Probe, from, to lab.Instant, twoOwners time.Duration) (outcome, error) {
 	t := p.TraceBetween(from, to)
-	return outcome{lab.Outage(t.Answers, from, to).Length(), twoOwners, lab.Blind(t, from, to).Length()}, p.Err()
+	return outcome{lab.Outage(t.Replies, from, to).Length(), twoOwners, lab.LongestProbeGap(t, from, to).Length()}, p.Err()
 }
 
 // A contender is some hosts of which one has the address.
@@ -62,7 +62,7 @@ func (b *run) startQuorate(ctx context.Context, heartbeat time.Duration, groups 
 		return nil, err
 	}
 	c, err := lab.StartCluster(ctx, l, lab.ClusterOptions{
-		Binary: b.binary, Lease: (3 * heartbeat).Round(time.Millisecond), Nice: lab.PackagedNice, Stable: steady, Groups: groups,
+		Binary: b.binary, Lease: (3 * heartbeat).Round(time.Millisecond), Nice: lab.PackagedNice, StablePeriod: steady, ExtraGroups: groups,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start quorate: %w", err), l.Close())
@@ -77,11 +77,11 @@ func (b *run) startQuorate(ctx context.Context, heartbeat time.Duration, groups 
 func (q *quorate) close() error { return q.Lab.Close() }
 
 func (q *quorate) try(ctx context.Context, fault string) (outcome, error) {
-	f, ok := lab.Named(fault)
+	f, ok := lab.FaultByName(fault)
 	if !ok {
 		return outcome{}, fmt.Errorf("the lab has no fault %q", fault)
 	}
-	row, err := q.RunFault(ctx, f.Lasting(hold))
+	row, err := q.RunFault(ctx, f.WithDuration(hold))
 	o, perr := q.judged(row.Verdict)
 	return o, errors.Join(err, perr)
 }

@@ -137,37 +137,37 @@ func (b *run) takeOver(ctx context.Context, who string, judge, owner *lab.Host, 
 	ctx, cancel := context.WithTimeout(ctx, settled)
 	defer cancel()
 	// All of them are there, and the announcements of the last take-over are over.
-	if _, err := judge.CallRoll(ctx, sampled(addrs), lab.MAC{}); err != nil {
+	if _, err := judge.ScanARP(ctx, sampled(addrs), lab.MAC{}); err != nil {
 		return err
 	}
 	if err := lab.Sleep(ctx, 4*time.Second); err != nil {
 		return err
 	}
-	client, err := judge.NewCache(addrs, owner.MAC)
+	client, err := judge.NewARPCache(addrs, owner.MAC)
 	if err != nil {
 		return err
 	}
 	var learned lab.Instant
 	learning := make(chan error, 1)
 	go func() {
-		last, err := client.Learn(ctx)
+		last, err := client.WaitForAnnouncements(ctx)
 		learned = last
 		learning <- err
 	}()
 	at := lab.Now()
-	err = owner.Cut()
+	err = owner.Isolate()
 	for _, p := range alive {
 		err = errors.Join(err, p.Freeze())
 	}
 	if err != nil {
 		return err
 	}
-	roll, err := judge.CallRoll(ctx, sampled(addrs), owner.MAC)
+	roll, err := judge.ScanARP(ctx, sampled(addrs), owner.MAC)
 	err = errors.Join(err, <-learning)
 	for _, p := range alive {
 		err = errors.Join(err, p.Thaw())
 	}
-	if err := errors.Join(err, owner.Mend()); err != nil {
+	if err := errors.Join(err, owner.ClearLoss()); err != nil {
 		return err
 	}
 	first, last := roll.Span()
@@ -183,7 +183,7 @@ func (b *run) takeOver(ctx context.Context, who string, judge, owner *lab.Host, 
 // holder waits until a group is open, and returns the node that has it.
 func (q *quorate) holder(ctx context.Context, group string) (*lab.Node, error) {
 	for deadline := lab.Now().Add(settled); ; {
-		s, err := q.Nodes[0].Look(ctx)
+		s, err := q.Nodes[0].APIStatus(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -225,7 +225,7 @@ func (b *run) idleQuorate(ctx context.Context, groups int) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, q.close()) }()
-	if err := q.Arrange(ctx, true); err != nil { // the owner leads: that costs most
+	if err := q.ArrangeOwner(ctx, true); err != nil { // the owner leads: that costs most
 		return err
 	}
 	owner, err := q.Owner(ctx)
@@ -293,11 +293,11 @@ func (b *run) usage(ctx context.Context, of Series, owner *lab.Process, others [
 				of.What = "idle others"
 			}
 			what := of.What
-			b.add(of, percent(u.Share(before[i])))
+			b.add(of, percent(u.CPUPercent(before[i])))
 			of.What = what + inMemory
 			b.add(of, float64(u.Memory>>20))
 			of.What = what + inWakes
-			b.add(of, math.Round(u.Wakes(before[i])))
+			b.add(of, math.Round(u.WakeupsPerSecond(before[i])))
 		}
 	}
 	b.say("  %s: %s done", of.Who, counted(of.Size, "group"))

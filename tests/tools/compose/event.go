@@ -142,17 +142,17 @@ func (w *show) judge(from, to lab.Instant) row {
 	var answered []string
 	for _, p := range w.probes {
 		t := p.TraceBetween(from, to)
-		r.outage = max(r.outage, lab.Outage(t.Answers, from, to).Length())
-		w.label(t.Answers)
-		r.twoOwners += lab.Total(w.overlaps(t))
-		answered = append(answered, strings.Join(lab.Owners(t.Answers, from, to), " → "))
+		r.outage = max(r.outage, lab.Outage(t.Replies, from, to).Length())
+		w.label(t.Replies)
+		r.twoOwners += lab.TotalLength(w.overlaps(t))
+		answered = append(answered, strings.Join(lab.Owners(t.Replies, from, to), " → "))
 	}
 	r.answered = strings.Join(answered, ", ")
 	return r
 }
 
 // label says of each answer from which node it came.
-func (w *show) label(answers []lab.Answer) {
+func (w *show) label(answers []lab.Reply) {
 	for i := range answers {
 		answers[i].Host = w.name4(answers[i].MAC)
 	}
@@ -160,7 +160,7 @@ func (w *show) label(answers []lab.Answer) {
 
 // overlaps returns when two nodes of the cluster answered at once. One without quorate answers until it has heard that it is outranked.
 func (w *show) overlaps(t lab.Trace) []lab.Span {
-	t.Answers = slices.DeleteFunc(slices.Clone(t.Answers), func(a lab.Answer) bool { return w.others[a.Host] })
+	t.Replies = slices.DeleteFunc(slices.Clone(t.Replies), func(a lab.Reply) bool { return w.others[a.Host] })
 	return lab.Overlaps([]lab.Trace{t})
 }
 
@@ -169,9 +169,9 @@ func (w *show) whole() error {
 	var errs []error
 	for _, p := range w.probes {
 		t := p.TraceBetween(w.began, lab.Now())
-		w.label(t.Answers)
+		w.label(t.Replies)
 		for _, both := range w.overlaps(t) {
-			who := lab.Owners(t.Answers, both.From.Add(-time.Second), both.To.Add(time.Second))
+			who := lab.Owners(t.Replies, both.From.Add(-time.Second), both.To.Add(time.Second))
 			errs = append(errs, fmt.Errorf("two owners of %s for %s, %s after the start; by turns %s", t.Target, both.Length(), both.From.Sub(w.began), strings.Join(who, ", ")))
 		}
 		errs = append(errs, p.Err())

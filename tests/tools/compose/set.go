@@ -210,7 +210,7 @@ func (w *show) nodes(ctx context.Context) (map[string]*node, error) {
 // owner returns who answers for an address now; empty: nobody.
 func (w *show) owner(vip int) string {
 	now := lab.Now()
-	answers := w.probes[vip].TraceBetween(now.Add(-fresh), now).Answers
+	answers := w.probes[vip].TraceBetween(now.Add(-fresh), now).Replies
 	if len(answers) == 0 {
 		return ""
 	}

@@ -52,7 +52,7 @@ func demo(ctx context.Context, opt options) (err error) {
 	if err := ready(opt.binary); err != nil {
 		return err
 	}
-	if _, err := lab.Sweep(); err != nil {
+	if _, err := lab.CleanUpStale(); err != nil {
 		return err
 	}
 	l, err := lab.New(lab.Options{})
@@ -91,12 +91,12 @@ func ready(binary string) error {
 type show struct {
 	opt     options
 	cluster *lab.Cluster
-	began   lab.Instant // when the first keepalived was started
-	pair    lab.Row     // what two keepalived did
-	started lab.Instant // when the first daemon of quorate was started
-	formed  lab.Instant // when the group was first answered for
+	began   lab.Instant     // when the first keepalived was started
+	pair    lab.FaultResult // what two keepalived did
+	started lab.Instant     // when the first daemon of quorate was started
+	formed  lab.Instant     // when the group was first answered for
 	ended   lab.Instant
-	rows    []lab.Row
+	rows    []lab.FaultResult
 	whole   lab.Verdict // of quorate, from the start to the end
 }
 
@@ -110,13 +110,13 @@ func play(ctx context.Context, l *lab.Lab, opt options) (*show, error) {
 	s := &show{opt: opt, began: lab.Now()}
 	fmt.Printf("A probe asks every %v who has the address, and a client uses it.\n\n", lab.DefaultPeriod)
 	s.cluster, err = lab.NewCluster(ctx, l, lab.ClusterOptions{
-		Binary: binary, Lease: opt.lease, IPv6: opt.ipv6, Keepalived: true, Nice: lab.PackagedNice, GroupKeys: "keep_connections: 10s",
+		Binary: binary, Lease: opt.lease, IPv6: opt.ipv6, Keepalived: true, Nice: lab.PackagedNice, ExtraGroupKeys: "keep_connections: 10s",
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.say("two keepalived, k1 and k2, with an advert every %v: the VRRP process of k1 is frozen", lab.PairInterval)
-	if s.pair, err = s.cluster.FrozenPair(ctx, frozenFor); err != nil {
+	s.say("two keepalived, k1 and k2, with an advert every %v: the VRRP process of k1 is frozen", lab.PairAdvertInterval)
+	if s.pair, err = s.cluster.RunFrozenKeepalived(ctx, frozenFor); err != nil {
 		return nil, err
 	}
 	s.say("  %s with two owners", ms(s.pair.Verdict.TwoOwners))
@@ -125,10 +125,10 @@ func play(ctx context.Context, l *lab.Lab, opt options) (*show, error) {
 	if err := s.cluster.Form(ctx); err != nil {
 		return nil, err
 	}
-	first := s.cluster.Probes4[0].TraceBetween(s.started, lab.Now()).Answers[0]
+	first := s.cluster.Probes4[0].TraceBetween(s.started, lab.Now()).Replies[0]
 	s.formed = first.At
 	s.say("formed: %s answered for %s first; keepalived came and is Backup", first.Host, lab.VIP4.Addr())
-	for _, f := range append(lab.Faults(), lab.MovedWhileTalking()) {
+	for _, f := range append(lab.DemoFaults(), lab.MoveDuringTransfer()) {
 		if err = s.try(ctx, f); err != nil {
 			break
 		}
@@ -152,14 +152,14 @@ func (s *show) try(ctx context.Context, f lab.Fault) error {
 	s.say("%s", f.Title())
 	for n := 1; ; n++ {
 		row, err := s.cluster.RunFault(ctx, f)
-		if err == nil && n < attempts && row.Disturbed() && !row.Within() {
-			s.say("  the machine was too busy to measure (the probe paused for %s): once more", ms(row.Verdict.Blind))
+		if err == nil && n < attempts && row.IsUnreliable() && !row.IsWithinBound() {
+			s.say("  the machine was too busy to measure (the probe paused for %s): once more", ms(row.Verdict.ProbeGap))
 			continue
 		}
 		s.rows = append(s.rows, row)
 		if err == nil {
 			s.say("  at %s, %s took over: %s without an answer, %s with two owners",
-				row.Owner, row.After, ms(max(row.Verdict.Outage, row.Verdict.Outage6)), ms(row.Verdict.TwoOwners))
+				row.Owner, row.FinalOwner, ms(max(row.Verdict.Outage, row.Verdict.Outage6)), ms(row.Verdict.TwoOwners))
 		}
 		return err
 	}
@@ -177,7 +177,7 @@ func ms(d time.Duration) string {
 
 // keepalivedDid says what keepalived did.
 func keepalivedDid(v lab.Verdict) string {
-	if v.Left {
+	if v.KeepalivedActive {
 		return "LEFT BACKUP"
 	}
 	return "stayed Backup"

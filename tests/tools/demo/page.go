@@ -34,12 +34,12 @@ const zoomBefore, zoomAfter = 300, 1100
 func (r *report) page() ([]byte, error) {
 	var rows []pageRow
 	var zooms []zoom
-	for i, row := range append([]lab.Row{r.show.pair}, r.show.rows...) {
+	for i, row := range append([]lab.FaultResult{r.show.pair}, r.show.rows...) {
 		v := row.Verdict
 		p := pageRow{
-			Fault: row.Fault, Outage: ms(v.Outage), Outage6: "–", Client: ms(v.ClientOutage), Bound: ms(row.Bound),
+			Fault: row.Fault, Outage: ms(v.Outage), Outage6: "–", Client: ms(v.ClientOutage), Bound: ms(row.MaxOutage),
 			TwoOwners: ms(v.TwoOwners), Owners: owners(v), Keepalived: keepalivedDid(v),
-			Within: row.Within(), Split: v.TwoOwners > 0, Left: v.Left,
+			Within: row.IsWithinBound(), Split: v.TwoOwners > 0, Left: v.KeepalivedActive,
 		}
 		if r.show.opt.ipv6 {
 			p.Outage6 = ms(v.Outage6)
@@ -81,7 +81,7 @@ func (r *report) overview() string {
 	return p.done()
 }
 
-func (r *report) zoom(row lab.Row, at reportRow) zoom {
+func (r *report) zoom(row lab.FaultResult, at reportRow) zoom {
 	from := at.InjectedMS - zoomBefore
 	p := newPicture(540, r.hosts, from, at.InjectedMS+zoomAfter)
 	p.veil(at.Owner, at.InjectedMS, at.RestoredMS)
@@ -92,7 +92,7 @@ func (r *report) zoom(row lab.Row, at reportRow) zoom {
 	p.mark(at.InjectedMS, "", 0)
 	r.splits(p)
 	v := row.Verdict
-	gap := lab.Outage(r.show.cluster.Probes4[0].Trace().Answers, v.From, v.To)
+	gap := lab.Outage(r.show.cluster.Probes4[0].Trace().Replies, v.From, v.To)
 	if from := r.at(gap.From); from < p.to {
 		p.gap(from, r.at(gap.To), ms(gap.Length()))
 	}

@@ -80,10 +80,10 @@ func newReport(s *show) *report {
 	if s.whole.TwoOwners > 0 {
 		r.problem("in the whole run: %s with two owners", ms(s.whole.TwoOwners))
 	}
-	if s.whole.Left {
+	if s.whole.KeepalivedActive {
 		r.problem("in the whole run: keepalived left Backup")
 	}
-	if want := len(lab.Faults()); len(s.rows) < want {
+	if want := len(lab.DemoFaults()); len(s.rows) < want {
 		r.problem("only %d of %d faults were tried", len(s.rows), want)
 	}
 	r.hosts = slices.Clone(lab.PairHosts)
@@ -102,29 +102,29 @@ func (r *report) problem(format string, args ...any) {
 	r.Problems = append(r.Problems, fmt.Sprintf(format, args...))
 }
 
-func (r *report) addRow(row lab.Row) {
+func (r *report) addRow(row lab.FaultResult) {
 	v, before := row.Verdict, len(r.Problems)
 	if v.TwoOwners > 0 {
 		r.problem("%s: %s with two owners", row.Fault, ms(v.TwoOwners))
 	}
-	if v.Left {
+	if v.KeepalivedActive {
 		r.problem("%s: keepalived left Backup", row.Fault)
 	}
-	if !row.Within() {
+	if !row.IsWithinBound() {
 		r.Late = append(r.Late, fmt.Sprintf("%s: %s without an answer, more than %s (the probe itself paused for up to %s)",
-			row.Fault, ms(max(v.Outage, v.Outage6)), ms(row.Bound), ms(v.Blind)))
+			row.Fault, ms(max(v.Outage, v.Outage6)), ms(row.MaxOutage), ms(v.ProbeGap)))
 	}
 	out := r.row(row)
-	out.Keepalived, out.Late, out.OK = keepalivedDid(v), !row.Within(), len(r.Problems) == before
+	out.Keepalived, out.Late, out.OK = keepalivedDid(v), !row.IsWithinBound(), len(r.Problems) == before
 	r.Rows = append(r.Rows, out)
 }
 
 // row has what was measured.
-func (r *report) row(row lab.Row) reportRow {
+func (r *report) row(row lab.FaultResult) reportRow {
 	v := row.Verdict
 	out := reportRow{
-		Fault: row.Fault, Owner: row.Owner, After: row.After, AnsweredBy: v.Owners,
-		InjectedMS: r.at(row.Injected), BoundMS: election.Millis(row.Bound),
+		Fault: row.Fault, Owner: row.Owner, After: row.FinalOwner, AnsweredBy: v.Owners,
+		InjectedMS: r.at(row.Injected), BoundMS: election.Millis(row.MaxOutage),
 		OutageMS: election.Millis(v.Outage), OutageIPv6MS: election.Millis(v.Outage6), ClientOutageMS: election.Millis(v.ClientOutage),
 		TwoOwnersMS: election.Millis(v.TwoOwners),
 	}
@@ -148,7 +148,7 @@ func (r *report) lane(host string) reportLane {
 		}
 	}
 	since := lab.Instant(0)
-	for _, h := range w.Holdings() {
+	for _, h := range w.AddressChanges() {
 		if h.Addr != lab.VIP4.Addr() {
 			continue
 		}
@@ -167,7 +167,7 @@ func (r *report) lane(host string) reportLane {
 
 // runsOf gives a host's answers as unbroken stretches.
 func (r *report) runsOf(host string, t lab.Trace) (out [][2]float64) {
-	for _, run := range lab.Runs(t.Between(r.show.began, r.show.ended).Answers, t.Period) {
+	for _, run := range lab.Runs(t.Between(r.show.began, r.show.ended).Replies, t.Period) {
 		if run.Host == host {
 			out = append(out, [2]float64{r.at(run.From), r.at(run.To)})
 		}
@@ -189,15 +189,15 @@ func (r *report) failure() error {
 // table gives the rows for a terminal.
 func (r *report) table() string {
 	rows := [][]string{{"fault at the owner", "outage", "IPv6", "client", "bound", "two owners", "answered by", "keepalived"}}
-	for i, row := range append([]lab.Row{r.show.pair}, r.show.rows...) {
+	for i, row := range append([]lab.FaultResult{r.show.pair}, r.show.rows...) {
 		v := row.Verdict
-		ipv6, bound, did := "-", ms(row.Bound), keepalivedDid(v)
+		ipv6, bound, did := "-", ms(row.MaxOutage), keepalivedDid(v)
 		if r.show.opt.ipv6 {
 			ipv6 = ms(v.Outage6)
 		}
 		if i == 0 { // nothing of quorate's
 			bound, did = "-", "-"
-		} else if !row.Within() {
+		} else if !row.IsWithinBound() {
 			bound = "* " + bound
 		}
 		rows = append(rows, []string{row.Fault, ms(v.Outage), ipv6, ms(v.ClientOutage), bound, ms(v.TwoOwners), owners(v), did})

@@ -58,7 +58,7 @@ func record(ctx context.Context, binary, out string) (err error) {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
 	defer func() { err = errors.Join(err, l.Close(), os.RemoveAll(dir)) }()
-	c, err := lab.StartCluster(ctx, l, lab.ClusterOptions{Binary: binary, HTTP: true, Groups: "database:\n  addresses: [10.0.0.201/24]\n  placement: spread\n"})
+	c, err := lab.StartCluster(ctx, l, lab.ClusterOptions{Binary: binary, HTTP: true, ExtraGroups: "database:\n  addresses: [10.0.0.201/24]\n  placement: spread\n"})
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (s *studio) play(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	other := s.cluster.Other(owner)
+	other := s.cluster.OtherNode(owner)
 	scenes := []scene{
 		{name: "status", on: other, typed: []string{"quorate status"}, width: 120, height: 16},
 		{name: "status-80", on: other, typed: []string{"quorate status"}, width: 80, height: 30},

@@ -17,11 +17,11 @@ const pageTime = 30 * time.Second
 
 // photograph takes pictures of a node's page, with the last failover chosen.
 func (s *studio) photograph(ctx context.Context, n *lab.Node) error {
-	path := browser.Find()
+	path := browser.FindChromium()
 	if path == "" {
 		return errors.New("this needs chromium (apt-get install chromium)")
 	}
-	address, end, err := n.ServeWeb()
+	address, end, err := n.ProxyHTTP()
 	if err != nil {
 		return err
 	}
@@ -31,13 +31,13 @@ func (s *studio) photograph(ctx context.Context, n *lab.Node) error {
 		return err
 	}
 	defer closeBrowser()
-	if err := b.Until(`[...document.querySelectorAll('.event')].find((e) => /owner-lost.*without an owner/s.test(e.innerText))?.click() ?? `+
+	if err := b.WaitFor(`[...document.querySelectorAll('.event')].find((e) => /owner-lost.*without an owner/s.test(e.innerText))?.click() ?? `+
 		`!document.querySelector('#change').hidden`, pageTime); err != nil {
 		return err
 	}
-	for _, l := range browser.Looks {
+	for _, l := range browser.Viewports {
 		fmt.Println("page", l.Name)
-		png, err := b.Picture(l, l.Phone)
+		png, err := b.Screenshot(l, l.Phone)
 		if err == nil {
 			err = os.WriteFile(filepath.Join(s.out, "page-"+l.Name+".png"), png, 0o644)
 		}

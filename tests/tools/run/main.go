@@ -104,7 +104,7 @@ func (r *runner) everything(resume bool, all []pkg, runs int) (ok bool, err erro
 	defer f.Close()
 	r.passed = f
 	var wg sync.WaitGroup
-	for _, lane := range everything(all, runs, eventually.HasRoom()) {
+	for _, lane := range everything(all, runs, eventually.HasLargeNeighborTable()) {
 		wg.Go(func() { r.inOrder(lane) })
 	}
 	wg.Wait()

@@ -35,7 +35,7 @@ func buildTested() error {
 			return err
 		}
 	}
-	return os.Setenv(testbin.Variable, program)
+	return os.Setenv(testbin.EnvVar, program)
 }
 
 // replaceTested keeps a new program in the place of those before it.

@@ -13,7 +13,7 @@ type change struct {
 }
 
 // changesIn returns the changes of owner in answers, which are in order of arrival.
-func changesIn(answers []lab.Answer) (out []change) {
+func changesIn(answers []lab.Reply) (out []change) {
 	last := ""
 	for _, a := range answers {
 		if last != "" && a.Host != last {

@@ -63,13 +63,13 @@ func (t *tally) phase(p phase, v lab.Verdict, failovers int) {
 	t.phases++
 	t.failovers += failovers
 	t.twoOwners += v.TwoOwners
-	t.left = t.left || v.Left
+	t.left = t.left || v.KeepalivedActive
 	outage := max(v.Outage, v.Outage6)
 	if outage > t.outage {
 		t.outage, t.outageIn = outage, p.Number
 	}
 	if p.Kind == starved {
-		t.quiet, t.blind = max(t.quiet, outage), max(t.blind, v.Blind)
+		t.quiet, t.blind = max(t.quiet, outage), max(t.blind, v.ProbeGap)
 	}
 }
 
@@ -145,7 +145,7 @@ type evidence struct {
 	Probes   []lab.Trace           `json:"probes"`
 	Client   lab.Trace             `json:"client"`
 	Adverts  []lab.Advert          `json:"adverts"`
-	Holdings []lab.Holding         `json:"holdings"`
+	Holdings []lab.AddressChange   `json:"holdings"`
 	Status   map[string]lab.Status `json:"status"`
 	Silent   map[string]string     `json:"silent"` // nodes that do not answer, and why
 }
@@ -173,7 +173,7 @@ func (s *soak) evidence() evidence {
 		Status: map[string]lab.Status{}, Silent: map[string]string{},
 	}
 	for _, n := range c.Nodes {
-		st, err := n.Look(context.Background())
+		st, err := n.APIStatus(context.Background())
 		if err != nil {
 			e.Silent[n.Name] = err.Error()
 			continue
@@ -185,7 +185,7 @@ func (s *soak) evidence() evidence {
 	}
 	for _, w := range c.Watches {
 		e.Adverts = append(e.Adverts, w.Adverts(from, to)...)
-		e.Holdings = append(e.Holdings, w.Holdings()...)
+		e.Holdings = append(e.Holdings, w.AddressChanges()...)
 	}
 	return e
 }

@@ -52,7 +52,7 @@ type claim struct {
 
 func newSoak(opt options) (*soak, error) {
 	debug.SetMemoryLimit(garbageLimit)
-	if _, err := lab.Sweep(); err != nil {
+	if _, err := lab.CleanUpStale(); err != nil {
 		return nil, err
 	}
 	j, err := newJournal(opt.out)
@@ -102,8 +102,8 @@ func (s *soak) round(ctx context.Context, number int) (next int, err error) {
 		err = errors.Join(err, s.lab.Close(), os.RemoveAll(s.lab.Dir()))
 	}()
 	s.cluster, err = lab.StartCluster(ctx, s.lab, lab.ClusterOptions{
-		Binary: s.opt.binary, Nodes: s.opt.nodes, Lease: s.opt.lease, IPv6: true, Keepalived: true, Inside: true, Interval: advertInterval,
-		Nice: s.opt.nice, Groups: moreGroups(s.opt.groups - 1),
+		Binary: s.opt.binary, Nodes: s.opt.nodes, Lease: s.opt.lease, IPv6: true, Keepalived: true, InsideProbe: true, AdvertInterval: advertInterval,
+		Nice: s.opt.nice, ExtraGroups: moreGroups(s.opt.groups - 1),
 	})
 	if err != nil {
 		return number, s.orInterrupted(ctx, err)
@@ -192,7 +192,7 @@ func (s *soak) allServed(ctx context.Context) error {
 	for deadline := lab.Now().Add(healsWithin); ; {
 		dark := 0
 		for _, n := range s.cluster.Nodes {
-			st, err := n.Look(ctx)
+			st, err := n.APIStatus(ctx)
 			if err != nil {
 				return s.orInterrupted(ctx, err)
 			}
@@ -231,7 +231,7 @@ func broken(v lab.Verdict) error {
 	if v.TwoOwners > 0 {
 		errs = append(errs, fmt.Errorf("%w: %v with two owners, at %v", errBroken, v.TwoOwners, v.Overlaps))
 	}
-	if v.Left {
+	if v.KeepalivedActive {
 		errs = append(errs, fmt.Errorf("%w: the keepalived beside left Backup", errBroken))
 	}
 	return errors.Join(errs...)
@@ -241,7 +241,7 @@ func broken(v lab.Verdict) error {
 func (s *soak) judge(p phase, from lab.Instant) error {
 	to := lab.Now()
 	v, err := s.cluster.Judge(from, to)
-	answers := s.cluster.Probes4[0].TraceBetween(from, to).Answers
+	answers := s.cluster.Probes4[0].TraceBetween(from, to).Replies
 	s.tally.phase(p, v, len(changesIn(answers)))
 	s.journal.add(entry{Phase: p.Number, What: "judged", Detail: v})
 	fmt.Printf("%8.1f s  phase %d, %s: %d faults, %d changes of owner, longest without an answer %v, two owners %v\n",

@@ -25,10 +25,10 @@ func (p phase) String() string {
 func (s *soak) chaos(ctx context.Context, p phase) error {
 	s.tally.last, s.spans = 0, nil
 	began := lab.Now()
-	var load *lab.Load
+	var load *lab.CPULoad
 	if p.Busy {
 		var err error
-		if load, err = s.lab.Starve(); err != nil {
+		if load, err = s.lab.StartCPULoad(); err != nil {
 			return err
 		}
 	}
@@ -51,13 +51,13 @@ func (s *soak) chaos(ctx context.Context, p phase) error {
 
 // step does one fault, holds it, and undoes it, whatever happens meanwhile.
 func (s *soak) step(ctx context.Context, number int, st step) error {
-	f, ok := lab.Named(st.Fault)
+	f, ok := lab.FaultByName(st.Fault)
 	if !ok {
 		return fmt.Errorf("there is no fault %q", st.Fault)
 	}
-	f = f.Lasting(st.Hold)
+	f = f.WithDuration(st.Hold)
 	node, peer := s.who(st)
-	e := entry{Phase: number, Fault: f.Name, Node: node.Name, Peer: peer.Name, HoldMS: f.Hold.Milliseconds()}
+	e := entry{Phase: number, Fault: f.Name, Node: node.Name, Peer: peer.Name, HoldMS: f.Duration.Milliseconds()}
 	log := func(what string, detail error) {
 		e.What, e.Detail = what, nil
 		if detail != nil {
@@ -65,12 +65,12 @@ func (s *soak) step(ctx context.Context, number int, st step) error {
 		}
 		s.journal.add(e)
 	}
-	if err := s.cluster.Possible(f); err != nil {
+	if err := s.cluster.CheckSupported(f); err != nil {
 		log("skipped", err)
 		return nil
 	}
 	mine := claim{layer: f.Layer, node: node.Name}
-	if f.Layer.OfLab() {
+	if f.Layer.IsLabWide() {
 		mine.node = ""
 	}
 	if !s.claim(mine) {
@@ -82,11 +82,11 @@ func (s *soak) step(ctx context.Context, number int, st step) error {
 	began := lab.Now()
 	defer func() { s.span(lab.Span{From: began, To: lab.Now()}) }()
 	log("do", nil)
-	undo, err := s.do(ctx, f, &lab.Case{Cluster: s.cluster, Node: node, Peer: peer})
+	undo, err := s.do(ctx, f, &lab.Injection{Cluster: s.cluster, Node: node, Peer: peer})
 	switch {
 	case err == nil:
 		s.tally.done(f.Name)
-		_ = lab.Sleep(ctx, f.Hold) // however it ends, the fault is undone
+		_ = lab.Sleep(ctx, f.Duration) // however it ends, the fault is undone
 	case f.Layer == lab.CommandLayer:
 		// Refused, or asked of a node that cannot answer.
 		s.tally.refuse()
@@ -106,13 +106,13 @@ func (s *soak) step(ctx context.Context, number int, st step) error {
 // do does a fault. Hand-overs in order take milliseconds; one there and one back within
 // three of its questions looks to the judge like two owners (tests/e2e/lab/judge.go), so they
 // keep a distance.
-func (s *soak) do(ctx context.Context, f lab.Fault, k *lab.Case) (func() error, error) {
-	if f.Effect == lab.HandOver || f.Layer == lab.CommandLayer {
+func (s *soak) do(ctx context.Context, f lab.Fault, k *lab.Injection) (func() error, error) {
+	if f.Effect == lab.Handover || f.Layer == lab.CommandLayer {
 		s.hands.Lock()
 		defer s.hands.Unlock()
 		defer func() { _ = lab.Sleep(ctx, 20*lab.DefaultPeriod) }()
 	}
-	return f.Do(ctx, k)
+	return f.Inject(ctx, k)
 }
 
 // who finds a step's node and its peer.
@@ -122,7 +122,7 @@ func (s *soak) who(st step) (node, peer *lab.Node) {
 	if i == theOwner {
 		i = 0
 		now := lab.Now()
-		if a := s.cluster.Probes4[0].TraceBetween(now.Add(-time.Second), now).Answers; len(a) > 0 {
+		if a := s.cluster.Probes4[0].TraceBetween(now.Add(-time.Second), now).Replies; len(a) > 0 {
 			for n := range nodes {
 				if nodes[n].Name == a[len(a)-1].Host {
 					i = n
@@ -162,7 +162,7 @@ func (s *soak) starvedOnly(ctx context.Context, p phase, from lab.Instant) error
 	if err != nil {
 		return err
 	}
-	load, err := s.lab.Starve()
+	load, err := s.lab.StartCPULoad()
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (s *soak) starvedOnly(ctx context.Context, p phase, from lab.Instant) error
 		s.tally.leaders++
 		s.journal.add(entry{Phase: p.Number, What: "leader changed", Detail: before.leader + " to " + after.leader})
 	}
-	changes := changesIn(s.cluster.Probes4[0].TraceBetween(from, to).Answers)
+	changes := changesIn(s.cluster.Probes4[0].TraceBetween(from, to).Replies)
 	wrong := withoutCause(changes, s.spans, explains)
 	if len(wrong) == 0 && len(changes) == 0 && before.epoch != after.epoch {
 		wrong = []change{{From: before.owner, To: after.owner}} // too quick to be seen outside
@@ -205,7 +205,7 @@ type state struct {
 // state asks all nodes and takes the newest epoch.
 func (s *soak) state(ctx context.Context) (newest state, err error) {
 	for _, n := range s.cluster.Nodes {
-		st, err := n.Look(ctx)
+		st, err := n.APIStatus(ctx)
 		if err != nil {
 			return newest, err
 		}

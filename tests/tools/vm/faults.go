@@ -14,7 +14,7 @@ type fault struct {
 	moves bool // somebody else takes over before it is mended
 	all   bool // it is then done to the others too
 	// talks is done after that, when the group has moved away from the machine under open connections. None of them may break.
-	talks func(context.Context, *machine, *lab.Talks) error
+	talks func(context.Context, *machine, *lab.TCPStreams) error
 	do    func(context.Context, *machine) error
 	mend  func(context.Context, *machine) error // nil: it mends itself
 }

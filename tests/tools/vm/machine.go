@@ -59,7 +59,7 @@ func (m *machine) boot(ctx context.Context) error {
 		return fmt.Errorf("boot %s: %w", m.name, err)
 	}
 	var err error
-	m.qemu, err = m.lab.StartMachine(m.name, lab.Command{Name: "qemu", Args: []string{
+	m.qemu, err = m.lab.StartVM(m.name, lab.Command{Name: "qemu", Args: []string{
 		"qemu-system-x86_64", "-name", m.name, "-machine", "q35,accel=tcg", "-cpu", "Westmere", "-smp", "1", "-m", "700",
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-serial", "stdio",
 		"-kernel", filepath.Join(m.image, "vmlinuz"), "-initrd", filepath.Join(m.image, "initrd"),

@@ -84,7 +84,7 @@ func run(ctx context.Context, opt options) (err error) {
 	if err != nil {
 		return err
 	}
-	if _, err := lab.Sweep(); err != nil {
+	if _, err := lab.CleanUpStale(); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(opt.out); err != nil {

@@ -85,7 +85,7 @@ func (p *probe) ask() {
 			return
 		}
 		p.mu.Lock()
-		p.trace.Asked = append(p.trace.Asked, lab.Now())
+		p.trace.Requests = append(p.trace.Requests, lab.Now())
 		p.mu.Unlock()
 		if _, err := p.conn.WriteTo(frame, &packet.Addr{HardwareAddr: ethernet.Broadcast}); err != nil {
 			p.fail(fmt.Errorf("ask: %w", err))
@@ -113,8 +113,8 @@ func (p *probe) listen() {
 			continue
 		}
 		p.mu.Lock()
-		if seq < len(p.trace.Asked) {
-			p.trace.Answers = append(p.trace.Answers, lab.Answer{MAC: mac, Host: p.name(mac), At: at, Seq: seq, Sent: p.trace.Asked[seq]})
+		if seq < len(p.trace.Requests) {
+			p.trace.Replies = append(p.trace.Replies, lab.Reply{MAC: mac, Host: p.name(mac), At: at, Seq: seq, Sent: p.trace.Requests[seq]})
 		}
 		p.mu.Unlock()
 	}
@@ -165,8 +165,8 @@ func answer(frame []byte, target netip.Addr) (mac lab.MAC, seq int, ok bool) {
 func (p *probe) owner() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n := len(p.trace.Answers); n > 0 && lab.Now().Sub(p.trace.Answers[n-1].At) < fresh {
-		return p.trace.Answers[n-1].Host
+	if n := len(p.trace.Replies); n > 0 && lab.Now().Sub(p.trace.Replies[n-1].At) < fresh {
+		return p.trace.Replies[n-1].Host
 	}
 	return ""
 }
@@ -184,10 +184,10 @@ func (p *probe) judge(from, to lab.Instant) (verdict, error) {
 	defer p.mu.Unlock()
 	t := p.trace.Between(from, to)
 	v := verdict{
-		Owners: lab.Owners(t.Answers, from, to), Outage: lab.Outage(t.Answers, from, to).Length(),
-		TwoOwners: lab.Total(lab.Overlaps([]lab.Trace{t})),
+		Owners: lab.Owners(t.Replies, from, to), Outage: lab.Outage(t.Replies, from, to).Length(),
+		TwoOwners: lab.TotalLength(lab.Overlaps([]lab.Trace{t})),
 	}
-	if len(t.Asked) == 0 {
+	if len(t.Requests) == 0 {
 		return v, errors.Join(p.err, errors.New("the probe asked nothing"))
 	}
 	return v, p.err

@@ -19,7 +19,7 @@ const (
 )
 
 // moveTalking moves the group away from its owner while clients talk to a service there, and goes on with then.
-func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(context.Context, *machine, *lab.Talks) error) error {
+func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(context.Context, *machine, *lab.TCPStreams) error) error {
 	serve := fmt.Sprintf(`
 		printf '[Socket]\nListenStream=%d\nAccept=yes\nMaxConnections=%d\n' >/run/systemd/system/echo.socket
 		printf '[Service]\nExecStart=/bin/cat\nStandardInput=socket\n' >/run/systemd/system/echo@.service
@@ -38,11 +38,11 @@ func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(con
 			return err
 		}
 	}
-	talks, err := c.outside.Talk([]netip.Addr{lab.VIP4.Addr()}, talkers, talkSize, time.Second)
+	talks, err := c.outside.StartStreams([]netip.Addr{lab.VIP4.Addr()}, talkers, talkSize, time.Second)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = talks.End() }() // the reasons are in talks.Broken
+	defer func() { _ = talks.Close() }() // the reasons are in talks.Broken
 	_, err = owner.do(ctx, "quorate move web "+c.machines[owner.number%len(c.machines)].name)
 	if err == nil {
 		err = goesOn(ctx, talks)
@@ -50,25 +50,25 @@ func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(con
 	if err == nil {
 		err = then(ctx, owner, talks)
 	}
-	if n := talks.Ended(); n > 0 {
-		err = errors.Join(err, fmt.Errorf("%d of %d connections broke, one by %w", n, talkers, talks.Broken[0]))
+	if n := talks.NumFailed(); n > 0 {
+		err = errors.Join(err, fmt.Errorf("%d of %d connections broke, one by %w", n, talkers, talks.Errors[0]))
 	}
 	return err
 }
 
 // goesOn waits, and fails if nothing passes any more.
-func goesOn(ctx context.Context, talks *lab.Talks) error {
-	before := talks.Passed.Load()
+func goesOn(ctx context.Context, talks *lab.TCPStreams) error {
+	before := talks.BytesEchoed.Load()
 	if err := lab.Sleep(ctx, talkFor); err != nil {
 		return err
 	}
-	if talks.Passed.Load() == before {
+	if talks.BytesEchoed.Load() == before {
 		return errors.New("nothing passes since the last step")
 	}
 	return nil
 }
 
-func moveBack(ctx context.Context, to *machine, talks *lab.Talks) error {
+func moveBack(ctx context.Context, to *machine, talks *lab.TCPStreams) error {
 	if _, err := to.do(ctx, "quorate move web "+to.name); err != nil {
 		return err
 	}
@@ -76,15 +76,15 @@ func moveBack(ctx context.Context, to *machine, talks *lab.Talks) error {
 }
 
 // stopTalking stops the daemon of the host where the connections go on. systemd must wait until they have ended, and then find that all went well.
-func stopTalking(ctx context.Context, old *machine, talks *lab.Talks) error {
+func stopTalking(ctx context.Context, old *machine, talks *lab.TCPStreams) error {
 	var stop errgroup.Group
 	stop.Go(func() error {
 		_, err := old.do(ctx, "systemctl stop quorate\nsystemctl show -p Result quorate | grep -x Result=success")
 		return err
 	})
 	err := goesOn(ctx, talks)
-	if n := talks.Ended(); n == 0 {
-		_ = talks.End() // closes them
+	if n := talks.NumFailed(); n == 0 {
+		_ = talks.Close() // closes them
 	}
 	return errors.Join(err, stop.Wait())
 }

@@ -17,176 +17,178 @@ const (
 	// addressPace is how much time the announcement of one address takes on average. It consists of three frames (both forms of
 	// ARP, or NA to nodes and to routers, and a question), and 15,000 frames a second are sent. A switch handles broadcasts in
 	// software. If they come faster, it drops some, whoever has sent them.
-	addressPace = 200 * time.Microsecond
+	addressInterval = 200 * time.Microsecond
 	// tellPace is the time between two portions of what neighbours are told one by one. It is for all groups together.
-	tellPace = 3200 * time.Microsecond
+	unicastInterval = 3200 * time.Microsecond
 	// spread is how long a round takes that is sent slowly. Some switches let 50 or even 15 frames of ARP a second pass from a port, and
 	// drop the rest.
-	spread = 20 * time.Second
+	slowRoundDuration = 20 * time.Second
 )
 
 // A Pace keeps all groups of a host together from sending more than switches can take.
-type Pace struct {
-	spoken election.Instant // when the next announcement to the whole LAN may be sent
-	told   election.Instant // when the next portion for single neighbours may be sent
+type Pacer struct {
+	nextBroadcast election.Instant // when the next announcement to the whole LAN may be sent
+	nextUnicast   election.Instant // when the next portion for single neighbours may be sent
 }
 
 // speak reserves the time that the announcement of so many addresses takes, behind what is to be sent before, and returns
 // when it begins.
-func (p *Pace) speak(now election.Instant, addresses int) (from election.Instant) {
-	from = max(p.spoken, now)
-	p.spoken = from.Add(time.Duration(addresses) * addressPace)
+func (p *Pacer) reserveBroadcast(now election.Instant, addresses int) (from election.Instant) {
+	from = max(p.nextBroadcast, now)
+	p.nextBroadcast = from.Add(time.Duration(addresses) * addressInterval)
 	return from
 }
 
 // tell does the same for a portion of what single neighbours are told, which may not begin before an instant.
-func (p *Pace) tell(after election.Instant) (from election.Instant) {
-	from = max(p.told, after)
-	p.told = from.Add(tellPace)
+func (p *Pacer) reserveUnicast(after election.Instant) (from election.Instant) {
+	from = max(p.nextUnicast, after)
+	p.nextUnicast = from.Add(unicastInterval)
 	return from
 }
 
 // A Gratuitous announces by gratuitous ARP and unsolicited NA where the addresses are now. It tells the whole LAN by a schedule,
 // and then each single neighbour that is known to have talked with the group.
 type Gratuitous struct {
-	all     rounds
-	since   election.Instant // when the schedule of all began
-	again   rounds           // what is announced once more besides the schedule
-	telling telling
-	opened  bool // the fence was opened
-	ahead   bool // many addresses were announced as soon as it was
+	scheduled      roundState
+	since          election.Instant // when the schedule of all began
+	extra          roundState       // what is announced once more besides the schedule
+	unicast        unicastState
+	opened         bool // the fence was opened
+	announcedEarly bool // many addresses were announced as soon as it was
 }
 
 // A rounds says how far a list of addresses has been announced by its schedule.
-type rounds struct {
-	left  []vipctl.Address // the addresses that are left in this round, in the order in which they are sent
-	count int              // the number of rounds that were begun
-	from  election.Instant // when this round began
-	over  time.Duration    // the time over which this round is spread; zero if it is sent as fast as the pace allows
-	begun bool             // something was sent
-	slot  election.Instant // when the next part may be sent; zero if that is not known yet
-	tell  bool             // the single neighbours have to be told after this round
+type roundState struct {
+	remaining   []vipctl.Address // the addresses that are left in this round, in the order in which they are sent
+	count       int              // the number of rounds that were begun
+	startedAt   election.Instant // when this round began
+	duration    time.Duration    // the time over which this round is spread; zero if it is sent as fast as the pace allows
+	sentAny     bool             // something was sent
+	slot        election.Instant // when the next part may be sent; zero if that is not known yet
+	unicastNext bool             // the single neighbours have to be told after this round
 }
 
 // A telling informs each known neighbour alone, once for each time that addresses come.
-type telling struct {
-	what  []vipctl.Address // the addresses to begin with
-	gen   uint64           // the number of the telling under way, or zero
-	after election.Instant // the next portion must not come before
-	slot  election.Instant // when the next portion comes; zero if that is not known yet
-	busy  bool             // a portion is on its way
+type unicastState struct {
+	addrs     []vipctl.Address // the addresses to begin with
+	gen       uint64           // the number of the telling under way, or zero
+	notBefore election.Instant // the next portion must not come before
+	slot      election.Instant // when the next portion comes; zero if that is not known yet
+	inFlight  bool             // a portion is on its way
 }
 
-func (a *Gratuitous) announce(v View, m Moment) {
+func (a *Gratuitous) announce(v View, m Trigger) {
 	if v.Def.Routed() {
 		return
 	}
 	switch m {
-	case Opens:
+	case OnFenceOpened:
 		// It takes some 10 ms to put a thousand addresses on the host, and as long to announce them. Until they are there, clients get no
 		// answer either way.
 		if !a.opened && len(v.Bound) > vipctl.AnnounceChunk && !v.Def.VMAC {
-			v.Do(core.FirstWord{Group: v.Def.Name, At: v.Bound, Until: v.Quiet})
-			a.ahead = true
+			v.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: v.Bound, Until: v.Cutoff})
+			a.announcedEarly = true
 		}
 		a.opened = true
-	case Begins:
-		*a = Gratuitous{since: v.Now, opened: true, ahead: a.ahead}
-	case Shuts, IsGone: // the second one alone if the fence could not be shut
-		a.opened, a.ahead = false, false
-	case GoesOn:
-		a.schedule(v)
-		a.sendSome(v, &a.again)
-		a.tell(v)
+	case OnActivated:
+		*a = Gratuitous{since: v.Now, opened: true, announcedEarly: a.announcedEarly}
+	case OnFenceClosed, OnRemoved: // the second one alone if the fence could not be shut
+		a.opened, a.announcedEarly = false, false
+	case OnTick:
+		a.runSchedule(v)
+		a.sendChunk(v, &a.extra)
+		a.sendUnicast(v)
 	}
 }
 
 // Join announces addresses that have joined the group, and begins its schedule anew.
-func (a *Gratuitous) Join(now election.Instant, at []vipctl.Address) {
+func (a *Gratuitous) AddAddrs(now election.Instant, addrs []vipctl.Address) {
 	a.since = now
-	a.all.left = slices.Concat(a.all.left, at)
-	a.all.count, a.all.over, a.all.tell = 1, 0, true
+	a.scheduled.remaining = slices.Concat(a.scheduled.remaining, addrs)
+	a.scheduled.count, a.scheduled.duration, a.scheduled.unicastNext = 1, 0, true
 }
 
 // Complete returns when the group got the last of its addresses.
-func (a *Gratuitous) Complete() election.Instant { return a.since }
+func (a *Gratuitous) CompletedAt() election.Instant { return a.since }
 
 // Leave notes which addresses stay in the group. If neighbours are being told about others too, that begins again.
-func (a *Gratuitous) Leave(stay []vipctl.Address) {
-	if a.telling.gen != 0 {
-		a.telling = telling{what: stay}
+func (a *Gratuitous) RetainAddrs(remaining []vipctl.Address) {
+	if a.unicast.gen != 0 {
+		a.unicast = unicastState{addrs: remaining}
 	}
 }
 
 // Repeat announces these addresses once more, besides the schedule.
-func (a *Gratuitous) Repeat(at []vipctl.Address) {
-	left := a.again.left
-	a.again.left = append(slices.Clip(left), slicesx.Minus(at, left)...)
+func (a *Gratuitous) Repeat(addrs []vipctl.Address) {
+	queued := a.extra.remaining
+	a.extra.remaining = append(slices.Clip(queued), slicesx.Difference(addrs, queued)...)
 }
 
 // due returns when round n begins, counted from the takeover, and over what time it is spread. The rounds that the configuration
 // counts are sent as fast as the pace allows. If a switch lets only some of that pass, others are left with the earlier owner's
 // hardware address. So a slow round follows, and the later ones are as slow.
-func due(n, repeat int, refresh time.Duration) (at, over time.Duration, ok bool) {
+func roundSchedule(n, repeat int, refresh time.Duration) (at, duration time.Duration, ok bool) {
 	if n >= repeat {
-		n, over = n-1, spread
+		n, duration = n-1, slowRoundDuration
 		if refresh > 0 {
-			over = min(spread, refresh)
+			duration = min(slowRoundDuration, refresh)
 		}
 	}
 	at, ok = vipctl.Schedule(repeat, refresh).At(n)
-	return at, over, ok
+	return at, duration, ok
 }
 
 // schedule sends what is due, and sets the time for the next call. A round ends before the next one begins.
-func (a *Gratuitous) schedule(v View) {
-	r, repeat, refresh := &a.all, max(v.Def.Announce.Repeat, 1), v.Def.Announce.Refresh
-	if at, over, ok := due(r.count, repeat, refresh); ok && len(r.left) == 0 && v.Now >= a.since.Add(at) {
-		r.left, r.tell, r.from, r.over = v.Here(v.Bound), r.count == 0, v.Now, over
+func (a *Gratuitous) runSchedule(v View) {
+	r, repeat, refresh := &a.scheduled, max(v.Def.Announce.Repeat, 1), v.Def.Announce.Refresh
+	if at, duration, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 && v.Now >= a.since.Add(at) {
+		r.remaining, r.unicastNext, r.startedAt, r.duration = v.FilterPresent(v.Bound), r.count == 0, v.Now, duration
 		if r.count > 0 {
-			r.left = r.shuffled(r.left)
+			r.remaining = r.shuffled(r.remaining)
 		}
 		r.count++
 	}
-	a.sendSome(v, r)
-	if at, _, ok := due(r.count, repeat, refresh); ok && len(r.left) == 0 {
-		v.WakeAt(core.Later(v.Now, a.since.Add(at)))
+	a.sendChunk(v, r)
+	if at, _, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 {
+		v.WakeAt(core.IfFuture(v.Now, a.since.Add(at)))
 	}
 }
 
 // shuffled returns the addresses in an order that is another one in each round. If each round were sent in the same order, a switch
 // that lets only the first frames pass would let the same ones pass each time.
-func (r *rounds) shuffled(what []vipctl.Address) []vipctl.Address {
-	out := slices.Clone(what)
-	slices.SortFunc(out, func(a, b vipctl.Address) int { return cmp.Compare(r.turn(a, spread), r.turn(b, spread)) })
+func (r *roundState) shuffled(addrs []vipctl.Address) []vipctl.Address {
+	out := slices.Clone(addrs)
+	slices.SortFunc(out, func(a, b vipctl.Address) int {
+		return cmp.Compare(r.sendTime(a, slowRoundDuration), r.sendTime(b, slowRoundDuration))
+	})
 	return out
 }
 
 // turn returns when an address has its turn in this round, if that is spread over a time. It depends on the address and on when the
 // round began, as if it were drawn by lot. So the addresses of many groups are spread as well as those of one.
-func (r *rounds) turn(at vipctl.Address, over time.Duration) election.Instant {
+func (r *roundState) sendTime(at vipctl.Address, duration time.Duration) election.Instant {
 	h, addr := fnv.New32a(), at.Prefix.Addr().As16()
-	h.Write(binary.BigEndian.AppendUint64(addr[:], uint64(r.from)))
-	return r.from.Add(over * time.Duration(h.Sum32()>>8) >> 24)
+	h.Write(binary.BigEndian.AppendUint64(addr[:], uint64(r.startedAt)))
+	return r.startedAt.Add(duration * time.Duration(h.Sum32()>>8) >> 24)
 }
 
 // sendSome sends a part of the present round if it is the turn of this group. All groups share one pace.
-func (a *Gratuitous) sendSome(v View, r *rounds) {
-	r.left = v.Here(r.left)
-	if len(r.left) == 0 || v.Now >= v.Quiet {
+func (a *Gratuitous) sendChunk(v View, r *roundState) {
+	r.remaining = v.FilterPresent(r.remaining)
+	if len(r.remaining) == 0 || v.Now >= v.Cutoff {
 		r.slot = 0
 		return
 	}
-	if first := r.turn(r.left[0], r.over); first > v.Now {
+	if first := r.sendTime(r.remaining[0], r.duration); first > v.Now {
 		v.WakeAt(first)
 		return
 	}
 	if r.slot == 0 { // its turn comes when everything is sent that was to be sent before
-		r.slot = v.Pace.speak(v.Now, min(len(r.left), vipctl.AnnounceChunk))
+		r.slot = v.Pacer.reserveBroadcast(v.Now, min(len(r.remaining), vipctl.AnnounceChunk))
 	}
-	if r == &a.all && !r.begun && !a.ahead && (r.slot > v.Now || len(r.left) > vipctl.AnnounceChunk) {
-		v.Do(core.FirstWord{Group: v.Def.Name, At: r.left, Until: v.Quiet})
-		r.begun = true
+	if r == &a.scheduled && !r.sentAny && !a.announcedEarly && (r.slot > v.Now || len(r.remaining) > vipctl.AnnounceChunk) {
+		v.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: r.remaining, Until: v.Cutoff})
+		r.sentAny = true
 	}
 	if r.slot > v.Now {
 		v.WakeAt(r.slot)
@@ -194,56 +196,56 @@ func (a *Gratuitous) sendSome(v View, r *rounds) {
 	}
 	r.slot = 0
 	var chunk, rest []vipctl.Address
-	for _, p := range r.left {
-		if len(chunk) < vipctl.AnnounceChunk && p.Link == r.left[0].Link && !r.turn(p, r.over).After(v.Now) {
+	for _, p := range r.remaining {
+		if len(chunk) < vipctl.AnnounceChunk && p.Link == r.remaining[0].Link && !r.sendTime(p, r.duration).After(v.Now) {
 			chunk = append(chunk, p)
 		} else {
 			rest = append(rest, p)
 		}
 	}
-	r.left = rest
-	v.Do(core.Announce{Group: v.Def.Name, At: chunk, Until: v.Quiet, First: r == &a.all && !r.begun})
-	r.begun = true
+	r.remaining = rest
+	v.Emit(core.Announce{Group: v.Def.Name, Addrs: chunk, Until: v.Cutoff, First: r == &a.scheduled && !r.sentAny})
+	r.sentAny = true
 	if len(rest) > 0 {
-		v.WakeAt(max(v.Now.Add(time.Duration(len(chunk))*addressPace), r.turn(rest[0], r.over)))
-	} else if r.tell {
-		r.tell = false
-		a.telling.what = v.Here(v.Bound)
+		v.WakeAt(max(v.Now.Add(time.Duration(len(chunk))*addressInterval), r.sendTime(rest[0], r.duration)))
+	} else if r.unicastNext {
+		r.unicastNext = false
+		a.unicast.addrs = v.FilterPresent(v.Bound)
 	}
 }
 
 // tell informs each neighbour that is known to have talked with the group, in portions.
-func (a *Gratuitous) tell(v View) {
-	t := &a.telling
-	if t.busy || len(t.what) == 0 && t.gen == 0 || v.Now >= v.Quiet {
+func (a *Gratuitous) sendUnicast(v View) {
+	u := &a.unicast
+	if u.inFlight || len(u.addrs) == 0 && u.gen == 0 || v.Now >= v.Cutoff {
 		return
 	}
-	if t.slot == 0 {
-		t.slot = v.Pace.tell(max(v.Now, t.after))
+	if u.slot == 0 {
+		u.slot = v.Pacer.reserveUnicast(max(v.Now, u.notBefore))
 	}
-	if t.slot > v.Now {
-		v.WakeAt(t.slot)
+	if u.slot > v.Now {
+		v.WakeAt(u.slot)
 		return
 	}
-	t.slot = 0
-	e := core.Tell{Group: v.Def.Name, Gen: t.gen, Until: v.Quiet}
-	if t.gen == 0 {
-		t.gen = v.NextGen()
-		e.Gen, e.At, t.what = t.gen, v.Here(t.what), nil
+	u.slot = 0
+	e := core.AnnounceUnicast{Group: v.Def.Name, Gen: u.gen, Until: v.Cutoff}
+	if u.gen == 0 {
+		u.gen = v.NextGen()
+		e.Gen, e.Addrs, u.addrs = u.gen, v.FilterPresent(u.addrs), nil
 	}
-	t.busy = true
-	v.Do(e)
+	u.inFlight = true
+	v.Emit(e)
 }
 
 // Told notes that a portion was sent, or came too late. It returns false if the answer belongs to an earlier telling.
-func (a *Gratuitous) Told(now election.Instant, ev core.Told) bool {
-	t := &a.telling
-	if t.gen != ev.Gen {
+func (a *Gratuitous) OnUnicastAnnounced(now election.Instant, ev core.UnicastAnnounced) bool {
+	u := &a.unicast
+	if u.gen != ev.Gen {
 		return false
 	}
-	t.busy, t.after = false, now.Add(tellPace)
+	u.inFlight, u.notBefore = false, now.Add(unicastInterval)
 	if !ev.More {
-		t.gen = 0
+		u.gen = 0
 	}
 	return true
 }

@@ -14,20 +14,20 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-const addressPace = 200 * time.Microsecond
+const addressInterval = 200 * time.Microsecond
 
-const tellPace = 3200 * time.Microsecond
+const unicastInterval = 3200 * time.Microsecond
 
 // Shortly before the deadline the node must not send anything any more.
-func TestQuietBeforeTheDeadline(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Serve(coretest.Lease)
-	for _, e := range coretest.Effects[Announce](s.Did) {
+func TestNothingIsSentAfterCutoff(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.AdvanceWithoutInstall(coretest.Lease)
+	for _, e := range coretest.Effects[Announce](s.Emitted) {
 		if e.Until.After(s.Deadline.Add(-20 * time.Millisecond)) {
 			t.Fatalf("may be announced until %v, and the deadline is %v", e.Until, s.Deadline)
 		}
 	}
-	if len(coretest.Effects[Announce](s.Did)) == 0 {
+	if len(coretest.Effects[Announce](s.Emitted)) == 0 {
 		t.Fatal("nothing was announced")
 	}
 }
@@ -39,35 +39,35 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 	for i := range 1000 {
 		addrs = append(addrs, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(1 + i%250)}), 16))
 	}
-	s := coretest.NewSolo(t, time.Hour)
+	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
 	doc.Groups[0].Addresses, doc.Groups[0].VRRP.ID = addrs, 0
 	s.Form(doc)
-	s.Step(Leader{ID: s.Self.ID, Self: true, Term: 1})
+	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 	var said []netip.Addr
 	last, first := election.Instant(0), 0
-	for i, end := len(s.Did), s.Now.Add(time.Second); len(said) < len(addrs); {
-		if s.Attend(time.Millisecond); s.Now > end {
+	for i, end := len(s.Emitted), s.Now.Add(time.Second); len(said) < len(addrs); {
+		if s.Advance(time.Millisecond); s.Now > end {
 			t.Fatalf("%d announced in a second", len(said))
 		}
-		for ; i < len(s.Did); i++ {
-			switch e := s.Did[i].(type) {
+		for ; i < len(s.Emitted); i++ {
+			switch e := s.Emitted[i].(type) {
 			case Announce:
-				late := s.Now.Sub(last) - vipctl.AnnounceChunk*addressPace
-				if len(e.At) > vipctl.AnnounceChunk || late < -2*time.Millisecond || said != nil && late > 10*time.Millisecond {
-					t.Fatalf("%d addresses %v after those before", len(e.At), s.Now.Sub(last))
+				late := s.Now.Sub(last) - vipctl.AnnounceChunk*addressInterval
+				if len(e.Addrs) > vipctl.AnnounceChunk || late < -2*time.Millisecond || said != nil && late > 10*time.Millisecond {
+					t.Fatalf("%d addresses %v after those before", len(e.Addrs), s.Now.Sub(last))
 				}
 				if quiet := s.Deadline.Add(-election.AnnounceGuard); e.Until > quiet || e.First != (said == nil) {
 					t.Fatalf("announced until %v, and nothing is to be said from %v; first: %v", e.Until, quiet, e.First)
 				}
-				said, last = append(said, AddrsOf(e.At)...), s.Now
-			case FirstWord:
-				if len(e.At) != len(addrs) || said != nil {
-					t.Fatalf("the first word is of %d addresses, after %d were announced", len(e.At), len(said))
+				said, last = append(said, PlainAddrs(e.Addrs)...), s.Now
+			case AnnounceOnce:
+				if len(e.Addrs) != len(addrs) || said != nil {
+					t.Fatalf("the first word is of %d addresses, after %d were announced", len(e.Addrs), len(said))
 				}
 				first++
-			case Tell:
+			case AnnounceUnicast:
 				if len(said) < len(addrs) {
 					t.Fatal("neighbours are told before everybody is")
 				}
@@ -81,41 +81,41 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 	if len(slices.Compact(said)) != len(addrs) {
 		t.Fatalf("%d different addresses announced", len(slices.Compact(said)))
 	}
-	s.Attend(2 * tellPace)
-	tell := coretest.Effects[Tell](s.Did)
-	if len(tell) != 1 || len(tell[0].At) != len(addrs) {
+	s.Advance(2 * unicastInterval)
+	tell := coretest.Effects[AnnounceUnicast](s.Emitted)
+	if len(tell) != 1 || len(tell[0].Addrs) != len(addrs) {
 		t.Fatalf("told: %d times", len(tell))
 	}
-	s.Step(Told{Group: "web", Gen: tell[0].Gen, More: true})
-	before := len(s.Did)
-	s.Attend(2 * tellPace)
-	if next := coretest.Effects[Tell](s.Did[before:]); len(next) != 1 || next[0].Gen != tell[0].Gen || next[0].At != nil {
+	s.Step(UnicastAnnounced{Group: "web", Gen: tell[0].Gen, More: true})
+	before := len(s.Emitted)
+	s.Advance(2 * unicastInterval)
+	if next := coretest.Effects[AnnounceUnicast](s.Emitted[before:]); len(next) != 1 || next[0].Gen != tell[0].Gen || next[0].Addrs != nil {
 		t.Fatalf("told on: %+v", next)
 	}
 }
 
 // Neighbours must not be told of addresses that have left the group.
-func TestTellingWithoutWhatLeft(t *testing.T) {
-	s := coretest.HoldingAll(t, coretest.Addr, coretest.OtherAddr)
-	s.Attend(100 * time.Millisecond)
-	first := coretest.Effects[Tell](s.Did)
-	if len(first) != 1 || len(first[0].At) != 2 {
+func TestUnicastSkipsRemovedAddresses(t *testing.T) {
+	s := coretest.NewOwnerWithAddrs(t, coretest.Addr, coretest.OtherAddr)
+	s.Advance(100 * time.Millisecond)
+	first := coretest.Effects[AnnounceUnicast](s.Emitted)
+	if len(first) != 1 || len(first[0].Addrs) != 2 {
 		t.Fatalf("told %+v", first)
 	}
-	before := len(s.Did)
-	s.Readdress(coretest.Addr)
-	s.Step(Told{Group: "web", Gen: first[0].Gen, More: true})
-	s.Attend(100 * time.Millisecond)
-	for _, e := range coretest.Effects[Tell](s.Did[before:]) {
-		if e.Gen == first[0].Gen || !slices.Equal(AddrsOf(e.At), []netip.Addr{coretest.Addr.Addr()}) {
+	before := len(s.Emitted)
+	s.SetAddresses(coretest.Addr)
+	s.Step(UnicastAnnounced{Group: "web", Gen: first[0].Gen, More: true})
+	s.Advance(100 * time.Millisecond)
+	for _, e := range coretest.Effects[AnnounceUnicast](s.Emitted[before:]) {
+		if e.Gen == first[0].Gen || !slices.Equal(PlainAddrs(e.Addrs), []netip.Addr{coretest.Addr.Addr()}) {
 			t.Fatalf("told %+v", e)
 		}
 	}
 }
 
 // Each group must send its first announcement at once, even if another group with many addresses came first.
-func TestFirstWordsFirst(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestFirstAnnouncementIsImmediate(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
 	doc.Groups[0].VRRP = fsm.VRRP{}
 	bulk := doc.Groups[0]
@@ -125,18 +125,18 @@ func TestFirstWordsFirst(t *testing.T) {
 	}
 	doc.Groups = append(doc.Groups, bulk)
 	s.Form(doc)
-	s.Step(Leader{ID: s.Self.ID, Self: true, Term: 1})
+	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	for _, g := range doc.Groups {
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 	}
-	s.Attend(2 * time.Second)
+	s.Advance(2 * time.Second)
 	first, said := map[string]int{}, 0
-	for _, e := range coretest.Effects[FirstWord](s.Did) {
-		first[e.Group] += len(e.At)
+	for _, e := range coretest.Effects[AnnounceOnce](s.Emitted) {
+		first[e.Group] += len(e.Addrs)
 	}
-	for _, e := range coretest.Effects[Announce](s.Did) {
+	for _, e := range coretest.Effects[Announce](s.Emitted) {
 		if said++; e.First {
-			first[e.Group] += len(e.At)
+			first[e.Group] += len(e.Addrs)
 		}
 	}
 	// What was announced before it was on the host is announced first once more.
@@ -146,20 +146,20 @@ func TestFirstWordsFirst(t *testing.T) {
 }
 
 // A group that was let go because the fence refused a deadline is announced in the same way when it is back.
-func TestFirstWordsAfterARefusal(t *testing.T) {
+func TestFirstAnnouncementAfterFenceFailure(t *testing.T) {
 	var addrs []netip.Prefix
 	for i := range 2 * vipctl.AnnounceChunk {
 		addrs = append(addrs, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, 0, byte(1 + i)}), 16))
 	}
-	s := coretest.HoldingAll(t, addrs...)
-	did := s.Since(func() {
+	s := coretest.NewOwnerWithAddrs(t, addrs...)
+	did := s.EffectsDuring(func() {
 		s.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel})
-		s.Attend(10 * time.Second)
+		s.Advance(10 * time.Second)
 	})
 	if v := s.VIP(); v.State != "active" {
 		t.Fatalf("the group is %s (%s)", v.State, v.Problem)
 	}
-	if said := coretest.Effects[FirstWord](did); len(said) != 1 || len(said[0].At) != len(addrs) {
+	if said := coretest.Effects[AnnounceOnce](did); len(said) != 1 || len(said[0].Addrs) != len(addrs) {
 		t.Errorf("%d first words, want one for all addresses", len(said))
 	}
 }
@@ -169,7 +169,7 @@ func TestFirstWordsAfterARefusal(t *testing.T) {
 func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 	const addrs, rate, burst = 100, 50, 20
 	for _, groups := range []int{1, addrs} {
-		s := coretest.NewSolo(t, time.Hour)
+		s := coretest.NewSingleNode(t, time.Hour)
 		doc := coretest.Document()
 		one := doc.Groups[0]
 		doc.Groups, one.VRRP, one.Addresses = nil, fsm.VRRP{}, nil
@@ -182,17 +182,17 @@ func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 			doc.Groups = append(doc.Groups, g)
 		}
 		s.Form(doc)
-		s.Step(Leader{ID: s.Self.ID, Self: true, Term: 1})
+		s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 		for _, g := range doc.Groups {
 			s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 		}
-		passed, room, seen := map[netip.Addr]bool{}, float64(burst), len(s.Did)
+		passed, room, seen := map[netip.Addr]bool{}, float64(burst), len(s.Emitted)
 		for range 3000 {
-			s.Attend(10 * time.Millisecond)
+			s.Advance(10 * time.Millisecond)
 			room = min(room+rate/100.0, burst)
-			for _, e := range coretest.Effects[Announce](s.Did[seen:]) {
+			for _, e := range coretest.Effects[Announce](s.Emitted[seen:]) {
 				for form := range 3 { // the last one is a question, by which nobody learns anything
-					for _, a := range AddrsOf(e.At) {
+					for _, a := range PlainAddrs(e.Addrs) {
 						if room >= 1 {
 							room--
 							if form < 2 {
@@ -202,7 +202,7 @@ func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 					}
 				}
 			}
-			seen = len(s.Did)
+			seen = len(s.Emitted)
 		}
 		if len(passed) != addrs {
 			t.Errorf("in %d groups: the switch let %d of %d addresses pass", groups, len(passed), addrs)

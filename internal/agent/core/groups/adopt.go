@@ -7,14 +7,14 @@ import (
 
 // swept is called when everything that an earlier process left is gone from the host, except for what groups keep. This process
 // tells the voters so for all other groups.
-func (h *Groups) swept() {
-	goOn := h.Past.End()
+func (h *Groups) onCleanupDone() {
+	inherited := h.PreviousRun.Finish()
 	for _, g := range h.all() {
-		g.Touch()
-		if left := goOn[g.name]; len(left) > 0 {
-			g.adopt(left)
+		g.MarkDirty()
+		if leftovers := inherited[g.name]; len(leftovers) > 0 {
+			g.adopt(leftovers)
 		} else {
-			g.enter(closing, h.Now)
+			g.enterPhase(closing, h.Now)
 			g.removal = removal{goneAt: h.Now}
 		}
 	}
@@ -22,24 +22,24 @@ func (h *Groups) swept() {
 
 // adopt opens the group with what an earlier process left of it. If anything forbids that (another owner, another device), the
 // group is shut like any other open group.
-func (g *group) adopt(left []core.Leftover) {
-	g.begin(core.InheritedDeadline(left))
-	var at []vipctl.Address
-	for _, l := range left {
-		at = append(at, l.At)
+func (g *group) adopt(leftovers []core.InheritedAddr) {
+	g.openUntil(core.InheritedDeadline(leftovers))
+	var addrs []vipctl.Address
+	for _, l := range leftovers {
+		addrs = append(addrs, l.Addr)
 	}
-	g.put(at)
-	g.groups.roster.sharers = nil
-	g.kept = true
-	g.upkeep.renewAt = g.Now.Add(refreshEvery)
-	g.resolved.free = true
-	if !g.resolved.known || !core.StandsAt(g.resolved.at, left) {
-		g.shut("device-changed")
+	g.markInstalling(addrs)
+	g.groups.groupTable.byAddr = nil
+	g.inherited = true
+	g.reconcile.nextRefreshAt = g.Now.Add(refreshInterval)
+	g.resolved.conflictFree = true
+	if !g.resolved.known || !core.InheritedInPlace(g.resolved.addrs, leftovers) {
+		g.closeGroup("device-changed")
 		return
 	}
-	g.bound = g.resolved.at
-	g.AskSoon()
-	g.Say(core.Info, "the addresses are kept that an earlier life of the daemon held", "epoch", g.epoch,
-		"addresses", core.AddrsOf(g.bound), "left", g.deadline.Sub(g.Now))
+	g.bound = g.resolved.addrs
+	g.RenewSoon()
+	g.LogForGroup(core.Info, "the addresses are kept that an earlier life of the daemon held", "epoch", g.epoch,
+		"addresses", core.PlainAddrs(g.bound), "left", g.deadline.Sub(g.Now))
 	g.refresh()
 }

@@ -15,31 +15,31 @@ import (
 
 // A Group is kept if all of its addresses are there and it still belongs to this node. The node must ask for it, and
 // must not shut, remove or release anything of it. It writes to the fence when answers come.
-func TestAddressesAreKept(t *testing.T) {
-	r := coretest.Restarted(t, coretest.TwoGroups(), coretest.Addr, coretest.OtherAddr, coretest.ThirdAddr)
-	r.Sweep("eth0")
+func TestAdoptsInheritedAddresses(t *testing.T) {
+	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr, coretest.ThirdAddr)
+	r.FinishStartup("eth0")
 	for _, name := range []string{"web", "db"} {
 		if v := r.Group(name); v.State != "active" {
 			t.Fatalf("%s is %s, want it held", name, v.State)
 		}
 	}
-	if got := coretest.Sweeps(r.Did); len(got) != 1 || len(got[0].Gone.At) != 0 {
+	if got := coretest.StartupCleanups(r.Emitted); len(got) != 1 || len(got[0].Remove.Addrs) != 0 {
 		t.Errorf("takes off %v, want nothing", got)
 	}
-	if got := r.Renewal(coretest.Renew).Groups; len(got) != 2 || got[0].Phase != election.PhaseOpen || got[1].Phase != election.PhaseOpen {
+	if got := r.NextRenewal(coretest.RenewInterval).Groups; len(got) != 2 || got[0].Phase != election.PhaseOpen || got[1].Phase != election.PhaseOpen {
 		t.Errorf("its renewal says %+v, want two open groups", got)
 	}
-	if w := coretest.Effects[SetFence](r.Did); len(w) != 0 || len(r.Releases()) != 0 {
+	if w := coretest.Effects[SetFence](r.Emitted); len(w) != 0 || len(r.Releases()) != 0 {
 		t.Errorf("wrote %v and released %v before any answer", w, r.Releases())
 	}
-	r.Step(Said{Group: "web"})
+	r.Step(Announced{Group: "web"})
 	r.Step(Datagram{Message: election.Answer{ // from a voter that this process has not heard before
 		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: r.Other.ID}, Lease: coretest.Lease,
-		Echo:   election.Stamp{Boot: election.BootID{1}, At: r.Core.Started.Add(-time.Millisecond)},
+		Echo:   election.Stamp{Boot: election.BootID{1}, At: r.Core.StartedAt.Add(-time.Millisecond)},
 		Groups: []election.GroupAnswer{{Group: "web", Epoch: r.Group("web").Epoch, Verdict: election.Confirmed}},
 		Log:    election.VoterLog{Last: election.VoterSet{Term: 2, Index: 2, Voters: []fsm.InstanceID{r.Other.ID}}, LastCommitted: true},
 	}})
-	if w := coretest.Effects[SetFence](r.Did); len(w) != 0 {
+	if w := coretest.Effects[SetFence](r.Emitted); len(w) != 0 {
 		t.Errorf("an answer to the earlier life has it write %v", w)
 	}
 }
@@ -47,24 +47,24 @@ func TestAddressesAreKept(t *testing.T) {
 // The deadline of a kept group is the earliest one that the fence has for its addresses. Without answers the group must
 // be shut then, and all its addresses removed.
 func TestInheritedDeadline(t *testing.T) {
-	r := coretest.Restarted(t, coretest.TwoGroups(), coretest.OtherAddr, coretest.Addr, coretest.ThirdAddr)
-	r.Sweep("eth0")
-	if left, want := r.Group("web").LeaseRemainingMS, election.Millis(r.Left[0].Until.Sub(r.Now)); left != want {
+	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.OtherAddr, coretest.Addr, coretest.ThirdAddr)
+	r.FinishStartup("eth0")
+	if left, want := r.Group("web").LeaseRemainingMS, election.Millis(r.Inherited[0].Until.Sub(r.Now)); left != want {
 		t.Fatalf("%v ms are left, want %v", left, want)
 	}
 	for r.Group("web").State == "active" {
-		r.Step(Woke{})
+		r.Step(TimerFired{})
 	}
-	if late := r.Now.Sub(r.Left[0].Until); late < 0 || late > time.Millisecond {
+	if late := r.Now.Sub(r.Inherited[0].Until); late < 0 || late > time.Millisecond {
 		t.Fatalf("let go %v after the deadline", late)
 	}
-	if got := coretest.Removals(r.Did); len(got) != 1 || len(got[0].Gone.At) != 2 {
+	if got := coretest.Removals(r.Emitted); len(got) != 1 || len(got[0].Remove.Addrs) != 2 {
 		t.Fatalf("takes off %v, want both addresses", got)
 	}
 }
 
 // If a group cannot be kept exactly as it is, it must be shut at once and removed before the node asks for anything.
-func TestNotKept(t *testing.T) {
+func TestMismatchedGroupIsNotAdopted(t *testing.T) {
 	all := []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}
 	for name, tt := range map[string]struct {
 		change func(doc *fsm.Document)
@@ -78,20 +78,20 @@ func TestNotKept(t *testing.T) {
 		"the group is gone":              {func(d *fsm.Document) { d.Groups[0].Name = "web2" }, []netip.Prefix{coretest.Addr}, all[:1]},
 	} {
 		t.Run(name, func(t *testing.T) {
-			doc := coretest.TwoGroups()
+			doc := coretest.TwoGroupDocument()
 			if tt.change != nil {
 				tt.change(&doc)
 			}
-			r := coretest.Restarted(t, doc, tt.left...)
+			r := coretest.NewRestartedNode(t, doc, tt.left...)
 			r.Step(Applied{State: r.State})
-			if got := r.Shut(); !slices.Equal(got, tt.shut) {
+			if got := r.ClosedAddrs(); !slices.Equal(got, tt.shut) {
 				t.Errorf("shuts %v, want %v", got, tt.shut)
 			}
-			if got := coretest.Sweeps(r.Did); len(got) != 1 || len(slicesx.Minus(tt.shut, AddrsOf(got[0].Gone.At))) > 0 {
+			if got := coretest.StartupCleanups(r.Emitted); len(got) != 1 || len(slicesx.Difference(tt.shut, PlainAddrs(got[0].Remove.Addrs))) > 0 {
 				t.Errorf("takes off %v, want %v among them", got, tt.shut)
 			}
-			r.Clean()
-			if got := coretest.Effects[ClearFence](r.Did); len(got) != 1 || !slices.Equal(got[0].Addrs, tt.shut) {
+			r.FinishCleanup()
+			if got := coretest.Effects[ClearFence](r.Emitted); len(got) != 1 || !slices.Equal(got[0].Addrs, tt.shut) {
 				t.Errorf("forgets the entries of %v, want %v", got, tt.shut)
 			}
 		})
@@ -100,34 +100,34 @@ func TestNotKept(t *testing.T) {
 
 // If the group does not belong here any more, it must be let go like any open one: first shut, then removed, and
 // Released only when it was seen to be gone.
-func TestKeptIsLetGo(t *testing.T) {
+func TestAdoptedGroupIsReleased(t *testing.T) {
 	for name, tt := range map[string]struct {
 		link string
-		do   func(r *coretest.Relict)
+		do   func(r *coretest.RestartedNode)
 	}{
-		"another owner": {"eth0", func(r *coretest.Relict) {
+		"another owner": {"eth0", func(r *coretest.RestartedNode) {
 			r.State, _ = r.State.Apply(r.State.Index+1, 1, fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: r.Other.ID, Seen: r.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 		}},
-		"another device": {"eth1", func(*coretest.Relict) {}},
+		"another device": {"eth1", func(*coretest.RestartedNode) {}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := coretest.Restarted(t, coretest.TwoGroups(), coretest.Addr, coretest.OtherAddr)
+			r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr)
 			tt.do(r)
-			r.Sweep(tt.link)
+			r.FinishStartup(tt.link)
 			want := []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}
-			if got := r.Shut(); !slices.Equal(got, want) {
+			if got := r.ClosedAddrs(); !slices.Equal(got, want) {
 				t.Fatalf("shuts %v, want %v", got, want)
 			}
-			off := coretest.Removals(r.Did)
-			if len(off) != 1 || len(off[0].Gone.At) != 2 || off[0].Gone.At[0].Link != "eth0" {
+			off := coretest.Removals(r.Emitted)
+			if len(off) != 1 || len(off[0].Remove.Addrs) != 2 || off[0].Remove.Addrs[0].Link != "eth0" {
 				t.Fatalf("takes off %v, want both from eth0", off)
 			}
-			r.Serve(coretest.Renew)
+			r.AdvanceWithoutInstall(coretest.RenewInterval)
 			if got := r.Releases(); len(got) != 0 {
 				t.Fatalf("%v released, and the addresses are there", got)
 			}
-			r.Step(Has{Group: "web", Gen: off[0].Gen, Shut: r.Now})
-			r.Serve(3 * election.GraceBPF)
+			r.Step(EnsureResult{Group: "web", Gen: off[0].Gen, FenceClosedAt: r.Now})
+			r.AdvanceWithoutInstall(3 * election.GraceBPF)
 			if got := r.Releases(); !slices.Contains(got, "web") {
 				t.Fatalf("released %v, want web: its addresses are gone", got)
 			}
@@ -137,18 +137,18 @@ func TestKeptIsLetGo(t *testing.T) {
 
 // The earlier process may have held a group without proof. Such a group must be shut at once, without a wait for the
 // reset of its connections. One that a majority had confirmed may wait for that.
-func TestKeptMayBeUnproven(t *testing.T) {
+func TestAdoptedGroupMayBeUnconfirmed(t *testing.T) {
 	for loss, resets := range map[fsm.QuorumLoss]int{fsm.QuorumLossHold: 0, fsm.QuorumLossRelease: 1} {
-		doc := coretest.TwoGroups()
+		doc := coretest.TwoGroupDocument()
 		doc.Groups[0].OnQuorumLoss = loss
-		r := coretest.Restarted(t, doc, coretest.Addr, coretest.OtherAddr)
-		r.Sweep("eth0")
+		r := coretest.NewRestartedNode(t, doc, coretest.Addr, coretest.OtherAddr)
+		r.FinishStartup("eth0")
 		if v := r.Group("web"); v.State != "active" {
 			t.Fatalf("%v: web is %s, want it kept", loss, v.State)
 		}
-		r.Busy = true
-		did := r.Since(r.NameOther)
-		shut, _ := coretest.Shuts(did)
+		r.SlowReset = true
+		did := r.EffectsDuring(r.AssignToOther)
+		shut, _ := coretest.CountFenceUpdates(did)
 		if got := len(coretest.Effects[ResetConnections](did)); got != resets || shut != 1-resets {
 			t.Errorf("%v: %d resets and shut %d times, want %d and %d", loss, got, shut, resets, 1-resets)
 		}
@@ -157,14 +157,14 @@ func TestKeptMayBeUnproven(t *testing.T) {
 
 // A process that has just started must not say that it hears nobody, nor that it cannot hold a group which it may turn
 // out to have. Otherwise the leader would name another owner.
-func TestRestartIsNoReasonToMove(t *testing.T) {
-	doc := coretest.TwoGroups()
+func TestRestartDoesNotTriggerFailover(t *testing.T) {
+	doc := coretest.TwoGroupDocument()
 	doc.Checks = []fsm.Check{{Name: "nginx", File: &fsm.FileCheck{Path: "/x"}, Interval: time.Second, Timeout: time.Second / 2, Rise: 1, Fall: 1}}
 	doc.Groups[0].Checks = []string{"nginx"}
-	r := coretest.Restarted(t, doc, coretest.Addr, coretest.OtherAddr, coretest.ThirdAddr)
-	r.Step(Voters{Log: election.VoterLog{Last: election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{r.Self.ID, r.Other.ID}}, LastCommitted: true}})
+	r := coretest.NewRestartedNode(t, doc, coretest.Addr, coretest.OtherAddr, coretest.ThirdAddr)
+	r.Step(VotersChanged{Log: election.VoterLog{Last: election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{r.Self.ID, r.Other.ID}}, LastCommitted: true}})
 	r.Step(Applied{State: r.State})
-	said := r.Renewal(coretest.Renew)
+	said := r.NextRenewal(coretest.RenewInterval)
 	if len(said.Hears) != 0 {
 		t.Errorf("hears %v, want nothing said of that yet", said.Hears)
 	}
@@ -173,7 +173,7 @@ func TestRestartIsNoReasonToMove(t *testing.T) {
 			t.Errorf("unfit for %s: %s", g.Group, g.Unfit)
 		}
 	}
-	if said = r.Renewal(coretest.Lease); len(said.Hears) != 1 || said.Hears[0].Node != r.Self.ID {
+	if said = r.NextRenewal(coretest.Lease); len(said.Hears) != 1 || said.Hears[0].Node != r.Self.ID {
 		t.Errorf("after a lease it hears %v, want itself alone", said.Hears)
 	}
 }

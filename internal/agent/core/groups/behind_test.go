@@ -16,80 +16,80 @@ import (
 const keepFor = time.Minute
 
 // keepConnections sets keep_connections for web.
-func keepConnections(s *coretest.Solo, long time.Duration) {
+func keepConnections(s *coretest.SingleNode, long time.Duration) {
 	if s.State.Level < fsm.Level {
 		s.Apply(fsm.Command{Raise: &fsm.Raise{Level: fsm.Level}})
 	}
 	doc := s.State.Document
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].KeepFor = long
-	s.Replace(doc)
+	s.ReplaceConfig(doc)
 }
 
 // keeping returns a node that holds web, whose open connections are to go on after a planned move. The other node is on the same LAN.
-func keeping(t *testing.T) *coretest.Solo {
-	s := coretest.HoldingWeb(t)
+func keeping(t *testing.T) *coretest.SingleNode {
+	s := coretest.NewOwner(t)
 	keepConnections(s, keepFor)
-	s.Attend(time.Second)
-	for _, g := range coretest.Effects[Greet](s.Did) {
-		for _, on := range g.On {
-			s.Step(Greeted{Link: on.Link, Gen: on.Gen, News: hello.News{State: hello.Reached, Paired: true}})
+	s.Advance(time.Second)
+	for _, g := range coretest.Effects[SetHelloLinks](s.Emitted) {
+		for _, on := range g.Links {
+			s.Step(HelloResult{Link: on.Link, Gen: on.Gen, News: hello.News{State: hello.Reached, Paired: true}})
 		}
 	}
-	r := s.Renewal(coretest.Renew)
-	s.Tell(election.Renewal{Health: election.Health{VoterReady: true, Relays: true}, Reaches: r.Reaches})
+	r := s.NextRenewal(coretest.RenewInterval)
+	s.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true, Relays: true}, Reaches: r.Reaches})
 	return s
 }
 
-// TestKeptBehind: the connections of a group that is moved are not reset. They are counted, and ended when their time is over, when there
+// TestConnectionsAreRelayedAfterMove: the connections of a group that is moved are not reset. They are counted, and ended when their time is over, when there
 // are none left, or when the owner would not pass anything on any more. Until nothing of them is left the node is not idle.
-func TestKeptBehind(t *testing.T) {
-	for name, ends := range map[string]func(s *coretest.Solo){
-		"the time is over": func(s *coretest.Solo) { s.Attend(keepFor) },
-		"none is left":     func(s *coretest.Solo) { s.Step(Tended{Group: "web"}) },
-		"the setting goes": func(s *coretest.Solo) { keepConnections(s, 0) },
-		"the address goes": func(s *coretest.Solo) { s.Readdress(coretest.OtherAddr) },
-		"the group goes":   func(s *coretest.Solo) { doc := s.State.Document; doc.Groups = nil; s.Replace(doc) },
-		"released by hand": func(s *coretest.Solo) { s.Step(ReleaseAsked{}) },
-		"the node stops, and the new owner is silent": func(s *coretest.Solo) { s.Step(Stop{}); s.Attend(5 * time.Second) },
-		"the kernel refuses the group that comes back": func(s *coretest.Solo) {
-			from := len(s.Did)
+func TestConnectionsAreRelayedAfterMove(t *testing.T) {
+	for name, ends := range map[string]func(s *coretest.SingleNode){
+		"the time is over": func(s *coretest.SingleNode) { s.Advance(keepFor) },
+		"none is left":     func(s *coretest.SingleNode) { s.Step(RelayPolled{Group: "web"}) },
+		"the setting goes": func(s *coretest.SingleNode) { keepConnections(s, 0) },
+		"the address goes": func(s *coretest.SingleNode) { s.SetAddresses(coretest.OtherAddr) },
+		"the group goes":   func(s *coretest.SingleNode) { doc := s.State.Document; doc.Groups = nil; s.ReplaceConfig(doc) },
+		"released by hand": func(s *coretest.SingleNode) { s.Step(ReleaseRequested{}) },
+		"the node stops, and the new owner is silent": func(s *coretest.SingleNode) { s.Step(Stop{}); s.Advance(5 * time.Second) },
+		"the kernel refuses the group that comes back": func(s *coretest.SingleNode) {
+			from := len(s.Emitted)
 			comeBack(s)
-			s.Serve(coretest.Lease) // which puts nothing on the host
-			s.Step(Has{Group: "web", Gen: coretest.Puts(s.Did[from:])[0].Gen, Err: coretest.ErrKernel})
-			s.NameOther()
-			s.Attend(keepFor)
+			s.AdvanceWithoutInstall(coretest.Lease) // which puts nothing on the host
+			s.Step(EnsureResult{Group: "web", Gen: coretest.Installs(s.Emitted[from:])[0].Gen, Err: coretest.ErrKernel})
+			s.AssignToOther()
+			s.Advance(keepFor)
 		},
-		"a device goes bare": func(s *coretest.Solo) { s.Step(Covered{Err: coretest.ErrKernel}) },
+		"a device goes bare": func(s *coretest.SingleNode) { s.Step(FenceAttachResult{Err: coretest.ErrKernel}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := keeping(t)
-			did := s.Since(s.NameOther)
+			did := s.EffectsDuring(s.AssignToOther)
 			off := coretest.Removals(did)
-			if len(coretest.Effects[ResetConnections](did)) > 0 || len(off) != 1 || off[0].Reset || off[0].Keep != keepFor {
+			if len(coretest.Effects[ResetConnections](did)) > 0 || len(off) != 1 || off[0].ResetConns || off[0].RelayFor != keepFor {
 				t.Fatalf("named away: %+v; want it taken off at once, with its connections kept", did)
 			}
-			s.Step(Has{Group: "web", Gen: off[0].Gen, Shut: s.Now})
-			did = s.Since(func() { s.Attend(3 * time.Second) })
-			if n := len(coretest.Effects[Tend](did)); n < 5 || len(coretest.Effects[Forsake](did)) > 0 {
-				t.Fatalf("greeted the owner %d times in 3 s, and ended %+v", n, coretest.Effects[Forsake](did))
+			s.Step(EnsureResult{Group: "web", Gen: off[0].Gen, FenceClosedAt: s.Now})
+			did = s.EffectsDuring(func() { s.Advance(3 * time.Second) })
+			if n := len(coretest.Effects[PollRelay](did)); n < 5 || len(coretest.Effects[StopRelay](did)) > 0 {
+				t.Fatalf("greeted the owner %d times in 3 s, and ended %+v", n, coretest.Effects[StopRelay](did))
 			}
-			did = s.Since(func() { ends(s) })
-			end := coretest.Effects[Forsake](did)
+			did = s.EffectsDuring(func() { ends(s) })
+			end := coretest.Effects[StopRelay](did)
 			if len(end) != 1 {
 				t.Fatalf("ended %d times", len(end))
 			}
-			s.Step(Forsaken{Group: "web", Gen: end[0].Gen, Err: coretest.ErrKernel})
-			did = s.Since(func() { s.Attend(time.Second) })
-			again := coretest.Effects[Forsake](did)
+			s.Step(RelayStopped{Group: "web", Gen: end[0].Gen, Err: coretest.ErrKernel})
+			did = s.EffectsDuring(func() { s.Advance(time.Second) })
+			again := coretest.Effects[StopRelay](did)
 			if len(again) != 1 {
 				t.Fatalf("after an error it was tried %d times", len(again))
 			}
-			did = s.Since(func() { s.Step(Stop{}); s.Attend(time.Minute) })
+			did = s.EffectsDuring(func() { s.Step(Stop{}); s.Advance(time.Minute) })
 			if len(coretest.Effects[Done](did)) > 0 {
 				t.Fatal("the node ends with connections, and then the fence goes")
 			}
-			did = s.Since(func() { s.Step(Forsaken{Group: "web", Gen: again[0].Gen}); s.Attend(time.Second) })
+			did = s.EffectsDuring(func() { s.Step(RelayStopped{Group: "web", Gen: again[0].Gen}); s.Advance(time.Second) })
 			if len(coretest.Effects[Done](did)) != 1 {
 				t.Fatal("the node does not end when all are gone")
 			}
@@ -97,71 +97,71 @@ func TestKeptBehind(t *testing.T) {
 	}
 }
 
-func comeBack(s *coretest.Solo) {
+func comeBack(s *coretest.SingleNode) {
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 }
 
-// TestComesBack: when the group comes back, its connections are not ended.
-func TestComesBack(t *testing.T) {
+// TestRelayedConnectionsSurviveFailback: when the group comes back, its connections are not ended.
+func TestRelayedConnectionsSurviveFailback(t *testing.T) {
 	s := keeping(t)
-	did := s.Since(func() {
-		s.NameOther()
-		s.Attend(time.Second)
+	did := s.EffectsDuring(func() {
+		s.AssignToOther()
+		s.Advance(time.Second)
 		comeBack(s)
-		s.Attend(2 * keepFor)
+		s.Advance(2 * keepFor)
 	})
-	if len(coretest.Effects[Forsake](did)) > 0 || s.VIP().State != "active" {
-		t.Errorf("%s: %+v", s.VIP().State, coretest.Effects[Forsake](did))
+	if len(coretest.Effects[StopRelay](did)) > 0 || s.VIP().State != "active" {
+		t.Errorf("%s: %+v", s.VIP().State, coretest.Effects[StopRelay](did))
 	}
 }
 
-// TestStaleWaitsForTheOwner: a voter may know of a planned move first. The group stays open until this node knows it too, and then its
+// TestStaleGroupWaitsForNextOwner: a voter may know of a planned move first. The group stays open until this node knows it too, and then its
 // connections go on.
-func TestStaleWaitsForTheOwner(t *testing.T) {
+func TestStaleGroupWaitsForNextOwner(t *testing.T) {
 	s := keeping(t)
-	did := s.Since(func() { callStale(s) })
+	did := s.EffectsDuring(func() { callStale(s) })
 	if shut := coretest.Effects[SetFence](did); len(shut) > 0 && shut[len(shut)-1].Until == 0 {
 		t.Errorf("it lets go before it knows who comes next: %+v", did)
 	}
-	if did := s.Since(s.NameOther); len(coretest.Effects[ResetConnections](did)) != 0 {
+	if did := s.EffectsDuring(s.AssignToOther); len(coretest.Effects[ResetConnections](did)) != 0 {
 		t.Errorf("its connections are reset: %+v", did)
 	}
 }
 
-// TestStaleHoldsNothingOn: who waits to hear of the next owner does so within its lease, also with on_quorum_loss: hold.
-func TestStaleHoldsNothingOn(t *testing.T) {
+// TestStaleGroupIsNotHeldUnconfirmed: who waits to hear of the next owner does so within its lease, also with on_quorum_loss: hold.
+func TestStaleGroupIsNotHeldUnconfirmed(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossHold)
-	keepConnections(p.Solo, keepFor)
-	p.Cut = true
-	callStale(p.Solo)
+	keepConnections(p.SingleNode, keepFor)
+	p.Partitioned = true
+	callStale(p.SingleNode)
 	p.Run(coretest.Lease + 5*time.Millisecond)
 	p.MustHold(false, false)
 }
 
-// TestNotKeptBehind: connections are reset as ever if the next owner cannot pass anything on, or if the fence would let the LAN hear this host.
-func TestNotKeptBehind(t *testing.T) {
-	for name, do := range map[string]func(s *coretest.Solo){
-		"it cannot": func(s *coretest.Solo) {
-			s.Tell(election.Renewal{Health: election.Health{VoterReady: true}, Reaches: s.Renewal(coretest.Renew).Reaches})
+// TestConnectionsAreResetWithoutRelay: connections are reset as ever if the next owner cannot pass anything on, or if the fence would let the LAN hear this host.
+func TestConnectionsAreResetWithoutRelay(t *testing.T) {
+	for name, do := range map[string]func(s *coretest.SingleNode){
+		"it cannot": func(s *coretest.SingleNode) {
+			s.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true}, Reaches: s.NextRenewal(coretest.RenewInterval).Reaches})
 		},
-		"it is not on a LAN": func(s *coretest.Solo) {
-			s.Tell(election.Renewal{Health: election.Health{VoterReady: true, Relays: true}, Reaches: []uint32{7}})
+		"it is not on a LAN": func(s *coretest.SingleNode) {
+			s.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true, Relays: true}, Reaches: []uint32{7}})
 		},
-		"an address is just leaving it": func(s *coretest.Solo) {
-			s.Readdress(coretest.Addr, coretest.OtherAddr)
-			s.Attend(time.Second)
-			s.Readdress(coretest.Addr)
-			s.Tell(election.Renewal{Health: election.Health{VoterReady: true, Relays: true}, Reaches: s.Renewal(coretest.Renew).Reaches})
+		"an address is just leaving it": func(s *coretest.SingleNode) {
+			s.SetAddresses(coretest.Addr, coretest.OtherAddr)
+			s.Advance(time.Second)
+			s.SetAddresses(coretest.Addr)
+			s.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true, Relays: true}, Reaches: s.NextRenewal(coretest.RenewInterval).Reaches})
 		},
-		"this host speaks for the group": func(s *coretest.Solo) { s.Core.SpeaksFor = []string{"web"} },
-		"this host is a real server": func(s *coretest.Solo) {
+		"this host speaks for the group": func(s *coretest.SingleNode) { s.Core.SpeaksFor = []string{"web"} },
+		"this host is a real server": func(s *coretest.SingleNode) {
 			s.Loopback = Loopback{Addrs: []netip.Addr{coretest.Addr.Addr()}}
-			s.Attend(2 * time.Second)
+			s.Advance(2 * time.Second)
 		},
 	} {
 		s := keeping(t)
 		do(s)
-		if did := s.Since(s.NameOther); len(coretest.Effects[ResetConnections](did)) != 1 {
+		if did := s.EffectsDuring(s.AssignToOther); len(coretest.Effects[ResetConnections](did)) != 1 {
 			t.Errorf("%s: %+v", name, did)
 		}
 	}

@@ -6,20 +6,20 @@ import (
 )
 
 // checks are the checks of the document, with their results on this node.
-type checks struct {
+type healthCheckSet struct {
 	weights map[string]int
-	results map[string]core.Checked // absent if there is none yet
+	results map[string]core.CheckResult // absent if there is none yet
 }
 
 // replace takes over the checks of another document. It forgets the results of checks that are gone, because a later check of the
 // same name can be another one.
-func (c *checks) replace(all []fsm.Check) {
+func (c *healthCheckSet) setDefinitions(defs []fsm.Check) {
 	weights := map[string]int{}
-	for _, check := range all {
+	for _, check := range defs {
 		weights[check.Name] = check.Weight
 	}
 	for name := range c.weights {
-		if _, still := weights[name]; !still {
+		if _, exists := weights[name]; !exists {
 			delete(c.results, name)
 		}
 	}
@@ -27,10 +27,10 @@ func (c *checks) replace(all []fsm.Check) {
 }
 
 // mostAdjust bounds the sum of the weights. A larger sum would make no difference to a priority of 1 to 254.
-const mostAdjust = 254
+const maxPriorityAdjustment = 254
 
 // A condition is what checks and tracked devices say about a group on this node.
-type condition struct {
+type healthSummary struct {
 	// failing names the checks and devices of weight zero that fail. The owner goes on serving until the leader has named another
 	// node.
 	failing []string
@@ -38,53 +38,53 @@ type condition struct {
 	// these.
 	pending []string
 	// lowered names the others that fail. They only change the priority.
-	lowered []string
-	adjust  int
+	weightedFailing    []string
+	priorityAdjustment int
 }
 
 // condition returns what the checks and tracked devices of the group say. A witness holds no group, and so it runs no checks.
-func (g *situation) condition() (out condition) {
+func (g *groupView) healthStatus() (out healthSummary) {
 	if g.Self.Role == fsm.Witness {
 		return out
 	}
 	for _, name := range g.def.Checks {
-		r, known := g.groups.checks.results[name]
-		switch w := g.groups.checks.weights[name]; {
+		r, known := g.groups.healthChecks.results[name]
+		switch w := g.groups.healthChecks.weights[name]; {
 		case known:
-			out.add(w, r.Pass, "check "+name, r.Why)
+			out.add(w, r.Pass, "check "+name, r.Reason)
 		case w == 0:
 			out.pending = append(out.pending, "check "+name+" has no result yet")
 		default: // a new check is no reason to move a group, so it counts as passed on the node that serves
-			out.add(w, g.open() || g.mayInherit(), "check "+name, "")
+			out.add(w, g.isOpen() || g.mayInherit(), "check "+name, "")
 		}
 	}
 	for _, t := range g.def.TrackInterfaces {
-		down, known := g.groups.Down(t.Interface)
+		down, known := g.groups.IsDown(t.Interface)
 		out.add(t.Weight, known && !down || !known && g.mayInherit(), "interface "+t.Interface, "it is missing or down")
 	}
-	out.adjust = min(max(out.adjust, -mostAdjust), mostAdjust)
+	out.priorityAdjustment = min(max(out.priorityAdjustment, -maxPriorityAdjustment), maxPriorityAdjustment)
 	return out
 }
 
-func (k *condition) add(weight int, pass bool, what, why string) {
+func (s *healthSummary) add(weight int, pass bool, subject, reason string) {
 	if !pass {
-		to := &k.lowered
+		list := &s.weightedFailing
 		if weight == 0 {
-			to = &k.failing
+			list = &s.failing
 		}
-		*to = append(*to, what+": "+why)
+		*list = append(*list, subject+": "+reason)
 	}
 	if weight > 0 && pass || weight < 0 && !pass {
-		k.adjust += weight
+		s.priorityAdjustment += weight
 	}
 }
 
 // checked takes the result of a check.
-func (h *Groups) checked(ev core.Checked) {
-	was, known := h.checks.results[ev.Check]
-	h.checks.results[ev.Check] = ev
-	if !known || was.Pass != ev.Pass { // otherwise only its text has changed
-		h.adaptRouters()
-		h.fitnessChanged()
+func (h *Groups) onHealthCheckResult(ev core.CheckResult) {
+	prev, known := h.healthChecks.results[ev.Check]
+	h.healthChecks.results[ev.Check] = ev
+	if !known || prev.Pass != ev.Pass { // otherwise only its text has changed
+		h.updateRouters()
+		h.onEligibilityChanged()
 	}
 }

@@ -13,10 +13,10 @@ import (
 
 // The results of checks and tracked devices must be in each renewal, and in this node's own view of itself. A group
 // that has no problem must not be named.
-func TestConditionIsSaid(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
-	s.Form(coretest.CheckedDocument())
-	s.Attend(time.Second)
+func TestHealthIsReportedInRenewal(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
+	s.Form(coretest.DocumentWithChecks())
+	s.Advance(time.Second)
 	for _, tt := range []struct {
 		name   string
 		do     func()
@@ -24,19 +24,19 @@ func TestConditionIsSaid(t *testing.T) {
 		adjust int16
 	}{
 		{"no result yet, and no device", func() {}, election.UnfitCheck, -25},
-		{"a device up", func() { s.Step(Link{Name: "eth2", OK: true}) }, election.UnfitCheck, -20},
-		{"the other too", func() { s.Step(Link{Name: "eth1", OK: true}) }, election.UnfitCheck, -20},
-		{"the check passes", func() { s.Check("must", true) }, 0, -20},
-		{"one that adds passes", func() { s.Check("plus", true) }, 0, 10},
-		{"one that takes away fails", func() { s.Check("minus", false) }, 0, 10},
-		{"the check fails", func() { s.Check("must", false) }, election.UnfitCheck, 10},
-		{"and passes", func() { s.Check("must", true) }, 0, 10},
-		{"the tracked device is down", func() { s.Step(Link{Name: "eth1"}) }, election.UnfitCheck, 10},
-		{"so is the other", func() { s.Step(Link{Name: "eth2"}) }, election.UnfitCheck, 5},
-		{"what cannot be comes first", func() { s.Step(Link{Name: "eth0"}) }, election.UnfitNoCarrier, 5},
+		{"a device up", func() { s.Step(LinkChanged{Name: "eth2", OK: true}) }, election.UnfitCheck, -20},
+		{"the other too", func() { s.Step(LinkChanged{Name: "eth1", OK: true}) }, election.UnfitCheck, -20},
+		{"the check passes", func() { s.SetCheckResult("must", true) }, 0, -20},
+		{"one that adds passes", func() { s.SetCheckResult("plus", true) }, 0, 10},
+		{"one that takes away fails", func() { s.SetCheckResult("minus", false) }, 0, 10},
+		{"the check fails", func() { s.SetCheckResult("must", false) }, election.UnfitCheck, 10},
+		{"and passes", func() { s.SetCheckResult("must", true) }, 0, 10},
+		{"the tracked device is down", func() { s.Step(LinkChanged{Name: "eth1"}) }, election.UnfitCheck, 10},
+		{"so is the other", func() { s.Step(LinkChanged{Name: "eth2"}) }, election.UnfitCheck, 5},
+		{"what cannot be comes first", func() { s.Step(LinkChanged{Name: "eth0"}) }, election.UnfitNoCarrier, 5},
 	} {
 		tt.do()
-		if got := s.Said(); got.Unfit != tt.unfit || got.Adjust != tt.adjust || (got.Group != "" && got.Phase != election.PhaseIdle) {
+		if got := s.NextGroupState(); got.Unfit != tt.unfit || got.Adjust != tt.adjust || (got.Group != "" && got.Phase != election.PhaseIdle) {
 			t.Fatalf("%s: says %+v, want %v and %+d", tt.name, got, tt.unfit, tt.adjust)
 		}
 		v := s.Core.View().Nodes[s.Self.ID]
@@ -50,14 +50,14 @@ func TestConditionIsSaid(t *testing.T) {
 // A witness runs no checks, and so it must not wait for their results. One of many clusters says nothing of groups at all.
 func TestWitnessHasNoChecks(t *testing.T) {
 	for _, enrolled := range []bool{false, true} {
-		s := coretest.NewSolo(t, time.Hour)
-		s.Core.Self.Role, s.Core.Enrolled = fsm.Witness, enrolled
-		s.Form(coretest.CheckedDocument())
-		s.Attend(time.Second)
+		s := coretest.NewSingleNode(t, time.Hour)
+		s.Core.Self.Role, s.Core.SharedWitness = fsm.Witness, enrolled
+		s.Form(coretest.DocumentWithChecks())
+		s.Advance(time.Second)
 		if v := s.VIP(); v.Failing || v.Problem != "" {
 			t.Errorf("status %+v", v)
 		}
-		if got := s.Said(); got.Unfit == election.UnfitCheck || enrolled && got.Group != "" {
+		if got := s.NextGroupState(); got.Unfit == election.UnfitCheck || enrolled && got.Group != "" {
 			t.Errorf("a witness says %+v", got)
 		}
 	}
@@ -65,33 +65,33 @@ func TestWitnessHasNoChecks(t *testing.T) {
 
 // An owner that fails a check must go on serving, and say that it fails. If a check has no result yet, that must not
 // count against an open group, but it must count for other groups.
-func TestFailingOwnerServesOn(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	doc := coretest.CheckedDocument()
+func TestUnhealthyOwnerKeepsServing(t *testing.T) {
+	s := coretest.NewOwner(t)
+	doc := coretest.DocumentWithChecks()
 	doc.Groups[0].TrackInterfaces = nil
 	doc.Groups[0].VRRP = s.State.Document.Groups[0].VRRP
-	s.Replace(doc)
-	if got := s.Said(); got.Phase != election.PhaseOpen || got.Unfit != 0 {
+	s.ReplaceConfig(doc)
+	if got := s.NextGroupState(); got.Phase != election.PhaseOpen || got.Unfit != 0 {
 		t.Fatalf("with a new check it says %+v, want an open group and nothing amiss", got)
 	}
-	s.Check("must", false)
-	s.Serve(time.Second)
-	if got := s.Said(); got.Phase != election.PhaseOpen || got.Unfit != election.UnfitCheck {
+	s.SetCheckResult("must", false)
+	s.AdvanceWithoutInstall(time.Second)
+	if got := s.NextGroupState(); got.Phase != election.PhaseOpen || got.Unfit != election.UnfitCheck {
 		t.Fatalf("with a check that fails it says %+v, want that it is open and fails", got)
 	}
 	v := s.VIP()
-	if v.State != "active" || !v.Failing || !slices.Equal(v.FailingWhy, []string{"check must: it is so"}) || v.Problem != "check must: it is so" {
+	if v.State != "active" || !v.Failing || !slices.Equal(v.FailingReasons, []string{"check must: it is so"}) || v.Problem != "check must: it is so" {
 		t.Fatalf("status %+v", v)
 	}
-	s.Tell(election.Renewal{Health: election.Health{VoterReady: true}})
-	moved := coretest.Effects[Propose](s.Did)
+	s.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true}})
+	moved := coretest.Effects[Propose](s.Emitted)
 	if len(moved) == 0 || moved[0].Command.Assign == nil || moved[0].Command.Assign.Owner != s.Other.ID || moved[0].Command.Assign.Reason != fsm.ReasonCheck {
 		t.Fatalf("proposed %+v, want the group to go to the other node", moved)
 	}
 
 	s.Apply(fsm.Command{Raise: &fsm.Raise{Level: fsm.Level}})
 	s.Apply(moved[0].Command)
-	for _, r := range coretest.Reports(s.Since(func() { s.Attend(2 * coretest.ReportAfter) })) {
+	for _, r := range coretest.Reports(s.EffectsDuring(func() { s.Advance(2 * coretest.ReportDelay) })) {
 		s.Apply(fsm.Command{Report: &r})
 	}
 	if e, ok := s.State.Change("web", s.State.Assignments["web"].Epoch); !ok || e.Why != "check must" {
@@ -100,24 +100,24 @@ func TestFailingOwnerServesOn(t *testing.T) {
 }
 
 // The result of a check that was removed must not count for a later check of the same name.
-func TestGoneCheckIsForgotten(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
-	doc := coretest.CheckedDocument()
+func TestRemovedCheckResultIsDiscarded(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
+	doc := coretest.DocumentWithChecks()
 	doc.Groups[0].TrackInterfaces = nil
 	s.Form(doc)
-	s.Check("must", true)
-	s.Check("plus", true)
-	s.Attend(time.Second)
-	if got := s.Said(); got.Unfit != 0 || got.Adjust != 10 {
+	s.SetCheckResult("must", true)
+	s.SetCheckResult("plus", true)
+	s.Advance(time.Second)
+	if got := s.NextGroupState(); got.Unfit != 0 || got.Adjust != 10 {
 		t.Fatalf("says %+v", got)
 	}
-	s.Replace(coretest.Document())
-	if got := s.Said(); got.Group != "" {
+	s.ReplaceConfig(coretest.Document())
+	if got := s.NextGroupState(); got.Group != "" {
 		t.Fatalf("without checks it says %+v", got)
 	}
-	s.Replace(doc)
-	s.Attend(time.Second)
-	if got := s.Said(); got.Unfit != election.UnfitCheck || got.Adjust != -20 {
+	s.ReplaceConfig(doc)
+	s.Advance(time.Second)
+	if got := s.NextGroupState(); got.Unfit != election.UnfitCheck || got.Adjust != -20 {
 		t.Fatalf("with the checks again, which have no result yet, it says %+v", got)
 	}
 }

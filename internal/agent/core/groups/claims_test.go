@@ -8,63 +8,63 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-const defendEvery = 10 * time.Second
+const defendInterval = 10 * time.Second
 
 // If another host claims an address, the status must name it, and the node must defend the address once in ten seconds.
-func TestClaim(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Attend(20 * time.Second) // past the announcements of the takeover
-	if did := s.Claim(); len(coretest.Effects[Announce](did)) != 1 {
+func TestClaimIsReportedAndDefended(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.Advance(20 * time.Second) // past the announcements of the takeover
+	if did := s.ReceiveClaim(); len(coretest.Effects[Announce](did)) != 1 {
 		t.Fatalf("defended %d times, want once", len(coretest.Effects[Announce](did)))
 	}
-	s.Attend(time.Second)
-	if did := s.Claim(); len(coretest.Effects[Announce](did)) != 0 {
+	s.Advance(time.Second)
+	if did := s.ReceiveClaim(); len(coretest.Effects[Announce](did)) != 0 {
 		t.Fatal("defended twice in a second")
 	}
 	v := s.VIP()
 	if len(v.Claims) != 1 || v.Claims[0].MAC != coretest.OtherMAC || v.Claims[0].Count != 6 || v.Claims[0].Address != coretest.Addr.Addr().String() || v.Problem == "" {
 		t.Fatalf("status %+v, problem %q", v.Claims, v.Problem)
 	}
-	s.Attend(defendEvery)
-	if did := s.Claim(); len(coretest.Effects[Announce](did)) != 1 {
+	s.Advance(defendInterval)
+	if did := s.ReceiveClaim(); len(coretest.Effects[Announce](did)) != 1 {
 		t.Fatal("not defended any more")
 	}
 }
 
 // If two hosts claim an address in turns, the claims must be counted and not fill the log.
-func TestClaimsInTurns(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Attend(20 * time.Second)
+func TestAlternatingClaimsDoNotFloodLog(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.Advance(20 * time.Second)
 	said := 0
 	for i := range 20 {
 		mac := coretest.OtherMAC
 		if i%2 == 1 {
 			mac = "02:00:00:00:00:98"
 		}
-		did := s.Since(func() { s.Step(Claimed{Link: "eth0", Addr: coretest.Addr.Addr(), MAC: mac, Count: 1}) })
+		did := s.EffectsDuring(func() { s.Step(AddressClaimed{Link: "eth0", Addr: coretest.Addr.Addr(), MAC: mac, Count: 1}) })
 		said += len(coretest.Effects[Log](did))
 	}
 	if v := s.VIP(); said != 1 || len(v.Claims) != 1 || v.Claims[0].Count != 20 {
 		t.Errorf("said %d times, status %+v", said, v.Claims)
 	}
-	s.Attend(defendEvery)
-	if did := s.Claim(); len(coretest.Effects[Log](did)) != 1 {
+	s.Advance(defendInterval)
+	if did := s.ReceiveClaim(); len(coretest.Effects[Log](did)) != 1 {
 		t.Error("who claims it now is not named")
 	}
 }
 
 // Claims just after a takeover are the last frames of the old owner. The node must answer them, but not complain about
 // them. A node that does not hold the address must not answer.
-func TestClaimOfThePredecessor(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Attend(500 * time.Millisecond)
-	s.Claim()
+func TestPreviousOwnerClaimIsNotReported(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.Advance(500 * time.Millisecond)
+	s.ReceiveClaim()
 	if v := s.VIP(); len(v.Claims) != 0 {
 		t.Fatalf("complains of %+v", v.Claims)
 	}
-	s.NameOther()
-	s.Attend(2 * time.Second)
-	if did := s.Claim(); len(coretest.Effects[Announce](did)) != 0 || len(s.VIP().Claims) != 0 {
+	s.AssignToOther()
+	s.Advance(2 * time.Second)
+	if did := s.ReceiveClaim(); len(coretest.Effects[Announce](did)) != 0 || len(s.VIP().Claims) != 0 {
 		t.Fatal("an address is defended that is another node's")
 	}
 }

@@ -16,68 +16,68 @@ import (
 )
 
 // Devices of containers come and go by the hundred. The core must not do, log or remember anything for them.
-func TestDevicesThatHoldNothing(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Attend(20 * time.Second)
-	did := s.Since(func() {
+func TestUnrelatedInterfacesAreIgnored(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.Advance(20 * time.Second)
+	did := s.EffectsDuring(func() {
 		for i := range 300 {
 			name := fmt.Sprintf("veth%d", i)
-			s.Step(Link{Name: name, MAC: "02:00:00:00:00:01"})
-			s.Step(Link{Name: name, OK: true, MAC: "02:00:00:00:00:01"})
-			s.Step(Link{Name: name, OK: true, MAC: "02:00:00:00:00:02"})
-			s.Step(Link{Name: name, Gone: true, MAC: "02:00:00:00:00:02"})
+			s.Step(LinkChanged{Name: name, MAC: "02:00:00:00:00:01"})
+			s.Step(LinkChanged{Name: name, OK: true, MAC: "02:00:00:00:00:01"})
+			s.Step(LinkChanged{Name: name, OK: true, MAC: "02:00:00:00:00:02"})
+			s.Step(LinkChanged{Name: name, Deleted: true, MAC: "02:00:00:00:00:02"})
 		}
 	})
 	if got := coretest.Effects[Log](did); len(got) > 0 {
 		t.Errorf("%d lines of log, the first: %+v", len(got), got[0])
 	}
-	if got := coretest.Effects[Resolve](did); len(got) > 0 {
+	if got := coretest.Effects[ResolveLinks](did); len(got) > 0 {
 		t.Errorf("the group's devices are looked for %d times", len(got))
 	}
 }
 
 // If a group has no device, one that comes up may be the right one. The node must check that soon, but only once for
 // many new devices.
-func TestNewDeviceForAGroupWithout(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	asked := coretest.Effects[Resolve](s.Since(func() { s.Step(Link{Name: "eth0", Gone: true}) }))
-	s.Step(Resolved{Group: "web", Gen: asked[0].Gen, Err: errors.New("no such device")})
-	s.Served = len(s.Did)
-	did := s.Since(func() {
+func TestNewInterfaceTriggersResolve(t *testing.T) {
+	s := coretest.NewOwner(t)
+	asked := coretest.Effects[ResolveLinks](s.EffectsDuring(func() { s.Step(LinkChanged{Name: "eth0", Deleted: true}) }))
+	s.Step(LinksResolved{Group: "web", Gen: asked[0].Gen, Err: errors.New("no such device")})
+	s.EffectCursor = len(s.Emitted)
+	did := s.EffectsDuring(func() {
 		for i := range 300 {
-			s.Step(Link{Name: fmt.Sprintf("veth%d", i)})
-			s.Step(Link{Name: fmt.Sprintf("veth%d", i), OK: true})
+			s.Step(LinkChanged{Name: fmt.Sprintf("veth%d", i)})
+			s.Step(LinkChanged{Name: fmt.Sprintf("veth%d", i), OK: true})
 		}
-		s.Attend(coretest.Lease)
+		s.Advance(coretest.Lease)
 	})
-	if got := len(coretest.Effects[Resolve](did)); got == 0 || got > 50 {
+	if got := len(coretest.Effects[ResolveLinks](did)); got == 0 || got > 50 {
 		t.Errorf("looked for a device %d times, want a few", got)
 	}
 }
 
 // The host's networks are rebuilt while it holds the group: the address has to leave the old device, behind the shut fence, before
 // it is on the new one.
-func TestNetworkOnAnotherDevice(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	asked := coretest.Effects[Resolve](s.Looked(func(Look) Seen { return Seen{Rebuilt: true} }))
-	if len(asked) != 1 || len(asked[0].Now) != 1 || asked[0].Now[0].Link != "eth0" {
+func TestNetworkMovesToAnotherInterface(t *testing.T) {
+	s := coretest.NewOwner(t)
+	asked := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{NetworksChanged: true} }))
+	if len(asked) != 1 || len(asked[0].Current) != 1 || asked[0].Current[0].Link != "eth0" {
 		t.Fatalf("asked %+v, want once, with the present device", asked)
 	}
-	s.Served = len(s.Did)
-	did := s.Since(func() {
+	s.EffectCursor = len(s.Emitted)
+	did := s.EffectsDuring(func() {
 		s.Step(coretest.ResolvedOn("br0", asked[0]))
-		s.Attend(time.Second)
+		s.Advance(time.Second)
 	})
 	var order []string
 	for _, e := range did {
 		switch e := e.(type) {
 		case SetFence:
 			order = append(order, fmt.Sprintf("fence open %t", e.Until != 0))
-		case Have:
-			for _, p := range e.Gone.At {
+		case Ensure:
+			for _, p := range e.Remove.Addrs {
 				order = append(order, "remove "+p.Link)
 			}
-			for _, p := range e.At {
+			for _, p := range e.Addrs {
 				order = append(order, "put "+p.Link)
 			}
 		}
@@ -91,14 +91,14 @@ func TestNetworkOnAnotherDevice(t *testing.T) {
 }
 
 // The host has lost its own address, but not the LAN. Clients are still served, and people are told.
-func TestNoNetworkAnyMore(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	asked := coretest.Effects[Resolve](s.Looked(func(Look) Seen { return Seen{Rebuilt: true} }))
+func TestKeepsServingWithoutHostAddress(t *testing.T) {
+	s := coretest.NewOwner(t)
+	asked := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{NetworksChanged: true} }))
 	answer := coretest.ResolvedOn("eth0", asked[0])
-	answer.Stays = errors.New("it stays")
-	s.Served = len(s.Did)
+	answer.KeptErr = errors.New("it stays")
+	s.EffectCursor = len(s.Emitted)
 	s.Step(answer)
-	s.Attend(time.Second)
+	s.Advance(time.Second)
 	if v := s.VIP(); v.State != "active" || !strings.Contains(v.Problem, "it stays") {
 		t.Errorf("the group is %+v", v)
 	}
@@ -106,51 +106,51 @@ func TestNoNetworkAnyMore(t *testing.T) {
 
 // A late reply about devices, from before the addresses had changed, once put the old address on the host while the
 // fence was open for the new one.
-func TestLatePlacedIsVoid(t *testing.T) {
-	s := coretest.NewSolo(t, 0)
+func TestOutdatedResolveResultIsIgnored(t *testing.T) {
+	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())
-	s.Clean()
-	s.Step(Leader{ID: s.Self.ID, Self: true, Term: 1})
+	s.FinishCleanup()
+	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 	doc := coretest.Document()
 	doc.Groups[0].Addresses = []netip.Prefix{coretest.OtherAddr}
-	s.Replace(doc)
-	resolves := coretest.Effects[Resolve](s.Did)
+	s.ReplaceConfig(doc)
+	resolves := coretest.Effects[ResolveLinks](s.Emitted)
 	if len(resolves) != 2 {
 		t.Fatalf("asked %d times for the devices, want 2", len(resolves))
 	}
 	s.Step(coretest.ResolvedOn("eth0", resolves[0]))
-	s.Serve(time.Second)
-	if got := coretest.Puts(s.Did); len(got) > 0 {
+	s.AdvanceWithoutInstall(time.Second)
+	if got := coretest.Installs(s.Emitted); len(got) > 0 {
 		t.Fatalf("binds %v by a reply for an older document", got)
 	}
 	s.Step(coretest.ResolvedOn("eth0", resolves[1]))
-	s.Serve(time.Second)
-	got := coretest.Puts(s.Did)
-	if len(got) != 1 || !slices.Equal(got[0].At, []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}) {
+	s.AdvanceWithoutInstall(time.Second)
+	got := coretest.Installs(s.Emitted)
+	if len(got) != 1 || !slices.Equal(got[0].Addrs, []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}) {
 		t.Fatalf("binds %v, want %s", got, coretest.OtherAddr)
 	}
 }
 
 // If the hardware address of a device changes, the addresses there must be announced again. When a device gets its
 // first one, that is not necessary.
-func TestHardwareAddressChanges(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Attend(20 * time.Second)
+func TestMACChangeTriggersAnnouncement(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.Advance(20 * time.Second)
 	for _, tt := range []struct {
 		link, mac string
 		want      int
 	}{{"eth0", "02:00:00:00:00:01", 0}, {"eth0", "02:00:00:00:00:01", 0}, {"eth0", coretest.OtherMAC, 1}, {"eth1", coretest.OtherMAC, 0}} {
-		if got := coretest.Effects[Announce](s.Since(func() { s.Step(Link{Name: tt.link, OK: true, MAC: tt.mac}) })); len(got) != tt.want {
+		if got := coretest.Effects[Announce](s.EffectsDuring(func() { s.Step(LinkChanged{Name: tt.link, OK: true, MAC: tt.mac}) })); len(got) != tt.want {
 			t.Errorf("%s has %s: announced %d times, want %d", tt.link, tt.mac, len(got), tt.want)
 		}
 	}
 }
 
 // The document names no device, so the status has to say which one is down.
-func TestNamesDeadDevice(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Step(Link{Name: "eth0"})
+func TestStatusNamesDownInterface(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.Step(LinkChanged{Name: "eth0"})
 	if v := s.VIP(); !strings.Contains(v.Problem, "eth0 is down") {
 		t.Errorf("the problem is %q", v.Problem)
 	}

@@ -3,41 +3,41 @@ package groups
 import "github.com/quorate/quorate/fsm"
 
 // TouchAll makes the step look at every group before it ends.
-func (h *Groups) TouchAll() {
+func (h *Groups) MarkAllGroupsDirty() {
 	for _, g := range h.all() {
-		g.Touch()
+		g.MarkDirty()
 	}
 }
 
 // DocumentChanged takes over the groups of a new document.
-func (h *Groups) DocumentChanged() {
-	there := h.GroupNames()
+func (h *Groups) OnConfigChanged() {
+	configured := h.GroupNames()
 	for name, g := range h.byName {
-		g.gone = !there[name]
-		g.Touch()
+		g.deleted = !configured[name]
+		g.MarkDirty()
 	}
 	for _, def := range h.State.Document.Groups {
 		g := h.byName[def.Name]
 		switch {
 		case g == nil:
 			g = h.newGroup(def)
-			h.roster.add(g)
-			g.resolve()
+			h.groupTable.add(g)
+			g.resolveLinks()
 		case !fsm.SameReach(*g.def, def):
-			g.changeReach(def)
+			g.changeAddresses(def)
 		default:
-			g.redefine(def)
+			g.updateDefinition(def)
 		}
 	}
-	h.roster.sharers = nil
-	h.checks.replace(h.State.Document.Checks)
-	h.adaptRouters()
+	h.groupTable.byAddr = nil
+	h.healthChecks.setDefinitions(h.State.Document.Checks)
+	h.updateRouters()
 }
 
 // Owned starts to remove what an earlier process left, if that is due, and takes the owners and epochs from the applied state.
-func (h *Groups) Owned() {
-	h.Past.Begin()
+func (h *Groups) OnAssignmentsApplied() {
+	h.PreviousRun.Start()
 	for _, g := range h.all() {
-		g.owned()
+		g.applyAssignment()
 	}
 }

@@ -13,51 +13,51 @@ import (
 
 // newEarly returns a node that has become the owner of its group, already has its addresses on the host, and waits
 // until the last owner's notes have run out.
-func newEarly(t *testing.T) *coretest.Crowd {
+func newEarly(t *testing.T) *coretest.Cluster {
 	t.Helper()
 	p := coretest.NewPair(t, 0)
-	p.Succeed(fsm.ReasonMove, 100*time.Millisecond)
-	for len(coretest.Puts(p.Did)) == 0 && p.Now.Before(p.Blocked) {
+	p.TakeOver(fsm.ReasonMove, 100*time.Millisecond)
+	for len(coretest.Installs(p.Emitted)) == 0 && p.Now.Before(p.BlockedUntil) {
 		p.Run(time.Millisecond)
 	}
-	if left := p.Blocked.Sub(p.Now); left <= 0 || left > 10*time.Millisecond {
-		t.Fatalf("%v before the notes end it has done %+v", left, p.Did)
+	if left := p.BlockedUntil.Sub(p.Now); left <= 0 || left > 10*time.Millisecond {
+		t.Fatalf("%v before the notes end it has done %+v", left, p.Emitted)
 	}
-	p.MustBeSilent()
+	p.MustNotAnnounce()
 	return p
 }
 
 // If the addresses are already there, one write to the fence must open them, and the group is held at once.
-func TestEarlyBehindTheFence(t *testing.T) {
+func TestPrestagedGroupOpensWithOneWrite(t *testing.T) {
 	p := newEarly(t)
-	p.Run(p.Blocked.Sub(p.Now) - 2*time.Millisecond)
+	p.Run(p.BlockedUntil.Sub(p.Now) - 2*time.Millisecond)
 	p.MustHold(false, false)
-	p.MustBeSilent()
-	did := p.Since(func() { p.Run(5 * time.Millisecond) })
+	p.MustNotAnnounce()
+	did := p.EffectsDuring(func() { p.Run(5 * time.Millisecond) })
 	p.MustHold(true, false)
-	if _, moved := coretest.Shuts(did); moved == 0 || len(coretest.Puts(p.Did)) != 1 {
-		t.Fatalf("the fence was opened %d times, after %+v", moved, coretest.Puts(p.Did))
+	if _, moved := coretest.CountFenceUpdates(did); moved == 0 || len(coretest.Installs(p.Emitted)) != 1 {
+		t.Fatalf("the fence was opened %d times, after %+v", moved, coretest.Installs(p.Emitted))
 	}
 }
 
 // After an owner was lost, the addresses must be put on the host without waiting for the first answer. If the notes
 // still run for long, the addresses must be removed again, and put there only when the notes are about to end.
-func TestEarlyAfterALostOwner(t *testing.T) {
+func TestPrestageAfterLostOwner(t *testing.T) {
 	p := coretest.NewPair(t, 0)
-	p.Silent = true
-	p.Succeed(fsm.ReasonLost, 200*time.Millisecond)
+	p.NoReplies = true
+	p.TakeOver(fsm.ReasonLost, 200*time.Millisecond)
 	p.Run(3 * time.Millisecond)
-	if len(coretest.Puts(p.Did)) != 1 {
-		t.Fatalf("it waits for an answer: %+v", p.Did)
+	if len(coretest.Installs(p.Emitted)) != 1 {
+		t.Fatalf("it waits for an answer: %+v", p.Emitted)
 	}
-	p.MustBeSilent()
-	p.Silent, p.Core.AskNow = false, true
-	p.Run(p.Blocked.Sub(p.Now) - 20*time.Millisecond)
-	if len(coretest.Removals(p.Did)) != 1 || len(coretest.Puts(p.Did)) != 1 {
-		t.Fatalf("the notes run on, and it does %+v", p.Did)
+	p.MustNotAnnounce()
+	p.NoReplies, p.Core.RenewPending = false, true
+	p.Run(p.BlockedUntil.Sub(p.Now) - 20*time.Millisecond)
+	if len(coretest.Removals(p.Emitted)) != 1 || len(coretest.Installs(p.Emitted)) != 1 {
+		t.Fatalf("the notes run on, and it does %+v", p.Emitted)
 	}
 	p.Run(15 * time.Millisecond)
-	if len(coretest.Puts(p.Did)) != 2 {
+	if len(coretest.Installs(p.Emitted)) != 2 {
 		t.Fatal("it is not there when the notes are about to end")
 	}
 	p.Run(10 * time.Millisecond)
@@ -65,23 +65,23 @@ func TestEarlyAfterALostOwner(t *testing.T) {
 }
 
 // If such a group is not opened in the end, its addresses must be removed, and they must never have been open.
-func TestEarlyIsTakenOff(t *testing.T) {
-	replace := func(change func(g *fsm.Group)) func(p *coretest.Crowd) {
-		return func(p *coretest.Crowd) {
+func TestUnusedPrestageIsRemoved(t *testing.T) {
+	replace := func(change func(g *fsm.Group)) func(p *coretest.Cluster) {
+		return func(p *coretest.Cluster) {
 			doc := p.State.Document
 			doc.Groups = slices.Clone(doc.Groups)
 			change(&doc.Groups[0])
-			p.Replace(doc)
+			p.ReplaceConfig(doc)
 		}
 	}
-	for name, end := range map[string]func(p *coretest.Crowd){
-		"another is named": func(p *coretest.Crowd) { p.NameOther() },
-		"it is named anew, and the notes run on": func(p *coretest.Crowd) {
+	for name, end := range map[string]func(p *coretest.Cluster){
+		"another is named": func(p *coretest.Cluster) { p.AssignToOther() },
+		"it is named anew, and the notes run on": func(p *coretest.Cluster) {
 			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 		},
-		"the device is down": func(p *coretest.Crowd) { p.Step(Link{Name: "eth0"}) },
-		"the fence fails":    func(p *coretest.Crowd) { p.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel}) },
-		"the process ends":   func(p *coretest.Crowd) { p.Did = append(p.Did, p.Core.Abandon(p.Now)...) },
+		"the device is down": func(p *coretest.Cluster) { p.Step(LinkChanged{Name: "eth0"}) },
+		"the fence fails":    func(p *coretest.Cluster) { p.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel}) },
+		"the process ends":   func(p *coretest.Cluster) { p.Emitted = append(p.Emitted, p.Core.Abandon(p.Now)...) },
 		"another address":    replace(func(g *fsm.Group) { g.Addresses = []netip.Prefix{coretest.OtherAddr} }),
 		"a route is to come": replace(func(g *fsm.Group) {
 			g.Routes = []fsm.Route{{To: netip.MustParsePrefix("192.0.2.0/24"), Interface: "eth0"}}
@@ -89,13 +89,13 @@ func TestEarlyIsTakenOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newEarly(t)
-			p.Blocked = p.Blocked.Add(time.Hour) // for whoever asks again
+			p.BlockedUntil = p.BlockedUntil.Add(time.Hour) // for whoever asks again
 			end(p)
-			p.Run(coretest.Renew + 20*time.Millisecond)
-			if off := coretest.Removals(p.Did); len(off) == 0 || len(off[0].Gone.At) != 1 || off[0].Gone.At[0].Prefix != coretest.Addr {
+			p.Run(coretest.RenewInterval + 20*time.Millisecond)
+			if off := coretest.Removals(p.Emitted); len(off) == 0 || len(off[0].Remove.Addrs) != 1 || off[0].Remove.Addrs[0].Prefix != coretest.Addr {
 				t.Fatalf("taken off: %+v", off)
 			}
-			if _, moved := coretest.Shuts(p.Did); moved != 0 {
+			if _, moved := coretest.CountFenceUpdates(p.Emitted); moved != 0 {
 				t.Fatal("it was open")
 			}
 		})

@@ -14,39 +14,39 @@ import (
 
 // A fault is the reason why this host could not hold a group lately.
 type fault struct {
-	why   election.Unfit
-	err   error // the error behind it; nil if there is none
-	until election.Instant
-	again election.Instant // when this host tries again, if it still is the owner
+	reason  election.Unfit
+	err     error // the error behind it; nil if there is none
+	until   election.Instant
+	retryAt election.Instant // when this host tries again, if it still is the owner
 }
 
 // failed makes the host unfit for the group for a while. err is the error behind that, if there is one.
-func (g *group) failed(why election.Unfit, err error, wait time.Duration) {
+func (g *group) markIneligible(reason election.Unfit, err error, wait time.Duration) {
 	until := g.Now.Add(wait)
-	g.fault = fault{why, err, until, until}
-	g.AskSoon()
+	g.fault = fault{reason, err, until, until}
+	g.RenewSoon()
 }
 
 // wants reports whether this node should try to hold the group, and if not, why.
-func (g *situation) wants() (string, bool) {
+func (g *groupView) shouldHold() (string, bool) {
 	switch {
-	case g.gone:
+	case g.deleted:
 		return core.ReasonDeleted, false
-	case !g.owns():
-		return g.assigned().Reason.String(), false
-	case g.heldOn():
+	case !g.isOwner():
+		return g.assignment().Reason.String(), false
+	case g.mayBeHeldElsewhere():
 		return "held-on", false
-	case !g.groups.mayBegin():
+	case !g.groups.isCleanupDone():
 		return "starting", false
-	case g.outdated() && !g.awaitsNext():
+	case g.isStale() && !g.isAwaitingNextOwner():
 		return "stale", false
-	case g.LettingGo:
+	case g.ReleasingAll:
 		return "shutdown", false
 	}
-	if u := g.unfit(); u != 0 && u != election.UnfitConflict {
+	if u := g.ineligibleReason(); u != 0 && u != election.UnfitConflict {
 		return u.String(), false
 	}
-	if g.Unfenced && len(g.ails()) > 0 { // nobody names another owner here, so this host lets go by itself
+	if g.Unfenced && len(g.failingReasons()) > 0 { // nobody names another owner here, so this host lets go by itself
 		return election.UnfitCheck.String(), false
 	}
 	return "", true
@@ -54,106 +54,106 @@ func (g *situation) wants() (string, bool) {
 
 // awaitsNext reports whether a group that has a newer owner stays open until this node knows which one: only behind that can its open
 // connections go on. That is safe as long as voters have confirmed the lease, because the next owner waits for their notes.
-func (g *situation) awaitsNext() bool {
-	return g.open() && g.def.KeepFor > 0 && g.permit.unproven == 0
+func (g *groupView) isAwaitingNextOwner() bool {
+	return g.isOpen() && g.def.KeepFor > 0 && g.lease.unconfirmedSince == 0
 }
 
 // heldOn reports whether another node may still hold one of the addresses that this group has open or would open, without proof.
 // Addresses that have yet to join an open group do not matter.
-func (g *situation) heldOn() bool {
-	if !g.open() {
-		return len(g.permit.awaits) > 0
+func (g *groupView) mayBeHeldElsewhere() bool {
+	if !g.isOpen() {
+		return len(g.lease.heldElsewhere) > 0
 	}
-	return g.permit.heldOn(slicesx.Minus(g.bound, g.joining.at))
+	return g.lease.anyHeldElsewhere(slicesx.Difference(g.bound, g.joining.addrs))
 }
 
 // owns reports whether the applied state names this node as the owner. If it names another one, this node lets go at once, and
 // does not wait for the end of the lease.
 //
 //quorate:rule shut-when-named-away
-func (g *situation) owns() bool {
+func (g *groupView) isOwner() bool {
 	return g.State.Assignments[g.def.Name].Owner == g.Self.ID
 }
 
 // mayInherit reports whether an earlier process may have left the group open.
-func (g *situation) mayInherit() bool { return g.groups.Past.MayInherit(*g.def) }
+func (g *groupView) mayInherit() bool { return g.groups.PreviousRun.MayInherit(*g.def) }
 
 // unfit returns the reason why this host cannot hold the group now, or zero if it can.
-func (g *situation) unfit() election.Unfit {
+func (g *groupView) ineligibleReason() election.Unfit {
 	switch {
-	case g.Now < g.groups.handOff:
+	case g.Now < g.groups.manualReleaseUntil:
 		return election.UnfitReleased
-	case g.groups.uncovered(), g.StandsBack(), g.permit.tooLong():
+	case g.groups.isFenceMissing(), g.IsSuperseded(), g.lease.isQueueDelayTooLong():
 		return election.UnfitKernel
-	case !g.open() && g.groups.Guard.Unfit(*g.def) != 0:
-		return g.groups.Guard.Unfit(*g.def)
-	case !g.resolved.known && !g.resolved.fresh:
+	case !g.isOpen() && g.groups.VIPBlocklist.Ineligibility(*g.def) != 0:
+		return g.groups.VIPBlocklist.Ineligibility(*g.def)
+	case !g.resolved.known && !g.resolved.pending:
 		return election.UnfitNoDevice
-	case g.deadLink() != "":
+	case g.firstDownLink() != "":
 		return election.UnfitNoCarrier
 	case g.Now < g.fault.until:
-		return g.fault.why
+		return g.fault.reason
 	}
 	return 0
 }
 
 // cause explains that reason to people. It is empty if there is none.
-func (g *situation) cause() string {
-	u := g.unfit()
+func (g *groupView) ineligibleDetail() string {
+	u := g.ineligibleReason()
 	switch {
 	case u == 0:
-		return strings.Join(g.ails(), "; ")
-	case g.StandsBack():
-		return g.Younger.Error()
-	case g.groups.uncovered():
-		return g.Bare.Error()
-	case !g.open() && u == g.groups.Guard.Unfit(*g.def):
-		return g.groups.Guard.TakenText(*g.def)
+		return strings.Join(g.failingReasons(), "; ")
+	case g.IsSuperseded():
+		return g.SupersededErr.Error()
+	case g.groups.isFenceMissing():
+		return g.FenceAttachErr.Error()
+	case !g.isOpen() && u == g.groups.VIPBlocklist.Ineligibility(*g.def):
+		return g.groups.VIPBlocklist.ManualVIPProblem(*g.def)
 	case u == election.UnfitNoDevice && g.resolved.err != "":
 		return g.resolved.err
-	case u == election.UnfitConflict && g.conflict.yes:
+	case u == election.UnfitConflict && g.conflict.ongoing:
 		return g.conflict.String()
-	case u == g.fault.why && g.fault.err != nil:
+	case u == g.fault.reason && g.fault.err != nil:
 		return g.fault.err.Error()
 	}
 	def := *g.def
-	def.Interface = cmp.Or(g.deadLink(), def.Interface)
-	return core.InWords(u, def)
+	def.Interface = cmp.Or(g.firstDownLink(), def.Interface)
+	return core.DescribeIneligible(u, def)
 }
 
 // fitness returns what this node tells the others about itself and the group: why it cannot hold the group or should not be
 // chosen, and what is added to its priority.
-func (g *situation) fitness() (election.Unfit, int16) {
-	u, k := g.unfit(), g.condition()
-	if u == 0 && (g.vrrpFacts().HandsOn() || len(k.failing) > 0 || len(k.pending) > 0 && !g.open() && !g.mayInherit()) {
+func (g *groupView) eligibility() (election.Unfit, int16) {
+	u, health := g.ineligibleReason(), g.healthStatus()
+	if u == 0 && (g.readOnlyRouterView().ShouldHandOff() || len(health.failing) > 0 || len(health.pending) > 0 && !g.isOpen() && !g.mayInherit()) {
 		u = election.UnfitCheck
 	}
 	if u == 0 {
-		u = g.groups.LANs.Unfit(g.def)
+		u = g.groups.LANs.Ineligibility(g.def)
 	}
-	return u, int16(k.adjust)
+	return u, int16(health.priorityAdjustment)
 }
 
 // ails returns the reasons why this node should not be chosen for the group.
-func (g *situation) ails() []string {
-	k := g.condition()
-	why := k.failing
-	if g.vrrpFacts().HandsOn() {
-		why = append(why, g.vrrpFacts().MuteProblem())
+func (g *groupView) failingReasons() []string {
+	health := g.healthStatus()
+	reasons := health.failing
+	if g.readOnlyRouterView().ShouldHandOff() {
+		reasons = append(reasons, g.readOnlyRouterView().NoSourceProblem())
 	}
 	if problem := g.groups.LANs.Problem(g.def); problem != "" {
-		why = append(why, problem)
+		reasons = append(reasons, problem)
 	}
-	if g.open() {
-		return why
+	if g.isOpen() {
+		return reasons
 	}
-	return append(why, k.pending...)
+	return append(reasons, health.pending...)
 }
 
 // deadLink names a device of the group that cannot carry anything. It is empty if there is none.
-func (g *situation) deadLink() string {
-	for _, p := range g.resolved.at {
-		if down, _ := g.groups.Down(p.Link); down {
+func (g *groupView) firstDownLink() string {
+	for _, p := range g.resolved.addrs {
+		if down, _ := g.groups.IsDown(p.Link); down {
 			return p.Link
 		}
 	}
@@ -164,43 +164,43 @@ func (g *situation) deadLink() string {
 // this node asks for nothing.
 //
 //quorate:rule sweep-first
-func (h *Groups) mayBegin() bool { return h.Past.Swept }
+func (h *Groups) isCleanupDone() bool { return h.PreviousRun.Done }
 
 // uncovered reports whether a device has no fence. Such a device would answer for any address that is on the host.
 //
 //quorate:rule fence-everywhere
-func (h *Groups) uncovered() bool { return h.Bare != nil }
+func (h *Groups) isFenceMissing() bool { return h.FenceAttachErr != nil }
 
 // fitnessChanged tells the other nodes and the leader's part of this one at once that this host can hold other groups than
 // before.
-func (h *Groups) fitnessChanged() {
-	h.AskSoon()
-	h.TouchAll()
-	h.duties.Decide()
+func (h *Groups) onEligibilityChanged() {
+	h.RenewSoon()
+	h.MarkAllGroupsDirty()
+	h.leader.Decide()
 }
 
 // covered notes whether all devices have the fence. While one has none the node holds nothing, because that device could answer
 // for an address whose lease is over.
-func (h *Groups) covered(err error) {
-	h.Trouble("a device is without the fence, and this node holds nothing until that is mended", err)
-	if (err == nil) != (h.Bare == nil) {
-		h.Bare = err
-		h.Past.DropUnfit()
-		h.fitnessChanged()
+func (h *Groups) onFenceAttachResult(err error) {
+	h.SetProblem("a device is without the fence, and this node holds nothing until that is mended", err)
+	if (err == nil) != (h.FenceAttachErr == nil) {
+		h.FenceAttachErr = err
+		h.PreviousRun.DropIfIneligible()
+		h.onEligibilityChanged()
 	}
 }
 
 // standBack lets go of everything, including what an earlier process left. If err is nil, this cluster goes on again.
-func (h *Groups) standBack(err error) {
-	h.Younger = err
+func (h *Groups) onSuperseded(err error) {
+	h.SupersededErr = err
 	for _, g := range h.all() {
-		g.resolved.free = false // the other cluster may have the addresses
+		g.resolved.conflictFree = false // the other cluster may have the addresses
 	}
 	if err == nil {
-		h.Say(core.Warn, "two clusters of one name and key stood back for each other, and this one goes on")
+		h.Log(core.Warn, "two clusters of one name and key stood back for each other, and this one goes on")
 	} else {
-		h.Say(core.Error, "this cluster stands back for another one of the same name and key; this node holds nothing any more", "error", err)
+		h.Log(core.Error, "this cluster stands back for another one of the same name and key; this node holds nothing any more", "error", err)
 	}
-	h.Past.DropUnfit()
-	h.fitnessChanged()
+	h.PreviousRun.DropIfIneligible()
+	h.onEligibilityChanged()
 }

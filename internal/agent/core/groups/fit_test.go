@@ -11,38 +11,38 @@ import (
 )
 
 // While a device has no fence, the node must hold nothing.
-func TestBareDevice(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Did = nil
-	s.Step(Covered{Err: coretest.ErrKernel})
-	if got := coretest.Effects[SetFence](s.Did); len(got) != 1 || got[0].Until != 0 {
+func TestHoldsNothingWhileFenceIsMissing(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.Emitted = nil
+	s.Step(FenceAttachResult{Err: coretest.ErrKernel})
+	if got := coretest.Effects[SetFence](s.Emitted); len(got) != 1 || got[0].Until != 0 {
 		t.Fatalf("with a device that has no fence, the fence is set to %v; want it shut", got)
 	}
 }
 
 // If a node's cluster stands back, the node must let go of what it holds, and must not confirm anything to the other
 // Nodes of its cluster.
-func TestStandsBack(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Did, s.Served = nil, 0
+func TestSupersededClusterReleasesGroups(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.Emitted, s.EffectCursor = nil, 0
 	s.Step(Superseded{Err: coretest.ErrKernel})
-	if got := coretest.Effects[SetFence](s.Did); len(got) != 1 || got[0].Until != 0 {
+	if got := coretest.Effects[SetFence](s.Emitted); len(got) != 1 || got[0].Until != 0 {
 		t.Fatalf("the fence is set to %v; want it shut", got)
 	}
 	if st := s.Core.Status(s.Now); st.State != "superseded" {
 		t.Errorf("it says that it is %s", st.State)
 	}
 	s.Step(Superseded{})
-	s.Attend(time.Second)
+	s.Advance(time.Second)
 	if v := s.VIP(); v.State != "active" {
 		t.Errorf("the other cluster stands back too, and the group is %s", v.State)
 	}
 	s.Step(Superseded{Err: coretest.ErrKernel})
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonUnfit}})
-	s.Did = nil
-	s.Tell(election.Renewal{Parts: 1, Groups: []election.GroupState{{Group: "web", Epoch: s.State.Index, Phase: election.PhaseWaiting}}})
-	for _, e := range coretest.Effects[Send](s.Did) {
-		if a, ok := coretest.Decoded(t, e).(election.Answer); ok {
+	s.Emitted = nil
+	s.ReceiveRenewal(election.Renewal{Parts: 1, Groups: []election.GroupState{{Group: "web", Epoch: s.State.Index, Phase: election.PhaseWaiting}}})
+	for _, e := range coretest.Effects[Send](s.Emitted) {
+		if a, ok := coretest.DecodeFirst(t, e).(election.Answer); ok {
 			if a.Groups[0].Verdict == election.Confirmed {
 				t.Fatal("it confirms a lease of another node")
 			}
@@ -53,11 +53,11 @@ func TestStandsBack(t *testing.T) {
 }
 
 // A node must let go as soon as another owner is named, and not at the end of its lease.
-func TestNamedAwayLetsGo(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Did = nil
+func TestReassignmentReleasesGroup(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.Emitted = nil
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
-	if got := coretest.Effects[SetFence](s.Did); len(got) == 0 || got[len(got)-1].Until != 0 {
+	if got := coretest.Effects[SetFence](s.Emitted); len(got) == 0 || got[len(got)-1].Until != 0 {
 		t.Fatalf("another is named, and the fence is set to %v; want it shut", got)
 	}
 }

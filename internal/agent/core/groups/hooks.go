@@ -8,57 +8,57 @@ import (
 
 // Transitions tells the hooks where each group stands now, if they were told something else before. It comes after everything
 // else in a step, because nothing waits for a hook.
-func (h *Groups) Transitions() {
-	if !h.Advanced {
+func (h *Groups) EmitTransitions() {
+	if !h.AnyGroupAdvanced {
 		return
 	}
-	h.Advanced = false
+	h.AnyGroupAdvanced = false
 	if h.Self.Role == fsm.Witness { // a witness never has a group
 		return
 	}
-	h.each(news, func(g *group) {
-		g.news = false
-		g.changed()
-		if g.phase == active && g.people.stood == core.GroupActive && !g.people.again { // nearly always
+	h.forEachMatching(wasAdvanced, func(g *group) {
+		g.advanced = false
+		g.invalidateChunk()
+		if g.phase == active && g.notified.state == core.GroupActive && !g.notified.rerun { // nearly always
 			return
 		}
-		to, why := g.stands()
-		if to == "" || to == g.people.stood && !g.people.again {
+		to, reason := g.hookState()
+		if to == "" || to == g.notified.state && !g.notified.rerun {
 			return
 		}
-		epoch := g.assigned().Epoch
-		h.Do(core.Transition{Group: g.name, To: to, From: g.people.stood, Epoch: epoch, Reason: why, Addresses: g.def.Addresses})
-		g.people.stood, g.people.again = to, false
+		epoch := g.assignment().Epoch
+		h.Emit(core.Transition{Group: g.name, To: to, From: g.notified.state, Epoch: epoch, Reason: reason, Addresses: g.def.Addresses})
+		g.notified.state, g.notified.rerun = to, false
 	})
 }
 
 // stands returns the state of the group and the reason for it. The state is empty if it is not known yet.
-func (g *situation) stands() (stood core.GroupState, why string) {
-	u, k := g.unfit(), g.condition()
+func (g *groupView) hookState() (state core.GroupState, reason string) {
+	u, health := g.ineligibleReason(), g.healthStatus()
 	switch {
 	case g.phase == active:
-		return core.GroupActive, g.why()
-	case g.people.stood == "" && (!g.groups.Past.Swept || !g.resolved.known && g.resolved.err == "" || len(k.pending) > 0):
+		return core.GroupActive, g.assignmentReason()
+	case g.notified.state == "" && (!g.groups.PreviousRun.Done || !g.resolved.known && g.resolved.err == "" || len(health.pending) > 0):
 		return "", "" // the process has just begun
-	case g.gone:
+	case g.deleted:
 		return core.GroupBackup, core.ReasonDeleted
-	case g.conflict.yes:
+	case g.conflict.ongoing:
 		return core.GroupFault, election.UnfitConflict.String()
 	case u != 0 && u != election.UnfitReleased:
 		return core.GroupFault, u.String()
 	case g.vrrp.Err != "":
 		return core.GroupFault, core.ReasonNoRouter
-	case len(k.failing) > 0:
+	case len(health.failing) > 0:
 		return core.GroupFault, election.UnfitCheck.String()
-	case g.people.left != "":
-		return core.GroupBackup, g.people.left
+	case g.notified.closeReason != "":
+		return core.GroupBackup, g.notified.closeReason
 	}
-	return core.GroupBackup, g.why()
+	return core.GroupBackup, g.assignmentReason()
 }
 
 // why returns the reason for which the group is where it is. It is empty if the group never had an owner.
-func (g *situation) why() string {
-	a := g.assigned()
+func (g *groupView) assignmentReason() string {
+	a := g.assignment()
 	switch {
 	case g.vrrp.Cause != 0:
 		return g.vrrp.Cause.String()
@@ -69,32 +69,32 @@ func (g *situation) why() string {
 }
 
 // A quorum notes whether this node has heard a majority of the voters, and whether it has lost that since.
-type quorum struct{ had, lost bool }
+type quorumTracker struct{ everReached, lost bool }
 
 // WatchQuorum runs the hooks of all groups again when this node hears a majority again. What the hooks did during the cut may
 // have reached nobody, or somebody too late.
 func (h *Groups) WatchQuorum() {
-	has := h.HearsMost()
-	if has && h.quorum.lost {
-		h.repeat(func(*group) bool { return true })
+	reachable := h.HasQuorum()
+	if reachable && h.quorum.lost {
+		h.rerunHooks(func(*group) bool { return true })
 	}
-	h.quorum = quorum{had: h.quorum.had || has, lost: h.quorum.had && !has}
+	h.quorum = quorumTracker{everReached: h.quorum.everReached || reachable, lost: h.quorum.everReached && !reachable}
 }
 
 // CameBack is called when a node is heard again that was silent for a lease and had not said that it would stop. Meanwhile that
 // node may have changed things outside, such as the routes of a cloud. So the hooks of the present owner run again.
-func (h *Groups) CameBack(from fsm.InstanceID) {
-	if p := h.Peers[from]; p != nil && !p.Health.Stopping && h.Silent(h.Now, from) {
-		h.repeat(func(g *group) bool { return g.phase == active })
+func (h *Groups) OnPeerReturned(from fsm.InstanceID) {
+	if p := h.Peers[from]; p != nil && !p.Health.Stopping && h.IsUnreachable(h.Now, from) {
+		h.rerunHooks(func(g *group) bool { return g.phase == active })
 	}
 }
 
 // repeat runs the hooks of some groups again, and announces everything again that is held here.
-func (h *Groups) repeat(which func(*group) bool) {
+func (h *Groups) rerunHooks(match func(*group) bool) {
 	for _, g := range h.byName {
-		if which(g) {
-			g.people.repeat()
-			g.Touch()
+		if match(g) {
+			g.notified.requestRerun()
+			g.MarkDirty()
 		}
 	}
 	h.reannounce("")

@@ -14,49 +14,49 @@ import (
 // Hooks must be told the state of a group as soon as that is known, and at each change, with everything that they may
 // need.
 func TestTransitions(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
 	doc.Groups[0].VRRP = fsm.VRRP{}
-	s.MustTell("before anything is known", func() { s.Form(doc) })
-	s.MustTell("nobody owns it", func() { s.Attend(100 * time.Millisecond) }, "→backup ")
+	s.WantTransitions("before anything is known", func() { s.Form(doc) })
+	s.WantTransitions("nobody owns it", func() { s.Advance(100 * time.Millisecond) }, "→backup ")
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
-	s.MustTell("named", func() { s.Attend(time.Second) }, "backup→active first")
-	last := coretest.Effects[Transition](s.Did)
+	s.WantTransitions("named", func() { s.Advance(time.Second) }, "backup→active first")
+	last := coretest.Effects[Transition](s.Emitted)
 	if e := last[len(last)-1]; e.Group != "web" || e.Epoch != s.State.Assignments["web"].Epoch || !slices.Equal(e.Addresses, doc.Groups[0].Addresses) {
 		t.Fatalf("hooks are told %+v", e)
 	}
-	s.MustTell("nothing new", func() { s.Attend(time.Second) })
-	s.MustTell("no carrier", func() { s.Step(Link{Name: "eth0"}) }, "active→fault no-carrier")
-	s.MustTell("carrier", func() { s.Step(Link{Name: "eth0", OK: true}); s.Attend(time.Second) }, "fault→backup no-carrier", "backup→active first")
-	s.MustTell("another is named", func() {
+	s.WantTransitions("nothing new", func() { s.Advance(time.Second) })
+	s.WantTransitions("no carrier", func() { s.Step(LinkChanged{Name: "eth0"}) }, "active→fault no-carrier")
+	s.WantTransitions("carrier", func() { s.Step(LinkChanged{Name: "eth0", OK: true}); s.Advance(time.Second) }, "fault→backup no-carrier", "backup→active first")
+	s.WantTransitions("another is named", func() {
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 	}, "active→backup move")
 	doc.Checks = []fsm.Check{{Name: "c", File: &fsm.FileCheck{Path: "/x"}, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1}}
 	doc.Groups[0].Checks = []string{"c"}
-	s.MustTell("a check without a result", func() { s.Replace(doc); s.Attend(time.Second) })
-	s.MustTell("a check that fails", func() { s.Step(Checked{Check: "c"}) }, "backup→fault check-failed")
-	s.MustTell("and passes", func() { s.Step(Checked{Check: "c", Pass: true}) }, "fault→backup move")
+	s.WantTransitions("a check without a result", func() { s.ReplaceConfig(doc); s.Advance(time.Second) })
+	s.WantTransitions("a check that fails", func() { s.Step(CheckResult{Check: "c"}) }, "backup→fault check-failed")
+	s.WantTransitions("and passes", func() { s.Step(CheckResult{Check: "c", Pass: true}) }, "fault→backup move")
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
-	s.MustTell("named again", func() { s.Attend(time.Second) }, "backup→active move")
-	s.MustTell("nobody is named", func() {
+	s.WantTransitions("named again", func() { s.Advance(time.Second) }, "backup→active move")
+	s.WantTransitions("nobody is named", func() {
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonAllFail}})
 	}, "active→backup all-fail")
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonRestore}})
-	s.MustTell("named once more", func() { s.Attend(time.Second) }, "backup→active restore")
+	s.WantTransitions("named once more", func() { s.Advance(time.Second) }, "backup→active restore")
 	gone := doc
 	gone.Groups = nil
-	s.MustTell("the group is deleted", func() { s.Replace(gone); s.Attend(time.Second) }, "active→backup group-deleted")
-	if len(coretest.Effects[Unserve](s.Did)) != 1 {
+	s.WantTransitions("the group is deleted", func() { s.ReplaceConfig(gone); s.Advance(time.Second) }, "active→backup group-deleted")
+	if len(coretest.Effects[UnwatchAdverts](s.Emitted)) != 1 {
 		t.Fatal("the group is still there")
 	}
 }
 
 // In each step hooks must come after the fence and the addresses, even if the process gives up in a hurry.
 func TestTransitionsComeLast(t *testing.T) {
-	s := coretest.HoldingWeb(t)
+	s := coretest.NewOwner(t)
 	for name, effects := range map[string][]Effect{
-		"no carrier": s.Since(func() { s.Step(Link{Name: "eth0"}) }),
-		"abandoned":  coretest.HoldingWeb(t).Core.Abandon(s.Now),
+		"no carrier": s.EffectsDuring(func() { s.Step(LinkChanged{Name: "eth0"}) }),
+		"abandoned":  coretest.NewOwner(t).Core.Abandon(s.Now),
 	} {
 		if len(coretest.Transitions(effects)) != 1 || len(coretest.Removals(effects)) != 1 {
 			t.Fatalf("%s: %v", name, effects)
@@ -72,28 +72,28 @@ func TestTransitionsComeLast(t *testing.T) {
 
 // A witness holds no groups, so its hooks must not be told anything.
 func TestWitnessHasNoTransitions(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Core.Self.Role = fsm.Witness
 	s.Form(coretest.Document())
-	s.MustTell("on a witness", func() { s.Attend(time.Second); s.Step(Link{Name: "eth0"}) })
+	s.WantTransitions("on a witness", func() { s.Advance(time.Second); s.Step(LinkChanged{Name: "eth0"}) })
 }
 
 // When a cut is over, hooks must be told the state again. A node that has a majority again must do that for all groups.
 // A node that only hears another one again, which had not said that it would stop, must do it for its active groups.
-func TestTransitionsAfterAHeal(t *testing.T) {
+func TestTransitionsAfterPartitionHeals(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossRelease)
-	p.Cut = true
-	p.MustTell("cut off", func() { p.Run(2 * coretest.Lease) }, "active→backup lease-expired")
-	p.Cut = false
-	p.MustTell("healed", func() { p.Run(2 * coretest.Lease) }, "backup→backup lease-expired", "backup→active first")
-	p.MustTell("and no more", func() { p.Run(time.Second) })
+	p.Partitioned = true
+	p.WantTransitions("cut off", func() { p.Run(2 * coretest.Lease) }, "active→backup lease-expired")
+	p.Partitioned = false
+	p.WantTransitions("healed", func() { p.Run(2 * coretest.Lease) }, "backup→backup lease-expired", "backup→active first")
+	p.WantTransitions("and no more", func() { p.Run(time.Second) })
 
-	s := coretest.HoldingWeb(t)
+	s := coretest.NewOwner(t)
 	back := func(stopping bool) func() {
-		s.Tell(election.Renewal{Health: election.Health{Stopping: stopping}})
-		s.Serve(2 * coretest.Lease)
-		return func() { s.Tell(election.Renewal{}); s.Serve(coretest.Lease) }
+		s.ReceiveRenewal(election.Renewal{Health: election.Health{Stopping: stopping}})
+		s.AdvanceWithoutInstall(2 * coretest.Lease)
+		return func() { s.ReceiveRenewal(election.Renewal{}); s.AdvanceWithoutInstall(coretest.Lease) }
 	}
-	s.MustTell("another is back", back(false), "active→active first")
-	s.MustTell("another is back that had said that it would end", back(true))
+	s.WantTransitions("another is back", back(false), "active→active first")
+	s.WantTransitions("another is back that had said that it would end", back(true))
 }

@@ -13,10 +13,10 @@ import (
 
 // A node that is cut off from the majority must let its group go at the end of the lease. Only the setting hold itself
 // may change that, and nothing else may count as it.
-func TestReleaseNeedsProof(t *testing.T) {
+func TestQuorumLossReleasesByDefault(t *testing.T) {
 	for _, loss := range []fsm.QuorumLoss{0, fsm.QuorumLossRelease} {
 		p := coretest.NewPair(t, loss)
-		p.Cut = true
+		p.Partitioned = true
 		p.Run(coretest.Lease + 5*time.Millisecond)
 		p.MustHold(false, false)
 	}
@@ -24,19 +24,19 @@ func TestReleaseNeedsProof(t *testing.T) {
 
 // With on_quorum_loss: hold, the node must keep the group for as long as it is cut off. It must not do that without
 // proof sooner than necessary, and must report it at once and repeatedly. After an answer everything is as usual.
-func TestHoldWithoutProof(t *testing.T) {
+func TestHoldUnconfirmed(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossHold)
-	p.Cut = true
+	p.Partitioned = true
 	deadline := p.Deadline
-	p.Run(deadline.Sub(p.Now) - coretest.Renew/2 - 3*time.Millisecond)
+	p.Run(deadline.Sub(p.Now) - coretest.RenewInterval/2 - 3*time.Millisecond)
 	p.MustHold(true, false)
 	var loud []string
-	p.Run(coretest.Renew)
+	p.Run(coretest.RenewInterval)
 	for range 25 * 4 {
 		p.MustHold(true, true)
 		p.Run(250 * time.Millisecond)
 	}
-	for _, e := range coretest.Effects[Log](p.Did) {
+	for _, e := range coretest.Effects[Log](p.Emitted) {
 		if e.Level == Error {
 			loud = append(loud, e.Text)
 		}
@@ -44,53 +44,53 @@ func TestHoldWithoutProof(t *testing.T) {
 	if len(loud) != 3 || !strings.Contains(loud[2], "WITHOUT PROOF") {
 		t.Fatalf("in 25 s the log says %q, want three errors", loud)
 	}
-	p.Cut = false
+	p.Partitioned = false
 	p.Run(3 * coretest.Lease)
 	p.MustHold(true, false)
-	p.Cut = true
+	p.Partitioned = true
 	p.Run(coretest.Lease)
 	p.MustHold(true, true)
 }
 
 // Each of these cases must end holding without proof for good. The group is shut, and nothing may open it again until a
 // majority confirms it.
-func TestHoldEnds(t *testing.T) {
-	for name, end := range map[string]func(p *coretest.Crowd){
-		"the process stood still":                          func(p *coretest.Crowd) { p.Freeze(2 * coretest.Lease) },
-		"a voter says stale":                               func(p *coretest.Crowd) { callStale(p.Solo) },
-		"a voter says stale, and connections are to go on": func(p *coretest.Crowd) { keepConnections(p.Solo, keepFor); callStale(p.Solo) },
-		"another asks by a newer epoch": func(p *coretest.Crowd) {
-			p.Tell(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: 99, Phase: election.PhaseWaiting}}})
+func TestUnconfirmedHoldEnds(t *testing.T) {
+	for name, end := range map[string]func(p *coretest.Cluster){
+		"the process stood still":                          func(p *coretest.Cluster) { p.Freeze(2 * coretest.Lease) },
+		"a voter says stale":                               func(p *coretest.Cluster) { callStale(p.SingleNode) },
+		"a voter says stale, and connections are to go on": func(p *coretest.Cluster) { keepConnections(p.SingleNode, keepFor); callStale(p.SingleNode) },
+		"another asks by a newer epoch": func(p *coretest.Cluster) {
+			p.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: 99, Phase: election.PhaseWaiting}}})
 		},
-		"another is named": func(p *coretest.Crowd) {
+		"another is named": func(p *coretest.Cluster) {
 			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Other.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 		},
-		"a newer epoch": func(p *coretest.Crowd) {
+		"a newer epoch": func(p *coretest.Cluster) {
 			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 		},
-		"the voters are heard and do not answer": func(p *coretest.Crowd) { p.Cut, p.Silent = false, true },
-		"the voters are heard and say no":        func(p *coretest.Crowd) { p.Cut, p.Verdict = false, election.NotReady },
-		"the device is down": func(p *coretest.Crowd) {
-			p.Step(Link{Name: "eth0"})
+		"the voters are heard and do not answer": func(p *coretest.Cluster) { p.Partitioned, p.NoReplies = false, true },
+		"the voters are heard and say no":        func(p *coretest.Cluster) { p.Partitioned, p.Verdict = false, election.NotReady },
+		"the device is down": func(p *coretest.Cluster) {
+			p.Step(LinkChanged{Name: "eth0"})
 			p.Run(coretest.Lease)
-			p.Step(Link{Name: "eth0", OK: true})
+			p.Step(LinkChanged{Name: "eth0", OK: true})
 		},
-		"the process is to end": func(p *coretest.Crowd) { p.Step(Stop{}) },
-		"the document says release": func(p *coretest.Crowd) {
+		"the process is to end": func(p *coretest.Cluster) { p.Step(Stop{}) },
+		"the document says release": func(p *coretest.Cluster) {
 			doc := p.State.Document
 			doc.Groups = coretest.Document().Groups
 			doc.Groups[0].VRRP = fsm.VRRP{}
-			p.Replace(doc)
+			p.ReplaceConfig(doc)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := coretest.NewPair(t, fsm.QuorumLossHold)
-			p.Cut = true
+			p.Partitioned = true
 			p.Run(2 * time.Second)
 			p.MustHold(true, true)
 			end(p)
 			p.Run(coretest.Lease + 50*time.Millisecond)
-			p.Cut = true
+			p.Partitioned = true
 			p.MustHold(false, false)
 			p.Run(2 * time.Second)
 			p.MustHold(false, false)
@@ -102,17 +102,17 @@ func TestHoldEnds(t *testing.T) {
 // Group without proof.
 func TestLateProcessDoesNotHold(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossHold)
-	p.Cut = true
-	p.Freeze(coretest.Renew + 30*time.Millisecond)
+	p.Partitioned = true
+	p.Freeze(coretest.RenewInterval + 30*time.Millisecond)
 	p.Run(coretest.Lease)
 	p.MustHold(false, false)
 }
 
 // A process that has just started has never had a proof, and so must not hold on without one.
 func TestFreshStartDoesNotHold(t *testing.T) {
-	p := &coretest.Crowd{Solo: coretest.NewSolo(t, time.Hour), Cut: true}
+	p := &coretest.Cluster{SingleNode: coretest.NewSingleNode(t, time.Hour), Partitioned: true}
 	set := election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{p.Self.ID, p.Other.ID}}
-	p.Step(Voters{Log: election.VoterLog{Last: set, LastCommitted: true}})
+	p.Step(VotersChanged{Log: election.VoterLog{Last: set, LastCommitted: true}})
 	doc := coretest.Document()
 	doc.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
 	p.Form(doc)
@@ -122,30 +122,30 @@ func TestFreshStartDoesNotHold(t *testing.T) {
 }
 
 // A Group that is held without proof must be shut at once, without a wait for the reset of its connections.
-func TestUnprovenLeavesAtOnce(t *testing.T) {
+func TestUnconfirmedGroupClosesImmediately(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossHold)
-	p.Cut = true
+	p.Partitioned = true
 	p.Run(2 * coretest.Lease)
 	p.MustHold(true, true)
-	p.Busy = true
-	did := p.Since(p.NameOther)
-	if shut, _ := coretest.Shuts(did); shut != 1 || len(coretest.Effects[ResetConnections](did)) != 0 {
+	p.SlowReset = true
+	did := p.EffectsDuring(p.AssignToOther)
+	if shut, _ := coretest.CountFenceUpdates(did); shut != 1 || len(coretest.Effects[ResetConnections](did)) != 0 {
 		t.Errorf("shut %d times, and waits for %+v; want it shut at once", shut, coretest.Effects[ResetConnections](did))
 	}
 }
 
 // A node must also let go if a voter says that there is a newer owner, even if the node does not know that owner yet.
-func TestCalledStaleLetsGo(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	s.Did = nil
+func TestStaleReplyReleasesGroup(t *testing.T) {
+	s := coretest.NewOwner(t)
+	s.Emitted = nil
 	callStale(s)
-	if got := coretest.Effects[SetFence](s.Did); len(got) == 0 || got[len(got)-1].Until != 0 {
+	if got := coretest.Effects[SetFence](s.Emitted); len(got) == 0 || got[len(got)-1].Until != 0 {
 		t.Fatalf("a voter knows a newer owner, and the fence is set to %v; want it shut", got)
 	}
 }
 
 // callStale has the other node, a voter, answer that it knows a newer owner of web.
-func callStale(s *coretest.Solo) {
+func callStale(s *coretest.SingleNode) {
 	s.Step(Datagram{Message: election.Answer{
 		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
 		Echo:   election.Stamp{Boot: election.BootID{1}, At: s.Now}, Lease: coretest.Lease,

@@ -10,27 +10,27 @@ import (
 // This file is this host's side of the leases: what this node asks for, the answers, and which groups it has let go.
 
 // voters are told which groups this host has let go.
-type voters interface {
+type voterNotifier interface {
 	Release([]election.GroupRelease)
 	// Void makes all questions void that were asked until now.
-	Void()
+	InvalidateRequests()
 }
 
 // States returns what the renewal says about the groups: those that this node asks for, and those that it cannot hold.
-func (h *Groups) States() []election.GroupState {
-	if h.Enrolled { // nodes of earlier versions take no renewal of such a witness that names groups
+func (h *Groups) GroupReports() []election.GroupState {
+	if h.SharedWitness { // nodes of earlier versions take no renewal of such a witness that names groups
 		return nil
 	}
 	var out []election.GroupState
-	if !h.Idle() { // otherwise there is seldom anything to say
+	if !h.AllGroupsIdle() { // otherwise there is seldom anything to say
 		out = make([]election.GroupState, 0, len(h.byName))
 	}
 	for _, g := range h.all() {
-		s := g.state()
+		s := g.renewalState()
 		if s.Phase != election.PhaseIdle || s.Unfit != 0 || s.Adjust != 0 {
 			out = append(out, s)
 		}
-		if dark, ok := h.heardDark(g); ok {
+		if dark, ok := h.ownerNotServingState(g); ok {
 			out = append(out, dark)
 		}
 	}
@@ -38,28 +38,28 @@ func (h *Groups) States() []election.GroupState {
 }
 
 // StateOf returns what the renewal says about a group, and CauseOf tells people why this host cannot hold it.
-func (h *Groups) StateOf(name string) (s election.GroupState) {
+func (h *Groups) GroupReport(name string) (s election.GroupState) {
 	if g := h.byName[name]; g != nil {
-		s = g.state()
+		s = g.renewalState()
 	}
 	return s
 }
 
-func (h *Groups) CauseOf(name string) (cause string) {
+func (h *Groups) IneligibleReason(name string) (cause string) {
 	if g := h.byName[name]; g != nil {
-		cause = g.cause()
+		cause = g.ineligibleDetail()
 	}
 	return cause
 }
 
-func (g *situation) state() election.GroupState {
+func (g *groupView) renewalState() election.GroupState {
 	s := election.GroupState{Group: g.name, Epoch: g.epoch, Phase: election.PhaseIdle, Since: g.Since(g.since)}
-	s.Unfit, s.Adjust = g.fitness()
+	s.Unfit, s.Adjust = g.eligibility()
 	switch {
-	case !g.asks(), g.phase == waiting && g.groups.isolated:
+	case !g.needsLease(), g.phase == waiting && g.groups.isolated:
 	case g.phase == active:
-		s.Phase, s.Since = election.PhaseOpen, g.openFor()
-	case g.yielded():
+		s.Phase, s.Since = election.PhaseOpen, g.openDuration()
+	case g.hasYielded():
 		s.Phase = election.PhaseYielded
 	default:
 		s.Phase = election.PhaseWaiting
@@ -72,43 +72,43 @@ func (g *situation) state() election.GroupState {
 // would otherwise keep granting leases that this node cannot use, and the next owner would have to
 // wait for a second lease to expire.
 func (h *Groups) WatchIsolation() {
-	isolated := h.Hearing.Isolated(h.Now, h.Log.Last)
+	isolated := h.Detector.Isolated(h.Now, h.VoterLog.Last)
 	if isolated == h.isolated {
 		return
 	}
 	h.isolated = isolated
-	h.AskSoon()
+	h.RenewSoon()
 	if !isolated {
 		h.WatchQuorum() // before a group reopens, so that its active hook runs only once
 		return
 	}
 	for _, g := range h.all() {
-		if nothingInstalled := g.phase == waiting && g.early.gen == 0; nothingInstalled {
-			g.released()
+		if nothingInstalled := g.phase == waiting && g.prestaged.gen == 0; nothingInstalled {
+			g.releaseLease()
 		}
 	}
 }
 
 // heardDark reports a group whose owner is heard, but has not had the group open for a lease.
-func (h *Groups) heardDark(g *group) (election.GroupState, bool) {
-	owner := g.assigned().Owner
-	heard := h.Peer(owner).Groups[g.name]
-	since := heard.Since + h.Since(heard.At)
-	unheld := heard.Phase == election.PhaseWaiting || heard.Phase == election.PhaseIdle && heard.Unfit != 0
-	if !unheld || heard.Epoch != g.epoch || since < h.Lease || !h.Hears(owner) {
+func (h *Groups) ownerNotServingState(g *group) (election.GroupState, bool) {
+	owner := g.assignment().Owner
+	reported := h.Peer(owner).Groups[g.name]
+	since := reported.Since + h.Since(reported.ReceivedAt)
+	notServing := reported.Phase == election.PhaseWaiting || reported.Phase == election.PhaseIdle && reported.Unfit != 0
+	if !notServing || reported.Epoch != g.epoch || since < h.Lease || !h.ReceivesFrom(owner) {
 		return election.GroupState{}, false
 	}
 	return election.GroupState{Group: g.name, Epoch: g.epoch, Phase: election.PhaseDark, Since: since}, true
 }
 
 // Answered takes the answer of a voter, which may be this node's own.
-func (h *Groups) Answered(a election.Answer) {
+func (h *Groups) HandleReply(a election.Answer) {
 	for _, ga := range a.Groups {
 		if g := h.byName[ga.Group]; g != nil {
-			if g.permit.matters(a, ga) || len(g.joining.at) > 0 {
-				g.Touch()
+			if g.lease.isReplyRelevant(a, ga) || len(g.joining.addrs) > 0 {
+				g.MarkDirty()
 			}
-			g.permit.answered(a, ga)
+			g.lease.onReply(a, ga)
 		}
 	}
 }
@@ -117,52 +117,52 @@ func (h *Groups) Answered(a election.Answer) {
 // would make others wait.
 func (h *Groups) RepeatReleases() {
 	for _, g := range h.all() {
-		if g.permit.releasedAt != 0 && h.Now < g.permit.repeatUntil {
-			h.freed = append(h.freed, &g.permit)
+		if g.lease.releasedAt != 0 && h.Now < g.lease.repeatUntil {
+			h.pendingReleases = append(h.pendingReleases, &g.lease)
 		}
 	}
-	h.tellFreed()
+	h.flushReleases()
 }
 
 // tellFreed tells the voters which groups were let go.
-func (h *Groups) tellFreed() {
-	var all []election.GroupRelease
-	for _, g := range h.freed {
-		all = append(all, election.GroupRelease{Group: g.name, At: g.releaseStamp()})
+func (h *Groups) flushReleases() {
+	var releases []election.GroupRelease
+	for _, g := range h.pendingReleases {
+		releases = append(releases, election.GroupRelease{Group: g.name, At: g.releaseStamp()})
 	}
-	h.freed = nil
-	if len(all) > 0 && h.Past.MayRelease() {
-		h.voters.Release(all)
+	h.pendingReleases = nil
+	if len(releases) > 0 && h.PreviousRun.MayRelease() {
+		h.voters.Release(releases)
 	}
 }
 
 // HeardOpen notes that another node has the group open. So its addresses need no probe.
-func (h *Groups) HeardOpen(s election.GroupState) {
+func (h *Groups) OnPeerGroupOpen(s election.GroupState) {
 	if g := h.byName[s.Group]; g != nil && s.HoldsAll() {
-		g.resolved.free = true
+		g.resolved.conflictFree = true
 	}
 }
 
 // HeardRelease makes this node ask again at once for the groups for which it waits, because the last answers still speak of the
 // old owner.
-func (h *Groups) HeardRelease(r election.Release) {
+func (h *Groups) OnPeerRelease(r election.Release) {
 	for _, released := range r.Groups {
 		if g := h.byName[released.Group]; g != nil && g.phase == waiting {
-			h.AskSoon()
+			h.RenewSoon()
 		}
 	}
-	h.each((*standing).present, func(g *group) { // an address that joins an open group may have been in another one
-		if g.open() && g.proof != g.epoch {
-			h.AskSoon()
+	h.forEachMatching((*lifecycle).isPresent, func(g *group) { // an address that joins an open group may have been in another one
+		if g.isOpen() && g.confirmedEpoch != g.epoch {
+			h.RenewSoon()
 		}
 	})
 }
 
 // ToldUntil returns until when this node itself has to repeat the releases of the groups that it has let go since an instant.
-func (h *Groups) ToldUntil(since election.Instant, repeats time.Duration) (until election.Instant) {
+func (h *Groups) RepeatReleasesUntil(since election.Instant, repeatFor time.Duration) (until election.Instant) {
 	for _, g := range h.byName {
-		if at := g.permit.releasedAt; at >= since {
-			until = max(until, min(g.permit.repeatUntil, at.Add(repeats)))
+		if at := g.lease.releasedAt; at >= since {
+			until = max(until, min(g.lease.repeatUntil, at.Add(repeatFor)))
 		}
 	}
 	return until
@@ -170,11 +170,11 @@ func (h *Groups) ToldUntil(since election.Instant, repeats time.Duration) (until
 
 // HeardOfGroup takes what another node says about a group, as far as it matters before the next tick. If that node knows a newer
 // epoch, this one stops holding the group without proof.
-func (h *Groups) HeardOfGroup(s election.GroupState) {
+func (h *Groups) OnPeerGroupState(s election.GroupState) {
 	g := h.byName[s.Group]
-	if g != nil && g.permit.unproven != 0 && s.Epoch > g.epoch && g.callStale() {
-		g.Touch()
-		g.Say(core.Warn, "another node knows a newer epoch of a group that is held without proof", "epoch", g.epoch, "newer", s.Epoch)
+	if g != nil && g.lease.unconfirmedSince != 0 && s.Epoch > g.epoch && g.markStale() {
+		g.MarkDirty()
+		g.LogForGroup(core.Warn, "another node knows a newer epoch of a group that is held without proof", "epoch", g.epoch, "newer", s.Epoch)
 	}
 }
 
@@ -182,22 +182,22 @@ func (h *Groups) HeardOfGroup(s election.GroupState) {
 // have been held without it.
 //
 //quorate:rule held-on-over
-func (h *Groups) Proven() bool {
-	return h.Past.Swept && h.Past.MayRelease() && !h.Now.Before(h.unproven.Add(h.StatedGrace()))
+func (h *Groups) AllConfirmed() bool {
+	return h.PreviousRun.Done && h.PreviousRun.MayRelease() && !h.Now.Before(h.lastUnconfirmedDeadline.Add(h.GracePeriod()))
 }
 
 // StatedGrace returns what this node tells the voters: how long after its deadline the last frame can leave. The slowest device
 // with groups decides.
 //
 //quorate:rule queue-stated
-func (h *Groups) StatedGrace() time.Duration {
-	longest := election.GraceBPF
-	for _, g := range h.roster.all() {
-		if !g.permit.tooLong() {
-			longest = max(longest, g.permit.queue.For)
+func (h *Groups) GracePeriod() time.Duration {
+	maxDelay := election.GraceBPF
+	for _, g := range h.groupTable.all() {
+		if !g.lease.isQueueDelayTooLong() {
+			maxDelay = max(maxDelay, g.lease.queueDelay.For)
 		}
 	}
-	return h.graceFor(longest)
+	return h.graceFor(maxDelay)
 }
 
 // graceFor returns the grace for a wait in the queues. The fence's own grace contains election.GraceBPF for that, and a longer

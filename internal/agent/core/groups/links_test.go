@@ -13,27 +13,27 @@ import (
 )
 
 // newGateway returns a node that is the gateway of two LANs by one link-local address.
-func newGateway(t *testing.T) *coretest.Solo {
+func newGateway(t *testing.T) *coretest.SingleNode {
 	t.Helper()
-	s := coretest.NewSolo(t, time.Hour)
-	doc := coretest.TwoGroups()
+	s := coretest.NewSingleNode(t, time.Hour)
+	doc := coretest.TwoGroupDocument()
 	for i, lan := range []string{"red", "blue"} {
 		g := &doc.Groups[i]
 		g.Name, g.Interface, g.Addresses = lan, lan, []netip.Prefix{netip.MustParsePrefix("fe80::1/64")}
 		g.VRRP = fsm.VRRP{}
 	}
 	s.Form(doc)
-	s.Step(Leader{ID: s.Self.ID, Self: true, Term: 1})
+	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	for _, g := range doc.Groups {
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 	}
-	s.Clean()
-	asked := coretest.Effects[Resolve](s.Did)
-	s.Served = len(s.Did) // Attend knows one device
+	s.FinishCleanup()
+	asked := coretest.Effects[ResolveLinks](s.Emitted)
+	s.EffectCursor = len(s.Emitted) // Attend knows one device
 	for _, e := range asked {
-		s.Step(Resolved{Group: e.Group.Name, Gen: e.Gen, At: []vipctl.Address{AddressOn(e.Group, e.Group.Interface, e.Group.Addresses[0])}})
+		s.Step(LinksResolved{Group: e.Group.Name, Gen: e.Gen, Addrs: []vipctl.Address{AddressOnLink(e.Group, e.Group.Interface, e.Group.Addresses[0])}})
 	}
-	s.Attend(5 * time.Second)
+	s.Advance(5 * time.Second)
 	for _, g := range doc.Groups {
 		if v := s.Group(g.Name); v.State != "active" {
 			t.Fatalf("%s is %+v", g.Name, v)
@@ -42,13 +42,13 @@ func newGateway(t *testing.T) *coretest.Solo {
 	return s
 }
 
-// TestOneNumberOnTwoLinks: each group opens and shuts its own address, and removes it from its own device.
-func TestOneNumberOnTwoLinks(t *testing.T) {
+// TestSameLinkLocalAddressOnTwoLinks: each group opens and shuts its own address, and removes it from its own device.
+func TestSameLinkLocalAddressOnTwoLinks(t *testing.T) {
 	s := newGateway(t)
 	red := netip.MustParseAddr("fe80::1%red")
-	did := s.Since(func() {
+	did := s.EffectsDuring(func() {
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "red", Owner: s.Other.ID, Seen: s.State.Assignments["red"].Epoch, Reason: fsm.ReasonMove}})
-		s.Attend(50 * time.Millisecond)
+		s.Advance(50 * time.Millisecond)
 	})
 	for _, e := range coretest.Effects[SetFence](did) {
 		if e.Until == 0 && !slices.Equal(e.Addrs, []netip.Addr{red}) {
@@ -56,11 +56,11 @@ func TestOneNumberOnTwoLinks(t *testing.T) {
 		}
 	}
 	for _, e := range coretest.Removals(did) {
-		if len(e.Gone.At) != 1 || e.Gone.At[0].Link != "red" {
-			t.Errorf("it removes %v", e.Gone.At)
+		if len(e.Remove.Addrs) != 1 || e.Remove.Addrs[0].Link != "red" {
+			t.Errorf("it removes %v", e.Remove.Addrs)
 		}
 	}
-	if shut, _ := coretest.Shuts(did); shut == 0 || len(coretest.Removals(did)) == 0 {
+	if shut, _ := coretest.CountFenceUpdates(did); shut == 0 || len(coretest.Removals(did)) == 0 {
 		t.Errorf("it keeps what another node has: %+v", did)
 	}
 	if v := s.Group("blue"); v.State != "active" {
@@ -68,17 +68,17 @@ func TestOneNumberOnTwoLinks(t *testing.T) {
 	}
 }
 
-// TestStrayOfOneLink: an address that was left on one link is taken off there, and one that a group has on its link is none.
-func TestStrayOfOneLink(t *testing.T) {
+// TestLinkLocalOrphan: an address that was left on one link is taken off there, and one that a group has on its link is none.
+func TestLinkLocalOrphan(t *testing.T) {
 	s := newGateway(t)
 	on := func(link string) []vipctl.Address {
 		return []vipctl.Address{{Link: link, Prefix: netip.MustParsePrefix("fe80::1/64")}}
 	}
-	if did := s.Looked(func(Look) Seen { return Seen{Stray: on("blue")} }); len(coretest.Effects[Have](did)) != 0 {
+	if did := s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: on("blue")} }); len(coretest.Effects[Ensure](did)) != 0 {
 		t.Errorf("an address that is held is taken off: %+v", did)
 	}
-	did := coretest.Effects[Have](s.Looked(func(Look) Seen { return Seen{Stray: on("green")} }))
-	if len(did) != 1 || len(did[0].Gone.At) != 1 || did[0].Gone.At[0].Link != "green" {
+	did := coretest.Effects[Ensure](s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: on("green")} }))
+	if len(did) != 1 || len(did[0].Remove.Addrs) != 1 || did[0].Remove.Addrs[0].Link != "green" {
 		t.Errorf("an address that is not held: %+v", did)
 	}
 }

@@ -6,13 +6,13 @@ import (
 )
 
 // announce tells others what follows for them from this moment of the group's life.
-func (g *group) announce(m announce.Moment) { g.said.Announce(g.view(), m) }
+func (g *group) announce(m announce.Trigger) { g.announcers.Announce(g.announceView(), m) }
 
 // view returns what announcers decide by.
-func (g *situation) view() announce.View {
+func (g *groupView) announceView() announce.View {
 	advert := g.def.VRRP
-	advert.Priority = uint8(g.priority())
+	advert.Priority = uint8(g.advertPriority())
 	return announce.View{
-		Scene: g.Scene, Pace: &g.groups.pace, Def: g.def, Advert: advert, Bound: g.bound, Quiet: core.QuietFrom(g.deadline), Group: g,
+		NodeState: g.NodeState, Pacer: &g.groups.pace, Def: g.def, Advert: advert, Bound: g.bound, Cutoff: core.SendCutoff(g.deadline), Group: g,
 	}
 }

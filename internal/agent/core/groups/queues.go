@@ -13,28 +13,28 @@ import (
 
 // Gauge finds out how long frames of each group can wait in queues. This comes first in each step, because a document, a device
 // or a queueing discipline may have changed.
-func (h *Groups) Gauge() {
-	if h.queues.None() && !h.queued {
+func (h *Groups) UpdateQueueDelays() {
+	if h.queues.IsEmpty() && !h.hasSlowQueue {
 		return
 	}
-	h.queued = false
-	before := h.StatedGrace()
+	h.hasSlowQueue = false
+	before := h.GracePeriod()
 	for _, g := range h.all() {
-		was, wait := g.permit.queue, g.waits(g.resolved.at, g.bound, g.leaving.At)
-		if g.permit.gauge(wait) && g.deadline > h.Now { // otherwise this step shuts it
+		prev, wait := g.lease.queueDelay, g.maxQueueDelay(g.resolved.addrs, g.bound, g.leaving.Addrs)
+		if g.lease.setQueueDelay(wait) && g.deadline > h.Now { // otherwise this step shuts it
 			g.writeDeadline(g.bound)
 		}
-		h.queued = h.queued || wait.For > 0
-		if wait != was && g.permit.tooLong() {
-			g.Say(core.Error, "a queue of this host holds frames back for longer than the cluster lets a lease be; the group is not held here",
+		h.hasSlowQueue = h.hasSlowQueue || wait.For > 0
+		if wait != prev && g.lease.isQueueDelayTooLong() {
+			g.LogForGroup(core.Error, "a queue of this host holds frames back for longer than the cluster lets a lease be; the group is not held here",
 				"device", wait.Device, "queue", wait.Kind, "for", wait.For, "bound", h.State.Document.MaxHold-h.Lease)
-			h.fitnessChanged()
-		} else if wait.For < was.For {
-			g.Touch()
+			h.onEligibilityChanged()
+		} else if wait.For < prev.For {
+			g.MarkDirty()
 		}
 	}
-	if now := h.StatedGrace(); now != before {
-		h.Say(core.Info, "frames can wait for another time in queues below the fence; who takes over from this node waits for them", "grace", now, "was", before)
+	if after := h.GracePeriod(); after != before {
+		h.Log(core.Info, "frames can wait for another time in queues below the fence; who takes over from this node waits for them", "grace", after, "was", before)
 	}
 }
 
@@ -43,18 +43,18 @@ func (h *Groups) Gauge() {
 // the document no longer says that routers lead to it.
 //
 //quorate:rule queue-of-routes
-func (g *group) waits(places ...[]vipctl.Address) vipctl.Wait {
+func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.Wait {
 	if g.def.Routed() || g.phase == closing && g.removal.routed {
-		return g.groups.queues.WaitAnywhere(g.Now)
+		return g.groups.queues.MaxDelay(g.Now)
 	}
-	return g.waitsAt(places)
+	return g.maxLinkQueueDelay(addrLists)
 }
 
 // waitsAt returns the longest wait of frames that leave by the devices of these addresses.
-func (g *group) waitsAt(places [][]vipctl.Address) (longest vipctl.Wait) {
-	for _, at := range places {
-		for _, p := range at {
-			if w := g.groups.queues.Wait(g.Now, p.Link); w.For > longest.For {
+func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.Wait) {
+	for _, addrs := range addrLists {
+		for _, p := range addrs {
+			if w := g.groups.queues.Delay(g.Now, p.Link); w.For > longest.For {
 				longest = w
 			}
 		}
@@ -64,22 +64,22 @@ func (g *group) waitsAt(places [][]vipctl.Address) (longest vipctl.Wait) {
 
 // drain makes the host watch how the queues send what passed the fence before that was shut. There is no need if the queues are
 // emptied as fast as the device takes frames.
-func (g *group) drain(r *removal) {
-	if wait := g.permit.queue.For; wait > election.GraceBPF {
+func (g *group) watchQueuesFlush(r *removal) {
+	if wait := g.lease.queueDelay.For; wait > election.GraceBPF {
 		var links []string
-		for _, p := range r.At {
+		for _, p := range r.Addrs {
 			links = append(links, p.Link)
 		}
 		if g.def.Routed() {
 			links = g.groups.queues.Links()
 		}
 		slices.Sort(links)
-		g.Do(core.Drain{Group: g.name, Gen: r.gen, Links: slices.Compact(links), For: wait})
+		g.Emit(core.DrainQueues{Group: g.name, Gen: r.gen, Links: slices.Compact(links), Timeout: wait})
 	}
 }
 
 // drained notes that the queues have sent everything that they held when the fence was shut.
-func (h *Groups) drained(ev core.Drained) {
+func (h *Groups) onQueuesFlushed(ev core.QueuesDrained) {
 	g := h.byName[ev.Group]
 	if g == nil {
 		return
@@ -87,7 +87,7 @@ func (h *Groups) drained(ev core.Drained) {
 	for _, r := range []*removal{&g.removal, &g.leaving} {
 		if r.gen == ev.Gen {
 			r.drainedAt = h.Now
-			g.Touch()
+			g.MarkDirty()
 		}
 	}
 }

@@ -15,11 +15,13 @@ import (
 
 // If a queue holds frames back for longer than any lease can cover, the node must not hold groups on that device. It
 // must not tell the voters about that queue, because they would refuse everything that it asks for.
-func TestQueueBeyondEveryLease(t *testing.T) {
-	s := coretest.HoldingAll(t, coretest.Document().Groups[0].Addresses...)
+func TestQueueDelayExceedsLeaseBound(t *testing.T) {
+	s := coretest.NewOwnerWithAddrs(t, coretest.Document().Groups[0].Addresses...)
 	const device = "eth0"
 	queued := func(d time.Duration) []Effect {
-		return s.Since(func() { s.Step(Queued{Waits: map[string]vipctl.Wait{device: {For: d, Device: device, Kind: "tbf"}}}) })
+		return s.EffectsDuring(func() {
+			s.Step(QueueDelaysChanged{Delays: map[string]vipctl.Wait{device: {For: d, Device: device, Kind: "tbf"}}})
+		})
 	}
 	if got := coretest.Effects[SetFence](queued(10 * time.Second)); len(got) == 0 || got[0].Until != 0 {
 		t.Fatalf("the fence is set to %v; want it shut", got)
@@ -32,7 +34,7 @@ func TestQueueBeyondEveryLease(t *testing.T) {
 		t.Errorf("a grace of %v ms is stated, want that of other devices", got)
 	}
 	queued(20 * time.Millisecond)
-	s.Attend(30 * time.Second) // the queue has sent what was in it
+	s.Advance(30 * time.Second) // the queue has sent what was in it
 	if v := s.VIP(); v.State != "active" {
 		t.Errorf("with a queue that a lease covers, the group is %s (%s)", v.State, v.Problem)
 	}
@@ -42,18 +44,20 @@ func TestQueueBeyondEveryLease(t *testing.T) {
 }
 
 // What is sent from an address that routers lead to leaves by any device, so the queue of each counts, although the address is on lo.
-func TestQueueOfRoutes(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
-	s.Form(coretest.Routed())
-	s.Step(Routed{V4: true})
-	s.Step(Leader{ID: s.Other.ID, Term: 1})
+func TestRoutedGroupCountsAllQueues(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
+	s.Form(coretest.BGPDocument())
+	s.Step(BGPChanged{V4: true})
+	s.Step(LeaderChanged{ID: s.Other.ID, Term: 1})
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonMove}})
-	s.Attend(time.Second)
+	s.Advance(time.Second)
 	if v := s.VIP(); v.State != "active" {
 		t.Fatalf("the group is %s (%s)", v.State, v.Problem)
 	}
 	queued := func(d time.Duration) []Effect {
-		return s.Since(func() { s.Step(Queued{Waits: map[string]vipctl.Wait{"eth7": {For: d, Device: "eth7", Kind: "tbf"}}}) })
+		return s.EffectsDuring(func() {
+			s.Step(QueueDelaysChanged{Delays: map[string]vipctl.Wait{"eth7": {For: d, Device: "eth7", Kind: "tbf"}}})
+		})
 	}
 	queued(20 * time.Millisecond)
 	if got := s.Core.Status(s.Now).GraceMS; got != 20 {
@@ -62,35 +66,35 @@ func TestQueueOfRoutes(t *testing.T) {
 	if got := coretest.Effects[SetFence](queued(10 * time.Second)); len(got) == 0 || got[0].Until != 0 {
 		t.Errorf("the fence is set to %v; want it shut", got)
 	}
-	if got := coretest.Effects[Drain](s.Did); len(got) == 0 || !slices.Equal(got[0].Links, []string{"eth7"}) {
+	if got := coretest.Effects[DrainQueues](s.Emitted); len(got) == 0 || !slices.Equal(got[0].Links, []string{"eth7"}) {
 		t.Errorf("watched until they are empty: %+v, want the queues of eth7", got)
 	}
 }
 
 // When a group is announced on a LAN from now on, what was sent before may still be in the queue of any device.
-func TestQueueOfRoutesOutlastsTheDocument(t *testing.T) {
+func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
 	for _, device := range []string{"eth0", "eth1"} { // of the group on the LAN; first it stays where it is
-		s := coretest.NewSolo(t, time.Hour)
-		doc := coretest.Routed()
+		s := coretest.NewSingleNode(t, time.Hour)
+		doc := coretest.BGPDocument()
 		doc.Groups[0].Interface = "eth0"
 		s.Form(doc)
-		s.Step(Routed{V4: true})
-		s.Step(Leader{ID: s.Other.ID, Term: 1})
+		s.Step(BGPChanged{V4: true})
+		s.Step(LeaderChanged{ID: s.Other.ID, Term: 1})
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonMove}})
-		s.Step(Queued{Waits: map[string]vipctl.Wait{"eth7": {For: 100 * time.Millisecond, Device: "eth7", Kind: "tbf"}}})
-		s.Attend(time.Second)
+		s.Step(QueueDelaysChanged{Delays: map[string]vipctl.Wait{"eth7": {For: 100 * time.Millisecond, Device: "eth7", Kind: "tbf"}}})
+		s.Advance(time.Second)
 		if v := s.VIP(); v.State != "active" {
 			t.Fatalf("the group is %s (%s)", v.State, v.Problem)
 		}
 		doc.Groups = slices.Clone(doc.Groups)
 		doc.Groups[0].Announce.By, doc.Groups[0].Interface = fsm.ByLAN, device
-		changed, before := s.Now, len(s.Did)
-		s.Replace(doc)
+		changed, before := s.Now, len(s.Emitted)
+		s.ReplaceConfig(doc)
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Index, Reason: fsm.ReasonMove}})
-		s.Attend(time.Second)
+		s.Advance(time.Second)
 		var released election.Instant
-		for _, e := range coretest.Effects[Send](s.Did[before:]) {
-			if r, ok := coretest.Decoded(t, e).(election.Release); ok && r.Groups[0].At.After(changed) {
+		for _, e := range coretest.Effects[Send](s.Emitted[before:]) {
+			if r, ok := coretest.DecodeFirst(t, e).(election.Release); ok && r.Groups[0].At.After(changed) {
 				released = r.Groups[0].At
 				break
 			}

@@ -15,18 +15,18 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-const unbindRetry = 100 * time.Millisecond
+const removeRetryInterval = 100 * time.Millisecond
 
 // An address that leaves an open group must be shut, removed, seen to be gone and forgotten, in this order. The other
 // addresses must not be shut or run out, and nothing may be released.
 func TestAddressLeavesAnOpenGroup(t *testing.T) {
-	s := coretest.HoldingAll(t, coretest.Addr, coretest.OtherAddr)
-	before := len(s.Did)
-	s.Readdress(coretest.Addr)
+	s := coretest.NewOwnerWithAddrs(t, coretest.Addr, coretest.OtherAddr)
+	before := len(s.Emitted)
+	s.SetAddresses(coretest.Addr)
 	gone := []netip.Addr{coretest.OtherAddr.Addr()}
-	did := s.Did[before:]
+	did := s.Emitted[before:]
 	shut, off := coretest.Effects[SetFence](did), coretest.Removals(did)
-	if len(shut) == 0 || shut[0].Until != 0 || !slices.Equal(shut[0].Addrs, gone) || len(off) != 1 || !slices.Equal(AddrsOf(off[0].Gone.At), gone) {
+	if len(shut) == 0 || shut[0].Until != 0 || !slices.Equal(shut[0].Addrs, gone) || len(off) != 1 || !slices.Equal(PlainAddrs(off[0].Remove.Addrs), gone) {
 		t.Fatalf("fence %+v, removed %+v; want %v shut and taken off", shut, off, gone)
 	}
 	for _, e := range shut[1:] {
@@ -34,67 +34,67 @@ func TestAddressLeavesAnOpenGroup(t *testing.T) {
 			t.Fatalf("then the fence of %v is set to %v", e.Addrs, e.Until)
 		}
 	}
-	s.Served = len(s.Did)
-	for _, e := range coretest.Effects[Resolve](did) {
+	s.EffectCursor = len(s.Emitted)
+	for _, e := range coretest.Effects[ResolveLinks](did) {
 		s.Step(coretest.ResolvedOn("eth0", e))
 	}
-	s.Serve(coretest.Lease)
-	if len(coretest.Effects[ClearFence](s.Did[before:])) > 0 {
+	s.AdvanceWithoutInstall(coretest.Lease)
+	if len(coretest.Effects[ClearFence](s.Emitted[before:])) > 0 {
 		t.Fatal("the entry is deleted before the address was seen gone")
 	}
-	s.Step(Has{Group: "web", Gen: off[0].Gen, Err: coretest.ErrKernel})
-	s.Serve(unbindRetry)
-	if got := coretest.Removals(s.Did[before:]); len(got) != 2 {
+	s.Step(EnsureResult{Group: "web", Gen: off[0].Gen, Err: coretest.ErrKernel})
+	s.AdvanceWithoutInstall(removeRetryInterval)
+	if got := coretest.Removals(s.Emitted[before:]); len(got) != 2 {
 		t.Fatalf("a removal that failed is tried %d times, want twice", len(got))
 	}
-	s.Step(Has{Group: "web", Gen: off[0].Gen, Shut: s.Now})
-	s.Serve(10 * time.Millisecond)
-	if got := coretest.Effects[ClearFence](s.Did[before:]); len(got) != 1 || !slices.Equal(got[0].Addrs, gone) {
+	s.Step(EnsureResult{Group: "web", Gen: off[0].Gen, FenceClosedAt: s.Now})
+	s.AdvanceWithoutInstall(10 * time.Millisecond)
+	if got := coretest.Effects[ClearFence](s.Emitted[before:]); len(got) != 1 || !slices.Equal(got[0].Addrs, gone) {
 		t.Fatalf("deleted %+v, want the entry of %v", got, gone)
 	}
-	s.Serve(2 * coretest.Lease)
-	did = s.Did[before:]
-	if v := s.VIP(); v.State != "active" || s.Released(did) || len(coretest.Transitions(did)) > 0 || len(coretest.Puts(did)) > 0 {
-		t.Fatalf("the group is %s, released: %v, hooks told %q, bound %+v", v.State, s.Released(did), coretest.Transitions(did), coretest.Puts(did))
+	s.AdvanceWithoutInstall(2 * coretest.Lease)
+	did = s.Emitted[before:]
+	if v := s.VIP(); v.State != "active" || s.HasRelease(did) || len(coretest.Transitions(did)) > 0 || len(coretest.Installs(did)) > 0 {
+		t.Fatalf("the group is %s, released: %v, hooks told %q, bound %+v", v.State, s.HasRelease(did), coretest.Transitions(did), coretest.Installs(did))
 	}
 }
 
 // If anything else happens in the meantime, the whole group must be shut. The release may be sent only when everything
 // is gone, including the address that left before.
-func TestSecondThingShutsAll(t *testing.T) {
-	for name, do := range map[string]func(s *coretest.Solo){
-		"another owner": func(s *coretest.Solo) {
+func TestCloseDuringAddressRemoval(t *testing.T) {
+	for name, do := range map[string]func(s *coretest.SingleNode){
+		"another owner": func(s *coretest.SingleNode) {
 			s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 		},
-		"the fence of what leaves cannot be shut": func(s *coretest.Solo) { s.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel}) },
-		"another device": func(s *coretest.Solo) {
-			all := coretest.Effects[Resolve](s.Did)
+		"the fence of what leaves cannot be shut": func(s *coretest.SingleNode) { s.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel}) },
+		"another device": func(s *coretest.SingleNode) {
+			all := coretest.Effects[ResolveLinks](s.Emitted)
 			s.Step(coretest.ResolvedOn("eth1", all[len(all)-1]))
 		},
-		"no device": func(s *coretest.Solo) {
-			all := coretest.Effects[Resolve](s.Did)
-			s.Step(Resolved{Group: "web", Gen: all[len(all)-1].Gen, Err: coretest.ErrKernel})
+		"no device": func(s *coretest.SingleNode) {
+			all := coretest.Effects[ResolveLinks](s.Emitted)
+			s.Step(LinksResolved{Group: "web", Gen: all[len(all)-1].Gen, Err: coretest.ErrKernel})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := coretest.HoldingAll(t, coretest.Addr, coretest.OtherAddr)
-			before := len(s.Did)
-			s.Readdress(coretest.Addr)
-			first := coretest.Removals(s.Did[before:])[0]
-			second := len(s.Did)
+			s := coretest.NewOwnerWithAddrs(t, coretest.Addr, coretest.OtherAddr)
+			before := len(s.Emitted)
+			s.SetAddresses(coretest.Addr)
+			first := coretest.Removals(s.Emitted[before:])[0]
+			second := len(s.Emitted)
 			do(s)
-			off := coretest.Removals(s.Did[second:])
-			if len(off) != 1 || !slices.Equal(AddrsOf(off[0].Gone.At), []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}) {
+			off := coretest.Removals(s.Emitted[second:])
+			if len(off) != 1 || !slices.Equal(PlainAddrs(off[0].Remove.Addrs), []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}) {
 				t.Fatalf("taken off: %+v, want both", off)
 			}
-			s.Step(Has{Group: "web", Gen: first.Gen, Shut: s.Now})
-			s.Serve(50 * time.Millisecond)
-			if s.Released(s.Did[before:]) {
+			s.Step(EnsureResult{Group: "web", Gen: first.Gen, FenceClosedAt: s.Now})
+			s.AdvanceWithoutInstall(50 * time.Millisecond)
+			if s.HasRelease(s.Emitted[before:]) {
 				t.Fatal("released when only what left it before was gone")
 			}
-			s.Step(Has{Group: "web", Gen: off[0].Gen, Shut: s.Now})
-			s.Serve(50 * time.Millisecond)
-			if !s.Released(s.Did[before:]) {
+			s.Step(EnsureResult{Group: "web", Gen: off[0].Gen, FenceClosedAt: s.Now})
+			s.AdvanceWithoutInstall(50 * time.Millisecond)
+			if !s.HasRelease(s.Emitted[before:]) {
 				t.Fatal("not released")
 			}
 		})
@@ -103,11 +103,11 @@ func TestSecondThingShutsAll(t *testing.T) {
 
 // However fast changes follow each other, the address that is in all of them must be served on. In the end exactly the addresses of
 // the last one must be on the host, behind an open fence.
-func TestChangesInARow(t *testing.T) {
+func TestConsecutiveAddressChanges(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		s := coretest.HoldingAll(t, coretest.Addr)
-		before := len(s.Did)
+		s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
+		before := len(s.Emitted)
 		var want []netip.Addr
 		for range 2 + random.IntN(8) {
 			want = []netip.Addr{coretest.Addr.Addr()}
@@ -117,12 +117,12 @@ func TestChangesInARow(t *testing.T) {
 					want, doc = append(want, p.Addr()), append(doc, p)
 				}
 			}
-			s.Readdress(doc...)
-			s.Attend(time.Duration(random.IntN(9)) * time.Millisecond)
+			s.SetAddresses(doc...)
+			s.Advance(time.Duration(random.IntN(9)) * time.Millisecond)
 		}
-		s.Attend(time.Second)
+		s.Advance(time.Second)
 		there, open := map[netip.Addr]bool{want[0]: true}, map[netip.Addr]bool{want[0]: true}
-		for _, e := range s.Did[before:] {
+		for _, e := range s.Emitted[before:] {
 			switch e := e.(type) {
 			case SetFence:
 				for _, a := range e.Addrs {
@@ -136,85 +136,85 @@ func TestChangesInARow(t *testing.T) {
 						t.Fatalf("seed %d: the entry of %v is deleted, and it is on the host", seed, a)
 					}
 				}
-			case Have:
-				for _, p := range e.Gone.At {
+			case Ensure:
+				for _, p := range e.Remove.Addrs {
 					delete(there, p.Prefix.Addr())
 				}
-				for _, p := range e.At {
+				for _, p := range e.Addrs {
 					if there[p.Prefix.Addr()] = true; !open[p.Prefix.Addr()] {
 						t.Fatalf("seed %d: %v is put on the host behind a shut fence, or none", seed, p)
 					}
 				}
 			}
 		}
-		if has := slices.SortedFunc(maps.Keys(there), netip.Addr.Compare); !slices.Equal(has, want) || !maps.Equal(there, open) || s.VIP().State != "active" || s.Said().Since == 0 {
-			t.Fatalf("seed %d: want %v, on the host is %v, and the fence is open for %v; it says %+v", seed, want, has, open, s.Said())
+		if has := slices.SortedFunc(maps.Keys(there), netip.Addr.Compare); !slices.Equal(has, want) || !maps.Equal(there, open) || s.VIP().State != "active" || s.NextGroupState().Since == 0 {
+			t.Fatalf("seed %d: want %v, on the host is %v, and the fence is open for %v; it says %+v", seed, want, has, open, s.NextGroupState())
 		}
 	}
 }
 
 // An address that joins a group must be asked for, fenced and put on the host by itself, and then announced.
 func TestAddressJoinsAnOpenGroup(t *testing.T) {
-	s := coretest.HoldingAll(t, coretest.Addr)
-	s.Readdress(coretest.Addr, coretest.OtherAddr)
-	all := coretest.Effects[Resolve](s.Did)
-	if r := s.Said(); r.Phase != election.PhaseOpen || r.Since != 0 {
+	s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
+	s.SetAddresses(coretest.Addr, coretest.OtherAddr)
+	all := coretest.Effects[ResolveLinks](s.Emitted)
+	if r := s.NextGroupState(); r.Phase != election.PhaseOpen || r.Since != 0 {
 		t.Fatalf("it says %+v, and has not all addresses yet", r)
 	}
-	all = append(all, coretest.Effects[Resolve](s.Did)...) // it looks again if no answer came
-	s.Did, s.Served = nil, 0
+	all = append(all, coretest.Effects[ResolveLinks](s.Emitted)...) // it looks again if no answer came
+	s.Emitted, s.EffectCursor = nil, 0
 	s.Step(coretest.ResolvedOn("eth0", all[len(all)-1]))
-	s.Attend(time.Second)
+	s.Advance(time.Second)
 	fresh := []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}
-	asked, bound := coretest.Effects[Probe](s.Did), coretest.Puts(s.Did)
-	if len(asked) != 1 || !slices.Equal(asked[0].At, fresh) || len(bound) != 1 || !slices.Equal(bound[0].At, fresh) {
+	asked, bound := coretest.Effects[Probe](s.Emitted), coretest.Installs(s.Emitted)
+	if len(asked) != 1 || !slices.Equal(asked[0].Addrs, fresh) || len(bound) != 1 || !slices.Equal(bound[0].Addrs, fresh) {
 		t.Fatalf("asked for %+v, bound %+v; want %v", asked, bound, fresh)
 	}
 	fenced := false
-	for _, e := range s.Did {
+	for _, e := range s.Emitted {
 		switch e := e.(type) {
 		case SetFence:
 			if e.Until == 0 {
 				t.Fatalf("the fence of %v is shut", e.Addrs)
 			}
 			fenced = fenced || slices.Contains(e.Addrs, coretest.OtherAddr.Addr())
-		case Have:
+		case Ensure:
 			if !fenced {
 				t.Fatal("bound before its fence was written")
 			}
 		case Announce:
-			if !slices.Contains(e.At, fresh[0]) {
-				t.Fatalf("announced %v, want %v among them", e.At, fresh)
+			if !slices.Contains(e.Addrs, fresh[0]) {
+				t.Fatalf("announced %v, want %v among them", e.Addrs, fresh)
 			}
 		}
 	}
-	if n := len(coretest.Effects[Announce](s.Did)); n != 2 {
+	if n := len(coretest.Effects[Announce](s.Emitted)); n != 2 {
 		t.Fatalf("announced %d times in the first second, want 2", n)
 	}
-	if r := s.Said(); r.Phase != election.PhaseOpen || r.Since == 0 || s.VIP().Problem != "" {
+	if r := s.NextGroupState(); r.Phase != election.PhaseOpen || r.Since == 0 || s.VIP().Problem != "" {
 		t.Fatalf("it says %+v, status %+v", r, s.VIP())
 	}
 }
 
 // If another host has an address, it must not join the group. The status must show that as a problem, and the other
 // addresses must be served.
-func TestConflictOfWhatJoins(t *testing.T) {
-	s := coretest.HoldingAll(t, coretest.Addr)
-	s.Readdress(coretest.Addr, coretest.OtherAddr)
-	all := coretest.Effects[Resolve](s.Did)
+func TestConflictOnJoiningAddress(t *testing.T) {
+	s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
+	s.SetAddresses(coretest.Addr, coretest.OtherAddr)
+	all := coretest.Effects[ResolveLinks](s.Emitted)
 	s.Step(coretest.ResolvedOn("eth0", all[len(all)-1]))
-	asked := coretest.Effects[Probe](s.Did)
+	asked := coretest.Effects[Probe](s.Emitted)
 	s.Step(Probed{Group: "web", Gen: asked[len(asked)-1].Gen, Addr: coretest.OtherAddr.Addr(), MAC: "02:00:00:00:00:99"})
-	s.Served = len(s.Did)
-	s.Attend(900 * time.Millisecond)
+	s.EffectCursor = len(s.Emitted)
+	s.Advance(900 * time.Millisecond)
 	if v := s.VIP(); v.State != "active" || v.Problem != "10.0.0.201 is at 02:00:00:00:00:99" {
 		t.Fatalf("status %+v", v)
 	}
-	if r := s.Said(); r.Unfit != 0 || r.Since != 0 {
+	if r := s.NextGroupState(); r.Unfit != 0 || r.Since != 0 {
 		t.Fatalf("it says %+v; no other node could do better", r)
 	}
-	s.Attend(200 * time.Millisecond)
-	if v := s.VIP(); v.Problem != "" || s.Said().Since == 0 {
+	s.Advance(200 * time.Millisecond)
+	if v := s.VIP(); v.Problem != "" || s.NextGroupState().Since == 0 {
 		t.Fatalf("the other host is gone: %+v", v)
 	}
 }
@@ -222,27 +222,27 @@ func TestConflictOfWhatJoins(t *testing.T) {
 // If an address goes to a group of another node, all of its old group must be released at once. Otherwise the other
 // node would have to wait for the voters' notes.
 func TestAddressForAnotherNode(t *testing.T) {
-	s := coretest.HoldingAll(t, coretest.Addr, coretest.OtherAddr)
+	s := coretest.NewOwnerWithAddrs(t, coretest.Addr, coretest.OtherAddr)
 	doc := s.State.Document
 	db := doc.Groups[0]
 	db.Name, db.Addresses, db.VRRP.ID = "db", []netip.Prefix{coretest.ThirdAddr}, 52
 	doc.Groups = append(slices.Clone(doc.Groups), db)
-	s.Replace(doc)
+	s.ReplaceConfig(doc)
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "db", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
-	s.Attend(time.Second)
-	before := len(s.Did)
+	s.Advance(time.Second)
+	before := len(s.Emitted)
 	doc = s.State.Document
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Addresses, doc.Groups[1].Addresses = []netip.Prefix{coretest.Addr}, []netip.Prefix{coretest.ThirdAddr, coretest.OtherAddr}
-	s.Replace(doc)
-	if got := coretest.Removals(s.Did[before:]); len(got) != 1 || len(got[0].Gone.At) != 2 {
+	s.ReplaceConfig(doc)
+	if got := coretest.Removals(s.Emitted[before:]); len(got) != 1 || len(got[0].Remove.Addrs) != 2 {
 		t.Fatalf("taken off: %+v, want both", got)
 	}
 }
 
 // The next owner waits until what passed the fence has left the host: from when the
 // fence was shut, if that is known, and never before the addresses are gone.
-func TestDrained(t *testing.T) {
+func TestReleaseWaitsForQueuesToFlush(t *testing.T) {
 	for name, tt := range map[string]struct {
 		lifetime bool
 		fails    bool
@@ -250,20 +250,20 @@ func TestDrained(t *testing.T) {
 	}{
 		"the fence was shut": {want: 0}, "the lifetime is the fence": {lifetime: true, want: election.GraceBPF}, "it could not be shut": {fails: true, want: election.GraceBPF},
 	} {
-		s := coretest.HoldingAll(t, coretest.Addr)
+		s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
 		s.Core.LifetimeFence = tt.lifetime
-		before := len(s.Did)
+		before := len(s.Emitted)
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 		if tt.fails {
 			s.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel})
 		}
-		off := coretest.Removals(s.Did[before:])
+		off := coretest.Removals(s.Emitted[before:])
 		shut := s.Now
 		s.Now = s.Now.Add(20 * time.Millisecond)
-		s.Step(Has{Group: "web", Gen: off[len(off)-1].Gen, Shut: shut})
+		s.Step(EnsureResult{Group: "web", Gen: off[len(off)-1].Gen, FenceClosedAt: shut})
 		gone := s.Now
-		for !s.Released(s.Did[before:]) && s.Now.Sub(gone) < time.Second {
-			s.Step(Woke{})
+		for !s.HasRelease(s.Emitted[before:]) && s.Now.Sub(gone) < time.Second {
+			s.Step(TimerFired{})
 		}
 		if got := s.Now.Sub(gone); got != tt.want {
 			t.Errorf("%s: released %v after the address was gone, want %v", name, got, tt.want)
@@ -272,27 +272,27 @@ func TestDrained(t *testing.T) {
 }
 
 // The result of a probe must not count for other addresses than those that were probed.
-func TestProbeOfOtherAddressesIsVoid(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestOutdatedProbeResultIsIgnored(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
-	s.Clean()
-	s.Step(Leader{ID: s.Self.ID, Self: true, Term: 1})
+	s.FinishCleanup()
+	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
-	s.Step(coretest.ResolvedOn("eth0", coretest.Effects[Resolve](s.Did)[0]))
-	for end := s.Now.Add(time.Second); s.Now.Before(end) && len(coretest.Effects[Probe](s.Did)) == 0; s.Step(Woke{}) {
-		for _, e := range coretest.Effects[WriteHold](s.Did) {
-			s.Step(HoldWritten{Hold: e.Hold})
+	s.Step(coretest.ResolvedOn("eth0", coretest.Effects[ResolveLinks](s.Emitted)[0]))
+	for end := s.Now.Add(time.Second); s.Now.Before(end) && len(coretest.Effects[Probe](s.Emitted)) == 0; s.Step(TimerFired{}) {
+		for _, e := range coretest.Effects[WriteLeaseBound](s.Emitted) {
+			s.Step(LeaseBoundWritten{Bound: e.Bound})
 		}
 	}
-	first := coretest.Effects[Probe](s.Did)
+	first := coretest.Effects[Probe](s.Emitted)
 	if len(first) != 1 {
 		t.Fatalf("asked %d times", len(first))
 	}
-	s.Readdress(coretest.OtherAddr)
+	s.SetAddresses(coretest.OtherAddr)
 	s.Step(Probed{Group: "web", Gen: first[0].Gen})
-	s.Attend(time.Second)
-	got := coretest.Effects[Probe](s.Did)
-	if len(got) != 2 || !slices.Equal(got[1].At, []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}) || s.VIP().State != "active" {
+	s.Advance(time.Second)
+	got := coretest.Effects[Probe](s.Emitted)
+	if len(got) != 2 || !slices.Equal(got[1].Addrs, []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}) || s.VIP().State != "active" {
 		t.Fatalf("asked for %+v, and the group is %s; want %s asked for before it is held", got, s.VIP().State, coretest.OtherAddr)
 	}
 }

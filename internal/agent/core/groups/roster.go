@@ -11,93 +11,93 @@ import (
 )
 
 // A roster lists the groups of a host by name and in a fixed order, so that the same events always have the same effects.
-type roster struct {
+type groupTable struct {
 	byName map[string]*group
-	order  []*group // nil if it has to be made anew
-	blocks []*block // of the groups, in the same order
+	sorted []*group      // nil if it has to be made anew
+	chunks []*groupChunk // of the groups, in the same order
 	// sharers has the groups that can have an address on this host. It is nil if that has to be found out anew.
-	sharers map[netip.Addr][]*group
+	byAddr map[netip.Addr][]*group
 }
 
 // A block has some of the groups, and sums up their standings in one. Where nothing in that concerns a step, the step need not look at
 // the groups. With a thousand of them that is most of the work.
-type block struct {
-	groups []*group
-	sum    standing
-	known  bool // false if a group has changed since the sum was made
+type groupChunk struct {
+	groups     []*group
+	cached     lifecycle
+	cacheValid bool // false if a group has changed since the sum was made
 }
 
-const inBlock = 64
+const groupsPerChunk = 64
 
-func (r *roster) add(g *group)    { r.byName[g.name], r.order = g, nil }
-func (r *roster) remove(g *group) { delete(r.byName, g.name); r.order = nil }
+func (r *groupTable) add(g *group)    { r.byName[g.name], r.sorted = g, nil }
+func (r *groupTable) remove(g *group) { delete(r.byName, g.name); r.sorted = nil }
 
 // all returns the groups in order.
-func (r *roster) all() []*group {
-	if r.order == nil {
-		r.order = slices.SortedFunc(maps.Values(r.byName), func(a, b *group) int { return cmp.Compare(a.def.Name, b.def.Name) })
-		r.blocks = nil
-		for groups := range slices.Chunk(r.order, inBlock) {
-			b := &block{groups: groups}
+func (r *groupTable) all() []*group {
+	if r.sorted == nil {
+		r.sorted = slices.SortedFunc(maps.Values(r.byName), func(a, chunk *group) int { return cmp.Compare(a.def.Name, chunk.def.Name) })
+		r.chunks = nil
+		for groups := range slices.Chunk(r.sorted, groupsPerChunk) {
+			chunk := &groupChunk{groups: groups}
 			for _, g := range groups {
-				g.in = b
+				g.chunk = chunk
 			}
-			r.blocks = append(r.blocks, b)
+			r.chunks = append(r.chunks, chunk)
 		}
 	}
-	return r.order
+	return r.sorted
 }
 
 // all returns what the groups of a block have in common: it is touched, has news or is present if one of them is, and is due when the
 // first of them is.
-func (b *block) all() *standing {
-	if !b.known {
-		b.sum, b.known = standing{phase: idle}, true
-		for _, g := range b.groups {
-			b.sum.touched, b.sum.news = b.sum.touched || g.touched, b.sum.news || g.news
-			b.sum.due, b.sum.tick = core.First(b.sum.due, g.due), core.First(b.sum.tick, g.tick)
-			if g.present() {
-				b.sum.phase = active
+func (c *groupChunk) summary() *lifecycle {
+	if !c.cacheValid {
+		c.cached, c.cacheValid = lifecycle{phase: idle}, true
+		for _, g := range c.groups {
+			c.cached.dirty, c.cached.advanced = c.cached.dirty || g.dirty, c.cached.advanced || g.advanced
+			c.cached.dueAt, c.cached.routerDueAt = core.Earliest(c.cached.dueAt, g.dueAt), core.Earliest(c.cached.routerDueAt, g.routerDueAt)
+			if g.isPresent() {
+				c.cached.phase = active
 			}
 		}
 	}
-	return &b.sum
+	return &c.cached
 }
 
 // each calls do for all groups of which something is true, in order. That includes a group of which it becomes true meanwhile, if its
 // turn is still to come.
-func (r *roster) each(is func(*standing) bool, do func(*group)) {
+func (r *groupTable) forEachMatching(match func(*lifecycle) bool, fn func(*group)) {
 	r.all()
-	for _, b := range r.blocks {
-		if !is(b.all()) {
+	for _, chunk := range r.chunks {
+		if !match(chunk.summary()) {
 			continue
 		}
-		for _, g := range b.groups {
-			if is(g.standing) {
-				do(g)
+		for _, g := range chunk.groups {
+			if match(g.lifecycle) {
+				fn(g)
 			}
 		}
 	}
 }
 
-func touched(s *standing) bool { return s.touched }
-func news(s *standing) bool    { return s.news }
+func isDirty(s *lifecycle) bool     { return s.dirty }
+func wasAdvanced(s *lifecycle) bool { return s.advanced }
 
 // wake returns when the first group is due, or zero if none is.
-func (r *roster) wake(now election.Instant) (at election.Instant) {
+func (r *groupTable) nextWakeup(now election.Instant) (at election.Instant) {
 	r.all()
-	for _, b := range r.blocks {
-		s := b.all()
-		at = core.First(at, s.due, s.tick)
-		if s.touched { // another group has touched it after its turn
-			at = core.First(at, now)
+	for _, chunk := range r.chunks {
+		s := chunk.summary()
+		at = core.Earliest(at, s.dueAt, s.routerDueAt)
+		if s.dirty { // another group has touched it after its turn
+			at = core.Earliest(at, now)
 		}
 	}
 	return at
 }
 
 // Idle reports whether no group is on the host, on its way there, or being removed.
-func (r *roster) Idle() bool {
+func (r *groupTable) AllGroupsIdle() bool {
 	r.all()
-	return !slices.ContainsFunc(r.blocks, func(b *block) bool { return b.all().present() })
+	return !slices.ContainsFunc(r.chunks, func(b *groupChunk) bool { return b.summary().isPresent() })
 }

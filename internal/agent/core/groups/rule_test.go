@@ -13,45 +13,45 @@ import (
 
 // With election: vrrp, a router must send a lower priority while a check with a weight fails, so that another one takes
 // over. When the check passes it must send the old priority again.
-func TestAloneCheckLowersThePriority(t *testing.T) {
+func TestStandaloneCheckLowersPriority(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.AddChecked("a", 150, -60)
-	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.Preempts, 2, 2, coretest.Addr)
-	a.Step(Checked{Check: "c", Pass: true})
+	a := l.AddWithCheck("a", 150, -60)
+	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, 2, 2, coretest.Addr)
+	a.Step(CheckResult{Check: "c", Pass: true})
 	l.Run(20 * time.Second)
-	l.Only(a)
-	a.Step(Checked{Check: "c"})
+	l.MustBeOnlyActive(a)
+	a.Step(CheckResult{Check: "c"})
 	l.Run(5 * time.Second)
-	l.Only(b)
-	a.When("advert ipv4 90")
+	l.MustBeOnlyActive(b)
+	a.LastTime("advert ipv4 90")
 	if v := a.Core.Status(l.Now).VIPs[0]; v.VRRP.Priority != 90 || v.VRRP.Routers[0].Priority != 90 {
 		t.Fatalf("status %+v, want priority 90", v.VRRP)
 	}
-	a.Step(Checked{Check: "c", Pass: true})
+	a.Step(CheckResult{Check: "c", Pass: true})
 	l.Run(5 * time.Second)
-	l.Only(a)
-	a.When("advert ipv4 150")
+	l.MustBeOnlyActive(a)
+	a.LastTime("advert ipv4 150")
 }
 
 // If a check with weight 0 fails, the router must go to Initialize and give the group up with priority 0, because
 // nobody names another owner here.
-func TestAloneCheckStopsTheRouter(t *testing.T) {
+func TestStandaloneCheckStopsRouter(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.AddChecked("a", 150, 0)
-	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.Preempts, 2, 2, coretest.Addr)
+	a := l.AddWithCheck("a", 150, 0)
+	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, 2, 2, coretest.Addr)
 	l.Run(20 * time.Second)
-	l.Only(b) // the check has no result yet
-	a.Step(Checked{Check: "c", Pass: true})
+	l.MustBeOnlyActive(b) // the check has no result yet
+	a.Step(CheckResult{Check: "c", Pass: true})
 	l.Run(5 * time.Second)
-	l.Only(a)
+	l.MustBeOnlyActive(a)
 	failed := l.Elapsed()
-	a.Step(Checked{Check: "c", Why: "it is gone"})
+	a.Step(CheckResult{Check: "c", Reason: "it is gone"})
 	l.Run(5 * time.Second)
-	l.Only(b)
-	if took := b.When("bind") - failed; took > time.Second {
+	l.MustBeOnlyActive(b)
+	if took := b.LastTime("bind") - failed; took > time.Second {
 		t.Fatalf("b took over after %v, want its skew", took)
 	}
-	a.When("advert ipv4 0")
+	a.LastTime("advert ipv4 0")
 	v := a.Core.Status(l.Now).VIPs[0]
 	if v.VRRP.Routers[0].State != vrrpcompat.Initialize.String() || !strings.Contains(v.Problem, "it is gone") {
 		t.Fatalf("status %+v %+v", v, v.VRRP)
@@ -59,11 +59,11 @@ func TestAloneCheckStopsTheRouter(t *testing.T) {
 }
 
 // A router that owns the addresses must keep priority 255 (RFC 9568, section 6.1).
-func TestAloneOwnerKeepsItsPriority(t *testing.T) {
+func TestStandaloneAddressOwnerKeepsPriority(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.AddChecked("a", 255, -60)
-	a.Step(Checked{Check: "c"})
+	a := l.AddWithCheck("a", 255, -60)
+	a.Step(CheckResult{Check: "c"})
 	l.Run(2 * time.Second)
-	l.Only(a)
-	a.When("advert ipv4 255")
+	l.MustBeOnlyActive(a)
+	a.LastTime("advert ipv4 255")
 }

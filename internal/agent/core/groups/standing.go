@@ -24,37 +24,37 @@ const (
 
 // A standing says where a group stands on this host. It is a part of its own because every step looks at this part of every
 // group.
-type standing struct {
+type lifecycle struct {
 	phase phase
 	// since is when the group became idle, wanted or active, or was let go.
 	since election.Instant
 	// deadline is what the fence was told. It is zero unless the group is open.
 	deadline election.Instant
 	// wrote is when that was, or zero if an earlier process did it.
-	wrote election.Instant
+	deadlineWrittenAt election.Instant
 	// epoch is the last epoch that was applied here.
 	epoch uint64
 	// proof is the last epoch for which a majority let the group be open. It is behind epoch until answers for the new epoch have
 	// come.
-	proof uint64
+	confirmedEpoch uint64
 	// stale is the last epoch that a voter called stale. Then there is a newer one that was not applied here yet, and this node
 	// does not ask for the stale one again.
-	stale uint64
+	staleEpoch uint64
 
-	behind  behind           // connections that go on here behind another owner
-	gone    bool             // the document no longer has the group
-	touched bool             // the group has to be looked at before the step ends
-	news    bool             // this step has looked at it, so hooks and the history may need to know
-	due     election.Instant // when to look at the group next; zero if nothing is due before an event comes
-	tick    election.Instant // when one of its virtual routers is due; zero if none is
+	relay       relayState       // connections that go on here behind another owner
+	deleted     bool             // the document no longer has the group
+	dirty       bool             // the group has to be looked at before the step ends
+	advanced    bool             // this step has looked at it, so hooks and the history may need to know
+	dueAt       election.Instant // when to look at the group next; zero if nothing is due before an event comes
+	routerDueAt election.Instant // when one of its virtual routers is due; zero if none is
 
-	in *block // sums this up with other groups; nil if the roster does not have the group yet
+	chunk *groupChunk // sums this up with other groups; nil if the roster does not have the group yet
 }
 
 // changed makes the block sum up its groups again.
-func (s *standing) changed() {
-	if s.in != nil {
-		s.in.known = false
+func (s *lifecycle) invalidateChunk() {
+	if s.chunk != nil {
+		s.chunk.cacheValid = false
 	}
 }
 
@@ -62,63 +62,63 @@ func (s *standing) changed() {
 // keeps others from hearing them is the fence, which goes when the process ends with nothing present.
 //
 //quorate:rule kept-gone-first
-func (s *standing) present() bool { return s.phase != idle || len(s.behind.at) > 0 }
+func (s *lifecycle) isPresent() bool { return s.phase != idle || len(s.relay.addrs) > 0 }
 
 // open reports whether the fence may be open.
-func (s *standing) open() bool { return s.phase == binding || s.phase == active }
+func (s *lifecycle) isOpen() bool { return s.phase == binding || s.phase == active }
 
 // enter begins a phase and notes the time. become only changes the phase, because what goes on began earlier.
-func (s *standing) enter(p phase, now election.Instant) {
+func (s *lifecycle) enterPhase(p phase, now election.Instant) {
 	s.since = now
-	s.become(p)
+	s.setPhase(p)
 }
 
-func (s *standing) become(p phase) {
+func (s *lifecycle) setPhase(p phase) {
 	s.phase = p
-	s.changed()
+	s.invalidateChunk()
 }
 
 // begin opens the group until a deadline.
-func (s *standing) begin(deadline election.Instant) {
-	s.deadline, s.wrote = deadline, 0
-	s.become(binding)
+func (s *lifecycle) openUntil(deadline election.Instant) {
+	s.deadline, s.deadlineWrittenAt = deadline, 0
+	s.setPhase(binding)
 }
 
 // prove notes that a majority has confirmed the present epoch.
-func (s *standing) prove() { s.proof = s.epoch }
+func (s *lifecycle) markConfirmed() { s.confirmedEpoch = s.epoch }
 
 // callStale notes that a voter has called the present epoch stale, and reports whether that is new.
-func (s *standing) callStale() (news bool) {
-	news, s.stale = s.stale != s.epoch, s.epoch
-	return news
+func (s *lifecycle) markStale() (changed bool) {
+	changed, s.staleEpoch = s.staleEpoch != s.epoch, s.epoch
+	return changed
 }
 
 // outdated reports whether a voter knows of a newer epoch than the one that was applied here.
 //
 //quorate:rule shut-when-stale
-func (s *standing) outdated() bool { return s.stale != 0 && s.stale == s.epoch }
+func (s *lifecycle) isStale() bool { return s.staleEpoch != 0 && s.staleEpoch == s.epoch }
 
 // Touch makes the step look at the group before it ends.
-func (s *standing) Touch() {
-	s.touched = true
-	s.changed()
+func (s *lifecycle) MarkDirty() {
+	s.dirty = true
+	s.invalidateChunk()
 }
 
 // WakeAt makes a step look at the group at an instant. Zero means never.
-func (s *standing) WakeAt(at election.Instant) {
-	s.due = core.First(s.due, at)
-	s.changed()
+func (s *lifecycle) WakeAt(at election.Instant) {
+	s.dueAt = core.Earliest(s.dueAt, at)
+	s.invalidateChunk()
 }
 
 // TickAt sets when one of the virtual routers is due.
-func (s *standing) TickAt(at election.Instant) {
-	s.tick = at
-	s.changed()
+func (s *lifecycle) ScheduleTick(at election.Instant) {
+	s.routerDueAt = at
+	s.invalidateChunk()
 }
 
 // look is called when a step begins to look at the group. It forgets when the group was due, because the one who looks finds out when it
 // is due again.
-func (s *standing) look() {
-	s.touched, s.due, s.news = false, 0, true
-	s.changed()
+func (s *lifecycle) beginAdvance() {
+	s.dirty, s.dueAt, s.advanced = false, 0, true
+	s.invalidateChunk()
 }

@@ -18,33 +18,33 @@ import (
 
 // Every address of the document must be on the list of every member, even of one that has never held any. It must stay
 // there when the document no longer names it.
-func TestGuardFollowsTheDocument(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestBlocklistFollowsConfig(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
 	doc.Groups[0].Addresses = []netip.Prefix{coretest.Addr, coretest.OtherAddr}
 	s.Form(doc)
-	s.Attend(2 * time.Second)
-	s.WantGuarded("after a look at the host", coretest.Addr.Addr(), coretest.OtherAddr.Addr())
-	s.Readdress(coretest.Addr)
-	s.Attend(2 * time.Second)
-	s.WantGuarded("without the address in the document", coretest.Addr.Addr(), coretest.OtherAddr.Addr())
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("after a look at the host", coretest.Addr.Addr(), coretest.OtherAddr.Addr())
+	s.SetAddresses(coretest.Addr)
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("without the address in the document", coretest.Addr.Addr(), coretest.OtherAddr.Addr())
 	s.Foreign = []netip.Addr{coretest.OtherAddr.Addr()}
-	s.Attend(2 * time.Second)
-	s.WantGuarded("when the administrator has put it here", coretest.Addr.Addr())
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("when the administrator has put it here", coretest.Addr.Addr())
 }
 
 // A typing error in the document must not cut a host off from its own address. But an address that somebody puts there
 // after it has become a virtual one must stay silent.
-func TestGuardLeavesTheHostItsOwn(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestBlocklistSparesPreexistingAddress(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Foreign = []netip.Addr{coretest.Addr.Addr()}
 	doc := coretest.Document()
 	doc.Groups[0].Addresses = []netip.Prefix{coretest.Addr, coretest.OtherAddr}
 	s.Form(doc)
-	s.Attend(2 * time.Second)
-	s.WantGuarded("with an address of its own in the document", coretest.OtherAddr.Addr())
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("with an address of its own in the document", coretest.OtherAddr.Addr())
 	said := 0
-	for _, l := range coretest.Effects[Log](s.Did) {
+	for _, l := range coretest.Effects[Log](s.Emitted) {
 		if strings.Contains(l.Text, coretest.Addr.Addr().String()+" is a virtual address") {
 			said++
 		}
@@ -53,11 +53,11 @@ func TestGuardLeavesTheHostItsOwn(t *testing.T) {
 		t.Errorf("said %d times, want once; problems in the status: %q", said, p)
 	}
 	s.Foreign = append(s.Foreign, coretest.OtherAddr.Addr())
-	s.Attend(2 * time.Second)
-	s.WantGuarded("with a second one put there by hand", coretest.OtherAddr.Addr())
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("with a second one put there by hand", coretest.OtherAddr.Addr())
 	s.Foreign = nil
-	s.Attend(2 * time.Second)
-	s.WantGuarded("when both are removed", coretest.Addr.Addr(), coretest.OtherAddr.Addr())
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("when both are removed", coretest.Addr.Addr(), coretest.OtherAddr.Addr())
 	if p := s.Core.Status(s.Now).Problems; len(p) != 0 {
 		t.Errorf("problems remain: %q", p)
 	}
@@ -65,45 +65,45 @@ func TestGuardLeavesTheHostItsOwn(t *testing.T) {
 
 // A new process must begin with the list of the one before. Otherwise it would think that an address which somebody has
 // put here in between was here first.
-func TestGuardOutlivesTheProcess(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestBlocklistSurvivesRestart(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	cfg := s.Core.Config
-	cfg.Guarded = []netip.Addr{coretest.Addr.Addr()}
+	cfg.InitialBlocklist = []netip.Addr{coretest.Addr.Addr()}
 	s.Core = node.New(cfg)
 	s.Foreign = []netip.Addr{coretest.Addr.Addr()}
 	doc := coretest.Document()
 	doc.Groups[0].Addresses = []netip.Prefix{coretest.Addr, coretest.OtherAddr}
 	s.Form(doc)
-	s.Attend(2 * time.Second)
-	s.WantGuarded("after a restart", coretest.Addr.Addr(), coretest.OtherAddr.Addr())
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("after a restart", coretest.Addr.Addr(), coretest.OtherAddr.Addr())
 }
 
 // ownedAndLost returns what a node does when it loses a group that it has held.
-func ownedAndLost(s *coretest.Solo) []Effect {
-	s.Step(Leader{ID: s.Self.ID, Self: true, Term: 1})
+func ownedAndLost(s *coretest.SingleNode) []Effect {
+	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
-	s.Attend(5 * time.Second)
-	return s.Since(func() {
-		s.NameOther()
-		s.Attend(100 * time.Millisecond)
+	s.Advance(5 * time.Second)
+	return s.EffectsDuring(func() {
+		s.AssignToOther()
+		s.Advance(100 * time.Millisecond)
 	})
 }
 
 // A real server behind a load balancer speaks as an address that another node owns.
-func TestGuardExemptsWhatTheFileSays(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestBlocklistExemptsSpeaksFor(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	cfg := s.Core.Config
-	cfg.Guarded, cfg.SpeaksFor = []netip.Addr{coretest.Addr.Addr()}, []string{"web"}
-	log := s.Core.Log
+	cfg.InitialBlocklist, cfg.SpeaksFor = []netip.Addr{coretest.Addr.Addr()}, []string{"web"}
+	log := s.Core.VoterLog
 	s.Core = node.New(cfg)
-	s.Step(Voters{Log: log})
+	s.Step(VotersChanged{Log: log})
 	s.Form(coretest.Document())
-	s.Attend(2 * time.Second)
-	s.WantGuarded("with speaks_for")
-	if len(coretest.Effects[Guard](s.Did)) == 0 {
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("with speaks_for")
+	if len(coretest.Effects[SetBlocklist](s.Emitted)) == 0 {
 		t.Error("the list of the life before was not replaced")
 	}
-	if lists := coretest.Effects[Guard](ownedAndLost(s)); len(lists) != 1 || len(lists[0].Addrs) != 0 {
+	if lists := coretest.Effects[SetBlocklist](ownedAndLost(s)); len(lists) != 1 || len(lists[0].Addrs) != 0 {
 		t.Errorf("when it owns the group no more: %+v, want an empty list at once", lists)
 	}
 }
@@ -111,19 +111,19 @@ func TestGuardExemptsWhatTheFileSays(t *testing.T) {
 // A host may have been a real server before there was the key speaks_for. It must be recognised by its loopback device.
 // If it answers ARP for the address there, that may be a mistake, and it must be silent. In both cases its status must
 // say what to write.
-func TestGuardKnowsARealServer(t *testing.T) {
+func TestBlocklistDetectsRealServer(t *testing.T) {
 	six := netip.MustParsePrefix("2001:db8::9/64")
-	s := coretest.NewSolo(t, time.Hour)
-	s.Loopback = Loopback{Addrs: []netip.Addr{coretest.Addr.Addr(), six.Addr(), netip.MustParseAddr("10.99.0.1")}, Answers: true, Asks: true}
+	s := coretest.NewSingleNode(t, time.Hour)
+	s.Loopback = Loopback{Addrs: []netip.Addr{coretest.Addr.Addr(), six.Addr(), netip.MustParseAddr("10.99.0.1")}, RepliesToARP: true, UsedAsARPSender: true}
 	doc := coretest.Document()
 	doc.Groups[0].Addresses = []netip.Prefix{coretest.Addr, coretest.OtherAddr, six}
 	s.Form(doc)
 	serves := func(when string, want ...netip.Addr) []string {
 		t.Helper()
-		s.Attend(2 * time.Second)
-		s.WantGuarded(when, coretest.Addr.Addr(), coretest.OtherAddr.Addr(), six.Addr())
-		lists := coretest.Effects[Guard](s.Did)
-		if got := lists[len(lists)-1].Serves; !slices.Equal(got, want) {
+		s.Advance(2 * time.Second)
+		s.WantBlocklist(when, coretest.Addr.Addr(), coretest.OtherAddr.Addr(), six.Addr())
+		lists := coretest.Effects[SetBlocklist](s.Emitted)
+		if got := lists[len(lists)-1].RealServerAddrs; !slices.Equal(got, want) {
 			t.Errorf("%s it serves as %v, want %v", when, got, want)
 		}
 		return s.Core.Status(s.Now).Problems
@@ -131,18 +131,18 @@ func TestGuardKnowsARealServer(t *testing.T) {
 	if p := serves("while it answers ARP", six.Addr()); len(p) != 1 || !strings.Contains(p[0], "arp_ignore=1") {
 		t.Errorf("problems while it answers ARP: %q", p)
 	}
-	s.Loopback.Answers = false
+	s.Loopback.RepliesToARP = false
 	if p := serves("when it does not", coretest.Addr.Addr(), six.Addr()); len(p) != 1 || !strings.Contains(p[0], "arp_announce=2") {
 		t.Errorf("problems while it asks in the name of the address: %q", p)
 	}
-	s.Loopback.Asks = false
+	s.Loopback.UsedAsARPSender = false
 	if p := serves("with all settings of a real server", coretest.Addr.Addr(), six.Addr()); len(p) != 0 {
 		t.Errorf("problems of a real server: %q", p)
 	}
-	if got := s.Core.Status(s.Now).Serves; !slices.Equal(got, []string{"web"}) {
+	if got := s.Core.Status(s.Now).RealServerFor; !slices.Equal(got, []string{"web"}) {
 		t.Errorf("the status names %q", got)
 	}
-	if lists := coretest.Effects[Guard](ownedAndLost(s)); len(lists) != 1 || !slices.Contains(lists[0].Serves, coretest.Addr.Addr()) {
+	if lists := coretest.Effects[SetBlocklist](ownedAndLost(s)); len(lists) != 1 || !slices.Contains(lists[0].RealServerAddrs, coretest.Addr.Addr()) {
 		t.Errorf("when it owns the group no more: %+v, want that it serves on at once", lists)
 	}
 	s.Loopback.Addrs = nil
@@ -152,16 +152,16 @@ func TestGuardKnowsARealServer(t *testing.T) {
 // Routers lead clients to whoever announces an address, also if that is on the loopback device of a host that is silent on the LAN. So no
 // such host is a real server, and none can own the group beside what others have put there.
 func TestNoRealServerOnAFabric(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
-	doc := coretest.Routed()
+	s := coretest.NewSingleNode(t, time.Hour)
+	doc := coretest.BGPDocument()
 	led := doc.Groups[0].Addresses[0].Addr()
 	s.Loopback = Loopback{Addrs: []netip.Addr{led}}
 	s.Form(doc)
-	s.Step(Routed{V4: true})
-	s.Attend(2 * time.Second)
-	s.WantGuarded("with the address on lo", led)
-	lists := coretest.Effects[Guard](s.Did)
-	if got := lists[len(lists)-1].Serves; len(got) > 0 {
+	s.Step(BGPChanged{V4: true})
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("with the address on lo", led)
+	lists := coretest.Effects[SetBlocklist](s.Emitted)
+	if got := lists[len(lists)-1].RealServerAddrs; len(got) > 0 {
 		t.Errorf("it serves as %v", got)
 	}
 	if p := s.Core.Status(s.Now).Problems; len(p) != 1 || !strings.Contains(p[0], "ip address del 10.99.0.1/32 dev lo") {
@@ -173,24 +173,24 @@ func TestNoRealServerOnAFabric(t *testing.T) {
 }
 
 // If the fence did not take a list, the list must be sent again.
-func TestGuardIsTriedAgain(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestBlocklistWriteIsRetried(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
-	s.Attend(2 * time.Second)
-	before := len(coretest.Effects[Guard](s.Did))
-	s.Attend(3 * time.Second)
-	if now := len(coretest.Effects[Guard](s.Did)); now != before {
+	s.Advance(2 * time.Second)
+	before := len(coretest.Effects[SetBlocklist](s.Emitted))
+	s.Advance(3 * time.Second)
+	if now := len(coretest.Effects[SetBlocklist](s.Emitted)); now != before {
 		t.Fatalf("the same list is sent again, %d times", now-before)
 	}
-	s.Step(Guarded{Err: errors.New("the kernel says no")})
-	s.Attend(3 * time.Second)
-	if now := len(coretest.Effects[Guard](s.Did)); now != before+1 {
+	s.Step(BlocklistResult{Err: errors.New("the kernel says no")})
+	s.Advance(3 * time.Second)
+	if now := len(coretest.Effects[SetBlocklist](s.Emitted)); now != before+1 {
 		t.Errorf("after a failure the list is sent %d times, want once", now-before)
 	}
 	if p := s.Core.Status(s.Now).Problems; len(p) != 1 || !strings.Contains(p[0], "does not take the list") || !strings.Contains(p[0], "the kernel says no") {
 		t.Errorf("the problems are %q", p)
 	}
-	s.Step(Guarded{})
+	s.Step(BlocklistResult{})
 	if p := s.Core.Status(s.Now).Problems; p != nil {
 		t.Errorf("with a list that the fence has, the problems are %q", p)
 	}
@@ -198,45 +198,45 @@ func TestGuardIsTriedAgain(t *testing.T) {
 
 // An address that somebody else has put on the host must stay there and stay silent. Other nodes must get the group,
 // and the status must say what to remove.
-func TestTakenByHand(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestManuallyAddedVIP(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
-	s.Attend(2 * time.Second)
-	s.Foreign, s.Standing = []netip.Addr{coretest.Addr.Addr()}, []vipctl.Address{{Link: "eth7", Prefix: coretest.Addr}}
-	s.Attend(2 * time.Second)
-	s.WantGuarded("with the address put there by hand", coretest.Addr.Addr())
+	s.Advance(2 * time.Second)
+	s.Foreign, s.ManualVIPs = []netip.Addr{coretest.Addr.Addr()}, []vipctl.Address{{Link: "eth7", Prefix: coretest.Addr}}
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("with the address put there by hand", coretest.Addr.Addr())
 	const remove = "ip address del 10.0.0.200/24 dev eth7"
 	st := s.Core.Status(s.Now)
 	if len(st.Problems) != 1 || !strings.Contains(st.Problems[0], remove) || !strings.Contains(st.VIPs[0].Problem, remove) {
 		t.Errorf("problems in the status: %q, and of the group %q", st.Problems, st.VIPs[0].Problem)
 	}
-	if u := s.Said().Unfit; u != election.UnfitKernel {
+	if u := s.NextGroupState().Unfit; u != election.UnfitKernel {
 		t.Errorf("the others are told %s, want what the first version knows", u)
 	}
 	s.State.Level = 1
-	if u := s.Said().Unfit; u != election.UnfitByHand {
+	if u := s.NextGroupState().Unfit; u != election.UnfitByHand {
 		t.Errorf("the others are told %s", u)
 	}
-	s.Foreign, s.Standing = nil, nil
-	s.Attend(2 * time.Second)
-	if p := s.Core.Status(s.Now).Problems; len(p) != 0 || s.Said().Unfit != 0 {
-		t.Errorf("when it is removed: %q, %s", p, s.Said().Unfit)
+	s.Foreign, s.ManualVIPs = nil, nil
+	s.Advance(2 * time.Second)
+	if p := s.Core.Status(s.Now).Problems; len(p) != 0 || s.NextGroupState().Unfit != 0 {
+		t.Errorf("when it is removed: %q, %s", p, s.NextGroupState().Unfit)
 	}
 }
 
 // A link-local address that somebody has put on another link does not keep this host from holding the cluster's own. The document may call
 // the device of that one by another name than the kernel.
-func TestLinkLocalByHand(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestManuallyAddedLinkLocal(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
 	g := &doc.Groups[0]
 	g.Interface, g.Addresses, g.VRRP = "lan", []netip.Prefix{netip.MustParsePrefix("fe80::1/64")}, fsm.VRRP{}
 	s.Form(doc)
-	s.Attend(2 * time.Second) // lan is eth0
+	s.Advance(2 * time.Second) // lan is eth0
 	s.Foreign = []netip.Addr{g.Addresses[0].Addr()}
 	for device, says := range map[string]string{"eth0": "it cannot be held here", "eth7": "only while it holds that one"} {
-		s.Standing = []vipctl.Address{{Link: device, Prefix: g.Addresses[0]}}
-		s.Attend(2 * time.Second)
+		s.ManualVIPs = []vipctl.Address{{Link: device, Prefix: g.Addresses[0]}}
+		s.Advance(2 * time.Second)
 		if p := s.Core.Status(s.Now).Problems; len(p) != 1 || !strings.Contains(p[0], says) || (s.VIP().Problem != "") != (device == "eth0") {
 			t.Errorf("on %s: problems %q, and of the group %q", device, p, s.VIP().Problem)
 		}
@@ -245,27 +245,27 @@ func TestLinkLocalByHand(t *testing.T) {
 
 // If another node serves an address, this host did not answer for it when that began. So when the address comes back
 // with its host, it must not seem to be one that the host has always had.
-func TestGuardWhatIsServed(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestBlocklistIncludesVIPServedElsewhere(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Foreign = []netip.Addr{coretest.Addr.Addr()}
 	s.Form(coretest.Document())
-	s.Tell(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: 1, Phase: election.PhaseOpen}}})
-	s.Attend(2 * time.Second)
-	s.WantGuarded("with another node that serves it", coretest.Addr.Addr())
+	s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: 1, Phase: election.PhaseOpen}}})
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("with another node that serves it", coretest.Addr.Addr())
 }
 
 // A real server may speak as an address if it does not answer ARP for it. If it does, it would take the address from
 // its owner.
-func TestRealServerThatAnswers(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestRealServerThatRepliesToARP(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	cfg := s.Core.Config
 	cfg.SpeaksFor = []string{"web"}
 	s.Core = node.New(cfg)
-	s.Standing = []vipctl.Address{{Link: "lo", Prefix: coretest.Addr}}
+	s.ManualVIPs = []vipctl.Address{{Link: "lo", Prefix: coretest.Addr}}
 	s.Form(coretest.Document())
-	s.Attend(2 * time.Second)
-	s.WantGuarded("with arp_ignore at 0", coretest.Addr.Addr())
-	s.Standing = nil
-	s.Attend(2 * time.Second)
-	s.WantGuarded("with arp_ignore at 1")
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("with arp_ignore at 0", coretest.Addr.Addr())
+	s.ManualVIPs = nil
+	s.Advance(2 * time.Second)
+	s.WantBlocklist("with arp_ignore at 1")
 }

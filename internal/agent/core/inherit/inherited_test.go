@@ -11,7 +11,7 @@ import (
 // The fence may measure by a slow clock. So what was kept counts as open for longer than this process may hold it.
 func TestInheritedUntil(t *testing.T) {
 	over := election.Instant(time.Second)
-	p := Past{kept: []core.Leftover{{Until: over.Add(-25 * time.Millisecond), Over: over}, {Until: 1, Over: 2}}}
+	p := Cleanup{adopted: []core.InheritedAddr{{Until: over.Add(-25 * time.Millisecond), ClosedBy: over}, {Until: 1, ClosedBy: 2}}}
 	if got := p.InheritedUntil(); got != over.Add(election.GraceBPF) {
 		t.Errorf("%v, want the grace after %v", got, over)
 	}

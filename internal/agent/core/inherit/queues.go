@@ -10,27 +10,27 @@ import (
 )
 
 // Queues knows for how long the queues of the devices can hold a frame back.
-type Queues struct {
-	waits  map[string]vipctl.Wait // by device, as the queues are now
-	before map[string]vipctl.Wait // as they were before; this counts until the instant in until
-	until  election.Instant
+type QueueDelays struct {
+	current       map[string]vipctl.Wait // by device, as the queues are now
+	previous      map[string]vipctl.Wait // as they were before; this counts until the instant in until
+	previousUntil election.Instant
 }
 
 // Wait returns how long a frame can wait that leaves by the device. A queue that has become shorter counts as before
 // until it has sent what it held.
 //
 //quorate:rule queue-outlasts
-func (q *Queues) Wait(now election.Instant, link string) vipctl.Wait {
-	if was := q.before[link]; was.For > q.waits[link].For && now.Before(q.until) {
+func (q *QueueDelays) Delay(now election.Instant, link string) vipctl.Wait {
+	if was := q.previous[link]; was.For > q.current[link].For && now.Before(q.previousUntil) {
 		return was
 	}
-	return q.waits[link]
+	return q.current[link]
 }
 
 // WaitAnywhere returns the longest time that a frame can wait that may leave by any device.
-func (q *Queues) WaitAnywhere(now election.Instant) (longest vipctl.Wait) {
+func (q *QueueDelays) MaxDelay(now election.Instant) (longest vipctl.Wait) {
 	for _, link := range q.Links() {
-		if w := q.Wait(now, link); w.For > longest.For {
+		if w := q.Delay(now, link); w.For > longest.For {
 			longest = w
 		}
 	}
@@ -38,23 +38,23 @@ func (q *Queues) WaitAnywhere(now election.Instant) (longest vipctl.Wait) {
 }
 
 // Links returns the devices that hold frames back now, or did before.
-func (q *Queues) Links() []string {
-	all := slices.AppendSeq(slices.Collect(maps.Keys(q.waits)), maps.Keys(q.before))
+func (q *QueueDelays) Links() []string {
+	all := slices.AppendSeq(slices.Collect(maps.Keys(q.current)), maps.Keys(q.previous))
 	slices.Sort(all)
 	return slices.Compact(all)
 }
 
 // Set notes for how long the queues of the devices can hold frames back from now on.
-func (q *Queues) Set(now election.Instant, waits map[string]vipctl.Wait) {
-	before := map[string]vipctl.Wait{}
+func (q *QueueDelays) Set(now election.Instant, delays map[string]vipctl.Wait) {
+	previous := map[string]vipctl.Wait{}
 	for _, link := range q.Links() {
-		before[link] = q.Wait(now, link)
+		previous[link] = q.Delay(now, link)
 	}
-	q.waits, q.before, q.until = waits, before, now.Add(q.WaitAnywhere(now).For)
+	q.current, q.previous, q.previousUntil = delays, previous, now.Add(q.MaxDelay(now).For)
 }
 
 // None reports whether no queue holds frames back.
-func (q *Queues) None() bool { return len(q.waits) == 0 }
+func (q *QueueDelays) IsEmpty() bool { return len(q.current) == 0 }
 
 // DrainedAt returns when the frames that the fence let pass just before it was shut have left the host. Either the queues below the
 // fence were seen to have handed them to the devices, which send them within election.GraceBPF, or the longest time that all of this can

@@ -20,13 +20,13 @@ import (
 // answers its neighbours. In any case the fence drops frames that claim the address.
 //
 //quorate:rule serve-on-purpose
-func OnPurpose(a netip.Addr, lo core.Loopback) bool { return a.Is6() || !lo.Answers }
+func IsRealServerSetup(a netip.Addr, lo core.Loopback) bool { return a.Is6() || !lo.RepliesToARP }
 
 // led returns the addresses on the loopback device to which routers lead. Nothing tells them apart from those of an owner: whoever has
 // a route to this host is answered. So this host is no real server for them, and nobody has put them there on purpose.
 //
 //quorate:rule led-by-routes
-func led(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
+func routedOnLoopback(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
 	if len(lo.Addrs) == 0 {
 		return nil
 	}
@@ -41,29 +41,29 @@ func led(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
 }
 
 // lookForServed notes for which guarded addresses this host is a real server, and reports whether they have changed.
-func (g *GuardList) lookForServed() (changed bool) {
-	var serves []netip.Addr
-	for _, a := range g.loopback.Addrs {
-		if _, taken := g.taken[a]; g.on[a] && !taken && OnPurpose(a, g.loopback) {
-			serves = append(serves, a)
+func (b *Blocklist) updateRealServerAddrs() (changed bool) {
+	var addrs []netip.Addr
+	for _, a := range b.loopback.Addrs {
+		if _, taken := b.manual[a]; b.blocked[a] && !taken && IsRealServerSetup(a, b.loopback) {
+			addrs = append(addrs, a)
 		}
 	}
-	slices.SortFunc(serves, netip.Addr.Compare)
-	serves = slices.Compact(serves)
-	changed = !slices.Equal(serves, g.serves)
-	g.serves = serves
-	if groups := g.Serves(); changed && len(groups) > 0 {
-		g.Say(core.Info, "this host serves as addresses that stand on its loopback device, as a real server behind a load balancer, "+
+	slices.SortFunc(addrs, netip.Addr.Compare)
+	addrs = slices.Compact(addrs)
+	changed = !slices.Equal(addrs, b.realServerAddrs)
+	b.realServerAddrs = addrs
+	if groups := b.RealServerGroups(); changed && len(groups) > 0 {
+		b.Log(core.Info, "this host serves as addresses that stand on its loopback device, as a real server behind a load balancer, "+
 			"also without owning them. Write speaks_for with these groups into its file once it will not go back to a version that refuses the key",
-			"groups", groups, "addresses", serves)
+			"groups", groups, "addresses", addrs)
 	}
 	return changed
 }
 
 // Serves returns the groups as whose addresses this host speaks without owning them, although its file does not say so.
-func (g *GuardList) Serves() (groups []string) {
-	for _, def := range g.State.Document.Groups {
-		if slices.ContainsFunc(def.Addrs(), func(a netip.Addr) bool { return slices.Contains(g.serves, a) }) {
+func (b *Blocklist) RealServerGroups() (groups []string) {
+	for _, def := range b.State.Document.Groups {
+		if slices.ContainsFunc(def.Addrs(), func(a netip.Addr) bool { return slices.Contains(b.realServerAddrs, a) }) {
 			groups = append(groups, def.Name)
 		}
 	}
@@ -72,17 +72,17 @@ func (g *GuardList) Serves() (groups []string) {
 
 // mute returns a sentence for each address on the loopback device that does not serve, or does not serve well. It says
 // which setting to change.
-func (g *GuardList) mute() (out []string) {
-	for _, def := range g.State.Document.Groups {
+func (b *Blocklist) loopbackProblems() (out []string) {
+	for _, def := range b.State.Document.Groups {
 		for _, a := range def.Addrs() {
-			switch _, taken := g.taken[a]; {
+			switch _, taken := b.manual[a]; {
 			case taken: // takenText says what to do
-			case !g.on[a] || !slices.Contains(g.loopback.Addrs, a):
-			case !slices.Contains(g.serves, a):
+			case !b.blocked[a] || !slices.Contains(b.loopback.Addrs, a):
+			case !slices.Contains(b.realServerAddrs, a):
 				out = append(out, fmt.Sprintf("%s of group %s stands on the loopback device of this host, which answers ARP for it whoever owns the group. "+
 					"So this host is kept from speaking as it. If it is a real server behind a load balancer, set sysctl net.ipv4.conf.all.arp_ignore=1 and "+
 					"net.ipv4.conf.all.arp_announce=2, else remove the address: ip address del %s dev lo", a, def.Name, netip.PrefixFrom(a, a.BitLen())))
-			case a.Is4() && g.loopback.Asks:
+			case a.Is4() && b.loopback.UsedAsARPSender:
 				out = append(out, fmt.Sprintf("%s of group %s stands on the loopback device of this host, which asks its neighbours by ARP in the name of that address. "+
 					"They would take this host for the owner, so the fence drops the questions, and clients may get no answer. "+
 					"Set sysctl net.ipv4.conf.all.arp_announce=2", a, def.Name))

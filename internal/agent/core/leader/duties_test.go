@@ -13,10 +13,10 @@ import (
 )
 
 // What another node says about itself must be seen in the same way.
-func TestConditionIsHeard(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
-	s.Form(coretest.CheckedDocument())
-	s.Attend(time.Second)
+func TestPeerConditionIsReported(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
+	s.Form(coretest.DocumentWithChecks())
+	s.Advance(time.Second)
 	for _, tt := range []struct {
 		said           election.GroupState
 		unfit, failing bool
@@ -26,7 +26,7 @@ func TestConditionIsHeard(t *testing.T) {
 		{election.GroupState{Unfit: election.UnfitKernel, Adjust: 9}, true, false},
 	} {
 		tt.said.Group, tt.said.Phase = "web", election.PhaseIdle
-		s.Tell(election.Renewal{Groups: []election.GroupState{tt.said}})
+		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{tt.said}})
 		v := s.Core.View().Nodes[s.Other.ID]
 		if v.Unfit["web"] != tt.unfit || v.Failing["web"] != tt.failing || v.Adjust["web"] != int(tt.said.Adjust) {
 			t.Errorf("of %+v it sees %+v", tt.said, v)
@@ -36,26 +36,26 @@ func TestConditionIsHeard(t *testing.T) {
 
 // If a group is given to nobody, its owner must let it go at once, and no node may ask for it or open it. Later it may
 // get an owner again.
-func TestNobodyIsNamed(t *testing.T) {
-	s := coretest.HoldingWeb(t)
-	got := coretest.Effects[SetFence](s.Since(func() {
+func TestUnassignedGroupIsReleased(t *testing.T) {
+	s := coretest.NewOwner(t)
+	got := coretest.Effects[SetFence](s.EffectsDuring(func() {
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonAllFail}})
 	}))
 	if len(got) != 1 || got[0].Until != 0 {
 		t.Fatalf("nobody is named, and the fence is set to %v; want it shut", got)
 	}
-	s.Attend(time.Second)
+	s.Advance(time.Second)
 	if v := s.VIP(); v.State != "unowned" || v.Owner != "" || v.Reason != "all-fail" || v.Held {
 		t.Fatalf("status %+v", v)
 	}
-	if got := coretest.Effects[Advertise](s.Did); len(got) == 0 || got[len(got)-1].VRRP.Priority != 0 {
+	if got := coretest.Effects[Advertise](s.Emitted); len(got) == 0 || got[len(got)-1].VRRP.Priority != 0 {
 		t.Fatalf("the last advert is %+v, want priority 0: nobody of the cluster has it", got)
 	}
-	if got := s.Said(); got.Group != "" {
+	if got := s.NextGroupState(); got.Group != "" {
 		t.Fatalf("it says %+v of a group that nobody owns", got)
 	}
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonRestore}})
-	s.Attend(time.Second)
+	s.Advance(time.Second)
 	if v := s.VIP(); v.State != "active" {
 		t.Fatalf("named again, it is %+v", v)
 	}
@@ -63,20 +63,20 @@ func TestNobodyIsNamed(t *testing.T) {
 
 // A move to a node that must not have the group must be refused, with the reason.
 func TestRefusedMoves(t *testing.T) {
-	for want, do := range map[string]func(c *coretest.Crowd){
-		"n2 is drained":           func(c *coretest.Crowd) { c.Drain(1) },
-		"not heard by a majority": func(c *coretest.Crowd) { c.Dead[c.Nodes[1].ID] = true },
-		"node \"n2\" was removed": func(c *coretest.Crowd) { c.Retire(c.Nodes[1]) },
-		"is a witness": func(c *coretest.Crowd) {
+	for want, do := range map[string]func(c *coretest.Cluster){
+		"n2 is drained":           func(c *coretest.Cluster) { c.Drain(1) },
+		"not heard by a majority": func(c *coretest.Cluster) { c.Dead[c.Nodes[1].ID] = true },
+		"node \"n2\" was removed": func(c *coretest.Cluster) { c.RemoveNode(c.Nodes[1]) },
+		"is a witness": func(c *coretest.Cluster) {
 			c.Nodes[1].Role = fsm.Witness
 			c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: c.Nodes[1]}})
 		},
-		"is on n2 already":             func(c *coretest.Crowd) { c.Assign(1) },
-		"has priority 0 for group web": func(c *coretest.Crowd) { c.Prioritize(map[string]uint8{"n2": 0}) },
-		"web: check-failed":            func(c *coretest.Crowd) { c.Says(1, election.UnfitCheck) },
-		"web: kernel-refused":          func(c *coretest.Crowd) { c.Says(1, election.UnfitKernel) },
+		"is on n2 already":             func(c *coretest.Cluster) { c.Assign(1) },
+		"has priority 0 for group web": func(c *coretest.Cluster) { c.SetPriorities(map[string]uint8{"n2": 0}) },
+		"web: check-failed":            func(c *coretest.Cluster) { c.ReportIneligible(1, election.UnfitCheck) },
+		"web: kernel-refused":          func(c *coretest.Cluster) { c.ReportIneligible(1, election.UnfitKernel) },
 	} {
-		c := coretest.NewCrowd(t, 3, 0)
+		c := coretest.NewCluster(t, 3, 0)
 		c.Run(time.Second)
 		do(c)
 		if want != "web: check-failed" && want != "web: kernel-refused" {
@@ -86,7 +86,7 @@ func TestRefusedMoves(t *testing.T) {
 			t.Errorf("move: %v, want that %q", err, want)
 		}
 	}
-	c := coretest.NewCrowd(t, 3, 0)
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
 	if _, err := c.Core.Move("api", "n2"); err == nil {
 		t.Error("a group that is not there is moved")
@@ -102,17 +102,17 @@ func TestRefusedMoves(t *testing.T) {
 func TestFailuresAreRemembered(t *testing.T) {
 	for name, reason := range map[string]fsm.Reason{"not open in time": fsm.ReasonNotOpen, "unfit before it was open": fsm.ReasonUnfit} {
 		t.Run(name, func(t *testing.T) {
-			c := coretest.NewCrowd(t, 3, 0)
+			c := coretest.NewCluster(t, 3, 0)
 			doc := c.State.Document
 			doc.Groups = slices.Clone(doc.Groups)
 			doc.Groups[0].Placement, doc.Groups[0].Preempt = fsm.PlacementPriority, fsm.Preempt{Yes: true}
 			doc.Groups[0].Priority = map[string]uint8{"n1": 150, "n2": 200, "n3": 100}
-			c.Replace(doc)
+			c.ReplaceConfig(doc)
 			c.Run(time.Second)
 			fail := func() (after time.Duration) { // waits until the node is named again, and makes it fail again
 				t.Helper()
 				from := c.Now
-				for len(c.Obey(20*time.Millisecond)) == 0 {
+				for len(c.RunAndCommit(20*time.Millisecond)) == 0 {
 					if c.Now.Sub(from) > time.Minute {
 						t.Fatal("n2 is not named any more")
 					}
@@ -122,9 +122,9 @@ func TestFailuresAreRemembered(t *testing.T) {
 				}
 				after = c.Now.Sub(from)
 				if reason == fsm.ReasonUnfit {
-					c.Says(1, election.UnfitKernel)
+					c.ReportIneligible(1, election.UnfitKernel)
 				}
-				for len(c.Obey(20*time.Millisecond)) == 0 && c.Now.Sub(from) < time.Minute {
+				for len(c.RunAndCommit(20*time.Millisecond)) == 0 && c.Now.Sub(from) < time.Minute {
 				}
 				if a := c.State.Assignments["web"]; a.Owner != c.Self.ID || a.Reason != reason {
 					t.Fatalf("from n2 the group goes by %+v", a)
@@ -143,13 +143,13 @@ func TestFailuresAreRemembered(t *testing.T) {
 			}
 			holdsFor := func(d time.Duration) { // names the node again, which then holds the group for so long and fails
 				for c.State.Assignments["web"].Owner != c.Nodes[1].ID {
-					c.Obey(20 * time.Millisecond)
+					c.RunAndCommit(20 * time.Millisecond)
 				}
-				c.Open = c.Nodes[1].ID
+				c.OpenOn = c.Nodes[1].ID
 				c.Run(d)
-				c.Open = fsm.InstanceID{}
+				c.OpenOn = fsm.InstanceID{}
 				for c.State.Assignments["web"].Owner == c.Nodes[1].ID {
-					c.Obey(20 * time.Millisecond)
+					c.RunAndCommit(20 * time.Millisecond)
 				}
 			}
 			if holdsFor(9 * coretest.Lease); failed() != 4 {

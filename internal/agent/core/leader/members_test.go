@@ -19,28 +19,28 @@ var spaced = election.Spacing(coretest.Document().MaxHold)
 
 // A removed node must lose its vote, with the same spacing as any change of the voters.
 func TestRemovedVoter(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
-	c.Retire(c.Nodes[2])
-	c.Want("too soon", c.Run(spaced-100*time.Millisecond))
-	c.Want("in time", c.Run(300*time.Millisecond), "remove n3")
-	c.Retire(c.Nodes[1])
-	c.Want("too soon again", c.Run(spaced-400*time.Millisecond))
-	c.Want("in time again", c.Run(800*time.Millisecond), "remove n2")
-	c.Want("and no more", c.Run(2*spaced))
+	c := coretest.NewCluster(t, 3, 0)
+	c.RemoveNode(c.Nodes[2])
+	c.WantRaftCalls("too soon", c.Run(spaced-100*time.Millisecond))
+	c.WantRaftCalls("in time", c.Run(300*time.Millisecond), "remove n3")
+	c.RemoveNode(c.Nodes[1])
+	c.WantRaftCalls("too soon again", c.Run(spaced-400*time.Millisecond))
+	c.WantRaftCalls("in time again", c.Run(800*time.Millisecond), "remove n2")
+	c.WantRaftCalls("and no more", c.Run(2*spaced))
 }
 
 // While a removed node still has a vote, it must be asked, and its answers must count, because the others may need
 // them.
-func TestRemovedVoterIsAsked(t *testing.T) {
-	c := coretest.NewCrowd(t, 2, 0)
+func TestRemovedVoterGetsRenewals(t *testing.T) {
+	c := coretest.NewCluster(t, 2, 0)
 	c.Run(time.Second)
-	c.Retire(c.Nodes[1])
+	c.RemoveNode(c.Nodes[1])
 	asked := func() bool {
-		return slices.ContainsFunc(coretest.Effects[Send](c.Since(func() { c.Run(coretest.Lease) })), func(e Send) bool {
+		return slices.ContainsFunc(coretest.Effects[Send](c.EffectsDuring(func() { c.Run(coretest.Lease) })), func(e Send) bool {
 			return slices.Contains(e.To, c.Nodes[1].Address)
 		})
 	}
-	if !asked() || !c.Core.Alive(c.Nodes[1].ID) {
+	if !asked() || !c.Core.IsAlive(c.Nodes[1].ID) {
 		t.Fatal("the removed voter is not asked, or not heard")
 	}
 	c.Run(2 * spaced)
@@ -52,50 +52,50 @@ func TestRemovedVoterIsAsked(t *testing.T) {
 
 // A living node must keep its vote until it owns nothing and the node that replaces it has a vote. A dead node must
 // not.
-func TestRemovalOfTheLivingWaits(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 1)
-	c.Behind[c.Nodes[3].ID] = true
-	c.Want("a newcomer", c.Run(time.Second), "log n4")
+func TestRemovalOfLiveVoterWaits(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 1)
+	c.Lagging[c.Nodes[3].ID] = true
+	c.WantRaftCalls("a newcomer", c.Run(time.Second), "log n4")
 	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Nodes[2].ID, Reason: fsm.ReasonFirst}})
-	c.Retire(c.Nodes[2])
-	c.Want("it owns a group", c.Run(2*spaced))
+	c.RemoveNode(c.Nodes[2])
+	c.WantRaftCalls("it owns a group", c.Run(2*spaced))
 	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Seen: c.State.Assignments["web"].Epoch, Reason: fsm.ReasonGone}})
-	c.Behind = map[fsm.InstanceID]bool{}
-	c.Alter = func(_ fsm.Node, r *election.Renewal) { r.Health.VoterReady = false }
-	c.Want("it still waits after its start", c.Run(spaced))
-	c.Alter = func(_ fsm.Node, r *election.Renewal) { r.Health.Stopping = true }
-	c.Want("it stops", c.Run(spaced))
-	c.Alter = nil
-	c.Want("all is well", c.Run(3*spaced), "vote n4", "remove n3")
+	c.Lagging = map[fsm.InstanceID]bool{}
+	c.EditRenewal = func(_ fsm.Node, r *election.Renewal) { r.Health.VoterReady = false }
+	c.WantRaftCalls("it still waits after its start", c.Run(spaced))
+	c.EditRenewal = func(_ fsm.Node, r *election.Renewal) { r.Health.Stopping = true }
+	c.WantRaftCalls("it stops", c.Run(spaced))
+	c.EditRenewal = nil
+	c.WantRaftCalls("all is well", c.Run(3*spaced), "vote n4", "remove n3")
 
-	c = coretest.NewCrowd(t, 3, 1)
-	c.Want("a newcomer", c.Run(time.Second), "log n4")
+	c = coretest.NewCluster(t, 3, 1)
+	c.WantRaftCalls("a newcomer", c.Run(time.Second), "log n4")
 	c.Dead[c.Nodes[2].ID] = true
-	c.Retire(c.Nodes[2])
-	c.Want("it is dead", c.Run(3*spaced), "remove n3", "vote n4")
+	c.RemoveNode(c.Nodes[2])
+	c.WantRaftCalls("it is dead", c.Run(3*spaced), "remove n3", "vote n4")
 }
 
 // A Vote must not be removed if the others would have no majority without it. The last vote must never be removed.
 func TestRemovalLeavesAMajority(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+	c := coretest.NewCluster(t, 3, 0)
 	c.Dead[c.Nodes[2].ID] = true
-	c.Retire(c.Nodes[1])
-	c.Want("one of the two that are left is dead", c.Run(3*spaced))
+	c.RemoveNode(c.Nodes[1])
+	c.WantRaftCalls("one of the two that are left is dead", c.Run(3*spaced))
 	delete(c.Dead, c.Nodes[2].ID)
-	c.Want("it is back", c.Run(spaced), "remove n2")
+	c.WantRaftCalls("it is back", c.Run(spaced), "remove n2")
 
-	c = coretest.NewCrowd(t, 1, 1)
-	c.Behind[c.Nodes[1].ID] = true
-	c.Retire(c.Nodes[0])
-	c.Want("the last voter", c.Run(3*spaced), "log n2")
+	c = coretest.NewCluster(t, 1, 1)
+	c.Lagging[c.Nodes[1].ID] = true
+	c.RemoveNode(c.Nodes[0])
+	c.WantRaftCalls("the last voter", c.Run(3*spaced), "log n2")
 }
 
 // A leader that was removed must hand over the leadership, and not remove its own vote. It must not stand for election
 // any more.
 func TestRemovedLeaderHandsOver(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
-	c.Retire(c.Self)
+	c.RemoveNode(c.Self)
 	got := c.Run(3 * spaced)
 	if len(got) < 3 || slices.ContainsFunc(got, func(s string) bool { return s != "hand over to n2" }) {
 		t.Fatalf("Raft is asked for %q, want the leadership to be handed to n2, again and again", got)
@@ -103,39 +103,39 @@ func TestRemovedLeaderHandsOver(t *testing.T) {
 	if s := c.Core.Status(c.Now); s.State != "removed" {
 		t.Fatalf("state %q, want removed", s.State)
 	}
-	c.Step(Leader{ID: c.Nodes[1].ID, Term: 2})
+	c.Step(LeaderChanged{ID: c.Nodes[1].ID, Term: 2})
 	c.Dead[c.Nodes[1].ID] = true
-	c.Want("the new leader is lost", c.Run(2*time.Second))
+	c.WantRaftCalls("the new leader is lost", c.Run(2*time.Second))
 }
 
 // Nodes beyond the greatest number of voters must get the log without a vote. When a voter is removed, one of them must
 // get a vote.
-func TestStandby(t *testing.T) {
-	c := coretest.NewCrowd(t, election.MaxVoters, 2)
-	c.Want("two more", c.Run(3*spaced), "log n8", "log n9")
+func TestNodesBeyondMaxVoters(t *testing.T) {
+	c := coretest.NewCluster(t, election.MaxVoters, 2)
+	c.WantRaftCalls("two more", c.Run(3*spaced), "log n8", "log n9")
 	c.Dead[c.Nodes[3].ID] = true
-	c.Behind[c.Nodes[7].ID] = true
-	c.Retire(c.Nodes[3])
-	c.Want("one is removed", c.Run(3*spaced), "remove n4", "vote n9")
-	c.Behind = map[fsm.InstanceID]bool{}
-	c.Retire(c.Nodes[7])
-	c.Want("so is one without a vote", c.Run(time.Second), "remove n8")
-	if v := c.Core.Log.Last.Voters; len(v) != election.MaxVoters {
+	c.Lagging[c.Nodes[7].ID] = true
+	c.RemoveNode(c.Nodes[3])
+	c.WantRaftCalls("one is removed", c.Run(3*spaced), "remove n4", "vote n9")
+	c.Lagging = map[fsm.InstanceID]bool{}
+	c.RemoveNode(c.Nodes[7])
+	c.WantRaftCalls("so is one without a vote", c.Run(time.Second), "remove n8")
+	if v := c.Core.VoterLog.Last.Voters; len(v) != election.MaxVoters {
 		t.Fatalf("%d voters, want %d", len(v), election.MaxVoters)
 	}
 }
 
 // A change that Raft refuses is tried again.
-func TestRemovalIsTriedOnceMore(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+func TestServerRemovalIsRetried(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(spaced)
-	c.Retire(c.Nodes[2])
-	if got := coretest.Effects[RemoveServer](c.Did); len(got) != 1 {
+	c.RemoveNode(c.Nodes[2])
+	if got := coretest.Effects[RemoveServer](c.Emitted); len(got) != 1 {
 		t.Fatalf("asked %d times", len(got))
 	}
-	c.Seen = len(c.Did)
-	c.Step(ServersChanged{By: RemoveServer{ID: c.Nodes[2].ID}, Err: coretest.ErrKernel})
-	c.Want("after a while", c.Run(proposalPatience+time.Second), "remove n3")
+	c.RunCursor = len(c.Emitted)
+	c.Step(ServersChanged{Request: RemoveServer{ID: c.Nodes[2].ID}, Err: coretest.ErrKernel})
+	c.WantRaftCalls("after a while", c.Run(proposalTimeout+time.Second), "remove n3")
 }
 
 // A new node at the address of a removed one must wait until that has left Raft's members, because Raft has only one
@@ -143,38 +143,38 @@ func TestRemovalIsTriedOnceMore(t *testing.T) {
 func TestFreshNodeAtTheSameAddress(t *testing.T) {
 	for name, dead := range map[string]bool{"of a dead one": true, "of one that still runs": false} {
 		t.Run(name, func(t *testing.T) {
-			c := coretest.NewCrowd(t, 3, 0)
+			c := coretest.NewCluster(t, 3, 0)
 			c.Run(2 * spaced)
 			c.Dead[c.Nodes[2].ID] = dead
-			c.Vote(c.Nodes...) // the set of voters has just changed
+			c.SetVoters(c.Nodes...) // the set of voters has just changed
 			c.Run(time.Second)
-			c.Retire(c.Nodes[2])
+			c.RemoveNode(c.Nodes[2])
 			fresh := c.Nodes[2]
 			fresh.ID = fsm.InstanceID{77}
 			c.Nodes = append(c.Nodes, fresh)
 			c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: fresh}})
-			c.Want("too soon", c.Run(spaced/2))
-			c.Want("in time", c.Run(3*spaced), "remove n3", "log n3", "vote n3")
+			c.WantRaftCalls("too soon", c.Run(spaced/2))
+			c.WantRaftCalls("in time", c.Run(3*spaced), "remove n3", "log n3", "vote n3")
 		})
 	}
 }
 
 // A later leader does not know which nodes were removed from Raft's members, so it must ask once more.
-func TestNextLeaderAsksAgain(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+func TestNextLeaderRepeatsRemoval(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(2 * spaced)
-	c.Retire(c.Nodes[2])
-	c.Want("removed", c.Run(time.Second), "remove n3")
+	c.RemoveNode(c.Nodes[2])
+	c.WantRaftCalls("removed", c.Run(time.Second), "remove n3")
 	for term := range uint64(2) {
-		c.Step(Leader{ID: c.Nodes[1].ID, Term: 2 + 2*term})
-		c.Step(Leader{ID: c.Self.ID, Self: true, Term: 3 + 2*term})
-		c.Want("by a new leader", c.Run(time.Second), "remove n3")
+		c.Step(LeaderChanged{ID: c.Nodes[1].ID, Term: 2 + 2*term})
+		c.Step(LeaderChanged{ID: c.Self.ID, Self: true, Term: 3 + 2*term})
+		c.WantRaftCalls("by a new leader", c.Run(time.Second), "remove n3")
 	}
 }
 
 // While the cluster has another address for a node than its file, the status must show a problem.
-func TestAddressOfAnother(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+func TestNodeAddressMismatch(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
 	moved := c.Self
 	moved.Address = netip.MustParseAddrPort("10.9.9.9:7950")
 	for _, n := range []fsm.Node{moved, c.Self} {
@@ -187,15 +187,15 @@ func TestAddressOfAnother(t *testing.T) {
 }
 
 // A node corrects its own name in the cluster's list. A witness of many clusters must not: it does not know what each calls it.
-func TestOwnName(t *testing.T) {
+func TestNodeCorrectsOwnName(t *testing.T) {
 	for _, named := range []bool{false, true} {
-		c := coretest.NewCrowd(t, 3, 0)
-		c.Core.Enrolled = named
+		c := coretest.NewCluster(t, 3, 0)
+		c.Core.SharedWitness = named
 		other := c.Self
 		other.Name = "witness-2"
 		c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: other}})
-		c.Run(proposalPatience + time.Second)
-		proposed := slices.ContainsFunc(coretest.Effects[Propose](c.Did), func(p Propose) bool { return p.Command.Enrol != nil })
+		c.Run(proposalTimeout + time.Second)
+		proposed := slices.ContainsFunc(coretest.Effects[Propose](c.Emitted), func(p Propose) bool { return p.Command.Enrol != nil })
 		if proposed == named {
 			t.Errorf("named by others: %v, and it proposed its own entry: %v", named, proposed)
 		}
@@ -203,9 +203,9 @@ func TestOwnName(t *testing.T) {
 }
 
 // A removed instance must not come back, and its name must be free for another one.
-func TestJoinOfTheRemoved(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
-	c.Retire(c.Nodes[2])
+func TestRemovedInstanceCannotJoin(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
+	c.RemoveNode(c.Nodes[2])
 	err := c.Core.Members.CheckJoin(c.Nodes[2])
 	if !errors.Is(err, fsm.ErrRetired) || !strings.Contains(err.Error(), "remove its data_dir") {
 		t.Fatalf("the removed instance: %v", err)
@@ -222,7 +222,7 @@ func TestJoinOfTheRemoved(t *testing.T) {
 }
 
 // A removed owner must go on serving until another one is named, and then its release must count.
-func TestRemovedOwnerServesOn(t *testing.T) {
+func TestRemovedOwnerKeepsServing(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossRelease)
 	p.Apply(fsm.Command{Retire: &fsm.Retire{Node: p.Self.ID}})
 	p.Run(2 * coretest.Lease)
@@ -230,19 +230,19 @@ func TestRemovedOwnerServesOn(t *testing.T) {
 	p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Other.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonGone}})
 	p.MustHold(false, false)
 
-	s := coretest.NewSolo(t, time.Hour)
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
-	s.Attend(time.Second)
+	s.Advance(time.Second)
 	ask := func() {
-		s.Tell(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen}}})
-		s.Serve(5 * time.Millisecond)
+		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen}}})
+		s.AdvanceWithoutInstall(5 * time.Millisecond)
 	}
 	ask()
 	s.Apply(fsm.Command{Retire: &fsm.Retire{Node: s.Other.ID}})
 	answers := func(f func()) (got []election.Verdict) {
-		for _, e := range coretest.Effects[Send](s.Since(f)) {
-			if a, is := coretest.Decoded(t, e).(election.Answer); is && slices.Contains(e.To, s.Other.Address) {
+		for _, e := range coretest.Effects[Send](s.EffectsDuring(f)) {
+			if a, is := coretest.DecodeFirst(t, e).(election.Answer); is && slices.Contains(e.To, s.Other.Address) {
 				got = append(got, a.Groups[0].Verdict)
 			}
 		}
@@ -255,30 +255,30 @@ func TestRemovedOwnerServesOn(t *testing.T) {
 	s.Step(Datagram{Message: election.Release{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID}, Boot: election.BootID{2},
 		Groups: []election.GroupRelease{{Group: "web", At: s.Now}}}})
 	s.Step(Datagram{Message: election.Release{Sender: election.Sender{Cluster: fsm.ClusterID{8}, From: s.Other.ID}}})
-	s.Attend(30 * time.Millisecond)
+	s.Advance(30 * time.Millisecond)
 	if v := s.VIP(); v.State != "active" {
 		t.Fatalf("30 ms after the removed owner's release the group is %s", v.State)
 	}
 }
 
-const proposalPatience = 2 * time.Second
+const proposalTimeout = 2 * time.Second
 
 // If the leader has not seen that a change of the voters is committed, it must not make the next one, however long ago
 // the last change was.
 func TestChangeWaitsForTheCommit(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
-	s.Step(Leader{ID: s.Self.ID, Self: true, Term: 1})
+	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Lead: &fsm.Lead{Node: s.Self.ID}})
-	s.Serve(election.Spacing(5 * time.Second))
+	s.AdvanceWithoutInstall(election.Spacing(5 * time.Second))
 	if !s.Core.Members.MayChangeVoters() {
 		t.Fatal("a change is not allowed after the whole spacing")
 	}
-	next := s.Core.Log
+	next := s.Core.VoterLog
 	next.Previous, next.LastCommitted = next.Last, false
 	next.Last.Index++
-	s.Step(Voters{Log: next})
-	s.Serve(time.Second)
+	s.Step(VotersChanged{Log: next})
+	s.AdvanceWithoutInstall(time.Second)
 	if s.Core.Members.MayChangeVoters() {
 		t.Fatal("a change is allowed on top of one that is not committed")
 	}
@@ -288,18 +288,18 @@ func TestChangeWaitsForTheCommit(t *testing.T) {
 // deny it because of what is not known yet.
 func TestCanServe(t *testing.T) {
 	for name, tt := range map[string]struct {
-		prepare func(*coretest.Crowd)
+		prepare func(*coretest.Cluster)
 		atOnce  bool
 		later   bool
 	}{
-		"all is well":    {func(*coretest.Crowd) {}, true, true},
-		"not known yet":  {func(c *coretest.Crowd) { c.Drain(0); c.Dead[c.Nodes[1].ID], c.Dead[c.Nodes[2].ID] = true, true }, true, true},
-		"all drained":    {func(c *coretest.Crowd) { c.Drain(0); c.Drain(1); c.Drain(2) }, false, false},
-		"the owner too":  {func(c *coretest.Crowd) { c.Assign(1); c.Drain(0); c.Drain(1); c.Drain(2) }, true, true},
-		"never to be":    {func(c *coretest.Crowd) { c.Prioritize(map[string]uint8{"n1": 0, "n2": 0, "n3": 0}) }, false, false},
-		"without a card": {func(c *coretest.Crowd) { c.Drain(0); c.Alter = withoutDevice }, true, false},
+		"all is well":    {func(*coretest.Cluster) {}, true, true},
+		"not known yet":  {func(c *coretest.Cluster) { c.Drain(0); c.Dead[c.Nodes[1].ID], c.Dead[c.Nodes[2].ID] = true, true }, true, true},
+		"all drained":    {func(c *coretest.Cluster) { c.Drain(0); c.Drain(1); c.Drain(2) }, false, false},
+		"the owner too":  {func(c *coretest.Cluster) { c.Assign(1); c.Drain(0); c.Drain(1); c.Drain(2) }, true, true},
+		"never to be":    {func(c *coretest.Cluster) { c.SetPriorities(map[string]uint8{"n1": 0, "n2": 0, "n3": 0}) }, false, false},
+		"without a card": {func(c *coretest.Cluster) { c.Drain(0); c.EditRenewal = withoutDevice }, true, false},
 	} {
-		c := coretest.NewCrowd(t, 3, 0)
+		c := coretest.NewCluster(t, 3, 0)
 		tt.prepare(c)
 		if got := c.Core.CanServe(); got != tt.atOnce {
 			t.Errorf("%s: at once %v", name, got)

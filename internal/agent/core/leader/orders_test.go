@@ -29,8 +29,8 @@ func refused(t *testing.T, what string, err error, words ...string) {
 	}
 }
 
-func TestDrainOrders(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+func TestDrainCommand(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
 	for _, yes := range []bool{true, false} {
 		cmd, err := c.Core.Drain("n2", yes, "root@n1")
@@ -40,13 +40,13 @@ func TestDrainOrders(t *testing.T) {
 	}
 	_, err := c.Core.Drain("n9", true, "")
 	refused(t, "an unknown node", err, `there is no node "n9"`, "quorate members")
-	c.Retire(c.Nodes[2])
+	c.RemoveNode(c.Nodes[2])
 	_, err = c.Core.Drain("n3", true, "")
 	refused(t, "a removed node", err, `"n3" was removed`)
 }
 
-func TestRemoveOrders(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+func TestRemoveCommand(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
 	owner := c.Nodes[1]
 	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: owner.ID, Reason: fsm.ReasonFirst}})
@@ -69,25 +69,25 @@ func TestRemoveOrders(t *testing.T) {
 
 	// The dead node still has its vote. If n2 were removed as well, there would be only one of two voters left that is
 	// heard.
-	c.Retire(c.Nodes[2])
+	c.RemoveNode(c.Nodes[2])
 	_, err = c.Core.Remove(core.Removal{Node: "n2"})
 	refused(t, "before the dead one's vote is gone", err, "not heard: n3")
-	c.Vote(c.Nodes[:2]...)
+	c.SetVoters(c.Nodes[:2]...)
 	_, err = c.Core.Remove(core.Removal{Node: "n2"})
 	refused(t, "an owner that is alive, of two", err, "owns web")
 	_, err = c.Core.Remove(core.Removal{Node: "n3"})
 	refused(t, "a removed one", err, `"n3" was removed`)
-	c.Retire(c.Nodes[1])
+	c.RemoveNode(c.Nodes[1])
 	_, err = c.Core.Remove(core.Removal{Node: "n1", Force: true})
 	refused(t, "the last voter, while another's vote is being taken", err, "last voter", "not even --force")
-	c.Vote(c.Nodes[:1]...)
+	c.SetVoters(c.Nodes[:1]...)
 	_, err = c.Core.Remove(core.Removal{Node: "n1", Force: true})
 	refused(t, "the last voter", err, "last voter", "not even --force")
 }
 
 // A removal that is not finished yet must count too, because each set of voters on the way needs its majority.
 func TestRemoveTwoOfFive(t *testing.T) {
-	c := coretest.NewCrowd(t, 5, 0)
+	c := coretest.NewCluster(t, 5, 0)
 	c.Dead[c.Nodes[3].ID], c.Dead[c.Nodes[4].ID] = true, true
 	c.Run(time.Second)
 	for _, name := range []string{"n4", "n5"} {
@@ -101,8 +101,8 @@ func TestRemoveTwoOfFive(t *testing.T) {
 	refused(t, "a third, while two dead ones still have a vote", err, "2 of the 4 voters that are left are heard, and 3 are needed")
 }
 
-func TestApplyOrders(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+func TestApplyCommand(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
 	doc := c.State.Document
 	doc.MaxHold = time.Second // the file's; the cluster's stays
 	doc.Revision = 7
@@ -130,7 +130,7 @@ func TestApplyOrders(t *testing.T) {
 
 // TestApplyParts: who changes a part needs to have seen only that, and older nodes must understand it.
 func TestApplyParts(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+	c := coretest.NewCluster(t, 3, 0)
 	part := func(name, address string) fsm.Document {
 		return fsm.Document{Part: name, Groups: []fsm.Group{{Name: name + "-a", Part: name, Addresses: []netip.Prefix{netip.MustParsePrefix(address)}}}}
 	}
@@ -157,8 +157,8 @@ func TestApplyParts(t *testing.T) {
 	refused(t, "an address of another part", err, "10.0.0.211")
 }
 
-func TestExplainOrders(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+func TestExplainCommand(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
 	e, err := c.Core.Explain("web")
 	if err != nil || e.Group != "web" || len(e.Candidates) != 3 {
@@ -169,8 +169,8 @@ func TestExplainOrders(t *testing.T) {
 }
 
 // Before there is a cluster, every order must be refused with that reason.
-func TestOrdersWithoutACluster(t *testing.T) {
-	unformed := coretest.NewSolo(t, 0).Core
+func TestCommandsWithoutCluster(t *testing.T) {
+	unformed := coretest.NewSingleNode(t, 0).Core
 	for what, order := range map[string]func(*node.Clustered) error{
 		"drain":   func(c *node.Clustered) error { _, err := c.Drain("n1", true, ""); return err },
 		"remove":  func(c *node.Clustered) error { _, err := c.Remove(core.Removal{Node: "n1", Force: true}); return err },
@@ -185,9 +185,9 @@ func TestOrdersWithoutACluster(t *testing.T) {
 
 // If a node is not heard and may still hold an address, a document that promises a single owner for that address must
 // be refused.
-func TestApplyAndHeldOn(t *testing.T) {
+func TestApplyWithUnconfirmedHolder(t *testing.T) {
 	for _, level := range []uint8{1, 4} {
-		c := coretest.NewCrowd(t, 3, 0)
+		c := coretest.NewCluster(t, 3, 0)
 		free := c.Core.State.Document
 		hold := free
 		hold.Groups = slices.Clone(free.Groups)
@@ -206,7 +206,7 @@ func TestApplyAndHeldOn(t *testing.T) {
 		if _, err := c.Core.Apply(hold, 0, ""); err != nil {
 			t.Errorf("level %d, the setting stays: %v", level, err)
 		}
-		c.Retire(c.Nodes[2])
+		c.RemoveNode(c.Nodes[2])
 		if _, err := c.Core.Apply(free, 0, ""); err != nil {
 			t.Errorf("level %d, the node was removed: %v", level, err)
 		}
@@ -215,10 +215,10 @@ func TestApplyAndHeldOn(t *testing.T) {
 
 // Nobody waits for a node that was removed. So a node that is not heard, and may hold an address on, is removed only when
 // somebody says that its host is off.
-func TestRemoveWhoMayHoldOn(t *testing.T) {
+func TestRemoveUnconfirmedHolder(t *testing.T) {
 	for _, level := range []uint8{1, 4} {
 		for _, moved := range []bool{false, true} {
-			c := coretest.NewCrowd(t, 3, 0)
+			c := coretest.NewCluster(t, 3, 0)
 			doc := c.Core.State.Document
 			doc.Groups = slices.Clone(doc.Groups)
 			doc.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
@@ -257,12 +257,12 @@ func TestRemoveWhoMayHoldOn(t *testing.T) {
 }
 
 // A node that died a moment ago still counts as heard. An order that is given then must wait until that is clear.
-func TestOrdersWait(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+func TestCommandsWaitForOverdueRenewal(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
 	sure := func() (after time.Duration) {
 		given := c.Now
-		for !c.Core.Sure(given, nil) && c.Now.Sub(given) < time.Minute {
+		for !c.Core.CanDecide(given, nil) && c.Now.Sub(given) < time.Minute {
 			c.Run(time.Millisecond)
 		}
 		return c.Now.Sub(given)
@@ -273,7 +273,7 @@ func TestOrdersWait(t *testing.T) {
 	c.Dead[c.Nodes[2].ID] = true
 	c.Run(coretest.Lease / 2)
 	took := sure()
-	if !c.Core.Hearing.Silent(c.Now, c.Nodes[2].ID) || took > coretest.Lease {
+	if !c.Core.Detector.Silent(c.Now, c.Nodes[2].ID) || took > coretest.Lease {
 		t.Errorf("an order is judged after %v, want it when the dead node counts as lost", took)
 	}
 	if took := sure(); took > 0 {
@@ -284,14 +284,14 @@ func TestOrdersWait(t *testing.T) {
 // A node that has just started says for a moment that it has no device for a group. A move to it waits until it has looked, or until it is clear
 // that it lacks one.
 func TestMoveWaitsForStart(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 1)
+	c := coretest.NewCluster(t, 3, 1)
 	c.Run(time.Second)
 	group, found := c.Core.State.Document.Groups[0].Name, false
 	to := c.Nodes[1]
 	if c.Core.State.Assignments[group].Owner == to.ID {
 		to = c.Nodes[2]
 	}
-	c.Alter = func(n fsm.Node, r *election.Renewal) {
+	c.EditRenewal = func(n fsm.Node, r *election.Renewal) {
 		if n.ID == to.ID && !found {
 			r.Groups = []election.GroupState{{Group: group, Unfit: election.UnfitNoDevice}}
 		}
@@ -301,17 +301,17 @@ func TestMoveWaitsForStart(t *testing.T) {
 		given := c.Now
 		for {
 			_, err := c.Core.Move(group, to.Name)
-			if c.Core.Sure(given, err) {
+			if c.Core.CanDecide(given, err) {
 				return c.Now.Sub(given), err
 			}
 			c.Run(time.Millisecond)
 			found = c.Now.Sub(given) > looks
 		}
 	}
-	if after, err := moved(time.Minute); err == nil || after != core.Settling {
+	if after, err := moved(time.Minute); err == nil || after != core.StartupGrace {
 		t.Errorf("a node without a device is refused after %v: %v", after, err)
 	}
-	if after, err := moved(300 * time.Millisecond); err != nil || after > 300*time.Millisecond+2*coretest.Renew {
+	if after, err := moved(300 * time.Millisecond); err != nil || after > 300*time.Millisecond+2*coretest.RenewInterval {
 		t.Errorf("a node that finds its device: %v after %v", err, after)
 	}
 }

@@ -10,15 +10,15 @@ import (
 )
 
 // Every node must know for how long each node has been fit without a break, for the groups where that counts.
-func TestFitFor(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestEligibleDuration(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
 	doc.Groups[0].Placement, doc.Groups[0].Preempt = fsm.PlacementPriority, fsm.Preempt{Yes: true, Delay: time.Minute}
 	s.Form(doc)
 	tell := func(d time.Duration, r election.Renewal) {
 		for end := s.Now.Add(d); s.Now.Before(end); {
-			s.Tell(r)
-			s.Attend(20 * time.Millisecond)
+			s.ReceiveRenewal(r)
+			s.Advance(20 * time.Millisecond)
 		}
 	}
 	fitFor := func() time.Duration { return s.Core.View().Nodes[s.Other.ID].FitFor["web"] }
@@ -28,8 +28,8 @@ func TestFitFor(t *testing.T) {
 	}
 	tell(time.Second, election.Renewal{})
 	before := fitFor()
-	s.Tell(election.Renewal{Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitCheck}}})
-	s.Tell(election.Renewal{}) // between two ticks
+	s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitCheck}}})
+	s.ReceiveRenewal(election.Renewal{}) // between two ticks
 	if d := fitFor(); before < time.Second || d > 10*time.Millisecond {
 		t.Fatalf("fit for %v, and after a failure that was short for %v", before, d)
 	}

@@ -14,57 +14,57 @@ import (
 // As long as a node speaks about an earlier document, its checks and weights cannot be compared with those of others.
 // Otherwise a group would go to the node that speaks about the better document. Moves that are necessary must be made
 // all the same, and after three leases the leader must not wait for anybody.
-func TestUnsureOfTheDocument(t *testing.T) {
-	setup := func() *coretest.Crowd {
-		c := coretest.NewCrowd(t, 3, 0)
+func TestPlacementWaitsForConfigSync(t *testing.T) {
+	setup := func() *coretest.Cluster {
+		c := coretest.NewCluster(t, 3, 0)
 		c.Assign(0)
-		doc := coretest.CheckedDocument()
+		doc := coretest.DocumentWithChecks()
 		doc.Groups[0].TrackInterfaces, doc.Groups[0].Checks = nil, []string{"plus"}
 		doc.Groups[0].Placement, doc.Groups[0].Preempt = fsm.PlacementPriority, fsm.Preempt{Yes: true}
 		doc.Groups[0].Priority = map[string]uint8{"n1": 100, "n2": 90, "n3": 90}
-		c.Replace(doc)
+		c.ReplaceConfig(doc)
 		for _, n := range c.Nodes[1:] {
-			c.Adjust[n.ID] = 30
+			c.PriorityAdjust[n.ID] = 30
 		}
-		c.Check("plus", true)
+		c.SetCheckResult("plus", true)
 		c.Run(2 * time.Second)
 		if c.VIP().State != "active" {
 			t.Fatalf("%+v", c.VIP())
 		}
 		return c
 	}
-	assigned := func(c *coretest.Crowd, first func(c *coretest.Crowd)) []fsm.Assign {
+	assigned := func(c *coretest.Cluster, first func(c *coretest.Cluster)) []fsm.Assign {
 		var out []fsm.Assign
-		for _, e := range coretest.Effects[Propose](c.Since(func() { first(c); c.Run(2 * coretest.Lease) })) {
+		for _, e := range coretest.Effects[Propose](c.EffectsDuring(func() { first(c); c.Run(2 * coretest.Lease) })) {
 			out = append(out, *e.Command.Assign)
 		}
 		return out
 	}
-	without := func(c *coretest.Crowd) {
+	without := func(c *coretest.Cluster) {
 		for _, n := range c.Nodes[1:] {
-			c.Old[n.ID] = c.State.Index // they say what they said before
+			c.AppliedIndex[n.ID] = c.State.Index // they say what they said before
 		}
 		doc := c.State.Document
 		doc.Groups = slices.Clone(doc.Groups)
 		doc.Groups[0].Checks = nil
 		doc.Groups = append(doc.Groups, fsm.Group{Name: "new", Addresses: []netip.Prefix{coretest.OtherAddr}, Interface: "eth0",
 			Placement: fsm.PlacementLeader, Announce: fsm.Announce{Repeat: 5}})
-		c.Replace(doc)
+		c.ReplaceConfig(doc)
 	}
 
 	c := setup()
 	if got := assigned(c, without); len(got) > 0 {
 		t.Fatalf("by words of an earlier document it assigns %+v", got)
 	}
-	if got := assigned(c, func(c *coretest.Crowd) { clear(c.Adjust); clear(c.Old) }); len(got) != 1 || got[0].Group != "new" {
+	if got := assigned(c, func(c *coretest.Cluster) { clear(c.PriorityAdjust); clear(c.AppliedIndex) }); len(got) != 1 || got[0].Group != "new" {
 		t.Fatalf("when all speak of this one it assigns %+v, want the new group and nothing else", got)
 	}
 
 	c = setup()
-	if got := assigned(c, func(c *coretest.Crowd) { without(c); c.Step(Link{Name: "eth0"}) }); len(got) > 0 {
+	if got := assigned(c, func(c *coretest.Cluster) { without(c); c.Step(LinkChanged{Name: "eth0"}) }); len(got) > 0 {
 		t.Fatalf("to a node that does not know the document it gives %+v", got)
 	}
-	if got := assigned(c, func(c *coretest.Crowd) { delete(c.Old, c.Nodes[2].ID) }); len(got) == 0 || got[0].Group != "web" ||
+	if got := assigned(c, func(c *coretest.Cluster) { delete(c.AppliedIndex, c.Nodes[2].ID) }); len(got) == 0 || got[0].Group != "web" ||
 		got[0].Owner != c.Nodes[2].ID || got[0].Reason != fsm.ReasonUnfit {
 		t.Fatalf("with one that does, and an owner that cannot hold its group, it assigns %+v", got)
 	}
@@ -72,27 +72,27 @@ func TestUnsureOfTheDocument(t *testing.T) {
 	c = setup()
 	without(c)
 	c.Run(3 * coretest.Lease)
-	if got := assigned(c, func(c *coretest.Crowd) { c.Step(Link{Name: "eth0"}) }); len(got) > 0 {
+	if got := assigned(c, func(c *coretest.Cluster) { c.Step(LinkChanged{Name: "eth0"}) }); len(got) > 0 {
 		t.Fatalf("to nodes that never spoke of the document it gives %+v", got)
 	}
 
 	c = setup()
-	next := func(c *coretest.Crowd) { // n2 speaks of a document that the leader is still to apply
-		c.Old[c.Nodes[1].ID] = c.State.Index + 1
+	next := func(c *coretest.Cluster) { // n2 speaks of a document that the leader is still to apply
+		c.AppliedIndex[c.Nodes[1].ID] = c.State.Index + 1
 		c.Run(coretest.Lease)
-		c.Check("plus", false)
+		c.SetCheckResult("plus", false)
 	}
 	if got := assigned(c, next); len(got) > 0 {
 		t.Fatalf("by the word of a node that is ahead it assigns %+v", got)
 	}
-	if got := assigned(c, func(c *coretest.Crowd) { clear(c.Old) }); len(got) != 1 || got[0].Owner != c.Nodes[1].ID {
+	if got := assigned(c, func(c *coretest.Cluster) { clear(c.AppliedIndex) }); len(got) != 1 || got[0].Owner != c.Nodes[1].ID {
 		t.Fatalf("when both speak of one document it assigns %+v, want n2", got)
 	}
 
 	c = setup()
 	next(c)
 	c.Run(2 * coretest.Lease)
-	if got := assigned(c, func(*coretest.Crowd) {}); len(got) != 1 {
+	if got := assigned(c, func(*coretest.Cluster) {}); len(got) != 1 {
 		t.Fatalf("where a node stays ahead it assigns %+v, want what it would by itself", got)
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // After fsm.Place had no moves, it must not be called again until the state or the view changes.
-func TestPlaceLooksAgain(t *testing.T) {
+func TestNoopPlacementIsCached(t *testing.T) {
 	a, b := fsm.InstanceID{1}, fsm.InstanceID{2}
 	state := func(drained bool) *fsm.State {
 		return &fsm.State{
@@ -22,7 +22,7 @@ func TestPlaceLooksAgain(t *testing.T) {
 	view := func(alive bool) fsm.View {
 		return fsm.View{Leader: b, Nodes: map[fsm.InstanceID]fsm.NodeView{a: {Alive: alive}, b: {Alive: true}}}
 	}
-	d := New(core.NewScene(core.Config{}))
+	d := New(core.NewNodeState(core.Config{}))
 	for _, step := range []struct {
 		what  string
 		state *fsm.State

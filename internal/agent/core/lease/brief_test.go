@@ -11,20 +11,20 @@ import (
 )
 
 // A yes to all groups of an earlier list must not count for the groups that the node asks for now.
-func TestYesToAnEarlierList(t *testing.T) {
+func TestConfirmationOfOldListIsIgnored(t *testing.T) {
 	p := coretest.NewPair(t, 0)
 	p.Apply(fsm.Command{Raise: &fsm.Raise{Level: 1}})
-	before := p.Renewal(coretest.Renew)
-	p.Silent = true
+	before := p.NextRenewal(coretest.RenewInterval)
+	p.NoReplies = true
 	for _, n := range []fsm.Node{p.Other, p.Self} {
 		p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: n.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 		p.Run(coretest.Lease)
 	}
-	now := p.Renewal(coretest.Renew)
+	now := p.NextRenewal(coretest.RenewInterval)
 	yes := func(list election.Digest) {
 		p.Step(Datagram{Message: election.Answer{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: p.Other.ID}, Echo: now.Stamp,
-			Lease: now.Lease, Log: p.Core.Log, Known: election.Known{List: list, All: true}}})
-		p.Attend(20 * time.Millisecond)
+			Lease: now.Lease, Log: p.Core.VoterLog, Known: election.Known{List: list, All: true}}})
+		p.Advance(20 * time.Millisecond)
 	}
 	yes(before.List)
 	p.MustHold(false, false)

@@ -15,26 +15,26 @@ import (
 const (
 	// FarewellTime is how long a stopping node repeats its last releases itself, and FarewellEvery how often, because a
 	// single datagram is often lost.
-	FarewellTime  = 150 * time.Millisecond
-	FarewellEvery = 50 * time.Millisecond
+	FinalReleaseDuration = 150 * time.Millisecond
+	FinalReleaseInterval = 50 * time.Millisecond
 )
 
 // A farewell is what a stopping node has released, and until when this node repeats it.
-type farewell struct {
+type finalRelease struct {
 	boot   election.BootID
 	groups []election.GroupRelease
 	until  election.Instant
 }
 
 // HeardFarewell remembers the release of a node that is stopping.
-func (k *Keeper) HeardFarewell(r election.Release) {
-	if !k.Peer(r.From).Health.Stopping {
+func (m *Manager) RecordFinalRelease(r election.Release) {
+	if !m.Peer(r.From).Health.Stopping {
 		return
 	}
-	f := k.farewells[r.From]
+	f := m.finalReleases[r.From]
 	if f == nil || f.boot != r.Boot {
-		f = &farewell{boot: r.Boot}
-		k.farewells[r.From] = f
+		f = &finalRelease{boot: r.Boot}
+		m.finalReleases[r.From] = f
 	}
 	for _, g := range r.Groups {
 		i := slices.IndexFunc(f.groups, func(known election.GroupRelease) bool { return known.Group == g.Group })
@@ -46,23 +46,23 @@ func (k *Keeper) HeardFarewell(r election.Release) {
 		default:
 			continue // a copy, perhaps from another node; if it counted, copies would go round for ever
 		}
-		f.until = k.Now.Add(k.Lease)
+		f.until = m.Now.Add(m.Lease)
 	}
 }
 
 // passOn repeats the releases of nodes that are stopping. This comes before this node asks for anything itself, so that
 // a voter which missed a release does not delay the next owner.
-func (k *Keeper) passOn() {
-	for _, n := range k.Nodes() {
-		f := k.farewells[n.ID]
-		if f == nil || k.Now >= f.until {
+func (m *Manager) repeatFinalReleases() {
+	for _, n := range m.Nodes() {
+		f := m.finalReleases[n.ID]
+		if f == nil || m.Now >= f.until {
 			continue
 		}
-		if p := k.Peer(n.ID); !p.Health.Stopping || p.Stamp.Boot != f.boot { // the node is back, and speaks for itself
-			delete(k.farewells, n.ID)
+		if p := m.Peer(n.ID); !p.Health.Stopping || p.Stamp.Boot != f.boot { // the node is back, and speaks for itself
+			delete(m.finalReleases, n.ID)
 			continue
 		}
-		r := election.Release{Sender: election.Sender{Cluster: k.State.Cluster, From: n.ID}, Boot: f.boot, Groups: f.groups}
-		k.Do(core.Send{To: k.Others(), Datagrams: election.AppendRelease(nil, r)})
+		r := election.Release{Sender: election.Sender{Cluster: m.State.Cluster, From: n.ID}, Boot: f.boot, Groups: f.groups}
+		m.Emit(core.Send{To: m.PeerAddrs(), Datagrams: election.AppendRelease(nil, r)})
 	}
 }

@@ -9,26 +9,26 @@ import (
 // were not heard before count as a sign of life.
 
 // A life is one node during one boot of its host. The stamps of its renewals only grow.
-type life struct {
+type incarnation struct {
 	node fsm.InstanceID
 	boot election.BootID
 }
 
 // NewRenewal reports whether a renewal has a later stamp than all others that were heard from that boot of the node.
-func (k *Keeper) NewRenewal(r election.Renewal) bool {
-	of := life{r.From, r.Stamp.Boot}
-	if last, known := k.renewed[of]; known && r.Stamp.At <= last {
+func (m *Manager) AcceptRenewal(r election.Renewal) bool {
+	key := incarnation{r.From, r.Stamp.Boot}
+	if last, known := m.peerStamps[key]; known && r.Stamp.At <= last {
 		return false
 	}
-	k.renewed[of] = r.Stamp.At
+	m.peerStamps[key] = r.Stamp.At
 	return true
 }
 
 // Words returns how many things this node keeps that others have said.
-func (k *Keeper) Words() int {
-	n := k.Voter.Words() + len(k.renewed)
-	for _, p := range k.Peers {
-		n += 10 + p.Words() // what is kept of each node besides
+func (m *Manager) PeerStateLen() int {
+	n := m.Voter.Words() + len(m.peerStamps)
+	for _, p := range m.Peers {
+		n += 10 + p.Len() // what is kept of each node besides
 	}
 	return n
 }

@@ -12,8 +12,8 @@ import (
 
 // A datagram that somebody has recorded and sends again must not count as a sign of life. If it is from before a
 // reboot, the voter must not think that there are two machines.
-func TestRecordedDatagrams(t *testing.T) {
-	s := coretest.NewSolo(t, 0)
+func TestReplayedDatagramsAreIgnored(t *testing.T) {
+	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
 	epoch := s.Core.State.Assignments["web"].Epoch
@@ -24,24 +24,24 @@ func TestRecordedDatagrams(t *testing.T) {
 	}
 	before, after := asks(2, time.Hour), asks(3, time.Second)
 	for _, r := range []election.Renewal{before, after} {
-		s.Now = s.Now.Add(coretest.Renew)
+		s.Now = s.Now.Add(coretest.RenewInterval)
 		s.Step(Datagram{Message: r})
 	}
 	s.Now = s.Now.Add(cloneTime) // two boots in turn have been heard
 	s.Step(Datagram{Message: asks(3, 20*time.Second)})
 	last := s.Now
 	for s.Now.Sub(last) < 2*coretest.Lease {
-		s.Now = s.Now.Add(coretest.Renew)
+		s.Now = s.Now.Add(coretest.RenewInterval)
 		s.Step(Datagram{Message: before})
 		s.Step(Datagram{Message: after})
 		s.Step(Datagram{Message: asks(3, 20*time.Second)})
 	}
-	if !s.Core.Hearing.Silent(s.Now, s.Other.ID) {
+	if !s.Core.Detector.Silent(s.Now, s.Other.ID) {
 		t.Error("a dead node lives by what it said long ago")
 	}
-	did := s.Since(func() { s.Step(Datagram{Message: asks(3, 30*time.Second)}) })
+	did := s.EffectsDuring(func() { s.Step(Datagram{Message: asks(3, 30*time.Second)}) })
 	for _, e := range coretest.Effects[Send](did) {
-		if a, ok := coretest.Decoded(t, e).(election.Answer); ok {
+		if a, ok := coretest.DecodeFirst(t, e).(election.Answer); ok {
 			for _, g := range a.Groups {
 				if g.Verdict == election.Cloned {
 					t.Error("the node counts as two machines")
@@ -57,19 +57,19 @@ func TestRecordedDatagrams(t *testing.T) {
 const cloneTime = 11 * time.Second
 
 // A node without a vote must have the others' hold on its disk already. When it gets a vote, they need it at once.
-func TestHoldIsWrittenBeforeTheVote(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
-	s.Step(Voters{Log: election.VoterLog{Last: election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{s.Other.ID}}, LastCommitted: true}})
+func TestLeaseBoundIsWrittenBeforePromotion(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
+	s.Step(VotersChanged{Log: election.VoterLog{Last: election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{s.Other.ID}}, LastCommitted: true}})
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
-	did := s.Since(func() {
-		s.Tell(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen}}})
+	did := s.EffectsDuring(func() {
+		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen}}})
 	})
-	if w := coretest.Effects[WriteHold](did); len(w) != 1 || w[0].Hold < coretest.Lease {
+	if w := coretest.Effects[WriteLeaseBound](did); len(w) != 1 || w[0].Bound < coretest.Lease {
 		t.Errorf("written: %+v, want a lease and its grace", w)
 	}
 	for _, e := range coretest.Effects[Send](did) {
-		if a, ok := coretest.Decoded(t, e).(election.Answer); ok {
+		if a, ok := coretest.DecodeFirst(t, e).(election.Answer); ok {
 			t.Errorf("a node without a vote answers %+v", a)
 		}
 	}

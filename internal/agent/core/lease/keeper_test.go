@@ -14,39 +14,39 @@ import (
 // the zero instant and became too long for the decoder.
 func TestUptimeOfYears(t *testing.T) {
 	const year = 365 * 24 * time.Hour
-	s := coretest.NewSolo(t, 2*year)
+	s := coretest.NewSingleNode(t, 2*year)
 	s.Form(coretest.Document())
-	s.Step(Resolved{Group: "web", Gen: 1, Err: coretest.ErrKernel}) // so that the renewal has to report it
-	if since := s.Renewal(coretest.Renew).Groups[0].Since; since > time.Minute {
+	s.Step(LinksResolved{Group: "web", Gen: 1, Err: coretest.ErrKernel}) // so that the renewal has to report it
+	if since := s.NextRenewal(coretest.RenewInterval).Groups[0].Since; since > time.Minute {
 		t.Fatalf("the group has been idle for %v in a process of some milliseconds", since)
 	}
 	s.Step(Datagram{Message: election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
 		Stamp: election.Stamp{Boot: election.BootID{2}, At: 1}}})
-	if hears := s.Renewal(coretest.Renew).Hears; len(hears) != 1 {
+	if hears := s.NextRenewal(coretest.RenewInterval).Hears; len(hears) != 1 {
 		t.Fatalf("hears %v, want the other node", hears)
 	}
-	if hears := s.Renewal(2 * time.Hour).Hears; len(hears) != 1 || hears[0].Node != s.Self.ID {
+	if hears := s.NextRenewal(2 * time.Hour).Hears; len(hears) != 1 || hears[0].Node != s.Self.ID {
 		t.Fatalf("hears %v, which was silent for two hours", hears)
 	}
-	s.Renewal(2 * year) // what matters is that it can be decoded
+	s.NextRenewal(2 * year) // what matters is that it can be decoded
 }
 
 // Two machines run with copies of one data directory. Until the voter hears the first of them again, and so finds out
 // what it is, the note of that one must block the other.
 func TestCopiedDataDirIsBlocked(t *testing.T) {
-	s := coretest.NewSolo(t, 0)
+	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
 	epoch := s.State.Index
 	ask := func(boot byte, at election.Instant) election.GroupAnswer {
-		s.Did = nil
+		s.Emitted = nil
 		s.Step(Datagram{Message: election.Renewal{
 			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
 			Stamp:  election.Stamp{Boot: election.BootID{boot}, At: at}, Lease: coretest.Lease, Grace: election.GraceBPF,
 			Groups: []election.GroupState{{Group: "web", Epoch: epoch, Phase: election.PhaseWaiting}},
 		}})
-		for _, e := range coretest.Effects[Send](s.Did) {
-			if a, ok := coretest.Decoded(t, e).(election.Answer); ok && len(a.Groups) == 1 {
+		for _, e := range coretest.Effects[Send](s.Emitted) {
+			if a, ok := coretest.DecodeFirst(t, e).(election.Answer); ok && len(a.Groups) == 1 {
 				return a.Groups[0]
 			}
 		}
@@ -54,7 +54,7 @@ func TestCopiedDataDirIsBlocked(t *testing.T) {
 		return election.GroupAnswer{}
 	}
 	ask(2, 1)
-	s.Serve(10 * time.Millisecond) // the longest hold is on disk by then
+	s.AdvanceWithoutInstall(10 * time.Millisecond) // the longest hold is on disk by then
 	if a := ask(2, 2); a.Verdict != election.Confirmed || a.Blocked != 0 {
 		t.Fatalf("answer to the first: %+v, want an unblocked yes", a)
 	}

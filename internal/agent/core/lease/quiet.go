@@ -8,73 +8,73 @@ import (
 )
 
 // QuietEvery is how often a witness of many clusters is spoken to while nobody needs it.
-const QuietEvery = 600 * time.Millisecond
+const WitnessIdleInterval = 600 * time.Millisecond
 
 // mirrorAfter is how soon after its last renewal such a witness speaks again when it is spoken to.
-const mirrorAfter = 40 * time.Millisecond
+const witnessEchoInterval = 40 * time.Millisecond
 
 // A quiet says how little of a far witness this node needs.
-type quiet struct {
-	told election.Instant                    // when a witness was last spoken to
-	all  map[fsm.InstanceID]election.Instant // the stamp of the last question to which a voter said yes for all groups
+type witnessState struct {
+	lastSent     election.Instant                    // when a witness was last spoken to
+	confirmedAll map[fsm.InstanceID]election.Instant // the stamp of the last question to which a voter said yes for all groups
 }
 
 // wantsQuiet reports whether a node is a witness that others are to speak to seldom. It says so by a lease that is longer
 // than the pause.
-func (k *Keeper) wantsQuiet(n fsm.Node) bool {
-	return n.Role == fsm.Witness && k.Hearing.LeaseOf(n.ID) >= 3*QuietEvery && k.Renew < QuietEvery
+func (m *Manager) isSharedWitness(n fsm.Node) bool {
+	return n.Role == fsm.Witness && m.Detector.LeaseOf(n.ID) >= 3*WitnessIdleInterval && m.RenewInterval < WitnessIdleInterval
 }
 
 // Reported tells failure detection if a renewal came from a witness that has to be polled. Call it
 // after Hearing.Reported.
-func (k *Keeper) Reported(from fsm.InstanceID) {
-	if k.wantsQuiet(k.State.Nodes[from]) {
-		k.Hearing.ReportedByWitness(from)
+func (m *Manager) MarkIfSharedWitness(from fsm.InstanceID) {
+	if m.isSharedWitness(m.State.Nodes[from]) {
+		m.Detector.ReportedByWitness(from)
 	}
 }
 
 // needsNone reports whether this node can do without a far witness for now. All members must have been heard a moment ago,
 // and a majority of every voter set must have just confirmed everything without it. Not to ask somebody is never a risk:
 // it is as if the question was lost.
-func (k *Keeper) needsNone(asks bool) bool {
-	if k.Since(k.quiet.told) >= QuietEvery || k.Leader.ID.IsZero() || k.Stopping {
+func (m *Manager) canSkipWitness(wantsLease bool) bool {
+	if m.Since(m.witness.lastSent) >= WitnessIdleInterval || m.Leader.ID.IsZero() || m.Stopping {
 		return false
 	}
-	if k.AnyOther(func(n fsm.Node) bool { return n.Role != fsm.Witness && !k.inContact(n.ID) }) {
+	if m.AnyOtherNode(func(n fsm.Node) bool { return n.Role != fsm.Witness && !m.isInContact(n.ID) }) {
 		return false
 	}
-	return !asks || k.backed(k.Log.Last) && (k.Log.Previous.IsZero() || k.backed(k.Log.Previous))
+	return !wantsLease || m.isConfirmedWithoutWitness(m.VoterLog.Last) && (m.VoterLog.Previous.IsZero() || m.isConfirmedWithoutWitness(m.VoterLog.Previous))
 }
 
 // inContact reports whether another node is ready to vote, and renewals pass in both directions. A
 // node that has stopped receiving still sends, and only the witness can help to replace it.
-func (k *Keeper) inContact(id fsm.InstanceID) bool {
-	peer, recently := k.Peer(id), k.Hearing.PollAfter()
-	return peer.Health.VoterReady && k.Hearing.HeardWithin(k.Now, id, recently) && peer.HeardUs < max(recently, k.Hearing.LeaseOf(id)/2)
+func (m *Manager) isInContact(id fsm.InstanceID) bool {
+	peer, recently := m.Peer(id), m.Detector.PollAfter()
+	return peer.Health.VoterReady && m.Detector.HeardWithin(m.Now, id, recently) && peer.SinceLastFromUs < max(recently, m.Detector.LeaseOf(id)/2)
 }
 
 // backed reports whether a majority of the set has just confirmed all that this node asks for, without a witness.
-func (k *Keeper) backed(set election.VoterSet) bool {
+func (m *Manager) isConfirmedWithoutWitness(set election.VoterSet) bool {
 	return set.Most(func(id fsm.InstanceID) bool {
-		at, said := k.quiet.all[id]
-		return said && k.State.Nodes[id].Role != fsm.Witness && k.Since(at) <= k.Renew*3/2
+		at, ok := m.witness.confirmedAll[id]
+		return ok && m.State.Nodes[id].Role != fsm.Witness && m.Since(at) <= m.RenewInterval*3/2
 	})
 }
 
 // saidYes notes whether a voter has confirmed all that this node asks for.
-func (k *Keeper) saidYes(id fsm.InstanceID, to election.Instant, all bool) {
+func (m *Manager) recordConfirmation(id fsm.InstanceID, stamp election.Instant, all bool) {
 	if !all {
-		delete(k.quiet.all, id)
+		delete(m.witness.confirmedAll, id)
 		return
 	}
-	k.quiet.all[id] = to
+	m.witness.confirmedAll[id] = stamp
 }
 
 // Mirror has a witness of many clusters speak when it is spoken to. What it says of who is alive is then as new as the
 // members need it. If the sender is back after half a lease, the last word of the witness may have been that it is lost. When
 // the members do not hear each other, both speak to the witness at the same time, and each needs to hear of the other.
-func (k *Keeper) Mirror(back bool) {
-	if k.Self.Role == fsm.Witness && k.Renew >= QuietEvery && (back || k.Since(k.lastStamp) > mirrorAfter) {
-		k.AskSoon()
+func (m *Manager) EchoRenewal(senderReturned bool) {
+	if m.Self.Role == fsm.Witness && m.RenewInterval >= WitnessIdleInterval && (senderReturned || m.Since(m.lastStamp) > witnessEchoInterval) {
+		m.RenewSoon()
 	}
 }

@@ -14,26 +14,26 @@ import (
 
 // Two members that do not hear each other any more speak to their far witness in the same moment, after a pause. What it says then must
 // name both. Otherwise the one that leads takes the other one for lost, and takes its groups.
-func TestWitnessNamesBoth(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestWitnessReportsBothMembers(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Self.Role = fsm.Witness
 	third := fsm.Node{ID: fsm.InstanceID{3}, Name: "n3", Role: fsm.Member, Address: s.Other.Address}
-	s.Core = node.New(Config{Self: s.Self, Boot: election.BootID{1}, Started: s.Now, Lease: 3 * lease.QuietEvery, Renew: lease.QuietEvery, Grace: election.GraceBPF})
+	s.Core = node.New(Config{Self: s.Self, Boot: election.BootID{1}, StartedAt: s.Now, Lease: 3 * lease.WitnessIdleInterval, RenewInterval: lease.WitnessIdleInterval, Grace: election.GraceBPF})
 	s.Apply(fsm.Command{Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "x", Nodes: []fsm.Node{s.Self, s.Other, third}, Document: coretest.Document()}})
 	s.Now = s.Now.Add(time.Minute)
 	var did []Effect
 	for range 2 {
-		s.Now = s.Now.Add(lease.QuietEvery - 10*time.Millisecond)
-		did = s.Since(func() {
+		s.Now = s.Now.Add(lease.WitnessIdleInterval - 10*time.Millisecond)
+		did = s.EffectsDuring(func() {
 			for _, n := range []fsm.Node{s.Other, third} {
 				s.Step(Datagram{Message: election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Parts: 1, Lease: coretest.Lease,
 					Stamp: election.Stamp{Boot: election.BootID(n.ID), At: s.Now}}})
 			}
-			s.Step(Woke{})
+			s.Step(TimerFired{})
 		})
 	}
 	said := coretest.Effects[Send](did)
-	last, _ := coretest.Decoded(t, said[len(said)-1]).(election.Renewal)
+	last, _ := coretest.DecodeFirst(t, said[len(said)-1]).(election.Renewal)
 	for _, h := range last.Hears {
 		if h.Ago > 10*time.Millisecond {
 			t.Errorf("the witness says that it heard %v %v ago; it was spoken to a moment ago", h.Node, h.Ago)

@@ -12,86 +12,88 @@ import (
 
 // An Alone decides for a node with election: vrrp. It is used in the same way as a Clustered, but gets no events of a
 // cluster. It belongs to one goroutine.
-type Alone struct {
-	*core.Scene
+type Standalone struct {
+	*core.NodeState
 	groups   *groups.Groups
-	begun    bool
+	started  bool
 	nextTick election.Instant
 }
 
 // aloneTick is how often the groups are checked without any event.
-const aloneTick = time.Second
+const standaloneTickInterval = time.Second
 
 // aloneID is the owner of all groups, because there is only one node.
-var aloneID = fsm.InstanceID{1}
+var standaloneID = fsm.InstanceID{1}
 
 // NewAlone returns the core of a process that starts at cfg.Started.
-func NewAlone(cfg core.AloneConfig) *Alone {
-	s := core.NewScene(core.Config{
-		Self:    fsm.Node{ID: aloneID, Name: cfg.Node, Role: fsm.Member},
-		Started: cfg.Started, Lease: aloneTick, Renew: aloneTick, Unfenced: true,
+func NewStandalone(cfg core.StandaloneConfig) *Standalone {
+	s := core.NewNodeState(core.Config{
+		Self:      fsm.Node{ID: standaloneID, Name: cfg.Node, Role: fsm.Member},
+		StartedAt: cfg.StartedAt, Lease: standaloneTickInterval, RenewInterval: standaloneTickInterval, Unfenced: true,
 	})
 	doc := cfg.Document
 	doc.Revision = max(doc.Revision, 1)
 	owned := map[string]fsm.Assignment{}
 	for _, g := range doc.Groups {
-		owned[g.Name] = fsm.Assignment{Owner: aloneID}
+		owned[g.Name] = fsm.Assignment{Owner: standaloneID}
 	}
-	s.Applied(&fsm.State{Document: doc, Assignments: owned})
-	return &Alone{Scene: s, groups: groups.New(s, nobody{}, nobody{}, lanreach.New(s, nobody{})), nextTick: cfg.Started}
+	s.SetState(&fsm.State{Document: doc, Assignments: owned})
+	return &Standalone{NodeState: s, groups: groups.New(s, nopCluster{}, nopCluster{}, lanreach.New(s, nopCluster{})), nextTick: cfg.StartedAt}
 }
 
 // nobody stands in for the voters and the leader, which a node without a cluster has not got.
-type nobody struct{}
+type nopCluster struct{}
 
-func (nobody) Release([]election.GroupRelease) {}
-func (nobody) Void()                           {}
-func (nobody) Decide()                         {}
-func (nobody) Opened(string, uint64)           {}
+func (nopCluster) Release([]election.GroupRelease) {}
+func (nopCluster) InvalidateRequests()             {}
+func (nopCluster) Decide()                         {}
+func (nopCluster) OnGroupOpened(string, uint64)    {}
 
 // Step takes one event at the given time, and returns the effects in the order in which they must be carried out.
-func (a *Alone) Step(now election.Instant, ev core.Event) []core.Effect {
-	a.Next(now)
-	if !a.begun {
-		a.begun = true
-		a.groups.DocumentChanged()
-		a.groups.Owned()
+func (s *Standalone) Step(now election.Instant, ev core.Event) []core.Effect {
+	s.BeginStep(now)
+	if !s.started {
+		s.started = true
+		s.groups.OnConfigChanged()
+		s.groups.OnAssignmentsApplied()
 	}
-	if _, stop := ev.(core.Stop); stop && !a.Stopping {
-		a.LetGo()
-		a.groups.TouchAll()
+	if _, stop := ev.(core.Stop); stop && !s.Stopping {
+		s.StartReleasingAll()
+		s.groups.MarkAllGroupsDirty()
 	} else {
-		a.groups.Handle(ev)
+		s.groups.Handle(ev)
 	}
-	if a.Now >= a.nextTick {
-		a.groups.Tick(a.nextTick)
-		a.nextTick = a.Now.Add(aloneTick)
-		a.groups.Look()
+	if s.Now >= s.nextTick {
+		s.groups.Tick(s.nextTick)
+		s.nextTick = s.Now.Add(standaloneTickInterval)
+		s.groups.ReconcileHost()
 	}
-	a.groups.Turn()
-	a.groups.TurnTouched()
-	if a.Stopping && a.groups.Idle() {
-		a.Do(core.Done{})
+	s.groups.AdvanceDue()
+	s.groups.AdvanceDirty()
+	if s.Stopping && s.groups.AllGroupsIdle() {
+		s.Emit(core.Done{})
 	}
-	a.groups.Transitions()
-	a.groups.Wake() // as Clustered.Step does
-	return a.Out
+	s.groups.EmitTransitions()
+	s.groups.NextGroupWakeup() // as Clustered.Step does
+	return s.Effects
 }
 
 // Wake returns when Step has to be called next if no event comes before.
-func (a *Alone) Wake() election.Instant { return core.First(a.nextTick, a.groups.Wake()) }
+func (s *Standalone) NextWakeup() election.Instant {
+	return core.Earliest(s.nextTick, s.groups.NextGroupWakeup())
+}
 
 // Abandon lets go of everything at once: see [Clustered.Abandon].
-func (a *Alone) Abandon(now election.Instant) []core.Effect {
-	a.Next(now)
-	a.LetGo()
-	a.groups.Abandon(true)
-	return a.Out
+func (s *Standalone) Abandon(now election.Instant) []core.Effect {
+	s.BeginStep(now)
+	s.StartReleasingAll()
+	s.groups.CloseAllNow(true)
+	return s.Effects
 }
 
 // Status describes the node at the given time.
-func (a *Alone) Status(now election.Instant) core.Status {
-	s := a.groups.Status(now)
-	s.Election, s.Fence, s.Ready = core.ElectionVRRP, "none", a.groups.Past.Swept
-	return s
+func (s *Standalone) Status(now election.Instant) core.Status {
+	status := s.groups.Status(now)
+	status.Election, status.Fence, status.Ready = core.ElectionVRRP, "none", s.groups.PreviousRun.Done
+	return status
 }

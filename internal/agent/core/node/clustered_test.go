@@ -11,23 +11,23 @@ import (
 
 // A node that holds nothing must send its renewal when it hears the one of its leader, and not by a timer of its own.
 // It must answer only nodes that ask for something.
-func TestRenewsInStep(t *testing.T) {
-	s := coretest.NewSolo(t, 0)
+func TestRenewalAlignsWithLeader(t *testing.T) {
+	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())
-	s.Clean()
-	s.Step(Leader{ID: s.Other.ID, Term: 1})
-	s.Serve(2 * coretest.Lease) // by now it has sent what it sends at its start
+	s.FinishCleanup()
+	s.Step(LeaderChanged{ID: s.Other.ID, Term: 1})
+	s.AdvanceWithoutInstall(2 * coretest.Lease) // by now it has sent what it sends at its start
 	for i := range 10 {
-		s.Did = nil
-		s.Serve(coretest.Renew - 2*time.Millisecond) // a step takes a millisecond
-		early := len(coretest.Effects[Send](s.Did))
-		s.Did = nil
-		s.Tell(election.Renewal{})
-		if said := coretest.Effects[Send](s.Did); i > 1 && (early != 0 || len(said) != 1) {
+		s.Emitted = nil
+		s.AdvanceWithoutInstall(coretest.RenewInterval - 2*time.Millisecond) // a step takes a millisecond
+		early := len(coretest.Effects[Send](s.Emitted))
+		s.Emitted = nil
+		s.ReceiveRenewal(election.Renewal{})
+		if said := coretest.Effects[Send](s.Emitted); i > 1 && (early != 0 || len(said) != 1) {
 			t.Errorf("renewal %d: sent %d datagrams before the leader's and %d at it, want its own renewal at it", i, early, len(said))
 		}
 	}
-	if s.Renewal(2*coretest.Renew).From != s.Self.ID {
+	if s.NextRenewal(2*coretest.RenewInterval).From != s.Self.ID {
 		t.Error("without the leader's renewals it does not renew")
 	}
 }

@@ -12,10 +12,10 @@ import (
 
 // A long renewal may count only when all its parts have come. With half of the parts, a group whose part is missing
 // would seem to be well.
-func TestHalfARenewal(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+func TestPartialRenewalIsIgnored(t *testing.T) {
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
-	s.Attend(time.Second)
+	s.Advance(time.Second)
 	part := func(at election.Instant, part uint8, group string) {
 		s.Step(Datagram{Message: election.Renewal{
 			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID}, Stamp: election.Stamp{Boot: election.BootID{2}, At: at},
@@ -52,22 +52,22 @@ func TestWronglyNumberedParts(t *testing.T) {
 		var p Peer
 		part := r
 		part.Groups = r.Groups[:n]
-		p.Begin(part)
-		said, known := p.Spell(part)
-		if whole, _ := p.End(said, known); !whole || p.Keeps(r) != (n == 2) {
-			t.Errorf("after %d of 2 groups, whole: %v, the list is kept: %v", n, whole, p.Keeps(r))
+		p.BeginRenewal(part)
+		said, known := p.Expand(part)
+		if whole, _ := p.EndPart(said, known); !whole || p.HasList(r) != (n == 2) {
+			t.Errorf("after %d of 2 groups, whole: %v, the list is kept: %v", n, whole, p.HasList(r))
 		}
 	}
 }
 
 // If an owner is stopping, the group must be moved at once and not only at the next tick, because the owner waits for
 // that.
-func TestStoppingIsNews(t *testing.T) {
+func TestStoppingOwnerIsReplacedAtOnce(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossRelease)
 	p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Other.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
-	p.Run(2 * coretest.Renew)
-	p.Step(Woke{}) // its own tick is over
-	did := p.Since(func() { p.Tell(election.Renewal{Health: election.Health{VoterReady: true, Stopping: true}}) })
+	p.Run(2 * coretest.RenewInterval)
+	p.Step(TimerFired{}) // its own tick is over
+	did := p.EffectsDuring(func() { p.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true, Stopping: true}}) })
 	moved := coretest.Effects[Propose](did)
 	if len(moved) != 1 || moved[0].Command.Assign == nil || moved[0].Command.Assign.Owner != p.Self.ID || moved[0].Command.Assign.Reason != fsm.ReasonShutdown {
 		t.Fatalf("proposed %+v, want web to be moved at once", moved)

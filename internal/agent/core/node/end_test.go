@@ -9,26 +9,26 @@ import (
 )
 
 // stopPatience is how long a stopping node waits for the others.
-const stopPatience = 2 * time.Second
+const reassignTimeout = 2 * time.Second
 
 // A stopping node must wait until its group has another owner, if any node would take it. That depends on the
 // document's placement and on what the others say about themselves.
-func TestStopWaitsForWhoWouldTakeIt(t *testing.T) {
+func TestStopWaitsForTakeoverCandidate(t *testing.T) {
 	for name, tt := range map[string]struct {
-		do    func(c *coretest.Crowd)
+		do    func(c *coretest.Cluster)
 		waits bool
 	}{
-		"another is well":  {func(*coretest.Crowd) {}, true},
-		"both are drained": {func(c *coretest.Crowd) { c.Drain(1); c.Drain(2) }, false},
-		"neither is to have it": {func(c *coretest.Crowd) {
+		"another is well":  {func(*coretest.Cluster) {}, true},
+		"both are drained": {func(c *coretest.Cluster) { c.Drain(1); c.Drain(2) }, false},
+		"neither is to have it": {func(c *coretest.Cluster) {
 			doc := c.State.Document
 			doc.Groups[0].Priority = map[string]uint8{"n2": 0, "n3": 0}
-			c.Replace(doc)
+			c.ReplaceConfig(doc)
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := coretest.NewCrowd(t, 3, 0)
-			c.Step(Leader{ID: c.Nodes[1].ID, Term: 2}) // this leader does nothing here
+			c := coretest.NewCluster(t, 3, 0)
+			c.Step(LeaderChanged{ID: c.Nodes[1].ID, Term: 2}) // this leader does nothing here
 			c.Assign(0)
 			tt.do(c)
 			c.Run(time.Second)
@@ -36,11 +36,11 @@ func TestStopWaitsForWhoWouldTakeIt(t *testing.T) {
 				t.Fatalf("the group is %s", v.State)
 			}
 			c.Step(Stop{})
-			c.Run(stopPatience / 2)
+			c.Run(reassignTimeout / 2)
 			if waits := c.VIP().State == "active"; waits != tt.waits {
 				t.Fatalf("a second after it is asked to stop it waits: %v, want %v", waits, tt.waits)
 			}
-			c.Run(stopPatience)
+			c.Run(reassignTimeout)
 			if c.VIP().State == "active" {
 				t.Fatal("it waits for ever")
 			}

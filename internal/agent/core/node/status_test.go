@@ -10,7 +10,7 @@ import (
 
 // Status tells what people need to know of a node and the document.
 func TestStatusOfNodes(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+	c := coretest.NewCluster(t, 3, 0)
 	c.Drain(1)
 	s := c.Core.Status(c.Now)
 	if s.Revision != c.State.Document.Revision || s.Members[0].Drained || !s.Members[1].Drained {
@@ -20,14 +20,14 @@ func TestStatusOfNodes(t *testing.T) {
 
 // A group without an owner is new for some seconds, and then nobody serves it.
 func TestNewGroup(t *testing.T) {
-	s := coretest.NewSolo(t, time.Hour)
+	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
-	s.Attend(2 * time.Second)
+	s.Advance(2 * time.Second)
 	if v := s.VIP(); !v.New {
 		t.Errorf("after two seconds without an owner it is not new: %+v", v)
 	}
-	s.Attend(2 * time.Second)
-	if found := diagnose.Findings(s.Core.Status(s.Now)); s.VIP().New || diagnose.Worst(found) != diagnose.Outage {
+	s.Advance(2 * time.Second)
+	if found := diagnose.Findings(s.Core.Status(s.Now)); s.VIP().New || diagnose.WorstGrade(found) != diagnose.Outage {
 		t.Errorf("after four seconds without an owner: %v", found)
 	}
 }

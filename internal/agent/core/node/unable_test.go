@@ -15,29 +15,29 @@ import (
 
 // A voter that others hear may hear nobody itself, or may have no room on its disk. It says both in its renewals, and the others must not count on
 // it, nor have a group moved there. A voter that has just started says the same, and that is no news.
-func TestUnable(t *testing.T) {
+func TestUnableVoterIsReported(t *testing.T) {
 	for name, say := range map[string]func(n fsm.Node, r *election.Renewal){
 		"deaf":            func(n fsm.Node, r *election.Renewal) { r.Hears = []election.Hearsay{{Node: n.ID}} },
 		"without a disk":  func(_ fsm.Node, r *election.Renewal) { r.Health.VoterReady = false },
 		"as it should be": func(fsm.Node, *election.Renewal) {},
 	} {
-		c := coretest.NewCrowd(t, 3, 0)
+		c := coretest.NewCluster(t, 3, 0)
 		c.Run(time.Second)
 		sick := c.Nodes[2]
-		c.Alter = func(n fsm.Node, r *election.Renewal) {
+		c.EditRenewal = func(n fsm.Node, r *election.Renewal) {
 			if n.ID == sick.ID {
 				say(n, r)
 			}
 		}
-		c.Run(coretest.Renew)
-		if why := c.Core.Unable(c.Now, sick.ID); why != "" && name == "without a disk" {
+		c.Run(coretest.RenewInterval)
+		if why := c.Core.UnableReason(c.Now, sick.ID); why != "" && name == "without a disk" {
 			t.Errorf("%s, at once: %q", name, why)
 		}
 		c.Run(4 * coretest.Lease)
 		_, err := c.Core.Move("web", sick.Name)
 		for _, m := range c.Core.Status(c.Now).Members {
-			if bad := m.Name == sick.Name && name != "as it should be"; bad != (m.Unable != "") || bad == m.Ready {
-				t.Errorf("%s: %s is ready: %v, unable: %q", name, m.Name, m.Ready, m.Unable)
+			if bad := m.Name == sick.Name && name != "as it should be"; bad != (m.UnableReason != "") || bad == m.Ready {
+				t.Errorf("%s: %s is ready: %v, unable: %q", name, m.Name, m.Ready, m.UnableReason)
 			}
 		}
 		if (err != nil) != (name != "as it should be") {
@@ -49,38 +49,38 @@ func TestUnable(t *testing.T) {
 // A node that could not write is started again when there is room. Its voter waits a while, as after each start, and that says nothing
 // about the disk.
 func TestAbleAfterRestart(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
 	sick := c.Nodes[2]
 	applied := uint64(1) << 20
-	c.Alter = func(n fsm.Node, r *election.Renewal) {
+	c.EditRenewal = func(n fsm.Node, r *election.Renewal) {
 		if n.ID == sick.ID {
 			r.Health.VoterReady, r.Applied = false, applied
 		}
 	}
 	c.Run(4 * coretest.Lease)
-	if c.Core.Unable(c.Now, sick.ID) == "" {
+	if c.Core.UnableReason(c.Now, sick.ID) == "" {
 		t.Fatal("a node that writes nothing seems to be well")
 	}
 	applied = 0
-	c.Run(coretest.Renew)
-	if why := c.Core.Unable(c.Now, sick.ID); why != "" {
+	c.Run(coretest.RenewInterval)
+	if why := c.Core.UnableReason(c.Now, sick.ID); why != "" {
 		t.Errorf("just after its restart: %s", why)
 	}
 }
 
-func TestOwnDisk(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+func TestOwnDiskFailure(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
-	c.Step(DiskFailed{Err: errors.New("no space left")})
-	if m := c.Core.Status(c.Now).Members[0]; m.Ready || !strings.Contains(m.Unable, "no space left") {
-		t.Errorf("this node is ready: %v, unable: %q", m.Ready, m.Unable)
+	c.Step(DiskHealthChanged{Err: errors.New("no space left")})
+	if m := c.Core.Status(c.Now).Members[0]; m.Ready || !strings.Contains(m.UnableReason, "no space left") {
+		t.Errorf("this node is ready: %v, unable: %q", m.Ready, m.UnableReason)
 	}
 }
 
 // The others do not hear this node, because what it sends goes elsewhere. Its own status must not say that all is well.
-func TestUnheard(t *testing.T) {
-	c := coretest.NewCrowd(t, 3, 0)
+func TestStatusReportsLostOutboundTraffic(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
 	said := func() bool {
 		return slices.ContainsFunc(c.Core.Status(c.Now).Problems, func(p string) bool {
@@ -90,7 +90,7 @@ func TestUnheard(t *testing.T) {
 	if said() {
 		t.Error("a node that is heard says that it is not")
 	}
-	c.Alter = func(_ fsm.Node, r *election.Renewal) {
+	c.EditRenewal = func(_ fsm.Node, r *election.Renewal) {
 		r.Hears = slices.DeleteFunc(r.Hears, func(h election.Hearsay) bool { return h.Node == c.Nodes[0].ID })
 	}
 	c.Run(4 * coretest.Lease)

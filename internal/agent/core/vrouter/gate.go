@@ -13,14 +13,14 @@ import (
 
 // newGate returns the gate of a virtual router that replaces the one in before. If a router outside outranked that one, the new
 // gate listens before it allows anything.
-func (v View) newGate(s, before *VRouter) (*vrrpcompat.Gate, error) {
-	cfg := vrrpcompat.GateConfig{Virtual: s.Virtual.Virtual, Priority: vrrpcompat.Priority(v.Def.VRRP.Priority), Outranked: vrrpcompat.PolicyYield}
+func (v View) newGate(s, prev *VRouter) (*vrrpcompat.Gate, error) {
+	cfg := vrrpcompat.GateConfig{Virtual: s.VirtualRouter.Virtual, Priority: vrrpcompat.Priority(v.Def.VRRP.Priority), Outranked: vrrpcompat.PolicyYield}
 	if v.Def.VRRP.Outranked == fsm.OutrankedHold {
 		cfg.Outranked = vrrpcompat.PolicyHold
 	}
-	if before != nil {
-		if _, outranked := before.Gate.Outranked(); outranked {
-			cfg.Listen = ListenFor(v.Def.VRRP.Interval)
+	if prev != nil {
+		if _, outranked := prev.Gate.Outranked(); outranked {
+			cfg.Listen = ListenDuration(v.Def.VRRP.Interval)
 		}
 	}
 	return vrrpcompat.NewGate(v.Now, cfg)
@@ -28,32 +28,32 @@ func (v View) newGate(s, before *VRouter) (*vrrpcompat.Gate, error) {
 
 // gateSaid tells people what a gate found. Forbid has what follows from it for the group, and the next renewal tells the other
 // nodes.
-func (v View) gateSaid(s *VRouter, e vrrpcompat.Effect) {
+func (v View) logGateEffect(s *VRouter, e vrrpcompat.Effect) {
 	switch e := e.(type) {
 	case vrrpcompat.Yield:
 		if e.To.From.IsValid() {
-			v.Say(core.Warn, "a router outside the cluster has the better claim: the group yields to it",
+			v.Log(core.Warn, "a router outside the cluster has the better claim: the group yields to it",
 				"link", s.Link, "router", e.To.From, "priority", uint8(e.To.Priority))
 		}
 	case vrrpcompat.Resume:
-		v.Say(core.Info, "no router outside the cluster has the better claim any more", "link", s.Link)
+		v.Log(core.Info, "no router outside the cluster has the better claim any more", "link", s.Link)
 	case vrrpcompat.Alarm:
-		v.Say(core.Error, "a router outside the cluster has the better claim, and the group is held all the same (outranked: hold): "+
+		v.Log(core.Error, "a router outside the cluster has the better claim, and the group is held all the same (outranked: hold): "+
 			"two hosts answer", "link", s.Link, "router", e.Of.From, "priority", uint8(e.Of.Priority))
 	case vrrpcompat.AlarmOver:
-		v.Say(core.Info, "the router outside the cluster that had the better claim is gone", "link", s.Link)
+		v.Log(core.Info, "the router outside the cluster that had the better claim is gone", "link", s.Link)
 	default:
 		return
 	}
-	v.Touch()
-	v.AskSoon()
+	v.MarkDirty()
+	v.RenewSoon()
 }
 
 // Tell passes an event to all gates, such as whether this node sends the group's adverts.
-func (v View) Tell(ev vrrpcompat.Event) {
-	for _, s := range v.All {
+func (v View) NotifyGates(ev vrrpcompat.Event) {
+	for _, s := range v.Routers {
 		if s.Gate != nil {
-			v.play(s, ev)
+			v.deliver(s, ev)
 		}
 	}
 }
@@ -65,23 +65,23 @@ func (v View) Tell(ev vrrpcompat.Event) {
 
 // unheard reports whether another router cannot hear this one, although this one hears it. Then the other router stays Active,
 // and has the better claim whatever its priority is.
-func (v View) unheard(s *VRouter, from netip.Addr) bool {
+func (v View) cannotSendTo(s *VRouter, from netip.Addr) bool {
 	to := s.Peers[0] // the group
 	if to.IsValid() {
 		to = from.WithZone("")
 	}
-	return v.Ports.muted(v.Now, s, to)
+	return v.Ports.lacksSource(v.Now, s, to)
 }
 
 // MuteProblem tells people for which virtual routers no advert can be sent to anybody. It is empty if there are none, or if that
 // does not matter.
-func (v View) MuteProblem() string {
+func (v View) NoSourceProblem() string {
 	if v.Unfenced || v.Def.VRRP.ID == 0 { // a Router that can send nothing is in Initialize
 		return ""
 	}
 	var where []string
-	for _, s := range v.All {
-		if !slices.ContainsFunc(s.Peers, func(peer netip.Addr) bool { return !v.Ports.muted(v.Now, s, peer) }) {
+	for _, s := range v.Routers {
+		if !slices.ContainsFunc(s.Peers, func(peer netip.Addr) bool { return !v.Ports.lacksSource(v.Now, s, peer) }) {
 			where = append(where, fmt.Sprintf("%s on %s", s.Family, s.Link))
 		}
 	}
@@ -93,19 +93,19 @@ func (v View) MuteProblem() string {
 }
 
 // TellMute tells people once when a group's adverts cannot be sent, and once when they can be sent again.
-func (v View) TellMute() {
-	problem := v.MuteProblem()
-	if problem == v.muteSaid {
+func (v View) LogNoSourceChange() {
+	problem := v.NoSourceProblem()
+	if problem == v.loggedNoSource {
 		return
 	}
 	if problem != "" {
-		v.Say(core.Warn, problem, "advice", "give the device an address of its own")
+		v.Log(core.Warn, problem, "advice", "give the device an address of its own")
 	} else {
-		v.Say(core.Info, "VRRP adverts can be sent again")
+		v.Log(core.Info, "VRRP adverts can be sent again")
 	}
-	v.muteSaid = problem
-	v.Touch()
-	v.AskSoon()
+	v.loggedNoSource = problem
+	v.MarkDirty()
+	v.RenewSoon()
 }
 
 // HandsOn reports whether another node should have the group because this one cannot send adverts. The others are told so like a
@@ -114,15 +114,15 @@ func (v View) TellMute() {
 // An owner says so only as long as another node could take the group. If all nodes said so, a group with when_all_fail: release
 // would be released, although there may be no router outside that needs the adverts. For the same reason any node may get a group
 // that has no owner.
-func (v View) HandsOn() bool {
-	if v.MuteProblem() == "" {
+func (v View) ShouldHandOff() bool {
+	if v.NoSourceProblem() == "" {
 		return false
 	}
-	switch owner := v.OwnerOf(v.Def.Name); {
+	switch owner := v.GroupOwner(v.Def.Name); {
 	case owner.IsZero():
 		return false
 	case owner != v.Self.ID:
 		return true
 	}
-	return v.AnyOther(func(n fsm.Node) bool { return v.CouldServe(*v.Def, n) })
+	return v.AnyOtherNode(func(n fsm.Node) bool { return v.CanTakeOver(*v.Def, n) })
 }

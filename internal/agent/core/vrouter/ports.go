@@ -16,15 +16,15 @@ type Ports struct {
 	down map[string]bool   // by device: it cannot carry anything; absent if nothing is known
 	mac  map[string]string // by device; absent if it has no hardware address
 
-	from    map[route]netip.Addr       // absent if no advert can be sent
-	mute    map[route]election.Instant // since when it is known that none can be sent
-	anyMute bool                       // what AnyMute found last
+	sources       map[advertPath]netip.Addr       // absent if no advert can be sent
+	noSourceSince map[advertPath]election.Instant // since when it is known that none can be sent
+	hadNoSource   bool                            // what AnyMute found last
 	// insiders are where the adverts of the cluster's other nodes come from. Those are no claims of strangers.
-	insiders []netip.Addr
+	clusterSources []netip.Addr
 }
 
 // A route names where adverts go: from a device, in a family, to a unicast peer. The zero address stands for the multicast group.
-type route struct {
+type advertPath struct {
 	link   string
 	family vrrpcompat.Family
 	peer   netip.Addr
@@ -32,74 +32,74 @@ type route struct {
 
 // NewPorts returns the devices of a host about which nothing is known yet.
 func NewPorts() *Ports {
-	return &Ports{down: map[string]bool{}, mac: map[string]string{}, from: map[route]netip.Addr{}, mute: map[route]election.Instant{}}
+	return &Ports{down: map[string]bool{}, mac: map[string]string{}, sources: map[advertPath]netip.Addr{}, noSourceSince: map[advertPath]election.Instant{}}
 }
 
 // Down reports whether a device cannot carry anything, as far as that is known.
-func (p *Ports) Down(link string) (down, known bool) {
+func (p *Ports) IsDown(link string) (down, known bool) {
 	down, known = p.down[link]
 	return down, known
 }
 
 // Take takes news of a device. It returns its former hardware address if it has another one now.
-func (p *Ports) Take(ev core.Link) (was string) {
+func (p *Ports) UpdateLink(ev core.LinkChanged) (oldMAC string) {
 	p.down[ev.Name] = !ev.OK
 	if ev.OK && ev.MAC != "" {
-		was = p.mac[ev.Name]
-		if was == ev.MAC {
-			was = ""
+		oldMAC = p.mac[ev.Name]
+		if oldMAC == ev.MAC {
+			oldMAC = ""
 		}
 		p.mac[ev.Name] = ev.MAC
 	}
-	return was
+	return oldMAC
 }
 
 // Forget is for a device that is gone.
-func (p *Ports) Forget(link string) {
+func (p *Ports) DeleteLink(link string) {
 	delete(p.down, link)
 	delete(p.mac, link)
 }
 
 // SourceChanged notes from which address adverts are sent now. Without an address none can be sent.
-func (p *Ports) SourceChanged(now election.Instant, ev core.SourceChanged) {
-	at := route{ev.Link, ev.Family, ev.Peer}
+func (p *Ports) UpdateSource(now election.Instant, ev core.SourceChanged) {
+	path := advertPath{ev.Link, ev.Family, ev.Peer}
 	if from := ev.Addr.WithZone(""); from.IsValid() {
-		p.from[at] = from
-		delete(p.mute, at)
+		p.sources[path] = from
+		delete(p.noSourceSince, path)
 		return
 	}
-	delete(p.from, at)
-	if _, known := p.mute[at]; !known {
-		p.mute[at] = now
+	delete(p.sources, path)
+	if _, known := p.noSourceSince[path]; !known {
+		p.noSourceSince[path] = now
 	}
 }
 
 // NameInsiders notes from where the other nodes send adverts, and reports whether that has changed.
-func (p *Ports) NameInsiders(from []netip.Addr) (news bool) {
-	news, p.insiders = !slices.Equal(from, p.insiders), from
-	return news
+func (p *Ports) UpdateClusterSources(sources []netip.Addr) (changed bool) {
+	changed, p.clusterSources = !slices.Equal(sources, p.clusterSources), sources
+	return changed
 }
 
 // AnyMute reports whether adverts cannot be sent from somewhere, or could not when it was called last.
-func (p *Ports) AnyMute() bool {
-	was := p.anyMute
-	p.anyMute = len(p.mute) > 0
-	return was || p.anyMute
+func (p *Ports) CheckMissingSources() bool {
+	was := p.hadNoSource
+	p.hadNoSource = len(p.noSourceSince) > 0
+	return was || p.hadNoSource
 }
 
 // OwnSources returns the source addresses of this node's adverts, sorted.
-func (p *Ports) OwnSources() []netip.Addr {
-	return slices.Compact(slices.SortedFunc(maps.Values(p.from), netip.Addr.Compare))
+func (p *Ports) AdvertSources() []netip.Addr {
+	return slices.Compact(slices.SortedFunc(maps.Values(p.sources), netip.Addr.Compare))
 }
 
 // muteAfter is how long adverts must have been impossible before anything follows from that. While the virtual routers are made
 // anew, it is not known for a moment whether they are. And if an address goes and comes back, the sender (vrrpcompat/wire) goes
 // on with it.
-const muteAfter = 200 * time.Millisecond
+const noSourceGrace = 200 * time.Millisecond
 
 // muted reports whether adverts to the peer have been impossible for long enough. The zero address stands for the multicast
 // group. A device without a carrier does not count, because nothing at all leaves there.
-func (p *Ports) muted(now election.Instant, s *VRouter, peer netip.Addr) bool {
-	since, known := p.mute[route{s.Link, s.Family, peer}]
-	return known && now.Sub(max(since, s.Made)) >= muteAfter && !p.down[s.Link]
+func (p *Ports) lacksSource(now election.Instant, s *VRouter, peer netip.Addr) bool {
+	since, known := p.noSourceSince[advertPath{s.Link, s.Family, peer}]
+	return known && now.Sub(max(since, s.CreatedAt)) >= noSourceGrace && !p.down[s.Link]
 }

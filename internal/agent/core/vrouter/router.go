@@ -15,58 +15,58 @@ import (
 
 func (v View) newRouter(s *VRouter) (*vrrpcompat.Router, error) {
 	return vrrpcompat.NewRouter(vrrpcompat.RouterConfig{
-		Virtual: s.Virtual.Virtual, Priority: vrrpcompat.Priority(v.Def.VRRP.Priority),
+		Virtual: s.VirtualRouter.Virtual, Priority: vrrpcompat.Priority(v.Def.VRRP.Priority),
 		Preempt: v.Def.Preempt.Yes, PreemptDelay: v.Def.Preempt.Delay, Accept: true,
 	})
 }
 
 // Call starts or stops the Routers, as this host can hold the group or not.
-func (v View) Call(yes bool) {
-	if v.called == yes {
+func (v View) SetRunning(running bool) {
+	if v.running == running {
 		return
 	}
-	v.called = yes
-	for _, s := range v.All {
+	v.running = running
+	for _, s := range v.Routers {
 		switch {
 		case s.Router == nil:
-		case yes:
-			v.play(s, vrrpcompat.Startup{})
+		case running:
+			v.deliver(s, vrrpcompat.Startup{})
 		default:
-			v.play(s, vrrpcompat.Shutdown{})
+			v.deliver(s, vrrpcompat.Shutdown{})
 		}
 	}
 }
 
 // notActive returns the state of the first Router that is not Active, or an empty text if all are.
-func (v View) notActive() string {
-	for _, s := range v.All {
+func (v View) inactiveState() string {
+	for _, s := range v.Routers {
 		if state := s.Router.State(); state != vrrpcompat.Active {
 			return strings.ToLower(state.String())
 		}
 	}
-	if v.Now < v.RestUntil {
+	if v.Now < v.BackoffUntil {
 		return "backup"
 	}
 	return ""
 }
 
 // contend tells a Router that another one has sent an advert.
-func (v View) contend(i int, ev core.AdvertHeard) {
-	s := v.All[i]
+func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
+	s := v.Routers[i]
 	was := s.Router.State()
 	if was == vrrpcompat.Active && !v.Open && !v.Def.Preempt.Yes && s.Router.Priority() != vrrpcompat.Owner {
 		v.restart(s) // it waits for the others of its group and is not heard yet, so it must not preempt a router that is
 	}
-	v.play(s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.Self(ev.From)})
+	v.deliver(s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.LocalAddrFor(ev.From)})
 	if v.Open && was == vrrpcompat.Active && s.Router.State() == vrrpcompat.Backup && ev.Advert.Priority == s.Router.Priority() {
-		v.RestUntil = s.restAfterTie(v.Now, i)
+		v.BackoffUntil = s.tieBackoffEnd(v.Now, i)
 	}
 }
 
 // restAfterTie returns until when a group rests after one of its virtual routers has lost with equal priorities. The higher
 // address wins then, and each family has its own addresses. If two hosts each lose in one family, both fall back, and would come
 // again at the same instant for ever. So the host that loses in a later virtual router of the group waits for longer.
-func (s *VRouter) restAfterTie(now election.Instant, i int) election.Instant {
+func (s *VRouter) tieBackoffEnd(now election.Instant, i int) election.Instant {
 	if i == 0 {
 		return 0
 	}
@@ -75,15 +75,15 @@ func (s *VRouter) restAfterTie(now election.Instant, i int) election.Instant {
 
 // restart makes the Router Backup again, so that it listens anew.
 func (v View) restart(s *VRouter) {
-	v.play(s, vrrpcompat.Shutdown{})
-	if v.called {
-		v.play(s, vrrpcompat.Startup{})
+	v.deliver(s, vrrpcompat.Shutdown{})
+	if v.running {
+		v.deliver(s, vrrpcompat.Startup{})
 	}
 }
 
 // Rejoin makes all Routers of a group Backup when the group is let go.
-func (v View) Rejoin() {
-	for _, s := range v.All {
+func (v View) RestartActive() {
+	for _, s := range v.Routers {
 		if s.Router != nil && s.Router.State() == vrrpcompat.Active {
 			v.restart(s)
 		}
@@ -92,17 +92,17 @@ func (v View) Rejoin() {
 
 // probeTime is how long before the Routers become Active the LAN is asked whether another host has the addresses. The answer is
 // there by then.
-const probeTime = 500 * time.Millisecond
+const probeLeadTime = 500 * time.Millisecond
 
 // AskAt returns when to ask the LAN while the Routers still wait. It is zero if there is nothing to wait for.
-func (r *Set) AskAt(now election.Instant) election.Instant {
+func (r *Set) ProbeAt(now election.Instant) election.Instant {
 	at := now
-	for _, s := range r.All {
+	for _, s := range r.Routers {
 		if s.Router == nil || s.Router.State() == vrrpcompat.Initialize {
 			return 0
 		}
 		if s.Router.State() == vrrpcompat.Backup {
-			at = max(at, s.Wake().Add(-probeTime))
+			at = max(at, s.NextWakeup().Add(-probeLeadTime))
 		}
 	}
 	return at

@@ -20,7 +20,7 @@ var lan6 = netip.MustParsePrefix("fd00::200/64")
 // This test covers both versions and both address families. A router that is alone must take the group exactly after
 // the down interval, and a probe of the LAN must not delay that. When a router is stopped, the other must take over
 // within the skew time, and when it dies, within the down interval.
-func TestRouterTakesAndGives(t *testing.T) {
+func TestRouterFailover(t *testing.T) {
 	const (
 		skewA3, skewB3 = 106 * time.Second / 256, 156 * time.Second / 256
 		interval       = 2 * time.Second
@@ -41,33 +41,33 @@ func TestRouterTakesAndGives(t *testing.T) {
 			l := coretest.NewLAN(t)
 			high, low := tt.v, tt.v
 			high.Priority, low.Priority = 150, 100
-			a := l.Add("a", high, coretest.Preempts, 1, 1, tt.addrs...)
-			b := l.Add("b", low, coretest.Preempts, 2, 2, tt.addrs...)
+			a := l.Add("a", high, coretest.PreemptEnabled, 1, 1, tt.addrs...)
+			b := l.Add("b", low, coretest.PreemptEnabled, 2, 2, tt.addrs...)
 			l.Run(20 * time.Second)
-			l.Only(a)
-			if at, want := a.When("bind"), 3*interval+tt.skewA; at != want {
+			l.MustBeOnlyActive(a)
+			if at, want := a.LastTime("bind"), 3*interval+tt.skewA; at != want {
 				t.Fatalf("a holds it at %v, want %v", at, want)
 			}
-			heard := len(b.Did)
+			heard := len(b.Actions)
 			a.Step(Stop{})
 			stopped := l.Elapsed()
 			l.Run(3 * interval)
-			l.Only(b)
-			if took := b.When("bind") - stopped; took < tt.skewB || took > tt.skewB+10*time.Millisecond {
+			l.MustBeOnlyActive(b)
+			if took := b.LastTime("bind") - stopped; took < tt.skewB || took > tt.skewB+10*time.Millisecond {
 				t.Fatalf("b took over %v after a's stop, want the skew %v", took, tt.skewB)
 			}
-			a.When("done")
-			if slices.ContainsFunc(b.Did[heard:], func(s string) bool { return strings.HasSuffix(s, "probe") }) {
+			a.LastTime("done")
+			if slices.ContainsFunc(b.Actions[heard:], func(s string) bool { return strings.HasSuffix(s, "probe") }) {
 				t.Fatal("b asked the LAN about an address that it had heard advertised")
 			}
-			c := l.Add("c", high, coretest.Preempts, 3, 3, tt.addrs...) // preempts
+			c := l.Add("c", high, coretest.PreemptEnabled, 3, 3, tt.addrs...) // preempts
 			l.Run(20 * time.Second)
-			l.Only(c)
-			said := c.When(fmt.Sprintf("advert %v 150", vrrpcompat.FamilyOf(tt.addrs[0].Addr())))
+			l.MustBeOnlyActive(c)
+			said := c.LastTime(fmt.Sprintf("advert %v 150", vrrpcompat.FamilyOf(tt.addrs[0].Addr())))
 			c.Kill()
 			l.Run(20 * time.Second)
-			l.Only(b)
-			if took := b.When("bind") - said - coretest.LANDelay; took != 3*interval+tt.skewB {
+			l.MustBeOnlyActive(b)
+			if took := b.LastTime("bind") - said - coretest.LANDelay; took != 3*interval+tt.skewB {
 				t.Fatalf("b took over %v after c's last advert, want %v", took, 3*interval+tt.skewB)
 			}
 		})
@@ -78,46 +78,46 @@ func TestRouterTakesAndGives(t *testing.T) {
 // send priority 0 for the one in which it still can. Later it must take both again.
 func TestFamiliesMoveTogether(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.Preempts, 1, 1, coretest.Addr, lan6)
-	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.Preempts, 2, 2, coretest.Addr, lan6)
+	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr, lan6)
+	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, 2, 2, coretest.Addr, lan6)
 	l.Run(10 * time.Second)
-	l.Only(a)
+	l.MustBeOnlyActive(a)
 	lost := l.Elapsed()
 	a.Step(SourceChanged{Link: "eth0", Family: vrrpcompat.IPv6})
 	l.Run(coretest.LANDelay)
-	l.Only(nil)
-	if at := a.When("advert ipv4 0"); at != lost {
+	l.MustBeOnlyActive(nil)
+	if at := a.LastTime("advert ipv4 0"); at != lost {
 		t.Fatalf("priority 0 at %v, want %v", at, lost)
 	}
 	l.Run(10 * time.Second)
-	l.Only(b) // IPv6 is ready only after the down interval, so both come then
-	if n := strings.Count(strings.Join(b.Did, "\n"), "bind"); n != 1 {
+	l.MustBeOnlyActive(b) // IPv6 is ready only after the down interval, so both come then
+	if n := strings.Count(strings.Join(b.Actions, "\n"), "bind"); n != 1 {
 		t.Fatalf("b binds and unbinds %d times, want once", n)
 	}
 	l.Run(30 * time.Second)
-	l.Only(b)
+	l.MustBeOnlyActive(b)
 	a.Step(SourceChanged{Link: "eth0", Family: vrrpcompat.IPv6, Addr: a.Sources[vrrpcompat.IPv6]})
 	l.Run(10 * time.Second)
-	l.Only(a)
+	l.MustBeOnlyActive(a)
 }
 
 // If a router outside is better in one family only, the group must stay Backup in both.
 func TestOneFamilyOutranked(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.Preempts, 1, 1, coretest.Addr, lan6)
+	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr, lan6)
 	l.Run(10 * time.Second)
-	l.Only(a)
+	l.MustBeOnlyActive(a)
 	for range 20 {
 		l.Broadcast(nil, netip.MustParseAddr("fe80::99"), vrrpcompat.Advert{
 			Version: vrrpcompat.V3, VRID: 51, Priority: 200, Interval: 100, Addresses: []netip.Addr{lan6.Addr()}})
 		l.Run(time.Second)
-		l.Only(nil)
+		l.MustBeOnlyActive(nil)
 	}
-	if n := strings.Count(strings.Join(a.Did, "\n"), " bind"); n != 1 {
+	if n := strings.Count(strings.Join(a.Actions, "\n"), " bind"); n != 1 {
 		t.Fatalf("bound %d times, want once", n)
 	}
 	l.Run(5 * time.Second)
-	l.Only(a)
+	l.MustBeOnlyActive(a)
 }
 
 // Without preempt, a router may be waiting for the other families of its group when a worse one appears. It must leave
@@ -136,10 +136,10 @@ func TestWaitingRouterDoesNotPreempt(t *testing.T) {
 	for range 10 {
 		hear("10.0.0.99", 100, coretest.Addr)
 		l.Run(time.Second)
-		l.Only(nil)
+		l.MustBeOnlyActive(nil)
 	}
 	l.Run(5 * time.Second)
-	l.Only(a)
+	l.MustBeOnlyActive(a)
 }
 
 // With equal priorities the higher address must win. Each of two routers may have the higher one in one family. If both
@@ -147,13 +147,13 @@ func TestWaitingRouterDoesNotPreempt(t *testing.T) {
 func TestTie(t *testing.T) {
 	for _, ends := range [][4]byte{{2, 2, 1, 1}, {2, 1, 1, 2}, {1, 2, 2, 1}} {
 		l := coretest.NewLAN(t)
-		a := l.Add("a", fsm.VRRP{Priority: 100}, coretest.Preempts, ends[0], ends[1], coretest.Addr, lan6)
-		b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.Preempts, ends[2], ends[3], coretest.Addr, lan6)
+		a := l.Add("a", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, ends[0], ends[1], coretest.Addr, lan6)
+		b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, ends[2], ends[3], coretest.Addr, lan6)
 		l.Run(30 * time.Second)
-		binds := strings.Count(strings.Join(append(a.Did, b.Did...), "\n"), " bind")
+		binds := strings.Count(strings.Join(append(a.Actions, b.Actions...), "\n"), " bind")
 		l.Run(60 * time.Second)
-		if after := strings.Count(strings.Join(append(a.Did, b.Did...), "\n"), " bind"); a.Active() == b.Active() || after != binds || binds > 4 {
-			t.Errorf("sources %v: a holds %v, b holds %v, %d binds, later %d", ends, a.Active(), b.Active(), binds, after)
+		if after := strings.Count(strings.Join(append(a.Actions, b.Actions...), "\n"), " bind"); a.IsActive() == b.IsActive() || after != binds || binds > 4 {
+			t.Errorf("sources %v: a holds %v, b holds %v, %d binds, later %d", ends, a.IsActive(), b.IsActive(), binds, after)
 		}
 	}
 }
@@ -161,68 +161,68 @@ func TestTie(t *testing.T) {
 // If a device has no carrier, the other router must take over, and this one must not try to send anything.
 func TestRouterWithoutCarrier(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.Preempts, 1, 1, coretest.Addr)
-	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.Preempts, 2, 2, coretest.Addr)
+	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
+	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, 2, 2, coretest.Addr)
 	l.Run(10 * time.Second)
-	l.Only(a)
-	n := len(a.Did)
-	a.Deaf = true
-	a.Step(Link{Name: "eth0"})
+	l.MustBeOnlyActive(a)
+	n := len(a.Actions)
+	a.Isolated = true
+	a.Step(LinkChanged{Name: "eth0"})
 	l.Run(5 * time.Second)
-	l.Only(b)
-	if said := strings.Join(a.Did[n:], "\n"); strings.Contains(said, "advert") {
+	l.MustBeOnlyActive(b)
+	if said := strings.Join(a.Actions[n:], "\n"); strings.Contains(said, "advert") {
 		t.Fatalf("a says on a dead link:\n%s", said)
 	}
 	if v := a.Core.Status(l.Now).VIPs[0]; v.State != "fault" || v.VRRP.Routers[0].State != "Initialize" {
 		t.Fatalf("status %+v %+v", v, v.VRRP.Routers)
 	}
-	a.Deaf = false
-	a.Step(Link{Name: "eth0", OK: true})
+	a.Isolated = false
+	a.Step(LinkChanged{Name: "eth0", OK: true})
 	l.Run(10 * time.Second)
-	l.Only(a)
+	l.MustBeOnlyActive(a)
 }
 
 // After a release by hand a router must send priority 0 and stay away for a while.
-func TestRouterReleasedByHand(t *testing.T) {
+func TestRouterManualRelease(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.Preempts, 1, 1, coretest.Addr)
-	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.Preempts, 2, 2, coretest.Addr)
+	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
+	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, 2, 2, coretest.Addr)
 	l.Run(10 * time.Second)
-	a.Step(ReleaseAsked{})
+	a.Step(ReleaseRequested{})
 	l.Run(time.Second)
-	l.Only(b)
-	a.When("advert ipv4 0")
+	l.MustBeOnlyActive(b)
+	a.LastTime("advert ipv4 0")
 	l.Run(20 * time.Second)
-	l.Only(a)
+	l.MustBeOnlyActive(a)
 }
 
 // The lifetimes of the addresses must be renewed regularly, so that only those of a dead process run out.
 func TestRouterRefreshes(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.Add("a", fsm.VRRP{Priority: 255}, coretest.Preempts, 1, 1, coretest.Addr)
+	a := l.Add("a", fsm.VRRP{Priority: 255}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
 	l.Run(60 * time.Second)
-	if n := strings.Count(strings.Join(a.Did, "\n"), "refresh"); n < 14 {
+	if n := strings.Count(strings.Join(a.Actions, "\n"), "refresh"); n < 14 {
 		t.Fatalf("renewed %d times in a minute, want each 4 s at least", n)
 	}
-	if n := strings.Count(strings.Join(a.Did, "\n"), "advert ipv4 255"); n < 59 || n > 62 {
+	if n := strings.Count(strings.Join(a.Actions, "\n"), "advert ipv4 255"); n < 59 || n > 62 {
 		t.Fatalf("%d adverts in a minute, want one a second", n)
 	}
 }
 
 // If a host that is no router has the address, that is a conflict. If it sends adverts, it is none.
-func TestRouterAsksTheLAN(t *testing.T) {
+func TestRouterProbesLAN(t *testing.T) {
 	l := coretest.NewLAN(t)
-	other := &coretest.Router{LAN: l, Bound: map[netip.Addr]bool{coretest.Addr.Addr(): true}, Core: node.NewAlone(AloneConfig{}), Ended: true}
-	l.Hosts = append(l.Hosts, other)
-	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.Preempts, 1, 1, coretest.Addr)
+	other := &coretest.Router{LAN: l, Bound: map[netip.Addr]bool{coretest.Addr.Addr(): true}, Core: node.NewStandalone(StandaloneConfig{}), Stopped: true}
+	l.Routers = append(l.Routers, other)
+	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
 	l.Run(8 * time.Second)
-	if v := a.Core.Status(l.Now).VIPs[0]; a.Active() || v.State != "fault" || !strings.Contains(v.Problem, "02:00:00:00:00:09") {
-		t.Fatalf("holds %v, says %+v", a.Active(), v)
+	if v := a.Core.Status(l.Now).VIPs[0]; a.IsActive() || v.State != "fault" || !strings.Contains(v.Problem, "02:00:00:00:00:09") {
+		t.Fatalf("holds %v, says %+v", a.IsActive(), v)
 	}
 	l.Broadcast(nil, netip.MustParseAddr("10.0.0.99"), vrrpcompat.Advert{
 		Version: vrrpcompat.V3, VRID: 51, Priority: 100, Interval: 100, Addresses: []netip.Addr{coretest.Addr.Addr()}})
 	l.Run(time.Second)
-	if !a.Active() {
+	if !a.IsActive() {
 		t.Fatal("it does not preempt a router that it hears")
 	}
 }
@@ -230,25 +230,25 @@ func TestRouterAsksTheLAN(t *testing.T) {
 // If a process stood still until the kernel removed its addresses, it must begin anew.
 func TestRouterAfterAPause(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.Preempts, 1, 1, coretest.Addr)
-	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.Preempts, 2, 2, coretest.Addr)
+	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
+	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, 2, 2, coretest.Addr)
 	l.Run(10 * time.Second)
-	a.Ended, a.Deaf = true, true
+	a.Stopped, a.Isolated = true, true
 	clear(a.Bound)
 	l.Run(15 * time.Second)
-	l.Only(b)
-	a.Ended, a.Deaf = false, false
+	l.MustBeOnlyActive(b)
+	a.Stopped, a.Isolated = false, false
 	l.Run(50 * time.Millisecond)
-	if a.Active() {
-		t.Fatalf("a answers before it has listened:\n%s", strings.Join(a.Did[len(a.Did)-5:], "\n"))
+	if a.IsActive() {
+		t.Fatalf("a answers before it has listened:\n%s", strings.Join(a.Actions[len(a.Actions)-5:], "\n"))
 	}
 	l.Run(10 * time.Second)
-	l.Only(a)
+	l.MustBeOnlyActive(a)
 }
 
 func TestRouterStatus(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.Preempts, 1, 1, coretest.Addr)
+	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
 	l.Run(time.Second)
 	s := a.Core.Status(l.Now)
 	if s.Election != "vrrp" || s.SingleOwner || s.State != "running" || s.VIPs[0].State != "backup" || s.VIPs[0].Owner != "" || s.VIPs[0].VRRP.Routers[0].Source != "10.0.0.1" {
@@ -262,7 +262,7 @@ func TestRouterStatus(t *testing.T) {
 // The same applies to a router with election: vrrp. Peers with global addresses must compare themselves with this
 // router's global address, which is lower than theirs. They must not compare themselves with its link-local address,
 // which is always higher.
-func TestUnicastTieAlone(t *testing.T) {
+func TestUnicastTieStandalone(t *testing.T) {
 	theirs, elsewhere := netip.MustParseAddr("2001:db8::104"), netip.MustParseAddr("2001:db8:1::104")
 	for _, tt := range []struct {
 		self, there string // the source address of the adverts to them, and of those to the peer in another network
@@ -270,18 +270,18 @@ func TestUnicastTieAlone(t *testing.T) {
 	}{{"2001:db8::3", "2001:db8:1::3", false}, {"2001:db8::200", "2001:db8::1", true}} {
 		l := coretest.NewLAN(t)
 		a := l.Add("a", fsm.VRRP{Priority: 100, Unicast: []fsm.Peer{{Addr: elsewhere, MinTTL: 1, MaxTTL: 255}, {Addr: theirs, MinTTL: 1, MaxTTL: 255}}},
-			coretest.Preempts, 1, 1, lan6)
+			coretest.PreemptEnabled, 1, 1, lan6)
 		l.Run(10 * time.Second)
-		l.Only(nil) // nobody could be told
+		l.MustBeOnlyActive(nil) // nobody could be told
 		for peer, from := range map[netip.Addr]string{theirs: tt.self, elsewhere: tt.there} {
 			a.Step(SourceChanged{Link: "eth0", Family: vrrpcompat.IPv6, Peer: peer, Addr: netip.MustParseAddr(from)})
 		}
 		l.Run(10 * time.Second)
-		l.Only(a)
+		l.MustBeOnlyActive(a)
 		l.Broadcast(nil, theirs, vrrpcompat.Advert{Version: vrrpcompat.V3, VRID: 51, Priority: 100, Interval: 100, Addresses: []netip.Addr{lan6.Addr()}})
 		l.Run(time.Second)
-		if a.Active() != tt.holds {
-			t.Errorf("speaks from %s and hears %v of equal priority: holds the group: %v, want %v", tt.self, theirs, a.Active(), tt.holds)
+		if a.IsActive() != tt.holds {
+			t.Errorf("speaks from %s and hears %v of equal priority: holds the group: %v, want %v", tt.self, theirs, a.IsActive(), tt.holds)
 		}
 	}
 }

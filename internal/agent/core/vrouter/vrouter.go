@@ -16,17 +16,17 @@ import (
 // or a Router with election: vrrp. A group is held only if all of its virtual routers allow it. Everything else that they want,
 // such as adverts and addresses, the group does for all of them together.
 type VRouter struct {
-	core.Virtual
-	Made   election.Instant
-	At     []vipctl.Address          // the addresses of this virtual router
-	Gate   *vrrpcompat.Gate          // in a cluster
-	Router *vrrpcompat.Router        // with election: vrrp
-	Peers  []netip.Addr              // the hosts that get its adverts; the zero address stands for the multicast group
-	Source map[netip.Addr]netip.Addr // by peer, the source address of its adverts; empty if it can send none
+	core.VirtualRouter
+	CreatedAt election.Instant
+	Addrs     []vipctl.Address          // the addresses of this virtual router
+	Gate      *vrrpcompat.Gate          // in a cluster
+	Router    *vrrpcompat.Router        // with election: vrrp
+	Peers     []netip.Addr              // the hosts that get its adverts; the zero address stands for the multicast group
+	Source    map[netip.Addr]netip.Addr // by peer, the source address of its adverts; empty if it can send none
 	// Heard is true if a router outside the cluster was heard to answer for the addresses. If that one also answers a probe of
 	// the LAN, this is no address conflict.
-	Heard bool
-	Owner netip.Addr // a router that claims to own the addresses (priority 255), as this one does
+	ExternalSeen     bool
+	ConflictingOwner netip.Addr // a router that claims to own the addresses (priority 255), as this one does
 }
 
 // Step takes an event, and returns what follows for this virtual router.
@@ -38,7 +38,7 @@ func (s *VRouter) Step(now election.Instant, ev vrrpcompat.Event) []vrrpcompat.E
 }
 
 // Wake returns when the next Tick is due, or zero if none is.
-func (s *VRouter) Wake() (at election.Instant) {
+func (s *VRouter) NextWakeup() (at election.Instant) {
 	var ok bool
 	if s.Router != nil {
 		at, ok = s.Router.Wake()
@@ -52,17 +52,17 @@ func (s *VRouter) Wake() (at election.Instant) {
 }
 
 // longestListen is the longest time for which a group that no node of the cluster has held is put off.
-const longestListen = 3 * time.Second
+const maxListenTime = 3 * time.Second
 
 // ListenFor returns how long to listen before a node takes an address that this cluster may never have held. If a router is
 // already Active for it, one of its adverts comes in that time.
-func ListenFor(interval time.Duration) time.Duration {
-	return min(interval+interval/10, longestListen)
+func ListenDuration(interval time.Duration) time.Duration {
+	return min(interval+interval/10, maxListenTime)
 }
 
 // Shown returns the source address that a status names for this virtual router. It is the one for the first peer that can be
 // reached, or the zero address if there is none.
-func (s *VRouter) Shown() netip.Addr {
+func (s *VRouter) PrimarySource() netip.Addr {
 	for _, peer := range s.Peers {
 		if a := s.Source[peer]; a.IsValid() {
 			return a
@@ -74,7 +74,7 @@ func (s *VRouter) Shown() netip.Addr {
 // Self returns the address by which the sender of an advert knows this router. It decides between two routers of equal priority,
 // and also shows that an advert is our own one which came back. If this router cannot send adverts to a peer, that peer does not
 // know of it. Then Self returns an address that is lower than any other, so that the peer wins (vrrpcompat.Received).
-func (s *VRouter) Self(from netip.Addr) netip.Addr {
+func (s *VRouter) LocalAddrFor(from netip.Addr) netip.Addr {
 	from = from.WithZone("")
 	for _, a := range s.Source {
 		if a == from {
@@ -96,7 +96,7 @@ func (s *VRouter) Self(from netip.Addr) netip.Addr {
 // other hosts see.
 func (s *VRouter) Status(held bool, priority uint8) core.RouterStatus {
 	out := core.RouterStatus{Link: s.Link, Family: s.Family.String(), VRID: uint8(s.VRID), State: vrrpcompat.Backup.String(), Priority: priority}
-	if a := s.Shown(); a.IsValid() {
+	if a := s.PrimarySource(); a.IsValid() {
 		out.Source = a.String()
 	}
 	switch {

@@ -22,40 +22,40 @@ import (
 )
 
 // CompareEvery is the time between two comparisons.
-const CompareEvery = time.Second
+const CompareInterval = time.Second
 
 // An Observer compares where another node would act. Its methods may be called from any goroutine.
 type Observer struct {
-	n     *admin.Node
-	alone bool // the node is a router of its own
-	began time.Time
+	n          *admin.Node
+	standalone bool // the node is a router of its own
+	startedAt  time.Time
 
-	mu    sync.Mutex // protects the fields below
-	book  *shadow.Ledger
-	nodes map[netip.Addr]string // by the source address of their adverts
-	at    map[netip.Prefix]string
+	mu         sync.Mutex // protects the fields below
+	ledger     *shadow.Ledger
+	nodes      map[netip.Addr]string // by the source address of their adverts
+	linkByAddr map[netip.Prefix]string
 }
 
 // New returns the observer of a node. Only the configuration of the node must exist yet.
 func New(n *admin.Node) *Observer {
-	l := &Observer{n: n, alone: n.Config.Election == config.ElectVRRP, began: time.Now(), nodes: map[netip.Addr]string{}, at: map[netip.Prefix]string{}}
-	l.book = shadow.New(l.began, n.Config.Node, l.alone, func(a netip.Addr) string { return l.nodes[a.WithZone("")] })
-	return l
+	o := &Observer{n: n, standalone: n.Config.Election == config.ElectVRRP, startedAt: time.Now(), nodes: map[netip.Addr]string{}, linkByAddr: map[netip.Prefix]string{}}
+	o.ledger = shadow.New(o.startedAt, n.Config.Node, o.standalone, func(a netip.Addr) string { return o.nodes[a.WithZone("")] })
+	return o
 }
 
 // Gone records that another program has removed an address from a device of this host.
-func (l *Observer) Gone(link string, addr netip.Addr) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, g := range l.n.Document().Groups {
-		if belongs(g, link, addr) {
-			l.book.Gone(g.Name)
+func (o *Observer) OnAddressRemoved(link string, addr netip.Addr) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, g := range o.n.Document().Groups {
+		if belongsToGroup(g, link, addr) {
+			o.ledger.RecordAddressRemoved(g.Name)
 		}
 	}
 }
 
 // belongs reports whether an address on a device is one of the group's. A link-local address on another device is another one.
-func belongs(g fsm.Group, link string, addr netip.Addr) bool {
+func belongsToGroup(g fsm.Group, link string, addr netip.Addr) bool {
 	if device := g.DeviceOf(addr); fsm.OneLink(addr) && device != "" && device != link {
 		return false
 	}
@@ -63,120 +63,120 @@ func belongs(g fsm.Group, link string, addr netip.Addr) bool {
 }
 
 // Look compares once, and logs what is new.
-func (l *Observer) Look(ctx context.Context) {
-	st, err := l.n.Agent.Status(ctx)
+func (o *Observer) Compare(ctx context.Context) {
+	st, err := o.n.Agent.Status(ctx)
 	if err != nil {
 		return // the node has ended
 	}
-	doc := l.n.Document()
+	doc := o.n.Document()
 	ours := slicesx.Set(doc.Addrs())
-	here, err := l.n.Kernel.Foreign(func(a netip.Addr) bool { return ours[a] })
+	local, err := o.n.Kernel.Foreign(func(a netip.Addr) bool { return ours[a] })
 	if err != nil {
-		l.n.Log.Warn("cannot look at this host's addresses", "error", err)
+		o.n.Log.Warn("cannot look at this host's addresses", "error", err)
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.learn(st.Members)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.recordSources(st.Members)
 	for _, g := range doc.Groups {
-		v := api.GroupOf(st, g.Name)
+		v := api.FindGroup(st, g.Name)
 		if v.Name == "" {
 			continue
 		}
-		now := shadow.Group{Name: g.Name, Addresses: v.Addresses, Would: v.Owner, Reason: v.Reason, Priority: g.VRRP.Priority, Interval: g.VRRP.Interval}
-		for _, f := range here {
-			if belongs(g, f.Link, f.Prefix.Addr()) && !slices.Contains(now.Here, f.Link) {
-				now.Here = append(now.Here, f.Link)
+		snapshot := shadow.Group{Name: g.Name, Addresses: v.Addresses, PredictedOwner: v.Owner, Reason: v.Reason, Priority: g.VRRP.Priority, Interval: g.VRRP.Interval}
+		for _, f := range local {
+			if belongsToGroup(g, f.Link, f.Prefix.Addr()) && !slices.Contains(snapshot.LocalInterfaces, f.Link) {
+				snapshot.LocalInterfaces = append(snapshot.LocalInterfaces, f.Link)
 			}
 		}
-		now.Known = !l.alone && v.Epoch != 0 || l.alone && time.Since(l.began) > now.Listen()+CompareEvery
-		if is, changed := l.book.Look(time.Now(), now); changed {
-			l.say(is)
+		snapshot.Decided = !o.standalone && v.Epoch != 0 || o.standalone && time.Since(o.startedAt) > snapshot.MaxSilence()+CompareInterval
+		if report, changed := o.ledger.Compare(time.Now(), snapshot); changed {
+			o.logVerdict(report)
 		}
 	}
 }
 
 // learn records the addresses from which the nodes send their adverts. l.mu must be locked.
-func (l *Observer) learn(members []core.MemberStatus) {
+func (o *Observer) recordSources(members []core.MemberStatus) {
 	for _, m := range members {
-		if at, err := netip.ParseAddrPort(m.Address); err == nil {
-			l.nodes[at.Addr().Unmap().WithZone("")] = m.Name
+		if addrPort, err := netip.ParseAddrPort(m.Address); err == nil {
+			o.nodes[addrPort.Addr().Unmap().WithZone("")] = m.Name
 		}
 		for _, s := range m.Sources {
 			if a, err := netip.ParseAddr(s); err == nil {
-				l.nodes[a.WithZone("")] = m.Name
+				o.nodes[a.WithZone("")] = m.Name
 			}
 		}
 	}
 }
 
 // say logs a change. l.mu must be locked.
-func (l *Observer) say(s shadow.GroupReport) {
+func (o *Observer) logVerdict(s shadow.GroupReport) {
 	level, text := slog.LevelInfo, "quorate would have it where it is"
 	switch s.Verdict {
-	case shadow.Differs:
+	case shadow.VerdictDiffers:
 		level, text = slog.LevelWarn, "quorate would have it elsewhere"
-	case shadow.Nobody:
+	case shadow.VerdictNobody:
 		level, text = slog.LevelWarn, "nobody was heard to have it"
 	}
-	would := s.Would
-	if would == "" {
-		would = "nobody"
-		if l.alone {
-			would = "another router"
+	predicted := s.PredictedOwner
+	if predicted == "" {
+		predicted = "nobody"
+		if o.standalone {
+			predicted = "another router"
 		}
 	}
-	l.n.Log.Log(context.Background(), level, text, "group", s.Group, "really", s.Really, "quorate", would)
+	o.n.Log.Log(context.Background(), level, text, "group", s.Group, "really", s.ActualOwner, "quorate", predicted)
 }
 
 // Overheard records an advert, even one that quorate would refuse.
-func (l *Observer) Overheard(group string, from netip.Addr, a vrrpcompat.Advert) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.book.Hear(time.Now(), group, shadow.Heard{From: from.WithZone(""), Priority: uint8(a.Priority), Interval: a.Interval.Duration()})
+func (o *Observer) OnAdvert(group string, from netip.Addr, a vrrpcompat.Advert) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.ledger.RecordAdvert(time.Now(), group, shadow.Advert{From: from.WithZone(""), Priority: uint8(a.Priority), Interval: a.Interval.Duration()})
 }
 
 // Transition logs what the node would do.
-func (l *Observer) Transition(t core.Transition) {
-	l.mu.Lock()
-	var at []string
+func (o *Observer) Transition(t core.Transition) {
+	o.mu.Lock()
+	var addrs []string
 	for _, p := range t.Addresses {
-		at = append(at, p.String()+" on "+l.at[p])
+		addrs = append(addrs, p.String()+" on "+o.linkByAddr[p])
 	}
-	l.mu.Unlock()
+	o.mu.Unlock()
 	switch {
 	case t.To == t.From:
 	case t.To == core.GroupActive:
-		l.n.Log.Info("would take the group", "group", t.Group, "addresses", at, "reason", t.Reason)
+		o.n.Log.Info("would take the group", "group", t.Group, "addresses", addrs, "reason", t.Reason)
 	case t.From == core.GroupActive:
-		l.n.Log.Info("would let the group go", "group", t.Group, "addresses", at, "reason", t.Reason, "to", t.To)
+		o.n.Log.Info("would let the group go", "group", t.Group, "addresses", addrs, "reason", t.Reason, "to", t.To)
 	}
 }
 
 // placed records where the addresses would be.
-func (l *Observer) placed(at []vipctl.Address) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, p := range at {
-		l.at[p.Prefix] = p.Link
+func (o *Observer) recordLinks(addrs []vipctl.Address) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, p := range addrs {
+		o.linkByAddr[p.Prefix] = p.Link
 	}
 }
 
 // Describe adds to a status who really has the groups.
-func (l *Observer) Describe(s *core.Status) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (o *Observer) AnnotateStatus(s *core.Status) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	s.Shadow = true
 	for i := range s.VIPs {
-		s.VIPs[i].Really = l.book.Really(s.VIPs[i].Name)
+		s.VIPs[i].ActualHolder = o.ledger.ActualOwner(s.VIPs[i].Name)
 	}
 }
 
 // Report returns what was seen so far.
-func (l *Observer) Report() shadow.Report {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	r := l.book.Report(time.Now())
-	r.Cluster = l.n.Config.Cluster
+func (o *Observer) Report() shadow.Report {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	r := o.ledger.Report(time.Now())
+	r.Cluster = o.n.Config.Cluster
 	return r
 }

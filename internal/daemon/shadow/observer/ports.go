@@ -13,42 +13,42 @@ import (
 )
 
 // Host is what the agent has in the place of a host.
-func (l *Observer) Host(d devices) agent.Host { return idleHost{devices: d, observer: l} }
+func (o *Observer) Host(d linkResolver) agent.Host { return noopHost{linkResolver: d, observer: o} }
 
 // Speaker is what the agent has in the place of a speaker.
-func (l *Observer) Speaker() agent.Speaker { return silentSpeaker{l.n.Speaker} }
+func (o *Observer) Speaker() agent.VRRPSpeaker { return listenOnlySpeaker{o.n.Speaker} }
 
 // devices are what a shadow asks of the host: it changes nothing.
-type devices interface {
+type linkResolver interface {
 	LinkFor(addr netip.Addr, now string) (string, error)
-	LinkCalled(name string, addr netip.Addr) (string, error)
-	Rebuilt() bool
+	LinkByName(name string, addr netip.Addr) (string, error)
+	NetworksChanged() bool
 }
 
 // An idleHost does nothing, and everything has succeeded. It asks the LAN nothing either: what
 // runs there now would answer, and would be gone.
-type idleHost struct {
-	idle
-	devices
-	observer interface{ placed(at []vipctl.Address) }
+type noopHost struct {
+	noopBase
+	linkResolver
+	observer interface{ recordLinks(at []vipctl.Address) }
 }
 
 // An idle is a level below the devices, so that their answers count.
-type idle struct{ agent.Idle }
+type noopBase struct{ agent.Nop }
 
-func (h idleHost) Put(what core.Holding, _ time.Duration) error {
-	h.observer.placed(what.At)
+func (h noopHost) Install(res core.Resources, _ time.Duration) error {
+	h.observer.recordLinks(res.Addrs)
 	return nil
 }
 
 // Look finds everything as it should be, and whether the host has other networks than before.
-func (h idleHost) Look(held []core.Held, vips []netip.Addr, valid func(election.Instant) time.Duration) core.Seen {
-	out := h.Idle.Look(held, vips, valid)
-	out.Rebuilt = h.Rebuilt()
+func (h noopHost) Reconcile(held []core.Desired, vips []netip.Addr, valid func(election.Instant) time.Duration) core.ReconcileResult {
+	out := h.Nop.Reconcile(held, vips, valid)
+	out.NetworksChanged = h.NetworksChanged()
 	return out
 }
 
 // A silentSpeaker hears adverts and sends none.
-type silentSpeaker struct{ *vrrpspeaker.Speaker }
+type listenOnlySpeaker struct{ *vrrpspeaker.Speaker }
 
-func (silentSpeaker) Advertise(string, fsm.VRRP, []netip.Addr) error { return nil }
+func (listenOnlySpeaker) Advertise(string, fsm.VRRP, []netip.Addr) error { return nil }

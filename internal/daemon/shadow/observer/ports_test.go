@@ -21,15 +21,15 @@ import (
 )
 
 // What a shadow asks of the host are three questions, so nothing that it holds can reach it.
-func TestShadowAsksOnly(t *testing.T) {
+func TestShadowHostIsReadOnly(t *testing.T) {
 	var names []string
-	for m := range reflect.TypeFor[devices]().Methods() {
+	for m := range reflect.TypeFor[linkResolver]().Methods() {
 		names = append(names, m.Name)
 	}
 	if want := []string{"LinkCalled", "LinkFor", "Rebuilt"}; !slices.Equal(names, want) {
 		t.Errorf("a shadow may ask the host for %v, want %v", names, want)
 	}
-	if err := (silentSpeaker{&vrrpspeaker.Speaker{}}).Advertise("eth0", fsm.VRRP{ID: 51}, nil); err != nil { // it has no socket to send by
+	if err := (listenOnlySpeaker{&vrrpspeaker.Speaker{}}).Advertise("eth0", fsm.VRRP{ID: 51}, nil); err != nil { // it has no socket to send by
 		t.Error(err)
 	}
 }
@@ -49,9 +49,9 @@ func (f *fakeDevices) LinkFor(netip.Addr, string) (string, error) {
 	return f.device, nil
 }
 
-func (f *fakeDevices) LinkCalled(name string, _ netip.Addr) (string, error) { return name, nil }
+func (f *fakeDevices) LinkByName(name string, _ netip.Addr) (string, error) { return name, nil }
 
-func (f *fakeDevices) Rebuilt() (yes bool) {
+func (f *fakeDevices) NetworksChanged() (yes bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	yes, f.rebuilt = f.rebuilt, false
@@ -64,7 +64,7 @@ func (f *fakeDevices) rebuild(device string) {
 	f.device, f.rebuilt = device, true
 }
 
-func (f *fakeDevices) placed(at []vipctl.Address) {
+func (f *fakeDevices) recordLinks(at []vipctl.Address) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.would = append(f.would, at...)
@@ -76,23 +76,23 @@ func (f *fakeDevices) Transition(t core.Transition) {
 	f.transitions = append(f.transitions, t.Group+" "+string(t.To))
 }
 
-// TestShadowPorts has a router of its own take a group, follow its network to another device, and end: it says so, and that is all.
-func TestShadowPorts(t *testing.T) {
+// TestShadowOnlyLogsDecisions has a router of its own take a group, follow its network to another device, and end: it says so, and that is all.
+func TestShadowOnlyLogsDecisions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		vip := netip.MustParsePrefix("10.0.0.200/24")
 		f := &fakeDevices{device: "eth0"}
 		now := func() election.Instant { return election.Instant(time.Now().UnixNano()) }
 		a := agent.New(agent.Config{
-			Alone: &core.AloneConfig{Node: "n1", Started: now(), Document: fsm.Document{Groups: []fsm.Group{{
+			Standalone: &core.StandaloneConfig{Node: "n1", StartedAt: now(), Document: fsm.Document{Groups: []fsm.Group{{
 				Name: "web", Addresses: []netip.Prefix{vip},
 				VRRP: fsm.VRRP{ID: 51, Version: 3, Priority: 100, Interval: time.Second},
 			}}}},
-			Now: now, Host: idleHost{devices: f, observer: f}, Speaker: agent.Idle{}, Hooks: f, Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
+			Now: now, Host: noopHost{linkResolver: f, observer: f}, VRRP: agent.Nop{}, Hooks: f, Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		})
 		done := make(chan error)
 		go func() { done <- a.Run(t.Context()) }()
 		for _, device := range []string{"eth0", "br0"} {
-			a.Post(core.Link{Name: device, OK: true})
+			a.Post(core.LinkChanged{Name: device, OK: true})
 			a.Post(core.SourceChanged{Link: device, Family: vrrpcompat.IPv4, Addr: netip.MustParseAddr("10.0.0.1")})
 			f.rebuild(device)
 			time.Sleep(time.Minute)

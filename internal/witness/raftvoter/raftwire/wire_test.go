@@ -65,13 +65,13 @@ func TestRequests(t *testing.T) {
 	}
 }
 
-// TestBounds sends what would take much memory.
-func TestBounds(t *testing.T) {
+// TestSizeLimits sends what would take much memory.
+func TestSizeLimits(t *testing.T) {
 	many := append([]byte{0, 0x81, 0xa7}, "Entries\xdd\x00\xff\xff\xff"...)
 	for what, sent := range map[string][]byte{
 		"16 million empty entries": append(many, bytes.Repeat([]byte{0x80}, 0xffffff)...),
-		"a large snapshot":         request(t, 2, &raft.InstallSnapshotRequest{Size: MostSnapshot + 1}),
-		"a large entry":            request(t, 0, &raft.AppendEntriesRequest{Entries: []*raft.Log{{Data: make([]byte, MostRequest)}}}),
+		"a large snapshot":         request(t, 2, &raft.InstallSnapshotRequest{Size: MaxSnapshotSize + 1}),
+		"a large entry":            request(t, 0, &raft.AppendEntriesRequest{Entries: []*raft.Log{{Data: make([]byte, MaxRequestSize)}}}),
 		"a small one":              request(t, 2, &raft.InstallSnapshotRequest{Size: -1}),
 		"no request":               []byte("GET / HTTP/1.1"),
 		"deep":                     append([]byte{0}, bytes.Repeat([]byte{0x91}, 1<<20)...),
