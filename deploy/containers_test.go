@@ -67,8 +67,8 @@ func TestCompose(t *testing.T) {
 	}
 }
 
-// checkImages: one service makes an image, since engines with containerd's store refuse the second of two that do so at the same
-// time. The others wait for it, and do not look for it elsewhere.
+// checkImages: one service makes an image, since engines with containerd's store refuse the second
+// of two that do so at the same time. The others wait for it, and do not look for it elsewhere.
 func checkImages(t *testing.T, p *types.Project) {
 	t.Helper()
 	makes := map[string]string{}
@@ -92,8 +92,8 @@ func checkImages(t *testing.T, p *types.Project) {
 	}
 }
 
-// checkFiles: what a service mounts or builds from is there. It mounts folders: a file that is mounted by itself stays the old one
-// when an editor puts another in its place.
+// checkFiles: what a service mounts or builds from is there. It mounts folders: a file that is
+// mounted by itself stays the old one when an editor puts another in its place.
 func checkFiles(t *testing.T, s types.ServiceConfig) {
 	t.Helper()
 	for _, v := range s.Volumes {
@@ -163,7 +163,8 @@ func checkReadme(t *testing.T, folder string, p *types.Project) {
 	}
 }
 
-// TestMixedFleet: both sides mean the same virtual router, and quorate's has the better claim.
+// TestMixedFleet checks that both sides configure the same virtual router, and that quorate has the
+// higher priority.
 func TestMixedFleet(t *testing.T) {
 	p := loadCompose(t, "compose/mixed-fleet")
 	g := nodeConfig(t, p.Services["n1"], p.Services["quorate1"]).Document.Groups[0]

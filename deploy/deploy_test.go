@@ -59,7 +59,8 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// The manifests for Kubernetes bring a configuration that one of its peers takes. tests/e2e/manifests checks the rest.
+// TestKubernetes checks that the configuration in the Kubernetes manifests is valid for one of its
+// peers. tests/e2e/manifests checks the rest of the manifests.
 func TestKubernetes(t *testing.T) {
 	for name, address := range map[string]string{"control-plane-config.yaml": "10.0.0.12", "nodes/quorate.yaml": "10.0.0.22"} {
 		b := must.Get(os.ReadFile(filepath.Join("kubernetes", name)))(t)
@@ -70,8 +71,9 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
-// TestAPIServerCheck: the check of the control plane tells a server that lives from one that does not, with and without
-// anonymous access, and is not deceived by what else may answer on the port.
+// TestAPIServerCheck checks that the control plane's health check distinguishes a live API server
+// from a dead one, with and without anonymous access, and is not fooled by another service on the
+// port.
 func TestAPIServerCheck(t *testing.T) {
 	b := must.Get(os.ReadFile("kubernetes/control-plane-config.yaml"))(t)
 	cfg := must.Get(hostAt("host2", "10.0.0.12").Parse("control-plane-config.yaml", b))(t)
@@ -150,8 +152,8 @@ func TestExamplesMatchTheirNames(t *testing.T) {
 	}
 }
 
-// TestKeepalivedExample: the configuration beside with-keepalived.yaml is one
-// that keepalived takes, for the same router and the same address.
+// TestKeepalivedExample checks that keepalived accepts the configuration that accompanies
+// with-keepalived.yaml, and that both use the same virtual router and VIP.
 func TestKeepalivedExample(t *testing.T) {
 	const conf = "examples/with-keepalived.conf"
 	b, err := os.ReadFile(conf)
@@ -235,8 +237,8 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// TestUnitBreaksNothing names the settings that would stop the daemon, or keep
-// one that crashed from coming back.
+// TestUnitBreaksNothing lists the systemd settings that would break the daemon or prevent its
+// restart after a crash.
 func TestUnitBreaksNothing(t *testing.T) {
 	u := readUnit(t)
 	for _, key := range []string{"ProtectClock", "PrivateNetwork", "PrivateUsers", "PrivateDevices", "ProtectKernelTunables", "DynamicUser", "User",
@@ -247,7 +249,7 @@ func TestUnitBreaksNothing(t *testing.T) {
 	}
 }
 
-// TestUnitPaths: the unit makes the directories that the defaults lie in.
+// TestUnitPaths checks that the systemd unit creates the directories of the default paths.
 func TestUnitPaths(t *testing.T) {
 	u := readUnit(t)
 	if got := "/var/lib/" + strings.Join(u["Service.StateDirectory"], ""); got != config.DefaultDataDir {

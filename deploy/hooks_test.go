@@ -10,8 +10,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// What the commands of the clouds would do, as far as the hook goes: $STATE has who gets the packets of 10.9.0.200. Each refuses
-// the first calls that would change something, as many as $REFUSED says.
+// What the commands of the clouds would do, as far as the hook goes: $STATE has who gets the
+// packets of 10.9.0.200. Each refuses the first calls that would change something, as many as
+// $REFUSED says.
 var clouds = map[string]string{
 	"aws": `case $2 in
 assign-private-ip-addresses) [ "$*" = "ec2 assign-private-ip-addresses --network-interface-id here --private-ip-addresses 10.9.0.200 --allow-reassignment" ] && echo here >"$STATE" ;;
@@ -46,8 +47,8 @@ case "$*" in *assign*|*create*)
 esac
 `
 
-// A hook of a cloud has the address delivered to who holds it, and again when an earlier owner took it back. Calls that fail are
-// made again.
+// TestCloudAddress checks that a cloud hook routes the VIP to its owner, does so again if a
+// previous owner takes it back, and retries failed calls.
 func TestCloudAddress(t *testing.T) {
 	for _, tt := range []cloudCase{
 		{"aws", "aws", "NIC=here", "there", "here", "there"},

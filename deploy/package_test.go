@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestPackagePrerequisites: who lacks what `make package` needs is told so, before anything is built or removed.
+// TestPackagePrerequisites: who lacks what `make package` needs is told so, before anything is
+// built or removed.
 func TestPackagePrerequisites(t *testing.T) {
 	for name, tt := range map[string]struct{ program, want string }{
 		"an older Go": {"go", "or later, and here is go version go1.20"},
@@ -41,8 +42,8 @@ func TestPackagePrerequisites(t *testing.T) {
 	}
 }
 
-// TestTemporaryFolder: the tests' sockets would not fit below a long TMPDIR, so make does not pass it on. T.TempDir goes by GOTMPDIR
-// too.
+// TestTemporaryFolder checks that make does not pass on a long TMPDIR, under which the tests'
+// socket paths would be too long. The same applies to GOTMPDIR, which T.TempDir also uses.
 func TestTemporaryFolder(t *testing.T) {
 	cmd := exec.Command("make", "--no-print-directory", "--eval", "shown: ; @echo \"[$$TMPDIR] [$$GOTMPDIR]\"", "shown")
 	long := "/tmp/" + strings.Repeat("long", 30)

@@ -100,7 +100,8 @@ func TestRollingRestart(t *testing.T) {
 	}
 }
 
-// TestRollingRestartOfReleases: an upgrade begins with the programs of a release, which say what is kept of them.
+// TestRollingRestartOfReleases runs the script against the recorded output of each release, because
+// an upgrade starts with the old release's binaries.
 func TestRollingRestartOfReleases(t *testing.T) {
 	kept, err := filepath.Glob("../tests/compat/testdata/*/members.json")
 	if err != nil || len(kept) < 3 {
@@ -118,7 +119,8 @@ func TestRollingRestartOfReleases(t *testing.T) {
 	}
 }
 
-// A node that does not come back ends it, and no other is touched.
+// TestRollingRestartStops checks that the script stops when a node does not come back, and touches
+// no further node.
 func TestRollingRestartStops(t *testing.T) {
 	did, output, err := roll(t, fleet{owners: map[string]string{"web": "n1"}, breaks: "n2"}, "-t", "0", "n1", "n2", "n3")
 	if err == nil || !strings.Contains(output, "n2 is not ready after 0 s") || !strings.Contains(output, "stays drained") {

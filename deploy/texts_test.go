@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// The texts for cloud-init have a configuration that one of its peers takes, and commands that a shell can read.
+// TestCloudInit checks that the cloud-init files contain valid shell commands and a configuration
+// that is valid for one of its peers.
 func TestCloudInit(t *testing.T) {
 	host := hostAt("n2", "10.0.0.2")
 	for _, name := range []string{"cloud-init/user-data.yaml", "cloud-init/join.yaml"} {
@@ -41,7 +42,7 @@ func TestCloudInit(t *testing.T) {
 	}
 }
 
-// Ansible reads both playbooks with all that they include, and has nothing against them.
+// TestAnsible checks that Ansible accepts both playbooks and everything that they include.
 func TestAnsible(t *testing.T) {
 	for _, c := range [][]string{
 		{"ansible-playbook", "--syntax-check", "--inventory", "inventory.yaml", "site.yml", "rolling.yml"},

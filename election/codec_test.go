@@ -41,8 +41,8 @@ func sampleAnswer(groups int) Answer {
 	return a
 }
 
-// What is sent is what is read, also when it takes several datagrams: each part
-// stands for itself, and together they have every group once.
+// Messages survive encoding and decoding, even across several datagrams: each part decodes by
+// itself, and every group appears in exactly one part.
 func TestDatagramRoundTrip(t *testing.T) {
 	for _, groups := range []int{0, 1, 300} {
 		want := sampleRenewal(groups)
@@ -96,7 +96,8 @@ func decode(t *testing.T, d []byte) any {
 	return must.Get(Decode(d))(t)
 }
 
-// Every proper prefix of a datagram is refused. What stands behind a renewal from level 1 on can be missing.
+// Every proper prefix of a datagram is rejected, except that the optional trailer of a renewal
+// (format version 1 and later) may be missing.
 func TestDecodeRejectsTruncatedDatagram(t *testing.T) {
 	r := sampleRenewal(2)
 	r.Raft, r.Reaches, r.Others = RaftView{}, nil, Others{}
@@ -109,8 +110,8 @@ func TestDecodeRejectsTruncatedDatagram(t *testing.T) {
 	}
 }
 
-// From level 1 on a later version may say more: at the end of a datagram, and by reasons and verdicts that this one does not
-// know.
+// From format version 1, the decoder accepts additions by later versions: trailing bytes, and
+// unknown reasons and verdicts.
 func TestDecodeIsForwardCompatible(t *testing.T) {
 	r, a := sampleRenewal(2), sampleAnswer(2)
 	r.Parts, r.Groups[1].Unfit, a.Groups[1].Verdict = 1, 200, 201
@@ -149,8 +150,8 @@ func TestLargestRenewalFits(t *testing.T) {
 	}
 }
 
-// The number of a part has one byte. As many groups as a document may have must arrive whole all the same, with the longest names and with
-// everything else that a renewal can say.
+// The part number has one byte. A renewal must still arrive complete with the maximum number of
+// groups, the longest names, and all other fields set.
 func TestRenewalOfManyParts(t *testing.T) {
 	r := sampleRenewal(0)
 	r.Hears, r.Reaches, r.Others.Nodes = make([]Hearsay, MaxVoters), make([]uint32, MaxReaches), make([]uint32, maxOthers)
@@ -176,7 +177,7 @@ func TestRenewalOfManyParts(t *testing.T) {
 	}
 }
 
-// FuzzDecode: what is accepted can be sent again, and then reads the same.
+// FuzzDecode checks that any accepted message can be encoded again and decodes to the same value.
 func FuzzDecode(f *testing.F) {
 	f.Add(AppendRenewal(nil, sampleRenewal(2))[0])
 	f.Add(AppendAnswer(nil, sampleAnswer(2))[0])
@@ -211,7 +212,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// A voter that keeps a list is told and tells less, and means the same.
+// Once a voter has cached the list of groups, renewals and replies are shorter but equivalent.
 func TestBriefRenewal(t *testing.T) {
 	r := sampleRenewal(300)
 	r.Parts = 1
@@ -256,7 +257,8 @@ func TestBriefRenewal(t *testing.T) {
 	}
 }
 
-// Whatever changes in a list gives it another digest, and a renewal that names another list is not spelled out.
+// Any change to a list of groups changes its digest, and a renewal that refers to a different list
+// is not expanded.
 func TestDigestMismatch(t *testing.T) {
 	r := sampleRenewal(3)
 	r.Parts, r.List = 1, r.Digest()

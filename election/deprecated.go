@@ -2,15 +2,15 @@ package election
 
 import "github.com/quorate/quorate/fsm"
 
-// What 8e083f1 had here, for programs that were written against it.
+// This file keeps the API of release 8e083f1 for programs that were written against it.
 
-// Epoch is the epoch whose answers count.
+// Epoch returns the epoch for which the holder accepts replies.
 //
-// Deprecated: whoever calls SetEpoch knows it.
+// Deprecated: remember the value that was passed to SetEpoch.
 func (h *Holder) Epoch() uint64 { return h.epoch }
 
-// NewerThan reports whether s was taken after o. Stamps of different boots are not ordered, and then the answer is false
-// both ways.
+// NewerThan reports whether s was taken after o. Stamps of different boots are not ordered, so the
+// result for them is false in both directions.
 //
 // Deprecated: compare Boot and At.
 func (s Stamp) NewerThan(o Stamp) bool { return s.Boot == o.Boot && s.At > o.At }
@@ -22,7 +22,8 @@ func (h *Hearing) CampaignAt(now Instant, leader fsm.InstanceID, voters VoterSet
 	return h.CampaignTurn(now, leader, voters, nil, last)
 }
 
-// StandsBackFor returns the leader of the cluster for which the one of a node has to stand back, or nil if there is none.
+// StandsBackFor returns the leader of the cluster that supersedes the cluster of self, or nil if
+// there is none.
 //
 // Deprecated: use Judge.
 func StandsBackFor(self Hello, replies []Hello) *Hello {

@@ -5,46 +5,50 @@ import (
 	"time"
 )
 
-// This file is for programs that measure leases by CLOCK_BOOTTIME, which time services steer: they may neither hold nor confirm
-// anything while that is further off its rate than the lease allows for. Quorate itself measures by a clock that nobody steers,
-// and needs none of this.
+// This file supports programs that measure leases with CLOCK_BOOTTIME, whose rate time services
+// adjust. Such a program must neither hold nor confirm a lease while the rate deviates by more than
+// the lease protocol tolerates. Quorate itself uses a clock that is never adjusted, and needs none
+// of this.
 
-// MaxClockDeviation is how far a host's clock may be steered off its nominal rate while it takes part, in parts per
-// million. Two hosts at opposite ends then differ by 0.8 %, and the drift allows 1 %. The rest, 975 ppm for each
-// host, is for what a ClockReading does not show: the kernel's oldest way of correcting, adjtime(3), which it
-// limits to 500 ppm, and an oscillator that is wrong by itself.
+// MaxClockDeviation is the maximum deviation of a host's clock from its nominal rate, in parts per
+// million, at which the host may take part in the lease protocol. Two hosts at opposite limits
+// differ by 0.8 %, and the protocol tolerates 1 %. The remaining 975 ppm per host cover errors that
+// a ClockReading does not show: corrections by the legacy adjtime(3) interface, which the kernel
+// limits to 500 ppm, and the error of the oscillator itself.
 //
-// Deprecated: measure leases by CLOCK_MONOTONIC_RAW and the time that the host slept.
+// Deprecated: measure leases with CLOCK_MONOTONIC_RAW plus the time that the host was suspended.
 const MaxClockDeviation = 4000
 
-// A ClockReading says how the kernel steers the clock (adjtimex(2)).
+// A ClockReading describes how the kernel is adjusting the clock (see adjtimex(2)).
 //
 // Deprecated: see MaxClockDeviation.
 type ClockReading struct {
 	Frequency int64 // timex.freq: parts per million, times 65,536
 	Tick      int64 // timex.tick: microseconds per tick of 1/100 s
 	Offset    int64 // timex.offset: nanoseconds that the kernel has yet to correct
-	Constant  int64 // timex.constant: the larger, the less of the offset is corrected in a second
-	Pulse     bool  // the clock follows a PPS signal: all of the offset is corrected in a second
-	// Lately is the largest Correction of the last second (Corrections).
+	Constant  int64 // timex.constant: a larger value corrects less of the offset per second
+	// The clock follows a PPS signal, which corrects the whole offset within a second.
+	Pulse bool
+	// Lately is the largest Correction of the last second, as returned by Corrections.Lately.
 	Lately int64
-	// Ran says how far the rate was off since the reading before this one (RanOff).
+	// Ran is the rate deviation measured since the previous reading, as returned by RanOff.
 	Ran int64
 }
 
-// Clocks has the readings of two clocks of a host at one instant: a steered one, and one that nobody steers.
+// Clocks holds simultaneous readings of two clocks of a host: one that time services adjust, and
+// one that they do not.
 //
 // Deprecated: see MaxClockDeviation.
 type Clocks struct {
-	Steered time.Duration // CLOCK_MONOTONIC, whose rate is that of CLOCK_BOOTTIME
-	// Before and After are readings of CLOCK_MONOTONIC_RAW just before and just after Steered was read. The process may
-	// have had to wait in between.
+	Steered time.Duration // CLOCK_MONOTONIC, which runs at the same rate as CLOCK_BOOTTIME
+	// Before and After are readings of CLOCK_MONOTONIC_RAW taken just before and just after
+	// Steered. The process may have been preempted between them.
 	Before, After time.Duration
 }
 
-// RanOff returns by how many parts per million the clock's rate was off between two instants, at least. It is 0 if that
-// is no more than a lease allows for. Only this shows a slew that began after one reading of the kernel's settings and
-// ended before the next.
+// RanOff returns a lower bound for the clock's rate deviation between two readings, in parts per
+// million, or 0 if the deviation is within MaxClockDeviation. It is the only way to detect a slew
+// that started and ended between two readings of the kernel's settings.
 //
 // Deprecated: see MaxClockDeviation.
 func RanOff(from, to Clocks) int64 {
@@ -62,7 +66,8 @@ func RanOff(from, to Clocks) int64 {
 
 const nominalTick = 10_000 // microseconds
 
-// These are the limits of what is believed. They are twice what the kernel allows, except for the constant.
+// Limits for a plausible reading. Except for the time constant, they are twice the kernel's own
+// limits.
 const (
 	maxFrequency     = 1_000 << 16
 	maxTickDeviation = 2_000
@@ -70,35 +75,36 @@ const (
 	maxTimeConstant  = 10
 )
 
-// plausible reports whether a kernel can have given this reading. Other values are not used in sums, which could
-// overflow or look well by chance.
+// isPlausible reports whether a kernel could have produced the reading. Implausible values are kept
+// out of sums, which could overflow or look healthy by chance.
 func (r ClockReading) isPlausible() bool {
 	within := func(v, middle, limit int64) bool { return v >= middle-limit && v <= middle+limit }
 	return within(r.Frequency, 0, maxFrequency) && within(r.Tick, nominalTick, maxTickDeviation) &&
 		within(r.Offset, 0, maxOffset) && r.Constant >= 0 && r.Constant <= maxTimeConstant
 }
 
-// Steered returns how far frequency and tick length put the clock's rate off its nominal value, in nanoseconds per
-// second. The kernel applies a change of either at once.
+// Steered returns the rate deviation that results from the frequency and the tick length, in
+// nanoseconds per second. The kernel applies a change to either one immediately.
 func (r ClockReading) Steered() int64 {
 	return r.Frequency*1000/65_536 + (r.Tick-nominalTick)*(1e9/nominalTick)
 }
 
-// Correction returns how far the clock's rate can be off because the kernel corrects an offset, now or in the next
-// second. It is in nanoseconds per second and has no sign.
+// Correction returns the largest rate deviation that the kernel's offset correction can cause
+// during this second or the next. The result is an absolute value in nanoseconds per second.
 //
-// At the beginning of each second of its time of day the kernel takes the part 1/n of the offset, where n is
-// 2^(2+constant), and spreads it over that second. The offset that one reads does not include that part any more. So if
-// P was the offset before, the part that runs now is P/n, and one reads P - P/n. The part that runs now is therefore
-// the reading divided by n-1. The next part is the reading divided by n, which is less.
+// At the start of each wall-clock second the kernel takes 1/n of the offset, where n is
+// 2^(2+constant), and spreads that fraction over the second. The reported offset no longer includes
+// the fraction. If the offset was P, the fraction in progress is P/n and the kernel reports P -
+// P/n. The fraction in progress is therefore the reported offset divided by n-1. The next fraction
+// is the reported offset divided by n, which is smaller.
 //
-// The kernel goes on with that after the program has ended that set the offset, and also when the flag STA_PLL is off.
-// That flag only says whether the kernel takes another offset.
+// The correction continues after the program that set the offset has exited, and also while STA_PLL
+// is off. That flag only controls whether the kernel accepts a new offset.
 func (r ClockReading) Correction() int64 {
 	offset := max(r.Offset, -r.Offset)
 	switch {
 	case !r.isPlausible():
-		return 0 // Deviation reports such a reading
+		return 0 // Deviation reports an implausible reading
 	case r.Pulse:
 		return offset
 	}
@@ -106,11 +112,12 @@ func (r ClockReading) Correction() int64 {
 	return (offset + n - 2) / (n - 1) // rounded up
 }
 
-// Deviation returns how far the clock's rate may be off its nominal value from this instant until the end of the next
-// second, in parts per million and without a sign.
+// Deviation returns the largest possible deviation from the nominal clock rate between now and the
+// end of the next second, as an absolute value in parts per million.
 //
-// A correction is added to the rest as if both had the same direction. It may end at any instant, and another one may
-// follow in the other direction, so one must not count on the part that it cancels.
+// The offset correction is added to the other adjustments as if both had the same sign. A
+// correction can end at any time and be followed by one in the opposite direction, so Deviation
+// cannot assume that they cancel out.
 func (r ClockReading) Deviation() int64 {
 	if !r.isPlausible() {
 		return 1e6
@@ -119,9 +126,9 @@ func (r ClockReading) Deviation() int64 {
 	return max((max(s, -s)+max(r.Correction(), r.Lately)+999)/1000, r.Ran) // rounded up
 }
 
-// CheckClock returns an error while the clock is steered further off its rate than the arithmetic of the lease allows
-// for. By default chrony slews a large offset by up to 8.3 %, eight times ρ, and systemd-timesyncd by up to 5 %
-// (lease.md, V11).
+// CheckClock returns an error if the clock's rate deviates by more than the lease protocol
+// tolerates. By default chrony slews a large offset at up to 8.3 %, eight times ρ, and
+// systemd-timesyncd at up to 5 % (lease.md, V11).
 //
 // Deprecated: see MaxClockDeviation.
 func CheckClock(r ClockReading) error {
@@ -136,9 +143,10 @@ func CheckClock(r ClockReading) error {
 		"leases are neither asked for nor confirmed until it is over", d, MaxClockDeviation)
 }
 
-// Lasts returns how long the clock will still be steered too far if nobody changes anything. By then enough of the
-// offset is corrected, and the earlier readings have aged. It returns false if that does not end by itself, because
-// frequency or tick length alone are too far off.
+// Lasts returns how long the deviation will stay above MaxClockDeviation if the clock settings do
+// not change. After that time enough of the offset is corrected, and earlier readings have aged
+// out. ends is false if the deviation will not end by itself, because the frequency or the tick
+// length alone exceeds the limit.
 func (r ClockReading) Lasts() (d time.Duration, ends bool) {
 	r.Ran = 0
 	s := r.Steered()
@@ -162,23 +170,23 @@ func (r ClockReading) Lasts() (d time.Duration, ends bool) {
 	return d.Round(time.Second), true
 }
 
-// Corrections remembers the corrections of the last second. The part of an offset that runs goes on to the end of its
-// second, even if another offset replaces that one. Then nothing that one can read shows it. For instance, chrony sets
-// an offset of 0 when it starts.
+// Corrections tracks the offset corrections of the last second. A correction in progress continues
+// to the end of its second even if a new offset replaces the old one, and no kernel reading shows
+// it then. For example, chrony sets an offset of 0 when it starts.
 //
 // Deprecated: see MaxClockDeviation.
 type Corrections struct {
-	windowStart       Instant // when the present span began
-	current, previous int64   // the largest correction of this span, and of the one before
+	windowStart       Instant
+	current, previous int64 // the largest correction in this window and in the one before
 	last              int64
 }
 
-// runsOn is how long a part can still run after its offset was replaced: a second, and a little more, because the
-// kernel's own tick may end it late.
+// maxCorrectionTail is how long a correction can continue after its offset was replaced: one
+// second, plus a margin because the kernel's tick may end it late.
 const maxCorrectionTail = 1100 * time.Millisecond
 
-// Lately notes a correction, and returns the largest one that may still run. The last reading counts as if it were made
-// now, because it may have been true until this instant.
+// Lately records a correction and returns the largest one that may still be in progress. The
+// previous reading is treated as current, because it may have been valid until now.
 func (c *Corrections) Lately(now Instant, correction int64) int64 {
 	if elapsed := now.Sub(c.windowStart); elapsed >= maxCorrectionTail {
 		c.previous = c.current
@@ -192,8 +200,8 @@ func (c *Corrections) Lately(now Instant, correction int64) int64 {
 	return max(c.current, c.previous)
 }
 
-// ClockMended tells the voter that its clock was slewed until now. Notes from that time may have run out too early, so
-// the voter waits as after a restart.
+// ClockMended tells the voter that its clock was being slewed until now. Lease records from that
+// period may have expired too early, so the voter waits as it does after a restart.
 //
 // Deprecated: see MaxClockDeviation.
 func (v *Voter) ClockMended(now Instant) {

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Quorate does not use these any more, and other programs may. The offsets are as systemd-timesyncd sets them: log2(poll)-4 is 1 at first.
+// Quorate does not use the deprecated clock API, but other programs may. The offsets are those that
+// systemd-timesyncd sets: log2(poll)-4 is initially 1.
 func TestDeprecatedClock(t *testing.T) {
 	const ms, lowest = int64(time.Millisecond), math.MinInt64
 	for name, tt := range map[string]struct {

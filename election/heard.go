@@ -6,9 +6,9 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// LastHeard returns when a majority of the voters last heard the node, as far as this node knows. It uses what this
-// node has heard itself and what the others have said last. Zero means that there was no such instant. A node always
-// hears itself.
+// LastHeard returns the latest time at which a majority of the voters had received a renewal from
+// node id, or zero if no such time is known. It combines this node's own observations with the
+// latest report of each other voter. A node always counts as receiving from itself.
 func (h *Hearing) LastHeard(now Instant, id fsm.InstanceID, voters VoterSet) Instant {
 	var times []Instant
 	for _, v := range voters.Voters {

@@ -9,7 +9,7 @@ import (
 
 const renew = 30 * time.Millisecond
 
-// listening returns the hearing of n0 that has ticked in time until now and has
+// newReadyHearing returns the hearing of n0 that has ticked in time until now and has
 // just heard everyone, who all hear each other.
 func newReadyHearing(now Instant) *Hearing {
 	h := NewHearing(n0, now-Instant(10*lease), lease, renew)
@@ -29,7 +29,7 @@ func isLost(h *Hearing, now Instant, id fsm.InstanceID) bool {
 	return lost
 }
 
-// A node is lost when no majority hears it, which takes the others' word.
+// A node is lost only when no majority receives from it, which requires reports from other voters.
 func TestLostNeedsAMajority(t *testing.T) {
 	h := newReadyHearing(0)
 	now := Instant(lease)
@@ -52,7 +52,7 @@ func TestLostNeedsAMajority(t *testing.T) {
 	}
 }
 
-// A node that says itself that it hears nobody is lost, although everyone hears it.
+// A node that reports receiving from no other node is lost, even though all nodes receive from it.
 func TestIsolatedNodeIsLost(t *testing.T) {
 	h := newReadyHearing(0)
 	if isLost(h, 0, n1) {
@@ -68,8 +68,8 @@ func TestIsolatedNodeIsLost(t *testing.T) {
 	}
 }
 
-// A witness of many clusters is spoken to seldom, and states a lease that fits. Before it has a vote it must not count as deaf because of
-// that, or it would get none.
+// A shared witness is contacted rarely, and states a correspondingly long lease. That must not make
+// it count as isolated while it is a non-voter, or it would never be promoted.
 func TestRarelyPolledWitnessIsNotLost(t *testing.T) {
 	h := newReadyHearing(0)
 	pair := VoterSet{Voters: []fsm.InstanceID{n0, n1}}
@@ -82,7 +82,7 @@ func TestRarelyPolledWitnessIsNotLost(t *testing.T) {
 	}
 }
 
-// A node that begins to listen has not been listening before.
+// After Begin, a node must listen for a whole lease again before MayJudge is true.
 func TestBeginResetsListeningPeriod(t *testing.T) {
 	h := newReadyHearing(0)
 	h.Begin(msec)
@@ -96,7 +96,7 @@ func TestBeginResetsListeningPeriod(t *testing.T) {
 	}
 }
 
-// The word of a voter that is silent itself is worth nothing.
+// The report of a voter that is itself unreachable is ignored.
 func TestOldReportDoesNotCount(t *testing.T) {
 	h := newReadyHearing(0)
 	if !isLost(h, Instant(lease), n1) {
@@ -104,7 +104,8 @@ func TestOldReportDoesNotCount(t *testing.T) {
 	}
 }
 
-// A process that wakes from a pause hears nobody and must not judge.
+// A process that resumes after a pause has received nothing, and must not consider other nodes
+// lost.
 func TestPausedProcessDoesNotJudge(t *testing.T) {
 	h := newReadyHearing(0)
 	woke := Instant(time.Second)
@@ -127,7 +128,7 @@ func TestPausedProcessDoesNotJudge(t *testing.T) {
 	}
 }
 
-// A tick that is late by two renewals is still in time.
+// A tick that is two renewal intervals late still counts as punctual.
 func TestTickLateness(t *testing.T) {
 	h := newReadyHearing(0)
 	h.Tick(Instant(3 * renew))
@@ -140,8 +141,8 @@ func TestTickLateness(t *testing.T) {
 	}
 }
 
-// The voters campaign in the order of their ids, a step apart, and again only
-// after everyone's turn.
+// Voters campaign in the order of their IDs, one step apart, and retry only after every voter has
+// had its slot.
 func TestCampaignTurns(t *testing.T) {
 	now := Instant(lease)
 	at := func(self fsm.InstanceID, silent ...fsm.InstanceID) (Instant, bool) {
@@ -193,7 +194,7 @@ func TestCampaignTurns(t *testing.T) {
 	}
 }
 
-// A witness stands for leader only when no other voter has won, whatever the order of the ids.
+// A witness campaigns only if no other voter has won, regardless of the order of the IDs.
 func TestWitnessCampaignsLast(t *testing.T) {
 	missed := Instant(lease - lease/5)
 	witness := func(id fsm.InstanceID) bool { return id == n0 }
@@ -223,8 +224,9 @@ func TestWitnessCampaignsLast(t *testing.T) {
 	}
 }
 
-// The voters stand for the place of a silent leader before it is lost, so that the next one is there when its
-// groups may move. Who was cut off does not: nobody tells it that others miss the leader too.
+// Voters campaign against a silent leader before it counts as lost, so that a new leader is in
+// place when its groups may move. A partitioned node does not campaign, because it gets no reports
+// that other voters miss the leader too.
 func TestCampaignStartsBeforeLeaseExpires(t *testing.T) {
 	missed := Instant(lease - lease/5)
 	for _, alone := range []bool{false, true} {
@@ -252,7 +254,8 @@ func TestCampaignStartsBeforeLeaseExpires(t *testing.T) {
 	}
 }
 
-// Who was cut off hears one voter again before the next. What a leader is worth it knows when all had their say.
+// When a partition heals, a node receives from one voter before the next. It evaluates the leader
+// only after all voters have had time to report.
 func TestNoCampaignRightAfterPartition(t *testing.T) {
 	h := newReadyHearing(0)
 	for at := Instant(0); at <= Instant(4*lease); at += Instant(renew) {
@@ -280,9 +283,9 @@ func TestNextSilence(t *testing.T) {
 	}
 }
 
-// Who asks for longer leases is silent for longer: by its own lease it is well, and that
-// is how all judge it, or a rolling restart with another lease in the file would move
-// its groups at each of its pauses.
+// A node with a longer lease is silent for longer between renewals, so all nodes must evaluate it
+// by that lease. Otherwise a rolling restart with a new lease setting would move its groups between
+// any two renewals.
 func TestSilenceUsesLongerLease(t *testing.T) {
 	h := NewHearing(n0, 0, lease, lease/3)
 	voters := VoterSet{Voters: []fsm.InstanceID{n0, n1, n2}}

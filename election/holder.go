@@ -7,39 +7,43 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// maxKept is how many confirmations of one voter a holder keeps. Normally each new one makes the older ones useless. If
-// the voter is blocked by other notes, a few matter side by side.
+// maxConfirmations limits how many confirmations a Holder stores per voter. A new confirmation
+// normally replaces the older ones, but several can matter while the voter reports that other lease
+// records block the group.
 const maxConfirmations = 8
 
-// A Holder keeps the answers that one node has got to its requests for one group. They alone decide whether the node
-// may answer for the group, and that is computed anew each time. Nothing is remembered as "started".
+// A Holder is the owner's side of the lease protocol for one group. It collects the voters' replies
+// to the node's renewals and computes from them alone whether, and until when, the node may serve
+// the group. The result is recomputed on every call; a Holder does not remember that serving has
+// started.
 //
-// A Holder belongs to one goroutine.
+// A Holder is not safe for concurrent use.
 type Holder struct {
 	boot      BootID
-	notBefore Instant // when the process started, or last released the group
+	notBefore Instant // when the process started or last released the group
 	epoch     uint64
 	answers   map[fsm.InstanceID][]confirmation
-	latest    Instant // the latest deadline of any answer, even of a forgotten one
+	latest    Instant // the latest deadline of any reply, including discarded ones
 }
 
-// A confirmation is one voter's yes to one datagram.
+// A confirmation is one voter's positive reply to one renewal datagram.
 type confirmation struct {
-	start    Instant // receipt + blocked: it must not be used before
-	deadline Instant // sent + the lease stated in that datagram
+	start    Instant // earliest time of use: receipt of the reply + the blocked duration
+	deadline Instant // send time of the renewal + the lease that it requested
 	log      VoterLog
 }
 
-// NewHolder returns the Holder of a process that has started at the given instant. Answers to questions of an earlier
-// process do not count (lease.md, V2b).
+// NewHolder returns a Holder for a process that started at the given time. It ignores replies to
+// renewals from a previous run (lease.md, V2b).
 //
 //quorate:rule this-life
 func NewHolder(boot BootID, started Instant) *Holder {
 	return &Holder{boot: boot, notBefore: started, answers: map[fsm.InstanceID][]confirmation{}}
 }
 
-// SetEpoch makes the holder count answers for that epoch only, and forget those for an earlier one. A deadline that was
-// already written may run out.
+// SetEpoch makes the holder accept replies for the given epoch only. If the epoch changes, the
+// stored replies are discarded. A deadline that was already written to the fence may still run to
+// its end.
 //
 //quorate:rule epoch-forgets
 func (h *Holder) SetEpoch(epoch uint64) {
@@ -49,8 +53,8 @@ func (h *Holder) SetEpoch(epoch uint64) {
 	}
 }
 
-// Released forgets every answer, including those that are still on their way. What was asked before the release does
-// not count after it (lease.md, V2).
+// Released records that the node released the group at the given time. It discards all replies,
+// including those still in flight: a renewal sent before a release is void after it (lease.md, V2).
 //
 //quorate:rule release-forgets
 func (h *Holder) Released(at Instant) {
@@ -58,15 +62,16 @@ func (h *Holder) Released(at Instant) {
 	clear(h.answers)
 }
 
-// voidBefore makes answers void that are still on their way, if the questions were asked before the given instant.
+// voidBefore invalidates in-flight replies to renewals that were sent before the given time.
 //
 //quorate:rule release-voids
 func (h *Holder) voidBefore(at Instant) { h.notBefore = max(h.notBefore, at) }
 
-// Confirm takes a confirmation of one voter, received at the given instant. It reports whether the answer counts. It
-// does not if it is for another boot or another epoch, from the future, or to a question from before the process
-// started or last released the group. A late or repeated answer does no harm, and never shortens what a newer one has
-// allowed.
+// Confirm records one voter's reply for the group, received at the given time, and reports whether
+// it was accepted. A reply is rejected if it is not a confirmation, is for another boot or epoch,
+// echoes a stamp from the future, or replies to a renewal sent before the process started or last
+// released the group. Late and duplicate replies are harmless, and never shorten the lease that a
+// newer reply has granted.
 func (h *Holder) Confirm(receipt Instant, a Answer, g GroupAnswer) bool {
 	if !h.isValidAnswer(receipt, a.Echo, g) {
 		return false
@@ -80,14 +85,14 @@ func (h *Holder) Confirm(receipt Instant, a Answer, g GroupAnswer) bool {
 	return true
 }
 
-// replaces reports whether an earlier answer of the same voter has no further effect beside c. If the earlier one
-// allows the group to be held sooner, it matters until c allows it too.
+// replaces reports whether c makes o, an earlier confirmation from the same voter, redundant. If o
+// allows an earlier start, it remains relevant until the start of c is reached too.
 func (c confirmation) replaces(o confirmation, now Instant) bool {
 	return o.deadline <= c.deadline && (c.start <= o.start || c.start <= now && c.log.Equal(o.log))
 }
 
-// worth returns what one answer allows. Start and deadline must both come from this one answer, and not from two
-// answers of the same voter.
+// newConfirmation returns the period that one reply grants. Start and deadline must both come from
+// this reply, never from two different replies of the same voter.
 //
 //quorate:rule one-answer
 func (h *Holder) newConfirmation(receipt Instant, a Answer, g GroupAnswer) confirmation {
@@ -103,54 +108,60 @@ func (h *Holder) isValidAnswer(receipt Instant, sent Stamp, g GroupAnswer) bool 
 		h.isCurrentBoot(sent) && isSentBeforeReceipt(sent, receipt) && h.isSentAfterCutoff(sent)
 }
 
-// ofThisEpoch reports whether an answer is for the present epoch. A yes to an earlier epoch says nothing about this
-// one.
+// isCurrentEpoch reports whether a reply is for the current epoch. Confirming an earlier epoch
+// implies nothing about this one.
 //
 //quorate:rule answer-epoch
 func (h *Holder) isCurrentEpoch(epoch uint64) bool { return epoch == h.epoch }
 
-// ofThisBoot reports whether an answer is to a question of this boot. Instants of another boot belong to another clock.
+// isCurrentBoot reports whether the renewal was sent during this boot. Instants from another boot
+// belong to a different clock.
 //
 //quorate:rule answer-boot
 func (h *Holder) isCurrentBoot(sent Stamp) bool { return sent.Boot == h.boot }
 
-// notOfTheFuture reports whether the question has been asked by now. Nobody can answer a question before.
+// isSentBeforeReceipt reports whether the renewal was sent no later than its reply arrived. A
+// genuine reply cannot precede its request.
 //
 //quorate:rule answer-not-of-the-future
 func isSentBeforeReceipt(sent Stamp, receipt Instant) bool { return sent.At <= receipt }
 
-// askedSince reports whether this process has asked the question, and has asked it since its last release.
+// isSentAfterCutoff reports whether this process sent the renewal, and sent it after its last
+// release.
 //
 //quorate:rule answer-since
 func (h *Holder) isSentAfterCutoff(sent Stamp) bool { return sent.At > h.notBefore }
 
-// letGoFrom returns the instant from which a holder counts the time until it must have let go. That is the earlier of
-// sending and receipt. Every voter counts from the arrival of the question, which is later.
+// deadlineBase returns the time from which the holder measures its lease: the earlier of sending
+// the renewal and receiving the reply. Every voter measures from the arrival of the renewal, which
+// is later.
 //
 //quorate:rule let-go-from-sending
 func deadlineBase(sent, receipt Instant) Instant { return min(sent, receipt) }
 
-// claimFrom returns the instant from which a holder counts the time until it may start. That is the later of sending
-// and receipt. The voter has counted from the sending of its answer, which is earlier.
+// startBase returns the time from which the holder measures the blocked duration: the later of
+// sending the renewal and receiving the reply. The voter measured from sending its reply, which is
+// earlier.
 //
 //quorate:rule claim-from-receipt
 func startBase(sent, receipt Instant) Instant { return max(sent, receipt) }
 
-// holdUntil returns when a holder must have let go. It uses the lease that the question stated, because the voter took
-// its note for that one. The lease may be another one by now.
+// leaseDeadline returns when the holder must have stopped serving. It uses the lease stated in the
+// renewal, because the voter's lease record is based on that value. The configured lease may have
+// changed since.
 //
 //quorate:rule stated-lease
 func leaseDeadline(from Instant, stated time.Duration) Instant { return from.Add(stated) }
 
-// notBlockedUntil returns when a holder may start by an answer. That is when the longest note of anybody else has run
-// out.
+// earliestStart returns when a reply allows the holder to start serving, which is when the last
+// lease record of any other instance has expired.
 //
 //quorate:rule start-after-blocked
 func earliestStart(from Instant, blocked time.Duration) Instant { return from.Add(blocked) }
 
-// Deadline returns the latest instant until which the answers allow the group to be held at clock reading now, and
-// whether that is later than now. own has the voters by the node's own log. Notes of others block at each renewal,
-// whether the group is already open or not.
+// Deadline returns the latest time until which the replies allow the node to hold the group at now,
+// and whether that time is after now. own describes the voter sets in the node's own Raft log.
+// Lease records of other instances block every renewal, even if the group is already being served.
 //
 //quorate:rule anew
 func (h *Holder) Deadline(now Instant, own VoterLog) (Instant, bool) {
@@ -158,11 +169,12 @@ func (h *Holder) Deadline(now Instant, own VoterLog) (Instant, bool) {
 	return d, ok && d.After(now)
 }
 
-// Latest returns the latest deadline that any single answer has ever allowed. No Deadline is later.
+// Latest returns the latest deadline that any single reply has ever granted. Deadline never returns
+// a later time.
 func (h *Holder) Latest() Instant { return h.latest }
 
-// NextStart returns the earliest instant after now at which the answers at hand
-// will allow the group to be held, if there is one.
+// NextStart returns the earliest time after now at which the stored replies will allow the node to
+// hold the group, or false if there is none.
 func (h *Holder) NextStart(now Instant, own VoterLog) (Instant, bool) {
 	var starts []Instant
 	for _, confirmations := range h.answers {
@@ -181,10 +193,11 @@ func (h *Holder) NextStart(now Instant, own VoterLog) (Instant, bool) {
 	return 0, false
 }
 
-// deadlineAt returns what the answers that are unexpired now will allow at the instant at.
+// deadlineAt returns the deadline that the replies that are unexpired at now will allow at the time
+// at.
 func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 	var (
-		logBuf   [MaxVoters + 1]VoterLog // and one for the own log
+		logBuf   [MaxVoters + 1]VoterLog // one extra for the node's own log
 		grantBuf [MaxVoters]leaseGrant
 	)
 	logs, grants := logBuf[:0], grantBuf[:0]
@@ -216,19 +229,21 @@ func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 	return deadline, ok
 }
 
-// expired reports whether the lease that an answer confirmed is over. Then neither its vote nor its voter set counts.
-// Otherwise a set that was rolled back would never be forgotten.
+// isExpired reports whether the confirmed lease has ended. Neither the vote nor the voter sets of
+// an expired confirmation count. Otherwise a voter set that was rolled back would be required
+// forever.
 //
 //quorate:rule unexpired
 func (c confirmation) isExpired(now Instant) bool { return c.deadline <= now }
 
-// A ballot has the deadline that one voter allows.
+// A leaseGrant is the deadline that one voter allows.
 type leaseGrant struct {
 	voter    fsm.InstanceID
 	deadline Instant
 }
 
-// majorityDeadline returns the latest instant that a majority of the set allows.
+// majorityDeadline returns the latest deadline that a majority of the set allows, or false if no
+// majority has granted one.
 func majorityDeadline(set VoterSet, grants []leaseGrant) (Instant, bool) {
 	var buf [MaxVoters]Instant
 	deadlines := buf[:0]
@@ -245,8 +260,8 @@ func majorityDeadline(set VoterSet, grants []leaseGrant) (Instant, bool) {
 	return commonDeadline(deadlines, need), true
 }
 
-// latestOfAll returns the latest deadline that each of need voters allows. The most generous of them does not speak for
-// the others.
+// commonDeadline returns the latest deadline that each of need voters allows. One voter's later
+// deadline cannot stand in for the others.
 //
 //quorate:rule every-member
 func commonDeadline(ascending []Instant, need int) Instant { return ascending[len(ascending)-need] }

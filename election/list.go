@@ -5,15 +5,18 @@ import (
 	"slices"
 )
 
-// Most renewals say the same about every group as the one before. With hundreds of groups that would take many
-// datagrams, from the node that asks and from each voter. So a list of groups has a digest. A voter that keeps the list
-// says so. From then on it gets only the digest, and can say yes to the whole list in one word.
+// Most renewals repeat the group states of the previous one. With hundreds of groups, that would
+// take many datagrams from the sender and from every voter. A list of groups is therefore
+// identified by a digest. Once a voter reports that it has cached the list, it is sent only the
+// digest, and can confirm the whole list with a single flag.
 
-// A Digest identifies what a renewal says about its groups. It is zero if the renewal says nothing about any.
+// A Digest identifies the list of group states in a renewal. It is zero if the renewal has no
+// groups.
 type Digest [16]byte
 
-// Digest returns the digest of a renewal that is not split. For what has lasted for some time it uses the instant when
-// that began, so a list stays the same while only time passes.
+// Digest returns the digest of the groups in r, which must be a complete renewal and not one part.
+// It hashes the time at which each phase began instead of its duration, so the mere passing of time
+// does not change the digest.
 func (r Renewal) Digest() (d Digest) {
 	if len(r.Groups) == 0 {
 		return d
@@ -31,23 +34,24 @@ func (r Renewal) Digest() (d Digest) {
 	return Digest(sum[:])
 }
 
-// Brief returns the renewal in the form for a voter that keeps its list.
+// Brief returns a copy of r without its groups, for a voter that has cached the list.
 func (r Renewal) Brief() Renewal {
 	r.Groups = nil
 	return r
 }
 
-// IsBrief reports whether the renewal names its groups by the digest alone.
+// IsBrief reports whether the renewal identifies its groups only by their digest.
 func (r Renewal) IsBrief() bool { return len(r.Groups) == 0 && r.List != Digest{} }
 
-// A List is what a node keeps of another node's renewal.
+// A List is a cached copy of the group states in another node's renewal.
 type List struct {
 	digest Digest
-	stamp  Instant // of the renewal
+	stamp  Instant // when the renewal was sent, on the sender's clock
 	groups []GroupState
 }
 
-// Add adds a part of a renewal that has its groups in full.
+// Add appends the groups from one part of a full (not brief) renewal. A part of a different renewal
+// resets the list first.
 func (l *List) Add(r Renewal) {
 	if l.stamp != r.Stamp.At || l.digest != r.List {
 		*l = List{digest: r.List, stamp: r.Stamp.At}
@@ -57,10 +61,11 @@ func (l *List) Add(r Renewal) {
 	}
 }
 
-// Is reports whether the list has this digest.
+// Is reports whether d is nonzero and is the digest of the list.
 func (l *List) Is(d Digest) bool { return l.digest == d && d != Digest{} }
 
-// Spell returns a brief renewal with its groups. It returns false if they belong to another list.
+// Spell expands a brief renewal by filling in its groups from the list. It returns false if the
+// renewal refers to a different list.
 func (l *List) Spell(r Renewal) (Renewal, bool) {
 	if !l.matches(r) {
 		return r, false
@@ -74,20 +79,21 @@ func (l *List) Spell(r Renewal) (Renewal, bool) {
 	return r, true
 }
 
-// isMeant reports whether a brief renewal is about this list. With another list a voter would confirm groups for which
-// nobody has asked.
+// matches reports whether a brief renewal refers to this list. With the wrong list, a voter would
+// confirm groups that were never requested.
 //
 //quorate:rule same-list
 func (l *List) matches(r Renewal) bool { return l.Is(r.List) }
 
-// A Known is what an answer says about the list that the question named.
+// Known is the part of an Answer that refers to the renewal's list of groups.
 type Known struct {
-	List Digest // the list that the voter keeps; zero if it keeps none
-	All  bool   // every group for which the list asks is confirmed, and nothing blocks any of them
+	List Digest // the digest of the list that the voter has cached; zero if none
+	All  bool   // every requested group in the list is confirmed, and none is blocked
 }
 
-// About adds to the answer whether the voter keeps the renewal's list. If it does, and can say yes to all groups, the
-// answer says so in one word.
+// About returns a with Known filled in for renewal r. cached says whether the voter has cached the
+// renewal's list. If it has, and confirms every group without blocking, Known.All replaces the
+// per-group replies.
 func (a Answer) About(r Renewal, cached bool) Answer {
 	if !cached {
 		return a
@@ -99,7 +105,7 @@ func (a Answer) About(r Renewal, cached bool) Answer {
 	return a
 }
 
-// Yes returns the answers of a voter that confirms all groups for which the renewal asks.
+// Yes returns the per-group replies of a voter that confirms every group that the renewal requests.
 func (r Renewal) Yes() (all []GroupAnswer) {
 	for _, g := range r.Groups {
 		if g.Asks() {

@@ -7,47 +7,51 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// MaxNodes is the largest number of nodes in a cluster. Every datagram of a renewal says whom its sender hears, so that must fit
-// into one.
+// MaxNodes is the maximum number of nodes in a cluster. Every datagram of a renewal carries the
+// sender's reachability report, so the report must fit into one datagram.
 const MaxNodes = 128
 
-// maxOthers is the largest number of nodes that Others names. Half of all nodes are enough.
+// maxOthers is the maximum length of Others.Nodes. The shorter of the two possible lists never has
+// more than half of all nodes.
 const maxOthers = MaxNodes / 2
 
-// Others says which nodes the sender hears besides those that Renewal.Hears names. It lists either the nodes that are heard or those
-// that are not, whichever are fewer.
+// Others reports which nodes the sender receives from, apart from those in Renewal.Hears. It lists
+// either the reachable or the unreachable nodes, whichever are fewer.
 type Others struct {
 	Say   Saying
-	Nodes []uint32 // the first four bytes of each node's id
+	Nodes []uint32 // the first four bytes of each node's instance ID
 }
 
-// A Saying is what Others says of the nodes that it lists. Zero: the sender says nothing of other nodes.
+// A Saying specifies how to interpret Others.Nodes. Zero means that the sender reports nothing
+// about other nodes.
 type Saying uint8
 
 const (
 	_           Saying = iota
-	HearsAllBut        // it hears all other nodes, but not these
-	HearsOnly          // it hears these, and no other nodes
+	HearsAllBut        // all other nodes are reachable, except the listed ones
+	HearsOnly          // only the listed nodes are reachable
 )
 
 func (s Saying) isKnown() bool { return s == HearsAllBut || s == HearsOnly }
 
-// hears reports whether the sender says that it hears the node.
+// receivesFrom reports whether the sender reports node id as reachable.
 func (o Others) receivesFrom(id fsm.InstanceID) bool {
 	return o.Say != 0 && slices.Contains(o.Nodes, idPrefix(id)) == (o.Say == HearsOnly)
 }
 
 func idPrefix(id fsm.InstanceID) uint32 { return binary.BigEndian.Uint32(id[:]) }
 
-// Tells returns what this node says from level 4 on about whom it hears: when it last heard each voter, and whether it hears each
-// of the other nodes. Before level 4 every node is named with a time, and with more than 33 nodes that does not fit.
+// Tells returns this node's reachability report for format version 4 and later: the age of the last
+// renewal from each voter, and whether each other node is reachable. Earlier format versions list
+// an age for every node (see Hears), which does not fit for more than 33 nodes.
 func (h *Hearing) Tells(now Instant, voters VoterSet, nodes []fsm.Node) (hears []Hearsay, others Others) {
 	var reachable, unreachable []uint32
 	for _, id := range voters.Voters {
 		if at, ok := h.lastRenewal[id]; ok {
 			hears = append(hears, Hearsay{Node: id, Ago: now.Sub(at)})
 		} else if id != h.self {
-			unreachable = append(unreachable, idPrefix(id)) // a voter that this process has never heard has no time
+			// No renewal has arrived, so there is no age to report.
+			unreachable = append(unreachable, idPrefix(id))
 		}
 	}
 	for _, n := range nodes {
@@ -65,14 +69,15 @@ func (h *Hearing) Tells(now Instant, voters VoterSet, nodes []fsm.Node) (hears [
 	return hears, Others{HearsOnly, reachable}
 }
 
-// ReportedOthers notes what the same renewal says of other nodes. It follows Reported.
+// ReportedOthers records the Others field of a node's renewal. Call it after Reported.
 func (h *Hearing) ReportedOthers(from fsm.InstanceID, o Others) {
 	r := h.reports[from]
 	r.others = o
 	h.reports[from] = r
 }
 
-// HeardByVoters reports whether a majority of the voters hears the node, as far as this node knows.
+// HeardByVoters reports whether, as far as this node knows, a majority of the voters receives from
+// node id and that node does not report being isolated.
 func (h *Hearing) HeardByVoters(now Instant, id fsm.InstanceID, voters VoterSet) bool {
 	return h.isReachable(now, id, voters, h.LeaseOf(id))
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Of a cluster as large as it may be everybody is judged as it is, however many nodes are silent.
+// In a cluster of the maximum size, the reachability of every node is reported correctly, however
+// many nodes are silent.
 func TestReachabilityInLargestCluster(t *testing.T) {
 	var all []fsm.Node
 	for i := range MaxNodes {
@@ -38,7 +39,8 @@ func TestReachabilityInLargestCluster(t *testing.T) {
 	}
 }
 
-// A node that knows an earlier set of voters names others with a time. All the same it says that it hears those of now.
+// A node with an outdated voter set reports ages for different nodes, but its report still shows
+// that it receives from the current voters.
 func TestReportWithOutdatedVoterSet(t *testing.T) {
 	h := newReadyHearing(0)
 	n := NewHearing(n3, 0, lease, renew)
@@ -60,7 +62,8 @@ func TestReportWithOutdatedVoterSet(t *testing.T) {
 	}
 }
 
-// A voter that has only started has never heard one that is dead since. Its word does not count for that one.
+// A voter that has just started has never received from a voter that died earlier. Its report must
+// not count that voter as reachable.
 func TestNeverSeenVoterIsUnreachable(t *testing.T) {
 	voters, all := set(1, 1, n0, n1, n2), []fsm.Node{{ID: n0}, {ID: n1}, {ID: n2}}
 	at, judge, started := Instant(10*lease), NewHearing(n0, 0, lease, renew), NewHearing(n2, 0, lease, renew)

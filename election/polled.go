@@ -7,10 +7,11 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A shared witness states a long lease, and the nodes rarely contact it while they reach each other.
-// As soon as a node misses another one, it polls the witness with every renewal, and the witness
-// replies at once. This file applies that behaviour to failure detection. Without it, the long lease
-// of the witness would hide for seconds that a node has stopped receiving.
+// A shared witness states a long lease, and the nodes rarely contact it while they can reach each
+// other. As soon as another node becomes unreachable, a node polls the witness with every renewal,
+// and the witness replies immediately. This file applies that behaviour to failure detection.
+// Otherwise the witness's long lease would hide for several seconds that a node has stopped
+// receiving.
 
 // ReportedByWitness marks the last report of a node as coming from a witness that reports promptly
 // only when polled. Call it after Reported.
@@ -25,8 +26,8 @@ func (h *Hearing) ReportedByWitness(from fsm.InstanceID) {
 // before that host campaigns, so the delay is only slightly longer than a renewal interval.
 func (h *Hearing) PollAfter() time.Duration { return h.renew * 5 / 4 }
 
-// Isolated reports whether this node has been listening for a lease and receives from no majority of
-// the voters. The other nodes conclude the same from this node's renewals, and consider it lost.
+// Isolated reports whether this node has been listening for a lease and receives from no majority
+// of the voters. The other nodes conclude the same from this node's renewals, and consider it lost.
 func (h *Hearing) Isolated(now Instant, voters VoterSet) bool {
 	receives := func(v fsm.InstanceID) bool { return h.receivesFrom(now, h.self, v, h.maxSilence(v)) }
 	return h.MayJudge(now) && !voters.IsZero() && !voters.Most(receives)
@@ -57,15 +58,16 @@ func (h *Hearing) pollDeadline(now Instant, voter fsm.InstanceID, voters VoterSe
 	return h.lastRenewal[voter].Add(h.maxSilence(voter))
 }
 
-// hearsMajorityWithoutWitness reports whether this node receives from a majority of the voters that
-// includes no polled witness.
+// hasQuorumWithoutWitness reports whether this node receives from a majority of the voters without
+// counting any polled witness.
 func (h *Hearing) hasQuorumWithoutWitness(now Instant, voters VoterSet) bool {
 	return voters.Most(func(v fsm.InstanceID) bool { return !h.reports[v].polled && !h.Silent(now, v) })
 }
 
-// reportIsOutdated reports whether a witness's last report says nothing about the voters that are
-// silent now, because it is not a reply to the polling that their silence has started. To a node that
-// has stopped receiving, such a report would seem to confirm that the other nodes are gone.
+// reportIsOutdated reports whether a witness's last report carries no information about the voters
+// that are now silent, because it is not a reply to the polling that their silence triggered. To a
+// node that has stopped receiving, such a report would seem to confirm that the other nodes are
+// down.
 func (h *Hearing) reportIsOutdated(now Instant, witness fsm.InstanceID, voters VoterSet) bool {
 	r := h.reports[witness]
 	if !r.polled {

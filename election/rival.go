@@ -8,29 +8,35 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Two clusters of one name and key must not go on side by side. Each node judges by what the nodes of both answer when
-// it asks them over an authenticated connection. So nothing that was recorded or remembered counts. Both sides get the
-// same answers and come to the same result, without a clock.
+// Two clusters with the same name and key must not both stay active, so one supersedes the other.
+// Each node decides from the current replies of the nodes of both clusters, obtained over
+// authenticated connections, so replayed or cached data has no effect. Both sides see the same
+// replies and reach the same result without using a clock.
 
-// A Stance is what a node says for the case that there is another cluster of the same name and key.
+// A Stance is the information that a node reports to resolve a conflict with another cluster that
+// has the same name and key.
 type Stance struct {
-	Serves bool // its cluster could serve a group
-	// Turns is how often its cluster has stood back or has gone on again, as far as the node knows. The cluster stands back
-	// while that is odd.
+	Serves bool // the node's cluster is able to serve a group
+	// Turns is a generation counter: how many times the node's cluster has been superseded or has
+	// resumed, as far as the node knows. The cluster is superseded while Turns is odd.
 	Turns uint
 }
 
-// leads reports whether a node is the leader of its cluster now. A leader that has no contact with a majority steps
-// down within a second, so the cluster of a leader can serve. If a node only remembers a leader, that says nothing.
+// isLeader reports whether the node itself currently leads its cluster. A leader that loses contact
+// with a majority steps down within a second, so a cluster with a leader is able to serve. A node
+// that merely remembers a leader proves nothing.
 //
 //quorate:rule only-for-a-majority
 func (h Hello) isLeader() bool { return h.Leader == h.Node.Address }
 
-// Judge returns how many turns the cluster of a node has made by now. If it has to stand back for another cluster of the same name
-// and key, Judge also returns the leader of that one. heard has what the nodes of both have just answered. self has a Stance.
+// Judge resolves a conflict between clusters that have the same name and key. It returns the new
+// value of Stance.Turns for the cluster of self. If another cluster supersedes that cluster, Judge
+// also returns the other cluster's leader. replies holds the current replies from the nodes of all
+// these clusters. self.Stance must be set.
 //
-// If two clusters stand back for each other, because they had judged by different answers, the one goes on again that would not have to
-// yield. That a third one stands back too says nothing about the one that stays.
+// Two clusters can each become superseded by the other if they decided on different replies. The
+// cluster that would win the comparison then resumes. A third cluster that is also superseded
+// implies nothing about the active one.
 func Judge(self Hello, replies []Hello) (turns uint, winner *Hello) {
 	all := append([]Hello{self}, replies...)
 	turns = maxTurns(self.ClusterID, all)
@@ -56,14 +62,16 @@ func Judge(self Hello, replies []Hello) (turns uint, winner *Hello) {
 	return turns, nil
 }
 
-// stoodBackFor reports whether a cluster stands back for that of this node. Who stands back names the nodes of the other one as its peers.
+// supersedes reports whether the given cluster is superseded by the cluster of h. A superseded node
+// lists the nodes of the winning cluster as its peers.
 func (h Hello) supersedes(cluster fsm.ClusterID, replies []Hello) bool {
 	return slices.ContainsFunc(replies, func(o Hello) bool {
 		return o.ClusterID == cluster && o.StandsBack && slices.Contains(o.Peers, h.Node.Address)
 	})
 }
 
-// turnsOf returns the highest number of turns that a node of the cluster has answered. The others take it over.
+// maxTurns returns the highest Stance.Turns that any node of the cluster has reported. The
+// cluster's other nodes adopt that value.
 func maxTurns(cluster fsm.ClusterID, replies []Hello) (turns uint) {
 	for _, h := range replies {
 		if h.ClusterID == cluster && h.Stance != nil {
@@ -73,29 +81,32 @@ func maxTurns(cluster fsm.ClusterID, replies []Hello) (turns uint) {
 	return turns
 }
 
-// standsBack reports whether the cluster of a node stands back. As long as it does not, the other one does so for good.
+// isSuperseded reports whether the node's cluster is superseded. As long as it is not, the cluster
+// that lost to it stays superseded.
 //
 //quorate:rule back-for-good
 func (h Hello) isSuperseded(all []Hello) bool {
 	return h.Stance == nil && h.StandsBack || maxTurns(h.ClusterID, all)%2 == 1
 }
 
-// yields reports whether a cluster has to give way to another one. Of two clusters exactly one has to.
+// mustYield reports whether cluster own must give way to cluster other. For any two clusters,
+// exactly one must.
 //
 //quorate:rule one-yields
 func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	a, b := representativeHello(own, replies), representativeHello(other, replies)
-	// A release that does not say whether its cluster can serve does not ask for that either.
+	// A release that does not report whether its cluster can serve does not compare that either.
 	legacy := slices.ContainsFunc(replies, func(h Hello) bool { return h.Stance == nil && (h.ClusterID == own || h.ClusterID == other) })
 	if !legacy && a.Stance.Serves != b.Stance.Serves {
 		return b.Stance.Serves
 	}
-	// If a node was in one cluster and is now in the other with the same data directory, `quorate recover` has taken it
-	// there.
+	// A node that has moved from one cluster to the other with the same data directory was moved by
+	// `quorate recover`.
 	if movedToOther, movedToOwn := hasMovedMember(other, a, replies), hasMovedMember(own, b, replies); movedToOther != movedToOwn {
 		return movedToOther
 	}
-	// Two instances cannot live at one address. If a cluster has a node where the other one had one, it came later.
+	// Two instances cannot run at one address. A cluster that has a node at an address that the
+	// other cluster used is the newer one.
 	if later, earlier := hasReplacedMember(own, b, replies), hasReplacedMember(other, a, replies); later != earlier {
 		return later
 	}
@@ -105,7 +116,8 @@ func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	return bytes.Compare(own[:], other[:]) > 0
 }
 
-// wordOf returns what the leader of a cluster says about it, or else any of its nodes.
+// representativeHello returns the Hello of the cluster's leader, or of any of its nodes if the
+// leader did not reply.
 func representativeHello(cluster fsm.ClusterID, replies []Hello) (best Hello) {
 	for _, h := range replies {
 		if h.ClusterID == cluster && (best.ClusterID.IsZero() || h.isLeader() && !best.isLeader()) {
@@ -115,8 +127,9 @@ func representativeHello(cluster fsm.ClusterID, replies []Hello) (best Hello) {
 	return best
 }
 
-// moved reports whether a node that is in one cluster now is known to another cluster as a member, by the same
-// instance. If that node does not answer, the members show it that its cluster has removed and the other one has not.
+// hasMovedMember reports whether cluster now contains an instance that from lists as a member of a
+// different cluster. If that instance did not reply, the evidence is a node that cluster has
+// removed but that from still lists as a member.
 func hasMovedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	removed := representativeHello(cluster, replies).Removed
 	return slices.ContainsFunc(from.Members, func(n fsm.Node) bool {
@@ -125,8 +138,8 @@ func hasMovedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	})
 }
 
-// replaced reports whether a node of a cluster has the address where another cluster has, or had, a node that does not
-// live any more.
+// hasReplacedMember reports whether a node of cluster has the address of a current or removed
+// member of from that is no longer running.
 func hasReplacedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	isAlive := func(id fsm.InstanceID) bool {
 		return slices.ContainsFunc(replies, func(h Hello) bool { return h.Node.ID == id })

@@ -9,10 +9,11 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A town is nodes of several clusters of one name, and what each says when it is asked.
+// A clusterFixture is nodes of several clusters of one name, and what each says when it is asked.
 type clusterFixture []Hello
 
-// lives adds a node: instance id, at an address, in a cluster with these members, which are instance and address in turn.
+// lives adds a node: instance id, at an address, in a cluster with these members, which are
+// instance and address in turn.
 func (w clusterFixture) lives(cluster, id, at byte, leads bool, members ...byte) clusterFixture {
 	h := Hello{Cluster: "prod", Node: conflictNode(id, at), HasState: true, ClusterID: fsm.ClusterID{cluster}}
 	for i := 0; i < len(members); i += 2 {
@@ -40,7 +41,8 @@ func (w clusterFixture) without(cannot byte) clusterFixture {
 	return w
 }
 
-// Of two clusters that can serve exactly one stands back, whoever of their nodes is asked, and the right one.
+// Of two clusters that can serve, exactly one is superseded, and it is the expected one, regardless
+// of which node decides.
 func TestJudgeSupersedesExactlyOneCluster(t *testing.T) {
 	removed := func(id, at byte) func(*Hello) {
 		return func(h *Hello) { h.Removed = append(h.Removed, conflictNode(id, at)) }
@@ -91,7 +93,8 @@ func TestJudgeSupersedesExactlyOneCluster(t *testing.T) {
 	}
 }
 
-// Two clusters stand back for a third one, which is not heard for a moment. Neither may go on because the other stands back.
+// Two clusters are superseded by a third, which is briefly unreachable. Neither may resume just
+// because the other is superseded.
 func TestSupersededByThirdCluster(t *testing.T) {
 	w := clusterFixture{}.lives(1, 1, 1, true, 1, 1).lives(2, 2, 2, true, 2, 2).without(0)
 	for i := range w {
@@ -104,7 +107,8 @@ func TestSupersededByThirdCluster(t *testing.T) {
 	}
 }
 
-// A feud is two clusters of three nodes that judge each other, while answers are lost and late, and what they judge by changes.
+// A clusterConflict is two clusters of three nodes that judge each other, while answers are lost
+// and late, and what they judge by changes.
 type clusterConflict struct {
 	*rand.Rand
 	nodes clusterFixture // the first three are in one cluster, the others in the second
@@ -160,8 +164,8 @@ func (f *clusterConflict) state() (out string) {
 	return out
 }
 
-// Whatever happens while two clusters judge each other: as soon as they hear each other and nothing changes, exactly one stays. That is
-// final, whatever changes then.
+// Whatever happens while two clusters evaluate each other, exactly one stays active once they are
+// connected and stable. No later change reverses that result.
 func TestExactlyOneClusterSurvives(t *testing.T) {
 	for seed := range uint64(300) {
 		f := &clusterConflict{Rand: rand.New(rand.NewPCG(seed, 0))}

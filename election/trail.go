@@ -2,21 +2,22 @@ package election
 
 import "slices"
 
-// A VoterTrail follows the voter sets in one node's Raft log and snapshots, while entries are stored, cut off,
-// committed and compacted. For leases only the last two sets count, with their positions in the log (lease.md, V5 and
-// section 3, wording 7). They are its View.
+// A VoterTrail tracks the voter sets in one node's Raft log and snapshots as entries are stored,
+// truncated, committed and compacted. Leases depend only on the last two sets and their log
+// positions, which View returns (lease.md, V5 and section 3, wording 7).
 //
-// The zero value is the trail of an empty log. A VoterTrail has no lock: it belongs to one caller at a time, and a copy
-// must not be changed beside the original. Its methods report whether they changed the view.
+// The zero value represents an empty log. A VoterTrail is not safe for concurrent use, and a copy
+// must not be modified alongside the original. The methods that update it report whether the view
+// has changed.
 type VoterTrail struct {
-	sets      []VoterSet // in the order of the log, each with other voters than the one before
+	sets      []VoterSet // in log order; consecutive sets have different voters
 	committed uint64     // highest index known to be committed
 	view      VoterLog
 }
 
-// Stored notes that the log now has entries from index first on. sets are the changes of configuration among them, in
-// order. They replace what was there, whether or not that was reported as deleted before. The voters of each set are
-// sorted.
+// Stored records that entries were written to the log, starting at index first. sets holds the
+// configuration changes among them in log order, each with sorted voters. The new entries replace
+// any previous ones from first on, whether or not Deleted was called for those.
 func (t *VoterTrail) Stored(first uint64, sets ...VoterSet) bool {
 	t.dropUncommitted(first, ^uint64(0))
 	for _, s := range sets {
@@ -25,7 +26,7 @@ func (t *VoterTrail) Stored(first uint64, sets ...VoterSet) bool {
 	return t.updateView()
 }
 
-// append adds a set unless the entry changed non-voters only.
+// appendSet adds s unless its entry is already known or changed only non-voters.
 func (t *VoterTrail) appendSet(s VoterSet) {
 	if n := len(t.sets); n > 0 && (t.sets[n-1].Index >= s.Index || slices.Equal(t.sets[n-1].Voters, s.Voters)) {
 		return
@@ -33,8 +34,9 @@ func (t *VoterTrail) appendSet(s VoterSet) {
 	t.sets = append(t.sets, s)
 }
 
-// Deleted notes that the log no longer has the entries from first to last. If they are committed they stay in force,
-// because the log was compacted there. Otherwise they were cut off, because another leader has decided otherwise.
+// Deleted records that the entries from first to last were removed from the log. Committed sets
+// remain in effect, because their removal is compaction. Uncommitted sets were truncated in favour
+// of another leader's log, and are dropped.
 func (t *VoterTrail) Deleted(first, last uint64) bool {
 	t.dropUncommitted(first, last)
 	return t.updateView()
@@ -46,7 +48,7 @@ func (t *VoterTrail) dropUncommitted(first, last uint64) {
 	})
 }
 
-// Commit notes that all entries up to index are committed.
+// Commit records that all entries up to index are committed.
 func (t *VoterTrail) Commit(index uint64) bool {
 	if index <= t.committed {
 		return false
@@ -55,15 +57,17 @@ func (t *VoterTrail) Commit(index uint64) bool {
 	return t.updateView()
 }
 
-// Snapshot notes a durable snapshot whose last entry is at index, of that term, and whose configuration comes from the
-// entry at set.Index. set.Term is ignored, because no snapshot has it.
+// Snapshot records a durable snapshot whose last entry has the given term and index. set is the
+// snapshot's configuration, from the entry at set.Index. set.Term is ignored, because snapshots do
+// not store it.
 //
-// Everything in a snapshot is committed. A snapshot from the leader can have a set that this node's log never had, or
-// had in another form. Such a set is entered with the snapshot's own term. That may be later than its real one, and
-// does no harm: any set that can still be committed after it is behind the snapshot's index, in that term or a later
-// one.
+// Everything in a snapshot is committed. A snapshot from the leader can contain a set that this
+// node's log never had, or had in a different form. Such a set is recorded with the snapshot's
+// term. That term may be later than the real one, which is harmless: any set that can still be
+// committed comes after the snapshot's index, in that term or a later one.
 //
-// A snapshot that is older than what is known, which a late message can bring, changes nothing.
+// A snapshot that is older than the known commit index, for example from a delayed message, is
+// ignored.
 func (t *VoterTrail) Snapshot(term, index uint64, set VoterSet) bool {
 	if index < t.committed {
 		return false
@@ -72,8 +76,8 @@ func (t *VoterTrail) Snapshot(term, index uint64, set VoterSet) bool {
 	if after < 0 {
 		after = len(t.sets)
 	}
-	// A set that is behind the snapshot but has an earlier term is in a log that went another way before the snapshot's
-	// end. It can never be committed.
+	// A set after the snapshot's index but with an earlier term is on a branch of the log that
+	// diverged before the end of the snapshot. It can never be committed.
 	later := slices.DeleteFunc(slices.Clone(t.sets[after:]), func(s VoterSet) bool { return s.Term < term })
 	before := t.sets[:after]
 	if n := len(before); !set.IsZero() && (n == 0 || !slices.Equal(before[n-1].Voters, set.Voters)) {
@@ -84,10 +88,12 @@ func (t *VoterTrail) Snapshot(term, index uint64, set VoterSet) bool {
 	return t.updateView()
 }
 
-// View returns what the log says now about the voters. The caller must not change them.
+// View returns the voter sets that the log currently has. The caller must not modify their Voters
+// slices.
 func (t *VoterTrail) View() VoterLog { return t.view }
 
-// changed forgets the sets that no rule needs any more, and reports whether the view has changed.
+// updateView drops the sets that no rule needs any more, recomputes the view, and reports whether
+// it has changed.
 func (t *VoterTrail) updateView() bool {
 	for len(t.sets) > 2 && t.sets[1].Index <= t.committed && t.sets[2].Index <= t.committed {
 		t.sets = slices.Clone(t.sets[1:])
@@ -103,7 +109,7 @@ func (t *VoterTrail) updateView() bool {
 	return !t.view.Equal(old)
 }
 
-// Equal reports whether two logs say the same.
+// Equal reports whether l and o have the same voter sets and commit status.
 func (l VoterLog) Equal(o VoterLog) bool {
 	return l.LastCommitted == o.LastCommitted && l.Last.equal(o.Last) && l.Previous.equal(o.Previous)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A plainLog is a log that forgets nothing, to compare a trail with.
+// A referenceLog is a log that forgets nothing, to compare a trail with.
 type referenceLog struct {
 	rng       *rand.Rand
 	term      uint64
@@ -104,9 +104,9 @@ func (p *referenceLog) step(trail *VoterTrail) (string, bool) {
 	return "stored", trail.Stored(first, p.store()...)
 }
 
-// TestVoterTrail: whatever is stored, replaced, cut off, committed and compacted, the
-// view is that of a log which forgets nothing, and a change is reported exactly when
-// there is one.
+// After any sequence of stores, replacements, truncations, commits and compactions, the view
+// matches a reference log that is never compacted. A change is reported exactly when the view
+// changes.
 func TestVoterTrail(t *testing.T) {
 	for seed := range uint64(200) {
 		var trail VoterTrail

@@ -6,25 +6,26 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A VoterSet has the voters of a configuration entry in the Raft log. Term and Index say where in the log it is. A
-// change that only concerns nodes without a vote makes no new set.
+// A VoterSet holds the voters of a configuration entry in the Raft log. Term and Index identify the
+// entry. A change that affects only non-voters does not create a new set.
 type VoterSet struct {
 	Term, Index uint64
 	Voters      []fsm.InstanceID // sorted
 }
 
-// IsZero reports whether there is no set.
+// IsZero reports whether the set has no voters.
 func (s VoterSet) IsZero() bool { return len(s.Voters) == 0 }
 
-// Has reports whether id votes in the set.
+// Has reports whether id is a voter in the set.
 func (s VoterSet) Has(id fsm.InstanceID) bool { return slices.Contains(s.Voters, id) }
 
-// Majority returns how many voters of the set can decide.
+// Majority returns the number of voters that form a majority of the set.
 //
 //quorate:rule majority
 func (s VoterSet) Majority() int { return len(s.Voters)/2 + 1 }
 
-// Most reports whether a majority of the set is so. A set without voters has none.
+// Most reports whether match returns true for a majority of the set. It returns false for an empty
+// set.
 func (s VoterSet) Most(match func(fsm.InstanceID) bool) bool {
 	n := 0
 	for _, id := range s.Voters {
@@ -35,7 +36,7 @@ func (s VoterSet) Most(match func(fsm.InstanceID) bool) bool {
 	return n >= s.Majority()
 }
 
-// newer reports whether the set is newer, in the order of Raft's log entries.
+// isNewerThan reports whether s comes after o in Raft's log order: by term, then by index.
 func (s VoterSet) isNewerThan(o VoterSet) bool {
 	if s.Term != o.Term {
 		return s.Term > o.Term
@@ -43,16 +44,17 @@ func (s VoterSet) isNewerThan(o VoterSet) bool {
 	return s.Index > o.Index
 }
 
-// A VoterLog is what one node's Raft log says about the voters. It has the last set, the one before it, and whether the
-// node knows that the last one is committed.
+// A VoterLog summarises the voter sets in one node's Raft log: the last set, the set before it, and
+// whether the node knows that the last set is committed.
 type VoterLog struct {
-	Last, Previous VoterSet // Previous is zero if the log, with its snapshot, has only one set
+	Last, Previous VoterSet // Previous is zero if the log and its snapshot contain only one set
 	LastCommitted  bool
 }
 
-// Required returns the sets of which a holder needs a majority each. These are the newest set that its own log or an
-// unexpired answer names and, unless somebody knows that this one is committed, the set before it. A zero set is not
-// required. Without a newest set nobody knows of any voters.
+// Required returns the voter sets in each of which a holder needs a majority. logs holds the
+// holder's own log and the logs from all unexpired replies. newest is the newest set in any of
+// them, and is zero if no voters are known. previous is the set before it, and is zero (not
+// required) if any log shows that newest is committed.
 func Required(logs []VoterLog) (newest, previous VoterSet) {
 	for _, l := range logs {
 		if l.Last.isNewerThan(newest) {
@@ -65,9 +67,10 @@ func Required(logs []VoterLog) (newest, previous VoterSet) {
 	return newest, requiredPredecessor(newest, logs)
 }
 
-// uncommittedOver returns the set before the newest one, unless somebody knows that the newest is committed, or nobody
-// knows of one before. If a committed set has an even number of voters, two sets that follow it need not have a common
-// voter in their majorities. So an uncommitted set never counts alone (lease.md, V5).
+// requiredPredecessor returns the set before newest, or a zero set if any log shows newest as
+// committed or no log has an earlier set. If a committed set has an even number of voters, two
+// competing successors can have disjoint majorities. An uncommitted set is therefore never
+// sufficient by itself (lease.md, V5).
 //
 //quorate:rule predecessor
 func requiredPredecessor(newest VoterSet, logs []VoterLog) (previous VoterSet) {
@@ -85,8 +88,8 @@ func requiredPredecessor(newest VoterSet, logs []VoterLog) (previous VoterSet) {
 	return previous
 }
 
-// knownLogs returns everything that is known about the voter sets: the own log, and what the unexpired answers say. The
-// own log alone may lack later sets.
+// knownLogs returns all available information about voter sets: the logs from unexpired replies,
+// and the node's own log. The node's own log alone may lack later sets.
 //
 //quorate:rule sets-of-answers
 func knownLogs(own VoterLog, answered []VoterLog) []VoterLog { return append(answered, own) }

@@ -1,23 +1,23 @@
 package fsm
 
-// An Action is something that a document makes every node do besides serving addresses. It is done with the daemon's rights,
-// unless it names a user.
+// An Action is a side effect, other than serving VIPs, that a cluster configuration causes on every
+// node. It runs with the daemon's privileges unless it names a user.
 type Action struct {
-	Path string // the key that says so, such as checks.page.http or vips.web.hooks.active
-	// Does is a CommandCheck for a program that is run, an HTTPCheck or a Target for a service that is asked, a FileCheck for a
-	// file that is read, a Local for something that is looked for on the host, or a Route or a Rule that the host gets. Code that
-	// does not know the type must refuse it.
+	Path string // configuration key, such as checks.page.http or vips.web.hooks.active
+	// Does describes the action. It is a CommandCheck (run a program), an HTTPCheck or Target
+	// (contact a service), a FileCheck (read a file), a Local (look up a process or unit), or a
+	// Route or Rule (install it on the host). Callers must reject types that they do not recognise.
 	Does any
 }
 
-// A Target is a host that is asked whether it answers, with a port or without one.
+// A Target is the host, with or without a port, that a TCP or ICMP health check probes.
 type Target string
 
-// A Local is a program or a unit on the host itself.
+// A Local is the name of a process or systemd unit that a health check looks up on the host.
 type Local string
 
-// Actions returns all programs that the document makes the nodes run, files that it makes them read, services that it makes them
-// ask, and routes and rules that it gives them.
+// Actions returns every side effect of the configuration: the programs that nodes run, the files
+// that they read, the services that they contact, and the routes and rules that they install.
 func (d Document) Actions() (out []Action) {
 	for _, c := range d.Checks {
 		for _, k := range c.kinds() {
@@ -42,14 +42,14 @@ func (d Document) Actions() (out []Action) {
 	return out
 }
 
-// A kind is one of the things that a check can test.
+// A checkKind is one type of probe, such as http or tcp, that is set in a health check.
 type checkKind struct {
 	key      string
 	action   any
 	validate func(section)
 }
 
-// kinds returns what the check tests. That is one thing if the check is right.
+// kinds returns the probes that are set in the health check. A valid check has exactly one.
 func (c Check) kinds() (out []checkKind) {
 	add := func(key string, set bool, action any, validate func(section)) {
 		if set {
@@ -64,7 +64,8 @@ func (c Check) kinds() (out []checkKind) {
 	if c.Command != nil {
 		add("command", true, *c.Command, c.Command.validate)
 	}
-	add("process", c.Process != "", Local(c.Process), func(s section) { s.checkText("", c.Process, "\r\n\x00") }) // it may have spaces
+	// Process names may contain spaces.
+	add("process", c.Process != "", Local(c.Process), func(s section) { s.checkText("", c.Process, "\r\n\x00") })
 	if c.File != nil {
 		add("file", true, *c.File, c.File.validate)
 	}

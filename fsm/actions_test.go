@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// TestActionsCoverEveryField: only root may have the nodes do something new, and Actions says what they do. So each field of
-// a document is known to it, or stands here, among those by which nodes do nothing but serve addresses.
+// TestActionsCoverEveryField: only root may have the nodes do something new, and Actions says what
+// they do. So each field of a document is known to it, or stands here, among those by which nodes
+// do nothing but serve addresses.
 func TestActionsCoverEveryField(t *testing.T) {
 	for _, tt := range []struct {
 		of    any

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// check looks at a check by itself.
+// validate reports the problems of one health check, regardless of the rest of the configuration.
 func (c Check) validate(s section) {
 	checkRange(s, "interval", c.Interval, minInterval, maxDelay)
 	checkRange(s, "timeout", c.Timeout, minTimeout, maxTimeout)
@@ -25,7 +25,7 @@ func (c Check) validate(s section) {
 	}
 }
 
-// OwnHost reports whether the URL has a port and no host, which means the node's own address.
+// OwnHost reports whether the URL has a port but no host. Such a URL refers to the node address.
 func (h HTTPCheck) OwnHost() bool {
 	_, rest, _ := strings.Cut(h.URL, "://")
 	return strings.HasPrefix(rest, ":")
@@ -69,8 +69,8 @@ func (f FileCheck) validate(s section) {
 	s.checkPath("path", f.Path)
 }
 
-// The methods below look at single values. They are what every node must agree on: what a person may have meant, and what more is
-// wrong with it, is said where files are read.
+// The helpers below validate single values. They enforce only the rules on which all nodes must
+// agree. Suggestions and stricter validation belong to the code that reads configuration files.
 
 func checkRange[T int | time.Duration](s section, key string, v, lo, hi T) {
 	if v < lo || v > hi {
@@ -78,14 +78,15 @@ func checkRange[T int | time.Duration](s section, key string, v, lo, hi T) {
 	}
 }
 
-// choice checks a value of which there are only so many.
+// checkEnum reports a problem if v is not one of the enumerated values from lo to hi.
 func checkEnum[T ~uint8](s section, key string, v, lo, hi T) {
 	if v < lo || v > hi {
 		s.addProblem(key, v, "is unknown")
 	}
 }
 
-// text checks a text that may be empty and must not contain these characters.
+// checkText reports a problem if text is too long or contains a forbidden character. Empty text is
+// valid.
 func (s section) checkText(key, text, forbidden string) {
 	if len(text) > maxTextLen {
 		s.addProblem(key, text, "must have at most %d bytes", maxTextLen)
@@ -95,7 +96,7 @@ func (s section) checkText(key, text, forbidden string) {
 	}
 }
 
-// word checks a single word, such as the name of a host, unit or user.
+// checkWord validates a non-empty string without whitespace, such as a host, unit or user name.
 func (s section) checkWord(key, text string) {
 	if text == "" {
 		s.addProblem(key, "", "is empty")
@@ -103,7 +104,8 @@ func (s section) checkWord(key, text string) {
 	s.checkText(key, text, " \t\r\n\x00")
 }
 
-// file checks the path of a file. It must be absolute, because a check has no folder of its own.
+// checkPath validates a file path. The path must be absolute, because a health check has no working
+// directory of its own.
 func (s section) checkPath(key, path string) {
 	if !strings.HasPrefix(path, "/") {
 		s.addProblem(key, path, "must be an absolute path")

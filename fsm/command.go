@@ -7,23 +7,25 @@ import (
 	"time"
 )
 
-// A Command is one entry of the log. Exactly one of its fields is set. On disk it is JSON, because entries are few and small, and
-// people can read a dump of the log.
+// A Command is one entry of the Raft log. Exactly one of its pointer fields is set. Commands are
+// stored as JSON, because entries are few and small, and JSON keeps a dump of the log readable.
 type Command struct {
-	Form    *Form     `json:",omitempty"`
-	Assign  *Assign   `json:",omitempty"`
-	Replace *Replace  `json:",omitempty"`
-	Enrol   *Enrol    `json:",omitempty"`
-	Drain   *Drain    `json:",omitempty"`
-	Retire  *Retire   `json:",omitempty"`
-	Lead    *Lead     `json:",omitempty"`
-	Report  *Report   `json:",omitempty"`
-	Raise   *Raise    `json:",omitempty"` // a node whose version does not know it stops
-	LetGo   *LetGo    `json:",omitempty"` // from level 4 on
-	At      time.Time `json:",omitzero"`  // the proposer's wall clock; for the history only
+	Form    *Form    `json:",omitempty"`
+	Assign  *Assign  `json:",omitempty"`
+	Replace *Replace `json:",omitempty"`
+	Enrol   *Enrol   `json:",omitempty"`
+	Drain   *Drain   `json:",omitempty"`
+	Retire  *Retire  `json:",omitempty"`
+	Lead    *Lead    `json:",omitempty"`
+	Report  *Report  `json:",omitempty"`
+	Raise   *Raise   `json:",omitempty"` // a node stops if it does not support the new level
+	LetGo   *LetGo   `json:",omitempty"` // requires level 4
+	// Proposer's wall clock, used for the history and for Assignment.Rank.
+	At time.Time `json:",omitzero"`
 }
 
-// Form is the first command of a cluster: its identity, nodes and document.
+// Form is the command that bootstraps a cluster. It sets the cluster's identity, initial nodes and
+// first configuration.
 type Form struct {
 	Cluster  ClusterID
 	Name     string
@@ -31,58 +33,64 @@ type Form struct {
 	Document Document
 }
 
-// Assign names the owner of a group. It only takes effect if the group's epoch is still Seen. So a leader that decides by an old
-// state changes nothing, and a new leader can act at once.
+// Assign sets the owner of a group. It is a compare-and-swap that takes effect only if the group's
+// epoch still equals Seen. A decision based on stale state therefore changes nothing, and a new
+// leader can act immediately.
 type Assign struct {
 	Group  string
-	Owner  InstanceID // zero for nobody, which needs ReasonAllFail
-	Seen   uint64     // the group's epoch by which the proposer decided; 0 if it had none
+	Owner  InstanceID // zero for no owner, which requires ReasonAllFail
+	Seen   uint64     // epoch on which the proposer based the decision; 0 if the group had none
 	Reason Reason
-	// Detected and Elected say how long it took to decide this, for the history: see Phases.
+	// Detected and Elected record how long the decision took, for the history. See Phases.
 	Detected time.Duration `json:",omitempty"`
 	Elected  time.Duration `json:",omitempty"`
 }
 
-// Replace replaces revision Seen by a new document.
+// Replace installs a new cluster configuration if the current revision still equals Seen.
 type Replace struct {
 	Seen     uint64
-	Document Document // Apply sets its Revision
-	By       string   // who asked, such as root@n1; for people only
+	Document Document // its Revision field is set by Apply
+	By       string   // requester, such as root@n1; informational only
 }
 
-// Enrol makes a node known by its name, or changes its address. It is refused if another instance has the name, or if the
-// instance was retired.
+// Enrol adds a node to the cluster, or updates the name, address or role of a known one. It is
+// rejected if the name belongs to another instance, or if the instance was retired.
 type Enrol struct{ Node Node }
 
-// Drain keeps a node from owning groups, or allows it again if Drained is false. Place moves its groups as soon as other nodes
-// can take them. It is no error to do it twice.
+// Drain excludes a node from owning groups, or lifts the exclusion if Drained is false. Place moves
+// the node's groups as soon as other nodes are eligible for them. Drain is idempotent.
 type Drain struct {
 	Node    InstanceID
 	Drained bool
-	By      string // as in Replace
+	By      string // requester; see Replace.By
 }
 
-// Retire removes a node from the cluster for good. Its data directory cannot come back, and another instance may take its name.
-// Its groups stay with it until Place moves them. It is no error to do it twice.
+// Retire permanently removes a node from the cluster. Its data directory can never rejoin, and
+// another instance may reuse its name. Its groups remain assigned to it until Place moves them.
+// Retire is idempotent.
 //
-// The node keeps its vote until the leader takes that away.
+// The node remains a Raft voter until the leader removes it from the voter set.
 type Retire struct {
 	Node InstanceID
-	By   string // as in Replace
-	// Running says that the node's host may still be on. The node is not removed then if it may hold an address on (QuorumLossHold) by the
-	// time at which this is applied, because nobody waits for a removed node. From level 5 on; before, only the proposer looks.
+	By   string // requester; see Replace.By
+	// Running means that the node's host may still be powered on. The command is then rejected if,
+	// at the time it is applied, the node may be holding a VIP unconfirmed (QuorumLossHold),
+	// because the cluster does not wait for a removed node to release its VIPs. The field requires
+	// level 5; at lower levels only the proposer makes this check.
 	Running bool `json:",omitempty"`
 }
 
-// Lead is the first command in every leader's term. Raft's own empty entry does not reach the state machine, but this one does.
-// It tells every voter that the state belongs to the new term (lease.md, section 3, wording 5).
+// Lead is the first command of every leader's term. Unlike Raft's own no-op entry, it reaches the
+// state machine, so every voter learns that its state has reached the new term (lease.md, section
+// 3, wording 5).
 type Lead struct{ Node InstanceID }
 
-// Encode returns the command's form in the log.
+// Encode serialises the command for the Raft log.
 func (c Command) Encode() ([]byte, error) { return json.Marshal(c) }
 
-// DecodeCommand reads what Encode wrote. An unknown command or field, such as one of a newer version, is an error, because two
-// nodes would differ if one of them skipped it.
+// DecodeCommand parses the output of Command.Encode. An unknown command or field, such as one
+// written by a newer version, is an error, because replicas would diverge if one of them ignored
+// it.
 func DecodeCommand(b []byte) (Command, error) {
 	var c Command
 	if err := decodeStrict("log entry", b, &c); err != nil {
@@ -103,20 +111,22 @@ func DecodeCommand(b []byte) (Command, error) {
 	return c, nil
 }
 
-// Errors of Apply. The command changed nothing.
+// Errors returned by Apply. In each case the command had no effect.
 var (
-	// ErrFormed means that the log already formed a cluster.
+	// ErrFormed means that an earlier log entry has already formed the cluster.
 	ErrFormed = errors.New("the cluster is formed already")
-	// ErrNotFormed means a command before the cluster was formed.
+	// ErrNotFormed means that the command precedes the Form command.
 	ErrNotFormed = errors.New("the cluster is not formed yet")
-	// ErrStale means that the state has changed since the proposer looked at it. It has to decide again.
+	// ErrStale means that the state changed after the proposer read it. The proposer must decide
+	// again.
 	ErrStale = errors.New("the state has changed since this was decided")
-	// ErrUnknown means that the state does not have such a group or node.
+	// ErrUnknown means that the group or node does not exist.
 	ErrUnknown = errors.New("unknown group or node")
-	// ErrNameTaken means that another instance has the name.
+	// ErrNameTaken means that the node name belongs to another instance.
 	ErrNameTaken = errors.New("another instance has this name")
-	// ErrRetired means that the instance was removed from the cluster and cannot come back as itself.
+	// ErrRetired means that the instance was removed from the cluster and cannot rejoin with the
+	// same ID.
 	ErrRetired = errors.New("this instance was removed from the cluster")
-	// ErrBadDocument means a document that breaks a rule of its own.
+	// ErrBadDocument means that a cluster configuration is invalid.
 	ErrBadDocument = errors.New("bad document")
 )

@@ -23,7 +23,8 @@ func TestApart(t *testing.T) {
 	sc.want("web=n1:owner-unfit") // better on one node than on none
 }
 
-// Of two the one that gains by it goes, so that no preempt is needed to undo it.
+// TestApartByPriority checks that, of two conflicting groups, the one that gains score moves, so
+// that no preemption is needed afterwards.
 func TestApartByPriority(t *testing.T) {
 	one := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 150}, Preempt{})
 	two := preferring("db", "10.0.0.2/24", map[string]uint8{"n2": 150}, Preempt{})
@@ -55,7 +56,8 @@ func TestTogether(t *testing.T) {
 	sc.want("web=n1:together db=n1:check-failed")
 }
 
-// While no node is fit for all, each is where it can be, and by the others if it can.
+// TestTogetherSplit checks that groups are placed separately, but with their siblings where
+// possible, while no node is eligible for all of them.
 func TestTogetherSplit(t *testing.T) {
 	one, two := web, db
 	one.Together = []string{"db"}
@@ -74,7 +76,8 @@ func TestTogetherSplit(t *testing.T) {
 	sc.want("web=n1:owner-lost db=n1:owner-lost")
 }
 
-// A group that is served does not follow another to the only node that is fit for both, if that has just failed to open one.
+// TestTogetherAvoidsNodeThatFailedToOpen checks that a served group does not follow another to the
+// only node eligible for both if that node recently failed to bring one up.
 func TestTogetherAvoidsNodeThatFailedToOpen(t *testing.T) {
 	one, two := web, db
 	one.Together = []string{"db"}
@@ -96,7 +99,8 @@ func TestTogetherAvoidsNodeThatFailedToOpen(t *testing.T) {
 	sc.want("web=n2:check-failed db=n2:check-failed")
 }
 
-// Neither to a node that was tried in vain, nor before preempt would.
+// TestApartWaits checks that separating groups avoids nodes that failed to bring them up, and
+// respects the preempt delay.
 func TestApartWaits(t *testing.T) {
 	one, two := preferring("web", "10.0.0.1/24", nil, Preempt{Yes: true, Delay: time.Minute}), db
 	one.Apart = []string{"db"}
@@ -111,7 +115,7 @@ func TestApartWaits(t *testing.T) {
 	sc.want("web=n2:apart")
 }
 
-// Two that say it of each other are apart as much as two of which one does.
+// TestApartIsSymmetric checks that it makes no difference whether one or both groups declare apart.
 func TestApartIsSymmetric(t *testing.T) {
 	one, two, three := web, db, group("mail", "10.0.0.3/24")
 	one.Apart, two.Apart = []string{"db", "mail"}, []string{"web"}
@@ -121,7 +125,7 @@ func TestApartIsSymmetric(t *testing.T) {
 	sc.want("web=n1:first")
 }
 
-// A unit is as good on a node as the worst placed of its groups.
+// TestTogetherByPriority checks that a unit's score on a node is the lowest score of its groups.
 func TestTogetherByPriority(t *testing.T) {
 	one := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 200, "n2": 150, "n3": 110}, Preempt{Yes: true})
 	two := preferring("db", "10.0.0.2/24", map[string]uint8{"n1": 10, "n2": 120}, Preempt{Yes: true})
@@ -143,7 +147,8 @@ func TestTogetherByPriority(t *testing.T) {
 	sc.want("")
 }
 
-// While half of a plan is under way only what must be moved is.
+// TestPending checks that only mandatory moves are planned while earlier assignments are
+// uncommitted.
 func TestPending(t *testing.T) {
 	one := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 150}, Preempt{Yes: true})
 	sc := newScene(t, 2, doc(one, db)).on("web=n2 db=n2", ReasonLost)

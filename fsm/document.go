@@ -9,26 +9,27 @@ import (
 	"time"
 )
 
-// MaxGroupName is the longest name of a group, in bytes. Every lease datagram has the names.
+// MaxGroupName is the maximum length of a group name in bytes. It is limited because lease
+// datagrams carry group names.
 const MaxGroupName = 63
 
-// Bounds of what a document says.
+// Limits on the values in a cluster configuration.
 const (
-	maxDelay            = time.Hour // of preempt, and the longest interval and hook
+	maxDelay            = time.Hour // preempt delay, check interval and hook timeout
 	maxKeepFor          = 24 * time.Hour
-	maxWeight           = 1000 // of a group, for placement spread
-	maxScore            = 254  // of a node for a group
-	maxRiseFall         = 100  // of rise and fall
-	maxTextLen          = 4096 // bytes of any one text, such as a path or an argument
-	maxArgs             = 256  // words of a program's argv
-	maxAffinityGroups   = 100  // groups that one names to be apart from, or together with
-	maxInterfaceNameLen = 15   // bytes of a device's name, what Linux takes
+	maxWeight           = 1000 // group weight for placement spread
+	maxScore            = 254  // a node's priority or score for a group
+	maxRiseFall         = 100  // a health check's rise and fall counts
+	maxTextLen          = 4096 // bytes in one string, such as a path or an argument
+	maxArgs             = 256  // elements in a program's argv
+	maxAffinityGroups   = 100  // entries in a group's apart or together list
+	maxInterfaceNameLen = 15   // bytes; the Linux limit
 	minTimeout          = 10 * time.Millisecond
 	minInterval         = 100 * time.Millisecond
 	maxTimeout          = 10 * time.Minute
 )
 
-// Check returns the first rule that the document breaks, as an ErrBadDocument.
+// Check validates the configuration and returns the first problem, wrapped in ErrBadDocument.
 func (d Document) Check() error {
 	if all := d.Problems(); len(all) > 0 {
 		return fmt.Errorf("%w: %s", ErrBadDocument, all[0])
@@ -36,10 +37,11 @@ func (d Document) Check() error {
 	return nil
 }
 
-// Problems returns the rules that the document breaks, each with the key that breaks it. These are the rules that need nothing
-// but the document, because all nodes must judge an entry of the log alike. So they do not say whether the nodes in it exist
-// (CheckNodes), nor whether programs and devices exist or regular expressions are valid, which may differ between hosts and
-// versions.
+// Problems returns every validation error in the configuration, each with the offending key. All
+// nodes must reach the same verdict on a log entry, so the rules depend on the configuration alone.
+// They do not cover whether the named nodes exist (see State.CheckNodes), whether programs and
+// interfaces exist, or whether regular expressions compile, since those results can differ between
+// hosts and versions.
 func (d Document) Problems() []Problem {
 	var problems []Problem
 	root := section{problems: &problems}
@@ -55,7 +57,7 @@ func (d Document) Problems() []Problem {
 		root.registerName("vips", g.Name, groups, i)
 	}
 	d.Hooks.validate(root.child("hooks"))
-	seen := seenPaths{} // of what must belong to one group only
+	seen := seenPaths{} // values that must be unique across all groups
 	for _, g := range d.Groups {
 		s := root.child("vips." + g.Name)
 		g.validate(s, seen)
@@ -65,7 +67,8 @@ func (d Document) Problems() []Problem {
 	return problems
 }
 
-// name notes where a group or check stands, by its name. No other one may have that name.
+// registerName records the index i of a group or health check under its name. It reports a problem
+// if the name is empty, too long or already in use.
 func (s section) registerName(key, name string, indexes map[string]int, i int) {
 	if _, dup := indexes[name]; name == "" || len(name) > MaxGroupName || dup {
 		s.child(key).addProblem(name, "", "must have a name of its own, 1 to %d bytes long", MaxGroupName)
@@ -73,7 +76,8 @@ func (s section) registerName(key, name string, indexes map[string]int, i int) {
 	indexes[name] = i
 }
 
-// names checks a list of names of groups or checks. Each of them must exist, and may be in the list only once.
+// checkRefs validates a list of references to groups or health checks. Each name must exist in
+// indexes and appear only once.
 func (s section) checkRefs(key string, names []string, indexes map[string]int, noun string) {
 	seen := seenPaths{}
 	for i, name := range names {
@@ -85,8 +89,8 @@ func (s section) checkRefs(key string, names []string, indexes map[string]int, n
 	}
 }
 
-// CheckNodes returns an error for the first node that the document names and the state does not have. Apply does not call it,
-// because a document stays valid when one of its nodes is removed.
+// CheckNodes returns an error for the first node that d refers to but that is not in the cluster.
+// Apply does not call it, because a configuration remains valid after one of its nodes is removed.
 func (s *State) CheckNodes(d Document) error {
 	known := map[string]bool{}
 	for _, n := range s.Nodes {
@@ -103,7 +107,8 @@ func (s *State) CheckNodes(d Document) error {
 	return nil
 }
 
-// check checks a group, and whatever no two groups may have in common.
+// validate reports the problems of a group. seen holds the addresses, routes and rules of earlier
+// groups, which this group must not repeat.
 func (g Group) validate(s section, seen seenPaths) {
 	if len(g.Addresses) == 0 {
 		s.addProblem("addresses", "", "must name at least one address")
@@ -143,7 +148,8 @@ func (g Group) validate(s section, seen seenPaths) {
 	g.Hooks.validate(s.child("hooks"))
 }
 
-// checkKept checks whether open connections can go on at the old host.
+// validateKeepFor checks that keep_connections is in range and compatible with the group's other
+// settings.
 func (g Group) validateKeepFor(s section) {
 	if g.KeepFor == 0 {
 		return
@@ -161,7 +167,7 @@ func (g Group) validateKeepFor(s section) {
 	}
 }
 
-// checkRouted checks what a group that routers lead to cannot have.
+// validateRouted rejects the settings that a group announced by BGP cannot use.
 func (g Group) validateRouted(s section) {
 	if g.VRRP.ID != 0 {
 		s.addProblem("vrrp", g.VRRP.ID, "VRRP is for routers on one LAN, and the group is announced by bgp")
@@ -173,7 +179,7 @@ func (g Group) validateRouted(s section) {
 	}
 }
 
-// check checks the programs of hooks.
+// validate reports problems with the hooks' commands and timeout.
 func (h Hooks) validate(s section) {
 	h.forEach(s.checkArgv)
 	if h.Any() {
@@ -181,8 +187,9 @@ func (h Hooks) validate(s section) {
 	}
 }
 
-// checkCompany checks which groups have to be apart or together. Groups that are together, directly or through others, are placed
-// as one unit. So they must not be apart, and must agree on how the unit is placed.
+// validateAffinity validates the apart and together lists. Groups that are together, directly or
+// transitively, are placed as one unit. They therefore must not also be apart, and must have the
+// same placement and preempt settings.
 func (d Document) validateAffinity(top section, indexes map[string]int) {
 	roots, linkLocal := d.Heads(), d.linkLocalRoots()
 	for i, g := range d.Groups {
@@ -211,7 +218,7 @@ const (
 	linkLocalMismatchFormat = "must be as that of group %s, %s: the two have a link-local address in common, which one node has on all links, and move as one"
 )
 
-// others checks a list of groups to which another one refers.
+// checkGroupRefs validates the apart or together list of g, which must not contain g itself.
 func (s section) checkGroupRefs(key string, g Group, names []string, indexes map[string]int, selfRefMsg string) {
 	if len(names) > maxAffinityGroups {
 		s.addProblem(key, len(names), "must be at most %d groups", maxAffinityGroups)
@@ -222,13 +229,16 @@ func (s section) checkGroupRefs(key string, g Group, names []string, indexes map
 	s.checkRefs(key, names, indexes, "group")
 }
 
-// Heads returns for each group the first of those groups with which it is together, directly or through others. A group that is
-// alone has itself. Names that no group has are skipped. Groups with a link-local address in common are always together: see tied.
+// Heads returns, for each group, the index of the first group in the set that must share a node
+// with it. The sets are the transitive closure of Group.Together, ignoring unknown names. Groups
+// that share a link-local address are always in the same set. An unconstrained group maps to its
+// own index.
 func (d Document) Heads() []int { return d.findRoots(true) }
 
-// tied returns the same for groups that have a link-local address in common, on different links. One node has to own all of them.
-// Voters compare addresses without their links, because two hosts may call one LAN by two names. If two nodes owned such groups,
-// each would wait until the other one has let go.
+// linkLocalRoots is like Heads, but joins only groups that have the same link-local address on
+// different links. One node must own all such groups. Voters compare addresses without their links,
+// because two hosts may use different interface names for the same LAN. If two nodes owned such
+// groups, each would wait for the other to release the address.
 //
 //quorate:rule one-node-on-all-links
 func (d Document) linkLocalRoots() []int { return d.findRoots(false) }
@@ -272,8 +282,8 @@ func (d Document) findRoots(includeTogether bool) []int {
 	return parent
 }
 
-// placement returns the group's policy, or the default.
+// placement returns the group's placement policy, which defaults to PlacementLeader.
 func (g Group) placement() Placement { return max(g.Placement, PlacementLeader) }
 
-// weight returns how much the group counts for placement spread.
+// weight returns the group's weight for placement spread, which defaults to 1.
 func (g Group) weight() int { return max(g.Weight, 1) }

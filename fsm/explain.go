@@ -12,28 +12,34 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// An Explanation tells people why a group is where it is, and what would move it.
+// An Explanation describes why a group is on its current node and which events would move it.
 type Explanation struct {
-	Group     string   `json:"group"`              // the group's name
-	Placement string   `json:"placement"`          // how the owner is chosen: leader, priority or spread
-	Owner     string   `json:"owner"`              // empty if nobody owns it
-	Epoch     uint64   `json:"epoch"`              // the log index of the entry that named the owner; 0 if there was never one
-	Reason    string   `json:"reason"`             // why it was given to this owner; empty if there was never one
-	Together  []string `json:"together,omitempty"` // other groups that move with it
-	// the owner, then the other nodes in the order in which they would get it
+	Group string `json:"group"` // name of the group
+	// Policy that chooses the owner: leader, priority or spread.
+	Placement string `json:"placement"`
+	Owner     string `json:"owner"` // name of the owner; empty if the group has none
+	// Log index of the entry that assigned the owner; 0 if the group never had one.
+	Epoch uint64 `json:"epoch"`
+	// Why the owner was assigned; empty if the group never had one.
+	Reason   string   `json:"reason"`
+	Together []string `json:"together,omitempty"` // other groups that move with this one
+	// The owner, followed by the other nodes in the order in which they would be chosen.
 	Candidates []Candidate `json:"candidates"`
-	Next       []string    `json:"next"` // what would move it, in a sentence each
+	Next       []string    `json:"next"` // events that would move the group, one sentence each
 }
 
-// A Candidate is a node from the view of one group's placement.
+// A Candidate describes one node as a possible owner of a group.
 type Candidate struct {
-	Name  string   `json:"name"`  // the node's name
-	Score int      `json:"score"` // the priority, with what checks and tracked devices add to it
-	Fit   bool     `json:"fit"`   // it could hold the group, and those that move with it
-	Why   []string `json:"why"`   // what speaks for and against it
+	Name string `json:"name"` // name of the node
+	// Priority plus the weights of health checks and tracked interfaces.
+	Score int `json:"score"`
+	// Whether the node is eligible for the group and those that move with it.
+	Fit bool     `json:"fit"`
+	Why []string `json:"why"` // arguments for and against this node
 }
 
-// Explain explains why the group is where it is in this view, and what would move it. Its error is an ErrUnknown.
+// Explain describes why the group is on its current node, given the view v, and which events would
+// move it. If the group does not exist, the error matches ErrUnknown.
 func Explain(s *State, v View, group string) (Explanation, error) {
 	i := slices.IndexFunc(s.Document.Groups, func(g Group) bool { return g.Name == group })
 	if i < 0 {
@@ -45,8 +51,8 @@ func Explain(s *State, v View, group string) (Explanation, error) {
 		e.Reason = a.Reason.String()
 	}
 	p := newPlan(s, v)
-	var u *unit                      // the one of the group
-	for unitIndex := range p.units { // each is where it was before the first step of the plan
+	var u *unit                      // the unit that contains the group
+	for unitIndex := range p.units { // start from the current placement, before any planned move
 		cur := &p.units[unitIndex]
 		if cur.node = p.currentNode(cur); cur.node != noNode {
 			cur.manual = p.wasMovedManually(cur, cur.node)
@@ -57,7 +63,7 @@ func Explain(s *State, v View, group string) (Explanation, error) {
 		}
 	}
 	together := slices.Clone(u.members)
-	for _, sibling := range u.siblings { // they are placed apart from it for now
+	for _, sibling := range u.siblings { // these units are currently placed separately
 		together = append(together, p.units[sibling].members...)
 	}
 	slices.Sort(together)
@@ -89,7 +95,7 @@ func (p *plan) candidates(u *unit, g *Group) []Candidate {
 	})
 }
 
-// why returns what speaks for and against a node.
+// describeNode returns the arguments for and against placing g on the node ranked by c.
 func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
 	node, nodeView := p.nodes[c.node], p.nodeViews[c.node]
 	notes := []string{}
@@ -131,7 +137,8 @@ func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
 	return notes
 }
 
-// next says what Place is about to do with a group, or what would make it do something.
+// describeNext describes the move that Place is about to make for a group, or else the events that
+// would cause one.
 func (p *plan) describeNext(u *unit, group int) []string {
 	g := &p.groups[group]
 	if reason := p.state.AwaitedWhy(g); reason != "" {
@@ -159,7 +166,7 @@ func (p *plan) describeNext(u *unit, group int) []string {
 	return append(out, p.describeConflicts(u, plan)...)
 }
 
-// gone says where the group would go if its owner were lost now.
+// describeFailover describes where the group would move if its owner were lost now.
 func (p *plan) describeFailover(g *Group) string {
 	owner := p.state.Assignments[g.Name].Owner
 	lost := View{Leader: p.view.Leader, Nodes: maps.Clone(p.view.Nodes)}
@@ -178,7 +185,8 @@ func (p *plan) describeFailover(g *Group) string {
 	return fmt.Sprintf("if %s is lost, %s", displayName(p.state, owner), outcome)
 }
 
-// ofPolicy says when the group would move although its owner is well.
+// describePolicy describes when the placement policy would move the group away from a healthy
+// owner.
 func (p *plan) describePolicy(u *unit, g *Group) []string {
 	text := ""
 	switch {
@@ -200,7 +208,8 @@ func (p *plan) describePolicy(u *unit, g *Group) []string {
 	return []string{text}
 }
 
-// company names the groups on the same node from which the unit has to be apart, after the moves that are about to be made.
+// describeConflicts lists the units that share a node with u although they should be apart from it,
+// and where the planned moves send each of them.
 func (p *plan) describeConflicts(u *unit, plan []Assign) (out []string) {
 	for _, i := range u.apart {
 		r := &p.units[i]
@@ -225,7 +234,7 @@ func (p *plan) groupNames(groups []int) (out []string) {
 
 func (p *plan) unitName(u *unit) string { return strings.Join(p.groupNames(u.members), " and ") }
 
-// reasonsWhy has the reasons as sentences.
+// reasonDescriptions maps each Reason to a human-readable explanation.
 var reasonDescriptions = map[Reason]string{
 	ReasonFirst:    "it has no owner",
 	ReasonLost:     "no majority hears its owner",
@@ -247,7 +256,8 @@ func findAssign(all []Assign, group string) (Assign, bool) {
 	return slicesx.Find(all, func(a Assign) bool { return a.Group == group })
 }
 
-// nameOf returns the node's name, also if the node was removed. It is empty if there is no node.
+// displayName returns the node's name, with the suffix " (removed)" if the node was retired. It
+// returns "" for the zero ID.
 func displayName(s *State, id InstanceID) string {
 	if _, removed := s.Retired[id]; removed {
 		return s.NameOf(id) + " (removed)"
@@ -255,7 +265,8 @@ func displayName(s *State, id InstanceID) string {
 	return s.NameOf(id)
 }
 
-// UnknownGroup returns the error for a group that the document does not have. It is an ErrUnknown, and lists the first groups that exist.
+// UnknownGroup returns the error for a group that is not in d. The error matches ErrUnknown and
+// lists the first few groups that do exist.
 func UnknownGroup(d Document, group string) error {
 	var names []string
 	for _, g := range d.Groups[:min(len(d.Groups), 12)] {
@@ -268,11 +279,11 @@ func UnknownGroup(d Document, group string) error {
 	return unknownError(fmt.Sprintf("there is no group %q; the document has %s", group, known))
 }
 
-// An unknown is an ErrUnknown with a text of its own.
+// An unknownError is an ErrUnknown with a custom message.
 type unknownError string
 
-// Error returns the text.
+// Error implements error.
 func (u unknownError) Error() string { return string(u) }
 
-// Is makes it an ErrUnknown.
+// Is reports whether target is ErrUnknown.
 func (u unknownError) Is(target error) bool { return target == ErrUnknown }

@@ -13,8 +13,8 @@ import (
 
 var updateFields = flag.Bool("update", false, "write testdata/fields.txt anew, for the present level")
 
-// TestStoredFields: a node of an earlier version refuses a field that it does not know, and stops. So whoever
-// adds one to what is stored has to give it a level.
+// TestStoredFields detects changes to the stored fields. A node of an older version stops at an
+// unknown field, so every new field needs a new level.
 func TestStoredFields(t *testing.T) {
 	const file = "testdata/fields.txt"
 	got := strings.Join(storedFields("command", reflect.TypeFor[Command](), nil), "\n") + "\n"

@@ -57,7 +57,7 @@ func assign(g string, to InstanceID, seen uint64) Command {
 	return Command{Assign: &Assign{Group: g, Owner: to, Seen: seen, Reason: ReasonMove}}
 }
 
-// The epoch is the log index, and an assignment is compare-and-set on it.
+// TestAssign checks that the epoch is the log index, and that Assign is a compare-and-swap on it.
 func TestAssign(t *testing.T) {
 	s := formed(t, web)
 	s = applying(t, s, assign("web", a, 0))
@@ -100,8 +100,8 @@ func TestCommandsRejectedBeforeForm(t *testing.T) {
 	}
 }
 
-// A group whose addresses change gets a new epoch under the same owner; others,
-// and changes of anything else, leave epochs alone (lease.md, V7).
+// TestReplaceDocument checks that a group whose VIPs change gets a new epoch with the same owner,
+// and that other groups and other changes keep their epochs (lease.md, V7).
 func TestReplaceDocument(t *testing.T) {
 	s := applying(t, formed(t, web, db), assign("web", a, 0), assign("db", b, 0))
 	talkative := db
@@ -122,7 +122,8 @@ func TestReplaceDocument(t *testing.T) {
 	}
 }
 
-// Holds of the old bound may still run, and changes of the voter set are spaced by it.
+// TestReplaceNeverLowersTheBound checks that MaxHold never decreases. Leases under the old bound
+// may still be running, and the bound spaces out changes to the voter set.
 func TestReplaceNeverLowersTheBound(t *testing.T) {
 	s := formed(t, web)
 	for seen, bound := range []struct{ asked, want time.Duration }{
@@ -154,7 +155,7 @@ func TestBadDocument(t *testing.T) {
 	}
 }
 
-// A name that comes back with another instance id is refused.
+// TestEnrol checks that a node name cannot be reused with a different instance ID.
 func TestEnrol(t *testing.T) {
 	s := formed(t, web)
 	if _, err := s.Apply(2, 1, Command{Enrol: &Enrol{node(InstanceID{7}, "n1", Member)}}); !errors.Is(err, ErrNameTaken) {
@@ -188,8 +189,8 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	}
 }
 
-// FuzzDecodeCommand: an entry is refused, or has exactly one command that can be
-// written again and applied without a panic.
+// FuzzDecodeCommand checks that an entry is either rejected or holds exactly one command, which can
+// be encoded again and applied without a panic.
 func FuzzDecodeCommand(f *testing.F) {
 	for _, c := range []Command{assign("web", a, 3), {Lead: &Lead{a}}, {Enrol: &Enrol{node(a, "n1", Member)}}, {Replace: &Replace{Seen: 1, Document: doc(web)}}} {
 		data, err := c.Encode()
@@ -278,7 +279,8 @@ func TestPlace(t *testing.T) {
 	}
 }
 
-// Two nodes that are removed at once, each by the other's word: one stays.
+// TestRetireKeepsLastNode checks that one node remains when two nodes remove each other
+// concurrently.
 func TestRetireKeepsLastNode(t *testing.T) {
 	n1 := Node{ID: InstanceID{1}, Name: "n1", Role: Member, Address: netip.MustParseAddrPort("10.0.0.1:7950")}
 	n2 := Node{ID: InstanceID{2}, Name: "n2", Role: Member, Address: netip.MustParseAddrPort("10.0.0.2:7950")}

@@ -7,29 +7,32 @@ import (
 	"slices"
 )
 
-// A HeldOn says which addresses a node may still hold without proof (QuorumLossHold). It has lost them, because another node owns
-// the group or the document has changed, but may not know that yet. Until then no other node opens such an address for a group
-// that promises a single owner: see Awaited.
+// A HeldOn lists VIPs that a node may still be holding unconfirmed (QuorumLossHold). The node has
+// lost them, through a change of owner or of the configuration, but may not know that yet. Until it
+// does, no other node brings up these VIPs for a group that guarantees a single owner. See
+// State.Awaited.
 type HeldOn struct {
 	Node InstanceID
-	// Before is the index of the entry that took the addresses away. A node that has applied that entry does not hold them any
-	// more.
+	// Before is the index of the log entry that took the VIPs from the node. Once the node has
+	// applied that entry, it no longer holds them.
 	Before    uint64
 	Addresses []netip.Addr
 }
 
-// LetGo says that a node has applied the log up to an index, and has nothing open without proof.
+// LetGo records that a node has applied the log up to Index and holds no VIP unconfirmed. It clears
+// the node's HeldOn entries up to that index.
 type LetGo struct {
 	Node  InstanceID
 	Index uint64
 }
 
-// mostHeldOn bounds the list. A document that would make it longer is refused. A change of owner is never refused, because it
-// adds at most one entry for each node and group of the document.
+// maxHeldOn limits the length of State.HeldOn. A configuration change that would grow the list
+// beyond it is rejected. A change of owner is never rejected, because such changes add at most one
+// entry per node and configured group.
 const maxHeldOn = 4096
 
-// listHeldOn notes that a node may still hold addresses that it has just lost. Nobody waits for a removed node, because the
-// person who removes it says that its host was stopped.
+// addHeldOn records that a node may still hold the VIPs that it has just lost. Removed nodes are
+// not recorded, because the operator who removes a node asserts that its host is stopped.
 //
 //quorate:rule held-on-listed
 func (s *State) addHeldOn(index uint64, node InstanceID, lost []netip.Addr) {
@@ -40,7 +43,8 @@ func (s *State) addHeldOn(index uint64, node InstanceID, lost []netip.Addr) {
 	s.HeldOn = append(slices.DeleteFunc(slices.Clone(s.HeldOn), same), HeldOn{Node: node, Before: index, Addresses: lost})
 }
 
-// ownerLeft notes which addresses the owner of a group may still hold when another owner is named.
+// trackOwnerChange records the VIPs that the current owner of a group may still hold after the
+// group is assigned to another node.
 func (s *State) trackOwnerChange(index uint64, group string, to InstanceID) {
 	if s.Level <= 1 {
 		return
@@ -51,7 +55,9 @@ func (s *State) trackOwnerChange(index uint64, group string, to InstanceID) {
 	}
 }
 
-// documentLeft notes which addresses the owners of groups may still hold because only the last document allowed it.
+// trackDocumentChange records the VIPs that owners may still hold unconfirmed under the previous
+// configuration but not under the new one. It returns an error if that grows the list beyond
+// maxHeldOn.
 func (s *State) trackDocumentChange(index uint64, prev Document, owners map[string]Assignment) error {
 	before := len(s.HeldOn)
 	for _, g := range prev.Groups {
@@ -71,7 +77,8 @@ func (s *State) trackDocumentChange(index uint64, prev Document, owners map[stri
 	return nil
 }
 
-// anyMayHoldOn is called for the entry that begins the list. Any member may still hold without proof what it has lost before.
+// initHeldOn seeds State.HeldOn when the level is raised to one that supports it. Earlier changes
+// were not tracked, so any member may still hold any VIP of a QuorumLossHold group.
 func (s *State) initHeldOn(index uint64) {
 	var addrs []netip.Addr
 	for _, g := range s.Document.Groups {
@@ -86,7 +93,8 @@ func (s *State) initHeldOn(index uint64) {
 	}
 }
 
-// mayHoldOn reports whether a node may hold an address on without proof, or may as soon as it is cut off.
+// mayHoldUnconfirmed reports whether a node may be holding a VIP unconfirmed, or would do so as
+// soon as it is partitioned.
 //
 //quorate:rule removed-by-state
 func (s *State) mayHoldUnconfirmed(id InstanceID) bool {
@@ -95,7 +103,8 @@ func (s *State) mayHoldUnconfirmed(id InstanceID) bool {
 	})
 }
 
-// unlistHeldOn removes some entries. If none is left the list is nil, as in a snapshot.
+// removeHeldOn deletes the matching entries. An empty list becomes nil, as it is after restoring a
+// snapshot.
 func (s *State) removeHeldOn(match func(HeldOn) bool) {
 	s.HeldOn = slices.DeleteFunc(slices.Clone(s.HeldOn), match)
 	if len(s.HeldOn) == 0 {
@@ -103,7 +112,8 @@ func (s *State) removeHeldOn(match func(HeldOn) bool) {
 	}
 }
 
-// AwaitedWhy tells people why the owner of a group cannot open it yet. It is empty if nothing prevents that.
+// AwaitedWhy returns a human-readable reason why the group's owner must wait for another node
+// before it brings the group up (see Awaited). It returns "" if there is no need to wait.
 func (s *State) AwaitedWhy(g *Group) string {
 	holders := s.Awaited(g, s.Assignments[g.Name].Owner)
 	if len(holders) == 0 {
@@ -113,8 +123,9 @@ func (s *State) AwaitedWhy(g *Group) string {
 		"start %[1]s or mend its network, or stop its host for good and `quorate remove %[1]s --stopped`", displayName(s, holders[0].Node), holders[0].Addresses[0])
 }
 
-// Awaited returns which other nodes may still hold addresses of the group without proof, if this node has to open it. A group
-// that promises a single owner is not opened before that is over. With QuorumLossHold the document allows a second owner.
+// Awaited returns the other nodes that may still hold VIPs of g unconfirmed, with the VIPs
+// concerned. The given node must not bring the group up until the result is empty. The result is
+// always empty for a group with QuorumLossHold, which tolerates a second owner.
 //
 //quorate:rule held-on-awaited
 func (s *State) Awaited(g *Group, node InstanceID) (holders []HeldOn) {

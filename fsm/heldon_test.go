@@ -26,7 +26,8 @@ func awaited(s *State, name string) (by []string) {
 	return by
 }
 
-// Who may hold an address on is listed from when it has lost it until it is known to know that, or was removed.
+// TestHeldOnList checks that a node is listed from when it loses a VIP that it may hold unconfirmed
+// until it acknowledges the loss or is removed.
 func TestHeldOnList(t *testing.T) {
 	t.Parallel()
 	start := func() *State {
@@ -102,7 +103,8 @@ func TestHeldOnList(t *testing.T) {
 	}
 }
 
-// Release add7414 would stop at a field that it does not know.
+// TestNoHeldOnBelowItsLevel checks that HeldOn stays empty at lower levels, because release add7414
+// would stop at the unknown field.
 func TestNoHeldOnBelowItsLevel(t *testing.T) {
 	t.Parallel()
 	s := applying(t, formed(t, holdsOn(web)), raise(1), assign("web", a, 0))
@@ -112,7 +114,8 @@ func TestNoHeldOnBelowItsLevel(t *testing.T) {
 	}
 }
 
-// Documents that keep taking addresses from a node that is away do not make the list as long as they like.
+// TestHeldOnIsBounded checks that configuration changes that keep taking VIPs from an unreachable
+// node cannot grow the list without limit.
 func TestHeldOnIsBounded(t *testing.T) {
 	t.Parallel()
 	s := applying(t, formed(t, holdsOn(web)), raise(4), assign("web", a, 0))
@@ -126,7 +129,8 @@ func TestHeldOnIsBounded(t *testing.T) {
 	applying(t, s, replaceBy(s, holdsOn(web), db), assign("web", b, s.Assignments["web"].Epoch)) // which adds nothing, and what must never fail
 }
 
-// Between the order to remove a node and the entry for it, the node may get a group that it may hold on. Then it stays, unless its host is off.
+// TestRetireWhoMayHoldOn covers a node that is assigned a QuorumLossHold group between the request
+// to remove it and the log entry. The removal is rejected unless the node's host is stopped.
 func TestRetireWhoMayHoldOn(t *testing.T) {
 	t.Parallel()
 	s := applying(t, formed(t, holdsOn(web)), raise(5))

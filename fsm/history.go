@@ -9,72 +9,81 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// HistoryLength is how many events the state remembers.
+// HistoryLength is the maximum number of events that a State retains.
 const HistoryLength = 1024
 
-// An EventKind says what an Event is about.
+// An EventKind is the type of an Event.
 type EventKind uint8
 
-// The kinds of events.
+// Event kinds.
 const (
 	_             EventKind = iota
 	EventFormed             // the cluster was formed
-	EventOwner              // a group has another owner, or a new epoch under the same one
-	EventDocument           // there is a new document
-	EventDrain              // a node is drained
-	EventUndrain            // and no longer
-	EventJoined             // a node has become known
-	EventChanged            // a node has another name, address or role
+	EventOwner              // a group got a new owner, or a new epoch with the same owner
+	EventDocument           // the cluster configuration changed
+	EventDrain              // a node was drained
+	EventUndrain            // a node was undrained
+	EventJoined             // a node joined the cluster
+	EventChanged            // a node's name, address or role changed
 	EventRemoved            // a node was removed
-	EventLeader             // a node leads, in a new term
-	EventReopened           // the owner of a group holds it again, which it did not for a while
+	EventLeader             // a node became the leader of a new term
+	EventReopened           // an owner resumed serving its group after an interruption
 )
 
-// String is the kind as JSON and the command line have it.
+// String returns the name of the kind as used in JSON output and on the command line.
 func (k EventKind) String() string {
 	return enum.Name(k, "event", "formed", "owner", "document", "drain", "undrain", "joined", "changed", "removed", "leader", "reopened")
 }
 
-// An Event is one entry of the history. Kind determines which fields are set. An Event never changes once it is in a State. A
-// report replaces it by another one.
+// An Event is one entry of the cluster's history. Kind determines which fields are set. An Event is
+// immutable once it is part of a State; a Report replaces it with an updated copy.
 type Event struct {
-	Index   uint64     // of the log entry; one new document can have several events
-	Updated uint64     `json:",omitzero"` // the index of the last report about it; zero if there is none
-	At      time.Time  `json:",omitzero"` // the proposer's wall clock; for people only
-	Kind    EventKind  // what it is about
-	Node    InstanceID `json:",omitzero"` // for drain, undrain, joined, changed, removed and leader
-	By      string     `json:",omitzero"` // who asked, such as root@n1; empty if nobody did
-	// Revision is that of a new document, and Term that of a new leader.
+	Index   uint64 // log index; one configuration change can cause several events
+	Updated uint64 `json:",omitzero"` // log index of the last Report on this event, or zero
+	// Proposer's wall clock; also used to compute outages and AS path lengths.
+	At   time.Time `json:",omitzero"`
+	Kind EventKind // type of the event
+	// Set for drain, undrain, joined, changed, removed and leader events.
+	Node InstanceID `json:",omitzero"`
+	By   string     `json:",omitzero"` // requester, such as root@n1; empty if there was none
+	// Revision is the revision of a new configuration, and Term is the term of a new leader.
 	Revision uint64 `json:",omitzero"`
 	Term     uint64 `json:",omitzero"`
 
-	// These are for EventOwner, whose Index is the new epoch, and some of them for EventReopened.
+	// The remaining fields are set for EventOwner, whose Index is the new epoch. EventReopened uses
+	// some of them.
 	Group    string     `json:",omitzero"`
-	From, To InstanceID `json:",omitzero"` // zero for nobody
+	From, To InstanceID `json:",omitzero"` // zero for no owner
 	Reason   Reason     `json:",omitzero"`
 	Phases   Phases     `json:",omitzero"`
-	Opened   bool       `json:",omitzero"` // To has said that it holds the group and has announced it
-	// Before is for how long nobody had held the group when the phases began, because nodes that were named did not open it, or
-	// because all nodes failed its checks. EventReopened has only this. It is zero if that is not known.
+	// The new owner has reported that it holds and has announced the group.
+	Opened bool `json:",omitzero"`
+	// Before is how long the group had already been down when the phases began, because earlier
+	// assignees did not bring it up or because all nodes failed its health checks. For
+	// EventReopened it is the whole outage. It is zero if unknown.
 	Before time.Duration `json:",omitzero"`
-	Why    string        `json:",omitzero"` // why the group had been let go (EventReopened), or which checks failed on From
+	// Why the group was released (EventReopened), or which health checks failed on From.
+	Why string `json:",omitzero"`
 }
 
-// Phases has how long the parts of a change of owner took, each by the clock of the node that measured it. The leader reports
-// Detected, Elected and Committed, and the new owner the others.
+// Phases breaks down the duration of a change of owner. Each phase is measured on a single node's
+// clock. The leader reports Detected, Elected and Committed, and the new owner reports the rest.
 type Phases struct {
-	Detected  time.Duration `json:",omitzero"` // from when the old owner was last known to hold the group until it was judged lost
-	Elected   time.Duration `json:",omitzero"` // until another was proposed, a change of the leader included
-	Committed time.Duration `json:",omitzero"` // until that was committed
-	Waited    time.Duration `json:",omitzero"` // until the new owner was allowed to hold it
-	Bound     time.Duration `json:",omitzero"` // until the addresses were on its devices
-	Announced time.Duration `json:",omitzero"` // until the first announcement was handed to the kernel
+	// From the last time the old owner was known to hold the group until it was declared lost.
+	Detected time.Duration `json:",omitzero"`
+	// Until a new owner was proposed, including any leader election.
+	Elected   time.Duration `json:",omitzero"`
+	Committed time.Duration `json:",omitzero"` // until the assignment was committed
+	Waited    time.Duration `json:",omitzero"` // until the new owner was allowed to hold the group
+	Bound     time.Duration `json:",omitzero"` // until the VIPs were on the new owner's interfaces
+	// Until the first announcement was passed to the kernel.
+	Announced time.Duration `json:",omitzero"`
 }
 
-// Outage returns the longest time for which nobody can have answered for the group, and whether that is known. If the old owner
-// served until it was told, only the new owner's part counts. If the old owner was lost, the time counts from when it was last
-// heard. That can be up to a lease too long, because an owner of which only the process died still answers until its lease is
-// over.
+// Outage returns an upper bound on how long the group was down, and whether that is known. If the
+// old owner served until it applied the change, only the new owner's phases count. If the old owner
+// was lost, the outage is measured from its last contact. That can overestimate by up to one lease,
+// because a host on which only the daemon died keeps serving until its lease expires.
 func (e *Event) Outage() (time.Duration, bool) {
 	if e.Kind == EventReopened {
 		return e.Before, e.Before > 0
@@ -89,7 +98,8 @@ func (e *Event) Outage() (time.Duration, bool) {
 	return out, true
 }
 
-// UntilTold reports whether the old owner serves the group until it applies the change.
+// UntilTold reports whether, in a move for this reason, the old owner keeps serving the group until
+// it applies the change.
 func (r Reason) UntilTold() bool {
 	switch r {
 	case ReasonLost, ReasonNotOpen, ReasonUnfit, ReasonGone, ReasonNoLAN:
@@ -98,56 +108,57 @@ func (r Reason) UntilTold() bool {
 	return true
 }
 
-// Report adds to the history what only the nodes involved could measure. It changes nothing else, and skips events that the
-// history has forgotten.
+// Report adds measurements to the history that only the nodes involved can make. It changes nothing
+// else, and ignores events that are no longer in the history.
 type Report struct {
-	Opened    []Opened    `json:",omitempty"` // by the owner
-	Reopened  []Reopened  `json:",omitempty"` // by the owner
-	Committed []Committed `json:",omitempty"` // by the leader that proposed the change
-	Failed    []Failed    `json:",omitempty"` // by the last owner; from level 6 on
+	Opened    []Opened    `json:",omitempty"` // reported by the owner
+	Reopened  []Reopened  `json:",omitempty"` // reported by the owner
+	Committed []Committed `json:",omitempty"` // reported by the leader that proposed the change
+	Failed    []Failed    `json:",omitempty"` // reported by the previous owner; requires level 6
 }
 
-// Failed says which checks failed on the last owner of a group, so that another node got it.
+// Failed records which health checks failed on the previous owner and caused a group to move.
 type Failed struct {
 	Group string
-	Epoch uint64 // the new one
+	Epoch uint64 // the new epoch
 	Why   string
 }
 
-// Opened says how long it took the owner of a group to open it.
+// Opened records how long a new owner took to bring a group up.
 type Opened struct {
 	Group                    string
 	Epoch                    uint64
-	Waited, Bound, Announced time.Duration // as in Phases
+	Waited, Bound, Announced time.Duration // see Phases
 }
 
-// Reopened says that the owner of a group had let it go, and holds it again in the same epoch. It is an event of its own if the
-// group still has that epoch.
+// Reopened records that an owner released its group and later resumed serving it in the same epoch.
+// It creates an EventReopened if that epoch is still current.
 type Reopened struct {
 	Group string
 	Epoch uint64
-	Dark  time.Duration // for how long nobody held it; zero if that is not known
-	Why   string        // why it was let go
+	Dark  time.Duration // how long the group was down; zero if unknown
+	Why   string        // why the group was released
 }
 
-// Committed says how long it took until a change of owner was committed.
+// Committed records how long a change of owner took to commit.
 type Committed struct {
 	Group string
 	Epoch uint64
 	Took  time.Duration
 }
 
-// maxWhy bounds how many bytes of a reason the history keeps.
+// maxWhyLen is the maximum length of Event.Why in bytes.
 const maxWhyLen = 64
 
 func truncateWhy(why string) string { return strings.ToValidUTF8(why[:min(len(why), maxWhyLen)], "") }
 
-// record adds an event, and forgets the oldest one if there are too many.
+// appendEvent adds an event to a copy of the history, dropping the oldest one if the history is
+// full.
 func (s *State) appendEvent(e Event) {
 	s.Events = append(slices.Clone(s.Events[max(0, len(s.Events)+1-HistoryLength):]), &e)
 }
 
-// Change returns the event by which a group got this epoch, if the history still has it.
+// Change returns the event that started the given epoch of a group, if it is still in the history.
 func (s *State) Change(group string, epoch uint64) (*Event, bool) {
 	if i := s.findOwnerEvent(group, epoch); i >= 0 {
 		return s.Events[i], true
@@ -155,7 +166,8 @@ func (s *State) Change(group string, epoch uint64) (*Event, bool) {
 	return nil, false
 }
 
-// find returns the place of that event, or -1 if there is none.
+// findOwnerEvent returns the position in s.Events of the event that started the given epoch of a
+// group, or -1.
 func (s *State) findOwnerEvent(group string, epoch uint64) int {
 	i, _ := slices.BinarySearchFunc(s.Events, epoch, func(e *Event, index uint64) int { return cmp.Compare(e.Index, index) })
 	for ; i < len(s.Events) && s.Events[i].Index == epoch; i++ {
@@ -166,7 +178,8 @@ func (s *State) findOwnerEvent(group string, epoch uint64) int {
 	return -1
 }
 
-// EventsAfter returns the events after a log index, and those about which there was a report after it, the oldest first.
+// EventsAfter returns the events that were created or updated after the given log index, oldest
+// first.
 func (s *State) EventsAfter(index uint64) (out []*Event) {
 	for _, e := range s.Events {
 		if max(e.Index, e.Updated) > index {
@@ -176,7 +189,8 @@ func (s *State) EventsAfter(index uint64) (out []*Event) {
 	return out
 }
 
-// darkBefore returns for how long nobody has held a group that gets another owner, besides what the phases of that change say.
+// priorOutage returns how long the group had already been down before the change of owner e, not
+// counting the phases of e itself.
 func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
 	last, ok := s.Change(e.Group, prevEpoch)
 	switch {
@@ -190,11 +204,11 @@ func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
 	return 0
 }
 
-// report applies a Report. For each epoch only the first report counts.
+// applyReport applies a Report. Only the first report of each measurement for an epoch counts.
 func (s *State) applyReport(index uint64, c Command) {
 	r := c.Report
 	s.Events = slices.Clone(s.Events)
-	update := func(i int) *Event { // earlier states have the same events, so a copy is changed
+	update := func(i int) *Event { // events are shared with earlier states, so modify a copy
 		s.Events[i] = new(*s.Events[i])
 		s.Events[i].Updated = index
 		return s.Events[i]
@@ -223,14 +237,15 @@ func (s *State) applyReport(index uint64, c Command) {
 	}
 }
 
-// note records what a command has done. assign and replace record that themselves.
+// recordCommand appends the event for a command that was applied successfully. applyAssign and
+// applyReplace append their own events.
 func (s *State) recordCommand(prev *State, index uint64, c Command) {
 	e := Event{Index: index, At: c.At}
 	switch {
 	case c.Form != nil:
 		e.Kind, e.Revision = EventFormed, s.Document.Revision
 	case c.Lead != nil:
-		if !s.Formed() || prev.Term == s.Term { // this was said before in the same term
+		if !s.Formed() || prev.Term == s.Term { // this term's leader is already recorded
 			return
 		}
 		e.Kind, e.Node, e.Term = EventLeader, c.Lead.Node, s.Term
@@ -262,7 +277,8 @@ func (s *State) recordCommand(prev *State, index uint64, c Command) {
 	s.appendEvent(e)
 }
 
-// Given returns for each group the change that brought it to its owner, as far as the history has it.
+// Given returns, for each group, the most recent event that changed its owner. Groups without such
+// an event in the history are omitted.
 func (s *State) Given() map[string]*Event {
 	out := map[string]*Event{}
 	for _, e := range slices.Backward(s.Events) {

@@ -20,8 +20,8 @@ func kinds(s *State) (out []string) {
 	return out
 }
 
-// Everything that changes the cluster is in the history, once, and what changes nothing
-// is not.
+// TestHistoryRecordsEveryChange checks that each change creates exactly one event, and that no-op
+// commands create none.
 func TestHistoryRecordsEveryChange(t *testing.T) {
 	s := formed(t, web)
 	s = applying(t, s,
@@ -53,7 +53,7 @@ func TestHistoryRecordsEveryChange(t *testing.T) {
 	}
 }
 
-// A report adds to the event of its epoch, once, and to nothing else.
+// TestReport checks that a report updates only the event of its epoch, and only once.
 func TestReport(t *testing.T) {
 	lost := assign("web", b, 2)
 	lost.Assign.Reason, lost.Assign.Detected, lost.Assign.Elected = ReasonLost, 250*ms, 30*ms
@@ -87,7 +87,8 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// What counts as an outage depends on whether the old owner served until it was told.
+// TestOutage checks that the outage depends on whether the old owner served until it applied the
+// change.
 func TestOutage(t *testing.T) {
 	at := time.Unix(1000, 0)
 	change := func(to InstanceID, seen uint64, why Reason, detected time.Duration, at time.Time) Command {
@@ -125,8 +126,7 @@ func TestOutage(t *testing.T) {
 	}
 }
 
-// That an owner holds its group again is told of the epoch that it has now, and of no
-// other: who was named since has its own story.
+// TestReopened checks that a Reopened report creates an event only for the group's current epoch.
 func TestReopened(t *testing.T) {
 	s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2), Command{Report: &Report{Reopened: []Reopened{
 		{"web", 2, time.Second, "lease-expired"}, {"web", 3, 5 * time.Second, strings.Repeat("x", 99)}, {"db", 3, time.Second, ""},
@@ -140,7 +140,7 @@ func TestReopened(t *testing.T) {
 	}
 }
 
-// A snapshot keeps the history as it is.
+// TestHistoryInSnapshot checks that the history survives a snapshot unchanged.
 func TestHistoryInSnapshot(t *testing.T) {
 	s := applying(t, formed(t, web), assign("web", a, 0), report(Opened{"web", 2, ms, ms, ms}), Command{Drain: &Drain{Node: b, Drained: true}})
 	b := must.Get(s.Encode())(t)

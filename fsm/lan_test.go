@@ -15,7 +15,8 @@ func (sc *scene) noLAN(group string, names ...string) {
 	}
 }
 
-// Whoever does not reach the LAN of a group's clients is left for who does, and chosen only if there is nobody else.
+// TestPlaceByLAN checks that a group leaves a node that cannot reach its LAN for one that can, and
+// that such a node is chosen only as a last resort.
 func TestPlaceByLAN(t *testing.T) {
 	preferred := func() *scene {
 		return newScene(t, 3, doc(preferring("web", "10.0.0.10/24", map[string]uint8{"n1": 200}, Preempt{Yes: true})))
@@ -52,7 +53,8 @@ func TestPlaceByLAN(t *testing.T) {
 	}
 }
 
-// Nobody is released for the LAN alone, and who passes its checks is better than nobody.
+// TestAllFailReleaseIgnoresLAN checks that an unreachable LAN alone never releases a group, and
+// that a node that passes its health checks is preferred to no owner.
 func TestAllFailReleaseIgnoresLAN(t *testing.T) {
 	g := group("web", "10.0.0.10/24")
 	g.WhenAllFail = AllFailRelease

@@ -11,7 +11,8 @@ import (
 
 func raise(level uint8) Command { return Command{Raise: &Raise{level}} }
 
-// The level goes up and never down, and only when every node is known to understand it.
+// TestLevel checks that the level only increases, and only when every node is known to support the
+// new one.
 func TestLevel(t *testing.T) {
 	s := formed(t, web)
 	if s.Level != 0 {
@@ -45,7 +46,8 @@ func TestLevel(t *testing.T) {
 	}
 }
 
-// A log of before the raise gives the state that it gave then: the rules of level 1 begin with the raise.
+// TestLevelRules checks that the rules of level 1 apply only after the Raise, so that earlier
+// entries replay to the same state.
 func TestLevelRules(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -75,7 +77,8 @@ func TestLevelRules(t *testing.T) {
 	}
 }
 
-// Each level's snapshot is read again as it was, and what cannot be understood is not passed over.
+// TestSnapshotFormats checks that snapshots round-trip at every level, and that unsupported content
+// is rejected instead of ignored.
 func TestSnapshotFormats(t *testing.T) {
 	old := formed(t, web)
 	for _, s := range []*State{old, applying(t, old, raise(1))} {
@@ -98,7 +101,7 @@ func TestSnapshotFormats(t *testing.T) {
 	}
 }
 
-// FuzzDecodeState: a snapshot is refused, or reads the same when it is written again.
+// FuzzDecodeState checks that a snapshot is either rejected or round-trips unchanged.
 func FuzzDecodeState(f *testing.F) {
 	for _, text := range []string{`{"Cluster":"09000000000000000000000000000000","Index":3}`, `[1,{"Level":1,"Name":"prod"}]`, `[1,{}]`, `[300,{}]`, `[`} {
 		f.Add([]byte(text))

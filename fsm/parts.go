@@ -8,10 +8,11 @@ import (
 	"unicode"
 )
 
-// partRevisions is how many revisions of a part with a name are kept at least, while it has changed so often.
+// minPartRevisions is a named part's share of the revision history. Revisions beyond this share are
+// evicted first.
 const minPartRevisions = 4
 
-// Only returns what the document has in one part.
+// Only returns the configuration reduced to one part. The global hooks belong to the unnamed part.
 func (d Document) Only(part string) Document {
 	d = d.filterParts(func(p string) bool { return p == part })
 	d.Part = part
@@ -21,14 +22,15 @@ func (d Document) Only(part string) Document {
 	return d
 }
 
-// in leaves out the groups and checks of other parts.
+// filterParts returns the configuration with only the groups and health checks whose part satisfies
+// include.
 func (d Document) filterParts(include func(string) bool) Document {
 	d.Groups = slices.DeleteFunc(slices.Clone(d.Groups), func(g Group) bool { return !include(g.Part) })
 	d.Checks = slices.DeleteFunc(slices.Clone(d.Checks), func(c Check) bool { return !include(c.Part) })
 	return d
 }
 
-// partOf returns the part of each group and check, by its key.
+// partsByKey maps the configuration key of each group and health check to its part.
 func (d Document) partsByKey() map[string]string {
 	part := map[string]string{}
 	for _, g := range d.Groups {
@@ -40,7 +42,8 @@ func (d Document) partsByKey() map[string]string {
 	return part
 }
 
-// With returns the document with one part replaced, which is all that next has. Names are unique in the whole document.
+// With returns the configuration with the part next.Part replaced by the contents of next. Group
+// and health check names must be unique across all parts; a clash returns an ErrBadDocument.
 func (d Document) With(next Document) (Document, error) {
 	rest := d.filterParts(func(p string) bool { return p != next.Part })
 	taken := rest.partsByKey()
@@ -62,13 +65,14 @@ func (d Document) With(next Document) (Document, error) {
 	return next, nil
 }
 
-// Parts returns the names of the parts that the document has.
+// Parts returns the sorted names of the configuration's named parts.
 func (d Document) Parts() []string {
 	parts := slices.Compact(slices.Sorted(maps.Values(d.partsByKey())))
 	return slices.DeleteFunc(parts, func(name string) bool { return name == "" })
 }
 
-// checkParts refuses parts with a name while there may be nodes that do not know them.
+// checkParts validates part names, and rejects named parts below level 5, where some nodes may not
+// support them.
 func (s *State) checkParts(d Document) error {
 	for _, part := range append(d.Parts(), d.Part) {
 		switch {
@@ -83,8 +87,8 @@ func (s *State) checkParts(d Document) error {
 	return nil
 }
 
-// Changed returns the revision by which a part of the document was changed last. If that is forgotten, it returns the last one that
-// it can have been.
+// Changed returns the revision that last changed a part of the configuration. If that revision is
+// no longer retained, it returns the latest revision that could have done so.
 func (s *State) Changed(part string) uint64 {
 	for _, r := range slices.Backward(s.Revisions) {
 		if r.Document.Part == part {
@@ -97,8 +101,9 @@ func (s *State) Changed(part string) uint64 {
 	return s.Revisions[0].Revision - 1
 }
 
-// surplus returns which revision is forgotten when there are too many: the oldest of a part with a name that has more than its share,
-// or else the oldest of all. So a program that changes its part every minute does not push out what people wrote.
+// revisionToEvict returns the index of the revision to drop from a full history: the oldest one of
+// a named part that has more than minPartRevisions, or else the oldest overall. This keeps a
+// program that rewrites its part every minute from evicting the revisions that operators wrote.
 func revisionToEvict(all []Revision) int {
 	counts := map[string]int{}
 	for _, r := range all {

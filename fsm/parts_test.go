@@ -14,7 +14,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// ofPart is a part of a document with these groups, each with an address of its own. The part without a name has hooks.
+// ofPart is a part of a document with these groups, each with an address of its own. The part
+// without a name has hooks.
 func ofPart(part string, names ...string) Document {
 	d := doc()
 	d.Part, d.Groups = part, nil
@@ -64,7 +65,8 @@ func TestWithPart(t *testing.T) {
 	}
 }
 
-// TestPartsAreIndependent: whoever writes a part, in any order, finds it as it was written last, and nobody else's changed.
+// TestPartsAreIndependent: whoever writes a part, in any order, finds it as it was written last,
+// and nobody else's changed.
 func TestPartsAreIndependent(t *testing.T) {
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -95,7 +97,8 @@ func TestPartsAreIndependent(t *testing.T) {
 	}
 }
 
-// TestBusyPartDoesNotEvictRevisions: a program that changes its part all the time costs people a few revisions of a full history, and no more.
+// TestBusyPartDoesNotEvictRevisions: a program that changes its part all the time costs people a
+// few revisions of a full history, and no more.
 func TestBusyPartDoesNotEvictRevisions(t *testing.T) {
 	s := applying(t, formed(t, web), raise(5))
 	apply := func(part, name string) {
@@ -125,7 +128,8 @@ func TestBusyPartDoesNotEvictRevisions(t *testing.T) {
 	}
 }
 
-// TestPartsLevel: a node of an earlier version stops at a part that it does not know.
+// TestPartsLevel checks that named parts are rejected at lower levels, where an older node would
+// stop at them.
 func TestPartsLevel(t *testing.T) {
 	s := applying(t, formed(t, web), raise(4))
 	next := must.Get(s.Document.With(ofPart("k8s", "a")))(t)

@@ -117,8 +117,8 @@ func spread(n int, preempt Preempt) []Group {
 	return out
 }
 
-// Two groups, each preferring another node, each covering for the other, and back
-// after the delay.
+// TestDualMaster checks that two groups that prefer different nodes fail over to each other's node,
+// and fail back after the preempt delay.
 func TestDualMaster(t *testing.T) {
 	back := Preempt{Yes: true, Delay: 30 * time.Second}
 	sc := newScene(t, 2, doc(
@@ -186,7 +186,8 @@ func TestPriority(t *testing.T) {
 	}
 }
 
-// A positive weight that is missing brings its node down as a negative one does.
+// TestPositiveWeight checks that losing a positive weight degrades a node just as gaining a
+// negative one does.
 func TestPositiveWeight(t *testing.T) {
 	byDevice := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 110}, Preempt{})
 	byCheck := byDevice
@@ -207,7 +208,8 @@ func TestPositiveWeight(t *testing.T) {
 	}
 }
 
-// Weights count with every placement; priorities only with their own.
+// TestWeightsWithoutPriorities checks that weights apply under every placement policy, and
+// priorities only under PlacementPriority.
 func TestWeightsWithoutPriorities(t *testing.T) {
 	for _, placement := range []Placement{PlacementLeader, PlacementSpread} {
 		g := group("web", "10.0.0.1/24")
@@ -254,7 +256,8 @@ func TestChecks(t *testing.T) {
 	}
 }
 
-// A group that is served, though a check fails, is not given to a node that has just failed to open it.
+// TestServedGroupAvoidsNodeThatFailedToOpen checks that a group that is served despite a failing
+// health check does not move to a node that recently failed to bring it up.
 func TestServedGroupAvoidsNodeThatFailedToOpen(t *testing.T) {
 	sc := newScene(t, 3, doc(group("web", "10.0.0.1/24"))).on("web=n1", ReasonFirst)
 	sc.failing("web", "n1", "n3")
@@ -270,7 +273,8 @@ func TestServedGroupAvoidsNodeThatFailedToOpen(t *testing.T) {
 	sc.want("")
 }
 
-// A group that never had an owner gets one under keep, and waits under release.
+// TestFirstOwnerWhenAllFail checks that a new group whose health checks fail everywhere gets an
+// owner with AllFailKeep, but not with AllFailRelease.
 func TestFirstOwnerWhenAllFail(t *testing.T) {
 	g := group("web", "10.0.0.1/24")
 	for policy, want := range map[AllFail]string{AllFailKeep: "web=n1:first", AllFailRelease: ""} {
@@ -281,7 +285,8 @@ func TestFirstOwnerWhenAllFail(t *testing.T) {
 	}
 }
 
-// Nobody had it, and then the document wants someone to have it in any case.
+// TestReleaseBecomesKeep checks that a released group gets an owner when its policy changes to
+// AllFailKeep.
 func TestReleaseBecomesKeep(t *testing.T) {
 	g := group("web", "10.0.0.1/24")
 	g.WhenAllFail = AllFailRelease
@@ -318,7 +323,8 @@ func TestRetiredOwner(t *testing.T) {
 	sc.want("web=n2:owner-gone")
 }
 
-// 50 groups on 5 nodes; one dies: only its groups move, and the rest is even again.
+// TestSpread places 50 groups on 5 nodes and fails one node. Only that node's groups move, and the
+// load ends up even.
 func TestSpread(t *testing.T) {
 	sc := newScene(t, 5, doc(spread(50, Preempt{})...))
 	for _, a := range Place(sc.s, sc.v) {
@@ -356,7 +362,8 @@ func (sc *scene) counts() string {
 	return strings.Join(out, " ")
 }
 
-// With preempt the node that comes back gets its part, with the fewest moves.
+// TestSpreadRebalancesOnReturn checks that, with preempt, a returning node gets its share with the
+// fewest possible moves.
 func TestSpreadRebalancesOnReturn(t *testing.T) {
 	sc := newScene(t, 3, doc(spread(9, Preempt{Yes: true, Delay: time.Minute})...))
 	for i := range 9 {
@@ -389,8 +396,8 @@ func TestSpreadWeights(t *testing.T) {
 	sc.want("s3=n1:preempt")
 }
 
-// What balance leaves alone: a difference that a move would not make much smaller, what a
-// person moved, and a node that was tried in vain.
+// TestSpreadAvoidsNeedlessMoves checks that balancing skips small gains, manually moved groups, and
+// nodes that failed to bring a group up.
 func TestSpreadAvoidsNeedlessMoves(t *testing.T) {
 	groups := spread(3, Preempt{Yes: true})
 	groups[0].Weight, groups[1].Weight = 2, 2
@@ -438,7 +445,7 @@ func unopposed(s *State, v View, group string, id InstanceID) bool {
 	return ok && known && exclusionReason(s, node, v.Nodes[id], &g) == 0
 }
 
-// Each thing that is known of a node makes another view.
+// TestViewEqual checks that Equal detects a difference in every field of a NodeView.
 func TestViewEqual(t *testing.T) {
 	id := InstanceID{1}
 	same := View{Nodes: map[InstanceID]NodeView{id: {}}}
@@ -461,7 +468,8 @@ func TestViewEqual(t *testing.T) {
 	}
 }
 
-// What a document keeps from a node is no break in its health, and what a check finds is one, also meanwhile.
+// TestFit checks that priority 0 affects Fit but not Well, and that a failing health check affects
+// both, even at priority 0.
 func TestFit(t *testing.T) {
 	sc := newScene(t, 3, doc(preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 0, "n2": 0}, Preempt{})))
 	sc.failing("web", "n2")

@@ -7,19 +7,20 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// DefaultNodePriority is a node's priority for a group whose Priority does not name it.
+// DefaultNodePriority is the priority of a node that is not listed in Group.Priority.
 const DefaultNodePriority = 100
 
-// A Preempt says whether a better node takes a group from a worse one that serves it. In a cluster that is for placement
-// priority, where the higher score is better, and spread, where less is better. It is also for election: vrrp.
+// A Preempt controls whether a better node takes a group over from an owner that is still serving
+// it. In a cluster it applies to PlacementPriority, where a higher score is better, and to
+// PlacementSpread, where a lower load is better. It also applies with election: vrrp.
 type Preempt struct {
 	Yes bool
-	// Delay is for how long the better node must have been fit. With election: vrrp it is for how long the worse router is left
-	// alone after it was first heard. It is 0 to 1 h, and needs Yes.
+	// Delay is how long the better node must have been eligible. With election: vrrp it is counted
+	// from the first advert of the lower-priority router. It ranges from 0 to 1 h and requires Yes.
 	Delay time.Duration
 }
 
-// word returns the policy as the configuration file has it.
+// configValue returns the setting as written in a configuration file.
 func (p Preempt) configValue() string {
 	if p.Yes && p.Delay != 0 {
 		return p.Delay.String()
@@ -27,48 +28,53 @@ func (p Preempt) configValue() string {
 	return strconv.FormatBool(p.Yes)
 }
 
-// A QuorumLoss says what an owner does when no majority confirms its lease any more.
+// A QuorumLoss is the policy for an owner whose lease is no longer confirmed by a majority.
 type QuorumLoss uint8
 
 const (
 	_                 QuorumLoss = iota
-	QuorumLossRelease            // let go when the lease ends: at most one node answers
-	QuorumLossHold               // keep the addresses without proof: the other side of a cut may have another owner
+	QuorumLossRelease            // release the VIPs when the lease expires; at most one node serves
+	// Keep the VIPs unconfirmed; the other side of a partition may elect a second owner.
+	QuorumLossHold
 )
 
-// String returns the policy as the configuration file has it.
+// String returns the policy as written in a configuration file.
 func (q QuorumLoss) String() string { return enum.Name(q, "quorum-loss", "release", "hold") }
 
-// An AllFail says what happens to a group when no node passes its checks.
+// An AllFail is the policy for a group whose health checks fail on every node.
 type AllFail uint8
 
 const (
 	_              AllFail = iota
-	AllFailKeep            // it stays where it is: a check may be wrong everywhere at once
-	AllFailRelease         // nobody holds it until a node passes
+	AllFailKeep            // keep the owner, since a check may be wrong on all nodes at once
+	AllFailRelease         // leave the group without an owner until a node passes
 )
 
-// String returns the policy as the configuration file has it.
+// String returns the policy as written in a configuration file.
 func (a AllFail) String() string { return enum.Name(a, "all-fail", "keep", "release") }
 
-// A Track makes a device of the host count for a group besides those that have its addresses.
+// A Track makes a group's placement depend on an interface in addition to those that carry its
+// VIPs.
 type Track struct {
 	Interface string
-	// Weight is added to the node's priority while the device can carry traffic, if positive, and while it cannot, if negative:
-	// -254 to 254. Zero: a node on which it cannot is not to hold the group.
+	// Weight ranges from -254 to 254. A positive weight is added to the node's priority while the
+	// interface can carry traffic, and a negative one while it cannot. With zero, a node on which
+	// the interface is down is ineligible for the group.
 	Weight int
 }
 
-// Hooks are programs that are run when a group changes on a node, each with its arguments. An empty one is not run.
+// Hooks are commands, each given as an argv, that run when a group changes state on a node. An
+// empty command is skipped.
 type Hooks struct {
-	Active, Backup, Fault []string      `secret:"arguments"`
-	Timeout               time.Duration // after it the program and its children are killed; if any is set 10 ms to 1 h
+	Active, Backup, Fault []string `secret:"arguments"`
+	// Time after which the command and its children are killed; 10 ms to 1 h if any hook is set.
+	Timeout time.Duration
 }
 
-// Any reports whether there is a program to be run.
+// Any reports whether at least one hook is set.
 func (h Hooks) Any() bool { return len(h.Active)+len(h.Backup)+len(h.Fault) > 0 }
 
-// each calls do for each program, with its key in the configuration file.
+// forEach calls fn with the configuration key and argv of each hook that is set.
 func (h Hooks) forEach(fn func(key string, argv []string)) {
 	for i, argv := range [][]string{h.Active, h.Backup, h.Fault} {
 		if len(argv) > 0 {
@@ -77,44 +83,47 @@ func (h Hooks) forEach(fn func(key string, argv []string)) {
 	}
 }
 
-// A Check is one test of a service that every member runs for itself. Exactly one of HTTP to Systemd is set.
+// A Check is a health check that every member runs locally. Exactly one of the fields from HTTP to
+// Systemd is set.
 type Check struct {
 	Name    string
-	Part    string        `json:",omitempty"` // as in Group
+	Part    string        `json:",omitempty"` // see Group.Part
 	HTTP    *HTTPCheck    `json:",omitempty"`
-	TCP     string        `json:",omitempty"` // host:port; passes if it accepts a connection
-	ICMP    string        `json:",omitempty"` // address or host name; passes if it answers an echo request
+	TCP     string        `json:",omitempty"` // host:port; passes if a connection is accepted
+	ICMP    string        `json:",omitempty"` // address or host name; passes on an echo reply
 	Command *CommandCheck `json:",omitempty"`
-	Process string        `json:",omitempty"` // name of a program; passes while a process of it runs
+	Process string        `json:",omitempty"` // program name; passes while such a process runs
 	File    *FileCheck    `json:",omitempty"`
-	Systemd string        `json:",omitempty"` // unit; passes while it is active
+	Systemd string        `json:",omitempty"` // unit name; passes while the unit is active
 
-	Interval time.Duration // from the start of a run to the start of the next, 100 ms to 1 h
-	Timeout  time.Duration // 10 ms to 10 min; a run that takes longer fails
-	Rise     int           // passes in a row until it counts as passing, 1 to 100
-	Fall     int           // failures in a row until it counts as failing, 1 to 100
-	// Weight is as that of a Track: zero: a node that fails is not to hold the group.
+	Interval time.Duration // time between the starts of two runs, 100 ms to 1 h
+	Timeout  time.Duration // a run that takes longer fails; 10 ms to 10 min
+	Rise     int           // consecutive successes needed to become healthy, 1 to 100
+	Fall     int           // consecutive failures needed to become unhealthy, 1 to 100
+	// Weight works like Track.Weight. With zero, a node that fails the check is ineligible for the
+	// group.
 	Weight int
 }
 
-// An HTTPCheck passes if the answer has the right status and, if Match is given, the body matches.
+// An HTTPCheck passes if the response status is in range and, when Match is set, the body matches.
 type HTTPCheck struct {
-	URL                  string `secret:"url"` // http or https
-	Host                 string // Host header and TLS server name; empty: of the URL
-	StatusMin, StatusMax int    // 100 to 599
-	Match                string // regular expression (RE2) looked for in the first 64 KiB of the body; empty: any
-	CA                   string // file of the certificates to trust; empty: the system's
-	Insecure             bool   // do not verify the certificate
+	URL                  string `secret:"url"` // the scheme must be http or https
+	Host                 string // Host header and TLS server name; defaults to the URL's host
+	StatusMin, StatusMax int    // accepted status codes, within 100 to 599
+	// Optional RE2 regular expression, searched for in the first 64 KiB of the body.
+	Match    string
+	CA       string // file of trusted certificates; defaults to the system roots
+	Insecure bool   // skip certificate verification
 }
 
-// A CommandCheck passes if the program ends with 0.
+// A CommandCheck passes if the program exits with status 0.
 type CommandCheck struct {
 	Argv []string `secret:"arguments"`
-	User string   // whom it runs as; empty: the daemon's
+	User string   // user to run as; defaults to the daemon's user
 }
 
-// A FileCheck passes if the file can be read and, if given, its first 64 KiB match.
+// A FileCheck passes if the file is readable and, when Match is set, its first 64 KiB match.
 type FileCheck struct {
 	Path  string
-	Match string // regular expression (RE2); empty: any content
+	Match string // optional RE2 regular expression
 }

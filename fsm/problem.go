@@ -7,16 +7,16 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// A Problem is a rule that a document breaks.
+// A Problem is one validation error in a cluster configuration.
 type Problem struct {
-	// Path is the key that breaks it, as a configuration file has it: vips.web.routes[0].via.
+	// Path is the offending key as written in a configuration file, such as vips.web.routes[0].via.
 	Path  string
-	Text  string // what is wrong
-	Value string // what the document has there; empty where there is none to show
-	First string // the key that has the same before, where nothing may be there twice
+	Text  string // description of the error
+	Value string // offending value; empty if there is none to show
+	First string // for a duplicate, the key of the first occurrence
 }
 
-// String is the problem on one line.
+// String formats the problem as a single line.
 func (p Problem) String() string {
 	s := p.Path + ": " + p.Text + humanize.Prefixed(", first at ", p.First)
 	if p.Value != "" {
@@ -25,28 +25,29 @@ func (p Problem) String() string {
 	return s
 }
 
-// A section is a part of a document that is looked at, with all that was found so far.
+// A section is the position in the configuration that is being validated. All sections append to
+// the same list of problems.
 type section struct {
 	path     string
 	problems *[]Problem
 }
 
-// at is the section or value of a key; empty: the section itself.
+// child returns the section for a key below s, or s itself if the key is empty.
 func (s section) child(key string) section {
 	return section{strings.Trim(s.path+"."+key, "."), s.problems}
 }
 
 func (s section) item(key string, i int) section { return s.child(fmt.Sprintf("%s[%d]", key, i)) }
 
-// bad notes that what stands at a key breaks a rule.
+// addProblem records that the value at key is invalid.
 func (s section) addProblem(key string, value any, format string, args ...any) {
 	*s.problems = append(*s.problems, Problem{Path: s.child(key).path, Text: fmt.Sprintf(format, args...), Value: fmt.Sprint(value)})
 }
 
-// written has what may be in a document, or in a list, only once, with the path where it is.
+// seenPaths maps each value that must be unique to the path of its first occurrence.
 type seenPaths map[any]string
 
-// once notes what a section has, which must not be anywhere before.
+// checkUnique reports a problem if value is already in seen, and adds it otherwise.
 func (s section) checkUnique(seen seenPaths, value any, text string) {
 	if first, dup := seen[value]; dup {
 		*s.problems = append(*s.problems, Problem{Path: s.path, Text: text, Value: fmt.Sprint(value), First: first})

@@ -157,7 +157,7 @@ func commit(t *testing.T, s *State, v View, a Assign) *State {
 	return applying(t, s, Command{Assign: &a})
 }
 
-// What Place promises, for random states and views.
+// TestPlaceInvariants checks the documented guarantees of Place on random states and views.
 func TestPlaceInvariants(t *testing.T) {
 	for seed := range uint64(randomRuns) {
 		m := newMaker(seed)
@@ -245,8 +245,8 @@ func checkLeft(t *testing.T, seed uint64, s *State, v View) {
 	}
 }
 
-// The leader proposes all and decides anew as each is committed: meanwhile nothing may
-// move but what is under way.
+// TestPlaceIsStableUnderPartialCommit replans after each assignment of a plan is committed, as the
+// leader does, and checks that no additional moves appear.
 func TestPlaceIsStableUnderPartialCommit(t *testing.T) {
 	for seed := range uint64(randomRuns) {
 		m := newMaker(seed)
@@ -265,8 +265,8 @@ func TestPlaceIsStableUnderPartialCommit(t *testing.T) {
 	}
 }
 
-// A change of one group moves no other that does not ask to be apart from or together
-// with something; with placement spread and preempt it may, that is what they ask for.
+// TestPlaceDoesNotMoveUnrelatedGroups checks that a change to one group moves no other group,
+// except those with apart or together constraints, or with placement spread and preempt.
 func TestPlaceDoesNotMoveUnrelatedGroups(t *testing.T) {
 	for seed := range uint64(randomRuns) {
 		m := newMaker(seed)
@@ -298,7 +298,7 @@ func TestPlaceDoesNotMoveUnrelatedGroups(t *testing.T) {
 	}
 }
 
-// Explain agrees with Place, and has something to say of every node.
+// TestExplainAgreesWithPlace checks that Explain is consistent with Place and describes every node.
 func TestExplainAgreesWithPlace(t *testing.T) {
 	for seed := range uint64(randomRuns / 10) {
 		m := newMaker(seed)
@@ -333,7 +333,8 @@ func FuzzPlace(f *testing.F) {
 	})
 }
 
-// Several entries at once give what they give one after the other, and change nothing of what was before.
+// TestApplyAll checks that ApplyAll is equivalent to repeated calls of Apply and does not modify
+// the original state.
 func TestApplyAll(t *testing.T) {
 	for seed := range uint64(randomRuns / 4) {
 		m := newMaker(seed)

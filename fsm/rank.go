@@ -5,20 +5,23 @@ import (
 	"time"
 )
 
-// Routers go on sending to a lost owner until its hold time is over, if another path is no better. So the next owner announces a
-// shorter one.
+// Routers keep using a dead owner's route until the BGP hold timer expires, unless another path is
+// better. Each new owner therefore prepends its AS fewer times, so that its path wins at once.
 const (
-	// LongestPath is how often an owner has its AS in the path while nothing happens.
+	// LongestPath is the number of times an owner's AS appears in the AS path in the steady state.
 	LongestPath = 1 + 4*pathStep
-	// pathStep is by how much the path of the next owner is shorter. The router at a lost host compares the route of that host with
-	// one that has come across the fabric, and was made longer on the way by two routers, or by four where there are three tiers.
+	// pathStep is how much shorter each new owner's AS path is. The router next to the dead host
+	// compares that host's route with one that has crossed the fabric, which adds two ASes, or four
+	// in a three-tier fabric.
 	pathStep = 5
-	// RouteTime is how long a route outlives its owner: a hold time, or the time for a restart, and a second more. That of a leaf may
-	// be longer: see State.PathLength.
+	// RouteTime is how long a route can outlive its owner: the BGP hold time or graceful restart
+	// time, plus one second. Routes may last longer if a leaf router restarts; see
+	// State.PathLength.
 	RouteTime = 10 * time.Second
 )
 
-// PathLength returns how often the owner puts its AS into the path now.
+// PathLength returns the number of times the owner's AS appears in the AS path while routes of
+// earlier owners may still exist.
 func (a Assignment) PathLength() int {
 	if a.Rank == 0 {
 		return LongestPath
@@ -26,9 +29,10 @@ func (a Assignment) PathLength() int {
 	return int(a.Rank)
 }
 
-// PathLength returns how often the owner of a group puts its AS into the path, where routers may keep the route of an earlier owner for
-// so long. Nodes know that from their leaves, and it is not replicated. If it is longer than RouteTime, the owners of that time are counted
-// anew.
+// PathLength returns the number of times the group's owner puts its AS into the AS path, given that
+// routers may keep an earlier owner's route for the duration retention. Each node learns that
+// duration from its leaf routers; it is not replicated. If it exceeds RouteTime, the length is
+// recomputed from the changes of owner in the history.
 func (s *State) PathLength(group string, retention time.Duration) int {
 	length := s.Assignments[group].PathLength()
 	if retention <= RouteTime {
@@ -47,8 +51,9 @@ func (s *State) PathLength(group string, retention time.Duration) int {
 	return max(1, min(length, shortest))
 }
 
-// rank returns that of the next owner of a routed group: a step less than that of the last owner, as long as routers may still have
-// its route. So four owners may be lost within that time.
+// nextRank returns the Assignment.Rank for the next owner of a BGP group: one pathStep below the AS
+// path length that routers may still have from the previous owner. This allows for four lost owners
+// in quick succession. It returns 0 for other groups and for the first owner.
 func (s *State) nextRank(group string, now time.Time) uint8 {
 	g, _ := s.Document.Group(group)
 	prev, ok := s.Assignments[group]
@@ -56,7 +61,8 @@ func (s *State) nextRank(group string, now time.Time) uint8 {
 		return 0
 	}
 	last := LongestPath
-	if e, known := s.Change(group, prev.Epoch); known && now.Sub(e.At) < 2*RouteTime { // it has the long path again after RouteTime by its own clock
+	// An owner returns to LongestPath after RouteTime on its own clock.
+	if e, known := s.Change(group, prev.Epoch); known && now.Sub(e.At) < 2*RouteTime {
 		last = prev.PathLength()
 	}
 	return uint8(max(1, last-pathStep))

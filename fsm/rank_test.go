@@ -16,8 +16,8 @@ func routed() Group {
 	return g
 }
 
-// Each owner that follows soon after another has a shorter path than that one, until it is as short as can be. Whoever follows after a
-// long rest begins anew.
+// TestRank checks that each owner in quick succession gets a shorter AS path, down to the minimum,
+// and that the sequence restarts after a long quiet period.
 func TestRank(t *testing.T) {
 	s, at := formed(t, routed()), time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for i, step := range []struct {
@@ -46,7 +46,8 @@ func TestRank(t *testing.T) {
 	}
 }
 
-// Where a leaf keeps routes for longer, all owners of that time count, and those of before do not.
+// TestPathLength checks that, with a longer route retention, all owners within that time shorten
+// the path and earlier ones do not.
 func TestPathLength(t *testing.T) {
 	const kept = 2 * time.Minute
 	s, at := formed(t, routed()), time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -64,7 +65,7 @@ func TestPathLength(t *testing.T) {
 	}
 }
 
-// Groups on a LAN have no rank: releases before level 4 would not read it.
+// TestNoRankOnALAN checks that LAN groups have no Rank, which releases below level 4 cannot decode.
 func TestNoRankOnALAN(t *testing.T) {
 	s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2))
 	if got := s.Assignments["web"].Rank; got != 0 {
@@ -72,7 +73,8 @@ func TestNoRankOnALAN(t *testing.T) {
 	}
 }
 
-// As long as a node may not know groups that routers lead to, the first one is refused. A cluster that began with one takes more.
+// TestRoutedNeedsLevel checks that the first BGP group is rejected while some node may not support
+// it, and that a cluster formed with one accepts more.
 func TestRoutedNeedsLevel(t *testing.T) {
 	other := routed()
 	other.Name, other.Addresses = "db", []netip.Prefix{netip.MustParsePrefix("10.99.0.2/32")}

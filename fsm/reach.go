@@ -13,28 +13,31 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// An AddressSpec has the settings of one address of a group on a host, besides its prefix. The zero value has the usual ones.
+// An AddressSpec holds the per-address settings of a VIP, other than its prefix. The zero value
+// selects the defaults.
 type AddressSpec struct {
-	Interface     string // empty: the group's
-	Scope         Scope  // zero: global
-	Label         string // IPv4 only, DEVICE or DEVICE:TEXT, at most 15 bytes; empty: the device's name
-	NoPrefixRoute bool   // no route for the address's network comes with it
-	Unadvertised  bool   // VRRP adverts do not list it: routers outside know of the others only
+	Interface string // defaults to the group's interface
+	Scope     Scope  // defaults to global
+	// IPv4 only: DEVICE or DEVICE:TEXT, at most 15 bytes; defaults to the interface name.
+	Label         string
+	NoPrefixRoute bool // do not add a route for the VIP's subnet
+	Unadvertised  bool // omit the VIP from VRRP adverts, hiding it from external routers
 }
 
-// Standing returns the settings that an address of the group has on a host.
+// Standing returns the settings with which the VIP a is configured on a host's interface. It clears
+// Unadvertised, which affects only VRRP adverts.
 func (g Group) Standing(a netip.Addr) AddressSpec {
 	s := g.Specs[a]
 	s.Unadvertised = false
 	return s
 }
 
-// Advertised returns the group's addresses that VRRP adverts list.
+// Advertised returns the VIPs that the group's VRRP adverts list.
 func (g Group) Advertised() []netip.Addr {
 	return slices.DeleteFunc(g.Addrs(), func(a netip.Addr) bool { return g.Specs[a].Unadvertised })
 }
 
-// A Scope says how far an address or a route reaches (rtnetlink(7)).
+// A Scope is the kernel scope of an address or route; see rtnetlink(7).
 type Scope uint8
 
 const (
@@ -45,21 +48,23 @@ const (
 	ScopeHost
 )
 
-// String returns the scope as the configuration file has it.
+// String returns the scope as written in a configuration file.
 func (s Scope) String() string { return enum.Name(s, "scope", "global", "site", "link", "host") }
 
-// A Route is a route that the owner of a group has. Via or Interface is set, or both.
+// A Route is a route that is installed on the owner of a group. At least one of Via and Interface
+// is set.
 type Route struct {
-	To        netip.Prefix // masked; 0.0.0.0/0 or ::/0 is the default route
-	Via       netip.Addr   // the next hop, of To's family; zero: none, To is on the link
-	Interface string       // empty: the device whose network contains Via
-	Source    netip.Addr   // the source of the host's own traffic; if it is zero, the kernel chooses
-	Table     uint32       // zero: main
-	Metric    uint32       // zero: the kernel's default
-	OnLink    bool         // Via is on the link although no network of the device contains it
+	To        netip.Prefix // masked destination; 0.0.0.0/0 or ::/0 is the default route
+	Via       netip.Addr   // next hop, in the same family as To; zero if To is on-link
+	Interface string       // defaults to the interface whose subnet contains Via
+	// Source address for locally generated traffic; if zero, the kernel chooses.
+	Source netip.Addr
+	Table  uint32 // zero selects the main table
+	Metric uint32 // zero selects the kernel's default
+	OnLink bool   // treat Via as on-link even if no subnet of the interface contains it
 }
 
-// String returns the route as ip-route(8) writes it.
+// String formats the route in the syntax of ip-route(8).
 func (r Route) String() string {
 	s := r.To.String() + humanize.Prefixed(" via ", r.Via) + humanize.Prefixed(" dev ", r.Interface) + humanize.Prefixed(" src ", r.Source) +
 		humanize.Prefixed(" table ", r.Table) + humanize.Prefixed(" metric ", r.Metric)
@@ -69,16 +74,17 @@ func (r Route) String() string {
 	return s
 }
 
-// A Rule sends what it matches to a routing table (ip-rule(8)): source-based routing for a group's own addresses.
+// A Rule is a policy routing rule that directs matching traffic to a routing table; see ip-rule(8).
+// It provides source-based routing for a group's VIPs.
 type Rule struct {
-	From, To  netip.Prefix // zero: any; at least one of From, To, Interface and Mark is set
-	Interface string       // incoming device; empty: any
-	Mark      uint32       // firewall mark; zero: any
-	Table     uint32       // 1 to 2^32-1
-	Priority  uint32       // zero: the kernel chooses
+	From, To  netip.Prefix // zero matches any; at least one of From, To, Interface and Mark is set
+	Interface string       // incoming interface; empty matches any
+	Mark      uint32       // firewall mark; zero matches any
+	Table     uint32       // routing table, 1 to 2^32-1
+	Priority  uint32       // if zero, the kernel chooses
 }
 
-// String returns the rule as ip-rule(8) writes it.
+// String formats the rule in the syntax of ip-rule(8).
 func (r Rule) String() string {
 	s := ""
 	if r.From.IsValid() {
@@ -97,13 +103,13 @@ func (r Rule) String() string {
 }
 
 const (
-	maxRoutesOrRules = 256        // routes of a group, and rules
-	tableLocal       = 255        // the kernel's own, of local addresses (rtnetlink(7))
-	tableMain        = 254        // where a route without a table goes
-	maxRulePriority  = 0x7fffffff // priority of a rule; the kernel's own stand at 0, 32766 and 32767
+	maxRoutesOrRules = 256        // limit per group, for routes and for rules
+	tableLocal       = 255        // the kernel's table of local addresses; see rtnetlink(7)
+	tableMain        = 254        // the default table for routes
+	maxRulePriority  = 0x7fffffff // the kernel's own rules have priorities 0, 32766 and 32767
 )
 
-// checkReach checks the settings of the group's addresses, and what goes with them.
+// validateNetwork validates the group's per-address settings, routes and rules.
 func (g Group) validateNetwork(s section, seen seenPaths) {
 	addrs := g.Addrs()
 	for _, a := range slicesx.Difference(slices.SortedFunc(maps.Keys(g.Specs), netip.Addr.Compare), addrs) {
@@ -112,7 +118,7 @@ func (g Group) validateNetwork(s section, seen seenPaths) {
 	for i, a := range addrs {
 		g.Specs[a].validate(s.item("addresses", i), a)
 	}
-	advertised := map[bool]bool{} // by whether it is IPv4
+	advertised := map[bool]bool{} // keyed by whether the family is IPv4
 	for _, a := range g.Advertised() {
 		advertised[a.Is4()] = true
 	}
@@ -124,7 +130,8 @@ func (g Group) validateNetwork(s section, seen seenPaths) {
 	for i, r := range g.Routes[:min(len(g.Routes), maxRoutesOrRules)] {
 		item := s.item("routes", i)
 		r.validate(item, addrs)
-		// this is what the kernel takes for one route; a group that goes would take it away from another one
+		// The kernel identifies a route by these fields. If two groups shared them, releasing one
+		// group would delete the other's route.
 		key := Route{To: r.To, Table: cmp.Or(r.Table, tableMain), Metric: r.Metric}
 		item.child("to").checkUnique(seen, key, "the same network in the same table with the same metric is written twice")
 	}
@@ -154,7 +161,7 @@ func (spec AddressSpec) validate(s section, a netip.Addr) {
 	}
 }
 
-// check checks a route of a group with these addresses.
+// validate reports the problems of a route in a group whose VIPs are addrs.
 func (r Route) validate(s section, addrs []netip.Addr) {
 	sameFamily := func(a netip.Addr) bool { return a.Is4() == r.To.Addr().Is4() && !a.Is4In6() && a.Zone() == "" }
 	if !r.To.IsValid() || r.To != r.To.Masked() || r.To.Addr().Is4In6() {

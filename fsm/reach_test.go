@@ -81,7 +81,8 @@ func TestValidateNetwork(t *testing.T) {
 	}
 }
 
-// What the kernel takes for one route or rule is of one group.
+// TestRoutesAreUniqueAcrossGroups checks that two groups cannot have routes or rules that the
+// kernel treats as identical.
 func TestRoutesAreUniqueAcrossGroups(t *testing.T) {
 	d := reaching(func(g *Group) {
 		g.Routes = []Route{{To: netip.MustParsePrefix("192.0.2.0/24"), Interface: "eth0"}}
@@ -108,7 +109,8 @@ func TestRoutesAreUniqueAcrossGroups(t *testing.T) {
 	}
 }
 
-// How an address stands is part of what others rely on; what goes with it is not.
+// TestSameReachOfSpecs checks that SameReach compares per-address settings but ignores routes and
+// rules.
 func TestSameReachOfSpecs(t *testing.T) {
 	was := reaching(func(*Group) {}).Groups[0]
 	for name, tt := range map[string]struct {

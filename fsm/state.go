@@ -13,51 +13,54 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// RevisionsKept is how many documents the state remembers, including the present one.
+// RevisionsKept is the maximum number of configuration revisions that a State retains, including
+// the current one.
 const RevisionsKept = 32
 
-// State is the replicated state at one log index. Nobody may change a State, because Apply returns a new one that shares what has
-// not changed. So any number of goroutines may read the same State.
+// State is the replicated state at one log index. Callers must not modify a State, because Apply
+// returns a new one that shares all unchanged data with it. A State is therefore safe for
+// concurrent reads.
 type State struct {
-	Level       uint8 `json:",omitempty"` // see the constant
+	Level       uint8 `json:",omitempty"` // cluster format version; see the constant Level
 	Cluster     ClusterID
-	Name        string // the cluster's name, for people
-	Index, Term uint64 // of the last command applied
+	Name        string // human-readable name of the cluster
+	Index, Term uint64 // log position of the last applied command
 	Nodes       map[InstanceID]Node
-	// Drained has the nodes that must not own anything.
+	// Drained holds the nodes that are excluded from owning groups.
 	Drained map[InstanceID]bool `json:",omitempty"`
-	// Retired has the removed nodes, as they were last. These instances cannot come back. Their addresses are kept, so that they
-	// can be told.
-	Retired     map[InstanceID]Node `json:",omitempty"`
-	Document    Document
-	Revisions   []Revision            // oldest first, the present one last, at most RevisionsKept
-	Assignments map[string]Assignment // by group; absent if it never had an owner
-	Events      []*Event              // oldest first, at most HistoryLength
-	HeldOn      []HeldOn              `json:",omitempty"` // from level 4 on
+	// Retired holds the last record of each removed node. These instances can never rejoin. Their
+	// addresses are kept so that they can be notified of their removal.
+	Retired  map[InstanceID]Node `json:",omitempty"`
+	Document Document
+	// Oldest first, ending with the current one; at most RevisionsKept.
+	Revisions   []Revision
+	Assignments map[string]Assignment // keyed by group name; absent if the group never had an owner
+	Events      []*Event              // the history, oldest first; at most HistoryLength
+	HeldOn      []HeldOn              `json:",omitempty"` // requires level 4
 }
 
-// A Revision is one document that the cluster had.
+// A Revision is a current or past version of the cluster configuration.
 type Revision struct {
 	Revision uint64
-	At       time.Time // the proposing leader's wall clock; for people only
-	By       string    // who asked for it; empty for the document with which the cluster was formed
+	At       time.Time // proposing leader's wall clock; informational only
+	By       string    // requester; empty for the initial configuration
 	Document Document
 }
 
-// Revision returns the document of that revision, if the state still remembers it.
+// Revision returns revision n of the configuration, if it is still retained.
 func (s *State) Revision(n uint64) (Revision, bool) {
 	return slicesx.Find(s.Revisions, func(r Revision) bool { return r.Revision == n })
 }
 
-// Formed reports whether the cluster exists.
+// Formed reports whether a Form command has been applied.
 func (s *State) Formed() bool { return !s.Cluster.IsZero() }
 
-// ByName returns nodes in the order of their names.
+// ByName returns the nodes sorted by name.
 func ByName(nodes map[InstanceID]Node) []Node {
 	return slices.SortedFunc(maps.Values(nodes), func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// NodeByName returns the node of that name.
+// NodeByName returns the node with the given name.
 func (s *State) NodeByName(name string) (Node, bool) {
 	for _, n := range s.Nodes {
 		if n.Name == name {
@@ -67,7 +70,8 @@ func (s *State) NodeByName(name string) (Node, bool) {
 	return Node{}, false
 }
 
-// NameOf returns a node's name, also if the node was removed, or else the beginning of its id. It is empty if there is no node.
+// NameOf returns the name of a current or removed node. It returns the short form of the ID for an
+// unknown node, and "" for the zero ID.
 func (s *State) NameOf(id InstanceID) string {
 	if id.IsZero() {
 		return ""
@@ -75,14 +79,15 @@ func (s *State) NameOf(id InstanceID) string {
 	return cmp.Or(s.Nodes[id].Name, s.Retired[id].Name, id.Short())
 }
 
-// Apply returns the state after command c at the given log index and term. On an error only Index and Term have changed, because
-// the entry is in every node's log, and every node refuses it.
+// Apply returns the state that results from applying c at the given log index and term. It does not
+// modify s. If the command is rejected, Apply returns the error and a state in which only Index and
+// Term have advanced, because the entry is in every node's log and every node rejects it.
 func (s *State) Apply(index, term uint64, c Command) (*State, error) {
 	next := *s
 	next.Index, next.Term = index, term
 	var err error
 	switch {
-	case c.Lead != nil: // this only changes Index and Term: see Lead
+	case c.Lead != nil: // only advances Index and Term; see Lead
 	case c.Form != nil:
 		err = next.applyForm(c)
 	case !s.Formed():
@@ -135,17 +140,18 @@ func (s *State) applyForm(c Command) error {
 	return nil
 }
 
-// An Entry is a command at its place in the log.
+// An Entry is a command with its position in the log.
 type Entry struct {
 	Index, Term uint64
 	Command     Command
 }
 
-// ApplyAll returns the state after several entries, and the result of each. It does the same as Apply for one after the other,
-// but copies only once what hundreds of changes of owner alter. A lost node may have owned that many groups.
+// ApplyAll applies the entries in order and returns the final state and each entry's error. It is
+// equivalent to calling Apply for each entry, but copies the assignments and events only once for a
+// run of Assign commands. The loss of one node can cause hundreds of those.
 func (s *State) ApplyAll(entries []Entry) (next *State, errs []error) {
 	next, errs = s, make([]error, len(entries))
-	copied := false // next has its own copy of the assignments and events
+	copied := false // whether next has a private copy of the assignments and events
 	for i, e := range entries {
 		if !copied || e.Command.Assign == nil {
 			next, errs[i] = next.Apply(e.Index, e.Term, e.Command)
@@ -183,7 +189,8 @@ func (s *State) validateAssign(a Assign) error {
 	return nil
 }
 
-// putOwner needs a state that has its own copy of the assignments and events.
+// setOwner records an assignment and its event in place. s must have a private copy of the
+// assignments and events.
 func (s *State) setOwner(index uint64, a Assign, c Command) {
 	s.trackOwnerChange(index, a.Group, a.Owner)
 	prev := s.Assignments[a.Group]
@@ -195,10 +202,13 @@ func (s *State) setOwner(index uint64, a Assign, c Command) {
 	s.Events = s.Events[max(0, len(s.Events)-HistoryLength):]
 }
 
-// replace puts in a new document. If the addresses or the device of a group have changed, it gets a new epoch under the same
-// owner, so the voters know that they have confirmed other addresses before (lease.md, V7). A group that is gone loses its
-// assignment, but the voters' notes of it run on. So do holds by the old MaxHold, which determines the time between changes of
-// the voter set. Therefore MaxHold only grows.
+// applyReplace installs a new configuration. A group whose VIPs or interface changed gets a new
+// epoch with the same owner, so that voters can distinguish the new VIPs from those they confirmed
+// earlier (lease.md, V7). A deleted group loses its assignment, but the voters' lease records for
+// it run until they expire.
+//
+// Leases granted under the old MaxHold also remain valid, and MaxHold determines the minimum time
+// between changes to the voter set. MaxHold therefore never decreases.
 func (s *State) applyReplace(index uint64, c Command) error {
 	if c.Replace.Seen != s.Document.Revision {
 		return fmt.Errorf("replace the document: decided at revision %d, now at %d: %w", c.Replace.Seen, s.Document.Revision, ErrStale)
@@ -231,7 +241,8 @@ func (s *State) applyReplace(index uint64, c Command) error {
 	return nil
 }
 
-// remember keeps the present document among the revisions.
+// recordRevision appends the current configuration to the revision history, evicting one revision
+// if the history is full.
 func (s *State) recordRevision(c Command, by string) {
 	s.Revisions = append(slices.Clone(s.Revisions), Revision{Revision: s.Document.Revision, At: c.At, By: by, Document: s.Document})
 	if len(s.Revisions) > RevisionsKept {
@@ -240,8 +251,9 @@ func (s *State) recordRevision(c Command, by string) {
 	}
 }
 
-// SameReach reports whether two versions of a group answer for the same addresses on the same devices, with the same settings.
-// Routes and rules do not matter, because they follow the addresses, and no other node has to know them.
+// SameReach reports whether two versions of a group serve the same VIPs on the same interfaces with
+// the same settings. If they do not, the group needs a new epoch. Routes and rules are ignored,
+// because they follow the VIPs and no other node depends on them.
 //
 //quorate:rule reach-is-epoch
 func SameReach(a, b Group) bool {
@@ -287,7 +299,7 @@ func (s *State) applyRetire(r Retire) error {
 	if !ok {
 		return fmt.Errorf("remove node %s: %w", id.Short(), ErrUnknown)
 	}
-	if len(s.Nodes) == 1 { // two nodes may remove each other at the same time
+	if len(s.Nodes) == 1 { // two nodes may remove each other concurrently
 		return fmt.Errorf("remove node %q: it is the last one by now: %w", n.Name, ErrStale)
 	}
 	if r.Running && s.mayHoldUnconfirmed(id) {
@@ -300,7 +312,7 @@ func (s *State) applyRetire(r Retire) error {
 	return nil
 }
 
-// decode reads one JSON value that has nothing that this version does not know.
+// decodeStrict parses exactly one JSON value and rejects unknown fields.
 func decodeStrict(name string, b []byte, into any) error {
 	if !json.Valid(b) {
 		return fmt.Errorf("decode %s: not one JSON value", name)
@@ -320,7 +332,8 @@ func cloneMap[K comparable, V any](m map[K]V) map[K]V {
 	return maps.Clone(m)
 }
 
-// without returns the map without that key, or nil if nothing is left, as in a snapshot.
+// withoutKey returns a copy of m without key. An empty result is nil, as it is after restoring a
+// snapshot.
 func withoutKey[K comparable, V any](m map[K]V, key K) map[K]V {
 	out := cloneMap(m)
 	delete(out, key)

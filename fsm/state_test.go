@@ -27,8 +27,8 @@ func TestDrainIsStored(t *testing.T) {
 	}
 }
 
-// What a retired node owned stays in its name, and it does not come back; another
-// instance may have the name.
+// TestRetire checks that a retired node keeps its assignments and cannot rejoin, and that another
+// instance may reuse its name.
 func TestRetire(t *testing.T) {
 	s := applying(t, formed(t, web), assign("web", a, 0), drain(a, true))
 	before := s
@@ -52,7 +52,7 @@ func TestRetire(t *testing.T) {
 	}
 }
 
-// Nobody is an owner for one reason only.
+// TestUnownedRequiresAllFail checks that a zero owner is accepted only with ReasonAllFail.
 func TestUnownedRequiresAllFail(t *testing.T) {
 	s := applying(t, formed(t, web, db), assign("web", a, 0))
 	for r := ReasonFirst; r <= ReasonRestore; r++ {

@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// settle finds a node for every unit that must leave its node or has none. It removes all of them first, so that none is in the
-// way of another where it does not stay.
+// placeDisplaced finds a node for every unit that has no owner or must leave its owner. It
+// unassigns all such units first, so that none of them counts against a node that it is about to
+// leave.
 func (p *plan) placeDisplaced() {
 	var displaced []*unit
 	for i := range p.units {
@@ -27,7 +28,8 @@ func (p *plan) placeDisplaced() {
 	}
 }
 
-// stays reports whether the unit stays where it is, and where that is. at is nowhere if no node should have it, or none can.
+// shouldStay reports whether the unit needs no new node, and returns the node on which it stays. If
+// ok is true and node is noNode, the unit should have no owner, or no node can take it.
 func (p *plan) shouldStay(u *unit) (node int, ok bool) {
 	node = p.currentNode(u)
 	if p.isEligible(u, node) {
@@ -35,10 +37,12 @@ func (p *plan) shouldStay(u *unit) (node int, ok bool) {
 	}
 	lowest := p.minPenalty(u)
 	if lowest <= penaltyFailedOpen {
-		// If all fit nodes have lately failed to open it, a move would only interrupt it, and it would come back.
+		// If every eligible node recently failed to bring the unit up, a move would only interrupt
+		// service before the unit came back.
 		return node, lowest == penaltyFailedOpen && p.isServedBy(u, node)
 	}
-	// From here on the unit has one group, or tied ones, because others are only one unit if a node is fit for them.
+	// From here on, the unit is a single group or groups that share a link-local address. Other
+	// sets form a unit only if some node is eligible for them.
 	serving := slices.ContainsFunc(u.servable, func(g int) bool { return p.exclusionReason(g, node).Serves() })
 	release := serving && !slices.ContainsFunc(u.servable, func(g int) bool { return !p.shouldRelease(g, node) })
 	if serving && !release {
@@ -54,12 +58,13 @@ func (p *plan) shouldStay(u *unit) (node int, ok bool) {
 	return node, true
 }
 
-// givesUp reports whether a group has no owner rather than one that fails a check.
+// shouldRelease reports whether the group fails a health check on the node and, under
+// AllFailRelease, should have no owner instead.
 func (p *plan) shouldRelease(group, node int) bool {
 	return p.groups[group].WhenAllFail == AllFailRelease && p.nodeViews[node].Failing[p.groups[group].Name]
 }
 
-// served reports whether one node serves the whole unit.
+// isServedBy reports whether the node owns and serves all servable groups of the unit.
 func (p *plan) isServedBy(u *unit, node int) bool {
 	return !slices.ContainsFunc(u.servable, func(g int) bool {
 		reason := p.exclusionReason(g, node)
@@ -73,15 +78,16 @@ func (p *plan) wasMovedManually(u *unit, node int) bool {
 	})
 }
 
-// movable reports whether a unit may be moved although it could stay. If its groups are separated from others for now, it stays,
-// because a move would only separate them further.
+// isMovable reports whether the unit is open to optional moves. A unit that is currently split from
+// its siblings is not, because a move would only scatter the set further.
 func (p *plan) isMovable(u *unit) bool {
 	return len(u.siblings) == 0 && p.isEligible(u, u.node)
 }
 
-// separate moves units away from those from which they have to be apart, if a node with fewer of these is fit. Of two such units,
-// one that a person has put there moves last. After that the one moves first that gains more, and then the one that comes later
-// in the document.
+// enforceApart moves units that share a node with units they should be apart from, if an eligible
+// node has fewer such conflicts. Manually placed units move last. Otherwise the unit that gains the
+// most score moves first, and then the one that comes later in the configuration. It reports
+// whether any unit moved.
 func (p *plan) enforceApart() bool {
 	type mover struct{ byHand, gain, unit int }
 	var movers []mover
@@ -100,14 +106,16 @@ func (p *plan) enforceApart() bool {
 	})
 	for _, m := range movers {
 		u := &p.units[m.unit]
-		if c, ok := p.nodeWithFewerConflicts(u); ok { // this may have changed, because others have moved
+		// Re-evaluate, since other units may have moved.
+		if c, ok := p.nodeWithFewerConflicts(u); ok {
 			p.move(u, c.node, ReasonApart)
 		}
 	}
 	return len(movers) > 0
 }
 
-// wayOut returns where a unit can go to be with fewer of those from which it has to be apart.
+// nodeWithFewerConflicts returns the best node that has fewer of the units that u should be apart
+// from.
 func (p *plan) nodeWithFewerConflicts(u *unit) (nodeRank, bool) {
 	if len(u.apart) == 0 || !p.isMovable(u) {
 		return nodeRank{}, false
@@ -121,8 +129,8 @@ func (p *plan) nodeWithFewerConflicts(u *unit) (nodeRank, bool) {
 	})
 }
 
-// improve moves units to nodes with a higher merit: at once if the present node is worse than usual, and otherwise if preempt
-// allows it.
+// improveScores moves units to nodes with a higher score: immediately if the current node is
+// degraded, and otherwise only if preempt allows it. It reports whether any unit moved.
 func (p *plan) improveScores() (moved bool) {
 	for i := range p.units {
 		u := &p.units[i]
@@ -146,9 +154,10 @@ func (p *plan) improveScores() (moved bool) {
 	return moved
 }
 
-// balance moves units with placement spread and preempt away from the node that has most, and then from the next one. It moves
-// one at a time, and only if the difference between the two nodes becomes smaller by more than the weight of the unit. A smaller
-// gain is not worth a move, because two nodes would exchange groups whenever one of them has a little more.
+// balanceLoad moves units with PlacementSpread and preempt off the most heavily loaded nodes, one
+// unit at a time. A unit moves only if that shrinks the load difference between the two nodes by
+// more than the unit's weight. Without this hysteresis, two nodes would exchange groups whenever
+// one had slightly more load. It reports whether any unit moved.
 func (p *plan) balanceLoad() bool {
 	unitsByNode := make(map[int][]*unit)
 	for i := range p.units {
@@ -165,14 +174,16 @@ func (p *plan) balanceLoad() bool {
 				busiest = n
 			}
 		}
-		u := unitsByNode[busiest][len(unitsByNode[busiest])-1] // the one that comes later in the document goes first
+		// Later groups in the configuration move first.
+		u := unitsByNode[busiest][len(unitsByNode[busiest])-1]
 		unitsByNode[busiest] = unitsByNode[busiest][:len(unitsByNode[busiest])-1]
 		if len(unitsByNode[busiest]) == 0 {
 			delete(unitsByNode, busiest)
 		}
 		current := p.rankNode(u, u.node)
 		if c, ok := p.bestNode(u, func(c nodeRank) bool {
-			// The difference goes from d to |d-2w|. It becomes smaller by more than w if 2d > 3w.
+			// Moving weight w changes the load difference from d to |d-2w|, which is smaller by
+			// more than w if 2d > 3w.
 			return 2*(current.tieBreak-c.tieBreak) > 3*p.spreadWeight(u) && c.penalty == penaltyNone && c.conflicts <= current.conflicts && c.score >= current.score && p.preemptDelayElapsed(u, c.node)
 		}); ok {
 			p.move(u, c.node, ReasonPreempt)
@@ -182,8 +193,8 @@ func (p *plan) balanceLoad() bool {
 	return moved
 }
 
-// assigns turns the plan into commands, in the order in which it was made. So if only some of them are committed, the rest is
-// still the same plan.
+// commands converts the plan to Assign commands in the order in which the moves were planned. If
+// only a prefix of them is committed, planning again yields the rest.
 func (p *plan) commands() []Assign {
 	order := make([]*unit, 0, len(p.units))
 	for i := range p.units {
@@ -205,7 +216,7 @@ func (p *plan) commands() []Assign {
 				to, reason = InstanceID{}, ReasonAllFail
 			}
 			if a.Owner == to || p.view.Pending && reason == ReasonTogether {
-				continue // it is there already, or can wait
+				continue // already in place, or the move can wait
 			}
 			out = append(out, Assign{Group: p.groups[g].Name, Owner: to, Seen: a.Epoch, Reason: reason})
 		}
@@ -213,7 +224,7 @@ func (p *plan) commands() []Assign {
 	return out
 }
 
-// reason returns why one group of the unit is moved.
+// moveReason returns the Reason to record for moving one group of the unit.
 func (p *plan) moveReason(u *unit, group int) Reason {
 	a, ok := p.state.Assignments[p.groups[group].Name]
 	switch {

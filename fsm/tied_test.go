@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// lans is a document in which a pair of routers has one link-local address as the gateway of several LANs.
+// lans is a document in which a pair of routers has one link-local address as the gateway of
+// several LANs.
 func lans(change func(i int, g *Group)) Document {
 	d := doc()
 	for i, name := range []string{"red", "green", "blue"} {
@@ -44,7 +45,8 @@ func (sc *scene) owners() string {
 	return strings.Join(out, " ")
 }
 
-// TestTied: one node has a link-local address on all links, also when no node can serve them all.
+// TestTied checks that groups that share a link-local address have one owner, even if no node can
+// serve them all.
 func TestTied(t *testing.T) {
 	unfit := func(groups ...string) func(*NodeView) {
 		return func(n *NodeView) {
@@ -78,7 +80,8 @@ func TestTied(t *testing.T) {
 	}
 }
 
-// TestSharedLinkLocalAllFail: a group that is to have no owner rather than one that fails its check has none, and the others stay.
+// TestSharedLinkLocalAllFail: a group that is to have no owner rather than one that fails its check
+// has none, and the others stay.
 func TestSharedLinkLocalAllFail(t *testing.T) {
 	sc := newScene(t, 2, lans(func(_ int, g *Group) { g.WhenAllFail = AllFailRelease }))
 	sc.failing("red", "n1", "n2")
@@ -91,7 +94,7 @@ func TestSharedLinkLocalAllFail(t *testing.T) {
 	}
 }
 
-// TestSharedLinkLocal: which documents may have an address more than once.
+// TestSharedLinkLocal checks in which configurations an address may appear more than once.
 func TestSharedLinkLocal(t *testing.T) {
 	for name, c := range map[string]struct {
 		d    Document
@@ -125,7 +128,8 @@ func TestSharedLinkLocal(t *testing.T) {
 	}
 }
 
-// TestSharedLinkLocalGroupsStayTogether: in random states and views, tied groups have one owner when all is committed that Place wants, and Place is content with that.
+// TestSharedLinkLocalGroupsStayTogether: in random states and views, tied groups have one owner
+// when all is committed that Place wants, and Place is content with that.
 func TestSharedLinkLocalGroupsStayTogether(t *testing.T) {
 	vip := netip.MustParsePrefix("fe80::1/64")
 	split := 0

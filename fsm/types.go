@@ -1,8 +1,49 @@
-// Package fsm has the replicated state of a cluster: the document, which node owns each group at which epoch, and which nodes
-// there are. It also has the pure function that decides which node should own what.
+// Package fsm implements the replicated state machine of a quorate cluster, and the placement logic
+// that decides which node owns each group of VIPs (virtual IP addresses).
 //
-// It uses no other module, reads no clock, and is deterministic: the same log gives the same state on every node. Raft
-// feeds it (election/raftnode), and the agent reads it.
+// The package is deterministic. It does no I/O, reads no clock and depends on no other module, so
+// the same log produces the same state on every node. Package election/raftnode feeds it committed
+// Raft entries, and the agent reads the result.
+//
+// # State and commands
+//
+// A [State] holds the cluster's identity, its nodes, the cluster configuration (a [Document]), the
+// [Assignment] of each [Group], and a bounded history of events. The zero State is a cluster that
+// has not been formed yet. Each Raft log entry is a [Command], and [State.Apply] returns the state
+// that follows from it. States are immutable and safe for concurrent reads. [Command.Encode] and
+// [DecodeCommand] convert log entries; [State.Encode] and [DecodeState] convert snapshots.
+//
+// An assignment's epoch is the log index of the entry that created it. [Assign] is a
+// compare-and-swap on the epoch, and [Replace] on the configuration's revision, so a proposal based
+// on an outdated state fails with [ErrStale]. An assignment alone does not entitle a node to serve:
+// the owner also needs a lease from a majority of voters (see package election).
+//
+// # Placement
+//
+// [Place] compares a State with a [View], the leader's unreplicated knowledge of each node's
+// health, and returns the assignments to propose. [Explain] describes the same decision in
+// human-readable form.
+//
+// # Validation
+//
+// [Document.Problems] lists the errors in a configuration, and [State.Check] adds the rules that
+// depend on the cluster. [Document.Actions] lists the side effects of a configuration, such as
+// running programs, so that callers can authorise them.
+//
+// # Compatibility
+//
+// Commands and snapshots are stored as JSON under their Go field names, so those names are part of
+// the stored format. Decoding rejects unknown fields. To allow rolling upgrades, the cluster uses a
+// new field only after all nodes support the format version that introduced it; see [Level].
+//
+// # Terms used in names
+//
+//   - Document: the cluster configuration.
+//   - Level: the cluster format version.
+//   - Fit, Unfit: eligible or ineligible to own a group.
+//   - Open: to bring a group up, that is, to start serving its VIPs.
+//   - Enrol, Retire: to add a node, or to remove it permanently.
+//   - HeldOn: VIPs that a node may still serve without a confirmed lease.
 package fsm
 
 import (
@@ -17,24 +58,24 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// An InstanceID identifies the data directory of one node. It has sixteen random bytes, which are made when the directory is
-// first used, and is also the node's Raft server id. A host that has lost its disk is a new instance, whatever its name is
-// (design.md 3.2).
+// An InstanceID identifies one node's data directory, and is also the node's Raft server ID. It
+// consists of 16 random bytes that are generated when the directory is first used. A host that has
+// lost its disk is a new instance, even if it keeps its name (design.md 3.2).
 type InstanceID [16]byte
 
-// String returns the id in 32 hexadecimal digits, as Raft has it.
+// String returns the ID as 32 hexadecimal digits, the form that Raft uses.
 func (id InstanceID) String() string { return hex.EncodeToString(id[:]) }
 
-// Short returns the first eight digits, for people and logs.
+// Short returns the first eight hexadecimal digits, for display and logs.
 func (id InstanceID) Short() string { return hex.EncodeToString(id[:4]) }
 
-// Compare orders ids by their bytes.
+// Compare orders IDs bytewise and returns -1, 0 or +1.
 func (id InstanceID) Compare(o InstanceID) int { return bytes.Compare(id[:], o[:]) }
 
-// IsZero reports whether the id is unset. No node has the zero id.
+// IsZero reports whether the ID is unset. No node has the zero ID.
 func (id InstanceID) IsZero() bool { return id == InstanceID{} }
 
-// MarshalText and UnmarshalText make the id a hexadecimal text in JSON, also as the key of a map.
+// MarshalText encodes the ID in hexadecimal, which also lets it be a JSON map key.
 func (id InstanceID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
 // UnmarshalText is the inverse of MarshalText.
@@ -47,7 +88,7 @@ func (id *InstanceID) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// ParseInstanceID reads the form that String writes.
+// ParseInstanceID parses the output of InstanceID.String.
 func ParseInstanceID(s string) (id InstanceID, _ error) {
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != len(id) {
@@ -56,48 +97,51 @@ func ParseInstanceID(s string) (id InstanceID, _ error) {
 	return InstanceID(b), nil
 }
 
-// A ClusterID is a random number that identifies one cluster. It is made when the cluster is formed, and is in every lease
-// datagram. A cluster that is formed again under the same name begins its epochs at one again, and must not accept datagrams of
-// the old one.
+// A ClusterID is a random identifier that is generated when a cluster is formed. Every lease
+// datagram carries it, because a cluster that is formed again under the same name restarts its
+// epochs at one and must not accept the old cluster's datagrams.
 type ClusterID = InstanceID
 
-// A Role says what a node may do.
+// A Role determines whether a node can own groups.
 type Role uint8
 
 const (
 	_       Role = iota
-	Member       // votes and may own VIP groups
-	Witness      // votes and never owns
+	Member       // votes and may own groups
+	Witness      // votes but never owns a group
 )
 
-// String returns the role as the configuration file and JSON have it.
+// String returns the role as written in configuration files and JSON output.
 func (r Role) String() string { return enum.Name(r, "role", "member", "witness") }
 
-// A Node is a member of the cluster as the replicated state knows it.
+// A Node is the replicated record of one member or witness of the cluster.
 type Node struct {
 	ID      InstanceID
-	Name    string         // unique in the cluster
-	Address netip.AddrPort // TCP for Raft, UDP for gossip and leases
+	Name    string         // unique within the cluster
+	Address netip.AddrPort // node address: TCP for Raft, UDP for gossip and leases
 	Role    Role
 }
 
-// A Document is what the operator wants. Several may write it, each a part of it with a name (With). What people write without naming a
-// part is the part without a name, which also has the hooks. Each change is a new document.
+// A Document is one revision of the cluster configuration, the state that the operator wants.
+// Several writers can share it by each maintaining a named part (see With). Everything written
+// without a part name belongs to the unnamed part, which also holds the global hooks. Every change
+// creates a new Document.
 type Document struct {
-	// Revision counts the documents, from 1. Zero means that there is none yet.
+	// Revision numbers the configurations, starting at 1. Zero means that there is none yet.
 	Revision uint64
-	Part     string `json:",omitempty"` // which part differs from the revision before; from level 5 on
-	// MaxHold is the longest lease and grace that a voter confirms for any node, so that one badly configured node cannot block a
-	// group for long. A new document cannot lower it.
+	Part     string `json:",omitempty"` // the part that this revision changed; requires level 5
+	// MaxHold is the maximum lease bound (lease plus grace period) that a voter confirms for any
+	// node, so that one misconfigured node cannot block a group for long. A new revision cannot
+	// lower it.
 	MaxHold time.Duration
-	Groups  []Group // in the order of the file; names are unique
-	Checks  []Check `json:",omitempty"` // in the order of the file; names are unique
-	Hooks   Hooks   // run for every group, after the group's own
+	Groups  []Group // in file order; names are unique
+	Checks  []Check `json:",omitempty"` // health checks in file order; names are unique
+	Hooks   Hooks   // run for every group, after the group's own hooks
 }
 
-// Group returns the group of that name.
+// Group returns the group with the given name.
 func (d Document) Group(name string) (Group, bool) {
-	for i := range d.Groups { // a Group is large
+	for i := range d.Groups { // iterate by index to avoid copying large Group values
 		if d.Groups[i].Name == name {
 			return d.Groups[i], true
 		}
@@ -105,7 +149,7 @@ func (d Document) Group(name string) (Group, bool) {
 	return Group{}, false
 }
 
-// Addrs returns the addresses of all groups.
+// Addrs returns the VIPs of all groups.
 func (d Document) Addrs() (out []netip.Addr) {
 	for _, g := range d.Groups {
 		out = append(out, g.Addrs()...)
@@ -113,55 +157,64 @@ func (d Document) Addrs() (out []netip.Addr) {
 	return out
 }
 
-// A Group is a set of addresses that move together. Users call it a VIP group.
+// A Group is a named set of VIPs that move together. It is configured under the vips key.
 type Group struct {
-	Name      string
-	Part      string         `json:",omitempty"` // of the document, to which it belongs; from level 5 on
-	Addresses []netip.Prefix // at least one; no address is in two groups, unless it is link-local and on another device there
-	Interface string         // if it is empty, each node takes the device whose network contains the address
-	Placement Placement      // zero counts as leader
+	Name string
+	// Configuration part that contains the group; requires level 5.
+	Part string `json:",omitempty"`
+	// At least one VIP; groups may share only link-local addresses, on different interfaces.
+	Addresses []netip.Prefix
+	Interface string    // if empty, each node uses the interface whose subnet contains the VIP
+	Placement Placement // zero means PlacementLeader
 	Announce  Announce
 	VRRP      VRRP
-	// VMAC puts the addresses on a device that has the virtual router's own hardware address (RFC 9568, section 7.3). It needs a
-	// VRRP id.
+	// VMAC puts the VIPs on an interface that has the virtual router's MAC address (RFC 9568,
+	// section 7.3). It requires a VRRP ID.
 	VMAC bool
-	// Priority has the priority of nodes by name, 0 to 254, for placement priority and for checks with a weight. Other nodes have
-	// DefaultNodePriority. A node with 0 never gets the group, whatever the placement is.
+	// Priority maps node names to priorities from 0 to 254, for PlacementPriority and for weighted
+	// health checks. Unlisted nodes have DefaultNodePriority. A node with priority 0 is never
+	// assigned the group, under any placement policy.
 	Priority map[string]uint8 `json:",omitempty"`
-	// Preempt is for placement priority and spread; placement leader does not ask for it.
-	Preempt  Preempt
-	Weight   int      // how much it counts for placement spread, 1 to 1000; zero counts as 1
-	Apart    []string `json:",omitempty"` // groups that are not to be on the same node, if there is another
-	Together []string `json:",omitempty"` // groups that are to be on the same node; they move as one
+	// Preempt applies to PlacementPriority and PlacementSpread. PlacementLeader ignores it.
+	Preempt Preempt
+	Weight  int // load for PlacementSpread, 1 to 1000; zero means 1
+	// Groups to keep off this group's node, if another node is available.
+	Apart    []string `json:",omitempty"`
+	Together []string `json:",omitempty"` // groups to keep on the same node; they move as one unit
 
-	// Specs has the settings of single addresses that are not as usual.
+	// Specs holds the settings of individual VIPs that differ from the defaults.
 	Specs map[netip.Addr]AddressSpec `json:",omitempty"`
-	// Routes and Rules go with the addresses. They are put in after these, in this order, and removed before them, in the reverse
-	// order.
+	// Routes and Rules move with the VIPs. They are installed after the VIPs, routes first, and
+	// removed before the VIPs in reverse order.
 	Routes []Route `json:",omitempty"`
 	Rules  []Rule  `json:",omitempty"`
-	// KeepConnections leaves the TCP connections of the addresses alone when these go. Otherwise they are reset, so that clients
-	// connect again at once.
+	// KeepConnections is the inverse of the configuration key reset_connections; despite its name,
+	// it is not the key keep_connections (see KeepFor). If true, TCP connections to the VIPs are
+	// left untouched when the VIPs leave the host. By default they are reset, so that clients
+	// reconnect at once.
 	KeepConnections bool `json:",omitempty"`
-	// KeepFor is how long open TCP connections go on at the old host after a planned move, behind the new owner. Zero: they are reset.
-	KeepFor time.Duration `json:",omitempty"` // from level 6 on
+	// KeepFor is the configuration key keep_connections. It is how long established TCP connections
+	// continue on the previous owner after a planned move, relayed by the new owner. Zero disables
+	// relaying. It cannot be combined with KeepConnections.
+	KeepFor time.Duration `json:",omitempty"` // requires level 6
 
-	Checks          []string   `json:",omitempty"` // names of the document's checks
+	Checks          []string   `json:",omitempty"` // names of entries in Document.Checks
 	TrackInterfaces []Track    `json:",omitempty"`
-	WhenAllFail     AllFail    // zero counts as keep
-	OnQuorumLoss    QuorumLoss // zero counts as release
+	WhenAllFail     AllFail    // zero means AllFailKeep
+	OnQuorumLoss    QuorumLoss // zero means QuorumLossRelease
 	Hooks           Hooks
 }
 
-// Addrs returns the group's addresses without their prefix lengths.
+// Addrs returns the group's VIPs without their prefix lengths.
 func (g Group) Addrs() []netip.Addr { return slicesx.Map(g.Addresses, netip.Prefix.Addr) }
 
-// OneLink reports whether an address belongs to one link, as an IPv6 link-local address does (RFC 4291, section 2.5.6). The same
-// number on another link is another address.
+// OneLink reports whether a is an IPv6 link-local unicast address. Such an address is scoped to one
+// link (RFC 4291, section 2.5.6), so the same value on another link is a different address.
 func OneLink(a netip.Addr) bool { return a.Is6() && !a.Is4In6() && a.IsLinkLocalUnicast() }
 
-// DeviceOf returns the device that the document names for an address: its own, or else that of the group, or the loopback device if routers
-// lead to it. It is empty if the networks of each host are to say that.
+// DeviceOf returns the configured interface for the VIP a: its own, or else the group's, or else
+// "lo" if the group is announced by BGP. It returns "" if each host must find the interface by
+// subnet.
 func (g *Group) DeviceOf(a netip.Addr) string {
 	if named := cmp.Or(g.Specs[a].Interface, g.Interface); named != "" || !g.Routed() {
 		return named
@@ -169,7 +222,8 @@ func (g *Group) DeviceOf(a netip.Addr) string {
 	return "lo"
 }
 
-// OnLinks returns the group's addresses as its hosts tell them apart. One that belongs to one link has the name of its device as its zone.
+// OnLinks returns the group's VIPs, with the interface name as the zone of each IPv6 link-local
+// address, so that equal addresses on different links are distinct.
 func (g Group) OnLinks() []netip.Addr {
 	out := g.Addrs()
 	for i, a := range out {
@@ -180,76 +234,80 @@ func (g Group) OnLinks() []netip.Addr {
 	return out
 }
 
-// A Placement is the policy by which a group gets a new owner.
+// A Placement is the policy that chooses a new owner for a group.
 type Placement uint8
 
 const (
-	_                 Placement = iota
-	PlacementLeader             // the Raft leader takes it; whoever has it keeps it
-	PlacementPriority           // the fit node of the highest priority; who has it keeps it unless Preempt says otherwise
-	PlacementSpread             // the fit node with the least; whoever has it keeps it
+	_               Placement = iota
+	PlacementLeader           // prefer the Raft leader; an existing owner keeps the group
+	// Prefer the highest priority; an existing owner keeps the group unless Preempt is set.
+	PlacementPriority
+	// Prefer the lowest load; an existing owner keeps the group unless Preempt is set.
+	PlacementSpread
 )
 
-// String returns the policy as the configuration file has it.
+// String returns the policy as written in a configuration file.
 func (p Placement) String() string { return enum.Name(p, "placement", "leader", "priority", "spread") }
 
-// Announce says how often a new owner announces the addresses.
+// Announce configures how, and how often, an owner announces the VIPs.
 type Announce struct {
 	By      AnnounceBy    `json:",omitempty"`
-	Repeat  int           // announcements after a take-over, 1 to 100
-	Refresh time.Duration // between later ones; zero: none
+	Repeat  int           // number of announcements after a takeover, 1 to 100
+	Refresh time.Duration // interval between later announcements; zero disables them
 }
 
-// AnnounceBy says to whom a new owner announces the addresses.
+// AnnounceBy selects the protocol with which an owner announces the VIPs.
 type AnnounceBy uint8
 
 const (
-	ByLAN AnnounceBy = iota // the hosts on the LAN, by ARP and Neighbor Discovery
-	ByBGP                   // the routers of a fabric
+	ByLAN AnnounceBy = iota // to hosts on the LAN, by ARP and Neighbor Discovery
+	ByBGP                   // to the routers of a fabric, by BGP
 )
 
-// String returns the way as the configuration file has it.
+// String returns the method as written in a configuration file.
 func (b AnnounceBy) String() string { return enum.Name(b+1, "announce", "lan", "bgp") }
 
-// Routed reports whether routers lead to the addresses, so that the owners need no LAN in common.
+// Routed reports whether the group is announced by BGP, in which case its possible owners need not
+// share a LAN.
 func (g Group) Routed() bool { return g.Announce.By == ByBGP }
 
-// An Assignment says who owns a group.
+// An Assignment records the owner of a group.
 type Assignment struct {
-	Owner InstanceID // zero if nobody does, because no node passes the group's checks
-	// Epoch is the Raft index of the entry that named the owner, or that changed the group's addresses under the same owner. It
-	// is unique in the cluster, and only grows.
+	Owner InstanceID // zero if no node passes the group's health checks (AllFailRelease)
+	// Epoch is the Raft index of the entry that assigned the owner, or that changed the group's
+	// VIPs under the same owner. It is unique within the cluster and only increases.
 	Epoch  uint64
 	Reason Reason
-	// Rank says how often the owner of a routed group puts its AS into the path, until the routes of earlier owners are gone.
-	// Zero means LongestPath. See State.rank.
+	// Rank is the number of times the owner of a BGP group puts its AS into the AS path until the
+	// routes of earlier owners have expired. Zero means LongestPath. See Assignment.PathLength.
 	Rank uint8 `json:",omitempty"`
 }
 
-// A Reason says why a group changed its owner.
+// A Reason is the cause of a change of owner.
 type Reason uint8
 
 const (
 	_              Reason = iota
 	ReasonFirst           // the group had no owner
-	ReasonLost            // no majority of voters heard the owner for a lease
-	ReasonNotOpen         // the owner could not open its lease in time
-	ReasonUnfit           // the owner said that it cannot hold the group (no carrier, a conflict)
-	ReasonMove            // an operator asked
-	ReasonShutdown        // the owner is about to stop
-	ReasonDocument        // the group's addresses or devices changed, or the owner's priority is 0 now
-	ReasonGone            // the owner is no longer a member
-	ReasonCheck           // the owner fails a check of the group
-	ReasonDrain           // the owner is drained
-	ReasonPreempt         // a better node takes it
-	ReasonApart           // it was on one node with a group that it is to be apart from
-	ReasonTogether        // it is to be where another group is
-	ReasonAllFail         // no node passes the group's checks: nobody holds it
-	ReasonRestore         // a node passes the group's checks again
-	ReasonNoLAN           // the owner does not reach the LAN of the group
+	ReasonLost            // the owner was unreachable from a majority of voters for one lease
+	ReasonNotOpen         // the owner did not bring the group up in time
+	ReasonUnfit           // the owner reported itself ineligible (no carrier, address conflict)
+	ReasonMove            // an operator requested the move
+	ReasonShutdown        // the owner is shutting down
+	// The group's VIPs or interfaces changed, or the owner's priority became 0.
+	ReasonDocument
+	ReasonGone     // the owner is no longer a member
+	ReasonCheck    // the owner fails one of the group's health checks
+	ReasonDrain    // the owner is drained
+	ReasonPreempt  // a better node preempted the owner
+	ReasonApart    // the group shared a node with one that it should be apart from
+	ReasonTogether // the group follows one that it must be together with
+	ReasonAllFail  // no node passes the health checks, so the group has no owner
+	ReasonRestore  // a node passes the group's health checks again
+	ReasonNoLAN    // the owner cannot reach the group's LAN
 )
 
-// String returns the reason as logs and JSON have it.
+// String returns the reason as it appears in logs and JSON output.
 func (r Reason) String() string {
 	return enum.Name(r, "reason", "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone",
 		"check-failed", "drain", "preempt", "apart", "together", "all-fail", "restore", "no-lan")

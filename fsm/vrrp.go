@@ -7,72 +7,78 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A VRRP says how the group appears to VRRP routers outside the cluster, and with election: vrrp what this node is there.
+// VRRP configures how a group appears to VRRP routers outside the cluster. With election: vrrp, it
+// configures this node's own virtual router.
 type VRRP struct {
-	ID      uint8 // virtual router id, 1 to 255; if it is 0 there are no adverts, and the other fields mean nothing
-	Version uint8 // 2 or 3. Addresses of IPv6 are advertised in version 3 only
-	// AlsoV2 sends each version 3 advert of IPv4 a second time as version 2, and accepts both (RFC 9568, section 8.4.2). It needs
-	// Version 3.
+	// Virtual router ID, 1 to 255; 0 disables adverts, and the other fields are then ignored.
+	ID      uint8
+	Version uint8 // 2 or 3; IPv6 addresses require version 3
+	// AlsoV2 sends a version 2 copy of each IPv4 advert and accepts both versions (RFC 9568,
+	// section 8.4.2). It requires Version 3.
 	AlsoV2   bool
 	Priority uint8 // 1 to 255
-	// Interval is how often the Active router sends an advert: 10 ms to 40.95 s in whole hundredths of a second, and with Version
-	// 2 1 s to 255 s in whole seconds.
+	// Interval is the time between the Active router's adverts: 10 ms to 40.95 s in whole
+	// centiseconds, or with version 2, 1 s to 255 s in whole seconds.
 	Interval time.Duration
-	// Checksum is the form of version 3 adverts for IPv4. The others have only one form.
+	// Checksum selects the checksum variant for version 3 adverts over IPv4. Other adverts have
+	// only one variant.
 	Checksum Checksum
-	// Password is the password that version 2 adverts must have, in clear text, with at most MaxVRRPPassword bytes (RFC 2338,
-	// section 5.3.6). It may be empty.
+	// Password is the optional cleartext password of version 2 adverts, at most MaxVRRPPassword
+	// bytes long (RFC 2338, section 5.3.6).
 	Password string `secret:"all"`
-	// Unicast has the routers that get the adverts instead of the multicast group, at least one for each family of the group's
-	// addresses. It is empty for multicast.
+	// Unicast lists the routers to which adverts are sent instead of to the multicast group. It is
+	// empty for multicast, and otherwise needs at least one peer for each address family of the
+	// group.
 	Unicast   []Peer
 	Outranked Outranked
 }
 
-// MaxVRRPPassword is the longest password of a version 2 advert, in bytes.
+// MaxVRRPPassword is the maximum length of a version 2 password in bytes.
 const MaxVRRPPassword = 8
 
-// Bounds of an advert interval: what the packets of the two versions can carry.
+// Limits on the advert interval, set by the packet formats of the two versions.
 const (
 	vrrpTick          = 10 * time.Millisecond
 	maxVRRPInterval   = 4095 * vrrpTick
 	maxVRRPIntervalV2 = 255 * time.Second
 )
 
-// A Peer is a router that gets adverts by unicast.
+// A Peer is a router to which adverts are sent by unicast.
 type Peer struct {
 	Addr netip.Addr
-	// MinTTL and MaxTTL are the bounds for the TTL or hop limit of its adverts, 1 to 255. If both are 255, only adverts from the
-	// same link are accepted.
+	// MinTTL and MaxTTL bound the TTL or hop limit accepted in the peer's adverts, from 1 to 255.
+	// If both are 255, only adverts from the same link are accepted.
 	MinTTL, MaxTTL uint8
 }
 
-// A Checksum is a choice of the form of checksum for version 3 adverts over IPv4.
+// A Checksum selects the checksum variant for version 3 adverts over IPv4.
 type Checksum uint8
 
 const (
-	_                    Checksum = iota
-	ChecksumAuto                  // the form that routers outside use, or that of keepalived until one was heard
-	ChecksumPseudoHeader          // with the pseudo-header, as keepalived and FRR have it
-	ChecksumPlain                 // without, as RFC 9568 (5.2.8) has it
+	_ Checksum = iota
+	// Learn the variant from external routers; start with keepalived's.
+	ChecksumAuto
+	ChecksumPseudoHeader // include the pseudo-header, as keepalived and FRR do
+	ChecksumPlain        // omit the pseudo-header, as in RFC 9568, section 5.2.8
 )
 
-// String is the form's word in the configuration file.
+// String returns the variant as written in a configuration file.
 func (c Checksum) String() string { return enum.Name(c, "checksum", "auto", "pseudo-header", "plain") }
 
-// An Outranked says what the owner of a group does when a router outside the cluster has the better claim.
+// An Outranked is the policy for an owner that loses the VRRP election to a router outside the
+// cluster.
 type Outranked uint8
 
 const (
 	_              Outranked = iota
 	OutrankedYield           // stay Backup until that router is gone
-	OutrankedHold            // keep the addresses, and raise an alarm: two answer
+	OutrankedHold            // keep the VIPs and raise an alarm, although both routers serve them
 )
 
-// String is the policy's word in the configuration file.
+// String returns the policy as written in a configuration file.
 func (o Outranked) String() string { return enum.Name(o, "outranked", "yield", "hold") }
 
-// check checks the VRRP section of a group that advertises these addresses.
+// validate reports problems in the VRRP settings of a group that advertises addrs.
 func (v VRRP) validate(s section, addrs []netip.Addr) {
 	if v.ID == 0 {
 		return
@@ -104,9 +110,10 @@ func (v VRRP) validateInterval(s section) {
 	}
 }
 
-// checkFamilies refuses a family whose adverts could not be sent, because nobody would hear of that virtual router.
+// validateFamilies validates the unicast peers, and rejects an address family for which no advert
+// could be sent, because other routers would never learn of that virtual router.
 func (v VRRP) validateFamilies(s section, addrs []netip.Addr) {
-	peers := map[bool]bool{} // by whether IPv4
+	peers := map[bool]bool{} // keyed by whether the family is IPv4
 	seen := seenPaths{}
 	for i, p := range v.Unicast {
 		item := s.item("unicast", i)

@@ -68,7 +68,7 @@ func TestCheckVRRP(t *testing.T) {
 	}
 }
 
-// Another device is another place to answer at, and so another epoch.
+// TestSameReachOfVirtualMAC checks that changing the virtual MAC interface requires a new epoch.
 func TestSameReachOfVirtualMAC(t *testing.T) {
 	g := withVRRP(func(*Group) {}).Groups[0]
 	for name, tt := range map[string]struct {

@@ -7,17 +7,18 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// An Address is a virtual IP on a device, with the settings that it has there.
+// An Address is a virtual IP address (VIP) on a network interface, together with its settings.
 type Address struct {
 	Link   string
 	Prefix netip.Prefix
-	// Spec has the settings. Its Interface is the name that the document has for Link, if the address belongs to one link, and
-	// means nothing otherwise.
+	// Spec holds the address settings. For an IPv6 link-local address, Spec.Interface is the name
+	// that the cluster configuration uses for Link. For other addresses Spec.Interface is ignored.
 	Spec fsm.AddressSpec
 }
 
-// OnLink returns the address as a host tells it from others. One that belongs to one link has the device as its zone, by the name
-// that the document has for it, as in fsm.Group.OnLinks.
+// OnLink returns the address in a form that is unique on a host. An IPv6 link-local address gets
+// its interface as the zone, using the name from the cluster configuration, as in
+// fsm.Group.OnLinks. Other addresses are returned without a zone.
 func (a Address) OnLink() netip.Addr {
 	if addr := a.Prefix.Addr(); fsm.OneLink(addr) {
 		return addr.WithZone(cmp.Or(a.Spec.Interface, a.Link))
@@ -25,16 +26,17 @@ func (a Address) OnLink() netip.Addr {
 	return a.Prefix.Addr()
 }
 
-// Is reports whether the two are one address of a host. Only an address that belongs to one link can be there twice.
+// Is reports whether a and b are the same address on a host. IPv6 link-local addresses must also be
+// on the same interface, because only they can exist twice on one host.
 func (a Address) Is(b Address) bool {
 	return a.Prefix.Addr() == b.Prefix.Addr() && (a.Link == b.Link || !fsm.OneLink(a.Prefix.Addr()))
 }
 
-// String returns the address and its device.
+// String returns the address and its interface, such as "192.0.2.10/24 on eth0".
 func (a Address) String() string { return a.Prefix.String() + " on " + a.Link }
 
-// A Place is a device, or one VLAN of the frames that pass it.
+// A Place identifies an interface, or one VLAN of the tagged frames that pass through it.
 type Place struct {
-	Index int // the device's number
-	VLAN  int // 0 for frames without a tag
+	Index int // interface index
+	VLAN  int // VLAN ID, or 0 for untagged frames
 }

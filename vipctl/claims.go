@@ -8,26 +8,26 @@ import (
 )
 
 const (
-	// claimsEach is the time in which at most claimsMost claims to an address are reported. So ten thousand forged
-	// claims a second become ten events a second.
+	// At most maxClaimsPerWindow claims per address are reported in each claimWindow, so that
+	// 10,000 forged claims per second cause only ten events per second.
 	claimWindow        = time.Second
 	maxClaimsPerWindow = 10
 )
 
-// Claims counts the claims of others to our addresses, and decides which ones to report. The zero value is ready to
-// use. It belongs to one goroutine.
+// Claims counts claims by other hosts to this host's VIPs (see ParseConflict) and rate-limits how
+// often they are reported. The zero value is ready to use. It is not safe for concurrent use.
 type Claims struct {
 	counters map[netip.Addr]*claimCounter
 }
 
 type claimCounter struct {
-	windowStart election.Instant // when the window began
-	reported    int              // how many were reported in it
-	unreported  int              // how many claims there were since the last report
+	windowStart election.Instant // start of the current window
+	reported    int              // reports in the current window
+	unreported  int              // claims since the last report
 }
 
-// Heard adds so many claims to an address, and returns whether to report them now. count is the number of claims since
-// the last report, including these.
+// Heard records n claims to addr and returns whether the caller should report them now. If so,
+// count is the number of claims since the last report, including these n.
 func (c *Claims) Heard(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
 	if c.counters == nil {
 		c.counters = map[netip.Addr]*claimCounter{}
@@ -49,7 +49,7 @@ func (c *Claims) Heard(now election.Instant, addr netip.Addr, n int) (count int,
 	return count, true
 }
 
-// Keep forgets all addresses for which keep returns false.
+// Keep discards the counters of all addresses for which keep returns false.
 func (c *Claims) Keep(keep func(netip.Addr) bool) {
 	for a := range c.counters {
 		if !keep(a) {

@@ -13,10 +13,12 @@ import (
 	"github.com/quorate/quorate/internal/util/checksum"
 )
 
-// ParseConflict parses a received Ethernet frame whose sender claims an address. It returns that address, and a copy of the
-// hardware address that the sender gives for it. Two kinds of frames claim an address: an ARP request or reply with a sender
-// address other than 0.0.0.0 (RFC 5227, section 2.4), and a Neighbor Advertisement that is valid by RFC 4861, section 7.1.2. For
-// every other frame, such as a probe, ok is false.
+// ParseConflict parses a received Ethernet frame in which the sender claims an IP address. It
+// returns that address and a copy of the MAC address that the sender gives for it.
+//
+// Two kinds of frame claim an address: an ARP request or reply whose sender address is not 0.0.0.0
+// (RFC 5227, section 2.4), and a Neighbor Advertisement that is valid according to RFC 4861,
+// section 7.1.2. For any other frame, such as a probe, ok is false.
 func ParseConflict(frame []byte) (addr netip.Addr, mac net.HardwareAddr, ok bool) {
 	var f ethernet.Frame
 	switch {
@@ -32,7 +34,8 @@ func ParseConflict(frame []byte) (addr netip.Addr, mac net.HardwareAddr, ok bool
 	return addr, mac, true
 }
 
-// parseARP returns the sender of a request or reply, or the zero address if b is neither.
+// parseARP returns the sender's IP and MAC address from an ARP request or reply, or the zero
+// address if b is neither.
 func parseARP(b []byte) (none netip.Addr, _ net.HardwareAddr) {
 	var p arp.Packet
 	if p.UnmarshalBinary(b) != nil || p.HardwareType != 1 || p.HardwareAddrLength != macLen ||
@@ -43,7 +46,8 @@ func parseARP(b []byte) (none netip.Addr, _ net.HardwareAddr) {
 	return p.SenderIP, p.SenderHardwareAddr
 }
 
-// parseNA returns the target of a valid advertisement, or the zero address if b is none.
+// parseNA returns the target address and its MAC address from the IPv6 packet b, or the zero
+// address if b is not a valid Neighbor Advertisement. The MAC address defaults to source.
 func parseNA(b []byte, source net.HardwareAddr) (none netip.Addr, _ net.HardwareAddr) {
 	if len(b) < ipv6HeaderLen || b[0]>>4 != 6 || b[6] != protocolICMPv6 || b[7] != ndpHopLimit {
 		return none, nil
@@ -53,8 +57,9 @@ func parseNA(b []byte, source net.HardwareAddr) (none netip.Addr, _ net.Hardware
 	if n > len(msg) {
 		return none, nil
 	}
-	msg = msg[:n]                                                                   // the rest is Ethernet padding
-	sum := checksum.Sum(protocolICMPv6 + len(msg)).Add(b[8:ipv6HeaderLen]).Add(msg) // with the pseudo-header (RFC 8200, section 8.1)
+	msg = msg[:n] // strip Ethernet padding
+	// The checksum includes the pseudo-header (RFC 8200, section 8.1).
+	sum := checksum.Sum(protocolICMPv6 + len(msg)).Add(b[8:ipv6HeaderLen]).Add(msg)
 	if len(msg) < 24 || msg[1] != 0 || sum.Checksum() != 0 {
 		return none, nil
 	}

@@ -13,14 +13,16 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A Form is one of the two forms of a gratuitous ARP packet. Some receivers accept only one of them, so both are sent.
+// A Form is one of the two forms of gratuitous ARP. Some receivers accept only one form, so an
+// owner should send both.
 type Form uint8
 
 const (
 	_ Form = iota
-	// Request is an ARP request for the sender's own address, the ARP Announcement of RFC 5227, section 2.3.
+	// Request is an ARP request for the sender's own address, the ARP Announcement of RFC 5227,
+	// section 2.3.
 	Request
-	// Reply is an ARP reply without a request (RFC 5944, section 4.6).
+	// Reply is an unsolicited ARP reply (RFC 5944, section 4.6).
 	Reply
 )
 
@@ -29,15 +31,16 @@ func (f Form) String() string { return enum.Name(f, "form", "request", "reply") 
 
 const macLen = 6
 
-// An Audience says who receives an unsolicited Neighbor Advertisement.
+// An Audience is the multicast group to which an unsolicited Neighbor Advertisement is sent.
 type Audience uint8
 
 const (
 	_ Audience = iota
-	// AllNodes is ff02::1. Every node that has an entry for the address corrects it (RFC 4861, section 7.2.6).
+	// AllNodes is ff02::1. Every node that has a cache entry for the address updates it (RFC 4861,
+	// section 7.2.6).
 	AllNodes
-	// AllRouters is ff02::2. A router that follows RFC 9131 creates an entry if it has none, so that it can forward the first
-	// packet from outside without a question.
+	// AllRouters is ff02::2. A router that implements RFC 9131 creates a cache entry if it has
+	// none, so that it can forward the first inbound packet without address resolution.
 	AllRouters
 )
 
@@ -50,18 +53,18 @@ var (
 	allRouters = netip.MustParseAddr("ff02::2")
 )
 
-// AllNodesMAC returns the Ethernet address for ff02::1, to which Neighbor Advertisements for all nodes are sent (RFC 2464,
-// section 7).
+// AllNodesMAC returns the multicast MAC address of ff02::1, the destination of Neighbor
+// Advertisements to all nodes (RFC 2464, section 7).
 func AllNodesMAC() net.HardwareAddr { return multicastMAC(allNodes) }
 
-// groupMAC returns the Ethernet address for an IPv6 multicast group.
+// multicastMAC returns the MAC address of an IPv6 multicast group.
 func multicastMAC(group netip.Addr) net.HardwareAddr {
 	return append([]byte{0x33, 0x33}, group.AsSlice()[12:]...)
 }
 
-// GratuitousARP returns an Ethernet frame that tells everybody on the LAN that mac now has the IPv4 address. Sender and target
-// protocol address are both addr. The target hardware address is zero in a request (RFC 5227) and mac in a reply (RFC 5944). mac
-// must have 6 bytes.
+// GratuitousARP returns a broadcast Ethernet frame announcing that the IPv4 address addr is now at
+// mac, which must be 6 bytes long. The sender and target protocol addresses are both addr. The
+// target MAC address is zero in a request (RFC 5227) and mac in a reply (RFC 5944).
 func GratuitousARP(addr netip.Addr, mac net.HardwareAddr, form Form) ([]byte, error) {
 	switch form {
 	case Request:
@@ -73,19 +76,23 @@ func GratuitousARP(addr netip.Addr, mac net.HardwareAddr, form Form) ([]byte, er
 	}
 }
 
-// ProbeARP returns an Ethernet frame that asks who has the IPv4 address, without a claim to it. The sender's protocol address is
-// 0.0.0.0, so no neighbour changes its ARP cache (RFC 5227, section 2.1.1). The answer goes to mac, which must have 6 bytes.
+// ProbeARP returns an Ethernet frame with an ARP probe, which asks for the owner of the IPv4
+// address addr without claiming it. The sender protocol address is 0.0.0.0, so no neighbor updates
+// its ARP cache (RFC 5227, section 2.1.1). Replies go to mac, which must be 6 bytes long.
 func ProbeARP(addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
 	return arpFrame(ethernet.Broadcast, arp.OperationRequest, mac, netip.IPv4Unspecified(), zeroMAC, addr)
 }
 
-// TellARP returns an Ethernet frame that tells a single neighbour that mac now has the IPv4 address. The frame is an ARP request
-// from addr for the neighbour's own address.
+// TellARP returns a unicast Ethernet frame announcing to one neighbor that the IPv4 address addr is
+// now at mac. The frame is an ARP request from addr for the neighbor's own address.
 //
-// A request has three advantages over a reply. By RFC 826, the receiver of a request records the sender's address before it
-// answers. Linux does that at once, while it ignores a reply for a second (locktime), and it does it even if it refuses
-// gratuitous ARP (arp_accept, drop_gratuitous_arp), because this is none. And no filter drops such requests, because every host
-// receives them all the time.
+// Under RFC 826, the receiver of a request records the sender's address before it replies. This has
+// three advantages over a reply:
+//
+//   - Linux applies the update immediately, whereas it can ignore a reply for a second (locktime).
+//   - Linux applies it even if gratuitous ARP is disabled (arp_accept, drop_gratuitous_arp),
+//     because the request is not gratuitous.
+//   - Filters do not drop it, because every host receives such requests all the time.
 func TellARP(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
 	if !addr.Is4() || !to.Addr.Is4() {
 		return nil, fmt.Errorf("tell %s of %s: not two IPv4 addresses", to.Addr, addr)
@@ -111,13 +118,16 @@ func arpFrame(frameDst net.HardwareAddr, op arp.Operation, srcHW net.HardwareAdd
 	return ethernetFrame(frameDst, srcHW, ethernet.EtherTypeARP, payload)
 }
 
-// UnsolicitedNA returns an Ethernet frame with a Neighbor Advertisement that tells an audience that mac now has the IPv6 address
-// (RFC 4861, section 7.2.6). Override is set, so that receivers change their caches. Solicited is clear, because nobody asked.
-// RFC 9131 wants Override clear towards routers if another host might have the address too. The owner of a virtual IP is the only
-// one that has it, and the entry of a router names the previous owner.
+// UnsolicitedNA returns an Ethernet frame with a Neighbor Advertisement announcing to an audience
+// that the IPv6 address addr is now at mac (RFC 4861, section 7.2.6).
 //
-// router is the Router flag. It must say whether this host forwards IPv6 on the link, because a host stops using a default router
-// that advertises itself with the flag clear.
+// The Solicited flag is clear, and the Override flag is set so that receivers update their caches.
+// RFC 9131 calls for Override to be clear toward routers if another host might also have the
+// address. That does not apply here: only the owner has the VIP, and the router's entry points to
+// the previous owner.
+//
+// router sets the Router flag. It must be true if and only if this host forwards IPv6 on the link,
+// because hosts stop using a default router that advertises itself with the flag clear.
 func UnsolicitedNA(addr netip.Addr, mac net.HardwareAddr, router bool, to Audience) ([]byte, error) {
 	switch to {
 	case AllNodes:
@@ -129,9 +139,10 @@ func UnsolicitedNA(addr netip.Addr, mac net.HardwareAddr, router bool, to Audien
 	}
 }
 
-// TellNS returns an Ethernet frame that tells a single neighbour that mac now has the IPv6 address. Like TellARP, it uses a
-// question: a Neighbor Solicitation from addr for the neighbour's own address. The receiver records the link-layer address of the
-// sender (RFC 4861, section 7.2.3), even if it refuses unsolicited advertisements (drop_unsolicited_na) or has no entry yet.
+// TellNS returns a unicast Ethernet frame announcing to one neighbor that the IPv6 address addr is
+// now at mac. Like TellARP it uses a request: a Neighbor Solicitation from addr for the neighbor's
+// own address. The receiver records the sender's link-layer address (RFC 4861, section 7.2.3), even
+// if it drops unsolicited advertisements (drop_unsolicited_na) or has no cache entry yet.
 func TellNS(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
 	if err := checkTarget(addr, mac); err != nil {
 		return nil, fmt.Errorf("tell %s of %s: %w", to.Addr, addr, err)
@@ -158,9 +169,10 @@ func naFrame(dst, addr netip.Addr, mac net.HardwareAddr, router bool) ([]byte, e
 	})
 }
 
-// NeighborSolicitation returns an Ethernet frame that asks who has the IPv6 address, without a claim to it. Like a frame of
-// Duplicate Address Detection, it goes from the unspecified address to the solicited-node group and has no option (RFC 4862,
-// section 5.4.2). The owner answers to all nodes.
+// NeighborSolicitation returns an Ethernet frame that probes for the owner of the IPv6 address addr
+// without claiming it. As in Duplicate Address Detection, the solicitation is sent from the
+// unspecified address to the solicited-node multicast group and has no options (RFC 4862, section
+// 5.4.2). The owner replies to all nodes.
 func NeighborSolicitation(addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
 	if err := checkTarget(addr, mac); err != nil {
 		return nil, fmt.Errorf("neighbor solicitation for %s: %w", addr, err)
@@ -176,7 +188,7 @@ func NeighborSolicitation(addr netip.Addr, mac net.HardwareAddr) ([]byte, error)
 const (
 	ipv6HeaderLen  = 40
 	protocolICMPv6 = 58
-	ndpHopLimit    = 255 // proves that no router forwarded it (RFC 4861, section 3.1)
+	ndpHopLimit    = 255 // proves that no router forwarded the packet (RFC 4861, section 3.1)
 )
 
 func ndpFrame(dstHW, srcHW net.HardwareAddr, src, dst netip.Addr, m ndp.Message) ([]byte, error) {

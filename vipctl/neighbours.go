@@ -12,11 +12,11 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// A MAC is an Ethernet address; comparable.
+// A MAC is an Ethernet address. Unlike net.HardwareAddr, it is comparable.
 type MAC [macLen]byte
 
-// MACOf returns the address, if it is that of one host: six bytes, not all zero, no
-// group.
+// MACOf converts hw to a MAC. ok is true only for a unicast address: six bytes long, not all zero,
+// and without the multicast bit.
 func MACOf(hw net.HardwareAddr) (m MAC, ok bool) {
 	if len(hw) != macLen {
 		return m, false
@@ -27,17 +27,19 @@ func MACOf(hw net.HardwareAddr) (m MAC, ok bool) {
 
 func (m MAC) isUnicast() bool { return m != MAC{} && m[0]&1 == 0 }
 
-// String gives the usual six pairs of digits.
+// String returns the address as six colon-separated pairs of hexadecimal digits.
 func (m MAC) String() string { return net.HardwareAddr(m[:]).String() }
 
-// A Neighbour is a host on a LAN that talked to us.
+// A Neighbour is an entry of a neighbor (ARP or NDP) table: a host on a LAN that has communicated
+// with a node.
 type Neighbour struct {
-	Addr netip.Addr // without zone
+	Addr netip.Addr // without a zone
 	MAC  MAC
-	Age  time.Duration // since it was last heard of
+	Age  time.Duration // time since the neighbor was last seen
 }
 
-// valid reports whether one host can be reached by it.
+// isValid reports whether n has a usable unicast IP address and MAC address, and a non-negative
+// age.
 func (n Neighbour) isValid() bool {
 	a := n.Addr
 	return a.IsValid() && a.Zone() == "" && !a.Is4In6() && !a.IsUnspecified() && !a.IsMulticast() && !a.IsLoopback() &&
@@ -45,27 +47,28 @@ func (n Neighbour) isValid() bool {
 }
 
 const (
-	// MaxNeighbours is how many neighbours of each address family are remembered of one
-	// device.
+	// MaxNeighbours is the maximum number of neighbors that are stored per interface and address
+	// family.
 	MaxNeighbours = 128
-	// MaxTold is how many frames a take-over sends to neighbours, one by one, at most: at
-	// 5,000 in a second they are gone within one.
+	// MaxTold is the maximum number of unicast announcements (see Telling) in one takeover. At
+	// 5,000 frames per second, they are all sent within a second.
 	MaxTold = 4096
-	// MaxToldEach is of how many addresses one neighbour is told in a take-over, at most. It
-	// makes an entry for each in a table that on Linux has room for 1,024 (gc_thresh3), and
-	// loses whom it really talks to when that is full.
+	// MaxToldEach is the maximum number of VIPs announced by unicast to one neighbor in one
+	// takeover. Each VIP creates an entry in the neighbor's table. On Linux that table holds 1,024
+	// entries (gc_thresh3), and filling it displaces hosts that the neighbor really uses.
 	MaxToldEach = 64
 )
 
-// Newest returns what is known of neighbours in order of age, each address once and at
-// most limit of each family. What no host can be reached by is left out.
+// Newest returns the most recently seen neighbors, newest first, with each IP address listed once
+// and at most limit entries per address family. Entries without a usable unicast IP and MAC address
+// are omitted.
 func Newest(all []Neighbour, limit int) []Neighbour {
 	all = slices.DeleteFunc(slices.Clone(all), func(n Neighbour) bool { return !n.isValid() })
 	slices.SortFunc(all, func(a, b Neighbour) int {
 		return cmp.Or(cmp.Compare(a.Age, b.Age), a.Addr.Compare(b.Addr), slices.Compare(a.MAC[:], b.MAC[:]))
 	})
 	seen := make(map[netip.Addr]bool, len(all))
-	count := map[bool]int{} // by whether it is IPv4
+	count := map[bool]int{} // keyed by Addr.Is4
 	return slices.DeleteFunc(all, func(n Neighbour) bool {
 		if seen[n.Addr] || count[n.Addr.Is4()] == limit {
 			return true
@@ -76,15 +79,16 @@ func Newest(all []Neighbour, limit int) []Neighbour {
 	})
 }
 
-// A Telling is one frame to be sent: where Addr now is, to one neighbour.
+// A Telling is one unicast announcement to send: it informs the neighbor To that the VIP Addr is
+// now on this host. See TellARP and TellNS.
 type Telling struct {
 	Addr netip.Addr
 	To   Neighbour
 }
 
-// Tellings returns whom to tell of which address, at most limit in all: the first
-// neighbour of everything, then the next, so that where the limit cuts, those go without
-// that were not heard of for longest. Who has no address of the same family is not told.
+// Tellings plans at most limit unicast announcements of addrs to the neighbors in to. Each neighbor
+// gets all addresses of its own family before the next neighbor gets any. If to is sorted as by
+// Newest, the limit therefore cuts off the least recently seen neighbors.
 func Tellings(addrs []netip.Addr, to []Neighbour, limit int) []Telling {
 	var out []Telling
 	for _, n := range to {
@@ -101,16 +105,16 @@ func Tellings(addrs []netip.Addr, to []Neighbour, limit int) []Telling {
 	return out
 }
 
-// A Segment is what a host knows of one LAN: the networks that it has addresses in
-// there, and neighbours. Nodes may name the device differently; the networks tell which
-// it is.
+// A Segment is one host's view of a LAN: the networks in which it has addresses there, and its
+// neighbors. Interface names can differ between nodes, so the networks identify the LAN.
 type Segment struct {
-	Networks   []netip.Prefix // masked; none link-local
+	Networks   []netip.Prefix // masked, and not link-local
 	Neighbours []Neighbour
 }
 
-// Networks returns the networks of a device with these addresses: masked, without
-// link-local ones, which are on every LAN, and without those that lie in another.
+// Networks returns the networks of an interface that has the given addresses, as at most 16 masked
+// prefixes. It omits link-local networks, which exist on every LAN, loopback networks, and networks
+// contained in another one.
 func Networks(addrs []netip.Prefix) []netip.Prefix {
 	var out []netip.Prefix
 	for _, p := range addrs {
@@ -134,32 +138,35 @@ func overlaps(a, b []netip.Prefix) bool {
 	return slices.ContainsFunc(a, func(p netip.Prefix) bool { return slices.ContainsFunc(b, p.Overlaps) })
 }
 
-// bookAge is how long a neighbour is remembered that nobody has spoken of. Hosts that
-// hold an address speak of theirs every minute.
+// bookEntryTTL is how long a Book keeps a neighbor after it was last reported. Hosts that hold a
+// VIP report their neighbors every minute.
 const bookEntryTTL = 20 * time.Minute
 
-// maxBook bounds a Book: what some devices of seven nodes have at most.
+// maxBookEntries limits the size of a Book. It is enough for several interfaces on each of seven
+// nodes.
 const maxBookEntries = 8192
 
-// A Book has the neighbours that the hosts of a cluster told each other of. The zero
-// value is empty and ready to use. It belongs to one goroutine.
+// A Book is a cache of the neighbors that the nodes of a cluster have reported to each other. The
+// zero value is empty and ready to use. It is not safe for concurrent use.
 type Book struct {
 	entries map[bookKey]bookEntry
 }
 
-// A bookKey is one host in one place: a link-local address may be on several LANs.
+// A bookKey identifies a neighbor. It includes the MAC address because the same link-local address
+// can exist on several LANs.
 type bookKey struct {
 	addr netip.Addr
 	mac  MAC
 }
 
 type bookEntry struct {
-	networks  []netip.Prefix   // shared by what came together
-	lastSeen  election.Instant // when the neighbour was
-	learnedAt election.Instant // when we were
+	networks  []netip.Prefix   // shared by all entries from the same Segment
+	lastSeen  election.Instant // when the neighbor was last seen
+	learnedAt election.Instant // when the entry was last reported
 }
 
-// Learn takes what a host said, or what this one knows itself.
+// Learn adds or refreshes the neighbors of s, which may come from another node or from this host.
+// It ignores invalid neighbors, and new ones while the Book is full.
 func (b *Book) Learn(now election.Instant, s Segment) {
 	if b.entries == nil {
 		b.entries = map[bookKey]bookEntry{}
@@ -177,8 +184,8 @@ func (b *Book) Learn(now election.Instant, s Segment) {
 	}
 }
 
-// Forget drops what nobody has spoken of for twenty minutes, and returns how many are
-// left.
+// Forget removes the entries that have not been reported for 20 minutes and returns the number of
+// remaining entries.
 func (b *Book) Forget(now election.Instant) int {
 	for k, e := range b.entries {
 		if now.Sub(e.learnedAt) > bookEntryTTL {
@@ -188,7 +195,8 @@ func (b *Book) Forget(now election.Instant) int {
 	return len(b.entries)
 }
 
-// Near returns the neighbours on a LAN with one of these networks, in no order.
+// Near returns the neighbors on any LAN that overlaps one of the given networks, in unspecified
+// order.
 func (b *Book) Near(now election.Instant, networks []netip.Prefix) []Neighbour {
 	var out []Neighbour
 	for k, e := range b.entries {
@@ -199,7 +207,7 @@ func (b *Book) Near(now election.Instant, networks []netip.Prefix) []Neighbour {
 	return out
 }
 
-// Same reports whether two lists name the same neighbours, whenever those were heard.
+// Same reports whether a and b contain the same neighbors, ignoring order and age.
 func Same(a, b []Neighbour) bool {
 	if len(a) != len(b) {
 		return false
@@ -211,19 +219,21 @@ func Same(a, b []Neighbour) bool {
 	return !slices.ContainsFunc(b, func(n Neighbour) bool { return !in[bookKey{n.Addr, n.MAC}] })
 }
 
-// The encoding of a Segment, in one datagram or several, each complete in itself:
+// A Segment is encoded as one or more self-contained datagrams:
 //
-//	0  how many networks, 1 to 16
-//	   each: length of its address (4 or 16), address, bits
-//	…  neighbours to the end
-//	   each: length of its address (4 or 16), address, MAC (6), age in seconds (2, big endian)
+//	number of networks  1 byte, 1 to 16
+//	each network        address length (4 or 16), address, prefix length
+//	each neighbor       address length (4 or 16), address, MAC (6 bytes),
+//	                    age in seconds (2 bytes, big endian)
+//
+// The neighbors extend to the end of the datagram.
 const (
 	maxNetworks   = 16
 	maxEncodedAge = 65535 * time.Second
 )
 
-// AppendSegment returns the segment as messages of at most size bytes, which is 400 at
-// least; none if it has no network or no neighbour.
+// AppendSegment encodes s as messages of at most size bytes each and appends them to out. size must
+// be at least 400. Nothing is appended if s has no neighbors, no networks or more than 16 networks.
 func AppendSegment(out [][]byte, s Segment, size int) [][]byte {
 	if len(s.Networks) == 0 || len(s.Networks) > maxNetworks {
 		return out
@@ -251,8 +261,8 @@ func appendAddr(b []byte, a netip.Addr) []byte {
 	return append(append(b, byte(len(raw))), raw...)
 }
 
-// DecodeSegment reads one message of AppendSegment. Its errors say what was wrong with
-// it; it was not made by a node of this version then.
+// DecodeSegment decodes one message produced by AppendSegment. An error describes what is
+// malformed, and means that the message did not come from a node of this version.
 func DecodeSegment(b []byte) (s Segment, err error) {
 	if len(b) == 0 || b[0] == 0 || b[0] > maxNetworks {
 		return Segment{}, fmt.Errorf("a list of neighbours of %d bytes: want 1 to %d networks first", len(b), maxNetworks)
@@ -278,7 +288,8 @@ func DecodeSegment(b []byte) (s Segment, err error) {
 	return s, nil
 }
 
-// A segmentReader takes bytes off a message; past its end there are zeros, and it is bad.
+// A segmentReader consumes bytes from a message. Reading past the end returns zeros and sets
+// malformed.
 type segmentReader struct {
 	b         []byte
 	malformed bool

@@ -119,8 +119,8 @@ func TestNetworks(t *testing.T) {
 	}
 }
 
-// TestBook: what one host says another finds by the network, until nobody has spoken of
-// it for twenty minutes.
+// TestBook checks that neighbors reported by one host can be looked up by network, and expire 20
+// minutes after the last report.
 func TestBook(t *testing.T) {
 	var b Book
 	lan, elsewhere := prefixes("192.0.2.0/24", "2001:db8::/64"), prefixes("198.51.100.0/24")
@@ -226,7 +226,7 @@ func decoded(t testing.TB, b []byte) Segment {
 	return s
 }
 
-// FuzzDecodeSegment: what is read is what was written, and can be believed.
+// FuzzDecodeSegment checks that every accepted segment is valid and survives a round trip.
 func FuzzDecodeSegment(f *testing.F) {
 	s := Segment{prefixes("192.0.2.0/24", "2001:db8::/64"), []Neighbour{host4(1), host6(2)}}
 	f.Add(AppendSegment(nil, s, 1280)[0])
@@ -256,7 +256,7 @@ func FuzzDecodeSegment(f *testing.F) {
 	})
 }
 
-// TestClaims: of a flood ten are told of in a second, and none is left out of the count.
+// TestClaims checks that a flood causes ten reports per second and that every claim is counted.
 func TestClaims(t *testing.T) {
 	var c Claims
 	events, counted := 0, 0

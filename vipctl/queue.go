@@ -6,62 +6,67 @@ import (
 	"time"
 )
 
-// A Queue is one queueing discipline of a device, or one class of it, with the settings that limit how long a frame
-// waits there. The fence comes before all queues. A frame that it let pass just before a deadline leaves the host when
-// the queues let it.
+// A Queue is a queueing discipline (qdisc) of an interface, or a class of one, with the settings
+// that bound how long a frame waits in it. This matters because the fence runs before all queues: a
+// frame that passes the fence just before a deadline leaves the host only when the queues release
+// it.
 type Queue struct {
-	Kind   string // as tc names it
-	Class  bool   // it is a class of that kind, and not the discipline itself
+	Kind   string // the name used by tc(8), such as "tbf"
+	Class  bool   // true for a class, false for the qdisc itself
 	Handle uint32
-	Parent uint32 // a handle, or RootQueue
-	// Bytes and Packets are the most that it holds. Each is zero if the queue has no such limit of its own. Waiting has
-	// what it really holds.
+	Parent uint32 // the parent's handle, or RootQueue
+	// Bytes and Packets are the capacity of the queue. Each is zero if the queue has no such limit
+	// of its own. The current backlog is in Waiting.
 	Bytes   uint64
 	Packets uint64
-	Rate    uint64        // how many bytes it sends in a second, at least; zero if it sends as many as the device takes
-	Delay   time.Duration // how long it holds every frame back
+	// Rate is the minimum send rate in bytes per second, or zero if only the interface limits the
+	// rate.
+	Rate  uint64
+	Delay time.Duration // delay added to every frame
 	QueueState
 }
 
-// RootQueue is the parent of a device's outermost queueing discipline.
+// RootQueue is the Parent of an interface's root qdisc.
 const RootQueue = 0xffffffff
 
-// A QueueState says what a queue has sent and what it holds.
+// A QueueState holds the counters of a queue.
 type QueueState struct {
-	Sent    uint64 // bytes, since it was made
-	Waiting uint64 // bytes that are in it
-	Frames  uint32 // that are in it
+	Sent    uint64 // bytes sent since the queue was created
+	Waiting uint64 // backlog in bytes
+	Frames  uint32 // backlog in frames
 }
 
-// Empty reports whether nothing waits.
+// Empty reports whether the queue has no backlog.
 func (s QueueState) Empty() bool { return s.Waiting == 0 && s.Frames == 0 }
 
-// Passed reports whether as many bytes have been sent since an earlier look as were waiting
-// then. In a queue that keeps the order of frames, those are gone.
+// Passed reports whether the queue has sent at least as many bytes since the earlier sample as its
+// backlog was then. If the queue preserves frame order, that backlog has left.
 func (s QueueState) Passed(earlier QueueState) bool {
 	return s.Sent >= earlier.Sent && s.Sent-earlier.Sent >= earlier.Waiting
 }
 
-// KeepsOrder reports whether frames leave these queues of one device in the order in which they came. They do if the
-// queues follow one another, and no frame can overtake another one in any of them.
+// KeepsOrder reports whether the given queues of one interface send frames in the order of arrival.
+// That is the case if there are no classes and every qdisc is first-in, first-out.
 func KeepsOrder(queues []Queue) bool {
 	return !slices.ContainsFunc(queues, func(q Queue) bool { return q.Class || !slices.Contains(fifoKinds, q.Kind) })
 }
 
-// inOrder has the kinds of disciplines that have only one queue and keep its order.
+// fifoKinds lists the qdisc kinds that have a single queue and preserve its order.
 var fifoKinds = []string{"tbf", "bfifo", "pfifo", "codel", "pie", "red"}
 
-// A Wait says how long a frame may wait at most, and in which kind of queue.
+// A Wait is the maximum time that a frame can spend in egress queues, with the interface and the
+// kind of queue that contribute most to it.
 type Wait struct {
 	For    time.Duration
 	Device string
-	Kind   string // of the queue that counts most
+	Kind   string // kind of the queue that contributes most
 }
 
-// LongestWait returns how long a frame can wait in the queues of one device, by their settings. That is the time that
-// it takes to send what they can hold at the rate that they keep. Queues without a rate of their own do not count,
-// because they are emptied as fast as the device takes frames. frame is the length of the longest frame that the device
-// takes.
+// LongestWait returns the maximum time that a frame can wait in the queues of one interface,
+// according to their settings. That is the longest time any queue needs to send its full capacity
+// at its rate, plus all configured delays. Queues without a rate of their own add no send time,
+// because they drain as fast as the interface accepts frames. maxFrameLen is the length of the
+// longest frame on the interface.
 func LongestWait(queues []Queue, maxFrameLen uint64) Wait {
 	capacity := capacities(queues, maxFrameLen)
 	var worst, delay Wait
@@ -84,7 +89,8 @@ func LongestWait(queues []Queue, maxFrameLen uint64) Wait {
 	return worst
 }
 
-// sendingTime returns how long it takes to send so many bytes, rounded up, or longestTime if it takes for ever.
+// transmitTime returns the time needed to send bytes at rate bytes per second, rounded up and
+// capped at maxWait.
 func transmitTime(bytes, rate uint64) time.Duration {
 	s := float64(bytes) / float64(rate)
 	if s >= maxWait.Seconds() {
@@ -93,16 +99,16 @@ func transmitTime(bytes, rate uint64) time.Duration {
 	return time.Duration(math.Ceil(s * float64(time.Second)))
 }
 
-// longestTime is longer than any lease, and can be added to others.
+// maxWait caps all waits. It is longer than any lease, and small enough not to overflow in sums.
 const maxWait = 24 * time.Hour
 
 func addSaturating(a, b time.Duration) time.Duration { return min(maxWait, a+min(b, maxWait)) }
 
-// maxDepth is deeper than the kernel lets classes and devices be.
+// maxDepth exceeds the deepest nesting of classes or interfaces that the kernel allows.
 const maxDepth = 16
 
-// rooms returns how many bytes each queue can hold together with those within it. A queue that has others within it
-// holds nothing itself.
+// capacities returns the capacity of each queue in bytes, including the queues nested in it. Only
+// leaf queues hold frames themselves.
 func capacities(queues []Queue, maxFrameLen uint64) []uint64 {
 	parents := parentIndexes(queues)
 	hasChildren := make([]bool, len(queues))
@@ -123,7 +129,8 @@ func capacities(queues []Queue, maxFrameLen uint64) []uint64 {
 	return out
 }
 
-// room is the smaller of the queue's own limits.
+// capacity returns the smaller of the queue's own byte and packet limits, in bytes, or 0 if it has
+// neither.
 func (q Queue) capacity(maxFrameLen uint64) uint64 {
 	packets := min(q.Packets, math.MaxUint32) * maxFrameLen
 	if q.Bytes == 0 || packets == 0 {
@@ -132,8 +139,9 @@ func (q Queue) capacity(maxFrameLen uint64) uint64 {
 	return min(q.Bytes, packets)
 }
 
-// parentsOf returns for each queue the class or discipline in which it is, or -1 if there is none. If the classes of a
-// discipline are not listed, the discipline itself counts as the parent of the queues in them.
+// parentIndexes returns for each queue the index of the class or qdisc that contains it, or -1 if
+// there is none. If the classes of a qdisc are not listed, the qdisc itself is treated as the
+// parent of the queues in those classes.
 func parentIndexes(queues []Queue) []int {
 	const major = 0xffff0000
 	classes, disciplines := map[uint32]int{}, map[uint32]int{}
@@ -162,16 +170,18 @@ func parentIndexes(queues []Queue) []int {
 	return out
 }
 
-// A QueuedDevice is a device with its queues, and with the devices to which its frames go on.
+// A QueuedDevice is an interface with its queues and the lower interfaces to which it passes
+// frames.
 type QueuedDevice struct {
 	Name   string
 	MTU    int
 	Queues []Queue
-	Below  []int // by number
+	Below  []int // indexes of the lower interfaces
 }
 
-// Waits returns how long a frame can wait on its way out by each device: first in its own queues, and then in those of
-// the slowest way further down. Devices without a wait are left out.
+// Waits returns the maximum egress queueing delay of each interface, by name: the wait in its own
+// queues plus the wait on the slowest path through its lower interfaces. Interfaces without a delay
+// are omitted. devices is keyed by interface index.
 func Waits(devices map[int]QueuedDevice) map[string]Wait {
 	out := map[string]Wait{}
 	for _, d := range devices {
@@ -183,7 +193,7 @@ func Waits(devices map[int]QueuedDevice) map[string]Wait {
 }
 
 func egressWait(devices map[int]QueuedDevice, d QueuedDevice, depth int) Wait {
-	const linkHeaderLen = 18 // bytes of the frame's header, with a VLAN tag
+	const linkHeaderLen = 18 // Ethernet header with a VLAN tag, in bytes
 	own := LongestWait(d.Queues, uint64(max(d.MTU, 0))+linkHeaderLen)
 	own.Device = d.Name
 	var below Wait
@@ -201,8 +211,9 @@ func egressWait(devices map[int]QueuedDevice, d QueuedDevice, depth int) Wait {
 	return own
 }
 
-// Stack returns the devices through which frames go that leave by one device, from the top. Devices that a frame can
-// reach after equally many others are together.
+// Stack returns the indexes of the interfaces that a frame can traverse when it leaves through the
+// interface top. They are grouped by level: the first level holds only top, and each further level
+// holds the interfaces directly below the previous one.
 func Stack(devices map[int]QueuedDevice, top int) [][]int {
 	var out [][]int
 	for level := []int{top}; len(level) > 0 && len(out) <= maxDepth; {

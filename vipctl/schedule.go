@@ -5,37 +5,41 @@ import (
 	"time"
 )
 
-// AnnounceChunk is how many addresses are announced at once: 192 frames, few enough
-// for the queue of any device and switch port.
+// AnnounceChunk is the number of VIPs to announce in one burst. That makes 192 frames, which fit
+// into the queue of any interface or switch port.
 const AnnounceChunk = 64
 
-// Announcements says when a new owner announces its addresses. See Schedule.
+// Announcements is the schedule on which a new owner announces its VIPs. See Schedule.
 type Announcements struct {
 	repeat  int
 	refresh time.Duration
 }
 
 const (
-	// second is the time of the second announcement, for the case that the first one was lost on a switch port that was
-	// still learning or in a full queue. It comes soon, but not so soon that the same fault takes it too.
+	// secondAnnounceDelay is the offset of the second announcement, which covers the loss of the
+	// first in a full queue or on a switch port that was still learning. It is short, but long
+	// enough that the same fault is unlikely to hit both.
 	secondAnnounceDelay = 100 * time.Millisecond
-	// apart is the time between the later announcements. It is longer than the second for which Linux by default
-	// ignores a new hardware address of a neighbour that it has just updated (locktime). If the old owner was heard
-	// just before we began, everything that we send in the first second is ignored, and the announcement at 1.2 s is
-	// the first that counts.
+	// announceInterval is the interval between later announcements. It exceeds the one second for
+	// which Linux by default ignores a new MAC address for a neighbor entry that it has just
+	// updated (locktime). If the previous owner refreshed the entry just before the takeover, all
+	// announcements in the first second are ignored, and the one at 1.2 s is the first to take
+	// effect.
 	announceInterval = 1200 * time.Millisecond
 )
 
-// Schedule returns when to announce, counted from becoming Active: repeat times
-// at 0, 0.1, 1.2, 2.4, 3.6 s and so on, and from the last of these on each
-// refresh, for as long as the address is held. A repeat below 1 counts as 1: an
-// owner that announces nothing is not found. A refresh of 0 or less means none.
+// Schedule returns an announcement schedule whose offsets count from the moment the host becomes
+// the active owner. It starts with repeat announcements at 0, 0.1, 1.2, 2.4, 3.6 s and so on. After
+// the last of these, one follows every refresh for as long as the VIP is held.
+//
+// A repeat below 1 is treated as 1, because neighbors would not find an owner that never announces.
+// A refresh of 0 or less disables the periodic announcements.
 func Schedule(repeat int, refresh time.Duration) Announcements {
 	return Announcements{max(repeat, 1), refresh}
 }
 
-// At returns the offset of announcement n, counted from 0; false when there is no
-// such announcement. Offsets grow with n.
+// At returns the offset of announcement n, counting from 0, or false if the schedule has no such
+// announcement. Offsets increase with n.
 func (a Announcements) At(n int) (time.Duration, bool) {
 	if n < 0 {
 		return 0, false
@@ -48,7 +52,7 @@ func (a Announcements) At(n int) (time.Duration, bool) {
 	}
 	last, k := burstOffset(a.repeat-1), time.Duration(n-a.repeat+1)
 	if k > (math.MaxInt64-last)/a.refresh {
-		return 0, false // in 292 years
+		return 0, false // the offset would overflow (292 years)
 	}
 	return last + k*a.refresh, true
 }

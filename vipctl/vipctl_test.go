@@ -16,8 +16,8 @@ var (
 	mac  = net.HardwareAddr{2, 0, 0, 0, 0, 1}
 )
 
-// TestFrames compares with frames put together by hand from the RFCs' diagrams;
-// the ICMPv6 checksums were computed apart from this code.
+// TestFrames compares the frames with ones written out byte by byte from the diagrams in the RFCs.
+// The ICMPv6 checksums were computed independently of this code.
 func TestFrames(t *testing.T) {
 	pad18 := strings.Repeat("00", 18) // to Ethernet's shortest payload
 	for name, test := range map[string]struct {
@@ -170,8 +170,8 @@ func solicited(na []byte) []byte {
 	return b
 }
 
-// FuzzParseConflict: whatever is found is a claim that could have been made by
-// an address of one host, and the input is left alone.
+// FuzzParseConflict checks that every reported claim is for a valid unicast address, and that the
+// input is not modified.
 func FuzzParseConflict(f *testing.F) {
 	f.Add(must(f)(GratuitousARP(vip4, mac, Request)))
 	f.Add(must(f)(ProbeARP(vip4, mac)))

@@ -8,49 +8,55 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// Specification constants (RFC 9568, sections 5.1.1, 5.1.2 and 5.2).
+// Protocol constants (RFC 9568, sections 5.1.1, 5.1.2 and 5.2).
 const (
 	// Protocol is the IP protocol number of VRRP.
 	Protocol = 112
-	// HopLimit is the IPv4 TTL or IPv6 hop limit of every multicast advert. A packet that has crossed a router has less.
+	// HopLimit is the IPv4 TTL or IPv6 hop limit of every multicast advert. A packet that has
+	// crossed a router arrives with a lower value.
 	HopLimit = 255
-	// HeaderLen is how many bytes stand before the first address.
+	// HeaderLen is the length in bytes of the fixed fields before the first address.
 	HeaderLen = 8
-	// AuthLen is how many bytes of authentication data stand after the last address of a version 2 advert, used or not (RFC 3768,
-	// section 5.3.10).
+	// AuthLen is the length in bytes of the authentication data that follows the addresses in every
+	// version 2 advert, even when it is unused (RFC 3768, section 5.3.10).
 	AuthLen = 8
-	// MaxAddresses is how many addresses one advert can name, because the count is one byte.
+	// MaxAddresses is the maximum number of addresses in an advert, whose count field is one byte.
 	MaxAddresses = 255
-	// MaxLen is the length in bytes of the longest advert. It has MaxAddresses of IPv6, which version 2 does not know.
+	// MaxLen is the maximum length of an advert in bytes: that of a version 3 advert with
+	// MaxAddresses IPv6 addresses.
 	MaxLen = HeaderLen + 16*MaxAddresses
 
 	typeAdvertisement = 1
 )
 
-// Where adverts are sent (RFC 9568, sections 5.1.1.2 and 5.1.2.2). Read only.
+// Multicast groups to which adverts are sent (RFC 9568, sections 5.1.1.2 and 5.1.2.2). Callers must
+// not modify them.
 var (
 	GroupIPv4 = netip.AddrFrom4([4]byte{224, 0, 0, 18})
 	GroupIPv6 = netip.AddrFrom16([16]byte{0: 0xff, 1: 0x02, 15: 0x12})
 )
 
-// A VRID is the number of a virtual router, 1 to 255, unique per link and address family. Zero is invalid (RFC 9568, section
-// 5.2.3).
+// A VRID is a virtual router identifier from 1 to 255, unique per link and address family. Zero is
+// invalid (RFC 9568, section 5.2.3).
 type VRID uint8
 
-// A Priority is a sender's claim to be Active. The higher one wins (RFC 9568, section 5.2.4). All 256 values are valid.
+// A Priority ranks a router in the election of the Active router; the highest wins (RFC 9568,
+// section 5.2.4). All 256 values are valid.
 type Priority uint8
 
 const (
-	// Release says that the sender lets go. Then backups wait only for their skew time. It does not take part in any election.
+	// Release means that the sender has stopped being Active, so backups wait only for their skew
+	// time. It takes no part in the election.
 	Release Priority = 0
-	// Default is the priority of a backup that has no other one configured.
+	// Default is the priority of a backup for which none is configured.
 	Default Priority = 100
-	// Owner belongs to the router that has the virtual addresses as its own.
+	// Owner is the priority of the address owner, the router whose own interface addresses are the
+	// virtual addresses.
 	Owner Priority = 255
 )
 
-// A Family is one of the two kinds of virtual router. A VRID of one family has nothing to do with the same VRID of the other (RFC
-// 9568, section 1). Zero is invalid.
+// A Family is the address family of a virtual router. The same VRID in the two families identifies
+// two unrelated virtual routers (RFC 9568, section 1). Zero is invalid.
 type Family uint8
 
 const (
@@ -61,8 +67,8 @@ const (
 	IPv6
 )
 
-// FamilyOf returns the family of a, or zero if a is the zero netip.Addr. An IPv4 address that is mapped into IPv6 counts as IPv6,
-// because that is what is sent.
+// FamilyOf returns the family of a, or zero if a is the zero netip.Addr. An IPv4-mapped IPv6
+// address counts as IPv6, because it is sent as one.
 func FamilyOf(a netip.Addr) Family {
 	switch {
 	case a.Is4():
@@ -76,7 +82,8 @@ func FamilyOf(a netip.Addr) Family {
 // String returns "ipv4" or "ipv6".
 func (f Family) String() string { return enum.Name(f, "family", "ipv4", "ipv6") }
 
-// Group returns the multicast address to which adverts of the family go. It is the zero netip.Addr for an invalid family.
+// Group returns the multicast address for adverts of the family, or the zero netip.Addr if the
+// family is invalid.
 func (f Family) Group() netip.Addr {
 	switch f {
 	case IPv4:
@@ -87,7 +94,7 @@ func (f Family) Group() netip.Addr {
 	return netip.Addr{}
 }
 
-// addrLen returns the bytes that one address of the family takes in an advert.
+// addrLen returns the length in bytes of one address of the family.
 func (f Family) addrLen() int {
 	if f == IPv4 {
 		return 4
@@ -95,17 +102,18 @@ func (f Family) addrLen() int {
 	return 16
 }
 
-// A Version of the protocol. Each advert says which one it has. Zero is invalid.
+// A Version is a VRRP protocol version, as carried in each advert. Zero is invalid.
 type Version uint8
 
 const (
-	// V2 is RFC 3768 with the authentication field of RFC 2338: IPv4 only, intervals of whole seconds.
+	// V2 is RFC 3768 with the authentication field of RFC 2338. It supports only IPv4, and
+	// intervals in whole seconds.
 	V2 Version = 2
-	// V3 is RFC 9568 and RFC 5798: IPv4 and IPv6, intervals of hundredths of a second.
+	// V3 is RFC 9568 and RFC 5798. It supports IPv4 and IPv6, and intervals in centiseconds.
 	V3 Version = 3
 )
 
-// String returns "2" or "3", which is how the configuration writes it.
+// String returns "2" or "3", as written in a configuration file.
 func (v Version) String() string {
 	if v == V2 || v == V3 {
 		return strconv.Itoa(int(v))
@@ -113,10 +121,10 @@ func (v Version) String() string {
 	return fmt.Sprintf("version(%d)", uint8(v))
 }
 
-// speaks reports whether adverts of the version exist for the family.
+// supports reports whether the version is defined for the address family.
 func (v Version) supports(f Family) bool { return v == V3 && f != 0 || v == V2 && f == IPv4 }
 
-// trailerLen returns the bytes that stand after the last address.
+// trailerLen returns the number of bytes that follow the last address.
 func (v Version) trailerLen() int {
 	if v == V2 {
 		return AuthLen
@@ -124,24 +132,25 @@ func (v Version) trailerLen() int {
 	return 0
 }
 
-// An Advert is one ADVERTISEMENT (RFC 9568, section 5.2; RFC 3768, section 5.3). The order of Addresses is kept when it is sent
-// and when it is read, but receivers compare them as a set.
+// An Advert is a VRRP ADVERTISEMENT message (RFC 9568, section 5.2; RFC 3768, section 5.3).
+// Encoding and decoding preserve the order of Addresses, but receivers compare them as a set.
 type Advert struct {
 	Version  Version
 	VRID     VRID
 	Priority Priority
-	// Interval is how often the sender advertises. In version 2 it has whole seconds, and all routers must have the same. In
-	// version 3 backups adopt that of the Active router.
+	// Interval is the sender's advertisement interval. In version 2 it is a whole number of seconds
+	// and must be the same on all routers. In version 3 backups adopt the Active router's interval.
 	Interval Centis
-	// Auth is the authentication of version 2. It is zero in version 3, which has none.
+	// Auth is the version 2 authentication. It is zero in version 3, which has no authentication.
 	Auth Auth
-	// Addresses are the virtual addresses, 1 to MaxAddresses, all of one family, without zones. RFC 9568, section 5.2.9, wants
-	// the first IPv6 address to be link-local. This package does not insist on that, because real routers do not.
+	// Addresses holds 1 to MaxAddresses virtual addresses of one family, without zones. RFC 9568,
+	// section 5.2.9, requires the first IPv6 address to be link-local. This package does not
+	// enforce that, because real routers do not.
 	Addresses []netip.Addr
 }
 
-// Len returns the bytes that the advert takes, without the IP header. An advert without addresses has no family and no such
-// length, and AppendTo refuses it.
+// Len returns the encoded length of the advert in bytes, excluding the IP header. The result is
+// meaningless for an advert without addresses, which AppendTo rejects.
 func (a Advert) Len() int {
 	n := HeaderLen + a.Version.trailerLen()
 	if len(a.Addresses) > 0 {

@@ -2,16 +2,19 @@ package vrrpcompat
 
 import "fmt"
 
-// An AuthType is the authentication type byte of version 2 (RFC 2338, section 5.3.6). Its numbers are those that are sent. Zero
-// is valid and means none. Adverts with any other value than these three are refused.
+// An AuthType is the value of the authentication type field in version 2 (RFC 2338, section 5.3.6).
+// Zero is valid and means no authentication. Adverts with a value other than the three below are
+// rejected.
 type AuthType uint8
 
 const (
-	// AuthNone is the only type that RFC 3768 has left.
+	// AuthNone means no authentication. It is the only type that RFC 3768 retains.
 	AuthNone AuthType = 0
-	// AuthSimple is a password in clear text. It protects from mistakes, but not from anybody who can listen.
+	// AuthSimple is a cleartext password. It protects against misconfiguration, but not against an
+	// eavesdropper.
 	AuthSimple AuthType = 1
-	// AuthAH says that an IPsec authentication header comes before the message. Such adverts can be received, but not sent.
+	// AuthAH means that an IPsec authentication header precedes the message. Such adverts can be
+	// decoded but not sent.
 	AuthAH AuthType = 2
 )
 
@@ -28,21 +31,22 @@ func (t AuthType) String() string {
 	return fmt.Sprintf("auth(%d)", uint8(t))
 }
 
-// Auth is the authentication of a version 2 advert. The zero value means none. Values can be compared.
+// Auth is the authentication of a version 2 advert. The zero value means no authentication. Auth
+// values are comparable.
 type Auth struct {
 	Type AuthType
-	// Data is the password with zeros after it. For AuthNone all of it is zero.
+	// Data is the password, padded with zeros. It is all zeros for AuthNone.
 	Data [AuthLen]byte `secret:"all"`
 }
 
-// String names the type, but not the password.
+// String returns the authentication type and omits the password.
 func (a Auth) String() string { return a.Type.String() }
 
-// GoString keeps the password out of %#v too.
+// GoString omits the password from %#v output.
 func (a Auth) GoString() string { return "vrrpcompat.Auth(" + a.Type.String() + ")" }
 
-// SimplePassword returns the authentication for a password of 1 to AuthLen bytes. A longer one is an error. keepalived silently
-// cuts it off, and then the rest protects nothing.
+// SimplePassword returns the Auth for a password of 1 to AuthLen bytes. A longer password is an
+// error: keepalived silently truncates it, so the excess would protect nothing.
 func SimplePassword(password string) (Auth, error) {
 	if n := len(password); n == 0 || n > AuthLen {
 		return Auth{}, fmt.Errorf("vrrp password of %d bytes: must be 1 to %d; keepalived sends only the first %d of a longer one, so write those", n, AuthLen, AuthLen)

@@ -24,7 +24,7 @@ func TestSimplePassword(t *testing.T) {
 	}
 }
 
-// Whatever is printed of an advert, or of its refusal, the password is not in it.
+// TestPasswordIsNotPrinted checks that no formatted advert or rejection contains the password.
 func TestPasswordIsNotPrinted(t *testing.T) {
 	secret := must.Get(SimplePassword("tell-no1"))(t)
 	a := Advert{Version: V2, VRID: 7, Auth: secret}

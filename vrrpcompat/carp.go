@@ -1,30 +1,33 @@
 package vrrpcompat
 
-// A CARP has what an advert of the Common Address Redundancy Protocol says about its sender (OpenBSD and FreeBSD carp(4), ucarp).
-// It is read only to tell people about it. CARP uses VRRP's protocol number, multicast group and virtual MAC addresses. In its
-// elections the shorter interval wins, and not the priority.
+// A CARP holds the fields of a Common Address Redundancy Protocol advert (OpenBSD and FreeBSD
+// carp(4), ucarp). It is parsed only for diagnostics. CARP uses the same protocol number, multicast
+// group and virtual MAC addresses as VRRP, but elects the sender with the shortest interval instead
+// of the highest priority.
 type CARP struct {
-	// VHID is its virtual host id, which ends up in the same virtual MAC address as a VRID.
+	// VHID is the virtual host ID. It maps to the same virtual MAC address as an equal VRID.
 	VHID VRID
-	// AdvBase has the whole seconds between adverts, and AdvSkew adds 256ths of a second. Demote counts other faults of the
-	// sender.
+	// The advert interval is AdvBase seconds plus AdvSkew/256 seconds. Demote is the sender's
+	// demotion counter, which counts its other faults.
 	AdvBase, AdvSkew, Demote uint8
 }
 
-// The layout of a CARP header: version and type, vhid, advskew, how many 32-bit words of authentication follow, demotion counter,
-// advbase, checksum, a counter of 8 and a hash of 20 bytes.
+// A CARP header consists of version and type, vhid, advskew, the length of the authentication data
+// in 32-bit words, the demotion counter, advbase, the checksum, an 8-byte counter and a 20-byte
+// hash.
 const (
 	carpLen       = 36
 	carpAuthWords = 7
 )
 
-// isCARP reports whether a message is one of CARP. A version 2 advert begins with the same byte, but with 7 as the address count
-// it would be 44 bytes long.
+// isCARP reports whether b is a CARP advert. A VRRP version 2 advert starts with the same byte, but
+// with an address count of 7 it would be 44 bytes long instead of 36.
 func isCARP(b []byte) bool {
 	return len(b) == carpLen && b[0] == byte(V2)<<4|typeAdvertisement && b[3] == carpAuthWords
 }
 
-// ParseCARP reads the payload of an IP packet that Decode refused with ReasonCARP. Its checksum and hash are not verified.
+// ParseCARP parses an IP payload that Decode rejected with ReasonCARP. It does not verify the
+// checksum or the hash.
 func ParseCARP(b []byte) (CARP, bool) {
 	if !isCARP(b) {
 		return CARP{}, false

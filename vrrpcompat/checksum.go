@@ -8,20 +8,23 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A Checksum says what an advert's checksum covers. The forms differ only for version 3 over IPv4. With IPv6 it always covers the
-// pseudo-header, and with version 2 it never does. Zero is invalid.
+// A Checksum identifies which bytes an advert's checksum covers. The variants differ only for
+// version 3 over IPv4: IPv6 always includes the pseudo-header, and version 2 never does. Zero is
+// invalid.
 type Checksum uint8
 
 const (
 	_ Checksum = iota
-	// PseudoHeader covers the source, destination, protocol and length besides the message. keepalived and FRR read RFC 5798 so
-	// for IPv4. It is their default, and they refuse Plain.
+	// PseudoHeader covers the message and a pseudo-header of source, destination, protocol and
+	// length. This is how keepalived and FRR interpret RFC 5798 for IPv4. It is their default, and
+	// they reject Plain.
 	PseudoHeader
-	// Plain covers only the message, as RFC 9568, section 5.2.8, has it for IPv4. Vendors of switches did so before.
+	// Plain covers only the message, as RFC 9568, section 5.2.8, specifies for IPv4. Switch vendors
+	// used this variant before that RFC.
 	Plain
-	// GroupPseudoHeader covers a pseudo-header that names the multicast group although the advert went to one peer. keepalived
-	// did so before 1.3.7, and later versions do so if they have adapted to such a peer. For multicast it is the same as
-	// PseudoHeader.
+	// GroupPseudoHeader covers a pseudo-header whose destination is the multicast group, even for a
+	// unicast advert. keepalived used it before 1.3.7, and later versions use it after adapting to
+	// such a peer. For multicast it equals PseudoHeader.
 	GroupPseudoHeader
 )
 
@@ -30,7 +33,8 @@ func (c Checksum) String() string {
 	return enum.Name(c, "checksum", "pseudo-header", "plain", "group-pseudo-header")
 }
 
-// checksumOf returns the sum over a message whose checksum field is zero or has its own checksum.
+// computeChecksum returns the one's complement sum of the bytes that the variant covers. The
+// checksum field of b is included, so it must be zero when encoding.
 func computeChecksum(b []byte, v Version, from, to netip.Addr, form Checksum) checksum.Sum {
 	plain := checksum.Sum(0).Add(b)
 	if v == V2 || from.Is4() && form == Plain {
@@ -42,8 +46,9 @@ func computeChecksum(b []byte, v Version, from, to netip.Addr, form Checksum) ch
 	return withPseudoHeader(plain, from, to, len(b))
 }
 
-// verify returns the form of checksum that b carries. Both encodings of a zero checksum pass. If two forms fit, it returns the one
-// that it tries first.
+// verifyChecksum returns the checksum variant that b uses, or an error if none matches. It accepts
+// both encodings of a zero checksum. If several variants match, it returns the first of
+// PseudoHeader, Plain and GroupPseudoHeader.
 func verifyChecksum(b []byte, v Version, m *Meta) (Checksum, error) {
 	plain := checksum.Sum(0).Add(b)
 	if v == V2 {
@@ -65,15 +70,17 @@ func verifyChecksum(b []byte, v Version, m *Meta) (Checksum, error) {
 	return 0, checksumError(b, pseudo)
 }
 
-// wrongChecksum returns the error for a message whose covered words have this sum. In one's complement ^got cancels the message's
-// own checksum. That leaves the sum that the sender should have taken.
+// checksumError returns the Reject for a message whose covered words add up to sum. In one's
+// complement arithmetic, adding ^got cancels the received checksum, which leaves the sum that the
+// sender should have computed.
 func checksumError(b []byte, sum checksum.Sum) error {
 	got := binary.BigEndian.Uint16(b[6:])
 	return newReject(b, ReasonChecksum, int(got), int((sum + checksum.Sum(^got)).Checksum()))
 }
 
-// withPseudoHeader adds the pseudo-header (RFC 8200, section 8.1, and the similar one of IPv4) to a sum. One form serves both families:
-// zero bytes change no sum, and neither does ffff, which an IPv4 address has before it as 16 bytes.
+// withPseudoHeader adds the pseudo-header (RFC 8200, section 8.1, or its IPv4 equivalent) to sum.
+// The same code serves both families, because the 16-byte form of an IPv4 address only adds zeros
+// and 0xffff, neither of which changes a one's complement sum.
 func withPseudoHeader(sum checksum.Sum, from, to netip.Addr, length int) checksum.Sum {
 	source, destination := from.As16(), to.As16()
 	return sum.Add(source[:]).Add(destination[:]) + Protocol + checksum.Sum(length)

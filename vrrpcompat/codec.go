@@ -5,38 +5,41 @@ import (
 	"net/netip"
 )
 
-// Meta has what the receiver of a packet knows about it besides the VRRP message.
+// Meta holds the information from outside the VRRP message that Decode needs to validate a packet.
 type Meta struct {
 	// Source and Destination are the addresses in the IP header. Zones are ignored.
 	Source, Destination netip.Addr
-	// HopLimit is the TTL or hop limit at arrival, 0 to 255. A receiver that does not know it leaves 0, and then every advert is
-	// refused.
+	// HopLimit is the TTL or hop limit on arrival, 0 to 255. If it is unknown and left at 0, every
+	// advert is rejected.
 	HopLimit int
-	// Unicast has the hop limits with which an advert is accepted that was sent to one of our own addresses. If it is zero, none
-	// is accepted.
+	// Unicast is the range of hop limits accepted for adverts sent to one of this host's addresses.
+	// The zero value rejects all unicast adverts.
 	Unicast Hops
 }
 
-// Hops is a range of TTLs or hop limits, including both ends. The zero value admits none, {255, 255} only packets from the same
-// link, and {1, 255} all packets.
+// Hops is an inclusive range of TTLs or hop limits. The zero value accepts no packets, {255, 255}
+// accepts only packets from the same link, and {1, 255} accepts all.
 type Hops struct{ Min, Max uint8 }
 
-// admits reports whether a packet that arrived with the hop limit is in the range.
+// contains reports whether the hop limit is within the range.
 func (h Hops) contains(limit int) bool {
 	return h != Hops{} && int(h.Min) <= limit && limit <= int(h.Max) && limit > 0
 }
 
-// Decode reads one advert from b. That has to be the payload of one whole IP packet, with the length from the IP header, so that
-// Ethernet padding is not part of it. Any byte too many is an error. The virtual addresses are appended to into[:0]. Nothing is
-// allocated if that has room, and the result shares the storage of into, but not that of b.
+// Decode parses one advert from b, which must be the complete payload of one IP packet, trimmed to
+// the length in the IP header. Trailing bytes, including Ethernet padding, are an error. The
+// virtual addresses are appended to into[:0], so Decode does not allocate if into has enough
+// capacity. The result may alias into, but never b.
 //
-// An error is always a *Reject with the reason (RFC 9568, section 7.1; RFC 3768, section 7.1), and then the advert is zero.
-// Reserved bits are ignored, and so is authentication data if the type says that there is none. For version 3 over IPv4 every
-// form of checksum is accepted, and Decode returns the one that was right. If both PseudoHeader and Plain are right, as for about
-// one pair of addresses in 65,535, it returns PseudoHeader. For IPv6 it always returns that, and for version 2 Plain.
+// A non-nil error is always a *Reject (RFC 9568, section 7.1; RFC 3768, section 7.1), and the
+// advert is then zero. Reserved bits are ignored, as is the authentication data if the type is
+// AuthNone. For version 3 over IPv4, Decode accepts every checksum variant and returns the one that
+// matched. If both PseudoHeader and Plain match, which happens for about one address pair in
+// 65,535, it returns PseudoHeader. It always returns PseudoHeader for IPv6, and Plain for version
+// 2.
 //
-// Decode does not know the configuration. Virtual.Refuse decides whether an advert concerns a virtual router of ours and agrees
-// with it.
+// Decode does not depend on the local configuration. Use Virtual.Refuse to check that an advert
+// belongs to a local virtual router and agrees with its settings.
 func Decode(b []byte, m Meta, into []netip.Addr) (Advert, Checksum, error) {
 	m.Source, m.Destination = m.Source.WithZone(""), m.Destination.WithZone("")
 	if err := checkEnvelope(b, &m); err != nil {
@@ -65,13 +68,14 @@ func Decode(b []byte, m Meta, into []netip.Addr) (Advert, Checksum, error) {
 	}
 	a.Addresses = into[:0]
 	for i := HeaderLen; i < end; i += size {
-		addr, _ := netip.AddrFromSlice(b[i : i+size]) // that is the length of one
+		addr, _ := netip.AddrFromSlice(b[i : i+size]) // cannot fail, since size is 4 or 16
 		a.Addresses = append(a.Addresses, addr)
 	}
 	return a, sum, nil
 }
 
-// refusal returns the error for a message. It is an error and not a *Reject, so that nil stays nil for the callers.
+// newReject returns a *Reject for the message. The result type is error so that callers never wrap
+// a nil *Reject in a non-nil interface.
 func newReject(message []byte, reason Reason, got, want int) error {
 	r := &Reject{Reason: reason, Got: got, Want: want}
 	if len(message) > 1 {
@@ -80,8 +84,9 @@ func newReject(message []byte, reason Reason, got, want int) error {
 	return r
 }
 
-// checkEnvelope checks what has to be right before the fields of the message mean anything. If it returns nil, b has a whole
-// header, and its version exists for the family.
+// checkEnvelope validates the IP addresses, hop limit, minimum length, version and type, without
+// which the other fields are meaningless. If it returns nil, b contains a full header whose version
+// supports the address family.
 func checkEnvelope(b []byte, m *Meta) error {
 	family := FamilyOf(m.Source)
 	if family == 0 || family != FamilyOf(m.Destination) {
@@ -114,7 +119,8 @@ func checkEnvelope(b []byte, m *Meta) error {
 
 var broadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
-// checkLength compares the length with the address count, and returns where the addresses end.
+// checkLength validates the message length against the address count, and returns the offset at
+// which the addresses end.
 func checkLength(b []byte, v Version, size int) (end int, err error) {
 	count := int(b[3])
 	if count == 0 {
@@ -131,13 +137,13 @@ func checkLength(b []byte, v Version, size int) (end int, err error) {
 	return 0, newReject(b, ReasonLength, len(b), want)
 }
 
-// What keepalived 2.4 puts behind a packet with auth_hmac: 28 bytes that begin with a type.
+// With auth_hmac, keepalived 2.4 appends a 28-byte trailer that starts with a type byte.
 const (
 	hmacLen  = 28
 	hmacType = 1
 )
 
-// checkFields checks the fields of an advert whose checksum was right.
+// checkFields validates the fields of an advert whose checksum has been verified.
 func checkFields(b []byte, a *Advert) error {
 	switch {
 	case a.VRID == 0:

@@ -44,8 +44,9 @@ func randomAdvert(r *rand.Rand, f Family) Advert {
 	return a
 }
 
-// What is encoded is decoded to the same advert, with the same form of checksum; any one bit turned over on the way is
-// refused: the sum covers the reserved bits too. One in three goes by unicast, where there is one form more.
+// TestRoundTrip checks that decoding an encoded advert yields the same advert and checksum variant,
+// and that flipping any single bit, even a reserved one, causes a rejection. A third of the cases
+// use unicast, which has an additional variant.
 func TestRoundTrip(t *testing.T) {
 	const seed = 9568
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -83,8 +84,8 @@ func randomUnicast(r *rand.Rand, f Family) netip.Addr {
 	}
 }
 
-// firstForm is the form that Decode names for an advert that was encoded with sum: the first of those that come to the
-// same, as a second reading of the rules on checksums.
+// firstForm is the form that Decode names for an advert that was encoded with sum: the first of
+// those that come to the same, as a second reading of the rules on checksums.
 func firstForm(a Advert, m Meta, sum Checksum, length int) Checksum {
 	if a.Version == V2 {
 		return Plain
@@ -105,7 +106,8 @@ func firstForm(a Advert, m Meta, sum Checksum, length int) Checksum {
 	return 0
 }
 
-// For some pairs of addresses the pseudo-header adds nothing, and the two forms are the same bytes.
+// TestChecksumVariantsCoincide covers address pairs whose pseudo-header sums to zero, so that both
+// variants produce the same bytes.
 func TestChecksumVariantsCoincide(t *testing.T) {
 	a := Advert{V3, 7, Default, 100, Auth{}, addrs("192.0.2.10")}
 	from := netip.MustParseAddr("31.0.0.113") // 1f00+0071+e000+0012+0070+000c = ffff
@@ -120,7 +122,8 @@ func TestChecksumVariantsCoincide(t *testing.T) {
 	}
 }
 
-// A zero checksum may come as 0x0000 or 0xffff: one's complement has two zeros.
+// TestBothZeroChecksums checks that a zero checksum is accepted as 0x0000 and as 0xffff, the two
+// zeros of one's complement.
 func TestBothZeroChecksums(t *testing.T) {
 	a := Advert{V3, 7, Default, 100, Auth{}, addrs("192.0.170.146")} // 5777 + (aa92 - 020a) = ffff
 	from := byHand[0].meta.Source
@@ -201,7 +204,8 @@ func TestCodecDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// Zones say what an address is relative to on one host; the packet has none.
+// TestDecodeIgnoresZones checks that address zones, which are local to a host and not part of the
+// packet, have no effect.
 func TestDecodeIgnoresZones(t *testing.T) {
 	g := byHand[2]
 	m := g.meta
@@ -211,7 +215,8 @@ func TestDecodeIgnoresZones(t *testing.T) {
 	}
 }
 
-// Types that are not spoken are decoded if they exist, so that the refusal can say which one the sender has.
+// TestDecodeReadsAnAHType checks that a known but unsupported authentication type is decoded, so
+// that the rejection can name it.
 func TestDecodeReadsAnAHType(t *testing.T) {
 	b := bytes.Clone(byHand[3].message)
 	b[4], b[19] = byte(AuthAH), 9

@@ -6,22 +6,24 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// A contest is how an Active router deals with others that advertise although it outranks them. It answers each such claim at
-// once by an advert (RFC 9568, section 6.4.3). It announces the addresses when claims begin and again when they have ended,
-// because the claimant has announced them too, and hosts and switches may have believed it.
+// A conflictState handles the adverts that an Active router receives from routers that it outranks.
+// The Active router replies to each one immediately with its own advert (RFC 9568, section 6.4.3).
+// It also announces the VIPs when the conflict starts and again when it ends, because the other
+// router's announcements may have updated the caches of hosts and switches.
 //
-// The number of answers is bounded, so that a flood of claims does not become a flood of adverts.
+// Replies are rate-limited, so that an incoming flood does not cause an outgoing one.
 type conflictState struct {
 	active      bool
-	endsAt      election.Instant // when the claimants count as silent, if none of them speaks again
+	endsAt      election.Instant // end of the conflict, unless another losing advert arrives
 	replied     bool
-	nextReplyAt election.Instant // no answer before this, if answered
+	nextReplyAt election.Instant // earliest time of the next reply; valid if replied is set
 }
 
-// answersPerInterval bounds the answers to claims in one of our intervals.
+// maxRepliesPerInterval limits the immediate replies sent per local advertisement interval.
 const maxRepliesPerInterval = 10
 
-// mayAnswer reports whether an advert may be sent in answer to a claim that came now, and notes that it was sent.
+// allowReply reports whether the rate limit permits a reply now, and if so counts the reply as
+// sent.
 func (c *conflictState) allowReply(now election.Instant, own Centis) bool {
 	if c.replied && now < c.nextReplyAt {
 		return false
@@ -30,8 +32,9 @@ func (c *conflictState) allowReply(now election.Instant, own Centis) bool {
 	return true
 }
 
-// claimed notes a claim by a router with the interval theirs, and returns the answer of one that advertises with this priority and
-// interval. A claimant that has heard our answer sends nothing more. That is certain when its next advert is half an interval late.
+// onLosingAdvert records an advert from an outranked router whose interval is theirs, and returns
+// the effects for a local router with priority p and interval own. A router that receives the reply
+// stops advertising, so the conflict is over once its next advert is half an interval late.
 func (c *conflictState) onLosingAdvert(now election.Instant, p Priority, own, theirs Centis) (out []Effect) {
 	if c.allowReply(now, own) {
 		out = append(out, Send{p})
@@ -44,7 +47,7 @@ func (c *conflictState) onLosingAdvert(now election.Instant, p Priority, own, th
 	return out
 }
 
-// over reports once that the claims have ended.
+// expire clears a conflict that has timed out, and reports whether it did so.
 func (c *conflictState) expire(now election.Instant) bool {
 	if !c.active || now < c.endsAt {
 		return false
@@ -53,8 +56,9 @@ func (c *conflictState) expire(now election.Instant) bool {
 	return true
 }
 
-// outranks reports whether a router with this priority and source address has the better claim (RFC 9568, section 6.4.3). With
-// equal priorities the addresses, which are of one family, are compared as unsigned numbers.
+// outranks reports whether c wins the election against other (RFC 9568, section 6.4.3). Equal
+// priorities are decided by the source addresses, which must be of one family and are compared as
+// unsigned integers.
 func (c claim) outranks(other claim) bool {
 	if c.priority != other.priority {
 		return c.priority > other.priority
@@ -62,7 +66,7 @@ func (c claim) outranks(other claim) bool {
 	return c.from.Compare(other.from) > 0
 }
 
-// earliest returns the earlier of two instants. Each of them may be absent.
+// earliest returns the earlier of two optional instants, and false if both are absent.
 func earliest(a election.Instant, haveA bool, b election.Instant, haveB bool) (election.Instant, bool) {
 	if haveA && haveB {
 		return min(a, b), true
@@ -73,8 +77,8 @@ func earliest(a election.Instant, haveA bool, b election.Instant, haveB bool) (e
 	return b, haveB
 }
 
-// laterOf returns the next instant of a timer. It keeps the rhythm unless the caller woke so late that this instant has passed
-// already.
+// nextTick returns the next deadline of a periodic timer that was due at due. It keeps the original
+// phase, unless the caller woke so late that the next deadline has also passed.
 func nextTick(due, now election.Instant, interval time.Duration) election.Instant {
 	if next := due.Add(interval); next > now {
 		return next

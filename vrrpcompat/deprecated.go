@@ -2,7 +2,7 @@ package vrrpcompat
 
 import "github.com/quorate/quorate/election"
 
-// An Instant is what election has by that name.
+// Instant is an alias for election.Instant.
 //
 // Deprecated: use election.Instant.
 type Instant = election.Instant

@@ -11,33 +11,39 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A Field is something in which a neighbour differs from this node. String returns a kebab-case name that never changes. Zero is
-// invalid.
+// A Field identifies a setting in which a neighbour conflicts with this node. Its String method
+// returns a stable kebab-case name. Zero is invalid.
 type Field uint8
 
 const (
 	_ Field = iota
-	// FieldProtocol means that it speaks CARP with our VRID, and so has our virtual MAC address.
+	// FieldProtocol means that the neighbour uses CARP with the local VRID, and therefore the same
+	// virtual MAC address.
 	FieldProtocol
-	// FieldPacket means that its packets cannot be decoded.
+	// FieldPacket means that the neighbour's packets cannot be decoded.
 	FieldPacket
-	// FieldVRID means that it has some of our addresses with another VRID.
+	// FieldVRID means that the neighbour advertises some of the local VIPs under a different VRID.
 	FieldVRID
-	// FieldCollision means that it has our VRID and none of our addresses, so it is another virtual router.
+	// FieldCollision means that the neighbour uses the local VRID with none of the local VIPs, so
+	// it belongs to a different virtual router.
 	FieldCollision
-	// FieldVersion means that it speaks the other version.
+	// FieldVersion means that the neighbour uses the other VRRP version.
 	FieldVersion
-	// FieldAuth means that it has other authentication, in version 2.
+	// FieldAuth means that the neighbour's version 2 authentication differs.
 	FieldAuth
-	// FieldInterval means that it has another advertisement interval.
+	// FieldInterval means that the neighbour's advertisement interval differs.
 	FieldInterval
-	// FieldChecksum means that it uses another form of checksum, in version 3 over IPv4.
+	// FieldChecksum means that the neighbour uses a different checksum variant for version 3 over
+	// IPv4.
 	FieldChecksum
-	// FieldAddresses means that some of our addresses are missing there, or that it has more.
+	// FieldAddresses means that the neighbour lacks some of the local VIPs or advertises additional
+	// ones.
 	FieldAddresses
-	// FieldFirstAddress means that the first IPv6 address is link-local on one side only (RFC 9568, section 5.2.9).
+	// FieldFirstAddress means that the first IPv6 address is link-local on one side only (RFC 9568,
+	// section 5.2.9).
 	FieldFirstAddress
-	// FieldPriority means that it has our own priority, so the addresses decide who is Active.
+	// FieldPriority means that the neighbour has the same priority, so the source addresses decide
+	// the election.
 	FieldPriority
 
 	fieldEnd
@@ -50,25 +56,28 @@ func (f Field) String() string {
 		"priority")
 }
 
-// A Difference is one thing in which a neighbour differs from this node.
+// A Difference describes one mismatch between a neighbour and this node.
 type Difference struct {
 	Field Field
-	// Here and There are the values on this node and on the neighbour. They never contain a password.
+	// Here and There are the values on this node and on the neighbour. They never contain a
+	// password.
 	Here, There string
-	// Breaks means that one of the two refuses the other's adverts because of this, so that both become Active.
+	// Breaks means that the mismatch makes one router reject the other's adverts, so that both
+	// become Active.
 	Breaks bool
-	// Advice says what follows from it, and what to do.
+	// Advice describes the consequence and how to fix it.
 	Advice string
 }
 
-// String returns the difference as one line.
+// String formats the difference as a single line.
 func (d Difference) String() string {
 	return fmt.Sprintf("%v: here %s, there %s: %s", d.Field, d.Here, d.There, d.Advice)
 }
 
-// Differences returns what does not match between the virtual router and a neighbour on the same interface and of the same
-// family. Our adverts have this priority and form of checksum. The result is nil if everything matches. A neighbour with another
-// VRID only matters if it has one of our addresses.
+// Differences returns the mismatches between the virtual router and a neighbour on the same
+// interface. p and sum are the priority and checksum variant of the local adverts. The result is
+// nil if everything matches or the address families differ. A neighbour with a different VRID is
+// reported only if it advertises one of the local VIPs.
 func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Difference) {
 	addIf := func(cond bool, f Field, here, there any, breaks bool, advice string) {
 		if cond {
@@ -112,7 +121,7 @@ func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Dif
 	return out
 }
 
-// only describes the addresses that only one side has.
+// formatExtraAddrs describes the addresses that only one side advertises.
 func formatExtraAddrs(addrs []netip.Addr) string {
 	if len(addrs) == 0 {
 		return "nothing more"
@@ -120,7 +129,7 @@ func formatExtraAddrs(addrs []netip.Addr) string {
 	return formatAddrs(addrs) + " only"
 }
 
-// list writes addresses for people.
+// formatAddrs returns the addresses as a comma-separated list, or "none".
 func formatAddrs(addrs []netip.Addr) string {
 	return cmp.Or(strings.Join(humanize.Strings(addrs), ", "), "none")
 }

@@ -1,25 +1,50 @@
-// Package vrrpcompat speaks VRRP as data: it turns adverts into bytes and bytes into adverts, and decides what a virtual
-// router does about them, as a router of its own or as the one speaker of a cluster.
+// Package vrrpcompat implements the Virtual Router Redundancy Protocol (VRRP) without any I/O. It
+// encodes and decodes advertisements ("adverts"), and provides the state machines that act on them,
+// either for a standalone VRRP router or for a cluster that appears to other routers as a single
+// one.
 //
-// It is pure: it reads no clock, opens no socket and starts nothing. Functions may be called concurrently; a value that
-// has methods with a pointer receiver belongs to one goroutine. The sockets are in vrrpcompat/wire.
+// The package reads no clock, opens no socket and starts no goroutine. Time is passed in as an
+// election.Instant, and package vrrpcompat/wire provides the sockets. Functions are safe for
+// concurrent use. Values with pointer-receiver methods are not, except that a validated [Virtual]
+// may be shared.
 //
-// The parts, in the order in which a packet meets them:
+// # Packets
 //
-//   - [Decode] turns the payload of an IP packet into an [Advert], or says by a [Reject] what is wrong with it in itself.
-//   - [Listening] remembers whom this host hears, and [Virtual.Differences] says what about them is not as it is here.
-//   - [Virtual.Refuse] says what is wrong with an advert for one virtual router as it is configured here.
-//   - [Router] is the state machine of RFC 9568 section 6.4, for a node that is a router in its own right.
-//   - [Gate] is what stands in its place where a cluster has decided already who may be Active.
-//   - [Mirror] chooses the checksum that the routers outside want.
+// A [Virtual] holds the configuration of one virtual router. To send, build adverts with
+// [Virtual.Adverts] and encode them with [Advert.AppendTo]. A received packet passes through these
+// steps:
 //
-// Both versions are spoken: version 3 (RFC 9568, and RFC 5798 where that differs) for IPv4 and IPv6, and version 2
-// (RFC 3768) for IPv4, with the simple password of RFC 2338. Not spoken are version 2's other authentication, the IPsec
-// header of RFC 2338 (keepalived's "auth_type AH"), and the HMAC trailer that keepalived 2.4 puts behind a packet
-// ("auth_hmac"): such packets are recognised, refused, and named (ReasonAuthType, ReasonHMACTrailer). An AH packet has another IP protocol and
-// mostly does not arrive at all.
+//   - [Decode] parses an IP payload into an [Advert], or returns a [Reject] if the packet is
+//     malformed.
+//   - [Virtual.Refuse] checks the advert against the configuration of the local virtual router.
+//   - [Listening] keeps a table of the routers seen on the network, and [Virtual.Differences]
+//     reports where their settings conflict with the local ones. Both are for diagnostics only.
+//   - [Mirror] detects which checksum variant the other routers expect.
+//   - A [Router] or a [Gate] decides how to react.
 //
-// The packet (RFC 9568, section 5.1; RFC 3768, section 5.1), addresses of 4 bytes for IPv4 or 16 for IPv6:
+// # State machines
+//
+// [Router] is the state machine of RFC 9568, section 6.4, for a node that takes part in VRRP
+// elections itself. [Gate] replaces it when a cluster has already elected an owner; it only decides
+// whether that owner must yield to a router outside the cluster.
+//
+// Both are driven in the same way. Pass each [Event] to Step and carry out the returned [Effect]
+// values in order. After every Step, call Wake to learn when to deliver the next [Tick].
+//
+// # Protocol support
+//
+// The package supports version 3 (RFC 9568, and RFC 5798 where it differs) for IPv4 and IPv6, and
+// version 2 (RFC 3768) for IPv4, including the simple password of RFC 2338.
+//
+// It does not support the IPsec authentication header of RFC 2338 (keepalived's "auth_type AH") or
+// the HMAC trailer of keepalived 2.4 ("auth_hmac"). Such packets are recognised and rejected with
+// [ReasonAuthType] and [ReasonHMACTrailer]. AH packets have a different IP protocol number, so they
+// usually do not reach a VRRP socket at all.
+//
+// # Packet format
+//
+// The layout is defined in RFC 9568, section 5.1, and RFC 3768, section 5.1. Each address takes 4
+// bytes for IPv4 or 16 bytes for IPv6.
 //
 //	 0                   1                   2                   3
 //	 0 1 2 3 4 5 6 7 8 9 0 1 2 3 4 5 6 7 8 9 0 1 2 3 4 5 6 7 8 9 0 1

@@ -6,9 +6,11 @@ import (
 	"net/netip"
 )
 
-// AppendTo appends the advert as it has to be in an IP packet from one address to another, and returns the longer slice. It
-// allocates nothing if dst has room for a.Len() more bytes. Both addresses are part of the checksum, unless that is Plain. For
-// IPv6 and for version 2 sum makes no difference. On an error, which names the field and its bound, dst is returned unchanged.
+// AppendTo appends the encoded advert to dst and returns the extended slice. from and to are the
+// addresses of the enclosing IP packet, which the checksum covers unless sum is Plain. The choice
+// of sum has no effect for IPv6 and version 2. AppendTo does not allocate if dst has capacity for
+// a.Len() more bytes. If the advert is invalid, it returns dst unchanged and an error that names
+// the field and its limits.
 func (a Advert) AppendTo(dst []byte, from, to netip.Addr, sum Checksum) ([]byte, error) {
 	family := FamilyOf(from)
 	if family == 0 || from.IsUnspecified() || family != FamilyOf(to) {
@@ -25,11 +27,12 @@ func (a Advert) AppendTo(dst []byte, from, to netip.Addr, sum Checksum) ([]byte,
 	if a.Version == V2 {
 		dst = append(dst, byte(a.Auth.Type), byte(a.Interval/centisPerSecond))
 	} else {
-		dst = binary.BigEndian.AppendUint16(dst, uint16(a.Interval)) // the four reserved bits are zero: Interval has 12
+		// The interval fits in 12 bits, so the reserved bits are zero.
+		dst = binary.BigEndian.AppendUint16(dst, uint16(a.Interval))
 	}
 	dst = append(dst, 0, 0)
 	for _, addr := range a.Addresses {
-		dst, _ = addr.AppendBinary(dst) // never an error
+		dst, _ = addr.AppendBinary(dst) // cannot fail
 	}
 	if a.Version == V2 {
 		dst = append(dst, a.Auth.Data[:]...)
@@ -39,7 +42,7 @@ func (a Advert) AppendTo(dst []byte, from, to netip.Addr, sum Checksum) ([]byte,
 	return dst, nil
 }
 
-// check returns an error if the advert cannot be sent in the family.
+// validate returns an error if the advert cannot be sent in the address family.
 func (a Advert) validate(family Family) error {
 	switch {
 	case !a.Version.supports(family):
@@ -67,7 +70,7 @@ func (a Advert) validate(family Family) error {
 	return nil
 }
 
-// check returns an error if the authentication cannot be sent in the version.
+// validate returns an error if the authentication cannot be sent with VRRP version v.
 func (a Auth) validate(v Version) error {
 	switch {
 	case v != V2 && a != Auth{}:

@@ -6,41 +6,44 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A State of a virtual router (RFC 9568, section 6.3). Zero is invalid.
+// A State is the state of a virtual router (RFC 9568, section 6.3). Zero is invalid.
 type State uint8
 
 const (
 	_ State = iota
-	// Initialize means that the virtual router waits for a Startup and for an interface that can carry adverts.
+	// Initialize means that the router is waiting for a Startup event and a usable interface.
 	Initialize
-	// Backup means that it watches the Active router.
+	// Backup means that the router is monitoring the Active router.
 	Backup
-	// Active means that it answers for the addresses and sends adverts.
+	// Active means that the router serves the VIPs and sends adverts.
 	Active
 )
 
-// String returns the name as RFC 9568 writes it.
+// String returns the name used in RFC 9568.
 func (s State) String() string { return enum.Name(s, "state", "Initialize", "Backup", "Active") }
 
-// A Cause is the reason why a Router changed its state. String returns a kebab-case name that serves as a metric label and never
-// changes. Zero is invalid.
+// A Cause is the reason for a Router's state change. Its String method returns a stable kebab-case
+// name that is used as a metric label. Zero is invalid.
 type Cause uint8
 
 const (
 	_ Cause = iota
-	// CauseStartup means that the Router was told to start, and the interface can carry adverts.
+	// CauseStartup means that the Router received Startup while its interface was usable.
 	CauseStartup
-	// CauseShutdown means that the Router was told to stop.
+	// CauseShutdown means that the Router received Shutdown.
 	CauseShutdown
-	// CauseLinkUp means that the interface can carry adverts again.
+	// CauseLinkUp means that the interface became able to send adverts.
 	CauseLinkUp
-	// CauseLinkDown means that the interface cannot carry adverts.
+	// CauseLinkDown means that the interface can no longer send adverts.
 	CauseLinkDown
-	// CauseSilence means that no Active router was heard for the Active_Down_Interval.
+	// CauseSilence means that no advert from an Active router arrived within the
+	// Active_Down_Interval.
 	CauseSilence
-	// CauseReleased means that the Active router sent priority 0, and no other one was heard for the Skew_Time.
+	// CauseReleased means that the Active router sent priority 0, and no other router took over
+	// within the Skew_Time.
 	CauseReleased
-	// CauseOutranked means that a router with a higher priority is Active, or one with the same priority and a higher address.
+	// CauseOutranked means that a router with a higher priority is Active, or one with the same
+	// priority and a higher address.
 	CauseOutranked
 
 	causeEnd
@@ -52,46 +55,54 @@ func (c Cause) String() string {
 		"startup", "shutdown", "link-up", "link-down", "silence", "released", "outranked")
 }
 
-// An Event is something that happened. Router.Step or Gate.Step takes it.
+// An Event is an input to Router.Step or Gate.Step.
 type Event interface{ event() }
 
-// The events of a Router. Each is delivered once, in the order in which it happened. What the socket holds is delivered before a
-// Tick: after a pause of the process, a Tick first would find an Active router silent whose adverts wait to be read.
+// Events accepted by a Router. Deliver each event once, in the order in which they occurred.
+// Deliver all adverts queued in the socket before a Tick; otherwise, after a process pause, the
+// Tick would time out an Active router whose adverts are still waiting to be read.
 type (
-	// Startup says that the virtual router is wanted (RFC 9568, section 6.4.1).
+	// Startup enables the virtual router (RFC 9568, section 6.4.1).
 	Startup struct{}
-	// Shutdown says that it is not wanted any more, or that a check on which it depends has failed.
+	// Shutdown disables the virtual router, because it is no longer wanted or a health check that
+	// it depends on has failed.
 	Shutdown struct{}
-	// LinkUp says that adverts can be sent from Source, an address of this host's interface and of the virtual router's family.
-	// Zones are ignored. The event comes again when the source changes. With unicast peers Source is the address for one of them.
+	// LinkUp reports that adverts can be sent from Source, an address of the local interface in the
+	// virtual router's family. Zones are ignored. Deliver the event again whenever the source
+	// changes. With unicast peers, Source is the address used for one of them.
 	LinkUp struct{ Source netip.Addr }
-	// LinkDown says that no adverts can be sent, because the interface is down or gone, or has no address to send from.
+	// LinkDown reports that adverts cannot be sent, because the interface is down, was deleted or
+	// has no usable source address.
 	LinkDown struct{}
-	// Received has an advert that Decode accepted and that came on the virtual router's interface and family. The addresses in it
-	// are not kept.
+	// Received delivers an advert that Decode accepted and that arrived on the virtual router's
+	// interface and family. Its address slice is not retained.
 	//
-	// Self is the source address of our adverts to From, with which From compares its own. If it is the zero address, the one of
-	// LinkUp counts. If it is unspecified (0.0.0.0 or ::), we cannot send adverts to From, and From has the better address.
-	// Unheard is for a Gate: From cannot hear us, so it stays Active whatever we send.
+	// Self is the source address of local adverts to From, which breaks a tie between equal
+	// priorities. If Self is the zero address, the source from LinkUp is used. If it is unspecified
+	// (0.0.0.0 or ::), this host cannot send adverts to From, and From wins the tie. Unheard
+	// applies only to a Gate: it means that local adverts do not reach From, which therefore stays
+	// Active regardless of priority.
 	Received struct {
 		From    netip.Addr
 		Advert  Advert
 		Self    netip.Addr
 		Unheard bool
 	}
-	// SetPriority changes this router's priority while it runs, as tracking does. An address owner keeps its 255. For all others
-	// the value is brought into the range from 1 to 254.
+	// SetPriority changes the router's priority at run time, for example because of a tracked
+	// interface. The address owner keeps priority 255. For other routers the value is clamped to
+	// the range 1 to 254.
 	SetPriority struct{ Priority Priority }
-	// Tick says that the instant has come which Wake had named. At other times it does nothing.
+	// Tick reports that the deadline returned by Wake has been reached. An early Tick has no
+	// effect.
 	Tick struct{}
 )
 
-// The events that only a Gate has, beside LinkUp, LinkDown, Received and Tick.
+// Events accepted only by a Gate, which also accepts LinkUp, LinkDown, Received and Tick.
 type (
-	// Speaking says whether this node answers for the addresses and sends adverts.
+	// Speaking reports whether this node is serving the VIPs and sending adverts.
 	Speaking struct{ Yes bool }
-	// Insiders says from which addresses the other nodes of the cluster send adverts on this interface. Zones are ignored. The
-	// list replaces the earlier one.
+	// Insiders sets the source addresses from which the cluster's other nodes send adverts on this
+	// interface, replacing the previous list. Zones are ignored.
 	Insiders struct{ From []netip.Addr }
 )
 
@@ -105,46 +116,51 @@ func (Received) event()    {}
 func (SetPriority) event() {}
 func (Tick) event()        {}
 
-// An Effect is something that the caller of Step has to do. Effects are carried out in order.
+// An Effect is an action that the caller of Step must perform. Effects must be performed in order.
 type Effect interface{ effect() }
 
-// The effects of a Router. Those of a Gate are Send, Announce and Refused of these, and its own.
+// Effects returned by a Router. A Gate also returns Send, Announce and Refused.
 type (
-	// Send tells the caller to send one advert with this priority, or one of each version (Virtual.Adverts).
+	// Send asks the caller to send an advert with this priority in each configured version (see
+	// Virtual.Adverts).
 	Send struct{ Priority Priority }
-	// Bind tells the caller to answer for the addresses: by ARP or neighbour discovery, and to traffic for the virtual MAC
-	// address. Accept says whether packets to the addresses themselves are taken (Accept_Mode, RFC 9568, section 6.1). Neighbour
-	// discovery is always answered.
+	// Bind asks the caller to start serving the VIPs: to reply to ARP or neighbour discovery, and
+	// to handle traffic for the virtual MAC address. Accept controls whether packets addressed to
+	// the VIPs themselves are accepted (Accept_Mode, RFC 9568, section 6.1). Neighbour
+	// solicitations are answered in either case.
 	Bind struct{ Accept bool }
-	// Unbind tells the caller to stop all that.
+	// Unbind asks the caller to stop serving the VIPs, undoing Bind.
 	Unbind struct{}
-	// Announce tells the caller to announce to hosts and switches where the addresses are, by gratuitous ARP or unsolicited
-	// neighbour advertisements.
+	// Announce asks the caller to send gratuitous ARP or unsolicited neighbour advertisements for
+	// the VIPs, so that hosts and switches update their caches.
 	Announce struct{}
-	// Changed says that the state has changed.
+	// Changed reports a state transition.
 	Changed struct {
 		From, To State
 		Cause    Cause
 	}
-	// Refused says that an advert was ignored because something is wrong with it.
+	// Refused reports that an advert was rejected and ignored.
 	Refused struct {
 		From netip.Addr
 		Err  *Reject
 	}
-	// OwnerConflict says that another router claims to own the addresses too. It sent priority 255, as we do.
+	// OwnerConflict reports that another router also claims to be the address owner, by sending
+	// priority 255.
 	OwnerConflict struct{ From netip.Addr }
 )
 
-// The effects that only a Gate has.
+// Effects returned only by a Gate.
 type (
-	// Yield tells the caller to stop answering for the addresses at once, because the Gate does not allow it any more.
+	// Yield asks the caller to stop serving the VIPs immediately, because an external router
+	// outranks this node.
 	Yield struct{ To Rival }
-	// Resume says that the Gate allows it again, or for the first time.
+	// Resume reports that the Gate allows this node to serve the VIPs, again or for the first time.
 	Resume struct{}
-	// Alarm says that a router outranks this node, which keeps the addresses all the same, as configured. So two routers answer.
-	// It comes once each time that this begins.
+	// Alarm reports that an external router outranks this node, which keeps the VIPs because of
+	// PolicyHold. Both routers are then serving them. Alarm is returned once each time this
+	// condition begins.
 	Alarm struct{ Of Rival }
-	// AlarmOver says that no router outranks this node any more.
+	// AlarmOver reports that no router outranks this node any more.
 	AlarmOver struct{}
 )
 
@@ -160,7 +176,8 @@ func (Changed) effect()       {}
 func (Refused) effect()       {}
 func (OwnerConflict) effect() {}
 
-// self returns this host's address in a tie with the sender.
+// localAddr returns the local address that breaks a priority tie with the sender: Self if it is
+// set, and otherwise linkUp.
 func (ev *Received) localAddr(linkUp netip.Addr) netip.Addr {
 	if ev.Self.IsValid() {
 		return ev.Self.WithZone("")

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// FuzzDecode: what is accepted says as many addresses as its count byte, and encodes to the bytes that came, but for what
-// Decode is to ignore and with it the checksum; the encoding is accepted again, as the same advert.
+// FuzzDecode checks that an accepted advert has as many addresses as its count field, and encodes
+// back to the input except for ignored fields and the checksum. That encoding must decode to the
+// same advert.
 func FuzzDecode(f *testing.F) {
 	for _, g := range byHand {
 		f.Add(g.message, g.meta.Source.AsSlice(), g.meta.Destination.AsSlice(), g.meta.HopLimit)
@@ -26,7 +27,8 @@ func FuzzDecode(f *testing.F) {
 		from, _ := netip.AddrFromSlice(source)
 		to, _ := netip.AddrFromSlice(destination)
 		m := Meta{from, to, hops, Hops{2, 255}}
-		// A mutation seldom guesses a checksum; so that what lies behind it is reached, the same bytes are also tried with the right one.
+		// A mutation seldom guesses a checksum; so that what lies behind it is reached, the same
+		// bytes are also tried with the right one.
 		decodeAndBack(t, b, m)
 		if len(b) >= HeaderLen && from.IsValid() && to.IsValid() {
 			decodeAndBack(t, resum(slices.Clone(b), m), m)
@@ -65,7 +67,8 @@ func decodeAndBack(t *testing.T, b []byte, m Meta) {
 	}
 }
 
-// withoutIgnored clears what a receiver ignores, and takes the checksum from the encoding where it must be another.
+// withoutIgnored clears what a receiver ignores, and takes the checksum from the encoding where it
+// must be another.
 func withoutIgnored(b, encoded []byte) []byte {
 	want, ignored := slices.Clone(b), false
 	clear := func(i int, mask byte) {
@@ -85,7 +88,8 @@ func withoutIgnored(b, encoded []byte) []byte {
 	return want
 }
 
-// FuzzEncode: what AppendTo takes, Decode gives back; what it refuses leaves nothing behind.
+// FuzzEncode checks that Decode returns every advert that AppendTo accepts, and that AppendTo
+// appends nothing on error.
 func FuzzEncode(f *testing.F) {
 	f.Add(uint8(3), uint8(7), uint8(100), uint16(100), uint8(0), []byte(nil), []byte{192, 0, 2, 10}, uint8(1))
 	f.Add(uint8(3), uint8(255), uint8(255), uint16(4095), uint8(0), []byte(nil), make([]byte, 4*255), uint8(2))

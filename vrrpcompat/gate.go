@@ -10,59 +10,66 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A Policy says what the holder of a lease does when a router outside the cluster outranks it. Zero is invalid.
+// A Policy determines how a lease holder reacts when a router outside the cluster outranks it. Zero
+// is invalid.
 type Policy uint8
 
 const (
 	_ Policy = iota
-	// PolicyYield means that it stays Backup until that router is gone.
+	// PolicyYield makes the node stay Backup until that router is gone.
 	PolicyYield
-	// PolicyHold means that it keeps the addresses and raises an alarm.
+	// PolicyHold makes the node keep the VIPs and raise an alarm.
 	PolicyHold
 )
 
-// String returns "yield" or "hold", which is how the configuration writes it.
+// String returns "yield" or "hold", as written in a configuration file.
 func (p Policy) String() string { return enum.Name(p, "policy", "yield", "hold") }
 
-// GateConfig has the settings of a Gate.
+// GateConfig configures a Gate.
 type GateConfig struct {
 	Virtual Virtual
 	// Priority is the priority in the cluster's adverts, 1 to 255.
 	Priority Priority
-	// Outranked says what to do about a router with a better claim.
+	// Outranked is the reaction to an external router that outranks this node.
 	Outranked Policy
-	// Listen is for how long a new Gate allows nothing, so that it hears a router that is Active already before this node
-	// contradicts that one. One advert interval is enough, unless an advert is lost. If it is zero, both may answer until that
-	// router's next advert.
+	// Listen is how long a new Gate forbids serving, so that it can detect a router that is already
+	// Active before this node competes with it. One advert interval is enough unless an advert is
+	// lost. With zero, both may serve the VIPs until that router's next advert.
 	Listen time.Duration
 }
 
-// A Gate is the last of the three decisions on who answers. Raft has named this node or another one, the lease says whether it
-// may answer now, and the Gate says whether a router outside the cluster has a better claim (design, section 3.5). The Gate does
-// not know the other two decisions, and can only forbid what they allow: the caller opens a group only while the lease and all
-// the group's Gates allow it. Every node has a Gate for each virtual router (interface, family and VRID), whether it holds the
-// lease or not, so that a new holder knows at once which routers are there. Only Step changes it.
+// A Gate decides whether a cluster node must yield its VIPs to a VRRP router outside the cluster.
+// It is the last of three decisions: Raft assigns the owner, the lease determines whether the owner
+// may serve now, and the Gate checks for an external router with a better claim (design.md, section
+// 3.5). The Gate is independent of the other two and can only veto them: the caller serves a group
+// only while the lease and all of the group's Gates allow it.
 //
-// A router outside outranks this node if Virtual.Refuse accepts its adverts and they have a higher priority, or the same priority
-// and a higher address. It also does so if it cannot hear this node (Received.Unheard), because then it answers whatever this
-// node sends. Such a claim lasts until that router was silent for the Active_Down_Interval of a backup with our priority. An
-// advert with which it does not outrank this node neither ends the claim nor prolongs it. The router is still Active then, as for
-// a Backup that preempts, and it does no harm to wait. Priority 0 ends the claim after our Skew_Time.
+// Every node runs a Gate for each virtual router (interface, family and VRID), whether or not it
+// holds the lease, so that a new owner already knows the external routers. Only Step modifies a
+// Gate.
 //
-// A claim lasts for at least one interval of the claimant, whatever that sends after its first advert. So the verdict changes at
-// most twice in an advert interval, even if adverts and releases alternate. A Gate never waits longer than that to allow the
-// group again, because meanwhile nobody may be answering.
+// An external router outranks this node if Virtual.Refuse accepts its adverts and they carry a
+// higher priority, or the same priority and a higher source address. So does a router that local
+// adverts cannot reach (Received.Unheard), because it stays Active regardless. The router's claim
+// expires after the Active_Down_Interval of a backup with the local priority. An advert that does
+// not outrank this node neither ends nor extends the claim: the router is still Active, and waiting
+// is harmless, as it is for a preempting Backup. Priority 0 ends the claim after the local
+// Skew_Time.
 //
-// The adverts of the cluster's own nodes are no claims. Until the caller has named these nodes by Insiders, they look like
-// strangers. So name them before the first advert comes.
+// A claim lasts at least one of the claimant's intervals, regardless of its later adverts. The
+// verdict therefore changes at most twice per interval, even if claims and releases alternate.
+// There is no further damping, because the VIPs may be down while the Gate waits.
+//
+// Adverts from the cluster's own nodes are not claims. The Gate recognises them only after an
+// Insiders event, so deliver that event before the first advert.
 type Gate struct {
 	cfg            GateConfig
 	source         netip.Addr
 	clusterSources []netip.Addr
 	advertising    bool
 	listening      bool
-	listenUntil    election.Instant // when listening ends
-	rivals         []rivalState     // the claims that stand, at most maxRivals
+	listenUntil    election.Instant // end of the initial listening period
+	rivals         []rivalState     // current claims, at most maxRivals
 	conflict       conflictState
 }
 
@@ -73,21 +80,22 @@ type Rival struct {
 	Interval Centis
 }
 
-// A rival is a Rival's claim.
+// A rivalState tracks the claim of one Rival.
 type rivalState struct {
 	Rival
 	version   Version
-	firstSeen election.Instant // when it was first heard
-	lastSeen  election.Instant // when it was last heard
-	expiresAt election.Instant // when it ends
-	extended  bool             // it was prolonged once because we woke late
+	firstSeen election.Instant // arrival of the first advert
+	lastSeen  election.Instant // arrival of the latest advert
+	expiresAt election.Instant // end of the claim
+	extended  bool             // the claim was already extended once after a process pause
 }
 
-// maxRivals bounds how many claims are kept apart. If more routers than that outrank this node, somebody forges them. Then the
-// claims count that last longest.
+// maxRivals limits the number of claims that a Gate tracks. More rivals than this indicate forged
+// adverts; the Gate then keeps the claims that expire last.
 const maxRivals = 8
 
-// NewGate returns a Gate that has heard nobody yet. The error names the field, the value and the bound.
+// NewGate returns a Gate that knows of no external routers yet. If cfg is invalid, the error names
+// the field, its value and its limits.
 func NewGate(now election.Instant, cfg GateConfig) (*Gate, error) {
 	if err := cfg.Virtual.Validate(); err != nil {
 		return nil, err
@@ -103,12 +111,13 @@ func NewGate(now election.Instant, cfg GateConfig) (*Gate, error) {
 	return &Gate{cfg: cfg, listening: cfg.Listen > 0, listenUntil: now.Add(cfg.Listen)}, nil
 }
 
-// Allows reports whether this node may answer for the addresses, as far as routers outside are concerned.
+// Allows reports whether this node may serve the VIPs, as far as external routers are concerned.
 func (g *Gate) Allows() bool {
 	return !g.listening && (g.cfg.Outranked == PolicyHold || len(g.rivals) == 0)
 }
 
-// Outranked returns the strongest router outside that outranks this node, and false if none does.
+// Outranked returns the highest-ranked external router that outranks this node, or false if there
+// is none.
 func (g *Gate) Outranked() (Rival, bool) {
 	if len(g.rivals) == 0 {
 		return Rival{}, false
@@ -122,7 +131,8 @@ func (g *Gate) Outranked() (Rival, bool) {
 	return best.Rival, true
 }
 
-// Wake returns when the next Tick is due, and false if none is. It may change with every Step.
+// Wake returns the time at which the next Tick is due, or false if no timer is running. The result
+// may change with every Step.
 func (g *Gate) Wake() (at election.Instant, ok bool) {
 	at, ok = earliest(g.conflict.endsAt, g.conflict.active, g.listenUntil, g.listening)
 	for _, r := range g.rivals {
@@ -131,8 +141,9 @@ func (g *Gate) Wake() (at election.Instant, ok bool) {
 	return at, ok
 }
 
-// Step takes an event and returns what to do about it, in order. Instants must not go back. As with a Router, the adverts in the
-// socket have to come before a Tick. Events that only a Router has do nothing.
+// Step handles an event and returns the effects to perform, in order. now must never decrease. As
+// with a Router, deliver queued adverts before a Tick. Events that apply only to a Router are
+// ignored.
 func (g *Gate) Step(now election.Instant, ev Event) []Effect {
 	switch ev := ev.(type) {
 	case LinkUp:
@@ -153,7 +164,8 @@ func (g *Gate) Step(now election.Instant, ev Event) []Effect {
 	return nil
 }
 
-// setInsiders drops the claims of the cluster's own nodes. A node that has just joined may have been heard before it was named.
+// setClusterSources stores the source addresses of the cluster's other nodes and drops any claims
+// from them. Adverts of a node that has just joined may arrive before its address is known.
 func (g *Gate) setClusterSources(from []netip.Addr) []Effect {
 	g.clusterSources = g.clusterSources[:0]
 	for _, a := range from {
@@ -177,13 +189,13 @@ func (g *Gate) onAdvert(now election.Instant, ev Received) []Effect {
 		return g.onRelease(now, from)
 	case ev.Unheard, claim{a.Priority, from}.outranks(claim{g.cfg.Priority, self}):
 		return g.applyChange(func() { g.recordClaim(now, from, a) })
-	case g.advertising: // it advertises although this node outranks it and is Active
+	case g.advertising: // an outranked router is advertising while this node is Active
 		return g.conflict.onLosingAdvert(now, g.cfg.Priority, g.cfg.Virtual.Interval, a.Interval)
 	}
 	return nil
 }
 
-// claimed begins a claim, or prolongs the one that there is.
+// recordClaim starts or extends the claim of the router at from.
 func (g *Gate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
 	i := slices.IndexFunc(g.rivals, func(r rivalState) bool { return r.From == from })
 	if i < 0 {
@@ -192,7 +204,7 @@ func (g *Gate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
 	}
 	r := &g.rivals[i]
 	if a.Version == V2 && r.version == V3 && now.Sub(r.lastSeen) < 2*r.Interval.Duration() {
-		return // this repeats a version 3 advert for older routers (RFC 9568, section 8.4.2)
+		return // version 2 copy of a version 3 advert (RFC 9568, section 8.4.2)
 	}
 	*r = rivalState{
 		Rival: Rival{from, a.Priority, a.Interval}, version: a.Version, firstSeen: r.firstSeen,
@@ -200,7 +212,8 @@ func (g *Gate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
 	}
 }
 
-// place returns the index for a new claim. If there is no room, the new claim replaces the one that would end first.
+// allocRival returns the index in g.rivals for a new claim. If the table is full, it reuses the
+// entry that expires first.
 func (g *Gate) allocRival() int {
 	if len(g.rivals) < maxRivals {
 		g.rivals = append(g.rivals, rivalState{})
@@ -215,8 +228,8 @@ func (g *Gate) allocRival() int {
 	return first
 }
 
-// released takes an advert with priority 0. An Active node answers it with an advert, because other backups count their Skew_Time
-// from here.
+// onRelease handles an advert with priority 0. An Active node replies with its own advert, because
+// other backups would otherwise take over after their Skew_Time.
 func (g *Gate) onRelease(now election.Instant, from netip.Addr) []Effect {
 	for i := range g.rivals {
 		if r := &g.rivals[i]; r.From == from {
@@ -246,13 +259,15 @@ func (g *Gate) onTick(now election.Instant) []Effect {
 	return out
 }
 
-// late reports whether a claim has run out while this process did not run. In that time nothing was heard, so the Gate listens
-// for one more interval, once.
+// expiredDuringPause reports whether a claim expired while this process was paused and could not
+// receive adverts. The Gate then extends the claim by one interval and the Skew_Time, but only
+// once.
 func expiredDuringPause(r rivalState, now election.Instant) bool {
 	return !r.extended && now.Sub(r.expiresAt) > r.Interval.Duration()
 }
 
-// settle makes a change, and returns what follows if that changes whether the Gate allows the group.
+// applyChange calls change and returns the effects of any resulting change to the Gate's verdict or
+// alarm state.
 func (g *Gate) applyChange(change func()) []Effect {
 	allowed, outranked := g.Allows(), len(g.rivals) > 0
 	change()
@@ -263,7 +278,8 @@ func (g *Gate) applyChange(change func()) []Effect {
 		} else {
 			out = append(out, AlarmOver{})
 			if g.advertising {
-				out = append(out, Announce{}) // hosts and switches may have believed the other router
+				// Hosts and switches may still point to the other router.
+				out = append(out, Announce{})
 			}
 		}
 	}

@@ -37,7 +37,8 @@ func meta(source string) Meta {
 	return Meta{Source: from, Destination: FamilyOf(from).Group(), HopLimit: 255}
 }
 
-// Written out by hand from the layouts of RFC 9568 and RFC 3768, sections 5.1, with the sums beside them.
+// Written out by hand from the layouts of RFC 9568 and RFC 3768, sections 5.1, with the sums beside
+// them.
 var byHand = []golden{
 	{
 		// 3107+6401+0064+c000+020a = 15776 → 5777; complement a888.
@@ -47,14 +48,16 @@ var byHand = []golden{
 		Advert{V3, 7, Default, 100, Auth{}, addrs("192.0.2.10")}, Plain,
 	},
 	{
-		// The same 5777, and the pseudo-header c000+0201+e000+0012+0070+000c = 1a28f → a290: fa07; complement 05f8.
+		// The same 5777, and the pseudo-header c000+0201+e000+0012+0070+000c = 1a28f → a290: fa07;
+		// complement 05f8.
 		"ipv4 pseudo-header",
 		[]byte{0x31, 7, 100, 1, 0x00, 0x64, 0x05, 0xf8, 192, 0, 2, 10},
 		meta("192.0.2.1"),
 		Advert{V3, 7, Default, 100, Auth{}, addrs("192.0.2.10")}, PseudoHeader,
 	},
 	{
-		// 3107+ff01+0fff+fe80+0007 = 23e8e; pseudo-header fe80+0001+ff02+0012+0070+0018 = 1fe1d; 43cab → 3caf; complement c350.
+		// 3107+ff01+0fff+fe80+0007 = 23e8e; pseudo-header fe80+0001+ff02+0012+0070+0018 = 1fe1d;
+		// 43cab → 3caf; complement c350.
 		"ipv6, owner, longest interval",
 		[]byte{0x31, 7, 255, 1, 0x0f, 0xff, 0xc3, 0x50, 0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7},
 		meta("fe80::1"),
@@ -68,14 +71,16 @@ var byHand = []golden{
 		Advert{V2, 7, Default, 100, Auth{}, addrs("192.0.2.10")}, Plain,
 	},
 	{
-		// 2107+6401+01ff+c000+020a = 14911 → 4912; the password 6162+6300 = c462: 10d74 → 0d75; complement f28a.
+		// 2107+6401+01ff+c000+020a = 14911 → 4912; the password 6162+6300 = c462: 10d74 → 0d75;
+		// complement f28a.
 		"version 2 with a password, longest interval",
 		[]byte{0x21, 7, 100, 1, 1, 255, 0xf2, 0x8a, 192, 0, 2, 10, 'a', 'b', 'c', 0, 0, 0, 0, 0},
 		meta("192.0.2.1"),
 		Advert{V2, 7, Default, 25500, Auth{AuthSimple, [8]byte{'a', 'b', 'c'}}, addrs("192.0.2.10")}, Plain,
 	},
 	{
-		// 5777 of the first, and the pseudo-header c000+0201+c000+0202+0070+000c = 1847f → 8480: dbf7; complement 2408.
+		// 5777 of the first, and the pseudo-header c000+0201+c000+0202+0070+000c = 1847f → 8480:
+		// dbf7; complement 2408.
 		"ipv4 unicast",
 		[]byte{0x31, 7, 100, 1, 0x00, 0x64, 0x24, 0x08, 192, 0, 2, 10},
 		Meta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 64, Hops{64, 255}},

@@ -5,30 +5,31 @@ import (
 	"time"
 )
 
-// A Centis is an advertisement interval in hundredths of a second. Version 3 can carry 1 to MaxCentis in 12 bits (RFC 9568,
-// section 5.2.7 with erratum 8301). Version 2 can carry 1 to 255 whole seconds, which are 100 to MaxCentisV2 here (RFC 3768,
-// section 5.3.7). Zero is invalid.
+// A Centis is an advertisement interval in centiseconds. Version 3 encodes 1 to MaxCentis in 12
+// bits (RFC 9568, section 5.2.7, with erratum 8301). Version 2 encodes 1 to 255 whole seconds,
+// which correspond to 100 to MaxCentisV2 (RFC 3768, section 5.3.7). Zero is invalid.
 type Centis uint16
 
 const (
-	// Centi is the unit of a Centis.
+	// Centi is one centisecond, the unit of Centis.
 	Centi = 10 * time.Millisecond
-	// MaxCentis is the longest interval that the 12 bits of version 3 can carry.
+	// MaxCentis is the maximum interval in version 3, whose field has 12 bits.
 	MaxCentis Centis = 1<<12 - 1
-	// MaxCentisV2 is the longest interval that the byte of version 2 can carry.
+	// MaxCentisV2 is the maximum interval in version 2, whose field has 8 bits.
 	MaxCentisV2 = 255 * centisPerSecond
 
 	centisPerSecond Centis = 100
 )
 
-// Duration returns the interval as a time.Duration. It is exact.
+// Duration converts the interval to a time.Duration without loss of precision.
 func (c Centis) Duration() time.Duration { return time.Duration(c) * Centi }
 
-// CentisOf returns d in hundredths of a second, for version 3. It never rounds, because then the two ends would have different
-// intervals. The error names the bounds, or the two nearest intervals that can be sent.
+// CentisOf converts d to a version 3 interval. It never rounds, because the two ends would then use
+// different intervals. If d cannot be encoded, the error gives the valid range or the two nearest
+// valid intervals.
 func CentisOf(d time.Duration) (Centis, error) { return IntervalOf(V3, d) }
 
-// IntervalOf returns d as adverts of the version carry it. It does not round either.
+// IntervalOf is like CentisOf, but for the given version.
 func IntervalOf(v Version, d time.Duration) (Centis, error) {
 	step, longest := Centi, MaxCentis
 	switch v {
@@ -47,7 +48,7 @@ func IntervalOf(v Version, d time.Duration) (Centis, error) {
 	return Centis(d / Centi), nil
 }
 
-// fits reports whether adverts of the version can carry the interval.
+// isValidFor reports whether the interval can be encoded in version v.
 func (c Centis) isValidFor(v Version) bool {
 	if v == V2 {
 		return c != 0 && c <= MaxCentisV2 && c%centisPerSecond == 0
@@ -55,9 +56,10 @@ func (c Centis) isValidFor(v Version) bool {
 	return c != 0 && c <= MaxCentis
 }
 
-// wholeSeconds returns the shortest interval of version 2 that is not shorter than this one. A router that sends both versions
-// sends the older one as often as the newer one (RFC 9568, section 8.4.2). If it sends more often than once a second, version 2
-// adverts still state a second. That does no harm: a backup that waits for three seconds hears more adverts than it expects.
+// roundUpToSeconds rounds the interval up to whole seconds, as version 2 requires. A router that
+// sends both versions sends them at the same rate (RFC 9568, section 8.4.2), so its version 2
+// adverts may state a longer interval than the real one. That is harmless: a backup only receives
+// more adverts than it expects.
 func (c Centis) roundUpToSeconds() Centis {
 	return (c + centisPerSecond - 1) / centisPerSecond * centisPerSecond
 }

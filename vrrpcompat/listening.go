@@ -14,54 +14,58 @@ import (
 )
 
 const (
-	// MaxNeighbours bounds how many routers a Listening remembers. The largest ones take about six kilobytes each.
+	// MaxNeighbours is the maximum number of routers that a Listening tracks. An entry takes up to
+	// about six kilobytes.
 	MaxNeighbours = 256
-	// keepFor is how long a router is remembered after it was last heard, so that a person who comes to look still finds it.
-	// keepOnceFor is the same for a router that was heard only once.
+	// neighbourTTL is how long a router stays in the table after its last packet, so that an
+	// operator who investigates later still finds it. singlePacketTTL applies instead if the router
+	// sent only one packet.
 	neighbourTTL    = time.Hour
 	singlePacketTTL = time.Minute
 )
 
-// An Origin says where a packet came from.
+// An Origin identifies the source of a received packet.
 type Origin struct {
-	// Interface is the name of the interface on which it came.
+	// Interface is the name of the receiving interface.
 	Interface string
 	// From is the source address. Zones are ignored.
 	From netip.Addr
-	// MAC is the Ethernet source, or nil if that is not known. It is copied.
+	// MAC is the source MAC address, or nil if unknown. Listening stores a copy.
 	MAC net.HardwareAddr
 }
 
-// A Dialect is the protocol that a neighbour speaks. Zero is invalid.
+// A Dialect is the protocol that a neighbour uses. Zero is invalid.
 type Dialect uint8
 
 const (
 	_ Dialect = iota
-	// SpeaksVRRP is a router whose adverts could be decoded.
+	// SpeaksVRRP means that the neighbour's adverts were decoded as VRRP.
 	SpeaksVRRP
-	// SpeaksCARP is a router that speaks CARP. That has the protocol number, the multicast group and the virtual MAC addresses of
-	// VRRP, and nothing else in common with it.
+	// SpeaksCARP means that the neighbour uses CARP, which shares only its protocol number,
+	// multicast group and virtual MAC addresses with VRRP.
 	SpeaksCARP
-	// Unreadable is a sender whose packets could not be decoded. Neighbour.Reject says why.
+	// Unreadable means that the neighbour's packets could not be decoded. Neighbour.Reject holds
+	// the reason.
 	Unreadable
 )
 
 // String returns "vrrp", "carp" or "unreadable".
 func (d Dialect) String() string { return enum.Name(d, "dialect", "vrrp", "carp", "unreadable") }
 
-// A Neighbour is a virtual router of another host, as this host hears it. There is one for each interface, VRID, source address
-// and version. So a router that sends both versions is there twice.
+// A Neighbour is a virtual router on another host, as observed from this host. There is one per
+// interface, VRID, source address and version, so a router that sends both versions appears twice.
 type Neighbour struct {
 	Interface string
 	Family    Family
-	// VRID is 0 where a packet was too short to have one; of an Unreadable one it is unverified.
+	// VRID is 0 if the packet was too short to contain one. It is unverified if Dialect is
+	// Unreadable.
 	VRID VRID
 	From netip.Addr
-	// MAC is nil where it is not known.
+	// MAC is the source MAC address, or nil if unknown.
 	MAC     net.HardwareAddr
 	Dialect Dialect
 
-	// What the last advert said; zero unless Dialect is SpeaksVRRP.
+	// Fields of the latest advert. They are zero unless Dialect is SpeaksVRRP.
 	Version   Version
 	Priority  Priority
 	Interval  Centis
@@ -70,11 +74,12 @@ type Neighbour struct {
 	Addresses []netip.Addr
 	auth      Auth
 
-	// CARP has the last CARP advert. It is zero unless Dialect is SpeaksCARP.
+	// CARP is the latest CARP advert. It is zero unless Dialect is SpeaksCARP.
 	CARP CARP
 
-	// First and Last are when it was heard. Adverts counts its packets that could be decoded, and Refused those that had to be
-	// ignored, decoded or not. The last of these was refused at RejectedAt, for the reason in Reject.
+	// First and Last are the arrival times of the first and latest packets. Adverts counts the
+	// packets that were decoded, and Refused counts those that were rejected, whether decoded or
+	// not. Reject and RejectedAt describe the latest rejection.
 	First, Last election.Instant
 	Adverts     uint64
 	Refused     uint64
@@ -82,8 +87,9 @@ type Neighbour struct {
 	RejectedAt  election.Instant
 }
 
-// Speaking reports whether the neighbour counts as Active. Its last advert must not have priority 0, and the slowest backup must
-// still be waiting for the next one. For CARP that is three of its intervals.
+// Speaking reports whether the neighbour appears to be Active: its latest advert did not have
+// priority 0, and the down timer of the slowest possible backup has not expired. For CARP the
+// timeout is three of the neighbour's intervals.
 func (n *Neighbour) Speaking(now election.Instant) bool {
 	idle := now.Sub(n.Last)
 	switch n.Dialect {
@@ -95,10 +101,11 @@ func (n *Neighbour) Speaking(now election.Instant) bool {
 	return false
 }
 
-// heardOnce reports whether only one packet was heard. That is so for most forged sources, and never for long for a real router.
+// seenOnce reports whether only one packet has arrived from the neighbour. That is typical of
+// forged sources, and true only briefly of a real router.
 func (n *Neighbour) seenOnce() bool { return n.Adverts+n.Refused <= 1 }
 
-// forgotten reports whether the neighbour was silent for so long that nobody needs it any more.
+// isExpired reports whether the neighbour has been idle long enough to be removed from the table.
 func (n *Neighbour) isExpired(now election.Instant) bool {
 	ttl := neighbourTTL
 	if n.seenOnce() {
@@ -107,19 +114,22 @@ func (n *Neighbour) isExpired(now election.Instant) bool {
 	return now.Sub(n.Last) >= ttl
 }
 
-// A neighbourKey has what two packets have in common if they come from the same neighbour.
+// A neighbourKey identifies the neighbour that sent a packet.
 type neighbourKey struct {
 	iface   string
 	vrid    VRID
-	version Version // 0 for what could not be decoded
+	version Version // 0 for packets that could not be decoded
 	from    netip.Addr
 }
 
-// A Listening remembers the routers that this host hears, for people, and counts the refused packets. It decides nothing.
+// A Listening is a table of the routers whose packets this host receives, with counters of rejected
+// packets. It is for diagnostics only and affects no decision.
 //
-// It holds at most MaxNeighbours. When it is full, a new one replaces one that was heard just once, or else one that is silent.
-// If there is none of these, the new one is not remembered. So forged sources, however many, neither make it grow nor push out a
-// router that was heard twice and still sends. But as long as thousands of them come in, no new router is remembered.
+// The table holds at most MaxNeighbours entries. When it is full, a new router replaces one that
+// sent only a single packet, or else one that is no longer advertising. If there is neither, the
+// new router is not tracked. Forged sources can therefore neither grow the table nor evict a router
+// that has sent two packets and is still advertising. During a flood of thousands of forged
+// sources, however, new routers do not stay in the table.
 type Listening struct {
 	ownAddrs   map[netip.Addr]bool
 	neighbours map[neighbourKey]*Neighbour
@@ -129,12 +139,13 @@ type Listening struct {
 	evicted    uint64
 }
 
-// NewListening returns a Listening that has heard nobody.
+// NewListening returns an empty Listening.
 func NewListening() *Listening {
 	return &Listening{ownAddrs: map[netip.Addr]bool{}, neighbours: make(map[neighbourKey]*Neighbour, MaxNeighbours)}
 }
 
-// SetOwn says which addresses are this host's own. Packets from them are counted as ReasonOwnSource, and belong to no neighbour.
+// SetOwn sets this host's own addresses. Packets from them are counted under ReasonOwnSource and
+// create no neighbour.
 func (l *Listening) SetOwn(addrs []netip.Addr) {
 	clear(l.ownAddrs)
 	for _, a := range addrs {
@@ -142,8 +153,8 @@ func (l *Listening) SetOwn(addrs []netip.Addr) {
 	}
 }
 
-// Heard notes an advert that Decode accepted, and the form of checksum that it had. err is what Virtual.Refuse returned for it,
-// or nil. a.Addresses are copied.
+// Heard records an advert that Decode accepted, and its checksum variant. refused is the result of
+// Virtual.Refuse, which may be nil. Heard copies a.Addresses.
 func (l *Listening) Heard(now election.Instant, o Origin, a Advert, sum Checksum, refused *Reject) {
 	if l.ownAddrs[o.From.WithZone("")] {
 		l.refused[ReasonOwnSource]++
@@ -164,7 +175,8 @@ func (l *Listening) Heard(now election.Instant, o Origin, a Advert, sum Checksum
 	n.Addresses = append(n.Addresses[:0], a.Addresses...)
 }
 
-// Undecoded notes an advert that Decode refused. payload is what Decode got, and is not kept.
+// Undecoded records a packet that Decode rejected. payload is the input to Decode and is not
+// retained.
 func (l *Listening) Undecoded(now election.Instant, o Origin, refused *Reject, payload []byte) {
 	if l.ownAddrs[o.From.WithZone("")] {
 		l.refused[ReasonOwnSource]++
@@ -181,7 +193,7 @@ func (l *Listening) Undecoded(now election.Instant, o Origin, refused *Reject, p
 	}
 }
 
-// refuse counts a refused packet, and notes it at the neighbour if there is one.
+// recordReject counts a rejected packet, and records the rejection in n unless n is nil.
 func (l *Listening) recordReject(now election.Instant, n *Neighbour, reject *Reject) {
 	if reject.Reason < reasonEnd {
 		l.refused[reject.Reason]++
@@ -192,7 +204,8 @@ func (l *Listening) recordReject(now election.Instant, n *Neighbour, reject *Rej
 	}
 }
 
-// neighbour returns the neighbour of a packet. It makes a new one if necessary, and returns nil if there is no room.
+// findOrAdd returns the entry for a packet's sender, creating it if necessary, and updates its
+// timestamp and MAC address. It returns nil if the table is full and no entry can be evicted.
 func (l *Listening) findOrAdd(now election.Instant, o Origin, vrid VRID, version Version) *Neighbour {
 	from := o.From.WithZone("")
 	key := neighbourKey{o.Interface, vrid, version, from}
@@ -216,7 +229,8 @@ func (l *Listening) findOrAdd(now election.Instant, o Origin, vrid VRID, version
 	return n
 }
 
-// room returns a place for a new neighbour, if necessary that of another one, which is dropped, or nil.
+// allocNeighbour returns storage for a new entry, reusing an evicted one if the table is full. It
+// returns nil if no entry can be evicted.
 func (l *Listening) allocNeighbour(now election.Instant) *Neighbour {
 	if len(l.neighbours) < MaxNeighbours {
 		return &Neighbour{}
@@ -225,7 +239,8 @@ func (l *Listening) allocNeighbour(now election.Instant) *Neighbour {
 		for key, n := range l.neighbours {
 			if evictable(n) {
 				delete(l.neighbours, key)
-				if l.evicted++; l.evicted%(MaxNeighbours/2) == 0 { // a map grows by what is deleted from it, so it is made anew
+				// Deletions make a Go map grow over time, so rebuild it.
+				if l.evicted++; l.evicted%(MaxNeighbours/2) == 0 {
 					l.neighbours = maps.Collect(maps.All(l.neighbours))
 				}
 				return n
@@ -235,13 +250,14 @@ func (l *Listening) allocNeighbour(now election.Instant) *Neighbour {
 	return nil
 }
 
-// Forget drops the neighbours that were silent for an hour, or for a minute if they were heard only once. It has to be called now
-// and then.
+// Forget removes neighbours that have been idle for an hour, or for a minute if they sent only one
+// packet. Call it periodically.
 func (l *Listening) Forget(now election.Instant) {
 	maps.DeleteFunc(l.neighbours, func(_ neighbourKey, n *Neighbour) bool { return n.isExpired(now) })
 }
 
-// Neighbours returns copies of all neighbours, ordered by interface, family, VRID, address and version.
+// Neighbours returns copies of all neighbours, ordered by interface, family, VRID, address and
+// version.
 func (l *Listening) Neighbours(now election.Instant) []Neighbour {
 	l.Forget(now)
 	out := make([]Neighbour, 0, len(l.neighbours))
@@ -259,17 +275,17 @@ func (l *Listening) Neighbours(now election.Instant) []Neighbour {
 	return out
 }
 
-// Counts are what a Listening has counted since it was made.
+// Counts holds the cumulative packet counters of a Listening.
 type Counts struct {
-	// Accepted counts the adverts that could be acted on.
+	// Accepted is the number of valid adverts.
 	Accepted uint64
-	// Refused counts the packets that could not, by reason. Every reason is in the map.
+	// Refused is the number of rejected packets by reason. It has an entry for every Reason.
 	Refused map[Reason]uint64
-	// Crowded counts the packets whose senders were not remembered because there was no room.
+	// Crowded is the number of packets whose sender was not tracked because the table was full.
 	Crowded uint64
 }
 
-// Counts returns the present counters.
+// Counts returns a snapshot of the counters.
 func (l *Listening) Counts() Counts {
 	c := Counts{Accepted: l.accepted, Refused: make(map[Reason]uint64, reasonEnd), Crowded: l.untracked}
 	for _, r := range Reasons() {

@@ -48,7 +48,8 @@ func TestListeningRecordsNeighbours(t *testing.T) {
 	}
 }
 
-// Each of the things that make another neighbour of one, and the order in which they are listed.
+// TestListeningDistinguishesNeighbours checks each field that identifies a neighbour, and the sort
+// order of the list.
 func TestListeningDistinguishesNeighbours(t *testing.T) {
 	l := NewListening()
 	hear := func(o Origin, a Advert) { l.Heard(1, o, a, Plain, nil) }
@@ -173,7 +174,7 @@ func TestListeningReaddsExpiredNeighbour(t *testing.T) {
 	}
 }
 
-// What is not known this time does not make known what was before.
+// TestListeningKeepsTheMAC checks that a packet without a MAC address does not erase a known one.
 func TestListeningKeepsTheMAC(t *testing.T) {
 	l := NewListening()
 	l.Heard(0, eth0, advert3(200), Plain, nil)
@@ -183,7 +184,7 @@ func TestListeningKeepsTheMAC(t *testing.T) {
 	}
 }
 
-// A reason that there is not is counted nowhere, and does no harm.
+// TestListeningUnknownReason checks that an undefined Reason is harmless and is not counted.
 func TestListeningUnknownReason(t *testing.T) {
 	l := NewListening()
 	l.Undecoded(0, eth0, &Reject{Reason: reasonEnd, VRID: 7}, nil)
@@ -192,7 +193,8 @@ func TestListeningUnknownReason(t *testing.T) {
 	}
 }
 
-// When it is full, those that come in turn take one place each, and leave nothing of who was there.
+// TestListeningResetsReusedEntries checks that each new neighbour in a full table gets its own
+// entry, with no data left from the evicted one.
 func TestListeningResetsReusedEntries(t *testing.T) {
 	l := NewListening()
 	flood(l, 0, MaxNeighbours, 0)
@@ -225,7 +227,8 @@ func flood(l *Listening, now election.Instant, n int, every time.Duration) elect
 	return now
 }
 
-// Ten seconds of 10,000 a second from as many sources, beside one real router: that one stays, and memory does not grow.
+// TestListeningFlood sends 10,000 packets per second from distinct sources for ten seconds, and
+// checks that a real router stays in the table and that memory does not grow.
 func TestListeningFlood(t *testing.T) {
 	l := NewListening()
 	var now election.Instant
@@ -262,7 +265,8 @@ func TestListeningFlood(t *testing.T) {
 	}
 }
 
-// Where every place is taken by somebody who speaks, the next is counted and not remembered.
+// TestListeningTableFull checks that a new sender is counted but not tracked when every entry
+// belongs to an advertising router.
 func TestListeningTableFull(t *testing.T) {
 	l := NewListening()
 	flood(l, 0, MaxNeighbours, 0)

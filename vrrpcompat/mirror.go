@@ -9,48 +9,52 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// mirrorHold is how long the form of checksum of one router is kept against that of another one, from when the first was last
-// heard. If the form changed with each advert that is heard, neither router would accept ours.
+// checksumHoldTime is how long after a router's last advert its checksum variant takes precedence
+// over a different one from another router. If the variant changed with every received advert,
+// neither router would reliably accept the local adverts.
 const checksumHoldTime = 10 * time.Second
 
-// A Mirror chooses the form of checksum for the version 3 adverts that one virtual router sends over IPv4. It is the form that
-// the routers outside use ("checksum: auto"). If a keepalived refuses our adverts because of their checksum, it soon claims to be
-// Active, and its first advert shows its form. The Mirror does not forget that form when the router falls silent, because it
-// falls silent as soon as it accepts our adverts.
+// A Mirror detects which checksum variant external routers use, so that one virtual router can send
+// its version 3 IPv4 adverts with the same variant ("checksum: auto"). A keepalived that rejects
+// the local checksum soon becomes Active, and its first advert reveals its variant. The Mirror
+// keeps the variant after that router stops advertising, because the router stops as soon as it
+// accepts the local adverts.
 //
-// The zero value is ready and uses PseudoHeader, the default of keepalived and FRR. With unicast there is one Mirror for each
-// peer.
+// The zero value is ready to use and selects PseudoHeader, the default of keepalived and FRR. With
+// unicast, use one Mirror per peer.
 type Mirror struct {
 	form     Checksum
 	from     netip.Addr
 	lastSeen election.Instant
 }
 
-// A Lesson says what a Mirror has learned from an advert. Zero is invalid.
+// A Lesson is the result of Mirror.Learn. Zero is invalid.
 type Lesson uint8
 
 const (
 	_ Lesson = iota
-	// LessonKnown means that the form is in use already.
+	// LessonKnown means that the variant is already in use.
 	LessonKnown
-	// LessonLearned means that the form was new, and is used from now on.
+	// LessonLearned means that the Mirror has switched to the variant.
 	LessonLearned
-	// LessonConflict means that another router was heard a moment ago that uses another form, and that one stays. No form can
-	// suit both routers.
+	// LessonConflict means that another router recently used a different variant, which stays in
+	// use. No variant suits both routers.
 	LessonConflict
 )
 
 // String returns "known", "learned" or "conflict".
 func (l Lesson) String() string { return enum.Name(l, "lesson", "known", "learned", "conflict") }
 
-// Form returns the form to send.
+// Form returns the checksum variant to send.
 func (m *Mirror) Form() Checksum { return cmp.Or(m.form, PseudoHeader) }
 
-// Teacher returns the router from which the form was learned, and false if none was heard yet.
+// Teacher returns the router from which the variant was learned, or false if none has been learned
+// yet.
 func (m *Mirror) Teacher() (netip.Addr, bool) { return m.from, m.form != 0 }
 
-// Learn notes the form of checksum that Decode found in an advert. It is only for adverts that Virtual.Refuse accepts, and not
-// for those of the cluster's other nodes, which learn their form in the same way.
+// Learn records the checksum variant that Decode found in an advert. Call it only for adverts that
+// Virtual.Refuse accepts, and not for those from the cluster's other nodes, which learn their
+// variant in the same way.
 func (m *Mirror) Learn(now election.Instant, from netip.Addr, form Checksum) Lesson {
 	switch {
 	case m.form == form:

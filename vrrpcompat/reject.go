@@ -8,67 +8,79 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A Reason says why a received packet is not an advert to act on. String returns a short kebab-case name that serves as a metric
-// label and never changes. Zero is invalid.
+// A Reason is the cause for rejecting a received packet. Its String method returns a stable
+// kebab-case name that is used as a metric label. Zero is invalid.
 //
-// Sections are those of RFC 9568 unless another one is named.
+// Section numbers refer to RFC 9568 unless another RFC is named.
 type Reason uint8
 
 const (
 	_ Reason = iota
-	// ReasonFamilyMismatch means that source and destination are not two addresses of one family.
+	// ReasonFamilyMismatch means that the source and destination are not valid addresses of the
+	// same family.
 	ReasonFamilyMismatch
-	// ReasonNotMulticast means that the packet was sent neither to the family's VRRP group (sections 5.1.1.2 and 5.1.2.2) nor, if
-	// unicast is configured, to an address of ours.
+	// ReasonNotMulticast means that the packet was sent neither to the family's VRRP group
+	// (sections 5.1.1.2 and 5.1.2.2) nor, if unicast is configured, to a local address.
 	ReasonNotMulticast
-	// ReasonHopLimit means that the TTL or hop limit is not 255, so the packet may come from beyond the link (section 7.1), or is
-	// outside the range that is configured for unicast.
+	// ReasonHopLimit means that the TTL or hop limit is not 255, so the packet may have come from
+	// another link (section 7.1), or that it is outside the range configured for unicast.
 	ReasonHopLimit
 	// ReasonTooShort means that the message is shorter than its fixed fields (section 7.1).
 	ReasonTooShort
-	// ReasonCARP means that it is an advert of CARP, which has the same protocol number and group, and looks like version 2.
+	// ReasonCARP means that the packet is a CARP advert. CARP uses the same protocol number and
+	// multicast group, and resembles version 2.
 	ReasonCARP
 	// ReasonVersion means that the version is neither 2 nor 3, or is 2 over IPv6 (section 7.1).
 	ReasonVersion
-	// ReasonType means that it is no ADVERTISEMENT, which is the only type that there is (section 5.2.2).
+	// ReasonType means that the type is not ADVERTISEMENT, the only one defined (section 5.2.2).
 	ReasonType
 	// ReasonNoAddresses means that the address count is zero (section 5.2.5, erratum 8299).
 	ReasonNoAddresses
-	// ReasonLength means that the length does not match the address count: the message was cut off, or has too many bytes
-	// (section 7.1).
+	// ReasonLength means that the length does not match the address count: the message is truncated
+	// or has trailing bytes (section 7.1).
 	ReasonLength
-	// ReasonHMACTrailer means that the message has the trailer of keepalived's auth_hmac, which this package does not support.
+	// ReasonHMACTrailer means that the message has the trailer of keepalived's auth_hmac, which
+	// this package does not support.
 	ReasonHMACTrailer
-	// ReasonChecksum means that the checksum has no form that the version and the family allow (section 7.1).
+	// ReasonChecksum means that the checksum matches no variant allowed for the version and family
+	// (section 7.1).
 	ReasonChecksum
 	// ReasonVRIDZero means that the VRID is zero (section 5.2.3).
 	ReasonVRIDZero
-	// ReasonIntervalZero means that the interval is zero, which would make every down timer zero (section 5.2.7, erratum 8301).
+	// ReasonIntervalZero means that the interval is zero, which would make every down timer zero
+	// (section 5.2.7, erratum 8301).
 	ReasonIntervalZero
 
-	// ReasonOwnSource means that the packet has our own source address: a switch has sent it back, or somebody forges it.
+	// ReasonOwnSource means that the packet has this host's source address, so it was reflected by
+	// a switch or forged.
 	ReasonOwnSource
-	// ReasonVRIDUnknown means that no virtual router of ours on the interface has the VRID (section 7.1).
+	// ReasonVRIDUnknown means that no local virtual router on the interface has the VRID (section
+	// 7.1).
 	ReasonVRIDUnknown
-	// ReasonVersionMismatch means that the virtual router does not speak this version.
+	// ReasonVersionMismatch means that the virtual router is not configured for the advert's
+	// version.
 	ReasonVersionMismatch
-	// ReasonAuthType means that the authentication type is not ours, or unknown (RFC 3768, section 7.1).
+	// ReasonAuthType means that the authentication type is unknown or differs from the configured
+	// one (RFC 3768, section 7.1).
 	ReasonAuthType
-	// ReasonAuthData means that the password is not ours (RFC 2338, section 7.1).
+	// ReasonAuthData means that the password differs from the configured one (RFC 2338, section
+	// 7.1).
 	ReasonAuthData
-	// ReasonIntervalMismatch means that a version 2 advert has another interval than ours (RFC 3768, section 7.1).
+	// ReasonIntervalMismatch means that the interval of a version 2 advert differs from the
+	// configured one (RFC 3768, section 7.1).
 	ReasonIntervalMismatch
-	// ReasonAddressList means that a version 2 advert, which is not from the address owner, has only some of our addresses, or
-	// more (RFC 3768, section 7.1).
+	// ReasonAddressList means that a version 2 advert lacks some of the configured addresses or
+	// lists additional ones, and is not from the address owner (RFC 3768, section 7.1).
 	ReasonAddressList
-	// ReasonCollision means that the advert names none of our addresses, so another virtual router uses our VRID.
+	// ReasonCollision means that the advert lists none of the configured addresses, so a different
+	// virtual router uses the same VRID.
 	ReasonCollision
 
 	reasonEnd
 )
 
-// Reasons returns every reason in the order of the constants. Counters need it, because they must exist before they count
-// anything.
+// Reasons returns all reasons in the order of their constants, so that callers can create a counter
+// for each in advance.
 func Reasons() []Reason {
 	out := make([]Reason, 0, reasonEnd-1)
 	for r := Reason(1); r < reasonEnd; r++ {
@@ -85,18 +97,20 @@ func (r Reason) String() string {
 		"auth-data", "interval-mismatch", "address-list", "vrid-collision")
 }
 
-// A Reject is the error for a packet that Decode or Virtual.Refuse refuses. It only holds numbers, and makes its text when asked,
-// so that a flood of bad packets costs little. It never holds a password.
+// A Reject is the error for a packet that Decode or Virtual.Refuse rejects. It stores only numbers
+// and formats its message on demand, so that a flood of bad packets is cheap. It never contains a
+// password.
 type Reject struct {
 	Reason Reason
-	// VRID is the second byte of the message, which was not verified, or zero if there was none.
+	// VRID is the unverified second byte of the message, or zero if the message is shorter.
 	VRID VRID
-	// Got is the wrong value, and Want the right one or the bound. Their unit depends on the reason: hops, bytes, a version, a
-	// checksum, hundredths of a second, or a number of addresses.
+	// Got is the offending value, and Want is the expected value or limit. Depending on Reason,
+	// they are a hop limit, a length in bytes, a version, a checksum, centiseconds or a number of
+	// addresses.
 	Got, Want int
 }
 
-// Error says what was wrong, the value, the bound, and where to look.
+// Error describes the problem, with the offending and expected values and a likely cause.
 func (r *Reject) Error() string {
 	return fmt.Sprintf("advert of vrid %d refused (%v): %s", r.VRID, r.Reason, r.detail())
 }
@@ -116,7 +130,8 @@ func (r *Reject) detail() string {
 	return fmt.Sprintf(text, got, want)
 }
 
-// details has a text for each reason, with places for Got and Want.
+// rejectFormats holds the message format for each reason. Argument 1 is Got, and argument 2 is
+// Want.
 var rejectFormats = map[Reason]string{
 	ReasonFamilyMismatch:   "source and destination must be addresses of one family",
 	ReasonNotMulticast:     "it was sent neither to 224.0.0.18 or ff02::12 nor to an address at which unicast is expected",

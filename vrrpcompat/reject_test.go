@@ -14,7 +14,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// resum puts the right checksum over whatever b says, so that the refusal under test is not the checksum's.
+// resum puts the right checksum over whatever b says, so that the refusal under test is not the
+// checksum's.
 func resum(b []byte, m Meta) []byte {
 	b[6], b[7] = 0, 0
 	binary.BigEndian.PutUint16(b[6:], computeChecksum(b, Version(b[0]>>4), m.Source, m.Destination, PseudoHeader).Checksum())
@@ -133,7 +134,8 @@ func TestEveryReasonHasACase(t *testing.T) {
 	}
 }
 
-// RFC 9568 leaves the IPv6 checksum no choice: without the pseudo-header it is wrong.
+// TestIPv6PlainChecksumIsRefused checks that an IPv6 checksum must include the pseudo-header, as
+// RFC 9568 requires.
 func TestIPv6PlainChecksumIsRefused(t *testing.T) {
 	b, m := slices.Clone(byHand[2].message), byHand[2].meta
 	b[6], b[7] = 0, 0
@@ -144,7 +146,8 @@ func TestIPv6PlainChecksumIsRefused(t *testing.T) {
 	}
 }
 
-// RFC 9568, section 5.2.6: reserved bits are ignored on receipt, though the checksum covers them.
+// TestReservedBitsAreIgnored checks that reserved bits are ignored on receipt, although the
+// checksum covers them (RFC 9568, section 5.2.6).
 func TestReservedBitsAreIgnored(t *testing.T) {
 	b, m := slices.Clone(byHand[1].message), byHand[1].meta
 	b[4] |= 0xf0
@@ -155,7 +158,8 @@ func TestReservedBitsAreIgnored(t *testing.T) {
 	}
 }
 
-// Names are metric labels: unique, lower case, and there for each reason.
+// TestReasonNames checks that every reason has a unique lower-case name, since the names are metric
+// labels.
 func TestReasonNames(t *testing.T) {
 	label := regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)*$`)
 	seen := map[string]bool{}

@@ -8,81 +8,88 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// RouterConfig has the settings of a Router (RFC 9568, section 6.1).
+// RouterConfig configures a Router (RFC 9568, section 6.1).
 type RouterConfig struct {
 	Virtual Virtual
-	// Priority is 1 to 255. 255 means that the addresses are this host's own.
+	// Priority is 1 to 255, where 255 means that this host is the address owner.
 	Priority Priority
-	// Preempt means that the Router takes over from an Active router of a lower priority. The owner of the addresses always does
-	// so.
+	// Preempt makes the Router take over from an Active router with a lower priority. The address
+	// owner always preempts.
 	Preempt bool
-	// PreemptDelay is for how long such a router is left alone after it was first heard. RFC 9568 has no such delay. It helps a
-	// host that comes back and needs a moment until it can do the work.
+	// PreemptDelay is how long the Router waits before preempting, counted from the first
+	// lower-priority advert. It is an extension to RFC 9568 that gives a restarted host time to
+	// become ready.
 	PreemptDelay time.Duration
-	// Accept means that packets to the addresses are taken although this host is not their owner.
+	// Accept makes the host accept packets addressed to the VIPs even if it is not the address
+	// owner (Accept_Mode).
 	Accept bool
 }
 
-// A Router is the state machine of one virtual router on one interface, for a node that is a VRRP router in its own right (RFC
-// 9568, section 6.4; for version 2 RFC 3768, section 6.4). Only Step changes it.
+// A Router is the state machine of one virtual router on one interface, for a node that takes part
+// in VRRP elections itself (RFC 9568, section 6.4; for version 2, RFC 3768, section 6.4). Only Step
+// modifies a Router.
 //
-// It differs from the text of the RFC in these points, which all lead to fewer Active routers or fewer packets:
+// It deviates from the RFCs in the following ways, each of which results in fewer Active routers or
+// fewer packets:
 //
-//   - In version 2 too it answers a losing advert at once, as keepalived does. It sends at most ten answers in an
-//     interval.
-//   - While a Skew_Time runs after a priority 0, another priority 0 does not start it again.
-//   - If a Tick comes more than an interval late, this host did not listen, and the Active router need not be silent.
-//     So the Router listens for one more interval and the Skew_Time, once.
-//   - Adverts never change the advert timer, and refused ones change no timer at all. So nobody can silence a Router by
-//     adverts.
+//   - It replies to a losing advert immediately in version 2 as well, as keepalived does, but sends
+//     at most ten replies per interval.
+//   - A second advert with priority 0 does not restart a running Skew_Time.
+//   - If a Tick is more than one interval late, this host was not receiving, and the Active router
+//     may well be alive. The Router then waits for one more interval plus the Skew_Time, but only
+//     once.
+//   - Received adverts never postpone the next outgoing advert, and rejected adverts affect no
+//     timer. An attacker therefore cannot use them to suppress a Router's adverts.
 type Router struct {
 	cfg      RouterConfig
 	priority Priority
 	enabled  bool
-	source   netip.Addr // the zero address if no adverts can be sent
+	source   netip.Addr // zero if adverts cannot be sent
 	state    State
 
-	// In Backup the timer ends at since plus what wait says. That is computed when it is needed, so that a new priority counts at
-	// once.
+	// In Backup, the down timer expires at timerStart plus the duration selected by wait. The
+	// deadline is computed on demand, so that a priority change takes effect immediately.
 	timerStart election.Instant
 	wait       waitKind
 	active     activeRouter
 
-	preemptPending bool // a living router of a lower priority was heard
+	preemptPending bool // a lower-priority router is Active, and the preempt delay has started
 	preemptAfter   election.Instant
 
-	// In Active.
+	// Used only in the Active state.
 	nextAdvertAt election.Instant
 	conflict     conflictState
 }
 
-// An activeRouter has what a Backup knows about the router that is Active.
+// An activeRouter holds a Backup's knowledge of the Active router.
 type activeRouter struct {
 	version  Version
 	interval Centis
-	// v3From and v3Until say which version 2 adverts only repeat version 3 ones. That holds for two intervals. So if the version
-	// 3 adverts end, the others count again before the timer runs out.
+	// Version 2 adverts from v3From are ignored as copies of its version 3 adverts until v3Until,
+	// two intervals after the last of those. If the version 3 adverts stop, the version 2 ones thus
+	// count again before the down timer expires.
 	v3From  netip.Addr
 	v3Until election.Instant
 }
 
-// A wait says for what a Backup waits. Zero is invalid.
+// A waitKind selects the duration of a Backup's down timer. Zero is invalid.
 type waitKind uint8
 
 const (
 	_         waitKind = iota
 	downWait           // the Active_Down_Interval
-	skewWait           // the Skew_Time, after a priority 0
-	pauseWait          // one interval and the Skew_Time, after a Tick that came late
+	skewWait           // the Skew_Time, after an advert with priority 0
+	pauseWait          // one interval plus the Skew_Time, after a late Tick
 )
 
-// A claim has what decides between two routers.
+// A claim holds the values that decide an election between two routers.
 type claim struct {
 	priority Priority
 	from     netip.Addr
 }
 
-// NewRouter returns a Router in Initialize, which has no interface yet. The error names the field, the value and the bound.
+// NewRouter returns a Router in the Initialize state, which it leaves after both Startup and
+// LinkUp. If cfg is invalid, the error names the field, its value and its limits.
 func NewRouter(cfg RouterConfig) (*Router, error) {
 	if err := cfg.Virtual.Validate(); err != nil {
 		return nil, err
@@ -99,10 +106,11 @@ func NewRouter(cfg RouterConfig) (*Router, error) {
 // State returns the state of the virtual router.
 func (r *Router) State() State { return r.state }
 
-// Priority returns the priority that the router has now.
+// Priority returns the router's current priority.
 func (r *Router) Priority() Priority { return r.priority }
 
-// Wake returns when the next Tick is due, and false if none is. It may change with every Step.
+// Wake returns the time at which the next Tick is due, or false if no timer is running. The result
+// may change with every Step.
 func (r *Router) Wake() (election.Instant, bool) {
 	switch r.state {
 	case Backup:
@@ -113,7 +121,7 @@ func (r *Router) Wake() (election.Instant, bool) {
 	return 0, false
 }
 
-// Step takes an event and returns what to do about it, in order. Instants must not go back.
+// Step handles an event and returns the effects to perform, in order. now must never decrease.
 func (r *Router) Step(now election.Instant, ev Event) []Effect {
 	switch ev := ev.(type) {
 	case Startup:
@@ -145,15 +153,17 @@ func (r *Router) onLinkUp(now election.Instant, source netip.Addr) []Effect {
 	return r.start(now, CauseLinkUp)
 }
 
-// setPriority keeps the owner's priority at 255 and all others below it, as the RFC does. A Backup's timer follows, because
-// downAt uses the priority. An Active router states it in its next advert.
+// setPriority changes the priority, keeping the address owner at 255 and other routers below it, as
+// the RFC requires. A Backup's timer adjusts at once, because downDeadline uses the priority. An
+// Active router sends the new value in its next advert.
 func (r *Router) setPriority(p Priority) {
 	if r.cfg.Priority != Owner {
 		r.priority = min(max(p, 1), Owner-1)
 	}
 }
 
-// start does what section 6.4.1 says.
+// start leaves Initialize (RFC 9568, section 6.4.1) if the Router is enabled and has a source
+// address.
 func (r *Router) start(now election.Instant, cause Cause) []Effect {
 	if r.state != Initialize || !r.enabled || !r.source.IsValid() {
 		return nil
@@ -167,8 +177,9 @@ func (r *Router) start(now election.Instant, cause Cause) []Effect {
 	return r.transition(Backup, cause)
 }
 
-// stop is the Shutdown event of sections 6.4.2 and 6.4.3. It gives up the addresses before it sends the advert with priority 0.
-// If no advert can be sent, there is none.
+// stop implements the Shutdown event of RFC 9568, sections 6.4.2 and 6.4.3. An Active router
+// releases the VIPs before it sends the advert with priority 0, and omits the advert if the link is
+// down.
 func (r *Router) stop(cause Cause) []Effect {
 	var out []Effect
 	switch r.state {
@@ -183,22 +194,22 @@ func (r *Router) stop(cause Cause) []Effect {
 	return append(out, r.transition(Initialize, cause)...)
 }
 
-// enter changes the state and forgets what belonged to the old one.
+// transition enters state s and clears the preempt delay and conflict of the previous state.
 func (r *Router) transition(s State, cause Cause) []Effect {
 	from := r.state
 	r.state, r.preemptPending, r.conflict = s, false, conflictState{}
 	return []Effect{Changed{from, s, cause}}
 }
 
-// becomeActive has what all ways to Active have in common. The advert comes first, so that another Active router falls silent
-// before this host answers.
+// becomeActive enters the Active state. The advert is sent before the VIPs are bound, so that
+// another Active router steps down before this host starts serving.
 func (r *Router) becomeActive(now election.Instant, cause Cause) []Effect {
 	r.nextAdvertAt = now.Add(r.cfg.Virtual.Interval.Duration())
 	out := []Effect{Send{r.priority}, Bind{r.cfg.Accept || r.priority == Owner}, Announce{}}
 	return append(out, r.transition(Active, cause)...)
 }
 
-// downAt returns when the Active_Down_Timer fires.
+// downDeadline returns when the Active_Down_Timer fires.
 func (r *Router) downDeadline() election.Instant {
 	v, interval := r.active.version, r.active.interval
 	d := v.Skew(r.priority, interval)
@@ -256,7 +267,7 @@ func (r *Router) onAdvert(now election.Instant, ev Received) []Effect {
 		return []Effect{Refused{from, reject}}
 	}
 	if a.Version == V2 && from == r.active.v3From && now < r.active.v3Until {
-		return nil // this repeats a version 3 advert for older routers (RFC 9568, section 8.4.2)
+		return nil // version 2 copy of a version 3 advert (RFC 9568, section 8.4.2)
 	}
 	var out []Effect
 	if a.Priority == Owner && r.cfg.Priority == Owner {
@@ -269,7 +280,7 @@ func (r *Router) onAdvert(now election.Instant, ev Received) []Effect {
 	return append(out, r.onAdvertInActive(now, from, self, a)...)
 }
 
-// backupHears handles the ADVERTISEMENT of section 6.4.2.
+// onAdvertInBackup handles an advert in the Backup state (RFC 9568, section 6.4.2).
 func (r *Router) onAdvertInBackup(now election.Instant, from netip.Addr, a Advert) {
 	switch {
 	case a.Priority == Release:
@@ -284,7 +295,8 @@ func (r *Router) onAdvertInBackup(now election.Instant, from netip.Addr, a Adver
 	}
 }
 
-// preempts reports whether an advert of a lower priority has to be ignored, so that the timer runs out.
+// shouldPreempt reports whether to ignore a lower-priority advert, so that the down timer expires.
+// The first such advert starts the preempt delay.
 func (r *Router) shouldPreempt(now election.Instant) bool {
 	switch {
 	case r.cfg.Priority == Owner:
@@ -297,7 +309,7 @@ func (r *Router) shouldPreempt(now election.Instant) bool {
 	return now >= r.preemptAfter
 }
 
-// follow notes that the sender is the Active router.
+// followActive records the sender as the Active router and restarts the down timer.
 func (r *Router) followActive(now election.Instant, from netip.Addr, a Advert) {
 	r.active.version, r.active.interval = a.Version, a.Interval
 	r.timerStart, r.wait = now, downWait
@@ -306,7 +318,7 @@ func (r *Router) followActive(now election.Instant, from netip.Addr, a Advert) {
 	}
 }
 
-// activeHears handles the ADVERTISEMENT of section 6.4.3.
+// onAdvertInActive handles an advert in the Active state (RFC 9568, section 6.4.3).
 func (r *Router) onAdvertInActive(now election.Instant, from, self netip.Addr, a Advert) []Effect {
 	v := &r.cfg.Virtual
 	switch {

@@ -25,7 +25,8 @@ func TestActive_6_4_3_L680_AdverTimer(t *testing.T) {
 	}
 }
 
-// A Tick that comes late is followed by one on the old beat; one that comes very late does not make up for lost adverts.
+// After a slightly late Tick, the timer keeps its original phase. After a very late one, missed
+// adverts are not made up.
 func TestActive_6_4_3_L690_KeepsTheBeat(t *testing.T) {
 	g := active(t)
 	g.after(sec+300*ms).step(Tick{}, Send{100})
@@ -36,7 +37,8 @@ func TestActive_6_4_3_L690_KeepsTheBeat(t *testing.T) {
 	g.due(sec)
 }
 
-// 685: the interval is our own, whatever a router sent that was Active before us.
+// Line 685: the router advertises its own interval, not one learned from the previous Active
+// router.
 func TestActive_6_4_3_L685_OwnInterval(t *testing.T) {
 	g := backup(t, func(c *RouterConfig) { c.Virtual.Interval = 25 })
 	g.step(g.every(300, highAddr, 200))
@@ -68,7 +70,7 @@ func TestActive_6_4_3_L735_EqualPriorityLowerAddressLoses(t *testing.T) {
 	g.in(Active)
 }
 
-// RFC 9568, section 6.4.3: unsigned, in network byte order.
+// RFC 9568, section 6.4.3: addresses are compared as unsigned integers in network byte order.
 func TestActive_6_4_3_L735_AddressesAreUnsigned(t *testing.T) {
 	for _, c := range []struct {
 		ours, theirs string
@@ -103,7 +105,8 @@ func TestActive_6_4_3_L735_IPv6(t *testing.T) {
 	g.step(g.advert(highAddr6.WithZone("eth0"), 100), toBackup()...)
 }
 
-// 770: the advert is discarded, and answered at once so that bridges learn again where we are; the Adver_Timer runs on.
+// Line 770: the advert is discarded, and the router replies at once so that bridges relearn its
+// location. The Adver_Timer keeps running.
 func TestActive_6_4_3_L775_LosingAdvertIsAnswered(t *testing.T) {
 	for name, edit := range map[string]func(*RouterConfig){"v3": func(*RouterConfig) {}, "v2, as keepalived does": asV2} {
 		t.Run(name, func(t *testing.T) {
@@ -115,7 +118,8 @@ func TestActive_6_4_3_L775_LosingAdvertIsAnswered(t *testing.T) {
 	}
 }
 
-// When the loser has fallen silent the addresses are announced again: it had announced them too.
+// The VIPs are announced again once the losing router stops advertising, because that router
+// announced them too.
 func TestActive_AnnouncesAgainAfterLosingAdvertsStop(t *testing.T) {
 	g := active(t)
 	g.after(300*ms).step(g.advert(lowAddr, 99), Send{100}, Announce{})
@@ -129,7 +133,7 @@ func TestActive_AnnouncesAgainAfterLosingAdvertsStop(t *testing.T) {
 	g.step(g.advert(lowAddr, 99), Send{100}, Announce{}) // and all over again
 }
 
-// A flood does not make us flood, and does not silence us.
+// A flood of losing adverts neither causes a flood of replies nor suppresses the regular adverts.
 func TestActive_FloodOfLosingAdverts(t *testing.T) {
 	for name, p := range map[string]Priority{"losing": 99, "releases": Release} {
 		t.Run(name, func(t *testing.T) {
@@ -171,7 +175,8 @@ func TestActive_RefusedAdvertsAreNotAnswered(t *testing.T) {
 	g.in(Active)
 }
 
-// Erratum 8298: two owners are a mistake to report, and settle it as others do.
+// Erratum 8298: two address owners are reported as a misconfiguration, and resolve the conflict
+// like other routers.
 func TestActive_TwoOwners(t *testing.T) {
 	for _, c := range []struct {
 		from netip.Addr
@@ -203,7 +208,7 @@ func TestActive_LinkDownAndShutdown(t *testing.T) {
 	g.in(Initialize)
 }
 
-// The source is what the tie is broken with, from the moment that it changes.
+// A new source address is used for tie-breaking as soon as it changes.
 func TestActive_SourceChanges(t *testing.T) {
 	g := active(t)
 	g.step(LinkUp{netip.MustParseAddr("192.0.2.200")})
@@ -212,7 +217,7 @@ func TestActive_SourceChanges(t *testing.T) {
 	g.after(sec).step(g.advert(highAddr, 100), toBackup()...)
 }
 
-// Where the advert says what we answer its sender from, that decides, and not what others hear.
+// Received.Self breaks a tie instead of the source from LinkUp.
 func TestActive_TieByUnicastSource(t *testing.T) {
 	v6 := func(c *RouterConfig) { c.Virtual.Family, c.Virtual.Addresses = IPv6, addrs("fe80::7", "2001:db8::7") }
 	theirs := netip.MustParseAddr("2001:db8::104")
@@ -246,7 +251,8 @@ func TestActive_SetPriority(t *testing.T) {
 	g.due(down100 - sec)
 }
 
-// RFC 9568, section 8.4.2: both versions are heard, and a version 2 copy of a version 3 advert counts for nothing.
+// RFC 9568, section 8.4.2: both versions are accepted, and the version 2 copy of a version 3 advert
+// is ignored.
 func TestBothVersions(t *testing.T) {
 	both := func(c *RouterConfig) { c.Virtual.AlsoV2, c.Virtual.Interval = true, 50 }
 	v2 := func(g *rig, from netip.Addr, p Priority) Received {

@@ -2,19 +2,19 @@ package vrrpcompat
 
 import "time"
 
-// SkewTime returns how much longer a backup of this priority waits than one of priority 256 would, so that the best one comes
-// first. It is (256 - priority) / 256 of the Active router's interval (RFC 9568, section 6.1). It is exact to the nanosecond, and
-// half of one is rounded up, because it is safe if a backup claims later.
+// SkewTime returns the extra delay that makes the backup with the highest priority take over first:
+// (256 - p) / 256 of the Active router's interval (RFC 9568, section 6.1). The result is rounded to
+// the nearest nanosecond. Halves are rounded up, because a later takeover is the safe direction.
 func SkewTime(p Priority, active Centis) time.Duration {
 	shares := (256 - time.Duration(p)) * active.Duration()
 	return (shares + 128) / 256
 }
 
-// downAdverts is how many adverts in a row a backup misses before it acts.
+// downAdverts is the number of consecutive adverts that a backup must miss before it takes over.
 const downAdverts = 3
 
-// Skew returns the SkewTime for either version. In version 2 it is a share of a second, whatever the interval is (RFC 3768,
-// section 6.1).
+// Skew returns the skew time for the version. In version 2 it is a fraction of one second,
+// regardless of the interval (RFC 3768, section 6.1).
 func (v Version) Skew(p Priority, active Centis) time.Duration {
 	if v == V2 {
 		active = centisPerSecond
@@ -22,30 +22,34 @@ func (v Version) Skew(p Priority, active Centis) time.Duration {
 	return SkewTime(p, active)
 }
 
-// DownInterval returns how long a backup of this priority waits without an advert before it takes the Active router for lost:
-// three of the Active router's intervals, and the skew. In version 3 this is the Active_Down_Interval, and the Active router
-// advertises the interval that counts, which may not be the backup's own (RFC 9568, section 6.1). In version 2 it is the
-// Master_Down_Interval, and all routers have the same interval (RFC 3768, section 6.1).
+// DownInterval returns how long a backup with priority p waits without an advert before it declares
+// the Active router down: three intervals plus the skew time. In version 3 this is the
+// Active_Down_Interval, which is based on the interval that the Active router advertises and not on
+// the backup's own (RFC 9568, section 6.1). In version 2 it is the Master_Down_Interval, and all
+// routers use the same interval (RFC 3768, section 6.1).
 func (v Version) DownInterval(p Priority, active Centis) time.Duration {
 	return downAdverts*active.Duration() + v.Skew(p, active)
 }
 
-// EarliestClaim returns how soon after the loss of its Active router an outside backup of this priority may take that for lost.
-// Its timer counts from the last advert that it heard, and the Active router may have been lost a whole interval later, just
-// before the next advert. If the priority of the backups is not known, use that of the Active router. A better backup would be
-// Active already, and a worse one waits longer.
+// EarliestClaim returns the minimum time between the failure of the Active router and a takeover by
+// an external backup with priority p. It is one interval less than DownInterval, because the
+// backup's timer runs from the last advert, and the failure may occur just before the next one. If
+// the backups' priorities are unknown, pass that of the Active router: a better backup would
+// already be Active, and a worse one waits longer.
 func (v Version) EarliestClaim(p Priority, active Centis) time.Duration {
 	return v.DownInterval(p, active) - active.Duration()
 }
 
-// Outruns reports whether such a backup may claim the addresses before a failover inside the cluster is over, which takes at most
-// this long. A claim at the very same instant counts.
+// Outruns reports whether an external backup with priority p may take over the VIPs before a
+// failover within the cluster, which takes at most worst, has finished. A takeover at exactly that
+// instant counts.
 func (v Version) Outruns(p Priority, active Centis, worst time.Duration) bool {
 	return v.EarliestClaim(p, active) <= worst
 }
 
-// ShortestInterval returns the shortest advertisement interval of the version with which no outside backup outruns the worst
-// failover. It returns false if not even the longest interval is long enough.
+// ShortestInterval returns the minimum advertisement interval at which no external backup takes
+// over during a failover that lasts worst. It returns false if even the version's maximum interval
+// is too short.
 func (v Version) ShortestInterval(p Priority, worst time.Duration) (Centis, bool) {
 	step, longest := Centis(1), MaxCentis
 	if v == V2 {

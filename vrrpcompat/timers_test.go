@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// RFC 9568, section 6.1, by hand.
+// TestTimers checks the timer formulas of RFC 9568, section 6.1, against precomputed values.
 func TestTimers(t *testing.T) {
 	cases := []struct {
 		priority   Priority
@@ -33,7 +33,8 @@ func TestTimers(t *testing.T) {
 	}
 }
 
-// Against exact fractions: never early, less than a nanosecond late, and a better priority never waits longer.
+// TestSkewTimeIsExact compares SkewTime with exact fractions. It must never be early, must be less
+// than a nanosecond late, and must not be longer for a higher priority.
 func TestSkewTimeIsExact(t *testing.T) {
 	for p := range 256 {
 		for c := Centis(1); c <= MaxCentis; c += 7 {
@@ -92,7 +93,8 @@ func TestIntervalOfVersion2(t *testing.T) {
 	}
 }
 
-// RFC 3768, section 6.1: the skew is a share of a second; RFC 9568, section 6.1: of the Active router's interval.
+// TestTimersOfBothVersions checks that the skew is a fraction of one second in version 2 (RFC 3768,
+// section 6.1), and of the Active router's interval in version 3 (RFC 9568, section 6.1).
 func TestTimersOfBothVersions(t *testing.T) {
 	for _, c := range []struct {
 		v                 Version

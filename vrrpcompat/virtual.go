@@ -6,25 +6,29 @@ import (
 	"slices"
 )
 
-// A Virtual has the settings of one virtual router on one interface of this host. Its adverts say the same, and those of others
-// must agree with it. It is not changed after Validate, and may then be shared.
+// A Virtual is the configuration of one virtual router on one local interface. Outgoing adverts are
+// built from it, and incoming ones are checked against it. It must not be modified after Validate,
+// and may then be shared between goroutines.
 type Virtual struct {
 	VRID   VRID
 	Family Family
-	// Version is the version that is sent. Adverts of the other one are ignored unless AlsoV2 is set.
+	// Version is the version to send. Adverts of the other version are rejected unless AlsoV2 is
+	// set.
 	Version Version
-	// AlsoV2 sends each advert of version 3 a second time as version 2, and accepts both, while a link moves from one to the
-	// other (RFC 9568, section 8.4.2). It is for IPv4 only. Version 2 adverts may then have another interval than ours.
+	// AlsoV2 sends a version 2 copy of each version 3 advert and accepts both versions, for
+	// migrating a link from one to the other (RFC 9568, section 8.4.2). It applies only to IPv4.
+	// Incoming version 2 adverts may then have a different interval.
 	AlsoV2 bool
-	// Interval is the Advertisement_Interval: how often an Active router sends.
+	// Interval is the Advertisement_Interval, the time between an Active router's adverts.
 	Interval Centis
-	// Auth is the authentication that version 2 adverts must have, ours and those of others.
+	// Auth is the authentication sent in, and required of, version 2 adverts.
 	Auth Auth
 	// Addresses are the virtual addresses in the order in which they are sent.
 	Addresses []netip.Addr
 }
 
-// Validate returns an error that names the wrong field, the value and the bound.
+// Validate returns an error if the configuration is invalid. The error names the field, its value
+// and its limits.
 func (v *Virtual) Validate() error {
 	if !v.Version.supports(v.Family) {
 		return fmt.Errorf("virtual router %d: there is no VRRP %v for %v: version 3 is for both families, version 2 for %v", v.VRID, v.Version, v.Family, IPv4)
@@ -51,8 +55,8 @@ func (v *Virtual) versions() []Version {
 	return []Version{v.Version}
 }
 
-// Adverts returns what has to be sent with this priority: one advert, or one of each version with AlsoV2. They share the
-// addresses with v.
+// Adverts returns the adverts to send with priority p: one, or one per version if AlsoV2 is set.
+// Their Addresses alias v.Addresses.
 func (v *Virtual) Adverts(p Priority) []Advert {
 	var out []Advert
 	for _, version := range v.versions() {
@@ -61,8 +65,9 @@ func (v *Virtual) Adverts(p Priority) []Advert {
 	return out
 }
 
-// Advert returns what has to be sent in one version. A version 2 advert states whole seconds, rounded up. If both versions are
-// sent more often than that, a version 2 router hears more adverts than it expects, and never fewer.
+// Advert returns the advert to send in the given version with priority p. With AlsoV2, the version
+// 2 interval is rounded up to whole seconds, so a version 2 router may receive more adverts than it
+// expects, but never fewer.
 func (v *Virtual) Advert(version Version, p Priority) Advert {
 	a := Advert{Version: version, VRID: v.VRID, Priority: p, Interval: v.Interval, Addresses: v.Addresses}
 	if version == V2 {
@@ -74,17 +79,19 @@ func (v *Virtual) Advert(version Version, p Priority) Advert {
 	return a
 }
 
-// Refuse returns the reason why an advert must not be acted on, or nil. Decode has accepted the advert, and it came on the
-// virtual router's interface and family. self is the address from which this host sends, or the zero netip.Addr if it has none.
-// The checks are those of sections 7.1 of RFC 9568 and RFC 3768, except that:
+// Refuse returns the reason to ignore an advert, or nil if it is acceptable. The advert must have
+// passed Decode and arrived on the virtual router's interface and family. self is this host's
+// source address, or the zero netip.Addr if there is none. The checks follow section 7.1 of RFC
+// 9568 and RFC 3768, with two exceptions:
 //
-//   - The owner of the addresses listens to others too. RFC 9568 makes it discard what it hears. Erratum 8298 corrects
-//     that, so that two owners can settle it.
-//   - An advert that names none of our addresses is refused in either version, whatever its priority is, because its
-//     sender does not serve them.
+//   - The address owner also processes adverts. RFC 9568 has the owner discard them, but erratum
+//     8298 corrects this so that two owners can resolve their conflict.
+//   - An advert that lists none of the configured addresses is rejected in either version and at
+//     any priority, because its sender does not serve them.
 //
-// A version 3 advert with some other addresses, or another interval, is accepted, as in RFC 9568. Differences reports that.
-// Nothing is allocated unless the advert is refused.
+// As in RFC 9568, a version 3 advert with a partly different address list or a different interval
+// is accepted; Differences reports such mismatches. Refuse allocates only when it rejects an
+// advert.
 func (v *Virtual) Refuse(a Advert, from, self netip.Addr) *Reject {
 	refuse := func(r Reason, got, want int) *Reject { return &Reject{r, a.VRID, got, want} }
 	switch {
@@ -117,9 +124,10 @@ func (v *Virtual) Refuse(a Advert, from, self netip.Addr) *Reject {
 	return nil
 }
 
-// compareSets returns how many addresses the two lists have in common, each counted once, and whether they are the same set. It
-// sorts them, because otherwise a flood of adverts with 255 addresses each would cost the square of that. If the addresses come
-// in our order, as from a router with our configuration, it only compares each once.
+// compareSets returns the number of distinct addresses in both lists, and whether the lists are
+// equal as sets. It sorts copies of the lists, so that a flood of adverts with 255 addresses each
+// does not cost quadratic time. Identical lists, as sent by a router with the same configuration,
+// take a linear fast path.
 func compareSets(a, b []netip.Addr) (same int, all bool) {
 	if slices.Equal(a, b) {
 		return len(a), true
@@ -141,7 +149,7 @@ func compareSets(a, b []netip.Addr) (same int, all bool) {
 	return same, same == len(a) && same == len(b)
 }
 
-// sorted appends the addresses to dst in order, each of them once.
+// appendSortedUnique appends addrs to dst, sorts the result and removes duplicates.
 func appendSortedUnique(dst, addrs []netip.Addr) []netip.Addr {
 	dst = append(dst, addrs...)
 	slices.SortFunc(dst, netip.Addr.Compare)

@@ -96,7 +96,8 @@ func TestVirtualRefuses(t *testing.T) {
 	}
 }
 
-// A host without a source address of its own has no own adverts either.
+// TestVirtualAcceptsWithoutOwnSource checks that a host without a source address never mistakes an
+// advert for its own.
 func TestVirtualAcceptsWithoutOwnSource(t *testing.T) {
 	v := virtual3()
 	if r := v.Refuse(v.Advert(V3, Default), netip.Addr{}, netip.Addr{}); r != nil {
@@ -104,7 +105,8 @@ func TestVirtualAcceptsWithoutOwnSource(t *testing.T) {
 	}
 }
 
-// The longest lists in the worst order neither allocate nor give a wrong answer.
+// TestCompareSetsOfManyAddresses checks that maximum-length lists in the worst order are compared
+// correctly and without allocation.
 func TestCompareSetsOfManyAddresses(t *testing.T) {
 	var a []netip.Addr
 	for i := range MaxAddresses {
@@ -157,7 +159,8 @@ func TestVirtualValidate(t *testing.T) {
 	}
 }
 
-// RFC 9568, section 8.4.2: both versions at the configured rate; the older one can only say whole seconds.
+// TestVirtualAdverts checks that both versions are sent at the configured rate, with the version 2
+// interval in whole seconds (RFC 9568, section 8.4.2).
 func TestVirtualAdverts(t *testing.T) {
 	v := virtual3()
 	v.AlsoV2, v.Interval = true, 130

@@ -33,7 +33,8 @@ func TestLoadBalancerClassFilter(t *testing.T) {
 	}
 }
 
-// TestWriteDaemonConfig: a node that formed the cluster begins with its list, and one that joins later with the nodes that there are by now.
+// TestWriteDaemonConfig: a node that formed the cluster begins with its list, and one that joins
+// later with the nodes that there are by now.
 func TestWriteDaemonConfig(t *testing.T) {
 	dir := t.TempDir()
 	from, known, to := "../../deploy/kubernetes/nodes/quorate.yaml", dir+"/peers", dir+"/quorate.yaml"
@@ -69,7 +70,8 @@ func TestPeersPattern(t *testing.T) {
 	}
 }
 
-// TestFindDepartedMembers: a node leaves the cluster when it is not heard and Kubernetes does not have it, but never because nodes have other names there.
+// TestFindDepartedMembers: a node leaves the cluster when it is not heard and Kubernetes does not
+// have it, but never because nodes have other names there.
 func TestFindDepartedMembers(t *testing.T) {
 	here, none := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "here"}}, &corev1.Node{}
 	for _, tt := range []struct {

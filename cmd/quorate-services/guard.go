@@ -11,12 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// guard refuses connections to these addresses that would reach the host itself. What belongs to a Service never does, since kube-proxy
-// has given it the address of a pod by then. Without addresses there is no table.
+// rejectHostPorts installs an nftables table that rejects new connections to addrs if they would be
+// delivered to the host itself. Service traffic is not affected, because kube-proxy has already
+// rewritten its destination to a pod address. If addrs is empty, the table is deleted.
 func rejectHostPorts(addrs []netip.Addr) error {
 	c := &nftables.Conn{}
 	t := &nftables.Table{Name: "quorate-services", Family: nftables.TableFamilyINet}
-	c.AddTable(t) // so that there is one to delete
+	c.AddTable(t) // deleting a table that does not exist would fail
 	c.DelTable(t)
 	if len(addrs) == 0 {
 		return c.Flush()
@@ -27,7 +28,7 @@ func rejectHostPorts(addrs []netip.Addr) error {
 		v4          bool
 		family      byte
 		set         *nftables.Set
-		offset, len uint32 // of the destination in the packet
+		offset, len uint32 // position of the destination address in the IP header
 	}{
 		{true, unix.NFPROTO_IPV4, &nftables.Set{Table: t, ID: 1, Name: "ipv4", KeyType: nftables.TypeIPAddr}, 16, 4},
 		{false, unix.NFPROTO_IPV6, &nftables.Set{Table: t, ID: 2, Name: "ipv6", KeyType: nftables.TypeIP6Addr}, 24, 16},
@@ -39,7 +40,8 @@ func rejectHostPorts(addrs []netip.Addr) error {
 			}
 		}
 		err := c.AddSet(f.set, nil)
-		for chunk := range slices.Chunk(all, 500) { // a message has only so much room, and so has the answer to many messages
+		// Netlink limits both the size of a message and the replies to a batch of messages.
+		for chunk := range slices.Chunk(all, 500) {
 			err = errors.Join(err, c.SetAddElements(f.set, chunk))
 		}
 		if err != nil {
@@ -54,7 +56,9 @@ func rejectHostPorts(addrs []netip.Addr) error {
 				&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{protocol}},
 				&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: f.offset, Len: f.len},
 				&expr.Lookup{SourceRegister: 1, SetID: f.set.ID, SetName: f.set.Name},
-				&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, // the host's own connections to a Service may come from its address
+				// Match only new connections: the host's own connections to a Service may use the
+				// VIP as their source.
+				&expr.Ct{Key: expr.CtKeySTATE, Register: 1},
 				&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(expr.CtStateBitNEW), Xor: make([]byte, 4)},
 				&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: make([]byte, 4)},
 				&reject,

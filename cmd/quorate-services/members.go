@@ -19,10 +19,11 @@ import (
 	"github.com/quorate/quorate/internal/api"
 )
 
-const maxPeers = 7 // that a configuration may name
+const maxPeers = 7 // the limit on peers in a configuration file
 
-// departed returns where the cluster's nodes are, and those that are not heard and that Kubernetes does not have. If it does not have one
-// that runs, perhaps none can be found there by its name or address, and so none has departed.
+// findDepartedMembers returns the node addresses of all members, and the members that are both
+// unreachable and unknown to Kubernetes. If a running member is unknown to Kubernetes, matching by
+// name or address may not work in this cluster at all, so no member is reported as departed.
 func findDepartedMembers(st core.Status, nodes map[string]*corev1.Node) (addrs []string, gone []core.MemberStatus) {
 	unmatchedAlive := false
 	for _, m := range st.Members {
@@ -39,8 +40,9 @@ func findDepartedMembers(st core.Status, nodes map[string]*corev1.Node) (addrs [
 	return addrs, gone
 }
 
-// members notes where the cluster's nodes are, for those that join, and removes those that have departed. The daemon refuses that if the
-// rest would have no quorum.
+// syncMembers publishes the members' node addresses for joining nodes, and removes departed members
+// from the cluster. The daemon refuses a removal that would leave the remaining nodes without a
+// quorum.
 func (c *controller) syncMembers(ctx context.Context, st core.Status) error {
 	if !c.syncNodes {
 		return nil
@@ -56,7 +58,8 @@ func (c *controller) syncMembers(ctx context.Context, st core.Status) error {
 	if len(gone) == 0 {
 		return nil
 	}
-	all, err := c.kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{}) // what the informer knows may be old
+	// The informer cache may be stale.
+	all, err := c.kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
@@ -71,7 +74,8 @@ func (c *controller) syncMembers(ctx context.Context, st core.Status) error {
 	return nil
 }
 
-// announced keeps a ServiceL2Status of MetalLB's for each Service that a node answers for. What it says cannot be changed, only replaced.
+// syncL2Statuses maintains a MetalLB ServiceL2Status object for each Service whose VIP is being
+// served. The status of such an object is immutable, so a change replaces the object.
 func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 	const plural = "servicel2statuses"
 	existing, resource := map[string]bool{}, metalLBGroupVersion.WithResource(plural)
@@ -80,7 +84,7 @@ func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 	}
 	var g errgroup.Group
 	g.SetLimit(maxConcurrentWrites)
-	budget := 50 // for one turn, so that new Services do not wait for this
+	budget := 50 // writes per pass, so that new Services are not delayed
 	for _, cl := range pl.claims {
 		name := strings.ToLower("l2-" + cl.groupPrefix[strings.LastIndex(cl.groupPrefix, "-")+1:] + "-" + cl.owner)
 		if exists := existing[name]; cl.owner == "" || exists || c.metalLBObjects[plural] == nil {
@@ -98,20 +102,24 @@ func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 	}
 	for name, owned := range existing {
 		if owned {
-			_ = c.dynamic.Resource(resource).Namespace(c.namespace).Delete(ctx, name, metav1.DeleteOptions{}) // the next time
+			// A failed delete is retried in a later pass.
+			_ = c.dynamic.Resource(resource).Namespace(c.namespace).Delete(ctx, name, metav1.DeleteOptions{})
 		}
 	}
 	return g.Wait()
 }
 
-// peersOf finds the part of a configuration that names the nodes, in one line or in several, and address finds where one of them is.
+// peersPattern matches the peers list of a configuration file, written on one line or on several.
+// hostPortPattern matches one address in that list.
 var (
 	peersPattern    = regexp.MustCompile(`(?m)^peers:.*(?:\n(?:[ \t\]]|- ).*)*`)
 	hostPortPattern = regexp.MustCompile(`(?:\[[\da-fA-F:.]+\]|[\w.-]+):\d+`)
 )
 
-// configure writes the configuration of this host's daemon. It is that of the cluster, with this host among its peers, and with the
-// nodes that the cluster has by now. So a new host finds it when all that formed it are gone.
+// writeDaemonConfig writes the configuration file for this host's daemon to outFile. It copies the
+// cluster's shared templateFile and, if membersFile exists, replaces the peers with this host and
+// the current members. A new host can therefore find the cluster even after all of the original
+// nodes are gone.
 func writeDaemonConfig(templateFile, membersFile, outFile string) error {
 	text, err := os.ReadFile(templateFile)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// An addressPool is what is read of an IPAddressPool of MetalLB.
+// An addressPool holds the fields that this program reads from a MetalLB IPAddressPool.
 type addressPool struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct {
@@ -32,7 +32,7 @@ type addressPool struct {
 	}
 }
 
-// An advertisement is what is read of an L2Advertisement.
+// An l2Advertisement holds the fields that this program reads from a MetalLB L2Advertisement.
 type l2Advertisement struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct {
@@ -41,21 +41,24 @@ type l2Advertisement struct {
 	}
 }
 
-// A way is how the addresses of a pool are announced.
+// An announceScope specifies the nodes, interfaces and Services for which a pool's VIPs are
+// announced.
 type announceScope struct {
-	nodes, interfaces []string // an empty one means that the address says which
+	// An empty interface name means that the VIP's subnet selects the interface.
+	nodes, interfaces []string
 	services          selectors
 }
 
-// selectors choose what one of them matches.
+// selectors is a list of label selectors that are combined with OR.
 type selectors []labels.Selector
 
-// match reports whether one of them matches. none is the answer if there are no selectors.
+// match reports whether any selector matches set. It returns ifEmpty if there are no selectors.
 func (all selectors) match(set labels.Set, ifEmpty bool) bool {
 	return len(all) == 0 && ifEmpty || slices.ContainsFunc(all, func(s labels.Selector) bool { return s.Matches(set) })
 }
 
-// parse reads lists of selectors, and returns an error if one is wrong.
+// parseSelectors converts each list of label selectors, and returns an error if any selector is
+// invalid.
 func parseSelectors(lists ...[]metav1.LabelSelector) (out []selectors, err error) {
 	for _, list := range lists {
 		var all selectors
@@ -68,7 +71,8 @@ func parseSelectors(lists ...[]metav1.LabelSelector) (out []selectors, err error
 	return out, err
 }
 
-// decode returns what the program knows of objects. The API server holds them to their definition.
+// decodeObjects converts unstructured objects to T. It ignores decoding errors, because the API
+// server has already validated the objects against their resource definition.
 func decodeObjects[T any](all []unstructured.Unstructured) []T {
 	out := make([]T, len(all))
 	for i, o := range all {
@@ -78,7 +82,7 @@ func decodeObjects[T any](all []unstructured.Unstructured) []T {
 	return out
 }
 
-// pool returns the pool that MetalLB would make of it.
+// toPool converts the IPAddressPool to a pool with the same allocation rules as in MetalLB.
 func (a *addressPool) toPool(namespaces []*corev1.Namespace) (*pool, error) {
 	spans, err := parseRanges(a.Spec.Addresses, false)
 	p := &pool{name: a.Name, ranges: spans, explicitOnly: a.Spec.AutoAssign != nil && !*a.Spec.AutoAssign, avoidBuggyIPs: a.Spec.AvoidBuggyIPs, priority: math.MaxInt}
@@ -105,7 +109,8 @@ func (a *addressPool) toPool(namespaces []*corev1.Namespace) (*pool, error) {
 	return p, nil
 }
 
-// announce adds to the pools that an L2Advertisement names how their addresses are announced. nodes are the cluster's, by their names there.
+// applyToPools adds the advertisement's scope to each pool that it selects. pools[i] corresponds to
+// specs[i], and nodes is keyed by quorate member name.
 func (a *l2Advertisement) applyToPools(specs []addressPool, pools []*pool, nodes map[string]*corev1.Node) error {
 	sels, err := parseSelectors(a.Spec.IPAddressPoolSelectors, a.Spec.NodeSelectors, a.Spec.ServiceSelectors)
 	if name, bad := slicesx.Find(a.Spec.Interfaces, func(d string) bool { return d == "" || len(d) > 15 || strings.ContainsAny(d, "/: \t\n") }); bad {
@@ -115,7 +120,8 @@ func (a *l2Advertisement) applyToPools(specs []addressPool, pools []*pool, nodes
 		return err
 	}
 	scope := &announceScope{interfaces: a.Spec.Interfaces, services: sels[2]}
-	if len(scope.interfaces) != 1 { // of several each node has that of the address's network, if there is one
+	// With several interfaces, each node prefers the one in the VIP's subnet, if there is one.
+	if len(scope.interfaces) != 1 {
 		scope.interfaces = append(scope.interfaces, "")
 	}
 	for name, n := range nodes {

@@ -25,7 +25,8 @@ func objects(t *testing.T, text string) (out []unstructured.Unstructured) {
 	return out
 }
 
-// TestMetalLB: which address a Service gets, by which device and on which nodes, by pools and advertisements with every field.
+// TestMetalLB checks how each field of MetalLB's pools and advertisements affects a Service's VIP,
+// interface and nodes.
 func TestMetalLB(t *testing.T) {
 	from := decodeObjects[addressPool](objects(t, `{metadata: {name: cheap, namespace: m}, spec: {addresses: [10.0.0.0/30, "2001:db8::/126"], avoidBuggyIPs: true}}
 ---
@@ -88,7 +89,8 @@ func TestMetalLB(t *testing.T) {
 	}
 }
 
-// TestBadAdvertisement: what would spoil the document is refused before.
+// TestBadAdvertisement checks that an L2Advertisement is rejected before it can make the cluster
+// configuration invalid.
 func TestBadAdvertisement(t *testing.T) {
 	for _, bad := range []string{`{spec: {interfaces: ["eth0, checks: [x]"]}}`, `{spec: {interfaces: [""]}}`, `{spec: {nodeSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}`} {
 		if err := decodeObjects[l2Advertisement](objects(t, bad))[0].applyToPools(nil, nil, nil); err == nil {
@@ -97,7 +99,8 @@ func TestBadAdvertisement(t *testing.T) {
 	}
 }
 
-// TestSharing: Services of two namespaces share an address if both have the same key, and those of one also if both name it.
+// TestSharing checks that Services in different namespaces share a VIP if they have the same
+// sharing key, and that Services in one namespace also share it if both request the address.
 func TestSharing(t *testing.T) {
 	for _, tt := range []struct {
 		namespace, mine, its string
@@ -117,7 +120,8 @@ func TestSharing(t *testing.T) {
 	}
 }
 
-// TestRecordRefusals: what nodes refuse costs no other Service its address. The answers are the daemon's.
+// TestRecordRefusals: what nodes refuse costs no other Service its address. The answers are the
+// daemon's.
 func TestRecordRefusals(t *testing.T) {
 	c := &controller{planInput: planInput{refusals: map[any]refusal{}}}
 	var all []*corev1.Service

@@ -27,19 +27,20 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-const maxConcurrentWrites = 16 // writes to the API server at a time
+const maxConcurrentWrites = 16 // limit on parallel writes to the API server
 
-// The definitions of MetalLB that are read, if the API server has them, and those of them that we do not do.
+// The MetalLB resources that are read if the API server defines them. The BGP resources are not
+// supported, and are read only to warn about them.
 var (
 	metalLBGroupVersion = schema.GroupVersion{Group: "metallb.io", Version: "v1beta1"}
 	bgpResources        = []string{"bgpadvertisements", "bgppeers", "bfdprofiles", "communities"}
 	metalLBResources    = append([]string{"ipaddresspools", "l2advertisements", "servicel2statuses"}, bgpResources...)
 )
 
-// An object is one of JSON.
+// A jsonObject is a generic JSON object.
 type jsonObject = map[string]any
 
-// A server is what Kubernetes' API server has.
+// A kubeAPI holds the clients for the Kubernetes API server and the objects cached from it.
 type kubeAPI struct {
 	namespace        string
 	kube             kubernetes.Interface
@@ -48,13 +49,13 @@ type kubeAPI struct {
 	nodes            cache.Store
 	namespaces       cache.Store
 	informersSynced  []cache.InformerSynced
-	metalLBObjects   map[string][]unstructured.Unstructured // objects of MetalLB, by their plural
+	metalLBObjects   map[string][]unstructured.Unstructured // keyed by plural resource name
 	metalLBRefreshed time.Time
-	lastWarning      map[types.UID]string // events about them
+	lastWarning      map[types.UID]string // the last warning event for each MetalLB object
 }
 
-// watch follows the objects of one kind in the API server. It does without the client's factory of informers, which brings the code
-// for all kinds: that takes a minute to compile.
+// watch starts an informer for one kind of object and returns its cache. It avoids client-go's
+// informer factory, which pulls in the code for every kind and takes a minute to compile.
 func (s *kubeAPI) watch(ctx context.Context, plural string, kind runtime.Object, changed cache.ResourceEventHandler) cache.Store {
 	store, informer := cache.NewInformerWithOptions(cache.InformerOptions{ObjectType: kind, Handler: changed,
 		ListerWatcher: cache.NewListWatchFromClient(s.kube.CoreV1().RESTClient(), plural, metav1.NamespaceAll, fields.Everything())})
@@ -63,12 +64,13 @@ func (s *kubeAPI) watch(ctx context.Context, plural string, kind runtime.Object,
 	return store
 }
 
-// stored returns the objects that an informer knows.
+// listCached returns the objects in an informer's cache.
 func listCached[T any](s cache.Store) []*T {
 	return slicesx.Map(s.List(), func(o any) *T { return o.(*T) })
 }
 
-// look asks for the objects of MetalLB, whose definitions may come and go.
+// refreshMetalLB lists the MetalLB objects, at most once every two seconds, and reports whether it
+// did. It polls because their resource definitions can be installed or removed at any time.
 func (s *kubeAPI) refreshMetalLB(ctx context.Context) (refreshed bool, err error) {
 	if time.Since(s.metalLBRefreshed) < 2*time.Second {
 		return false, nil
@@ -77,9 +79,11 @@ func (s *kubeAPI) refreshMetalLB(ctx context.Context) (refreshed bool, err error
 	defer cancel()
 	next := map[string][]unstructured.Unstructured{}
 	for _, plural := range metalLBResources {
-		list, err := s.dynamic.Resource(metalLBGroupVersion.WithResource(plural)).List(ctx, metav1.ListOptions{ResourceVersion: "0"}) // which costs the server little
+		// Resource version 0 is cheap for the API server.
+		list, err := s.dynamic.Resource(metalLBGroupVersion.WithResource(plural)).List(ctx, metav1.ListOptions{ResourceVersion: "0"})
 		if err == nil {
-			next[plural] = append([]unstructured.Unstructured{}, list.Items...) // not nil
+			// Non-nil even if empty, to show that the resource is defined.
+			next[plural] = append([]unstructured.Unstructured{}, list.Items...)
 		} else if !apierrors.IsNotFound(err) {
 			return false, err
 		}
@@ -101,7 +105,9 @@ func (s *kubeAPI) listServices(ctx context.Context) (all []*corev1.Service, err 
 	return all, nil
 }
 
-// publish changes the status of Services, and says so in events. late reports whether one has changed meanwhile, and comes next time.
+// patchStatuses writes the status updates and records an event for each changed condition.
+// conflicted reports that a Service was modified or deleted in the meantime, and is left for the
+// next pass.
 func (s *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (conflicted bool, err error) {
 	var g errgroup.Group
 	var missed atomic.Bool
@@ -109,7 +115,8 @@ func (s *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (confli
 	for _, w := range all {
 		g.Go(func() error {
 			next := w.desired.Status
-			patch, err := json.Marshal(jsonObject{"metadata": map[string]string{"resourceVersion": w.current.ResourceVersion}, // it is refused over another one
+			// The patch fails if the Service has changed since it was read.
+			patch, err := json.Marshal(jsonObject{"metadata": map[string]string{"resourceVersion": w.current.ResourceVersion},
 				"status": jsonObject{"conditions": next.Conditions, "loadBalancer": jsonObject{"ingress": next.LoadBalancer.Ingress}}})
 			if err == nil {
 				_, err = s.kube.CoreV1().Services(w.current.Namespace).Patch(ctx, w.current.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
@@ -131,7 +138,7 @@ func (s *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (confli
 	return missed.Load(), err
 }
 
-// tell writes an event about an object. One that is lost is no reason to do anything again.
+// recordEvent creates a Kubernetes event for an object. A failure is logged and not retried.
 func (s *kubeAPI) recordEvent(ctx context.Context, obj metav1.Object, kind, reason, note string) {
 	ref := corev1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: obj.GetNamespace(), Name: obj.GetName(), UID: obj.GetUID()}
 	if u, ok := obj.(*unstructured.Unstructured); ok {
@@ -144,7 +151,8 @@ func (s *kubeAPI) recordEvent(ctx context.Context, obj metav1.Object, kind, reas
 	}
 }
 
-// warn says once what is wrong with an object of MetalLB's.
+// warnOnce records a warning event for a MetalLB object, unless text repeats the object's last
+// warning.
 func (s *kubeAPI) warnOnce(ctx context.Context, obj unstructured.Unstructured, text string) {
 	if s.lastWarning[obj.GetUID()] != text {
 		s.lastWarning[obj.GetUID()] = text
@@ -152,7 +160,8 @@ func (s *kubeAPI) warnOnce(ctx context.Context, obj unstructured.Unstructured, t
 	}
 }
 
-// theirPools returns the pools of MetalLB's objects. nodes are the cluster's, by their names there.
+// metalLBPools returns the pools that the MetalLB objects define. nodes is keyed by quorate member
+// name.
 func (s *kubeAPI) metalLBPools(ctx context.Context, nodes map[string]*corev1.Node) (out []*pool) {
 	namespaces := listCached[corev1.Namespace](s.namespaces)
 	objects := s.metalLBObjects["ipaddresspools"]
@@ -179,7 +188,8 @@ func (s *kubeAPI) metalLBPools(ctx context.Context, nodes map[string]*corev1.Nod
 	return out
 }
 
-// nodesOf returns Kubernetes' nodes by the names that they have in the cluster. One that Kubernetes does not have is empty.
+// nodesByMemberName returns the Kubernetes node of each member, keyed by quorate member name. A
+// member that is unknown to Kubernetes maps to an empty Node.
 func (s *kubeAPI) nodesByMemberName(st core.Status) map[string]*corev1.Node {
 	all := listCached[corev1.Node](s.nodes)
 	out := map[string]*corev1.Node{}
@@ -201,7 +211,7 @@ func memberMatchesNode(m core.MemberStatus, n *corev1.Node) bool {
 	return n.Name == m.Name || slices.ContainsFunc(n.Status.Addresses, func(a corev1.NodeAddress) bool { return a.Address == addr.Addr().String() })
 }
 
-// put writes an object of ours, whether it is there or not.
+// applyObject creates or updates an object in this program's namespace, using server-side apply.
 func (s *kubeAPI) applyObject(ctx context.Context, resource schema.GroupVersionResource, kind, name string, labels jsonObject, key string, value jsonObject) error {
 	o := &unstructured.Unstructured{Object: jsonObject{"apiVersion": resource.GroupVersion().String(), "kind": kind, key: value, "metadata": jsonObject{"name": name, "labels": labels}}}
 	r, opts := s.dynamic.Resource(resource).Namespace(s.namespace), metav1.ApplyOptions{FieldManager: "quorate", Force: true}

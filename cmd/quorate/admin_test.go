@@ -200,7 +200,8 @@ func writeFiles(t *testing.T, dir string) {
 	}
 }
 
-// TestApplyReadsInput: a document comes as it was written, also by a pipe.
+// TestApplyReadsInput checks that the configuration reaches the daemon unmodified, also when it is
+// read from a pipe.
 func TestApplyReadsInput(t *testing.T) {
 	a := &adminCommand{applied: changed}
 	_, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: a})
@@ -213,7 +214,8 @@ func TestApplyReadsInput(t *testing.T) {
 	}
 }
 
-// TestApplyPromptsBeforeRemovingVIP: on a terminal nothing is changed that takes an address from clients, before somebody has said yes.
+// TestApplyPromptsBeforeRemovingVIP: on a terminal nothing is changed that takes an address from
+// clients, before somebody has said yes.
 func TestApplyPromptsBeforeRemovingVIP(t *testing.T) {
 	takes := changed
 	takes.RemovedVIPs = []string{"10.0.0.200"}
@@ -290,7 +292,8 @@ func TestScriptsAreNotPrompted(t *testing.T) {
 	}
 }
 
-// TestSnapshotFile: what was saved is whole, private, and can be read without a daemon.
+// TestSnapshotFile checks that a saved snapshot is complete, is readable only by its owner, and can
+// be printed without a daemon.
 func TestSnapshotFile(t *testing.T) {
 	dir, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: &adminCommand{}})
 	file := filepath.Join(dir, "snap.json")

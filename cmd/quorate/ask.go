@@ -13,21 +13,21 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// Where a daemon is looked for when nothing is said. They are variables because the
-// tests run the examples of the help texts as they stand.
+// The default paths for finding the daemon. They are variables so that tests can run the examples
+// in the help texts unmodified.
 var (
 	// defaultConfig is the configuration file that the packages install.
 	defaultConfig = "/etc/quorate/quorate.yaml"
 	defaultSocket = config.DefaultSocket
 )
 
-// A target says which daemon of this host a command asks.
+// A daemonTarget selects the local daemon that a command talks to, by --socket or --config.
 type daemonTarget struct {
 	socket, configFile string
-	cfg                *config.Config // what the file says, once it was read
+	cfg                *config.Config // cached by loadConfig
 }
 
-// load reads the configuration file, once.
+// loadConfig reads the configuration file and caches the result.
 func (t *daemonTarget) loadConfig() (_ *config.Config, err error) {
 	if t.cfg == nil {
 		t.cfg, err = config.Load(cmp.Or(t.configFile, defaultConfig))
@@ -57,26 +57,27 @@ func (t *daemonTarget) newClient() (*api.Client, error) {
 	return api.NewClient(path, version), nil
 }
 
-// An asker gets an answer from the daemon. args are those of the command line.
+// A requestFunc sends a command's request to the daemon and returns the result. args are the
+// positional command line arguments.
 type requestFunc[T any] func(ctx context.Context, client *api.Client, args []string) (T, error)
 
-// A question is a command that has one answer: of the daemon, and for people or as
+// A daemonCommand describes a command that gets one result from the daemon and prints it as text or
 // JSON.
 type daemonCommand[T any] struct {
 	request requestFunc[T]
-	// alone gets what can be said when no daemon answers, for the reason why; nil: only that.
+	// offline produces a result when the daemon does not respond; why is the error from the
+	// request. If offline is nil, the command fails with that error.
 	offline func(ctx context.Context, t *daemonTarget, why error) (T, error)
-	// text is the answer for people.
+	// render writes the result as human-readable text.
 	render func(p *termui.Page, answer T)
-	// json is the answer for programs; nil: the answer itself.
+	// jsonValue returns the value to print with --json. If it is nil, the result itself is printed.
 	jsonValue func(answer T) any
-	// verdict is an error when an answer, which has been shown, is a failure all the same;
-	// nil: none is.
+	// exitErr is called after the result is printed, and returns an error if the command should
+	// still exit with a failure. It may be nil.
 	exitErr func(answer T) error
 }
 
-// asking completes a command that asks the daemon: with the flags that say which daemon,
-// and --json.
+// bindDaemonCommand makes c run dc, adds the --socket, --config and --json flags, and returns c.
 func bindDaemonCommand[T any](c *cobra.Command, dc daemonCommand[T]) *cobra.Command {
 	var t daemonTarget
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -109,13 +110,13 @@ func bindDaemonCommand[T any](c *cobra.Command, dc daemonCommand[T]) *cobra.Comm
 	return c
 }
 
-// withoutArgs is for a question that is the same whatever the command line says.
+// ignoreArgs adapts a client method that takes no arguments to a requestFunc.
 func ignoreArgs[T any](call func(*api.Client, context.Context) (T, error)) requestFunc[T] {
 	return func(ctx context.Context, client *api.Client, _ []string) (T, error) { return call(client, ctx) }
 }
 
-// noteVersion says once on stderr that the daemon is of another version, where that may
-// be why something failed or is missing.
+// warnVersionMismatch prints a warning to stderr if the daemon runs a different version and the
+// difference may explain a failure or missing output.
 func warnVersionMismatch(cmd *cobra.Command, client *api.Client) error {
 	if note := client.VersionMismatch(); note != "" {
 		return writeOutput(cmd.ErrOrStderr(), "quorate: "+note+"\n")
@@ -123,4 +124,5 @@ func warnVersionMismatch(cmd *cobra.Command, client *api.Client) error {
 	return nil
 }
 
-var durationFlag = values.NewDurationFlag // a duration on the command line may be typed as in the configuration file
+// Parses duration flags with the syntax of the configuration file.
+var durationFlag = values.NewDurationFlag

@@ -55,8 +55,9 @@ func newCheckCommand() *cobra.Command {
 	return c
 }
 
-// showCheck prints the errors like a compiler, to stderr unless they are in the JSON, and the
-// rest to stdout. It fails if there are any.
+// printCheckReport prints the result of a configuration check. Errors go to stderr in compiler
+// style, unless they are part of the JSON output, and everything else goes to stdout. It returns an
+// error unless the report is OK.
 func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
 	err := printResult(cmd, r, func(p *termui.Page) {
 		for _, n := range r.Notes {

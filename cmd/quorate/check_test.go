@@ -44,8 +44,8 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// TestCheckExample: what --example prints is a file that check accepts, on the host that
-// it is for and with a key.
+// TestCheckExample checks that the output of --example passes `quorate check` on a matching host
+// that has a key.
 func TestCheckExample(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
@@ -71,7 +71,8 @@ func TestCheckExample(t *testing.T) {
 	}
 }
 
-// TestCheckColour: colours are only where they are wanted, and nothing is lost by them.
+// TestCheckColour checks that colors appear only when they are enabled, and that they do not change
+// the text.
 func TestCheckColour(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
@@ -86,7 +87,7 @@ func TestCheckColour(t *testing.T) {
 	}
 }
 
-// TestCheckVRRP: where VRRP elects, the plan promises nothing.
+// TestCheckVRRP checks that the plan does not promise a single owner with election: vrrp.
 func TestCheckVRRP(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
@@ -98,7 +99,7 @@ func TestCheckVRRP(t *testing.T) {
 	golden(t, "check-vrrp-json", dir, "check", "--json", file)
 }
 
-// TestCheckKey: a key that the daemon would refuse is an error before it starts.
+// TestCheckKey checks that a key which the daemon would reject is reported as an error.
 func TestCheckKey(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
@@ -109,7 +110,8 @@ func TestCheckKey(t *testing.T) {
 	golden(t, "check-key-none", dir, "check", file)
 }
 
-// TestCheckOnNonNode: on a machine that is no node the file alone counts, and what it leaves to the host is no error.
+// TestCheckOnNonNode: on a machine that is no node the file alone counts, and what it leaves to the
+// host is no error.
 func TestCheckOnNonNode(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
@@ -121,8 +123,8 @@ func TestCheckOnNonNode(t *testing.T) {
 	golden(t, "check-elsewhere-json", dir, "check", "--json", file)
 }
 
-// TestCheckWithKeepalivedRunning: an address that the keepalived of this host holds is no error, and that of an unknown
-// program is one.
+// TestCheckWithKeepalivedRunning: an address that the keepalived of this host holds is no error,
+// and that of an unknown program is one.
 func TestCheckWithKeepalivedRunning(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
@@ -166,7 +168,8 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 	}
 }
 
-// TestCheckWitness measures the way to a witness. That changes nothing there, and a witness that does not answer is no error.
+// TestCheckWitness checks that measuring the latency to a witness changes nothing on the witness,
+// and that an unreachable witness is not an error.
 func TestCheckWitness(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()

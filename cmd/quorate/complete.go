@@ -14,15 +14,15 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// completeTime is how long the shell waits for names of the live cluster.
+// completionTimeout limits how long shell completion waits for the daemon.
 const completionTimeout = 500 * time.Millisecond
 
-// A naming lists what a word of the command line may be, as the daemon knows it, each
-// with a description behind a tab.
+// A completer queries the daemon for the possible values of one argument. Each value is followed by
+// a tab and a description.
 type completer func(ctx context.Context, client *api.Client) ([]string, error)
 
-// completing completes the command's words, the first by the first naming and so on. It
-// is silent about everything: the shell shows nothing else.
+// completeArgs returns a completion function that completes the nth positional argument with the
+// nth completer. Errors are ignored, because the shell displays only candidates.
 func completeArgs(completers ...completer) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 		if len(args) < len(completers) {
@@ -58,7 +58,7 @@ func completeGroups(ctx context.Context, client *api.Client) (out []string, err 
 	return out, err
 }
 
-// topics are what `explain` explains.
+// completeExplainTopics lists the arguments of `quorate explain`: the groups and "timing".
 func completeExplainTopics(ctx context.Context, client *api.Client) ([]string, error) {
 	out, err := completeGroups(ctx, client)
 	return append(out, cobra.CompletionWithDesc(timingTopic, "the timeouts of the cluster")), err

@@ -30,11 +30,13 @@ func manual(t *testing.T) map[string]string {
 
 var (
 	codeInText = regexp.MustCompile("(?s)```.*?\n```|`[^`\n]+`")
-	// ourCommand is a command line of quorate's within code: at the beginning, or behind a prompt, another command or a shell's sign.
+	// ourCommand is a command line of quorate's within code: at the beginning, or behind a prompt,
+	// another command or a shell's sign.
 	ourCommand = regexp.MustCompile("(?m)(?:^|`|[#$&|(] |sudo |quorate\\d |/quorate -- |host +)quorate ([a-z-][^`|#;&>)\n]*)")
 )
 
-// TestManual checks that the program has each command in the manual, with these flags and so many arguments.
+// TestManual checks that every command line in the manual uses an existing command, with valid
+// flags and a valid number of arguments.
 func TestManual(t *testing.T) {
 	count := 0
 	for page, text := range manual(t) {
@@ -64,7 +66,8 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// TestGoInstall does what the manual says to people who have Go and want no package. Here it takes the sources of this checkout.
+// TestGoInstall follows the manual's instructions for installing with Go instead of a package,
+// using the sources of this checkout.
 func TestGoInstall(t *testing.T) {
 	if testing.Short() {
 		t.Skip("SKIPPED: it builds the program")
@@ -84,7 +87,7 @@ func TestGoInstall(t *testing.T) {
 	}
 }
 
-// TestDocumentedJSON runs the examples for jq in docs/cli.md on what the commands printed elsewhere.
+// TestDocumentedJSON runs the jq examples in docs/cli.md on command output recorded by other tests.
 func TestDocumentedJSON(t *testing.T) {
 	examples := regexp.MustCompile(`(?m)^quorate (\w+) --json.*? \| (jq .*)$`).FindAllStringSubmatch(manual(t)["../../docs/cli.md"], -1)
 	if len(examples) < 5 {

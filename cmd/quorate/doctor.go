@@ -59,6 +59,7 @@ func newDoctorCommand() *cobra.Command {
 	c.Flags().StringVar(&node, "node", "", "only what concerns this node")
 	c.Flags().Var(durationFlag(&measure, doctor.DefaultProbeDuration), "time",
 		"how long to measure between the nodes, "+doctor.MinProbeDuration.String()+" to "+doctor.MaxProbeDuration.String())
-	_ = c.RegisterFlagCompletionFunc("node", completeArgs(completeNodes)) // it fails for a flag that is not there
+	// Fails only for an undefined flag.
+	_ = c.RegisterFlagCompletionFunc("node", completeArgs(completeNodes))
 	return c
 }

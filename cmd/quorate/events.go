@@ -19,11 +19,11 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// An eventsQuery is which events are wanted.
+// An eventsQuery holds the flags that select and format the output of `quorate events`.
 type eventsQuery struct {
 	group  string
-	since  time.Duration // zero: whatever is remembered
-	last   int           // zero: all
+	since  time.Duration // maximum age; zero means no limit
+	last   int           // maximum number of events; zero means no limit
 	follow bool
 	asJSON bool
 }
@@ -61,7 +61,8 @@ func newEventsCommand() *cobra.Command {
 	f.Var(durationFlag(&q.since, 0), "since", "only what happened within this time, such as 1h")
 	f.IntVarP(&q.last, "last", "n", q.last, "only the last so many; 0: all that are remembered")
 	f.BoolVar(&q.asJSON, "json", false, jsonFlagUsage+"; with -f one event in each line")
-	_ = c.RegisterFlagCompletionFunc("group", completeArgs(completeGroups)) // it fails for a flag that is not there
+	// Fails only for an undefined flag.
+	_ = c.RegisterFlagCompletionFunc("group", completeArgs(completeGroups))
 	return c
 }
 
@@ -85,7 +86,7 @@ func (q eventsQuery) run(cmd *cobra.Command, client *api.Client) error {
 	})
 }
 
-// wanted are the events that were asked for.
+// filter returns the events that match --group and --since.
 func (q eventsQuery) filter(all []api.Event, now time.Time) []api.Event {
 	return slices.DeleteFunc(slices.Clone(all), func(e api.Event) bool {
 		return q.group != "" && e.Group != q.group || q.since > 0 && now.Sub(e.At) > q.since
@@ -93,18 +94,18 @@ func (q eventsQuery) filter(all []api.Event, now time.Time) []api.Event {
 }
 
 const (
-	// reconnectEvery is between attempts to ask a daemon that does not answer.
+	// reconnectInterval is the delay between retries while the daemon does not respond.
 	reconnectInterval = time.Second
-	// holdingWait is between two questions while an event is held back.
+	// heldEventPollInterval is the delay between requests while an incomplete event is held back.
 	heldEventPollInterval = 500 * time.Millisecond
 )
 
-// tail shows what there is and then what comes, until it is interrupted. A daemon that is
-// restarted meanwhile is asked again: any node goes on where another ended.
+// tail prints the events in first, and then prints new events until it is interrupted. It
+// reconnects if the daemon restarts, and resumes at the same index, which is valid on every node.
 func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Events) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), unix.SIGINT, unix.SIGTERM)
 	defer stop()
-	q.since = 0 // that was about the past
+	q.since = 0 // --since applies only to past events
 	out := cmd.OutOrStdout()
 	lines := eventFormatter{screen: outputScreen(cmd, out)}
 	emit := func(all []api.Event) error { return writeOutput(out, lines.format(all, time.Now())) }
@@ -140,7 +141,7 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 		}
 		disconnected = false
 		got.Events = q.filter(got.Events, time.Now())
-		if q.asJSON { // programs get every version at once
+		if q.asJSON { // JSON consumers get every version of an event immediately
 			batch, f.After = got.Events, got.Index
 			continue
 		}
@@ -150,15 +151,15 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 	}
 }
 
-// eventLines writes events as aligned lines. It keeps the widths of its columns, so that
-// what follows stays below what came before.
+// An eventFormatter formats events in aligned columns. It remembers the column widths between
+// calls, so that later events line up with earlier ones.
 type eventFormatter struct {
 	screen termui.Screen
 	widths [4]int
 }
 
-// text is one line for each event; on a screen that is too narrow it goes on in further
-// lines, and where even the columns do not fit they are not aligned.
+// format returns one line per event, wrapped to the screen width. If the screen is too narrow even
+// for the fixed columns, they are not aligned.
 func (f *eventFormatter) format(all []api.Event, now time.Time) string {
 	var rows [][]string
 	for _, e := range all {

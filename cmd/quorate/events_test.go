@@ -92,7 +92,8 @@ func TestEventsCommand(t *testing.T) {
 	}
 }
 
-// follow runs events -f against a daemon that fails once, and returns the lines until it is told to end.
+// follow runs events -f against a daemon that fails once, and returns the lines until it is told to
+// end.
 func follow(t *testing.T, flags ...string) []string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -126,7 +127,8 @@ func follow(t *testing.T, flags ...string) []string {
 	return strings.Split(strings.TrimSpace(out.String()), "\n")
 }
 
-// -f goes on where it was when a daemon that failed answers again, and ends when it is told to.
+// TestEventsFollow checks that -f resumes at the same index when a failed daemon responds again,
+// and exits when it is interrupted.
 func TestEventsFollow(t *testing.T) {
 	lines := follow(t)
 	if len(lines) != 4 || !strings.Contains(lines[0], "nobody → n1") || !strings.Contains(lines[1], "n1 → n2") || !strings.Contains(lines[2], "stays on n2") {

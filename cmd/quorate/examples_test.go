@@ -88,8 +88,8 @@ var refusing = map[string]string{
 	"quorate witness forget shop": "no witness runs",
 }
 
-// TestExamples runs every example of every help text as it stands, with a shell, against
-// a daemon with a cluster of three.
+// TestExamples runs every example in the help texts unmodified in a shell, against a daemon with a
+// three-node cluster.
 func TestExamples(t *testing.T) {
 	for _, e := range examples(t) {
 		t.Run(e.line, func(t *testing.T) {
@@ -282,14 +282,15 @@ func (r *exampleRun) startOnTerminal() (*screenText, *os.File) {
 	return seen, master
 }
 
-// TestWatchOnTerminal: the view says that the daemon is gone, goes on when it is back,
-// and ends cleanly by a signal, the terminal as it was before.
+// TestWatchOnTerminal checks that the view reports a lost daemon and resumes when the daemon
+// returns, and that a signal ends it cleanly and restores the terminal.
 func TestWatchOnTerminal(t *testing.T) {
 	r := newExampleRun(t, example{"quorate watch", "quorate watch"})
 	seen, _ := r.startOnTerminal()
 	seen.wait(t, "OK: one owner", 1)
 	r.stop()
-	// The terminal is sent only what changes: "DISCONNECTED: the daemon at … gives no answer" may be there before, if it was just asked.
+	// The terminal is sent only what changes: "DISCONNECTED: the daemon at … gives no answer" may
+	// be there before, if it was just asked.
 	seen.wait(t, "DISCONNECTED: the", 1)
 	seen.wait(t, "re is no socket", 1)
 	r.serve()

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// theTiming is the topic of `explain` that is no group.
+// timingTopic is the one argument of `quorate explain` that is not a group name.
 const timingTopic = "timing"
 
 func newExplainCommand() *cobra.Command {

@@ -33,10 +33,12 @@ func newGuardCommand() *cobra.Command {
 				ctx, cancel = context.WithTimeout(ctx, duration)
 				defer cancel()
 			}
-			// If the file has an error, cfg is nil, and the daemon will say what it is.
+			// If the file is invalid, cfg is nil. The daemon reports the error when it starts.
 			cfg, _ := config.Load(file)
-			ready := func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) } // an error means that nobody listens
-			defer ready()                                                           // nobody is to wait for what did not succeed
+			// An error means that systemd is not listening.
+			ready := func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) }
+			// Also on failure, so that dependent units do not wait.
+			defer ready()
 			l, err := guard.Load(file, cfg)
 			if err != nil {
 				return err

@@ -38,7 +38,8 @@ func requestHistory(ctx context.Context, client *api.Client, args []string) (any
 	return client.Revision(ctx, n)
 }
 
-// historyText is the list, or the document of the one that was asked for. With a part it is that of this part.
+// renderHistory renders either the list of revisions or the configuration of a single revision. A
+// non-empty part restricts the output to that part of the cluster configuration.
 func renderHistory(p *termui.Page, result any, part string) {
 	if one, ok := result.(api.Revision); ok {
 		if part != "" {

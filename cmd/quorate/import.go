@@ -66,7 +66,7 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	// The whole file system, since include may name any file of it.
+	// Pass the whole file system, because an include directive can name any file.
 	res, err := keepalived.Import(os.DirFS("/"), sources, opt)
 	if _, werr := res.Report.WriteTo(stderr); werr != nil {
 		return werr
@@ -90,7 +90,8 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 	return writeOutput(stderr, importNextSteps(opt.Election, outputFileName(stdout)))
 }
 
-// savedAs is the file that standard output goes to, or the name that the documentation has.
+// outputFileName returns the path of the regular file that stdout is redirected to. Otherwise it
+// returns the file name that the documentation uses.
 func outputFileName(stdout io.Writer) string {
 	if f, ok := stdout.(*os.File); ok {
 		info, err := f.Stat()
@@ -102,7 +103,8 @@ func outputFileName(stdout io.Writer) string {
 	return "quorate.yaml"
 }
 
-// afterImport are the commands that come next, for standard error: standard output is the file.
+// importNextSteps returns the commands to run after an import. They are printed to stderr, because
+// stdout carries the generated file.
 func importNextSteps(election config.Election, file string) string {
 	file = shell.Quote([]string{file})
 	check := "quorate check " + file
@@ -114,7 +116,7 @@ func importNextSteps(election config.Election, file string) string {
 	return formatNextSteps("next", "quorate keygen --out /etc/quorate/cluster.key    # once, and copy it to every node", check, shadow)
 }
 
-// nextCommands is a list of them for people.
+// formatNextSteps formats a heading followed by an indented list of commands.
 func formatNextSteps(heading string, commands ...string) string {
 	return heading + ":\n  " + strings.Join(commands, "\n  ") + "\n"
 }
@@ -165,7 +167,7 @@ func (f importFlags) options() (keepalived.Options, error) {
 	return opt, nil
 }
 
-// importPeer reads [NAME=]ADDRESS[:PORT].
+// parseImportPeer parses a --peers value of the form [NAME=]ADDRESS[:PORT].
 func parseImportPeer(s string) (p keepalived.Peer, err error) {
 	address := s
 	if name, rest, ok := strings.Cut(s, "="); ok {
@@ -179,7 +181,7 @@ func parseImportPeer(s string) (p keepalived.Peer, err error) {
 	return p, nil
 }
 
-// importSources reads the command line's [NAME=]FILE.
+// parseImportSources parses positional arguments of the form [NAME=]FILE.
 func parseImportSources(args []string) ([]keepalived.Source, error) {
 	if len(args) == 0 {
 		return nil, usageErrorf("import takes the keepalived.conf of each node")

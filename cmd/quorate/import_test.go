@@ -49,7 +49,8 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// TestImportStrict: the shapes that most pairs of keepalived have lose nothing.
+// TestImportStrict checks that the most common configurations of a keepalived pair are imported
+// without loss.
 func TestImportStrict(t *testing.T) {
 	dir := t.TempDir()
 	must.Do(t, os.CopyFS(dir, samples.Read(t, "../../internal/keepalived/testdata")))
@@ -66,8 +67,8 @@ func TestImportStrict(t *testing.T) {
 	}
 }
 
-// TestImportIsChecked: the file that import writes is one that check accepts, on a host
-// that has the node's address, device and key.
+// TestImportIsChecked checks that an imported file passes `quorate check` on a host with the node's
+// address, interface and key.
 func TestImportIsChecked(t *testing.T) {
 	enterNetns(t)
 	dir := importDir(t)
@@ -87,7 +88,8 @@ func TestImportIsChecked(t *testing.T) {
 	}
 }
 
-// A result that exceeds the limits of a cluster is written, so that it can be split, but is an error.
+// TestImportChecksClusterLimits checks that a result which exceeds the cluster limits is reported
+// as an error but still written, so that the user can split it.
 func TestImportChecksClusterLimits(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keepalived.conf")
 	text := "vrrp_instance V {\ninterface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.0.0.200/24 }\n" +

@@ -28,22 +28,23 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// A setUp is one run of `quorate init`.
+// initOptions holds the flags and prompted settings of one run of `quorate init`.
 type initOptions struct {
 	setup.Answers
 	file      string
 	joinToken string
-	witness   string // with join "yes": this node is a witness; else the line of one that serves many clusters
+	witness   string // a witness token, or with --join "yes" to make this node a witness
 	invite    bool
 	undo      bool
 	tokenTTL  time.Duration
 	noStart   bool
 }
 
-// isWitness is what --witness is without a line in the same word.
+// witnessFlagNoValue is the value that --witness gets when no token is attached to it with "=".
 const witnessFlagNoValue = "yes"
 
-// maxValid bounds how long the cluster's key can be fetched by a line that was pasted somewhere.
+// maxJoinTokenTTL limits how long a join token, which may leak when it is pasted, can be used to
+// fetch the cluster key.
 const maxJoinTokenTTL = 24 * time.Hour
 
 func newInitCommand() *cobra.Command {
@@ -62,7 +63,8 @@ func newInitCommand() *cobra.Command {
 			"  quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 --witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq\n" +
 			"  quorate init --join 10.0.0.1:7952/H5xPpN5l9MTV4yCFGXzFcWlHRqKTrHpV --witness",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if o.joinToken != "" || o.witness == witnessFlagNoValue { // with spaces in it, a line is several arguments
+			// A token that contains spaces arrives as several arguments.
+			if o.joinToken != "" || o.witness == witnessFlagNoValue {
 				return nil
 			}
 			return noArgs(cmd, args)
@@ -71,7 +73,8 @@ func newInitCommand() *cobra.Command {
 			if err := o.validateFlags(cmd, args); err != nil {
 				return err
 			}
-			path, err := filepath.Abs(o.file) // the processes that init starts have another directory
+			// The processes that init starts have a different working directory.
+			path, err := filepath.Abs(o.file)
 			if err != nil {
 				return fmt.Errorf("find where %s is: %w", o.file, err)
 			}
@@ -119,7 +122,7 @@ func newInitCommand() *cobra.Command {
 	return c
 }
 
-// check refuses flags that contradict each other.
+// validateFlags rejects contradictory flags and an out-of-range --valid.
 func (o *initOptions) validateFlags(cmd *cobra.Command, args []string) error {
 	firstChanged := func(names ...string) string {
 		name, _ := slicesx.Find(names, cmd.Flags().Changed)
@@ -143,7 +146,7 @@ func (o *initOptions) validateFlags(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// first sets up the first node of a cluster.
+// initFirstNode sets up the first node of a new cluster, prompting for missing settings.
 func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 	links, err := preflight.Links(fsm.Document{})
 	if err != nil {
@@ -153,7 +156,7 @@ func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	name, _ := os.Hostname() // without one it is asked for, or refused
+	name, _ := os.Hostname() // an empty name is prompted for or rejected later
 	o.Cluster, o.Node, o.Witness = cmp.Or(o.Cluster, "prod"), cmp.Or(o.Node, name), o.witness
 	if o.Address == "" && len(o.Peers) > 0 {
 		o.Address = setup.GuessNodeAddress(localAddrs, o.Peers, setup.RouteSource)
@@ -180,7 +183,7 @@ func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 	return o.issueJoinToken(cmd, files.Config)
 }
 
-// accept joins by an invitation.
+// joinCluster sets up this host as a node of an existing cluster, using the join token.
 func (o *initOptions) joinCluster(cmd *cobra.Command) error {
 	text := o.joinToken
 	if text == "-" {
@@ -208,7 +211,8 @@ func (o *initOptions) joinCluster(cmd *cobra.Command) error {
 	return o.checkAndStartDaemon(cmd, files)
 }
 
-// start says what the files will do here, and has the daemon do it.
+// checkAndStartDaemon runs the preflight check on the written files and prints its report. It then
+// starts the daemon, unless --no-start is given.
 func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files) error {
 	out := cmd.OutOrStdout()
 	fmt.Fprintf(out, "wrote %s and %s\n", o.file, files.Config.KeyFile)
@@ -229,7 +233,7 @@ func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files)
 	return writeOutput(out, "the daemon runs "+how+"\n")
 }
 
-// tellOthers prints the line by which the other nodes join.
+// issueJoinToken creates a join token and prints the command that the other nodes run to join.
 func (o *initOptions) issueJoinToken(cmd *cobra.Command, cfg *config.Config) error {
 	missing := queryClusterInfo(cmd.Context(), cfg).MissingPeers(cfg)
 	switch {
@@ -244,7 +248,7 @@ func (o *initOptions) issueJoinToken(cmd *cobra.Command, cfg *config.Config) err
 	}
 	hosts := slicesx.Map(missing, func(o netip.AddrPort) string { return o.Addr().String() })
 	arg := token.String()
-	if strings.Contains(arg, "[") { // which some shells take for a pattern
+	if strings.Contains(arg, "[") { // some shells treat the brackets of an IPv6 address as a glob
 		arg = "'" + arg + "'"
 	}
 	return printf(cmd, "\nNow run this on %s, until %s. Keep it secret: it gives away the cluster's key.\n\n  quorate init --join %s\n\n",
@@ -259,7 +263,8 @@ func readJoinToken(cmd *cobra.Command) (string, error) {
 	return string(b), nil
 }
 
-// newServeInvitationCommand is what `quorate init` leaves running while others may join.
+// newServeJoinTokenCommand returns the hidden command that `quorate init` leaves running in the
+// background while its join token is valid.
 func newServeJoinTokenCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: setup.ServeCommand + " FILE", Hidden: true, Args: exactArgs(1, "a configuration file"),
@@ -275,8 +280,9 @@ func newServeJoinTokenCommand() *cobra.Command {
 	}
 }
 
-// askCluster asks the daemon with this configuration for what an invitation depends on. Where none answers, or the cluster is
-// not formed yet, the file is all there is.
+// queryClusterInfo asks the daemon for the reachable members and the active cluster configuration.
+// If the daemon does not respond or the cluster has not formed yet, the result is empty and the
+// join server relies on the configuration file alone.
 func queryClusterInfo(ctx context.Context, cfg *config.Config) (c setup.ClusterInfo) {
 	client := api.NewClient(cfg.Socket, version)
 	defer client.Close()
@@ -293,8 +299,9 @@ func queryClusterInfo(ctx context.Context, cfg *config.Config) (c setup.ClusterI
 	return c
 }
 
-// mayLeave refuses while a daemon runs here that is in a cluster with others, also if none of them is heard: its vote may be all
-// that is left of that cluster. Whoever stops it first means it.
+// checkCanLeave returns an error if the local daemon is running and its cluster has other members.
+// This applies even if they are all unreachable, because this node's Raft state may be all that is
+// left of the cluster. An operator who stops the daemon first is assumed to intend the removal.
 func checkCanLeave(ctx context.Context, cfg *config.Config) error {
 	client := api.NewClient(cfg.Socket, version)
 	defer client.Close()
@@ -311,7 +318,8 @@ func checkCanLeave(ctx context.Context, cfg *config.Config) error {
 	return nil
 }
 
-// takeBack undoes what `quorate init` has done on this host.
+// undoInit reverts `quorate init` on this host: it stops the daemon and removes the node's kernel
+// state and files.
 func (o *initOptions) undoInit(cmd *cobra.Command) error {
 	cfg, err := config.Load(o.file)
 	if err == nil {

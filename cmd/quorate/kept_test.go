@@ -17,7 +17,8 @@ import (
 
 var recordNames = flag.String("record", "", "have TestCLICompatibility write the names of this version to `file`, for a release")
 
-// TestCLICompatibility: scripts that were written against a release find its commands, their flags, and the fields of their JSON.
+// TestCLICompatibility: scripts that were written against a release find its commands, their flags,
+// and the fields of their JSON.
 func TestCLICompatibility(t *testing.T) {
 	now := names(t)
 	if *recordNames != "" {

@@ -147,8 +147,8 @@ func (f *fakeAgent) Release() {
 	}
 }
 
-// timeIsOver returns a context for a command whose --timeout is over when it has looked at the daemon a few times, however long
-// that takes on this machine.
+// timeIsOver returns a context for a command whose --timeout is over when it has looked at the
+// daemon a few times, however long that takes on this machine.
 func (f *fakeAgent) timeIsOver(t *testing.T) context.Context {
 	ctx, end := context.WithCancelCause(t.Context())
 	f.over = func() { end(errTimeout) }
@@ -307,7 +307,7 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// TestFullDisk: output that did not arrive is a failure.
+// TestFullDisk checks that a command fails if its output cannot be written.
 func TestFullDisk(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
@@ -323,7 +323,8 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestFenceTag: another tag would not find the fence of an earlier life.
+// TestFenceTag pins the fence tag. With a different tag, the daemon would not find the fence of its
+// previous run.
 func TestFenceTag(t *testing.T) {
 	if got := host.FenceTag("prod"); got != "6754af" {
 		t.Errorf("FenceTag(prod) = %s", got)

@@ -38,16 +38,17 @@ func renderMembers(p *termui.Page, st core.Status) {
 	}
 	rows := termui.NewTable("NAME", "ADDRESS", "ROLE", "VOTER", "ALIVE", "READY", "APPLIED", "INSTANCE", versionSummary(st))
 	for _, m := range st.Members {
-		instance := m.Instance[:min(8, len(m.Instance))] // as logs have it
-		applied := "-"                                   // of one that is not heard nobody knows how far it is in the log
+		instance := m.Instance[:min(8, len(m.Instance))] // abbreviated as in the logs
+		// The applied index of an unreachable node is unknown.
+		applied := "-"
 		if m.Alive {
 			applied = strconv.FormatUint(m.Applied, 10)
 		}
 		rows.Add(m.Name, m.Address, m.Role, termui.YesNo(m.Voter).Text, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(st, m)), applied, instance,
 			statustext.MemberLabels(st, m))
 	}
-	// The versions stand in the first line if there is room, as in a pipe: scripts of earlier releases take every later
-	// line for a node.
+	// The version summary is placed on the header line if it fits, which it always does in a pipe.
+	// Scripts written for earlier releases treat every later line as a node.
 	if head, _, _ := strings.Cut(termui.Screen{}.FormatTable(rows), "\n"); p.Width > 0 && len(head) > p.Width {
 		rows[0][len(rows[0])-1] = termui.Cell{}
 		defer p.Line("%s", versionSummary(st))
@@ -55,7 +56,8 @@ func renderMembers(p *termui.Page, st core.Status) {
 	p.AddTable(rows)
 }
 
-// versionText is which versions the nodes run, and what they have agreed to understand.
+// versionSummary describes the software versions that the nodes run and the cluster format version
+// that they have agreed on.
 func versionSummary(st core.Status) string {
 	highest := st.FormatVersion
 	for _, m := range st.Members {

@@ -77,7 +77,8 @@ func TestMove(t *testing.T) {
 	}
 }
 
-// TestTimeout: with --timeout a command ends by itself, whatever the daemon has said until then.
+// TestTimeout checks that a command returns once --timeout expires, regardless of the daemon's
+// responses so far.
 func TestTimeout(t *testing.T) {
 	_, silent := answering(t, "")
 	_, busy := startDaemon(t, &fakeAgent{state: formed(), Admin: &adminCommand{}})

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestUnknownCommands: the nearest is named.
+// TestUnknownCommands checks that the error for an unknown command suggests the closest match.
 func TestUnknownCommands(t *testing.T) {
 	dir := t.TempDir()
 	golden(t, "unknown-command", dir, "staus")
@@ -37,7 +37,8 @@ func TestHelpGroupsEveryCommand(t *testing.T) {
 	}
 }
 
-// TestNoPermission: who is not in the group is told which.
+// TestNoPermission checks that a user without access to the socket is told which Unix group is
+// required.
 func TestNoPermission(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: needs root, to be nobody for a moment; run: sudo go test")
@@ -107,13 +108,15 @@ func TestDaemonVersionMismatch(t *testing.T) {
 	}
 }
 
-// TestHangingDaemon: it is not waited for without end, and the rest is shown.
+// TestHangingDaemon checks that a request to a hung daemon times out, and that the remaining
+// information is still shown.
 func TestHangingDaemon(t *testing.T) {
 	dir, socket := answering(t, "")
 	golden(t, "hangs", dir, "status", "--socket", socket)
 }
 
-// TestCompletion: names come from the live cluster, and nothing else is ever said.
+// TestCompletion checks that shell completion offers names from the live cluster and never prints
+// anything else.
 func TestCompletion(t *testing.T) {
 	f := &fakeAgent{state: formed(), Admin: &adminCommand{}}
 	f.state.Members[1].Drained = true
@@ -148,7 +151,7 @@ func TestCompletion(t *testing.T) {
 	}
 }
 
-// TestCompletionIsQuick: a daemon that hangs does not hold the shell up.
+// TestCompletionIsQuick checks that a hung daemon does not block the shell.
 func TestCompletionIsQuick(t *testing.T) {
 	_, socket := answering(t, "")
 	began := time.Now()
@@ -160,7 +163,7 @@ func TestCompletionIsQuick(t *testing.T) {
 	}
 }
 
-// TestManPages: there is one for each command, and man can read it.
+// TestManPages checks that every command has a man page, and that man can render it.
 func TestManPages(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "man1")
 	t.Setenv("SOURCE_DATE_EPOCH", "1796083200")

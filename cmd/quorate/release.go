@@ -23,14 +23,15 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// releaseTime is how long a daemon that took the request has to let go.
+// releaseTimeout is how long the daemon has to release its VIPs after it accepts the request.
 const releaseTimeout = 5 * time.Second
 
-// A releasedReport is the JSON of `quorate release`.
+// A releaseReport is the JSON output of `quorate release`.
 type releaseReport struct {
-	Groups  []string `json:"groups"`  // the groups that the daemon has let go
-	Dead    bool     `json:"dead"`    // there is no daemon
-	Removed []string `json:"removed"` // what a dead daemon had left on this host
+	Groups []string `json:"groups"` // the groups that the daemon released
+	Dead   bool     `json:"dead"`   // whether the daemon is not running
+	// The stale state of a dead daemon that was removed from this host.
+	Removed []string `json:"removed"`
 }
 
 func newReleaseCommand() *cobra.Command {
@@ -47,7 +48,8 @@ func newReleaseCommand() *cobra.Command {
 			"no second host answers, and the command fails and says what to do.",
 		Example: "  quorate release\n  quorate release --config /etc/quorate/quorate.yaml",
 		Args:    noArgs,
-		PreRunE: func(cmd *cobra.Command, _ []string) error { // the file is needed if the daemon is dead
+		// Default to the configuration file, which is needed if the daemon is dead.
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("socket") || cmd.Flags().Changed("config") {
 				return nil
 			}
@@ -67,7 +69,7 @@ func newReleaseCommand() *cobra.Command {
 		offline: func(_ context.Context, t *daemonTarget, cause error) (releaseReport, error) {
 			return releaseOffline(t, cause, unguard, warningPrinter(c))
 		},
-		render: func(p *termui.Page, r releaseReport) { // with nothing to do it is empty
+		render: func(p *termui.Page, r releaseReport) { // prints nothing if there was nothing to do
 			switch {
 			case len(r.Groups) > 0:
 				fmt.Fprintf(p, "released %s\n", humanize.Join(r.Groups))
@@ -93,8 +95,9 @@ func mayExist(dir string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// releaseGuard is for a host whose file has an error or whose data_dir is gone. Its fence guards all the same, by the list
-// that was written down, and somebody has to be able to end that.
+// releaseBlocklist removes the fence on a host whose configuration file is invalid or whose
+// data_dir is gone. The fence on such a host still enforces the persisted blocklist, and the
+// operator needs a way to remove it.
 func releaseBlocklist(cmd *cobra.Command, l guard.Blocklist, unguard bool) error {
 	g := fsm.Group{Name: "guarded"}
 	for _, a := range slices.Concat(l.Addresses, l.SpeaksFor) {
@@ -108,7 +111,9 @@ func releaseBlocklist(cmd *cobra.Command, l guard.Blocklist, unguard bool) error
 	return err
 }
 
-// releaseAlone acts only when the lock on data_dir says that the daemon is dead.
+// releaseOffline removes stale state without the daemon's help. It acts only if the lock on
+// data_dir shows that the daemon is dead. requestErr is the error from the attempt to reach the
+// daemon.
 func releaseOffline(t *daemonTarget, requestErr error, unguard bool, warn func(error)) (releaseReport, error) {
 	if t.configFile == "" {
 		return releaseReport{}, fmt.Errorf("%w; with --config instead of --socket this command finds the daemon's "+
@@ -126,7 +131,7 @@ func releaseOffline(t *daemonTarget, requestErr error, unguard bool, warn func(e
 	return releaseReport{Groups: []string{}, Dead: true, Removed: append([]string{}, removed...)}, err
 }
 
-// askRelease asks the daemon to let go and waits until it has.
+// requestRelease asks the daemon to release all of its VIPs, and waits until it holds none.
 func requestRelease(ctx context.Context, client *api.Client) (releaseReport, error) {
 	r, err := client.Release(ctx)
 	if err != nil {

@@ -126,7 +126,7 @@ func eventually(t *testing.T, what string, is func() bool) {
 	}
 }
 
-// TestReload: a real daemon is told to read its file again.
+// TestReload sends SIGHUP to a real daemon and checks that it reloads its configuration file.
 func TestReload(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
@@ -193,8 +193,8 @@ func TestReload(t *testing.T) {
 	d.end()
 }
 
-// TestReloadCluster: of a node of a cluster the file's peers count at once, its groups are
-// compared with the cluster's, and a lease waits for a restart.
+// TestReloadCluster checks a reload on a cluster node: new peers take effect immediately, the
+// groups are compared with the cluster configuration, and a new lease requires a restart.
 func TestReloadCluster(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()

@@ -41,7 +41,8 @@ func newRemoveCommand() *cobra.Command {
 	return c
 }
 
-// votersLeft says what a number of voters can stand.
+// describeFaultTolerance describes how many failures a cluster with n remaining voters can
+// tolerate.
 func describeFaultTolerance(n int) string {
 	switch tolerated := (n - 1) / 2; {
 	case n == 1:

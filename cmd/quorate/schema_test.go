@@ -31,8 +31,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// outputs has the types of what the commands print with --json. A command that prints different things is there several
-// times, with the argument in capitals or the option by which they differ.
+// outputs has the types of what the commands print with --json. A command that prints different
+// things is there several times, with the argument in capitals or the option by which they differ.
 var outputs = map[string]any{
 	"apply":            api.Applied{},
 	"check":            preflight.Report{},
@@ -72,7 +72,8 @@ func schemaFile(command string) string {
 	return filepath.Join(schemas, name+".schema.json")
 }
 
-// TestSchemas compares the schemas in the tree with the types. With -update it writes them.
+// TestSchemas compares the checked-in JSON schemas with the Go types. With -update it regenerates
+// them.
 func TestSchemas(t *testing.T) {
 	var known []string
 	w := schemaWriter{t: t, comments: map[string]map[string]string{}}
@@ -102,8 +103,8 @@ func TestSchemas(t *testing.T) {
 	})
 }
 
-// TestOutputsMatchSchemas checks by the schemas what the commands print in the other tests, and that no field of an earlier release
-// is missing.
+// TestOutputsMatchSchemas checks by the schemas what the commands print in the other tests, and
+// that no field of an earlier release is missing.
 func TestOutputsMatchSchemas(t *testing.T) {
 	checked := map[string]bool{}
 	check := func(file, command string, text []byte, allThere bool) {
@@ -156,8 +157,9 @@ func commandOf(line string) (command string) {
 	return command
 }
 
-// compiled returns the schema of a command. Here it has no room for fields that it does not name. Fields that are always there
-// may be missing unless allThere is true, because earlier releases had fewer.
+// compiled returns the schema of a command. Here it has no room for fields that it does not name.
+// Fields that are always there may be missing unless allThere is true, because earlier releases had
+// fewer.
 func compiled(t *testing.T, command string, allThere bool) *jsonschema.Schema {
 	t.Helper()
 	b, err := os.ReadFile(schemaFile(command))
@@ -192,7 +194,8 @@ type schemaWriter struct {
 	comments map[string]map[string]string // by package and type, then by field
 }
 
-// value returns the inside of the schema of a type: a line for a simple one, and a line for each field of a struct.
+// value returns the inside of the schema of a type: a line for a simple one, and a line for each
+// field of a struct.
 func (w schemaWriter) value(v reflect.Type, indent string) string {
 	switch {
 	case v.Kind() == reflect.Pointer:
@@ -237,8 +240,8 @@ func (w schemaWriter) object(v reflect.Type, indent string) string {
 	return fmt.Sprintf("\"type\": \"object\", %s%s\"properties\": {\n%s\n%s}", required, together, strings.Join(lines, ",\n"), indent)
 }
 
-// fields passes on each field with its line and whether it is always there. The fields of an embedded pointer are there
-// together or not at all.
+// fields passes on each field with its line and whether it is always there. The fields of an
+// embedded pointer are there together or not at all.
 func (w schemaWriter) fields(v reflect.Type, indent string, field func(line, name string, must bool), together func(names []string)) {
 	for i := range v.NumField() {
 		f := v.Field(i)

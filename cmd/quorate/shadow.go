@@ -47,7 +47,8 @@ func newShadowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		links := func(fsm.Document) ([]config.Link, error) { // what runs now has put the groups' addresses there
+		// Hide the VIPs that the current failover software has configured.
+		links := func(fsm.Document) ([]config.Link, error) {
 			hostLinks, err := preflight.Links(fsm.Document{})
 			vips := cfg.Document.Addrs()
 			return config.WithoutAddresses(hostLinks, func(a config.LinkAddress) bool { return slices.Contains(vips, a.Prefix.Addr()) }), err
@@ -82,12 +83,13 @@ func newShadowCommand() *cobra.Command {
 	return c
 }
 
-// afterShadow are the commands that come next, for standard error: standard output has the report.
+// shadowNextSteps lists the commands to run after a shadow run. It is printed to stderr, because
+// stdout carries the report.
 var shadowNextSteps = formatNextSteps("next, if quorate would have had the groups where you want them: first on the host where keepalived is Backup,\n"+
 	"with vrrp.priority below keepalived's, so that nothing moves (docs/migrate.md, step 3)",
 	"systemctl disable --now keepalived && systemctl enable --now quorate", "quorate status", "quorate vrrp")
 
-// shadowText is the summary for people.
+// renderShadowReport renders the summary of a shadow run.
 func renderShadowReport(p *termui.Page, r shadow.Report) {
 	mode := "cluster " + r.Cluster
 	if r.Election == core.ElectionVRRP {
@@ -113,7 +115,8 @@ func renderShadowReport(p *termui.Page, r shadow.Report) {
 	}
 }
 
-// shadowLines is what happened with a group, in order of time.
+// shadowTimeline returns the lines that describe a group's events during the shadow run, in
+// chronological order.
 func shadowTimeline(r shadow.Report, g shadow.GroupReport) []string {
 	type line struct {
 		at   time.Time
@@ -149,7 +152,8 @@ func shadowTimeline(r shadow.Report, g shadow.GroupReport) []string {
 	return out
 }
 
-// would is who would have a group.
+// shadowOwnerName returns the display name of the owner that quorate would have chosen. An empty
+// node means no owner, or another router with election: vrrp.
 func shadowOwnerName(r shadow.Report, node string) string {
 	if node == "" && r.Election == core.ElectionVRRP {
 		return "another router"

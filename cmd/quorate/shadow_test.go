@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// TestShadowText: the summary has what happened in order of time, and fits a screen.
+// TestShadowText checks that the summary lists events in chronological order and fits the screen.
 func TestShadowText(t *testing.T) {
 	at := func(s float64) time.Time {
 		return time.Date(2026, 11, 23, 2, 23, 47, 0, time.UTC).Add(time.Duration(s * float64(time.Second)))

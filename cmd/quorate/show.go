@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// jsonHelp says where the fields are explained.
+// jsonFlagUsage is the help text of --json. It points to the schemas that document the fields.
 const jsonFlagUsage = "print JSON (its schema: /usr/share/doc/quorate/schemas)"
 
 func addJSONFlag(c *cobra.Command) {
@@ -18,12 +18,12 @@ func addJSONFlag(c *cobra.Command) {
 }
 
 func wantsJSON(cmd *cobra.Command) bool {
-	yes, _ := cmd.Flags().GetBool("json") // it is false for a command without this flag
+	yes, _ := cmd.Flags().GetBool("json") // false for a command without this flag
 	return yes
 }
 
-// show prints what a command found: with --json the value, indented because people look at
-// it too, and else the text.
+// printResult prints a command's result to stdout. With --json it prints value, indented for
+// readability. Otherwise it prints the text that render produces.
 func printResult(cmd *cobra.Command, value any, render func(*termui.Page)) error {
 	if !wantsJSON(cmd) {
 		return printPage(cmd, cmd.OutOrStdout(), render)
@@ -35,24 +35,26 @@ func printResult(cmd *cobra.Command, value any, render func(*termui.Page)) error
 	return printf(cmd, "%s\n", b)
 }
 
-// say prints a text for people on one of the command's outputs.
+// printPage renders human-readable text and writes it to w, which is the command's stdout or
+// stderr.
 func printPage(cmd *cobra.Command, w io.Writer, render func(*termui.Page)) error {
 	return writeOutput(w, renderPage(outputScreen(cmd, w), render))
 }
 
-// screen describes one of the command's outputs.
+// outputScreen returns the width and color settings for w, taking --color into account.
 func outputScreen(cmd *cobra.Command, w io.Writer) termui.Screen {
 	return termui.NewScreen(w, *cmd.Flag(colorFlagName).Value.(*termui.ColorMode))
 }
 
-// page is a text as it is on a screen.
+// renderPage returns the text that render produces for the screen s.
 func renderPage(s termui.Screen, render func(*termui.Page)) string {
 	p := &termui.Page{Screen: s}
 	render(p)
 	return p.String()
 }
 
-// write prints text; a full disk behind a redirection must not look like success.
+// writeOutput writes text to w and reports failures, so that output redirected to a full disk does
+// not look like success.
 func writeOutput(w io.Writer, text string) error {
 	if _, err := io.WriteString(w, text); err != nil {
 		return fmt.Errorf("write the output: %w", err)
@@ -65,17 +67,17 @@ func printf(cmd *cobra.Command, format string, args ...any) error {
 	return writeOutput(cmd.OutOrStdout(), fmt.Sprintf(format, args...))
 }
 
-// warner prints errors that do not keep the command from its work.
+// warningPrinter returns a function that prints non-fatal errors to the command's stderr.
 func warningPrinter(cmd *cobra.Command) func(error) {
 	return func(err error) { _ = writeOutput(cmd.ErrOrStderr(), fmt.Sprintf("quorate: warning: %v\n", err)) }
 }
 
 const colorFlagName = "color"
 
-// colourFlag is the root's, for all commands.
+// addColorFlag adds --color to the root command as a persistent flag, which all commands inherit.
 func addColorFlag(root *cobra.Command) {
 	when := termui.ColorAuto
 	root.PersistentFlags().Var(&when, colorFlagName, "colours in the output; auto: on a terminal, unless NO_COLOR is set")
 	values := cobra.FixedCompletions(termui.ColorModes, cobra.ShellCompDirectiveNoFileComp)
-	_ = root.RegisterFlagCompletionFunc(colorFlagName, values) // it fails for a flag that is not there
+	_ = root.RegisterFlagCompletionFunc(colorFlagName, values) // fails only for an undefined flag
 }

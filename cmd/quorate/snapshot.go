@@ -35,12 +35,12 @@ func newSnapshotCommand() *cobra.Command {
 	return c
 }
 
-// A savedReport is the JSON of `quorate snapshot save`.
+// A snapshotSaveReport is the JSON output of `quorate snapshot save`.
 type snapshotSaveReport struct {
-	File     string `json:"file"`     // the path of the snapshot
-	Cluster  string `json:"cluster"`  // the cluster's name
-	Revision uint64 `json:"revision"` // the revision of the document
-	Index    uint64 `json:"index"`    // the last log entry that the snapshot includes
+	File     string `json:"file"`     // the path of the snapshot file
+	Cluster  string `json:"cluster"`  // the cluster name
+	Revision uint64 `json:"revision"` // the revision of the cluster configuration
+	Index    uint64 `json:"index"`    // the index of the last Raft log entry in the snapshot
 }
 
 func newSnapshotSaveCommand() *cobra.Command {
@@ -134,7 +134,7 @@ func newSnapshotPrintCommand() *cobra.Command {
 	return c
 }
 
-// maxSnapshot bounds the file that is read, in bytes.
+// maxSnapshotBytes limits the size of a snapshot file that is read.
 const maxSnapshotBytes = 16 << 20
 
 func readSnapshot(file string) (s api.Snapshot, err error) {

@@ -19,17 +19,20 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// A statusReport is the JSON of `quorate status`.
+// A statusReport is the JSON output of `quorate status`.
 type statusReport struct {
-	// ok, warning (all is served, but somebody should look), outage (something is not served) or unsafe (two hosts may
-	// answer)
+	// ok, warning (all VIPs are up, but something needs attention), outage (a VIP is down) or
+	// unsafe (two hosts may serve the same VIP)
 	Verdict  diagnose.Grade     `json:"verdict"`
-	Findings []diagnose.Finding `json:"findings"` // what to look at, the gravest first
-	// for what to wait before a node is stopped, for an upgrade or another reason; absent if any node may be stopped now
+	Findings []diagnose.Finding `json:"findings"` // the problems found, most severe first
+	// the condition to wait for before stopping a node, for example for an upgrade; absent if any
+	// node can be stopped now
 	Wait string `json:"wait,omitempty"`
-	// why the daemon did not answer; then host is there, and nothing from cluster on
-	Error string        `json:"error,omitempty"`
-	Host  *stale.Report `json:"host,omitempty"` // what is known about this host without the daemon
+	// the reason why the daemon did not respond; if set, host is present, and cluster and all later
+	// fields are absent
+	Error string `json:"error,omitempty"`
+	// The state of this host, as determined without the daemon.
+	Host *stale.Report `json:"host,omitempty"`
 	*core.Status
 }
 

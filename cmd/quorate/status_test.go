@@ -95,7 +95,8 @@ func TestMembers(t *testing.T) {
 	golden(t, "members-vrrp", dir, "members", "--socket", socket)
 }
 
-// TestFenceAttached: status says how the fence is attached to devices, once the daemon does.
+// TestFenceAttached checks that status shows how the fence is attached to interfaces, once the
+// daemon reports it.
 func TestFenceAttached(t *testing.T) {
 	f := &fakeAgent{state: formed()}
 	f.state.FenceAttached = "clsact"
@@ -105,7 +106,8 @@ func TestFenceAttached(t *testing.T) {
 	}
 }
 
-// TestStatusWidths: no line is wider than the terminal, and none says less for it.
+// TestStatusWidths checks that no line is wider than the terminal, and that wrapping loses no
+// information.
 func TestStatusWidths(t *testing.T) {
 	for name, change := range map[string]func(*core.Status){
 		"ok": func(*core.Status) {},
@@ -133,7 +135,8 @@ func TestStatusWidths(t *testing.T) {
 	}
 }
 
-// TestColours: never means never, and a pipe has none by itself.
+// TestColours checks that --color never disables colors, and that output to a pipe has none by
+// default.
 func TestColours(t *testing.T) {
 	_, socket := startDaemon(t, &fakeAgent{state: formed()})
 	for args, want := range map[string]bool{"status": false, "status --color=never": false, "status --color=auto": false, "status --color=always": true} {
@@ -143,7 +146,7 @@ func TestColours(t *testing.T) {
 	}
 }
 
-// TestNoDaemon: the reading commands say what to do.
+// TestNoDaemon checks that the read-only commands suggest a next step when no daemon is running.
 func TestNoDaemon(t *testing.T) {
 	dir := t.TempDir()
 	golden(t, "no-socket", dir, "status", "--socket", dir+"/s")
@@ -151,7 +154,7 @@ func TestNoDaemon(t *testing.T) {
 	golden(t, "no-config", dir, "members", "--config", dir+"/quorate.yaml")
 }
 
-// TestConfigNamesSocket: --config finds the daemon.
+// TestConfigNamesSocket checks that --config finds the daemon through the socket path in the file.
 func TestConfigNamesSocket(t *testing.T) {
 	dir, _ := startDaemon(t, &fakeAgent{state: formed()})
 	file := configure(t, dir, "")

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// No goroutine but main's runs on the first thread, however many there are.
+// TestFirstThreadBelongsToMain checks that only the main goroutine runs on the initial thread, no
+// matter how many goroutines there are.
 func TestFirstThreadBelongsToMain(t *testing.T) {
 	var all, locked sync.WaitGroup
 	const many = 64

@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// A gameDay is what the command line of `quorate try` says.
+// drillOptions holds the flags of `quorate try`, which runs a failover drill.
 type drillOptions struct {
 	move, kill, to string
 	yes, force     bool
@@ -56,7 +56,8 @@ func newTryCommand() *cobra.Command {
 	f.BoolVar(&opts.yes, "yes", false, "do not ask whether to go on")
 	f.BoolVar(&opts.force, "force", false, "do it whatever speaks against it")
 	for name, names := range map[string]completer{"move": completeGroups, "kill": completeGroups, "to": completeNodes} {
-		_ = c.RegisterFlagCompletionFunc(name, completeArgs(names)) // it fails for a flag that is not there
+		// Fails only for an undefined flag.
+		_ = c.RegisterFlagCompletionFunc(name, completeArgs(names))
 	}
 	return c
 }
@@ -99,26 +100,27 @@ func (o *drillOptions) run(ctx context.Context, cmd *cobra.Command, client *api.
 			return plan, err
 		}
 	}
-	req.DryRun, req.ExpectedEpoch = false, plan.Epoch // what was agreed to, and nothing else
+	req.DryRun, req.ExpectedEpoch = false, plan.Epoch // run exactly the plan that was confirmed
 	if !req.Kill {
 		req.To = plan.Next
 	}
 	return client.Try(ctx, req)
 }
 
-// confirm asks whether to go on. Whatever is not yes is no.
+// confirm prompts the user to continue, and returns an error for any answer other than "yes".
 func confirm(cmd *cobra.Command) error {
 	if err := writeOutput(cmd.ErrOrStderr(), "\nType yes to go on: "); err != nil {
 		return err
 	}
-	line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n') // an end without a line is no
+	// EOF without an answer counts as no.
+	line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 	if strings.TrimSpace(line) != "yes" {
 		return errors.New("nothing was done")
 	}
 	return nil
 }
 
-// planText says what will happen, and what may break.
+// renderDrillPlan describes what the drill will do and what it may disrupt.
 func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 	if p.Fault == "kill" {
 		page.StyledLine(termui.Strong, "FOR REAL: the daemon of %s is killed (SIGKILL). %s is to take %s over.", p.Owner,
@@ -142,7 +144,7 @@ func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 	}
 }
 
-// tryText is a report for people.
+// renderDrillReport renders the measurements and the outcome of a drill.
 func renderDrillReport(p *termui.Page, r api.TryReport) {
 	if r.Probe != "" {
 		p.StyledLine(termui.Strong, "outage: %s, as %s saw it; the configuration allows for %s", humanize.PreciseDuration(r.OutageMS),

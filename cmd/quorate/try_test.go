@@ -66,7 +66,7 @@ func TestTry(t *testing.T) {
 	}
 }
 
-// TestTryArguments: what is wrong with the command line is said before anything is asked.
+// TestTryArguments checks that usage errors are reported before any prompt or request.
 func TestTryArguments(t *testing.T) {
 	for args, want := range map[string]string{
 		"try":                           "one of --move GROUP and --kill GROUP",

@@ -21,12 +21,12 @@ func init() {
 	version = cmp.Or(version, release.BaseVersion()+"~dev")
 }
 
-// A versionReport is the JSON of `quorate version`.
+// A versionReport is the JSON output of `quorate version`.
 type versionReport struct {
 	Version string `json:"version"` // the version of this program
-	Go      string `json:"go"`      // the version of Go with which it was built
-	OS      string `json:"os"`      // the operating system for which it was built
-	Arch    string `json:"arch"`    // the processor for which it was built
+	Go      string `json:"go"`      // the Go version that it was built with
+	OS      string `json:"os"`      // the operating system that it was built for
+	Arch    string `json:"arch"`    // the CPU architecture that it was built for
 }
 
 func newVersionCommand() *cobra.Command {

@@ -89,7 +89,8 @@ func routerRows(v api.VRRP) termui.Table {
 	return rows
 }
 
-// checksum says where the form comes from, unless it was written in the file.
+// describeChecksum returns the checksum variant that is used for a destination. If the variant is
+// detected automatically, the text also names the router that it was learned from.
 func describeChecksum(to api.VRRPDestination) string {
 	switch {
 	case !to.Mirrored:

@@ -14,12 +14,13 @@ import (
 )
 
 const (
-	// watchEvery is between two looks at the status: often enough that leases are seen to
-	// run.
+	// watchInterval is the time between status polls. It is short enough to show leases counting
+	// down.
 	watchInterval = 150 * time.Millisecond
-	// watchAgain is how long to wait before asking a daemon again that did not answer.
+	// watchRetryInterval is the delay before a failed request to the daemon is retried.
 	watchRetryInterval = 500 * time.Millisecond
-	// watchPatience is how long a daemon may take before the view says that it is silent.
+	// watchStatusTimeout is how long a status request may take before the view reports the daemon
+	// as unresponsive.
 	watchStatusTimeout = time.Second
 )
 
@@ -47,7 +48,7 @@ func newWatchCommand() *cobra.Command {
 			w := newWatchModel(outputScreen(cmd, cmd.OutOrStdout()), daemonWatchSource{ctx, client})
 			_, err = tea.NewProgram(w, tea.WithContext(ctx), tea.WithOutput(cmd.OutOrStdout())).Run()
 			if errors.Is(err, tea.ErrInterrupted) || errors.Is(err, tea.ErrProgramKilled) && cmd.Context().Err() != nil {
-				return nil // that is how one ends it
+				return nil // an interrupt is the normal way to exit
 			}
 			return err
 		},
@@ -56,18 +57,19 @@ func newWatchCommand() *cobra.Command {
 	return c
 }
 
-// A watched is where the view comes from.
+// A watchSource supplies the data that `quorate watch` displays.
 type watchSource interface {
-	// look returns the status after a while.
+	// fetchStatus returns a command that waits for the given delay and then fetches the status.
 	fetchStatus(after time.Duration) tea.Cmd
-	// follow returns what happens behind an index, after a while.
+	// fetchEvents returns a command that waits for the given delay and then fetches the events
+	// after index.
 	fetchEvents(index uint64, after time.Duration) tea.Cmd
 }
 
-// A looked is the answer of look, and followed that of follow.
+// A statusMsg is the result of fetchStatus, as an eventsMsg is the result of fetchEvents.
 type statusMsg struct {
 	status          core.Status
-	versionMismatch string // of the versions; empty: none that matters
+	versionMismatch string // empty unless the daemon's version differs in a way that matters
 	err             error
 }
 
@@ -76,7 +78,7 @@ type eventsMsg struct {
 	err    error
 }
 
-// A watchedClient asks a daemon.
+// A daemonWatchSource is a watchSource that queries the daemon.
 type daemonWatchSource struct {
 	ctx    context.Context
 	client *api.Client

@@ -203,7 +203,7 @@ func TestProgressBar(t *testing.T) {
 	}
 }
 
-// TestWatchWithoutTerminal: a pipe gets no screen.
+// TestWatchWithoutTerminal checks that watch refuses to write to a pipe.
 func TestWatchWithoutTerminal(t *testing.T) {
 	_, socket := startDaemon(t, &fakeAgent{state: core.Status{}})
 	if code, _, stderr := quorate(t, "watch", "--socket", socket); code != exitFailed || !strings.Contains(stderr, "needs a terminal") {

@@ -17,19 +17,19 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// watchedEvents is how many events the view remembers.
+// maxWatchEvents is the number of recent events that the view keeps.
 const maxWatchEvents = 200
 
-// A watching is the view's state: what was heard, and how it is looked at. It is
-// bubbletea's model: messages in, commands out.
+// A watchModel is the Bubble Tea model of `quorate watch`. It holds the latest data from the daemon
+// and the state of the viewport.
 type watchModel struct {
 	source watchSource
 	screen termui.Screen
 	height int
-	scroll int // lines above the screen
+	scroll int // number of lines scrolled off the top
 
 	status          core.Status
-	hasStatus       bool // there was a status
+	hasStatus       bool // whether a status has been received
 	statusErr       error
 	versionMismatch string
 	index           uint64
@@ -40,12 +40,13 @@ func newWatchModel(s termui.Screen, source watchSource) watchModel {
 	return watchModel{source: source, screen: s, height: 24}
 }
 
-// Init asks for the first status and all events.
+// Init implements tea.Model. It requests the initial status and all events.
 func (w watchModel) Init() tea.Cmd {
 	return tea.Batch(w.source.fetchStatus(0), w.source.fetchEvents(0, 0))
 }
 
-// Update takes one message.
+// Update implements tea.Model. It handles key presses, resizes and responses from the daemon, and
+// schedules the next request.
 func (w watchModel) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	var next tea.Cmd
 	switch msg := msg.(type) {
@@ -78,7 +79,8 @@ func (w watchModel) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 			next = w.source.fetchEvents(w.index, watchRetryInterval)
 			break
 		}
-		if msg.events.Index < w.index { // another cluster, or a node that lags: from the beginning
+		// The index went backwards (a different cluster or a lagging node), so start over.
+		if msg.events.Index < w.index {
 			w.events = nil
 		}
 		w.index = msg.events.Index
@@ -89,7 +91,8 @@ func (w watchModel) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	return w, next
 }
 
-// remember takes events in; one that is there already is replaced by its report.
+// mergeEvents adds incoming events to the history. A newer version of a known event replaces the
+// old one.
 func (w *watchModel) mergeEvents(incoming []api.Event) {
 	w.events = slices.Clone(w.events)
 	for _, e := range incoming {
@@ -102,10 +105,10 @@ func (w *watchModel) mergeEvents(incoming []api.Event) {
 	w.events = w.events[max(0, len(w.events)-maxWatchEvents):]
 }
 
-// room is how many lines there are above the last, which has the keys.
+// contentHeight returns the number of lines available above the key help on the last line.
 func (w watchModel) contentHeight() int { return max(w.height-1, 1) }
 
-// View is the screen.
+// View implements tea.Model. It renders the visible lines and the key help.
 func (w watchModel) View() tea.View {
 	lines := w.lines()
 	more := max(len(lines)-w.contentHeight()-w.scroll, 0)
@@ -174,10 +177,10 @@ func (w watchModel) groupRows() termui.Table {
 	return rows
 }
 
-// barWidth leaves room for the other columns.
+// barWidth returns a width for the lease bar that leaves space for the other columns.
 func (w watchModel) barWidth() int { return min(max(w.screen.Width/5, 6), 30) }
 
-// bar is a part of a width, padded with dots.
+// progressBar returns a bar of the given width, filled to fraction and padded with dots.
 func progressBar(fraction float64, columns int) string {
 	full := int(min(max(fraction, 0), 1)*float64(columns) + 0.5)
 	return strings.Repeat("█", full) + strings.Repeat("·", columns-full)
@@ -191,7 +194,7 @@ func (w watchModel) nodeRows() termui.Table {
 	return rows
 }
 
-// eventRows has the latest first.
+// eventRows returns the table of events, newest first.
 func eventRows(all []api.Event) termui.Table {
 	rows := termui.NewTable("EVENT", "")
 	for _, e := range slices.Backward(all) {

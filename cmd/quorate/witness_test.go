@@ -31,7 +31,7 @@ func runWitness(t *testing.T, dir string, at netip.AddrPort) (w *server.Server, 
 	}
 }
 
-// TestWitnessClusters lists and ends clusters at a witness on this host.
+// TestWitnessClusters checks `witness list` and `witness forget` against a local shared witness.
 func TestWitnessClusters(t *testing.T) {
 	enterNetns(t)
 	dir, at := t.TempDir(), netip.MustParseAddrPort("10.0.0.1:7960")

@@ -13,15 +13,15 @@ import (
 	"github.com/quorate/quorate/internal/util/loglimit"
 )
 
-// A ForeignReason says why this node does not accept a packet or stream.
+// A ForeignReason says why this node rejected a packet or stream.
 type ForeignReason uint8
 
 const (
 	_              ForeignReason = iota
-	ForeignCluster               // another cluster's name
-	ForeignKey                   // this cluster's name, but another key
+	ForeignCluster               // a different cluster name
+	ForeignKey                   // the same cluster name, but a different key
 	ForeignFormat                // not gossip, or gossip of an unknown version
-	ForeignKind                  // from a node, but of a kind that only later versions know
+	ForeignKind                  // sent by a node, but of a kind that only later versions know
 )
 
 var foreignNames = [...]string{"", "other-cluster", "other-key", "format", "kind"}
@@ -35,7 +35,7 @@ var foreignDetails = [...]string{"",
 	"what was received is not of a node, or of another version",
 	"a node of a later version says something that this one does not know; it is ignored"}
 
-// foreign counts what this node does not accept, and logs it from time to time.
+// A foreignCounter counts rejected packets and streams, and logs them with a rate limit.
 type foreignCounter struct {
 	log     *slog.Logger
 	limiter loglimit.Limiter
@@ -55,7 +55,7 @@ func (f *foreignCounter) snapshot() map[ForeignReason]uint64 {
 	return loglimit.SnapshotCounts[ForeignReason](f.counts[:])
 }
 
-// A logBridge passes the log lines of memberlist to slog.
+// A logBridge forwards memberlist's log output to slog.
 type logBridge struct {
 	log     *slog.Logger
 	foreign *foreignCounter
@@ -65,8 +65,8 @@ func newLogBridge(l *slog.Logger, f *foreignCounter) *log.Logger {
 	return log.New(&logBridge{log: l, foreign: f}, "", 0)
 }
 
-// noise lists the beginnings of log lines that do not help the operator. Most of them come from a node that is down or cut off,
-// and MembersChanged reports that once.
+// noisyPrefixes lists the prefixes of memberlist log lines that are of no use to an operator. Most
+// are caused by a node that is down or partitioned, which MembersChanged reports once.
 var noisyPrefixes = []string{
 	"Stream connection", "Initiating push/pull", "Failed UDP ping", "Failed to send UDP", "Failed to send indirect",
 	"Failed fallback TCP ping", "Suspect ", "Marking ", "Refuting ", "Push/Pull with", "failed to receive", "Failed to send gossip",
@@ -74,11 +74,12 @@ var noisyPrefixes = []string{
 	"Failed to push local state", "Updating address for", emptyStreamMessage,
 }
 
-// endedStream is what memberlist logs for a connection that ended before its first byte, for example because a node ran out of
-// time. Every node that does send something sends a label.
+// emptyStreamMessage is the line that memberlist logs for a connection that closed before sending
+// any data, for example after a timeout. A node that sends any data always sends a label.
 const emptyStreamMessage = `discarding stream with unacceptable label ""`
 
-// Write logs one line. memberlist only provides hints, so none of its lines gets a higher level than warning.
+// Write logs one line. memberlist only provides hints, so its lines are never logged above the
+// warning level.
 func (b *logBridge) Write(line []byte) (int, error) {
 	level, text := slog.LevelWarn, strings.TrimSpace(string(line))
 	if rest, ok := strings.CutPrefix(text, "["); ok {
@@ -108,7 +109,7 @@ func (b *logBridge) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// sender returns the address at the end of a line of memberlist.
+// parseSender returns the address at the end of a memberlist log line.
 func parseSender(text string) netip.AddrPort {
 	_, addr, _ := strings.Cut(text, "from=")
 	from, _ := netip.ParseAddrPort(addr)

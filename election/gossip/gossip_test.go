@@ -226,7 +226,8 @@ func TestUpdateLeaveAndRestart(t *testing.T) {
 	a.until(t, "b restarted", a.change(Restarted, b.id))
 }
 
-// What a node says of itself may change just while gossip starts. The others have to hear of that too, so the change waits.
+// A node's metadata can change while gossip is starting. The update waits for the start, so that
+// other nodes receive it.
 func TestUpdateMetaDuringStartup(t *testing.T) {
 	cfg, nd := prepare(t, "127.0.0.1", 1)
 	g := must.Get(Open(cfg))(t)
@@ -256,7 +257,7 @@ func TestUpdateMetaDuringStartup(t *testing.T) {
 	}
 }
 
-// A node that memberlist thinks dead, or does not know, still gets what is sent to it.
+// A node still receives datagrams if memberlist considers it dead or does not know it.
 func TestSendNeedsNoMembership(t *testing.T) {
 	a, b := start(t, "127.0.0.1", 1), start(t, "127.0.0.1", 2)
 	must.Do(t, a.Send(b.addr, []byte("x")))
@@ -266,7 +267,8 @@ func TestSendNeedsNoMembership(t *testing.T) {
 	}
 }
 
-// All of a burst arrives, at the largest size, while the receiver's membership works too.
+// A burst of maximum-size datagrams arrives completely, while the receiver's membership gossip
+// keeps working.
 func TestBurst(t *testing.T) {
 	a := start(t, "127.0.0.1", 1)
 	b := start(t, "127.0.0.1", 2, a.addr)
@@ -329,7 +331,7 @@ func TestForeignPacketsAreClassified(t *testing.T) {
 	}
 }
 
-// Streams with another key or cluster name must not merge the memberships either.
+// Streams from a node with a different key or cluster name must not merge the memberships.
 func TestForeignNodeDoesNotJoin(t *testing.T) {
 	a := start(t, "127.0.0.1", 1)
 	cfg, nd := prepare(t, "127.0.0.1", 2, a.addr)
@@ -399,7 +401,8 @@ func FuzzEnvelope(f *testing.F) {
 	})
 }
 
-// TestPayloadKinds: what is about neighbours goes where it belongs, and what only a later version knows is counted.
+// TestPayloadKinds: what is about neighbours goes where it belongs, and what only a later version
+// knows is counted.
 func TestPayloadKinds(t *testing.T) {
 	heard := make(chan string, 10)
 	cfg, n := prepare(t, "127.0.0.1", 1)
@@ -417,7 +420,7 @@ func TestPayloadKinds(t *testing.T) {
 	}
 }
 
-// FuzzMember: what another node says of itself is refused, or can be said again.
+// FuzzMember checks that another node's metadata is either rejected or can be encoded again.
 func FuzzMember(f *testing.F) {
 	for _, m := range []Meta{{Instance: fsm.InstanceID{1}, Name: "n1", Role: fsm.Member}, {Instance: fsm.InstanceID{1}, Name: "n1", Version: "1.4.0", Level: 1, processID: 7}} {
 		b := must.Get(m.encode())(f)

@@ -14,7 +14,8 @@ import (
 )
 
 // Packets to hosts that do not reply to ARP stay in the send buffer. They must neither block the
-// sender nor displace packets to a live peer, even with the small buffer of an unprivileged process.
+// sender nor displace packets to a live peer, even with the small buffer of an unprivileged
+// process.
 func TestUnreachablePeersDoNotDelayOthers(t *testing.T) {
 	nstest.RequireRoot(t)
 	for _, family := range []struct{ name, self, peer, bits string }{

@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// What is sent together arrives in one packet as long as it fits, in its order, also where memberlist takes the packet, as in
-// earlier versions.
+// Payloads that are sent together arrive in order, and in one packet if they fit. That also holds
+// if memberlist receives the packet, as in earlier versions.
 func TestSendTogether(t *testing.T) {
 	a, wire := tapped(t, 1)
 	surveys := make(chan string, 1)
@@ -59,8 +59,8 @@ func TestSendRejectsOversizedPayload(t *testing.T) {
 	a.until(t, "the payloads that fit", a.received(2))
 }
 
-// FuzzDecodeCompound: whatever a packet contains, reading it gives parts of it or fails, and messages that were put together come out as
-// they were.
+// FuzzDecodeCompound: whatever a packet contains, reading it gives parts of it or fails, and
+// messages that were put together come out as they were.
 func FuzzDecodeCompound(f *testing.F) {
 	f.Add([]byte{msgTypeCompound, 2, 0, 1, 0, 2, 8, 8, 1}, uint8(1))
 	f.Add([]byte{msgTypeCompound, 2, 0, 1}, uint8(3))

@@ -7,7 +7,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestSurvey: tests go where they belong, and where nobody takes any they are no strangers.
+// Doctor probes reach their handler, and are not counted as foreign if there is none.
 func TestSurvey(t *testing.T) {
 	heard := make(chan string, 10)
 	cfg, n := prepare(t, "127.0.0.1", 1)

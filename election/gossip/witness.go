@@ -9,30 +9,33 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A Witness is a host that votes in many clusters. It does not take part in gossip, and it shares separate keys with each
-// cluster. So it exchanges only leases with the nodes, and nothing that it sends can pass for a message of another node.
+// A Witness describes a shared witness, a host that votes in many clusters. It does not take part
+// in gossip, and has separate keys for each cluster. It exchanges only lease datagrams with the
+// nodes, and cannot impersonate any of them.
 type Witness struct {
 	Address netip.AddrPort
-	// Label is the unencrypted beginning of every packet, in place of the cluster's name. It tells the witness which cluster a
-	// packet belongs to.
+	// Label replaces the cluster name as the unencrypted prefix of every packet. It tells the
+	// witness which cluster a packet belongs to.
 	Label string
 	Keys  [][]byte // see Config.Keys
-	// Take receives the leases of the witness, in the same way as Sink.Datagram.
+	// Take receives the witness's lease datagrams, under the same rules as Sink.Datagram.
 	Take func(payload []byte)
 }
 
-// A Learner is a PacketConn on a host that others reach through address translation. After each packet, Learn receives the
-// address on which the sender listens. Packets to that address can then take the way on which the packet came.
+// A Learner is a PacketConn on a host that other nodes reach through NAT. After each received lease
+// datagram, Learn is called with the sender's listening address. The Learner can then send packets
+// for that address back along the path on which the datagram arrived.
 type Learner interface{ Learn(from netip.AddrPort) }
 
-// An outsider is a Witness with everything that its packets need.
+// A witnessPeer is a Witness with its encoded label and its ciphers.
 type witnessPeer struct {
 	Witness
-	label   []byte // precedes each packet
+	label   []byte // the prefix of every packet to and from the witness
 	ciphers []cipher.AEAD
 }
 
-// SetWitness sets the witness. Packets to and from it use its own keys from now on.
+// SetWitness sets the shared witness. From then on, packets to and from it use its own label and
+// keys.
 func (g *Gossip) SetWitness(w Witness) error {
 	aeads, err := newCiphers(w.Keys)
 	if err != nil {
@@ -46,16 +49,17 @@ func (g *Gossip) SetWitness(w Witness) error {
 	return nil
 }
 
-// takeWitness handles a packet of the witness, and reports whether the packet has the label of a witness.
+// handleWitnessPacket handles a packet from the shared witness. It reports whether the packet has a
+// witness's label, in which case the caller must not process it further.
 func (g *Gossip) handleWitnessPacket(packet []byte) bool {
 	w := g.witness.Load()
-	if g.cfg.Alone { // this is the witness, and its cluster has that label
+	if g.cfg.Alone { // this process is the witness, so its own cluster uses that label
 		return false
 	}
 	if w == nil { // the packet may come from a witness that this process does not know yet
 		label, _ := LabelOf(packet)
 		own := g.table.cluster()
-		if own.IsZero() { // nor does it know its cluster yet
+		if own.IsZero() { // the cluster ID is not known yet either
 			_, err := fsm.ParseInstanceID(label)
 			return err == nil
 		}
@@ -84,7 +88,7 @@ func (g *Gossip) handleWitnessPacket(packet []byte) bool {
 	return true
 }
 
-// LabelOf returns the unencrypted label at the beginning of a packet.
+// LabelOf returns the unencrypted label at the start of a packet.
 func LabelOf(packet []byte) (label string, ok bool) {
 	if len(packet) < 2 || packet[0] != labelType || len(packet) < 2+int(packet[1]) {
 		return "", false

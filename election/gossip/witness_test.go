@@ -13,7 +13,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A taker is a sink that keeps the leases. What is more than it has room for was sent several times.
+// A recordingSink is a sink that keeps the leases. What is more than it has room for was sent
+// several times.
 type recordingSink chan string
 
 func (t recordingSink) Datagram(_ netip.AddrPort, payload []byte) {
@@ -48,7 +49,8 @@ func openNamed(t *testing.T, cluster string, key byte, alone bool, to recordingS
 
 func keyOf(b byte) []byte { return []byte(strings.Repeat(string(rune('a'+b)), 32)) }
 
-// A node and the witness of many clusters send each other leases by a key that the other nodes' datagrams do not have.
+// A node and the shared witness exchange lease datagrams with a key that differs from the one used
+// between nodes.
 func TestWitnessHasItsOwnKey(t *testing.T) {
 	const label = "c53cce7c47c6d75d499575814cc0ba8c"
 	node, fromWitness, atWitness := make(recordingSink, 9), make(recordingSink, 9), make(recordingSink, 9)
@@ -95,7 +97,8 @@ func TestWitnessHasItsOwnKey(t *testing.T) {
 	}
 }
 
-// A process knows neither its cluster nor the witness at first. What the witness sends then is not of a stranger.
+// A new process knows neither its cluster nor the witness. Packets from the witness during that
+// time are not counted as foreign.
 func TestEarlyWitnessPacketsAreNotForeign(t *testing.T) {
 	for _, tt := range []struct {
 		cluster fsm.ClusterID

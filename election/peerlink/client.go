@@ -17,33 +17,33 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// The longest time for each call. The context of the caller may end it earlier.
+// Timeouts for each RPC. The caller's context may end a call earlier.
 const (
 	helloTimeout    = time.Second
 	pledgeTimeout   = 2 * time.Second
 	campaignTimeout = time.Second
-	proposeTimeout  = 10 * time.Second // a commit on a busy disk took up to 0.3 s
+	proposeTimeout  = 10 * time.Second // a commit on a busy disk was measured at up to 0.3 s
 	joinTimeout     = 10 * time.Second
 	validateTimeout = 3 * time.Second
-	doctorTimeout   = 14 * time.Second // must be shorter than WriteTimeout of the server
+	doctorTimeout   = 14 * time.Second // must be shorter than the server's WriteTimeout
 	tryTimeout      = doctorTimeout
 	rekeyTimeout    = 2 * time.Second
 )
 
-// A Peer is a node to call.
+// A Peer identifies a node to call.
 type Peer struct {
 	Address  netip.AddrPort
 	Instance fsm.InstanceID // the instance expected at the address; if zero, any is accepted
 }
 
-// A Client calls other nodes. It keeps connections open between calls. Its methods may be called concurrently. Their errors are a
-// *Refused, a *RemoteError or an error of the network.
+// A Client makes RPCs to other nodes and reuses connections between calls. Its methods are safe for
+// concurrent use. They return a *Refused, a *RemoteError or a network error.
 type Client struct {
 	link *Link
 	http *http.Client
 }
 
-// newLink returns a Link without a port. It can only call others.
+// newLink returns a Link that does not listen and can only make outgoing calls.
 func newLink(cfg Config) *Link {
 	if cfg.Network == nil {
 		cfg.Network = HostNetwork(cfg.Address.Addr())
@@ -51,7 +51,8 @@ func newLink(cfg Config) *Link {
 	l := &Link{cfg: cfg, refusals: newRefusalCounter(cfg.Log), conns: newConnTracker(cfg.Credentials), witnessConns: newConnTracker(Credentials{})}
 	l.client = &Client{link: l, http: &http.Client{
 		Transport: &http.Transport{
-			// There is no Proxy, because nodes always talk directly, even if the environment names a proxy.
+			// Proxy is unset, because nodes always connect directly, even if the environment names
+			// a proxy.
 			DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 				to, err := netip.ParseAddrPort(addr)
 				if err != nil {
@@ -59,8 +60,9 @@ func newLink(cfg Config) *Link {
 				}
 				return l.dial(ctx, to, ProtocolRPC, nil)
 			},
-			MaxIdleConnsPerHost:    2,
-			IdleConnTimeout:        30 * time.Second, // shorter than IdleTimeout of the server, so that the client closes first
+			MaxIdleConnsPerHost: 2,
+			// Shorter than the server's IdleTimeout, so that the client closes first.
+			IdleConnTimeout:        30 * time.Second,
 			MaxResponseHeaderBytes: 8 << 10,
 			DisableCompression:     true,
 		},
@@ -69,37 +71,40 @@ func newLink(cfg Config) *Link {
 	return l
 }
 
-// NewCaller returns a client for a process that does not listen.
+// NewCaller returns a Client for a process that does not listen for connections.
 func NewCaller(cfg Config) *Client { return newLink(cfg).client }
 
-// Failed tells a node why the daemon of another node does not run. Nodes of older versions answer with a *RemoteError.
+// Failed tells a node why another node's daemon is not running. Nodes of older versions reply with
+// a *RemoteError.
 func (c *Client) Failed(ctx context.Context, to Peer, f Failure) error {
 	return c.call(ctx, to, pathFailed, helloTimeout, f, &struct{}{})
 }
 
-// ask is call for an answer of type T.
+// callTyped is like Client.call, but returns the reply as a T.
 func callTyped[T any](ctx context.Context, c *Client, to Peer, path string, timeout time.Duration, request any) (reply T, err error) {
 	err = c.call(ctx, to, path, timeout, request, &reply)
 	return reply, err
 }
 
-// Hello asks a node who it is.
+// Hello asks a node to describe itself.
 func (c *Client) Hello(ctx context.Context, to Peer) (election.Hello, error) {
 	return callTyped[election.Hello](ctx, c, to, pathHello, helloTimeout, struct{}{})
 }
 
-// Pledge asks a node to take part in a formation. If it returns nil, the node has agreed and has written that to its disk.
+// Pledge asks a node for a bootstrap promise. A nil result means that the node has agreed and has
+// written the promise to disk.
 func (c *Client) Pledge(ctx context.Context, to Peer, p election.Pledge) error {
 	return c.call(ctx, to, pathPledge, pledgeTimeout, p, &struct{}{})
 }
 
-// Propose sends an encoded fsm.Command to the leader. After a *RemoteError, the command has changed nothing, except if its code
-// is “timeout” or “failed”. After those two, and after an error of the network, the command may still be applied.
+// Propose sends an encoded fsm.Command to the leader. A *RemoteError means that the command had no
+// effect, unless its code is "timeout" or "failed". After those two codes, and after a network
+// error, the command may still be applied.
 func (c *Client) Propose(ctx context.Context, to Peer, command []byte) (Proposed, error) {
 	return callTyped[Proposed](ctx, c, to, pathPropose, proposeTimeout, json.RawMessage(command))
 }
 
-// Campaign asks a node to become leader now.
+// Campaign asks a node to start a leader election immediately.
 func (c *Client) Campaign(ctx context.Context, to Peer) error {
 	return c.call(ctx, to, pathCampaign, campaignTimeout, struct{}{}, &struct{}{})
 }
@@ -109,26 +114,26 @@ func (c *Client) Join(ctx context.Context, to Peer, node fsm.Node) error {
 	return c.call(ctx, to, pathJoin, joinTimeout, node, &struct{}{})
 }
 
-// Validate asks a node for its objections to a document. A node of an older version that does not know a part of the document
-// answers with a *RemoteError.
+// Validate asks a node to check a cluster configuration. A node of an older version that does not
+// know some part of the configuration replies with a *RemoteError.
 func (c *Client) Validate(ctx context.Context, to Peer, d fsm.Document) (Validation, error) {
 	return callTyped[Validation](ctx, c, to, pathValidate, validateTimeout, d)
 }
 
-// Doctor asks a node to take part in a survey, and returns the node's answer when the survey is over. Nodes of older versions
-// without a doctor answer with a *RemoteError.
+// Doctor asks a node to take part in a doctor probe, and returns the node's result when the probe
+// is over. Nodes of older versions that lack this call reply with a *RemoteError.
 func (c *Client) Doctor(ctx context.Context, to Peer, request json.RawMessage) (json.RawMessage, error) {
 	return callTyped[json.RawMessage](ctx, c, to, pathDoctor, doctorTimeout, request)
 }
 
-// Try asks a node to do its part of a deliberate fault, and returns its answer. Nodes of older versions without that call answer
-// with a *RemoteError.
+// Try asks a node to perform its part of a fault drill, and returns the node's reply. Nodes of
+// older versions that lack this call reply with a *RemoteError.
 func (c *Client) Try(ctx context.Context, to Peer, request json.RawMessage) (json.RawMessage, error) {
 	return callTyped[json.RawMessage](ctx, c, to, pathTry, tryTimeout, request)
 }
 
-// Rekey asks a node to take one step in a change of the cluster's key. It returns the fingerprints of the keys that the node has
-// after the step.
+// Rekey asks a node to perform one step of a key rotation. It returns the fingerprints of the keys
+// that the node has after the step.
 func (c *Client) Rekey(ctx context.Context, to Peer, step Rekeying) ([]string, error) {
 	if conns, _ := c.link.route(to.Address); conns == c.link.witnessConns {
 		return nil, fmt.Errorf("give the cluster's key to %s: it is a witness, which must not have it", to.Address)
@@ -156,7 +161,8 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 		return fmt.Errorf("call %s of node %s: %w", path, to.Address, err)
 	}
 	id := c.link.cfg.Identity()
-	if path == pathHello { // hello is answered to nodes of another formation too
+	// Omit the ID, so that a separately formed cluster of the same name replies too.
+	if path == pathHello {
 		id.ClusterID = fsm.ClusterID{}
 	}
 	r.Header.Set("Content-Type", "application/json")
@@ -182,21 +188,22 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 		return c.remoteError(respBody, to.Address, path, resp.Status)
 	}
 	c.link.dialResults.record(to.Address, nil, true)
-	if err := json.Unmarshal(respBody, out); err != nil { // not strict: a later version may send more fields
+	// Unknown fields are allowed, because a later version may add some.
+	if err := json.Unmarshal(respBody, out); err != nil {
 		return fmt.Errorf("call %s of node %s: understand its answer: %w", path, to.Address, err)
 	}
 	return nil
 }
 
-// callError removes the URL that net/http puts before an error. It also recognises a refusal that arrived after this side had
-// finished its handshake.
+// callError strips the URL that net/http adds to an error. It also recognises a refusal that
+// arrived after this side had completed its handshake.
 func (c *Client) callError(err error, to netip.AddrPort) error {
 	var outer *url.Error
 	if errors.As(err, &outer) {
 		err = outer.Err
 	}
 	if ReasonOf(err) != 0 {
-		return err // dial has counted it
+		return err // dial has already counted the refusal
 	}
 	return c.link.refusals.recordError(handshakeError(err, to, c.link.conns.credentials().authoritySetting))
 }

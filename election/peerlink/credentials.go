@@ -19,45 +19,51 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Nodes make certificates that are valid from 1970 to 2100. A node must be able to join while its clock is wrong: a board without
-// a battery starts in 1970, and time synchronisation may itself need a virtual IP. A shorter validity would not protect anything,
-// because whoever has the key can make a new certificate.
+// Generated certificates are valid from 1970 to 2100, because a node must be able to join while its
+// clock is wrong: a board without a battery starts in 1970, and time synchronisation may itself
+// depend on a VIP. A shorter validity would add no protection, because anyone who has the cluster
+// key can issue a new certificate.
 var (
 	validFrom  = time.Date(1970, 1, 1, 0, 0, 0, 0, time.UTC)
 	validUntil = time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)
 )
 
-// instanceURN is the beginning of the URI that names the instance in a node's certificate.
+// instanceURN is the prefix of the URI that holds the instance ID in a node's certificate.
 const instanceURN = "urn:quorate:instance:"
 
-// Credentials are the TLS identity of a node, together with the authority that it accepts. The zero value is not usable.
+// Credentials are a node's TLS identity, together with the certificate authorities that it trusts.
+// The zero value is not usable.
 type Credentials struct {
 	leaf             tls.Certificate
 	roots            *x509.CertPool
-	authoritySetting string   // the setting that names the authority, for error messages
-	certFile         string   // path of the operator's certificate; empty if the certificate is derived from the key
-	checksum         [32]byte // checksum of all files; zero if there are none
+	authoritySetting string // the configuration key that sets the authority, for error messages
+	// Path of the operator's certificate; empty if the certificate is derived from the key.
+	certFile string
+	// A hash of all the files; zero if the credentials do not come from files.
+	checksum [32]byte
 }
 
-// Same reports whether both were read from files with the same content.
+// Same reports whether c and o were read from files with identical contents.
 func (c Credentials) Same(o Credentials) bool { return c.checksum == o.checksum }
 
-// MayFollow reports whether a running node may replace its present credentials by these. Nodes that still use the present
-// credentials must accept the new ones, and must be accepted by them.
+// MayFollow reports whether a running node may replace its current credentials with c. The two must
+// trust each other, so that the node can still connect to nodes that have not switched yet. Any
+// replacement is allowed if the current certificate is outside its validity period.
 func (c Credentials) MayFollow(current Credentials) bool {
 	if current.InTime(time.Now()) != nil {
-		return true // other nodes refuse the present certificate anyway
+		return true // other nodes already refuse the current certificate
 	}
 	return current.trusts(c) && c.trusts(current)
 }
 
-// trusts reports whether these credentials accept the certificate of the others. A certificate that is not valid now is judged as
-// of a time when it is.
+// trusts reports whether c accepts the certificate of o, disregarding that certificate's validity
+// period.
 func (c Credentials) trusts(o Credentials) bool {
 	return c.verifyChain(o.leaf.Leaf, o.leaf.Certificate[1:], x509.ExtKeyUsageClientAuth, timeWithinValidity(o.leaf.Leaf)) == nil
 }
 
-// whileValid returns the present time if the certificate is valid now, and otherwise a time at which it is valid.
+// timeWithinValidity returns the current time if the certificate is valid now, and otherwise a time
+// at which it is valid.
 func timeWithinValidity(leaf *x509.Certificate) time.Time {
 	if now := time.Now(); !now.Before(leaf.NotBefore) && !now.After(leaf.NotAfter) {
 		return now
@@ -65,7 +71,8 @@ func timeWithinValidity(leaf *x509.Certificate) time.Time {
 	return leaf.NotAfter
 }
 
-// Ends returns when the operator's certificate expires. It returns zero for a certificate that is derived from the key.
+// Ends returns the expiry time of an operator-supplied certificate, or zero for a certificate that
+// is derived from the cluster key.
 func (c Credentials) Ends() time.Time {
 	if c.certFile == "" {
 		return time.Time{}
@@ -73,7 +80,8 @@ func (c Credentials) Ends() time.Time {
 	return c.leaf.Leaf.NotAfter
 }
 
-// InTime returns why other nodes refuse the certificate at a time, or nil if it is valid then.
+// InTime returns nil if the certificate is within its validity period at now. Otherwise the error
+// explains why other nodes refuse it.
 func (c Credentials) InTime(now time.Time) error {
 	const day = time.DateOnly + " 15:04 MST"
 	switch from, until := c.leaf.Leaf.NotBefore, c.leaf.Leaf.NotAfter; {
@@ -85,16 +93,18 @@ func (c Credentials) InTime(now time.Time) error {
 	return nil
 }
 
-// FilesEvery is how often a running node checks its key and certificate files for changes.
+// FilesEvery is the interval at which a running node checks its key and certificate files for
+// changes.
 const FilesEvery = 10 * time.Second
 
-// Credentials returns a new TLS identity for an instance. Its certificate is signed by the cluster's own authority, which every
-// node derives from the first key. The authorities of all keys are accepted. Nothing is written to disk.
+// Credentials generates a TLS identity for an instance. The certificate is signed by the cluster's
+// own authority, which every node derives from the first key. The authorities of all the keys are
+// trusted. Nothing is written to disk.
 func (ks Keys) Credentials(id fsm.InstanceID) (c Credentials, err error) {
 	roots := x509.NewCertPool()
 	var ca *x509.Certificate
 	var caKey ed25519.PrivateKey
-	for _, k := range slices.Backward(ks) { // the first one comes last, and signs
+	for _, k := range slices.Backward(ks) { // ends with the first key, which signs
 		if ca, caKey, err = k.deriveCA(); err != nil {
 			return c, fmt.Errorf("make the certificate authority: %w", err)
 		}
@@ -122,7 +132,8 @@ func (ks Keys) Credentials(id fsm.InstanceID) (c Credentials, err error) {
 	}, nil
 }
 
-// ca derives the certificate of the authority. It is the same on every node, byte for byte.
+// deriveCA derives the certificate authority and its private key. The certificate is byte-for-byte
+// identical on every node.
 func (k Key) deriveCA() (*x509.Certificate, ed25519.PrivateKey, error) {
 	key := ed25519.NewKeyFromSeed(k.derive("quorate 1 certificate authority", ed25519.SeedSize))
 	template := &x509.Certificate{
@@ -146,8 +157,10 @@ func signCertificate(template, parent *x509.Certificate, public any, signer ed25
 	return x509.ParseCertificate(der)
 }
 
-// BareTLS returns the settings of one side of a connection on which only keys count. The names and dates in the certificates are not checked. This
-// side proves that it has the key mine, and theirs judges the key that the other side proves to have. One of the two may be nil on each side.
+// BareTLS returns the TLS configuration for one side of a connection that is authenticated by
+// public keys alone. Names and validity periods in certificates are not checked. This side proves
+// possession of ownKey, and verifyPeer checks the key that the other side proves to possess. On
+// each side, one of the two may be nil.
 func BareTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) error) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true}
 	if ownKey != nil {
@@ -159,7 +172,8 @@ func BareTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) error
 		c.Certificates = []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: ownKey}}
 	}
 	if verifyPeer != nil {
-		c.ClientAuth, c.InsecureSkipVerify = tls.RequireAnyClientCert, true // VerifyConnection does it
+		// VerifyConnection checks the peer.
+		c.ClientAuth, c.InsecureSkipVerify = tls.RequireAnyClientCert, true
 		c.VerifyConnection = func(cs tls.ConnectionState) error {
 			key, _ := cs.PeerCertificates[0].PublicKey.(ed25519.PublicKey)
 			return verifyPeer(key)
@@ -168,12 +182,12 @@ func BareTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) error
 	return c, nil
 }
 
-// TLSFiles are the paths of PEM files with a TLS identity that somebody else issued. The authority must belong to this cluster
-// alone, because every certificate that it signed for both client and server use is accepted as a node, whatever names the
-// certificate has.
+// TLSFiles holds the paths of the PEM files of an externally issued TLS identity. The authority
+// must be dedicated to this cluster: any certificate that it has signed for both client and server
+// use is accepted as a node, regardless of the names in it.
 type TLSFiles struct{ CA, Cert, Key string }
 
-// Credentials reads and checks the files.
+// Credentials reads and validates the files.
 func (t TLSFiles) Credentials() (none Credentials, err error) {
 	caText, err := os.ReadFile(t.CA)
 	if err != nil {
@@ -196,7 +210,8 @@ func (t TLSFiles) Credentials() (none Credentials, err error) {
 		return none, fmt.Errorf("tls.cert %s with tls.key %s: %w", t.Cert, t.Key, err)
 	}
 	c := Credentials{leaf: leaf, roots: roots, authoritySetting: "tls.ca", certFile: t.Cert, checksum: sha256.Sum256(slices.Concat(caText, certText, keyText))}
-	// A wrong clock or an expired certificate is not an error of the files. InTime reports it.
+	// A wrong clock or an expired certificate does not make the files invalid. InTime reports those
+	// problems.
 	at := timeWithinValidity(leaf.Leaf)
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if err := c.verifyChain(leaf.Leaf, leaf.Certificate[1:], use, at); err != nil {
@@ -207,8 +222,9 @@ func (t TLSFiles) Credentials() (none Credentials, err error) {
 	return c, nil
 }
 
-// config returns the TLS settings of one side. Nodes are known by their instance id and not by a name in the certificate. So
-// VerifyConnection checks the certificate chain, and the check of crypto/tls, which requires a host name, is off.
+// tlsConfig returns the TLS configuration for the client or server side. Nodes are identified by
+// instance ID and not by host name. The built-in verification of crypto/tls requires a host name,
+// so it is disabled and VerifyConnection checks the certificate chain instead.
 func (c Credentials) tlsConfig(server bool, protocols ...string) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -221,13 +237,13 @@ func (c Credentials) tlsConfig(server bool, protocols ...string) *tls.Config {
 	}
 }
 
-// accepts returns nil if the other side of a connection may be trusted, and otherwise a *Refused. server says whether this node
-// is the server of the connection.
+// verifyConnection returns nil if the peer's certificate is trusted, and otherwise a *Refused.
+// server says whether this node is the server side of the connection.
 func (c Credentials) verifyConnection(cs tls.ConnectionState, server bool) error {
-	if len(cs.PeerCertificates) == 0 { // ClientAuth prevents this already
+	if len(cs.PeerCertificates) == 0 { // ClientAuth already prevents this
 		return &Refused{Reason: BadCertificate, Detail: "it has none"}
 	}
-	use := x509.ExtKeyUsageServerAuth // the use that the other side's certificate must allow
+	use := x509.ExtKeyUsageServerAuth // the key usage that the peer's certificate must allow
 	if server {
 		use = x509.ExtKeyUsageClientAuth
 	}
@@ -238,7 +254,8 @@ func (c Credentials) verifyConnection(cs tls.ConnectionState, server bool) error
 	return c.verifyChain(cs.PeerCertificates[0], chain, use, time.Now())
 }
 
-// verify returns nil if the certificate is valid, and otherwise a *Refused.
+// verifyChain returns nil if the certificate is valid for the given use and time, and otherwise a
+// *Refused.
 func (c Credentials) verifyChain(leaf *x509.Certificate, chain [][]byte, use x509.ExtKeyUsage, at time.Time) error {
 	intermediates := x509.NewCertPool()
 	for _, der := range chain {
@@ -256,8 +273,8 @@ func (c Credentials) verifyChain(leaf *x509.Certificate, chain [][]byte, use x50
 	return &Refused{Reason: BadCertificate, Detail: err.Error()}
 }
 
-// certified returns the instance that the peer's certificate names, and whether it names one. Certificates from TLSFiles need not
-// name one.
+// certInstance returns the instance ID in the peer's certificate, if there is one. Certificates
+// from TLSFiles need not contain one.
 func certInstance(cs tls.ConnectionState) (fsm.InstanceID, bool) {
 	for _, u := range cs.PeerCertificates[0].URIs {
 		if rest, ok := strings.CutPrefix(u.String(), instanceURN); ok {

@@ -2,8 +2,9 @@ package peerlink
 
 import "github.com/quorate/quorate/fsm"
 
-// What 8e083f1 had here, for programs that were written against it. A key file can have two keys since, while the cluster's is
-// being changed. These forms know the first one, by which the node sends.
+// This file keeps the API of release 8e083f1 for programs that were written against it. A key file
+// can hold two keys during a key rotation. These functions use only the first, which is the key
+// that the node sends with.
 
 // LoadKey reads the first key of a key file.
 //
@@ -16,7 +17,7 @@ func LoadKey(path string) (Key, error) {
 	return ks[0], nil
 }
 
-// ParseKey reads the first key in the text of a key file.
+// ParseKey returns the first key in the contents of a key file.
 //
 // Deprecated: use ParseKeys.
 func ParseKey(text []byte) (Key, error) {
@@ -27,12 +28,12 @@ func ParseKey(text []byte) (Key, error) {
 	return ks[0], nil
 }
 
-// Credentials returns a fresh TLS identity of an instance.
+// Credentials generates a TLS identity for an instance.
 //
 // Deprecated: use Keys.Credentials.
 func (k Key) Credentials(id fsm.InstanceID) (Credentials, error) { return Keys{k}.Credentials(id) }
 
-// Gossip returns the 32 bytes that encrypt datagrams.
+// Gossip returns the 32-byte secret that encrypts datagrams.
 //
 // Deprecated: use Keys.Gossip.
 func (k Key) Gossip() []byte { return Keys{k}.Gossip()[0] }

@@ -10,8 +10,9 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// DialRaft opens a Raft stream to the node at an address and exchanges the hello. If expect is not zero, DialRaft fails if
-// another instance is there. It takes two seconds at most.
+// DialRaft opens a Raft stream to the node at an address and exchanges hello frames with it. If
+// expect is not zero, DialRaft fails unless the node is that instance. It times out after two
+// seconds.
 func (l *Link) DialRaft(ctx context.Context, to netip.AddrPort, expect fsm.InstanceID) (net.Conn, error) {
 	checkMemory := func(Memory) error { return nil }
 	if l.cfg.Recall != nil {
@@ -27,13 +28,13 @@ func (l *Link) DialRaft(ctx context.Context, to netip.AddrPort, expect fsm.Insta
 	})
 }
 
-// DialGossip opens a gossip stream to the node at an address. It takes two seconds at most.
+// DialGossip opens a gossip stream to the node at an address. It times out after two seconds.
 func (l *Link) DialGossip(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 	return l.dial(ctx, to, ProtocolGossip, nil)
 }
 
-// dial connects, does the TLS handshake and calls greet. It counts refusals and logs them from time to time, so the caller need
-// not log a *Refused.
+// dial connects, performs the TLS handshake, and calls hello if it is not nil. It counts refusals
+// and logs them with a rate limit, so the caller need not log a *Refused.
 func (l *Link) dial(ctx context.Context, to netip.AddrPort, protocol string, hello func(*tls.Conn) error) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()

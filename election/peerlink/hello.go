@@ -9,44 +9,48 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// MaxClusterName is the length limit for the name of a cluster, in bytes. The name has a field of this size in the frame that
-// begins every Raft stream.
+// MaxClusterName is the maximum length of a cluster name, in bytes. It is the size of the name
+// field in the frame that starts every Raft stream.
 const MaxClusterName = 64
 
-// An Identity says who a node is.
+// An Identity identifies a node and its cluster.
 type Identity struct {
 	Cluster   string        // the cluster's name, 1 to MaxClusterName bytes
 	ClusterID fsm.ClusterID // zero before the cluster is formed
 	Instance  fsm.InstanceID
 }
 
-// A frame is the hello: each side of a Raft stream sends one before Raft begins. It says who the sender is, because an address
-// may now belong to another machine, or a machine may have lost its disk and kept its name. Raft must not count the vote of such
-// a node as that of the node it knows (lease.md, section 3, wording 11).
+// A helloFrame identifies the sender of a Raft stream. Each side sends one before any Raft traffic.
+// An address may have passed to another machine, or a machine may have lost its disk but kept its
+// name, and Raft must not count the vote of such a node as that of the node it knows (lease.md,
+// section 3, wording 11).
 //
-// The fields travel in this order. Every version of a frame has as many bytes, and begins with the same three fields.
+// The fields are sent in the order of declaration. All versions of the frame have the same size and
+// start with the same three fields.
 type helloFrame struct {
 	Magic     [4]byte
 	Version   byte
-	Verdict   Reason // why the sender refuses; zero if it does not
-	Length    byte   // of the cluster's name
+	Verdict   Reason // why the sender refuses the connection; zero if it accepts
+	Length    byte   // the length of the cluster name
 	_         byte
-	Name      [MaxClusterName]byte // of the cluster, filled up with zeros
+	Name      [MaxClusterName]byte // the cluster name, padded with zeros
 	ClusterID fsm.ClusterID        // zero before the cluster is formed
-	Instance  fsm.InstanceID       // of the sender
-	// Expects is the instance that the dialling side expects at the address, or zero for any. From the answering side it is its Memory,
-	// or zero from earlier versions.
+	Instance  fsm.InstanceID       // the sender's instance ID
+	// Expects depends on the direction. From the dialling side it is the instance expected at the
+	// address, or zero for any. From the accepting side it is the encoded Memory, which earlier
+	// versions leave zero.
 	Expects fsm.InstanceID
 }
 
-// A Memory is a lower limit for what a node's disk contains. The term never falls, and the index never below an entry that the node
-// has applied, unless the disk was replaced by an earlier copy of itself.
+// A Memory is the high-water mark of a node's Raft state, used to detect a rollback of its disk.
+// Unless the disk is restored from an earlier copy, the term never decreases, and the index never
+// falls below an entry that the node has applied.
 type Memory struct {
 	Term  uint64 // the newest term that the node has taken part in
-	Index uint64 // the index of the last entry in its log
+	Index uint64 // the index of the last entry in the node's log
 }
 
-// Lacks reports whether m is behind an earlier Memory of the same node.
+// Lacks reports whether m is behind an earlier Memory of the same node, which indicates a rollback.
 func (m Memory) Lacks(before Memory) bool { return m.Term < before.Term || m.Index < before.Index }
 
 func (m Memory) encode() (b fsm.InstanceID) {
@@ -63,14 +67,15 @@ var frameMagic = [4]byte([]byte("QRTE"))
 
 const frameVersion = 1
 
-// say sends a frame.
+// writeFrame sends a hello frame.
 func (id Identity) writeFrame(w io.Writer, verdict Reason, expects fsm.InstanceID) error {
 	f := helloFrame{Magic: frameMagic, Version: frameVersion, Verdict: verdict, Length: byte(len(id.Cluster)), ClusterID: id.ClusterID, Instance: id.Instance, Expects: expects}
 	copy(f.Name[:], id.Cluster)
 	return binary.Write(w, binary.BigEndian, f)
 }
 
-// readFrame reads a frame. Of one of another version, only the version and the verdict have a meaning.
+// readFrame reads a hello frame. In a frame of another version, only Version and Verdict are
+// meaningful.
 func readFrame(r io.Reader) (f helloFrame, err error) {
 	if err := binary.Read(r, binary.BigEndian, &f); err != nil {
 		return f, fmt.Errorf("read the hello: %w", err)
@@ -82,8 +87,9 @@ func readFrame(r io.Reader) (f helloFrame, err error) {
 	return f, nil
 }
 
-// judge compares this node (local) with the other one (remote). wanted is the instance that one side expects, and found is the
-// instance that is there. judge returns nil if the two may talk to each other.
+// checkIdentity compares the identities of the local and the remote node, and returns nil if they
+// may communicate. wanted is the instance that the calling side expects, or zero for any, and found
+// is the instance that it has reached.
 func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refused {
 	switch {
 	case remote.Cluster != local.Cluster:
@@ -100,7 +106,7 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 	return nil
 }
 
-// judgeFrame calls judge for a frame. It refuses a frame of another version.
+// checkFrame applies checkIdentity to a hello frame. It refuses a frame of another version.
 func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *Refused {
 	if f.Version != frameVersion {
 		return &Refused{Reason: OtherVersion, Detail: fmt.Sprintf(
@@ -109,7 +115,8 @@ func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *Ref
 	return checkIdentity(local, Identity{string(f.Name[:f.Length]), f.ClusterID, f.Instance}, wanted, found)
 }
 
-// acceptHello handles the hello on the accepting side: it reads a frame, judges it and answers.
+// acceptHello performs the hello exchange on the accepting side: it reads a frame, checks it, and
+// replies.
 func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, hasCert bool, admit func(fsm.InstanceID) bool, memory Memory) error {
 	f, err := readFrame(conn)
 	if err != nil {
@@ -124,14 +131,15 @@ func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, h
 			"this node gave its word to a cluster that instance %s is not of", f.Instance.Short())}
 	}
 	if refusal != nil {
-		_ = local.writeFrame(conn, refusal.Reason, memory.encode()) // it is refused, whether it hears that or not
+		// The peer is refused whether or not this arrives.
+		_ = local.writeFrame(conn, refusal.Reason, memory.encode())
 		return refusal
 	}
 	return local.writeFrame(conn, 0, memory.encode())
 }
 
-// dialHello handles the hello on the dialling side: it sends a frame, reads the answer and judges that. It returns the Memory of
-// the other side.
+// dialHello performs the hello exchange on the dialling side: it sends a frame, and reads and
+// checks the reply. It returns the peer's Memory.
 func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.InstanceID, hasCert bool) (Memory, error) {
 	if err := local.writeFrame(conn, 0, expects); err != nil {
 		return Memory{}, fmt.Errorf("say hello: %w", err)
@@ -140,7 +148,8 @@ func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.Instan
 	if err != nil {
 		return Memory{}, err
 	}
-	// This node's own judgement comes first. Its explanation is better, and it counts even if the other side accepts.
+	// The local check comes first. It gives a better explanation, and it applies even if the peer
+	// accepts the connection.
 	if refusal := checkFrame(local, f, expects, f.Instance); refusal != nil {
 		return Memory{}, refusal
 	}

@@ -75,7 +75,8 @@ func TestHello(t *testing.T) {
 	}
 }
 
-// The acceptor's word counts also when the dialler sees nothing wrong, as when the acceptor knows a newer reason.
+// A refusal by the accepting side applies even if the dialling side finds no problem, for example
+// when the acceptor knows a newer reason.
 func TestHelloRefusedByPeer(t *testing.T) {
 	for _, verdict := range []Reason{OtherFormation, Reason(99)} {
 		a, b := net.Pipe()
@@ -138,7 +139,7 @@ func FuzzReadFrame(f *testing.F) {
 	})
 }
 
-// An instance that this node may not speak Raft with is refused by name.
+// An instance that is not admitted to Raft is refused with an error that names it.
 func TestHelloNotAdmitted(t *testing.T) {
 	var answer bytes.Buffer
 	hello := said(identity("prod", 9, 1), 0)

@@ -54,7 +54,7 @@ func TestWriteAndLoadKeys(t *testing.T) {
 	}
 }
 
-// TestKeySavedOnWindows: a mark before the text and other line ends leave the key as it was.
+// A byte order mark and Windows line endings do not change the key.
 func TestKeySavedOnWindows(t *testing.T) {
 	good := GenerateKey()
 	want := must.Get(ParseKeys(good))(t)

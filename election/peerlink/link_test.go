@@ -189,7 +189,7 @@ func TestRefusalsOnBothSides(t *testing.T) {
 	}
 }
 
-// With certificates from files the dialler may accept what does not accept it.
+// With certificates from files, the dialling side may trust a peer that does not trust it.
 func TestRefusedAfterOwnHandshake(t *testing.T) {
 	key, other := parse(t, GenerateKey()), parse(t, GenerateKey())
 	mine, theirs := credentials(t, other, 1), credentials(t, key, 2)
@@ -207,7 +207,8 @@ func TestRefusedAfterOwnHandshake(t *testing.T) {
 	}
 }
 
-// Who has no certificate, or asks for no protocol of ours, gets no further than TLS.
+// A client without a certificate or without a supported protocol gets no further than the TLS
+// handshake.
 func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
@@ -261,7 +262,8 @@ func TestListenRefuses(t *testing.T) {
 	}
 }
 
-// Strangers that connect and say nothing hold up nobody, use up one address's share only, and are thrown out.
+// Unauthenticated clients that connect and send nothing do not block other peers, use only their
+// address's quota, and are disconnected.
 func TestSlowHandshakes(t *testing.T) {
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
@@ -291,7 +293,8 @@ func TestSlowHandshakes(t *testing.T) {
 	}
 }
 
-// A node that does TLS and then no hello is as slow a stranger as any other.
+// A node that completes the TLS handshake but sends no hello frame times out like any other slow
+// client.
 func TestSlowHello(t *testing.T) {
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})

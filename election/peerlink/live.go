@@ -7,23 +7,25 @@ import (
 	"time"
 )
 
-// live holds the open connections to and from other nodes. When the credentials change, it closes the connections that the new
-// credentials would not accept. Otherwise, somebody with a key that was given up could keep an old connection.
+// A connTracker tracks the open connections to and from other nodes. When the credentials change,
+// it closes the connections that the new credentials would reject. Otherwise the holder of a
+// retired key could keep using an existing connection.
 type connTracker struct {
 	mu    sync.Mutex
 	creds Credentials
 	conns map[*trackedConn]bool
 }
 
-// A liveConn is the network connection below TLS. It stays in live until it is closed.
+// A trackedConn is the network connection underneath TLS. It stays in its connTracker until it is
+// closed.
 type trackedConn struct {
 	net.Conn
 	tracker *connTracker
-	server  bool                // this node is the server of the connection
+	server  bool                // this node is the server side of the connection
 	state   tls.ConnectionState // set after the handshake
 }
 
-// Close ends the connection.
+// Close removes the connection from its tracker and closes it.
 func (c *trackedConn) Close() error {
 	c.tracker.mu.Lock()
 	delete(c.tracker.conns, c)
@@ -35,15 +37,15 @@ func newConnTracker(c Credentials) *connTracker {
 	return &connTracker{creds: c, conns: map[*trackedConn]bool{}}
 }
 
-// credentials returns the present credentials.
+// credentials returns the current credentials.
 func (t *connTracker) credentials() Credentials {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.creds
 }
 
-// secured adds a connection after its handshake. It returns an error if the credentials have changed during the handshake and the
-// new ones refuse the other side.
+// register starts tracking a connection after its handshake. It returns an error if the credentials
+// changed during the handshake and the new ones reject the peer.
 func (t *connTracker) register(c *trackedConn, state tls.ConnectionState) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -52,12 +54,12 @@ func (t *connTracker) register(c *trackedConn, state tls.ConnectionState) error 
 	return t.creds.verifyConnection(state, c.server)
 }
 
-// lastWords is how long a refused connection stays open after a change of the credentials. The answer to the call that brought
-// the new key travels on such a connection.
+// revokeGracePeriod is how long a rejected connection stays open after the credentials change. The
+// reply to the call that delivered the new key is sent on such a connection.
 const revokeGracePeriod = rekeyTimeout
 
-// change replaces the credentials, and closes the connections that the new ones refuse after lastWords. It returns how many these
-// are.
+// setCredentials replaces the credentials. Connections that the new credentials reject are closed
+// after revokeGracePeriod, and setCredentials returns their number.
 func (t *connTracker) setCredentials(to Credentials) (revoked int) {
 	t.mu.Lock()
 	t.creds = to
@@ -70,7 +72,7 @@ func (t *connTracker) setCredentials(to Credentials) (revoked int) {
 	t.mu.Unlock()
 	time.AfterFunc(revokeGracePeriod, func() {
 		for _, c := range refused {
-			_ = c.Close() // whoever uses it gets an error
+			_ = c.Close() // the user of the connection sees an error
 		}
 	})
 	return len(refused)

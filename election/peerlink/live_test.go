@@ -17,8 +17,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// While the key is changed in its three steps every new connection is made, whichever step either side has taken; when the old
-// key is given up, connections by it alone end.
+// During the three steps of a key rotation, new connections succeed whichever step each side has
+// reached. Retiring the old key closes the connections that depend on it.
 func TestRotation(t *testing.T) {
 	old, next := NewKey(), NewKey()
 	a := serve(t, "127.0.0.1", credentials(t, Keys{old}, 1), identity("prod", 9, 1), &fakeNode{})
@@ -55,7 +55,8 @@ func TestRotation(t *testing.T) {
 	}
 }
 
-// The same holds for connections to a witness, which has keys of its own. A connection may be older than the last change but one.
+// Key rotation works the same way for connections to a witness, which has separate keys. A
+// connection may predate the last two changes.
 func TestRotationWithWitness(t *testing.T) {
 	old, next := NewKey(), NewKey()
 	a := serve(t, "127.0.0.1", credentials(t, Keys{NewKey()}, 1), identity("prod", 9, 1), &fakeNode{})
@@ -86,7 +87,8 @@ func TestMayFollow(t *testing.T) {
 	}
 }
 
-// A certificate out of its time is no reason not to start: the clock may be wrong, or a new one on its way.
+// A certificate outside its validity period does not prevent startup, because the clock may be
+// wrong or a new certificate may be on its way.
 func TestCertificateTimes(t *testing.T) {
 	keys := Keys{NewKey()}
 	ca, caKey, err := keys[0].deriveCA()
@@ -126,7 +128,8 @@ func TestCertificateTimes(t *testing.T) {
 	}
 }
 
-// FuzzParseKeys: a key file is refused without telling what is in it, or reads the same when it is written again.
+// FuzzParseKeys checks that a key file is either rejected without revealing its contents, or
+// survives a round trip unchanged.
 func FuzzParseKeys(f *testing.F) {
 	f.Add(GenerateKey())
 	f.Add(Keys{NewKey(), NewKey()}.Text())

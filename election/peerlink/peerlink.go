@@ -1,8 +1,13 @@
-// Package peerlink provides the TCP port through which the nodes of a cluster talk to each other. It carries Raft streams, gossip
-// streams and the peer RPC, always protected by mutual TLS 1.3.
+// Package peerlink provides the TCP port over which the nodes of a cluster communicate. The port
+// carries Raft streams, gossip streams and peer RPCs, all protected by mutual TLS 1.3.
 //
-// ALPN selects the protocol, so one listener serves all three. A connection is handed on only after its handshake, when the other
-// side is known to be a node of this cluster. So the receiver needs no deadlines against strangers.
+// [Listen] returns a [Link], and [Link.Run] accepts connections and dispatches RPCs to [Handlers].
+// [Client] makes RPCs to other nodes. A node's TLS [Credentials] are either derived from the shared
+// cluster key ([Keys]) or read from files ([TLSFiles]).
+//
+// ALPN selects the protocol, so one listener serves all three. A connection is handed to its
+// consumer only after the handshake has authenticated the peer as a node of this cluster, so
+// consumers need no deadlines to defend against unauthenticated clients.
 package peerlink
 
 import (
@@ -22,7 +27,7 @@ import (
 	"github.com/quorate/quorate/internal/util/connlimit"
 )
 
-// The protocols on the port, by their ALPN names.
+// ALPN names of the protocols on the port.
 const (
 	ProtocolRaft   = "quorate-raft/1"
 	ProtocolGossip = "quorate-gossip/1"
@@ -30,71 +35,80 @@ const (
 )
 
 const (
-	// handshakeTimeout limits TLS handshake and hello together, on both sides. A node under full load needs some ten
-	// milliseconds.
+	// handshakeTimeout limits the TLS handshake and the hello exchange together, on both sides. A
+	// fully loaded node needs on the order of ten milliseconds.
 	handshakeTimeout = 2 * time.Second
-	// deadPeer is how long the kernel waits for a peer that does not answer at all.
+	// deadPeerTimeout is how long the kernel waits for an unresponsive peer before it drops the
+	// connection.
 	deadPeerTimeout = 2 * time.Second
-	// backlog is how many ready connections may wait to be accepted.
+	// backlog is the number of authenticated connections that may wait to be accepted.
 	backlog = 16
-	// These are how many unfinished handshakes there may be, and how many of one address.
+	// Limits on the number of handshakes in progress, in total and per remote address.
 	maxHandshakes        = 128
 	maxHandshakesPerAddr = 16
 )
 
-// Config contains what Listen needs. A field is required unless its comment says what happens without it.
+// Config configures a Link. A field is required unless its comment describes a default.
 type Config struct {
-	// Address is the address to listen on, and the source of outgoing connections. With port 0, the kernel chooses a port, and
-	// Link.Address returns it.
+	// Address is the address to listen on, and the source address of outgoing connections. With
+	// port 0, the kernel chooses a port, which Link.Address returns.
 	Address netip.AddrPort
-	// Credentials come from Keys.Credentials or TLSFiles.Credentials. See SetCredentials.
+	// Credentials is the node's TLS identity, from Keys.Credentials or TLSFiles.Credentials.
+	// Link.SetCredentials can replace it later.
 	Credentials Credentials
-	// Identity returns who this node is. It is called for every connection, from any goroutine. The cluster id may be zero at
-	// first and be set later.
+	// Identity returns this node's identity. It is called for every connection, from any goroutine.
+	// The cluster ID may be zero at first and set later.
 	Identity func() Identity
-	// Admit reports whether this node may speak Raft with an instance that calls and whose hello was accepted. It is called from
-	// any goroutine. If Admit is nil, all are admitted.
+	// Admit reports whether to accept a Raft stream from an instance whose hello frame has passed
+	// all other checks. It is called from any goroutine. If Admit is nil, all instances are
+	// admitted.
 	Admit func(fsm.InstanceID) bool
-	// Memory returns what this node's disk contains at least. It is sent to nodes that open a Raft stream. If Memory is nil,
-	// zeros are sent.
+	// Memory returns the high-water mark of this node's Raft state, which is sent to nodes that
+	// open a Raft stream. If Memory is nil, zeros are sent.
 	Memory func() Memory
-	// Recall is called before another node is dialled for Raft, and returns a function that judges the Memory with which that node
-	// answers. The function returns an error if the node had shown a greater one before the call. What it shows during the call may
-	// be newer than its answer. If Recall is nil, nobody checks that.
+	// Recall detects a rollback of a peer's disk. It is called before the peer is dialled for Raft,
+	// and returns a function that checks the Memory in the peer's reply. That function must return
+	// an error if the peer had reported a greater Memory before the dial began. Values reported
+	// during the dial may legitimately be newer than the reply. If Recall is nil, the check is
+	// skipped.
 	Recall func(fsm.InstanceID) func(Memory) error
-	// UserAgent names the program to the other nodes, such as quorate/1.0.0. If it is empty, net/http sends its own name.
+	// UserAgent identifies the program to other nodes, for example "quorate/1.0.0". If it is empty,
+	// the default of net/http is sent.
 	UserAgent string
-	// Network makes the connections. If it is nil, they use TCP on this host.
+	// Network provides the connections. If it is nil, this host's TCP stack is used.
 	Network Network
 	Log     *slog.Logger
 }
 
-// A Link is this node's side of all connections between the nodes. Its methods may be called concurrently.
+// A Link is this node's endpoint for all TCP connections between nodes. Its methods are safe for
+// concurrent use.
 type Link struct {
 	cfg         Config
 	tcp         net.Listener
 	refusals    *refusalCounter
 	dialResults dialResults
-	handshakes  connlimit.Limiter // the unfinished handshakes
+	handshakes  connlimit.Limiter // limits the handshakes in progress
 	raft        *connlimit.Queue
 	gossip      *connlimit.Queue
 	rpc         *connlimit.Queue
 	client      *Client
 	conns       *connTracker
-	// witness is the one address that has credentials and a network of its own, or nil. See SetWitness.
-	witness      atomic.Pointer[witnessRoute]
-	witnessConns *connTracker // the connections to it, those with earlier credentials too
+	// witness is the one address that is dialled with separate credentials and a separate network,
+	// or nil. See SetWitness.
+	witness atomic.Pointer[witnessRoute]
+	// The connections to the witness, including those with earlier credentials.
+	witnessConns *connTracker
 }
 
-// SetCredentials replaces the credentials. Connections whose other side is no longer accepted end soon after. SetCredentials
-// returns how many these are.
+// SetCredentials replaces the credentials. Connections to peers that the new credentials reject are
+// closed shortly afterwards, and SetCredentials returns their number.
 func (l *Link) SetCredentials(c Credentials) (revoked int) {
 	revoked = l.conns.setCredentials(c)
-	l.client.http.CloseIdleConnections() // the next call makes a new one
+	l.client.http.CloseIdleConnections() // the next call opens a new connection
 	return revoked
 }
 
-// Listen opens the port. Connections are accepted only after a call of Run.
+// Listen opens the port. Connections are not accepted until Run is called.
 func Listen(cfg Config) (*Link, error) {
 	id := cfg.Identity()
 	if n := len(id.Cluster); n == 0 || n > MaxClusterName {
@@ -122,25 +136,30 @@ func (l *Link) Address() netip.AddrPort {
 	return l.tcp.Addr().(*net.TCPAddr).AddrPort()
 }
 
-// Raft returns a listener for Raft streams whose hello is done. After it is closed, further streams are refused.
+// Raft returns a listener for incoming Raft streams that have completed the hello exchange. Once it
+// is closed, further streams are refused.
 func (l *Link) Raft() net.Listener { return l.raft }
 
-// Gossip returns a listener for gossip streams. After it is closed, further streams are refused.
+// Gossip returns a listener for incoming gossip streams. Once it is closed, further streams are
+// refused.
 func (l *Link) Gossip() net.Listener { return l.gossip }
 
-// Client returns the client that calls the other nodes.
+// Client returns the client for RPCs to other nodes.
 func (l *Link) Client() *Client { return l.client }
 
-// Refusals returns how many connections and calls were refused so far, in both directions, by reason.
+// Refusals returns the number of connections and calls refused so far, in either direction, by
+// reason.
 func (l *Link) Refusals() map[Reason]uint64 { return l.refusals.snapshot() }
 
-// Close closes the port. Only a Link that never runs needs it, because Run closes the port at its end.
+// Close closes the port. It is needed only if Run is never called, because Run closes the port when
+// it returns.
 func (l *Link) Close() error {
 	return errors.Join(l.tcp.Close(), l.raft.Close(), l.gossip.Close(), l.rpc.Close())
 }
 
-// Run accepts connections and answers the peer RPC with h until ctx ends. Then it closes the port, waits for everything that it
-// started, and returns nil. Connections that were handed out belong to their receivers. Call it once.
+// Run accepts connections and serves peer RPCs with h until ctx is done. It then closes the port,
+// waits for its goroutines, and returns nil. Connections that were already handed out stay open and
+// belong to their consumers. Run may be called only once.
 func (l *Link) Run(ctx context.Context, h Handlers) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
@@ -155,7 +174,8 @@ func (l *Link) Run(ctx context.Context, h Handlers) error {
 	return g.Wait()
 }
 
-// admit does the handshake of an accepted connection and puts the connection into the queue of its protocol.
+// handleConn performs the handshake on an accepted connection, and queues the connection for the
+// negotiated protocol.
 func (l *Link) handleConn(ctx context.Context, conn net.Conn) {
 	peer := AddrOf(conn)
 	secure, err := l.handshake(ctx, conn)
@@ -183,7 +203,7 @@ func (l *Link) handleConn(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// handshake does the TLS handshake of an accepted connection and, for Raft, the hello.
+// handshake performs the TLS handshake on an accepted connection and, for Raft, the hello exchange.
 func (l *Link) handshake(ctx context.Context, conn net.Conn) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
@@ -200,13 +220,14 @@ func (l *Link) handshake(ctx context.Context, conn net.Conn) (*tls.Conn, error) 
 		}
 		err := acceptHello(secure, l.cfg.Identity(), id, ok, l.cfg.Admit, memory)
 		if err != nil {
-			secure.CloseWrite() // so that the refusal arrives before the connection ends
+			secure.CloseWrite() // lets the refusal arrive before the connection closes
 		}
 		return err
 	})
 }
 
-// greet does the TLS handshake of a connection, and then hello. After an error it closes the connection; a TLS alert has been sent by then.
+// handshake performs the TLS handshake, registers the connection, and calls hello. On error it
+// closes the connection; any TLS alert has been sent by then.
 func (c *trackedConn) handshake(ctx context.Context, secure *tls.Conn, hello func(tls.ConnectionState) error) error {
 	stop := context.AfterFunc(ctx, func() { c.Conn.Close() })
 	defer stop()
@@ -226,7 +247,7 @@ func (c *trackedConn) handshake(ctx context.Context, secure *tls.Conn, hello fun
 	return err
 }
 
-// AddrOf returns the address of the other side. It is not valid if that is none of TCP.
+// AddrOf returns the remote address of conn. The result is invalid if that is not a TCP address.
 func AddrOf(conn net.Conn) netip.AddrPort {
 	if a, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		ap := a.AddrPort()

@@ -14,23 +14,25 @@ import (
 	"github.com/quorate/quorate/internal/util/loglimit"
 )
 
-// A Reason says why two nodes do not talk to each other.
+// A Reason says why one node refused to communicate with another.
 type Reason uint8
 
-// The numbers travel between nodes of different versions, so new reasons must be added at the end.
+// These values are sent between nodes of different versions, so new reasons must be added at the
+// end.
 const (
-	_              Reason = iota
-	OtherKey              // another key_file, or certificates of another authority
-	BadCertificate        // the right authority, but expired or not for this use
-	OtherVersion          // a version of the protocol that this one does not know
-	OtherCluster          // another cluster name
-	OtherFormation        // the same cluster name, formed another time
-	OtherInstance         // the address belongs to another instance than expected
-	BadHello              // not a node, or a node that contradicts its own certificate
-	TooSlow               // the handshake did not end in time
-	TooMany               // too many handshakes at once
-	NotAdmitted           // this node may not speak Raft with the instance at present
-	RolledBack            // its disk was replaced by an earlier copy of itself
+	_        Reason = iota
+	OtherKey        // a different key_file, or certificates from a different authority
+	// The authority is right, but the certificate is expired or not valid for this use.
+	BadCertificate
+	OtherVersion   // an unsupported protocol version
+	OtherCluster   // a different cluster name
+	OtherFormation // the same cluster name, but a separately formed cluster
+	OtherInstance  // the address belongs to a different instance than expected
+	BadHello       // not a quorate node, or an identity that contradicts the certificate
+	TooSlow        // the handshake timed out
+	TooMany        // too many handshakes are in progress
+	NotAdmitted    // the node does not currently accept Raft streams from the instance
+	RolledBack     // the peer's disk was restored from an earlier copy
 )
 
 var reasonNames = [...]string{"", "other-key", "bad-certificate", "other-version", "other-cluster", "other-formation",
@@ -44,19 +46,19 @@ func parseReason(name string) (Reason, bool) {
 	return Reason(i), i > 0
 }
 
-// Refused is the error of a connection or call that one side refused because of what the other side is. Another attempt gives the
-// same result until somebody changes the configuration.
+// Refused is the error for a connection or call that one side refused because of the other side's
+// identity. Retrying gives the same result until the configuration changes.
 type Refused struct {
 	Reason Reason
-	Detail string         // for people
-	Peer   netip.AddrPort // the other side; if it dialled, its port is arbitrary
-	ByPeer bool           // true if the other side refused this node, false if this node refused it
-	// Cluster is the name of the other side's cluster, if the reason is OtherCluster and the name is known.
+	Detail string         // a human-readable explanation
+	Peer   netip.AddrPort // the peer's address; the port is ephemeral if the peer dialled
+	ByPeer bool           // true if the peer refused this node, false if this node refused the peer
+	// Cluster is the peer's cluster name, if the reason is OtherCluster and the name is known.
 	Cluster      string
-	localCluster string // the name of this node's cluster in that case
+	localCluster string // this node's cluster name, if the reason is OtherCluster
 }
 
-// Error returns who refused whom, and why.
+// Error describes which side refused, and why.
 func (r *Refused) Error() string {
 	if r.ByPeer {
 		return fmt.Sprintf("the node at %s refuses this one: %s: %s", r.Peer, r.Reason, r.Detail)
@@ -73,8 +75,9 @@ func ReasonOf(err error) Reason {
 	return 0
 }
 
-// handshakeError finds the reason in an error of crypto/tls. A refusal by this node is in its chain, and a refusal by the other
-// side arrives as a TLS alert.
+// handshakeError converts an error from crypto/tls to a *Refused if it represents a refusal, and
+// otherwise returns it unchanged. A refusal by this node is in the error chain, and a refusal by
+// the peer arrives as a TLS alert.
 func handshakeError(err error, peer netip.AddrPort, authority string) error {
 	var r *Refused
 	if errors.As(err, &r) {
@@ -90,15 +93,16 @@ func handshakeError(err error, peer netip.AddrPort, authority string) error {
 	return err
 }
 
-// isCertificateAlert compares texts, because crypto/tls exports its type for alerts only for QUIC.
+// isCertificateAlert reports whether err is a TLS alert about a certificate. It matches the error
+// text, because crypto/tls exports its alert type only for QUIC.
 func isCertificateAlert(err error) bool {
 	text := err.Error()
 	return strings.HasSuffix(text, "bad certificate") || strings.HasSuffix(text, "unknown certificate authority") ||
 		strings.HasSuffix(text, "certificate required")
 }
 
-// A tally counts refusals, and logs each kind only from time to time, because a node with the wrong key may try several times a
-// second for days.
+// A refusalCounter counts refusals and logs them with a rate limit, because a node with the wrong
+// key may retry several times a second for days.
 type refusalCounter struct {
 	log     *slog.Logger
 	limiter loglimit.Limiter
@@ -107,7 +111,7 @@ type refusalCounter struct {
 
 func newRefusalCounter(log *slog.Logger) *refusalCounter { return &refusalCounter{log: log} }
 
-// note counts a refusal. It may be called concurrently.
+// record counts a refusal. It is safe for concurrent use.
 func (t *refusalCounter) record(r *Refused) {
 	if int(r.Reason) < len(t.counts) {
 		t.counts[r.Reason].Add(1)
@@ -117,7 +121,7 @@ func (t *refusalCounter) record(r *Refused) {
 	}
 }
 
-// noteError counts err if it is a refusal, and returns err.
+// recordError counts err if it is a refusal, and returns err.
 func (t *refusalCounter) recordError(err error) error {
 	var r *Refused
 	if errors.As(err, &r) {

@@ -29,7 +29,8 @@ func TestRefusalLogIsRateLimited(t *testing.T) {
 	})
 }
 
-// The names are codes on the wire: each must lead back to its reason, and to no other error's.
+// Reason names are error codes on the wire. Each must parse to its own reason and must not collide
+// with another error's code.
 func TestReasonNames(t *testing.T) {
 	seen := map[string]bool{codeBadRequest: true, codeTooLarge: true, codeFailed: true}
 	for _, c := range errorCodes {

@@ -19,69 +19,79 @@ type Proposed struct {
 // ErrNotLeader means that the node is not the leader, or is no longer the leader.
 var ErrNotLeader = errors.New("this node is not the leader")
 
-// Handlers answer the calls of other nodes. Each may be called from any number of goroutines at once. ctx ends when the caller is
-// gone or this node stops. from is the instance of the caller. The caller receives the text of an error. errors.Is also works on
-// its side for the errors of package fsm, the errors of a pledge in package election, ErrNotLeader and context.DeadlineExceeded.
+// Handlers serves the RPCs from other nodes. Each method may be called from many goroutines at
+// once. ctx is cancelled when the caller disconnects or this node stops, and from is the caller's
+// instance ID.
+//
+// The caller receives the text of a returned error. On the caller's side, errors.Is also works for
+// the errors of package fsm, the errors of election.AcceptPledge, ErrNotLeader and
+// context.DeadlineExceeded.
 type Handlers interface {
-	// Hello returns who this node is.
+	// Hello returns this node's description of itself.
 	Hello(ctx context.Context) (election.Hello, error)
-	// Pledge asks this node to take part in the formation of one cluster and of no other. If it returns nil, the node has agreed
-	// and has written that to its disk.
+	// Pledge asks this node for a bootstrap promise: to help form the given cluster and no other.
+	// It must return nil only after the node has agreed and has written the promise to disk.
 	Pledge(ctx context.Context, from fsm.InstanceID, p election.Pledge) error
-	// Propose puts an encoded fsm.Command into the log. Its syntax has been checked.
+	// Propose appends an encoded fsm.Command to the log. The command's syntax has already been
+	// checked.
 	Propose(ctx context.Context, from fsm.InstanceID, command []byte) (Proposed, error)
-	// Campaign asks this node to become leader now.
+	// Campaign asks this node to start a leader election immediately.
 	Campaign(ctx context.Context, from fsm.InstanceID) error
 	// Join asks the leader to add a node.
 	Join(ctx context.Context, from fsm.InstanceID, node fsm.Node) error
 	Operator
 }
 
-// An Operator answers the calls for what an operator has asked of another node.
+// An Operator serves the RPCs that result from an operator's command on another node.
 type Operator interface {
-	// Validate returns this node's objections to a document that somebody wants to apply, as far as its own devices and files are
-	// concerned.
+	// Validate checks a proposed cluster configuration against this node's interfaces and files.
 	Validate(ctx context.Context, from fsm.InstanceID, d fsm.Document) (Validation, error)
-	// Doctor asks this node to take part in a survey, and returns what it found. This package does not interpret question and
-	// answer.
+	// Doctor makes this node take part in a doctor probe, and returns its findings. The request and
+	// the reply are opaque to this package.
 	Doctor(ctx context.Context, from fsm.InstanceID, question json.RawMessage) (json.RawMessage, error)
-	// Try asks this node to do its part of a deliberate fault. This package does not interpret question and answer.
+	// Try makes this node perform its part of a fault drill. The request and the reply are opaque
+	// to this package.
 	Try(ctx context.Context, from fsm.InstanceID, question json.RawMessage) (json.RawMessage, error)
 }
 
-// A Rekeyer can change the cluster's key. It is not a part of Handlers, because programs of version 8e083f1 implement Handlers
-// without it.
+// A Rekeyer can rotate the cluster key. It is separate from Handlers because programs written for
+// release 8e083f1 implement Handlers without it.
 type Rekeyer interface {
-	// Rekey takes one step in a change of the cluster's key. It returns the fingerprints of the keys that this node has after the
-	// step. The first is that of the key it sends with.
+	// Rekey performs one step of a key rotation. It returns the fingerprints of this node's keys
+	// after the step, starting with the key that the node sends with.
 	Rekey(ctx context.Context, from fsm.InstanceID, step Rekeying) ([]string, error)
 }
 
-// A Failure says why the daemon of a node does not run.
+// A Failure says why a node's daemon is not running.
 type Failure struct {
 	Node  string `json:"node"` // name of the node
 	Error string `json:"error"`
 }
 
-// FailureHandlers is implemented by Handlers that also want to hear of daemons that could not start.
+// FailureHandlers is an optional interface for Handlers that want to be notified of daemons that
+// failed to start.
 type FailureHandlers interface {
 	Failed(ctx context.Context, f Failure) error
 }
 
-// A Validation lists the objections of one node to a document. Each has one line.
+// A Validation lists the problems that one node found in a cluster configuration, one line each.
 type Validation struct {
-	Errors   []string `json:"errors,omitempty"`   // reasons why the document must not be applied
-	Warnings []string `json:"warnings,omitempty"` // things that are allowed but probably not intended
+	// Reasons why the configuration must not be applied.
+	Errors []string `json:"errors,omitempty"`
+	// Settings that are allowed but probably not intended.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
-// A Rekeying is one step in a change of the cluster's key. The zero value changes nothing and only asks for the fingerprints.
+// A Rekeying is one step of a key rotation. The zero value changes nothing and only requests the
+// fingerprints.
 type Rekeying struct {
-	Change uint64 // identifies the change; steps of other changes are refused until it is over
-	Keys   Keys   // the keys that the node must have after the step; if empty, it keeps its keys
-	Over   bool   // this is the last step
+	Change uint64 // identifies the rotation; steps of other rotations are refused until it is over
+	Keys   Keys   // the node's keys after the step; if empty, its keys do not change
+	Over   bool   // true for the last step
 }
 
-// rekeyRequest and rekeyReply are the JSON of Rekey. The request has the keys themselves, the reply only fingerprints.
+// rekeyRequest and rekeyReply are the JSON bodies of Rekey. The request contains the keys
+// themselves, and the reply only their fingerprints.
 type (
 	rekeyRequest struct {
 		Change uint64   `json:"change,omitempty"`
@@ -93,10 +103,11 @@ type (
 	}
 )
 
-// maxBody is the size limit for requests and answers. A document with a thousand groups has about 300 KiB.
+// maxBodySize is the size limit for requests and replies, in bytes. A cluster configuration with a
+// thousand groups takes about 300 KiB.
 const maxBodySize = 1 << 20
 
-// The paths contain the version of the calls.
+// RPC paths. Each includes the protocol version.
 const (
 	pathHello    = "/peer/1/hello"
 	pathPledge   = "/peer/1/pledge"
@@ -110,30 +121,32 @@ const (
 	pathFailed   = "/peer/1/failed"
 )
 
-// Every request has these headers. They name the caller, and the instance that it wants to call.
+// Every request has these headers. They identify the caller and the instance that it expects to
+// reach.
 const (
-	headerCluster   = "Quorate-Cluster" // the name, percent-encoded
+	headerCluster   = "Quorate-Cluster" // the cluster name, percent-encoded
 	headerClusterID = "Quorate-Cluster-Id"
 	headerInstance  = "Quorate-Instance"
 	headerExpect    = "Quorate-Expect"
 )
 
-// An errorBody is the JSON of every answer that reports an error.
+// An errorBody is the JSON body of every error reply.
 type errorBody struct {
 	Error string `json:"error"`
 	Code  string `json:"code"`
-	// Cluster is the name of the answering node's cluster, if the caller belongs to another one.
+	// Cluster is the cluster name of the replying node. It is set if the caller belongs to a
+	// different cluster.
 	Cluster string `json:"cluster,omitempty"`
 }
 
-// These codes stand for errors that have no sentinel. The reasons of *Refused are codes too.
+// Codes for errors that have no sentinel. The names of the Reason values are used as codes too.
 const (
 	codeBadRequest = "bad-request"
 	codeTooLarge   = "too-large"
 	codeFailed     = "failed"
 )
 
-// errorCodes lists the errors that callers test for, with their codes in the JSON.
+// errorCodes maps the sentinel errors that callers test for to their JSON codes and HTTP statuses.
 var errorCodes = []struct {
 	err    error
 	code   string
@@ -156,14 +169,15 @@ var errorCodes = []struct {
 // A RemoteError is an error that another node returned.
 type RemoteError struct {
 	Peer netip.AddrPort
-	Code string // from errorCodes, or one of bad-request, too-large, failed
+	Code string // the code of a sentinel error, or "bad-request", "too-large" or "failed"
 	Text string
 }
 
 // Error returns the address of the node and the text of its error.
 func (e *RemoteError) Error() string { return "node " + e.Peer.String() + ": " + e.Text }
 
-// Unwrap returns the sentinel for the code, so that errors.Is works for errors of other nodes.
+// Unwrap returns the sentinel error for the code, if there is one, so that errors.Is works on
+// errors from other nodes.
 func (e *RemoteError) Unwrap() error {
 	for _, c := range errorCodes {
 		if c.code == e.Code {

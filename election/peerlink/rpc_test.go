@@ -176,7 +176,8 @@ func TestErrorsCrossTheNetwork(t *testing.T) {
 	}
 }
 
-// A process that takes no port, and is in no cluster yet, tells why its daemon does not run.
+// A process that does not listen and belongs to no cluster yet can report why its daemon is not
+// running.
 func TestCallerWithoutListener(t *testing.T) {
 	f := &fakeNode{}
 	key := parse(t, GenerateKey())

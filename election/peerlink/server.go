@@ -21,15 +21,16 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// answerGrace is how long running calls may continue when this node stops. Without it, the proposer of a committed command might
-// get no answer.
+// shutdownGracePeriod is how long calls in progress may continue when this node stops. Without it,
+// the proposer of a committed command might get no reply.
 const shutdownGracePeriod = 200 * time.Millisecond
 
-// serveRPC answers calls until ctx ends. It returns when no call is running any more.
+// serveRPC serves RPCs until ctx is done, and returns after all handlers have returned.
 func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 	calls, cancelCalls := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelCalls()
-	var running sync.RWMutex // held for reading by each call, because http.Server.Close does not wait for them
+	// Read-locked by each call, because http.Server.Close does not wait for handlers.
+	var running sync.RWMutex
 	handler := l.rpcHandler(h)
 	server := &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -56,7 +57,7 @@ func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 		if err != nil {
 			err = server.Close()
 		}
-		running.Lock() // for good: no call begins any more
+		running.Lock() // never unlocked, so that no new call can start
 		return err
 	})
 	g.Go(func() error {
@@ -111,7 +112,8 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxBodySize)
-		if custom, ok := h.(http.Handler); ok { // it answers without having read what a stranger may have made large
+		// A custom handler can reply without reading a large body from an untrusted caller.
+		if custom, ok := h.(http.Handler); ok {
 			custom.ServeHTTP(w, r)
 			return
 		}
@@ -119,7 +121,8 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 	})
 }
 
-// judgeRequest checks a call in the same way as the hello of a Raft stream is checked.
+// checkRequest checks the caller's identity in the same way as the hello frame of a Raft stream is
+// checked.
 func (l *Link) checkRequest(r *http.Request) *Refused {
 	remote, expect, err := parseIdentityHeaders(r.Header)
 	if err != nil {
@@ -146,7 +149,7 @@ func parseIdentityHeaders(h http.Header) (remote Identity, expect fsm.InstanceID
 	return remote, expect, nil
 }
 
-// handle registers one call. Its request must be strict JSON.
+// registerCall registers the handler for one RPC. The request body is decoded by readStrict.
 func registerCall[In, Out any](mux *http.ServeMux, path string, fn func(context.Context, fsm.InstanceID, In) (Out, error)) {
 	mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
 		from, err := fsm.ParseInstanceID(r.Header.Get(headerInstance))
@@ -166,14 +169,14 @@ func registerCall[In, Out any](mux *http.ServeMux, path string, fn func(context.
 	})
 }
 
-// silent is a call whose answer is empty.
+// withEmptyReply adapts a handler that returns only an error for use with registerCall.
 func withEmptyReply[In any](fn func(context.Context, fsm.InstanceID, In) error) func(context.Context, fsm.InstanceID, In) (struct{}, error) {
 	return func(ctx context.Context, from fsm.InstanceID, in In) (none struct{}, err error) {
 		return none, fn(ctx, from, in)
 	}
 }
 
-// errBadRequest is wrapped by the errors that the caller made.
+// errBadRequest is wrapped by all errors that are the caller's fault.
 var errBadRequest = errors.New("the request is not understood")
 
 func badRequest(err error) error { return fmt.Errorf("%w: %w", errBadRequest, err) }
@@ -181,7 +184,7 @@ func badRequest(err error) error { return fmt.Errorf("%w: %w", errBadRequest, er
 // readStrict decodes exactly one JSON value. Unknown fields are an error.
 func readStrict(r io.Reader, v any) error {
 	body, err := io.ReadAll(r)
-	if err == nil && !json.Valid(body) { // false also for two values in a row
+	if err == nil && !json.Valid(body) { // also rejects two consecutive values
 		err = errors.New("the body is not one JSON value")
 	}
 	if err == nil {
@@ -223,6 +226,6 @@ func writeError(w http.ResponseWriter, err error) {
 func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	// If the caller is gone, nobody needs this error.
+	// A write error means that the caller is gone, so it is ignored.
 	_ = json.NewEncoder(w).Encode(v)
 }

@@ -8,17 +8,19 @@ import (
 	"sync"
 )
 
-// ways records how the last connection to each address went. Only configured addresses are called, so there are few.
+// dialResults records the outcome of the last connection to each address. Only configured addresses
+// are dialled, so the map stays small.
 type dialResults struct {
 	mu   sync.Mutex
 	last map[netip.AddrPort]error
 }
 
-// note records the result of a connection; nil means success. greeted says whether the other side has also checked who this node
-// is. Without that, a connection does not show whether cluster name and instance are right.
+// record stores the outcome of a connection; a nil err means success. identityChecked says whether
+// the peer has also verified this node's identity. A success without that check does not show that
+// the cluster name and instance are right, so it does not clear an earlier refusal of them.
 func (d *dialResults) record(to netip.AddrPort, err error, identityChecked bool) {
 	if errors.Is(err, context.Canceled) {
-		return // the caller gave up, which says nothing about the address
+		return // the caller cancelled, which says nothing about the address
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -31,8 +33,8 @@ func (d *dialResults) record(to netip.AddrPort, err error, identityChecked bool)
 	d.last[to] = err
 }
 
-// Ways returns how the last connection from this node to each address went: nil for success, a *Refused, or an error of the
-// network.
+// Ways returns the outcome of this node's last connection to each address: nil for success, a
+// *Refused, or a network error.
 func (l *Link) Ways() map[netip.AddrPort]error {
 	l.dialResults.mu.Lock()
 	defer l.dialResults.mu.Unlock()

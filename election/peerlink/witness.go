@@ -2,9 +2,9 @@ package peerlink
 
 import "net/netip"
 
-// ForWitness derives the keys that the nodes of a cluster share with a witness, which may serve many clusters. The cluster's own
-// keys cannot be computed from them, so whoever steals the witness cannot act as a node of the cluster. The keys depend on the id
-// of the witness.
+// ForWitness derives the keys that the nodes of a cluster share with the witness that has the given
+// ID. The witness may serve many clusters. The cluster's own keys cannot be computed from the
+// result, so a compromised witness cannot impersonate a node of the cluster.
 func (ks Keys) ForWitness(id string) (all Keys) {
 	for _, k := range ks {
 		all = append(all, Key{[KeySize]byte(k.derive("quorate 1 witness "+id, KeySize))})
@@ -12,8 +12,8 @@ func (ks Keys) ForWitness(id string) (all Keys) {
 	return all
 }
 
-// A witness is an address that is called with its own credentials and over its own network. Nobody can call this node with these
-// credentials.
+// A witnessRoute is the address of the witness and the network over which it is dialled. The
+// witness has separate credentials, which are never accepted on incoming connections.
 type witnessRoute struct {
 	addr    netip.AddrPort
 	network Network
@@ -26,7 +26,8 @@ func (l *Link) SetWitness(addr netip.AddrPort, c Credentials, n Network) {
 	l.client.http.CloseIdleConnections()
 }
 
-// way returns the connections and the network to use for an address.
+// route returns the connection tracker, which holds the credentials, and the network to use for an
+// address.
 func (l *Link) route(to netip.AddrPort) (*connTracker, Network) {
 	if w := l.witness.Load(); w != nil && w.addr == to {
 		return l.witnessConns, w.network

@@ -8,8 +8,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// However often owners change, the log stays short and the state small, and a node that
-// starts again is where it was.
+// However often owners change, the log and the state stay small, and a restarted node restores the
+// same state.
 func TestCompaction(t *testing.T) {
 	changes := 100_000
 	if testing.Short() {

@@ -32,8 +32,8 @@ func (c countingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	return c.voteTransport.AppendEntries(id, to, args, resp)
 }
 
-// A leader sends every heartbeat, even while lease renewals arrive, so that only real replies keep it
-// in office.
+// A leader sends every heartbeat, even while lease renewals arrive, so that only real replies
+// sustain its leadership.
 func TestLeaderSendsEveryHeartbeat(t *testing.T) {
 	for _, lease := range []time.Duration{250 * time.Millisecond, time.Minute} {
 		bubble(t, 3, func(t *testing.T, l *lan) {
@@ -68,7 +68,8 @@ func (l legacyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, 
 	return l.voteTransport.AppendEntries(id, to, args, resp)
 }
 
-// Followers keep a leader of an earlier release, which sends lease renewals instead of most heartbeats.
+// Followers keep a leader of an earlier release, which sends lease renewals instead of most
+// heartbeats.
 func TestFollowersKeepLegacyLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.wrapTransports(func(_ *host, inner voteTransport) voteTransport { return legacyTransport{inner, new(sync.Map)} })
@@ -82,8 +83,8 @@ func TestFollowersKeepLegacyLeader(t *testing.T) {
 	})
 }
 
-// Lease renewals can arrive where Raft's connections do not. A leader that cannot commit anything is
-// replaced all the same, and a leader of this release steps down by the library's own timeout.
+// Lease renewals can get through while Raft's connections fail. A leader that cannot commit is
+// replaced anyway, and a leader of this release steps down after the timeout of hashicorp/raft.
 func TestRenewalsAloneDoNotKeepLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()

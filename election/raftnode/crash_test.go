@@ -20,8 +20,8 @@ import (
 // crashDir says in which data directory the child works, and crashLook that it is only to open it.
 const crashDir, crashLook = "QUORATE_CRASH_DIR", "QUORATE_CRASH_LOOK"
 
-// TestCrashChild is the process that TestCrash kills. It says what it found in its data directory, and then each thing that
-// is on the disk by its word.
+// TestCrashChild is the child process that TestCrash kills. It prints what it found in its data
+// directory, and then each write that it has acknowledged as durable.
 func TestCrashChild(t *testing.T) {
 	path := os.Getenv(crashDir)
 	if path == "" {
@@ -83,7 +83,8 @@ type crash struct {
 	rest        string // what is neither
 }
 
-// work runs a child in a directory, and kills it so long after the first thing that it did there; 0: it ends by itself.
+// work runs a child in a directory, and kills it so long after the first thing that it did there;
+// 0: it ends by itself.
 func work(t *testing.T, dir string, life time.Duration) (c crash) {
 	t.Helper()
 	child := exec.Command(os.Args[0], "-test.run=^TestCrashChild$", "-test.count=1", "-test.timeout=1m")
@@ -115,8 +116,9 @@ func work(t *testing.T, dir string, life time.Duration) (c crash) {
 	return c
 }
 
-// TestCrash kills a node again and again while it writes, and then cuts its files off too, as a host may that loses power.
-// What was acknowledged is there at the next start, or the node says in one sentence what to do.
+// TestCrash repeatedly kills a node while it is writing, and then also truncates its files, as a
+// power failure might. At the next start, either all acknowledged writes are present, or the node
+// fails with advice for the operator.
 func TestCrash(t *testing.T) {
 	rounds := 12
 	if testing.Short() {

@@ -159,7 +159,8 @@ func TestDataDirDiskFullAndReadOnly(t *testing.T) {
 	})
 }
 
-// TestCorruptWitnessedFile: the node cannot tell any more whether the witness has forgotten votes, and says what to do.
+// TestCorruptWitnessedFile: the node cannot tell any more whether the witness has forgotten votes,
+// and says what to do.
 func TestCorruptWitnessedFile(t *testing.T) {
 	d := must.Get(OpenDataDir(t.TempDir()))(t)
 	defer d.Close()

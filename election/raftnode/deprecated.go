@@ -2,14 +2,14 @@ package raftnode
 
 import "time"
 
-// What 8e083f1 had here, for programs that were written against it.
+// These constants keep the API of release 8e083f1 for programs that were written against it.
 const (
-	// HeartbeatTimeout is what the library waited for at least.
+	// HeartbeatTimeout is the fixed heartbeat timeout that release 8e083f1 gave to hashicorp/raft.
 	//
-	// Deprecated: it goes by the lease, see Timeout.
+	// Deprecated: the timeout depends on the lease; use Timeout.
 	HeartbeatTimeout = 500 * time.Millisecond
-	// ElectionTimeout is the same.
+	// ElectionTimeout is the fixed election timeout that release 8e083f1 gave to hashicorp/raft.
 	//
-	// Deprecated: it goes by the lease, see Timeout.
+	// Deprecated: the timeout depends on the lease; use Timeout.
 	ElectionTimeout = 500 * time.Millisecond
 )

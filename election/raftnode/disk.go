@@ -12,36 +12,38 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// DiskHealth describes the disk under data_dir. The zero value means that it works well.
+// DiskHealth describes the disk that holds the data directory. The zero value means healthy.
 type DiskHealth struct {
-	// StalledSince is when the oldest write began that has taken longer than Config.DiskStall. It is zero if there is none. A
-	// leader whose disk hangs stays the leader and can commit nothing, so another node must campaign.
+	// StalledSince is the start time of the oldest write that has been running for longer than
+	// Config.DiskStall, or zero if there is none. A leader with a hung disk remains the leader but
+	// cannot commit, so another node must campaign.
 	StalledSince time.Time
-	Err          error // the error of the last write, such as "no space left on device"; nil if it succeeded
+	// The error of the last write, such as "no space left on device"; nil if it succeeded.
+	Err error
 }
 
-// Well reports whether writes succeed in time.
+// Well reports whether the disk is healthy: writes succeed, and none is stalled.
 func (h DiskHealth) Well() bool { return h.StalledSince.IsZero() && h.Err == nil }
 
-// A diskWatch times the writes in progress, and remembers whether the last one failed.
+// A diskMonitor times the writes in progress and records whether the last one failed.
 type diskMonitor struct {
 	stallThreshold time.Duration
-	onChange       func(DiskHealth) // called under the lock, so that order is kept
+	onChange       func(DiskHealth) // called with mu held, which keeps the reports in order
 
 	mu           sync.Mutex
 	nextID       int
-	inflight     map[int]time.Time // when each write in progress began
+	inflight     map[int]time.Time // the start time of each write in progress
 	health       DiskHealth
-	writeLatency latencyRecorder // how long the others took
-	writeErr     error           // of the last write
-	probeErr     error           // why there was no room when it was last looked for
+	writeLatency latencyRecorder // the durations of completed writes
+	writeErr     error           // the result of the last write
+	probeErr     error           // the result of the last probe
 }
 
 func newDiskMonitor(stallThreshold time.Duration, onChange func(DiskHealth)) *diskMonitor {
 	return &diskMonitor{stallThreshold: stallThreshold, onChange: onChange, inflight: map[int]time.Time{}}
 }
 
-// do runs one write of the library.
+// trackWrite runs one write for hashicorp/raft and records its latency and result.
 func (w *diskMonitor) trackWrite(write func() error) error {
 	return w.track(write, func(err error, elapsed time.Duration) {
 		w.writeLatency.add(elapsed)
@@ -49,7 +51,7 @@ func (w *diskMonitor) trackWrite(write func() error) error {
 	})
 }
 
-// run runs one write, and notes its result under the lock.
+// track runs write while watching for a stall, and then calls record with w.mu held.
 func (w *diskMonitor) track(write func() error, record func(error, time.Duration)) error {
 	w.mu.Lock()
 	id := w.nextID
@@ -67,7 +69,7 @@ func (w *diskMonitor) track(write func() error, record func(error, time.Duration
 	return err
 }
 
-// failed notes a failed write that was not timed.
+// recordFailure records the error of a write that was not timed.
 func (w *diskMonitor) recordFailure(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -75,7 +77,7 @@ func (w *diskMonitor) recordFailure(err error) {
 	w.updateHealthLocked()
 }
 
-// check looks for writes that take too long.
+// checkStalls updates the health after a write may have exceeded the stall threshold.
 func (w *diskMonitor) checkStalls() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -96,19 +98,21 @@ func (w *diskMonitor) updateHealthLocked() {
 	}
 }
 
-// Nothing is written to the log of an idle cluster, sometimes for weeks. So a node looks now and then whether it could write. The others count
-// on its vote for when one of them fails.
+// An idle cluster may not write to its log for weeks, so each node periodically probes whether its
+// disk is writable. The other nodes depend on its vote if one of them fails.
 const (
 	probeInterval      = 5 * time.Second
-	probeRetryInterval = 500 * time.Millisecond // when there was no room
-	fileProbe          = "room"                 // is written for that, and removed
-	probeSize          = 256 << 10              // bytes: more than the log grows by at once
+	probeRetryInterval = 500 * time.Millisecond // the delay after a failed probe
+	fileProbe          = "room"                 // the temporary file that a probe writes
+	probeSize          = 256 << 10              // bytes; more than the log file grows in one step
 )
 
-// zeros is what is written. Nobody changes it, so it takes no memory.
+// probeData is the data that a probe writes. It is never modified, so it occupies no physical
+// memory.
 var probeData [probeSize]byte
 
-// tryOut tries the disk until ctx ends. A disk that hangs may keep it for ever, so nobody may wait for it.
+// runProbes probes the disk periodically until ctx is done. A hung disk can block it forever, so
+// callers must not wait for it to return.
 func (w *diskMonitor) runProbes(ctx context.Context, dir string) {
 	for pause := probeInterval; syncx.Sleep(ctx, pause); {
 		pause = syncx.AlignedDelay(probeInterval)
@@ -118,7 +122,8 @@ func (w *diskMonitor) runProbes(ctx context.Context, dir string) {
 	}
 }
 
-// tryWrite reports why the disk takes no writes. Only a single byte gets as far as the disk itself.
+// probeWrite returns an error if the disk does not accept writes. The file is truncated before the
+// sync, so only one byte is physically written.
 func probeWrite(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err == nil {

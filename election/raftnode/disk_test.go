@@ -162,9 +162,8 @@ func TestStoppingDoesNotWaitForAHungDisk(t *testing.T) {
 	})
 }
 
-// TestSlowMachinesElect: on three machines that take a third of a second for each write an
-// election lasts for more than a second. With the lease that is written for such machines it
-// comes to an end, and whoever is elected stays the leader.
+// On three machines that need a third of a second per write, an election takes more than a second.
+// With a lease that suits such machines, the election completes and the winner stays the leader.
 func TestSlowMachinesElect(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.lease = 4 * time.Second

@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// village is hosts that find each other before there is a cluster. It runs in a
+// formationCluster is hosts that find each other before there is a cluster. It runs in a
 // bubble; data directories are real, the Raft stores in memory.
 type formationCluster struct {
 	*lan
@@ -195,7 +195,7 @@ func TestThreeFormOneCluster(t *testing.T) {
 	})
 }
 
-// Busy hosts need longer for each answer than an idle one is given.
+// A cluster forms even if busy hosts take longer to reply than the base timeout allows.
 func TestBusyHostsFormACluster(t *testing.T) {
 	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		v.busy = 3 * time.Second
@@ -327,7 +327,8 @@ func TestPledgeIsGivenOnce(t *testing.T) {
 	})
 }
 
-// The first host of a cluster began with itself as the only peer, and comes back without its disk.
+// The first host of a cluster was configured with itself as the only peer, and returns with an
+// empty disk. It must not form a second cluster.
 func TestWipedFirstHostFormsNoSecondCluster(t *testing.T) {
 	for name, tt := range map[string]struct {
 		spoken time.Duration // until the others speak to it
@@ -377,7 +378,7 @@ func TestWipedFirstHostFormsNoSecondCluster(t *testing.T) {
 	}
 }
 
-// A node that knows of a cluster takes part in no other, whoever asks.
+// A node that knows of an existing cluster refuses every request for a bootstrap promise.
 func TestNoPledgeWhileClusterExists(t *testing.T) {
 	withFormationCluster(t, 2, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		v.speaks = map[netip.AddrPort]time.Time{netip.MustParseAddrPort("10.0.0.9:7950"): time.Now()}
@@ -399,7 +400,8 @@ func TestNoPledgeWhileClusterExists(t *testing.T) {
 	})
 }
 
-// The same was said of two nodes that start at once: at most one of them begins.
+// Two nodes that start at the same time are both told to begin alone. At most one of them
+// bootstraps.
 func TestAtMostOneNodeBeginsAlone(t *testing.T) {
 	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		for _, d := range dirs[:2] {
@@ -415,7 +417,7 @@ func TestAtMostOneNodeBeginsAlone(t *testing.T) {
 	})
 }
 
-// The first host begins while the others run already, and they join it.
+// The first host begins alone while the others are already running, and they join it.
 func TestPeersJoinNodeThatBeganAlone(t *testing.T) {
 	withFormationCluster(t, 2, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
 		peers := append(v.addresses(), netip.MustParseAddrPort("10.0.0.9:7950")) // which is not there yet

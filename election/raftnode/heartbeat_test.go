@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/util/rafttiming"
 )
 
-// shortcut is a transport whose heartbeats the test delivers.
+// fastPathTransport is a transport whose heartbeats the test delivers.
 type fastPathTransport struct {
 	*raft.InmemTransport
 	handler func(raft.RPC)
@@ -39,9 +39,9 @@ func within(d time.Duration, answer <-chan raft.RPCResponse) (raft.RPCResponse, 
 	}
 }
 
-// A heartbeat takes the short way when it changes nothing, also past a main loop that
-// waits for its disk. One that changes the term waits with everything else; who leads
-// then is told at once.
+// A heartbeat that changes nothing takes the fast path, even while the main loop is blocked on the
+// disk. One that changes the term is queued with the other requests, but the new leader is reported
+// immediately.
 func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		var beats *fastPathTransport
@@ -95,7 +95,7 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 	})
 }
 
-// The term on the disk never goes back; whoever brings an older one ends there.
+// The term on disk never decreases. A goroutine that tries to store an older term is terminated.
 func TestStoredTermNeverDecreases(t *testing.T) {
 	store := raft.NewInmemStore()
 	s := &monotonicTermStore{StableStore: store}

@@ -159,7 +159,7 @@ func (l *lan) connect(addr string) voteTransport {
 	return tr
 }
 
-// cut ends all connections of a host.
+// partition ends all connections of a host.
 func (l *lan) partition(i int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -208,7 +208,7 @@ func (l *lan) everywhere(what string, ok func(*host) bool) {
 
 func (l *lan) leader() *host { return l.leaderExcept(nil) }
 
-// leaderBut waits for a leader that is another host than the given one.
+// leaderExcept waits for a leader that is another host than the given one.
 func (l *lan) leaderExcept(old *host) *host {
 	l.t.Helper()
 	var found *host

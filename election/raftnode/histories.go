@@ -7,13 +7,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft promises that a committed entry stays, and that there is one leader in a term. Both rest on voters that forget nothing. If the
-// disk of a voter is replaced by an earlier copy, mostly that of a witness, a cluster can go on without what it had committed. Two
-// nodes may then have different entries under the same index and term, and the library does not notice that. So a follower looks at
-// each entry that it is sent again, and a new leader begins with one that the follower should have.
+// Raft guarantees that committed entries are permanent and that each term has at most one leader.
+// Both guarantees require that voters never lose state. If a voter's disk, typically a witness's,
+// is restored from an earlier copy, the cluster can continue without entries that it had committed.
+// Two nodes may then have different entries with the same index and term, which hashicorp/raft does
+// not detect. A follower therefore compares every entry that it receives again, and a new leader
+// starts by resending one that the follower should already have.
 
-// contradicts returns an error if a leader sends other entries than this node knows to be committed, or than this node has from the
-// same term. A leader that was deposed may do that, so its messages do not count.
+// checkDivergence returns an error if a leader sends an entry that differs from one that this node
+// knows to be committed, or from one that this node has with the same index and term. Requests from
+// a deposed leader are ignored, because they can legitimately differ.
 //
 //quorate:rule one-history
 func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
@@ -38,14 +41,15 @@ func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 				e.Index, own.Term, n.trans.DecodePeer(a.Addr), e.Term, n.stores.path)
 		}
 		if !same {
-			return nil // the library cuts off what was never committed
+			return nil // hashicorp/raft truncates the uncommitted entries
 		}
 	}
 	return nil
 }
 
-// overlapping returns the message with one more entry before the others, which the follower should have. It returns the message
-// itself if this node does not have that entry any more.
+// withOverlap returns a copy of the request that starts one entry earlier, with an entry that the
+// follower should already have. It returns the request unchanged if this node no longer has that
+// entry.
 func (n *Node) withOverlap(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	var overlap, before raft.Log
 	if a.PrevLogEntry == 0 || n.stores.log.GetLog(a.PrevLogEntry, &overlap) != nil {

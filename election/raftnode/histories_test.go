@@ -33,9 +33,10 @@ func copied(t *testing.T, h *host) *raft.InmemStore {
 	return night
 }
 
-// One node is off, and the others go on. Then the second is off as well, and the disk of the third is replaced by a copy from before. So
-// the first goes on with the third, and knows nothing of what was committed. The second must notice that when it comes back, whether
-// both have led in the same term or not.
+// The first node is stopped while the others commit entries. Then the second is stopped too, and
+// the disk of the third is restored from an earlier copy. The first and the third continue without
+// the committed entries. The second must detect the divergence when it returns, whether or not both
+// leaders had the same term.
 func TestDivergedLogIsDetected(t *testing.T) {
 	for what, elections := range map[string]int{"in the same term": 0, "in a later term": 1} {
 		t.Run(what, func(t *testing.T) {
@@ -81,7 +82,7 @@ func TestDivergedLogIsDetected(t *testing.T) {
 	}
 }
 
-// The library would take over any term, and after the last one nobody can be elected.
+// hashicorp/raft would adopt any term, and no leader can be elected after the highest one.
 func TestCredible(t *testing.T) {
 	for said, ok := range map[uint64]bool{0: true, 7: true, 8: true, 7 + maxTermGap: true, 8 + maxTermGap: false, 1<<64 - 1: false} {
 		if err := Credible(7, said); (err == nil) != ok {

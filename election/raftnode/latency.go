@@ -6,20 +6,21 @@ import (
 	"time"
 )
 
-// LatencyBounds are the upper bounds of Latency.Classes.
+// LatencyBounds are the upper bounds of the histogram buckets in Latency.Classes.
 var LatencyBounds = [...]time.Duration{
 	500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond, 10 * time.Millisecond, 25 * time.Millisecond,
 	50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond, time.Second, 2500 * time.Millisecond,
 }
 
-// A Latency counts how long something took since the process began.
+// A Latency is a histogram of the durations of an operation since the process started.
 type Latency struct {
-	Count   uint64
-	Sum     time.Duration
-	Classes [len(LatencyBounds)]uint64 // how many took at most that long; each class includes those below it
+	Count uint64
+	Sum   time.Duration
+	// Cumulative counts of the durations up to each of LatencyBounds.
+	Classes [len(LatencyBounds)]uint64
 }
 
-// A latency counts durations. It may be used concurrently.
+// A latencyRecorder builds a Latency histogram. It is safe for concurrent use.
 type latencyRecorder struct {
 	mu    sync.Mutex
 	total Latency

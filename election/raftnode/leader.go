@@ -10,11 +10,12 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// leadEnqueue bounds how long the first command of a term waits for the library's loop. After that the node checks again whether
-// it leads.
+// leadEnqueueTimeout limits how long the first command of a term waits for Raft's main loop. After
+// a timeout the node checks again whether it is the leader.
 const leadEnqueueTimeout = 250 * time.Millisecond
 
-// observe is called by the library with everything that happens. It returns false, because no channel waits for that.
+// observe is the observer filter that hashicorp/raft calls for every event. It always returns
+// false, because the observer has no channel.
 func (n *Node) observe(o *raft.Observation) bool {
 	switch o.Data.(type) {
 	case raft.LeaderObservation, raft.RaftState:
@@ -23,7 +24,8 @@ func (n *Node) observe(o *raft.Observation) bool {
 	return false
 }
 
-// watchLeader tells the sink who leads, whenever that changes.
+// watchLeader reports every change of leader to the sink, and proposes the first command of each
+// term that this node leads. It runs until ctx is done.
 func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
 	for {
 		info := n.currentLeader(r)
@@ -43,7 +45,7 @@ func (n *Node) watchLeader(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// look returns who leads and in which term, both at the same moment.
+// currentLeader returns a consistent snapshot of the leader and the term.
 func (n *Node) currentLeader(r *raft.Raft) LeaderInfo {
 	for {
 		self := n.id
@@ -58,7 +60,7 @@ func (n *Node) currentLeader(r *raft.Raft) LeaderInfo {
 		}
 		info := LeaderInfo{Self: state == raft.Leader && id == self, Term: term}
 		if id == self && !info.Self {
-			return info // it is about to step down, so no leader is known
+			return info // this node is stepping down, so no leader is known
 		}
 		if instance, err := fsm.ParseInstanceID(string(id)); err == nil {
 			info.ID, info.Address = instance, addr
@@ -67,7 +69,8 @@ func (n *Node) currentLeader(r *raft.Raft) LeaderInfo {
 	}
 }
 
-// openTerm proposes the first command of a term that this node leads. Propose lets no other command pass before it.
+// proposeLead proposes the Lead command, which opens a term that this node leads. Propose rejects
+// all other commands until it is queued.
 func (n *Node) proposeLead(r *raft.Raft, term uint64) {
 	data, err := fsm.Command{Lead: &fsm.Lead{Node: n.cfg.Self.ID}, At: time.Now()}.Encode()
 	if err != nil {
@@ -75,7 +78,7 @@ func (n *Node) proposeLead(r *raft.Raft, term uint64) {
 		return
 	}
 	n.pendingApplies.Add(1)
-	future := r.Apply(data, leadEnqueueTimeout) // this returns when the command is in the queue
+	future := r.Apply(data, leadEnqueueTimeout) // returns once the command is queued
 	n.openedTerm.Store(term)
 	go func() {
 		defer n.pendingApplies.Add(-1)
@@ -83,7 +86,7 @@ func (n *Node) proposeLead(r *raft.Raft, term uint64) {
 		if err == nil {
 			n.broadcastCommit(future.Index(), term)
 		} else if n.openedTerm.CompareAndSwap(term, 0) {
-			n.leaderChanged.Notify() // it tries again if it still leads
+			n.leaderChanged.Notify() // watchLeader retries if this node still leads
 		}
 	}()
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// A bridge passes the library's log lines to slog.
+// newRaftLogger returns a logger that forwards the output of hashicorp/raft to log.
 func newRaftLogger(log *slog.Logger) hclog.Logger {
 	level := hclog.Info
 	if log.Enabled(context.Background(), slog.LevelDebug) {
@@ -24,7 +24,7 @@ func newRaftLogger(log *slog.Logger) hclog.Logger {
 
 type slogSink struct{ log *slog.Logger }
 
-// Accept is called by hclog for every line.
+// Accept implements hclog.SinkAdapter. It is called for every log line.
 func (b slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	to := slogLevels[level]
 	if slices.Contains(demotedToInfo, msg) {
@@ -36,7 +36,7 @@ func (b slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 		return
 	}
 	attrs := slices.Clone(args)
-	for i := 1; i < len(attrs); i += 2 { // the values, behind their keys
+	for i := 1; i < len(attrs); i += 2 { // keys and values alternate
 		attrs[i] = toLogValue(attrs[i])
 	}
 	b.log.Log(context.Background(), to, msg, attrs...)
@@ -50,8 +50,9 @@ var slogLevels = map[hclog.Level]slog.Level{
 	hclog.Error: slog.LevelError,
 }
 
-// These lines are less serious here than the library thinks. They repeat several times a second while a peer is down, or come with
-// every election. The agent reports both once, with names.
+// These messages are logged at a lower level than hashicorp/raft chooses. They repeat several times
+// a second while a peer is down, or appear in every election. The agent reports both events once,
+// with node names.
 var (
 	demotedToInfo = []string{
 		"clearing log suffix",
@@ -74,7 +75,7 @@ var (
 		"skipping application of old log",
 		"failed to decode incoming command",
 		"failed to flush response",
-		"failed to accept connection", // the listener was closed, and the reason is logged there
+		"failed to accept connection", // the listener was closed, and its owner logs the reason
 		"entering follower state",
 		"entering candidate state",
 		"entering leader state",
@@ -88,8 +89,8 @@ var (
 	}
 )
 
-// plain makes a value printable without looking into it. The library passes itself as a value, and a JSON handler would print all
-// of it.
+// toLogValue converts a log argument to a scalar or a string. hashicorp/raft passes its own Raft
+// object as an argument, which a JSON handler would otherwise serialise in full.
 func toLogValue(a any) any {
 	switch a := a.(type) {
 	case hclog.Format:

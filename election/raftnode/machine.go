@@ -11,22 +11,23 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// An Applied says what log entries did, or that a snapshot has replaced the state. A snapshot should never be older than what was
-// applied before, because passSnapshot prevents that. If it is, it is passed on all the same, and State.Index shows it.
+// An Applied reports a new state, which results from applying log entries or from restoring a
+// snapshot. The node skips old snapshots, so a restored state should never be older than the
+// previous one. If it is, it is reported anyway, and State.Index shows the rollback.
 type Applied struct {
 	State    *fsm.State
-	Command  fsm.Command // the last command; zero if Restored
-	Err      error       // why the command changed nothing; an error of fsm
+	Command  fsm.Command // the last command applied; zero if Restored is true
+	Err      error       // the error from package fsm if the command was rejected
 	Restored bool
 }
 
-// A machine applies the library's commits to an fsm.State. The library calls Apply, Restore, Snapshot and StoreConfiguration from
+// A stateMachine applies committed entries to an fsm.State. hashicorp/raft calls its methods from
 // one goroutine at a time.
 type stateMachine struct {
 	sink    Sink
 	voters  *voterTracker
 	state   atomic.Pointer[fsm.State]
-	err     error       // set once; from then on the state does not change
+	err     error       // the first fatal error; once it is set, no more commands are applied
 	onFatal func(error) // stops the node
 }
 
@@ -35,12 +36,14 @@ var _ raft.BatchingFSM = (*stateMachine)(nil)
 // Apply applies one committed entry.
 func (m *stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies entries that were committed together, and notes which of them changed the members. The result of a command
-// is nil or the error of fsm. Changes of owner that follow one another become one new state. After the loss of a node there can
-// be hundreds of them, and for each state every part of the node looks at all groups.
+// ApplyBatch applies entries that were committed together, and tells the voter tracker about
+// committed membership changes. The result for each command is nil or an error from package fsm.
+//
+// Consecutive changes of owner are combined into one new state. The loss of a node can cause
+// hundreds of them, and every new state makes all parts of the node examine all groups.
 func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
 	results, batch := make([]any, len(logs)), []fsm.Entry{}
-	flush := func(i int) { // ends a row of changes before log i
+	flush := func(i int) { // applies the batched entries that precede logs[i]
 		if len(batch) == 0 {
 			return
 		}
@@ -73,7 +76,8 @@ func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
 	return results
 }
 
-// decode returns false for the first entry that this version does not understand, and for all that follow.
+// decode decodes the command in l. It returns false for the first entry that this version does not
+// understand, which also stops the node, and for all later entries.
 func (m *stateMachine) decode(l *raft.Log) (cmd fsm.Command, ok bool) {
 	if m.err != nil {
 		return cmd, false
@@ -86,15 +90,15 @@ func (m *stateMachine) decode(l *raft.Log) (cmd fsm.Command, ok bool) {
 	return cmd, err == nil
 }
 
-// Snapshot returns the present state. That costs nothing, because a state never changes.
+// Snapshot returns the current state. No copy is needed, because states are immutable.
 func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	if m.err != nil {
-		return nil, m.err // the snapshot would lack an entry
+		return nil, m.err // the snapshot would be missing an entry
 	}
 	return stateSnapshot{m.state.Load()}, nil
 }
 
-// Restore replaces the state by a snapshot.
+// Restore replaces the state with the contents of a snapshot.
 func (m *stateMachine) Restore(r io.ReadCloser) error {
 	state, err := readState(r)
 	if err := errors.Join(err, r.Close()); err != nil {
@@ -119,5 +123,5 @@ func (f stateSnapshot) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-// Release has nothing to release.
+// Release implements raft.FSMSnapshot and does nothing.
 func (stateSnapshot) Release() {}

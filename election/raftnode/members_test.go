@@ -54,8 +54,7 @@ func TestRemoveServer(t *testing.T) {
 	})
 }
 
-// A node that comes back at another address keeps its vote there, and the set of voters
-// is the same.
+// A node that returns at a new address keeps its vote, and the voter set does not change.
 func TestVoterKeepsVoteAtNewAddress(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
@@ -80,8 +79,8 @@ func TestVoterKeepsVoteAtNewAddress(t *testing.T) {
 	})
 }
 
-// A change of voters that was judged by a set which is not the last any more is refused,
-// however late it comes, and so is one over a configuration that changed on the way.
+// A change of voters is refused if it is based on a set that is no longer the last one, however
+// late it arrives, or if the configuration changes while it is in flight.
 func TestChangeWithOutdatedVoterSetFails(t *testing.T) {
 	bubble(t, 4, func(t *testing.T, l *lan) {
 		l.form()
@@ -107,7 +106,7 @@ func TestChangeWithOutdatedVoterSetFails(t *testing.T) {
 	})
 }
 
-// Where the configuration in force stands is known after whatever happens to the log.
+// The index of the current configuration stays correct after every kind of change to the log.
 func TestCurrentConfigurationIndex(t *testing.T) {
 	config := func(index uint64) *raft.Log {
 		var c raft.Configuration

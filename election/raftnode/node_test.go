@@ -63,8 +63,8 @@ func TestCommandsReachEveryNode(t *testing.T) {
 	})
 }
 
-// A follower learns of a commit at once, not with the leader's next message, which
-// an idle leader sends each 2 to 4 s.
+// A follower learns of a commit immediately, not with the leader's next message, which an idle
+// leader sends only every 2 to 4 s.
 func TestFollowersLearnOfACommitAtOnce(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
@@ -201,8 +201,8 @@ func TestRestartReportsLogAtStart(t *testing.T) {
 	})
 }
 
-// A leader whose process is killed and back at once leads again before the others' timeouts
-// are over; after a handover it does not ask for its place.
+// A leader that is killed and restarted immediately leads again before the other nodes time out. It
+// does not campaign if it had handed over leadership.
 func TestRestartedLeaderResumes(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
@@ -229,7 +229,8 @@ func TestRestartedLeaderResumes(t *testing.T) {
 	})
 }
 
-// The library does not stand while the voters take their turns: two candidates in one term may both lose.
+// Raft's own timer does not start an election during the voters' campaign slots, because two
+// candidates in one term may both lose.
 func TestTimeoutIsTheFallback(t *testing.T) {
 	for lease := 50 * time.Millisecond; lease <= rafttiming.MaxTimeout*7/8; lease += 50 * time.Millisecond {
 		turns := lease + (election.MaxVoters-2)*election.CampaignStep
@@ -239,8 +240,8 @@ func TestTimeoutIsTheFallback(t *testing.T) {
 	}
 }
 
-// An idle leader says seldom what is committed. A follower whose process was away for a
-// moment is told when it is back.
+// An idle leader rarely sends its commit index. A follower that restarts quickly is sent the index
+// as soon as it is back.
 func TestRestartedFollowerLearnsCommitIndex(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
@@ -260,8 +261,8 @@ func TestRestartedFollowerLearnsCommitIndex(t *testing.T) {
 	})
 }
 
-// A follower that was away for a minute has the log within a second of its return,
-// and is no longer waited for by a node that has stopped.
+// A follower that was down for a minute has the log within a second of its return. A node that has
+// stopped no longer waits for it.
 func TestReturningFollowerCatchesUpPromptly(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()

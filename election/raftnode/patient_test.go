@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A follower takes no more for committed than the message shows to be the leader's.
+// A follower commits only the entries that the request proves to match the leader's log.
 func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
@@ -31,7 +31,7 @@ func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 	}
 }
 
-// A message has as many entries as fit, and one that is larger than that travels alone.
+// A request holds as many entries as fit, and an oversized entry is sent by itself.
 func TestLimitEntries(t *testing.T) {
 	small, large := &raft.Log{Data: make([]byte, maxAppendBytes/2)}, &raft.Log{Data: make([]byte, maxAppendBytes+1)}
 	for _, tt := range []struct {
@@ -44,8 +44,8 @@ func TestLimitEntries(t *testing.T) {
 	}
 }
 
-// What a node has of a leader that is gone is not committed because the new one has
-// committed something else in its place.
+// A follower does not commit a previous leader's entry when the new leader has committed a
+// different one at that index.
 func TestStaleEntryIsNotCommitted(t *testing.T) {
 	scripted(t, healthyDisk, func(s *script) {
 		must.Do(t, s.send(s.entries(1, 1, s.log(5, 0))))
@@ -62,7 +62,7 @@ func TestStaleEntryIsNotCommitted(t *testing.T) {
 	})
 }
 
-// No message goes round AppendEntries.
+// Pipelining is refused, so that no request bypasses AppendEntries.
 func TestNoPipeline(t *testing.T) {
 	if _, err := (retryTransport{}).AppendEntriesPipeline("", ""); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
 		t.Errorf("a pipeline: %v", err)
@@ -95,8 +95,8 @@ func (s *staleTransport) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.Tim
 	return s.use()
 }
 
-// A voter that has restarted is asked by a new connection, whatever is left of those to its process before. A dead one is not
-// asked for ever.
+// A restarted voter is asked over a new connection, even if dead connections to its previous run
+// are still pooled. Requests to a dead voter are not retried forever.
 func TestElectionOutlivesDeadConnections(t *testing.T) {
 	for what, ask := range map[string]func(retryTransport) error{
 		"vote": func(p retryTransport) error {

@@ -12,33 +12,36 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Errors of Propose, Campaign, AddNonvoter, AddVoter, RemoveServer and Bootstrap.
+// Errors returned by Propose, Campaign, AddNonvoter, AddVoter, RemoveServer and Bootstrap.
 var (
-	// ErrNotLeader means that this node does not lead. Nothing was proposed.
+	// ErrNotLeader means that this node is not the leader. Nothing was proposed.
 	ErrNotLeader = errors.New("this node is not the Raft leader")
-	// ErrUnknownOutcome means that the entry may still be committed, or may not be. The caller can look at what is applied, or
-	// propose something again that may be there twice.
+	// ErrUnknownOutcome means that the entry may or may not be committed eventually. The caller can
+	// check the applied state, or retry if the command is idempotent.
 	ErrUnknownOutcome = errors.New("the outcome is not known")
-	// ErrBusy means that the leader did not take the entry in time. Nothing was proposed.
+	// ErrBusy means that the leader did not accept the entry in time. Nothing was proposed.
 	ErrBusy = errors.New("the Raft leader is busy")
-	// ErrStopped means that Raft does not run.
+	// ErrStopped means that Raft is not running.
 	ErrStopped = errors.New("the Raft node is not running")
-	// ErrNotVoter means that the node has no vote in its newest configuration.
+	// ErrNotVoter means that the node is not a voter in its newest configuration.
 	ErrNotVoter = errors.New("the node has no vote")
-	// ErrNotNonvoter means that a node was to become a voter without having been a non-voter first.
+	// ErrNotNonvoter means that the node to be promoted to a voter was not added as a non-voter
+	// first.
 	ErrNotNonvoter = errors.New("the node is not a non-voter of the cluster")
-	// ErrVotersChanged means that the voters have changed since the caller judged the change. Nothing was changed.
+	// ErrVotersChanged means that the voter set has changed since the caller decided on the change.
+	// Nothing was changed.
 	ErrVotersChanged = errors.New("the voters have changed since this was decided")
-	// ErrLastVoter means that no voter would be left.
+	// ErrLastVoter means that the removal would leave the cluster without a voter.
 	ErrLastVoter = errors.New("it is the cluster's last voter")
-	// ErrLeads means that the leader cannot be removed while it leads.
+	// ErrLeads means that the server cannot be removed because it is the leader.
 	ErrLeads = errors.New("it is the Raft leader")
 )
 
-// enqueueWait bounds how long an entry waits for the library's loop.
+// enqueueTimeout limits how long an entry waits for Raft's main loop.
 const enqueueTimeout = time.Second
 
-// outcome returns what an error of the library means for an entry.
+// translateError maps an error from hashicorp/raft to an error that says what happened to the
+// entry.
 func translateError(err error) error {
 	switch {
 	case err == nil:
@@ -52,12 +55,13 @@ func translateError(err error) error {
 	case errors.Is(err, raft.ErrCantBootstrap):
 		return election.ErrHasState
 	}
-	// The node lost its leadership, was shut down, or its disk failed during a write. The entry can be in a log, and
-	// the next leader may commit it.
+	// The node lost leadership, was shut down, or had a disk failure during a write. The entry may
+	// be in a log, and the next leader may commit it.
 	return fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
 }
 
-// await runs a call of the library that takes no context. If ctx ends first, the call goes on, and its result is not known.
+// runWithContext runs a call into hashicorp/raft that takes no context. If ctx is done first, the
+// call continues in the background, and the error wraps ErrUnknownOutcome.
 func runWithContext(ctx context.Context, call func() error) error {
 	result := make(chan error, 1)
 	go func() { result <- call() }()
@@ -69,8 +73,10 @@ func runWithContext(ctx context.Context, call func() error) error {
 	}
 }
 
-// Propose returns when a command is committed and applied here. It returns an error of fsm if the command was applied and
-// refused. Only the leader can propose, and it lets nothing pass before the first command of its term.
+// Propose appends a command to the log and waits until it is committed and applied on this node. If
+// the state machine rejects the command, Propose returns the error from package fsm. It returns
+// ErrNotLeader unless this node is the leader and has already proposed the first command of its
+// term.
 func (n *Node) Propose(ctx context.Context, c fsm.Command) error {
 	r, err := n.raftIfLeader()
 	if err != nil {
@@ -108,9 +114,10 @@ func (n *Node) raftIfLeader() (*raft.Raft, error) {
 	return r, nil
 }
 
-// Campaign makes this node stand for election at once, whoever leads, by a message to itself over its own transport (design.md
-// 3.4). If there is a leader, it is deposed. Campaign returns when the node has begun, and not when it has won. It fails with
-// ErrNotVoter if the node has no vote or no log.
+// Campaign makes this node start an election immediately, by sending TimeoutNow to itself over its
+// own transport (design.md 3.4). This deposes any other leader. Campaign returns when the election
+// has started, without waiting for the result. It fails with ErrNotVoter if the node is not a voter
+// or has no log.
 func (n *Node) Campaign(ctx context.Context) error {
 	r := n.raft.Load()
 	if r == nil {
@@ -132,9 +139,9 @@ func (n *Node) Campaign(ctx context.Context) error {
 	return nil
 }
 
-// AddNonvoter makes the leader send a node the log without giving it a vote, so that it can catch up. Only the leader can do
-// this. A server that is there already keeps its vote if it has one, and gets the node's new address. The set of voters does not
-// change.
+// AddNonvoter adds a node as a non-voter, so that it receives the log and can catch up. It must be
+// called on the leader. If the server is already configured, its address is updated and it keeps
+// any vote that it has. The voter set does not change.
 func (n *Node) AddNonvoter(ctx context.Context, node fsm.Node) error {
 	r, err := n.raftIfLeader()
 	if err != nil {
@@ -147,10 +154,13 @@ func (n *Node) AddNonvoter(ctx context.Context, node fsm.Node) error {
 	return n.changeMembership(ctx, "add "+node.Name, func() raft.IndexFuture { return r.AddNonvoter(to.ID, to.Address, 0, enqueueTimeout) })
 }
 
-// AddVoter gives a non-voter its vote. Only the leader can do this, and only if the caller knows that the node has caught up, and
-// that the last change of voters was long enough ago (lease.md, V6). over is the set since that change. If it is no longer the
-// last set, AddVoter fails with ErrVotersChanged, however late the call is made. It fails with ErrNotNonvoter for a node that
-// AddNonvoter has not added.
+// AddVoter promotes a non-voter to a voter. It must be called on the leader. The caller must ensure
+// that the node has caught up, and that the last change of voters was long enough ago (lease.md,
+// V6).
+//
+// expected is the voter set that resulted from that change. If it is no longer the last set,
+// AddVoter fails with ErrVotersChanged, however long the call was delayed. It fails with
+// ErrNotNonvoter if the node was not added by AddNonvoter.
 func (n *Node) AddVoter(ctx context.Context, node fsm.Node, expected election.VoterSet) error {
 	r, err := n.raftIfLeader()
 	if err != nil {
@@ -175,9 +185,9 @@ func (n *Node) AddVoter(ctx context.Context, node fsm.Node, expected election.Vo
 	return fmt.Errorf("give %s at %s a vote: %w", node.Name, to.Address, ErrNotNonvoter)
 }
 
-// RemoveServer removes a server from the cluster's configuration, whether it has a vote or not. It is no error if the server is
-// not there. The same conditions apply as for AddVoter. It fails with ErrLastVoter for the only voter, and with ErrLeads for this
-// node itself.
+// RemoveServer removes a voter or non-voter from the Raft configuration. Removing an unknown server
+// is not an error. The preconditions and the meaning of expected are the same as for AddVoter.
+// RemoveServer fails with ErrLastVoter for the only voter, and with ErrLeads for this node itself.
 func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, expected election.VoterSet) error {
 	r, err := n.raftIfLeader()
 	if err != nil {
@@ -207,8 +217,9 @@ func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, expected ele
 	return n.changeMembership(ctx, "remove server "+id.Short(), func() raft.IndexFuture { return r.RemoveServer(serverID(id), last, enqueueTimeout) })
 }
 
-// change makes a change of the servers, and tells the others at once that it is committed. Until somebody knows that, a lease also
-// needs a majority of the voters before (lease.md, V5). So if the leader were lost first, its vote would be missed.
+// changeMembership performs a configuration change and immediately notifies the followers that it
+// is committed. Until some node knows that, a lease also needs a majority of the previous voter set
+// (lease.md, V5), which could lack the leader's vote if the leader failed first.
 func (n *Node) changeMembership(ctx context.Context, op string, call func() raft.IndexFuture) error {
 	term := n.openedTerm.Load()
 	err := runWithContext(ctx, func() error {
@@ -225,8 +236,9 @@ func (n *Node) changeMembership(ctx context.Context, op string, call func() raft
 	return nil
 }
 
-// Bootstrap writes the first configuration, in which all nodes are voters. It fails with election.ErrHasState on a node that has
-// state. Only the one node that forms the cluster may call it.
+// Bootstrap writes the initial Raft configuration, with all the given nodes as voters. It fails
+// with election.ErrHasState if this node already has Raft state. Only the one node that forms the
+// cluster may call it.
 func (n *Node) Bootstrap(ctx context.Context, nodes []fsm.Node) error {
 	r := n.raft.Load()
 	if r == nil {

@@ -86,7 +86,7 @@ func TestRecover(t *testing.T) {
 	checkRecovered(t, moved, dirs[0], selves[1:], epoch)
 }
 
-// Broken off after the snapshot was written, it is recovered all the same.
+// A recovery that is interrupted after writing its snapshot still takes effect.
 func TestInterruptedRecover(t *testing.T) {
 	selves, dirs, epoch := lostCluster(t)
 	s := must.Get(openStores(dirs[0], nil, newRaftLogger(quiet()), newDiskMonitor(time.Hour, func(DiskHealth) {})))(t)
@@ -106,8 +106,8 @@ func TestRecoverWithoutCluster(t *testing.T) {
 	}
 }
 
-// What a snapshot of the leader's overtook can stand in the log behind it, of an older
-// term. It was never committed and does not count.
+// Entries of an older term can remain in the log after a snapshot from the leader. They were never
+// committed, and are ignored.
 func TestSurvivorIgnoresStaleLogTail(t *testing.T) {
 	log, snaps := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 	st := &fsm.State{}

@@ -7,33 +7,39 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// passSnapshot answers in place of the main loop if the leader sends a snapshot that has nothing new, and reports whether it did.
+// skipRedundantSnapshot acknowledges and discards a snapshot that contains nothing new, bypassing
+// the main loop. It reports whether it did so.
 //
-// The library installs every snapshot of its term. An old one takes the state back, and also the members: it forgets a
-// configuration that is in the log after the snapshot, until the next start. If the node then became the leader and changed the
-// members, two successive sets could differ by two voters, and their majorities need not have a voter in common. Old snapshots do
-// come. One may be delayed on its connection while the next one and what follows it come on another. Or the answer was lost, and
-// the snapshot is sent again.
+// hashicorp/raft installs every snapshot of the current term. An old snapshot rolls back both the
+// state and the membership: until the next restart, Raft forgets any configuration that follows the
+// snapshot in the log. If the node then became the leader and changed the membership, two
+// successive voter sets could differ by two voters and have disjoint majorities. Old snapshots do
+// occur: one can be delayed on its connection while newer data arrives on another, or be resent
+// after its reply was lost.
 //
-// The answer is success, which is true: the node has everything up to the end of the snapshot, and the leader goes on from there.
-// After an error it would send the same snapshot for ever.
+// The reply reports success, which is accurate: the node has every entry up to the end of the
+// snapshot, and the leader continues from there. After an error, the leader would resend the same
+// snapshot forever.
 func (t serialTransport) skipRedundantSnapshot(ctx context.Context, rpc raft.RPC, s *raft.InstallSnapshotRequest) bool {
 	if !t.acceptSnapshotTerm(ctx, s) || !t.n.hasEntriesThrough(s.LastLogIndex, s.LastLogTerm) {
 		return false
 	}
-	go func() { // this ends with the connection at the latest
-		// The next request on the connection comes after the snapshot, so that has to be read. If the sender is gone, it needs no
-		// answer.
+	go func() { // exits when the connection closes, at the latest
+		// The snapshot must be drained, because the next request follows it on the connection. A
+		// read error means that the sender is gone and needs no reply.
 		_, _ = io.Copy(io.Discard, rpc.Reader)
 		rpc.Respond(&raft.InstallSnapshotResponse{Term: s.Term, Success: true}, nil)
 	}()
 	return true
 }
 
-// follows passes on to the main loop what a snapshot also says: who leads in which term. It does so as a heartbeat. The library
-// accepts a newer term, and refuses an older one, and then it also has to refuse the snapshot. When the answer has come,
-// everything before it is done. Nothing that changes the log can come before the snapshot is dealt with, because all of that
-// comes through forward. An earlier look at the log could be outdated.
+// acceptSnapshotTerm passes the snapshot's leader and term to the main loop as a heartbeat, and
+// reports whether Raft accepted it. Raft adopts a newer term. It rejects an older one, and must
+// then reject the snapshot too.
+//
+// The reply also acts as a barrier. All earlier requests have been processed when it arrives, and
+// no later request can change the log before the snapshot is handled, because all requests pass
+// through forward. Any earlier check of the log could be out of date.
 func (t serialTransport) acceptSnapshotTerm(ctx context.Context, s *raft.InstallSnapshotRequest) bool {
 	respCh := make(chan raft.RPCResponse, 1)
 	beat := &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}
@@ -49,12 +55,14 @@ func (t serialTransport) acceptSnapshotTerm(ctx context.Context, s *raft.Install
 	}
 }
 
-// hasUpTo reports whether the node has everything up to the entry with which a leader's snapshot ends. What the node has applied
-// was committed, and so was everything in a snapshot. Committed entries are the same on all nodes, so it is enough if the node
-// has applied as much. If it has not, but has the very same entry in its log, by index and term, then it also has those before
-// it. It applies them when the leader says how much is committed.
+// hasEntriesThrough reports whether the node has all entries up to the last one of a leader's
+// snapshot. Applied entries and the contents of snapshots are committed, and committed entries are
+// identical on all nodes, so it is enough to have applied that index. Otherwise, a log that has an
+// entry with the same index and term also has all earlier entries. The node applies them when it
+// learns the leader's commit index.
 //
-// That is true as long as Raft's logs are sound. A node that has lost its log does not come back as itself (DataDir).
+// This relies on intact Raft logs. A node that has lost its log cannot rejoin under its old
+// instance ID (see DataDir).
 func (n *Node) hasEntriesThrough(index, term uint64) bool {
 	r := n.raft.Load()
 	if r == nil {

@@ -105,8 +105,8 @@ func (s *script) snapshot(term, lastIndex, lastTerm uint64) raft.InstallSnapshot
 	return r
 }
 
-// A snapshot of what a node has takes neither its state back nor its members, and the
-// leader is told to go on. What the node does not have is installed as ever.
+// A snapshot with nothing new rolls back neither the state nor the membership, and is acknowledged
+// to the leader. A snapshot with new entries is installed as usual.
 func TestRedundantSnapshotIsSkipped(t *testing.T) {
 	for _, tt := range []struct {
 		name                  string
@@ -150,7 +150,8 @@ func TestRedundantSnapshotIsSkipped(t *testing.T) {
 	}
 }
 
-// What a node has counts when its turn comes, not when the snapshot arrives.
+// A snapshot is compared with the log after all earlier requests are processed, not when it
+// arrives.
 func TestSnapshotIsCheckedAfterQueuedEntries(t *testing.T) {
 	var f *faulty
 	scripted(t, func(l *lan) { f = onFaultyDisk(l, 2) }, func(s *script) {

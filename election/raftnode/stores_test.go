@@ -111,7 +111,8 @@ func TestLostLogIsRefused(t *testing.T) {
 	}
 }
 
-// A log whose file was cut off opens with all its entries, because only free space was lost, or is refused with what to do.
+// A truncated log file either opens with all its entries, because only free space was lost, or is
+// rejected with advice.
 func TestTruncatedLogFile(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	s := reopen(t, d)
@@ -146,7 +147,8 @@ func TestTruncatedLogFile(t *testing.T) {
 	}
 }
 
-// A damaged snapshot is passed over where the log has all that it had, and else the directory is refused.
+// A corrupt snapshot is skipped if the log still has all its entries. Otherwise the data directory
+// is rejected.
 func TestDamagedSnapshot(t *testing.T) {
 	for name, tt := range map[string]struct {
 		first, last uint64 // of the log; zero: it is empty

@@ -39,7 +39,8 @@ func listen(t testing.TB, addr string) plainTCP {
 	return plainTCP{l}
 }
 
-// runReal starts a node on TCP and on a real disk, and stops it with the test. By its long lease a leader outlasts the pauses of a busy machine.
+// runReal starts a node on TCP and on a real disk, and stops it with the test. By its long lease a
+// leader outlasts the pauses of a busy machine.
 func runReal(t testing.TB, self fsm.Node, d *DataDir, s Stream, commit time.Duration) (*Node, func()) {
 	t.Helper()
 	n := must.Get(Open(Config{Self: self, Dir: d, Stream: s, Sink: &recorder{}, Log: quiet(), CommitTimeout: commit, Lease: rafttiming.MaxTimeout}))(t)

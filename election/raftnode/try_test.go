@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A disk that has no room is reported although nothing is written to the log, and so is that it has room again.
+// A full disk is reported even while nothing is written to the log, and so is its recovery.
 func TestDiskProbe(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

@@ -11,19 +11,23 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A voterLog feeds an election.VoterTrail with what the library stores. The library's GetConfiguration gives no index, and leases
-// need the last two sets with their positions (lease.md, V5). Goroutines of the library call its methods, one or more at a time.
+// A voterTracker feeds an election.VoterTrail with the entries and snapshots that hashicorp/raft
+// stores. Leases need the last two voter sets with their log positions (lease.md, V5), and
+// Raft.GetConfiguration returns no index. A voterTracker is safe for concurrent use.
 type voterTracker struct {
-	mu       sync.Mutex
-	trail    election.VoterTrail
-	onChange func(election.VoterLog) // called under the lock, so that order is kept; nil until attach is called
+	mu    sync.Mutex
+	trail election.VoterTrail
+	// Called with mu held, which keeps the reports in order; nil until attach is called.
+	onChange func(election.VoterLog)
 
-	configs       []uint64 // the indexes of the configurations in the log, whether the voters changed or not; the last one is in force
-	snapshotIndex uint64   // the last entry of the newest snapshot
+	// The indexes of all configurations in the log, including those that change no voter; the last
+	// is current.
+	configs       []uint64
+	snapshotIndex uint64 // the index of the last entry in the newest snapshot
 }
 
-// stored notes entries that are in the log now. They replace everything that was there from the index of the first one on,
-// whether or not the library has deleted that before.
+// onStored records entries that were written to the log. They replace all entries from the first
+// one's index on, whether or not Raft has deleted those first.
 func (v *voterTracker) onStored(entries []*raft.Log) {
 	if len(entries) == 0 {
 		return
@@ -41,22 +45,22 @@ func (v *voterTracker) onStored(entries []*raft.Log) {
 	})
 }
 
-// deleted notes entries that are not in the log any more.
+// onDeleted records that entries were removed from the log.
 func (v *voterTracker) onDeleted(first, last uint64) {
 	v.update(func(t *election.VoterTrail) bool {
-		if last > v.snapshotIndex { // these were cut off; compacted ones stay in force
+		if last > v.snapshotIndex { // a truncation; compacted configurations stay in effect
 			v.configs = slices.DeleteFunc(v.configs, func(i uint64) bool { return i >= first && i <= last })
 		}
 		return t.Deleted(first, last)
 	})
 }
 
-// commit notes that all entries up to index are committed.
+// onCommit records that all entries up to index are committed.
 func (v *voterTracker) onCommit(index uint64) {
 	v.update(func(t *election.VoterTrail) bool { return t.Commit(index) })
 }
 
-// snapshot notes a snapshot that is on the disk, made here or sent by the leader.
+// onSnapshot records a durable snapshot, whether taken locally or received from the leader.
 func (v *voterTracker) onSnapshot(meta raft.SnapshotMeta) {
 	v.update(func(t *election.VoterTrail) bool {
 		v.snapshotIndex = max(v.snapshotIndex, meta.Index)
@@ -66,7 +70,7 @@ func (v *voterTracker) onSnapshot(meta raft.SnapshotMeta) {
 	})
 }
 
-// update changes the trail under the lock, and calls tell if its view has changed.
+// update modifies the trail with v.mu held, and calls onChange if the view has changed.
 func (v *voterTracker) update(change func(*election.VoterTrail) bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -75,7 +79,7 @@ func (v *voterTracker) update(change func(*election.VoterTrail) bool) {
 	}
 }
 
-// attach sets the function to call for changes, and calls it with the present view.
+// attach sets the callback for changes and immediately calls it with the current view.
 func (v *voterTracker) attach(onChange func(election.VoterLog)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -89,8 +93,9 @@ func (v *voterTracker) current() election.VoterLog {
 	return v.trail.View()
 }
 
-// inForce returns the index of the configuration in force, if this is still the last set of voters. If anything has changed
-// meanwhile, the library refuses a change over that index.
+// configIndex returns the log index of the current configuration, or ErrVotersChanged if expected
+// is no longer the last voter set. hashicorp/raft rejects a change based on that index if the
+// configuration changes in the meantime.
 func (v *voterTracker) configIndex(expected election.VoterSet) (index uint64, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -102,7 +107,8 @@ func (v *voterTracker) configIndex(expected election.VoterSet) (index uint64, er
 	return v.configs[len(v.configs)-1], nil
 }
 
-// votersOf returns the voters of a configuration in order. It leaves out ids that this program could not have made.
+// sortedVoters returns the voters of a configuration in sorted order. It skips server IDs that are
+// not valid instance IDs.
 func sortedVoters(c raft.Configuration) (voters []fsm.InstanceID) {
 	for _, s := range c.Servers {
 		if id, err := fsm.ParseInstanceID(string(s.ID)); err == nil && s.Suffrage == raft.Voter {

@@ -9,8 +9,9 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// allow keeps those who may use the socket from getting the rights of the daemon's user. Only that user and root may make the
-// daemons do something new.
+// authorize checks that user may change the configuration from before to after. It prevents
+// privilege escalation through the API socket: only root and the daemon's user may make the daemons
+// perform new actions.
 func (n Commands) authorize(before, after fsm.Document, user string) error {
 	if api.IsPrivileged(user) {
 		return nil
@@ -22,14 +23,16 @@ func (n Commands) authorize(before, after fsm.Document, user string) error {
 	return checkUnprivilegedChange(before, after, links, user)
 }
 
-// mayHave says what a document has that only the daemon's user and root may have the daemons do. links are the devices of this host.
+// checkUnprivilegedChange returns an error if after adds an action or a connected route that only
+// root and the daemon's user may configure. The links argument lists this host's interfaces.
 func checkUnprivilegedChange(before, after fsm.Document, links []config.Link, user string) error {
 	known := map[string]bool{}
 	for _, a := range before.Actions() {
 		known[fmt.Sprintf("%#v", a.Does)] = true
 	}
 	for _, a := range after.Actions() {
-		if _, local := a.Does.(fsm.Local); !local && !known[fmt.Sprintf("%#v", a.Does)] { // all users of the host can see what is local
+		// Any user on the host can already see local processes and units.
+		if _, local := a.Does.(fsm.Local); !local && !known[fmt.Sprintf("%#v", a.Does)] {
 			return fmt.Errorf("%s: user %s may not say what the daemons run, read, ask or route: apply it as root, "+
 				"or give that user the right to: with sudo, to run `quorate apply`. (Earlier versions let all of group quorate do that)", a.Path, user)
 		}
@@ -49,13 +52,14 @@ func checkUnprivilegedChange(before, after fsm.Document, links []config.Link, us
 	return nil
 }
 
-// A network is one that a host reaches by a device.
+// A connectedRoute is a subnet that a host reaches directly through an interface.
 type connectedRoute struct {
 	device string
 	prefix netip.Prefix
 }
 
-// networks returns what a host with these devices reaches by the document's addresses.
+// connectedRoutes returns the prefix routes that the VIPs in d would create on a host with the
+// given interfaces.
 func connectedRoutes(d fsm.Document, links []config.Link) map[connectedRoute]bool {
 	out := map[connectedRoute]bool{}
 	for _, g := range d.Groups {
@@ -68,7 +72,7 @@ func connectedRoutes(d fsm.Document, links []config.Link) map[connectedRoute]boo
 	return out
 }
 
-// within reports whether the network is one of these, or a part of one.
+// isCoveredBy reports whether all contains the same or a wider prefix on the same interface.
 func (n connectedRoute) isCoveredBy(all map[connectedRoute]bool) bool {
 	for bits := n.prefix.Bits(); bits > 0; bits-- {
 		if wider, _ := n.prefix.Addr().Prefix(bits); all[connectedRoute{n.device, wider}] {

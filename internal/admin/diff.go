@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// Diff shows the differences between two documents as a unified diff of configuration files. It has one hunk for each group,
-// check or set of hooks that has changed, and is empty if nothing has.
+// Diff returns a unified diff of two cluster configurations, in configuration file syntax. It has
+// one hunk for each changed group, health check or set of hooks, and is empty if nothing changed.
 func Diff(a, b fsm.Document) string {
 	var out strings.Builder
 	before, after := renderSections(a), renderSections(b)
@@ -33,9 +33,10 @@ func Diff(a, b fsm.Document) string {
 	return out.String()
 }
 
-// sections returns the parts of a document by their keys, each as a file of its own would have it.
+// renderSections renders each section of d as a separate configuration file, keyed by the section's
+// path.
 func renderSections(d fsm.Document) map[string]string {
-	// There is no key for this. It is the longest lease of all files that were applied.
+	// MaxHold has no configuration key. It is the longest lease bound of all files applied so far.
 	out := map[string]string{"lease": fmt.Sprintf("# the longest lease with the fence's grace that any node may have: %s\n", d.MaxHold)}
 	for _, g := range d.Groups {
 		out["vips."+g.Name] = string(config.RenderDocument(fsm.Document{Groups: []fsm.Group{g}}))
@@ -49,14 +50,17 @@ func renderSections(d fsm.Document) map[string]string {
 	return out
 }
 
-// hunk returns all lines of two texts that differ. Each line comes after a space, - or +.
+// diffHunk returns a diff of two different texts with full context. Each line is prefixed with a
+// space, - or +.
 func diffHunk(a, b string) string {
-	text, _ := udiff.ToUnified("", "", a, udiff.Lines(a, b), len(a)) // it only fails for edits of another text
+	// Fails only if the edits belong to a different text.
+	text, _ := udiff.ToUnified("", "", a, udiff.Lines(a, b), len(a))
 	_, lines, _ := strings.Cut(text, " @@\n")
 	return lines
 }
 
-// effects says what a change of documents does to each group that it affects.
+// describeEffects returns one line for each group that is added, removed or changed between a and
+// b.
 func describeEffects(a, b fsm.Document) []string {
 	out := []string{}
 	for _, g := range a.Groups {
@@ -78,7 +82,7 @@ func describeEffects(a, b fsm.Document) []string {
 	return out
 }
 
-// gone returns the addresses that some node answers for, and that the new document lacks.
+// removedActiveVIPs returns the VIPs of a that are currently served and are missing from b.
 func removedActiveVIPs(a, b fsm.Document, st core.Status) []string {
 	var active []netip.Addr
 	for _, g := range a.Groups {
@@ -89,8 +93,9 @@ func removedActiveVIPs(a, b fsm.Document, st core.Status) []string {
 	return humanize.Strings(slicesx.Difference(active, b.Addrs()))
 }
 
-// outside says which routers outside the cluster get or lose a group because of its new VRRP priority, as far as this node hears
-// them.
+// describePriorityChanges returns one line for each group whose VRRP priority changes. The line
+// notes whether a router outside the cluster would gain or lose the VIPs, based on the adverts that
+// this node receives.
 func describePriorityChanges(a, b fsm.Document, st core.Status) (out []string) {
 	for _, g := range b.Groups {
 		old, existed := a.Group(g.Name)
@@ -109,7 +114,8 @@ func describePriorityChanges(a, b fsm.Document, st core.Status) (out []string) {
 	return out
 }
 
-// rivalOf returns the router outside the cluster that has a group's addresses now, or nil if none is heard.
+// outrankingRouter returns the router outside the cluster that currently holds a group's VIPs, or
+// nil if this node sees none.
 func outrankingRouter(st core.Status, group string) *core.RivalStatus {
 	v := api.FindGroup(st, group)
 	if v.VRRP == nil {
@@ -123,7 +129,8 @@ func outrankingRouter(st core.Status, group string) *core.RivalStatus {
 	return nil
 }
 
-// reach says how two versions of a group differ in their addresses and devices.
+// describeBindingChange describes how the addresses and interface of a group differ between a and
+// b.
 func describeBindingChange(a, b fsm.Group) string {
 	var parts []string
 	if removed := slicesx.Difference(a.Addresses, b.Addresses); len(removed) > 0 {

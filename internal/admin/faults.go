@@ -24,33 +24,33 @@ import (
 )
 
 const (
-	maxProbes          = 3               // how many nodes ask at the same time
-	peerQueryTimeout   = time.Second     // how long a node may take to say from where it would ask
-	probeStartTimeout  = 3 * time.Second // how long it may take until they get answers
-	phaseReportTimeout = 2 * time.Second // how long the new owner may take to report its phases
+	maxProbes          = 3               // maximum number of nodes that probe the VIP
+	peerQueryTimeout   = time.Second     // time limit for a simple request to another node
+	probeStartTimeout  = 3 * time.Second // time limit for the probes to receive steady replies
+	phaseReportTimeout = 2 * time.Second // time limit for the new owner to report its phases
 )
 
-// A trial is one fault on purpose, on the node that was asked for it.
+// A drillRun is the state of one failover drill, on the node that coordinates it.
 type drillRun struct {
 	*Drills
-	st        core.Status // before the fault
+	st        core.Status // status before the fault
 	report    api.TryReport
 	epoch     uint64
 	vmac      bool
 	requester string
 	nonce     uint64
-	nodeByMAC map[string]string // node by hardware address
+	nodeByMAC map[string]string // node names by MAC address
 	probes    []*probeNode
 }
 
-// A probing is one node that asks who has the address.
+// A probeNode is a node that probes the VIP with ARP or neighbour solicitations during a drill.
 type probeNode struct {
 	core.MemberStatus
 	reply drillReply
 	err   error
 }
 
-// Try causes a fault on purpose, and measures its effect.
+// Try runs a failover drill: it moves a group or kills its owner's daemon, and measures the outage.
 func (n *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none api.TryReport, err error) {
 	if n.Shadow {
 		return none, errShadow
@@ -84,7 +84,7 @@ func (n *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none
 	return t.report, nil
 }
 
-// ask asks a member, which may be this node.
+// callMember sends a drill request to m, or handles it locally if m is this node.
 func (t *drillRun) callMember(ctx context.Context, m core.MemberStatus, q drillRequest) (drillReply, error) {
 	if m.Name == t.st.Node {
 		return t.handleRequest(ctx, q)
@@ -92,7 +92,7 @@ func (t *drillRun) callMember(ctx context.Context, m core.MemberStatus, q drillR
 	return callPeer[drillReply](ctx, t.Node, m.Instance, (*peerlink.Client).Try, q)
 }
 
-// plan says what will happen, and what speaks against it.
+// plan fills in the drill plan, and returns the safety checks that failed.
 func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []string, err error) {
 	if t.st, err = t.Agent.Status(ctx); err != nil {
 		return nil, err
@@ -140,8 +140,8 @@ func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 	return append(objections, t.selectProbes(ctx)...), nil
 }
 
-// tooShort reports that a fault would not be watched to its end. After the death of a daemon the kernel still answers for its
-// addresses until the lease ends.
+// checkDuration returns an objection if the observation could end before the failover does. After a
+// daemon dies, its kernel keeps serving the VIPs until the lease expires.
 func checkDuration(p api.TryPlan) []string {
 	if need := p.WorstFailoverMS + election.Millis(steadyDuration); float64(p.DurationMS) < need {
 		return []string{fmt.Sprintf("a failover may take %s, and %s of watching are needed to see its end; it is for %s",
@@ -150,7 +150,7 @@ func checkDuration(p api.TryPlan) []string {
 	return nil
 }
 
-// ailments returns what in the cluster's state speaks against a fault.
+// healthObjections returns the reasons why the current state of the cluster makes a drill unsafe.
 func healthObjections(st core.Status, v core.VIPStatus, kill bool) (out []string) {
 	members, without := slices.Clone(st.Members), ""
 	for i := range members {
@@ -172,7 +172,8 @@ func healthObjections(st core.Status, v core.VIPStatus, kill bool) (out []string
 	return out
 }
 
-// nextOwner returns which node will take over the group, or why none can.
+// nextOwner returns the node that will take over the group, or the reason why no node can. If to is
+// not empty, only that node is considered.
 func nextOwner(e fsm.Explanation, owner, to string) (next, reason string) {
 	var rejected []string
 	for _, c := range e.Candidates {
@@ -188,7 +189,8 @@ func nextOwner(e fsm.Explanation, owner, to string) (next, reason string) {
 	return to, reason + humanize.Prefixed(": ", strings.Join(rejected, "; "))
 }
 
-// others names the other groups of a node that is to be killed that no node could take over.
+// checkOtherGroups returns an objection for each other group on owner that no node could take over
+// if owner were killed.
 func (t *drillRun) checkOtherGroups(ctx context.Context, group, owner string) (out []string) {
 	for _, name := range t.report.Groups {
 		if name == group {
@@ -204,8 +206,8 @@ func (t *drillRun) checkOtherGroups(ctx context.Context, group, owner string) (o
 	return out
 }
 
-// choose finds the nodes that ask. They are on the group's LAN, and are not the owner. The next owner comes last: it answers itself
-// then, and can ask no more.
+// selectProbes chooses the nodes that probe the VIP. They must be on the group's LAN and must not
+// be the owner. The next owner is chosen last, because it cannot probe the VIP once it holds it.
 func (t *drillRun) selectProbes(ctx context.Context) (objections []string) {
 	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
@@ -248,7 +250,8 @@ func (t *drillRun) selectProbes(ctx context.Context) (objections []string) {
 	return objections
 }
 
-// start returns when the nodes that ask get answers.
+// startProbes starts the probes and waits until they receive steady replies. Unless force is set,
+// at least one node other than the next owner must succeed.
 func (t *drillRun) startProbes(ctx context.Context, force bool) error {
 	ctx, cancel := context.WithTimeout(ctx, probeStartTimeout)
 	defer cancel()
@@ -269,7 +272,7 @@ func (t *drillRun) startProbes(ctx context.Context, force bool) error {
 	return errors.Join(errs...)
 }
 
-// fault causes the fault.
+// injectFault moves the group or kills the owner's daemon, according to the plan.
 func (t *drillRun) injectFault(ctx context.Context) error {
 	r := t.report
 	if r.Fault == "move" {
@@ -288,7 +291,7 @@ func (t *drillRun) injectFault(ctx context.Context) error {
 	return nil
 }
 
-// collect waits for what the others have seen. With stop it makes them end first.
+// collectResults waits for the result of each probe. If stop is set, the probes end immediately.
 func (t *drillRun) collectResults(ctx context.Context, stop bool) {
 	if stop {
 		var cancel func()
@@ -302,7 +305,7 @@ func (t *drillRun) collectResults(ctx context.Context, stop bool) {
 	})
 }
 
-// conclude judges what was seen.
+// finishReport merges the probe results into the report and decides whether the drill passed.
 func (t *drillRun) finishReport(ctx context.Context) {
 	r := &t.report
 	state := t.Member.Raft().State()
@@ -339,13 +342,14 @@ func (t *drillRun) finishReport(ctx context.Context) {
 	r.Passed = len(r.Failures) == 0
 }
 
-// owner returns the node that owned the group before the fault, if its daemon is heard.
+// originalOwner returns the node that owned the group before the fault, if its daemon is reachable.
 func (t *drillRun) originalOwner(ctx context.Context) (m core.MemberStatus, reachable bool) {
-	st, _ := t.Agent.Status(ctx) // empty if it fails
+	st, _ := t.Agent.Status(ctx) // on error, st has no members
 	return slicesx.Find(st.Members, func(m core.MemberStatus) bool { return m.Name == t.report.Owner && m.Alive })
 }
 
-// event returns the first change of the group's owner since the fault. It waits until that has all its phases, but not too long.
+// waitForOwnerEvent returns the group's first owner change since the fault, or nil. It waits up to
+// phaseReportTimeout for the event to include all phases.
 func (t *drillRun) waitForOwnerEvent(ctx context.Context) (event *api.Event) {
 	ctx, cancel := context.WithTimeout(ctx, phaseReportTimeout)
 	defer cancel()
@@ -365,7 +369,8 @@ func (t *drillRun) waitForOwnerEvent(ctx context.Context) (event *api.Event) {
 	return event
 }
 
-// judgeTry says what was not as it should be.
+// evaluateDrill returns the reasons why a drill failed, if any. The before argument is the group's
+// epoch before the fault.
 func evaluateDrill(r api.TryReport, before uint64) (failures []string) {
 	add := func(format string, args ...any) { failures = append(failures, fmt.Sprintf(format, args...)) }
 	switch {

@@ -106,7 +106,8 @@ func TestEvaluateDrill(t *testing.T) {
 	}
 }
 
-// TestInvalidDrillRequests: a question that is not understood, or about what is not there, is refused.
+// TestInvalidDrillRequests: a question that is not understood, or about what is not there, is
+// refused.
 func TestInvalidDrillRequests(t *testing.T) {
 	n := NewDrills(&Node{})
 	n.kill = func() { t.Error("killed") }

@@ -15,7 +15,8 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// ExamineHost judges this host by itself, as far as its configuration says what matters. reason says why no daemon answers.
+// DiagnoseHost runs the doctor's checks on this host without a daemon, using cfg to decide which
+// are relevant. The reason argument is the error from contacting the daemon.
 func DiagnoseHost(ctx context.Context, cfg *config.Config, version string, reason error) (doctor.Report, error) {
 	k, err := kernel.Open()
 	if err != nil {
@@ -37,7 +38,8 @@ func DiagnoseHost(ctx context.Context, cfg *config.Config, version string, reaso
 	}), nil
 }
 
-// hostFacts returns the facts that need no cluster, and what else has to be gathered.
+// hostFacts returns the facts that are available without a cluster, and the options for collecting
+// the remaining host facts.
 func hostFacts(cfg *config.Config, doc fsm.Document, version string, k *kernel.Kernel) (*doctor.Facts, collect.Options) {
 	f := &doctor.Facts{Name: cfg.Node, Version: version, Role: fsm.Member.String()}
 	var opts collect.Options

@@ -1,6 +1,10 @@
-// Package admin does what an operator asks of the cluster through any of its nodes: orders and documents, a survey of whether
-// a failover would work, and a fault on purpose. For each of these it has what the API calls, and this node's answer if another
-// node does it.
+// Package admin implements the operator commands that any node accepts on behalf of the cluster.
+//
+// Commands changes and reads cluster state: drain, remove, apply, rollback and snapshots.
+// Diagnostics runs the doctor's probes to determine whether a failover would work. Drills injects a
+// fault and measures the resulting outage. The API server calls these types on the node that
+// received the command, and PeerHandler serves the requests that this node then sends to the
+// others.
 package admin
 
 import (
@@ -22,32 +26,35 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// A Node has the parts of this node that the requests need. All are there before the first request.
+// A Node holds the components of this node that commands depend on. It must be fully initialized
+// before the first request.
 type Node struct {
 	Config  *config.Config
 	Version string
 	Log     *slog.Logger
-	// Links lists the devices of this host, except those that belong to groups, with what a document could collide with.
+	// Links lists this host's interfaces, except those created for groups, with the details needed
+	// to find conflicts with a configuration.
 	Links      func(fsm.Document) ([]config.Link, error)
 	Kernel     *kernel.Kernel
 	Speaker    *vrrpspeaker.Speaker
-	BGPSpeaker *bgp.Speaker // nil: the node's file names none
+	BGPSpeaker *bgp.Speaker // nil if the configuration file has no BGP neighbours
 	Agent      *agent.Agent
 	Secrets    *cluster.Secrets // nil with election: vrrp
 	Member     *cluster.Member  // nil with election: vrrp
-	Shadow     bool             // the node only watches
-	// Status is what this node tells people: the agent's status, with what the other parts of the node add to it.
+	Shadow     bool             // true in shadow mode, in which the node only observes
+	// Status returns the status shown to operators: the agent's status plus the details added by
+	// the node's other components.
 	Status func(context.Context) (core.Status, error)
 
-	measureMu sync.Mutex // held while a survey or a fault on purpose is measured here
+	measureMu sync.Mutex // held while a doctor probe or drill probe runs on this node
 }
 
-// errShadow is the answer to requests in which a shadow takes no part.
+// errShadow is returned for requests that a node in shadow mode cannot serve.
 var errShadow = errors.New("this node is a shadow: it sends nothing to the LAN and changes nothing on this host, and this would; " +
 	"it can be done when quorate run has taken its place")
 
-// Document returns the last document on which the cluster has agreed. A router of its own, and a node that has not joined yet,
-// returns what it knows.
+// Document returns the latest cluster configuration that this node has applied, which is empty
+// before the node has joined. With election: vrrp it returns the configuration from the local file.
 func (n *Node) Document() fsm.Document {
 	if n.Member == nil {
 		return n.Config.Document
@@ -55,10 +62,10 @@ func (n *Node) Document() fsm.Document {
 	return n.Member.Raft().State().Document
 }
 
-// by returns who gave an order, as the history has it.
+// formatRequester returns user@node, the form in which the history records who issued a command.
 func (n *Node) formatRequester(user string) string { return user + "@" + n.Config.Node }
 
-// each calls do for all of them at the same time, and returns when that is done.
+// forEachParallel calls fn concurrently for each element and waits for all calls to return.
 func forEachParallel[T any](all []T, fn func(T)) {
 	var wg sync.WaitGroup
 	for _, x := range all {
@@ -67,10 +74,10 @@ func forEachParallel[T any](all []T, fn func(T)) {
 	wg.Wait()
 }
 
-// Peers answers the questions of other nodes.
+// PeerHandler serves the requests that other nodes send while they execute an operator command.
 type PeerHandler struct{ Drills *Drills }
 
-// Validate returns what speaks against a document on this host.
+// Validate checks a cluster configuration against this host and returns the errors and warnings.
 func (p PeerHandler) Validate(_ context.Context, _ fsm.InstanceID, doc fsm.Document) (out peerlink.Validation, err error) {
 	if err := doc.Check(); err != nil {
 		return out, err
@@ -78,12 +85,12 @@ func (p PeerHandler) Validate(_ context.Context, _ fsm.InstanceID, doc fsm.Docum
 	return Commands{p.Drills.Node}.validateLocally(doc), nil
 }
 
-// Doctor does this node's part in a survey.
+// Doctor runs this node's probes for a doctor run that another node coordinates.
 func (p PeerHandler) Doctor(ctx context.Context, _ fsm.InstanceID, request json.RawMessage) (json.RawMessage, error) {
 	return serveJSON(ctx, request, Diagnostics{p.Drills.Node}.handlePeerRequest)
 }
 
-// Try does this node's part in a fault on purpose.
+// Try handles one step of a failover drill that another node coordinates.
 func (p PeerHandler) Try(ctx context.Context, _ fsm.InstanceID, request json.RawMessage) (json.RawMessage, error) {
 	return serveJSON(ctx, request, p.Drills.handleRequest)
 }
@@ -100,10 +107,12 @@ func serveJSON[Q, A any](ctx context.Context, request json.RawMessage, handle fu
 	return json.Marshal(a)
 }
 
-// A call is a call between nodes whose question and answer only this package knows.
+// A peerMethod is a peerlink.Client method whose JSON request and reply are defined by this
+// package.
 type peerMethod func(c *peerlink.Client, ctx context.Context, to peerlink.Peer, question json.RawMessage) (json.RawMessage, error)
 
-// ask asks another node. It ignores what a later version has added to the answer.
+// callPeer calls method on the node with the given instance ID. It ignores unknown fields in the
+// reply, which a newer version may have added.
 func callPeer[A any](ctx context.Context, n *Node, instance string, method peerMethod, request any) (a A, err error) {
 	peer, err := n.Member.Peer(instance)
 	if err != nil {

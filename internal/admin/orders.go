@@ -19,20 +19,21 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// Orders change what the cluster has to do, and tell what was ordered before.
+// Commands implements the operator commands that change the cluster's desired state or read its
+// history.
 type Commands struct{ *Node }
 
-// Drain keeps a node from owning groups, or allows it again.
+// Drain prevents a node from owning groups, or undrains it if drained is false.
 func (n Commands) Drain(ctx context.Context, node string, drained bool, user string) error {
 	return n.Agent.Drain(ctx, node, drained, n.formatRequester(user))
 }
 
-// Remove removes a node from the cluster for good.
+// Remove permanently removes a node from the cluster.
 func (n Commands) Remove(ctx context.Context, req api.NodeRequest, user string) error {
 	return n.Agent.Remove(ctx, core.Removal{Node: req.Node, Force: req.Force, Stopped: req.Stopped, By: n.formatRequester(user)})
 }
 
-// Apply replaces a part of the document by that of a configuration file.
+// Apply replaces one part of the cluster configuration with the contents of a configuration file.
 func (n Commands) Apply(ctx context.Context, req api.ApplyRequest, user string) (none api.Applied, err error) {
 	st, err := n.Member.State()
 	if err != nil {
@@ -42,14 +43,15 @@ func (n Commands) Apply(ctx context.Context, req api.ApplyRequest, user string) 
 	if err != nil {
 		return none, err
 	}
-	// Earlier documents are not checked for this, because a node in them may have been removed.
+	// Only Apply checks node names. An earlier revision can legitimately name a node that has since
+	// been removed.
 	if err := st.CheckNodes(doc); err != nil {
 		return none, err
 	}
 	return n.applyChange(ctx, configChange{doc, req.BaseRevision, req.DryRun, user, n.formatRequester(user), addPosition})
 }
 
-// Rollback replaces a part of the document by an earlier one.
+// Rollback restores one part of the cluster configuration from an earlier revision.
 func (n Commands) Rollback(ctx context.Context, req api.RollbackRequest, user string) (api.Applied, error) {
 	r, err := n.lookupRevision(req.Revision)
 	if err != nil {
@@ -61,17 +63,20 @@ func (n Commands) Rollback(ctx context.Context, req api.RollbackRequest, user st
 
 func withoutPosition(problem string) string { return problem }
 
-// A replacement is a part of a document that somebody wants instead of that of revision seen. Zero stands for the present revision.
+// A configChange is a request to replace one part of the cluster configuration, based on
+// baseRevision. A zero baseRevision means the current revision.
 type configChange struct {
-	doc          fsm.Document // only its part counts
+	doc          fsm.Document // only the part named by doc.Part is used
 	baseRevision uint64
 	dryRun       bool
 	user, by     string
-	addPosition  func(problem string) string // with its line, if the document comes from a file
+	// Adds the source line to a problem, if doc came from a file.
+	addPosition func(problem string) string
 }
 
-// replace asks every node that is heard about a document, and commits it if none has an objection. It changes all or nothing. If
-// the same part is changed meanwhile, this is refused. If another part is, it is done again with that.
+// applyChange validates a change on every reachable node, and commits it atomically if no node
+// reports an error. A concurrent change to the same part makes it fail. After a concurrent change
+// to a different part, it retries on top of that change.
 func (n Commands) applyChange(ctx context.Context, r configChange) (out api.Applied, err error) {
 	by := r.by
 	if r.doc.Part != "" {
@@ -86,7 +91,8 @@ func (n Commands) applyChange(ctx context.Context, r configChange) (out api.Appl
 		return out, err
 	}
 	before, after := base.Document, cmd.Replace.Document
-	for _, p := range config.SizeProblems(&after) { // each part by itself is not
+	// The parts can be within the limits while their sum is not.
+	for _, p := range config.SizeProblems(&after) {
 		return out, errors.New(p.String())
 	}
 	if err := n.authorize(before, after, r.user); err != nil {
@@ -120,8 +126,9 @@ func (n Commands) applyChange(ctx context.Context, r configChange) (out api.Appl
 	return out, err
 }
 
-// awaitRevision returns when this node has applied a revision that is committed. So the next order here is not answered by an
-// older one. If ctx ends first, it returns false, and the revision is committed all the same.
+// awaitRevision waits until this node has applied a committed revision, so that the next command on
+// this node does not see an older one. It returns false if ctx is done first; the revision remains
+// committed.
 func (n Commands) awaitRevision(ctx context.Context, revision uint64) bool {
 	for range syncx.Ticks(ctx, time.Millisecond) {
 		if n.Document().Revision >= revision {
@@ -131,7 +138,8 @@ func (n Commands) awaitRevision(ctx context.Context, revision uint64) bool {
 	return false
 }
 
-// askEveryone makes each node that is heard check the document on its own host.
+// validateOnAllNodes has every reachable node validate doc against its own host, and records the
+// results in out.
 func (n Commands) validateOnAllNodes(ctx context.Context, st core.Status, doc fsm.Document, addPosition func(string) string, out *api.Applied) error {
 	type reply struct {
 		core.MemberStatus
@@ -168,7 +176,7 @@ func (n Commands) validateOnAllNodes(ctx context.Context, st core.Status, doc fs
 	return nil
 }
 
-// validateOn asks a node, which may be this one, what speaks against a document.
+// validateOnNode validates doc on the node with the given instance ID, which can be this node.
 func (n Commands) validateOnNode(ctx context.Context, instance string, doc fsm.Document) (none peerlink.Validation, err error) {
 	if instance == n.Member.Self().ID.String() {
 		return n.validateLocally(doc), nil
@@ -180,10 +188,11 @@ func (n Commands) validateOnNode(ctx context.Context, instance string, doc fsm.D
 	return n.Member.Client().Validate(ctx, peer, doc)
 }
 
-// validate checks a document on this host: its devices, and the programs and users that it names.
+// validateLocally checks doc against this host's interfaces, and checks that the programs and users
+// that it names exist.
 func (n Commands) validateLocally(doc fsm.Document) (out peerlink.Validation) {
 	if n.Config.Role == fsm.Witness {
-		return out // this node holds nothing, and runs no checks
+		return out // a witness holds no VIPs and runs no health checks
 	}
 	links, err := n.Links(doc)
 	if err != nil {
@@ -196,7 +205,8 @@ func (n Commands) validateLocally(doc fsm.Document) (out peerlink.Validation) {
 	}
 	existing := problems(n.Document())
 	for _, p := range problems(doc) {
-		if slices.Contains(existing, p) { // such as a broken device, which is no reason to refuse a document that mends something else
+		// An existing problem, such as a broken interface, must not block an unrelated fix.
+		if slices.Contains(existing, p) {
 			out.Warnings = append(out.Warnings, p.String())
 		} else {
 			out.Errors = append(out.Errors, p.String())
@@ -208,14 +218,14 @@ func (n Commands) validateLocally(doc fsm.Document) (out peerlink.Validation) {
 	return out
 }
 
-// revision returns a revision that the cluster still remembers.
+// lookupRevision returns a revision that is still in the cluster's history.
 func (n Commands) lookupRevision(revision uint64) (none fsm.Revision, err error) {
 	st, err := n.Member.State()
 	if err != nil {
 		return none, err
 	}
 	r, ok := st.Revision(revision)
-	if !ok && revision == st.Document.Revision { // the cluster is older than the history
+	if !ok && revision == st.Document.Revision { // the cluster predates the revision history
 		return fsm.Revision{Revision: revision, Document: st.Document}, nil
 	}
 	if !ok {
@@ -224,7 +234,7 @@ func (n Commands) lookupRevision(revision uint64) (none fsm.Revision, err error)
 	return r, nil
 }
 
-// Revision returns a revision with its document.
+// Revision returns a revision, including its contents.
 func (n Commands) Revision(_ context.Context, revision uint64) (out api.Revision, err error) {
 	r, err := n.lookupRevision(revision)
 	if err != nil {
@@ -239,7 +249,7 @@ func (n Commands) Revision(_ context.Context, revision uint64) (out api.Revision
 	return out, nil
 }
 
-// History lists the revisions that are kept.
+// History lists the retained revisions, without their contents.
 func (n Commands) History(context.Context) ([]api.Revision, error) {
 	st, err := n.Member.State()
 	if err != nil {
@@ -252,7 +262,7 @@ func toAPIRevision(r fsm.Revision) api.Revision {
 	return api.Revision{Revision: r.Revision, At: r.At, By: r.By, Part: r.Document.Part, Groups: len(r.Document.Groups)}
 }
 
-// Events returns what is new in the history after an index.
+// Events returns the events that were added or updated after a log index.
 func (n Commands) Events(after uint64) (none api.Events, err error) {
 	st, err := n.Member.State()
 	if err != nil {

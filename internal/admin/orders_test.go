@@ -116,7 +116,7 @@ func TestEffects(t *testing.T) {
 	}
 }
 
-// FuzzHunk checks that the lines of a hunk lead from one text to the other.
+// FuzzHunk checks that applying a hunk transforms the first text into the second.
 func FuzzHunk(f *testing.F) {
 	f.Add("a\nb\nc", "a\nx\nc")
 	f.Add("", "a")
@@ -141,7 +141,8 @@ func FuzzHunk(f *testing.F) {
 	})
 }
 
-// TestCheckUnprivilegedChange: who may use the socket does not become root by it, and does not see what root sees.
+// TestCheckUnprivilegedChange: who may use the socket does not become root by it, and does not see
+// what root sees.
 func TestCheckUnprivilegedChange(t *testing.T) {
 	self := must.Get(user.Current())(t)
 	none := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}")
@@ -213,8 +214,8 @@ func TestSanitizeSnapshotDocument(t *testing.T) {
 	}
 }
 
-// TestDescribePriorityChanges: a new priority of the adverts says whom outside the cluster it takes the group from, or
-// gives it to.
+// TestDescribePriorityChanges: a new priority of the adverts says whom outside the cluster it takes
+// the group from, or gives it to.
 func TestDescribePriorityChanges(t *testing.T) {
 	doc := func(priority string) fsm.Document {
 		return parsed(t, "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51, priority: "+priority+"}}}")

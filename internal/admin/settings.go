@@ -13,10 +13,12 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// lookedFor is how long a look at the devices and their settings counts, because a monitor may ask for the status each second.
+// settingsCacheTTL is how long the result of inspecting the interfaces and their settings is
+// cached. A monitoring system may request the status every second.
 const settingsCacheTTL = 10 * time.Second
 
-// Settings finds the settings of this host by which clients get no answer from it. Its zero value is ready to use.
+// A SettingsCache finds and caches the host settings that would keep clients from reaching a VIP on
+// this host. The zero value is ready to use.
 type SettingsCache struct {
 	mu       sync.Mutex
 	cachedAt time.Time
@@ -24,12 +26,14 @@ type SettingsCache struct {
 	problems []core.SettingStatus
 }
 
-// settingsFor returns them for the groups of a document.
+// findBlockingSettings returns the host settings that would keep clients from reaching the VIPs in
+// doc.
 func findBlockingSettings(doc fsm.Document, k *kernel.Kernel) []core.SettingStatus {
 	return diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(collect.InterfaceUses(doc, collect.NewInterfaceResolver(k)), nil)})
 }
 
-// Of returns them for the groups of this node's document.
+// Get returns the blocking host settings for n's current cluster configuration. It returns nil on a
+// witness and with election: vrrp.
 func (s *SettingsCache) Get(n *Node) []core.SettingStatus {
 	if n.Config.Role == fsm.Witness || n.Config.Election == config.ElectVRRP {
 		return nil

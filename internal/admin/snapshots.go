@@ -20,9 +20,10 @@ func (n Commands) Snapshot(context.Context) (none api.Snapshot, err error) {
 	return api.TakeSnapshot(st, n.Config.Node, time.Now())
 }
 
-// restorable returns what a snapshot's document has outside of all parts, as the configuration file would have it. A person who may
-// restore may also have written the snapshot. So a snapshot may not say anything that a file may not. The bound on leases does not
-// come from the file, and stays as it is.
+// sanitizeSnapshotDocument returns the configuration outside named parts, after rendering it as a
+// file and parsing it again. A user who may restore a snapshot may also have edited it, so a
+// snapshot must not be able to express more than a configuration file can. The lease bound does not
+// come from the file and is left unchanged.
 func sanitizeSnapshotDocument(doc fsm.Document) (fsm.Document, error) {
 	out, err := config.ParseDocument("the snapshot's document", config.RenderDocument(doc.Only("")))
 	if err != nil {
@@ -31,7 +32,8 @@ func sanitizeSnapshotDocument(doc fsm.Document) (fsm.Document, error) {
 	return out, nil
 }
 
-// Restore puts back the document, and which nodes are drained. See api.Snapshot for what it does not restore.
+// Restore restores the cluster configuration and the drain flags from a snapshot. See api.Snapshot
+// for the state that is not restored.
 func (n Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out api.Restored, err error) {
 	saved, err := s.DecodeState()
 	if err != nil {

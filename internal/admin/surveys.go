@@ -30,22 +30,24 @@ import (
 )
 
 const (
-	// surveySlack is how long a node may take besides the measuring.
+	// probeOverhead is the time that a node has to reply, in addition to the measurement itself.
 	probeOverhead = 3 * time.Second
-	// A node that is measuring for another one is asked again busyTries times, with a pause of about busyPause.
+	// If a node is busy with another measurement, a doctor run makes up to maxBusyAttempts
+	// attempts, separated by busyRetryDelay plus jitter.
 	maxBusyAttempts = 4
 	busyRetryDelay  = 500 * time.Millisecond
-	// rivalSlack is how late an advert of a router outside may be.
+	// advertTolerance is the extra delay allowed for an advert from a router outside the cluster.
 	advertTolerance = 500 * time.Millisecond
 )
 
-// errSurvey means that a node is measuring for another one.
+// errDoctorBusy means that a node is already running another measurement.
 var errDoctorBusy = errors.New("another quorate doctor is at work")
 
-// Surveys find out whether a failover would work.
+// Diagnostics implements `quorate doctor`, which probes the cluster to determine whether a failover
+// would work.
 type Diagnostics struct{ *Node }
 
-// Doctor asks every node, and judges the answers.
+// Doctor runs the probes on every node and evaluates the results.
 func (n Diagnostics) Doctor(ctx context.Context, req api.DoctorRequest) (report doctor.Report, err error) {
 	start := clock.Now()
 	if n.Shadow {
@@ -65,7 +67,8 @@ func (n Diagnostics) Doctor(ctx context.Context, req api.DoctorRequest) (report 
 	survey := doctor.ProbeResult{Cluster: cmp.Or(st.Cluster, n.Config.Cluster), Node: st.Node, Daemon: true, Status: &st}
 	for tries := 1; ; tries++ {
 		survey.Answers, err = n.probeAllNodes(ctx, st, probe)
-		if !errors.Is(err, errDoctorBusy) || tries == maxBusyAttempts || !syncx.Sleep(ctx, busyRetryDelay+rand.N(busyRetryDelay)) { // two that hinder each other must not stay in step
+		// The jitter keeps two competing runs from colliding again.
+		if !errors.Is(err, errDoctorBusy) || tries == maxBusyAttempts || !syncx.Sleep(ctx, busyRetryDelay+rand.N(busyRetryDelay)) {
 			break
 		}
 		probe.Nonce++
@@ -81,11 +84,12 @@ func (n Diagnostics) Doctor(ctx context.Context, req api.DoctorRequest) (report 
 	return report, nil
 }
 
-// askAll makes all nodes measure at the same time, including this one.
+// probeAllNodes runs the probes on all nodes concurrently, including this one.
 func (n Diagnostics) probeAllNodes(ctx context.Context, st core.Status, req doctor.Request) ([]doctor.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, req.Duration+probeOverhead)
 	defer cancel()
-	answers := []doctor.Reply{{Name: st.Node, Instance: st.Instance}} // this node comes first, and is alone without a cluster
+	// This node is first, and is the only one if there is no cluster.
+	answers := []doctor.Reply{{Name: st.Node, Instance: st.Instance}}
 	for _, m := range req.Nodes {
 		if m.Instance != st.Instance {
 			answers = append(answers, doctor.Reply{Name: m.Name, Instance: m.Instance})
@@ -100,7 +104,7 @@ func (n Diagnostics) probeAllNodes(ctx context.Context, st core.Status, req doct
 			} else {
 				a.Facts, err = n.probePeer(ctx, a.Instance, req)
 			}
-			if errors.Is(err, errDoctorBusy) { // without that node it makes no sense to measure
+			if errors.Is(err, errDoctorBusy) { // the measurement is useless without that node
 				return fmt.Errorf("%s: %w; try again in %s", a.Name, err, doctor.MaxProbeDuration)
 			}
 			if err != nil {
@@ -112,13 +116,13 @@ func (n Diagnostics) probeAllNodes(ctx context.Context, st core.Status, req doct
 	return answers, g.Wait()
 }
 
-// A surveyReply is a node's answer to another one.
+// A doctorReply is a node's reply to a probe request from another node.
 type doctorReply struct {
 	Busy  bool          `json:"busy,omitempty"`
 	Facts *doctor.Facts `json:"facts,omitempty"`
 }
 
-// askFacts asks one other node.
+// probePeer runs the probes on another node and returns its facts.
 func (n Diagnostics) probePeer(ctx context.Context, instance string, req doctor.Request) (*doctor.Facts, error) {
 	reply, err := callPeer[doctorReply](ctx, n.Node, instance, (*peerlink.Client).Doctor, req)
 	switch {
@@ -132,7 +136,7 @@ func (n Diagnostics) probePeer(ctx context.Context, instance string, req doctor.
 	return reply.Facts, nil
 }
 
-// answer answers the question of another node.
+// handlePeerRequest serves a probe request from another node.
 func (n Diagnostics) handlePeerRequest(ctx context.Context, req doctor.Request) (reply doctorReply, err error) {
 	if err := req.Validate(); err != nil {
 		return reply, err
@@ -144,7 +148,7 @@ func (n Diagnostics) handlePeerRequest(ctx context.Context, req doctor.Request) 
 	return reply, err
 }
 
-// examine does this node's part in a survey.
+// probeLocal runs this node's probes and returns its facts.
 func (n Diagnostics) probeLocal(ctx context.Context, req doctor.Request) (*doctor.Facts, error) {
 	if n.Shadow {
 		return nil, errShadow
@@ -186,8 +190,9 @@ func (n Diagnostics) probeLocal(ctx context.Context, req doctor.Request) (*docto
 	return f, nil
 }
 
-// routes returns whether the routers of a fabric lead from here to the owners of groups. Whether anything listens there does not
-// matter. The port is that of the nodes, which firewalls between them let through.
+// probeRoutes tests whether the routed VIPs that other nodes own are reachable from this node. It
+// opens a TCP connection to each VIP, and a refused connection also counts as success. It uses the
+// cluster port, which firewalls between the nodes allow.
 func (n Diagnostics) probeRoutes(ctx context.Context, st core.Status) (out []doctor.Route) {
 	for _, v := range st.VIPs {
 		if v.Announce == "" || v.Owner == "" || v.Owner == st.Node {
@@ -205,7 +210,7 @@ func (n Diagnostics) probeRoutes(ctx context.Context, st core.Status) (out []doc
 			c, err := (&net.Dialer{}).DialContext(ctx, "tcp", net.JoinHostPort(out[i].Address, strconv.Itoa(int(n.Config.Address.Port()))))
 			switch {
 			case err == nil:
-				_ = c.Close() // the answer is all that was wanted
+				_ = c.Close() // only reachability matters
 			case !errors.Is(err, syscall.ECONNREFUSED):
 				out[i].Problem = err.Error()
 			}
@@ -215,8 +220,8 @@ func (n Diagnostics) probeRoutes(ctx context.Context, st core.Status) (out []doc
 	return out
 }
 
-// lengths adds how long the paths are that the neighbours know. A group is left out that has changed its owner lately: its path is shorter
-// then.
+// addPathLengths fills in the AS path length that the BGP neighbours have for each route. It skips
+// groups that changed owner recently, because their path is temporarily shorter.
 func (n Diagnostics) addPathLengths(ctx context.Context, st core.Status, routes []doctor.Route) {
 	if n.BGPSpeaker == nil {
 		return
@@ -226,7 +231,8 @@ func (n Diagnostics) addPathLengths(ctx context.Context, st core.Status, routes 
 		stable[v.Name] = time.Since(v.Since) > 2*routeLifetime
 	}
 	var addrs []netip.Addr
-	for i := range routes { // the other fields are being written
+	// Do not copy the elements: other goroutines are writing to their other fields.
+	for i := range routes {
 		if a, err := netip.ParseAddr(routes[i].Address); err == nil && stable[routes[i].Group] {
 			addrs = append(addrs, a)
 		}
@@ -239,21 +245,23 @@ func (n Diagnostics) addPathLengths(ctx context.Context, st core.Status, routes 
 	}
 }
 
-// sessions returns what was agreed on with the routers, if a group needs them.
+// bgpSessions returns the negotiated parameters of the established BGP sessions, or nil if no group
+// uses BGP.
 func (n Diagnostics) bgpSessions(st core.Status) (out []doctor.BGPSession) {
 	if n.BGPSpeaker == nil || !slices.ContainsFunc(st.VIPs, func(v core.VIPStatus) bool { return v.Announce != "" }) {
 		return nil
 	}
 	for _, s := range n.BGPSpeaker.Sessions() {
-		if a, err := netip.ParseAddr(s.Neighbor); err == nil && s.Up { // status names those that are not
+		// The status already reports sessions that are down.
+		if a, err := netip.ParseAddr(s.Neighbor); err == nil && s.Up {
 			out = append(out, doctor.BGPSession{Neighbor: s.Neighbor, Local: a.IsLoopback(), HoldTimeMS: election.Millis(s.HoldTime)})
 		}
 	}
 	return out
 }
 
-// claimed returns the claims of other hosts, heard within this time, to addresses that this node holds. Such a host may
-// not answer when it is asked.
+// recentClaims returns the claims that other hosts made within the given time on VIPs that this
+// node holds. Such a host does not necessarily reply to a probe.
 func recentClaims(st core.Status, within time.Duration) (out []doctor.Claim) {
 	for _, v := range st.VIPs {
 		for _, c := range v.Claims {
@@ -265,15 +273,16 @@ func recentClaims(st core.Status, within time.Duration) (out []doctor.Claim) {
 	return out
 }
 
-// rivals returns the routers outside that use a virtual router id of this node, and those that are silent now and could take the
-// group away from the cluster.
+// externalRouters returns the routers outside the cluster that use one of this node's VRIDs. A
+// router that has stopped advertising is included only if it could take over the group.
 func (n Diagnostics) externalRouters() (out []doctor.ForeignRouter) {
 	v := n.Speaker.View(clock.Now())
 	for _, h := range v.Neighbours {
 		if h.InCluster || h.VRID == 0 {
 			continue
 		}
-		silent := h.LastAgoMS > 3*h.IntervalMS+election.Millis(advertTolerance) // it has missed three adverts
+		// Three adverts were missed.
+		silent := h.LastAgoMS > 3*h.IntervalMS+election.Millis(advertTolerance)
 		for _, r := range v.Routers {
 			if r.Device != h.Device || r.Family != h.Family || r.VRID != h.VRID {
 				continue

@@ -27,7 +27,7 @@ func TestRecentClaims(t *testing.T) {
 	}
 }
 
-// TestRoutes: what is found out about each route comes from several goroutines.
+// TestRoutes exercises probeRoutes, in which several goroutines write the result for each route.
 func TestRoutes(t *testing.T) {
 	n := &Node{Config: &config.Config{Address: netip.MustParseAddrPort("127.0.0.1:7950")}, BGPSpeaker: bgp.New(bgp.Config{})}
 	st := core.Status{Node: "n1", VIPs: []core.VIPStatus{
@@ -67,7 +67,7 @@ func TestDoctorPeerRequestErrors(t *testing.T) {
 	}
 }
 
-// FuzzFacts: whatever a node answers is judged or refused.
+// FuzzFacts checks that any reply from a node is either evaluated or rejected.
 func FuzzFacts(f *testing.F) {
 	b, err := json.Marshal(doctorReply{Facts: &doctor.Facts{Name: "n2", Instance: "2", Interfaces: []doctor.Interface{{Name: "eth0", Index: 2, Up: true, Carrier: true, VIPs: []string{"10.0.0.1"}}},
 		Received: []doctor.PacketCount{{From: "1", Kind: "small", Count: 1}}, Paths: []doctor.PathStats{{To: "1", Sent: 5, Replies: 5}}, Claims: []doctor.Claim{{MAC: "x"}}, ForeignRouters: []doctor.ForeignRouter{{}}}})

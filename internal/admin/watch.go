@@ -25,26 +25,33 @@ import (
 )
 
 const (
-	// A watch is ready when its address was answered for readyAfter. If that is not so within readyTime, it fails.
+	// A probe is ready once the VIP has replied steadily for probeReadyAfter. It fails if that does
+	// not happen within probeReadyTimeout.
 	probeReadyAfter, probeReadyTimeout = 200 * time.Millisecond, 2 * time.Second
-	// A watch ends early when a new owner has answered for steadyFor without a break that is longer than steadyGap.
+	// A probe ends early once a new owner has replied for steadyDuration with no gap longer than
+	// maxSteadyGap.
 	steadyDuration, maxSteadyGap = time.Second, 100 * time.Millisecond
-	// watchPoll is the time between two looks at the cluster.
+	// drillPollInterval is how often a drill polls the cluster state and the probe results.
 	drillPollInterval = 25 * time.Millisecond
-	// dieAfter is how long a node that kills itself waits, so that its answer can leave.
+	// killDelay is how long a daemon waits before killing itself, so that its reply can be sent
+	// first.
 	killDelay = 50 * time.Millisecond
 )
 
-// errWatching means that this node is measuring for another one.
+// errDrillBusy means that this node is already running another measurement.
 var errDrillBusy = errors.New("a quorate doctor or another quorate try is at work; try again in some seconds")
 
-// A tryQuestion asks a node to do one of its parts in a fault on purpose.
+// A drillRequest asks a node to perform one step of a failover drill. Exactly one field is set.
 type drillRequest struct {
-	Locate        *locateRequest      `json:"seat,omitempty"`   // from where it would ask
-	Start         *startProbeRequest  `json:"watch,omitempty"`  // it has to ask for the address, and to answer when that has begun
-	Result        *probeResultRequest `json:"result,omitempty"` // what it has seen, when that is over
-	Kill          *killRequest        `json:"die,omitempty"`
-	HealthOfGroup string              `json:"ails,omitempty"` // the group of which to say what speaks against this node
+	// Return the MAC address of the interface on the group's LAN.
+	Locate *locateRequest `json:"seat,omitempty"`
+	// Start probing the VIP, and reply once the probe is ready.
+	Start *startProbeRequest `json:"watch,omitempty"`
+	// Return the probe's result once it has finished.
+	Result *probeResultRequest `json:"result,omitempty"`
+	Kill   *killRequest        `json:"die,omitempty"`
+	// Return this node's health problems for the named group.
+	HealthOfGroup string `json:"ails,omitempty"`
 }
 
 type locateRequest struct {
@@ -54,7 +61,7 @@ type locateRequest struct {
 type startProbeRequest struct {
 	Nonce      uint64 `json:"nonce"`
 	Group      string `json:"group"`
-	Epoch      uint64 `json:"epoch"` // before the fault
+	Epoch      uint64 `json:"epoch"` // the epoch before the fault
 	DurationMS int64  `json:"for_ms"`
 }
 
@@ -64,36 +71,39 @@ func (w startProbeRequest) duration() time.Duration {
 
 type probeResultRequest struct {
 	Nonce uint64 `json:"nonce"`
-	Stop  bool   `json:"stop,omitempty"` // end it now
+	Stop  bool   `json:"stop,omitempty"` // end the probe immediately
 }
 
-// A tryDie makes the owner of a group under that epoch kill itself.
+// A killRequest makes a daemon kill itself, provided that it owns Group at Epoch.
 type killRequest struct {
 	Group string `json:"group"`
 	Epoch uint64 `json:"epoch"`
-	By    string `json:"by"` // user@node
+	By    string `json:"by"` // the requester, as user@node
 }
 
 type drillReply struct {
-	MAC            string          `json:"mac,omitempty"`
-	Seen           *drill.Analysis `json:"seen,omitempty"`
-	BecameOwner    bool            `json:"own,omitempty"` // it has become the owner, and cannot tell
-	HealthProblems []string        `json:"ails,omitempty"`
+	MAC  string          `json:"mac,omitempty"`
+	Seen *drill.Analysis `json:"seen,omitempty"`
+	// The node became the owner, so its measurement is not usable.
+	BecameOwner    bool     `json:"own,omitempty"`
+	HealthProblems []string `json:"ails,omitempty"`
 }
 
-// Faults are caused on purpose, to see their effect.
+// Drills runs failover drills, which inject a fault to measure its effect, and takes part in the
+// drills of other nodes.
 type Drills struct {
 	*Node
 	kill      func()                   // kills this process
-	lastProbe atomic.Pointer[vipProbe] // the last one for which this node was asked
+	lastProbe atomic.Pointer[vipProbe] // the most recently started probe
 }
 
-// NewFaults returns the faults of a node.
+// NewDrills returns the drill runner for a node.
 func NewDrills(n *Node) *Drills {
-	return &Drills{Node: n, kill: func() { _ = unix.Kill(unix.Getpid(), unix.SIGKILL) }} // this cannot fail for the own process
+	// Cannot fail for the calling process.
+	return &Drills{Node: n, kill: func() { _ = unix.Kill(unix.Getpid(), unix.SIGKILL) }}
 }
 
-// Run ends the last watch when ctx ends.
+// Run waits until ctx is done, and then stops any running probe.
 func (n *Drills) Run(ctx context.Context) error {
 	<-ctx.Done()
 	if w := n.lastProbe.Load(); w != nil {
@@ -103,7 +113,7 @@ func (n *Drills) Run(ctx context.Context) error {
 	return nil
 }
 
-// answer does this node's part in a fault.
+// handleRequest performs one step of a drill on this node.
 func (n *Drills) handleRequest(ctx context.Context, q drillRequest) (drillReply, error) {
 	switch {
 	case n.Shadow:
@@ -125,8 +135,9 @@ func (n *Drills) handleRequest(ctx context.Context, q drillRequest) (drillReply,
 	return drillReply{}, errors.New("the question asks for nothing that this version knows")
 }
 
-// Explain says why a group is where it is. The nodes tell each other in their renewals that a check fails, and not which one, so the owner and
-// those that fail one are asked for that.
+// Explain reports the reasons for a group's current placement. Lease renewals show that a health
+// check is failing but not which one, so Explain fetches the details from the owner and from the
+// nodes with failing checks.
 func (n *Drills) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
 	e, err := n.Agent.Explain(ctx, group)
 	if err != nil {
@@ -141,14 +152,15 @@ func (n *Drills) Explain(ctx context.Context, group string) (fsm.Explanation, er
 		if i < 0 || !m.Alive || m.Name != e.Owner && !strings.Contains(strings.Join(e.Candidates[i].Why, ""), "check") {
 			return
 		}
-		if reply, err := t.callMember(queryCtx, m, drillRequest{HealthOfGroup: group}); err == nil { // an earlier version does not know the question
+		// Older versions do not support this request.
+		if reply, err := t.callMember(queryCtx, m, drillRequest{HealthOfGroup: group}); err == nil {
 			e.Candidates[i].Why = append(e.Candidates[i].Why, reply.HealthProblems...)
 		}
 	})
 	return e, err
 }
 
-// seatFor returns a group's first address, and the device of this host on its LAN.
+// probeTarget returns a group's first VIP and this host's interface on that VIP's LAN.
 func (n *Drills) probeTarget(group string) (addr netip.Addr, l kernel.LinkInfo, err error) {
 	doc := n.Document()
 	g, ok := doc.Group(group)
@@ -160,13 +172,15 @@ func (n *Drills) probeTarget(group string) (addr netip.Addr, l kernel.LinkInfo, 
 	if l, err = n.Kernel.Link(name); name != "" && !errors.Is(err, kernel.ErrNoLink) {
 		return addr, l, err
 	}
-	if name, err = n.Kernel.LinkFor(addr); err == nil { // a witness may have other names for its devices
+	// A witness can have different interface names.
+	if name, err = n.Kernel.LinkFor(addr); err == nil {
 		l, err = n.Kernel.Link(name)
 	}
 	return addr, l, err
 }
 
-// die makes this daemon kill itself at once. So only the fence and the voters protect the address, as after any other sudden end.
+// killSelf kills this daemon with SIGKILL after killDelay. As in a real crash, only the fence and
+// the voters then protect the VIP.
 func (n *Drills) killSelf(ctx context.Context, q killRequest) error {
 	st, err := n.Agent.Status(ctx)
 	if err != nil {
@@ -180,20 +194,21 @@ func (n *Drills) killSelf(ctx context.Context, q killRequest) error {
 	return nil
 }
 
-// A watch asks who has an address, from before a fault until its result was fetched.
+// A vipProbe repeatedly resolves a VIP on the LAN and records the replies. It runs from before the
+// fault until its result is fetched.
 type vipProbe struct {
 	startProbeRequest
 	started  time.Time
-	deadline time.Time     // when it is over at the latest; valid when the address was answered
-	stop     func()        // ends the watch; any goroutine may call it
-	done     chan struct{} // closed when the watch is over
-	err      error         // why it could not go on; written before that
+	deadline time.Time     // latest end of the probe; set once the probe is ready
+	stop     func()        // stops the probe; safe to call from any goroutine
+	done     chan struct{} // closed when the probe has stopped
+	err      error         // why probing failed; set before done is closed
 
 	mu     sync.Mutex
 	record drill.Record
 }
 
-// watch begins a watch, and returns when its address is answered.
+// startProbe starts a vipProbe and returns once the VIP replies steadily.
 func (n *Drills) startProbe(ctx context.Context, q startProbeRequest) error {
 	addr, l, err := n.probeTarget(q.Group)
 	if err != nil {
@@ -202,7 +217,8 @@ func (n *Drills) startProbe(ctx context.Context, q startProbeRequest) error {
 	if err := api.ValidateTryDuration(q.duration()); err != nil {
 		return err
 	}
-	if !n.measureMu.TryLock() { // the questions of the doctor, and the answers to them, look the same
+	// Doctor probes and their replies would be indistinguishable from these.
+	if !n.measureMu.TryLock() {
 		return errDrillBusy
 	}
 	probeCtx, stop := context.WithTimeout(context.WithoutCancel(ctx), probeReadyTimeout+q.duration())
@@ -227,13 +243,16 @@ func (n *Drills) startProbe(ctx context.Context, q startProbeRequest) error {
 	return cmp.Or(w.err, ctx.Err(), fmt.Errorf("nobody answers steadily for %s on %s, even before the fault", addr, l.Name))
 }
 
-// result returns what was seen, when another owner has answered for long enough, this node is the owner, or the time is over.
+// waitForProbeResult stops the current probe and returns its result. Unless q.Stop is set, it first
+// waits until a new owner has replied steadily, this node has become the owner, or the deadline has
+// passed.
 func (n *Drills) waitForProbeResult(ctx context.Context, q probeResultRequest) (none drillReply, err error) {
 	w := n.lastProbe.Load()
 	if w == nil || w.Nonce != q.Nonce {
 		return none, errors.New("this node does not watch that, or has watched something else since")
 	}
-	becameOwner, opened := false, time.Now() // when the new owner was first known to hold the group
+	// Opened is when the new owner was first known to serve the group.
+	becameOwner, opened := false, time.Now()
 	for !q.Stop && !becameOwner && time.Now().Before(w.deadline) && !(time.Since(opened) > steadyDuration && w.snapshot().IsSteady(steadyDuration, maxSteadyGap)) {
 		st, err := n.Agent.Status(ctx)
 		if err != nil {
@@ -263,7 +282,8 @@ func (w *vipProbe) recordRequest(at time.Time) {
 	w.record.Requests = append(w.record.Requests, at.Sub(w.started))
 }
 
-// maxAnswers is more than three nodes that ask and a second owner can cause.
+// maxProbeReplies limits the number of recorded replies. Three probing nodes and two simultaneous
+// owners produce fewer than this.
 const maxProbeReplies = 20_000
 
 func (w *vipProbe) recordReply(at time.Time, mac net.HardwareAddr) {
@@ -274,7 +294,7 @@ func (w *vipProbe) recordReply(at time.Time, mac net.HardwareAddr) {
 	}
 }
 
-// taken returns what was recorded so far.
+// snapshot returns a copy of the requests and replies recorded so far.
 func (w *vipProbe) snapshot() drill.Record {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -10,12 +10,12 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// errNoMoves is the answer to a move by hand with election: vrrp.
+// errMoveUnsupported is returned for a manual move with election: vrrp.
 var errMoveUnsupported = errors.New("election: vrrp has no moves: each router decides for itself by its priority; `quorate release` on the node " +
 	"that holds the group has another take it, and the file's vrrp.priority and preempt say which one; with election: raft groups can be moved")
 
-// Move makes a node the owner of a group and returns when that is committed. The
-// node opens the group when the old owner has let go: see Status.
+// Move makes a node the owner of a group and returns once the assignment is committed. The node
+// opens the group only after the previous owner has released it; use Status to follow the progress.
 func (a *Agent) Move(ctx context.Context, group, node string) error {
 	if a.cluster == nil {
 		return errMoveUnsupported
@@ -23,36 +23,37 @@ func (a *Agent) Move(ctx context.Context, group, node string) error {
 	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Move(group, node) })
 }
 
-// Drain keeps a node from owning groups, or allows it again if yes is false. It returns when that is committed. The
-// node's groups move as soon as others can take them: see Status.
+// Drain prevents a node from owning groups, or allows it again if drained is false. It returns once
+// the change is committed. The node's groups move as soon as other nodes can take them; use Status
+// to follow the progress.
 func (a *Agent) Drain(ctx context.Context, node string, drained bool, by string) error {
 	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Drain(node, drained, by) })
 }
 
-// Remove removes a node from the cluster for good, and returns when that is committed. The node loses its vote a little
-// later, when all leases have run out that began before.
+// Remove permanently removes a node from the cluster and returns once the removal is committed. The
+// node loses its vote a little later, after all leases that began earlier have expired.
 func (a *Agent) Remove(ctx context.Context, r core.Removal) error {
 	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Remove(r) })
 }
 
-// PlanApply checks a document against the cluster as this node knows it. It returns the command that Commit takes when
-// everyone agrees. See lead.Duties.Apply.
+// PlanApply validates a cluster configuration against this node's view of the cluster. It returns
+// the command to pass to Commit once all nodes accept the change. See leader.Controller.Apply.
 func (a *Agent) PlanApply(ctx context.Context, doc fsm.Document, baseRevision uint64, by string) (fsm.Command, error) {
 	return validateWhenReady(ctx, a, func() (fsm.Command, error) { return a.cluster.Apply(doc, baseRevision, by) })
 }
 
-// Commit returns when the command is committed.
+// Commit timestamps cmd, proposes it to Raft and waits until it is committed.
 func (a *Agent) Commit(ctx context.Context, cmd fsm.Command) error {
 	cmd.At = a.cfg.Executor.WallTime()
 	return a.cfg.Raft.Propose(ctx, cmd)
 }
 
-// Explain says why a group is where it is.
+// Explain reports why a group is placed on its current owner.
 func (a *Agent) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
 	return queryCluster(ctx, a, func() (fsm.Explanation, error) { return a.cluster.Explain(group) })
 }
 
-// order runs a check in the loop, and then has the resulting command committed.
+// runCommand runs validate in the event loop and commits the resulting command.
 func (a *Agent) runCommand(ctx context.Context, validate func() (fsm.Command, error)) error {
 	cmd, err := validateWhenReady(ctx, a, validate)
 	if err != nil {
@@ -61,10 +62,11 @@ func (a *Agent) runCommand(ctx context.Context, validate func() (fsm.Command, er
 	return a.Commit(ctx, cmd)
 }
 
-// errUnsure stands in place of a judgement that came too early.
+// errUndecided replaces the result of a validation that ran on incomplete information.
 var errUndecided = errors.New("this node does not know enough yet")
 
-// settled judges an order when this node knows enough for that: see lead.Duties.Sure.
+// validateWhenReady runs validate in the event loop, retrying until this node has enough
+// information for the result to be reliable. See leader.Controller.CanDecide.
 func validateWhenReady(ctx context.Context, a *Agent, validate func() (fsm.Command, error)) (fsm.Command, error) {
 	issuedAt := a.cfg.Now()
 	for {
@@ -84,8 +86,8 @@ func validateWhenReady(ctx context.Context, a *Agent, validate func() (fsm.Comma
 	}
 }
 
-// judged runs f in the loop, for questions that only a cluster can answer. The error is that of f, or says why f could
-// not run.
+// queryCluster runs f in the event loop, for queries that require a cluster. It returns the error
+// of f, or the reason why f could not run.
 func queryCluster[T any](ctx context.Context, a *Agent, f func() (T, error)) (zero T, _ error) {
 	if a.cluster == nil {
 		return zero, core.ErrNoCluster
@@ -95,7 +97,8 @@ func queryCluster[T any](ctx context.Context, a *Agent, f func() (T, error)) (ze
 		err error
 	}
 	got, err := query(ctx, a, func() outcome {
-		a.step(a.eventTime(), core.TimerFired{}) // otherwise it would be about the instant of the last event
+		// Advance the core's clock, so that f does not see the time of the last event.
+		a.step(a.eventTime(), core.TimerFired{})
 		out, err := f()
 		return outcome{out, err}
 	})

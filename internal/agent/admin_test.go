@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// Orders are checked in the loop, committed with the time of day, and refused with the
-// reason of the check or of the log.
+// Operator commands are validated in the loop and committed with the wall-clock time. A rejection
+// carries the error of the validation or of Raft.
 func TestOperatorCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)

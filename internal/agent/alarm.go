@@ -7,16 +7,16 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// An Alarm wakes the loop when something is due.
+// An Alarm wakes the event loop when a timer is due.
 type Alarm interface {
-	// Set makes the next Wait return at that instant, instead of the one that was set before.
+	// Set schedules the next Wait to return at the given instant, replacing the previous schedule.
 	Set(at election.Instant)
-	// Wait waits for the instant and returns true. After Close it returns false.
+	// Wait blocks until the scheduled instant and returns true. After Close it returns false.
 	Wait() bool
 	Close()
 }
 
-// A timerAlarm is an Alarm that uses a timer of the Go runtime. In tests that runs in virtual time.
+// A timerAlarm is an Alarm backed by a Go runtime timer, which tests can run in virtual time.
 type timerAlarm struct {
 	now    func() election.Instant
 	timer  *time.Timer
@@ -46,8 +46,8 @@ func (a *timerAlarm) Close() {
 	a.close()
 }
 
-// A lock works like a sync.Mutex. In addition, a test in virtual time can see that somebody waits for it. There a
-// frozen process can stand still while it holds the lock.
+// A chanMutex is a mutex built on a channel. Unlike with sync.Mutex, a test in virtual time can
+// detect that a goroutine is blocked on it, and so can freeze a process that holds the lock.
 type chanMutex chan struct{}
 
 func (l chanMutex) lock()   { l <- struct{}{} }

@@ -2,18 +2,18 @@ package agent
 
 import "sync"
 
-// When a node is lost or drained, another one can get hundreds of groups within a moment. It would take a hundred
-// milliseconds to look at the host for each of them. So groups are put on the host together, or removed together, as
-// long as nothing else has to be done in between.
+// When a node fails or is drained, another node can receive hundreds of groups at once. Reading the
+// host's state separately for each would take about 100 ms. Consecutive installs, or consecutive
+// removals, are therefore batched as long as no other job comes between them.
 
-// A gang has jobs of one kind that follow one another.
+// A batch collects consecutive jobs of one kind until a worker starts on them.
 type batch[E any] struct {
 	mu      sync.Mutex
 	jobs    []E
 	started bool
 }
 
-// add adds a job, and returns false if the work has already begun.
+// add appends a job. It returns false if the batch is nil or has already started.
 func (b *batch[E]) add(e E) bool {
 	if b == nil {
 		return false
@@ -34,14 +34,14 @@ func (b *batch[E]) start() []E {
 	return b.jobs
 }
 
-// onHost gives the host worker a job, which it does after all that it was given before.
+// submitHost queues a job for the host worker, behind all earlier jobs, and ends the current batch.
 func (a *Agent) submitHost(job func()) {
 	a.hostBatch = nil
 	a.cfg.Executor.SubmitHost(job)
 }
 
-// soon has an order carried out. The orders that put something on the host are carried out together, and so are those that only
-// remove something.
+// submitHostOp queues an operation for the host worker. Consecutive operations that install
+// resources share a batch, and so do consecutive operations that only remove them.
 func (a *Agent) submitHostOp(op hostOp) {
 	if a.hostBatchRemoves == op.isRemoveOnly() && a.hostBatch.add(op) {
 		return

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// later is a stage whose worker has not begun yet.
+// deferredExecutor is a stage whose worker has not begun yet.
 type deferredExecutor struct {
 	Executor
 	jobs []func()
@@ -27,7 +27,7 @@ func (l *deferredExecutor) SubmitLAN(do func())  { do() }
 
 func (l *deferredExecutor) SubmitTask(time.Duration, func(context.Context)) {}
 
-// A notedHost writes down what each call is about, and refuses one address.
+// A recordingHost writes down what each call is about, and refuses one address.
 type recordingHost struct {
 	Host
 	calls   []string
@@ -53,8 +53,8 @@ func (h *recordingHost) ResetConnections(addrs []netip.Addr) error {
 	return h.note("reset", []vipctl.Address{{Prefix: netip.PrefixFrom(addrs[0], 32)}})
 }
 
-// What comes to the host one after the other is put on it by one call, and so is what leaves it. Anything else between
-// keeps its place. If one group is refused, the others are not.
+// Consecutive installs are merged into one call, and so are consecutive removals. Other jobs keep
+// their position. The failure of one group does not affect the others.
 func TestHostOpsAreBatched(t *testing.T) {
 	at := func(i int) core.Resources {
 		return core.Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 32)}}}
@@ -85,7 +85,7 @@ func TestHostOpsAreBatched(t *testing.T) {
 	}
 }
 
-// quorate shadow has no Keeper, whatever the groups say.
+// quorate shadow has no ConnRelay, even if the groups set keep_connections.
 func TestInstallWithoutConnRelay(t *testing.T) {
 	worker, at := &deferredExecutor{}, []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.1/32")}}
 	a := New(Config{Now: func() election.Instant { return 1 }, Fence: &recordingFence{}, Host: Nop{}, Executor: worker, Log: slog.New(slog.DiscardHandler)})
@@ -98,7 +98,7 @@ func TestInstallWithoutConnRelay(t *testing.T) {
 	}
 }
 
-// A slowKeeper notes whether the core had its answer when it was told to prepare.
+// A slowRelay notes whether the core had its answer when it was told to prepare.
 type slowRelay struct {
 	ConnRelay
 	prepare func()
@@ -107,7 +107,7 @@ type slowRelay struct {
 func (slowRelay) Reclaim([]vipctl.Address) error { return nil }
 func (k slowRelay) Prepare() error               { k.prepare(); return nil }
 
-// A group is announced without waiting for what only its next move needs.
+// Announcing a group does not wait for ConnRelay.Prepare, which only its next move needs.
 func TestRelayPreparesAfterResults(t *testing.T) {
 	var a *Agent
 	worker, answered := &deferredExecutor{}, false
@@ -130,7 +130,8 @@ func (h *resetHost) ResetConnections(addrs []netip.Addr) error {
 	return nil
 }
 
-// Two groups have one link-local address, each on its link. When one of them leaves, the connections of the other one go on.
+// Two groups have the same link-local VIP on different interfaces. Removing one group must not
+// reset the connections of the other.
 func TestResetsOnOneLink(t *testing.T) {
 	h, worker := &resetHost{}, &deferredExecutor{}
 	a := New(Config{Now: func() election.Instant { return 1 }, Fence: &recordingFence{}, Host: h, Executor: worker, Log: slog.New(slog.DiscardHandler)})

@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// Idle is a host that has nothing and does nothing. It is enough for a node that never holds an address. Whoever does only some of
-// what a Host, a Fence or a Speaker does embeds it.
+// Nop implements Host, Fence and VRRPSpeaker with methods that do nothing. It is sufficient for a
+// node that never holds a VIP, and can be embedded in partial implementations.
 type Nop struct{}
 
 var (
@@ -29,7 +29,7 @@ func (Nop) SetBlocklist(_, _ []netip.Addr) error     { return nil }
 func (Nop) Install(core.Resources, time.Duration) error { return nil }
 func (Nop) Remove(core.Resources) error                 { return nil }
 
-// Look finds everything as it should be.
+// Reconcile reports that nothing is missing and that every due lifetime was refreshed.
 func (Nop) Reconcile(want []core.Desired, _ []netip.Addr, _ func(election.Instant) time.Duration) (out core.ReconcileResult) {
 	for _, h := range want {
 		if h.RefreshLifetime {

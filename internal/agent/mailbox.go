@@ -9,10 +9,10 @@ import (
 
 var errStopped = errors.New("the agent has stopped")
 
-// A mailbox is a queue without a limit. Raft and gossip must never wait for the loop, and none of their events may be
-// lost. The queue stays short, because the loop does nothing that takes time.
+// A mailbox is an unbounded queue. Raft and gossip must never block on the event loop, and none of
+// their events may be lost. The queue stays short because the loop performs no slow operations.
 type mailbox struct {
-	ready  syncx.Signal // wakes the loop
+	ready  syncx.Signal // wakes the consumer
 	mu     sync.Mutex
 	items  []any
 	closed bool
@@ -20,7 +20,7 @@ type mailbox struct {
 
 func newMailbox() *mailbox { return &mailbox{ready: syncx.NewSignal()} }
 
-// put adds an item and wakes the loop. It returns false after close.
+// put appends an item and wakes the consumer. It returns false if the mailbox is closed.
 func (m *mailbox) put(item any) bool {
 	accepted := m.add(item)
 	if accepted {
@@ -29,7 +29,7 @@ func (m *mailbox) put(item any) bool {
 	return accepted
 }
 
-// add adds an item without waking the loop. It is for callers that run the loop afterwards, or wake it themselves.
+// add is like put but does not wake the consumer. The caller must run or wake the loop itself.
 func (m *mailbox) add(item any) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -39,7 +39,7 @@ func (m *mailbox) add(item any) bool {
 	return !m.closed
 }
 
-// take returns all items in the order in which they came.
+// drain removes and returns all items in arrival order.
 func (m *mailbox) drain() []any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -54,7 +54,7 @@ func (m *mailbox) hasItems() bool {
 	return len(m.items) > 0
 }
 
-// close drops the items that are left, and refuses new ones.
+// close discards the remaining items and rejects new ones.
 func (m *mailbox) close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

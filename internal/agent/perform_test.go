@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// atOnce is a stage on which everything is done when it is asked for.
+// inlineExecutor is a stage on which everything is done when it is asked for.
 type inlineExecutor struct{ Executor }
 
 func (inlineExecutor) SubmitHost(do func()) { do() }
@@ -33,9 +33,9 @@ func (f *slowFence) Set([]netip.Addr, election.Instant) error {
 	return f.err
 }
 
-// When the fence was shut is read after that was done: a process that stands still
-// between what it decides and the write must not count from before it. What could not be
-// shut is not taken off by the same step either.
+// The closing time of the fence is read after the write, so that a process that stalls between
+// decision and write does not count from too early. If the fence cannot be closed, the same step
+// does not remove the addresses.
 func TestFenceCloseTimeIsReadAfterWrite(t *testing.T) {
 	for _, err := range []error{nil, errors.New("the kernel says no")} {
 		f := &slowFence{now: 1000, err: err}
@@ -60,7 +60,7 @@ func TestFenceCloseTimeIsReadAfterWrite(t *testing.T) {
 	}
 }
 
-// notedFence writes down each call, and refuses those with an address.
+// recordingFence writes down each call, and refuses those with an address.
 type recordingFence struct {
 	calls   []string
 	refuses netip.Addr
@@ -76,8 +76,8 @@ func (f *recordingFence) Set(addrs []netip.Addr, until election.Instant) error {
 func (f *recordingFence) Delete([]netip.Addr) error            { return nil }
 func (f *recordingFence) SetBlocklist(_, _ []netip.Addr) error { return nil }
 
-// What several groups are to have as their deadline is written at once. If that fails,
-// only the group fails whose address it was.
+// Groups with the same deadline share one fence write. If the write fails, only the group with the
+// offending address fails.
 func TestEqualDeadlinesShareOneWrite(t *testing.T) {
 	a, b, c := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")
 	effects := []core.Effect{

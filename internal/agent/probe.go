@@ -8,8 +8,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// probeAll asks the LANs about the addresses of all groups that have to be probed, at once. Each device is asked beside the others, because a host can have
-// hundreds of them.
+// probeAll starts the address conflict probes of all core.Probe effects together. Interfaces are
+// probed concurrently, because a host can have hundreds of them.
 func (a *Agent) probeAll(effects []core.Effect) {
 	var links []string
 	requestsByLink := map[string][]probeRequest{}
@@ -32,20 +32,20 @@ func (a *Agent) probeAll(effects []core.Effect) {
 	}
 }
 
-// A question is about the addresses that a group has on one device.
+// A probeRequest holds the addresses of one group on one interface.
 type probeRequest struct {
 	result *probeResult
 	addrs  []netip.Addr
 }
 
-// A reply to the core is complete when the group's last device is through.
+// A probeResult collects a group's probe results. It is complete when every interface has reported.
 type probeResult struct {
 	mu           sync.Mutex
 	pendingLinks int
 	event        core.Probed
 }
 
-// with adds what was heard on one device, and reports whether that was the last one.
+// addLinkResult records the result for one interface and reports whether it was the last one.
 func (r *probeResult) addLinkResult(addr netip.Addr, mac string, err error) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -56,9 +56,9 @@ func (r *probeResult) addLinkResult(addr netip.Addr, mac string, err error) bool
 	return r.pendingLinks == 0
 }
 
-// probeOn asks about the addresses of many groups on one device. With a socket for each group, every socket would hear the questions
-// of all others. If another host has one of the addresses, or something fails, both halves of the groups are asked about once more,
-// until it is known which group that concerns.
+// probeLink probes the addresses of many groups on one interface in a single call. With one socket
+// per group, every socket would receive the probes of all the others. On a conflict or an error,
+// the requests are bisected and probed again until the affected group is identified.
 func (a *Agent) probeLink(link string, requests []probeRequest) {
 	a.cfg.Executor.SubmitTask(0, func(ctx context.Context) {
 		var all []netip.Addr
@@ -72,7 +72,7 @@ func (a *Agent) probeLink(link string, requests []probeRequest) {
 			return
 		}
 		if !found {
-			mac = nil // a Host need not leave it out
+			mac = nil // a Host may return a MAC address even without a conflict
 		}
 		for _, req := range requests {
 			if req.result.addLinkResult(addr, mac.String(), err) {

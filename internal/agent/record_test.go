@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// The text names groups and nodes, says what is still to come from the event on, and has no secrets. One event is one entry,
-// whatever a text in it says.
+// The event log shows groups and nodes by name, shows times relative to the event, and contains no
+// secrets. Each event is one entry, even if a string in it contains newlines.
 func TestEventLogFormat(t *testing.T) {
 	r := eventLog{maxEntries: 10, wallTime: func() time.Time { return time.Unix(0, 0) }}
 	n2 := fsm.InstanceID{2}
@@ -41,7 +41,7 @@ func TestEventLogFormat(t *testing.T) {
 	}
 }
 
-// What is kept has a bound, also when a thousand groups change at once, and when every text is long.
+// The event log stays bounded, even when a thousand groups change at once and every entry is long.
 func TestEventLogIsBounded(t *testing.T) {
 	r := eventLog{maxEntries: 100, wallTime: time.Now}
 	var replies core.EventBatch
@@ -61,7 +61,8 @@ func TestEventLogIsBounded(t *testing.T) {
 	}
 }
 
-// A node is calm when only leases were renewed for a while. Then it only names the renewals.
+// A node is idle after a period with nothing but lease renewals. The event log then omits the
+// fields of renewals.
 func TestEventLogIsBriefWhenIdle(t *testing.T) {
 	r, now := eventLog{maxEntries: 10, wallTime: time.Now}, election.Instant(0)
 	step := func(after time.Duration, e core.Effect, calm bool, want string) {

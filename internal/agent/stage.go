@@ -6,40 +6,43 @@ import (
 	"time"
 )
 
-// A Stage does the work beside the loop. Its methods return at once.
+// An Executor runs work outside the event loop. None of its methods block.
 type Executor interface {
-	// Host does the jobs one after the other, in the order in which they were given.
+	// SubmitHost queues a job for the host worker, which runs jobs one at a time in FIFO order.
 	SubmitHost(job func())
-	// LAN does the same in a queue of its own.
+	// SubmitLAN queues a job for the LAN worker, a separate FIFO queue.
 	SubmitLAN(job func())
-	// Disk does a job beside all others. Nobody waits for it at the end, because on a disk that hangs it never returns.
+	// SubmitDisk runs a job concurrently with all others. Shutdown does not wait for it, because it
+	// never returns if the disk hangs.
 	SubmitDisk(job func())
-	// Task does a job beside all others. Its context ends with the agent, and also after the timeout if that is
-	// positive.
+	// SubmitTask runs a job concurrently with all others. Its context is canceled when the agent
+	// stops, or after timeout if that is positive.
 	SubmitTask(timeout time.Duration, job func(context.Context))
-	// Wall returns the time of day, which is only shown to people.
+	// WallTime returns the wall-clock time, which is used only for display.
 	WallTime() time.Time
 }
 
-// A crew is the Stage of a real agent. It has a goroutine for the host, one for the LAN, and one for each other job.
+// A goExecutor is the production Executor. It has one goroutine for the host worker, one for the
+// LAN worker, and one for each other job.
 type goExecutor struct {
 	host   *worker
 	lan    *worker
 	tasks  sync.WaitGroup
-	ctx    context.Context // the context of Run, with which the jobs of Task end
+	ctx    context.Context // parent context of tasks; canceled by stop
 	cancel context.CancelFunc
 }
 
 func newGoExecutor() *goExecutor { return &goExecutor{host: newWorker(), lan: newWorker()} }
 
-// start begins the work. The work goes on after ctx has ended, so that what is held can be let go.
+// start starts the workers. They keep running after ctx is done, so that the held groups can still
+// be released.
 func (e *goExecutor) start(ctx context.Context) {
 	e.ctx, e.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	e.tasks.Go(e.host.run)
 	e.tasks.Go(e.lan.run)
 }
 
-// end returns when everything that was given before it has been done.
+// stop cancels the tasks and waits for all submitted jobs except disk jobs.
 func (e *goExecutor) stop() {
 	e.cancel()
 	close(e.host.stop)
@@ -63,7 +66,7 @@ func (e *goExecutor) SubmitTask(timeout time.Duration, job func(context.Context)
 	})
 }
 
-// A worker does jobs one after the other, in the order in which they were given.
+// A worker runs jobs one at a time in FIFO order.
 type worker struct {
 	queue *mailbox
 	stop  chan struct{}
@@ -71,7 +74,7 @@ type worker struct {
 
 func newWorker() *worker { return &worker{queue: newMailbox(), stop: make(chan struct{})} }
 
-// run works until stop is closed, and finishes what was given before that.
+// run executes jobs until stop is closed, and then finishes the jobs that are already queued.
 func (w *worker) run() {
 	for {
 		select {

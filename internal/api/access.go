@@ -11,35 +11,36 @@ import (
 	"github.com/quorate/quorate/internal/api/webui"
 )
 
-// An access says who asks. Each value allows what the ones before it allow, and more. The table below has what that is, and
-// docs/security.md explains it to people.
+// An accessLevel is the privilege level of an API client. Each level includes the ones before it.
+// The routes below state the level they require, and docs/security.md describes the levels for
+// operators.
 type accessLevel uint8
 
 const (
-	// passer is anyone who reaches the port of http.
+	// accessAnonymous is any client that can reach the TCP address configured as `http`.
 	accessAnonymous accessLevel = iota
-	// reader is a member of group quorate-read, who also sees what the programs of checks print.
+	// accessReader is a member of the quorate-read group. Readers also see health check output.
 	accessReader
-	// operator is a member of group quorate.
+	// accessOperator is a member of the quorate group.
 	accessOperator
-	// owner is root, or the daemon's own user. Which documents an operator may not apply depends on the document: see mayHave in
-	// internal/admin.
+	// accessRoot is root or the daemon's own user. Some configuration changes also require this
+	// level, depending on their content: see checkUnprivilegedChange in internal/admin.
 	accessRoot
 )
 
-// String returns who that is, for errors.
+// String describes the users at this level, for error messages.
 func (a accessLevel) String() string {
 	return [...]string{"anyone", "group " + readGroup, "group " + socketGroup, "root and the daemon's user"}[a]
 }
 
-// A route is one thing that can be asked, as both the server and the client know it.
+// A route describes one API endpoint. The server and the client share the same definitions.
 type route struct {
-	method      string        // GET if it is empty
-	path        string        // with {name} for a part that the client fills in
-	minAccess   accessLevel   // who may ask
-	timeout     time.Duration // how long the answer may take; zero for that of a question to the agent's loop
-	bodyLimit   int64         // the longest body of a request; zero for maxBody
-	successCode int           // the status of an answer that is no error; zero for 200
+	method      string        // empty means GET
+	path        string        // may contain a {name} placeholder
+	minAccess   accessLevel   // lowest level that may use the route
+	timeout     time.Duration // time limit for the response; zero if the handler sets its own
+	bodyLimit   int64         // maximum request body in bytes; zero means maxBodySize
+	successCode int           // HTTP status on success; zero means 200
 }
 
 const post = http.MethodPost
@@ -52,17 +53,20 @@ var (
 	routeExplain = route{path: "/v1/explain/{name}", timeout: AdminTimeout}
 	routeHealth  = route{path: "/healthz"}
 	routeReady   = route{path: "/readyz"}
-	routeMetrics = route{path: "/metrics"} // the answer is not JSON
+	routeMetrics = route{path: "/metrics"} // the response is not JSON
 	routeLive    = route{path: "/v1/live"}
 
 	routeKeys = route{path: "/v1/keys", minAccess: accessReader, timeout: AdminTimeout}
 
-	routeRevision = route{path: "/v1/history/{name}", minAccess: accessOperator, timeout: AdminTimeout} // it has passwords of VRRP
+	// The response contains VRRP passwords.
+	routeRevision = route{path: "/v1/history/{name}", minAccess: accessOperator, timeout: AdminTimeout}
 	routeSnapshot = route{path: "/v1/snapshot", minAccess: accessOperator, timeout: AdminTimeout}
 	routeMove     = route{post, "/v1/move", accessOperator, MoveTimeout, 0, 0}
 	routeRelease  = route{post, "/v1/release", accessOperator, 0, 0, http.StatusAccepted}
-	routeDoctor   = route{method: post, path: "/v1/doctor", minAccess: accessOperator} // the request says how long it takes
-	routeTry      = route{method: post, path: "/v1/try", minAccess: accessOperator}    // and here too
+	// The timeout depends on the request.
+	routeDoctor = route{method: post, path: "/v1/doctor", minAccess: accessOperator}
+	// The timeout depends on the request.
+	routeTry      = route{method: post, path: "/v1/try", minAccess: accessOperator}
 	routeDrain    = route{post, "/v1/drain", accessOperator, AdminTimeout, 0, 0}
 	routeUndrain  = route{post, "/v1/undrain", accessOperator, AdminTimeout, 0, 0}
 	routeRemove   = route{post, "/v1/remove", accessOperator, AdminTimeout, 0, 0}
@@ -72,25 +76,25 @@ var (
 
 	routeRotateKey = route{post, "/v1/keys-rotate", accessRoot, AdminTimeout, 0, 0}
 	routeCoreTrace = route{path: "/debug/core", minAccess: accessRoot, timeout: debugTimeout}
-	// These say what the process does, by the paths that `go tool pprof` knows.
+	// Profiling endpoints, at the paths that `go tool pprof` expects.
 	routeCPUProfile   = route{path: "/debug/pprof/profile", minAccess: accessRoot}
 	routeExecTrace    = route{path: "/debug/pprof/trace", minAccess: accessRoot}
 	routeNamedProfile = route{path: "/debug/pprof/{name}", minAccess: accessRoot, timeout: debugTimeout}
 )
 
-// of returns the route with the part that the client fills in.
+// withName returns a copy of the route with the {name} placeholder filled in.
 func (rt route) withName(name string) route {
 	rt.path = strings.Replace(rt.path, "{name}", url.PathEscape(name), 1)
 	return rt
 }
 
-// in returns the route with another time.
+// withTimeout returns a copy of the route with a different timeout.
 func (rt route) withTimeout(timeout time.Duration) route {
 	rt.timeout = timeout
 	return rt
 }
 
-// routes returns what answers each route with JSON, and raw returns what answers the others.
+// jsonRoutes returns the handlers of the routes that respond with JSON. See rawRoutes for the rest.
 func (h *handler) jsonRoutes() map[route]func(*http.Request) (any, error) {
 	return map[route]func(*http.Request) (any, error){
 		routeStatus: queryHandler(h.agent.Status), routeVRRP: queryHandler(h.agent.VRRP), routeEvents: h.handleEvents, routeHistory: h.handleHistory, routeExplain: h.handleExplain,
@@ -112,12 +116,13 @@ func (h *handler) rawRoutes() map[route]http.HandlerFunc {
 	return out
 }
 
-// everybody is for a listener on which all clients have the same rights.
+// fixedAccess returns an access function that grants the same level to every client of a listener.
 func fixedAccess(level accessLevel) func(*http.Request) accessLevel {
 	return func(*http.Request) accessLevel { return level }
 }
 
-// bySocket returns the rights of a client of the socket that group quorate may use.
+// socketAccess returns the access level of a client on the main socket, which is open to the
+// quorate group.
 func socketAccess(r *http.Request) accessLevel {
 	if IsPrivileged(requestUser(r)) {
 		return accessRoot
@@ -125,7 +130,8 @@ func socketAccess(r *http.Request) accessLevel {
 	return accessOperator
 }
 
-// readSocket returns the path of the socket for group quorate-read, which is beside the one for group quorate.
+// readOnlySocketPath returns the path of the socket for the quorate-read group, given the path of
+// the main socket. Both are in the same directory.
 func readOnlySocketPath(path string) string {
 	return strings.TrimSuffix(path, filepath.Ext(path)) + "-read" + filepath.Ext(path)
 }

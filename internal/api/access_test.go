@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestAccess: who may ask what, as docs/security.md has it. What is new has to be put into it.
+// TestAccess checks that every route requires the access level that docs/security.md describes.
+// Every new route must be added to this test.
 func TestAccess(t *testing.T) {
 	may := map[accessLevel][]string{
 		accessAnonymous: {"GET /healthz", "GET /readyz", "GET /v1/events", "GET /v1/explain/{name}", "GET /v1/history", "GET /v1/status", "GET /v1/vrrp"},
@@ -49,7 +50,8 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// What the programs of checks print is for those who may use a socket.
+// TestHealthCheckOutputIsRedacted checks that only clients of a Unix socket see health check
+// output.
 func TestHealthCheckOutputIsRedacted(t *testing.T) {
 	st := healthy()
 	const said = "check disk: exit status 1; it printed last: password=hunter2"

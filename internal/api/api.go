@@ -1,51 +1,59 @@
-// Package api is the daemon's interface for this host: HTTP and JSON on a unix socket, the server and the client, and what of it
-// may be read over TCP (Web).
+// Package api implements the daemon's local HTTP/JSON API: the server, which listens on a Unix
+// socket, and its client. WebServer serves a read-only subset over TCP.
 //
-//	GET  /v1/status    core.Status
-//	GET  /v1/vrrp      VRRP: what this node hears of VRRP and says itself
-//	POST /v1/move      {"group","node"} → {"epoch","from","to"}, when that is committed
-//	POST /v1/release   → {"groups"}: those that this node is asked to let go of
-//	POST /v1/doctor    {"measure_ms"} → Survey, when every node has measured
-//	POST /v1/try       TryRequest → TryReport: a fault on purpose, and what it did
-//	POST /v1/drain     {"node"} → Drained; /v1/undrain is the reverse. Empty: this node
-//	POST /v1/remove    {"node","force"} → Removed
-//	POST /v1/apply     ApplyRequest → Applied: the document, if every node agrees
-//	POST /v1/rollback  {"revision","seen","dry_run"} → Applied
-//	GET  /v1/history   {"revisions"}, oldest first; /v1/history/N → one Revision, with its document
-//	GET  /v1/events?after=INDEX&wait=10s  Events: what is new behind an index of the log
-//	GET  /v1/explain/GROUP  fsm.Explanation
-//	GET  /v1/snapshot  Snapshot
-//	POST /v1/restore   Snapshot → Restored
-//	GET  /v1/keys      {"nodes"}: which keys each has, by fingerprint
-//	POST /v1/keys-rotate → KeyRotated, when every node goes by a new key
-//	GET  /v1/live      Live and LiveEvents as server-sent events, for the page at / (over TCP alone)
-//	GET  /debug/core        the last events, and what was decided at each, as text
-//	GET  /debug/pprof/NAME  a profile of the process, for go tool pprof
-//	GET  /healthz      200 while the loop answers within a second
-//	GET  /readyz       200 while this node's vote counts; rolling restarts go by it.
-//	                   With election: vrrp there is no vote, and it is 200 soon after
-//	                   the start
+//	GET  /v1/status        core.Status
+//	GET  /v1/vrrp          VRRP: the adverts that this node sends and receives
+//	POST /v1/move          MoveRequest → Moved, once the move is committed
+//	POST /v1/release       → Released: the groups that this node will release
+//	POST /v1/doctor        DoctorRequest → DoctorResponse, once all nodes have been probed
+//	POST /v1/try           TryRequest → TryReport: runs a failover drill
+//	POST /v1/drain         NodeRequest → Drained; an empty node means this node
+//	POST /v1/undrain       NodeRequest → Drained
+//	POST /v1/remove        NodeRequest → Removed
+//	POST /v1/apply         ApplyRequest → Applied, if all nodes accept the configuration
+//	POST /v1/rollback      RollbackRequest → Applied
+//	GET  /v1/history       {"revisions"}, oldest first
+//	GET  /v1/history/N     Revision, including its contents
+//	GET  /v1/events        Events after a log index (?after=INDEX&wait=10s)
+//	GET  /v1/explain/GROUP fsm.Explanation
+//	GET  /v1/snapshot      Snapshot
+//	POST /v1/restore       Snapshot → Restored
+//	GET  /v1/keys          {"nodes"}: the key fingerprints of each node
+//	POST /v1/keys-rotate   → KeyRotated, once every node uses the new key
+//	GET  /v1/live          LiveStatus and LiveEvents as server-sent events, for the
+//	                       web UI at / (TCP only)
+//	GET  /debug/core       the core's recent events and decisions, as text
+//	GET  /debug/pprof/NAME a profile for go tool pprof
+//	GET  /healthz          200 if the agent loop responds within a second
+//	GET  /readyz           200 if this node's vote counts; rolling restarts wait for it.
+//	                       With election: vrrp there is no vote, and the status is 200
+//	                       shortly after startup.
 //
-// Orders for the cluster may be given to any node. Each is committed when it is answered; what follows from it (a drained node's
-// groups move, a removed node's vote goes) is seen in the status. Whatever is not 2xx has the body {"error"}: 409 is a refusal
-// with its reason, 503 and 504 say that it could not be done, or that nobody knows whether it was. Every answer has the daemon's
-// version in the header Quorate-Version. Who may ask is decided by the socket's mode: the daemon's user and the group quorate.
-// Only root and the daemon's user may have other programs run than the document names already, have a daemon killed, change the
-// cluster's key, or look into the process.
+// Cluster commands can be sent to any node. A successful response means that the command is
+// committed. Its consequences, such as groups leaving a drained node or a removed node losing its
+// vote, show up later in the status.
+//
+// Every non-2xx response has the body {"error"}. Status 409 means that the request was rejected,
+// for the reason given. Status 503 or 504 means that it could not be carried out or that its
+// outcome is unknown. Every response carries the daemon's version in the Quorate-Version header.
+//
+// The socket's file mode restricts access to the daemon's user and the quorate group. Only root and
+// the daemon's user may add programs to the configuration, kill a daemon in a drill, rotate the
+// cluster key, or use the debug endpoints.
 package api
 
 import "time"
 
-// VersionHeader is a header of every answer. It has the daemon's version.
+// VersionHeader is the response header that carries the daemon's version. Every response has one.
 const VersionHeader = "Quorate-Version"
 
-// maxPath is the room for a path in sockaddr_un, without the final zero.
+// maxSocketPath is the maximum length of a path in sockaddr_un, excluding the trailing NUL.
 const maxSocketPath = 107
 
 const (
-	// statusTime bounds how long the agent's loop may take to answer a question.
+	// statusTimeout is the time limit for the agent loop to respond to a query.
 	statusTimeout = time.Second
-	// MoveTime bounds how long a move may take to be committed and applied here.
+	// MoveTimeout is the time limit for a move to be committed and applied on this node.
 	MoveTimeout = 5 * time.Second
 )
 
@@ -55,26 +63,29 @@ type MoveRequest struct {
 	Node  string `json:"node"`
 }
 
-// Moved is the answer to a move that is committed. The new owner opens the group when the old one has let go.
+// Moved is the response to a committed move. The new owner starts serving the group once the
+// previous owner has released it.
 type Moved struct {
-	Epoch   uint64 `json:"epoch"`             // the log index of the entry that named the new owner
-	From    string `json:"from"`              // the last owner; empty if there was none
-	To      string `json:"to"`                // the new owner
-	Warning string `json:"warning,omitempty"` // what speaks against the move, although it was made
+	// The log index of the entry that assigned the new owner.
+	Epoch uint64 `json:"epoch"`
+	From  string `json:"from"` // the previous owner; empty if there was none
+	To    string `json:"to"`   // the new owner
+	// A possible problem with the move, which was carried out regardless.
+	Warning string `json:"warning,omitempty"`
 }
 
-// Released is the answer to a release. This node owned these groups when it was asked. It lets go of them next, and status shows
-// when it has.
+// Released is the response to a release request. It lists the groups that this node owned at the
+// time. They are released asynchronously, and the status shows when that is complete.
 type Released struct {
 	Groups []string `json:"groups"`
 }
 
-// Ready is the body of /readyz with 200.
+// Ready is the body of a 200 response from /readyz.
 type Ready struct {
 	Ready bool `json:"ready"` // always true
 }
 
-// A problem is the body of every answer that is not 2xx.
+// An errorResponse is the body of every non-2xx response.
 type errorResponse struct {
 	Error string `json:"error"`
 }

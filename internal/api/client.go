@@ -23,47 +23,48 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// Errors of a Client that a caller may want to act on.
+// Client errors that callers can test for with errors.Is.
 var (
-	// ErrNoDaemon means that nobody listens on the socket.
+	// ErrNoDaemon means that no process is listening on the socket.
 	ErrNoDaemon = errors.New("no daemon listens there")
-	// ErrNoAnswer means that the kernel has accepted the connection, but no answer came.
+	// ErrNoResponse means that the socket is open but the daemon did not respond.
 	ErrNoResponse = errors.New("the daemon does not answer")
 )
 
-// An Error is an answer by which the daemon refuses something or reports a failure.
+// An Error is an error response from the daemon: a rejected or failed request.
 type Error struct {
-	Code int    // the HTTP status; 409 is a refusal
-	Text string // what the daemon says
+	Code int    // the HTTP status; 409 means that the request was rejected
+	Text string // the daemon's error message
 }
 
-// Error is what the daemon says.
+// Error returns the daemon's error message.
 func (e *Error) Error() string { return e.Text }
 
 const (
-	// answerTime is how long a daemon may take to answer a question.
+	// responseTimeout is how long a client waits for a response, in addition to the route's
+	// timeout.
 	responseTimeout = 3 * time.Second
-	// maxAnswer bounds what a client reads, in bytes.
+	// maxResponseSize is the maximum number of bytes that a client reads from a response.
 	maxResponseSize = 16 << 20
 )
 
-// A Client asks the daemon that listens on a socket. Its methods may be called concurrently.
+// A Client sends requests to the daemon over its Unix socket. It is safe for concurrent use.
 type Client struct {
 	path        string
 	version     string
 	baseTimeout time.Duration
 	http        *http.Client
 
-	versionMismatch atomic.Pointer[string] // see the method Difference
+	versionMismatch atomic.Pointer[string] // see VersionMismatch
 }
 
-// NewClient returns a client for the socket at path. version is the caller's own version, for errors that come from a daemon of
-// another one.
+// NewClient returns a client for the socket at path. The version argument is the caller's own
+// version, which is used to detect a daemon of a different version.
 func NewClient(path, version string) *Client {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		var d net.Dialer
 		conn, err := d.DialContext(ctx, "unix", path)
-		if errors.Is(err, fs.ErrPermission) { // readers have a socket of their own
+		if errors.Is(err, fs.ErrPermission) { // fall back to the read-only socket
 			if roConn, roErr := d.DialContext(ctx, "unix", readOnlySocketPath(path)); roErr == nil {
 				return roConn, nil
 			}
@@ -74,8 +75,8 @@ func NewClient(path, version string) *Client {
 		http: &http.Client{Transport: &http.Transport{DialContext: dial, MaxIdleConns: 1, IdleConnTimeout: 10 * time.Second}}}
 }
 
-// Difference says that the daemon has another version than the caller, if that may be why the last question failed or its answer
-// lacked fields. Otherwise it is empty.
+// VersionMismatch returns a message if the last response was an error or lacked fields, and the
+// daemon's version differs from the caller's. Otherwise it returns "".
 func (c *Client) VersionMismatch() string {
 	if d := c.versionMismatch.Load(); d != nil {
 		return *d
@@ -86,29 +87,31 @@ func (c *Client) VersionMismatch() string {
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Status asks what the node knows.
+// Status returns the node's status.
 func (c *Client) Status(ctx context.Context) (core.Status, error) {
 	return doRequest[core.Status](ctx, c, routeStatus, nil)
 }
 
-// VRRP asks what the node hears of VRRP.
+// VRRP returns the node's virtual routers and the VRRP neighbours that it has seen.
 func (c *Client) VRRP(ctx context.Context) (VRRP, error) {
 	return doRequest[VRRP](ctx, c, routeVRRP, nil)
 }
 
-// Move makes a node the owner of a group, and returns when that is committed. After an error that is no *Error, the outcome is
-// not known.
+// Move assigns a group to a node and returns once the assignment is committed. If the error is not
+// an *Error, the outcome is unknown.
 func (c *Client) Move(ctx context.Context, group, node string) (Moved, error) {
 	return doRequest[Moved](ctx, c, routeMove, MoveRequest{group, node})
 }
 
-// Release asks the node to let go of every group; Status shows when it has.
+// Release asks the node to release all its groups. It does not wait; use Status to see when they
+// are released.
 func (c *Client) Release(ctx context.Context) (Released, error) {
 	return doRequest[Released](ctx, c, routeRelease, struct{}{})
 }
 
-// Drain keeps a node from owning groups, or allows it again if yes is false, and returns when that is committed. An empty name
-// stands for the daemon's own node. As with every order, the outcome is not known after an error that is no *Error.
+// Drain prevents a node from owning groups, or undrains it if drained is false, and returns once
+// the change is committed. An empty name means the daemon's own node. As with all commands, the
+// outcome is unknown if the error is not an *Error.
 func (c *Client) Drain(ctx context.Context, node string, drained bool) (Drained, error) {
 	rt := routeDrain
 	if !drained {
@@ -117,59 +120,59 @@ func (c *Client) Drain(ctx context.Context, node string, drained bool) (Drained,
 	return doRequest[Drained](ctx, c, rt, NodeRequest{Node: node})
 }
 
-// Remove removes a node from the cluster for good.
+// Remove permanently removes a node from the cluster.
 func (c *Client) Remove(ctx context.Context, req NodeRequest) (Removed, error) {
 	return doRequest[Removed](ctx, c, routeRemove, req)
 }
 
-// Apply replaces the document.
+// Apply replaces the cluster configuration.
 func (c *Client) Apply(ctx context.Context, req ApplyRequest) (Applied, error) {
 	return doRequest[Applied](ctx, c, routeApply, req)
 }
 
-// Rollback replaces the document by an earlier one.
+// Rollback restores an earlier revision of the cluster configuration.
 func (c *Client) Rollback(ctx context.Context, req RollbackRequest) (Applied, error) {
 	return doRequest[Applied](ctx, c, routeRollback, req)
 }
 
-// Restore puts back what operators wanted, by a snapshot.
+// Restore restores the configuration and drain flags from a snapshot.
 func (c *Client) Restore(ctx context.Context, s Snapshot) (Restored, error) {
 	return doRequest[Restored](ctx, c, routeRestore, s)
 }
 
-// Keys asks which keys each node has.
+// Keys returns the cluster key fingerprints on each node.
 func (c *Client) Keys(ctx context.Context) ([]NodeKeys, error) {
 	out, err := doRequest[keysResponse](ctx, c, routeKeys, nil)
 	return out.Nodes, err
 }
 
-// RotateKey gives the cluster a new key.
+// RotateKey replaces the cluster key on all nodes.
 func (c *Client) RotateKey(ctx context.Context) (KeyRotated, error) {
 	return doRequest[KeyRotated](ctx, c, routeRotateKey, struct{}{})
 }
 
-// History asks for the revisions that are kept, the oldest first.
+// History returns the retained configuration revisions, oldest first.
 func (c *Client) History(ctx context.Context) ([]Revision, error) {
 	out, err := doRequest[historyResponse](ctx, c, routeHistory, nil)
 	return out.Revisions, err
 }
 
-// Revision asks for one revision with its document.
+// Revision returns one configuration revision, including its contents.
 func (c *Client) Revision(ctx context.Context, revision uint64) (Revision, error) {
 	return doRequest[Revision](ctx, c, routeRevision.withName(strconv.FormatUint(revision, 10)), nil)
 }
 
-// Explain asks why a group is where it is.
+// Explain returns the reasons for a group's current placement.
 func (c *Client) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
 	return doRequest[fsm.Explanation](ctx, c, routeExplain.withName(group), nil)
 }
 
-// Snapshot asks for the replicated state.
+// Snapshot returns a snapshot of the replicated state.
 func (c *Client) Snapshot(ctx context.Context) (Snapshot, error) {
 	return doRequest[Snapshot](ctx, c, routeSnapshot, nil)
 }
 
-// State asks for a snapshot, and returns the state that is in it.
+// State fetches a snapshot and returns the decoded state.
 func (c *Client) State(ctx context.Context) (*fsm.State, error) {
 	s, err := c.Snapshot(ctx)
 	if err != nil {
@@ -178,14 +181,17 @@ func (c *Client) State(ctx context.Context) (*fsm.State, error) {
 	return s.DecodeState()
 }
 
-// Ask asks another program than the daemon that answers at a socket as the daemon does.
+// Request sends one request without a body to a Unix socket and decodes the response. It is for
+// servers other than the daemon, such as the shared witness, that follow the conventions of this
+// API.
 func Request[T any](ctx context.Context, socket, method, path string) (T, error) {
 	c := NewClient(socket, "")
 	defer c.Close()
 	return doRequest[T](ctx, c, route{method: method, path: path, timeout: AdminTimeout}, nil)
 }
 
-// call asks one question. The daemon may take its usual time to answer besides that of the route.
+// doRequest sends one request and decodes the response. The time limit is the route's timeout plus
+// the client's base timeout.
 func doRequest[T any](ctx context.Context, c *Client, rt route, in any) (out T, err error) {
 	if len(c.path) > maxSocketPath {
 		return out, fmt.Errorf("socket %s: the path has %d bytes, the kernel's limit is %d", c.path, len(c.path), maxSocketPath)
@@ -217,7 +223,8 @@ func doRequest[T any](ctx context.Context, c *Client, rt route, in any) (out T, 
 	return out, err
 }
 
-// read reads an answer. It ignores fields that this version does not know, which come from a newer daemon.
+// decodeResponse decodes a response body into out, or returns the error that it contains. Unknown
+// fields are ignored, because a newer daemon may send them.
 func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err error) {
 	var p errorResponse
 	detail := ""
@@ -244,7 +251,8 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 	return err
 }
 
-// lacks names the fields of a struct that are always written and are missing in the answer.
+// missingFields returns the JSON names of the fields of the struct *out that are never omitted when
+// encoding but are absent from body.
 func missingFields(body []byte, out any) []string {
 	t := reflect.TypeOf(out).Elem()
 	var present map[string]json.RawMessage
@@ -261,7 +269,7 @@ func missingFields(body []byte, out any) []string {
 	return missing
 }
 
-// explain turns an error of the connection into one that says what to do.
+// wrapConnError converts a connection error into an error that includes a troubleshooting hint.
 func (c *Client) wrapConnError(ctx context.Context, timeout time.Duration, err error) error {
 	newError := func(kind error, format string, args ...any) error {
 		return &connError{fmt.Sprintf(format, args...), kind}
@@ -281,14 +289,15 @@ func (c *Client) wrapConnError(ctx context.Context, timeout time.Duration, err e
 	case ctx.Err() != nil:
 		return fmt.Errorf("ask the daemon at %s: %w", c.path, err)
 	}
-	// The library has many errors for a connection that has ended.
+	// net/http reports a closed connection with many different errors, so treat them all alike.
 	if outer, ok := errors.AsType[*url.Error](err); ok {
 		err = outer.Err
 	}
 	return newError(ErrNoResponse, "the daemon at %s gives no answer (%v): it is stopping, or has died, or is not quorate; %s", c.path, err, see)
 }
 
-// An unreachable is an error whose text says everything. kind is for errors.Is.
+// A connError is a connection error with a self-contained message. Its kind is only for errors.Is
+// and does not appear in the message.
 type connError struct {
 	text string
 	kind error

@@ -75,7 +75,8 @@ func TestClientPermission(t *testing.T) {
 	}
 }
 
-// TestClientFrozen: the kernel takes the connection, and nobody reads from it.
+// TestClientFrozen tests the client against a socket that accepts connections but never reads from
+// them.
 func TestClientFrozen(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	l := must.Get(net.Listen("unix", path))(t)

@@ -9,60 +9,70 @@ import (
 	"time"
 )
 
-// EventsWait is the longest time that GET /v1/events waits for something new.
+// MaxEventsWait is the maximum time that GET /v1/events waits for a new event.
 const MaxEventsWait = 10 * time.Second
 
-// eventsPoll is how often the server checks whether there is something new.
+// eventsPollInterval is how often a waiting request checks for new events.
 const eventsPollInterval = 50 * time.Millisecond
 
-// Events is the answer to GET /v1/events?after=INDEX&wait=10s. It has the events after that index of the log, and those about
-// which there was a report after it, the oldest first. It is the same on every node that has applied as much. With wait an answer
-// without events comes only after that time.
+// Events is the response to GET /v1/events?after=INDEX&wait=10s. It contains the events that were
+// added or updated after that log index, oldest first. Nodes that have applied the same index
+// return the same response. If wait is set and there are no events, the server waits up to that
+// long for one.
 type Events struct {
-	// the index of the log up to which nothing is missing; /v1/events?after= goes on from there
+	// the log index up to which the list is complete; pass it to /v1/events?after= to continue
 	Index  uint64  `json:"index"`
 	Events []Event `json:"events"` // the events, oldest first
 }
 
-// An Event is one entry of the cluster's history. Fields that its kind does not have are left out. A client that follows the
-// events gets those of kind owner twice: at once, and again with all phases when the new owner has reported them. They have the
-// same group and index.
+// An Event is one entry in the cluster's history. Fields that do not apply to its kind are omitted.
+// A client that follows the history receives an owner event twice, with the same group and index:
+// once immediately, and again when the new owner has reported all phases.
 type Event struct {
-	Index uint64 `json:"index"` // the index in the log; if the owner changed, this is also the new epoch
-	// the index of the last report that added something, such as the phases
+	// The Raft log index; for an owner change this is also the new epoch.
+	Index uint64 `json:"index"`
+	// the log index of the latest report that added details, such as the phases
 	Updated uint64    `json:"updated,omitempty"`
-	At      time.Time `json:"at"` // the time of day on the node that proposed the change
-	// what happened: owner, document, drain, undrain, joined, changed, removed, leader, formed or reopened (an owner holds a group
-	// again that it had let go)
+	At      time.Time `json:"at"` // the wall-clock time on the node that proposed the change
+	// the kind of event: owner, document, drain, undrain, joined, changed, removed, leader, formed
+	// or reopened (the owner resumed serving a group that it had released)
 	Kind     string `json:"kind"`
 	Node     string `json:"node,omitempty"`     // the node that the event is about
-	By       string `json:"by,omitempty"`       // who asked for it, such as root@n1
-	Revision uint64 `json:"revision,omitempty"` // the revision of the document that was applied
+	By       string `json:"by,omitempty"`       // who requested the change, such as root@n1
+	Revision uint64 `json:"revision,omitempty"` // the configuration revision that was applied
 	Term     uint64 `json:"term,omitempty"`     // the term of the new leader
 
-	Group  string  `json:"group,omitempty"`  // the group that has another owner, or was opened again
-	From   string  `json:"from,omitempty"`   // the last owner; absent if there was none
-	To     string  `json:"to,omitempty"`     // the new owner; absent if there is none
-	Reason string  `json:"reason,omitempty"` // why the owner changed; docs/observability.md lists the reasons
-	Checks string  `json:"checks,omitempty"` // which checks failed on the last owner, if that is why
-	Phases *Phases `json:"phases,omitempty"` // how long each part of the change took
-	// for how long nobody answered for the group, at most; absent if that is not known (yet), or if there was no owner before
+	Group string `json:"group,omitempty"` // the group that changed owner or was reopened
+	From  string `json:"from,omitempty"`  // the previous owner; absent if there was none
+	To    string `json:"to,omitempty"`    // the new owner; absent if there is none
+	// Why the owner changed; docs/observability.md lists the reasons.
+	Reason string `json:"reason,omitempty"`
+	// The health checks that failed on the previous owner, if they caused the change.
+	Checks string  `json:"checks,omitempty"`
+	Phases *Phases `json:"phases,omitempty"` // the duration of each phase of the change
+	// an upper bound on how long the group's VIPs were down; absent if not known (yet), or if there
+	// was no previous owner
 	OutageMS *float64 `json:"outage_ms,omitempty"`
 }
 
-// Phases are the parts of a change of owner, in milliseconds. The last three are absent until the new owner has reported them.
+// Phases holds the durations of the phases of an owner change, in milliseconds. The last three are
+// absent until the new owner has reported them.
 type Phases struct {
-	DetectedMS float64 `json:"detected_ms"` // from when the last owner was last heard until it counted as lost
-	// from then until another owner was named, including a change of the leader
+	// The time from the last contact with the previous owner until it was declared lost.
+	DetectedMS float64 `json:"detected_ms"`
+	// the time from then until a new owner was assigned, including any leader election
 	ElectedMS float64 `json:"elected_ms"`
-	// from then until a majority confirmed that no other lease runs any more; like the next two it is absent until that owner has
-	// reported
-	WaitedMS    *float64 `json:"waited_ms,omitempty"`
-	BoundMS     *float64 `json:"bound_ms,omitempty"`     // how long it took to put the addresses on the host
-	AnnouncedMS *float64 `json:"announced_ms,omitempty"` // how long it took until the first announcement was sent
+	// the time from then until a majority confirmed that all other leases had expired; like the
+	// next two fields, absent until the new owner has reported
+	WaitedMS *float64 `json:"waited_ms,omitempty"`
+	// The time taken to add the VIPs to the host.
+	BoundMS *float64 `json:"bound_ms,omitempty"`
+	// The time taken to send the first announcement.
+	AnnouncedMS *float64 `json:"announced_ms,omitempty"`
 }
 
-// Events asks for what is new after an index, and waits for that, but not longer than EventsWait.
+// Events returns the events after a log index. If there are none, it waits for one for up to wait,
+// which must not exceed MaxEventsWait.
 func (c *Client) Events(ctx context.Context, after uint64, wait time.Duration) (Events, error) {
 	q := url.Values{"after": {strconv.FormatUint(after, 10)}}
 	if wait > 0 {

@@ -91,7 +91,7 @@ func TestEventsWait(t *testing.T) {
 	}
 }
 
-// Over TCP there is nothing that changes something, and nothing that tells a password.
+// TestWeb checks that the TCP listener exposes no route that changes state or reveals a password.
 func TestWeb(t *testing.T) {
 	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "quorate_up 1\n") })
 	web := must.Get(ListenHTTP("127.0.0.1:0", &fakeAgent{Admin: &fakeAdmin{}, status: answers(healthy())}, metrics, options()))(t)
@@ -119,7 +119,7 @@ func TestWeb(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// Every order is left out of what is read over TCP, those of later versions too.
+// TestWebRejectsCommands checks that no command is available over TCP, including any added later.
 func TestWebRejectsCommands(t *testing.T) {
 	agent := &fakeAgent{Admin: &fakeAdmin{}, status: answers(healthy())}
 	web := handler{agent: agent, opts: options(), clientAccess: fixedAccess(accessAnonymous)}

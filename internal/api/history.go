@@ -6,12 +6,12 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// EventsAfter returns what is new in a cluster's history after an index.
+// EventsAfter returns the events in st that were added or updated after a log index.
 func EventsAfter(st *fsm.State, after uint64) Events {
 	return Events{Index: st.Index, Events: slicesx.Map(st.EventsAfter(after), func(e *fsm.Event) Event { return toAPIEvent(st, e) })}
 }
 
-// shown returns an event as the API has it, with the names that the nodes have now.
+// toAPIEvent converts an event to its API form, replacing instance IDs with current node names.
 func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 	out := Event{
 		Index: e.Index, Updated: e.Updated, At: e.At, Kind: e.Kind.String(), Node: st.NameOf(e.Node), By: e.By,

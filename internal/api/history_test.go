@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// The API has the names of nodes, those of removed ones too, and says of an event what is
-// known of it and no more.
+// TestEventConversion checks that API events use node names, even for removed nodes, and omit
+// fields that are not known.
 func TestEventConversion(t *testing.T) {
 	n1, n2, away := fsm.InstanceID{1}, fsm.InstanceID{2}, fsm.InstanceID{0xab}
 	st := &fsm.State{

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// ListenHTTP opens a TCP address for metrics, health, and the part of the API that changes nothing and tells no secrets. There is
-// no password. Nobody gets an answer before Run.
+// ListenHTTP listens on a TCP address for metrics, health endpoints and the read-only API routes
+// that expose no secrets. There is no authentication. Requests are not served until Run is called.
 func ListenHTTP(address string, agent Agent, metrics http.Handler, opts Options) (*Server, error) {
 	l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", address)
 	if err != nil {
@@ -23,21 +23,23 @@ func ListenHTTP(address string, agent Agent, metrics http.Handler, opts Options)
 	return &Server{opts.Log, []endpoint{{l, h.mux()}}}, nil
 }
 
-// httpRetry is the time between two attempts to open the address for HTTP.
+// httpRetryInterval is the delay between attempts to listen on the HTTP address.
 const httpRetryInterval = 5 * time.Second
 
-// A Web serves a node's metrics and status over TCP, at an address that may change. This must not keep the node from serving its
-// groups. So if the address cannot be opened, for instance because its device is missing, that is tried again.
+// A WebServer serves a node's metrics and status over TCP, on an address that can change at run
+// time. A failure to listen, for example because the interface is missing, must not stop the node
+// from serving its groups, so the WebServer reports it and retries.
 type WebServer struct {
 	listen      func(address string) (*Server, error)
 	log         *slog.Logger
-	pendingAddr string                 // the address, as long as it is not served; empty if there is none
-	current     *Server                // nil if there is none
-	next        chan *Server           // the server that replaces it; nil for none
-	lastError   atomic.Pointer[string] // why the address is not served; nil if it is
+	pendingAddr string                 // address to retry while current is nil; empty if none
+	current     *Server                // nil if not listening
+	next        chan *Server           // delivers the replacement for current; nil stops serving
+	lastError   atomic.Pointer[string] // why the address is not served; nil if there is no error
 }
 
-// NewWeb opens the address if that is possible now. Nobody gets an answer before Run.
+// NewWebServer returns a WebServer and makes a first attempt to listen on address. Requests are not
+// served until Run is called.
 func NewWebServer(address string, agent Agent, metrics http.Handler, opts Options) *WebServer {
 	w := &WebServer{pendingAddr: address, log: opts.Log, next: make(chan *Server), listen: func(address string) (*Server, error) {
 		return ListenHTTP(address, agent, metrics, opts)
@@ -46,7 +48,7 @@ func NewWebServer(address string, agent Agent, metrics http.Handler, opts Option
 	return w
 }
 
-// Problems says why the address is not served.
+// Problems returns the reason why the address is not being served, if any.
 func (w *WebServer) Problems() []string {
 	if msg := w.lastError.Load(); msg != nil {
 		return []string{*msg}
@@ -67,7 +69,7 @@ func (w *WebServer) tryListen() {
 	}
 }
 
-// failed notes why the address is not served.
+// recordError stores err for Problems, and logs it unless it is the same as the previous error.
 func (w *WebServer) recordError(err error) {
 	problem := "metrics, health and the reading API are not served: " + err.Error()
 	if prev := w.lastError.Swap(&problem); prev == nil || *prev != problem {
@@ -75,7 +77,7 @@ func (w *WebServer) recordError(err error) {
 	}
 }
 
-// Move replaces the address by another one. If it is empty, none is served.
+// SetAddress moves the server to a new address. An empty address stops serving.
 func (w *WebServer) SetAddress(ctx context.Context, address string) (err error) {
 	var s *Server
 	if address != "" {
@@ -94,12 +96,12 @@ func (w *WebServer) SetAddress(ctx context.Context, address string) (err error) 
 	}
 }
 
-// Run answers until ctx ends.
+// Run serves requests until ctx is done.
 func (w *WebServer) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		serveCtx, cancel := context.WithCancel(ctx)
 		var wg sync.WaitGroup
-		var retry <-chan time.Time // nil for never
+		var retry <-chan time.Time // nil if no retry is needed
 		failed := make(chan error, 1)
 		if srv := w.current; srv != nil {
 			wg.Go(func() {

@@ -120,7 +120,8 @@ func TestListenRefuses(t *testing.T) {
 	}
 }
 
-// TestListenMakesRunDir: /run is empty after a boot, and in a container.
+// TestListenMakesRunDir checks that a missing directory under /run is created, as is necessary
+// after a boot and in a container.
 func TestListenMakesRunDir(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: needs root, to write in /run")
@@ -183,7 +184,7 @@ func TestRunStops(t *testing.T) {
 	}
 }
 
-// TestRunFails: a socket that is closed under the server ends it with an error.
+// TestRunFails checks that Run returns an error if its socket is closed while it is serving.
 func TestRunFails(t *testing.T) {
 	s := must.Get(Listen(filepath.Join(t.TempDir(), "s"), &fakeAgent{}, options()))(t)
 	must.Do(t, s.Close())

@@ -15,47 +15,58 @@ import (
 )
 
 const (
-	// liveEvery is the time between two looks for a viewer. It is short enough to see the leases run.
+	// liveInterval is the time between updates to a viewer. It is short enough to show leases
+	// counting down.
 	liveInterval = 200 * time.Millisecond
-	// liveWhole is the longest time for which a viewer only gets the leases if there are no new events.
+	// liveStatusInterval is the maximum time between full status messages. In between, a viewer
+	// receives only lease updates unless there are new events.
 	liveStatusInterval = time.Second
-	// liveWrite bounds how long a viewer may take to accept a message.
+	// liveWriteTimeout is the time limit for writing one message to a viewer.
 	liveWriteTimeout = 10 * time.Second
-	// maxViewers leaves the other half of the connections to clients that ask once.
+	// maxViewers limits live streams to half the connections, leaving the rest for ordinary
+	// requests.
 	maxViewers = maxConns / 2
 )
 
-// A Live is the message `status` of GET /v1/live. It has what a person should know first, and from what that was judged.
+// A LiveStatus is the `status` message of GET /v1/live. It contains a summary for the operator, and
+// the status and findings that the summary is based on.
 type LiveStatus struct {
-	At              time.Time          `json:"at"` // the time on this node's clock
-	Verdict         diagnose.Grade     `json:"verdict"`
-	Summary         string             `json:"what"`
-	Advice          string             `json:"do,omitempty"`
-	Basis           string             `json:"basis"`
-	Findings        []diagnose.Finding `json:"findings"` // the most serious first, which is also in What
+	At      time.Time      `json:"at"` // the time on this node's clock
+	Verdict diagnose.Grade `json:"verdict"`
+	Summary string         `json:"what"`
+	Advice  string         `json:"do,omitempty"`
+	Basis   string         `json:"basis"`
+	// Most severe first; the first one is also in Summary.
+	Findings        []diagnose.Finding `json:"findings"`
 	Status          core.Status        `json:"status"`
-	ExternalRouters []VRRPNeighbour    `json:"outside"` // VRRP routers that are not of this cluster
+	ExternalRouters []VRRPNeighbour    `json:"outside"` // VRRP routers outside this cluster
 }
 
-// A LiveEvents is the message `events`. It has the events after After, like GET /v1/events.
+// A LiveEvents is the `events` message of GET /v1/live. Like GET /v1/events, it contains the events
+// after the log index After.
 type LiveEvents struct {
-	After uint64 `json:"after"` // 0 if everything that was sent before is void
+	After uint64 `json:"after"` // 0 means that the client must discard all earlier events
 	Events
-	Reasons map[string]string `json:"reasons"` // what the reasons among them mean
+	// Descriptions of the reasons that occur in the events.
+	Reasons map[string]string `json:"reasons"`
 }
 
-// A viewer gets server-sent events: `status` each second and when there are new events, `leases` in between, `events` as they
-// come, and `silent` with an error while the daemon's loop does not answer.
+// A viewer is one client of GET /v1/live. It receives these server-sent events:
+//
+//   - `status` every second, and whenever there are new events
+//   - `leases` between status messages
+//   - `events` as they occur
+//   - `silent`, with an error, while the agent loop does not respond
 type viewer struct {
 	*handler
 	out             http.ResponseWriter
 	ctrl            *http.ResponseController
-	lastStatus      time.Time // when the last status was sent; zero if there was none
-	index           uint64    // the index of the last event
-	lastEventsError string    // why there are no events; empty if there are
+	lastStatus      time.Time // when the last status was sent; zero if one is due
+	index           uint64    // log index up to which events were sent
+	lastEventsError string    // error last sent instead of events; empty if none
 }
 
-// live sends a viewer what happens until the viewer goes.
+// handleLive streams updates to a viewer until it disconnects.
 func (h *handler) handleLive(w http.ResponseWriter, r *http.Request) {
 	defer h.viewers.Add(-1)
 	if h.viewers.Add(1) > maxViewers {
@@ -68,7 +79,8 @@ func (h *handler) handleLive(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	v := viewer{handler: h, out: w, ctrl: http.NewResponseController(w)}
-	if v.ctrl.SetReadDeadline(time.Time{}) != nil { // the server's deadline is for requests, and would end this connection
+	// The server's read timeout would close this long-lived stream.
+	if v.ctrl.SetReadDeadline(time.Time{}) != nil {
 		return
 	}
 	for range syncx.Ticks(r.Context(), liveInterval) {
@@ -78,7 +90,7 @@ func (h *handler) handleLive(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// look sends what is new. It returns an error when the viewer has gone.
+// sendUpdate sends the next update. It returns an error if the viewer has disconnected.
 func (v *viewer) sendUpdate(ctx context.Context) error {
 	st, err := queryWithTimeout(ctx, v.agent.Status)
 	if err != nil {
@@ -102,7 +114,7 @@ func (v *viewer) sendUpdate(ctx context.Context) error {
 	return v.send("leases", remaining)
 }
 
-// judged returns a status with its verdict.
+// buildStatus returns the `status` message for st, including its findings and summary.
 func (v *viewer) buildStatus(ctx context.Context, st core.Status) LiveStatus {
 	found := diagnose.Findings(st)
 	for i := range found {
@@ -119,7 +131,7 @@ func (v *viewer) buildStatus(ctx context.Context, st core.Status) LiveStatus {
 	return out
 }
 
-// history sends the events that the viewer does not have yet.
+// sendEvents sends the events that the viewer has not received yet.
 func (v *viewer) sendEvents() error {
 	e, err := v.agent.Events(v.index)
 	if err != nil {
@@ -129,7 +141,7 @@ func (v *viewer) sendEvents() error {
 		v.lastEventsError, v.index = err.Error(), 0
 		return v.send("events", errorResponse{v.lastEventsError})
 	}
-	if e.Index < v.index { // it belongs to another cluster
+	if e.Index < v.index { // the viewer's index belongs to a different cluster
 		v.index = 0
 		return v.sendEvents()
 	}
@@ -146,7 +158,7 @@ func (v *viewer) sendEvents() error {
 	return v.send("events", out)
 }
 
-// send sends one message.
+// send writes and flushes one server-sent event.
 func (v *viewer) send(kind string, body any) error {
 	b, err := json.Marshal(body)
 	if err != nil {

@@ -51,7 +51,7 @@ func (w watcher) next(kind string, into any) {
 	w.t.Fatalf("no %s came: %v", kind, w.lines.Err())
 }
 
-// An onstage agent has a history, and its status changes while it is looked at.
+// An liveAgent agent has a history, and its status changes while it is looked at.
 type liveAgent struct {
 	fakeAgent
 	owner, down atomic.Bool
@@ -62,7 +62,8 @@ func (o *liveAgent) Events(after uint64) (Events, error) {
 	return Events{Index: 7, Events: all[min(after/7, 1):]}, nil
 }
 
-// TestLive: a viewer hears the history and the state, then the leases as they run, and at once what changes.
+// TestLive checks that a viewer receives the history and status first, then lease updates, and any
+// change immediately.
 func TestLive(t *testing.T) {
 	agent := &liveAgent{}
 	agent.status = func(context.Context) (core.Status, error) {

@@ -13,23 +13,23 @@ import (
 	"github.com/quorate/quorate/internal/util/subprocess"
 )
 
-// statusShared is how long one status serves all clients that ask over TCP.
+// statusCacheTTL is how long a throttledAgent serves a cached status.
 const statusCacheTTL = 100 * time.Millisecond
 
-// An onlooked agent gets one question at a time, and only a few a second for its status. Its loop renews leases, and strangers
-// must not keep it from that.
+// A throttledAgent passes queries to the agent one at a time and caches the status, so that
+// unprivileged clients cannot keep the agent loop from renewing leases.
 type throttledAgent struct {
 	Agent
-	sem      *semaphore.Weighted // held by the client that asks, and guards the fields below
-	status   core.Status         // the last status; nobody changes it
-	cachedAt time.Time           // long ago if there is none yet
+	sem      *semaphore.Weighted // held during a query; guards the fields below
+	status   core.Status         // cached status; must not be modified
+	cachedAt time.Time           // zero if nothing is cached
 }
 
 func newThrottledAgent(agent Agent) *throttledAgent {
 	return &throttledAgent{Agent: agent, sem: semaphore.NewWeighted(1)}
 }
 
-// Status returns the agent's status. It may be as old as statusShared.
+// Status returns the agent's status, which can be up to statusCacheTTL old.
 func (a *throttledAgent) Status(ctx context.Context) (core.Status, error) {
 	return serializeQuery(ctx, a, func(ctx context.Context) (core.Status, error) {
 		if time.Since(a.cachedAt) < statusCacheTTL {
@@ -43,17 +43,17 @@ func (a *throttledAgent) Status(ctx context.Context) (core.Status, error) {
 	})
 }
 
-// VRRP returns what the agent returns.
+// VRRP calls the agent's VRRP method once no other query is running.
 func (a *throttledAgent) VRRP(ctx context.Context) (VRRP, error) {
 	return serializeQuery(ctx, a, a.Agent.VRRP)
 }
 
-// Explain returns what the agent returns.
+// Explain calls the agent's Explain method once no other query is running.
 func (a *throttledAgent) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
 	return serializeQuery(ctx, a, func(ctx context.Context) (fsm.Explanation, error) { return a.Agent.Explain(ctx, group) })
 }
 
-// inTurn asks when nobody else is asking.
+// serializeQuery waits until no other query is running, and then runs query.
 func serializeQuery[T any](ctx context.Context, a *throttledAgent, query func(context.Context) (T, error)) (out T, err error) {
 	if err := a.sem.Acquire(ctx, 1); err != nil {
 		return out, err
@@ -62,10 +62,11 @@ func serializeQuery[T any](ctx context.Context, a *throttledAgent, query func(co
 	return query(ctx)
 }
 
-// A discreet agent does not return what the programs of checks print, because that can be anything.
+// A redactingAgent removes the output of health check programs from its results, because that
+// output can contain anything.
 type redactingAgent struct{ Agent }
 
-// Status returns the agent's status without that.
+// Status returns the agent's status without health check output.
 func (a redactingAgent) Status(ctx context.Context) (core.Status, error) {
 	st, err := a.Agent.Status(ctx)
 	st.VIPs = append([]core.VIPStatus{}, st.VIPs...)
@@ -80,7 +81,7 @@ func (a redactingAgent) Status(ctx context.Context) (core.Status, error) {
 	return st, err
 }
 
-// Explain returns the agent's explanation without that.
+// Explain returns the agent's explanation without health check output.
 func (a redactingAgent) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
 	e, err := a.Agent.Explain(ctx, group)
 	e.Candidates = append([]fsm.Candidate{}, e.Candidates...)

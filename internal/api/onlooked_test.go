@@ -12,7 +12,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// However many ask over TCP, the loop gets one question at a time, and few.
+// TestThrottledAgentLimitsQueries checks that the agent loop receives few queries, one at a time,
+// regardless of the number of TCP clients.
 func TestThrottledAgentLimitsQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked, at atomic.Int32
@@ -43,7 +44,8 @@ func TestThrottledAgentLimitsQueries(t *testing.T) {
 	})
 }
 
-// A status that failed is not shared: it may have been the asker who gave up.
+// TestThrottledAgentDoesNotCacheErrors checks that a failed status query is not cached, since its
+// client may simply have cancelled.
 func TestThrottledAgentDoesNotCacheErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hangs := true

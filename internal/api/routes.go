@@ -21,24 +21,27 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// maxBody bounds the body of a request, in bytes.
+// maxBodySize is the default limit on the size of a request body, in bytes.
 const maxBodySize = 64 << 10
 
-// A handler answers the requests of one listener.
+// A handler serves the requests of one listener.
 type handler struct {
 	agent        Agent
 	opts         Options
-	clientAccess func(*http.Request) accessLevel // returns for each request who asks
-	metrics      http.Handler                    // nil if this listener has no metrics and no page
-	viewers      atomic.Int32                    // how many viewers the page has
+	clientAccess func(*http.Request) accessLevel // returns the access level of a request's client
+	// Nil if this listener serves neither metrics nor the web UI.
+	metrics http.Handler
+	viewers atomic.Int32 // number of open /v1/live streams
 }
 
-// mux answers every request in JSON, also those for which there is no route.
+// mux returns the HTTP handler for all routes. Errors are reported in JSON, including those for
+// unknown paths.
 func (h *handler) mux() http.Handler {
 	mux := http.NewServeMux()
 	for rt, handle := range h.jsonRoutes() {
 		mux.HandleFunc(rt.path, h.authorize(rt, func(w http.ResponseWriter, r *http.Request) {
-			ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(rt.timeout, time.Minute)) // without a time, the answer bounds itself
+			// Routes without a timeout set their own in the handler.
+			ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(rt.timeout, time.Minute))
 			defer cancel()
 			r = r.WithContext(ctx)
 			r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(rt.bodyLimit, maxBodySize))
@@ -55,7 +58,7 @@ func (h *handler) mux() http.Handler {
 	mux.HandleFunc("/", notFound)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(VersionHeader, h.opts.Version)
-		if r.URL.Path != path.Clean(r.URL.Path) { // the mux would redirect this path
+		if r.URL.Path != path.Clean(r.URL.Path) { // ServeMux would redirect this path
 			notFound(w, r)
 			return
 		}
@@ -63,7 +66,7 @@ func (h *handler) mux() http.Handler {
 	})
 }
 
-// guarded answers a request if it is one for the route, and the client has the rights for it.
+// authorize wraps serve with checks of the client's access level and the request method.
 func (h *handler) authorize(rt route, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		method := cmp.Or(rt.method, http.MethodGet)
@@ -81,7 +84,8 @@ func (h *handler) authorize(rt route, serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// write sends an answer, or says why there is none.
+// writeResponse sends body as JSON with the given status code, or an error response if err is not
+// nil.
 func (h *handler) writeResponse(w http.ResponseWriter, code int, body any, err error) {
 	if err != nil {
 		code, body = statusCodeFor(err), errorResponse{err.Error()}
@@ -93,15 +97,16 @@ func (h *handler) writeResponse(w http.ResponseWriter, code int, body any, err e
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(append(b, '\n')) // the client may have gone
+	_, _ = w.Write(append(b, '\n')) // the client may have disconnected
 }
 
-// A refusal is an error whose answer has this code.
+// httpErrorf returns an error that is reported with the given HTTP status code.
 func httpErrorf(code int, format string, args ...any) error {
 	return &Error{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// codeOf returns the code for an error. If the agent decided against a request, that is a refusal. All others are failures.
+// statusCodeFor returns the HTTP status for err. Timeouts and unknown outcomes map to 504, and an
+// unavailable cluster to 503. Any other error counts as a rejection by the agent and maps to 409.
 func statusCodeFor(err error) int {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
@@ -116,8 +121,8 @@ func statusCodeFor(err error) int {
 	return http.StatusConflict
 }
 
-// reading is for a route whose request has a body. That is one JSON object that has no other fields than T. Without a body, the
-// result is a zero T.
+// withJSONBody adapts a handler that takes a request body. The body must be a single JSON object
+// without unknown fields. An empty body yields the zero T.
 func withJSONBody[T any](serve func(*http.Request, T) (any, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		var req T
@@ -146,12 +151,13 @@ func readBody(r *http.Request, v any) error {
 	return httpErrorf(http.StatusBadRequest, "the body must be one JSON object: %v", err)
 }
 
-// asking is for a route that asks the agent's loop.
+// queryHandler returns a handler that responds with the result of a query to the agent loop.
 func queryHandler[T any](query func(context.Context) (T, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) { return queryWithTimeout(r.Context(), query) }
 }
 
-// inTime asks the agent's loop, which answers at once unless something is very wrong.
+// queryWithTimeout queries the agent loop, with a limit of statusTimeout. A healthy loop responds
+// immediately, so any failure is reported as 503.
 func queryWithTimeout[T any](ctx context.Context, query func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -165,7 +171,7 @@ func queryWithTimeout[T any](ctx context.Context, query func(context.Context) (T
 	return out, err
 }
 
-// status returns the node's status, for a request that depends on it.
+// agentStatus returns the node's status for use in handling r.
 func (h *handler) agentStatus(r *http.Request) (core.Status, error) {
 	return queryWithTimeout(r.Context(), h.agent.Status)
 }
@@ -188,7 +194,8 @@ func (h *handler) handleReady(r *http.Request) (any, error) {
 	return Ready{true}, nil
 }
 
-// applyPoll is how often the server looks whether a committed move was applied here.
+// applyPollInterval is how often the server checks whether a committed move has been applied
+// locally.
 const applyPollInterval = 2 * time.Millisecond
 
 func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
@@ -205,7 +212,8 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 		return nil, fmt.Errorf("move %s to %s: %w", req.Group, req.Node, err)
 	}
 	after := before
-	for range syncx.Ticks(ctx, applyPollInterval) { // a leader on another node may have committed it a moment before it is applied here
+	// A remote leader can commit the move shortly before this node applies it.
+	for range syncx.Ticks(ctx, applyPollInterval) {
 		if st, err := h.agentStatus(r); err == nil {
 			after = FindGroup(st, req.Group)
 		}
@@ -244,7 +252,7 @@ func (h *handler) handleRelease(r *http.Request, _ struct{}) (any, error) {
 	return out, nil
 }
 
-// GroupOf returns the group of that name, or a zero one if there is none.
+// FindGroup returns the status of the named group, or the zero value if there is no such group.
 func FindGroup(st core.Status, group string) core.VIPStatus {
 	for _, v := range st.VIPs {
 		if v.Name == group {

@@ -89,7 +89,8 @@ func TestReleaseListsOwnedGroups(t *testing.T) {
 	}
 }
 
-// TestFrozenLoop: no route waits for the loop longer than it says.
+// TestFrozenLoop checks that no route waits for an unresponsive agent loop for longer than its
+// timeout.
 func TestFrozenLoop(t *testing.T) {
 	for _, tc := range []struct{ method, path, body string }{
 		{"GET", routeHealth.path, ""}, {"GET", routeReady.path, ""}, {"GET", routeStatus.path, ""}, {"GET", routeVRRP.path, ""},
@@ -208,7 +209,8 @@ func TestMoveRefused(t *testing.T) {
 	}
 }
 
-// FuzzReadBody: whatever is accepted as a move is one object of these two fields.
+// FuzzReadBody checks that any body accepted as a move request is a single JSON object with only
+// the two known fields.
 func FuzzReadBody(f *testing.F) {
 	for _, seed := range []string{moveBody, "", "{}", "null", `{"group":"a"}{}`, `[1]`, `{"group":null,"node":"n"}`} {
 		f.Add(seed)

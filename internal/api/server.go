@@ -17,39 +17,39 @@ import (
 	"github.com/quorate/quorate/internal/doctor"
 )
 
-// An Agent runs this node. The server calls it from many goroutines.
+// An Agent is the node as seen by the API server. It must be safe for concurrent use.
 type Agent interface {
-	// Status describes the node as it is now. It fails if ctx ends first.
+	// Status returns the node's current status. It fails if ctx is done first.
 	Status(ctx context.Context) (core.Status, error)
-	// VRRP describes which VRRP routers the node hears. It fails if ctx ends first.
+	// VRRP returns the node's virtual routers and VRRP neighbours. It fails if ctx is done first.
 	VRRP(ctx context.Context) (VRRP, error)
-	// Move makes a node the owner of a group and returns when that is committed.
+	// Move assigns a group to a node and returns once the assignment is committed.
 	Move(ctx context.Context, group, node string) error
-	// Release makes this node let go of every group, and does not wait for that.
+	// Release makes this node release all its groups. It does not wait for completion.
 	Release()
-	// Doctor makes every node measure, and judges the results.
+	// Doctor runs probes on every node and evaluates the results.
 	Doctor(ctx context.Context, req DoctorRequest) (doctor.Report, error)
-	// Try causes a fault on purpose, and measures its effect. user is who asks.
+	// Try runs a failover drill on behalf of user: it injects a fault and measures the outage.
 	Try(ctx context.Context, req TryRequest, user string) (TryReport, error)
 	Admin
 }
 
-// Options has what else a server needs. Only Version and Log are required.
+// Options configures a server. Version and Log are required.
 type Options struct {
-	Version string // the daemon's version, which every answer has
+	Version string // the daemon's version, sent with every response
 	Log     *slog.Logger
-	// Record returns the last events of the agent as text, without asking its loop. It may be nil.
+	// CoreTrace, if not nil, returns the agent's recent events as text without querying its loop.
 	CoreTrace func() []byte
 }
 
 const (
-	// maxConns bounds how many connections there are at a time. Others wait until one is free.
+	// maxConns is the maximum number of concurrent connections per listener. Further clients wait.
 	maxConns = 64
-	// lastAnswers is how long running requests may take when the server ends.
+	// shutdownTimeout is how long in-flight requests have to finish when the server stops.
 	shutdownTimeout = 500 * time.Millisecond
 )
 
-// A Server answers at one or more endpoints.
+// A Server serves the API on one or more listeners.
 type Server struct {
 	log       *slog.Logger
 	endpoints []endpoint
@@ -61,9 +61,10 @@ type endpoint struct {
 	handler http.Handler
 }
 
-// Listen makes the socket at path with mode 0660, for group quorate if the system has that. If the system has group quorate-read,
-// it makes another socket beside it. It replaces the socket of a dead daemon, and fails with ErrInUse if somebody listens there.
-// Nobody gets an answer before Run.
+// Listen creates the API socket at path with mode 0660, owned by the quorate group if that group
+// exists. If the quorate-read group exists, Listen also creates a read-only socket in the same
+// directory. It replaces a stale socket, and fails with ErrInUse if another process is listening.
+// Requests are not served until Run is called.
 func Listen(path string, agent Agent, opts Options) (*Server, error) {
 	l, warning, err := listenForGroup(path, socketGroup)
 	if err != nil {
@@ -91,10 +92,11 @@ func Listen(path string, agent Agent, opts Options) (*Server, error) {
 	return s, nil
 }
 
-// Address returns where the server listens.
+// Address returns the address of the server's main listener.
 func (s *Server) Address() string { return s.endpoints[0].Addr().String() }
 
-// Run answers until ctx ends, and then removes the sockets. It only fails if a socket does. It may be called once.
+// Run serves requests until ctx is done, and then removes the sockets. It returns an error only if
+// a listener fails. It must be called at most once.
 func (s *Server) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for _, e := range s.endpoints {
@@ -103,7 +105,7 @@ func (s *Server) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Serve answers what comes by a listener until ctx ends, and closes it.
+// Serve serves HTTP on l until ctx is done, and then closes l.
 func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger) error {
 	srv := &http.Server{
 		Handler:           h,
@@ -125,13 +127,13 @@ func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger
 	shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
 	if srv.Shutdown(shutdownCtx) != nil {
-		_ = srv.Close() // clients that are still waiting have waited long enough
+		_ = srv.Close() // the grace period is over; drop the remaining connections
 	}
 	<-done
 	return nil
 }
 
-// Close closes the sockets of a server that does not run after all.
+// Close closes the listeners of a server whose Run method will not be called.
 func (s *Server) Close() (err error) {
 	for _, e := range s.endpoints {
 		err = errors.Join(err, e.Close())

@@ -11,34 +11,36 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// snapshotFormat is the first thing that a snapshot says of itself, and snapshotVersion the newest version of its form that is
-// known here.
+// snapshotFormat identifies a file as a snapshot, and snapshotVersion is the newest version of the
+// file format that this release supports.
 const (
 	snapshotFormat  = "quorate-snapshot"
 	snapshotVersion = 1
 )
 
-// A Snapshot is the replicated state in a file.
+// A Snapshot is a copy of the replicated state, in the form in which it is saved to a file.
 //
-// A restore only puts back what operators wanted: the document and which nodes are drained, by the same commands that operators
-// give. Assignments and epochs are in the file for people, and are never put back. The log has gone on since then, and if an
-// epoch were used again, two nodes could confirm leases by the same number. The nodes are not put back either, because Raft
-// decides who votes.
+// A restore applies only operator-managed state, namely the cluster configuration and the drain
+// flags, and uses the same commands as an operator would. Assignments and epochs are informational
+// and are never restored: the log has advanced since the snapshot, and reusing an epoch could let
+// two nodes have leases confirmed under the same number. The node list is not restored either,
+// because Raft determines the voters.
 type Snapshot struct {
 	Format    string    `json:"format"`
 	Version   int       `json:"version"`
 	Cluster   string    `json:"cluster"`
 	ClusterID string    `json:"cluster_id"`
-	Node      string    `json:"node"` // that it was taken on
+	Node      string    `json:"node"` // the node on which the snapshot was taken
 	Taken     time.Time `json:"taken"`
-	Revision  uint64    `json:"revision"` // of the document
-	Index     uint64    `json:"index"`    // of the last log entry that is in it
-	// State is fsm.State as JSON. SHA256 is the checksum of its compact form in hexadecimal, so the file may be indented.
+	Revision  uint64    `json:"revision"` // the revision of the cluster configuration
+	Index     uint64    `json:"index"`    // the index of the last log entry included
+	// State is an fsm.State encoded as JSON. SHA256 is the hexadecimal checksum of its compact
+	// form, so that indenting the file does not invalidate it.
 	State  json.RawMessage `json:"state"`
 	SHA256 string          `json:"sha256"`
 }
 
-// TakeSnapshot makes a snapshot of a formed cluster's state.
+// TakeSnapshot returns a snapshot of st, which must be the state of a formed cluster.
 func TakeSnapshot(st *fsm.State, node string, now time.Time) (Snapshot, error) {
 	b, err := json.Marshal(st)
 	if err != nil {
@@ -51,7 +53,8 @@ func TakeSnapshot(st *fsm.State, node string, now time.Time) (Snapshot, error) {
 	}, err
 }
 
-// Open checks that the snapshot is complete, and returns its state. The caller has to check to which cluster it belongs.
+// DecodeState verifies the snapshot's format and checksum and returns its state. The caller must
+// check that the state belongs to the right cluster.
 func (s Snapshot) DecodeState() (*fsm.State, error) {
 	switch {
 	case s.Format != snapshotFormat:

@@ -11,36 +11,39 @@ import (
 	"github.com/quorate/quorate/internal/doctor/drill"
 )
 
-// Bounds of how long a fault on purpose is watched for at most.
+// Limits and default for the maximum time that a failover drill observes the VIP.
 const (
 	MinTryDuration     = 2 * time.Second
 	MaxTryDuration     = 10 * time.Second
 	DefaultTryDuration = 10 * time.Second
 )
 
-// trySlack is how long a fault may take besides the watching. Before it other nodes are asked, and after it the history has to be
-// complete.
+// tryOverhead is the time allowed for a drill in addition to the observation. It covers querying
+// the other nodes beforehand, and waiting for the complete event afterwards.
 const tryOverhead = 8 * time.Second
 
-// A TryRequest is the body of POST /v1/try; the answer is a TryReport.
+// A TryRequest is the body of POST /v1/try, which runs a failover drill. The response is a
+// TryReport.
 type TryRequest struct {
 	Group string `json:"group"`
-	// Kill makes the daemon of the group's owner kill itself. Otherwise the group is moved to the node To, or to the one that
-	// would be next.
-	Kill          bool   `json:"kill,omitempty"`
-	To            string `json:"to,omitempty"`
-	ExpectedEpoch uint64 `json:"seen,omitempty"`    // the group's epoch in the plan that the user has accepted; 0 for the present one
-	DurationMS    int64  `json:"for_ms,omitempty"`  // how long to watch at most; 0 for DefaultTry
-	Force         bool   `json:"force,omitempty"`   // do it whatever speaks against it
-	DryRun        bool   `json:"dry_run,omitempty"` // say what would happen, and do nothing
+	// Kill makes the daemon on the group's owner kill itself. Otherwise the group is moved to the
+	// node To, or to the next candidate if To is empty.
+	Kill bool   `json:"kill,omitempty"`
+	To   string `json:"to,omitempty"`
+	// The group's epoch in the plan that the user confirmed; 0 means the current one.
+	ExpectedEpoch uint64 `json:"seen,omitempty"`
+	// The maximum observation time; 0 means DefaultTryDuration.
+	DurationMS int64 `json:"for_ms,omitempty"`
+	Force      bool  `json:"force,omitempty"`   // run the drill even if the safety checks fail
+	DryRun     bool  `json:"dry_run,omitempty"` // return the plan without injecting the fault
 }
 
-// For returns how long to watch at most.
+// Duration returns the maximum observation time, or the default if none is set.
 func (r TryRequest) Duration() time.Duration {
 	return cmp.Or(time.Duration(r.DurationMS)*time.Millisecond, DefaultTryDuration)
 }
 
-// Check returns an error if the request itself is wrong.
+// Validate returns an error if the request is malformed.
 func (r TryRequest) Validate() error {
 	switch {
 	case r.Group == "":
@@ -51,7 +54,7 @@ func (r TryRequest) Validate() error {
 	return ValidateTryDuration(r.Duration())
 }
 
-// CheckTry returns an error if the time for watching is out of its bounds.
+// ValidateTryDuration returns an error unless d is between MinTryDuration and MaxTryDuration.
 func ValidateTryDuration(d time.Duration) error {
 	if d < MinTryDuration || d > MaxTryDuration {
 		return fmt.Errorf("watching for %s: want %s to %s", d, MinTryDuration, MaxTryDuration)
@@ -59,33 +62,42 @@ func ValidateTryDuration(d time.Duration) error {
 	return nil
 }
 
-// A TryPlan says what a fault on purpose will do.
+// A TryPlan describes a failover drill before it runs.
 type TryPlan struct {
-	Group           string   `json:"group"`             // the group that is moved, or whose owner is killed
-	Fault           string   `json:"fault"`             // move or kill
-	Address         string   `json:"address"`           // the address for which the nodes ask
-	Owner           string   `json:"owner"`             // the owner before the fault
-	Next            string   `json:"next"`              // the node that should take over
-	Groups          []string `json:"groups"`            // all groups that the fault takes from the owner
-	Probes          []string `json:"probes"`            // the nodes that ask for the address
-	DurationMS      int64    `json:"for_ms"`            // how long the nodes watch, at most
-	WorstFailoverMS float64  `json:"worst_failover_ms"` // the longest outage that the configuration allows
-	Objections      []string `json:"against,omitempty"` // what spoke against the fault, and was overridden by --force
+	// The group that is moved, or whose owner is killed.
+	Group   string `json:"group"`
+	Fault   string `json:"fault"`   // move or kill
+	Address string `json:"address"` // the VIP that is probed
+	Owner   string `json:"owner"`   // the owner before the fault
+	Next    string `json:"next"`    // the node that is expected to take over
+	// All groups that the owner loses through the fault.
+	Groups []string `json:"groups"`
+	Probes []string `json:"probes"` // the nodes that probe the VIP
+	// The maximum time for which the VIP is probed.
+	DurationMS int64 `json:"for_ms"`
+	// The longest outage that the configuration allows.
+	WorstFailoverMS float64 `json:"worst_failover_ms"`
+	// Failed safety checks that were overridden by --force.
+	Objections []string `json:"against,omitempty"`
 }
 
-// A TryReport says what a fault on purpose did. In the answer to a dry run there are only the plan and the epoch.
+// A TryReport is the result of a failover drill. For a dry run, only the plan and the epoch are
+// set.
 type TryReport struct {
 	TryPlan
-	Passed   bool     `json:"passed"`             // the fault did no more harm than the configuration allows
-	Failures []string `json:"failures,omitempty"` // why it did not pass
-	Notes    []string `json:"notes,omitempty"`    // what a reader of the figures should know
-	// the node that measured the figures below; absent if no node could measure them
+	// True if the impact of the fault stayed within the configured limits.
+	Passed   bool     `json:"passed"`
+	Failures []string `json:"failures,omitempty"` // the reasons why the drill failed
+	Notes    []string `json:"notes,omitempty"`    // caveats about the measurements
+	// the node that took the measurements below; absent if no node could
 	Probe string `json:"probe,omitempty"`
 	drill.Analysis
-	NewOwner       string `json:"new_owner,omitempty"` // the owner after the fault
-	Epoch          uint64 `json:"epoch"`               // the log index of the entry that named that owner
-	OwnerRecovered bool   `json:"kept,omitempty"`      // the killed daemon was back before another node took over
-	// the change of owner in the cluster's history; absent if there was none
+	NewOwner string `json:"new_owner,omitempty"` // the owner after the fault
+	// The log index of the entry that assigned that owner.
+	Epoch uint64 `json:"epoch"`
+	// True if the killed daemon restarted before another node took over.
+	OwnerRecovered bool `json:"kept,omitempty"`
+	// the owner change in the cluster's history; absent if there was none
 	Event *Event `json:"event,omitempty"`
 }
 
@@ -101,7 +113,7 @@ func (h *handler) handleTry(r *http.Request, req TryRequest) (any, error) {
 	return h.agent.Try(ctx, req, requestUser(r))
 }
 
-// Try causes a fault on purpose, and returns what it did.
+// Try runs a failover drill and returns its report.
 func (c *Client) Try(ctx context.Context, req TryRequest) (TryReport, error) {
 	return doRequest[TryReport](ctx, c, routeTry.withTimeout(req.Duration()+tryOverhead), req)
 }

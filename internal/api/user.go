@@ -8,10 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Root is the user that may do everything.
+// Root is the name of the superuser, who has full access.
 const Root = "root"
 
-// Trusted reports whether a user is root or the daemon's own user. Others who may use the socket must not get the same rights.
+// IsPrivileged reports whether username is root or the daemon's own user. Other users with access
+// to the socket must not be able to gain their privileges.
 func IsPrivileged(username string) bool {
 	if username == Root {
 		return true
@@ -20,8 +21,8 @@ func IsPrivileged(username string) bool {
 	return err == nil && self.Username == username
 }
 
-// A userListener puts the name of the user into the remote address of each connection. A client of a unix socket has no other
-// one.
+// A userListener reports the client's user name as the remote address of each connection. Unix
+// socket clients have no other useful address.
 type userListener struct{ *net.UnixListener }
 
 // Accept waits for the next connection.
@@ -38,11 +39,11 @@ type userConn struct {
 	user string
 }
 
-// RemoteAddr returns the user.
+// RemoteAddr returns an address whose name is the client's user name.
 func (c userConn) RemoteAddr() net.Addr { return &net.UnixAddr{Name: c.user, Net: "unix"} }
 
-// userOn returns the user that opened the connection, as the kernel knows it. That is the name, or the number if there is no
-// name.
+// peerUsername returns the name of the user who opened conn, according to the kernel. If the user
+// has no name, it returns "uid N".
 func peerUsername(conn *net.UnixConn) string {
 	cred, err := PeerCredentials(conn)
 	if err != nil {
@@ -58,7 +59,7 @@ func peerUsername(conn *net.UnixConn) string {
 	return "uid " + uid
 }
 
-// Peer returns the process at the other end of a connection, and its user.
+// PeerCredentials returns the process and user IDs of the other end of conn (SO_PEERCRED).
 func PeerCredentials(conn *net.UnixConn) (cred *unix.Ucred, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {

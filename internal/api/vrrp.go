@@ -1,105 +1,130 @@
 package api
 
-// VRRP says which VRRP routers a node hears, what it sends itself, and what does not match.
+// VRRP describes a node's virtual routers, the other VRRP routers that it receives adverts from,
+// and any mismatches between them.
 type VRRP struct {
-	Node    string       `json:"node"`    // the node that answered
+	Node    string       `json:"node"`    // the node that produced this report
 	Routers []VRRPRouter `json:"routers"` // the virtual routers of this node
-	// the virtual routers of other hosts, by device, family, VRID and address
+	// the virtual routers of other hosts, by interface, family, VRID and address
 	Neighbours []VRRPNeighbour `json:"neighbours"`
-	Accepted   uint64          `json:"accepted"` // how many adverts counted
-	Refused    []VRRPRefusal   `json:"refused"`  // packets that did not count, by reason, the most frequent one first
-	Overruns   uint64          `json:"overruns"` // packets that the kernel dropped because they came too fast
-	// packets that were dropped because there were too many senders to remember
+	Accepted   uint64          `json:"accepted"` // the number of accepted adverts
+	Refused    []VRRPRefusal   `json:"refused"`  // rejected packets by reason, most frequent first
+	// Packets that the kernel dropped because they arrived too fast.
+	Overruns uint64 `json:"overruns"`
+	// packets that were dropped because there were too many senders to track
 	SenderOverflows uint64 `json:"crowded"`
 }
 
-// A VRRPRouter is one virtual router of this node: one for each group, device and address family.
+// A VRRPRouter is one virtual router on this node. There is one per group, interface and address
+// family.
 type VRRPRouter struct {
-	Group      string   `json:"group"`       // the group to which it belongs
-	Device     string   `json:"device"`      // the device by which its adverts leave
+	Group      string   `json:"group"`       // the group that the router belongs to
+	Device     string   `json:"device"`      // the interface on which it sends adverts
 	Family     string   `json:"family"`      // ipv4 or ipv6
 	VRID       uint8    `json:"vrid"`        // the virtual router id
 	State      string   `json:"state"`       // Initialize, Backup or Active
 	Version    string   `json:"version"`     // 2, 3 or both
-	Priority   uint8    `json:"priority"`    // the priority that its adverts state
-	IntervalMS float64  `json:"interval_ms"` // the time between two adverts
+	Priority   uint8    `json:"priority"`    // the priority that it advertises
+	IntervalMS float64  `json:"interval_ms"` // the advertisement interval
 	Addresses  []string `json:"addresses"`   // the addresses in its adverts
-	Password   bool     `json:"password"`    // its version 2 adverts have a password
-	// the source address of its adverts; empty if it can send none at present
-	Source    string            `json:"source"`
-	Listening bool              `json:"listening"`       // it can hear adverts
-	To        []VRRPDestination `json:"to"`              // where its adverts go: the multicast group, or each unicast peer
-	MAC       string            `json:"mac,omitempty"`   // the virtual MAC address, with vmac
-	Rival     *VRRPRival        `json:"rival,omitempty"` // the router outside the cluster that outranks this one
+	Password   bool     `json:"password"`    // true if its version 2 adverts carry a password
+	// the source address of its adverts; empty if it currently cannot send any
+	Source    string `json:"source"`
+	Listening bool   `json:"listening"` // true if it can receive adverts
+	// The destinations of its adverts: the multicast group, or each unicast peer.
+	To []VRRPDestination `json:"to"`
+	// The virtual MAC address, if vmac is enabled.
+	MAC string `json:"mac,omitempty"`
+	// The router outside the cluster that outranks this one.
+	Rival *VRRPRival `json:"rival,omitempty"`
 }
 
-// A VRRPDestination is where a virtual router's adverts go.
+// A VRRPDestination is one destination of a virtual router's adverts.
 type VRRPDestination struct {
-	Address     string `json:"address"`      // a unicast peer, or the multicast group
-	Checksum    string `json:"checksum"`     // the form of the checksum: pseudo-header, plain or group-pseudo-header
-	Mirrored    bool   `json:"mirrored"`     // the form follows the other router (checksum: auto)
-	LearnedFrom string `json:"of,omitempty"` // the router from which the form was learned; absent if none was heard yet
+	Address string `json:"address"` // a unicast peer, or the multicast group
+	// The checksum variant: pseudo-header, plain or group-pseudo-header.
+	Checksum string `json:"checksum"`
+	// True if the variant is detected from the other router (checksum: auto).
+	Mirrored bool `json:"mirrored"`
+	// The router from which the variant was detected; absent if none has been seen yet.
+	LearnedFrom string `json:"of,omitempty"`
 }
 
-// A VRRPRival is a router with a better claim.
+// A VRRPRival is a router outside the cluster that outranks one of this node's virtual routers.
 type VRRPRival struct {
 	Address  string `json:"address"`  // the source address of its adverts
-	Priority uint8  `json:"priority"` // the priority that its adverts state
-	Held     bool   `json:"held"`     // this node answers all the same (outranked: hold)
+	Priority uint8  `json:"priority"` // the priority that it advertises
+	// True if this node keeps serving the VIPs regardless (outranked: hold).
+	Held bool `json:"held"`
 }
 
-// A VRRPNeighbour is a virtual router of another host, once for each version that it sends. Fields that its dialect does not have
-// are empty.
+// A VRRPNeighbour is a virtual router on another host. It is listed once for each protocol version
+// that it sends. Fields that its protocol lacks are empty.
 type VRRPNeighbour struct {
-	Device    string `json:"device"`        // the device on which it is heard
-	Family    string `json:"family"`        // ipv4 or ipv6
-	VRID      uint8  `json:"vrid"`          // 0 if the packet was too short to have one
+	Device string `json:"device"` // the interface on which its packets arrive
+	Family string `json:"family"` // ipv4 or ipv6
+	// The virtual router id; 0 if the packet was too short to contain one.
+	VRID      uint8  `json:"vrid"`
 	Address   string `json:"address"`       // the source address of its packets
-	MAC       string `json:"mac,omitempty"` // the hardware address from which they come
-	InCluster bool   `json:"insider"`       // it is another node of this cluster
-	Dialect   string `json:"dialect"`       // vrrp, carp or unreadable
-	// it counts as Active, because it was heard lately and has not let go
-	Active      bool               `json:"speaking"`
-	Version     uint8              `json:"version,omitempty"`      // the version of VRRP that it speaks
-	Priority    *uint8             `json:"priority,omitempty"`     // only with VRRP; 0 means that it lets go
-	IntervalMS  float64            `json:"interval_ms,omitempty"`  // the time between two adverts, as these state it
-	Addresses   []string           `json:"addresses,omitempty"`    // the virtual addresses that its adverts list
-	Checksum    string             `json:"checksum,omitempty"`     // the form of its adverts' checksum
-	Auth        string             `json:"auth,omitempty"`         // the authentication of its version 2 adverts
-	FirstAgoMS  float64            `json:"first_ago_ms"`           // how long ago it was first heard
-	LastAgoMS   float64            `json:"last_ago_ms"`            // how long ago it was last heard
-	Adverts     uint64             `json:"adverts"`                // how many of its packets could be read
-	Refused     uint64             `json:"refused"`                // how many of its packets did not count
-	LastRefusal *VRRPRefusalReason `json:"last_refusal,omitempty"` // the last packet that did not count
-	Differences []VRRPDifference   `json:"differences,omitempty"`  // what does not match a group of this cluster
+	MAC       string `json:"mac,omitempty"` // the source MAC address of its packets
+	InCluster bool   `json:"insider"`       // true if it is another node of this cluster
+	Dialect   string `json:"dialect"`       // the protocol: vrrp, carp or unreadable
+	// true if it is considered Active: it advertised recently and has not resigned
+	Active  bool  `json:"speaking"`
+	Version uint8 `json:"version,omitempty"` // the VRRP version that it sends
+	// The advertised priority (VRRP only); 0 means that it is resigning.
+	Priority *uint8 `json:"priority,omitempty"`
+	// The advertisement interval stated in its adverts.
+	IntervalMS float64 `json:"interval_ms,omitempty"`
+	// The virtual addresses that its adverts list.
+	Addresses []string `json:"addresses,omitempty"`
+	// The checksum variant of its adverts.
+	Checksum string `json:"checksum,omitempty"`
+	// The authentication type of its version 2 adverts.
+	Auth string `json:"auth,omitempty"`
+	// The time since its first packet.
+	FirstAgoMS float64 `json:"first_ago_ms"`
+	// The time since its latest packet.
+	LastAgoMS float64 `json:"last_ago_ms"`
+	// The number of its packets that could be parsed.
+	Adverts uint64 `json:"adverts"`
+	// The number of its packets that were rejected.
+	Refused     uint64             `json:"refused"`
+	LastRefusal *VRRPRefusalReason `json:"last_refusal,omitempty"` // the most recent rejection
+	// Settings that do not match a group of this cluster.
+	Differences []VRRPDifference `json:"differences,omitempty"`
 }
 
-// A VRRPWhy says why a packet was refused.
+// A VRRPRefusalReason describes why a packet was rejected.
 type VRRPRefusalReason struct {
-	Reason string  `json:"reason"` // a fixed name, such as checksum
-	Text   string  `json:"text"`   // the reason, for people
-	AgoMS  float64 `json:"ago_ms"` // the time since that packet
+	Reason string  `json:"reason"` // a stable identifier, such as checksum
+	Text   string  `json:"text"`   // the human-readable reason
+	AgoMS  float64 `json:"ago_ms"` // the time since the packet arrived
 }
 
-// A VRRPDifference is one thing in which a neighbour does not match a group of this cluster.
+// A VRRPDifference is one setting in which a neighbour differs from a group of this cluster.
 type VRRPDifference struct {
-	Group  string `json:"group"` // the group with which it does not match
-	Field  string `json:"field"` // a fixed name, such as interval
+	Group  string `json:"group"` // the group that the neighbour differs from
+	Field  string `json:"field"` // a stable identifier of the setting, such as interval
 	Local  string `json:"here"`  // the value on this node
-	Remote string `json:"there"` // the value of the other router
-	// one of the two refuses the other's adverts because of it, so that both become Active
+	Remote string `json:"there"` // the value on the other router
+	// true if the difference makes one router reject the other's adverts, so that both become
+	// Active
 	Incompatible bool   `json:"breaks"`
-	Advice       string `json:"advice"` // what follows from it, and what to do
+	Advice       string `json:"advice"` // the consequence of the difference, and how to fix it
 }
 
-// A VRRPRefusal says how many packets were refused for one reason, and describes the last of them.
+// A VRRPRefusal counts the packets that were rejected for one reason, and describes the latest of
+// them.
 type VRRPRefusal struct {
-	Reason  string  `json:"reason"`        // a fixed name, such as checksum
-	Count   uint64  `json:"count"`         // how many packets were refused for this reason
-	Device  string  `json:"device"`        // where the last of them came in; the fields below are about that one too
+	Reason string `json:"reason"` // a stable identifier, such as checksum
+	Count  uint64 `json:"count"`  // the number of packets rejected for this reason
+	// The interface on which the last such packet arrived; the fields below also describe that
+	// packet.
+	Device  string  `json:"device"`
 	VRID    uint8   `json:"vrid"`          // the virtual router id in the last packet
 	Address string  `json:"address"`       // the source address of the last packet
-	MAC     string  `json:"mac,omitempty"` // the hardware address from which it came
-	Text    string  `json:"text"`          // the reason, for people
+	MAC     string  `json:"mac,omitempty"` // the source MAC address of the last packet
+	Text    string  `json:"text"`          // the human-readable reason
 	AgoMS   float64 `json:"ago_ms"`        // the time since the last packet
 }

@@ -16,14 +16,17 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// An addressBook is the path of a file beside the key that says where the nodes of the cluster are. The list of peers in the
-// configuration may lack some, and data_dir may be lost. With the key and this file a node still finds the cluster, and does not form a
-// second one. It is empty if there is no key file.
+// An addressBook is the path of a file, next to the key file, that lists the addresses of the
+// cluster's nodes. The configured peers can be incomplete and data_dir can be lost. With the key
+// and this file, a node still finds its cluster instead of forming a second one. The path is empty
+// if there is no key file.
 type addressBook string
 
-// A bookEntry has what the file knows about one cluster, by its name. Two daemons of one host may have the same key file.
+// A bookEntry is the address book's entry for one cluster. Entries are keyed by cluster name,
+// because two daemons on a host can share a key file.
 type bookEntry struct {
-	Key   string           `json:"key"` // the fingerprint; an entry with another key belongs to another cluster
+	// Key fingerprint; an entry with a different key belongs to a different cluster.
+	Key   string           `json:"key"`
 	Nodes []netip.AddrPort `json:"nodes"`
 }
 
@@ -49,7 +52,8 @@ func (b addressBook) read() (map[string]bookEntry, error) {
 	return entries, nil
 }
 
-// recall returns where the nodes of the cluster were, if the entry has one of these keys.
+// lookup returns the saved node addresses of a cluster, provided that the entry's fingerprint is
+// among keys.
 func (b addressBook) lookup(cluster string, keys []string) ([]netip.AddrPort, error) {
 	entries, err := b.read()
 	e := entries[cluster]
@@ -59,9 +63,9 @@ func (b addressBook) lookup(cluster string, keys []string) ([]netip.AddrPort, er
 	return e.Nodes, err
 }
 
-// note writes down where the nodes of the cluster are, unless the file says so already.
+// save stores the node addresses of a cluster, unless the file is already up to date.
 func (b addressBook) save(nodes []netip.AddrPort, cluster, key string) error {
-	entries, _ := b.read() // a file that cannot be read is useless, and is written anew
+	entries, _ := b.read() // an unreadable file is useless, so overwrite it
 	if old := entries[cluster]; b == "" || old.Key == key && slices.Equal(old.Nodes, nodes) {
 		return nil
 	}
@@ -76,7 +80,8 @@ func (b addressBook) save(nodes []netip.AddrPort, cluster, key string) error {
 	return durable.Replace(string(b), append(text, '\n'), 0o600)
 }
 
-// noteNodes keeps the address book up to date. It leaves out a cluster that stands back, because no node should return to that.
+// updateAddressBook saves the current node addresses. If this cluster is superseded, it saves those
+// of the winning cluster instead, because no node should rejoin a superseded cluster.
 func (n *Member) updateAddressBook() {
 	st := n.raft.State()
 	_, isMember := st.Nodes[n.self.ID]
@@ -85,16 +90,18 @@ func (n *Member) updateAddressBook() {
 		addrs, isMember = sortedAddresses(s.Nodes), len(s.Nodes) > 0
 	}
 	if !isMember {
-		return // there is no cluster yet, or it goes on without this node; the older entry leads there
+		return // not a member yet or any more; keep the old entry, which leads to the cluster
 	}
-	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == n.witness.addr() }) // a witness knows clusters, and not nodes
+	// A shared witness cannot help to find the other nodes.
+	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == n.witness.addr() })
 	err := n.book.save(addrs, n.cfg.Cluster, n.secrets.Keys()[0].Fingerprint())
 	if !n.bookUnwritable.Swap(err != nil) && err != nil {
 		n.log.Info("cannot write down where the cluster's nodes are; `peers` in the configuration has to do", "error", err)
 	}
 }
 
-// describeBook warns if this node would be alone after the loss of its data_dir, because nothing else names another node.
+// describeAddressBook adds a problem to s if the address book is not writable and `peers` names no
+// other node. After losing its data_dir, such a node could not find its cluster.
 func (n *Member) describeAddressBook(s *core.Status) {
 	if !n.bookUnwritable.Load() {
 		return

@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// What is beside the key leads a host without its disk to its cluster, and to no other.
+// TestAddressBook checks that the address book leads a host that lost its data_dir to its own
+// cluster and to no other.
 func TestAddressBook(t *testing.T) {
 	at := func(hosts ...byte) (out []netip.AddrPort) {
 		for _, h := range hosts {

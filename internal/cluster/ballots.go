@@ -15,29 +15,31 @@ import (
 )
 
 const (
-	// reachEvery is how often a voter tries to connect to the other voters while one of them is
-	// unreachable or no leader is known. Otherwise it waits reachTurns times as long. Raft normally
-	// connects only the leader with each follower, so without these attempts a firewall that blocks
-	// new connections would be noticed only when the leader has died.
+	// voterProbeInterval is how often a voter dials the other voters while one of them is
+	// unreachable or no leader is known. Otherwise it dials every healthyProbeTicks intervals. Raft
+	// normally connects only the leader to each follower, so without these probes a firewall that
+	// blocks new connections would be noticed only after the leader has died.
 	voterProbeInterval = 2 * time.Second
 	healthyProbeTicks  = 5
-	// reachAgain is when a failed attempt is repeated. Only then are others told of it.
+	// voterRetryDelay is the delay before a failed probe is retried. A voter is reported as
+	// unreachable only if the retry fails too.
 	voterRetryDelay = time.Second
-	// mostUnreached is how many voters are named, because there is little room in gossip.
+	// maxUnreachableVoters limits how many unreachable voters are reported, because space in gossip
+	// metadata is limited.
 	maxUnreachableVoters = 8
 )
 
-// A ballots has what this node needs when it asks the other voters for their votes.
+// voterConnState tracks the connections that this node would need to request votes in an election.
 type voterConnState struct {
-	unreachable atomic.Pointer[string] // sent to the others as gossip.Meta.Unreached
-	tick        int                    // only reachVoters uses it
+	unreachable atomic.Pointer[string] // published as gossip.Meta.Unreached
+	tick        int                    // used only by probeVoters
 	pool        connPool
-	applied     syncx.Signal // there is a new state
+	applied     syncx.Signal // signalled whenever a new state is applied
 }
 
-// reachVoters finds out whether this node could ask the other voters for their votes, and tells all nodes which ones it does not
-// reach. It leaves out nodes of which gossip does not hear either, because status says already that they are not heard, and a witness of many
-// clusters to which a connection is kept.
+// probeVoters checks whether this node could request votes from the other voters, and publishes the
+// unreachable ones through gossip. It skips nodes that are missing from gossip, which the status
+// already reports as unreachable, and a shared witness that has a pooled connection.
 func (n *Member) probeVoters(ctx context.Context) {
 	n.voterConns.tick++
 	healthy := *n.voterConns.unreachable.Load() == "" && !n.raft.Leader().ID.IsZero()
@@ -69,7 +71,8 @@ func (n *Member) probeVoters(ctx context.Context) {
 	n.publishMeta("which voters this one does not reach")
 }
 
-// failedCalls returns, in short, the instances to which no connection of Raft could be opened in two attempts.
+// findUnreachable returns the short IDs of the instances to which two attempts to open a Raft
+// connection failed.
 func (n *Member) findUnreachable(ctx context.Context, to map[fsm.InstanceID]netip.AddrPort) (failed []string) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -90,8 +93,9 @@ func (n *Member) findUnreachable(ctx context.Context, to map[fsm.InstanceID]neti
 	return failed
 }
 
-// callWitnesses opens the connections to witnesses that are missing, one after the other. After a start of this node all are missing,
-// and after an election some. Both bring a new state.
+// maintainWitnessConns keeps the connection pool of each witness full until ctx is done, dialing
+// one connection at a time. The pool is empty after startup and is depleted by an election. Both
+// are followed by a newly applied state, which triggers a refill.
 func (n *Member) maintainWitnessConns(ctx context.Context) error {
 	for {
 		select {
@@ -114,14 +118,15 @@ func (n *Member) maintainWitnessConns(ctx context.Context) error {
 	}
 }
 
-// canCall reports whether a connection of Raft can be opened. A node that answers and refuses counts as reached. links says why it
-// refuses.
+// isReachable reports whether a Raft connection to a node can be opened. A node that explicitly
+// rejects the connection counts as reachable; linkStatuses reports the reason.
 func (n *Member) isReachable(ctx context.Context, id fsm.InstanceID, addr netip.AddrPort) bool {
 	err := n.dialPooled(ctx, id, addr)
 	return err == nil || peerlink.ReasonOf(err) != 0
 }
 
-// call opens a connection of Raft, and keeps it for an election until ctx ends.
+// dialPooled opens a Raft connection and adds it to the pool, ready for an election. An unused
+// connection is closed when ctx is done.
 func (n *Member) dialPooled(ctx context.Context, id fsm.InstanceID, addr netip.AddrPort) error {
 	conn, err := n.link.DialRaft(ctx, addr, id)
 	if err != nil {

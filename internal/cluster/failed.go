@@ -14,17 +14,18 @@ import (
 )
 
 const (
-	// failedTime bounds for how long a daemon that cannot start tells the others why.
+	// failureReportTimeout is the time limit for reporting a startup failure to the other nodes.
 	failureReportTimeout = 500 * time.Millisecond
-	// longestFailure is how many bytes of the reason the others keep.
+	// maxFailureLength is the maximum number of bytes of a failure message that a node stores.
 	maxFailureLength = 1000
 )
 
-// TellFailed tells the other nodes of the cluster why the daemon of this configuration does not run. That works only if its key
-// and certificates can be read, and the others are reached. Their status then shows the reason, and not only that the node is not
-// heard.
+// ReportStartFailure sends the other nodes the reason why the daemon for cfg cannot run, so that
+// their status can show more than an unreachable node. It is best effort: the key and certificates
+// must be readable, and the other nodes reachable.
 func ReportStartFailure(ctx context.Context, cfg *config.Config, cause error) {
-	var caller fsm.InstanceID // the instance stays unknown, because data_dir may be what is broken
+	// Use a random ID, because the real one is in data_dir, which may be broken.
+	var caller fsm.InstanceID
 	rand.Read(caller[:])
 	secrets, err := OpenSecrets(cfg, caller)
 	if err != nil {
@@ -42,7 +43,7 @@ func ReportStartFailure(ctx context.Context, cfg *config.Config, cause error) {
 	})
 }
 
-// Failed takes the reason from a process that has the cluster's key.
+// Failed records a node's startup failure, reported by a process that has the cluster key.
 func (h peerHandlers) Failed(_ context.Context, f peerlink.Failure) error {
 	if _, known := h.raft.State().NodeByName(f.Node); !known {
 		return fsm.ErrUnknown

@@ -2,8 +2,8 @@ package cluster
 
 import "github.com/quorate/quorate/election/raftnode"
 
-// tellChange logs a change of owner that brought a group here, when everything about it is known. The leader and the new owner
-// each report a part.
+// logOwnerChange logs each move of a group to this node once its event is complete, which takes a
+// report from both the leader and the new owner.
 func (n *Member) logOwnerChange(a raftnode.Applied) {
 	if a.Command.Report == nil || a.State.Index <= n.raft.AtStart().LastCommand {
 		return

@@ -11,16 +11,18 @@ import (
 )
 
 const (
-	// mostKin bounds how many addresses are kept of nodes that speak with the cluster's key.
+	// maxForeignPeers is the maximum number of addresses in a foreignPeerSet.
 	maxForeignPeers = 64
-	// leastListen is how long a node listens at least before it forms a cluster. The members of an existing one send to each
-	// address in its list three times in a lease.
+	// minListenDuration is the minimum time that a node listens for an existing cluster before it
+	// forms a new one. Members of an existing cluster send to every address in their node list
+	// three times per lease.
 	minListenDuration = time.Second
 )
 
-// A kin has the nodes that speak with this cluster's name and key, and are in no cluster with this node.
+// A foreignPeerSet holds the addresses of nodes that use this cluster's name and key but are not in
+// the same cluster as this node.
 type foreignPeerSet struct {
-	leaderSeen syncx.Signal // signals that a node was heard which may lead another cluster
+	leaderSeen syncx.Signal // signalled by a renewal from a possible leader of another cluster
 	mu         sync.Mutex
 	addrs      []netip.AddrPort
 }
@@ -41,7 +43,8 @@ func (s *foreignPeerSet) all() []netip.AddrPort {
 	return slices.Clone(s.addrs)
 }
 
-// hears notes a renewal from another cluster. A node sends it to every address in its cluster's list.
+// observeRenewal records the sender of a renewal if it belongs to another cluster. Nodes send
+// renewals to every address in their cluster's node list.
 func (n *Member) observeRenewal(from netip.AddrPort, r election.Renewal) {
 	if r.Cluster.IsZero() || r.Cluster == n.raft.State().Cluster {
 		return
@@ -52,8 +55,8 @@ func (n *Member) observeRenewal(from netip.AddrPort, r election.Renewal) {
 	}
 }
 
-// knownNodes returns the nodes that belong or belonged to a cluster of this name and key, whatever `peers` says. Only a node
-// without state asks for them.
+// knownNodes returns the addresses of current or former members of a cluster with this name and
+// key, regardless of `peers`. It is used only while this node has no Raft state.
 func (n *Member) knownNodes() []netip.AddrPort {
 	out := n.foreignPeers.all()
 	for _, m := range n.gossip.Members() {
@@ -64,7 +67,8 @@ func (n *Member) knownNodes() []netip.AddrPort {
 	return out
 }
 
-// recall makes a node without state ask the nodes that were in a cluster with this host.
+// loadAddressBook adds the addresses in the address book to the foreign peers, so that a node
+// without Raft state contacts its previous cluster.
 func (n *Member) loadAddressBook() {
 	if n.raft.HasState() {
 		return

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// heard returns what another node says about itself, and whether it is heard.
+// nodeMeta returns the metadata that a node publishes about itself, and whether any is available.
 func (n *Member) nodeMeta(id fsm.InstanceID) (gossip.Meta, bool) {
 	if id == n.self.ID {
 		return n.meta(), true
@@ -26,11 +26,12 @@ func (n *Member) nodeMeta(id fsm.InstanceID) (gossip.Meta, bool) {
 	return n.witness.witnessMeta(id)
 }
 
-// raiseLevel raises the cluster's level to the highest one that all its nodes understand.
+// raiseFormatVersion raises the cluster's format version to the highest one that all nodes support.
 func (n *Member) raiseFormatVersion(ctx context.Context) {
 	st := n.raft.State()
 	if !st.Formed() || st.Term != n.raft.Leader().Term || n.pendingRemovals(st) != nil {
-		return // the state may be out of date, or a node that still votes would be left behind
+		// The state may be stale, or a removed node that still votes may not support the version.
+		return
 	}
 	level := st.Agreed(func(id fsm.InstanceID) (uint8, bool) {
 		m, ok := n.nodeMeta(id)
@@ -51,7 +52,8 @@ func (n *Member) raiseFormatVersion(ctx context.Context) {
 	n.log.Info("all nodes understand a higher level, and the cluster goes by it: no older version can take part from here", "was", st.Level, "level", level)
 }
 
-// leaving names the nodes that were removed and still have their vote. They keep it until the earlier leases are over.
+// pendingRemovals returns the names of removed nodes that are still in the Raft configuration. They
+// keep their vote until the leases granted before the removal have expired.
 func (n *Member) pendingRemovals(st *fsm.State) (names []string) {
 	for _, m := range n.raft.Stats().Members {
 		if _, there := st.Nodes[m.ID]; !there {
@@ -61,7 +63,7 @@ func (n *Member) pendingRemovals(st *fsm.State) (names []string) {
 	return names
 }
 
-// understands refuses a node that would not understand what the cluster writes.
+// checkNodeVersion returns an error unless node is known to support the cluster's format version.
 func (n *Member) checkNodeVersion(st *fsm.State, node fsm.Node) error {
 	if st.Level == 0 {
 		return nil
@@ -75,11 +77,11 @@ func (n *Member) checkNodeVersion(st *fsm.State, node fsm.Node) error {
 	return nil
 }
 
-// mostNamed is the largest number of nodes before level 4. Renewals then name at most 32 others, and nodes that are not named
-// count as lost.
+// maxNodesBeforeLevel4 is the maximum cluster size below format version 4. Renewals in those
+// versions list at most 32 other nodes, and a node that is not listed counts as lost.
 const maxNodesBeforeLevel4 = 33
 
-// hasRoom refuses a new node if the cluster has as many as it can have.
+// checkCapacity returns an error if the cluster already has the maximum number of nodes.
 func (n *Member) checkCapacity(st *fsm.State) error {
 	switch nodes := len(st.Nodes); {
 	case nodes >= election.MaxNodes:
@@ -91,13 +93,13 @@ func (n *Member) checkCapacity(st *fsm.State) error {
 	return nil
 }
 
-// describeMembers adds what each node says about itself, or why one that is not heard does not run. On the leader it adds which hosts
-// lack something.
+// describeMembers adds each member's published metadata to s, and for an unreachable member any
+// startup failure that it reported. On the leader it also marks the hosts whose Raft log is behind.
 func (n *Member) describeMembers(s *core.Status) {
 	names, unreached := map[string]string{}, make([]string, len(s.Members))
 	for i := range s.Members {
 		m := &s.Members[i]
-		id, _ := fsm.ParseInstanceID(m.Instance) // the core has written it
+		id, _ := fsm.ParseInstanceID(m.Instance) // the core always writes a valid ID
 		meta, _ := n.nodeMeta(id)
 		names[id.Short()], unreached[i] = m.Name, meta.Unreached
 		m.Version, m.MaxFormatVersion = meta.Version, meta.Level
@@ -112,14 +114,16 @@ func (n *Member) describeMembers(s *core.Status) {
 	}
 	for i := range s.Members {
 		for short := range strings.FieldsSeq(unreached[i]) {
-			if name := names[short]; name != "" { // otherwise it was removed meanwhile
+			// An unknown ID belongs to a node that has since been removed.
+			if name := names[short]; name != "" {
 				s.Members[i].UnreachableVoters = append(s.Members[i].UnreachableVoters, name)
 			}
 		}
 	}
 }
 
-// goesBy refuses what needs a level on which the cluster has not agreed yet, and names the nodes that prevent that.
+// requireFormatVersion returns an error if the cluster's format version is below level. The error
+// names the nodes that prevent the upgrade.
 func (n *Member) requireFormatVersion(level uint8) error {
 	st := n.raft.State()
 	if st.Level >= level {

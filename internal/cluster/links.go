@@ -13,7 +13,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// links returns how the last connection to each other node's port went, if there was one.
+// linkStatuses returns the result of the latest connection attempt to each peer that has been
+// dialed.
 func (n *Member) linkStatuses() []core.LinkStatus {
 	dialResults := n.link.Ways()
 	others := n.peerAddresses()
@@ -27,7 +28,8 @@ func (n *Member) linkStatuses() []core.LinkStatus {
 	return out
 }
 
-// replacedAt returns the instance that runs at the address of another one. It is empty if none is heard.
+// replacementInstance returns the ID of a gossip member that runs at address but is not the
+// instance id. It returns "" if there is none.
 func (n *Member) replacementInstance(address string, id fsm.InstanceID) string {
 	for _, m := range n.gossip.Members() {
 		if m.Address.String() == address && m.Instance != id {

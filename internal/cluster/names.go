@@ -11,14 +11,15 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// copied is an instance that two hosts claimed at an instant. Gossip repeats that each minute while it lasts.
+// An instanceClash records that two hosts were seen with the same instance ID, which indicates a
+// copied data_dir. Gossip reports a clash every minute for as long as it lasts.
 type instanceClash struct {
 	one, other gossip.Member
 	at         time.Time
 }
 
-// clashes says which nodes have the name or the data_dir of another one. A node that the cluster has removed does not count,
-// nor one whose host has another data_dir now.
+// describeClashes returns a message for each pair of nodes that share a name or a data_dir. It
+// ignores removed nodes, and a host's earlier instance from before its data_dir was replaced.
 func (n *Member) describeClashes() (out []string) {
 	all := append(n.gossip.Members(), gossip.Member{Address: n.self.Address, Meta: gossip.Meta{Instance: n.self.ID, Name: n.self.Name}})
 	for i, one := range all {
@@ -34,11 +35,12 @@ func (n *Member) describeClashes() (out []string) {
 	return out
 }
 
-// unknownNames says which nodes the document names that do not exist. Only the cluster can tell, because a file is checked before
-// its nodes have joined, and a host can get another name.
+// describeUnknownNames returns a message for each node name in a group's `priority` that matches no
+// node, and for each name in speaksFor (this node's `speaks_for`) that matches no group. This
+// cannot be checked when a file is loaded, because nodes can join later and hosts can be renamed.
 //
-// A removed node only matters if its priority is 0, because its host may be back under another name. The groups in speaks_for of
-// this node's own file are checked too.
+// A removed node is reported only if its priority is 0, because its host may have rejoined under a
+// different name and would no longer be excluded.
 func describeUnknownNames(st *fsm.State, speaksFor []string) (out []string) {
 	for _, name := range speaksFor {
 		if _, ok := st.Document.Group(name); !ok && st.Document.Revision > 0 {

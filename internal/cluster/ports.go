@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// identity returns who this node is, for every connection.
+// identity returns the identity that this node presents on each peer connection.
 func (n *Member) identity() peerlink.Identity {
 	id := peerlink.Identity{Cluster: n.cfg.Cluster, Instance: n.self.ID}
 	if n.raft != nil {
@@ -29,7 +29,8 @@ func (n *Member) identity() peerlink.Identity {
 	return id
 }
 
-// admit says whether an instance that calls may speak Raft. Nothing is accepted before Raft is open.
+// admit reports whether an instance may open a Raft connection. No connections are accepted before
+// Raft is open.
 func (n *Member) admit(id fsm.InstanceID) bool { return n.raft.AcceptsFrom(id) }
 
 func (n *Member) meta() gossip.Meta {
@@ -38,17 +39,18 @@ func (n *Member) meta() gossip.Meta {
 		m.Cluster, m.HasState = n.raft.State().Cluster, n.raft.HasState()
 	}
 	if s := n.supersededBy.Load(); s != nil {
-		m.Cluster = s.Cluster // see rivals.standBack
+		m.Cluster = s.Cluster // see duplicateDetector.setSuperseded
 	}
 	return m
 }
 
-// peerAddresses returns where nodes should be: the peers in the file, and the nodes that the cluster knows.
+// peerAddresses returns the configured peers, followed by the addresses of all members except a
+// shared witness. The result can contain duplicates.
 func (n *Member) peerAddresses() []netip.AddrPort {
 	return slices.Concat(*n.peers.Load(), sortedAddresses(n.keyHolders(n.raft.State())))
 }
 
-// remembers returns what this node's disk has of Raft.
+// raftHighWater returns the Raft term and log index that are stored on this node's disk.
 func (n *Member) raftHighWater() peerlink.Memory {
 	if n.raft == nil {
 		return peerlink.Memory{}
@@ -57,14 +59,16 @@ func (n *Member) raftHighWater() peerlink.Memory {
 	return peerlink.Memory{Term: term, Index: index}
 }
 
-// A raftStream is Raft's share of the port.
+// A raftStream is Raft's stream layer, multiplexed onto the cluster port.
 type raftStream struct {
 	net.Listener
 	n *Member
 }
 
-// Dial connects to the instance that has the address in the configuration. Another instance there must not get messages for a
-// removed node. They would be the first that it hears of Raft, and it would take itself for a member.
+// Dial connects to the instance that the Raft configuration lists at an address, using a pooled
+// connection if possible. The instance ID is verified so that a new instance at the same address
+// does not receive messages meant for a removed node. As its first Raft messages, they would make
+// it consider itself a member.
 func (s raftStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	addr, err := netip.ParseAddrPort(string(to))
 	if err != nil {
@@ -86,7 +90,7 @@ func (s raftStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn
 	return conn, err
 }
 
-// A raftSink turns what Raft reports into events.
+// A raftSink converts Raft notifications into agent events.
 type raftSink struct{ *Member }
 
 func (s raftSink) Applied(a raftnode.Applied) {
@@ -111,13 +115,14 @@ func (s raftSink) Disk(h raftnode.DiskHealth) {
 	s.agent.Post(core.DiskHealthChanged{Err: h.Err})
 }
 
-// A gossipSink turns datagrams into events.
+// A gossipSink converts lease datagrams into agent events, and logs gossip membership changes.
 type gossipSink struct{ *Member }
 
 func (s gossipSink) Datagram(from netip.AddrPort, payload []byte) {
 	msg, err := election.Decode(payload)
 	if err != nil {
-		// A node of another version sends a dozen of these a second.
+		// Limit the log rate: a node of a different version sends about a dozen of these per
+		// second.
 		if s.logLimit.Allow("malformed " + from.String()) {
 			s.log.Warn("dropped a lease datagram", "from", from, "error", err)
 		}
@@ -129,7 +134,8 @@ func (s gossipSink) Datagram(from netip.AddrPort, payload []byte) {
 	s.agent.Deliver(core.Datagram{Message: msg})
 }
 
-// ShareNeighbours sends a list to the other nodes. If it is lost, it is sent again later.
+// ShareNeighbours sends a neighbour list to all gossip members. Delivery is best effort, because
+// the list is sent again later.
 func (n *Member) ShareNeighbours(payload []byte) {
 	for _, m := range n.gossip.Members() {
 		if err := n.gossip.SendNeighbours(m.Address, payload); err != nil {
@@ -157,16 +163,17 @@ func (s gossipSink) MembersChanged(changes []gossip.Change) {
 	}
 }
 
-// A raftPort is what the agent needs of Raft.
+// An agentRaft adapts the Raft node to the interface that the agent needs.
 type agentRaft struct {
 	*raftnode.Node
 	n *Member
 }
 
-// electionTime is how long a request waits for a leader. Most elections take less than a tenth of that.
+// leaderWaitTimeout is how long a request waits for a leader to be elected. Most elections take
+// less than a tenth of this.
 const leaderWaitTimeout = time.Second
 
-// leader returns the node to call, or an error if no leader is known.
+// waitForLeader returns the current leader, waiting up to leaderWaitTimeout for one to be known.
 func (n *Member) waitForLeader(ctx context.Context) (peerlink.Peer, error) {
 	l := n.raft.Leader()
 	for end := time.Now().Add(leaderWaitTimeout); l.ID.IsZero(); l = n.raft.Leader() {
@@ -182,8 +189,9 @@ func (n *Member) waitForLeader(ctx context.Context) (peerlink.Peer, error) {
 	return peerlink.Peer{Address: addr, Instance: l.ID}, nil
 }
 
-// Propose takes the command to the leader, on whichever node that is. But only the leader itself decides who owns a group. So a
-// node that has just lost its leadership does not pass that on.
+// Propose commits a command, forwarding it to the leader if necessary. Automatic assignments are
+// never forwarded: only the current leader may make placement decisions, and this node may have
+// just lost its leadership.
 func (p agentRaft) Propose(ctx context.Context, cmd fsm.Command) error {
 	err := p.Node.Propose(ctx, cmd)
 	if !errors.Is(err, raftnode.ErrNotLeader) || cmd.Assign != nil && cmd.Assign.Reason != fsm.ReasonMove {
@@ -194,7 +202,8 @@ func (p agentRaft) Propose(ctx context.Context, cmd fsm.Command) error {
 		return err
 	}
 	if to.Instance == p.n.self.ID {
-		return raftnode.ErrNotLeader // it has just lost its leadership, or does not lead yet
+		// This node has just lost its leadership, or has not fully assumed it yet.
+		return raftnode.ErrNotLeader
 	}
 	b, err := cmd.Encode()
 	if err != nil {
@@ -208,7 +217,7 @@ func (p agentRaft) RequestCampaign(ctx context.Context, node fsm.Node) error {
 	return p.n.Client().Campaign(ctx, peerlink.Peer{Address: node.Address, Instance: node.ID})
 }
 
-// peers asks other nodes what the formation needs to know.
+// A bootstrapClient makes the RPCs that are needed to form or join a cluster.
 type bootstrapClient struct{ *Member }
 
 func (p bootstrapClient) Hello(ctx context.Context, addr netip.AddrPort) (election.Hello, error) {
@@ -223,7 +232,7 @@ func (p bootstrapClient) Join(ctx context.Context, addr netip.AddrPort, self fsm
 	return p.Client().Join(ctx, peerlink.Peer{Address: addr}, self)
 }
 
-// handlers answers the calls of other nodes.
+// peerHandlers serves the RPCs of other nodes.
 type peerHandlers struct {
 	Operator
 	*Member
@@ -231,7 +240,8 @@ type peerHandlers struct {
 
 func (h peerHandlers) Hello(ctx context.Context) (election.Hello, error) {
 	out, err := h.localHello(ctx)
-	if h.raft.State().Level == 0 { // there may be nodes of 8e083f1, to which an unknown field is an error
+	// The cluster may include nodes of release 8e083f1, which reject unknown fields.
+	if h.raft.State().Level == 0 {
 		out.Stance = nil
 	}
 	return out, err
@@ -250,7 +260,8 @@ func (h peerHandlers) Propose(ctx context.Context, from fsm.InstanceID, command 
 		return peerlink.Proposed{}, err
 	}
 	if err = h.raft.Propose(ctx, cmd); errors.Is(err, raftnode.ErrNotLeader) {
-		err = fmt.Errorf("%w: %w", peerlink.ErrNotLeader, err) // the form that the calls between nodes know
+		// Peerlink transmits only its own sentinel error.
+		err = fmt.Errorf("%w: %w", peerlink.ErrNotLeader, err)
 	}
 	return peerlink.Proposed{Index: h.raft.State().Index}, err
 }
@@ -266,7 +277,8 @@ func (h peerHandlers) Join(ctx context.Context, _ fsm.InstanceID, node fsm.Node)
 	return h.handleJoin(ctx, node)
 }
 
-// formation notes how far the node has come on its way to a cluster, and tells the others when it belongs to one.
+// onFormationProgress records the node's progress in forming or joining a cluster. On completion it
+// publishes the new membership through gossip.
 func (n *Member) onFormationProgress(f election.Formation) {
 	n.formationState.Store(&f)
 	if f.Step == election.StepDone {
@@ -280,7 +292,8 @@ func (n *Member) publishMeta(subject string) {
 	}
 }
 
-// Describe adds how far the node has come on its way to a cluster, and which connections it has refused.
+// Describe adds cluster-level details to s, such as bootstrap progress, peer link states, rejected
+// connections, member versions and witness problems.
 func (n *Member) Describe(s *core.Status) {
 	removed := n.describeRemoved(s)
 	if f := n.formationState.Load(); s.ClusterID == "" && f != nil && f.Step != 0 && !removed {
@@ -301,7 +314,7 @@ func (n *Member) Describe(s *core.Status) {
 	duplicateDetector{n}.describe(s)
 }
 
-// ByName returns the counts by the names of their keys.
+// StringKeys returns a copy of counts with each key replaced by its string form.
 func StringKeys[K interface {
 	comparable
 	fmt.Stringer
@@ -313,7 +326,7 @@ func StringKeys[K interface {
 	return out
 }
 
-// Peer returns where to call the member that has this instance in a status.
+// Peer returns the RPC endpoint of a member, given its instance ID as it appears in the status.
 func (n *Member) Peer(instance string) (peerlink.Peer, error) {
 	id, err := fsm.ParseInstanceID(instance)
 	if err != nil {
@@ -321,12 +334,13 @@ func (n *Member) Peer(instance string) (peerlink.Peer, error) {
 	}
 	node, ok := n.raft.State().Nodes[id]
 	if !ok {
-		return peerlink.Peer{}, fsm.ErrUnknown // it was removed after that status was made
+		return peerlink.Peer{}, fsm.ErrUnknown // the node was removed after the status was taken
 	}
 	return peerlink.Peer{Address: node.Address, Instance: id}, nil
 }
 
-// retired says whether a node was removed, and what has happened to it.
+// describeRemoved reports whether this node was removed from the cluster. If so, it adds that state
+// and the recovery steps to s.
 func (n *Member) describeRemoved(s *core.Status) bool {
 	if _, gone := n.raft.State().Retired[n.self.ID]; !gone && !n.removed.Load() {
 		return false
@@ -338,7 +352,8 @@ func (n *Member) describeRemoved(s *core.Status) bool {
 	return true
 }
 
-// mayPropose refuses what an instance still asks for after it was removed.
+// checkNotRemoved returns an error wrapping fsm.ErrRetired if the instance was removed from the
+// cluster.
 func (n *Member) checkNotRemoved(id fsm.InstanceID) error {
 	if node, removed := n.raft.State().Retired[id]; removed {
 		return fmt.Errorf("instance %s (node %s): %w", id.Short(), node.Name, fsm.ErrRetired)

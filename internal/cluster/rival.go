@@ -18,17 +18,19 @@ import (
 )
 
 const (
-	// rivalPause is the time between two looks at another cluster of this name and key.
+	// duplicateCheckInterval is the minimum time between checks for a duplicate cluster.
 	duplicateCheckInterval = 250 * time.Millisecond
-	// rivalTime bounds the questions to its nodes.
+	// duplicateQueryTimeout is the time limit for one round of Hello calls during a check.
 	duplicateQueryTimeout = 500 * time.Millisecond
 )
 
-// A rivals deals with other clusters that have the name and key of this one.
+// A duplicateDetector detects other clusters with the same name and key as this one, and decides
+// whether one of them supersedes this cluster.
 type duplicateDetector struct{ *Member }
 
-// watch finds out whether this cluster has to stand back for another one of the same name and key. A datagram or gossip is only a
-// reason to ask, because somebody may have recorded it.
+// watch checks whether this cluster is superseded each time it is triggered, until ctx is done.
+// Datagrams and gossip only trigger a check and are not used as evidence, because they could be
+// replayed.
 func (n duplicateDetector) watch(ctx context.Context) error {
 	for {
 		select {
@@ -49,15 +51,17 @@ func (n duplicateDetector) watch(ctx context.Context) error {
 	}
 }
 
-// look asks other clusters of which gossip knows. They need not know this node's address. If this node stands back it also asks its own cluster,
-// which may have gone on again meanwhile.
+// triggerIfNeeded triggers a check if gossip shows members of another cluster, which may not know
+// this node's address and so would not send it renewals. It also triggers one while this node is
+// superseded, because the rest of its cluster may have resumed.
 func (n duplicateDetector) triggerIfNeeded() {
 	if st := n.raft.State(); st.Formed() && (n.supersededBy.Load() != nil || len(n.otherClusterAddrs(st.Cluster)) > 0) {
 		n.foreignPeers.leaderSeen.Notify()
 	}
 }
 
-// strangers returns where the members of other clusters of this name and key are, by gossip.
+// otherClusterAddrs returns the addresses of the gossip members that belong to a cluster other than
+// own.
 func (n duplicateDetector) otherClusterAddrs(own fsm.ClusterID) (out []netip.AddrPort) {
 	for _, m := range n.gossip.Members() {
 		if !m.Cluster.IsZero() && m.Cluster != own {
@@ -70,7 +74,7 @@ func (n duplicateDetector) otherClusterAddrs(own fsm.ClusterID) (out []netip.Add
 func (n duplicateDetector) evaluate(ctx context.Context) {
 	self, err := n.localHello(ctx)
 	if err != nil {
-		return // the agent has ended
+		return // the agent has stopped
 	}
 	hellos := n.collectHellos(ctx, append(n.otherClusterAddrs(self.ClusterID), n.foreignPeers.all()...), nil)
 	isOther := func(h election.Hello) bool {
@@ -79,7 +83,7 @@ func (n duplicateDetector) evaluate(ctx context.Context) {
 	if n.supersededBy.Load() == nil && !slices.ContainsFunc(hellos, isOther) {
 		return
 	}
-	var all []netip.AddrPort // where nodes of both clusters may be
+	var all []netip.AddrPort // possible addresses of the nodes of both clusters
 	for _, h := range append([]election.Hello{self}, hellos...) {
 		for _, m := range slices.Concat(h.Members, h.Removed) {
 			all = append(all, m.Address)
@@ -94,14 +98,15 @@ func (n duplicateDetector) evaluate(ctx context.Context) {
 	case winner != nil && !superseded:
 		n.setSuperseded(&raftnode.Superior{Cluster: winner.ClusterID, Nodes: winner.Members, Leader: winner.Node})
 	case winner == nil && turns%2 == 1:
-		return // nobody is there for whom it could do so
+		return // there is no other cluster to defer to
 	case winner == nil && superseded:
 		n.setSuperseded(nil)
 	}
 	n.supersedeCount.Store(uint64(turns))
 }
 
-// askEach asks all nodes at these addresses who they are, except this one and those that were asked before.
+// collectHellos calls Hello concurrently on addrs and returns the replies. It skips this node and
+// the nodes whose replies are already in asked.
 func (n duplicateDetector) collectHellos(ctx context.Context, addrs []netip.AddrPort, asked []election.Hello) (out []election.Hello) {
 	ctx, cancel := context.WithTimeout(ctx, duplicateQueryTimeout)
 	defer cancel()
@@ -112,7 +117,7 @@ func (n duplicateDetector) collectHellos(ctx context.Context, addrs []netip.Addr
 		}
 		h, err := bootstrapClient(n).Hello(ctx, a)
 		if err != nil {
-			return // without an answer nothing is known about that node
+			return // nothing is known about a node that does not reply
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -121,8 +126,8 @@ func (n duplicateDetector) collectHellos(ctx context.Context, addrs []netip.Addr
 	return out
 }
 
-// hello returns how this node introduces itself to others. If it stands back, it names the nodes of the other cluster, so that
-// the rest of its own cluster finds them.
+// localHello returns this node's reply to a Hello call. A superseded node lists the nodes of the
+// winning cluster, so that the rest of its own cluster can find them.
 func (n *Member) localHello(ctx context.Context) (election.Hello, error) {
 	h := n.bootstrapper.Hello()
 	if s := n.supersededBy.Load(); s != nil {
@@ -136,10 +141,11 @@ func (n *Member) localHello(ctx context.Context) (election.Hello, error) {
 	return h, err
 }
 
-// resume makes a new process go on standing back.
+// restoreSuperseded restores the superseded state that a previous run saved.
 func (n duplicateDetector) restoreSuperseded() {
 	s, err := n.dir.Superior()
-	if err != nil { // the file has no other purpose, so it counts even if it cannot be read
+	// The file exists only on a superseded node, so it counts even if it is unreadable.
+	if err != nil {
 		n.log.Error("this node's cluster stands back for another, and it cannot be read for which", "error", err)
 		s = &raftnode.Superior{}
 	}
@@ -149,7 +155,8 @@ func (n duplicateDetector) restoreSuperseded() {
 	}
 }
 
-// standBack makes this node hold and confirm nothing from now on, also after a restart. If s is nil, that ends.
+// setSuperseded marks this cluster as superseded by s, and saves that across restarts. A superseded
+// node holds no VIPs and confirms no leases. A nil s clears the state.
 func (n duplicateDetector) setSuperseded(s *raftnode.Superior) {
 	n.supersededBy.Store(s)
 	var cause error
@@ -159,7 +166,8 @@ func (n duplicateDetector) setSuperseded(s *raftnode.Superior) {
 		write = func() error { return n.dir.SetSuperior(*s) }
 	}
 	n.agent.Post(core.Superseded{Err: cause})
-	n.publishMeta("that this cluster stands back") // then they look for the other one too, because this node says that it is in that
+	// The metadata now names the winning cluster, which prompts the other nodes to check too.
+	n.publishMeta("that this cluster stands back")
 	if err := write(); err != nil {
 		n.log.Warn("cannot write down whether this cluster stands back: after a restart it is found out anew", "error", err)
 	}
@@ -170,7 +178,7 @@ func (n duplicateDetector) reason(s raftnode.Superior) string {
 		cmp.Or(s.Leader.Name, "a node that is not known"), s.Leader.Address)
 }
 
-// remedy returns what a person has to do so that this node joins the other cluster.
+// remedy returns the steps that an operator must take for this node to join the winning cluster.
 func (n duplicateDetector) remedy(s raftnode.Superior) string {
 	var steps []string
 	for _, m := range s.Nodes {

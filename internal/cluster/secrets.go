@@ -18,33 +18,37 @@ import (
 )
 
 const (
-	// renewBefore is how long before its end a status names a certificate.
+	// certExpiryWarning is how long before a certificate expires the status starts to warn about
+	// it.
 	certExpiryWarning = 14 * 24 * time.Hour
-	// rekeyPause is for how long a change of the key that has begun prevents another one.
+	// rotationLockTimeout is how long an unfinished key rotation blocks other rotations after its
+	// last step.
 	rotationLockTimeout = time.Minute
 )
 
-// A Secrets has what proves that a node belongs to the cluster. It follows the files while the node runs, because certificates
-// are renewed, and the key can be changed (see rekey.go).
+// Secrets holds the keys and TLS credentials that authenticate a node to its cluster. They can
+// change at run time: the files are reloaded so that certificates can be renewed, and the key can
+// be rotated (see rekey.go).
 type Secrets struct {
-	file    string
-	tls     *config.TLSFiles // nil if certificates are derived from the keys
-	self    fsm.InstanceID
-	install func(peerlink.Keys, peerlink.Credentials) error // makes the connections use them
+	file string
+	tls  *config.TLSFiles // nil if certificates are derived from the keys
+	self fsm.InstanceID
+	// Applies new secrets to the node's transports.
+	install func(peerlink.Keys, peerlink.Credentials) error
 
-	fileMu sync.Mutex // held while files are read and written, which may take long
+	fileMu sync.Mutex // held during file I/O, which can be slow
 
-	mu               sync.Mutex // held only for a moment; the fields below are written with both held
+	mu               sync.Mutex // held briefly; the fields below are written with both locks held
 	keys             peerlink.Keys
-	fromRotation     bool // the keys came from another node, or from quorate keys rotate here
+	fromRotation     bool // the keys were set by a key rotation, not read from the file
 	creds            peerlink.Credentials
-	reloadErr        error     // why the files are not in force
-	rotationID       uint64    // the change of the cluster's key in which this node takes part; zero if there is none
-	lastRotationStep time.Time // when the last step of a change was
+	reloadErr        error     // why the files' contents are not in use; nil if they are
+	rotationID       uint64    // the key rotation in progress; zero if none
+	lastRotationStep time.Time // when the latest rotation step was applied
 }
 
-// OpenSecrets reads the files. It returns an error if something is wrong with them. It is no error if the clock is outside a
-// certificate's time.
+// OpenSecrets loads the key file and any TLS files, and returns an error if they are invalid. A
+// certificate that has expired or is not valid yet does not cause an error.
 func OpenSecrets(cfg *config.Config, self fsm.InstanceID) (*Secrets, error) {
 	s := &Secrets{file: cfg.KeyFile, tls: cfg.TLS, self: self}
 	var err error
@@ -55,7 +59,7 @@ func OpenSecrets(cfg *config.Config, self fsm.InstanceID) (*Secrets, error) {
 	return s, err
 }
 
-// NewSecrets returns keys that have no file.
+// NewSecrets returns Secrets for keys that are not backed by a file.
 func NewSecrets(keys peerlink.Keys, self fsm.InstanceID) (s *Secrets, err error) {
 	s = &Secrets{self: self, keys: keys}
 	s.creds, err = s.credentials(keys)
@@ -69,7 +73,7 @@ func (s *Secrets) credentials(keys peerlink.Keys) (peerlink.Credentials, error) 
 	return keys.Credentials(s.self)
 }
 
-// Follow is a task that reads the files again at regular intervals.
+// ReloadTask returns a task function that periodically reloads the key and certificate files.
 func (s *Secrets) ReloadTask(log *slog.Logger) func(context.Context) error {
 	var limiter loglimit.Limiter
 	return Periodic(peerlink.FilesEvery, func(context.Context) {
@@ -84,13 +88,15 @@ func (s *Secrets) ReloadTask(log *slog.Logger) func(context.Context) error {
 	})
 }
 
-// look takes over what the files have now. The status shows an error as long as it lasts.
+// reload reads the files and activates their contents if they have changed. An error remains in the
+// status until a later reload succeeds.
 func (s *Secrets) reload() (changed bool, err error) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
 	keys, err := s.readKeys()
 	creds, credsErr := s.creds, error(nil)
-	if s.tls != nil || !slices.Equal(keys, s.keys) { // otherwise they would be made anew for nothing
+	// Avoid deriving new certificates from unchanged keys.
+	if s.tls != nil || !slices.Equal(keys, s.keys) {
 		creds, credsErr = s.credentials(keys)
 	}
 	switch {
@@ -108,7 +114,8 @@ func (s *Secrets) reload() (changed bool, err error) {
 	return changed, s.reloadErr
 }
 
-// readKeys returns the keys of the file, or with an error those in force.
+// readKeys returns the keys in the key file. If they cannot be read or cannot safely replace the
+// active keys, it returns the active keys and an error.
 func (s *Secrets) readKeys() (peerlink.Keys, error) {
 	keys, err := peerlink.LoadKeys(s.file)
 	switch {
@@ -125,7 +132,7 @@ func (s *Secrets) readKeys() (peerlink.Keys, error) {
 	return keys, nil
 }
 
-// take brings keys and certificates into force. The caller holds s.steps.
+// activate starts using the given keys and credentials. The caller must hold s.fileMu.
 func (s *Secrets) activate(keys peerlink.Keys, creds peerlink.Credentials, fromRotation bool) error {
 	if err := s.install(keys, creds); err != nil {
 		return err
@@ -136,22 +143,23 @@ func (s *Secrets) activate(keys peerlink.Keys, creds peerlink.Credentials, fromR
 	return nil
 }
 
-// present returns what is in force now.
+// current returns the active keys and credentials.
 func (s *Secrets) current() (peerlink.Keys, peerlink.Credentials) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.keys), s.creds
 }
 
-// busy reports whether this node takes part in a change of the cluster's key.
+// isRotating reports whether a key rotation is in progress on this node.
 func (s *Secrets) isRotating() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.rotationID != 0 && time.Since(s.lastRotationStep) < rotationLockTimeout
 }
 
-// rekey takes a step of a change of the cluster's key: it writes the keys to the file, and then uses them. One change prevents
-// others until it is over, or nothing was heard of it for a while.
+// applyRotationStep applies one step of a key rotation and returns the fingerprints of the active
+// keys. New keys are written to the file before they are used. A rotation blocks all others until
+// it finishes or has been idle for rotationLockTimeout.
 func (s *Secrets) applyRotationStep(step peerlink.Rekeying) ([]string, error) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
@@ -169,13 +177,14 @@ func (s *Secrets) applyRotationStep(step peerlink.Rekeying) ([]string, error) {
 	return s.keys.Fingerprints(), nil
 }
 
-// Keys returns the keys in force.
+// Keys returns the active keys.
 func (s *Secrets) Keys() peerlink.Keys {
 	keys, _ := s.current()
 	return keys
 }
 
-// replace writes other keys to the file, and then uses them. The caller holds s.steps.
+// saveAndActivate writes keys to the key file and then starts using them. The caller must hold
+// s.fileMu.
 func (s *Secrets) saveAndActivate(keys peerlink.Keys) error {
 	creds, err := s.credentials(keys)
 	if err != nil {
@@ -187,7 +196,8 @@ func (s *Secrets) saveAndActivate(keys peerlink.Keys) error {
 	return s.activate(keys, creds, true)
 }
 
-// enter notes a step, unless another change is being made.
+// claimRotation takes or refreshes the rotation lock for a step, and releases it after the final
+// step. It returns false if a different rotation holds the lock.
 func (s *Secrets) claimRotation(step peerlink.Rekeying) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -201,9 +211,9 @@ func (s *Secrets) claimRotation(step peerlink.Rekeying) bool {
 	return true
 }
 
-// Describe adds to a status what is wrong with the secrets.
+// Describe adds the certificate's expiry time and any key or certificate problems to st.
 func (s *Secrets) Describe(st *core.Status, now time.Time) {
-	if s == nil { // a router of its own has no secrets
+	if s == nil { // there are no secrets with election: vrrp
 		return
 	}
 	s.mu.Lock()

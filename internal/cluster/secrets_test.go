@@ -61,7 +61,8 @@ func certify(t *testing.T, files *config.TLSFiles, until time.Time, by ...author
 	}
 }
 
-// A node takes up new certificates and the steps of a change of the key, and nothing by which the others would lose it.
+// TestSecretsReload checks that a node adopts new certificates and key rotation steps, but rejects
+// changes that would cut it off from the other nodes.
 func TestSecretsReload(t *testing.T) {
 	dir := t.TempDir()
 	cfg := &config.Config{KeyFile: filepath.Join(dir, "cluster.key"),
@@ -128,7 +129,8 @@ func TestSecretsReload(t *testing.T) {
 	}
 }
 
-// One change of the key keeps out others until it is over.
+// TestOneKeyRotationAtATime checks that a key rotation blocks other rotations until it has
+// finished.
 func TestOneKeyRotationAtATime(t *testing.T) {
 	a, b, c := peerlink.NewKey(), peerlink.NewKey(), peerlink.NewKey()
 	cfg := &config.Config{KeyFile: filepath.Join(t.TempDir(), "cluster.key")}

@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// seekEvery is how often a node checks whether the cluster knows where it is.
+	// maintenanceInterval is how often a node runs maintainMembership.
 	maintenanceInterval = 2 * time.Second
-	// seekTime bounds one question to all other nodes.
+	// maintenanceTimeout is the time limit for one round of maintenance RPCs or one proposal.
 	maintenanceTimeout = time.Second
 )
 
-// seek keeps the cluster informed where this node is. If a node belongs to a cluster and no leader calls it, it may have another
-// address than before. Then it tells the others where it is. So a node that was removed while it was away learns of that too.
+// maintainMembership runs the periodic membership chores. In particular, a member that has no
+// contact with a leader may have changed its address, so it announces its address to the other
+// nodes. This is also how a node learns that it was removed while it was down.
 func (n *Member) maintainMembership(ctx context.Context) {
 	n.updateAddressBook()
 	duplicateDetector{n}.triggerIfNeeded()
@@ -35,7 +36,8 @@ func (n *Member) maintainMembership(ctx context.Context) {
 	}
 }
 
-// found reports whether the cluster calls this node at its address.
+// isKnownAtAddress reports whether this node knows a leader, and the Raft configuration does not
+// list it at a different address.
 func (n *Member) isKnownAtAddress() bool {
 	for _, m := range n.raft.Stats().Members {
 		if m.ID == n.self.ID && m.Address != n.self.Address {
@@ -45,7 +47,8 @@ func (n *Member) isKnownAtAddress() bool {
 	return !n.raft.Leader().ID.IsZero()
 }
 
-// callOthers asks all nodes that may lead to accept this node at its address.
+// announceAddress sends a join request with this node's current address to all peers, since any of
+// them could be the leader.
 func (n *Member) announceAddress(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maintenanceTimeout)
 	defer cancel()
@@ -65,7 +68,8 @@ func (n *Member) announceAddress(ctx context.Context) {
 	})
 }
 
-// callEach calls do for each of the addresses except this node's own, for all at the same time, and returns when that is done.
+// forEachPeer calls fn concurrently for each distinct address except own, and waits for all calls
+// to return. It reorders and overwrites the elements of all.
 func forEachPeer(all []netip.AddrPort, own netip.AddrPort, fn func(netip.AddrPort)) {
 	slices.SortFunc(all, netip.AddrPort.Compare)
 	var wg sync.WaitGroup
@@ -77,21 +81,23 @@ func forEachPeer(all []netip.AddrPort, own netip.AddrPort, fn func(netip.AddrPor
 	wg.Wait()
 }
 
-// leftBehind reports whether the cluster of another node was recovered from the one that this node belongs to, without this node. Such a
-// cluster has another id, and so it takes no request to join.
+// wasDroppedByRecovery reports whether the node at addr belongs to a cluster that was recovered
+// from this node's cluster without this node. A recovered cluster has a new ID, so it rejects this
+// node's join requests.
 func (n *Member) wasDroppedByRecovery(ctx context.Context, addr netip.AddrPort) bool {
 	h, err := bootstrapClient{n}.Hello(ctx, addr)
 	return err == nil && slices.ContainsFunc(h.Removed, func(m fsm.Node) bool { return m.ID == n.self.ID })
 }
 
-// learnRemoved notes that the cluster goes on without this node.
+// markRemoved records that this node was removed from the cluster, and logs it once.
 func (n *Member) markRemoved() {
 	if !n.removed.Swap(true) {
 		n.log.Error("this node was removed from the cluster; stop it, and remove its data_dir if it is to join again", "data_dir", n.cfg.DataDir)
 	}
 }
 
-// correctAddresses makes Raft call each node where the cluster's list of nodes says that it is. That does not change who votes.
+// syncRaftAddresses updates the addresses in the Raft configuration to match the replicated node
+// list. It does not change which nodes vote.
 func (n *Member) syncRaftAddresses(ctx context.Context) {
 	nodes := n.raft.State().Nodes
 	for _, m := range n.raft.Stats().Members {
@@ -107,7 +113,7 @@ func (n *Member) syncRaftAddresses(ctx context.Context) {
 	}
 }
 
-// join takes a node's request to belong to the cluster at the address that it names.
+// handleJoin processes a node's request to join the cluster or to update its address.
 func (n *Member) handleJoin(ctx context.Context, node fsm.Node) error {
 	st := n.raft.State()
 	if !st.Formed() {
@@ -133,8 +139,9 @@ func (n *Member) handleJoin(ctx context.Context, node fsm.Node) error {
 	return n.agent.Join(ctx, node)
 }
 
-// replaced reports whether two nodes of one name are a removed one, of which gossip has heard a while ago, and its successor. A
-// node that belongs to no cluster yet cannot know that. When it asks to join, it is told whether it may have its name.
+// isBenignNameClash reports whether c is a name clash that should be ignored, because one of the
+// two nodes has been removed and only lingers in gossip. A node that has not joined yet cannot know
+// this, so it ignores all name clashes; a real one makes its join request fail.
 func (n *Member) isBenignNameClash(c gossip.Change) bool {
 	st := n.raft.State()
 	_, member := st.Retired[c.Member.Instance]

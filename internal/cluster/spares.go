@@ -13,34 +13,37 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A spares has connections of Raft to the other voters on which nothing was sent yet. Most of the time Raft has connections only
-// between the leader and each follower. It takes three round trips to open one, and a takeover that needs a distant witness would
-// have to wait for that.
+// A connPool holds unused, pre-dialed Raft connections to the other voters. Raft normally has
+// connections only between the leader and each follower. Opening one takes three round trips, which
+// would delay a failover that needs the vote of a distant witness.
 type connPool struct {
 	mu    sync.Mutex
-	conns map[fsm.InstanceID][]*pooledConn // the newest last
+	conns map[fsm.InstanceID][]*pooledConn // oldest first
 }
 
-// sparesEach is how many connections to each witness are kept. A new leader uses three at the same time: for entries, for heartbeats,
-// and to tell what is committed. Other voters are near, so one is enough for them.
+// connsPerWitness is the number of pooled connections to each witness. A new leader uses three at
+// once: for entries, heartbeats and commit notifications. Other voters are nearby, so one
+// connection to each is enough.
 const connsPerWitness = 3
 
-// A spare is one such connection. A goroutine reads from it all the time, and so notices its end.
+// A pooledConn is an idle connection in a connPool. A goroutine stays blocked reading from it, to
+// detect when it is closed.
 type pooledConn struct {
 	net.Conn
 	addr          netip.AddrPort
-	readErr       chan error  // how the reading ended
-	stopAutoClose func() bool // the end of the context does not close the connection any more
+	readErr       chan error  // receives the result of the blocked read
+	stopAutoClose func() bool // keeps the context from closing the connection
 }
 
-// count returns how many connections to a voter there are.
+// count returns the number of pooled connections to a voter.
 func (p *connPool) count(id fsm.InstanceID) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.conns[id])
 }
 
-// keep adds a connection to a voter until ctx ends. If there are more than enough then, it closes the oldest one.
+// put adds a connection to the pool, where it is closed if ctx is done. If the voter then has more
+// than limit connections, put closes the oldest.
 func (p *connPool) put(ctx context.Context, id fsm.InstanceID, addr netip.AddrPort, conn net.Conn, limit int) {
 	next := &pooledConn{conn, addr, make(chan error, 1), context.AfterFunc(ctx, func() { _ = conn.Close() })}
 	p.mu.Lock()
@@ -50,14 +53,16 @@ func (p *connPool) put(ctx context.Context, id fsm.InstanceID, addr netip.AddrPo
 	}
 	all := append(p.conns[id], next)
 	if len(all) > limit {
-		_ = all[0].Close() // nothing was sent by it
+		_ = all[0].Close() // unused, so no data is lost
 		all = all[1:]
 	}
 	p.conns[id] = all
-	go p.watch(id, next) // if it has ended already, it must be in the list before it is taken out
+	// Start only after adding it, because watch removes an already closed connection at once.
+	go p.watch(id, next)
 }
 
-// take returns a connection to that voter that still works, or nil. It returns each connection only once.
+// get removes a live connection to the voter at addr from the pool and returns it, or returns nil
+// if there is none.
 func (p *connPool) get(id fsm.InstanceID, addr netip.AddrPort) net.Conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -68,12 +73,13 @@ func (p *connPool) get(id fsm.InstanceID, addr netip.AddrPort) net.Conn {
 		if last.addr == addr && last.detach() {
 			return last.Conn
 		}
-		_ = last.Close() // nothing was sent by it
+		_ = last.Close() // unused, so no data is lost
 	}
 	return nil
 }
 
-// watch reads until the connection ends or is released. The other side never sends anything before it is asked.
+// watch blocks reading from conn until it fails or is detached, and removes a failed connection
+// from the pool. The peer never sends data before it receives a request.
 func (p *connPool) watch(id fsm.InstanceID, conn *pooledConn) {
 	_, err := conn.Read(make([]byte, 1))
 	conn.stopAutoClose()
@@ -81,13 +87,13 @@ func (p *connPool) watch(id fsm.InstanceID, conn *pooledConn) {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return
 	}
-	_ = conn.Close() // it is useless now
+	_ = conn.Close() // the connection is already unusable
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conns[id] = slices.DeleteFunc(p.conns[id], func(c *pooledConn) bool { return c == conn })
 }
 
-// release ends the watch, and reports whether the connection still works.
+// detach interrupts the blocked read and reports whether the connection is still usable.
 func (c *pooledConn) detach() bool {
 	if c.SetReadDeadline(time.Now()) != nil || !errors.Is(<-c.readErr, os.ErrDeadlineExceeded) {
 		return false

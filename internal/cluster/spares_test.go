@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// TestConnPool takes connections that were kept. Those that have ended, or lead to another address, are never returned.
+// TestConnPool takes connections that were kept. Those that have ended, or lead to another address,
+// are never returned.
 func TestConnPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s connPool
@@ -56,7 +57,7 @@ func TestConnPool(t *testing.T) {
 	})
 }
 
-// A connection may have ended before it is kept, and it may be the first one.
+// TestConnPoolAlreadyClosedConn adds an already closed connection to an empty pool.
 func TestConnPoolAlreadyClosedConn(t *testing.T) {
 	id, at := fsm.InstanceID{1}, netip.MustParseAddrPort("10.0.0.1:7950")
 	for range 2000 {

@@ -19,40 +19,42 @@ import (
 )
 
 const (
-	probeDialTimeout = time.Second // for a connection to another node's port
+	probeDialTimeout = time.Second // time limit for a TCP connection to another node
 
-	pingsPerProbe = 25 // questions to each node in a survey
+	pingsPerProbe = 25 // pings sent to each node
 	maxSamples    = 4 * pingsPerProbe
 )
 
-// A datagrams has the datagrams of one survey. They go by the nodes' own port, like those of leases.
+// A pathProbe measures the UDP paths to the other nodes during one doctor run. It uses the cluster
+// port, as lease datagrams do.
 type pathProbe struct {
 	nonce uint64
 	self  fsm.InstanceID
 	send  func(netip.AddrPort, []byte) error
-	mu    sync.Mutex // guards everything below except the addresses
+	mu    sync.Mutex // guards the statistics in paths; the map and addresses are immutable
 	paths map[fsm.InstanceID]*pathStats
 }
 
-// A way has what a survey finds out about the path to another node.
+// pathStats holds the measurements of the path to one node.
 type pathStats struct {
 	to          netip.AddrPort
-	dialError   string // why a connection could not be made
+	dialError   string // why the TCP connection failed; empty if it succeeded
 	sent        int
 	received    map[doctor.Kind]int
 	samples     []doctor.ClockSample
-	wallOffsets []time.Duration // by how much the other node's time of day is ahead
+	wallOffsets []time.Duration // how far the other node's wall clock is ahead
 }
 
-// surveyed takes a datagram of a test, on the goroutine that takes leases.
+// onProbeDatagram passes a datagram to the running probe, if any. It runs on the goroutine that
+// receives lease datagrams.
 func (n *Member) onProbeDatagram(from netip.AddrPort, payload []byte) {
 	if d := n.activeProbe.Load(); d != nil {
 		d.handleDatagram(from, payload)
 	}
 }
 
-// take counts a test, answers a question, and notes an answer. It ignores nodes that are not in this survey, so it only answers
-// nodes that have asked.
+// handleDatagram replies to a ping, records a pong, or counts a size test. It ignores datagrams
+// that are not from a participant in this probe, so it never replies to other senders.
 func (d *pathProbe) handleDatagram(from netip.AddrPort, payload []byte) {
 	now, wall := clock.Now(), time.Now()
 	t, ok := doctor.ParseTag(payload)
@@ -62,7 +64,7 @@ func (d *pathProbe) handleDatagram(from netip.AddrPort, payload []byte) {
 	}
 	if t.Kind == doctor.Ping {
 		t.Kind, t.From, t.Read, t.Wall = doctor.Pong, d.self, int64(now), wall.UnixNano()
-		_ = d.send(from, t.Append(nil)) // the sender counts lost tests
+		_ = d.send(from, t.Append(nil)) // the sender counts a missing pong as a loss
 		return
 	}
 	d.mu.Lock()
@@ -79,7 +81,8 @@ func (d *pathProbe) handleDatagram(from netip.AddrPort, payload []byte) {
 	w.wallOffsets = append(w.wallOffsets, time.Duration(t.Wall-wall.Add(-trip/2).UnixNano()))
 }
 
-// run sends until ctx ends: tests in rounds, and questions in between.
+// run sends evenly spaced pings, interleaved with rounds of size tests. It returns when ctx is
+// done.
 func (d *pathProbe) run(ctx context.Context, measure time.Duration) {
 	start := time.Now()
 	interval := (collect.RoundStart(measure, collect.Rounds) - collect.StartDelay) / pingsPerProbe
@@ -100,24 +103,24 @@ func (d *pathProbe) run(ctx context.Context, measure time.Duration) {
 			w.sent++
 			d.mu.Unlock()
 			t := doctor.Tag{Kind: doctor.Ping, Nonce: d.nonce, From: d.self, Asked: int64(clock.Now())}
-			_ = d.send(w.to, t.Append(nil)) // a lost question has no answer
+			_ = d.send(w.to, t.Append(nil)) // a send error shows up as a lost ping
 		}
 	}
 	<-ctx.Done()
 }
 
-// test sends a short datagram, and one that is as long as those of leases.
+// sendSizeTests sends one small datagram and one of the maximum size of a lease datagram.
 func (d *pathProbe) sendSizeTests(to netip.AddrPort) {
 	for _, k := range []doctor.Kind{doctor.Small, doctor.Large} {
 		b := doctor.Tag{Kind: k, Nonce: d.nonce, From: d.self}.Append(nil)
 		if k == doctor.Large {
 			b = append(b, make([]byte, election.MaxDatagram-len(b))...)
 		}
-		_ = d.send(to, b) // as above
+		_ = d.send(to, b) // a send error shows up as a lost datagram
 	}
 }
 
-// results adds what was heard, and what is known about each path.
+// addResults adds the received datagram counts and the statistics of each path to f.
 func (d *pathProbe) addResults(f *doctor.Facts) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -142,7 +145,8 @@ func (d *pathProbe) addResults(f *doctor.Facts) {
 	slices.SortFunc(f.Paths, func(a, b doctor.PathStats) int { return cmp.Compare(a.To, b.To) })
 }
 
-// Measure measures the paths to the other nodes, by the nodes' own port.
+// ProbePaths measures the network paths to the other nodes on the cluster port until ctx is done,
+// and adds the results to f.
 func (n *Member) ProbePaths(ctx context.Context, req doctor.Request, f *doctor.Facts) {
 	d := &pathProbe{nonce: req.Nonce, self: n.self.ID, send: n.gossip.SendSurvey, paths: map[fsm.InstanceID]*pathStats{}}
 	for id, node := range n.raft.State().Nodes {
@@ -168,8 +172,8 @@ func (n *Member) ProbePaths(ctx context.Context, req doctor.Request, f *doctor.F
 	f.MaxDatagramSize = gossip.PacketLength(n.cfg.Cluster, n.cfg.Address.Addr(), election.MaxDatagram)
 }
 
-// connects reports whether a new connection to another node's port can be opened. An existing one may work where a new one does
-// not.
+// checkTCP returns an error if a new TCP connection to another node cannot be opened. Established
+// connections can keep working while new ones are blocked.
 func (n *Member) checkTCP(ctx context.Context, to netip.AddrPort) error {
 	dial := net.Dialer{Timeout: probeDialTimeout, LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(n.cfg.Address.Addr(), 0))}
 	conn, err := dial.DialContext(ctx, "tcp", to.String())

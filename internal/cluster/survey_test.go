@@ -19,7 +19,7 @@ var (
 	address2 = netip.MustParseAddrPort("10.0.0.2:7950")
 )
 
-// newDatagrams is the part of a node in a survey with one other.
+// newPathProbe is the part of a node in a survey with one other.
 func newPathProbe(self, other fsm.InstanceID, at netip.AddrPort, send func(netip.AddrPort, []byte) error) *pathProbe {
 	return &pathProbe{nonce: 7, self: self, send: send, paths: map[fsm.InstanceID]*pathStats{other: {to: at, received: map[doctor.Kind]int{}}}}
 }
@@ -63,7 +63,8 @@ func TestPathProbe(t *testing.T) {
 	})
 }
 
-// TestPathProbeIgnoresUnknownSenders: what is of no node of this survey is neither counted nor answered.
+// TestPathProbeIgnoresUnknownSenders: what is of no node of this survey is neither counted nor
+// answered.
 func TestPathProbeIgnoresUnknownSenders(t *testing.T) {
 	d := newPathProbe(patient1, patient2, address2, func(netip.AddrPort, []byte) error { t.Error("answered"); return nil })
 	for name, tc := range map[string]struct {

@@ -17,7 +17,8 @@ import (
 	"github.com/quorate/quorate/internal/witness"
 )
 
-// A witness whose disk was replaced by an earlier copy does not count as who it was, since it has forgotten votes and entries.
+// TestWitnessRemembers checks that a witness whose disk was rolled back is rejected under its old
+// identity, because it has lost votes and entries.
 func TestWitnessRemembers(t *testing.T) {
 	id := fsm.InstanceID{1}
 	for what, tt := range map[string]struct {
@@ -52,7 +53,8 @@ func TestWitnessRemembers(t *testing.T) {
 	}
 }
 
-// A host may be lost right after the witness got its vote, when the witness has not shown it anything yet. It still has to notice what it lacks.
+// TestWitnessIsAhead checks that a host notices that its log is behind the witness's, even if the
+// host failed right after the witness became a voter and has no high-water mark yet.
 func TestWitnessIsAhead(t *testing.T) {
 	id := fsm.InstanceID{1}
 	b := witnessClient{Member: &Member{}, highWater: raftnode.Witnessed{Instance: id}}
@@ -61,7 +63,8 @@ func TestWitnessIsAhead(t *testing.T) {
 	}
 }
 
-// A new cluster must not go by a level that its witness of an earlier version does not understand, or that could never join.
+// TestWitnessLimitsFormatVersion checks that a new cluster does not adopt a format version that its
+// older witness lacks, since the witness could then never join.
 func TestWitnessLimitsFormatVersion(t *testing.T) {
 	line := witness.Token{Addr: netip.MustParseAddrPort("10.0.0.9:7950")}
 	errSilent := errors.New("silent")
@@ -85,8 +88,8 @@ func TestWitnessLimitsFormatVersion(t *testing.T) {
 	}
 }
 
-// When the witness speaks as somebody whom this node does not know, it has begun anew. It must be asked at once who it is, since it gets
-// no vote before the nodes hear it.
+// TestWitnessNewIdentity checks that a datagram from an unknown witness identity triggers an
+// immediate registration. The new identity gets no vote until the nodes accept its datagrams.
 func TestWitnessNewIdentity(t *testing.T) {
 	known, refused, fresh := fsm.InstanceID{1}, fsm.InstanceID{2}, fsm.InstanceID{3}
 	for from, ask := range map[fsm.InstanceID]bool{refused: false, fresh: true} {
@@ -98,8 +101,10 @@ func TestWitnessNewIdentity(t *testing.T) {
 	}
 }
 
-// A witness never holds an address. Version 1c6c6ae says all the same that it cannot hold those whose checks have no result there, and it
-// must be heard nevertheless: else it gets no vote.
+// TestWitnessGroupReportsAreIgnored checks that a witness's renewal is accepted even if it reports
+// on groups, since the witness would otherwise get no vote. A witness never holds a VIP, but
+// release 1c6c6ae still reports itself ineligible for groups whose health checks have no result
+// there.
 func TestWitnessGroupReportsAreIgnored(t *testing.T) {
 	said := election.Renewal{Sender: election.Sender{From: fsm.InstanceID{1}}, Lease: time.Second, Applied: 7, Raft: election.RaftView{Role: election.RaftLeads, Term: 3},
 		Groups: []election.GroupState{{Group: "web", Unfit: election.UnfitCheck}}, Sources: []netip.Addr{netip.MustParseAddr("10.0.0.3")}, Reaches: []uint32{1}}
@@ -113,7 +118,8 @@ func TestWitnessGroupReportsAreIgnored(t *testing.T) {
 	}
 }
 
-// A witness that is heard counts as one that may be relied on. If its disk is full, the status has to say otherwise.
+// TestWitnessHasProblem checks that the status reports a witness with a full disk, which would
+// otherwise appear healthy because it is reachable.
 func TestWitnessHasProblem(t *testing.T) {
 	at := netip.MustParseAddrPort("198.51.100.7:7950")
 	for _, problem := range []string{"", "its disk is nearly full"} {
@@ -126,7 +132,8 @@ func TestWitnessHasProblem(t *testing.T) {
 	}
 }
 
-// The witness has no host that could be examined. That is so before this process has heard of it too.
+// TestIsSharedWitness checks that the shared witness is recognized by its address, even before any
+// contact with it.
 func TestIsSharedWitness(t *testing.T) {
 	n := &Member{cfg: &config.Config{Witness: witness.Token{Addr: netip.MustParseAddrPort("198.51.100.7:7950")}}}
 	n.witness.Member = n

@@ -12,7 +12,8 @@ import (
 // literal matches a value in an advice. It does not match words about a value.
 var literal = regexp.MustCompile(`(?:^write|^did you mean|such as| or|,) ("[^"]+"|\[[^\]]+\]|\{[^}]+\}|[^ ,;?\[\]]*[0-9][^ ,;?\[\]]*)(?:[ ,;?]|$)`)
 
-// TestSuggestedValuesAreAccepted checks that a value which a message proposes is accepted when somebody writes it.
+// TestSuggestedValuesAreAccepted checks that a value which a message proposes is accepted when
+// somebody writes it.
 func TestSuggestedValuesAreAccepted(t *testing.T) {
 	data := samples.Read(t, "testdata")
 	tried := 0
@@ -46,8 +47,8 @@ func TestSuggestedValuesAreAccepted(t *testing.T) {
 	}
 }
 
-// follow writes another value in the place of the one that the error is about. It reports whether the file has that value in one
-// piece.
+// follow writes another value in the place of the one that the error is about. It reports whether
+// the file has that value in one piece.
 func follow(lines []string, e *Error, value string) bool {
 	if e.Line == 0 || e.Value == "" {
 		return false

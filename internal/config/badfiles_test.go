@@ -75,7 +75,7 @@ func nestedLines(depth int) string {
 	return b.String()
 }
 
-// TestBadFiles checks the messages about files that nobody writes on purpose.
+// TestBadFiles checks the error messages for corrupt and pathological files.
 func TestBadFiles(t *testing.T) {
 	data := samples.Read(t, "testdata")
 	for name, text := range badFiles() {

@@ -83,8 +83,9 @@ func renderVRRP(g fsm.Group) string {
 	return b.String()
 }
 
-// TestGolden reads each NAME.yaml in the archives of testdata. It compares the errors, or the configuration with its warnings,
-// with NAME.txt. Files named ok-*, warn-* and typed-* must be accepted, and all others must be refused.
+// TestGolden parses each NAME.yaml in the testdata archives, and compares the errors, or the
+// configuration and its warnings, with NAME.txt. Files named ok-*, warn-* and typed-* must be
+// accepted, and all others must be rejected.
 func TestGolden(t *testing.T) {
 	data := samples.Read(t, "testdata")
 	var all strings.Builder
@@ -117,7 +118,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// checkErrors checks what must be true for every error of Parse. It must join *Errors about that file, each on one line.
+// checkErrors checks what must be true for every error of Parse. It must join *Errors about that
+// file, each on one line.
 func checkErrors(t *testing.T, err error, file string) {
 	t.Helper()
 	joined, ok := err.(interface{ Unwrap() []error })
@@ -212,8 +214,8 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// TestMaxHold checks that the document allows each node's own lease and grace. If it did not, nobody would confirm the node's
-// leases.
+// TestMaxHold checks that the cluster's maximum lease bound covers the node's own lease and grace
+// period. Otherwise no voter would grant the node a lease.
 func TestMaxHold(t *testing.T) {
 	for _, extra := range []string{"", "lease: 30s\n", "fence: lifetime\n", "fence: lifetime\nlease: 30s\n"} {
 		text := "cluster: prod\npeers: [10.0.0.1:7950]\nkey_file: /k\n" + extra + "vips: {web: {addresses: [10.0.0.200/24]}}\n"
@@ -224,8 +226,8 @@ func TestMaxHold(t *testing.T) {
 	}
 }
 
-// FuzzParse checks that Parse never panics, that an error joins errors with a place and one line each, and that an accepted file
-// keeps the bounds on which the rest of the program relies.
+// FuzzParse checks that Parse never panics, that every error has a position and fits on one line,
+// and that an accepted file satisfies the limits on which the rest of the program relies.
 func FuzzParse(f *testing.F) {
 	for _, file := range samples.Read(f, "testdata").Files(f, "*.yaml") {
 		f.Add(file)
@@ -307,7 +309,8 @@ func checkClustered(t *testing.T, c *Config) {
 	}
 }
 
-// A host must find itself among the peers, whatever port they have, and also by an address that is not private.
+// TestNodeAddressFoundInPeers checks that a host finds its address among the peers, even with a
+// non-default port or a public address.
 func TestNodeAddressFoundInPeers(t *testing.T) {
 	for peer, on := range map[string][]string{
 		"10.0.0.2:7960": {"192.168.1.5", "10.0.0.2"}, "198.51.100.2:7950": {"198.51.100.2"}, "10.0.0.2:7950": {"10.0.0.2"},

@@ -15,43 +15,46 @@ import (
 	"github.com/quorate/quorate/internal/config/yamlfile"
 )
 
-// A Problem is something in a document that somebody has to correct or should know. The document need not come from a file.
+// Problem is an error or warning about a cluster configuration. It has no file position, because
+// the configuration need not come from a file.
 type Problem struct {
-	Path  string // the path of the key, such as vips.web.on_quorum_loss
-	Text  string // what is wrong
-	Value string // the value in the document; empty if there is none to show
-	Hint  string // what to write instead
+	Path  string // key path, such as vips.web.on_quorum_loss
+	Text  string // description of the problem
+	Value string // offending value; empty if there is none to show
+	Hint  string // how to fix the problem
 }
 
-// String returns one line with the path, what is wrong, the value, and what to write.
+// String formats the path, description, value and hint on one line.
 func (p Problem) String() string {
 	e := Error{Text: p.Text, Value: p.Value, Hint: p.Hint, Path: p.Path}
 	return e.Error()
 }
 
-// shared checks a file that was only read for its document.
+// checkDocumentOnly validates a file from which only the cluster configuration is used.
 func (c *checker) checkDocumentOnly() {
 	if c.cfg.Election == ElectVRRP {
 		c.reject(c.root.child("election"), "routers of their own share no document", "change vips in each router's own file")
 		return
 	}
 	c.checkTiming()
-	c.cfg.Lease = 0 // each node has its own lease
+	c.cfg.Lease = 0 // the lease is node-local
 	for _, p := range SizeProblems(&c.cfg.Document) {
 		c.reject(c.root.child(p.Path), p.Text, p.Hint)
 	}
 	c.checkDocument()
 }
 
-// These are the most groups and addresses that a cluster gets. With more groups, the lists that the nodes send each other would take so
-// long that leases could run out. The addresses are as many as the fence of a host holds, because the last node that is left has all of
-// them. A node that has more from an earlier version goes on with them.
+// Size limits of a cluster. With more groups, exchanging the group lists between nodes would take
+// so long that leases could expire. The address limit is the capacity of one host's fence, because
+// the last surviving node holds every VIP. A node that has a larger configuration from an earlier
+// version keeps running with it.
 const (
 	MaxGroups    = 2000
 	maxAddresses = 4096
 )
 
-// TooLarge checks that the nodes can serve so many groups and addresses.
+// SizeProblems returns a problem for each limit on the number of groups or addresses that doc
+// exceeds.
 func SizeProblems(doc *fsm.Document) (out []Problem) {
 	if groups := len(doc.Groups); groups > MaxGroups {
 		out = append(out, Problem{Path: "vips", Text: fmt.Sprintf("has %d groups, and a cluster serves at most %d", groups, MaxGroups),
@@ -64,7 +67,8 @@ func SizeProblems(doc *fsm.Document) (out []Problem) {
 	return out
 }
 
-// virtualMACs counts the hardware addresses of virtual routers, which the fence guards too.
+// countVirtualMACs returns the number of distinct virtual router MAC addresses in doc. They also
+// take up entries in the fence.
 func countVirtualMACs(doc *fsm.Document) int {
 	all := map[string]bool{}
 	for _, g := range doc.Groups {
@@ -77,7 +81,7 @@ func countVirtualMACs(doc *fsm.Document) int {
 	return len(all)
 }
 
-// document checks the part that all nodes share: the checks, the hooks and the groups.
+// checkDocument validates the cluster-wide part of the file: health checks, hooks and groups.
 func (c *checker) checkDocument() {
 	doc := &c.cfg.Document
 	c.resolveDependentKeys()
@@ -89,23 +93,28 @@ func (c *checker) checkDocument() {
 	}
 }
 
-// At returns a problem of the configuration's document as an error with its place in the file.
+// ErrorFor converts a problem into an error that carries the position of the problem's key in the
+// configuration file.
 func (c *Config) ErrorFor(p Problem) *Error {
 	return c.file.Error(c.byPath.pos(p.Path), p.Path, p.Text, p.Value, p.Hint)
 }
 
-// ParseDocument reads the document of a cluster from a configuration file, or from a file that only has vips, checks and hooks.
-// In a configuration file it also checks lease and fence, because they give the document's bound on leases. It ignores the other
-// keys, which are about the node that the file was written for. Whether adverts leave enough time for a failover depends on each
-// node's lease, so CheckDocument checks that.
+// ParseDocument parses the cluster configuration from a complete configuration file, or from a file
+// that contains only vips, checks and hooks. It also validates lease and fence, because they
+// determine the cluster's maximum lease bound, and ignores the other node-local keys. It does not
+// verify that the advert interval leaves enough time for a failover: that depends on each node's
+// lease and is left to CheckDocument.
 //
-// The name is for messages. The error joins an *Error for each thing that is wrong. The document's revision is zero.
+// The name is used only in messages. The returned error wraps one *Error per problem. The revision
+// of the result is zero.
 func ParseDocument(name string, b []byte) (fsm.Document, error) {
 	doc, _, err := ParseDocumentWithPositions(name, b)
 	return doc, err
 }
 
-// ParsePart reads a part of a document, with its name (fsm.Document.With).
+// ParsePart is like ParseDocumentWithPositions, but assigns the parsed groups and health checks to
+// the named part of the cluster configuration (see fsm.Document.With). A named part must not have
+// top-level hooks.
 func ParsePart(part, name string, b []byte) (doc fsm.Document, locate func(problem string) string, err error) {
 	if text, hint := values.CheckName(part); part != "" && text != "" {
 		return doc, nil, fmt.Errorf("part %q: the name of a part %s: %s", part, text, hint)
@@ -126,7 +135,8 @@ func ParsePart(part, name string, b []byte) (doc fsm.Document, locate func(probl
 	return doc, locate, nil
 }
 
-// ParseDocumentPlaced also returns a function that puts the file and line in front of a problem which a node has found in the document.
+// ParseDocumentWithPositions is like ParseDocument, and also returns a function that prefixes a
+// problem reported by a node with the file name, line and column of the key concerned.
 func ParseDocumentWithPositions(name string, b []byte) (doc fsm.Document, locate func(problem string) string, err error) {
 	r := &yamlfile.Report{File: yamlfile.File{Name: name}, EmptyFileHint: "write at least vips with one group"}
 	cfg, err := parseAndCheck(r, b, Host{}, true)
@@ -142,8 +152,8 @@ func ParseDocumentWithPositions(name string, b []byte) (doc fsm.Document, locate
 	}, nil
 }
 
-// Warnings returns what a document allows but its author may not want. That is what gives up the promise of one owner, and what
-// has no effect. It reads nothing but its argument.
+// Warnings returns the settings in doc that are valid but probably unintended, such as those that
+// give up the single-owner guarantee or have no effect. It is a pure function.
 func Warnings(doc fsm.Document) []Problem {
 	used := map[string]bool{}
 	for _, g := range doc.Groups {
@@ -178,7 +188,8 @@ func Warnings(doc fsm.Document) []Problem {
 	return append(out, priorityWarnings(doc)...)
 }
 
-// asked returns the address that a check asks. It is not valid if the check asks a name, or nobody.
+// healthCheckTarget returns the IP address that a health check probes. It returns the zero Addr if
+// the check probes a host name or does not use the network.
 func healthCheckTarget(k fsm.Check) netip.Addr {
 	host, _, err := net.SplitHostPort(k.TCP)
 	if err != nil {
@@ -189,7 +200,7 @@ func healthCheckTarget(k fsm.Check) netip.Addr {
 			host = u.Hostname()
 		}
 	}
-	addr, _ := netip.ParseAddr(host) // a name gives the zero address
+	addr, _ := netip.ParseAddr(host) // a host name yields the zero Addr
 	return addr.Unmap()
 }
 
@@ -231,17 +242,18 @@ func groupWarnings(g fsm.Group) []Problem {
 	return out
 }
 
-// CheckDocument checks a document against the devices of a member that shall hold its groups, and against that member's own file,
-// cfg.
+// CheckDocument validates a cluster configuration against the network interfaces and the local
+// configuration, cfg, of a member that may own its groups. It is a pure function.
 //
-// Worst is how long a failover may take with this node's lease (WorstFailover). With it, CheckDocument finds adverts that would
-// let a backup outside the cluster claim a group during a failover. If worst is zero, it does not look for them. It reads nothing
-// but its arguments.
+// The worstFailover argument is the longest failover time for this node's lease (see
+// WorstFailover). It is used to find advert intervals that would let a VRRP backup outside the
+// cluster claim a group during a failover. Zero disables that check.
 func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worstFailover time.Duration) []Problem {
 	h := &hostChecker{cfg: cfg, links: WithoutVIPs(doc, links)}
 	used := map[virtualRouterKey]string{}
 	for _, g := range doc.Groups {
-		if p, named := g.Priority[cfg.Node]; named && p == 0 { // this host never holds it, and so needs no device for it
+		// This host never owns the group, so it needs no interface for it.
+		if p, named := g.Priority[cfg.Node]; named && p == 0 {
 			for _, a := range g.Addresses {
 				h.checkStaticVIP(g, a)
 			}

@@ -20,7 +20,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
-// renderRest returns what a document says about placement, health and hooks, in the form that the golden files have.
+// renderRest returns what a document says about placement, health and hooks, in the form that the
+// golden files have.
 func renderRest(d fsm.Document) string {
 	var b strings.Builder
 	for _, k := range d.Checks {
@@ -123,8 +124,9 @@ func roundTrip(t *testing.T, doc fsm.Document) {
 	must.Do(t, got.Check())
 }
 
-// TestRenderGolden checks that the document of each accepted file stays the same when it is rendered and read again. `quorate
-// apply` must also read the same document from the file itself.
+// TestRenderGolden checks that the cluster configuration of each accepted file survives a round
+// trip through rendering and parsing, and that `quorate apply` parses the same configuration from
+// the original file.
 func TestRenderGolden(t *testing.T) {
 	read := 0
 	for name, b := range samples.Read(t, "testdata").Files(t, "*.yaml") {
@@ -154,7 +156,8 @@ func TestRenderGolden(t *testing.T) {
 	}
 }
 
-// TestRender checks that a whole configuration, with the keys of the node, stays the same too.
+// TestRender checks that a complete configuration, including the node-local keys, survives a round
+// trip.
 func TestRender(t *testing.T) {
 	all := must.Get(os.ReadFile(allKeys))(t)
 	files := maps.Collect(samples.Read(t, "testdata").Files(t, "*.yaml"))
@@ -177,7 +180,8 @@ func TestRender(t *testing.T) {
 	}
 }
 
-// TestRenderForRouters checks that one file can serve all routers of a group.
+// TestRenderForRouters checks that one rendered file works for all standalone VRRP routers of a
+// group.
 func TestRenderForRouters(t *testing.T) {
 	const want = `election: vrrp
 vips:
@@ -200,7 +204,7 @@ vips:
 	}
 }
 
-// TestRenderRandom checks that documents which nobody would write stay the same too.
+// TestRenderRandom checks that randomly generated cluster configurations survive a round trip.
 func TestRenderRandom(t *testing.T) {
 	for seed := range uint64(250) {
 		roundTrip(t, randomDocument(rand.New(rand.NewPCG(seed, 5))))

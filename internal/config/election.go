@@ -2,14 +2,14 @@ package config
 
 import "github.com/quorate/quorate/internal/util/enum"
 
-// An Election says who decides which node owns a group.
+// Election selects how the owner of a group is chosen.
 type Election uint8
 
 const (
 	_         Election = iota
-	ElectRaft          // a cluster agrees on the owner, and a lease guards it
-	ElectVRRP          // only VRRP decides; two routers that do not hear each other both answer
+	ElectRaft          // the cluster elects the owner, which must hold a lease
+	ElectVRRP          // plain VRRP; during a partition two routers both hold the VIPs
 )
 
-// String returns the election's word in the configuration file.
+// String returns the value of the election key that selects e.
 func (e Election) String() string { return enum.Name(e, "election", "raft", "vrrp") }

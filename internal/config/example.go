@@ -8,17 +8,18 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// exampleHead is the beginning of the commented file.
+// exampleHeader is the comment at the top of the example file.
 const exampleHeader = `# A configuration of quorate with every key, what it does, its default and its bounds.
 # What is written here as a default may be left out; what is commented out has none, or
 # stands beside another way to say the same. The least that is needed: cluster, peers,
 # key_file and vips with the addresses of one group.
 `
 
-// exampleWidth is the longest line of a comment.
+// exampleWidth is the column at which comments in the example file are wrapped.
 const exampleWidth = 100
 
-// Example returns a commented configuration file with every key. Parse accepts it for the node at 10.0.0.1.
+// Example returns a commented configuration file with every key. Parse accepts it for the node at
+// 10.0.0.1.
 func Example() string {
 	var b strings.Builder
 	b.WriteString(exampleHeader)
@@ -29,7 +30,8 @@ func Example() string {
 	return b.String()
 }
 
-// writeExample writes a key with its comment. If the key is off, it is commented out too.
+// writeExample writes k and its nested keys, each preceded by its description. Keys marked
+// commentedOut are written as comments.
 func writeExample(b *strings.Builder, k key, indent string) {
 	writeComment(b, indent+"# ", k.description())
 	prefix := indent
@@ -63,7 +65,8 @@ func writeExample(b *strings.Builder, k key, indent string) {
 	}
 }
 
-// insteadOf introduces the keys of a section that may be written instead of a single value.
+// nestedKeysIntro returns the sentence that introduces the keys of k's nested section in the
+// example file.
 func (k *key) nestedKeysIntro() string {
 	if k.kind == nil {
 		return "The keys of each:"
@@ -75,7 +78,7 @@ func (k *key) nestedKeysIntro() string {
 	return may + " also be a set of keys, {" + k.nested.keys[0].name + ": …, " + k.nested.keys[1].name + ": …}:"
 }
 
-// about returns everything about a key in one paragraph.
+// description returns a paragraph with the key's documentation, choices, constraints and default.
 func (k *key) description() string {
 	var required, choices string
 	if k.requiredHint != "" {
@@ -88,7 +91,7 @@ func (k *key) description() string {
 	return strings.ToUpper(k.doc[:1]) + k.doc[1:] + "." + humanize.Parenthesize(facts)
 }
 
-// byDefault returns what a key is if it is not written. It is empty if there is no default.
+// describeDefault returns the key's default as human-readable text, or "" if there is none.
 func (k *key) describeDefault() string {
 	if k.def == "" && len(k.choices) > 0 {
 		return k.choiceNames()[0]
@@ -96,7 +99,7 @@ func (k *key) describeDefault() string {
 	return cmp.Or(k.def, k.defaultText)
 }
 
-// comment writes a text in lines that begin with lead.
+// writeComment writes text wrapped at exampleWidth, starting each line with prefix.
 func writeComment(b *strings.Builder, prefix, text string) {
 	line := ""
 	for word := range strings.FieldsSeq(text) {

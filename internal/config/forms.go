@@ -10,13 +10,14 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// An access reads and writes a value that the struct of its section has in another form than the file.
+// An accessor gets and sets the value of a key whose representation in the section's struct differs
+// from that in the file.
 type accessor struct {
 	get func(section any) any
 	set func(section, v any)
 }
 
-// through makes an access to a value of type V in the struct S of a section.
+// newAccessor returns an accessor for a value of type V in a section struct of type S.
 func newAccessor[S, V any](get func(S) V, set func(*S, V)) *accessor {
 	return &accessor{
 		get: func(section any) any { return get(section.(S)) },
@@ -24,7 +25,7 @@ func newAccessor[S, V any](get func(S) V, set func(*S, V)) *accessor {
 	}
 }
 
-// A vip is an address of a group, with what the document says about how it stands on a host.
+// A vip is one entry of a group's addresses key: the VIP and its per-address settings.
 type vip struct {
 	Address netip.Prefix
 	fsm.AddressSpec
@@ -41,7 +42,7 @@ var addressesAccessor = newAccessor(func(g fsm.Group) []vip {
 	for _, v := range vips {
 		g.Addresses = append(g.Addresses, v.Address)
 		if v.Scope == fsm.ScopeGlobal {
-			v.Scope = 0 // the same as for an address without a scope
+			v.Scope = 0 // global is the default scope, which is stored as zero
 		}
 		if v.AddressSpec == (fsm.AddressSpec{}) {
 			continue
@@ -61,7 +62,8 @@ var resetAccessor = newAccessor(
 	func(g fsm.Group) bool { return !g.KeepConnections },
 	func(g *fsm.Group, reset bool) { g.KeepConnections = !reset })
 
-// A router is the VRRP part of a group with the priorities of all nodes. With election: vrrp a file may have these (Render).
+// vrrpSettings is the vrrp section of a group, together with the per-node priorities that the
+// section may contain with election: vrrp (see Render).
 type vrrpSettings struct {
 	fsm.VRRP
 	ByNode map[string]uint8
@@ -74,7 +76,7 @@ var vrrpAccessor = newAccessor(func(g fsm.Group) vrrpSettings {
 	return vrrpSettings{VRRP: g.VRRP}
 }, func(g *fsm.Group, r vrrpSettings) { g.VRRP = r.VRRP })
 
-// A rank is the priority of a VRRP router, or the priorities of all of them by node.
+// A vrrpPriority is the value of vrrp.priority: either a single number or a map by node name.
 type vrrpPriority struct {
 	single int64
 	byNode map[string]uint8
@@ -91,7 +93,7 @@ func defaultVRRPPriority(_ any, e Election) any {
 	return vrrpPriority{single: DefaultPriority}
 }
 
-// bothVersions is the word in the file for version 3 with version 2 beside it.
+// bothVersions is the value of vrrp.version that runs VRRPv2 alongside VRRPv3.
 const bothVersions = "both"
 
 var versionAccessor = newAccessor(func(r vrrpSettings) stringChoice {
@@ -115,16 +117,16 @@ var statusAccessor = newAccessor(
 
 func defaultStatus(any, Election) any { return statusRange{200, 299} }
 
-// A logLevel is a log level that prints as its word in the file.
+// A logLevel is a slog.Level that is formatted as in the configuration file.
 type logLevel slog.Level
 
-// String returns the level in small letters.
+// String returns the level's name in lower case.
 func (l logLevel) String() string { return strings.ToLower(slog.Level(l).String()) }
 
-// A logFormat is true if the lines of the log are JSON.
+// A logFormat is true for JSON logs and false for text logs.
 type logFormat bool
 
-// String returns the format's word in the file.
+// String returns the value of log.format that selects f.
 func (f logFormat) String() string {
 	if f {
 		return "json"
@@ -141,18 +143,19 @@ func defaultLease(section any, _ Election) any {
 
 func defaultRenew(section any, _ Election) any { return DefaultRenew(section.(Config).Lease) }
 
-// DefaultRenew returns how often an owner asks for more if the file does not say it. Two questions in a row may be lost.
+// DefaultRenew returns the default renewal interval for a lease. It lets the lease survive two
+// consecutive lost renewals.
 func DefaultRenew(lease time.Duration) time.Duration { return lease / 4 }
 
-// defaultPreempt is off in a cluster, because a group that is served well should stay where it is. In VRRP it is on by default
-// (RFC 9568, section 6.1).
+// defaultPreempt disables preemption in a cluster, because a group with a healthy owner should not
+// move. With election: vrrp, preemption is enabled by default (RFC 9568, section 6.1).
 func defaultPreempt(_ any, e Election) any { return fsm.Preempt{Yes: e == ElectVRRP} }
 
 func defaultCheckTimeout(section any, _ Election) any {
 	return min(500*time.Millisecond, section.(fsm.Check).Interval)
 }
 
-// Short returns a duration as a person writes it: 2m and not 2m0s.
+// FormatDuration formats d without trailing zero units, for example as 2m instead of 2m0s.
 func FormatDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
@@ -164,7 +167,7 @@ func FormatDuration(d time.Duration) string {
 	return s
 }
 
-// PreemptWord returns the value in the form that it has in the file.
+// FormatPreempt formats p as a value of the preempt key: false, true or a delay.
 func FormatPreempt(p fsm.Preempt) string {
 	switch {
 	case !p.Yes:

@@ -7,8 +7,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
-// FuzzParseDocument checks that ParseDocument never panics, that an error joins errors with a place and one line each, and that
-// the cluster accepts each document that ParseDocument returns.
+// FuzzParseDocument checks that ParseDocument never panics, that every error has a position and
+// fits on one line, and that the cluster accepts every configuration that ParseDocument returns.
 func FuzzParseDocument(f *testing.F) {
 	for _, file := range samples.Read(f, "testdata").Files(f, "*.yaml") {
 		f.Add(file)

@@ -9,14 +9,14 @@ import (
 	"github.com/quorate/quorate/internal/config/values"
 )
 
-// tableLocal is the kernel's own table of local addresses. tableMain is the table that it uses unless a rule names another one
-// (rtnetlink(7)).
+// Reserved routing tables, see rtnetlink(7). The kernel uses tableMain unless a rule selects
+// another table, and maintains tableLocal itself for local addresses.
 const (
 	tableMain  = 254
 	tableLocal = 255
 )
 
-// groups checks each group by itself, and then against the others.
+// checkGroups validates each group, both on its own and against the preceding groups.
 func (c *checker) checkGroups() {
 	vips, groups := c.root.child("vips"), c.cfg.Document.Groups
 	var addresses []netip.Prefix
@@ -41,7 +41,8 @@ func (c *checker) checkGroups() {
 	}
 }
 
-// known notes the places of those parts of a group that CheckHost names without an index.
+// indexGroupPaths adds the addresses, routes, rules and tracked interfaces of a group to the value
+// index, under the paths by which CheckHost reports them.
 func (c *checker) indexGroupPaths(group *value, g fsm.Group) {
 	for i, v := range group.child("addresses").items {
 		c.byPath[vipPath(g.Name, g.Addresses[i])], _ = c.lookup(v.path + ".address")
@@ -57,13 +58,14 @@ func (c *checker) indexGroupPaths(group *value, g fsm.Group) {
 	}
 }
 
-// vipPath returns the path under which the place of an address is noted. It has the address and not its index, because a caller
-// of CheckHost does not know the index.
+// vipPath returns the path under which a VIP's file position is indexed. The path contains the
+// address instead of its list index, which callers of CheckHost do not know.
 func vipPath(group string, p netip.Prefix) string {
 	return fmt.Sprintf("vips.%s.addresses[%s]", group, p.Addr())
 }
 
-// routePath, rulePath and trackPath do the same for routes, rules and tracked devices.
+// routePath is like vipPath for a route. So are rulePath and trackPath for rules and tracked
+// interfaces.
 func routePath(group string, r fsm.Route) string {
 	return fmt.Sprintf("vips.%s.routes[%s]", group, fsm.Route{To: r.To, Table: r.Table, Metric: r.Metric})
 }
@@ -74,7 +76,7 @@ func trackPath(group, device string) string {
 	return fmt.Sprintf("vips.%s.track_interfaces[%s]", group, device)
 }
 
-// standing checks how one address of a group stands on a host.
+// checkAddressSpec validates the interface, advertise and label settings of one VIP.
 func (c *checker) checkAddressSpec(group, item *value, a netip.Addr) {
 	if v := item.child("address"); a.IsLinkLocalUnicast() && group.child("interface").isAbsent() && item.child("interface").isAbsent() {
 		c.reject(v, "is a link-local address, which every device's network contains", "write interface: in the group")
@@ -90,7 +92,7 @@ func (c *checker) checkAddressSpec(group, item *value, a netip.Addr) {
 	}
 }
 
-// placed checks what a group says about the nodes that may have it.
+// checkPlacement validates a group's node priorities and its preempt setting.
 func (c *checker) checkPlacement(group *value, g *fsm.Group) {
 	if p := group.child("priority"); p.isValid() && len(p.items) == 0 {
 		c.reject(p, "names no node",
@@ -108,7 +110,7 @@ func (c *checker) checkPlacement(group *value, g *fsm.Group) {
 	}
 }
 
-// hooks checks that the section names a program.
+// checkHooks rejects a hooks section that names no program.
 func (c *checker) checkHooks(v *value, h *fsm.Hooks) {
 	if v.isValid() && v.child("active").isAbsent() && v.child("backup").isAbsent() && v.child("fault").isAbsent() {
 		c.reject(v, "names no program",
@@ -117,16 +119,17 @@ func (c *checker) checkHooks(v *value, h *fsm.Hooks) {
 	}
 }
 
-// complete sets what depends on several keys. It must run before the rules that all nodes have.
+// resolveDependentKeys sets the fields whose values depend on several keys. It must run before
+// checkDocumentRules.
 func (c *checker) resolveDependentKeys() {
 	for i, group := range c.root.child("vips").items {
 		g := &c.cfg.Document.Groups[i]
 		if c.root.child("checks").state == stateInvalid {
-			g.Checks = nil // checks has an error, so nobody knows whether these names are wrong
+			g.Checks = nil // the checks section is invalid, so references to it cannot be verified
 		}
 		if v := group.child("vrrp"); v.isValid() {
 			c.checkVRRPPriority(v, &g.VRRP)
-			g.VRRP.ID = max(g.VRRP.ID, 1) // if the id is wrong, the rest is checked all the same
+			g.VRRP.ID = max(g.VRRP.ID, 1) // validate the other keys even if the ID is invalid
 		}
 		for j, item := range group.child("routes").items {
 			c.resolveRoute(item, &g.Routes[j])
@@ -140,12 +143,12 @@ func (c *checker) resolveRoute(item *value, r *fsm.Route) {
 		r.Table = 0
 	}
 	switch {
-	case !to.isValid() || r.To.IsValid(): // it is not default
+	case !to.isValid() || r.To.IsValid(): // the destination is not the keyword "default"
 	case r.Via.Is6():
 		r.To = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	case via.isAbsent():
 		c.reject(to, "without via it is of no family", "write 0.0.0.0/0 or ::/0")
-	default: // via is an IPv4 address, or has an error of its own
+	default: // via is an IPv4 address, or was already reported as invalid
 		r.To = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	}
 	if r.Via.IsLinkLocalUnicast() && item.child("interface").isAbsent() {

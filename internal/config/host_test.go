@@ -117,8 +117,9 @@ func TestCheckHost(t *testing.T) {
 	}
 }
 
-// TestCheckNode checks what keeps the daemon from running. That is an address of a group that somebody else has put on the host,
-// or an own address that the host does not have. If the host only lacks something for one group, the daemon must run.
+// TestCheckNode checks the conditions that prevent the daemon from starting: a statically
+// configured VIP, or a node address that the host does not have. A problem that affects only one
+// group must not prevent the start.
 func TestCheckNode(t *testing.T) {
 	parse := func(address, more string) *Config {
 		t.Helper()
@@ -166,7 +167,8 @@ func TestCheckHostLoopbackCluster(t *testing.T) {
 	}
 }
 
-// TestCheckAdvertInterval checks for every possible lease that there is a suggestion, that it is right, and that no shorter interval would do.
+// TestCheckAdvertInterval checks for every possible lease that there is a suggestion, that it is
+// right, and that no shorter interval would do.
 func TestCheckAdvertInterval(t *testing.T) {
 	for lease := 50 * time.Millisecond; lease <= maxLease; lease += 9 * time.Millisecond {
 		for _, fence := range []FenceKind{BPF, Lifetime} {
@@ -217,8 +219,9 @@ func TestFenceKindString(t *testing.T) {
 	}
 }
 
-// The kernel would refuse these routes and rules beside those of the host. Nobody is told that the group cannot be held there only when
-// a host is to hold it.
+// TestRouteConflictsWithHost checks that CheckDocument reports routes and rules that the kernel
+// would reject given the host's own. Otherwise the problem would only surface when the host becomes
+// the owner.
 func TestRouteConflictsWithHost(t *testing.T) {
 	p := netip.MustParsePrefix
 	eth0 := link("eth0", "10.0.0.1/24")

@@ -11,14 +11,14 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// WithoutVIPs returns the devices without the document's own addresses that a running daemon has put there, because their
-// networks do not belong to the host. It keeps addresses that somebody configured on the host.
+// WithoutVIPs returns a copy of links without the VIPs of doc that a running daemon has installed,
+// because their subnets are not the host's own. Statically configured addresses are kept.
 func WithoutVIPs(doc fsm.Document, links []Link) []Link {
 	vips := slicesx.Set(doc.Addrs())
 	return WithoutAddresses(links, func(a LinkAddress) bool { return !a.Permanent && vips[a.Prefix.Addr()] })
 }
 
-// Without returns the devices without the addresses for which gone returns true.
+// WithoutAddresses returns a copy of links without the addresses for which drop returns true.
 func WithoutAddresses(links []Link, drop func(LinkAddress) bool) []Link {
 	out := slices.Clone(links)
 	for i, l := range out {
@@ -27,8 +27,9 @@ func WithoutAddresses(links []Link, drop func(LinkAddress) bool) []Link {
 	return out
 }
 
-// DeviceOf returns the device for an address of a group on this host. If neither the address nor the group names one, it is the
-// device whose network contains the address. It returns an empty name if there is no such device, or if there are several.
+// VIPInterface returns the interface for a VIP of group g on this host. If neither the VIP nor the
+// group names one, it selects the interface whose subnet contains the VIP, and returns "" unless
+// there is exactly one.
 func VIPInterface(g fsm.Group, a netip.Addr, links []Link) string {
 	if named := g.DeviceOf(a); named != "" {
 		if i := slices.IndexFunc(links, func(l Link) bool { return l.hasName(named) }); i >= 0 {
@@ -42,9 +43,9 @@ func VIPInterface(g fsm.Group, a netip.Addr, links []Link) string {
 	return ""
 }
 
-// RouteDevice returns the device of a route on this host. If the route names none, it is the device whose network contains the
-// next hop. The network may also come with an address of the group. It returns an empty name if there is no such device, or if
-// there are several.
+// RouteInterface returns the interface for a route of group g on this host. If the route names
+// none, it selects the interface whose subnet contains the next hop, also considering the subnets
+// of the group's VIPs. It returns "" unless there is exactly one such interface.
 func RouteInterface(g fsm.Group, r fsm.Route, links []Link) string {
 	if r.Interface != "" {
 		return r.Interface
@@ -65,7 +66,8 @@ func RouteInterface(g fsm.Group, r fsm.Route, links []Link) string {
 	return ""
 }
 
-// label checks that an address goes to the device that its label names.
+// checkLabel verifies that a VIP's label starts with the name of the interface that the VIP is
+// assigned to.
 func (h *hostChecker) checkLabel(g fsm.Group, p netip.Prefix, device string) {
 	label := g.Specs[p.Addr()].Label
 	if named, _, _ := strings.Cut(label, ":"); label != "" && device != "" && named != device {
@@ -74,7 +76,8 @@ func (h *hostChecker) checkLabel(g fsm.Group, p netip.Prefix, device string) {
 	}
 }
 
-// routes checks the devices of a group's routes and rules.
+// checkRoutesAndRules verifies that the interfaces of a group's routes and rules exist, and that
+// the routes and rules do not conflict with the host's own.
 func (h *hostChecker) checkRoutesAndRules(g fsm.Group) {
 	for _, r := range g.Routes {
 		path := routePath(g.Name, r)
@@ -102,7 +105,8 @@ func (h *hostChecker) checkRoutesAndRules(g fsm.Group) {
 	}
 }
 
-// route checks that the kernel takes a route beside those that the host has.
+// checkRoute verifies that the kernel would accept r: it must not duplicate one of the host's
+// routes, and its next hop must be directly reachable.
 func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 	haveRoutes, direct, device := false, r.OnLink || !r.Via.IsValid() || r.Via.IsLinkLocalUnicast(), RouteInterface(g, r, h.links)
 	for _, l := range h.links {
@@ -116,7 +120,8 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 			direct = direct || l.hasName(device) && !own.Via.IsValid() && own.To.Contains(r.Via)
 		}
 	}
-	for _, p := range g.Addresses { // it brings its network along, unless the host has an address there
+	// A VIP adds a route to its subnet, unless the host already has an address there.
+	for _, p := range g.Addresses {
 		direct = direct || p.Contains(r.Via) && VIPInterface(g, p.Addr(), h.links) == device && len(InterfacesFor(p.Addr(), h.links)) == 0 &&
 			!g.Specs[p.Addr()].NoPrefixRoute
 	}
@@ -126,7 +131,7 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 	}
 }
 
-// metric returns the metric that the kernel gives a route.
+// effectiveMetric returns the metric of r after applying the kernel's default.
 func effectiveMetric(r fsm.Route) uint32 {
 	if r.To.Addr().Is6() {
 		return cmp.Or(r.Metric, 1024)
@@ -134,7 +139,7 @@ func effectiveMetric(r fsm.Route) uint32 {
 	return r.Metric
 }
 
-// http checks that this host has the address for metrics, health and the API, or that it stands for all addresses.
+// checkHTTP verifies that the HTTP listen address is local to this host or is a wildcard address.
 func (h *hostChecker) checkHTTP(address string) {
 	a, err := netip.ParseAddrPort(address)
 	if err != nil || a.Addr().IsUnspecified() || h.hasAddress(a.Addr()) {

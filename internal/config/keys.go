@@ -19,66 +19,80 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A form says how many values a key has.
+// A valueForm is the YAML structure of a key's value.
 type valueForm uint8
 
 const (
-	formSingle  valueForm = iota // it is zero because most keys have one value
-	formList                     // any number of values
-	formCommand                  // a list of a program and its arguments
-	formMap                      // a mapping of names, each with a value
+	formSingle  valueForm = iota // a single value; zero because it is the most common form
+	formList                     // a list of values
+	formCommand                  // a list with a program and its arguments
+	formMap                      // a mapping from user-chosen names to values
 )
 
-// A key is one key of the file. It says where the value goes, what may be written, and what people should know about it. The same
-// entry serves for reading, writing, messages, the reference, the commented example and the JSON Schema.
+// A key defines one configuration key: where its value is stored, which values are valid, and how
+// it is documented. The same definition drives parsing, rendering, error messages, the reference,
+// the example file and the JSON Schema.
 //
-// To add a key, add a field to the struct and an entry to the table. Only a rule between several keys needs code.
+// To add a key, add a field to the section's struct and an entry to the key table. Only rules that
+// involve several keys need additional code.
 type key struct {
-	name      string
-	field     string    // the field in the section's struct, if that has another name; it has dots if it is in a struct inside that one
-	accessor  *accessor // used instead of field if the struct has the value in another form
-	kind      *kind     // the kind of each value; nil if only the section below may be written
+	name string
+	// Name of the struct field if it differs from the key; dots select nested fields.
+	field     string
+	accessor  *accessor // replaces field if the struct represents the value differently
+	kind      *kind     // type of each value; nil if only the nested section is allowed
 	form      valueForm
-	entryNoun string // with byName, what the names stand for
-	// in is a section that may be written instead of each value. A single value then stands for the first key of the section.
+	entryNoun string // noun for the entries of a formMap, such as "group"
+	// nested is a section that may be given in place of each value. A plain value is then shorthand
+	// for the section's first key.
 	nested         *section
-	alwaysDefaults bool // the keys of the section have their defaults even if the section is not written
+	alwaysDefaults bool // apply the nested keys' defaults even if the section is omitted
 
-	choices                  []fmt.Stringer // the words of kindWord; the default is def, or else the first one
-	minValue, maxValue       int64          // the bounds of a number
-	minDuration, maxDuration time.Duration  // the bounds of a duration; if longest is zero, it may have any length
-	allowZero                bool           // zero or an empty text may be written too, and means none
-	customBounds             bool           // the bounds depend on other keys, so a rule of the checker has them
-	boundsSuffix             string         // what a message adds after the bounds of a number
-	parse                    parser         // used instead of that of the kind
+	// Values of a kindEnum key; the default is def, or else the first.
+	choices            []fmt.Stringer
+	minValue, maxValue int64 // inclusive range of a number
+	// Inclusive range of a duration; a zero maxDuration means no upper limit.
+	minDuration, maxDuration time.Duration
+	// Zero or the empty string is also valid, and means "none".
+	allowZero bool
+	// The range depends on other keys, so the checker enforces it.
+	customBounds bool
+	// Appended to the error message for an out-of-range number.
+	boundsSuffix string
+	parse        parser // overrides the kind's parser
 
-	def         string // the default, as it would be written in the file
-	defaultText string // the default in words, if no single value can be written for it
-	// otherwise returns the default if it depends on the election or on the keys before this one.
+	def         string // default value in YAML syntax
+	defaultText string // description of a default that has no literal value
+	// defaultFunc computes a default that depends on the election mode or on preceding keys.
 	defaultFunc func(section any, e Election) any
 
-	hint         string // what to write instead of a value that is out of bounds, or that should be a list
-	requiredHint string // what to write if the key is missing; empty if it need not be written
-	clusterOnly  string // why it is refused with election: vrrp, and what to write; empty if it is allowed
+	hint         string // hint for a value that is out of range or should be a list
+	requiredHint string // hint for a missing key; empty if the key is optional
+	// Why election: vrrp rejects the key, optionally followed by "; " and a hint; empty if allowed.
+	clusterOnly string
 
-	aliases      []string // other programs' names for it, which users may write by mistake
-	constraints  string   // other bounds, in words
-	example      string   // a value, as it is written in the file; empty if it is the default
-	commentedOut bool     // in the commented example this key is commented out
-	doc          string   // what it does, as one line of plain text
+	aliases      []string // names in other programs, which users may write by mistake
+	constraints  string   // human-readable constraints other than the range
+	example      string   // example value in YAML syntax; if empty, def is used
+	commentedOut bool     // the key is commented out in the example file
+	doc          string   // one-line description in plain text
 }
 
-// A section has the keys of one mapping, in the order in which people see them.
+// A section defines the keys of one YAML mapping, in the order in which they are documented and
+// rendered.
 type section struct {
-	path string // the path as people see it, with NAME for names
-	flow bool   // Render writes it on one line
-	// some are keys of which at least one must be written, or exactly one if single is set.
+	path string // path shown to users, with NAME in place of user-chosen names
+	flow bool   // Render writes the section on one line
+	// requireAny lists keys of which at least one must be present, or exactly one if exclusive is
+	// set.
 	requireAny []string
 	exclusive  bool
-	// example is what to write if something else stands there. If it is empty, the message asks for keys and values.
+	// example is suggested when the value is not a mapping. If it is empty, the error just asks for
+	// keys and values.
 	example string
 	keys    []key
-	// others are words of other programs that no single key stands for, with what to write in their place.
+	// foreignKeyHints maps keywords of other programs that have no directly equivalent key to a
+	// hint.
 	foreignKeyHints map[string]string
 }
 
@@ -92,10 +106,10 @@ func (s *section) find(name string) *key {
 	return nil
 }
 
-// sample returns a value as it is written in the file.
+// exampleValue returns a valid value for the key in YAML syntax.
 func (k *key) exampleValue() string { return cmp.Or(k.example, k.def) }
 
-// holds reports whether an entry can stand below the key.
+// canContain reports whether e could be nested under the key.
 func (k *key) canContain(e yamlfile.Entry) bool {
 	if k.form == formMap {
 		return k.nested != nil && e.Value.Kind == yaml.MappingNode
@@ -107,8 +121,8 @@ func (s *section) names() []string {
 	return slicesx.Map(s.keys, func(k key) string { return k.name })
 }
 
-// unknown says what is wrong with a key that the section does not have, and what to write instead. If it is likely that another
-// key was meant, it returns that one too.
+// explainUnknownKey returns the error text and hint for a key that the section does not define. If
+// the user probably meant another key of the section, it also returns that key's name.
 func (s *section) explainUnknownKey(name string) (text, hint, intended string) {
 	word := strings.ToLower(name)
 	if hint := s.foreignKeyHints[word]; hint != "" {
@@ -135,7 +149,7 @@ func (s *section) explainUnknownKey(name string) (text, hint, intended string) {
 	return "unknown key", "known here: " + humanize.Join(s.names()), ""
 }
 
-// elsewhere lists the sections that have a key with this name.
+// sectionsWithKey returns the paths of up to three sections that define a key with this name.
 func sectionsWithKey(name string) []string {
 	var out []string
 	for _, s := range allSections() {
@@ -146,7 +160,7 @@ func sectionsWithKey(name string) []string {
 	return out[:min(len(out), 3)]
 }
 
-// sections lists each section of the file once. A section comes before those that are in it.
+// allSections returns every section of the key table once, parents before their children.
 func allSections() []*section {
 	var out []*section
 	var walk func(s *section)
@@ -165,19 +179,19 @@ func allSections() []*section {
 	return out
 }
 
-// get returns the value from the struct of its section.
+// get returns the key's value from the section's struct.
 func (k *key) get(section reflect.Value) reflect.Value {
 	if k.accessor != nil {
 		return reflect.ValueOf(k.accessor.get(section.Interface()))
 	}
 	v := k.fieldValue(section)
-	if len(k.choices) > 0 { // the type of the choices prints as the words in the file
+	if len(k.choices) > 0 { // the type of the choices formats the value as in the file
 		return v.Convert(reflect.TypeOf(k.choices[0]))
 	}
 	return v
 }
 
-// set puts a value into the struct of its section.
+// set stores v as the key's value in the section's struct.
 func (k *key) set(section, v reflect.Value) {
 	if k.accessor != nil {
 		k.accessor.set(section.Addr().Interface(), v.Interface())
@@ -191,16 +205,17 @@ func (k *key) fieldValue(section reflect.Value) reflect.Value {
 	return section.FieldByIndex(k.fieldIndex(section.Type()))
 }
 
-// fieldOf is a key's field in the struct of its section.
+// A fieldCacheKey identifies a key within the struct type of its section.
 type fieldCacheKey struct {
 	section reflect.Type
 	key     string
 }
 
-// indices has the indices of the fields that were looked for, by fieldOf.
+// fieldIndexCache maps a fieldCacheKey to the result of key.fieldIndex.
 var fieldIndexCache sync.Map
 
-// at returns the index of the key's field in the struct of its section.
+// fieldIndex returns the index sequence of the key's field in the section's struct type. Fields are
+// matched by name, ignoring case and the underscores in the key.
 func (k *key) fieldIndex(section reflect.Type) []int {
 	cacheKey := fieldCacheKey{section, k.name}
 	if index, ok := fieldIndexCache.Load(cacheKey); ok {
@@ -215,7 +230,7 @@ func (k *key) fieldIndex(section reflect.Type) []int {
 	return index
 }
 
-// standard returns the default of the key, or nil if it has none.
+// defaultValue returns the key's default, or nil if it has none.
 func (k *key) defaultValue(section reflect.Value, e Election) any {
 	switch {
 	case k.defaultFunc != nil:
@@ -229,7 +244,8 @@ func (k *key) defaultValue(section reflect.Value, e Election) any {
 	return v
 }
 
-// mayBeZero reports whether zero is a value that somebody may write. Otherwise it means that the key was not written.
+// isZeroValid reports whether users may set the key to its zero value. If not, a zero value means
+// that the key was omitted.
 func (k *key) isZeroValid() bool {
 	switch k.kind {
 	case kindInteger:
@@ -244,8 +260,8 @@ func (k *key) isZeroValid() bool {
 	return false
 }
 
-// check returns what is wrong with a value that could be read, and what to write instead. For a text it returns what the text
-// stands for.
+// validate checks a decoded value and returns it, parsed if it is a string. If the value is
+// invalid, it also returns a description of the problem and a hint.
 func (k *key) validate(v any) (_ any, problem, hint string) {
 	switch v := v.(type) {
 	case string:
@@ -291,7 +307,7 @@ func (k *key) boundsError(v int64) string {
 	return k.rangeMessage() + k.boundsSuffix
 }
 
-// instead returns what to write for a value that is out of bounds.
+// boundsHint returns the hint for an out-of-range value.
 func (k *key) boundsHint() string {
 	if k.hint != "" || k.def == "" {
 		return k.hint
@@ -299,7 +315,7 @@ func (k *key) boundsHint() string {
 	return "write " + valueNode(k.defaultValue(reflect.Value{}, ElectRaft)).Value + ", or leave the key out"
 }
 
-// choose returns the choice with this word.
+// parseChoice returns the choice named word, or a description of the problem and a hint.
 func (k *key) parseChoice(word string) (_ any, problem, hint string) {
 	words := k.choiceNames()
 	if i := slices.Index(words, word); i >= 0 {
@@ -315,16 +331,16 @@ func (k *key) parseChoice(word string) (_ any, problem, hint string) {
 	return nil, "must be " + all, hint
 }
 
-// either joins words of which the user has to choose one.
+// joinWithOr formats choices as "a, b or c".
 func joinWithOr(choices []string) string {
 	last := len(choices) - 1
 	return humanize.Join(choices[:last]) + " or " + choices[last]
 }
 
-// A word is a choice that needs no type of its own.
+// A stringChoice is an enum value that has no dedicated type.
 type stringChoice string
 
-// String returns the word itself.
+// String implements fmt.Stringer.
 func (w stringChoice) String() string { return string(w) }
 
 func choiceList[T fmt.Stringer](choices ...T) []fmt.Stringer {
@@ -333,12 +349,14 @@ func choiceList[T fmt.Stringer](choices ...T) []fmt.Stringer {
 
 func (k *key) choiceNames() []string { return humanize.Strings(k.choices) }
 
-// limits returns the bounds of the value for people. It is empty if there are none.
+// describeConstraints returns the key's range and other constraints as human-readable text, or ""
+// if there are none.
 func (k *key) describeConstraints() string {
 	return humanize.JoinNonEmpty("; ", k.describeRange(), k.constraints)
 }
 
-// span returns those bounds that are numbers or durations.
+// describeRange returns the key's numeric or duration range as human-readable text, or "" if there
+// is none.
 func (k *key) describeRange() string {
 	switch {
 	case k.maxValue == math.MaxUint32:
@@ -357,8 +375,8 @@ func (k *key) describeRange() string {
 	return ""
 }
 
-// fits reports whether a number is within the key's bounds.
+// inRange reports whether v is within the key's numeric range.
 func (k *key) inRange(v int64) bool { return v >= k.minValue && v <= k.maxValue }
 
-// within returns the bounds of a number as a message has them.
+// rangeMessage returns the error text for a number outside the key's range.
 func (k *key) rangeMessage() string { return fmt.Sprintf("must be %d to %d", k.minValue, k.maxValue) }

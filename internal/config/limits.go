@@ -8,14 +8,14 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// maxEncoded is the size of the largest document that nodes can send each other, in bytes of JSON.
-// They do so to form a cluster and on every apply. Package peerlink limits a request to 1 MiB, of
-// which 8 KiB are left for the rest of the request.
+// maxEncodedSize is the maximum size of a cluster configuration, in bytes of JSON. Nodes send it to
+// each other during bootstrap and on every apply. Package peerlink limits a request to 1 MiB, of
+// which 8 KiB are reserved for the rest of the request.
 const maxEncodedSize = 1<<20 - 8<<10
 
-// CheckLimits checks the limits that a cluster applies to its configuration, whatever the host.
-// Parse leaves them out, so that a node whose cluster already exists starts regardless. The error
-// is like that of CheckHost.
+// CheckLimits checks the host-independent size limits of the cluster configuration. Parse does not
+// enforce them, so that a node of an existing cluster can start regardless. Errors are returned as
+// in CheckHost.
 func CheckLimits(cfg *Config) error { return cfg.newReport(limitProblems(cfg)).Err() }
 
 func limitProblems(cfg *Config) []Problem {
@@ -25,7 +25,7 @@ func limitProblems(cfg *Config) []Problem {
 	if problems := SizeProblems(&cfg.Document); len(problems) > 0 {
 		return problems
 	}
-	if len(cfg.Peers) == 1 { // a single node sends its document nowhere
+	if len(cfg.Peers) == 1 { // a single node never sends its configuration
 		return nil
 	}
 	encoded, err := json.Marshal(cfg.Document)
@@ -40,8 +40,8 @@ func limitProblems(cfg *Config) []Problem {
 	return nil
 }
 
-// priorityWarnings warns if the priorities name more nodes than a cluster can have. A cluster
-// forms with such a document, but apply refuses priorities for nodes that it does not have.
+// priorityWarnings warns if the priorities name more nodes than a cluster can have. A cluster can
+// bootstrap with such a configuration, but quorate apply rejects priorities for unknown nodes.
 func priorityWarnings(doc fsm.Document) []Problem {
 	nodes := map[string]bool{}
 	for _, g := range doc.Groups {

@@ -14,7 +14,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A document that nodes cannot send each other must be refused, even if its file is small enough.
+// TestEncodedSizeLimit checks that a cluster configuration that is too large to send between nodes
+// is rejected, even if its file is within the size limit.
 func TestEncodedSizeLimit(t *testing.T) {
 	t.Parallel()
 	const three, one = "10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950", "10.0.0.1:7950"
@@ -47,7 +48,7 @@ func TestWarnsAboutPrioritiesForTooManyNodes(t *testing.T) {
 	}
 }
 
-// The index must give the same answers as a comparison of all pairs of addresses.
+// TestRouterIndex checks that the index gives the same results as comparing all pairs of addresses.
 func TestRouterIndex(t *testing.T) {
 	sameLink := func(a, b fsm.Group) bool {
 		return a.Interface == b.Interface && slices.ContainsFunc(a.Addresses, func(p netip.Prefix) bool {

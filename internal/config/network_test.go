@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestNetworkExamples checks that `quorate check` accepts each example in docs/network.md, on a host with the devices in that
-// text.
+// TestNetworkExamples checks that `quorate check` accepts each example in docs/network.md on a host
+// with the interfaces that the page describes.
 func TestNetworkExamples(t *testing.T) {
 	b := must.Get(os.ReadFile("../../docs/network.md"))(t)
 	host := Host{

@@ -14,24 +14,26 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// These are the bounds of the timing keys.
+// Limits of the lease and renew keys.
 const (
 	minLease         = 50 * time.Millisecond
-	minLeaseLifetime = 3 * time.Second // the kernel counts lifetimes in whole seconds
+	minLeaseLifetime = 3 * time.Second // address lifetimes are whole seconds
 	maxLease         = 30 * time.Second
 	minRenew         = 5 * time.Millisecond
 )
 
-// minMaxHold is the smallest bound on lease and grace that a document has. The bound limits for how long one badly configured
-// node can block a group. It is long enough that a node with fence lifetime (3 s and 1.5 s of grace) can join a cluster that
-// nodes with fence bpf have formed.
+// minMaxHold is the minimum of fsm.Document.MaxHold, the cluster's cap on a node's lease plus grace
+// period. The cap limits how long one misconfigured node can block a group. The minimum is long
+// enough for a node with fence: lifetime (3 s lease, 1.5 s grace) to join a cluster that was
+// bootstrapped by nodes with fence: bpf.
 const minMaxHold = 5 * time.Second
 
-// maxPeers is the size of the largest cluster. It is small because each renewal goes to every voter.
+// maxPeers is the maximum number of peers. It is small because every renewal is sent to every
+// voter.
 const maxPeers = 7
 
-// A checker has the rules between keys. The table of keys has the rules for single values, which were checked when the values
-// were read.
+// A checker enforces the rules that involve several keys. It runs after the reader has validated
+// each value against the key table.
 type checker struct {
 	*reader
 	host Host
@@ -39,7 +41,8 @@ type checker struct {
 	root *value
 }
 
-// check reads a text and checks it. If applied is true, only the document counts.
+// parseAndCheck parses and validates the contents of a file. If documentOnly is set, it considers
+// only the cluster configuration.
 func parseAndCheck(r *yamlfile.Report, b []byte, host Host, documentOnly bool) (*Config, error) {
 	root := r.Parse(b)
 	if root == nil {
@@ -52,7 +55,8 @@ func parseAndCheck(r *yamlfile.Report, b []byte, host Host, documentOnly bool) (
 		cfg:    &Config{file: r.File, byPath: byPath},
 		root:   &value{state: stateValid, pos: yamlfile.NodePos(root)},
 	}
-	for i := 1; i < len(root.Content) && !documentOnly; i += 2 { // the reader must know the election first, because many keys depend on it
+	// Many keys depend on the election mode, so determine it first.
+	for i := 1; i < len(root.Content) && !documentOnly; i += 2 {
 		if root.Content[i-1].Value == "election" {
 			c.detectElection(root.Content[i].Value)
 		}
@@ -69,8 +73,8 @@ func parseAndCheck(r *yamlfile.Report, b []byte, host Host, documentOnly bool) (
 	return c.cfg, r.Err()
 }
 
-// elected finds out which election the file asks for. If the word is misspelt, it takes the most similar one, so that one error
-// does not lead to others.
+// detectElection sets the election mode from the value of the election key. For a misspelled value
+// it assumes the closest mode, to avoid follow-on errors.
 func (c *checker) detectElection(word string) {
 	closest, near := values.Nearest(word, []string{ElectRaft.String(), ElectVRRP.String()})
 	c.unknownElection = !near
@@ -79,8 +83,8 @@ func (c *checker) detectElection(word string) {
 	}
 }
 
-// file checks a whole file. The order matters: the default of the own address must not be an address of a group, and the document
-// needs the lease.
+// checkFile validates a complete configuration file. The order matters: the default node address
+// must not be a VIP, and validating the groups requires the lease.
 func (c *checker) checkFile() {
 	c.setDefaultNodeName()
 	own := *c.cfg
@@ -90,8 +94,8 @@ func (c *checker) checkFile() {
 	}
 	if c.election == ElectVRRP {
 		c.cfg.Role = fsm.Member
-		c.cfg.SpeaksFor = nil               // without a cluster nothing stops this host from speaking for a group
-		c.cfg.Document.MaxHold = minMaxHold // each document must have this bound
+		c.cfg.SpeaksFor = nil               // without a fence the host can send from any VIP
+		c.cfg.Document.MaxHold = minMaxHold // required in every fsm.Document
 		c.checkDocument()
 		c.checkHTTP()
 		return
@@ -104,12 +108,12 @@ func (c *checker) checkFile() {
 	c.checkHTTP()
 }
 
-// warn adds a warning about something that is allowed but probably not meant.
+// warn records a warning about a value that is valid but probably unintended.
 func (c *checker) warn(v *value, text, hint string) {
 	c.cfg.Warnings = append(c.cfg.Warnings, c.Error(v.pos, v.path, text, "", hint).Error())
 }
 
-// node uses the host's name if the file has no name for the node.
+// setDefaultNodeName uses the host name as the node name if the file does not set one.
 func (c *checker) setDefaultNodeName() {
 	if !c.root.child("node").isAbsent() {
 		return
@@ -124,7 +128,8 @@ func (c *checker) setDefaultNodeName() {
 	c.cfg.Node = name
 }
 
-// timing checks lease and renew, whose bounds depend on the fence and on each other.
+// checkTiming validates lease and renew, whose ranges depend on the fence and on each other, and
+// derives the cluster's maximum lease bound.
 func (c *checker) checkTiming() {
 	cfg := c.cfg
 	lowerBound, def := minLease, defaultLease(*cfg, ElectRaft)
@@ -143,7 +148,7 @@ func (c *checker) checkTiming() {
 	cfg.Document.MaxHold = max(minMaxHold, cfg.Lease+cfg.Grace())
 }
 
-// neighbors checks the routers that this node tells about its groups, and from where.
+// checkBGPAddresses validates the addresses in bgp.sourceAddr and bgp.neighbors.
 func (c *checker) checkBGPAddresses() {
 	checkList := func(list, duplicateText, replacement string, identity func(netip.Addr) any) {
 		first := map[any]*value{}
@@ -156,7 +161,8 @@ func (c *checker) checkBGPAddresses() {
 				c.reject(v, duplicateText+", "+describeFirstUse(before), "keep one of the two")
 			}
 			first[identity(a)] = v
-			if a.Is6() && a.IsLinkLocalUnicast() { // released versions started with such a neighbor
+			// Only a warning, because released versions accept such a neighbor.
+			if a.Is6() && a.IsLinkLocalUnicast() {
 				c.warn(v, "is a link-local address, as on an unnumbered fabric, and there is never a session with it: no route can lead to this host by it",
 					`write the leaf's other address, or have FRR on this host speak with the leaf, and write [127.0.0.1, "::1"]`)
 			}
@@ -169,7 +175,8 @@ func (c *checker) checkBGPAddresses() {
 	checkList("neighbors", "neighbor written twice", "the address of the leaf, or 127.0.0.1 for a routing daemon of this host", func(a netip.Addr) any { return a })
 }
 
-// routers checks that this node has a neighbor for each group that is announced by BGP.
+// checkBGP validates the bgp section, and warns about each group announced by BGP for which this
+// node has no neighbor in the address family of a VIP.
 func (c *checker) checkBGP() {
 	c.checkBGPAddresses()
 	for _, g := range c.cfg.Document.Groups {
@@ -184,7 +191,8 @@ func (c *checker) checkBGP() {
 	}
 }
 
-// speaksFor checks the groups that this host may speak for. The cluster may have groups that this file does not name.
+// checkSpeaksFor validates speaks_for and removes duplicates. An unknown group is only a warning,
+// because the cluster may have groups that are not in this file.
 func (c *checker) checkSpeaksFor() {
 	c.cfg.SpeaksFor = nil
 	for _, v := range c.root.child("speaks_for").items {
@@ -199,8 +207,8 @@ func (c *checker) checkSpeaksFor() {
 	}
 }
 
-// peers checks the node's own address and those of its peers. It runs after the groups, because no node may have an address of a
-// group.
+// checkPeers validates the node address and the peers. It must run after the groups are validated,
+// because a node address must not be a VIP.
 func (c *checker) checkPeers() {
 	cfg, peers := c.cfg, c.root.child("peers")
 	cfg.Peers = nil
@@ -230,11 +238,12 @@ func (c *checker) checkPeers() {
 	}
 }
 
-// number checks the number of nodes.
+// checkClusterSize rejects a cluster of two voters, and warns about a single node or an even number
+// of voters.
 func (c *checker) checkClusterSize(peers *value) {
 	n := len(c.cfg.Peers)
 	if !c.root.child("witness").isAbsent() {
-		n++ // it counts even if its line is wrong, because that is an error of its own
+		n++ // count the witness even if its token is invalid, which is reported separately
 	}
 	switch {
 	case len(c.cfg.Peers) == 1:
@@ -251,8 +260,8 @@ func (c *checker) checkClusterSize(peers *value) {
 	}
 }
 
-// address finds the node's own address. If whole is true, the list of peers has no error, and the address can be compared with
-// it.
+// resolveNodeAddress sets the default node address if the file has none. If peersValid is set, it
+// also verifies that the address is one of the peers.
 func (c *checker) resolveNodeAddress(peersValid bool) {
 	cfg, v, peers := c.cfg, c.root.child("address"), c.root.child("peers")
 	text, hint := "is not in peers", "add it to peers, where every node is listed"
@@ -283,14 +292,14 @@ func (c *checker) resolveNodeAddress(peersValid bool) {
 	}
 }
 
-// amongPeers returns the first of peers that has an address of this host.
+// findLocalPeer returns the first peer whose address is assigned to this host.
 func (c *checker) findLocalPeer() (netip.AddrPort, bool) {
 	all, err := c.host.Addresses()
 	return slicesx.Find(c.cfg.Peers, func(p netip.AddrPort) bool { return err == nil && slices.Contains(all, p.Addr()) })
 }
 
-// firstPrivate returns the default of the own address. It must not be an address of a group, which an earlier run of the daemon
-// may have left on this host.
+// firstPrivateAddr returns the host's first private address, which is the preferred default for the
+// node address. It skips VIPs, which a previous run of the daemon may have left on the host.
 func (c *checker) firstPrivateAddr() (netip.Addr, error) {
 	all, err := c.host.Addresses()
 	if err != nil {
@@ -304,7 +313,8 @@ func (c *checker) firstPrivateAddr() (netip.Addr, error) {
 	return netip.Addr{}, fmt.Errorf("this host has no private address")
 }
 
-// peersTogether checks that the nodes' addresses fit together.
+// checkPeerAddresses verifies that no peer is a VIP and that the node address can reach every peer
+// and the witness, judging by address family and loopback addresses.
 func (c *checker) checkPeerAddresses(peers *value) {
 	cfg := c.cfg
 	own := cfg.Address.Addr()
@@ -314,7 +324,7 @@ func (c *checker) checkPeerAddresses(peers *value) {
 				"give the group an address that no host has itself")
 		}
 		switch item, a := peers.items[i], p.Addr(); {
-		case !slices.Contains(cfg.Peers, cfg.Address): // another message already says so
+		case !slices.Contains(cfg.Peers, cfg.Address): // already reported
 		case a.IsLoopback() && !own.IsLoopback():
 			c.reject(item, "is a loopback address, which other hosts cannot reach", "write its address on the network between the nodes")
 		case own.IsLoopback() && !a.IsLoopback():
@@ -331,7 +341,7 @@ func (c *checker) checkPeerAddresses(peers *value) {
 	}
 }
 
-// isVIP reports whether a group has the address, and returns the group's name.
+// findVIPGroup returns the name of the group that has a as a VIP, and whether there is one.
 func (c *checker) findVIPGroup(a netip.Addr) (string, bool) {
 	for _, g := range c.cfg.Document.Groups {
 		if slices.Contains(g.Addrs(), a) {
@@ -341,12 +351,13 @@ func (c *checker) findVIPGroup(a netip.Addr) (string, bool) {
 	return "", false
 }
 
-// http checks that the address for metrics, health and the API is neither one of a group nor the node's own port.
+// checkHTTP verifies that the HTTP listen address is not a VIP and does not collide with the
+// cluster port. It warns about a wildcard address.
 func (c *checker) checkHTTP() {
 	v, own := c.root.child("http"), c.cfg.Address
 	p, err := netip.ParseAddrPort(c.cfg.HTTP)
 	if err != nil {
-		return // the key is not written, or its error is reported already
+		return // the key is absent or was already reported as invalid
 	}
 	a := p.Addr()
 	switch group, vip := c.findVIPGroup(a); {
@@ -362,7 +373,7 @@ func (c *checker) checkHTTP() {
 	}
 }
 
-// HostAddresses lists the addresses of this host in the order of its devices.
+// HostAddresses returns the IP addresses of this host in interface order.
 func HostAddresses() ([]netip.Addr, error) {
 	all, err := net.InterfaceAddrs()
 	if err != nil {
@@ -377,7 +388,7 @@ func HostAddresses() ([]netip.Addr, error) {
 	return out, nil
 }
 
-// seeAlso says where another value is.
+// describeFirstUse formats the position and path of v for an error about a later duplicate.
 func describeFirstUse(v *value) string {
 	return fmt.Sprintf("first at line %d column %d (%s)", v.pos.Line, v.pos.Column, v.path)
 }

@@ -22,7 +22,8 @@ func some[T any](r *rand.Rand, most int, one func(i int) T) []T {
 	return out
 }
 
-// oddName returns a name that some YAML readers take for something else. It is another one for each i.
+// oddName returns a name that some YAML readers take for something else. It is another one for each
+// i.
 func oddName(i int) string {
 	names := []string{"web", "null", "true", "no", "0x1f", "12", "1e3", "y", "NaN", "_", "2001-12-14", "0b1", "Inf", "off"}
 	return names[i%len(names)]
@@ -160,8 +161,8 @@ func randomVRRP(r *rand.Rand, i int, v6 bool) fsm.VRRP {
 	return v
 }
 
-// ruled has the keys whose values depend on others, or whose text must have a special form. The functions above make these
-// values.
+// ruled has the keys whose values depend on others, or whose text must have a special form. The
+// functions above make these values.
 var ruled = []string{
 	"addresses", "address", "interface", "scope", "label", "advertise", "placement", "preempt", "vmac", "apart", "together", "checks", "name",
 	"to", "via", "source", "onlink", "from", "mark", "table", "metric", "id", "version", "checksum", "password", "min_ttl", "max_ttl",
@@ -169,7 +170,8 @@ var ruled = []string{
 	"priority", "status",
 }
 
-// sprinkle gives each other key a value that the table allows. So a new key is tested without a change here.
+// sprinkle gives each other key a value that the table allows. So a new key is tested without a
+// change here.
 func sprinkle(r *rand.Rand, s *section, v reflect.Value) {
 	for i := range s.keys {
 		k := &s.keys[i]

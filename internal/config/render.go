@@ -13,15 +13,18 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Render returns a whole configuration file that Parse can read. It has the node's own keys, then the groups, checks and hooks.
-// It leaves out defaults, and values that are zero. But if zero may be written for a key, it writes it: with ElectVRRP a Preempt
-// of zero becomes preempt: false, because VRRP has it on by default.
+// Render returns c as a configuration file that Parse accepts: the node-local keys followed by the
+// groups, health checks and hooks. It omits defaults, and omits zero values unless zero is a valid
+// setting for the key. For example, with ElectVRRP a zero Preempt is written as preempt: false,
+// because VRRP preempts by default.
 //
-// With ElectVRRP one file may serve several nodes. If a group's VRRP.Priority is zero, Render writes the group's Priority as
-// vrrp.priority by node name, because routers do not use it for anything else.
+// With ElectVRRP one file can serve several nodes. If a group's VRRP.Priority is zero, Render
+// writes the group's Priority map, which standalone routers do not otherwise use, as vrrp.priority
+// by node name.
 func Render(c Config) []byte { return renderFile(c, c.Cluster != "") }
 
-// written writes vips also if there are none, where whoever reads the text wants the key.
+// renderFile renders c as YAML. If alwaysVIPs is set, it writes the vips key even if there are no
+// groups, for parsers that require the key.
 func renderFile(c Config, alwaysVIPs bool) []byte {
 	r := renderer{c.Election, alwaysVIPs}
 	var b bytes.Buffer
@@ -36,15 +39,16 @@ func renderFile(c Config, alwaysVIPs bool) []byte {
 	if err == nil {
 		err = e.Close()
 	}
-	if err != nil { // this cannot fail for a tree of mappings, lists and texts
+	if err != nil { // cannot happen for a tree of mappings, lists and scalars
 		panic(fmt.Sprintf("render a configuration: %v", err))
 	}
 	return b.Bytes()
 }
 
-// noteApply has a node's file say above its groups that editing them there is not enough.
+// addApplyComment adds a comment above the vips key, warning that edits take effect only after
+// quorate apply.
 func addApplyComment(file *yaml.Node) {
-	for i := 0; i < len(file.Content); i += 2 { // a key, then its value
+	for i := 0; i < len(file.Content); i += 2 { // keys and values alternate
 		if n := file.Content[i]; n.Value == "vips" {
 			n.HeadComment = "# The cluster has a copy of vips, checks and hooks. Only `quorate apply FILE` changes that."
 			return
@@ -52,11 +56,12 @@ func addApplyComment(file *yaml.Node) {
 	}
 }
 
-// RenderDocument returns the document in a form that ParseDocument can read, without defaults. Reading it back gives an equal
-// document, except for the revision and the bound on leases, which have no keys. It contains the passwords of VRRP.
+// RenderDocument returns doc as YAML that ParseDocument accepts, omitting defaults. Parsing the
+// output yields an equal configuration, except for the revision and the maximum lease bound, which
+// have no keys. The output contains the VRRP passwords.
 func RenderDocument(doc fsm.Document) []byte { return renderFile(Config{Document: doc}, true) }
 
-// A renderer makes YAML from structs by the table of keys.
+// A renderer converts structs to YAML nodes according to the key table.
 type renderer struct {
 	election   Election
 	alwaysVIPs bool
@@ -79,7 +84,8 @@ func (r renderer) renderSection(s *section, src reflect.Value) *yaml.Node {
 	return n
 }
 
-// value returns what to write for a key of a section. It returns nil if the value is the default.
+// renderValue returns the YAML node for key k of the section struct src, or nil if the key is unset
+// or has its default.
 func (r renderer) renderValue(k *key, src reflect.Value) *yaml.Node {
 	v := k.get(src)
 	switch {
@@ -109,7 +115,7 @@ func (r renderer) renderValue(k *key, src reflect.Value) *yaml.Node {
 	return r.renderElement(k, v)
 }
 
-// several returns a list, or a mapping by name.
+// renderCollection returns the YAML node for a list or a formMap mapping, or nil if it is empty.
 func (r renderer) renderCollection(k *key, v reflect.Value) *yaml.Node {
 	if v.Len() == 0 {
 		return nil
@@ -130,7 +136,8 @@ func (r renderer) renderCollection(k *key, v reflect.Value) *yaml.Node {
 	return n
 }
 
-// one returns a single value. If only the first key of a section has to be written, it returns just the value of that key.
+// renderElement returns the YAML node for a single value. It uses the shorthand form for a section
+// in which only the first key is set.
 func (r renderer) renderElement(k *key, v reflect.Value) *yaml.Node {
 	if k.nested == nil {
 		return valueNode(v.Interface())
@@ -160,7 +167,7 @@ func valueNode(v any) *yaml.Node {
 			return plainNode(v[0])
 		}
 		return &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle, Content: []*yaml.Node{plainNode(v[0]), plainNode(v[1])}}
-	case stringChoice: // the word may be a number, which has no quotes
+	case stringChoice: // may be a number, which must not be quoted
 		return plainNode(v)
 	case fmt.Stringer:
 		return stringNode(v.String())
@@ -168,15 +175,16 @@ func valueNode(v any) *yaml.Node {
 	return plainNode(v)
 }
 
-// text returns a scalar that gets quotes if YAML would read it as something else.
+// stringNode returns a string scalar, which the encoder quotes if YAML would otherwise parse it as
+// another type.
 func stringNode(s string) *yaml.Node {
 	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
 }
 
-// plain returns a number, a truth value or a word without quotes.
+// plainNode returns an unquoted scalar for a number, boolean or enum value.
 func plainNode(v any) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(v)} }
 
-// byNode returns a mapping from the nodes' names to their priorities.
+// priorityMapNode returns a mapping from node names to priorities, sorted by name.
 func priorityMapNode(priorities map[string]uint8) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.MappingNode, Style: yaml.FlowStyle}
 	for _, name := range slices.Sorted(maps.Keys(priorities)) {

@@ -7,12 +7,12 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A RouterIndex finds groups that use the same VRRP id on the same link in the same address
-// family, without comparing every pair of addresses. Two groups surely share a link if they name
-// the same device, or if they name no device and their networks overlap.
+// RouterIndex finds groups that use the same VRRP ID on the same link and in the same address
+// family, without comparing every pair of addresses. Two groups are known to share a link if they
+// name the same interface, or if neither names an interface and their networks overlap.
 type RouterIndex struct {
 	names       []string
-	byInterface map[interfaceKey]int // the values of all maps are the first matching index in names
+	byInterface map[interfaceKey]int // all three maps hold the first matching index in names
 
 	// Two networks overlap only if one contains the other.
 	known      map[netip.Prefix]bool // the networks that can be looked up
@@ -31,7 +31,7 @@ type networkKey struct {
 	network netip.Prefix
 }
 
-// NewRouterIndex returns an empty index. addresses must contain the addresses of all groups that
+// NewRouterIndex returns an empty index. The addresses must include the VIPs of all groups that
 // will be added or looked up.
 func NewRouterIndex(addresses []netip.Prefix) *RouterIndex {
 	return &RouterIndex{
@@ -42,7 +42,7 @@ func NewRouterIndex(addresses []netip.Prefix) *RouterIndex {
 	}
 }
 
-// enclosing returns the known networks that contain p, including its own.
+// enclosing returns the known networks that contain p, including the network of p itself.
 func (x *RouterIndex) enclosing(p netip.Prefix) (out []netip.Prefix) {
 	for bits := range p.Bits() + 1 {
 		if network := netip.PrefixFrom(p.Addr(), bits).Masked(); x.known[network] {
@@ -52,7 +52,7 @@ func (x *RouterIndex) enclosing(p netip.Prefix) (out []netip.Prefix) {
 	return out
 }
 
-// Add adds a group that has a VRRP id.
+// Add adds a group, which must have a VRRP ID, to the index.
 func (x *RouterIndex) Add(g fsm.Group) {
 	i, id := len(x.names), g.VRRP.ID
 	x.names = append(x.names, g.Name)

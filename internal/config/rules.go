@@ -11,12 +11,12 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// An advice says what to write if a file breaks a rule between keys. All nodes check documents by these rules (fsm.Problem). The
-// table of keys has the advice for single values.
+// A ruleHint supplies the hint for one of the rules between keys by which every node validates a
+// cluster configuration (see fsm.Problem). The hints for single values are in the key table.
 type ruleHint struct {
-	match string // a part of the rule's own message
-	// of has other keys that the rule looks at, beside the value or above it. If one of them has an error of its own, the rule
-	// reports nothing.
+	match string // substring of the rule's message
+	// dependsOn lists, separated by spaces, the other keys that the rule reads in the same or an
+	// enclosing section. If one of them is invalid, the violation is not reported.
 	dependsOn string
 	hint      string
 }
@@ -56,12 +56,15 @@ var ruleHints = []ruleHint{
 	{"written twice", "", "keep one of the two"},
 }
 
-// problems reports where the document breaks the rules that all nodes have.
+// checkDocumentRules reports the violations that fsm.Document.Problems finds, with file positions
+// and hints. It skips those that follow from an error that was already reported.
 func (c *checker) checkDocumentRules() {
 	for _, p := range c.cfg.Document.Problems() {
 		a, _ := slicesx.Find(ruleHints, func(a ruleHint) bool { return strings.Contains(p.Text, a.match) })
 		if c.election == ElectVRRP && a.match == "move as one" {
-			continue // there each group elects alone, and nobody compares addresses without their links
+			// With election: vrrp each group elects independently, and addresses are only compared
+			// per link.
+			continue
 		}
 		v, parent := c.lookup(p.Path)
 		if parent.state == stateInvalid || v.hasError() || c.hasInvalidKey(p.Path, a.dependsOn) {
@@ -79,20 +82,21 @@ func (c *checker) checkDocumentRules() {
 	}
 }
 
-// find returns the value at a path, and the section that it is in or would be in.
+// lookup returns the value at path, and the section that contains it or would contain it.
 func (c *checker) lookup(path string) (v, parent *value) {
 	parent = c.enclosingSection(path)
 	key := path[strings.LastIndexByte(path, '.')+1:]
 	switch v, ok := c.byPath[path]; {
 	case ok:
 		return v, parent
-	case parent.shorthandFor != nil && parent.shorthandFor.keys[0].name == key: // it is written without the section's keys
+	case parent.shorthandFor != nil && parent.shorthandFor.keys[0].name == key:
+		// The section is written in shorthand form.
 		return parent, parent
 	}
 	return parent.child(key), parent
 }
 
-// around returns the innermost section in the file that contains a path.
+// enclosingSection returns the innermost section in the file that contains path.
 func (c *checker) enclosingSection(path string) *value {
 	for i := strings.LastIndexByte(path, '.'); i > 0; i = strings.LastIndexByte(path, '.') {
 		path = path[:i]
@@ -103,7 +107,8 @@ func (c *checker) enclosingSection(path string) *value {
 	return c.root
 }
 
-// unclear reports whether one of these keys has an error, beside a path or above it.
+// hasInvalidKey reports whether any of the space-separated keys has an error in one of the sections
+// that enclose path.
 func (c *checker) hasInvalidKey(path, keys string) bool {
 	for parent := c.enclosingSection(path); ; parent = c.enclosingSection(parent.path) {
 		for key := range strings.FieldsSeq(keys) {
@@ -117,7 +122,7 @@ func (c *checker) hasInvalidKey(path, keys string) bool {
 	}
 }
 
-// wrong reports whether there is an error in the value or below it.
+// hasError reports whether v or any of its descendants is invalid.
 func (v *value) hasError() bool {
 	for _, in := range v.keys {
 		if in.hasError() {
@@ -127,7 +132,8 @@ func (v *value) hasError() bool {
 	return v.state == stateInvalid || slices.ContainsFunc(v.items, (*value).hasError)
 }
 
-// instead returns what to write for a name that nothing has, or for an address that the group does not have.
+// referenceHint returns the hint for a reference to an undefined group or health check, or for a
+// route source that is not a VIP of the group.
 func (c *checker) referenceHint(v *value) string {
 	switch v.key.kind {
 	case kindGroup:
@@ -148,7 +154,8 @@ func (c *checker) referenceHint(v *value) string {
 	return ""
 }
 
-// defined says where to define a name, or which defined name was probably meant.
+// undefinedNameHint suggests the defined name that is closest to name. If none is close, it returns
+// hint followed by up to ten defined names.
 func undefinedNameHint(name string, definitions *value, hint string) string {
 	known := slicesx.Map(definitions.items, func(v *value) string { return v.name })
 	if near, ok := values.Nearest(name, known); ok {

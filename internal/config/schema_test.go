@@ -26,14 +26,15 @@ const (
 	schemaFile = "../../deploy/quorate.schema.json"
 )
 
-// TestExampleFiles checks that the files in the project are the same as what `quorate check` prints.
+// TestExampleFiles checks that the generated files in the repository match the output of `quorate
+// check`.
 func TestExampleFiles(t *testing.T) {
 	current(t, allKeys, Example())
 	current(t, schemaFile, string(JSONSchema()))
 }
 
-// TestExample checks that the commented file has every key and is accepted without a warning. It must also be accepted if any one
-// key is no longer commented out, except for keys that only say the same in another way.
+// TestExample checks that the example file contains every key and parses without warnings. It must
+// also parse when any one key is uncommented, except for keys that are alternatives to another key.
 func TestExample(t *testing.T) {
 	text := Example()
 	for _, s := range allSections() {
@@ -81,8 +82,8 @@ func TestExample(t *testing.T) {
 	}
 }
 
-// TestDocumentedDefaults checks the defaults in the table. If any one line with a default is removed from the example, nothing may
-// change.
+// TestDocumentedDefaults checks the defaults in the table. If any one line with a default is
+// removed from the example, nothing may change.
 func TestDocumentedDefaults(t *testing.T) {
 	lines := strings.Split(Example(), "\n")
 	whole, err := host().Parse("x.yaml", []byte(strings.Join(lines, "\n")))
@@ -158,8 +159,8 @@ func asJSON(n *yaml.Node) any {
 	return n.Value
 }
 
-// TestJSONSchema checks that the schema accepts each file that Parse accepts as it is written, and that it refuses wrong keys and
-// kinds.
+// TestJSONSchema checks that the schema accepts every file that Parse accepts without
+// normalization, and that it rejects unknown keys and wrong types.
 func TestJSONSchema(t *testing.T) {
 	s := compileSchema(t)
 	examples, _ := filepath.Glob("../../deploy/examples/*.yaml")

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestSecretFieldsAreTagged checks the tag of each field whose value can be a secret. By this tag package secret removes it from data
-// that leaves the host.
+// TestSecretFieldsAreTagged checks the tag of each field whose value can be a secret. By this tag
+// package secret removes it from data that leaves the host.
 func TestSecretFieldsAreTagged(t *testing.T) {
 	marked := 0
 	var walk func(s *section, in reflect.Type)

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// A document with more groups or addresses than a cluster can serve must be refused, and one with as many as it can must not.
+// TestLargestDocument checks that a cluster configuration at the group and address limits is
+// accepted, and that a larger one is rejected.
 func TestLargestDocument(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

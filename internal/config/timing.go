@@ -9,22 +9,22 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// failoverMargin is how long a failover may take after the old owner's lease has run out. It covers a lost round of campaigns (50
-// ms for each voter, and a lease until the next round), an election, two commits on a busy disk, and the new owner's
-// announcement.
+// failoverMargin is the time allowed for a failover after the previous owner's lease has expired.
+// It covers one failed round of campaigns (50 ms per voter, plus one lease until the next round),
+// an election, two commits on a busy disk, and the new owner's announcement.
 //
-// If all campaigns are lost, Raft's own timers start an election after a second or more (raftnode.Timeout). The interval of
-// adverts does not have to cover that.
+// If all campaigns fail, Raft's own timers start an election after a second or more
+// (raftnode.Timeout). The advert interval is not required to cover that case.
 const failoverMargin = 600 * time.Millisecond
 
-// WorstFailover returns the longest time from the loss of an owner to the first advert of the next one. Each voter must wait
-// until its note of the old lease has run out, and the rest is failoverMargin.
+// WorstFailover returns the maximum time from the loss of an owner to the first VRRP advert of its
+// successor: the time until the voters' records of the old lease expire, plus failoverMargin.
 func WorstFailover(lease, grace time.Duration) time.Duration {
 	return election.WithDrift(lease+grace) + failoverMargin
 }
 
-// Grace returns how long after the deadline of a lease an answer may still pass the node's fence. The node tells it to the voters
-// with the lease.
+// Grace returns the grace period of the node's fence, which is how long after the lease deadline
+// traffic may still pass. The node sends it to the voters along with its lease duration.
 func (c *Config) Grace() time.Duration {
 	if c.Fence == Lifetime {
 		return election.GraceLifetime
@@ -32,10 +32,12 @@ func (c *Config) Grace() time.Duration {
 	return election.GraceBPF
 }
 
-// Outrun says whether a backup outside the cluster could claim a group during the longest failover, because the adverts have this
-// interval. It also says what to write instead. Both are empty if it could not.
+// CheckAdvertInterval checks whether the advert interval of v lets a VRRP backup outside the
+// cluster claim the group during a failover that takes worstFailover. If so, it returns a
+// description of the problem and a hint. Otherwise both are empty.
 //
-// It assumes that the backup has the group's own priority. A better one would be Active already, and a worse one waits longer.
+// It assumes that the backup has the same priority as the group. A backup with a higher priority
+// would already be Active, and one with a lower priority waits longer.
 func CheckAdvertInterval(v fsm.VRRP, worstFailover time.Duration) (text, hint string) {
 	version, priority := vrrpcompat.Version(v.Version), vrrpcompat.Priority(v.Priority)
 	interval, err := vrrpcompat.IntervalOf(version, v.Interval)

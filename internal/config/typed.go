@@ -12,16 +12,19 @@ import (
 	"github.com/quorate/quorate/internal/config/yamlfile"
 )
 
-// If a value can mean only one thing, it is accepted however it was typed, and Config.Taken says how it was understood. The
-// functions here find that meaning. They are only called for a value that is not written in the usual form.
+// This file implements lenient parsing. A value in a non-canonical form is accepted if it is
+// unambiguous, and Config.Taken records how it was interpreted. The file also diagnoses values that
+// were damaged by copy and paste.
 
-// meant returns the only value that a scalar can stand for. It returns nil if there is none, or if there are several.
+// interpret normalizes a scalar and returns the canonical node and its parsed value. It returns nil
+// if the scalar has no valid, unambiguous interpretation.
 func (k *key) interpret(n *yaml.Node) (canonical *yaml.Node, parsed any) {
 	if !isNonNullScalar(n) || k.kind == kindSecret || n.ShortTag() == "!!bool" && k.form != formCommand {
 		return nil, nil
 	}
 	text := strings.TrimSpace(n.Value)
-	for _, text := range []string{text, strings.TrimRight(text, ".,;")} { // users copy the stop or comma with the value
+	// Trailing punctuation is often copied along with a value.
+	for _, text := range []string{text, strings.TrimRight(text, ".,;")} {
 		if k.kind.normalize != nil {
 			text = k.kind.normalize(text)
 		}
@@ -43,7 +46,8 @@ func (k *key) interpret(n *yaml.Node) (canonical *yaml.Node, parsed any) {
 	return nil, nil
 }
 
-// pasted says which character or placeholder makes a value wrong, and what to write instead.
+// explainPasteError returns the error text and hint for a value that contains a copy-and-paste
+// artifact or a placeholder. The text is empty if there is no such explanation.
 func (k *key) explainPasteError(n *yaml.Node) (text, hint string) {
 	if n.Kind != yaml.ScalarNode {
 		return "", ""
@@ -56,12 +60,14 @@ func (k *key) explainPasteError(n *yaml.Node) (text, hint string) {
 	case canonical != nil:
 		return text, "write " + yamlfile.Literal(canonical.Value)
 	case k.kind == kindSecret && problem != "":
-		return "", "" // the value would be wrong without these characters too
+		return "", "" // the secret would be invalid even without the artifact
 	}
 	return text, yamlfile.HintRetype
 }
 
-// inQuotes returns what is wrong with a number or a truth value where a text is wanted, if quotes around it would not help.
+// validateAsString handles a number or boolean given where a string is expected. It returns the
+// error text and hint that the value would get if it were quoted, or empty strings if quoting would
+// fix it.
 func (k *key) validateAsString(n *yaml.Node) (text, hint string) {
 	if !isNonNullScalar(n) || isScalar(n, "!!str") {
 		return "", ""
@@ -74,8 +80,8 @@ func (k *key) validateAsString(n *yaml.Node) (text, hint string) {
 	return text, hint
 }
 
-// first returns the mapping that a single value probably stands for: that of the section's first key. It is empty if the value is
-// not one for that key.
+// suggestMapping returns the mapping "{key: value}" for a scalar that is valid for the section's
+// first key, and "" for any other node.
 func (s *section) suggestMapping(n *yaml.Node) string {
 	k := &s.keys[0]
 	if s.path == "" || k.kind == nil || k.form != formSingle {
@@ -88,13 +94,14 @@ func (s *section) suggestMapping(n *yaml.Node) string {
 	return "{" + k.name + ": " + yamlfile.FormatInline(canonical) + "}"
 }
 
-// sound returns the advice, or an example in its place if the value in the advice would be refused too. That happens if the
-// advice was made from a text that nobody understood.
+// verifyHint returns hint, unless the value that it suggests is itself invalid, in which case it
+// returns a hint with an example. This can happen when the suggestion was derived from unparsable
+// input.
 func (k *key) verifyHint(hint string) string {
 	word, _, _ := strings.Cut(strings.TrimPrefix(hint, "write "), " ")
 	word = strings.Trim(word, `",;`)
 	if !strings.HasPrefix(hint, "write ") || !strings.ContainsAny(word, "0123456789/") || strings.HasPrefix(word, "{") {
-		return hint // the advice names no value
+		return hint // the hint suggests no concrete value
 	}
 	if canonical, _ := k.interpret(yamlfile.StringAt(&yaml.Node{}, word)); canonical == nil {
 		return "write one such as " + k.exampleValue()
@@ -102,14 +109,16 @@ func (k *key) verifyHint(hint string) string {
 	return hint
 }
 
-// templates matches the keys whose values may contain something that looks like a placeholder. These are arguments and regular
-// expressions.
+// freeFormPath matches the paths of command arguments and regular expressions, which may
+// legitimately contain text that looks like a placeholder.
 var freeFormPath = regexp.MustCompile(`\.(command|argv|match|active|backup|fault)\b`)
 
-// named matches the keys whose values are names of devices, programs and units. They have such characters nowhere.
+// identifierPath matches the paths of interface, process and unit names, which never legitimately
+// contain typographic characters.
 var identifierPath = regexp.MustCompile(`\.(interface|track_interfaces\[[0-9]+\]|process|systemd)$`)
 
-// oddValues returns a problem for each value that is accepted but was perhaps pasted with wrong characters.
+// pasteWarnings returns a problem for each valid value in c that appears to contain a
+// copy-and-paste artifact.
 func pasteWarnings(c Config) (out []Problem) {
 	var walk func(n *yaml.Node, path string)
 	walk = func(n *yaml.Node, path string) {
@@ -137,7 +146,8 @@ func pasteWarnings(c Config) (out []Problem) {
 	return out
 }
 
-// items returns the values of a list that was written as a single value, or on one line with commas or spaces in between.
+// splitList returns the elements of a list that was written as a single element, or as one string
+// separated by commas, semicolons or spaces. It returns nil if n is neither.
 func (k *key) splitList(n *yaml.Node) []*yaml.Node {
 	switch {
 	case n.Kind == yaml.MappingNode && len(n.Content) > 0 && k.nested != nil && k.nested.find(n.Content[0].Value) != nil:
@@ -150,7 +160,8 @@ func (k *key) splitList(n *yaml.Node) []*yaml.Node {
 		words := []string{strings.TrimSpace(text)}
 		item := yamlfile.StringAt(n, text)
 		if k.kind != nil && (k.nested == nil || k.nested.parseIPSyntax(item) == nil) {
-			if whole, _ := k.interpret(item); whole == nil { // it is one value with spaces, such as 10.0.0.200 / 24
+			// Split at spaces unless this is one value, such as "10.0.0.200 / 24".
+			if whole, _ := k.interpret(item); whole == nil {
 				words = strings.Fields(text)
 			}
 		}
@@ -161,7 +172,7 @@ func (k *key) splitList(n *yaml.Node) []*yaml.Node {
 	return out
 }
 
-// called returns the key with this name, or with this name in other programs.
+// findWithAliases returns the key that has this name or alias, or nil if there is none.
 func (s *section) findWithAliases(name string) *key {
 	for i, k := range s.keys {
 		if k.name == name || slices.Contains(k.aliases, name) {
@@ -171,7 +182,8 @@ func (s *section) findWithAliases(name string) *key {
 	return nil
 }
 
-// pairs returns the keys and values of a section that was written as one text, in the way of ip(8): 192.0.2.0/24 via 10.0.0.254.
+// parseIPSyntax converts a section written as one string in the style of ip(8), such as
+// "192.0.2.0/24 via 10.0.0.254", into a mapping. It returns nil if n is not in that form.
 func (s *section) parseIPSyntax(n *yaml.Node) *yaml.Node {
 	words := strings.Fields(n.Value)
 	if !s.flow || n.Kind != yaml.ScalarNode || len(words) < 2 {
@@ -191,10 +203,10 @@ func (s *section) parseIPSyntax(n *yaml.Node) *yaml.Node {
 	return out
 }
 
-// take notes how a value was understood.
+// recordNormalized records for Config.Taken that n was interpreted as canonical.
 func (r *reader) recordNormalized(n, canonical *yaml.Node, v *value) {
 	if canonical.Kind == yaml.ScalarNode && canonical.Value == n.Value || canonical.Kind == yaml.SequenceNode && len(canonical.Content) == 1 {
-		return // it only has quotes, or it is a list of one value
+		return // only the quoting differs, or a single value became a list
 	}
 	r.normalized = append(r.normalized, r.Error(yamlfile.NodePos(n), v.path, fmt.Sprintf("%s is taken as %s", yamlfile.Printable(n.Value), yamlfile.FormatInline(canonical)), "", "").Error())
 }

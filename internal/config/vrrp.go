@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// vrrp checks how a group appears to VRRP routers.
+// checkVRRP validates the vrrp section of a group.
 func (c *checker) checkVRRP(group *value, g *fsm.Group, routers *RouterIndex) {
 	v := group.child("vrrp")
 	if !v.isValid() {
@@ -28,7 +28,7 @@ func (c *checker) checkVRRP(group *value, g *fsm.Group, routers *RouterIndex) {
 	c.checkUniqueVRID(v, g, routers)
 }
 
-// version checks the keys that only one version of VRRP has.
+// checkVRRPVersion validates the settings that apply to only one VRRP version.
 func (c *checker) checkVRRPVersion(v *value, g *fsm.Group) {
 	version, checksum := v.child("version"), v.child("checksum")
 	if version.isValid() && g.VRRP.AlsoV2 && !slices.ContainsFunc(g.Addrs(), netip.Addr.Is4) {
@@ -39,7 +39,8 @@ func (c *checker) checkVRRPVersion(v *value, g *fsm.Group) {
 	}
 }
 
-// priority checks the priority in this node's adverts.
+// checkVRRPPriority validates the priority that this node advertises, and resolves a per-node
+// mapping to this node's value.
 func (c *checker) checkVRRPPriority(v *value, r *fsm.VRRP) {
 	p := v.child("priority")
 	if !p.isValid() {
@@ -63,11 +64,11 @@ func (c *checker) checkVRRPPriority(v *value, r *fsm.VRRP) {
 		c.reject(p, p.key.rangeMessage(), hint)
 	}
 	if c.election != ElectVRRP && !p.isValid() {
-		r.Priority = DefaultPriority // the rules after this one need a valid number
+		r.Priority = DefaultPriority // later rules need a valid priority
 	}
 }
 
-// ownPriority checks the priority of a node that is a VRRP router by itself.
+// checkRouterPriority validates and returns the priority of a standalone VRRP router.
 func (c *checker) checkRouterPriority(p *value, hint string) int64 {
 	v := p.parsed.(vrrpPriority).single
 	if v < 1 || v > 255 {
@@ -76,8 +77,9 @@ func (c *checker) checkRouterPriority(p *value, hint string) int64 {
 	return v
 }
 
-// priorityByNode returns this node's priority from the mapping. The mapping must have this node, because otherwise a number would
-// count that nobody wrote.
+// localPriority validates a mapping of VRRP priorities by node name and returns this node's
+// priority. The mapping must include this node, because otherwise a default that the user never
+// chose would apply.
 func (c *checker) localPriority(p *value) uint8 {
 	own, found := uint8(vrrpcompat.Default), false
 	nodeByPriority := map[int64]string{}
@@ -104,8 +106,9 @@ func (c *checker) localPriority(p *value) uint8 {
 	return own
 }
 
-// interval checks that the backups outside the cluster wait long enough for a failover. In version 2 all routers must have the
-// same interval, so the user may have no choice. Then it is only a warning.
+// checkAdvertInterval verifies that VRRP backups outside the cluster wait long enough for a
+// failover to complete. For VRRPv2 it only warns, because all routers must use the same interval
+// and the user may be unable to change it.
 func (c *checker) checkAdvertInterval(v *value, r fsm.VRRP) {
 	interval := v.child("interval")
 	if interval.state == stateInvalid || c.election == ElectVRRP || c.cfg.Lease == 0 {
@@ -124,11 +127,12 @@ func (c *checker) checkAdvertInterval(v *value, r fsm.VRRP) {
 	}
 }
 
-// ethernetMTU is the size of the packet that an advert must fit into. Adverts are not fragmented, and the MTU of the devices is
-// not known here.
+// ethernetMTU is the packet size that a VRRP advert must fit into. Adverts are not fragmented, and
+// the actual MTU of the interfaces is unknown here.
 const ethernetMTU = 1500
 
-// Room returns how many addresses of a family one advert can name.
+// MaxAdvertAddresses returns the maximum number of addresses of family f that fit into one VRRP
+// advert.
 func MaxAdvertAddresses(f vrrpcompat.Family) int {
 	header, each := 20, 4
 	if f == vrrpcompat.IPv6 {
@@ -137,7 +141,8 @@ func MaxAdvertAddresses(f vrrpcompat.Family) int {
 	return min(vrrpcompat.MaxAddresses, (ethernetMTU-header-vrrpcompat.HeaderLen)/each)
 }
 
-// fits checks that one advert can name all addresses of each family, and that it begins as it should.
+// checkAdvertAddresses verifies that the advertised VIPs of each family fit into one advert, and
+// warns if the first IPv6 address is not link-local.
 func (c *checker) checkAdvertAddresses(group *value, g *fsm.Group) {
 	count := map[vrrpcompat.Family]int{}
 	list := group.child("addresses")
@@ -158,8 +163,9 @@ func (c *checker) checkAdvertAddresses(group *value, g *fsm.Group) {
 	}
 }
 
-// router checks that no group before this one has the same id on the same link and in the same family. If a group names no
-// interface, only its networks show which link it is on. CheckHost checks this again on the host itself.
+// checkUniqueVRID verifies that no preceding group uses the same VRRP ID on the same link and in
+// the same address family. For a group without an interface, the link can only be inferred from its
+// networks, so CheckHost repeats the check with the host's actual interfaces.
 func (c *checker) checkUniqueVRID(v *value, g *fsm.Group, routers *RouterIndex) {
 	id := v.child("id")
 	if !id.isValid() {

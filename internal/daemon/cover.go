@@ -10,16 +10,17 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// watchKernel tells the agent about devices and about addresses that go. It does nothing that takes long. If the cable of a group
-// comes out, that news must not wait for the devices of containers.
+// watchKernel posts interface changes and address removals to the agent. It does no slow work, so
+// that a loss of carrier on a group's interface is not delayed by events for container interfaces.
 func (n *node) watchKernel(ctx context.Context) error {
-	altNames := map[int][]string{} // the other names of devices, by which a document may call them
+	altNames := map[int][]string{} // by interface index; the configuration may use these names
 	return n.Kernel.Watch(ctx, func(l kernel.LinkChange) {
-		if _, above := n.macs.ParentInterface(l.Name); !above { // such a device is up only while it is needed
+		// A VMAC interface is up only while it is needed.
+		if _, above := n.macs.ParentInterface(l.Name); !above {
 			ev := core.LinkChanged{Name: l.Name, OK: l.Up && l.Carrier && !l.Gone, Deleted: l.Gone, MAC: l.MAC.String()}
 			n.post(ev)
 			for _, name := range altNames[l.Index] {
-				if !slices.Contains(l.AltNames, name) { // perhaps another device gets it
+				if !slices.Contains(l.AltNames, name) { // the name may move to another interface
 					n.post(core.LinkChanged{Name: name, Deleted: true})
 				}
 			}
@@ -27,14 +28,14 @@ func (n *node) watchKernel(ctx context.Context) error {
 			if l.Gone || len(l.AltNames) == 0 {
 				delete(altNames, l.Index)
 			}
-			ev.MAC = "" // a change of it is news by one name
+			ev.MAC = "" // report a MAC change only under the primary name
 			for _, ev.Name = range l.AltNames {
 				n.post(ev)
 			}
 		}
 		n.queueMonitor.linksChanged.Notify()
 	}, func(a kernel.AddressGone) {
-		if n.shadow != nil { // it belongs to what runs now
+		if n.shadow != nil { // the address belongs to the failover software being shadowed
 			n.shadow.OnAddressRemoved(a.Link, a.Addr)
 			return
 		}
@@ -45,11 +46,12 @@ func (n *node) watchKernel(ctx context.Context) error {
 	})
 }
 
-// coverEvery is how often the fence checks whether it is still on every device. The kernel reports other changes, but not when
-// programs that were attached with tcx are gone.
+// fenceCheckInterval is how often to verify that the fence is still attached to every interface.
+// The kernel reports other changes, but not the removal of a program attached with tcx.
 const fenceCheckInterval = 5 * time.Second
 
-// keepCovered keeps the fence on every device. Nothing waits for its goroutine.
+// keepFenceAttached keeps the fence attached to every interface until ctx is cancelled. No other
+// work waits for its goroutine.
 func (n *node) keepFenceAttached(ctx context.Context) error {
 	if n.fence == nil {
 		return nil
@@ -57,8 +59,10 @@ func (n *node) keepFenceAttached(ctx context.Context) error {
 	return n.fence.Keep(ctx, fenceCheckInterval, n.onFenceAttachResult)
 }
 
-// covered takes what the fence says about devices. A device without the fence could answer for an address whose lease is over. So
-// an error keeps this node from holding anything. The log does not mention devices that come and go with containers.
+// onFenceAttachResult logs the result of attaching the fence and reports errors to the agent. An
+// interface without the fence could serve a VIP after its lease has expired, so an error stops this
+// node from holding any group. Attaching to new interfaces, which is frequent with containers, is
+// only logged at debug level.
 func (n *node) onFenceAttachResult(result fence.News) {
 	kind := n.fence.Kind().String()
 	if len(result.Attached) > 0 {
@@ -74,7 +78,8 @@ func (n *node) onFenceAttachResult(result fence.News) {
 	n.attachErr = result.Err
 }
 
-// coverDevice returns when the fence is on a device.
+// attachFence attaches the fence to the named interface and returns once that is done. It does
+// nothing without a BPF fence.
 func (n *node) attachFence(name string) error {
 	if n.fence == nil {
 		return nil

@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// resumeGuard makes the fence guard what an earlier process has guarded, before the node hears anything of its cluster. After a
-// reboot or a clean stop the fence is empty.
+// restoreBlocklist loads the blocklist of the previous run into the fence, before the node has any
+// contact with its cluster. The fence is empty after a reboot or a clean shutdown.
 func (n *node) restoreBlocklist() error {
 	l, err := n.opt.BlocklistStore.ForConfig(n.Config)
 	if err != nil {
@@ -27,7 +27,7 @@ func (n *node) restoreBlocklist() error {
 	return l.Enforce(n.fence, n.Kernel)
 }
 
-// A noted fence writes its list down.
+// A notifyingFence signals each update of the blocklist, so that it can be persisted.
 type notifyingFence struct {
 	agent.Fence
 	changed syncx.Signal
@@ -39,12 +39,14 @@ func (f notifyingFence) SetBlocklist(addrs, serves []netip.Addr) error {
 	return err
 }
 
-// noteEvery is how often the daemon checks whether the list has changed without the fence's. The document has devices and the
-// addresses of speaks_for, and the host's networks can go to other devices.
+// blocklistSaveInterval is how often the persisted blocklist is updated even without a change in
+// the fence. It also contains the egress interfaces and the speaks_for addresses, which can change
+// with the cluster configuration or the host's networks.
 const blocklistSaveInterval = 10 * time.Second
 
-// noteGuarded writes down what this host has to guard even without a daemon. As long as there is no document, the list of an
-// earlier process has more.
+// persistBlocklist keeps the stored blocklist up to date until ctx is cancelled, so that it can be
+// enforced without a daemon. It writes nothing until the cluster configuration is known, because
+// the previous run's blocklist is more complete until then.
 func (n *node) persistBlocklist(ctx context.Context) error {
 	for {
 		select {

@@ -13,20 +13,20 @@ import (
 	"github.com/quorate/quorate/internal/util/clock"
 )
 
-// serviceManager tells systemd, or nobody.
+// serviceManager sends notifications to systemd, if the daemon runs under it.
 var serviceManager = newNotifier(func(state string) {
-	_, _ = sd.SdNotify(false, state) // an error means that nobody listens
+	_, _ = sd.SdNotify(false, state) // an error means that no service manager is listening
 })
 
-// notify tells systemd something. Without systemd it does nothing. It never waits, because systemd may not read its socket for a
-// while, and the loop that renews leases calls it.
+// notify sends a state change to systemd, and does nothing without systemd. It never blocks,
+// because the lease loop calls it and systemd may leave its socket unread for a while.
 func notify(state string) { serviceManager.enqueue(state) }
 
-// A notifier tells systemd one thing after the other, in the order in which they came.
+// A notifier sends messages to systemd asynchronously and in order.
 type notifier struct {
-	send     func(state string) // may wait
+	send     func(state string) // may block
 	mu       sync.Mutex
-	lastSent chan struct{} // closed when everything was sent
+	lastSent chan struct{} // closed when all queued messages have been sent
 }
 
 func newNotifier(send func(string)) *notifier {
@@ -37,13 +37,16 @@ func newNotifier(send func(string)) *notifier {
 
 const (
 	watchdogMessage = "WATCHDOG=1"
-	// ending is said when the loop is over. Its last sign of life has had systemd watch the daemon again, though that is stopping
-	// already, and hooks may take longer than the unit's WatchdogSec. TimeoutStopSec still bounds the end.
+	// finalStopMessage is sent when the agent's loop has exited. The loop's last keepalive re-armed
+	// the watchdog although the daemon was already stopping, and hooks may take longer than the
+	// unit's WatchdogSec, so the message extends the watchdog timeout. TimeoutStopSec still bounds
+	// the shutdown.
 	finalStopMessage = "STOPPING=1\nWATCHDOG_USEC=60000000"
 )
 
-// stopping says that the daemon ends, and how long that may take: open connections that go on here end first. TimeoutStopSec would kill
-// it before. A second signal ends it at once.
+// stoppingMessage returns the notification that the daemon is shutting down. With keep_connections
+// it also extends the stop timeout, because the daemon waits for relayed connections to end and
+// TimeoutStopSec would kill it first. A second signal still stops the daemon immediately.
 func stoppingMessage(doc fsm.Document) string {
 	var maxKeep time.Duration
 	for _, g := range doc.Groups {
@@ -55,7 +58,8 @@ func stoppingMessage(doc fsm.Document) string {
 	return fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", (maxKeep + time.Minute).Microseconds())
 }
 
-// tell returns at once. It drops a sign of life that cannot be sent now.
+// enqueue queues a message and returns immediately. It drops a watchdog keepalive while earlier
+// messages are still pending.
 func (n *notifier) enqueue(state string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -75,7 +79,8 @@ func (n *notifier) enqueue(state string) {
 	}()
 }
 
-// finish waits until everything was sent, so that the last words are not lost with the process. It waits no longer than most.
+// flush waits up to timeout for all queued messages to be sent, so that the final ones are not lost
+// when the process exits.
 func (n *notifier) flush(timeout time.Duration) {
 	n.mu.Lock()
 	sent := n.lastSent
@@ -86,8 +91,9 @@ func (n *notifier) flush(timeout time.Duration) {
 	}
 }
 
-// watchdog returns what is called in each round of the agent's loop. That feeds the watchdog of systemd, if there is one, at most once
-// in every third of its interval.
+// newWatchdogFunc returns the function that the agent calls in each iteration of its loop. If the
+// systemd watchdog is enabled, the function sends a keepalive at most once per third of the
+// watchdog interval.
 func newWatchdogFunc(log *slog.Logger) (beat func()) {
 	interval, err := sd.SdWatchdogEnabled(false)
 	if err != nil {

@@ -26,8 +26,8 @@ func TestHookPriority(t *testing.T) {
 	}
 }
 
-// Each document takes effect once; its checks' results become events, and transitions
-// reach its hooks, the last of them also after the end was asked for.
+// Each cluster configuration is applied once. Health check results become events, and transitions
+// reach the hooks, including the last ones after shutdown was requested.
 func TestChecksAndHooks(t *testing.T) {
 	dir := t.TempDir()
 	out := filepath.Join(dir, "out")

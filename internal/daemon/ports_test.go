@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/metrics"
 )
 
-// The metrics hear of each transition, where the file names an address for them.
+// The metrics receive every transition if the configuration file has an address for them.
 func TestTransitionListeners(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	n := newNode(Options{Config: &config.Config{Node: "n1", Cluster: "prod"}, Log: log})

@@ -9,15 +9,18 @@ import (
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
-// A gauge tells the agent how long frames can wait in the queues below the fence.
+// A queueMonitor reports to the agent how long frames can wait in the transmit queues below the
+// fence.
 type queueMonitor struct {
 	n *node
-	// queues signals that somebody has changed a queue, and devices that a device has changed.
+	// queuesChanged is signalled when a queueing discipline changes, and linksChanged when an
+	// interface changes.
 	queuesChanged, linksChanged syncx.Signal
-	hasSlowQueue                bool // at the last look a queue held frames back
+	hasSlowQueue                bool // the last measurement found a queue that delays frames
 }
 
-// look looks at the queues of all devices. After the start only run calls it.
+// measure determines the queue delays of all interfaces and posts them to the agent. After startup
+// only run may call it.
 func (m *queueMonitor) measure() {
 	waits, err := traffic.Waits(m.n.Kernel)
 	if err != nil {
@@ -30,9 +33,9 @@ func (m *queueMonitor) measure() {
 	m.hasSlowQueue = len(waits) > 0
 }
 
-// run looks whenever somebody changes a queue. If a queue holds frames back, it also looks when a device has changed and at
-// regular intervals. Another device may have come on top of that one, or more frames may be waiting than the queue's new limit
-// allows.
+// run measures whenever a queueing discipline changes. While a queue delays frames, it also
+// measures periodically and after each interface change: another interface may have been stacked on
+// the slow one, or the queue may hold more frames than its new limit allows.
 func (m *queueMonitor) run(ctx context.Context) error {
 	for {
 		select {
@@ -50,9 +53,11 @@ func (m *queueMonitor) run(ctx context.Context) error {
 	}
 }
 
-// follow makes the kernel report changes of queues.
+// watchQueues subscribes to changes of queueing disciplines, and resubscribes after an error, until
+// ctx is cancelled.
 func (m *queueMonitor) watchQueues(ctx context.Context) error {
-	for !m.n.isStandalone() && ctx.Err() == nil { // nobody waits for a router of its own
+	// No other node waits for a standalone router's queues.
+	for !m.n.isStandalone() && ctx.Err() == nil {
 		err := traffic.FollowQueues(ctx, m.n.Kernel, m.queuesChanged.Notify)
 		if ctx.Err() != nil {
 			return nil

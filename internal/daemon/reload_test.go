@@ -78,7 +78,7 @@ func TestDiffConfig(t *testing.T) {
 }
 
 // TestFileComparedOncePerRevision checks that a status request after a reload does not compare the
-// file with the cluster's document again, unless that document has changed.
+// file with the cluster configuration again, unless that configuration has changed.
 func TestFileComparedOncePerRevision(t *testing.T) {
 	web := fsm.Group{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}
 	db := fsm.Group{Name: "db", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.201/24")}}

@@ -12,15 +12,15 @@ import (
 	"github.com/quorate/quorate/internal/cluster"
 )
 
-// routers are those of the fabric that this node's file names.
+// bgpAnnouncer adapts the BGP speaker to agent.BGPSpeaker.
 type bgpAnnouncer struct{ *bgp.Speaker }
 
-// Announce tells them where the addresses of a group are.
+// Announce announces a group's addresses to the BGP neighbours.
 func (r bgpAnnouncer) Announce(group string, addrs []netip.Addr, times int) {
 	r.Speaker.Announce(group, bgp.Route{Addrs: addrs, PathLength: times})
 }
 
-// openRouters returns nil if the file names none.
+// openBGP creates the BGP speaker. It returns nil if the configuration file has no bgp section.
 func (n *node) openBGP() agent.BGPSpeaker {
 	b := n.Config.BGP
 	if b == nil {
@@ -36,7 +36,8 @@ func (n *node) openBGP() agent.BGPSpeaker {
 	return bgpAnnouncer{n.BGPSpeaker}
 }
 
-// whyUnrouted says which neighbours have no session.
+// noSessionReason describes which address families have no BGP session, or returns "" if both have
+// one.
 func noSessionReason(r bgp.RouteStatus) string {
 	switch {
 	case r.V4 && r.V6:
@@ -49,7 +50,8 @@ func noSessionReason(r bgp.RouteStatus) string {
 	return "there is no session with any BGP neighbour"
 }
 
-// runRouters returns the tasks that speak with them.
+// bgpTasks returns the task that runs the BGP speaker. If BGP is not configured, it tells the agent
+// so and returns nil.
 func (n *node) bgpTasks() []cluster.Task {
 	if n.BGPSpeaker == nil {
 		n.post(core.BGPChanged{Reason: "this node's file has no `bgp:`, by which routers would be told"})
@@ -58,7 +60,8 @@ func (n *node) bgpTasks() []cluster.Task {
 	return []cluster.Task{{Name: "bgp", Run: n.BGPSpeaker.Run}}
 }
 
-// routerProblems returns what a status has to say of them, if a group needs them.
+// bgpProblems returns a status message for each BGP session that is down, provided that a group is
+// announced by BGP.
 func (n *node) bgpProblems() (out []string) {
 	if n.BGPSpeaker == nil || !slices.ContainsFunc(n.Document().Groups, fsm.Group.Routed) {
 		return nil

@@ -16,21 +16,23 @@ import (
 )
 
 const (
-	// shadowSuffix distinguishes shadows from a cluster. Each refuses the nodes of the other.
+	// shadowSuffix is appended to the cluster name in shadow mode, so that shadow nodes and real
+	// nodes reject each other.
 	shadowSuffix = "-shadow"
-	// longestCluster is the longest name of a cluster (internal/config).
+	// maxClusterNameLen is the maximum length of a cluster name, as enforced by package config.
 	maxClusterNameLen = 63
 )
 
-// Shadow does the same as Run for a node that decides everything and does nothing. It changes no address, route, rule, device or
-// setting of this host, and sends nothing for a virtual IP. It only sends what the nodes of a cluster say to each other. It
-// listens to adverts, looks at addresses, and returns what it saw. Options.Reload is not used. Options.Links must leave out the
-// addresses of the groups, which are on this host already.
+// Shadow is like Run, but the node only makes decisions and does not act on them. It changes no
+// address, route, rule, interface or setting of this host, and sends nothing for any VIP, only
+// cluster traffic to the other shadow nodes. It observes VRRP adverts and the host's addresses, and
+// returns a report of its observations. Options.Reload is ignored. Options.Links must omit the
+// VIPs, which are already on this host.
 func Shadow(ctx context.Context, opt Options) (shadow.Report, error) {
 	opt.Config = ShadowConfig(opt.Config)
 	opt.Log = opt.Log.With("shadow", true)
 	n := newNode(opt)
-	n.Shadow, n.shadow = true, observer.New(n.Node) // an observer takes the place of the host
+	n.Shadow, n.shadow = true, observer.New(n.Node) // the observer replaces the host
 	err := n.open()
 	if err == nil {
 		err = n.run(ctx)
@@ -39,8 +41,9 @@ func Shadow(ctx context.Context, opt Options) (shadow.Report, error) {
 	return n.shadow.Report(), err
 }
 
-// ShadowConfig returns the configuration for a shadow of the node. It has its own name of the cluster, socket and data directory,
-// and lacks what others rely on.
+// ShadowConfig derives the configuration of a shadow node from base. The shadow has its own cluster
+// name, socket and data directory, and no HTTP listener, FIFO or witness, which other systems
+// depend on.
 func ShadowConfig(base *config.Config) *config.Config {
 	c := *base
 	c.Socket += ".shadow"
@@ -55,20 +58,22 @@ func ShadowConfig(base *config.Config) *config.Config {
 		c.Cluster = base.Cluster[:maxClusterNameLen-len(tail)] + tail
 	}
 	c.DataDir = filepath.Join(c.DataDir, "shadow")
-	c.Witness = witness.Token{} // it would serve the shadows as one more cluster, also when they are gone
+	// A shared witness would keep the shadow cluster even after it is gone.
+	c.Witness = witness.Token{}
 	return &c
 }
 
-// openObserver opens what can be opened on this host without changing anything.
+// openObserver initialises the components that can run without changing the host.
 func (n *node) openObserver() (err error) {
 	n.Kernel.Virtual(n.isVIP)
 	n.macs = host.NewVMACManager(nil, n.tag, n.Document, n.attachFence, n.Log)
 	cfg := n.speakerConfig()
 	cfg.OnAdvert = n.shadow.OnAdvert
 	if !n.isStandalone() {
-		// The shadow has to find out which node would have the groups if the present programs were stopped everywhere. So their
-		// adverts must not keep it from deciding. But a router of its own hears of the others only by adverts. There they stand
-		// for the quorate that would run in their place.
+		// A shadow cluster must determine which node would own the groups if the current failover
+		// software were stopped everywhere, so that software's adverts must not affect its
+		// decisions. A standalone router, however, knows its peers only through adverts. There the
+		// adverts stand in for the quorate daemons that would replace their senders.
 		cfg.Post = func(ev core.Event) {
 			if _, advert := ev.(core.AdvertReceived); !advert {
 				n.post(ev)

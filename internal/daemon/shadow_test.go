@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/witness"
 )
 
-// TestShadowConfig: what a shadow has cannot be taken for the node's own.
+// The name and resources of a shadow node must not collide with those of the real node.
 func TestShadowConfig(t *testing.T) {
 	of := config.Config{Cluster: "prod", DataDir: "/var/lib/quorate", Socket: "/run/quorate.sock", HTTP: "127.0.0.1:7951", FIFO: "/run/fifo",
 		Election: config.ElectRaft, Node: "n1", Witness: witness.NewToken(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32), witness.Ticket{})}

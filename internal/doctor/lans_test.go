@@ -2,7 +2,8 @@ package doctor
 
 import "testing"
 
-// TestSharesLAN: one link-local address is the gateway of several LANs, whose devices need not hear each other.
+// TestSharesLAN: one link-local address is the gateway of several LANs, whose devices need not hear
+// each other.
 func TestSharesLAN(t *testing.T) {
 	on := func(name string, serves ...string) Interface { return Interface{Name: name, VIPs: serves} }
 	for name, c := range map[string]struct {

@@ -12,67 +12,70 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A Kind says what a test packet tests.
+// A Kind identifies the type of a test packet.
 type Kind uint8
 
 const (
 	_          Kind = iota
-	Broadcast       // an Ethernet frame to everybody
-	FullSize        // the same, as long as the device's MTU allows
-	Forged          // the same as Broadcast, from a hardware address that is not the device's
+	Broadcast       // an Ethernet broadcast frame
+	FullSize        // a broadcast frame padded to the interface's MTU
+	Forged          // a broadcast frame from a MAC address other than the interface's
 	Multicast4      // UDP to 224.0.0.18
 	Multicast6      // UDP to ff02::12
-	Protocol4       // protocol 112 to 224.0.0.18
-	Protocol6       // protocol 112 to ff02::12
-	Small           // a short datagram between the nodes' own ports
-	Large           // the same, as long as the longest datagram with leases
-	Ping            // a question about the time, between the same ports
-	Pong            // the answer to it
+	Protocol4       // IP protocol 112 (VRRP) to 224.0.0.18
+	Protocol6       // IP protocol 112 (VRRP) to ff02::12
+	Small           // a short datagram on the cluster port
+	Large           // a datagram on the cluster port, as long as the largest lease datagram
+	Ping            // a request for the peer's clock readings, on the cluster port
+	Pong            // the reply to a Ping
 	lastKind   = Pong
 )
 
-// String returns the kind's word in facts.
+// String returns the name of the kind as used in PacketCount.
 func (k Kind) String() string {
 	return enum.Name(k, "kind", "broadcast", "full", "forged", "multicast4", "multicast6", "protocol4", "protocol6", "small", "large", "ping", "pong")
 }
 
-// A Tag is in every test packet, with its fields in this order.
+// A Tag identifies a test packet. Its fields are encoded in the order in which they are declared.
 type Tag struct {
 	Kind  Kind
-	Nonce uint64         // the number of the survey
-	From  fsm.InstanceID // the node that sent it
-	Index uint32         // the index of the device that sent it; 0 if it is for no device
-	// Asked is when the asking node sent a Ping, by its own clock in nanoseconds. The Pong brings it back, with what the
-	// answering clock and its time of day showed.
+	Nonce uint64         // identifies the probe
+	From  fsm.InstanceID // the sending node
+	Index uint32         // index of the sending interface; 0 if not tied to an interface
+	// Asked is the sender's clock reading when it sent a Ping, in nanoseconds. The Pong echoes
+	// Asked and adds the responder's clock reading in Read and its wall-clock time in Wall.
 	Asked, Read, Wall int64
 }
 
-// EtherType is reserved for local experiments (IEEE 802, annex H.2). So no protocol uses it.
+// EtherType is the type of the Ethernet test frames. It is reserved for local experiments (IEEE
+// 802, annex H.2), so no standard protocol uses it.
 const EtherType = 0x88b5
 
-// Group4 and Group6 are the multicast groups for VRRP's adverts (RFC 9568, section 5.1). The tests use the same groups.
+// Group4 and Group6 are the multicast groups of VRRP adverts (RFC 9568, section 5.1). Multicast
+// test packets are sent to the same groups.
 var (
 	Group4 = netip.AddrFrom4([4]byte{224, 0, 0, 18})
 	Group6 = netip.MustParseAddr("ff02::12")
 )
 
-// Hops is the TTL of test packets of protocol 112. VRRP routers discard them, because an advert must have 255 (RFC 9568, section
-// 7.1).
+// TestTTL is the TTL or hop limit of multicast test packets. VRRP routers discard such packets,
+// because an advert must have a TTL of 255 (RFC 9568, section 7.1).
 const TestTTL = 254
 
 var tagMagic = []byte("quorate-doctor-1")
 
-// notVRRP stands before the tag in a packet of protocol 112. It has version 0, type 15 and virtual router 0, and no router takes
-// that for an advert (RFC 9568, section 7.1).
+// invalidVRRPHeader precedes the tag in a test packet of IP protocol 112. It has version 0, type 15
+// and virtual router ID 0, so no router accepts the packet as an advert (RFC 9568, section 7.1).
 var invalidVRRPHeader = []byte{0x0f, 0, 0, 0, 0, 0, 0, 0}
 
-// Append appends the tag in the form that it has in a packet.
+// Append appends the wire encoding of the tag to b.
 func (t Tag) Append(b []byte) []byte {
-	b, _ = binary.Append(append(b, tagMagic...), binary.BigEndian, t) // it only fails for types without a fixed size
+	// Fails only for types without a fixed size.
+	b, _ = binary.Append(append(b, tagMagic...), binary.BigEndian, t)
 	return b
 }
 
-// Message returns the payload of an IP packet with the tag.
+// Payload returns the payload of an IP or UDP test packet that carries the tag.
 func (t Tag) Payload() []byte {
 	if t.Kind == Protocol4 || t.Kind == Protocol6 {
 		return t.Append(bytes.Clone(invalidVRRPHeader))
@@ -80,7 +83,8 @@ func (t Tag) Payload() []byte {
 	return t.Append(nil)
 }
 
-// ParseTag reads what Append wrote, and ignores what follows. It returns false if there is no tag.
+// ParseTag decodes a tag written by Append and ignores trailing bytes. It returns false if b does
+// not start with a valid tag.
 func ParseTag(b []byte) (t Tag, ok bool) {
 	b, ok = bytes.CutPrefix(b, tagMagic)
 	if _, err := binary.Decode(b, binary.BigEndian, &t); !ok || err != nil {
@@ -89,14 +93,15 @@ func ParseTag(b []byte) (t Tag, ok bool) {
 	return t, t.Kind >= Broadcast && t.Kind <= lastKind
 }
 
-// IsProtocolTest reports whether a packet of protocol 112 with this payload is one of our tests, and not from a router.
+// IsProtocolTest reports whether the payload of an IP protocol 112 packet is a doctor test packet
+// rather than a router's advert.
 func IsProtocolTest(payload []byte) bool {
 	rest, ok := bytes.CutPrefix(payload, invalidVRRPHeader)
 	return ok && bytes.HasPrefix(rest, tagMagic)
 }
 
-// Frame returns an Ethernet frame with the tag to everybody, from a hardware address of six bytes. It is filled up to this length
-// in bytes, with its header.
+// Frame returns an Ethernet broadcast frame that carries the tag. srcMAC must be six bytes long.
+// The frame is padded to length bytes, including the Ethernet header.
 func (t Tag) Frame(srcMAC []byte, length int) []byte {
 	b := append(bytes.Repeat([]byte{0xff}, 6), srcMAC...)
 	b = binary.BigEndian.AppendUint16(b, EtherType)
@@ -106,8 +111,9 @@ func (t Tag) Frame(srcMAC []byte, length int) []byte {
 
 const etherHeaderLen = 14
 
-// ParseFrame returns the tag of an Ethernet frame. That is one of our own type, or an IP packet to one of VRRP's groups by UDP or
-// protocol 112. It returns false if the frame has no tag.
+// ParseFrame extracts the tag from an Ethernet frame. The frame must either be of type EtherType,
+// or contain a UDP or protocol 112 packet addressed to a VRRP multicast group. ParseFrame returns
+// false if the frame has no tag.
 func ParseFrame(b []byte) (t Tag, ok bool) {
 	if len(b) < etherHeaderLen {
 		return t, false
@@ -153,31 +159,33 @@ func parsePayload(protocol byte, b []byte, udp, vrrp Kind) (t Tag, ok bool) {
 	return t, false
 }
 
-// ForgedMAC returns the hardware address from which a node sends its frames of kind Forged. It is a locally administered one, so
-// that no maker gives it to a device.
+// ForgedMAC returns the source MAC address of a node's Forged frames. The address is locally
+// administered, so it cannot collide with one assigned by a vendor.
 func ForgedMAC(id fsm.InstanceID) []byte { return []byte{0x02, 'q', 'D', id[0], id[1], id[2]} }
 
-// PlantedMAC returns the hardware address that a neighbour entry for a test address has until a node announces that address.
+// PlaceholderMAC returns the initial MAC address of the neighbour entry for a test address. The
+// announcement of the test address should overwrite it.
 func PlaceholderMAC() []byte { return []byte{0x02, 'q', 'D', 0, 0, 0} }
 
-// testNets are reserved for documentation (RFC 5737), so nobody has an address in them.
+// testNets are the /24 networks reserved for documentation (RFC 5737), which no host should use.
 var testNets = [...][3]byte{{192, 0, 2}, {198, 51, 100}, {203, 0, 113}}
 
-// firstTest is the last byte of the first test address.
+// firstTestHost is the last octet of the first IPv4 test address.
 const firstTestHost = 100
 
-// TestAddresses returns the addresses that node number i (0 to MaxNodes-1) of a survey announces as a test. The nonce chooses one
-// of the networks for documentation. So if a host uses one of these networks, the next survey tries another one.
+// TestAddresses returns the addresses that the node with index i (0 to MaxNodes-1) announces during
+// a probe. The nonce selects the documentation network, so if a host happens to use that network, a
+// later probe can pick another.
 func TestAddresses(nonce uint64, i int) (v4, v6 netip.Addr) {
 	net := testNets[nonce%uint64(len(testNets))]
 	v4 = netip.AddrFrom4([4]byte{net[0], net[1], net[2], byte(firstTestHost + i)})
-	b := [16]byte{0: 0x3f, 1: 0xff, 15: byte(1 + i)} // RFC 9637
+	b := [16]byte{0: 0x3f, 1: 0xff, 15: byte(1 + i)} // the documentation prefix of RFC 9637
 	binary.BigEndian.PutUint64(b[4:], nonce)
 	return v4, netip.AddrFrom16(b)
 }
 
-// IsTestAddress reports whether an address may be one of TestAddresses. If it is in no network of a device, a neighbour entry for
-// it comes from a survey.
+// IsTestAddress reports whether a could have been returned by TestAddresses. If such an address is
+// in none of an interface's subnets, a neighbour entry for it was created by a probe.
 func IsTestAddress(a netip.Addr) bool {
 	if a.Is4() {
 		b := a.As4()
@@ -187,7 +195,7 @@ func IsTestAddress(a netip.Addr) bool {
 	return b[0] == 0x3f && b[1] == 0xff && b[2] == 0 && b[3] == 0 && b[12] == 0 && b[13] == 0 && b[14] == 0
 }
 
-// Check returns an error if a request from another node is not valid.
+// Validate returns an error if a request received from another node is invalid.
 func (r Request) Validate() error {
 	switch {
 	case r.Nonce == 0:

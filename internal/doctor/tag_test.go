@@ -79,7 +79,8 @@ func TestFrames(t *testing.T) {
 	}
 }
 
-// TestProtocolTestIsNotAdvert checks that no router can take a test packet of protocol 112 for an advert.
+// TestProtocolTestIsNotAdvert checks that no router can take a test packet of protocol 112 for an
+// advert.
 func TestProtocolTestIsNotAdvert(t *testing.T) {
 	b := Tag{Kind: Protocol4}.Payload()
 	if version, kind := b[0]>>4, b[0]&15; version == 2 || version == 3 || kind == 1 || b[1] != 0 || TestTTL == 255 {

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/util/subprocess"
 )
 
-// commandProbe runs a program. The check passes if the program exits with 0.
+// commandProbe returns a probe that runs a program and passes if it exits with status 0.
 func commandProbe(s spec, node string) probe {
 	job := subprocess.Job{
 		Argv: s.check.Command.Argv, User: s.check.Command.User, KillOrphans: true,
@@ -27,7 +27,8 @@ func commandProbe(s spec, node string) probe {
 	return func(ctx context.Context) error { return programError(subprocess.Run(ctx, job)) }
 }
 
-// systemdProbe asks systemd through systemctl, which exists wherever systemd runs.
+// systemdProbe returns a probe that passes if the unit is active. It uses systemctl, which is
+// available wherever systemd runs.
 func systemdProbe(unit string) probe {
 	job := subprocess.Job{Argv: []string{"systemctl", "is-active", "--", unit}, KillOrphans: true, Env: []string{"LC_ALL=C", "SYSTEMD_COLORS=0"}}
 	return func(ctx context.Context) error {
@@ -39,7 +40,7 @@ func systemdProbe(unit string) probe {
 	}
 }
 
-// programError adds the last output of the program to the error, if the output explains the failure.
+// programError appends the end of a failed program's output to err. It returns nil if err is nil.
 func programError(output string, err error) error {
 	if errors.Is(err, subprocess.ErrKilled) {
 		err = fmt.Errorf("it was still running and was %w", err)
@@ -47,11 +48,13 @@ func programError(output string, err error) error {
 	return subprocess.WithOutput(err, output, maxReasonLen-100)
 }
 
-// maxComm is how many bytes of a program's name the kernel keeps (TASK_COMM_LEN without the final zero).
+// maxCommLen is the length in bytes to which the kernel truncates a process name (TASK_COMM_LEN
+// minus the terminating NUL).
 const maxCommLen = 15
 
-// processProbe looks for a process by the name of its program. It first looks at the process that it found last time, and reads
-// all the others only if that one is gone.
+// processProbe returns a probe that passes if a process with the given name is running. The probe
+// checks the PID that it found last time first, and scans the proc directory only if that process
+// is gone.
 func processProbe(proc, name string) probe {
 	last := ""
 	return func(ctx context.Context) error {
@@ -84,26 +87,28 @@ func processProbe(proc, name string) probe {
 	}
 }
 
-// isProcess reports whether the process in that directory has the name and is alive.
+// isLiveProcessNamed reports whether the process with the /proc directory dir is alive and has the
+// given name.
 func isLiveProcessNamed(dir, name string) bool {
 	stat, err := os.ReadFile(dir + "/stat")
 	if err != nil {
 		return false
 	}
-	// The format is “123 (comm) S …”. The name may contain anything, brackets included (proc_pid_stat(5)).
+	// The format is "123 (comm) S ...". comm may contain any character, including parentheses
+	// (proc_pid_stat(5)).
 	open, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
 	if open < 0 || end < open || end+2 >= len(stat) {
 		return false
 	}
 	if state := stat[end+2]; state == 'Z' || state == 'X' {
-		return false // dead, but its parent has not waited for it yet
+		return false // exited, but not yet reaped by its parent
 	}
 	comm := string(stat[open+1 : end])
 	if comm == name {
 		return true
 	}
-	// The name in stat may be cut by the kernel or changed by the process itself. For a script, the name on the command line
-	// comes after the interpreter.
+	// The kernel may have truncated comm, or the process may have changed it, so check the command
+	// line too. The name of a script follows that of its interpreter.
 	truncated := len(name) > maxCommLen && comm == name[:maxCommLen]
 	command, err := os.ReadFile(dir + "/cmdline")
 	if err != nil {
@@ -113,14 +118,15 @@ func isLiveProcessNamed(dir, name string) bool {
 	return filepath.Base(argv[0]) == name || truncated && len(argv) > 1 && filepath.Base(argv[1]) == name
 }
 
-// fileProbe reads a file, and matches its beginning.
+// fileProbe returns a probe that passes if a regular file is readable and its first maxReadBytes
+// bytes match the pattern, if there is one.
 func fileProbe(c fsm.FileCheck) (probe, error) {
 	match, err := compilePattern(c.Match)
 	if err != nil {
 		return nil, err
 	}
 	return func(context.Context) error {
-		// Without O_NONBLOCK, opening a named pipe would wait for a writer.
+		// Without O_NONBLOCK, opening a named pipe would block until it has a writer.
 		f, err := os.OpenFile(c.Path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 		if err != nil {
 			return err

@@ -37,7 +37,7 @@ func TestCommand(t *testing.T) {
 	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{plain}}}, plenty, "chmod +x")
 }
 
-// A process under the very name, one that is dead, and one that is gone.
+// TestProcess covers a running process with the exact name, a zombie, and a process that is gone.
 func TestProcess(t *testing.T) {
 	const name = "quorate-test-with-a-long-name"
 	sleep := must.Get(exec.LookPath("sleep"))(t)
@@ -84,7 +84,7 @@ func copyFile(to, from string) error {
 	return out.Close()
 }
 
-// What /proc may hold.
+// TestProcessEntries covers the kinds of entries that /proc may contain.
 func TestProcessEntries(t *testing.T) {
 	proc := t.TempDir()
 	write := func(pid int, stat, cmdline string) {
@@ -143,7 +143,7 @@ func TestFile(t *testing.T) {
 	}
 }
 
-// Whatever stands for systemctl here says in one line what it found.
+// TestSystemd uses a fake systemctl that prints the state of the unit.
 func TestSystemd(t *testing.T) {
 	bin := t.TempDir()
 	t.Setenv("PATH", bin)
@@ -159,7 +159,8 @@ func TestCheckWithoutKind(t *testing.T) {
 	expectRun(t, fsm.Check{Name: "new"}, plenty, "upgrade it")
 }
 
-// The whole, on a real file: what the daemon sees.
+// TestFileCheckEndToEnd runs a Checker on a real file and checks the reports that the daemon would
+// receive.
 func TestFileCheckEndToEnd(t *testing.T) {
 	type report struct {
 		pass bool

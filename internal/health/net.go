@@ -16,10 +16,10 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// maxRead is how many bytes of a body or a file are compared with the pattern.
+// maxReadBytes is how much of a response body or file is matched against the pattern.
 const maxReadBytes = 64 << 10
 
-// compile compiles a pattern. It returns nil for an empty one.
+// compilePattern compiles a regular expression. It returns nil if the pattern is empty.
 func compilePattern(match string) (*regexp.Regexp, error) {
 	if match == "" {
 		return nil, nil
@@ -31,7 +31,8 @@ func compilePattern(match string) (*regexp.Regexp, error) {
 	return re, nil
 }
 
-// httpProbe requests a page. It does not follow redirects, because that would check another service.
+// httpProbe returns a probe that sends a GET request. The probe does not follow redirects, because
+// it would then check a different service.
 func httpProbe(c fsm.HTTPCheck) (probe, error) {
 	match, err := compilePattern(c.Match)
 	if err != nil {
@@ -52,7 +53,7 @@ func httpProbe(c fsm.HTTPCheck) (probe, error) {
 		if err != nil {
 			return err
 		}
-		request.Host = c.Host // if empty, the host of the URL is used
+		request.Host = c.Host // if empty, the URL's host is used
 		request.Header.Set("User-Agent", "quorate")
 		if password, ok := target.User.Password(); ok {
 			request.SetBasicAuth(target.User.Username(), password)
@@ -66,7 +67,7 @@ func httpProbe(c fsm.HTTPCheck) (probe, error) {
 	}, nil
 }
 
-// judge compares an answer with the wanted one.
+// checkResponse returns an error unless the response has the expected status code and body.
 func checkResponse(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r *http.Response) error {
 	if r.StatusCode < c.StatusMin || r.StatusCode > c.StatusMax {
 		want := fmt.Sprint(c.StatusMin)
@@ -91,7 +92,8 @@ func checkResponse(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r
 	return nil
 }
 
-// tlsConfig reads the trusted certificates for each run, so that a new file takes effect.
+// tlsConfig builds the TLS configuration of a check. It is called for every run, so that a replaced
+// CA file takes effect.
 func tlsConfig(c fsm.HTTPCheck) (*tls.Config, error) {
 	config := &tls.Config{ServerName: c.Host, InsecureSkipVerify: c.Insecure, MinVersion: tls.VersionTLS12}
 	if host, _, err := net.SplitHostPort(c.Host); err == nil {
@@ -111,7 +113,7 @@ func tlsConfig(c fsm.HTTPCheck) (*tls.Config, error) {
 	return config, nil
 }
 
-// tcpProbe connects and closes the connection.
+// tcpProbe returns a probe that passes if it can open a TCP connection to address.
 func tcpProbe(address string) probe {
 	return func(ctx context.Context) error {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -122,10 +124,10 @@ func tcpProbe(address string) probe {
 	}
 }
 
-// errTimeout is the reason for a run that reached its timeout while it waited for the network.
+// errTimeout is returned by a run that timed out while waiting for the network.
 var errTimeout = errors.New("no answer in time")
 
-// netError explains an error of the network, or says that there was no answer in time.
+// netError returns errTimeout if ctx is done or err is a network timeout, and err otherwise.
 func netError(ctx context.Context, err error) error {
 	if timeout := net.Error(nil); ctx.Err() != nil || errors.As(err, &timeout) && timeout.Timeout() {
 		return errTimeout

@@ -141,7 +141,7 @@ func TestHTTP(t *testing.T) {
 	}
 }
 
-// A server that takes the connection and says nothing, and one that is not there.
+// TestTCP covers a server that accepts the connection but sends nothing, and a port with no server.
 func TestTCP(t *testing.T) {
 	l := must.Get(net.Listen("tcp", fmt.Sprint("127.0.0.1:", ports.Reserve(t))))(t)
 	defer l.Close()
@@ -161,7 +161,7 @@ func TestTCP(t *testing.T) {
 	}
 }
 
-// The own loopback answers, in both families.
+// TestICMP pings the loopback address over IPv4 and IPv6.
 func TestICMP(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: this test opens raw sockets, which needs root")
@@ -175,7 +175,8 @@ func TestICMP(t *testing.T) {
 	expectRun(t, fsm.Check{ICMP: "fe80::1%nodevice"}, plenty, "ping fe80::1%nodevice: device nodevice: ")
 }
 
-// TestICMPIgnoresUnrelatedReplies: answers to others come in between, and an answer of another kind is none.
+// TestICMPIgnoresUnrelatedReplies: answers to others come in between, and an answer of another kind
+// is none.
 func TestICMPIgnoresUnrelatedReplies(t *testing.T) {
 	f, to := icmpFamilies[true], netip.MustParseAddr("127.0.0.1")
 	conn, err := icmp.ListenPacket(f.network, f.listenAddr)

@@ -5,18 +5,20 @@ import (
 	"time"
 )
 
-// A verdict sums up the results of one check. The first result counts at once. A later result that differs counts after enough
-// such results in a row. A verdict reads no clock.
+// A checkState tracks whether one check is passing. The first result takes effect immediately.
+// After that, the state changes only after rise consecutive successes or fall consecutive failures.
+// A checkState does not read the clock.
 type checkState struct {
 	rise, fall  int // at least 1
 	known       bool
 	pass        bool
-	reported    bool   // if false, the next result is reported even if it changes nothing
-	streak      int    // results in a row that differ from pass
-	lastFailure string // the last failure
+	reported    bool   // if false, the next result is reported even if the state is unchanged
+	streak      int    // number of consecutive results that differ from pass
+	lastFailure string // error text of the most recent failure
 }
 
-// observe adds the result of a run and returns whether the verdict must be reported.
+// observe records the result of a run and reports whether the state must be passed to
+// Options.Report.
 func (v *checkState) observe(ok bool) (report bool) {
 	switch {
 	case !v.known:
@@ -40,16 +42,17 @@ func (v *checkState) observe(ok bool) (report bool) {
 	return report
 }
 
-// due returns when the next run of a check starts, as time since its first run. Runs start on a fixed grid. A late or long run
-// does not move the grid, and missed runs are left out. The first interval is shorter by shift, so that checks that started
-// together do not stay together.
+// nextRunOffset returns the start time of a check's next run, relative to its first run. The
+// schedule is fixed: a late or slow run does not shift it, and missed runs are skipped. The first
+// interval is shortened by jitter, to spread out checks that started at the same time.
 func nextRunOffset(elapsed, interval, jitter time.Duration) time.Duration {
 	return ((elapsed+jitter)/interval+1)*interval - jitter
 }
 
-// shift returns by how much the grid of a check is moved. It is less than half an interval and always the same for the same name.
+// scheduleJitter returns the offset of a check's schedule. It is derived from the check's name and
+// is less than half the interval.
 func scheduleJitter(name string, interval time.Duration) time.Duration {
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(name)) // a hash never fails
+	_, _ = h.Write([]byte(name)) // writing to a hash never fails
 	return time.Duration(h.Sum64() % uint64(max(interval/2, 1)))
 }

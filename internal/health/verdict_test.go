@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Results as letters (p passes, f fails) against what is reported (P, F, . for nothing).
+// TestCheckState feeds in results (p passes, f fails) and compares the reports (P, F, or . for
+// none).
 func TestCheckState(t *testing.T) {
 	for _, c := range []struct {
 		rise, fall    int
@@ -38,7 +39,7 @@ func TestCheckState(t *testing.T) {
 	}
 }
 
-// After a change of the check the old verdict is said again and holds on.
+// TestCheckStateAfterChange checks that a reconfigured check keeps its state and reports it again.
 func TestCheckStateAfterChange(t *testing.T) {
 	v := checkState{rise: 2, fall: 2, reported: true}
 	v.observe(true)

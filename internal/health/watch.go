@@ -10,19 +10,21 @@ import (
 	"github.com/quorate/quorate/internal/util/subprocess"
 )
 
-// Bounds for a check that came with less, from a node that allows it.
+// Lower bounds for a check's interval and timeout, in case the configuration came from a node that
+// accepts smaller values.
 const (
 	minInterval = 100 * time.Millisecond
 	minTimeout  = 10 * time.Millisecond
 )
 
-// guardWait is how long after its timeout a run may take to end.
+// hangGracePeriod is how long a run may take to return after its timeout before it counts as hung.
 const hangGracePeriod = 200 * time.Millisecond
 
-// maxWhy is the longest reason, in runes.
+// maxReasonLen is the maximum length of a failure reason, in runes.
 const maxReasonLen = 300
 
-// A watch is one check at work. Only its goroutine uses the fields below running, until it has ended.
+// A monitor runs one check periodically. The fields after running belong to the monitor's goroutine
+// until that goroutine has exited.
 type monitor struct {
 	c       *Checker
 	spec    spec
@@ -30,18 +32,20 @@ type monitor struct {
 	running sync.WaitGroup
 
 	state   checkState
-	attempt attempt // zero while none runs, and then its channels are never ready
+	attempt attempt // zero between runs, so that its nil channels block
 }
 
-// An attempt is one run that has not returned.
+// An attempt is a run of a check that is in progress.
 type attempt struct {
-	started   time.Time
-	result    chan error
-	hangTimer <-chan time.Time // fires if it does not end at its timeout
-	hung      bool             // it was already counted as a failure
+	started time.Time
+	result  chan error
+	// Fires if the run has not returned after its timeout and hangGracePeriod.
+	hangTimer <-chan time.Time
+	hung      bool // the run has already been counted as a failure
 }
 
-// watch starts one. It goes on with the verdict of an earlier form of the check, if there was one.
+// startMonitor starts a monitor for s. v is the initial state, which is carried over from the
+// previous definition of the check if there was one.
 func (c *Checker) startMonitor(ctx context.Context, s spec, v checkState) *monitor {
 	ctx, cancel := context.WithCancel(ctx)
 	v.rise, v.fall = max(s.check.Rise, 1), max(s.check.Fall, 1)
@@ -53,7 +57,8 @@ func (c *Checker) startMonitor(ctx context.Context, s spec, v checkState) *monit
 	return w
 }
 
-// stop ends the watch and returns its verdict. The watch reports nothing after that.
+// stop stops the monitor and returns its final state. The monitor reports nothing after stop
+// returns.
 func (m *monitor) stop() checkState {
 	m.cancel()
 	m.running.Wait()
@@ -77,14 +82,15 @@ func (m *monitor) run(ctx context.Context) {
 			m.attempt.hung = true
 			m.recordResult(fmt.Errorf("%w (timeout %s), and it cannot be stopped", errTimeout, m.timeout()))
 		case err := <-m.attempt.result:
-			if ctx.Err() == nil { // a run that was cut off says nothing about the service
+			if ctx.Err() == nil { // the result of a cancelled run says nothing about the service
 				m.finishAttempt(err)
 			}
 		}
 	}
 }
 
-// turn starts a run if the previous one has returned. One that does not return counts as a failure each time.
+// startAttempt starts a run unless the previous one is still in progress. A hung run counts as
+// another failure at each scheduled start.
 func (m *monitor) startAttempt(ctx context.Context, probe probe) {
 	if a := m.attempt; a.result != nil {
 		if a.hung {
@@ -102,7 +108,7 @@ func (m *monitor) startAttempt(ctx context.Context, probe probe) {
 	})
 }
 
-// ended handles the result of a run.
+// finishAttempt records the result of a run, unless the run was already counted as hung.
 func (m *monitor) finishAttempt(err error) {
 	counted := m.attempt.hung
 	m.attempt = attempt{}
@@ -114,7 +120,7 @@ func (m *monitor) finishAttempt(err error) {
 	}
 }
 
-// observe counts one result.
+// recordResult updates the state with one result, and logs and reports the state if necessary.
 func (m *monitor) recordResult(err error) {
 	name := m.spec.check.Name
 	if err != nil {
@@ -126,7 +132,8 @@ func (m *monitor) recordResult(err error) {
 		return
 	}
 	switch after := m.state; {
-	case before.known && before.pass == after.pass: // the check was changed, but its result was not
+	case before.known && before.pass == after.pass:
+		// The check was reconfigured, but its result is the same.
 	case after.pass:
 		m.c.opt.Log.Info("check passes", "check", name)
 	default:
@@ -139,11 +146,13 @@ func (m *monitor) recordResult(err error) {
 	m.c.opt.Report(name, m.state.pass, reason)
 }
 
-// A probe is one run of a check. It returns nil if the check passes, and otherwise an error that says in one line why it failed.
-// It returns when its context ends, as far as the kernel allows that.
+// A probe performs one run of a check. It returns nil if the check passes, and otherwise an error
+// with a one-line explanation. It returns when its context is done, unless it is blocked in the
+// kernel.
 type probe func(context.Context) error
 
-// build returns the probe of a check. If that is impossible, it returns a probe that always fails and says why.
+// buildProbe returns the probe for a check. If the check is invalid, it returns a probe that always
+// fails with the reason.
 func buildProbe(s spec, node string) probe {
 	p, err := newProbe(s, node)
 	if err != nil {

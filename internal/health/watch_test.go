@@ -131,7 +131,8 @@ func TestReportsFirstResultAndChanges(t *testing.T) {
 	})
 }
 
-// Runs begin on a grid, whatever they take themselves.
+// TestRunsKeepSchedule checks that runs start on a fixed schedule, regardless of how long they
+// take.
 func TestRunsKeepSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		took := time.Duration(0)
@@ -151,7 +152,8 @@ func TestRunsKeepSchedule(t *testing.T) {
 	})
 }
 
-// A run that hangs fails at its timeout, delays nobody, and has no other beside it.
+// TestHungRun checks that a hung run fails at its timeout, delays no other check, and is not
+// overlapped by another run.
 func TestHungRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -176,7 +178,8 @@ func TestHungRun(t *testing.T) {
 	})
 }
 
-// What hangs after it passed goes down as fast as what fails.
+// TestHangAfterPassing checks that a passing check that starts to hang goes down as fast as one
+// that fails.
 func TestHangAfterPassing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -192,7 +195,8 @@ func TestHangAfterPassing(t *testing.T) {
 	})
 }
 
-// A timeout longer than the interval is allowed: the runs follow each other.
+// TestTimeoutLongerThanInterval checks that a timeout may exceed the interval, and that runs then
+// follow each other without overlapping.
 func TestTimeoutLongerThanInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := check("slow")
@@ -248,7 +252,7 @@ func sorted(b *bench, want ...string) []string {
 	return want
 }
 
-// A new rise and fall hold at once.
+// TestUpdateRiseAndFall checks that new rise and fall values apply immediately.
 func TestUpdateRiseAndFall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := start(t, document(check("a")), map[string]func(context.Context) error{"a": pass})
@@ -263,8 +267,9 @@ func TestUpdateRiseAndFall(t *testing.T) {
 	})
 }
 
-// A check that was left out of a document and is in the next one says its result again,
-// also when both documents came at once: who forgot it with the first waits for that.
+// TestUpdateRemovesAndRestoresCheck checks that a check that is removed and then restored reports
+// its result again, even if both updates arrive together. The consumer discarded the result at the
+// first update and waits for a new one.
 func TestUpdateRemovesAndRestoresCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := start(t, document(check("a"), check("b")), map[string]func(context.Context) error{"a": pass, "b": pass})
@@ -275,7 +280,7 @@ func TestUpdateRemovesAndRestoresCheck(t *testing.T) {
 	})
 }
 
-// A change while the old form hangs does not wait for that.
+// TestUpdateDuringHungRun checks that an update does not wait for a hung run of the old definition.
 func TestUpdateDuringHungRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -291,7 +296,7 @@ func TestUpdateDuringHungRun(t *testing.T) {
 	})
 }
 
-// At the end what runs is cut off, and says nothing.
+// TestStopReportsNothing checks that runs cancelled by shutdown are not reported.
 func TestStopReportsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -310,7 +315,8 @@ func TestStopReportsNothing(t *testing.T) {
 	})
 }
 
-// A document may come in the moment in which the daemon ends. Then nobody takes the new form of a check any more.
+// TestUpdateDuringShutdown covers an update that arrives as the daemon shuts down, when nothing
+// will start the new definition of a check.
 func TestUpdateDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancel(t.Context())
@@ -328,7 +334,8 @@ func TestUpdateDuringShutdown(t *testing.T) {
 	})
 }
 
-// Commands are told of the groups that the check counts for.
+// TestCommandReceivesGroups checks that a command is given the names of the groups that use the
+// check.
 func TestCommandReceivesGroups(t *testing.T) {
 	c := New(Options{})
 	c.Update(fsm.Document{Checks: []fsm.Check{check("a"), check("b")}, Groups: []fsm.Group{

@@ -9,23 +9,23 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// keepalivedWords are the names that keepalived uses for the states.
+// keepalivedStates maps group states to keepalived's names for them.
 var keepalivedStates = map[core.GroupState]string{core.GroupActive: "MASTER", core.GroupBackup: "BACKUP", core.GroupFault: "FAULT"}
 
-// line returns a transition in the format of keepalived's pipe (notify_fifo in keepalived.conf(5)). A group is written as an
-// instance.
+// formatFIFOLine formats a transition like keepalived's notify_fifo (keepalived.conf(5)). The group
+// appears as a VRRP instance.
 func formatFIFOLine(t core.Transition, priority uint8) string {
 	return fmt.Sprintf("INSTANCE \"%s\" %s %d\n", t.Group, keepalivedStates[t.To], priority)
 }
 
-// A fifo is a named pipe that is written without blocking. Only one goroutine may use it.
+// A fifo writes to a named pipe without blocking. It is not safe for concurrent use.
 type fifo struct {
-	fd    int    // of the open pipe; valid if inode is set
-	inode uint64 // zero: not open
+	fd    int    // valid only if inode is not zero
+	inode uint64 // inode of the open pipe; zero if none is open
 }
 
-// open makes sure that the pipe at the path is open. It creates a missing pipe, and notices if somebody has replaced the pipe by
-// another.
+// open ensures that the pipe at path is open. It creates the pipe if it is missing, and reopens it
+// if it has been replaced.
 func (f *fifo) open(path string) error {
 	var stat unix.Stat_t
 	if err := unix.Lstat(path, &stat); err == nil && stat.Ino == f.inode {
@@ -35,7 +35,8 @@ func (f *fifo) open(path string) error {
 	if err := unix.Mkfifo(path, 0o600); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("make the pipe %s: %w; its directory must exist", path, err)
 	}
-	// With O_RDWR, the pipe opens even without a reader, and the lines stay in it until one comes. keepalived does the same.
+	// With O_RDWR, the open succeeds without a reader, and lines stay buffered in the pipe until a
+	// reader arrives. keepalived does the same.
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err == nil {
 		if err = unix.Fstat(fd, &stat); err == nil && stat.Mode&unix.S_IFMT == unix.S_IFIFO {
@@ -54,8 +55,8 @@ func (f *fifo) close() {
 	}
 }
 
-// write writes a line completely or not at all, because a line is shorter than PIPE_BUF. An empty line only opens the pipe. An empty
-// path closes it.
+// write writes a line to the pipe at path. The write is atomic, because a line is shorter than
+// PIPE_BUF. An empty line only opens the pipe, and an empty path closes it.
 func (f *fifo) write(path, line string) error {
 	if path == "" {
 		f.close()

@@ -25,7 +25,8 @@ func TestFormatFIFOLine(t *testing.T) {
 	}
 }
 
-// A consumer that comes late finds the lines in the order of the transitions.
+// TestFIFO checks that a reader that opens the pipe late receives the lines in the order of the
+// transitions.
 func TestFIFO(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
 	r, _, _ := begin(t, func(r *Runner) { r.SetFIFO(path) })
@@ -48,7 +49,7 @@ func TestFIFO(t *testing.T) {
 	}
 }
 
-// TestSetFIFO: lines go to another pipe from then on, and to none.
+// TestSetFIFO checks that SetFIFO redirects later lines to another pipe, or disables them.
 func TestSetFIFO(t *testing.T) {
 	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(t.TempDir(), "second")
 	r, _, end := begin(t, func(r *Runner) { r.SetFIFO(first) })
@@ -80,7 +81,8 @@ func openWhenThere(path string) (f *os.File, err error) {
 	return f, err
 }
 
-// Nobody reads: the pipe fills up, later lines are dropped, none waits. Then somebody does, and the lines are whole.
+// TestFIFOWithoutReader checks that lines are dropped without blocking once the pipe is full, and
+// that a later reader sees only complete lines.
 func TestFIFOWithoutReader(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
 	var f fifo
@@ -137,7 +139,7 @@ func TestFIFORemovedOrReplaced(t *testing.T) {
 	}
 }
 
-// A Runner whose pipe is not to be had runs its programs all the same.
+// TestHooksRunWithoutUsableFIFO checks that hooks run even if the pipe cannot be opened.
 func TestHooksRunWithoutUsableFIFO(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "none", "fifo")
 	r, rec, end := begin(t, func(r *Runner) { r.SetFIFO(path) })

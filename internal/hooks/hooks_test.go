@@ -102,7 +102,8 @@ func TestHookInput(t *testing.T) {
 	}
 }
 
-// In order within a group, its own before the cluster's; nothing for what has no hook.
+// TestOrder checks that a group's hooks run in order, its own before the cluster-wide ones, and
+// that nothing runs for a state without a hook.
 func TestOrder(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	own := fsm.Hooks{Active: rec.argv(`sleep 0.05; echo own $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Fault: rec.say("fault")}
@@ -117,7 +118,8 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-// A hook that does not end delays what its own group does next, and no other group.
+// TestSlowHookDelaysOnlyItsGroup checks that a blocked hook delays the later hooks of its own
+// group, but not those of other groups.
 func TestSlowHookDelaysOnlyItsGroup(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{
@@ -136,7 +138,7 @@ func TestSlowHookDelaysOnlyItsGroup(t *testing.T) {
 	}
 }
 
-// One that never ends is killed, with the children that it waits for.
+// TestHookKilledAtTimeout checks that a hook that never exits is killed together with its children.
 func TestHookKilledAtTimeout(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`sleep 1000 & wait`), Timeout: 100 * time.Millisecond})},
@@ -148,7 +150,8 @@ func TestHookKilledAtTimeout(t *testing.T) {
 	}
 }
 
-// What cannot be run, or fails, is said, and the next goes on.
+// TestBadPrograms checks that a hook that fails or cannot be started is logged, and that the next
+// hook still runs.
 func TestBadPrograms(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	plain := filepath.Join(t.TempDir(), "plain")
@@ -167,7 +170,8 @@ func TestBadPrograms(t *testing.T) {
 	}
 }
 
-// A group that leaves the document is told the end by the hooks that it had.
+// TestDeletedGroupRunsFinalHooks checks that the last transition of a deleted group runs the hooks
+// that the group had.
 func TestDeletedGroupRunsFinalHooks(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Backup: rec.say("own")}), group("db", fsm.Hooks{Backup: rec.say("own")})}})
@@ -188,7 +192,7 @@ func TestDeletedGroupRunsFinalHooks(t *testing.T) {
 	}
 }
 
-// What was asked for before the end is still done.
+// TestStopWaits checks that hooks queued before shutdown still run.
 func TestStopWaits(t *testing.T) {
 	r, rec, end := begin(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`sleep 0.1; echo first >>$OUT`), Backup: rec.say("last")})}})
@@ -200,7 +204,7 @@ func TestStopWaits(t *testing.T) {
 	}
 }
 
-// But not for ever.
+// TestStopKills checks that hooks are killed when the shutdown timeout expires.
 func TestStopKills(t *testing.T) {
 	r, rec, end := begin(t, func(r *Runner) { r.shutdownTimeout = 50 * time.Millisecond })
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`echo begun >>$OUT; sleep 1000`), Backup: rec.say("never"), Timeout: time.Hour})}})
@@ -216,7 +220,7 @@ func TestStopKills(t *testing.T) {
 	}
 }
 
-// Many groups at once run beside each other, and all of them run.
+// TestManyGroups checks that the hooks of many groups run concurrently and that none is lost.
 func TestManyGroups(t *testing.T) {
 	r, rec, end := begin(t, nil)
 	var doc fsm.Document

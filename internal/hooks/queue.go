@@ -2,25 +2,26 @@ package hooks
 
 import "github.com/quorate/quorate/internal/agent/core"
 
-// maxWaiting is how many transitions of one group may wait while the hooks of an earlier one run. Only a group that flaps faster
+// maxWaiting is the maximum number of queued transitions per group. Only a group that flaps faster
 // than its hooks can run reaches this limit.
 const maxWaiting = 16
 
-// A job is one transition with the programs to run for it.
+// A job is a transition and the hooks to run for it.
 type job struct {
 	transition  core.Transition
-	skipped     int // number of transitions right before it that were left out
+	skipped     int // number of transitions dropped immediately before this one
 	invocations []invocation
 }
 
-// A queue holds the transitions of one group that wait for their hooks, oldest first. The lock of the Runner protects it.
+// A queue holds the transitions of one group whose hooks have not run yet, oldest first. It is
+// guarded by Runner.mu.
 type queue struct {
 	waiting []job
-	busy    bool // a goroutine runs its hooks
+	busy    bool // a goroutine is draining the queue
 }
 
-// add appends a job and returns how many jobs it left out. If too many wait, it keeps only the first and the last: the first is
-// next in order, and the last has the present state.
+// push appends j and returns the number of transitions that it dropped. If the queue is full, only
+// the oldest job and j are kept: the oldest is next in order, and j has the current state.
 func (q *queue) push(j job) (skipped int) {
 	if len(q.waiting) >= maxWaiting {
 		first := q.waiting[0]
@@ -28,14 +29,14 @@ func (q *queue) push(j job) (skipped int) {
 			skipped += 1 + w.skipped
 		}
 		j.skipped = skipped
-		j.transition.From = first.transition.To // the state that the hooks heard of last
+		j.transition.From = first.transition.To // the last state that the hooks will have seen
 		q.waiting = []job{first}
 	}
 	q.waiting = append(q.waiting, j)
 	return skipped
 }
 
-// next removes the oldest job and returns it.
+// pop removes and returns the oldest job. It returns false if the queue is empty.
 func (q *queue) pop() (job, bool) {
 	if len(q.waiting) == 0 {
 		return job{}, false

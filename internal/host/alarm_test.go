@@ -8,7 +8,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// The alarm must not fire early, must fire each time that it was set, and must not fire after Close.
+// The alarm must not fire early, must fire each time that it was set, and must not fire after
+// Close.
 func TestAlarm(t *testing.T) {
 	a := must.Get(NewAlarm())(t)
 	began := clock.Now()

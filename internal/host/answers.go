@@ -12,29 +12,35 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// The other nodes ask the LAN for the addresses of a group, as clients do, and tell each other by their hellos which of them do not answer. That
-// means something only between two nodes that hear each other there. It never decides who owns a group.
+// Standby nodes probe a group's VIPs on the LAN as a client would, and report the unanswered ones
+// to each other in their hellos. A result is meaningful only if the probing node and the owner
+// reach each other on that LAN. It is purely diagnostic and never affects ownership.
 
 const (
-	// askEvery is the time between two turns, and askSoon that while an address is silent.
+	// vipProbeInterval is the time between two rounds of probes. vipReprobeInterval applies instead
+	// while a VIP does not reply.
 	vipProbeInterval, vipReprobeInterval = 5 * time.Second, time.Second
-	// askedAtOnce is how many addresses are asked in a turn. More have to wait for theirs.
+	// maxVIPProbesPerRound is how many VIPs are probed in a round, in addition to those that did
+	// not reply. The rest wait for later rounds.
 	maxVIPProbesPerRound = 8
-	// silentTurns is in how many turns one after the other an address must be silent, so that a takeover or a busy host is no alarm.
+	// unansweredThreshold is the number of consecutive failed probes after which a VIP is reported.
+	// It keeps a failover or a busy host from raising a false alarm.
 	unansweredThreshold = 3
 )
 
-// A question is for an address by one epoch of its group. After a change of owner it is another one.
+// A probeTarget is a VIP in one epoch of its group. A change of owner yields a new target, which
+// resets the failure count.
 type probeTarget struct {
 	addr  netip.Addr
 	epoch uint64
 	owner hello.Tag
 }
 
-// AskOthers returns a task that asks for the groups of other nodes.
+// ProbeRemoteVIPs returns a task that periodically probes the VIPs served by other nodes, until its
+// context is cancelled.
 func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (core.Status, error)) func(context.Context) error {
 	return func(ctx context.Context) error {
-		failures := map[probeTarget]int{} // in how many turns
+		failures := map[probeTarget]int{} // consecutive failed probes
 		for round, pause := 0, vipProbeInterval; syncx.Sleep(ctx, pause); round++ {
 			st, err := status(ctx)
 			if h := l.hellos.Load(); err == nil && h != nil {
@@ -48,7 +54,8 @@ func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (core.Status, error))
 	}
 }
 
-// askOthers takes one turn, and returns which addresses were silent in how many. Those are asked again in each.
+// probeVIPs runs one round of probes and returns the number of consecutive failures for each VIP
+// that did not reply. Those VIPs are probed again in every round.
 func (h *helloRunner) probeVIPs(ctx context.Context, st core.Status, prevFailures map[probeTarget]int, round int) map[probeTarget]int {
 	var targets []probeTarget
 	tags, failures := helloTagsByNode(st), map[probeTarget]int{}
@@ -82,12 +89,13 @@ func (h *helloRunner) probeVIPs(ctx context.Context, st core.Status, prevFailure
 	return failures
 }
 
-// has reports whether an address of a group is for this device.
+// carriesVIP reports whether the VIP belongs on this interface.
 func (p *helloPort) carriesVIP(a netip.Addr) bool {
 	return slices.ContainsFunc(p.Networks, func(n netip.Prefix) bool { return n.Addr() == a })
 }
 
-// pairedOn returns the device for an address if frames pass there between this host and the owner. It is empty if they do not.
+// linkSharedWithOwner returns the target's interface if this host and the owner exchange hellos on
+// it, and "" otherwise.
 func (h *helloRunner) linkSharedWithOwner(target probeTarget) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -109,7 +117,7 @@ func helloTagsByNode(st core.Status) map[string]hello.Tag {
 	return out
 }
 
-// Describe adds to a status which nodes get no answer from a group.
+// AnnotateStatus adds to each group in st the nodes whose probes of its VIPs go unanswered.
 func (l *LAN) AnnotateStatus(st *core.Status) {
 	if l == nil {
 		return

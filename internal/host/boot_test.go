@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// TestBootIDForNamespace checks that the initial network namespace has the id of Linux, which every released version uses, and that
-// every other namespace has another id.
+// TestBootIDForNamespace checks that the initial network namespace has the id of Linux, which every
+// released version uses, and that every other namespace has another id.
 func TestBootIDForNamespace(t *testing.T) {
 	boot := election.BootID{1, 2, 15: 3}
 	if got := bootIDForNamespace(boot, 0); got != boot {
@@ -22,7 +22,7 @@ func TestBootIDForNamespace(t *testing.T) {
 	}
 }
 
-// TestBootIDOfNamespaces asks a real kernel for the ids of namespaces that it makes.
+// TestBootIDOfNamespaces creates network namespaces on a real kernel and checks their boot IDs.
 func TestBootIDOfNamespaces(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: needs root, to make network namespaces; run: sudo go test")

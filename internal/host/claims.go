@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// watchSettles is how long a change of the held addresses is waited for, before the sockets are opened anew: groups
-	// often come and go together.
+	// claimWatchDebounce is how long to wait after the held addresses change before reopening the
+	// sockets. Groups often open and close in batches.
 	claimWatchDebounce = 20 * time.Millisecond
-	// watchAgain is the pause before a watch that failed is tried again.
+	// claimWatchRetryInterval is the delay before a failed watch is retried.
 	claimWatchRetryInterval = time.Second
 )
 
-// watches are the devices on which this host listens for others that claim an address which is held here. They belong
-// to one goroutine.
+// claimWatchers manages one watch per interface for other hosts that claim a VIP held here. It is
+// not safe for concurrent use.
 type claimWatchers struct {
 	lan    *LAN
 	ctx    context.Context
@@ -29,13 +29,14 @@ type claimWatchers struct {
 	wg     sync.WaitGroup
 }
 
-// A claimWatch is the watch on one device.
+// A claimWatch is the running watch on one interface.
 type claimWatch struct {
 	addrs []netip.Addr
 	stop  context.CancelFunc
 }
 
-// follow listens for claims to the given addresses, by device, and to no others.
+// sync starts and stops watches so that exactly the addresses in held, keyed by interface, are
+// watched.
 func (w *claimWatchers) sync(held map[string][]netip.Addr) {
 	for link, c := range w.byLink {
 		if !slices.Equal(c.addrs, held[link]) {
@@ -53,7 +54,8 @@ func (w *claimWatchers) sync(held map[string][]netip.Addr) {
 	}
 }
 
-// watch listens on one device until ctx ends. If the device is gone, it tries again until the device is back.
+// watchClaims listens for claims on one interface until ctx is cancelled. If the interface
+// disappears, it retries until the interface is back.
 func (l *LAN) watchClaims(ctx context.Context, link string, addrs []netip.Addr) {
 	for pause := claimWatchDebounce; syncx.Sleep(ctx, pause); pause = claimWatchRetryInterval {
 		err := l.kernel.WatchClaims(ctx, link, addrs, func(c lan.Claim) { l.onClaim(link, c) })
@@ -63,9 +65,9 @@ func (l *LAN) watchClaims(ctx context.Context, link string, addrs []netip.Addr) 
 	}
 }
 
-// claimed tells the agent that another host claims an address which is held here. It does so at most ten times a second
-// for each address, and only counts the other claims. It ignores claims from the group's virtual MAC address, because
-// all routers of the group have that.
+// onClaim reports to the agent that another host claims a VIP held here. It reports at most ten
+// claims per second for each address and only counts the rest. Claims from the group's virtual MAC
+// address are ignored, because all routers of the group share it.
 func (l *LAN) onClaim(link string, c lan.Claim) {
 	for _, g := range l.index.GroupsWith(l.doc(), c.Addr) {
 		if g.VMAC && slices.Equal(c.MAC, virtualMAC(g, c.Addr).MAC()) {

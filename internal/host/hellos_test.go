@@ -127,7 +127,8 @@ func TestHellos(t *testing.T) {
 	}
 }
 
-// TestUnansweredVIPIsReported: an address that is silent while its owner is heard on the LAN counts after some turns, and as long as the same owner has it.
+// TestUnansweredVIPIsReported: an address that is silent while its owner is heard on the LAN counts
+// after some turns, and as long as the same owner has it.
 func TestUnansweredVIPIsReported(t *testing.T) {
 	g := &fakeGreeter{there: true}
 	f := &fakeLAN{greeter: g}
@@ -173,8 +174,8 @@ func TestUnansweredVIPIsReported(t *testing.T) {
 	})
 }
 
-// If nothing can be said on a device, nothing is known about the node there, and the agent must not count that against
-// it.
+// If no hellos can be sent on an interface, the node's connectivity there is unknown, and the agent
+// must not count that against the node.
 func TestHelloSocketUnavailable(t *testing.T) {
 	greeting(t, &fakeLAN{failing: errors.ErrUnsupported}, func(_ *LAN, told func() []hello.State) {
 		if got := told(); !slices.Equal(got, []hello.State{0}) {

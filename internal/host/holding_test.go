@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// If something cannot be done for all addresses at once, it must be done for each that allows it, and the error must
-// name the others. A fence that could be shut only for some must not stay open for the rest.
+// If an operation fails for the whole batch, it must be applied to every address for which it can
+// succeed, and the error must name the others. One fence entry that cannot be closed must not leave
+// the rest open.
 func TestApplyWithFallback(t *testing.T) {
 	a, b, c := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")
 	for _, tt := range []struct {

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/vipctl/vmac"
 )
 
-// Each look shows anew whether the node's own address is on the host.
+// Each reconciliation updates whether the node address is on the host.
 func TestRecentlyHadAddress(t *testing.T) {
 	inNamespace(t, func() {
 		k, err := kernel.Open()
@@ -46,8 +46,8 @@ func TestRecentlyHadAddress(t *testing.T) {
 	})
 }
 
-// TestNetworksChanged: what was found out about devices while the host was without its network does not stay, even if all is as before at the next
-// look. And a device may have another name then.
+// TestNetworksChanged: what was found out about devices while the host was without its network does
+// not stay, even if all is as before at the next look. And a device may have another name then.
 func TestNetworksChanged(t *testing.T) {
 	inNamespace(t, func() {
 		k, err := kernel.Open()

@@ -8,15 +8,17 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// An Index finds the groups of a document by their addresses, as OnLinks has them. A document is never changed, only replaced by another, so the index is
-// made once for each. Any goroutine may use it, and the zero value is ready to use.
+// A GroupIndex finds the groups of a cluster configuration by address, in the form that
+// fsm.Group.OnLinks returns. Configurations are immutable, so the index is built once for each. It
+// is safe for concurrent use, and the zero value is ready to use.
 type GroupIndex struct {
 	mu     sync.Mutex
-	groups []fsm.Group // the groups of the document for which byAddr was made
+	groups []fsm.Group // the groups from which byAddr was built
 	byAddr map[netip.Addr]*fsm.Group
 }
 
-// Having returns all groups that have an address. Only a link-local one can be in several.
+// GroupsWith returns all groups that contain the address. Only a link-local address can be in more
+// than one.
 func (x *GroupIndex) GroupsWith(d fsm.Document, a netip.Addr) (groups []*fsm.Group) {
 	first := x.ByAddress(d)[a]
 	for i := range d.Groups {
@@ -27,8 +29,8 @@ func (x *GroupIndex) GroupsWith(d fsm.Document, a netip.Addr) (groups []*fsm.Gro
 	return groups
 }
 
-// Of returns the document's groups by address. A link-local address without a zone stands for the first group that has it. The caller
-// must not change the map.
+// ByAddress returns the groups of d by address. A link-local address without a zone maps to the
+// first group that contains it. The caller must not modify the map.
 func (x *GroupIndex) ByAddress(d fsm.Document) map[netip.Addr]*fsm.Group {
 	x.mu.Lock()
 	defer x.mu.Unlock()

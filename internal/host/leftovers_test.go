@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// Only one process at a time may change a cluster's fence, and another cluster's fence has a lock of its own.
+// Only one process at a time may change a cluster's fence, and each cluster has its own lock.
 func TestLockFence(t *testing.T) {
 	cluster := fmt.Sprintf("test-%d", os.Getpid())
 	unlock, err := LockFence(cluster)
@@ -35,8 +35,8 @@ func TestLockFence(t *testing.T) {
 	again()
 }
 
-// TestStaleRelayInterfaceIsRemoved: the fence may be taken off right after its daemon was killed, and the kernel may not have removed by then what
-// connections were kept on.
+// TestStaleRelayInterfaceIsRemoved: the fence may be taken off right after its daemon was killed,
+// and the kernel may not have removed by then what connections were kept on.
 func TestStaleRelayInterfaceIsRemoved(t *testing.T) {
 	const tag = "abc123"
 	nstest.New(t).Run(t, func() error {
@@ -54,7 +54,8 @@ func TestStaleRelayInterfaceIsRemoved(t *testing.T) {
 	})
 }
 
-// TestRelaysOfTwoClusters: when one of two daemons on a host ends, packets still find the connections that the other one keeps.
+// TestRelaysOfTwoClusters: when one of two daemons on a host ends, packets still find the
+// connections that the other one keeps.
 func TestRelaysOfTwoClusters(t *testing.T) {
 	nstest.New(t).Run(t, func() error {
 		k := must.Get(kernel.Open())(t)

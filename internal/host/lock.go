@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// LockFence takes the right to change the cluster's fence and addresses in this network namespace, until the returned
-// function is called or the process ends.
+// LockFence acquires the exclusive right to change the cluster's fence and addresses in this
+// network namespace. The lock is held until unlock is called or the process exits.
 //
-// The lock on data_dir is not enough. A second daemon with another data_dir would delete the entries of the first and
-// take its programs off, and the first would go on without a fence.
+// The lock on data_dir is not sufficient. A second daemon with another data_dir would delete the
+// first one's fence entries and detach its programs, and the first would continue without a fence.
 //
-// The lock is a socket in the abstract namespace. The kernel has one such namespace for each network namespace, and
-// frees the socket when its process dies. A stand-in for the daemon (LockUntilAsked) gives the lock up when it is
-// asked.
+// The lock is a Unix socket in the abstract namespace, which is private to each network namespace,
+// and the kernel frees it when its process dies. If a guard process holds the lock (see
+// LockUntilRequested), LockFence asks it to unlock.
 func LockFence(cluster string) (unlock func(), err error) {
 	l, err := listenFenceLock(cluster)
 	if errors.Is(err, syscall.EADDRINUSE) && requestGuardUnlock(cluster) {
@@ -37,33 +37,38 @@ func LockFence(cluster string) (unlock func(), err error) {
 	return func() { _ = l.Close() }, nil
 }
 
-// ErrFenceLocked means that another process has the fence.
+// ErrFenceLocked means that another process holds the fence lock.
 var ErrFenceLocked = errors.New("another quorate process")
 
 func listenFenceLock(cluster string) (net.Listener, error) {
 	return net.Listen("unix", fenceLockPrefix+FenceTag(cluster))
 }
 
-// standIn is the socket on which a stand-in listens. It has the lock only until the daemon wants it.
+// guardSocketName returns the name of the socket on which a guard process listens for the daemon's
+// request to unlock.
 func guardSocketName(cluster string) string { return "@quorate-guard-" + FenceTag(cluster) }
 
-// standInTime is how long a stand-in may take to let go.
+// guardUnlockTimeout is how long a guard process may take to release the lock.
 const guardUnlockTimeout = 5 * time.Second
 
-// askStandIn asks a stand-in for the lock, and reports whether there was one that has given it up.
+// requestGuardUnlock asks a guard process to release the lock, and waits up to guardUnlockTimeout
+// for it to do so. It reports whether a guard process was listening.
 func requestGuardUnlock(cluster string) bool {
 	conn, err := net.DialTimeout("unix", guardSocketName(cluster), guardUnlockTimeout)
 	if err != nil {
 		return false
 	}
 	defer conn.Close()
-	_ = conn.SetReadDeadline(time.Now().Add(guardUnlockTimeout)) // this fails only on a closed connection, and then Read fails too
-	_, _ = conn.Read(make([]byte, 1))                            // the stand-in sends nothing, and closes the connection when it has let go
+	// Fails only on a closed connection, where Read fails too.
+	_ = conn.SetReadDeadline(time.Now().Add(guardUnlockTimeout))
+	// The guard sends nothing and closes the connection after unlocking.
+	_, _ = conn.Read(make([]byte, 1))
 	return true
 }
 
-// LockUntilAsked takes the same lock for a process that stands in for the daemon while there is none. When somebody
-// else wants the lock, the channel asked is closed, and the other process waits until unlock is called.
+// LockUntilRequested acquires the same lock as LockFence, for a guard process that maintains the
+// fence while no daemon runs. When another process requests the lock, the returned channel is
+// closed, and that process waits for unlock to be called.
 func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(), err error) {
 	lockListener, err := listenFenceLock(cluster)
 	if errors.Is(err, syscall.EADDRINUSE) {

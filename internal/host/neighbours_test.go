@@ -162,9 +162,10 @@ func finish(t *testing.T, next func() (bool, error)) {
 	t.Fatal("it never ends")
 }
 
-// TestNeighboursAreShared checks that the next owner tells the hosts that talked with the last one, on whatever device
-// it has in that network, and a gateway by its link-local address too. Nobody has to be told of a virtual MAC address.
-// Hosts that only talk with the new owner itself come last.
+// The next owner must send unicast announcements to the hosts that used the previous owner, on
+// whichever interface it has in that network, and must also reach a gateway at its link-local
+// address. A virtual MAC address needs no announcements. Hosts known only to the new owner come
+// last.
 func TestNeighboursAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		owner, ownerKernel, _ := newFakeLAN(t)
@@ -228,7 +229,8 @@ func TestNeighboursAreShared(t *testing.T) {
 	})
 }
 
-// TestNeighbourErrorsAreTolerated checks that the LAN goes on when a table cannot be read, or a device not be watched.
+// TestNeighbourErrorsAreTolerated checks that the LAN goes on when a table cannot be read, or a
+// device not be watched.
 func TestNeighbourErrorsAreTolerated(t *testing.T) {
 	l, f, _ := newFakeLAN(t)
 	l.HandlePeerNeighbours(netip.MustParseAddrPort("192.0.2.1:7950"), []byte{17, 1, 2})
@@ -249,8 +251,8 @@ func TestNeighbourErrorsAreTolerated(t *testing.T) {
 	}
 }
 
-// TestUnicastAnnouncementsAreFair has 250 groups tell 128 neighbours each. Together they must send as many frames as a takeover
-// may and no faster than allowed, and each group must get its share.
+// TestUnicastAnnouncementsAreFair has 250 groups tell 128 neighbours each. Together they must send
+// as many frames as a takeover may and no faster than allowed, and each group must get its share.
 func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	l, f, _ := newFakeLAN(t)
 	now := l.now()
@@ -311,8 +313,8 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	}
 }
 
-// TestClaimsAreWatched checks that there are sockets for exactly the addresses that are held, and that a device that is
-// gone is tried again.
+// Sockets must be open for exactly the held addresses, and the watch on a missing interface must be
+// retried.
 func TestClaimsAreWatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, f, _ := newFakeLAN(t)
@@ -368,7 +370,8 @@ func TestClaimsAreWatched(t *testing.T) {
 	})
 }
 
-// TestClaimsAreRateLimited checks that the agent hears of claims to held addresses, and of no more than ten a second in a flood.
+// TestClaimsAreRateLimited checks that the agent hears of claims to held addresses, and of no more
+// than ten a second in a flood.
 func TestClaimsAreRateLimited(t *testing.T) {
 	l, _, posted := newFakeLAN(t)
 	now := l.now()

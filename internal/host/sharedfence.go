@@ -12,33 +12,37 @@ import (
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
-// A sharedFence knows which addresses of the agent have one entry in the fence:
+// A sharedFence wraps an agent.Fence and manages the fence entries that several VIPs share:
 //
-//   - A link-local address is one entry, on however many links this host has it. One node has it on all of them.
-//   - The virtual MAC address of a group is guarded together with the group's addresses. Two groups on two links may have the same
-//     one, because it is made from the VRRP id.
+//   - A link-local address has one entry, regardless of how many links it is used on. The same node
+//     owns it on all of them.
+//   - A group's virtual MAC address is fenced together with the group's VIPs. Groups on different
+//     links may share one, because it is derived from the virtual router ID.
 //
-// Such an entry is open until the latest of the deadlines that belong to it. Like every agent.Fence this one belongs to the agent's
-// goroutine.
+// A shared entry is open until the latest deadline of the VIPs that use it. Like every agent.Fence,
+// a sharedFence may only be used by the agent's goroutine.
 type sharedFence struct {
 	agent.Fence
-	doc              func() fsm.Document
-	index            GroupIndex
-	entriesByAddr    map[netip.Addr][]netip.Addr                    // by address of the agent, its shared entries
-	deadlinesByEntry map[netip.Addr]map[netip.Addr]election.Instant // by shared entry, the deadline of each address that uses it
+	doc   func() fsm.Document
+	index GroupIndex
+	// The shared entries that each VIP uses.
+	entriesByAddr map[netip.Addr][]netip.Addr
+	// For each shared entry, the deadline of each VIP that uses it.
+	deadlinesByEntry map[netip.Addr]map[netip.Addr]election.Instant
 }
 
 func newSharedFence(f agent.Fence, doc func() fsm.Document) *sharedFence {
 	return &sharedFence{Fence: f, doc: doc, entriesByAddr: map[netip.Addr][]netip.Addr{}, deadlinesByEntry: map[netip.Addr]map[netip.Addr]election.Instant{}}
 }
 
-// Set writes the deadlines of the addresses.
+// Set writes the deadline for the addresses and updates their shared entries.
 func (f *sharedFence) Set(addrs []netip.Addr, until election.Instant) error {
 	groups := f.index.ByAddress(f.doc())
 	return errors.Join(f.Fence.Set(withoutLinkLocal(addrs), until), f.updateShared(addrs, groups, func(addr, entry netip.Addr) { f.deadlinesByEntry[entry][addr] = until }))
 }
 
-// share makes a change for each address and each of its shared entries, and writes those entries.
+// updateShared calls change for each address and each of its shared entries. It then rewrites those
+// entries, and deletes the ones that are no longer used.
 func (f *sharedFence) updateShared(addrs []netip.Addr, groups map[netip.Addr]*fsm.Group, change func(addr, entry netip.Addr)) error {
 	var shared []netip.Addr
 	for _, addr := range addrs {
@@ -62,7 +66,8 @@ func (f *sharedFence) updateShared(addrs []netip.Addr, groups map[netip.Addr]*fs
 	return errors.Join(errs...)
 }
 
-// alone returns the addresses that have an entry of their own.
+// withoutLinkLocal returns the addresses that are not link-local and therefore have a fence entry
+// of their own.
 func withoutLinkLocal(addrs []netip.Addr) []netip.Addr {
 	if !slices.ContainsFunc(addrs, fsm.OneLink) {
 		return addrs
@@ -70,7 +75,8 @@ func withoutLinkLocal(addrs []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(addrs), fsm.OneLink)
 }
 
-// sharedOf returns the shared entries of an address. It finds them among the document's groups, and remembers them.
+// sharedEntries returns the shared entries that addr uses. It derives them from groups on first use
+// and caches them.
 func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.Group) (entries []netip.Addr) {
 	if entries, known := f.entriesByAddr[addr]; known {
 		return entries
@@ -82,7 +88,7 @@ func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.
 		entries = append(entries, fence.OfMAC(virtualMAC(g, addr).MAC()))
 	}
 	if len(entries) == 0 {
-		return nil // it may get some with another document
+		return nil // not cached, as a later configuration may add some
 	}
 	f.entriesByAddr[addr] = entries
 	for _, entry := range entries {
@@ -93,7 +99,8 @@ func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.
 	return entries
 }
 
-// Delete removes the entries of the addresses. It removes a shared one with the last address that uses it.
+// Delete removes the entries of the addresses. A shared entry is removed along with the last
+// address that uses it.
 func (f *sharedFence) Delete(addrs []netip.Addr) error {
 	return errors.Join(f.Fence.Delete(withoutLinkLocal(addrs)), f.updateShared(addrs, nil, func(addr, entry netip.Addr) {
 		delete(f.deadlinesByEntry[entry], addr)

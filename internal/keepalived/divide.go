@@ -11,8 +11,9 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// divide gives the group its addresses, and decides which of them its adverts name. Adverts do not name excluded addresses, nor those
-// on another device, nor those for which an advert has no room.
+// assignAddresses adds the instance's VIPs to g and decides which of them are advertised. Excluded
+// addresses, addresses on another interface and those that do not fit into an advert are not
+// advertised.
 func (t *translation) assignAddresses(g *group) {
 	m, isIPv6, capacity := g.origin, g.origin.first().isIPv6(), config.MaxAdvertAddresses(vrrpcompat.IPv4)
 	if isIPv6 {
@@ -23,7 +24,7 @@ func (t *translation) assignAddresses(g *group) {
 	excluded := slices.DeleteFunc(t.resolveInterfaces(g, unionVIPs(m, func(in *instance) []vip { return in.excluded })), func(v vip) bool {
 		return listed[v.zonedAddr()]
 	})
-	promoted := len(all) == 0 && len(excluded) > 0 // a group needs some that are advertised
+	promoted := len(all) == 0 && len(excluded) > 0 // a group needs at least one advertised VIP
 	if promoted {
 		all, excluded = excluded, nil
 		t.report(all[0].stmt, Decision, "virtual_ipaddress_excluded: these are advertised here; "+
@@ -52,9 +53,9 @@ func (t *translation) assignAddresses(g *group) {
 	t.addExcluded(g, excluded)
 }
 
-// chooseAdvertDevice moves the group to another device if none of the addresses to advertise is on
-// the instance's own. It also decides whether the group gets a virtual MAC address, which must
-// never appear on a LAN where keepalived did not use it.
+// chooseAdvertInterface moves the group to another interface if none of the VIPs to advertise is on
+// the instance's interface. It also decides whether the group gets a virtual MAC address, which
+// must never appear on a LAN where keepalived did not use it.
 func (t *translation) chooseAdvertInterface(g *group, all []vip) {
 	f := g.origin.first()
 	g.wantsVMAC = f.hasKeyword("use_vmac") && f.ID != 0
@@ -73,9 +74,9 @@ func (t *translation) chooseAdvertInterface(g *group, all []vip) {
 	}
 }
 
-// withHome gives the instance's device to the addresses that name none. They keep it even if the
-// group is put on another device later. It leaves out addresses for which no device can be
-// found, and those of an earlier group.
+// resolveInterfaces assigns the instance's interface to the VIPs that name none, so that they keep
+// it even if the group later moves to another interface. It reports and drops VIPs that belong to
+// an earlier group, and link-local VIPs without a definite interface.
 func (t *translation) resolveInterfaces(g *group, all []vip) []vip {
 	for i := range all {
 		all[i].spec.Interface = cmp.Or(all[i].spec.Interface, g.Interface)
@@ -93,18 +94,21 @@ func (t *translation) resolveInterfaces(g *group, all []vip) []vip {
 	})
 }
 
-// exclude adds the addresses that the group's adverts do not name. Those that cannot be in the
-// group go into companion groups. With election: vrrp nothing keeps two groups together, so they
-// are reported as lost.
+// addExcluded adds the VIPs that are not advertised. Those that cannot be part of g go into
+// companion groups. With election: vrrp, groups cannot be colocated, so such VIPs are reported as
+// lost.
 func (t *translation) addExcluded(g *group, all []vip) {
 	adverts := g.origin.first().ID != 0
 	placed := slicesx.Set(g.Addrs())
-	advertised := slicesx.Set(slicesx.Map(g.Addrs(), netip.Addr.BitLen)) // the address families
+	// Set of advertised address families.
+	advertised := slicesx.Set(slicesx.Map(g.Addrs(), netip.Addr.BitLen))
 	var rest []vip
 	for _, v := range all {
-		needsLookup := v.autoInterface || v.spec.Interface == "" && g.Interface != "" // each node finds the device
+		// Each node selects the interface.
+		needsLookup := v.autoInterface || v.spec.Interface == "" && g.Interface != ""
 		noAdverts := adverts && !advertised[v.Addr().BitLen()]
-		// vmac applies to every device of a group, but use_vmac only to the instance's own.
+		// vmac applies to every interface of a group, but use_vmac only to the instance's
+		// interface.
 		keepsOwnMAC := g.wantsVMAC && v.spec.Interface != g.Interface
 		switch {
 		case !needsLookup && !noAdverts && !keepsOwnMAC && !placed[v.Addr()]:
@@ -123,8 +127,9 @@ func (t *translation) addExcluded(g *group, all []vip) {
 	t.addCompanions(g, rest)
 }
 
-// addCompanions puts addresses into groups without VRRP that move together with g. One group is
-// enough, unless a link-local address occurs on several devices: a group can have it only once.
+// addCompanions puts VIPs into groups without VRRP that move together with g. One group suffices
+// unless a link-local address occurs on several interfaces, because a group can contain each
+// address only once.
 func (t *translation) addCompanions(g *group, all []vip) {
 	var parts [][]vip
 	occurrences := map[netip.Addr]int{}
@@ -142,7 +147,7 @@ func (t *translation) addCompanions(g *group, all []vip) {
 	for _, part := range parts {
 		t.report(part[0].stmt, Changed, "in a group of its own without vrrp, together with %s", g.origin.name)
 		c := &group{origin: g.origin, Group: fsm.Group{Name: g.Name + "-excluded", Specs: map[netip.Addr]fsm.AddressSpec{}}}
-		// An address without a device would inherit the group's.
+		// A VIP without an interface would inherit the group's interface.
 		if !slices.ContainsFunc(part, func(v vip) bool { return v.spec.Interface == "" }) {
 			c.Interface = part[0].spec.Interface
 		}

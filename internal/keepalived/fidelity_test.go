@@ -33,7 +33,8 @@ func instanceOn(device string, lines ...string) string {
 	return "vrrp_instance V {\ninterface " + device + "\nvirtual_router_id 51\n" + strings.Join(lines, "\n") + "\n}\n"
 }
 
-// Each address must be on the same device, behind the same MAC address, as with keepalived.
+// TestInterfaceAndMACOfVIPs checks that each VIP ends up on the same interface, with the same MAC
+// address, as under keepalived.
 func TestInterfaceAndMACOfVIPs(t *testing.T) {
 	const (
 		own      = "virtual_ipaddress { 10.0.0.200/24 }"
@@ -148,7 +149,8 @@ func TestMinGARPKeepsConfiguredRepeat(t *testing.T) {
 	}
 }
 
-// A member without a VRRP id must be found again after it was tied to another group.
+// TestSyncMemberWithoutID checks that a sync group member without a VRRP ID can still be found
+// after it was colocated with another group.
 func TestSyncMemberWithoutID(t *testing.T) {
 	text := "vrrp_sync_group G { group { V W } }\n" + one + "vrrp_instance W { interface eth1\nvirtual_ipaddress { 10.1.0.200/24 } }\n"
 	second := text + "vrrp_sync_group H { group { W X } }\nvrrp_instance X { interface eth2\nvirtual_ipaddress { 10.2.0.200/24 } }\n"

@@ -15,9 +15,10 @@ import (
 
 var update = flag.Bool("update", false, "write the expected texts in testdata anew; the diff is the review")
 
-// A sample has the files of one import, from the archives in testdata. They are called NAME.conf, or NAME.n1.conf,
-// NAME.n2.conf and so on. The first line of the first file may have options for the import, such as
-// "# options: election=vrrp node=n2 peers=10.0.0.1,10.0.0.2 config-id=high lenient".
+// A sample has the files of one import, from the archives in testdata. They are called NAME.conf,
+// or NAME.n1.conf, NAME.n2.conf and so on. The first line of the first file may have options for
+// the import, such as "# options: election=vrrp node=n2 peers=10.0.0.1,10.0.0.2 config-id=high
+// lenient".
 type sample struct {
 	name    string
 	sources []Source
@@ -78,10 +79,9 @@ func optionsOf(t *testing.T, file string, text []byte) Options {
 	return opt
 }
 
-// TestGolden translates every sample. It compares the new file with NAME.yaml, and the report
-// and the errors with NAME.report. Samples named err-* must be refused. For all others the new
-// file must be a valid configuration. Samples named common-* are like the files that most people
-// have, and must lose nothing.
+// TestGolden translates every sample, and compares the output with NAME.yaml and the report and
+// errors with NAME.report. Samples named err-* must be rejected, and all others must yield a valid
+// configuration. Samples named common-* represent typical files and must translate without loss.
 func TestGolden(t *testing.T) {
 	data := samples.Read(t, "testdata")
 	for _, s := range allSamples(t, data) {
@@ -129,7 +129,8 @@ func accepted(t *testing.T, name string, b []byte) {
 	}
 }
 
-// The groups of a cluster are the same on all nodes. So are the files of all nodes, except for what belongs to the host.
+// TestSameOnAllNodes checks that the files generated for the nodes of a cluster differ only in the
+// node-local keys.
 func TestSameOnAllNodes(t *testing.T) {
 	data := samples.Read(t, "testdata")
 	shared := func(yaml []byte) string {

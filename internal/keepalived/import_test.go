@@ -31,8 +31,8 @@ func peers(addresses ...string) (out []Peer) {
 	return out
 }
 
-// TestRejectsHugeAndBinaryFiles has files that must be refused, and that nobody could read as samples: they are very
-// large, or no text.
+// TestRejectsHugeAndBinaryFiles has files that must be refused, and that nobody could read as
+// samples: they are very large, or no text.
 func TestRejectsHugeAndBinaryFiles(t *testing.T) {
 	for name, tc := range map[string]struct{ text, want string }{
 		"a megabyte of nesting":   {strings.Repeat("{", 1<<20), "n1.conf:1: a line of 1048576 bytes"},
@@ -76,8 +76,9 @@ func manyUnknown() string {
 	return b.String() + "}\n"
 }
 
-// TestNodeNamePrecedence checks where a node's name comes from. The first of these counts: what the caller says,
-// the name of the file's directory, the router_id, and for a single file the host's name.
+// TestNodeNamePrecedence checks where a node's name comes from. The first of these counts: what the
+// caller says, the name of the file's directory, the router_id, and for a single file the host's
+// name.
 func TestNodeNamePrecedence(t *testing.T) {
 	fsys := fstest.MapFS{
 		"etc/keepalived/keepalived.conf": {Data: []byte("global_defs { router_id lb-1.example.org }\n" + one)},
@@ -113,8 +114,8 @@ func TestNodeNamePrecedence(t *testing.T) {
 	}
 }
 
-// TestPeers checks which node gets an address that was given without a name. It is the node with this
-// unicast_src_ip, or else the next one in order.
+// TestPeers checks that a peer address without a name goes to the node with that unicast_src_ip, or
+// else to the next node in order.
 func TestPeers(t *testing.T) {
 	from := func(src string) []byte {
 		return []byte(strings.Replace(one, "virtual_ip", "unicast_src_ip "+src+"\nvirtual_ip", 1))
@@ -142,8 +143,8 @@ func TestPeers(t *testing.T) {
 	}
 }
 
-// TestEveryKeyword imports a file for each keyword of the tables, and the same file without it. If neither the new file nor the
-// report tells the two apart, the keyword is lost silently.
+// TestEveryKeyword imports a file with and without each keyword of the grammar. If neither the
+// output nor the report differs, the keyword is being dropped silently.
 func TestEveryKeyword(t *testing.T) {
 	const file, end = "vrrp_instance V {\nWORD\n", "interface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.0.0.200/24 } }\n"
 	within := map[string]string{
@@ -157,7 +158,8 @@ func TestEveryKeyword(t *testing.T) {
 	}
 	values := map[string]string{"state": "MASTER", "vrrp_version": "3", "version": "3", "auth_type": "AH", "notify_fifo": "/run/x", "vrrp_notify_fifo": "/run/x",
 		"vrrp_strict": "", "strict_mode": "", "vrrp_min_garp": "", "nopreempt": "", "use_vmac": "", "file": "/y", "track_interface": "eth9"}
-	// What these say is of use only beside others: a password or peers, version 3, a device or name that is missing.
+	// What these say is of use only beside others: a password or peers, version 3, a device or name
+	// that is missing.
 	beside := strings.Fields("auth_pass unicast_src_ip mcast_src_ip native_ipv6 v3_checksum_as_v2 router_id default_interface vrrp_down_timer_adverts down_timer_adverts")
 	n := 0
 	try := func(text, word string, k grammar.Keyword) {
@@ -204,8 +206,8 @@ func TestEveryKeyword(t *testing.T) {
 	}
 }
 
-// FuzzImport imports any text. The import must end. Each error must be one line that says what to do.
-// A new file must be a valid configuration.
+// FuzzImport checks that the import of arbitrary text terminates, that every error is one line with
+// a hint, and that any output is a valid configuration.
 func FuzzImport(f *testing.F) {
 	for _, s := range samplesOf(f) {
 		f.Add(s, true)

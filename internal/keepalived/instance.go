@@ -13,18 +13,18 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// An instance is a vrrp_instance of one node, with keepalived's defaults.
+// An instance is a vrrp_instance block of one node, with keepalived's defaults applied.
 type instance struct {
-	fsm.VRRP // how this router speaks VRRP; an ID or a peer's TTL of 0 means that the file has none
+	fsm.VRRP // an ID or a peer's TTL limit of 0 means that the file does not set it
 	*node
 	name      string
 	stmt      *statement
-	byKeyword map[string]*statement // the statement that counts, for each keyword that has a value
+	byKeyword map[string]*statement // effective statement for each keyword
 
 	iface          string
 	preempt        fsm.Preempt
 	source         netip.Addr
-	plainChecksum  bool // whether the checksum of version 3 leaves out the pseudo-header
+	plainChecksum  bool // the VRRPv3 checksum omits the pseudo-header
 	vips, excluded []vip
 	routes         []sourced[fsm.Route]
 	rules          []sourced[fsm.Rule]
@@ -32,20 +32,21 @@ type instance struct {
 	tracks         []trackRef
 	hooks          []notifyCommand
 
-	// indexTracks derives these from tracks.
+	// The following fields are derived from tracks by indexTracks.
 	tracked  map[trackerKey]bool
-	weighted bool // whether an entry has a weight other than 0
+	weighted bool // at least one entry has a nonzero weight
 
-	group *group // the group that was made from the instance, if any
+	group *group // group created from the instance, if any
 }
 
-// has reports whether the instance has a keyword that takes a value.
+// hasKeyword reports whether the instance's block contains the keyword.
 func (in *instance) hasKeyword(keyword string) bool { return in.byKeyword[keyword] != nil }
 
-// master reports whether the instance has state MASTER.
+// isMaster reports whether the instance is configured with state MASTER.
 func (in *instance) isMaster() bool { return in.byKeyword["state"].arg(0) == "MASTER" }
 
-// v6 reports whether the instance speaks VRRP for IPv6. Its first address decides that.
+// isIPv6 reports whether the instance runs VRRP over IPv6, which is determined by its first
+// address.
 func (in *instance) isIPv6() bool {
 	if len(in.vips) > 0 {
 		return in.vips[0].Addr().Is6()
@@ -59,7 +60,8 @@ func (in *instance) isIPv6() bool {
 	return in.hasKeyword("native_ipv6")
 }
 
-// isVMACDevice reports whether name is the macvlan device that keepalived creates for use_vmac.
+// isVMACInterface reports whether name is the macvlan interface that keepalived creates for
+// use_vmac.
 func (in *instance) isVMACInterface(name string) bool {
 	defaultName := "vrrp." + in.byKeyword["virtual_router_id"].arg(0)
 	return in.hasKeyword("use_vmac") && name == cmp.Or(in.byKeyword["use_vmac"].arg(0), defaultName)
@@ -83,7 +85,8 @@ func (n *node) readInstance(s *statement) {
 	in.Version, in.Priority = uint8(n.global.version), 100
 	all := n.filterStatements(grammar.Instance, "in vrrp_instance "+name, s.block)
 	for _, st := range all {
-		if st.keyword() != "state" || !in.isMaster() { // nothing after state MASTER changes that
+		// A later state statement does not override MASTER.
+		if st.keyword() != "state" || !in.isMaster() {
 			in.byKeyword[st.keyword()] = st
 		}
 	}
@@ -105,7 +108,8 @@ func (n *node) readInstance(s *statement) {
 	n.instanceByName[name] = in
 }
 
-// read reads a statement as far as it does not depend on others. finish does the rest.
+// readStatement applies one statement of the instance. Settings that depend on other statements are
+// left to applyDefaults.
 func (in *instance) readStatement(s *statement) {
 	switch s.keyword() {
 	case "virtual_ipaddress":
@@ -197,8 +201,8 @@ func (in *instance) readAuth(s *statement) {
 	}
 }
 
-// finish applies keepalived's defaults. They depend on each other, so all statements must have been
-// read before.
+// applyDefaults applies keepalived's defaults. They depend on other settings, so it must run after
+// all statements have been read.
 func (in *instance) applyDefaults() {
 	if in.isIPv6() {
 		if in.Version == 2 {
@@ -265,7 +269,8 @@ func (in *instance) resolvePreempt() {
 	}
 }
 
-// reason returns what is wrong with a value, and what to do about it. It is empty if nothing is wrong.
+// joinHint combines the error text and hint of a validation function into one message. It returns
+// "" if text is empty, which means that the value is valid.
 func joinHint(text, hint string) string {
 	if text == "" {
 		return ""

@@ -11,8 +11,9 @@ import (
 	"github.com/quorate/quorate/internal/keepalived/grammar"
 )
 
-// look goes through the statements of a block. It reports the unknown ones, and those for which
-// the table already says what becomes of them. It returns the others, for the translation.
+// filterStatements checks the statements of a block against the grammar and returns those that need
+// translating. It reports unknown and malformed statements, and those whose outcome the grammar
+// already defines. The scope describes the block in messages.
 func (n *node) filterStatements(known grammar.Keywords, scope string, all []*statement) []*statement {
 	var out []*statement
 	for _, s := range all {
@@ -45,13 +46,14 @@ func (n *node) filterStatements(known grammar.Keywords, scope string, all []*sta
 	return out
 }
 
-// isOff reports whether the value of a keyword switches it off.
+// isOff reports whether arg is one of keepalived's spellings of false.
 func isOff(arg string) bool { return arg == "off" || arg == "false" || arg == "no" }
 
-// unmerged matches the marks that a version control system puts between two versions of a text.
+// conflictMarker matches a merge conflict marker of a version control system.
 var conflictMarker = regexp.MustCompile(`^(<{7}|={7}|>{7})$`)
 
-// near proposes the keyword that an unknown word was probably meant to be.
+// suggestKeyword returns a message suffix that suggests the known keyword closest to word, or "" if
+// none is close.
 func suggestKeyword(known grammar.Keywords, word string) string {
 	if near, ok := values.Nearest(word, slices.Sorted(maps.Keys(known))); ok {
 		return "; " + near + " is perhaps meant"

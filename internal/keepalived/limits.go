@@ -6,25 +6,25 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// These limits bound what the translation builds from the expanded lines, whose own limits are in
-// package conf. docs/migrate.md lists them.
+// These limits bound the data that the translation builds from the expanded lines. Package conf
+// limits the expansion itself. All limits are listed in docs/migrate.md.
 const (
-	maxTokens   = 1_000_000 // words and braces of one node
+	maxTokens   = 1_000_000 // words and braces per node
 	maxFindings = 200_000
-	// maxCopied limits, in bytes, the tracking settings that are written once and apply many times,
-	// such as those of a sync group. Their number is the product of two list lengths.
+	// maxCopiedBytes limits the total size of tracking settings that are written once but copied
+	// many times, such as those of a sync group. Their number is the product of two list lengths.
 	maxCopiedBytes = 8 << 20
 	// entrySize is added to the length of each copied entry, so that short ones count too.
 	entrySize = 32
-	// maxValues limits the keys and values of the new file, for each of which the YAML encoder
-	// needs about 1 kB. No configuration file of a valid size has that many.
+	// maxValues limits the number of keys and values in the output, because the YAML encoder needs
+	// about 1 kB for each. No configuration file within the size limit has that many.
 	maxValues = 400_000
 )
 
 const hintImportInParts = "import some of the instances at a time"
 
-// reserveCopy accounts for size bytes of settings that are about to be copied for a statement. It
-// notes an error and returns false if that exceeds maxCopied.
+// reserveCopy accounts for size bytes of settings that are about to be copied for a statement. If
+// the total exceeds maxCopiedBytes, it records an error and returns false.
 func (j *importState) reserveCopy(s *statement, size int) bool {
 	if j.copiedBytes > maxCopiedBytes {
 		return false
@@ -38,7 +38,7 @@ func (j *importState) reserveCopy(s *statement, size int) bool {
 	return true
 }
 
-// sizeOfUses returns what one copy of the entries counts against maxCopied.
+// sizeOfRefs returns the number of bytes that one copy of refs counts against maxCopiedBytes.
 func sizeOfRefs(refs []trackRef) (size int) {
 	for _, u := range refs {
 		size += entrySize + len(u.name)
@@ -46,15 +46,16 @@ func sizeOfRefs(refs []trackRef) (size int) {
 	return size
 }
 
-// checkReportSize notes an error if findings were dropped, because the user could not review them.
+// checkReportSize records an error if findings were dropped, because the user could not review
+// them.
 func (j *importState) checkReportSize() {
 	if j.overflow != nil {
 		j.addError(*j.overflow, fmt.Sprintf("the report exceeds the limit of %d findings", maxFindings), "correct those that it lists, or "+hintImportInParts)
 	}
 }
 
-// checkOutputSize reports whether the groups are small enough to be written, and notes an error if
-// not. It estimates the number of keys and values from what each part usually has.
+// checkOutputSize reports whether the groups are small enough to render, and records an error if
+// not. It estimates the number of keys and values from the typical size of each element.
 func (t *translation) checkOutputSize() bool {
 	const perGroup, perCheck, perMapping = 20, 10, 6
 	checks := map[string]fsm.Check{}

@@ -49,7 +49,8 @@ func TestTranslationLimits(t *testing.T) {
 	}
 }
 
-// Four times as many entries must take about four times the allocations, not sixteen times.
+// TestLongListsScaleLinearly checks that four times as many entries take about four times the
+// allocations, not sixteen times.
 func TestLongListsScaleLinearly(t *testing.T) {
 	for name, text := range map[string]func(n int) string{
 		"addresses": func(n int) string {

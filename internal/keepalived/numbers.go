@@ -7,28 +7,32 @@ import (
 	"strconv"
 )
 
-// keepalived 2.2.7 reads whole numbers with strtol. That stops at the first letter that is no digit, and keepalived only warns
-// of the rest. So it reads "24," as 24 and "0x10" as 0. After that it checks the bounds.
+// keepalived 2.2.7 parses integers with strtol, which stops at the first non-digit, and only warns
+// about the rest. It therefore reads "24," as 24 and "0x10" as 0, and then checks the range.
 
 var leadingDigits = regexp.MustCompile(`^[+-]?[0-9]+`)
 
-// decimal matches the numbers of seconds that keepalived understands. It knows no exponents.
+// decimalNumber matches the durations in seconds that keepalived accepts. Exponents are not
+// supported.
 var decimalNumber = regexp.MustCompile(`^[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)$`)
 
-// exact are the keywords for which keepalived refuses a number with anything behind it.
+// strictNumberKeywords lists the keywords for which keepalived rejects a number with trailing
+// characters.
 var strictNumberKeywords = []string{"priority", "virtual_router_id"}
 
-// leading returns the number at the beginning of a word, and the rest of the word. The number is 0 if there is none.
+// cutLeadingInt returns the integer at the start of word, or 0 if there is none, and the rest of
+// the word.
 func cutLeadingInt(word string) (v int, rest string) {
 	found := leadingDigits.FindString(word)
 	v, err := strconv.Atoi(found)
 	if err != nil && found != "" {
-		v = math.MaxInt32 // more than any bound
+		v = math.MaxInt32 // exceeds every valid range
 	}
 	return v, word[len(found):]
 }
 
-// whole reads a whole number as keepalived does, and reports what keepalived ignores behind it.
+// parseInt parses an integer as keepalived does, and reports trailing characters that keepalived
+// ignores.
 func (n *node) parseInt(s *statement, word string) (v int, ok bool) {
 	v, rest := cutLeadingInt(word)
 	switch {

@@ -11,20 +11,21 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A statement is a keyword with its values, and its block if it has one. In a block that is a
-// list, each entry is a statement too.
+// A statement is a keyword with its arguments and an optional block. Each entry of a list block is
+// also a statement.
 type statement struct {
-	words    wordList
-	raw      string // the text from the first word to the last, for keywords that have their own rules for quotes
+	words wordList
+	// Source text from the first word to the last, for keywords with their own quoting rules.
+	raw      string
 	block    []*statement
-	hasBlock bool // whether it has a block, which may be empty
-	order    int  // the number of its line, counted through all included files
+	hasBlock bool // true even if the block is empty
+	order    int  // line index across all included files
 	pos      filePos
 }
 
 func (s *statement) keyword() string { return s.words[0] }
 
-// arg returns the value with the index n. It is empty if there are fewer values, or if s is nil.
+// arg returns argument n, counting from 0. It returns "" if there are fewer arguments or s is nil.
 func (s *statement) arg(n int) string {
 	if s != nil && n+1 < len(s.words) {
 		return s.words[n+1]
@@ -32,10 +33,10 @@ func (s *statement) arg(n int) string {
 	return ""
 }
 
-// texts are the words of a line, without quotes and escapes.
+// A wordList holds the words of a line, with quotes and escapes removed.
 type wordList []string
 
-// next removes the first word and returns it. It returns an empty text if there is none.
+// next removes and returns the first word. It returns "" if the list is empty.
 func (w *wordList) next() string {
 	if len(*w) == 0 {
 		return ""
@@ -45,10 +46,10 @@ func (w *wordList) next() string {
 	return first
 }
 
-// secrets are the keywords whose values no message may show.
+// secretKeywords lists the keywords whose arguments must not appear in messages.
 var secretKeywords = []string{"auth_pass", "key"}
 
-// subject returns the beginning of the statement, by which messages name it.
+// subject returns the start of the statement, which identifies it in messages.
 func (s *statement) subject() string {
 	if slices.Contains(secretKeywords, s.keyword()) {
 		return s.keyword()
@@ -61,22 +62,23 @@ func (s *statement) subject() string {
 	return t
 }
 
-// tokens matches the parts of a line. A part is a text in double quotes, a single brace, or a word
-// up to the next space, brace or quote. If it matches a quote alone, that quote is not closed.
+// tokenPattern matches one token of a line: a double-quoted string, a brace, or a word up to the
+// next space, brace or quote. A match that consists of a single quote character indicates an
+// unterminated string.
 var tokenPattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|["{}]|[^ \t\v\f\r{}"]+`)
 
-// unescape removes the backslash before letters that would begin a comment.
+// unescape removes the backslash from escaped comment characters.
 var unescape = strings.NewReplacer(`\#`, "#", `\!`, "!")
 
-// maxDepth is how deep blocks may stand in other blocks. keepalived's own grammar needs five levels.
+// maxDepth is the maximum nesting depth of blocks. keepalived's grammar needs five levels.
 const maxDepth = 16
 
-// parse makes statements of lines. Each line has one statement, unless it has braces. The brace
-// that begins a block may stand on the line after the keyword.
+// parse builds the statement tree from preprocessed lines. Each line is one statement, unless
+// braces divide it. The opening brace of a block may be on the line after its keyword.
 func (j *importState) parse(lines []conf.Line) []*statement {
 	root := &statement{}
 	open := []*statement{root}
-	damaged := false // true if a line could not be read, so that a brace may be missing
+	damaged := false // a line was skipped as malformed, so braces may be unbalanced
 	count := 0
 	for order, l := range lines {
 		matches := tokenPattern.FindAllStringIndex(l.Text, -1)
@@ -91,7 +93,7 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 			continue
 		}
 		var cur *statement
-		from := 0 // the index at which cur begins
+		from := 0 // offset of cur in the line
 		for _, m := range matches {
 			top := open[len(open)-1]
 			switch w := l.Text[m[0]:m[1]]; {
@@ -153,7 +155,8 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 	return root.block
 }
 
-// bare returns the last statement in the block if that has no block of its own, and else nil.
+// lastBlockless returns the last statement in the block of s if that statement has no block of its
+// own, and nil otherwise.
 func (s *statement) lastBlockless() *statement {
 	if n := len(s.block); n > 0 && !s.block[n-1].hasBlock {
 		return s.block[n-1]
@@ -161,8 +164,8 @@ func (s *statement) lastBlockless() *statement {
 	return nil
 }
 
-// swallowed returns the first statement in the block that belongs to the top level of a file. There is one if the brace that
-// should close the block is missing.
+// misplacedTopLevel returns the first block within s that belongs at the top level of a file, or
+// nil. Such a block indicates that the closing brace of s is missing.
 func (s *statement) misplacedTopLevel() *statement {
 	first, _ := slicesx.Find(s.block, func(in *statement) bool { return in.hasBlock && grammar.Root[in.keyword()].Shape != 0 })
 	return first

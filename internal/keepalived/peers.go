@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// peers finds the cluster's nodes and writes them into the configuration. The caller may have named
-// them, and else they are taken from the unicast peers of the files.
+// setPeers sets the peers, the node address and the witness of c. It uses Options.Peers if the
+// caller provided them, and otherwise the unicast peers in the files.
 func (t *translation) setPeers(c *config.Config) {
 	find := t.peersFromUnicast
 	if len(t.Peers) > 0 {
@@ -36,9 +36,8 @@ func (t *translation) setPeers(c *config.Config) {
 	}
 }
 
-// given returns the peers that the caller gave, each with the name of its node. An address without a
-// name belongs to the node that has it in its file. If there is none, it gets the next node that has
-// no address yet.
+// explicitPeers returns Options.Peers with node names filled in. An unnamed address goes to the
+// node that uses it as its VRRP source address, or else to the next node that has no address yet.
 func (t *translation) explicitPeers() []Peer {
 	out, before := slices.Clone(t.Peers), len(t.errs)
 	has := func(name string) bool { return slices.ContainsFunc(out, func(p Peer) bool { return p.Node == name }) }
@@ -63,8 +62,8 @@ func (t *translation) explicitPeers() []Peer {
 	return out
 }
 
-// fromUnicast takes the nodes' addresses from the unicast peers. It uses the first instance that says
-// the address of every node.
+// peersFromUnicast derives the node addresses from the unicast peers of the first instance that
+// determines the address of every node.
 func (t *translation) peersFromUnicast() []Peer {
 	for _, g := range t.groups {
 		if out := t.peersFromGroup(g); out != nil {
@@ -80,9 +79,9 @@ func (t *translation) peersFromUnicast() []Peer {
 	return nil
 }
 
-// peersOf returns the nodes that a group's instance names. It returns nil if the address of one of the nodes
-// cannot be found there. If a node's file does not say from which address it sends, that is the only
-// one of all nodes' addresses that it does not list as a peer.
+// peersFromGroup derives the cluster's peers from the unicast settings of a group's instance. It
+// returns nil if the address of any node cannot be determined. A node without a source address is
+// assumed to have the only router address that it does not list as a peer.
 func (t *translation) peersFromGroup(g *group) (out []Peer) {
 	known := map[netip.Addr]bool{}
 	add := func(name string, a netip.Addr) {

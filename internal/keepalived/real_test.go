@@ -20,8 +20,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
-// runReal starts keepalived with a file, in a network namespace with the devices that the file needs. It ends when keepalived has
-// written down how it understood the file.
+// runReal starts keepalived with a file, in a network namespace with the devices that the file
+// needs. It ends when keepalived has written down how it understood the file.
 const runReal = `
 ip link set lo up
 for i in $DEVICES; do
@@ -39,8 +39,8 @@ done
 
 var theirs = flag.String("files", "", "a directory of other keepalived.conf files, to be compared in place of the samples")
 
-// TestMatchesRealKeepalived compares how the importer and the installed keepalived understand each sample. If keepalived does not
-// start with a sample, there is nothing to compare.
+// TestMatchesRealKeepalived compares how the importer and the installed keepalived understand each
+// sample. If keepalived does not start with a sample, there is nothing to compare.
 func TestMatchesRealKeepalived(t *testing.T) {
 	version, err := exec.Command("keepalived", "--version").CombinedOutput()
 	if os.Geteuid() != 0 || err != nil || !strings.Contains(string(version), "v2.2.7") {
@@ -132,8 +132,8 @@ var (
 	realAddress = regexp.MustCompile(`^ {5}([0-9a-f:.]+)(/[0-9]+)?(?: |$)`)
 )
 
-// told runs keepalived, and returns a summary of each instance as keepalived understood it. If keepalived does not start, there
-// are none.
+// told runs keepalived, and returns a summary of each instance as keepalived understood it. If
+// keepalived does not start, there are none.
 func told(t *testing.T, dir, file string, n *node) map[string]string {
 	t.Helper()
 	devices := []string{"eth0"}

@@ -13,10 +13,10 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// A Class says why a person has to know of a statement.
+// Class is the category of a finding.
 type Class = grammar.Class
 
-// The classes.
+// The classes of findings. See package grammar for their meanings.
 const (
 	Changed  = grammar.Changed
 	LVS      = grammar.LVS
@@ -25,29 +25,30 @@ const (
 	Decision = grammar.Decision
 )
 
-// classes has the order of the report, with the least important class first.
+// classOrder lists the classes in report order, least important first.
 var classOrder = []Class{Changed, LVS, Lost, Trap, Decision}
 
-// A Finding is what a person has to know of one statement.
+// Finding is a remark for the user about one statement of a keepalived file.
 type Finding struct {
 	filePos
 	Class   Class
-	Subject string // the statement's first words
+	Subject string // first words of the statement
 	Text    string
 }
 
-// A Report has what a person has to know who moves over. It has nothing of what means the same in the new file.
+// Report lists the findings that a user must review when migrating from keepalived. It omits the
+// statements that were translated without a change in meaning.
 type Report struct {
 	Findings []Finding
-	// Unknown is true if the files have words that keepalived does not know either. Then nobody can
-	// say whether the new file has everything that was meant.
+	// HasUnknown is true if the files contain keywords or syntax that keepalived does not recognize
+	// either. The output may then lack settings that the author intended.
 	HasUnknown bool
 
-	unneeded []string // the keywords that were left out because nothing here needs them
-	overflow *filePos // the place of the first finding beyond maxFindings, if any
+	unneeded []string // keywords omitted because quorate does not need them
+	overflow *filePos // position of the first finding beyond maxFindings, if any
 }
 
-// Loses reports whether anything in the old files is not in the new one.
+// IsLossy reports whether the output lacks, or may lack, any setting of the keepalived files.
 func (r *Report) IsLossy() bool {
 	return r.HasUnknown || slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Class == Lost || f.Class == LVS })
 }
@@ -62,30 +63,31 @@ func (r *Report) addFinding(pos filePos, c Class, subject, text string, values .
 	if len(values) > 0 {
 		text = fmt.Sprintf(text, values...)
 	}
-	if len(text) > maxMessageLen { // keep one byte more, so that printable marks the cut
+	if len(text) > maxMessageLen { // keep one extra byte so that printable adds an ellipsis
 		text = strings.Clone(text[:maxMessageLen+1])
 	}
 	r.Findings = append(r.Findings, Finding{pos, c, subject, text})
 }
 
-// say adds a finding about a statement. It does nothing if s is nil.
+// report adds a finding about a statement. It does nothing if s is nil.
 func (r *Report) report(s *statement, c Class, text string, values ...any) {
 	if s != nil {
 		r.addFinding(s.pos, c, s.subject(), text, values...)
 	}
 }
 
-// maxPlaces is how many places are listed for a finding that was made in several.
+// maxLocations is the maximum number of locations listed for a finding that occurs repeatedly.
 const maxLocations = 4
 
-// WriteTo writes the report for people. The important findings come last. A finding that was made in several places has one line.
+// WriteTo writes the report in human-readable form, with the most important findings last.
+// Identical findings at several locations share one line.
 func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	all := slices.Clone(r.Findings)
 	slices.SortStableFunc(all, func(a, b Finding) int {
 		return cmp.Or(slices.Index(classOrder, a.Class)-slices.Index(classOrder, b.Class), cmp.Compare(a.File, b.File), a.Line-b.Line,
 			cmp.Compare(a.Subject+a.Text, b.Subject+b.Text))
 	})
-	locations := map[Finding][]string{} // the key has no place
+	locations := map[Finding][]string{} // keys have a zero position
 	var unique []Finding
 	for _, f := range slices.Compact(all) {
 		loc := f.filePos.String()
@@ -115,10 +117,11 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	return int64(n), err
 }
 
-// maxShown is how many bytes of a text a message shows.
+// maxMessageLen is the length in bytes at which text in a message is truncated.
 const maxMessageLen = 600
 
-// printable makes a text safe for a message: it is short, stands on one line, and has no unreadable letters.
+// printable makes s safe for a one-line message by truncating it, and quoting it if it contains
+// unprintable characters.
 func printable(s string) string {
 	if len(s) > maxMessageLen {
 		s = strings.ToValidUTF8(s[:maxMessageLen], "") + "…"

@@ -9,18 +9,19 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A use is one line of a track_ block.
+// A trackRef is one entry of a track_* block.
 type trackRef struct {
 	trackerKey
 	weight    int
-	hasWeight bool // whether the line has a weight
+	hasWeight bool // the entry sets its own weight
 	stmt      *statement
 }
 
-// reverseText is what the report says about a check that counts against a node when it passes.
+// msgReverse is the finding for keepalived's reverse option, with which a passing check counts
+// against the node.
 const msgReverse = "reverse: here a check that passes never counts against its node; choose: a command: that ends the other way round"
 
-// readUses reads a track_ block.
+// readTrackRefs reads the entries of a track_* block.
 func (n *node) readTrackRefs(s *statement) []trackRef {
 	var out []trackRef
 	for _, e := range s.block {
@@ -52,10 +53,11 @@ func (n *node) readTrackRefs(s *statement) []trackRef {
 	return out
 }
 
-// track gives the group everything that at least one node tracks for it.
+// addTracking adds to the group every health check and interface that at least one node tracks for
+// the instance.
 func (t *translation) addTracking(m *mergedInstance, g *group) {
 	checks, ifaceWeights := map[string]bool{}, map[string]int{}
-	hasUnweighted := false // whether the group tracks something without a weight
+	hasUnweighted := false
 	for _, in := range m.instances {
 		for _, u := range in.tracks {
 			for _, o := range m.instances {
@@ -70,7 +72,8 @@ func (t *translation) addTracking(m *mergedInstance, g *group) {
 					g.Checks = append(g.Checks, c.Name)
 					hasUnweighted = hasUnweighted || c.Weight == 0
 				}
-			case u.name == in.iface && (g.Interface == "" || g.Interface == in.iface) || u.name == g.Interface: // it counts anyway
+			case u.name == in.iface && (g.Interface == "" || g.Interface == in.iface) || u.name == g.Interface:
+				// The group's own interface is always tracked.
 			case m.isRenamedInterface(in, u):
 				t.report(u.stmt, Lost, msgNeedsInterface)
 			default:
@@ -78,21 +81,23 @@ func (t *translation) addTracking(m *mergedInstance, g *group) {
 			}
 		}
 	}
-	// In keepalived, something without a weight takes the address from a node even if it fails on
-	// all nodes. Then no node has the address, and it must be the same here.
+	// In keepalived, a failing tracker without a weight removes the VIPs from a node even if it
+	// fails on all nodes, so that no node holds them. Preserve that behavior.
 	hasUnweighted = hasUnweighted || slices.ContainsFunc(g.TrackInterfaces, func(o fsm.Track) bool { return o.Weight == 0 })
 	if hasUnweighted && !t.isStandalone() {
 		g.WhenAllFail = fsm.AllFailRelease
 	}
 }
 
-// renamed reports whether another node seems to have the same device under another name. It
-// assumes so if each of the two nodes tracks a device that the other does not track.
+// isRenamedInterface reports whether another node appears to track the interface in u under a
+// different name. It assumes so if each of the two nodes tracks an interface that the other does
+// not.
 func (m *mergedInstance) isRenamedInterface(in *instance, u trackRef) bool {
 	return slices.ContainsFunc(m.instances, func(o *instance) bool { return !o.isTracking(u) && m.tracksExtraInterface(o, in) })
 }
 
-// tracksExtraDevice reports whether a tracks a device, other than its own, that b does not track.
+// tracksExtraInterface reports whether a tracks an interface, other than its own, that b does not
+// track.
 func (m *mergedInstance) tracksExtraInterface(a, b *instance) bool {
 	pair := [2]*instance{a, b}
 	extra, cached := m.extraInterfaceCache[pair]
@@ -113,10 +118,11 @@ func (in *instance) indexTracks() {
 	in.weighted = slices.ContainsFunc(in.tracks, func(u trackRef) bool { return u.hasWeight && u.weight != 0 })
 }
 
-// follows reports whether the instance tracks the same thing as the use.
+// isTracking reports whether the instance tracks the interface or tracker that u refers to.
 func (in *instance) isTracking(u trackRef) bool { return in.tracked[u.trackerKey] }
 
-// trackDevice adds a tracked device to the group. weights has the devices that were added before.
+// trackInterface adds a tracked interface to the group. The weights map holds the interfaces added
+// so far, to detect conflicting weights.
 func (t *translation) trackInterface(g *group, u trackRef, weights map[string]int) {
 	w, had := weights[u.name]
 	if !had {

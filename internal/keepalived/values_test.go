@@ -116,8 +116,8 @@ func (w *writer) instance(node int, name string, vrid int, shared []string) {
 	w.line(node, "}")
 }
 
-// TestNoValueIsLostSilently checks each address, priority, peer and password in the files of two
-// nodes. Either it is in the new file, or the report says that it is not.
+// TestNoValueIsLostSilently checks that each address, priority, peer and password in the files of
+// two nodes either appears in the output or is reported as missing.
 func TestNoValueIsLostSilently(t *testing.T) {
 	const files = 1500
 	written := 0

@@ -10,16 +10,18 @@ import (
 	"github.com/quorate/quorate/internal/keepalived/grammar"
 )
 
-// A vip is one line of virtual_ipaddress.
+// A vip is one entry of virtual_ipaddress or virtual_ipaddress_excluded.
 type vip struct {
 	netip.Prefix
-	spec fsm.AddressSpec // its Interface is the device that the line names
+	spec fsm.AddressSpec // spec.Interface comes from the entry's dev option
 	stmt *statement
-	// found is true if the device has different names on the nodes, so that each node has to find its own.
+	// autoInterface is true if the interface name differs between nodes, so that each node must
+	// select the interface itself.
 	autoInterface bool
 }
 
-// onLink returns the address as a host tells it from others: a link-local one on another device is another address.
+// zonedAddr returns the address that identifies the VIP on a host. An IPv6 link-local address gets
+// its interface as the zone, because it is a distinct address on each interface.
 func (v vip) zonedAddr() netip.Addr {
 	if fsm.OneLink(v.Addr()) {
 		return v.Addr().WithZone(v.spec.Interface)
@@ -27,8 +29,8 @@ func (v vip) zonedAddr() netip.Addr {
 	return v.Addr()
 }
 
-// scopes has the words for the scopes of addresses, and the numbers that the kernel and rt_scopes(5)
-// use for them. The value 0 is the global scope.
+// scopes maps the names of address scopes, and their numbers in the kernel and rt_scopes(5), to
+// fsm.Scope. The zero value is the global scope.
 var scopes = map[string]fsm.Scope{"global": 0, "0": 0, "universe": 0, "site": fsm.ScopeSite, "200": fsm.ScopeSite,
 	"link": fsm.ScopeLink, "253": fsm.ScopeLink, "host": fsm.ScopeHost, "254": fsm.ScopeHost}
 
@@ -51,7 +53,8 @@ func (in *instance) readVIPs(s *statement) []vip {
 
 const msgSecondAddress = "keepalived reads one address from a line, and ignores this; write it on its own"
 
-// readVIP reads the address at the beginning of a line. It returns why no host can have it.
+// readVIP parses the address at the start of the entry into v. If the address cannot be used as a
+// VIP, it returns the reason.
 func (n *node) readVIP(v *vip) (reason string) {
 	text, length, has := strings.Cut(v.stmt.keyword(), "/")
 	a, err := netip.ParseAddr(text)
@@ -71,10 +74,11 @@ func (n *node) readVIP(v *vip) (reason string) {
 	return reason
 }
 
-// leftOut ends the reasons why keepalived does not serve an address that has been written here.
+// msgAddressDropped ends a finding about a VIP that keepalived discards but the output includes.
 const msgAddressDropped = "keepalived leaves the whole address out; here it is held"
 
-// vipOptions reads the options after an address. It returns why the address cannot be used with one of them.
+// readVIPOptions parses the options that follow the address. If an option makes the VIP unusable,
+// it returns the reason.
 func (in *instance) readVIPOptions(v *vip) (reason string) {
 	for line := v.stmt.words[1:]; len(line) > 0; {
 		name, arg := line.next(), ""
@@ -100,11 +104,12 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 			if reason := joinHint(values.CheckInterface(arg)); reason != "" {
 				return reason
 			}
-			// The instance's own device stays unnamed, because its name may differ between nodes.
+			// Leave the instance's own interface unnamed, because its name may differ between
+			// nodes.
 			if arg != in.iface && !in.isVMACInterface(arg) {
 				v.spec.Interface = arg
 			}
-		case v.Addr().Is6(): // the kernel keeps no label of an IPv6 address, and its number says the scope
+		case v.Addr().Is6(): // IPv6 addresses have no label, and the address determines the scope
 		case name == "label":
 			v.spec.Label = arg
 		case name == "scope" && ok:
@@ -116,7 +121,7 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 	return ""
 }
 
-// place adds an address to a group, with its options.
+// addVIP adds a VIP and its options to a group.
 func (t *translation) addVIP(g *group, v vip) {
 	g.Addresses = append(g.Addresses, v.Prefix)
 	t.groupByVIP[v.zonedAddr()] = g.Name
@@ -139,7 +144,7 @@ func (t *translation) addVIP(g *group, v vip) {
 	}
 }
 
-// dedupe returns the values without repeated ones.
+// dedupe returns the values without duplicates, in order of first occurrence.
 func dedupe[T comparable](all []T) []T {
 	var out []T
 	seen := map[T]bool{}

@@ -6,9 +6,10 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// beginAtZero makes each series of a counter or histogram begin with 0: the first scrape with the series shows 0, and the next
-// one shows the real count. Most series are created by their first event. increase() and rate() only see what is added to an
-// existing series, so they would miss that event, which is often the only one.
+// zeroNewSeries reports each new labelled counter or histogram series as 0 in its first scrape, and
+// with its real value from the next scrape on. Most series are created by their first event.
+// PromQL's increase() and rate() see only changes to an existing series, so they would miss that
+// event, which is often the only one.
 func (m *Metrics) zeroNewSeries(all []*dto.MetricFamily) {
 	seen := make(map[string]bool, len(m.knownSeries))
 	for _, f := range all {
@@ -16,7 +17,7 @@ func (m *Metrics) zeroNewSeries(all []*dto.MetricFamily) {
 			continue
 		}
 		for _, s := range f.Metric {
-			if len(s.Label) == 0 { // it exists from the start
+			if len(s.Label) == 0 { // a series without labels exists from startup
 				continue
 			}
 			key := f.GetName()
@@ -32,7 +33,7 @@ func (m *Metrics) zeroNewSeries(all []*dto.MetricFamily) {
 	m.knownSeries = seen
 }
 
-// empty sets the count of a series to 0.
+// zeroSeries sets the values of a counter or histogram series to 0.
 func zeroSeries(s *dto.Metric) {
 	if s.Counter != nil {
 		s.Counter.Value = new(float64)

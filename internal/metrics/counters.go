@@ -13,13 +13,13 @@ import (
 // Adverts counts VRRP adverts.
 type Adverts struct{ *prometheus.CounterVec }
 
-// NewAdverts returns counters without any counts.
+// NewAdverts returns an empty set of advert counters.
 func NewAdverts() Adverts {
 	return Adverts{counterVec("vrrp_adverts_total", "VRRP adverts, by direction, virtual router and result.", "dir", "vrid", "result")}
 }
 
-// Heard counts a received advert. All virtual routers that are not this node's share one label, because anybody on the LAN could
-// otherwise create 255 labels.
+// Received counts a received advert. The local argument reports whether vrid is one of this node's.
+// All other VRIDs share one label, because any host on the LAN could otherwise create 255 labels.
 func (a Adverts) Received(vrid uint8, local bool, result string) {
 	label := "other"
 	if local {
@@ -28,7 +28,7 @@ func (a Adverts) Received(vrid uint8, local bool, result string) {
 	a.WithLabelValues("in", label, result).Inc()
 }
 
-// Sent counts an advert that was sent or could not be sent.
+// Sent counts an attempt to send an advert, as failed if err is not nil.
 func (a Adverts) Sent(vrid uint8, err error) {
 	result := "sent"
 	if err != nil {
@@ -41,7 +41,8 @@ func counterVec(name, help string, labels ...string) *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "quorate_" + name, Help: help}, labels)
 }
 
-// since returns by how much a count has grown. If it is smaller than before, it was reset in between.
+// counterDelta returns the increase of a counter from prev to current. A decrease is treated as a
+// reset to zero.
 func counterDelta(prev, current uint64) uint64 {
 	if prev <= current {
 		return current - prev
@@ -49,8 +50,8 @@ func counterDelta(prev, current uint64) uint64 {
 	return current
 }
 
-// countDrops adds up for each group how many frames the fence dropped. The fence counts by address. The sums are kept here,
-// because a counter must not decrease when an address leaves its group.
+// countDrops accumulates the fence's per-address drop counts into per-group totals. The totals are
+// stored here because a counter must not decrease when a VIP leaves its group.
 func (m *Metrics) countDrops(st core.Status) {
 	for _, v := range st.VIPs {
 		for _, a := range v.Addresses {
@@ -58,19 +59,21 @@ func (m *Metrics) countDrops(st core.Status) {
 			m.countsFor(v.Name).drops += counterDelta(m.lastDrops[addr], st.FenceDrops[addr])
 		}
 	}
-	maps.Copy(m.lastDrops, st.FenceDrops) // empty if they could not be read this time
+	// Copy rather than replace, because FenceDrops is empty if it could not be read.
+	maps.Copy(m.lastDrops, st.FenceDrops)
 }
 
 const (
-	// maxMACs limits how many hardware addresses get their own label for a group, because whoever claims an address may use any
-	// number of them.
+	// maxMACs limits the number of MAC address labels per group, because a host that claims a VIP
+	// can use any number of MAC addresses.
 	maxMACs = 32
-	// otherMAC is the label for all further ones.
+	// otherMAC is the label for all MAC addresses beyond maxMACs.
 	otherMAC = "other"
 )
 
-// countClaims adds up the claims of other hosts. The status of a group starts to count again each time the group is opened. If
-// several hosts have claimed an address since the last status, all their claims are counted for the last of them.
+// countClaims accumulates the ARP and NA claims of other hosts on this node's VIPs. The counts in
+// the status reset each time a group becomes active. If several hosts claimed a VIP since the last
+// scrape, all their claims are attributed to the most recent one.
 func (m *Metrics) countClaims(st core.Status) {
 	last := map[[2]string]uint64{}
 	for _, v := range st.VIPs {

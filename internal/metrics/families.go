@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 )
 
-// descriptions has all families whose values are created for each scrape.
+// descriptions lists the metric families whose values are computed on each scrape.
 var descriptions []*prometheus.Desc
 
 func newFamily(name, help string, labels ...string) *prometheus.Desc {
@@ -43,7 +43,7 @@ var (
 	raftCommits     = newFamily("raft_commit_seconds", "How long it took to commit what was proposed on this node as the leader.")
 )
 
-// A writer sends the values of one scrape.
+// A writer emits the metrics of one scrape.
 type writer chan<- prometheus.Metric
 
 func (w writer) gauge(d *prometheus.Desc, v float64, labels ...string) {
@@ -72,7 +72,7 @@ func (m *Metrics) collectNode(out writer, st core.Status) {
 		out.gauge(findings, n, kind[:]...)
 	}
 	out.gauge(problems, float64(len(st.Problems)))
-	if st.Election == core.ElectionVRRP { // the rest is meaningless without a cluster
+	if st.Election == core.ElectionVRRP { // the remaining metrics apply only to a cluster
 		return
 	}
 	out.gauge(quorum, boolToFloat(st.Quorum))

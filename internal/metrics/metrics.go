@@ -1,5 +1,6 @@
-// Package metrics provides the metrics of a node for Prometheus. It reads the status of the node at each scrape, and counts
-// events between scrapes.
+// Package metrics exports a node's Prometheus metrics. Most values are derived from the node's
+// status on each scrape; events such as state transitions and VRRP adverts are counted as they
+// occur.
 package metrics
 
 import (
@@ -20,21 +21,23 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A Source provides the values. Only one scrape at a time calls its functions.
+// A Source provides the data for the metrics. Its functions are called by only one scrape at a
+// time.
 type Source struct {
 	Version string
-	// Status returns the status of the node. It fails if ctx ends first.
+	// Status returns the node's status. It fails if ctx is done first.
 	Status  func(ctx context.Context) (core.Status, error)
 	Adverts Adverts
-	// Raft and State are nil without a cluster. State returns the state that was applied last.
+	// Raft and State are nil if there is no cluster. State returns the last applied state.
 	Raft  func() raftnode.Stats
 	State func() *fsm.State
 	Self  fsm.InstanceID
-	// Since is the log index that the previous process on this node had reached. Groups opened up to there are not counted.
+	// StartIndex is the log index that the previous run of the daemon had reached. Owner changes up
+	// to this index are not counted.
 	StartIndex uint64
 }
 
-// Metrics are the metrics of a node. Its methods may be called concurrently.
+// Metrics collects the metrics of a node. It is safe for concurrent use.
 type Metrics struct {
 	source   Source
 	registry *prometheus.Registry
@@ -44,17 +47,17 @@ type Metrics struct {
 	outage              prometheus.Histogram
 
 	mu           sync.Mutex              // held during a scrape; protects the fields below
-	countedIndex uint64                  // changes of owner are counted up to this index
-	groups       map[string]*groupCounts // by name
-	lastDrops    map[string]uint64       // by address, the number of frames that the fence dropped by the last status
-	lastClaims   map[[2]string]uint64    // by group and address, the number of claims in the last status
-	knownSeries  map[string]bool         // the series of counters in the last scrape
+	countedIndex uint64                  // owner changes up to this log index have been counted
+	groups       map[string]*groupCounts // by group name
+	lastDrops    map[string]uint64       // fence drop counts in the last status, by address
+	lastClaims   map[[2]string]uint64    // claim counts in the last status, by group and address
+	knownSeries  map[string]bool         // the counter and histogram series in the last scrape
 }
 
-// A group has what was counted for one group.
+// groupCounts holds the accumulated counts for one group.
 type groupCounts struct {
-	lastCounted uint64          // the index of the change of owner that was counted last
-	macs        map[string]bool // the hardware addresses with their own label
+	lastCounted uint64          // the log index of the last owner change counted
+	macs        map[string]bool // the MAC addresses that have their own label
 	drops       uint64          // the number of frames that the fence dropped
 }
 
@@ -66,17 +69,19 @@ func (m *Metrics) countsFor(name string) *groupCounts {
 }
 
 const (
-	// statusTime is the time limit for reading the status of the node.
+	// statusTimeout is the time limit for reading the node's status.
 	statusTimeout = time.Second
-	// scrapeTime is the time limit for a scrape, and maxScrapes is how many scrapes may run at the same time.
+	// scrapeTimeout is the time limit for a scrape, and maxScrapes is the maximum number of
+	// concurrent scrapes.
 	scrapeTimeout = 5 * time.Second
 	maxScrapes    = 4
 )
 
-// seconds are the buckets of the histograms. They reach from the time of a planned move to a lease of many seconds.
+// durationBuckets are the histogram buckets, in seconds. They range from the duration of a planned
+// move to that of a long lease.
 var durationBuckets = []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30}
 
-// New returns the metrics of a node.
+// New returns a Metrics that reads from s.
 func New(s Source) *Metrics {
 	m := &Metrics{
 		source: s, registry: prometheus.NewRegistry(), countedIndex: s.StartIndex, groups: map[string]*groupCounts{}, lastDrops: map[string]uint64{},
@@ -97,16 +102,16 @@ func New(s Source) *Metrics {
 	return m
 }
 
-// Handler returns the handler for scrapes.
+// Handler returns the HTTP handler for the metrics endpoint.
 func (m *Metrics) Handler(log *slog.Logger) http.Handler {
 	return promhttp.HandlerFor(m, promhttp.HandlerOpts{
-		DisableCompression: true, // compression would take a quarter of the time of a scrape
+		DisableCompression: true, // compression would account for a quarter of the scrape time
 		ErrorLog:           slog.NewLogLogger(log.Handler(), slog.LevelWarn), ErrorHandling: promhttp.ContinueOnError,
 		MaxRequestsInFlight: maxScrapes, Timeout: scrapeTimeout,
 	})
 }
 
-// Gather returns the values for one scrape.
+// Gather performs one scrape. It implements prometheus.Gatherer.
 func (m *Metrics) Gather() ([]*dto.MetricFamily, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -115,7 +120,7 @@ func (m *Metrics) Gather() ([]*dto.MetricFamily, error) {
 	return all, err
 }
 
-// Transition counts a transition if the group has become active on this node, or is no longer active.
+// Transition counts t if the group became active or stopped being active on this node.
 func (m *Metrics) Transition(t core.Transition) {
 	if (t.From == core.GroupActive) == (t.To == core.GroupActive) {
 		return
@@ -123,7 +128,7 @@ func (m *Metrics) Transition(t core.Transition) {
 	m.transitions.WithLabelValues(t.Group, cmp.Or(t.Reason, "unknown")).Inc()
 }
 
-// Describe sends the descriptions of all metrics.
+// Describe implements prometheus.Collector.
 func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range descriptions {
 		ch <- d
@@ -133,12 +138,12 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// kept returns the metrics that exist from one scrape to the next.
+// statefulCollectors returns the collectors that keep their values between scrapes.
 func (m *Metrics) statefulCollectors() []prometheus.Collector {
 	return []prometheus.Collector{m.transitions, m.claims, m.source.Adverts, m.failover, m.outage}
 }
 
-// Collect sends the values for one scrape. m.mu must be locked.
+// Collect implements prometheus.Collector. The caller must hold m.mu, as Gather does.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
@@ -164,7 +169,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// forget deletes the counts of groups that no longer exist.
+// pruneGroups deletes the counts of groups that no longer exist.
 func (m *Metrics) pruneGroups(st core.Status) {
 	exists := make(map[string]bool, len(st.VIPs))
 	for _, v := range st.VIPs {
@@ -180,7 +185,8 @@ func (m *Metrics) pruneGroups(st core.Status) {
 	}
 }
 
-// changes counts each change of owner that brought a group to this node, once.
+// observeOwnerChanges records the phase durations and outage of each new owner change that moved a
+// group to this node, exactly once. It also records the outage of a group that this node reopened.
 func (m *Metrics) observeOwnerChanges() {
 	st := m.source.State()
 	phase := func(name string, took time.Duration) { m.failover.WithLabelValues(name).Observe(took.Seconds()) }

@@ -137,8 +137,8 @@ func TestScrape(t *testing.T) {
 	}
 }
 
-// What was counted stays so: a second scrape does not count a change of owner again, and
-// no counter goes back when what it is made from begins anew.
+// TestCountersOnlyGrow checks that a second scrape does not count an owner change again, and that
+// no counter decreases when its source is reset.
 func TestCountersOnlyGrow(t *testing.T) {
 	f := newFake()
 	m := f.metrics()
@@ -167,7 +167,8 @@ func TestCountersOnlyGrow(t *testing.T) {
 	}
 }
 
-// The hardware addresses of a stranger's choosing do not make series without end.
+// TestClaimsAreBounded checks that another host cannot create unlimited series by varying its MAC
+// address.
 func TestClaimsAreBounded(t *testing.T) {
 	m := newFake().metrics()
 	for i := range 1000 {
@@ -179,7 +180,8 @@ func TestClaimsAreBounded(t *testing.T) {
 	}
 }
 
-// A daemon whose loop hangs says so, and what can be known without it.
+// TestScrapeWithHungLoop checks that a scrape reports a hung agent loop and still exports the
+// metrics that do not depend on it.
 func TestScrapeWithHungLoop(t *testing.T) {
 	f := newFake()
 	f.err = errors.New("the loop does not answer")
@@ -190,7 +192,8 @@ func TestScrapeWithHungLoop(t *testing.T) {
 	}
 }
 
-// A router of its own has no lease, no fence and no quorum, and so no zeros of them.
+// TestStandaloneVRRPMetrics checks that with election: vrrp, the lease, fence and quorum metrics
+// are omitted instead of being exported as zero.
 func TestStandaloneVRRPMetrics(t *testing.T) {
 	f := newFake()
 	f.status.Election = core.ElectionVRRP

@@ -57,7 +57,7 @@ func base(name string, all map[string]bool) string {
 	return name
 }
 
-// The rules can be read, and alert on nothing that a node does not show.
+// TestRules checks that the alerting rules parse and use only metrics that a node exports.
 func TestRules(t *testing.T) {
 	text := must.Get(os.ReadFile(rulesFile))(t)
 	var rules struct {
@@ -151,7 +151,8 @@ func helps(t *testing.T, address string) bool {
 
 var noAnchor = regexp.MustCompile(`[^a-z0-9_-]`)
 
-// What the dashboard asks for can be asked, and a node shows it.
+// TestDashboard checks that the dashboard's queries are valid and use only metrics that a node
+// exports.
 func TestDashboard(t *testing.T) {
 	text := must.Get(os.ReadFile("../../deploy/grafana/quorate.json"))(t)
 	var board struct {
@@ -181,7 +182,7 @@ func TestDashboard(t *testing.T) {
 	promtool(t, nil, "check", "rules", file)
 }
 
-// The documentation has each metric, and none that is not there.
+// TestDocumented checks that the documentation lists exactly the metrics that exist.
 func TestDocumented(t *testing.T) {
 	text := must.Get(os.ReadFile("../../docs/observability.md"))(t)
 	all, documented := families(t), map[string]bool{}
@@ -203,8 +204,8 @@ func TestDocumented(t *testing.T) {
 // sample is a line of a scrape: name, labels, value.
 var sample = regexp.MustCompile(`(?m)^(quorate_\w+)(?:\{(.*)\})? (\S+)$`)
 
-// TestReleasedRulesStillWork: rules that were written against a release still ask for metrics that there are, and raise their alerts by what a
-// node of this version shows.
+// TestReleasedRulesStillWork: rules that were written against a release still ask for metrics that
+// there are, and raise their alerts by what a node of this version shows.
 func TestReleasedRulesStillWork(t *testing.T) {
 	files, err := filepath.Glob("../../tests/compat/testdata/*/written/rules.yaml")
 	if err != nil || len(files) == 0 {
@@ -232,7 +233,8 @@ func TestReleasedRulesStillWork(t *testing.T) {
 	}
 }
 
-// keptCase has the alerts that the fake node is to raise: nobody has the group db, web is held without proof, and something is wrong.
+// keptCase has the alerts that the fake node is to raise: nobody has the group db, web is held
+// without proof, and something is wrong.
 const keptCase = `rule_files: [%s]
 tests:
   - interval: 15s

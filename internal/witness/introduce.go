@@ -16,54 +16,63 @@ import (
 )
 
 const (
-	// introduceTime bounds an introduction as a whole, on both sides.
+	// registerTimeout is the time limit for a whole registration, on both the client and the
+	// server.
 	registerTimeout = 5 * time.Second
-	// maxMessage bounds a message, in bytes. Both sides send much less.
+	// maxMessageSize is the maximum size of a request or response, in bytes. Real messages are much
+	// smaller.
 	maxMessageSize = 16 << 10
 )
 
-// An Introduction is what a cluster tells its witness about itself. The nodes repeat it, so the witness learns of changes.
+// A RegisterRequest registers a cluster with a shared witness. Nodes repeat it periodically so that
+// the witness learns of changes.
 type RegisterRequest struct {
 	Ticket  Ticket        `json:"ticket"`
 	Cluster fsm.ClusterID `json:"cluster"`
 	Name    string        `json:"name"`
-	// Keys is the text of the keys that the nodes have in common with the witness (peerlink.Keys.ForWitness), and Before
-	// those that the witness was given last, which prove that this is the same cluster.
+	// Keys is the text form of the keys that the nodes share with the witness
+	// (peerlink.Keys.ForWitness). PreviousKeys holds the keys that the witness last accepted, which
+	// prove that this is the same cluster.
 	Keys         string `json:"keys"`
 	PreviousKeys string `json:"before,omitempty"`
-	// Leads is true if the leader sends this. The witness takes new keys only from the leader, because another node could
-	// still have old ones.
+	// FromLeader is true if the sender is the Raft leader. The witness accepts new keys only from
+	// the leader, because another node could still have outdated ones.
 	FromLeader bool `json:"leads"`
-	// Not is an identity that the witness may not use any more. If it still uses this one, it begins anew with another.
+	// RejectedInstance is an identity that the witness must no longer use. If it is the current
+	// one, the witness discards its state for this cluster and creates a new identity.
 	RejectedInstance fsm.InstanceID `json:"not"`
 }
 
-// An Acquaintance is the witness's answer to an introduction. It says who the witness is in that cluster.
+// A RegisterResponse is the witness's reply to a RegisterRequest. It contains the witness's
+// identity in that cluster.
 type RegisterResponse struct {
 	Instance fsm.InstanceID `json:"instance"`
 	Version  string         `json:"version"`
-	Level    uint8          `json:"level"` // the highest level that the witness understands, see fsm.Level
-	Error    string         `json:"error,omitempty"`
-	// Current is true if the witness uses the keys of this introduction.
+	// The highest format version that the witness supports; see fsm.Level.
+	Level uint8  `json:"level"`
+	Error string `json:"error,omitempty"`
+	// KeysAccepted is true if the witness uses the keys in the request.
 	KeysAccepted bool `json:"current"`
-	// Problem is why the witness may soon confirm nothing more, or does not now, although it is heard.
+	// Problem describes a condition, such as a full disk, that keeps or may soon keep the witness
+	// from confirming anything even though it is reachable.
 	Problem string `json:"problem,omitempty"`
-	// Trip is how long a packet took to the witness and back.
+	// RTT is the round-trip time to the witness, as measured by the client.
 	RTT time.Duration `json:"-"`
 }
 
-// Measure returns how long a packet takes to the witness and back. It changes nothing there, and the cluster need not exist yet.
+// MeasureRTT returns the round-trip time to the witness. It changes no state on the witness, and
+// can be used before the cluster exists.
 func (t Token) MeasureRTT(ctx context.Context, network peerlink.Network) (time.Duration, error) {
 	conn, rtt, err := t.dial(ctx, network)
 	if err != nil {
 		return 0, err
 	}
-	_ = conn.Close() // nothing was sent that could be lost
+	_ = conn.Close() // no request was sent, so nothing can be lost
 	return rtt, nil
 }
 
-// call opens a connection for an introduction. Who answers has proven to be the witness of the line. It also returns how long a
-// packet took there and back.
+// dial opens a TLS connection for a registration and verifies that the server's key matches the
+// token. It also returns the round-trip time, measured as the duration of the TCP connect.
 func (t Token) dial(ctx context.Context, network peerlink.Network) (*tls.Conn, time.Duration, error) {
 	start := time.Now()
 	conn, err := WithPreface(fsm.ClusterID{}, network).Dial(ctx, t.Addr)
@@ -71,7 +80,8 @@ func (t Token) dial(ctx context.Context, network peerlink.Network) (*tls.Conn, t
 	if err != nil {
 		return nil, 0, fmt.Errorf("reach the witness at %s: %w", t.Addr, err)
 	}
-	tlsConfig, _ := peerlink.BareTLS(nil, func(key ed25519.PublicKey) error { // without a key of its own nothing can go wrong
+	// Cannot fail without a private key.
+	tlsConfig, _ := peerlink.BareTLS(nil, func(key ed25519.PublicKey) error {
 		if keyID(key) != t.id {
 			return errors.New("who answers there is not the witness of this line: another one has its address, or it has a new key; " +
 				"copy the line that `quorate witness` prints there now into `witness:` on every node")
@@ -80,13 +90,13 @@ func (t Token) dial(ctx context.Context, network peerlink.Network) (*tls.Conn, t
 	})
 	secure := tls.Client(conn, tlsConfig)
 	if err := secure.HandshakeContext(ctx); err != nil {
-		_ = conn.Close() // the handshake has failed already
+		_ = conn.Close() // the handshake error is the one to report
 		return nil, 0, fmt.Errorf("speak with the witness at %s: %w", t.Addr, err)
 	}
 	return secure, rtt, nil
 }
 
-// Introduce tells the witness about a cluster, and returns who the witness is in that cluster.
+// Register registers a cluster with the witness and returns the witness's identity in that cluster.
 func (t Token) Register(ctx context.Context, network peerlink.Network, req RegisterRequest) (RegisterResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
@@ -108,11 +118,12 @@ func (t Token) Register(ctx context.Context, network peerlink.Network, req Regis
 	return resp, nil
 }
 
-// Receive answers one introduction, on a connection whose preface was read already. The witness proves by its certificate that
-// it has the key.
+// ServeRegistration serves one registration on a connection whose preface has already been read,
+// and closes the connection. The witness authenticates itself with a TLS certificate for key.
 func ServeRegistration(conn net.Conn, key ed25519.PrivateKey, handle func(RegisterRequest) RegisterResponse) error {
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(registerTimeout)) // this fails only if the connection is closed already
+	// Fails only if the connection is already closed.
+	_ = conn.SetDeadline(time.Now().Add(registerTimeout))
 	tlsConfig, err := peerlink.BareTLS(key, nil)
 	if err != nil {
 		return err

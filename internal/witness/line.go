@@ -1,5 +1,10 @@
-// Package witness has what both sides must know, the nodes of a cluster and a witness that serves many clusters: the line
-// by which a cluster finds the witness, how the two introduce themselves, and how their packets and connections are marked.
+// Package witness defines the protocol between the nodes of a cluster and a shared witness, which
+// is one process that votes in many clusters.
+//
+// A Token lets a cluster locate and authenticate the witness. The nodes use it to send a
+// RegisterRequest, which establishes the keys and the witness's identity in that cluster. A
+// connection preface and a packet label carry the cluster ID, so that all clusters can share one
+// port. The witness itself is implemented in package server.
 package witness
 
 import (
@@ -17,34 +22,36 @@ import (
 	"github.com/quorate/quorate/internal/token/tokentext"
 )
 
-// A Line says where a witness is, and has what a cluster needs to be served there. `quorate witness` prints it as text.
-// Whoever knows the line can have one more cluster served. It gives no access to the clusters that are served already.
+// A Token holds the address of a shared witness and the credentials that a cluster needs to
+// register there. `quorate witness` prints it as text. Anyone who has the token can register new
+// clusters, but gains no access to those already registered.
 type Token struct {
 	Addr   netip.AddrPort
-	id     [16]byte // the beginning of the hash of the witness's public key
+	id     [16]byte // truncated SHA-256 hash of the witness's public key
 	ticket Ticket
 }
 
-// A Ticket proves to the witness that a cluster has its line. Without it no cluster is served.
+// A Ticket is the secret part of a Token. The witness requires it to register a cluster.
 type Ticket [12]byte
 
 const (
-	tokenSize          = 16 + 12 + 4 // the id, the ticket, and a checksum of both and the address
-	encodedTokenLength = 52          // the same in base32 without padding
+	// Bytes: the ID, the ticket, and a checksum over both and the address.
+	tokenSize          = 16 + 12 + 4
+	encodedTokenLength = 52 // length of tokenSize bytes in unpadded base32
 )
 
-// letters is the alphabet of a token. It has no hyphens, underscores and capitals, because some chat programs and
-// some people who copy the line change them.
+// tokenEncoding is lower-case base32. It avoids hyphens, underscores and capitals, which chat
+// programs and manual copying tend to alter.
 var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// NewLine returns the line of the witness with this key.
+// NewToken returns the token for the witness with the given address, public key and ticket.
 func NewToken(addr netip.AddrPort, key ed25519.PublicKey, ticket Ticket) Token {
 	return Token{Addr: addr, id: keyID(key), ticket: ticket}
 }
 
-// NewTicket makes a ticket that nobody can guess.
+// NewTicket returns a cryptographically random ticket.
 func NewTicket() (t Ticket) {
-	rand.Read(t[:]) // never fails: package crypto/rand ends the program instead
+	rand.Read(t[:]) // never returns an error: crypto/rand crashes the program instead
 	return t
 }
 
@@ -54,16 +61,16 @@ func keyID(key ed25519.PublicKey) (id [16]byte) {
 	return id
 }
 
-// IsZero reports whether the line names no witness.
+// IsZero reports whether t is the zero Token, which means that no witness is configured.
 func (t Token) IsZero() bool { return t == Token{} }
 
-// Equal reports whether two lines are the same.
+// Equal reports whether two tokens are the same.
 func (t Token) Equal(o Token) bool { return t == o }
 
-// ID tells one witness from another. It is no secret.
+// ID returns a unique identifier of the witness. It is not secret.
 func (t Token) ID() string { return hex.EncodeToString(t.id[:]) }
 
-// String is the text of the line: ADDRESS:PORT/TOKEN.
+// String returns the token as ADDRESS:PORT/BASE32, or "" for the zero Token.
 func (t Token) String() string {
 	if t.IsZero() {
 		return ""
@@ -72,7 +79,8 @@ func (t Token) String() string {
 	return t.Addr.String() + "/" + tokenEncoding.EncodeToString(tokentext.AppendChecksum(t.Addr, b))
 }
 
-// ParseLine finds the text that String wrote in one that a user pasted.
+// ParseToken extracts a token, in the format of String, from text that a user pasted. The text can
+// contain other characters around the token.
 func ParseToken(text string) (Token, error) {
 	t, err := tokentext.Parse(text, encodedTokenLength, decodeToken)
 	if err != nil {
@@ -84,7 +92,7 @@ func ParseToken(text string) (Token, error) {
 	return t, nil
 }
 
-// decode reads a token, and checks that it belongs to the address.
+// decodeToken decodes the base32 part of a token and verifies its checksum, which also covers addr.
 func decodeToken(addr netip.AddrPort, encoded string) (t Token, ok bool) {
 	b, err := tokenEncoding.DecodeString(strings.ToLower(encoded))
 	if err != nil || len(b) != tokenSize || !bytes.Equal(b, tokentext.AppendChecksum(addr, b[:tokenSize-4])) {
@@ -93,5 +101,5 @@ func decodeToken(addr netip.AddrPort, encoded string) (t Token, ok bool) {
 	return Token{Addr: addr, id: [16]byte(b), ticket: Ticket(b[16:])}, true
 }
 
-// MarshalText returns the text of String.
+// MarshalText implements encoding.TextMarshaler using the format of String.
 func (t Token) MarshalText() ([]byte, error) { return []byte(t.String()), nil }

@@ -13,14 +13,15 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Every connection to a witness begins with a preface, which says without encryption for which cluster the connection is. So
-// one port is enough for all clusters, even if their nodes have the same names and addresses. The preface has prefaceSize
-// bytes, in every future version too. Its layout:
+// Every connection to a shared witness starts with a plaintext preface that identifies the cluster.
+// This lets all clusters share one port, even if their nodes have the same names and addresses. The
+// preface is prefaceSize bytes long, which must not change in future versions. Its layout, by byte
+// offset:
 //
 //	0  magic "QRTW"
 //	4  version
 //	5  zero
-//	8  cluster id, or zeros if a cluster is to be introduced
+//	8  cluster ID, or zeros for a registration
 const (
 	prefaceMagic   = "QRTW"
 	prefaceVersion = 1
@@ -33,7 +34,8 @@ func appendPreface(b []byte, cluster fsm.ClusterID) []byte {
 	return append(b, cluster[:]...)
 }
 
-// ReadPreface returns the cluster that a connection is for. It is zero if a cluster is to be introduced.
+// ReadPreface reads a connection's preface and returns the cluster ID, which is zero for a
+// registration.
 func ReadPreface(r io.Reader) (cluster fsm.ClusterID, err error) {
 	var b [prefaceSize]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
@@ -46,11 +48,12 @@ func ReadPreface(r io.Reader) (cluster fsm.ClusterID, err error) {
 	return cluster, nil
 }
 
-// Label returns what stands in the packets between a cluster and its witness where other packets have the cluster's name. The
-// name would not do, since two clusters may have the same one.
+// Label returns the label for packets between a cluster and its shared witness. Other packets are
+// labelled with the cluster name, but that is not unique among the clusters of a witness.
 func Label(cluster fsm.ClusterID) string { return cluster.String() }
 
-// ClusterOf returns the cluster whose label a packet begins with, or zero if it begins with none.
+// PacketCluster returns the cluster ID in a packet's label, or zero if the packet has no valid
+// label.
 func PacketCluster(packet []byte) fsm.ClusterID {
 	label, ok := gossip.LabelOf(packet)
 	if !ok {
@@ -60,7 +63,8 @@ func PacketCluster(packet []byte) fsm.ClusterID {
 	return id
 }
 
-// Towards returns a network whose connections begin with the preface for this cluster. Nodes call their witness by it.
+// WithPreface wraps network so that every dialed connection starts with the preface for cluster.
+// Nodes use it to connect to their witness.
 func WithPreface(cluster fsm.ClusterID, network peerlink.Network) peerlink.Network {
 	return prefaceNetwork{network, cluster}
 }

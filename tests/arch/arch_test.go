@@ -39,7 +39,7 @@ func TestLayers(t *testing.T) {
 	}
 }
 
-// TestTable checks the table itself.
+// TestTable checks that the package table is consistent.
 func TestTable(t *testing.T) {
 	seen := map[string]bool{}
 	for _, p := range table {
@@ -171,7 +171,7 @@ func TestImpureImports(t *testing.T) {
 	}
 }
 
-// TestMissingFolder: a line of the table that has no folder is found.
+// TestMissingFolder checks that a table entry without a directory is reported.
 func TestMissingFolder(t *testing.T) {
 	tree := house()
 	delete(tree, "think2/doc.go")

@@ -15,10 +15,10 @@ import (
 	"strings"
 )
 
-// A source is one Go file of the tree.
+// A sourceFile is one parsed Go file of the repository.
 type sourceFile struct {
-	file string // below the root
-	pkg  string // the folder
+	file string // path relative to the repository root
+	pkg  string // directory of the file
 	text []byte
 	ast  *ast.File
 	fset *token.FileSet
@@ -26,7 +26,7 @@ type sourceFile struct {
 
 func (s sourceFile) isTest() bool { return strings.HasSuffix(s.file, "_test.go") }
 
-// load reads all Go files below the root, whatever their build constraints.
+// loadSources parses all Go files under root, regardless of build constraints.
 func loadSources(root fs.FS) ([]sourceFile, error) {
 	var out []sourceFile
 	fset := token.NewFileSet()
@@ -62,14 +62,14 @@ func loadSources(root fs.FS) ([]sourceFile, error) {
 	return out, err
 }
 
-// A checker compares sources with the table.
+// A checker checks source files against the package table.
 type checker struct {
 	module     string
 	specs      map[string]packageSpec
 	violations []string
 }
 
-// check returns what in the sources is not as the table draws it.
+// check returns a sorted list of the ways in which the sources violate the package table.
 func check(module string, tab []packageSpec, sources []sourceFile) []string {
 	c := &checker{module: module, specs: map[string]packageSpec{}}
 	for _, p := range tab {
@@ -99,7 +99,8 @@ func check(module string, tab []packageSpec, sources []sourceFile) []string {
 	return c.violations
 }
 
-// packages checks the folders as a whole.
+// checkPackages checks that the table and the tree list the same packages, and that each package
+// has a package comment.
 func (c *checker) checkPackages(tab []packageSpec, inTree, documented map[string]bool) {
 	for pkg := range inTree {
 		if _, ok := c.specs[pkg]; !ok {
@@ -116,8 +117,8 @@ func (c *checker) checkPackages(tab []packageSpec, inTree, documented map[string
 	}
 }
 
-// startsRight reports whether the comment is one that go doc would take for the
-// package's purpose.
+// hasPackageComment reports whether the file's doc comment has the form that go doc expects of a
+// package comment.
 func hasPackageComment(f *ast.File) bool {
 	text := f.Doc.Text()
 	if f.Name.Name == "main" {
@@ -134,17 +135,18 @@ func (c *checker) reportAt(s sourceFile, p token.Pos, format string, args ...any
 	c.addf("%s: "+format, append([]any{s.fset.Position(p)}, args...)...)
 }
 
-// unfinished is the word that marks work left for later.
+// unfinishedMarker is the word that marks unfinished work. It is split so that this file passes the
+// check.
 const unfinishedMarker = "TO" + "DO"
 
-// style checks what holds for any file.
+// checkStyle checks the rules that apply to every file, including tests.
 func (c *checker) checkStyle(s sourceFile) {
 	if i := bytes.Index(s.text, []byte(unfinishedMarker)); i >= 0 {
 		c.addf("%s:%d: says %s: do it, or write an issue", s.file, 1+bytes.Count(s.text[:i], []byte("\n")), unfinishedMarker)
 	}
 }
 
-// imports checks the direction of imports.
+// checkImports checks that a file's imports respect the layering.
 func (c *checker) checkImports(s sourceFile, from packageSpec) {
 	for _, imp := range s.ast.Imports {
 		target, err := strconv.Unquote(imp.Path.Value)
@@ -159,7 +161,7 @@ func (c *checker) checkImports(s sourceFile, from packageSpec) {
 		}
 		to, ok := c.specs[rel]
 		switch {
-		case !ok: // reported once, for the package itself
+		case !ok: // reported once, by checkPackages
 		case to.layer > from.layer:
 			c.reportAt(s, imp.Pos(), "%s (floor %s) imports %s (floor %s): imports go down only", from.path, from.layer, rel, to.layer)
 		case to.layer == from.layer && from.layer != layerTests && !slices.Contains(from.peerImports, rel):
@@ -170,7 +172,8 @@ func (c *checker) checkImports(s sourceFile, from packageSpec) {
 	}
 }
 
-// foreign checks an import from outside the module.
+// checkExternalImport checks that a pure package imports only allowed packages from outside the
+// module.
 func (c *checker) checkExternalImport(s sourceFile, from packageSpec, imp *ast.ImportSpec, target string) {
 	if !from.pure || pureStdlib[target] {
 		return
@@ -181,13 +184,14 @@ func (c *checker) checkExternalImport(s sourceFile, from packageSpec, imp *ast.I
 	c.reportAt(s, imp.Pos(), "pure package %s imports %s, which is not among those that only compute (tests/arch/table.go)", from.path, target)
 }
 
-// purity checks that a file of a pure package decides and does not act.
+// checkPurity checks that a file of a pure package uses no goroutines, channels or functions with
+// side effects.
 func (c *checker) checkPurity(s sourceFile, p packageSpec) {
-	names := map[string]string{} // as the file calls them, to import path
+	names := map[string]string{} // import path, by local package name
 	for _, imp := range s.ast.Imports {
 		target, err := strconv.Unquote(imp.Path.Value)
 		if err != nil {
-			continue // reported by imports
+			continue // reported by checkImports
 		}
 		name := path.Base(target)
 		if imp.Name != nil {
@@ -223,10 +227,11 @@ func (c *checker) checkPurity(s sourceFile, p packageSpec) {
 	})
 }
 
-// acts says what a use of an imported name does that a pure package must not.
+// impureUse describes n if it uses an imported name that pure packages must not use. Otherwise it
+// returns "".
 func impureUse(names map[string]string, n *ast.SelectorExpr) string {
 	id, ok := n.X.(*ast.Ident)
-	if !ok || id.Obj != nil { // Obj: declared in this file, so not an import
+	if !ok || id.Obj != nil { // A non-nil Obj is declared in this file, so it is not an import
 		return ""
 	}
 	target, ok := names[id.Name]

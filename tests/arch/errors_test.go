@@ -10,9 +10,10 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// told has the errors that the log gets from outside the core, and where people find each in `quorate status`. What a person has to mend
-// belongs there, so a new error is best a core.Troubled, which the core tells to both. Errors of the core are compared with the
-// status by coretest.Unsaid, in every test that steps a node.
+// told has the errors that the log gets from outside the core, and where people find each in
+// `quorate status`. What a person has to mend belongs there, so a new error is best a
+// core.ProblemChanged, which the core tells to both. Errors of the core are compared with the
+// status by coretest.ErrorsMissingFromStatus, in every test that steps a node.
 var told = map[string]string{
 	"internal/api/http.go: metrics, health and the reading API are not served; it is tried again": "Web.Problems",
 	"internal/daemon/host.go: the fence stays on this host: not every address could be removed":   "the process ends; quorate leftovers",
@@ -28,7 +29,7 @@ var told = map[string]string{
 	"internal/witness/server/site.go: the witness cannot deal with what a cluster says":                                         "quorate witness list",
 }
 
-// TestErrorsAreInTheStatus fails for an error that is in the log alone.
+// TestErrorsAreInTheStatus fails for an error that is logged but not reported in the status.
 func TestErrorsAreInTheStatus(t *testing.T) {
 	sources := must.Get(loadSources(os.DirFS("../..")))(t)
 	seen := map[string]bool{}
@@ -54,7 +55,8 @@ func TestErrorsAreInTheStatus(t *testing.T) {
 	}
 }
 
-// loggedError returns the text of an error that a piece of code gives to the log, as it stands in the source.
+// loggedError returns the text of an error that a piece of code gives to the log, as it stands in
+// the source.
 func loggedError(s sourceFile, n ast.Node) (text string, is bool) {
 	call, ok := n.(*ast.CallExpr)
 	if !ok || len(call.Args) == 0 {

@@ -38,8 +38,9 @@ func (sink) VoterSets(election.VoterLog) {}
 func (sink) Leader(raftnode.LeaderInfo)  {}
 func (sink) Disk(raftnode.DiskHealth)    {}
 
-// TestFixtureDataDir starts on a data directory of each release that has a snapshot in it and a log behind that: a cluster of
-// one, whose group was given to it 40 times, the last time by entry 44.
+// TestFixtureDataDir starts on each release's data directory, which holds a snapshot and later log
+// entries. The fixture is a single-node cluster whose group was assigned 40 times, most recently by
+// entry 44.
 func TestFixtureDataDir(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*/snapshot.tar.gz")

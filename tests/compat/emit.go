@@ -1,5 +1,6 @@
-// Package compat has what each released version wrote: entries of the log, the replicated state, lease datagrams, a
-// configuration file and whole data directories. Every later version has to open it all.
+// Package compat tests backward compatibility with the data that each release wrote: log entries,
+// the replicated state, lease datagrams, a configuration file and whole data directories. Every
+// later version must be able to read all of it.
 package compat
 
 import (
@@ -16,10 +17,12 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// Emit writes what the version that it is compiled with writes in a cluster of that level, a line for each piece: its kind,
-// a space, and the piece. The configuration file is one that has every key.
+// Emit prints samples of the data that this version writes in a cluster with the given format
+// version. Each line has the kind of the sample, a space, and the sample. file must be a
+// configuration file that sets every key.
 //
-// It is run in the sources of a release too (see docs/maintainers/contributing.md), so it uses only what was there at the last one.
+// Emit is also compiled in the source tree of a release (see docs/maintainers/contributing.md), so
+// it may use only what the latest release provides.
 func Emit(out io.Writer, file string, level uint8) error {
 	cfg, err := config.Load(file)
 	if err != nil {
@@ -60,13 +63,14 @@ func Emit(out io.Writer, file string, level uint8) error {
 	return nil
 }
 
-// node is one of three, with a time that does not depend on when this runs.
+// testNode returns node n of three. The result does not depend on the current time.
 func testNode(n byte) fsm.Node {
 	return fsm.Node{ID: fsm.InstanceID{n, 1, 2, 3}, Name: fmt.Sprintf("n%d", n), Role: fsm.Member,
 		Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, n}), 7950)}
 }
 
-// commands has each kind of command, in an order in which all take effect.
+// commands returns at least one command of each kind, in an order in which all of them apply
+// successfully.
 func commands(doc fsm.Document, level uint8) []fsm.Command {
 	doc.Revision = 0
 	group, next := doc.Groups[0], doc
@@ -91,7 +95,8 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 		routed.Groups = append(next.Groups[:len(next.Groups):len(next.Groups)], fsm.Group{Name: "routed",
 			Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.0.1/32")}, Announce: fsm.Announce{By: fsm.ByBGP, Repeat: 1}})
 		all = append(all,
-			fsm.Command{LetGo: &fsm.LetGo{Node: testNode(1).ID, Index: 11}}, // node 2 may hold addresses on
+			// Allows node 2 to keep its VIPs without a quorum.
+			fsm.Command{LetGo: &fsm.LetGo{Node: testNode(1).ID, Index: 11}},
 			fsm.Command{Replace: &fsm.Replace{Seen: 2, Document: routed, By: "root@n1"}},
 			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(1).ID, Reason: fsm.ReasonFirst}},
 			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(2).ID, Seen: 14, Reason: fsm.ReasonLost}})
@@ -106,7 +111,8 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 	return append(all, fsm.Command{Report: &report})
 }
 
-// datagrams has each kind, with every field set that a cluster of that level sends.
+// datagrams returns a datagram of each kind, with every field set that a cluster with the given
+// format version sends.
 func datagrams(level uint8) (out [][]byte) {
 	var renewal election.Renewal
 	var answer election.Answer
@@ -129,10 +135,11 @@ func datagrams(level uint8) (out [][]byte) {
 	return election.AppendRelease(out, release)
 }
 
-// fill sets everything below v, each number to another one where there is room.
+// populate recursively sets all fields of v. Numbers get distinct values where their type allows.
 func populate(v reflect.Value, n *int) {
 	switch v.Type() {
-	case reflect.TypeFor[election.RaftView](), reflect.TypeFor[election.Digest](), reflect.TypeFor[election.Known](): // from level 1
+	case reflect.TypeFor[election.RaftView](), reflect.TypeFor[election.Digest](), reflect.TypeFor[election.Known]():
+		// Added in format version 1.
 		return
 	}
 	*n++
@@ -143,7 +150,8 @@ func populate(v reflect.Value, n *int) {
 			return
 		}
 		for i := range v.NumField() {
-			if name := v.Type().Field(i).Name; name != "Proven" && name != "Reaches" && name != "Others" && name != "Relays" && name != "Failed" { // from level 4, and 6
+			// Added in format versions 4 and 6.
+			if name := v.Type().Field(i).Name; name != "Proven" && name != "Reaches" && name != "Others" && name != "Relays" && name != "Failed" {
 				populate(v.Field(i), n)
 			}
 		}
@@ -158,13 +166,13 @@ func populate(v reflect.Value, n *int) {
 		v.SetString(fmt.Sprint("s", *n))
 	case reflect.Bool:
 		v.SetBool(true)
-	case reflect.Uint8: // a code, of which the first is always known
+	case reflect.Uint8: // an enumeration, for which 1 is always valid
 		v.SetUint(1)
 	case reflect.Uint64:
 		v.SetUint(uint64(*n))
 	case reflect.Int16:
 		v.SetInt(int64(*n))
-	case reflect.Int64: // a time, in whole microseconds
+	case reflect.Int64: // a time or duration, in whole microseconds
 		v.SetInt(int64(*n) * 1000)
 	default:
 		panic(fmt.Sprintf("a %v in something that nodes exchange", v.Type()))

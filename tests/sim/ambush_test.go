@@ -25,8 +25,8 @@ type arena struct {
 	owner, to, third *host   // to is to be the next; third is another voter
 }
 
-// TestAmbush plays each script many times. TestMutants names the rules for which it
-// is played without them.
+// TestAmbush runs each fault script with many seeds. TestMutants uses the scripts to detect
+// specific disabled safety rules.
 func TestAmbush(t *testing.T) {
 	for _, m := range scripts {
 		t.Run(m.name, func(t *testing.T) {

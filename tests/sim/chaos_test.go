@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// usualSeeds are for make test, which adds the later ones in which a rule shows (mutants/testdata/seeds.txt). make seeds asks for far more.
+// usualSeeds are for make test, which adds the later ones in which a rule shows
+// (mutants/testdata/seeds.txt). make seeds asks for far more.
 const usualSeeds = 480
 
 var (
@@ -25,7 +26,8 @@ var (
 	chaosSeed  = flag.Int64("seed", -1, "make only this run of TestChaos, and tell its story")
 )
 
-// some is how many of its n runs a slow test makes: a fifth, and all when -seeds asks for more than is usual.
+// some is how many of its n runs a slow test makes: a fifth, and all when -seeds asks for more than
+// is usual.
 func some(n int) int {
 	if *chaosSeeds > usualSeeds {
 		return n
@@ -33,11 +35,10 @@ func some(n int) int {
 	return (n + 4) / 5
 }
 
-// TestChaos makes many runs in each of which everything fails, and asks: did two
-// hosts ever answer for one address, was an address open without a fence, did
-// anybody speak without holding, did an epoch step back, and is every address held
-// again when all is well? Processes that restart within their lease have to keep
-// their addresses often enough for it to say something of that.
+// TestChaos runs many simulations with faults of every kind. It checks that two hosts never answer
+// for the same VIP, that no VIP is configured without a fence entry, that only holders announce a
+// VIP, that epochs never decrease, and that every VIP is served again once the faults end. It also
+// requires that enough processes keep their VIPs across a restart for that case to be covered.
 func TestChaos(t *testing.T) {
 	var kept atomic.Int64
 	manyRuns(t, *chaosSeeds, func(seed uint64, story bool) *Chaos {
@@ -54,7 +55,8 @@ func TestChaos(t *testing.T) {
 // placement moves groups for all of that.
 func TestMaintenance(t *testing.T) { manyRuns(t, (*chaosSeeds+3)/4, RunMaintenance) }
 
-// TestNonvoters asks the same of clusters in which some nodes have no vote, and say little to each other.
+// TestNonvoters asks the same of clusters in which some nodes have no vote, and say little to each
+// other.
 func TestNonvoters(t *testing.T) { manyRuns(t, (*chaosSeeds+7)/8, RunWithNonvoters) }
 
 // TestSharedWitness asks the same of two hosts that seldom ask their third vote.
@@ -103,7 +105,8 @@ func manyRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos) 
 	t.Logf("%d runs, %d failed; settled at worst %v after all was well", len(seeds), failed, worst)
 }
 
-// lateSeeds are what a test makes besides its usual runs: those in which a rule shows late, or that failed once.
+// lateSeeds are what a test makes besides its usual runs: those in which a rule shows late, or that
+// failed once.
 func lateSeeds(t *testing.T, usual uint64) (seeds []uint64) {
 	text := must.Get(os.ReadFile("mutants/testdata/seeds.txt"))(t)
 	for line := range strings.Lines(string(text)) {
@@ -119,7 +122,8 @@ func lateSeeds(t *testing.T, usual uint64) (seeds []uint64) {
 	return seeds
 }
 
-// The same seed is the same run: otherwise a failure could not be replayed.
+// TestChaosIsDeterministic checks that a seed always produces the same run, so that failures can be
+// replayed.
 func TestChaosIsDeterministic(t *testing.T) {
 	for i := range uint64(some(24)) {
 		seed, run := i, RunChaos

@@ -6,7 +6,7 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// A coroutine is one thread of a process: it runs until it waits, and goes on when
+// A coroutine is one simulated thread of a process. It runs until it calls wait, and continues when
 // it is resumed.
 type coroutine struct {
 	p             *process
@@ -14,10 +14,10 @@ type coroutine struct {
 	stop          func()
 	yield         func(struct{}) bool
 	ended         bool
-	lastClockRead election.Instant // the last reading of the clock that it got
+	lastClockRead election.Instant // the value that Now last returned to this coroutine
 }
 
-// An unwinding is what a coroutine of a dead process panics with, to get out.
+// killedPanic is the panic value that unwinds the stack of a coroutine whose process was killed.
 type killedPanic struct{}
 
 // spawn returns a coroutine that will run body when it is first resumed.
@@ -39,16 +39,16 @@ func (p *process) spawn(body func(c *coroutine)) *coroutine {
 	return c
 }
 
-// wait gives up control until the coroutine is resumed. It does not return in a
-// process that was killed meanwhile.
+// wait yields control until the coroutine is resumed. If the process is killed in the meantime,
+// wait panics with killedPanic instead of returning.
 func (c *coroutine) wait() {
 	if !c.yield(struct{}{}) {
 		panic(killedPanic{})
 	}
 }
 
-// resume lets a coroutine run until it waits or ends; in a frozen process it goes on
-// when that thaws.
+// resume runs c until it waits or finishes. If the process is frozen, c is resumed when the process
+// thaws.
 func (p *process) resume(c *coroutine) {
 	switch {
 	case !p.alive || c.ended:

@@ -1,18 +1,20 @@
-// Package sim runs whole clusters in one process and in virtual time: the real agent
-// loop, the real rules and the real codecs, over a made-up network, log and kernel.
+// Package sim is a deterministic simulator that runs whole clusters in one process in virtual time.
+// It uses the real agent loop, lease rules and codecs on top of a simulated network, Raft log and
+// kernel.
 //
-// Everything that happens is drawn from one seed, so the same seed is the same run,
-// byte for byte. A World is the cluster and its surroundings; a Watch looks at every
-// kernel with true time and notes each broken promise; a Chaos is a run in which
-// everything fails.
+// All randomness comes from one seed, so a seed reproduces its run exactly. A World is a cluster
+// and its environment. Each host has its own drifting clocks, and "true time" means the World's
+// reference clock. A monitor inspects every kernel in true time and records each safety violation.
+// A Chaos is a run with random faults of every kind, and a Story is a scripted scenario. Either can
+// record a trace of what happened.
 //
-//	go test ./tests/sim -run 'TestChaos$' -seeds 20000     # more runs, on all cores; some 5 ms each
-//	go test ./tests/sim -run 'TestChaos$' -first 5000000   # other runs
-//	go test ./tests/sim -run 'TestChaos$' -seed 4711 -v    # one run, and its story
-//	go test ./tests/sim -run TestStories -update           # accept the traces of testdata
+//	go test ./tests/sim -run 'TestChaos$' -seeds 20000     # more runs on all cores, about 5 ms each
+//	go test ./tests/sim -run 'TestChaos$' -first 5000000   # a different range of seeds
+//	go test ./tests/sim -run 'TestChaos$' -seed 4711 -v    # one run, with its trace
+//	go test ./tests/sim -run TestStories -update           # update the golden traces in testdata
 //
-// A process is a set of coroutines: the agent's loop, its two workers, each of its
-// tasks. They run until they wait, so nothing depends on the Go scheduler. Each call
-// of the agent into its surroundings is a Point at which the process can be stopped,
-// killed, or taken down with its host.
+// A simulated process is a set of coroutines: the agent's loop, its two workers and one for each
+// task. A coroutine runs until it waits, so nothing depends on the Go scheduler. The agent's calls
+// into its environment pass a TrapPoint, at which the process can be frozen or killed, or its host
+// rebooted.
 package sim

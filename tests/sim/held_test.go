@@ -49,8 +49,9 @@ func (c *cluster) answering() (n int) {
 	return n
 }
 
-// An owner is cut off and holds on, as its document says, and another is named beside it. The next document promises a single
-// owner of the address. Nobody else answers then, until the first is back or was removed.
+// TestHeldOn partitions an owner that keeps serving under on_quorum_loss: hold, so that a second
+// owner is assigned. After a configuration change that guarantees a single owner, no other host may
+// serve the VIP until the first owner has returned or been removed.
 func TestHeldOn(t *testing.T) {
 	t.Parallel()
 	for name, next := range map[string]int{"the setting is taken away": 0, "the address goes to another group": 3} {
@@ -91,8 +92,9 @@ func TestHeldOn(t *testing.T) {
 	}
 }
 
-// An owner hears nobody, and only the leader hears it. It learns of a document that promises a single owner, and has its
-// deadline still from before, by no majority's word. Until that is over nobody else answers.
+// TestUnconfirmedDeadlineIsAwaited uses an owner that receives no datagrams and whose own datagrams
+// reach only the leader. It applies a configuration that guarantees a single owner while it still
+// has an unconfirmed deadline. No other host may serve until that deadline has passed.
 func TestUnconfirmedDeadlineIsAwaited(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(10) {
@@ -130,7 +132,9 @@ func TestUnconfirmedDeadlineIsAwaited(t *testing.T) {
 	}
 }
 
-// An owner that may hold on is cut off, and within its lease somebody takes its group away and removes it. It still counts as heard.
+// TestRemovalRefusedWhileOwnerMayHold partitions an owner with on_quorum_loss: hold. Within its
+// lease, while it still counts as reachable, an operator drains it or disables the setting.
+// Removing the node must be refused until the partition heals.
 func TestRemovalRefusedWhileOwnerMayHold(t *testing.T) {
 	t.Parallel()
 	for _, way := range []string{"drained", "the setting is taken away"} {
@@ -162,8 +166,9 @@ func TestRemovalRefusedWhileOwnerMayHold(t *testing.T) {
 	}
 }
 
-// An owner is removed by force while nobody else may have its group, so it goes on serving. By a later document the group may be held on. Nobody
-// waits for a removed node, so that is not for this one.
+// TestRemovedNodeDoesNotHoldUnconfirmed force-removes an owner that keeps serving because no other
+// node is eligible. A later configuration enables on_quorum_loss: hold. The removed node must
+// ignore that setting, because the cluster does not wait for removed nodes.
 func TestRemovedNodeDoesNotHoldUnconfirmed(t *testing.T) {
 	t.Parallel()
 	env := FaultFreeEnv(4)
@@ -205,8 +210,9 @@ func TestRemovedNodeDoesNotHoldUnconfirmed(t *testing.T) {
 	}
 }
 
-// An owner is back with a shorter lease, and goes on by the long deadline of its earlier life. What joins its group then is
-// open for no longer than the voters have noted: it can be another's soon.
+// TestAddedVIPDoesNotInheritDeadline restarts an owner with a shorter lease, so that it serves
+// under the longer deadline of its previous run. A VIP added to its group must be open only for as
+// long as the voters' lease records say, because it may soon be reassigned.
 func TestAddedVIPDoesNotInheritDeadline(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) {

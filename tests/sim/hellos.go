@@ -7,38 +7,39 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// A clientLAN is the one that the addresses are on, beside the nodes' own network. Hellos are never drawn for, so that the
-// other faults of a seed stay what they are.
+// A clientLAN is the network that carries the VIPs, as opposed to the network between the nodes.
+// Hellos use no random numbers, so they do not change the other faults of a seed.
 type clientLAN struct {
-	blocked     [maxHosts + 1][maxHosts + 1]bool // what is kept back, [from][to]
-	hasNeighbor bool                             // a stranger is known there, who answers whoever reaches it
+	blocked [maxHosts + 1][maxHosts + 1]bool // blocked paths, indexed [from][to]
+	// A known neighbor outside the cluster replies to any host that reaches it.
+	hasNeighbor bool
 }
 
-// stranger is that one's number.
+// neighborIndex is the index of the outside neighbor in clientLAN.blocked.
 const neighborIndex = maxHosts
 
-// passes reports whether a frame on the clients' LAN gets from one to another.
+// lanDelivers reports whether a frame on the client LAN gets from one host to another.
 func (w *World) lanDelivers(from, to int) bool {
 	dead := func(i int) bool { return i != neighborIndex && w.hosts[i].noCarrier }
 	return !w.lan.blocked[from][to] && !dead(from) && !dead(to)
 }
 
-// off keeps a host from everybody on the clients' LAN, or lets it be heard and hear again.
+// setIsolated blocks or unblocks all traffic to and from host i on the client LAN.
 func (l *clientLAN) setIsolated(i int, isolated bool) {
 	for o := range l.blocked {
 		l.blocked[i][o], l.blocked[o][i] = isolated, isolated
 	}
 }
 
-// A greeted is the device on which a process says hello.
+// A helloEndpoint is the interface on which a process sends and receives hellos.
 type helloEndpoint struct {
-	core.HelloLink // Gen 0: it is not said now
+	core.HelloLink // Gen is 0 while hellos are disabled
 	hello.Port
-	startedGen uint64      // the Gen with which the port began last
-	state      hello.State // as the agent was told last
+	startedGen uint64      // the Gen with which the port was last started
+	state      hello.State // the state last reported to the agent
 }
 
-// Greet has the process say hello on the device that the addresses are on.
+// SetHelloLinks starts or stops sending hellos on the interface that carries the VIPs.
 func (p hostPort) SetHelloLinks(g core.SetHelloLinks) {
 	on := &p.hellos
 	on.Gen = 0
@@ -56,7 +57,8 @@ func (p hostPort) SetHelloLinks(g core.SetHelloLinks) {
 	}
 }
 
-// greetIn takes the port's next turn after a while, and then the others, for as long as it has this carrier.
+// scheduleHello runs the hello port after d, and keeps rescheduling it for as long as generation
+// gen is current, that is, until the carrier changes.
 func (p *process) scheduleHello(d time.Duration, gen uint64) {
 	p.w.after(d, func() {
 		switch on := &p.hellos; {
@@ -80,7 +82,8 @@ func (p *process) scheduleHello(d time.Duration, gen uint64) {
 	})
 }
 
-// say has a hello heard by whom it reaches. What a frozen process gets waits in its socket.
+// broadcastHello delivers h to every host that it can reach. Frozen processes receive it too,
+// because it would wait in their socket.
 func (p *process) broadcastHello(h hello.Hello) {
 	for _, to := range p.w.hosts {
 		if o := to.process; to != p.host && o.alive && o.hellos.Gen != 0 && p.w.lanDelivers(p.i, to.i) {

@@ -7,8 +7,8 @@ import (
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
 
-// changeMembers has hosts ask to join, takes a voter's vote away, or does more of that
-// at once than chance would.
+// changeMembers injects a membership fault. It either runs one of two scripted sequences of voter
+// changes, or makes h request to join and tries to revoke its vote.
 func (x *Chaos) changeMembers(h *host) {
 	l := x.leader()
 	if l == nil || !x.state(l).Formed() {
@@ -26,8 +26,8 @@ func (x *Chaos) changeMembers(h *host) {
 	}
 }
 
-// rearrange does something with an owner that does not lead, and with a leader that
-// has been one for a moment.
+// withNonLeaderOwner picks a random group, moves leadership away from its owner if necessary, and
+// calls do once the leader has been in office for a short time.
 func (x *Chaos) withNonLeaderOwner(do func(l, owner *host, group string)) {
 	owner, group := x.randomOwner()
 	if owner == nil {
@@ -49,16 +49,17 @@ func (x *Chaos) withNonLeaderOwner(do func(l, owner *host, group string)) {
 	})
 }
 
-// join has a host that the cluster does not know ask its leader.
+// requestJoin sends a join request from h to the leader l, unless h is already a member.
 func (x *Chaos) requestJoin(l, h *host) {
 	if _, known := x.state(l).Nodes[h.node.ID]; h.isRunning() && !known {
 		l.post(core.JoinRequested{Node: h.node})
 	}
 }
 
-// takeVote has a leader take a vote away, as slowly as it changes voters itself, and only
-// one without which it still hears a majority: else it might never commit anything again. The node goes on and its leader gives it a vote again. It reports whether the entry was
-// appended.
+// revokeVote makes the leader l demote or remove the voter h, and reports whether the entry was
+// appended. It keeps the normal spacing between voter changes, and requires that l reaches a
+// majority without h, since l might otherwise never commit again. The node keeps running, and the
+// leader later restores its vote.
 func (x *Chaos) revokeVote(l, h *host) bool {
 	if !l.mayChangeVoters() || !x.hasMajorityWithout(l, h) {
 		return false
@@ -88,7 +89,7 @@ func (x *Chaos) hasMajorityWithout(l, without *host) bool {
 	return reachable > remaining/2
 }
 
-// voters are the hosts that vote, by a host's log.
+// voters returns the hosts that are voters according to the given host's log.
 func (x *Chaos) voters(of *host) []*host {
 	var out []*host
 	for _, h := range x.hosts {
@@ -99,9 +100,9 @@ func (x *Chaos) voters(of *host) []*host {
 	return out
 }
 
-// rollBack: a leader appends a change to its own log only, and is cut off together
-// with the owner. The others elect one who changes the voters otherwise, and names
-// another owner (lease.md, V5).
+// rollBackVoterChange makes the leader append a voter change only to its own log, and partitions it
+// together with the owner. The remaining hosts elect a new leader, which makes a different voter
+// change and reassigns the group (lease.md, V5).
 func (x *Chaos) rollBackVoterChange(l, owner *host, group string) {
 	voters := x.voters(l)
 	if len(voters) < 4 || !l.mayChangeVoters() {
@@ -133,8 +134,9 @@ func (x *Chaos) rollBackVoterChange(l, owner *host, group string) {
 	})
 }
 
-// joinInHaste: two hosts join, and then the owner and one voter are cut off: with a
-// majority of the first three, against a majority of the five.
+// joinTwoAndPartition grows the cluster from three voters to five, and partitions the owner
+// together with one voter. Those two are a majority of the old voter set, while the rest are a
+// majority of the new one.
 func (x *Chaos) joinTwoAndPartition(l, owner *host, group string) {
 	voters := x.voters(l)
 	if len(x.hosts) < 5 || len(voters) != 3 || !x.raft.Configuration(l.i).Voters.Has(owner.i) {
@@ -152,7 +154,7 @@ func (x *Chaos) joinTwoAndPartition(l, owner *host, group string) {
 		return l.isRunning() && x.raft.IsLeader(l.i) && len(x.voters(l)) >= n && x.raft.Voters(l.i).LastCommitted
 	}
 	split := func() { x.isolatePair(owner, ally) }
-	if x.chance(0.5) { // the owner does not see the sets change
+	if x.chance(0.5) { // the owner does not see the voter changes
 		for _, h := range x.hosts {
 			x.blockStreams(owner.i, h.i)
 			x.requestJoin(l, h)
@@ -160,7 +162,8 @@ func (x *Chaos) joinTwoAndPartition(l, owner *host, group string) {
 		x.pollUntil(12*x.lease, func() bool { return hasVoters(5) }, split)
 		return
 	}
-	// The others know nothing of its lease, and it all takes less than that.
+	// The other voters have no record of the owner's lease, and the voter changes take less than
+	// one lease.
 	for _, h := range x.hosts {
 		if h != ally {
 			x.blockDatagrams(owner.i, h.i)
@@ -175,7 +178,7 @@ func (x *Chaos) joinTwoAndPartition(l, owner *host, group string) {
 	x.pollUntil(12*x.lease, func() bool { return hasVoters(5) && x.move(group, l) }, func() {})
 }
 
-// split keeps two hosts from all others, and not from each other.
+// isolatePair partitions a and b from all other hosts, but not from each other.
 func (x *Chaos) isolatePair(a, b *host) {
 	x.isolate(a.i)
 	x.isolate(b.i)
@@ -183,7 +186,8 @@ func (x *Chaos) isolatePair(a, b *host) {
 	x.unblock(b.i, a.i)
 }
 
-// when does something as soon as something is so, unless it takes too long.
+// pollUntil checks cond every millisecond and calls do once it is true. It gives up after timeout,
+// or when the fault phase ends.
 func (x *Chaos) pollUntil(timeout time.Duration, cond func() bool, do func()) {
 	if timeout <= 0 || x.healed {
 		return

@@ -12,37 +12,41 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// outsideAddr is from where a router outside the cluster sends: higher than every host.
+// externalRouterAddr holds the source addresses of the VRRP router outside the cluster. They are
+// higher than those of all hosts.
 var externalRouterAddr = map[vrrpcompat.Family]netip.Addr{
 	vrrpcompat.IPv4: netip.MustParseAddr("10.0.0.250"), vrrpcompat.IPv6: netip.MustParseAddr("fe80::fa"),
 }
 
-// outsideInterval is how often that one advertises, when it does, and the cluster.
+// advertInterval is the VRRP advertisement interval of both the external router and the cluster.
 const advertInterval = 200 * time.Millisecond
 
-// ears is what one process hears of VRRP.
+// vrrpState tracks the VRRP events delivered to one process.
 type vrrpState struct {
-	virtuals map[string][]core.VirtualRouter // by group
-	// outranked is the true time at which a better claim on a group was last put into
-	// the mailbox, and taken that at which the last turn that took mail began and ended.
+	virtuals map[string][]core.VirtualRouter // virtual routers by group name
+	// outrankedAt holds, for each group, the true time at which an outranking advert was last
+	// posted to the agent. lastDrainAt is the true time at which the last completed loop iteration
+	// that drained the mailbox began.
 	outrankedAt map[string]time.Duration
 	lastDrainAt time.Duration
-	// mute is the true time at which the agent was last told that it can send nothing,
-	// and unheard that at which it was first seen to know it; 0: not yet.
+	// sourceNotifiedAt is the true time at which the agent was last notified of a change of its
+	// advert source address. sourceKnownAt is when the agent was first seen to have processed that
+	// notification, or 0 if it has not yet.
 	sourceNotifiedAt, sourceKnownAt time.Duration
 }
 
-// muteKnown is after what time an agent that can send nothing gives way to every router.
+// muteYieldDelay is the time after which an agent that cannot send adverts must yield to any
+// router.
 const muteYieldDelay = 300 * time.Millisecond
 
-// RunOutsider makes the run of a seed with a router outside that claims now and then, on hosts
-// that lose the address from which their adverts come, and get it back.
-// No host may open a group while a better claim stands which it has heard; if it can send
-// nothing, each claim is better. Documents do not change meanwhile: a new virtual router has
-// heard nobody.
+// RunExternalRouter is like RunChaos, but a VRRP router outside the cluster intermittently claims
+// the VIPs, and hosts lose and regain the source address for their adverts. A host must not open a
+// group while an outranking advert that it received is in effect. For a host that cannot send
+// adverts, every advert is outranking. The cluster configuration stays fixed, because a new virtual
+// router would not have received any adverts.
 //
-// With some seeds only the last host can speak in the end, or none: then that one has each group,
-// or anybody, and keeps it.
+// With some seeds, only the last host or no host can send adverts after healing. Every group must
+// then stay on that host or, if there is none, on any one host.
 func RunExternalRouter(seed uint64, outranked fsm.Outranked, trace bool) *Chaos {
 	env := chaosEnv(seed)
 	env.ExternalRouter, env.Weights.Document, env.Weights.Member = true, 0, 0
@@ -54,7 +58,8 @@ func RunExternalRouter(seed uint64, outranked fsm.Outranked, trace bool) *Chaos 
 	return runChaos(env, seed, trace)
 }
 
-// unrest says which group is not where it can be advertised, or is passed round.
+// checkAdvertiserPlacement describes a group that keeps changing owner or is not on the only host
+// that can send adverts. It returns the empty string if there is none.
 func (x *Chaos) checkAdvertiserPlacement() string {
 	x.Run(manualReleaseHoldoff + time.Second)
 	before := x.state(x.leader()).Assignments
@@ -72,10 +77,12 @@ func (x *Chaos) checkAdvertiserPlacement() string {
 	return ""
 }
 
-// releasedFor is how long a host stays away from what was released by hand.
+// manualReleaseHoldoff is how long a host stays ineligible after a manual release.
 const manualReleaseHoldoff = 10 * time.Second
 
-// outside has the router speak for a while, and fall silent for a while.
+// tickExternalRouter sends the external router's adverts and reschedules itself until the faults
+// end. It occasionally changes the router's priority, pauses it, or toggles a host's advert source
+// address.
 func (x *Chaos) tickExternalRouter() {
 	if x.healed {
 		return
@@ -99,21 +106,21 @@ func (x *Chaos) tickExternalRouter() {
 
 var errNoAdvertSource = errors.New("there is no address to send from")
 
-// advertises gives the host an address from which adverts can come, or takes it away.
+// setAdvertSource adds or removes the source address that the host needs to send adverts.
 func (h *host) setAdvertSource(available bool) {
 	if h.noAdvertSource == !available {
 		return
 	}
 	h.noAdvertSource = !available
 	h.w.tracef("n%d can send adverts: %v", h.i+1, available)
-	if h.alive { // a frozen one learns it when it thaws
+	if h.alive { // a frozen process sees the event when it thaws
 		for _, group := range slices.Sorted(maps.Keys(h.vrrp.virtuals)) {
 			h.notifyAdvertSources(h.vrrp.virtuals[group])
 		}
 	}
 }
 
-// tellSources tells the agent from where it can speak for its virtual routers.
+// notifyAdvertSources tells the agent the source address, if any, of each of the virtual routers.
 func (p *process) notifyAdvertSources(virtuals []core.VirtualRouter) {
 	p.vrrp.sourceNotifiedAt, p.vrrp.sourceKnownAt = p.w.now, 0
 	for _, v := range virtuals {
@@ -140,7 +147,7 @@ func (p *process) receiveExternalAdvert(priority vrrpcompat.Priority) {
 	}
 }
 
-// tellOthers has the other hosts hear an advert of this one.
+// broadcastAdvert delivers an advert from this host to the other hosts.
 func (p *process) broadcastAdvert(v fsm.VRRP, from netip.Addr, a vrrpcompat.Advert) {
 	if !p.w.env.ExternalRouter || p.noCarrier {
 		return
@@ -159,7 +166,9 @@ func (p *process) broadcastAdvert(v fsm.VRRP, from netip.Addr, a vrrpcompat.Adve
 	}
 }
 
-// checkGate: what the agent has taken from its mailbox in an earlier turn it knows.
+// checkGate records a violation if the agent opens or extends the fence for addr despite a recent
+// outranking advert. Only adverts drained from the mailbox in an earlier loop iteration count as
+// known to the agent.
 func (p *process) checkGate(addr netip.Addr) {
 	for group, at := range p.vrrp.outrankedAt {
 		for _, v := range p.vrrp.virtuals[group] {

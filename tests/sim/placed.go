@@ -12,28 +12,30 @@ import (
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
 
-// An estate is what operators ask of a cluster in a run, and what is kept account of to
-// judge it: documents with every policy, checks and tracked devices that fail, nodes that
-// are drained, removed and replaced.
+// A placementRun generates operator activity and keeps the records needed to check placement. It
+// applies cluster configurations with every policy, fails health checks and tracked interfaces, and
+// drains, removes and replaces nodes.
 type placementRun struct {
 	*Chaos
-	docRand          *rand.Rand // documents come from here, so that a fault more does not change them
-	holdOnQuorumLoss bool       // some groups are held without a majority
+	// Separate source for configurations, so that extra faults do not change them.
+	docRand          *rand.Rand
+	holdOnQuorumLoss bool // some groups use on_quorum_loss: hold
 	failing          map[failureKey]bool
-	removedHost      *host // the one that was removed; nil: none yet
-	spare            *host // comes in its place, under its name; nil: none
+	removedHost      *host // the node that was removed; nil if none yet
+	spare            *host // replaces the removed node under the same name; nil if none
 
-	healedAt      time.Duration
-	checkedIndex  uint64     // the index up to which the log was judged
-	lastState     *fsm.State // as of then
-	moves         map[string]int
-	failedOpens   map[string]int // how often an owner was left that had not opened, or could not
+	healedAt     time.Duration
+	checkedIndex uint64     // log index up to which entries have been checked
+	lastState    *fsm.State // state at checkedIndex
+	moves        map[string]int
+	// Per group, how often an owner was replaced that did not or could not open.
+	failedOpens   map[string]int
 	drainedAt     map[drainKey]time.Duration
 	runningChecks map[*process]map[string]fsm.Check
-	coverage      map[string]int // what the run was about
+	coverage      map[string]int // counts of the situations that the run exercised
 }
 
-// A sickness is a check, or a tracked device, that fails on a host.
+// A failureKey identifies a health check or tracked interface on one host.
 type failureKey struct {
 	host int
 	name string
@@ -44,25 +46,25 @@ type drainKey struct {
 	node     fsm.InstanceID
 }
 
-// trackedDevice is one that groups count on besides their own.
+// trackedDevice is the interface that groups can track in addition to their own.
 const trackedDevice = "eth1"
 
 var checkNames = []string{"c0", "c1", "c2", "c3"}
 
-// RunPlaced makes the run of a seed with the faults of RunChaos, while operators change
-// documents, drain, remove and replace nodes, and services and devices fail. Besides what
-// RunChaos asks: does everybody do what the document says, and does it come to rest?
+// RunPlacement is like RunChaos, but operators also change the cluster configuration and drain,
+// remove and replace nodes, while health checks and interfaces fail. It additionally checks that
+// placement follows the configuration and converges.
 func RunPlacement(seed uint64, trace bool) *Chaos { return runPlacement(seed, false, trace) }
 
-// RunHold makes such a run in which some groups are held without a majority: two may
-// answer for those when one of them hears no majority, and for no other.
+// RunHold is like RunPlacement, but some groups use on_quorum_loss: hold. Only those groups may
+// have two owners, and only while one of the owners cannot reach a majority.
 func RunHold(seed uint64, trace bool) *Chaos { return runPlacement(seed, true, trace) }
 
 func runPlacement(seed uint64, hold, trace bool) *Chaos {
 	env := placementEnv(seed)
 	if hold {
-		env.Starved, env.Slow = 0, 0 // who is late may not know yet what he has heard
-		env.Level = fsm.Level        // below level 4 a document that takes it back is not safe
+		env.Starved, env.Slow = 0, 0 // a delayed agent may have unprocessed datagrams
+		env.Level = fsm.Level        // disabling hold is unsafe below format version 4
 	}
 	x := &Chaos{World: New(env, seed), lease: env.Leases[0]}
 	defer x.Close()
@@ -87,11 +89,12 @@ func runPlacement(seed uint64, hold, trace bool) *Chaos {
 	return x
 }
 
-// estateBound is within how long everything is as it should be when all is well: besides
-// what takes long in a run of TestChaos, voters may have to change three times.
+// placementSettleTimeout replaces settleTimeout in placement runs. It is longer because the voter
+// set may have to change three times.
 const placementSettleTimeout = 30 * time.Second
 
-// estateEnv is that of a chaos, with other documents and more to do.
+// placementEnv is like chaosEnv, but adds operator activity and more faults, and disables the
+// predefined cluster configurations.
 func placementEnv(seed uint64) Env {
 	env := chaosEnv(seed)
 	r := rand.New(rand.NewPCG(seed, 4))
@@ -99,7 +102,7 @@ func placementEnv(seed uint64) Env {
 		env.LifetimeFence, env.Leases, env.Net.Latest = false, []time.Duration{300 * time.Millisecond}, 300*time.Millisecond
 	}
 	if env.Hosts == env.Founders && env.Hosts < 5 && r.IntN(2) == 0 {
-		env.Hosts++ // a spare one
+		env.Hosts++ // add a spare host
 	}
 	env.Weights.Member, env.Weights.Document = min(env.Weights.Member, 2), 0
 	env.Weights.Operation = 24
@@ -121,7 +124,7 @@ func newPlacementRun(x *Chaos, seed uint64, hold bool) *placementRun {
 	return e
 }
 
-// members are the hosts that can own.
+// countOwnerCandidates returns the number of founding hosts that are not witnesses.
 func (e *placementRun) countOwnerCandidates() int {
 	n := 0
 	for _, h := range e.hosts[:e.env.Founders] {
@@ -132,7 +135,7 @@ func (e *placementRun) countOwnerCandidates() int {
 	return n
 }
 
-// document is one with policies of every kind.
+// randomDocument returns a valid cluster configuration with random policies of every kind.
 func (e *placementRun) randomDocument() fsm.Document {
 	maxLease := slices.Max(e.env.Leases)
 	for {
@@ -143,7 +146,7 @@ func (e *placementRun) randomDocument() fsm.Document {
 		}
 		order := e.docRand.Perm(randomAddrs)
 		if e.docRand.IntN(2) == 0 {
-			slices.Sort(order) // each address stays in its group
+			slices.Sort(order) // each VIP stays in its group
 		}
 		n := 1 + e.docRand.IntN(4)
 		for i, name := range []string{"web", "db", "api", "ntp"}[:n] {
@@ -198,7 +201,7 @@ func (e *placementRun) randomGroupSpec(name string, i int) fsm.Group {
 	return g
 }
 
-// company has some of the groups be apart, or together.
+// addAffinityRules adds random apart and together rules to groups.
 func (e *placementRun) addAffinityRules(groups []fsm.Group) {
 	for i := 1; i < len(groups); i++ {
 		with := &groups[e.docRand.IntN(i)]
@@ -225,7 +228,7 @@ func (e *placementRun) traceDocument(doc fsm.Document) {
 	}
 }
 
-// work is something that an operator, or a service, does.
+// injectOperation performs one random operator action or health change.
 func (x *Chaos) injectOperation(h *host) {
 	e := x.placement
 	l := x.leader()
@@ -236,13 +239,13 @@ func (x *Chaos) injectOperation(h *host) {
 	switch n := x.rng.IntN(26); {
 	case n < 3:
 		e.applyNewDocument(st)
-	case n < 4: // two at once
+	case n < 4: // two concurrent applies
 		e.applyNewDocument(st)
 		e.applyNewDocument(st)
 	case n < 10:
 		checkName := checkNames[x.rng.IntN(len(checkNames))]
 		e.setFailing(h, checkName, !e.failing[failureKey{h.i, checkName}])
-	case n < 12: // everywhere at once
+	case n < 12: // the same health check on all hosts
 		checkName, fail := checkNames[x.rng.IntN(len(checkNames))], x.chance(0.5)
 		for _, o := range x.hosts {
 			e.setFailing(o, checkName, fail)
@@ -251,7 +254,7 @@ func (x *Chaos) injectOperation(h *host) {
 		e.setFailing(h, trackedDevice, !e.failing[failureKey{h.i, trackedDevice}])
 	case n < 19:
 		x.toggleDrain(h)
-	case n < 20: // nobody is to have it
+	case n < 20: // leave a group unowned
 		g := x.randomGroup()
 		x.submitCommand(fsm.Command{Assign: &fsm.Assign{Group: g, Seen: st.Assignments[g].Epoch, Reason: fsm.ReasonAllFail}})
 	case n < 22:
@@ -272,7 +275,7 @@ func (x *Chaos) injectOperation(h *host) {
 	}
 }
 
-// apply puts in another document.
+// applyNewDocument proposes a random cluster configuration to replace the one in st.
 func (e *placementRun) applyNewDocument(st *fsm.State) {
 	doc := e.randomDocument()
 	e.tracef("apply, for revision %d", st.Document.Revision)
@@ -280,7 +283,7 @@ func (e *placementRun) applyNewDocument(st *fsm.State) {
 	e.submitCommand(fsm.Command{Replace: &fsm.Replace{Seen: st.Document.Revision, Document: doc, By: "root"}})
 }
 
-// fails has a check, or the tracked device, of a host fail or be well again.
+// setFailing sets whether the named health check or tracked interface fails on h.
 func (e *placementRun) setFailing(h *host, name string, failing bool) {
 	e.failing[failureKey{h.i, name}] = failing
 	if name == trackedDevice {
@@ -292,8 +295,8 @@ func (e *placementRun) setFailing(h *host, name string, failing bool) {
 	}
 }
 
-// retire takes a node out of the cluster for good, once in a run. It goes on, or is
-// taken away with what it had.
+// removeOnce permanently removes h from the cluster, unless a node has already been removed in this
+// run. The host either keeps running or is decommissioned with the VIPs that it had.
 func (e *placementRun) removeOnce(l, h *host) {
 	st, log := e.state(l), e.raft.Voters(l.i)
 	if _, known := st.Nodes[h.node.ID]; !known || e.removedHost != nil || h == e.spare || !log.LastCommitted {
@@ -305,18 +308,20 @@ func (e *placementRun) removeOnce(l, h *host) {
 	}
 	e.tracef("n%d is removed", h.i+1)
 	e.removedHost = h
-	if len(log.Last.Voters) >= 3 && e.env.Weights.Member == 0 && e.chance(0.4) { // else another may lose its vote beside it
+	// Otherwise a second node might lose its vote too.
+	if len(log.Last.Voters) >= 3 && e.env.Weights.Member == 0 && e.chance(0.4) {
 		e.after(e.jitter(0, 2*e.lease), func() { e.decommission(h) })
 	}
 }
 
-// scrap has a host be gone for good.
+// decommission shuts down the removed host h permanently, provided that the cluster can do without
+// it.
 func (e *placementRun) decommission(h *host) {
 	if _, gone := e.lastState.Retired[h.node.ID]; !gone {
-		return // it was not committed
+		return // the removal was not committed
 	}
 	set := e.raft.Voters(h.i).Last
-	for _, o := range e.hosts { // one who does not know it has lost its vote would give none to who has one now
+	for _, o := range e.hosts { // a node with an outdated voter set would not vote for a new voter
 		if log := e.raft.Voters(o.i); set.Has(o.node.ID) && (log.Last.Index != set.Index || !log.LastCommitted) {
 			return
 		}
@@ -326,7 +331,8 @@ func (e *placementRun) decommission(h *host) {
 	h.decommissioned = true
 }
 
-// joinSpare has the spare host take the place of the one that was removed.
+// joinSpare makes the spare host join, under the name of the removed node if there is one. It
+// retries until the host is a member.
 func (e *placementRun) joinSpare() {
 	h, l := e.spare, e.leader()
 	if h == nil {
@@ -349,7 +355,7 @@ func (e *placementRun) joinSpare() {
 	e.after(200*time.Millisecond, e.joinSpare)
 }
 
-// heal ends every fault, and undoes what keeps nodes from owning.
+// heal ends all faults and makes all nodes eligible again.
 func (e *placementRun) heal() {
 	e.healAll()
 	e.healedAt = e.now
@@ -365,8 +371,9 @@ func (e *placementRun) heal() {
 	e.forceCommits()
 }
 
-// nudge has something be committed while a host is behind: in this model, and not in
-// raftnode, a snapshot that came a second time leaves a state back until then.
+// forceCommits periodically commits a command without effect while any host lags behind the leader.
+// In the Raft model, unlike in raftnode, a duplicate snapshot rolls a host's state back until the
+// next commit.
 func (e *placementRun) forceCommits() {
 	l := e.leader()
 	if l != nil && e.state(l).Formed() && slices.ContainsFunc(e.hosts, func(h *host) bool { return h.isRunning() && e.state(h).Index < e.state(l).Index }) {
@@ -375,8 +382,8 @@ func (e *placementRun) forceCommits() {
 	e.after(500*time.Millisecond, e.forceCommits)
 }
 
-// undrainAll lets every node own again, those too whose draining is still on its way
-// into the log.
+// undrainAll undrains all nodes. It repeats for 5 s to catch drain commands that are not committed
+// yet.
 func (e *placementRun) undrainAll() {
 	e.undrain()
 	if e.now-e.healedAt < 5*time.Second {
@@ -384,14 +391,15 @@ func (e *placementRun) undrainAll() {
 	}
 }
 
-// began has a process learn what its checks and devices say.
+// onProcessStart resets the running health checks of a new process and reports the state of the
+// tracked interface to it.
 func (e *placementRun) onProcessStart(h *host) {
 	e.runningChecks[h.process] = map[string]fsm.Check{}
 	h.post(core.LinkChanged{Name: trackedDevice, OK: !e.failing[failureKey{h.i, trackedDevice}]})
 }
 
-// documentOf has the checks of a document run that a host has applied, as the daemon
-// does: each says how it is once it has run.
+// syncChecks starts and stops health checks on h to match doc, as the daemon does after applying a
+// cluster configuration. Each new check reports its result after a delay.
 func (e *placementRun) syncChecks(h *host, doc fsm.Document) {
 	p, runs := h.process, e.runningChecks[h.process]
 	if runs == nil {

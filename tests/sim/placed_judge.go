@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// applied judges what one host applied, and the log by who applied it first.
+// checkApplied updates the records for an entry that h applied. If h is the first host to apply the
+// entry, it also checks the assignments that the entry changed.
 func (e *placementRun) checkApplied(h *host, a raftmodel.Applied) {
 	st := a.State
 	for id := range st.Nodes {
@@ -59,7 +60,8 @@ func (e *placementRun) checkApplied(h *host, a raftmodel.Applied) {
 	}
 }
 
-// proposes judges what a host's agent proposes.
+// checkProposal records a violation if h's agent assigns a group to a node that it has known to be
+// drained for longer than a lease.
 func (e *placementRun) checkProposal(h *host, cmd fsm.Command) {
 	a := cmd.Assign
 	if a == nil {
@@ -74,7 +76,7 @@ func (e *placementRun) checkProposal(h *host, cmd fsm.Command) {
 	}
 }
 
-// ideal is what a leader sees when all is well.
+// healthyView returns the view that the leader l has when nothing is failing.
 func (e *placementRun) healthyView(st *fsm.State, l *host) fsm.View {
 	v := fsm.View{Leader: l.node.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
 	weight := map[string]int{}
@@ -93,7 +95,7 @@ func (e *placementRun) healthyView(st *fsm.State, l *host) fsm.View {
 		}
 		v.Nodes[id] = n
 	}
-	for _, h := range e.hosts { // one that did not reach the LAN is given nothing for a while after it does
+	for _, h := range e.hosts { // a host that regained the LAN gets no new groups for a while
 		if n, in := v.Nodes[h.node.ID]; in && h.process != nil && h.hellos.state == hello.Rests {
 			n.NoLAN = map[string]bool{}
 			for _, g := range st.Document.Groups {
@@ -106,20 +108,21 @@ func (e *placementRun) healthyView(st *fsm.State, l *host) fsm.View {
 }
 
 const (
-	// restAfter is how long after all is well the last that is left of it ends: 10 s for
-	// which a released host, or one with a conflict, keeps off.
+	// convergeTimeout is the time after healing by which all effects of faults have ended. It
+	// covers the 10 s for which a host stays ineligible after a release or an address conflict.
 	convergeTimeout = 12 * time.Second
-	// restFor is for how long nothing moves then.
+	// stablePeriod is how long no group may move after convergeTimeout.
 	stablePeriod = 3 * time.Second
-	// mostMoves is how often a group may change its owner from when all is well until
-	// everything rests.
+	// maxMovesAfterHeal is the maximum number of owner changes per group between healing and
+	// convergence.
 	maxMovesAfterHeal = 12
-	// muchInVain is so often that a node may be passed over for longer than that.
+	// failedOpenThreshold is the number of failed opens at which a node's backoff may outlast
+	// convergeTimeout.
 	failedOpenThreshold = 4
 )
 
-// inVain is how often a node was named in vain. Groups that are apart change places, so that
-// what fails with one counts for the other.
+// totalFailedOpens returns how often an assigned owner failed to open. It sums over all groups,
+// because groups with an apart rule swap nodes, so a failure of one also affects the other.
 func (e *placementRun) totalFailedOpens() (n int) {
 	for _, times := range e.failedOpens {
 		n += times
@@ -127,7 +130,8 @@ func (e *placementRun) totalFailedOpens() (n int) {
 	return n
 }
 
-// rest asks that everything comes to rest where the document wants it.
+// checkConvergence checks that all groups stop moving and end up where the cluster configuration
+// places them.
 func (e *placementRun) checkConvergence() {
 	e.Run(max(0, e.healedAt+convergeTimeout-e.now))
 	for _, name := range slices.Sorted(maps.Keys(e.moves)) {
@@ -162,17 +166,17 @@ func (e *placementRun) checkConvergence() {
 	}
 }
 
-// changeAddresses has one group lose or get an address, and asks that all others are
-// answered for without a break.
+// checkAddressChange adds a VIP to one group or removes one from it, and checks that all other VIPs
+// are served without interruption.
 func (e *placementRun) checkAddressChange(l *host, st *fsm.State) {
 	doc := st.Document
 	doc.Groups = slices.Clone(doc.Groups)
 	g := &doc.Groups[e.docRand.IntN(len(doc.Groups))]
 	if st.Assignments[g.Name].Reason == fsm.ReasonMove {
-		return // the new epoch forgets that it was moved by hand, and it may go back
+		return // the new epoch forgets the manual move, so the group may move back
 	}
 	if len(fsm.Place(st, e.healthyView(st, l))) > 0 {
-		return // a group is still to go back to a node that had failed to open it, and may do so just now
+		return // a group is due to return to a node that failed to open it, and could do so now
 	}
 	stay := doc.Addrs()
 	free := slices.IndexFunc(Addresses[:randomAddrs], func(p netip.Prefix) bool { return !slices.Contains(stay, p.Addr()) })
@@ -200,14 +204,14 @@ func (e *placementRun) checkAddressChange(l *host, st *fsm.State) {
 			}
 		}
 	}
-	e.Run(2 * time.Second) // a new virtual router is listened to first
+	e.Run(2 * time.Second) // a new virtual router listens before it becomes active
 	if reason := e.unsettledReason(); reason != "" {
 		e.violatef("three seconds after a change of %s, %s", g.Name, reason)
 	}
 }
 
-// changeOne changes the policy of a group that has nothing to do with the others, and
-// asks that the others keep their epochs.
+// checkPolicyChange changes the policy of a group that is independent of the others, and checks
+// that the others keep their epochs.
 func (e *placementRun) checkPolicyChange(l *host, st *fsm.State) {
 	doc := st.Document
 	doc.Groups = slices.Clone(doc.Groups)
@@ -215,7 +219,7 @@ func (e *placementRun) checkPolicyChange(l *host, st *fsm.State) {
 	changed := doc.Groups[i]
 	replacement := e.randomGroupSpec(changed.Name, i)
 	replacement.Addresses, replacement.VRRP, replacement.Apart, replacement.Together = changed.Addresses, changed.VRRP, nil, nil
-	if e.docRand.IntN(3) == 0 { // it gets a check that nobody has a result of yet
+	if e.docRand.IntN(3) == 0 { // add a health check for which no node has a result yet
 		doc.Checks = append(slices.Clone(doc.Checks), fsm.Check{Name: "new", Systemd: "it.service", Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3,
 			Weight: e.pick(0, -30, 40)})
 		replacement.Checks = append(replacement.Checks, "new")
@@ -229,7 +233,7 @@ func (e *placementRun) checkPolicyChange(l *host, st *fsm.State) {
 		}
 	}
 	if len(fsm.Place(st, e.healthyView(st, l))) > 0 {
-		return // a group is still to go back to a node that had failed to open it
+		return // a group is due to return to a node that failed to open it
 	}
 	e.tracef("only %s is changed", replacement.Name)
 	e.traceDocument(doc)

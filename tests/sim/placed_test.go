@@ -14,7 +14,7 @@ func TestPlacedByPolicy(t *testing.T) {
 		"preempt", "apart", "together", "all-fail", "restore", "removed", "joined", "refused")
 }
 
-// TestHold makes runs in which some groups are held without a majority.
+// TestHold runs simulations in which some groups use on_quorum_loss: hold.
 func TestHold(t *testing.T) { estateRuns(t, (*chaosSeeds+47)/48, RunHold, "both") }
 
 // estateRuns makes runs, which together must be about all that they are for.
@@ -44,7 +44,7 @@ func estateRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos
 // for ever, and what can be served is.
 func TestStandingFaults(t *testing.T) { manyRuns(t, (*chaosSeeds+79)/80, RunPersistentFaults) }
 
-// The same seed is the same run here too.
+// TestPlacedRunsAreDeterministic checks that a seed always produces the same placement run.
 func TestPlacedRunsAreDeterministic(t *testing.T) {
 	for seed := range uint64(some(6)) {
 		a, b := RunPlacement(seed, true), RunPlacement(seed, true)

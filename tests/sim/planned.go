@@ -8,17 +8,18 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// theCheck is the one check that documents here name.
+// serviceCheck is the name of the only health check in maintenance runs.
 const serviceCheck = "service"
 
-// plannedEnv draws the surroundings of a run of TestMaintenance: those of TestChaos, with a
+// maintenanceEnv draws the surroundings of a run of TestMaintenance: those of TestChaos, with a
 // document whose groups follow priorities, loads and checks.
 func maintenanceEnv(seed uint64) Env {
 	e := chaosEnv(seed)
 	r := rand.New(rand.NewPCG(seed, 3))
 	e.Weights.Document, e.Weights.Member = 0, min(e.Weights.Member, 2)
 	e.Weights.Drain, e.Weights.Check = 4, 6
-	if e.Hosts > 3 && !e.LifetimeFence { // there the spacing of the voters' changes takes longer than a run
+	// With the lifetime fence, voter changes are spaced further apart than a run lasts.
+	if e.Hosts > 3 && !e.LifetimeFence {
 		e.Weights.Remove = 2
 	}
 	e.Document = fsm.Document{MaxHold: e.Document.MaxHold, Checks: []fsm.Check{{Name: serviceCheck, Systemd: "it.service",
@@ -50,7 +51,7 @@ func maintenanceEnv(seed uint64) Env {
 	return e
 }
 
-// byHand has the leader append what an operator asks of it.
+// submitCommand makes the leader append an operator's command, and reports whether it did.
 func (w *World) submitCommand(cmd fsm.Command) bool {
 	l := w.leader()
 	if l == nil || !w.state(l).Formed() {
@@ -60,7 +61,7 @@ func (w *World) submitCommand(cmd fsm.Command) bool {
 	return err == nil
 }
 
-// drain has a node own nothing, or lets it again.
+// toggleDrain drains h, or undrains it if it is drained.
 func (x *Chaos) toggleDrain(h *host) {
 	l := x.leader()
 	if l == nil {
@@ -71,7 +72,7 @@ func (x *Chaos) toggleDrain(h *host) {
 	}
 }
 
-// undrain lets every node own again, as soon as somebody leads.
+// undrain undrains all nodes, retrying until the leader's state has no drained node.
 func (w *World) undrain() {
 	l := w.leader()
 	if l != nil && w.state(l).Formed() {
@@ -87,10 +88,10 @@ func (w *World) undrain() {
 	w.after(50*time.Millisecond, w.undrain)
 }
 
-// check has the service of a host fail, or work again.
+// toggleCheck switches h's health check between passing and failing.
 func (x *Chaos) toggleCheck(h *host) { h.reportHealth(h.checkFails) }
 
-// says has the host's checks say that its service is well, or not.
+// reportHealth sets the result of the host's health check and reports it to the agent.
 func (h *host) reportHealth(healthy bool) {
 	h.checkFails = !healthy
 	if len(h.w.env.Document.Checks) > 0 {
@@ -98,7 +99,7 @@ func (h *host) reportHealth(healthy bool) {
 	}
 }
 
-// remove takes a node out of the cluster for good, while three are left.
+// removeNode permanently removes h from the cluster, provided that at least three nodes remain.
 func (x *Chaos) removeNode(h *host) {
 	l := x.leader()
 	if l == nil {
@@ -109,7 +110,7 @@ func (x *Chaos) removeNode(h *host) {
 	}
 }
 
-// removedVoter is a node that was removed and still has a vote, by a leader's log.
+// removedVoter returns a removed node that is still a voter in the log of the leader l, or nil.
 func (w *World) removedVoter(l *host) *host {
 	for _, h := range w.hosts {
 		if _, retired := w.state(l).Retired[h.node.ID]; retired && w.raft.Configuration(l.i).Voters.Has(h.i) {
@@ -119,16 +120,18 @@ func (w *World) removedVoter(l *host) *host {
 	return nil
 }
 
-// told is what the hooks of a process were told.
+// A hookChecker checks the state transitions that a process reports to its hooks.
 type hookChecker struct {
 	w    *World
 	i    int
-	last map[string]core.GroupState // by group
+	last map[string]core.GroupState // last reported state by group name
 }
 
-// Transition judges what hooks are told: each change from where the group was.
+// Transition checks that e starts from the last reported state of its group and ends in a valid
+// state.
 func (t hookChecker) Transition(e core.Transition) {
-	if last := t.last[e.Group]; e.From != last && (e.From != "" || last == "active") { // "": the group was deleted, and came back
+	// From is empty if the group was deleted and recreated.
+	if last := t.last[e.Group]; e.From != last && (e.From != "" || last == "active") {
 		t.w.violatef("n%d: hooks are told that %s was %q, and were told last that it is %q", t.i+1, e.Group, e.From, t.last[e.Group])
 	}
 	switch e.To {

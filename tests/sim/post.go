@@ -9,23 +9,23 @@ import (
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
 
-// A post is what a story does with single datagrams.
+// An interceptor lets a Story drop, delay and replay individual datagrams.
 type interceptor struct {
 	rules         []interceptRule
 	delayed       []packet
-	last          []packet // the last of each kind, sender and receiver
+	last          []packet // most recent packet for each kind, sender and receiver
 	savedSnapshot *raftmodel.Snapshot
 	savedTerm     uint64
 }
 
-// A letter is one datagram on its way.
+// A packet is a decoded datagram in flight.
 type packet struct {
 	kind     string
 	from, to *host
 	message  any
 }
 
-// A handling is what becomes of a datagram.
+// A ruleAction is the action that an interceptRule applies to a matching datagram.
 type ruleAction uint8
 
 const (
@@ -35,7 +35,8 @@ const (
 	actionDelay
 )
 
-// A postRule is for datagrams of a kind between two hosts; "*" is any.
+// An interceptRule matches datagrams by kind, sender and receiver. The pattern "*" matches
+// anything.
 type interceptRule struct {
 	action         ruleAction
 	kind, from, to string
@@ -59,12 +60,12 @@ func (l packet) matches(kind, from, to string) bool {
 	return matches(kind, l.kind) && matches(from, l.from.node.Name) && matches(to, l.to.node.Name)
 }
 
-// rule has the newest word on what it matches.
+// addRule adds a rule that takes precedence over all earlier ones.
 func (p *interceptor) addRule(action ruleAction, kind, from, to string) {
 	p.rules = append(p.rules, interceptRule{action, kind, from, to})
 }
 
-// takes reports whether a datagram is not to be delivered now.
+// intercept applies the rules to a datagram and reports whether it was dropped or delayed.
 func (p *interceptor) intercept(w *World, from, to *host, msg any) bool {
 	l := packet{messageKind(msg), from, to, msg}
 	action := actionPass
@@ -94,7 +95,7 @@ func (p *interceptor) recordLast(l packet) {
 	p.last = append(p.last, l)
 }
 
-// deliver brings what was kept, and keeps no more of it.
+// deliver delivers the matching delayed datagrams, and lets future matching datagrams pass.
 func (p *interceptor) deliver(w *World, kind, from, to string) {
 	var left []packet
 	for _, l := range p.delayed {
@@ -113,7 +114,7 @@ func (l packet) deliver(w *World) {
 	w.after(time.Microsecond, func() { l.to.post(core.Datagram{Message: l.message}) })
 }
 
-// repeat brings the last datagram of a kind once more.
+// repeat delivers a duplicate of the most recent datagram of a kind between two hosts.
 func (p *interceptor) repeat(w *World, kind string, from, to *host) {
 	for _, l := range p.last {
 		if l.kind == kind && l.from == from && l.to == to {
@@ -122,7 +123,7 @@ func (p *interceptor) repeat(w *World, kind string, from, to *host) {
 	}
 }
 
-// has reports whether something like that is kept.
+// hasDelayed reports whether any delayed datagram matches.
 func (p *interceptor) hasDelayed(kind, from, to string) bool {
 	for _, l := range p.delayed {
 		if l.matches(kind, from, to) {

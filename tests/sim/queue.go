@@ -2,10 +2,10 @@ package sim
 
 import "time"
 
-// A moment is something that is going to happen.
+// A scheduledEvent is a function to call at a given true time.
 type scheduledEvent struct {
 	at  time.Duration
-	seq uint64 // of two at one instant, the one that was planned first
+	seq uint64 // breaks ties in the order of scheduling
 	do  func()
 }
 
@@ -13,8 +13,8 @@ func (m scheduledEvent) before(o scheduledEvent) bool {
 	return m.at < o.at || m.at == o.at && m.seq < o.seq
 }
 
-// A timeline is a heap of moments. It is written out because container/heap
-// allocates for each of the thousands in a run.
+// An eventHeap is a min-heap of scheduled events. It does not use container/heap, which would
+// allocate for each of the thousands of events in a run.
 type eventHeap []scheduledEvent
 
 func (q *eventHeap) push(m scheduledEvent) {

@@ -9,23 +9,23 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A queue is what the frames of a host wait in after the fence let them pass. The zero
-// value holds nothing back: they leave within election.GraceBPF.
+// An egressQueue delays a host's frames after they have passed the fence. With the zero value,
+// frames leave within election.GraceBPF.
 type egressQueue struct {
-	limit      time.Duration // by its limits
-	delay      time.Duration // for how long frames do wait
-	unreported bool          // the agent has not yet taken what it was told last
-	drainedAt  time.Duration // when what a longer one held has left
+	limit      time.Duration // maximum delay that the queue's settings allow
+	delay      time.Duration // actual delay of frames
+	unreported bool          // the agent has not yet processed the latest increase of limit
+	drainedAt  time.Duration // true time by which frames queued under a higher limit have left
 
-	since     election.Instant // from when frames wait for as long as that, by the host's clock
-	prevDelay time.Duration    // and for how long those waited that came earlier
+	since     election.Instant // lease clock time from which delay applies
+	prevDelay time.Duration    // delay of frames that were queued earlier
 }
 
 func (q *egressQueue) currentDelay() time.Duration { return max(q.delay, election.GraceBPF) }
 
-// fill: a queue that has become longer is full at once, and that is as soon as the agent
-// knows of it. One that is filled before, by a process that stands still, is beyond what is
-// promised (safety.md, section 1).
+// fill raises the actual delay to the new limit. It is called as soon as the agent has processed
+// the increase. A queue that fills earlier, while the process is frozen, is outside the safety
+// guarantee (safety.md, section 1).
 func (q *egressQueue) fill(now election.Instant) {
 	if q.unreported {
 		q.since, q.prevDelay = now, q.currentDelay()
@@ -33,7 +33,7 @@ func (q *egressQueue) fill(now election.Instant) {
 	}
 }
 
-// left is when a frame has left that the fence let pass at an instant.
+// departure returns the time by which a frame has left the queue, given when it passed the fence.
 func (q *egressQueue) departure(passed election.Instant) election.Instant {
 	if passed.Before(q.since) {
 		return passed.Add(q.prevDelay)
@@ -41,28 +41,30 @@ func (q *egressQueue) departure(passed election.Instant) election.Instant {
 	return passed.Add(q.currentDelay())
 }
 
-// tellQueue tells the agent, as the daemon does before anything else.
+// notifyQueueDelay reports the queue's maximum delay to the agent, as the daemon does first thing
+// at startup.
 func (p *process) notifyQueueDelay() {
 	if p.txQueue == (egressQueue{}) {
 		return
 	}
 	waits := map[string]vipctl.Wait{}
-	if w := max(p.txQueue.limit, p.txQueue.drainedAt-p.w.now); w > election.GraceBPF { // what waits now counts too
+	// Includes frames that are already queued.
+	if w := max(p.txQueue.limit, p.txQueue.drainedAt-p.w.now); w > election.GraceBPF {
 		waits[device] = vipctl.Wait{For: w, Device: device, Kind: "tbf"}
 	}
 	p.post(core.QueueDelaysChanged{Delays: waits})
 }
 
-// RunQueued makes the run of a seed with the faults of RunChaos, on hosts that hold frames
-// back below their fences, and whose queues become longer and shorter.
+// RunQueued is like RunChaos, but the hosts have egress queues after their fences, and the queue
+// limits grow and shrink.
 func RunQueued(seed uint64, trace bool) *Chaos {
 	r := rand.New(rand.NewPCG(seed, 6))
 	e := chaosEnv(seed)
-	for e.LifetimeFence || e.Weights.Slew > 0 { // a slewed clock has queues of another length
+	for e.LifetimeFence || e.Weights.Slew > 0 { // slewing would change the queue delays
 		seed += 1 << 40
 		e = chaosEnv(seed)
 	}
-	e.FenceFails = 0 // a deadline that cannot be moved forward is beyond what is promised
+	e.FenceFails = 0 // failing to shorten a deadline is outside the safety guarantee
 	longest := 0 * time.Second
 	for _, l := range e.Leases {
 		longest = max(longest, l)
@@ -78,10 +80,11 @@ func RunQueued(seed uint64, trace bool) *Chaos {
 	})
 }
 
-// maxQueue is the longest that a queue holds frames back here.
+// maxQueueDelay is the maximum delay of a simulated egress queue.
 const maxQueueDelay = 400 * time.Millisecond
 
-// requeue sets another limit, while the process can take note of it.
+// setQueueLimit changes the maximum delay of the egress queue. It does nothing unless the process
+// is running and has processed the previous increase.
 func (h *host) setQueueLimit(limit time.Duration) {
 	if !h.isRunning() || h.txQueue.unreported {
 		return
@@ -100,5 +103,5 @@ func (h *host) setQueueLimit(limit time.Duration) {
 	h.txQueue.delay = min(was.delay, limit)
 	h.txQueue.drainedAt = max(was.drainedAt, h.w.now+election.WithDrift(was.delay))
 	h.notifyQueueDelay()
-	h.afterIfAlive(h.txQueue.drainedAt-h.w.now, h.notifyQueueDelay) // as the daemon, which looks again
+	h.afterIfAlive(h.txQueue.drainedAt-h.w.now, h.notifyQueueDelay) // the daemon also checks again
 }

@@ -2,5 +2,6 @@ package sim
 
 import "testing"
 
-// TestQueued asks what TestChaos asks, of hosts whose frames wait in queues below the fence.
+// TestQueued makes the checks of TestChaos on hosts whose frames wait in egress queues after the
+// fence.
 func TestQueued(t *testing.T) { manyRuns(t, (*chaosSeeds+3)/4, RunQueued) }

@@ -11,10 +11,10 @@ import (
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
 
-// The times of Raft, as election/raftnode has them.
+// Raft timing, matching election/raftnode.
 const (
 	raftHeartbeat = 100 * time.Millisecond
-	raftTimeout   = 500 * time.Millisecond // and up to twice that
+	raftTimeout   = 500 * time.Millisecond // randomized up to twice this value
 )
 
 var (
@@ -23,25 +23,25 @@ var (
 	errLeadershipLost = errors.New("the outcome is unknown: the leader lost its place")
 )
 
-// A raftSide is what a host's Raft keeps besides its log.
+// raftHostState is the volatile Raft state of a host that raftmodel does not track.
 type raftHostState struct {
-	lastLeaderContact time.Duration           // when a leader was heard, as a follower
-	electionTimeout   time.Duration           // until it stands for election
-	acked             [maxHosts]time.Duration // as the leader: when a follower answered
+	lastLeaderContact time.Duration           // when this follower last received from a leader
+	electionTimeout   time.Duration           // time without a leader before the host campaigns
+	acked             [maxHosts]time.Duration // on the leader: when each follower last replied
 	notifiedLeader    raftmodel.Leader
 	leaderNotified    bool
 	waiting           []proposal
-	applying          bool // an applying is under way
+	applying          bool // a call to Apply is scheduled
 	commit            uint64
-	// What MayChangeVoters asks of a leader, by its own clock.
+	// The lease clock times that a leader passes to election.MayChangeVoters.
 	setCommitted, termCommitted election.Instant
 	voters                      election.VoterLog
 }
 
-// A proposal is an entry whose outcome somebody waits for.
+// A proposal is a log entry whose outcome a caller is waiting for.
 type proposal struct {
 	pos    raftmodel.Position
-	config bool // over when committed; a command is over when applied
+	config bool // a configuration change, which completes on commit; a command completes on apply
 	done   func(error)
 }
 
@@ -58,16 +58,18 @@ func (w *World) initRaft(ids []fsm.InstanceID) {
 	}
 }
 
-// startRaft opens the log of a process.
+// startRaft starts the Raft server and the heartbeat timer of a new process.
 func (p *process) startRaft(left []core.InheritedAddr) raftmodel.Started {
 	p.raftState = raftHostState{lastLeaderContact: p.w.now, electionTimeout: p.host.randomElectionTimeout()}
 	s := p.w.raft.Start(p.i)
 	p.raftState.voters = s.Voters
 	p.afterIfAlive(p.w.jitter(0, raftHeartbeat), p.tickRaft)
-	if p.wasLeader && core.RestartUnnoticed(left, p.clock()) { // who led asks for its place
+	// A restarted leader tries to regain leadership.
+	if p.wasLeader && core.RestartUnnoticed(left, p.clock()) {
 		p.w.campaignSoon(p.host)
 	}
-	p.afterIfAlive(p.w.jitter(5*time.Millisecond, 50*time.Millisecond), func() { // who leads is trying to reach it
+	// The leader's next retry reaches the host.
+	p.afterIfAlive(p.w.jitter(5*time.Millisecond, 50*time.Millisecond), func() {
 		if l := p.w.leader(); l != nil && l != p.host {
 			p.w.replicateSoon(l, p.host, false)
 		}
@@ -75,15 +77,15 @@ func (p *process) startRaft(left []core.InheritedAddr) raftmodel.Started {
 	return s
 }
 
-// patience is how long a host waits for a leader, this time.
+// randomElectionTimeout returns how long the host waits for a leader before its next campaign.
 func (h *host) randomElectionTimeout() time.Duration {
-	if h.w.env.NoJitter { // still, not all at once
+	if h.w.env.NoJitter { // stagger the hosts even without jitter
 		return raftTimeout + raftTimeout*time.Duration(h.i)/6
 	}
 	return h.w.jitter(raftTimeout, 2*raftTimeout)
 }
 
-// closeRaft ends it, with the process.
+// stopRaft stops h's Raft server when its process exits, and fails its pending proposals.
 func (w *World) stopRaft(h *host) {
 	h.wasLeader = w.raft.IsUp(h.i) && w.raft.IsLeader(h.i)
 	if w.raft.IsUp(h.i) {
@@ -95,7 +97,7 @@ func (w *World) stopRaft(h *host) {
 	h.raftState.waiting = nil
 }
 
-// raftThawed: what is committed can be applied again.
+// resumeRaft reports the current leader to a thawed process and resumes applying committed entries.
 func (w *World) resumeRaft(h *host) {
 	if h.agent != nil {
 		h.notifyLeader()
@@ -103,7 +105,8 @@ func (w *World) resumeRaft(h *host) {
 	}
 }
 
-// tickRaft sends the leader's heartbeats, and has a follower stand that hears none.
+// tickRaft runs once per heartbeat interval. A leader sends heartbeats, and a follower campaigns if
+// its election timeout has expired.
 func (p *process) tickRaft() {
 	if !p.alive {
 		return
@@ -157,24 +160,24 @@ func (w *World) maybeCompact(h *host) {
 	}
 }
 
-// responds reports whether a host's Raft answers another's.
+// raftReachable reports whether a Raft message gets from one host to another and both are running.
 func (w *World) raftReachable(from, to int) bool {
 	return w.passesStreams(from, to) && w.hosts[to].isRunning() && w.hosts[from].isRunning()
 }
 
-// campaignSoon is a campaign by request, with the time that one takes.
+// campaignSoon starts a forced election on h after the time that such a request takes.
 func (w *World) campaignSoon(h *host) {
 	h.afterIfAlive(w.jitter(8*time.Millisecond, 20*time.Millisecond), func() { w.campaign(h.i, raftmodel.Forced) })
 }
 
-// campaign has a host stand for election.
+// campaign makes host i run for leader, and reports whether it won.
 func (w *World) campaign(i int, mode raftmodel.Campaign) bool {
 	h := w.hosts[i]
 	if !h.isRunning() || w.raft.IsLeader(i) {
 		return false
 	}
 	won := w.raft.Elect(i, mode, w.raftReachable)
-	for _, o := range w.hosts { // those who voted have a new term
+	for _, o := range w.hosts { // voters may have moved to a new term
 		if o.agent != nil {
 			o.resolveProposals()
 			o.notifyLeader()
@@ -189,11 +192,12 @@ func (w *World) campaign(i int, mode raftmodel.Campaign) bool {
 	}
 	h.raftState.termCommitted = 0
 	h.notifyLeader()
-	_, _ = w.appendCommand(i, fsm.Command{Lead: &fsm.Lead{Node: h.node.ID}}) // it leads, so it can
+	// Cannot fail on a new leader.
+	_, _ = w.appendCommand(i, fsm.Command{Lead: &fsm.Lead{Node: h.node.ID}})
 	return true
 }
 
-// tellLeader tells the agent whom Raft takes for the leader, if that changed.
+// notifyLeader tells the agent about the leader known to its Raft server, if that has changed.
 func (h *host) notifyLeader() {
 	if h.agent == nil {
 		return
@@ -210,7 +214,7 @@ func (h *host) notifyLeader() {
 	h.post(ev)
 }
 
-// append has a leader take a command into its log and send it.
+// appendCommand appends cmd to the log of the leader l and starts replicating it.
 func (w *World) appendCommand(l int, cmd fsm.Command) (raftmodel.Position, error) {
 	pos, err := w.raft.Append(l, cmd)
 	if err == nil {
@@ -219,7 +223,7 @@ func (w *World) appendCommand(l int, cmd fsm.Command) (raftmodel.Position, error
 	return pos, err
 }
 
-// spread sends what the leader's log has to everybody.
+// replicateAll schedules replication of the leader's log to all other hosts.
 func (w *World) replicateAll(l *host) {
 	for _, o := range w.hosts {
 		if o != l {
@@ -229,7 +233,8 @@ func (w *World) replicateAll(l *host) {
 	w.propagateCommit(l)
 }
 
-// replicateSoon has an exchange take place after the time that it takes.
+// replicateSoon schedules a call of replicate after a network delay, plus an fsync if the message
+// carries entries.
 func (w *World) replicateSoon(l, f *host, entries bool) {
 	delay := w.jitter(200*time.Microsecond, time.Millisecond)
 	if entries {
@@ -243,7 +248,7 @@ func (w *World) replicateSoon(l, f *host, entries bool) {
 	})
 }
 
-// replicate is one exchange between a leader and a follower.
+// replicate performs one AppendEntries exchange between the leader l and the follower f.
 func (w *World) replicate(l, f *host) {
 	if !w.raftReachable(l.i, f.i) || !w.raft.IsLeader(l.i) {
 		return
@@ -272,8 +277,8 @@ func (w *World) replicate(l, f *host) {
 	w.propagateCommit(l)
 }
 
-// advance has a leader make use of what was committed: it applies it, and tells the
-// others at once.
+// propagateCommit applies newly committed entries on the leader, and immediately sends the new
+// commit index to the followers.
 func (w *World) propagateCommit(l *host) {
 	l.resolveProposals()
 	commit := w.raft.CommitIndex(l.i)
@@ -289,8 +294,8 @@ func (w *World) propagateCommit(l *host) {
 	}
 }
 
-// sendSnapshot brings a follower up that the log alone cannot. The message can come
-// a second time, later.
+// sendSnapshot sends the leader's snapshot to a follower that cannot catch up from the log. A
+// duplicate may arrive later.
 func (w *World) sendSnapshot(l, f *host, term uint64) {
 	snap := w.raft.Snapshot(l.i)
 	if snap == nil {
@@ -314,7 +319,7 @@ func (w *World) sendSnapshot(l, f *host, term uint64) {
 	}
 }
 
-// applySoon has a server apply what it knows to be committed.
+// applySoon schedules h to apply the entries that it knows to be committed.
 func (w *World) applySoon(h *host) {
 	if h.raftState.applying || !h.isRunning() || w.raft.Pending(h.i) == 0 {
 		return
@@ -335,7 +340,7 @@ func (w *World) applySoon(h *host) {
 		}
 		all, err := w.raft.Apply(h.i, n)
 		w.handleApplied(h, all)
-		if err != nil { // the library panics there
+		if err != nil { // hashicorp/raft panics in this case
 			w.tracef("n%d falls over its log: %v", h.i+1, err)
 			h.restart(10 * time.Millisecond)
 			return
@@ -345,7 +350,8 @@ func (w *World) applySoon(h *host) {
 	})
 }
 
-// applied hands the agent what its state machine did, and answers the proposers.
+// handleApplied checks the applied entries, posts the new states to the agent, and completes the
+// matching proposals.
 func (w *World) handleApplied(h *host, all []raftmodel.Applied) {
 	for _, a := range all {
 		w.checkEpochs(h, a)
@@ -366,7 +372,8 @@ func (w *World) handleApplied(h *host, all []raftmodel.Applied) {
 	}
 }
 
-// settle answers those who wait for entries that are decided.
+// resolveProposals completes pending configuration changes that are committed, and fails all
+// pending proposals if leadership was lost.
 func (h *host) resolveProposals() {
 	kept := h.raftState.waiting[:0]
 	for _, p := range h.raftState.waiting {
@@ -386,7 +393,7 @@ func (h *host) resolveProposals() {
 	h.raftState.waiting = kept
 }
 
-// propose takes a command to the leader that the host knows, and its answer back.
+// propose forwards cmd to the leader known to the host, and calls done when the reply arrives.
 func (w *World) propose(from *host, cmd fsm.Command, done func(error)) {
 	l := w.raft.Leader(from.i)
 	if l.Server < 0 {
@@ -419,7 +426,8 @@ func (w *World) propose(from *host, cmd fsm.Command, done func(error)) {
 	})
 }
 
-// change makes a change of the members on this node, which leads.
+// changeMembership performs a membership change on this node, which must be the leader, and waits
+// for the outcome.
 func (p raftPort) changeMembership(ctx context.Context, node fsm.Node, do membershipChange) error {
 	return p.await(ctx, func(done func(error)) {
 		other := p.w.hostByID(node.ID)

@@ -31,8 +31,8 @@ func (c *cluster) holdsExactly(h *host, addrs ...int) {
 	}
 }
 
-// An address that stays in its group is answered for without a gap while others come and
-// go, a whole virtual router among them, and the hooks hear nothing of it.
+// TestUnchangedVIPHasNoOutage adds and removes other VIPs of a group, including a whole virtual
+// router. The VIP that stays must be served without interruption, and no hooks may run.
 func TestUnchangedVIPHasNoOutage(t *testing.T) {
 	t.Parallel()
 	seeds(t, some(40), 3, func(c *cluster) {
@@ -66,7 +66,8 @@ func TestUnchangedVIPHasNoOutage(t *testing.T) {
 	})
 }
 
-// Who takes a group over knows that the addresses which joined it are free.
+// TestTakeoverAfterAddingVIPs checks that a new owner knows that the VIPs added to its group are
+// free of conflicts.
 func TestTakeoverAfterAddingVIPs(t *testing.T) {
 	t.Parallel()
 	seeds(t, 20, 3, func(c *cluster) {
@@ -83,8 +84,8 @@ func TestTakeoverAfterAddingVIPs(t *testing.T) {
 	})
 }
 
-// An address that goes from group to group, each on a host of its own, disturbs none of
-// those that the group has to which it goes.
+// TestVIPMovesBetweenGroups moves a VIP between groups on different hosts. The other VIPs of the
+// receiving group must be unaffected.
 func TestVIPMovesBetweenGroups(t *testing.T) {
 	t.Parallel()
 	seeds(t, 40, 3, func(c *cluster) {
@@ -104,8 +105,8 @@ func TestVIPMovesBetweenGroups(t *testing.T) {
 	})
 }
 
-// TestDocuments is TestChaos with a new document every now and then, most of which leave
-// some addresses of a group where they are.
+// TestDocuments is like TestChaos with frequent changes of the cluster configuration, most of which
+// keep some of a group's VIPs in place.
 func TestDocuments(t *testing.T) {
 	manyRuns(t, (*chaosSeeds+3)/4, func(seed uint64, story bool) *Chaos {
 		env := chaosEnv(seed)

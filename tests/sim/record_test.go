@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// What a node keeps for people says who was lost, who became the owner, and what the node did then. The many renewals of an hour
-// do not push that out.
+// TestRecordedEventsShowFailover checks that a node's recorded events show which node was lost,
+// which became the owner, and how the node reacted. An hour of renewals must not evict those
+// events.
 func TestRecordedEventsShowFailover(t *testing.T) {
 	t.Parallel()
 	env := FaultFreeEnv(3)

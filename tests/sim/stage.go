@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A worker is a coroutine that does one job after the other.
+// A worker is a coroutine that runs jobs sequentially.
 type worker struct {
 	c    *coroutine
 	jobs []func()
@@ -14,7 +14,7 @@ type worker struct {
 
 func (w *worker) idle() bool { return !w.busy && len(w.jobs) == 0 }
 
-// do gives the worker a job. The coroutine is made with the first.
+// enqueue adds a job to w's queue. The first job spawns the worker's coroutine.
 func (p *process) enqueue(w *worker, job func()) {
 	w.jobs = append(w.jobs, job)
 	if w.c == nil {
@@ -40,7 +40,7 @@ func (p *process) enqueue(w *worker, job func()) {
 	}
 }
 
-// jobTime is how long it takes until a worker has got the processor.
+// jobDelay returns how long a worker waits for the CPU before each job.
 func (w *World) jobDelay() time.Duration {
 	if w.chance(w.env.Slow) {
 		return w.jitter(time.Millisecond, 600*time.Millisecond)
@@ -48,18 +48,19 @@ func (w *World) jobDelay() time.Duration {
 	return w.jitter(10*time.Microsecond, 300*time.Microsecond)
 }
 
-// Host, LAN, Disk, Task and Wall make a process the Stage of its agent.
+// The following methods implement agent.Executor.
 
-// Host does jobs in order.
+// SubmitHost queues job on the host worker, which runs jobs in order.
 func (p *process) SubmitHost(job func()) { p.enqueue(&p.hostWorker, job) }
 
-// LAN does jobs in order.
+// SubmitLAN queues job on the LAN worker, which runs jobs in order.
 func (p *process) SubmitLAN(job func()) { p.enqueue(&p.lanWorker, job) }
 
-// Disk does a job beside the others.
+// SubmitDisk runs job in its own coroutine.
 func (p *process) SubmitDisk(job func()) { p.SubmitTask(0, func(context.Context) { job() }) }
 
-// Task does a job beside the others. Its timeout is the ports' to keep, in true time.
+// SubmitTask runs job in its own coroutine. The context carries the timeout as a true time
+// deadline, which the simulated ports must enforce.
 func (p *process) SubmitTask(timeout time.Duration, job func(context.Context)) {
 	ctx := context.Context(deadlineContext{context.Background(), p.w.now + timeout})
 	if timeout == 0 {
@@ -69,11 +70,11 @@ func (p *process) SubmitTask(timeout time.Duration, job func(context.Context)) {
 	p.w.after(0, func() { p.resume(c) })
 }
 
-// bounded is a context whose end is an instant of true time.
+// A deadlineContext is a context with a deadline in true time.
 type deadlineContext struct {
 	context.Context
 	deadline time.Duration
 }
 
-// Wall is true time counted from a day in history.
+// WallTime returns true time as an offset from a fixed date.
 func (p *process) WallTime() time.Time { return time.Unix(1_700_000_000, 0).Add(p.w.now) }

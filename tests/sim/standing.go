@@ -12,13 +12,15 @@ import (
 const (
 	persistentSettleTime = 8 * time.Second
 	persistentWatchTime  = 26 * time.Second
-	// mostStanding is how often a group may change its owner in that time: two nodes may be tried in vain, each after
-	// twice the time.
+	// maxPersistentMoves is the maximum number of owner changes per group during
+	// persistentWatchTime. It allows for retrying two failing nodes with a backoff that doubles
+	// each time.
 	maxPersistentMoves = 14
 )
 
-// RunStanding makes a run in which some things fail at one instant and stay so, and
-// nothing else happens: the cluster must come to rest, and serve what anybody can serve.
+// RunPersistentFaults runs a simulation in which up to three faults begin at the same instant and
+// never end, and nothing else fails. The cluster must converge and serve every group that some node
+// can serve.
 func RunPersistentFaults(seed uint64, trace bool) *Chaos {
 	r := rand.New(rand.NewPCG(seed, 6))
 	env := FaultFreeEnv(3 + 2*(r.IntN(3)/2))
@@ -57,12 +59,12 @@ func RunPersistentFaults(seed uint64, trace bool) *Chaos {
 	return x
 }
 
-// A standing is what fails and stays so.
+// persistentFaults tracks the faults injected by RunPersistentFaults.
 type persistentFaults struct {
 	*placementRun
 	rand         *rand.Rand
 	descriptions []string
-	faulty       map[*host]bool // it can hold nothing, or is kept from others
+	faulty       map[*host]bool // hosts that are ineligible or partitioned
 	not          map[string]map[*host]bool
 }
 
@@ -134,7 +136,7 @@ func (s *persistentFaults) addFault() {
 	}
 }
 
-// somebody reports whether a majority is well, and one of it can hold the group.
+// canServe reports whether a majority of the hosts is healthy and one of those is eligible for g.
 func (s *persistentFaults) canServe(g fsm.Group) bool {
 	healthy, eligible := 0, 0
 	for _, h := range s.hosts {

@@ -7,22 +7,25 @@ import (
 	"time"
 )
 
-// A Story is a scenario as text: what is done to a small World, and what must be so then.
+// A Story is a scripted scenario: a text file of commands to run on a small World and conditions to
+// check.
 //
-//	# A comment. The first lines say what the scenario is about.
+//	# A comment. The first lines describe the scenario.
 //	world hosts=3 lease=250ms
-//	at 3s     cut n1
-//	+20ms     move web n2
-//	when      holds n2 10.0.0.200
-//	+1ms      mend
-//	at 6s     expect settled
+//	at 3s cut n1
+//	+20ms move web n2
+//	when holds n2 10.0.0.200
+//	+1ms mend
+//	at 6s expect settled
 //
-// Each line begins with a time: `at` an instant of true time, `+` a while after the line before, or `when`, as soon as
-// something is so (within ten seconds). What can be done is in storyCommands, and what can be waited for and expected in
-// storyConditions. In a story whatever takes time takes what it takes on average, so that nothing depends on a seed.
+// After the `world` line, each line begins with a time. `at` gives an absolute true time, `+` gives
+// a delay after the previous line, and `when` waits up to ten seconds for a condition. See
+// storyCommands for the commands, and storyConditions for the conditions to wait for or expect.
+// Every delay in a story takes its mean value, so the outcome does not depend on a seed.
 type Story struct{ *World }
 
-// Play plays a story. It returns what happened, and an error if something was not so that had to be.
+// Play runs the story in text and returns its trace. It returns an error if a line is invalid, an
+// expectation fails or a safety violation occurs.
 func Play(text string) (trace string, err error) {
 	s := &Story{}
 	for i, line := range strings.Split(text, "\n") {
@@ -71,7 +74,8 @@ func (s *Story) runLine(words []string) error {
 	return s.callWithArgs(func(a storyArgs) { do(s, a) }, rest[1:])
 }
 
-// await lets time pass as the first words say, and returns the others.
+// await advances the simulation as specified by the time at the start of a line, and returns the
+// remaining words.
 func (s *Story) await(words []string) ([]string, error) {
 	first := words[0]
 	switch {
@@ -96,7 +100,7 @@ func (s *Story) await(words []string) ([]string, error) {
 	return nil, fmt.Errorf("a line begins with at, + or when")
 }
 
-// storyPatience is how long a story waits for something.
+// storyWaitTimeout is the maximum time that a `when` line waits for its condition.
 const storyWaitTimeout = 10 * time.Second
 
 func (s *Story) waitFor(name string, words []string) error {
@@ -113,10 +117,11 @@ func (s *Story) waitFor(name string, words []string) error {
 	return fmt.Errorf("not so within %v", storyWaitTimeout)
 }
 
-// A badWord is what args panics with.
+// An argError is the panic value with which storyArgs reports an invalid argument or a failed
+// command.
 type argError struct{ error }
 
-// try gives words to a function that may find them wrong.
+// callWithArgs calls do with words as its arguments, and converts an argError panic into an error.
 func (s *Story) callWithArgs(do func(storyArgs), words []string) (err error) {
 	defer func() {
 		if bad, ok := recover().(argError); ok {

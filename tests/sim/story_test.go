@@ -9,7 +9,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestStories plays every story. What it expects has to be so, and never may two hosts answer. A failure shows what happened.
+// TestStories runs every scripted scenario in testdata. All expectations must hold, and no VIP may
+// ever have two owners. A failure prints the trace.
 func TestStories(t *testing.T) {
 	files, err := filepath.Glob("testdata/stories/*.txt")
 	if err != nil || len(files) == 0 {

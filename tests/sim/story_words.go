@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
 
-// args are the words of a command after its name. A wrong one ends the story.
+// storyArgs holds the arguments of a story command. Its accessors abort the story with an argError
+// if an argument is invalid.
 type storyArgs struct {
 	w     *World
 	words []string
@@ -64,7 +65,7 @@ func (a storyArgs) address(i int) int {
 	return at
 }
 
-// leader is the one whose term is the newest.
+// leader returns the leader with the highest term, and aborts the story if there is none.
 func (a storyArgs) leader() *host {
 	l := a.w.leader()
 	if l == nil {
@@ -79,8 +80,9 @@ func (a storyArgs) must(err error) {
 	}
 }
 
-// groups reads "web=10.0.0.200,10.0.0.201" for each group of a document; with "@card1"
-// behind it the group is on that device, with "@bgp" routers lead to it, and with "@keep" its connections go on after a move.
+// groups parses each argument as a group, such as "web=10.0.0.200,10.0.0.201". The suffix "@card1"
+// puts the group on that interface, "@bgp" announces it by BGP, and "@keep" relays its connections
+// after a move.
 func (a storyArgs) groups() []fsm.Group {
 	var out []fsm.Group
 	for i, word := range a.words {
@@ -101,14 +103,15 @@ func (a storyArgs) groups() []fsm.Group {
 			g.KeepFor, on = 10*time.Second, ""
 		}
 		if g.Interface = cmp.Or(on, g.Interface); fsm.OneLink(g.Addresses[0].Addr()) {
-			g.VRRP = fsm.VRRP{} // an advert does not say for which link it is
+			g.VRRP = fsm.VRRP{} // an advert does not identify its link
 		}
 		out = append(out, g)
 	}
 	return out
 }
 
-// storyWorld reads the settings of a world: all but hosts are optional.
+// parseStoryWorld parses the NAME=VALUE settings of a `world` line. The default is three hosts
+// without faults.
 func parseStoryWorld(words []string) (Env, error) {
 	env := FaultFreeEnv(3)
 	env.NoJitter, env.Drift, env.ProbeTime = true, 0, time.Millisecond
@@ -140,98 +143,145 @@ func parseStoryWorld(words []string) (Env, error) {
 	return env, nil
 }
 
-// storyCommands are what can be done in a story. H is a host (n1), G a group, A an
-// address, D a duration.
+// storyCommands holds the commands available in a story. In the argument lists, H is a host (such
+// as n1), G a group, A a VIP and D a duration.
 var storyCommands = map[string]func(s *Story, a storyArgs){
 	// The network.
-	"cut":     func(s *Story, a storyArgs) { s.isolate(a.host(0).i) },                                                  // H: from everybody
-	"block":   func(s *Story, a storyArgs) { s.block(a.host(0).i, a.host(1).i) },                                       // H H: from, to
-	"unblock": func(s *Story, a storyArgs) { s.unblock(a.host(0).i, a.host(1).i) },                                     // H H: from, to
-	"apart":   func(s *Story, a storyArgs) { s.blockPair(a.host(0).i, a.host(1).i) },                                   // H H: both ways
-	"noraft":  func(s *Story, a storyArgs) { s.blockStreams(a.host(0).i, a.host(1).i) },                                // H H: datagrams pass
-	"nodata":  func(s *Story, a storyArgs) { s.blockDatagrams(a.host(0).i, a.host(1).i) },                              // H H: connections pass
-	"mend":    func(s *Story, _ storyArgs) { s.healNetwork() },                                                         // everything
-	"keep":    func(s *Story, a storyArgs) { s.net.interceptor.addRule(actionDelay, a.word(0), a.word(1), a.word(2)) }, // KIND H H: datagrams of this kind, until delivered; H may be *
-	"drop":    func(s *Story, a storyArgs) { s.net.interceptor.addRule(actionDrop, a.word(0), a.word(1), a.word(2)) },  // KIND H H
-	"pass":    func(s *Story, a storyArgs) { s.net.interceptor.addRule(actionPass, a.word(0), a.word(1), a.word(2)) },  // KIND H H: again
-	"deliver": func(s *Story, a storyArgs) { s.net.interceptor.deliver(s.World, a.word(0), a.word(1), a.word(2)) },     // KIND H H: what was kept, now
-	"repeat":  func(s *Story, a storyArgs) { s.net.interceptor.repeat(s.World, a.word(0), a.host(1), a.host(2)) },      // KIND H H: the last of this kind once more
-	"net":     storyNet,                                                                                                // [dup=P] [late=P] [latest=D]: of all datagrams from now on; the draws are the same each time
-	"foreign": func(s *Story, a storyArgs) { s.foreignAddrs[Addresses[a.address(0)].Addr()] = a.word(1) == "on" },      // A on|off: a host outside has it
+	// H: isolate from all hosts.
+	"cut": func(s *Story, a storyArgs) { s.isolate(a.host(0).i) },
+	// H H: block traffic from the first host to the second.
+	"block":   func(s *Story, a storyArgs) { s.block(a.host(0).i, a.host(1).i) },
+	"unblock": func(s *Story, a storyArgs) { s.unblock(a.host(0).i, a.host(1).i) }, // H H: undo block
+	// H H: block both directions.
+	"apart":  func(s *Story, a storyArgs) { s.blockPair(a.host(0).i, a.host(1).i) },
+	"noraft": func(s *Story, a storyArgs) { s.blockStreams(a.host(0).i, a.host(1).i) }, // H H: block streams only
+	// H H: block datagrams only.
+	"nodata": func(s *Story, a storyArgs) { s.blockDatagrams(a.host(0).i, a.host(1).i) },
+	"mend":   func(s *Story, _ storyArgs) { s.healNetwork() }, // remove all partitions
+	// KIND H H: delay matching datagrams until "deliver"; H may be *.
+	"keep": func(s *Story, a storyArgs) { s.net.interceptor.addRule(actionDelay, a.word(0), a.word(1), a.word(2)) },
+	// KIND H H: drop matching datagrams.
+	"drop": func(s *Story, a storyArgs) { s.net.interceptor.addRule(actionDrop, a.word(0), a.word(1), a.word(2)) },
+	// KIND H H: let matching datagrams pass again.
+	"pass": func(s *Story, a storyArgs) { s.net.interceptor.addRule(actionPass, a.word(0), a.word(1), a.word(2)) },
+	// KIND H H: deliver the delayed datagrams now.
+	"deliver": func(s *Story, a storyArgs) { s.net.interceptor.deliver(s.World, a.word(0), a.word(1), a.word(2)) },
+	// KIND H H: duplicate the most recent matching datagram.
+	"repeat": func(s *Story, a storyArgs) { s.net.interceptor.repeat(s.World, a.word(0), a.host(1), a.host(2)) },
+	// [dup=P] [late=P] [latest=D]: set the quality for all later datagrams; the random choices are
+	// reproducible.
+	"net": storyNet,
+	// A on|off: set whether a host outside the cluster has the VIP.
+	"foreign": func(s *Story, a storyArgs) { s.foreignAddrs[Addresses[a.address(0)].Addr()] = a.word(1) == "on" },
 
 	// Processes and hosts.
-	"freeze":  func(_ *Story, a storyArgs) { a.host(0).freeze() },
-	"thaw":    func(_ *Story, a storyArgs) { a.host(0).thaw() },
-	"kill":    func(_ *Story, a storyArgs) { a.host(0).kill() },
-	"start":   func(_ *Story, a storyArgs) { a.host(0).start() },
-	"restart": func(_ *Story, a storyArgs) { a.host(0).restart(a.duration(1)) }, // H D: killed, and started D later
-	"reboot":  func(_ *Story, a storyArgs) { a.host(0).reboot() },               // H: it stays down until start
-	"stop":    func(_ *Story, a storyArgs) { a.host(0).post(core.Stop{}) },
-	"release": func(_ *Story, a storyArgs) { a.host(0).releaseManually() },                // H: quorate release, there
-	"lease":   func(_ *Story, a storyArgs) { a.host(0).lease = a.duration(1) },            // H D: in the file, for the next start
-	"carrier": func(_ *Story, a storyArgs) { a.host(0).setCarrier(a.word(1) == "up") },    // H up|down
-	"card":    func(_ *Story, a storyArgs) { a.host(0).setSecondNIC(a.word(1) == "yes") }, // H yes|no: its device card1 is there
-	"remove":  func(_ *Story, a storyArgs) { a.host(0).removeAddress(a.address(1)) },      // H A: by hand
-	"slew":    func(_ *Story, a storyArgs) { a.host(0).beginSlew(a.number(1)) },           // H RATE: -0.083 is chrony's worst
-	"noslew":  func(_ *Story, a storyArgs) { a.host(0).endSlew() },
-	"rate":    func(_ *Story, a storyArgs) { a.host(0).setRate(a.number(1)) },                // H RATE: 1.004 is fast
-	"bare":    func(_ *Story, a storyArgs) { a.host(0).setFenceMissing(a.word(1) == "yes") }, // H yes|no: a device without the fence
-	"queue":   func(_ *Story, a storyArgs) { a.host(0).setQueueLimit(a.duration(1)) },        // H D: what passes the fence leaves up to D later
-	"trap":    storyTrap,                                                                     // H POINT freeze|kill|reboot [SKIP]
-	"name":    func(_ *Story, a storyArgs) { a.host(0).node.Name = a.word(1) },               // H NAME: its file names it like that from the next start
-	"stuck":   func(_ *Story, a storyArgs) { a.host(0).staleRemovalFails = a.word(1) == "yes" },
+	"freeze": func(_ *Story, a storyArgs) { a.host(0).freeze() },
+	"thaw":   func(_ *Story, a storyArgs) { a.host(0).thaw() },
+	"kill":   func(_ *Story, a storyArgs) { a.host(0).kill() },
+	"start":  func(_ *Story, a storyArgs) { a.host(0).start() },
+	// H D: kill the process and start it after D.
+	"restart": func(_ *Story, a storyArgs) { a.host(0).restart(a.duration(1)) },
+	// H: the process stays down until "start".
+	"reboot": func(_ *Story, a storyArgs) { a.host(0).reboot() },
+	"stop":   func(_ *Story, a storyArgs) { a.host(0).post(core.Stop{}) },
+	// H: run `quorate release` on the host.
+	"release": func(_ *Story, a storyArgs) { a.host(0).releaseManually() },
+	// H D: set the configured lease for the next start.
+	"lease": func(_ *Story, a storyArgs) { a.host(0).lease = a.duration(1) },
+	// H up|down: set the carrier.
+	"carrier": func(_ *Story, a storyArgs) { a.host(0).setCarrier(a.word(1) == "up") },
+	// H yes|no: set whether the interface card1 exists.
+	"card": func(_ *Story, a storyArgs) { a.host(0).setSecondNIC(a.word(1) == "yes") },
+	// H A: remove the VIP manually.
+	"remove": func(_ *Story, a storyArgs) { a.host(0).removeAddress(a.address(1)) },
+	// H RATE: slew the fence clock; -0.083 is chrony's worst case.
+	"slew":   func(_ *Story, a storyArgs) { a.host(0).beginSlew(a.number(1)) },
+	"noslew": func(_ *Story, a storyArgs) { a.host(0).endSlew() },
+	// H RATE: set the clock rate; 1.004 is fast.
+	"rate": func(_ *Story, a storyArgs) { a.host(0).setRate(a.number(1)) },
+	// H yes|no: set whether an interface lacks the fence.
+	"bare": func(_ *Story, a storyArgs) { a.host(0).setFenceMissing(a.word(1) == "yes") },
+	// H D: delay frames by up to D after the fence.
+	"queue": func(_ *Story, a storyArgs) { a.host(0).setQueueLimit(a.duration(1)) },
+	// H POINT freeze|kill|reboot [SKIP].
+	"trap": storyTrap,
+	// H NAME: set the configured node name for the next start.
+	"name":  func(_ *Story, a storyArgs) { a.host(0).node.Name = a.word(1) },
+	"stuck": func(_ *Story, a storyArgs) { a.host(0).staleRemovalFails = a.word(1) == "yes" },
 
-	"slow": func(s *Story, a storyArgs) { s.env.Slow = map[bool]float64{true: 1}[a.word(0) == "yes"] }, // yes|no: every job of a worker takes 300 ms, on all hosts
+	// yes|no: make every worker job take 300 ms, on all hosts.
+	"slow": func(s *Story, a storyArgs) { s.env.Slow = map[bool]float64{true: 1}[a.word(0) == "yes"] },
 
 	// Raft.
-	"lead":     func(s *Story, a storyArgs) { s.mustCampaign(a, a.host(0)) },        // H: campaigns at once
-	"move":     func(s *Story, a storyArgs) { s.mustMove(a, a.word(0), a.host(1)) }, // G H: the leader names it
-	"document": storyDocument,                                                       // G=A,A …: replaced by the leader
+	"lead": func(s *Story, a storyArgs) { s.mustCampaign(a, a.host(0)) }, // H: force an election now
+	// G H: make the leader assign the group to the host.
+	"move": func(s *Story, a storyArgs) { s.mustMove(a, a.word(0), a.host(1)) },
+	// G=A,A …: replace the groups of the cluster configuration.
+	"document": storyDocument,
 	"join":     func(s *Story, a storyArgs) { a.leader().post(core.JoinRequested{Node: a.host(0).node}) },
 	"drain": func(s *Story, a storyArgs) {
 		s.mustSubmit(a, fsm.Command{Drain: &fsm.Drain{Node: a.host(0).node.ID, Drained: a.word(1) == "yes"}})
-	}, // H yes|no
+	}, // H yes|no: drain or undrain
 	"retire": func(s *Story, a storyArgs) {
 		s.mustSubmit(a, fsm.Command{Retire: &fsm.Retire{Node: a.host(0).node.ID}})
-	}, // H: quorate remove
-	"hold":    storyHold,                                                 // every group: on_quorum_loss: hold
-	"append":  storyAppend,                                               // add|vote|demote|remove H: by the leader, and to its own log only
-	"spread":  func(s *Story, a storyArgs) { s.replicateAll(a.host(0)) }, // H: sends its log
-	"may":     storyMayChangeVoters,                                      // H: it may change the voters
+	}, // H: run `quorate remove`
+	// Set on_quorum_loss: hold on every group.
+	"hold": storyHold,
+	// add|vote|demote|remove H: append the change to the leader's log without replicating it.
+	"append": storyAppend,
+	// H: replicate the host's log.
+	"spread": func(s *Story, a storyArgs) { s.replicateAll(a.host(0)) },
+	// H: require that the host may change the voters.
+	"may":     storyMayChangeVoters,
 	"compact": func(s *Story, a storyArgs) { s.raft.Compact(a.host(0).i) },
 	"save": func(s *Story, a storyArgs) {
 		s.net.interceptor.savedSnapshot, s.net.interceptor.savedTerm = s.raft.Snapshot(a.host(0).i), s.raft.Term(a.host(0).i)
-	}, // H: remembers its snapshot
-	"install": storyInstall, // H H: the remembered one, from the one to the other
+	}, // H: save the host's snapshot
+	"install": storyInstall, // H H: send the saved snapshot from the first host to the second
 
-	// What must be so.
-	"expect": storyExpect,       // CONDITION …
-	"refute": storyRefute,       // CONDITION …
-	"claim":  storyCloneRequest, // H H: a copy of the first, on another boot, asks the second for its group
+	// Assertions.
+	"expect": storyExpect, // CONDITION …
+	"refute": storyRefute, // CONDITION …
+	// H H: a clone of the first host, with another boot ID, sends a renewal to the second.
+	"claim": storyCloneRequest,
 }
 
-// storyConditions are what a story can wait for, expect and refute.
+// storyConditions holds the conditions for `when`, `expect` and `refute`. The arguments are written
+// as in storyCommands.
 var storyConditions = map[string]func(s *Story, a storyArgs) bool{
-	"holds":  func(_ *Story, a storyArgs) bool { return a.host(0).holds(a.address(1)) },       // H A
-	"nobody": func(s *Story, a storyArgs) bool { return s.Holder(a.address(0)) == nil },       // A
-	"open":   func(_ *Story, a storyArgs) bool { return a.host(0).canAnswer(a.address(1)) },   // H A: its fence, and the grace
-	"there":  func(_ *Story, a storyArgs) bool { return a.host(0).hasAddress(a.address(1)) },  // H A: on the host, fence or not
+	// H A: the host serves the VIP.
+	"holds": func(_ *Story, a storyArgs) bool { return a.host(0).holds(a.address(1)) },
+	// A: no host serves the VIP.
+	"nobody": func(s *Story, a storyArgs) bool { return s.Holder(a.address(0)) == nil },
+	// H A: the fence is open or within the grace period.
+	"open": func(_ *Story, a storyArgs) bool { return a.host(0).canAnswer(a.address(1)) },
+	// H A: the VIP is configured, regardless of the fence.
+	"there":  func(_ *Story, a storyArgs) bool { return a.host(0).hasAddress(a.address(1)) },
 	"leads":  func(s *Story, a storyArgs) bool { return s.leader() == a.host(0) },             // H
 	"runs":   func(_ *Story, a storyArgs) bool { return a.host(0).isRunning() },               // H
 	"frozen": func(_ *Story, a storyArgs) bool { return a.host(0).alive && a.host(0).frozen }, // H
 	"applied": func(s *Story, a storyArgs) bool {
 		return s.raft.Pending(a.host(0).i) == 0 && s.raft.CommitIndex(a.host(0).i) == s.raft.Last(a.leader().i).Index
-	}, // H: all that the leader has
-	"voter":   func(s *Story, a storyArgs) bool { return s.raft.Configuration(a.leader().i).Voters.Has(a.host(0).i) }, // H: in the leader's newest set
-	"stable":  func(s *Story, a storyArgs) bool { return s.raft.Voters(a.leader().i).LastCommitted },                  // the newest set is committed
-	"may":     func(_ *Story, a storyArgs) bool { return a.host(0).mayChangeVoters() },                                // H: it may change the voters
+	}, // H: the host has applied the leader's whole log
+	// H: the host is in the leader's latest voter set.
+	"voter": func(s *Story, a storyArgs) bool { return s.raft.Configuration(a.leader().i).Voters.Has(a.host(0).i) },
+	// The latest voter set is committed.
+	"stable": func(s *Story, a storyArgs) bool { return s.raft.Voters(a.leader().i).LastCommitted },
+	// H: the host may change the voters.
+	"may":     func(_ *Story, a storyArgs) bool { return a.host(0).mayChangeVoters() },
 	"settled": func(s *Story, _ storyArgs) bool { return s.unsettledReason() == "" },
-	"kept":    func(s *Story, a storyArgs) bool { return s.net.interceptor.hasDelayed(a.word(0), a.word(1), a.word(2)) }, // KIND H H: something
-	"known":   func(s *Story, a storyArgs) bool { _, ok := s.state(a.leader()).Nodes[a.host(0).node.ID]; return ok },     // H: to the cluster
-	"term":    func(s *Story, a storyArgs) bool { return s.raft.Term(a.leader().i) == uint64(a.number(0)) },              // N: the leader's
-	"ready":   storyReady,                                                                                                // H: by its last renewal, its voter confirms: what /readyz says
-	"outages": func(s *Story, a storyArgs) bool { return slices.Max(append(s.monitor.outages, 0)) <= a.duration(0) },     // D: every outage of 10.0.0.200 so far was at most D
-	"outage":  storyOutage,                                                                                               // D: the last outage of 10.0.0.200 was at most D
+	// KIND H H: a matching datagram is being delayed.
+	"kept": func(s *Story, a storyArgs) bool { return s.net.interceptor.hasDelayed(a.word(0), a.word(1), a.word(2)) },
+	// H: the host is a cluster member.
+	"known": func(s *Story, a storyArgs) bool { _, ok := s.state(a.leader()).Nodes[a.host(0).node.ID]; return ok },
+	// N: the leader's term is N.
+	"term": func(s *Story, a storyArgs) bool { return s.raft.Term(a.leader().i) == uint64(a.number(0)) },
+	// H: the host's latest renewal reports its voter as ready, like /readyz.
+	"ready": storyReady,
+	// D: every outage of 10.0.0.200 so far was at most D.
+	"outages": func(s *Story, a storyArgs) bool { return slices.Max(append(s.monitor.outages, 0)) <= a.duration(0) },
+	// D: the last outage of 10.0.0.200 was at most D.
+	"outage": storyOutage,
 }
 
 func storyTrap(_ *Story, a storyArgs) {
@@ -294,7 +344,7 @@ func storyAppend(s *Story, a storyArgs) {
 	}
 	l := a.leader()
 	if len(a.words) > 2 {
-		l = a.host(2) // a former leader that does not know that yet
+		l = a.host(2) // a deposed leader that has not noticed yet
 	}
 	_, err := change(l.i, a.host(1).i)
 	a.must(err)
@@ -332,7 +382,8 @@ func storyOutage(s *Story, a storyArgs) bool {
 	return len(all) > 0 && all[len(all)-1] <= a.duration(0)
 }
 
-// storyReady goes by a renewal that is not older than the next is due.
+// storyReady reports whether the host sent a renewal with VoterReady set within the last renewal
+// interval.
 func storyReady(s *Story, a storyArgs) bool {
 	h := a.host(0)
 	return h.isRunning() && slices.ContainsFunc(s.net.interceptor.last, func(l packet) bool {
@@ -341,7 +392,7 @@ func storyReady(s *Story, a storyArgs) bool {
 	})
 }
 
-// storyNet sets how badly datagrams fare.
+// storyNet sets the duplication and delay of datagrams.
 func storyNet(s *Story, a storyArgs) {
 	n := NetQuality{}
 	for i, word := range a.words {
@@ -361,7 +412,8 @@ func storyNet(s *Story, a storyArgs) {
 	s.net.quality = n
 }
 
-// storyClaim has a machine with a copy of a data directory ask a voter.
+// storyCloneRequest sends a voter a renewal from a machine that runs with a copy of another host's
+// data directory.
 func storyCloneRequest(s *Story, a storyArgs) {
 	of, voter := a.host(0), a.host(1)
 	var groups []election.GroupState

@@ -16,8 +16,8 @@ type upgrade struct {
 	refused     int                              // documents
 }
 
-// raise does what the leader's member.raiseLevel does. Gossip misses a node only some seconds after it fell silent, so the
-// level can be raised while a node is cut off.
+// raise does what the leader's cluster.raiseFormatVersion does. Gossip misses a node only some
+// seconds after it fell silent, so the level can be raised while a node is cut off.
 func (u *upgrade) raise() {
 	for _, h := range u.hosts {
 		if h.isRunning() && h != u.apart {
@@ -34,7 +34,8 @@ func (u *upgrade) raise() {
 	u.after(u.jitter(0, time.Second), u.raise)
 }
 
-// apply puts in the document with the other word about a lost majority, as an operator does: if the leader takes it.
+// apply puts in the document with the other word about a lost majority, as an operator does: if the
+// leader takes it.
 func (u *upgrade) apply() {
 	l := u.leader()
 	if l == nil || l == u.apart || !l.isRunning() {
@@ -52,8 +53,9 @@ func (u *upgrade) apply() {
 	u.submitCommand(cmd)
 }
 
-// TestUpgradeWhileOwnersHoldOn upgrades a cluster from level 1 while owners that may hold on are cut off, and documents give and
-// take that right. Two nodes answer only where the documents of both allow it.
+// TestUpgradeWhileOwnersHoldOn upgrades a cluster from format version 1 while owners are
+// partitioned and configuration changes enable and disable on_quorum_loss: hold. Two nodes may
+// serve a VIP only if the configurations of both allow it.
 func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
 	t.Parallel()
 	both, refused, late := 0, 0, 0

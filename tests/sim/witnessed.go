@@ -7,7 +7,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core/lease"
 )
 
-// RunWitnessed makes the run of a seed on two hosts with a witness of many clusters.
+// RunSharedWitness is like RunChaos, but the cluster consists of two hosts and a shared witness.
 func RunSharedWitness(seed uint64, trace bool) *Chaos {
 	return runChaos(sharedWitnessEnv(seed), seed, trace)
 }
@@ -23,13 +23,14 @@ func sharedWitnessEnv(seed uint64) Env {
 	return e
 }
 
-// farLease is the lease that such a witness states, by which the others know that they are to ask it seldom.
+// sharedWitnessLease is the lease that a shared witness reports. Its length tells the other nodes
+// to contact the witness rarely.
 const sharedWitnessLease = 3 * lease.WitnessIdleInterval
 
-// far reports whether the host is such a witness.
+// isSharedWitness reports whether the host is the shared witness.
 func (h *host) isSharedWitness() bool { return h.w.env.SharedWitness && h.i == h.w.env.Hosts-1 }
 
-// stated is the lease that a process of the host begins with.
+// configuredLease returns the lease with which the host's next process starts.
 func (h *host) configuredLease() time.Duration {
 	if h.isSharedWitness() {
 		return sharedWitnessLease

@@ -1,13 +1,15 @@
-// Package arpfilter keeps a host silent for the cluster's addresses on devices that do not have the fence, without a
-// process.
+// Package arpfilter blocks ARP for the cluster's virtual IP addresses (VIPs) on interfaces that do
+// not have the fence. The filter lives in the kernel and keeps working without a running process.
 //
-// Linux answers ARP for each of its IPv4 addresses on every device. A device that appears while the daemon lives has no
-// fence for a moment, and one that appears after the daemon has died never gets it. nftables acts on all devices at
-// once, also on those to come. So there is a table of the family arp, which has the addresses and the devices with the
-// fence, and drops ARP for the addresses on every other device. It leaves ARP for other addresses alone.
+// Linux replies to ARP for any of its IPv4 addresses on every interface. An interface created while
+// the daemon is running briefly has no fence, and one created after the daemon has died never gets
+// it. nftables rules, in contrast, apply to all interfaces, including future ones. This package
+// therefore maintains a table of the arp family with two sets, the VIPs and the interfaces that
+// have the fence, and drops ARP for the VIPs on every other interface. ARP for other addresses is
+// not affected.
 //
-// Neighbor Solicitations need no such table, because Linux answers them only for the addresses of the device that is
-// asked.
+// IPv6 needs no such table, because Linux replies to a Neighbor Solicitation only for the addresses
+// of the receiving interface.
 package arpfilter
 
 import (
@@ -23,26 +25,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Filter is the table of one fence, in the network namespace of the calling thread. It
-// is not safe for concurrent use.
+// A Filter manages the nftables table of one fence. Its methods operate in the calling thread's
+// network namespace. It is not safe for concurrent use.
 type Filter struct {
 	table     *nftables.Table
 	addresses *nftables.Set
 	devices   *nftables.Set
-	written   tableContent // what this process has written; the maps are nil if it has written nothing yet
-	removed   bool         // this process has checked that there is no table
+	written   tableContent // contents last written; the sets are nil if unknown
+	removed   bool         // this process has made sure that the table does not exist
 }
 
-// ErrUnavailable means that this kernel cannot have the table, so that there is no point in trying again.
+// ErrUnavailable means that the kernel does not support the table. Retrying will not help.
 var ErrUnavailable = errors.New("the kernel lacks nftables for ARP (CONFIG_NF_TABLES and CONFIG_NF_TABLES_ARP)")
 
-// keys are the elements of a set, as the kernel has them.
+// A keySet holds the elements of an nftables set in the kernel's encoding.
 type keySet map[[4]byte]bool
 
-// A content has the elements of the table's sets.
+// A tableContent holds the elements of the table's two sets.
 type tableContent struct{ addresses, devices keySet }
 
-// New returns the filter of the fence with the tag, and changes nothing.
+// New returns the Filter for the fence with the given tag. It does not change the kernel.
 func New(tag string) *Filter {
 	t := &nftables.Table{Name: "quorate-" + tag, Family: nftables.TableFamilyARP}
 	return &Filter{
@@ -52,11 +54,11 @@ func New(tag string) *Filter {
 	}
 }
 
-// Set keeps the host silent for the IPv4 addresses among addrs, on all devices except these. It writes only what has
-// changed since the last call.
+// Set blocks ARP for the IPv4 addresses among addrs on all interfaces except those whose indexes
+// are in devices. It writes only the changes since the previous call.
 //
-// If there are no such addresses, there is no table. After an error there is none either, because one that is out of
-// date would keep an owner from answering.
+// If addrs has no IPv4 address, the table is removed. It is also removed on error, because an
+// outdated table could stop an owner from replying to ARP.
 func (f *Filter) Set(addrs []netip.Addr, devices []int) error {
 	want := newTableContent(addrs, devices)
 	if len(want.addresses) == 0 {
@@ -74,8 +76,8 @@ func (f *Filter) Set(addrs []netip.Addr, devices []int) error {
 	return nil
 }
 
-// Changed reports whether somebody has changed the table since the last Set, as each reload of a firewall
-// does that begins with "flush ruleset". The next Set then writes all of it.
+// Changed reports whether another program has modified the table since the last Set, as a firewall
+// reload that starts with "flush ruleset" does. If so, the next Set rewrites the whole table.
 func (f *Filter) Changed() bool {
 	if f.written.addresses == nil || f.isIntact() {
 		return false
@@ -84,7 +86,7 @@ func (f *Filter) Changed() bool {
 	return true
 }
 
-// Remove takes the table off the host, if there is one.
+// Remove deletes the table if it exists.
 func (f *Filter) Remove() error {
 	f.written = tableContent{}
 	c := &nftables.Conn{}
@@ -110,10 +112,10 @@ func newTableContent(addrs []netip.Addr, devices []int) tableContent {
 	return c
 }
 
-// write makes the whole table anew. All of it takes effect at once, in place of the one before.
+// replaceTable atomically replaces the whole table.
 func (f *Filter) replaceTable(want tableContent) error {
 	c := &nftables.Conn{}
-	c.AddTable(f.table) // so that there is one to delete
+	c.AddTable(f.table) // ensure that the deletion succeeds
 	c.DelTable(f.table)
 	c.AddTable(f.table)
 	if err := errors.Join(c.AddSet(f.addresses, nil), c.AddSet(f.devices, nil),
@@ -121,12 +123,14 @@ func (f *Filter) replaceTable(want tableContent) error {
 		return err
 	}
 	const (
-		in, out        = 0, 1   // NF_ARP_IN and NF_ARP_OUT of include/uapi/linux/netfilter_arp.h
-		sender, target = 14, 24 // where ARP has the IPv4 addresses when hardware addresses have six bytes (RFC 826)
+		in, out = 0, 1 // NF_ARP_IN and NF_ARP_OUT in include/uapi/linux/netfilter_arp.h
+		// Offsets of the IPv4 addresses in ARP with 6-byte MAC addresses (RFC 826).
+		sender, target = 14, 24
 	)
 	f.addChain(c, "input", in, expr.MetaKeyIIF, target)
 	f.addChain(c, "output", out, expr.MetaKeyOIF, sender)
-	if err := c.Flush(); isUnavailable(err) || errors.Is(err, unix.ENOENT) { // of the sort of chain
+	// ENOENT means that the kernel lacks the chain type.
+	if err := c.Flush(); isUnavailable(err) || errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	} else if err != nil {
 		return err
@@ -135,16 +139,17 @@ func (f *Filter) replaceTable(want tableContent) error {
 	return nil
 }
 
-// isUnavailable reports whether an error means that the kernel has no nftables.
+// isUnavailable reports whether err means that the kernel does not support nftables.
 func isUnavailable(err error) bool {
 	return errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EPROTONOSUPPORT) || errors.Is(err, unix.EAFNOSUPPORT)
 }
 
-// chain drops what has one of the addresses at the offset and passes a device that is not covered.
+// addChain adds a chain that drops ARP packets which have one of the VIPs at offset and pass
+// through an interface without the fence.
 func (f *Filter) addChain(c *nftables.Conn, name string, hook nftables.ChainHook, device expr.MetaKey, offset uint32) {
 	chain := c.AddChain(&nftables.Chain{Table: f.table, Name: name, Type: nftables.ChainTypeFilter,
 		Hooknum: nftables.ChainHookRef(hook), Priority: nftables.ChainPriorityFilter})
-	const register, lengths = 1, 4 // of hardware and of protocol addresses, a byte each
+	const register, lengths = 1, 4 // offset of the one-byte link-layer and protocol address lengths
 	c.AddRule(&nftables.Rule{Table: f.table, Chain: chain, Exprs: []expr.Any{
 		&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: lengths, Len: 2},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: register, Data: []byte{6, 4}},
@@ -157,7 +162,7 @@ func (f *Filter) addChain(c *nftables.Conn, name string, hook nftables.ChainHook
 	}})
 }
 
-// change writes the difference between what is there and what is wanted.
+// applyDiff updates the sets with the difference between the last written contents and want.
 func (f *Filter) applyDiff(want tableContent) error {
 	c := &nftables.Conn{}
 	changed := false
@@ -184,7 +189,8 @@ func (f *Filter) applyDiff(want tableContent) error {
 	return nil
 }
 
-// stands reports whether the table has both rules, and the devices that this process has written.
+// isIntact reports whether the table still has both rules and exactly the interfaces that this
+// process wrote.
 func (f *Filter) isIntact() bool {
 	c := &nftables.Conn{}
 	for _, name := range []string{"input", "output"} {
@@ -198,7 +204,7 @@ func (f *Filter) isIntact() bool {
 	})
 }
 
-// eachChunk calls do with as many elements at a time as one netlink attribute can hold.
+// forEachChunk calls fn with the elements of set, in chunks that fit into one netlink attribute.
 func forEachChunk(fn func(*nftables.Set, []nftables.SetElement) error, s *nftables.Set, set keySet) error {
 	const chunkSize = 1000
 	for chunk := range slices.Chunk(slices.Collect(maps.Keys(set)), chunkSize) {

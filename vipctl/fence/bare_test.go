@@ -76,7 +76,8 @@ func sum(b []byte) uint16 {
 	return uint16(s)
 }
 
-// TestInterfacesWithoutEthernetHeader: where there is no Ethernet header, the network header is read.
+// TestInterfacesWithoutEthernetHeader: where there is no Ethernet header, the network header is
+// read.
 func TestInterfacesWithoutEthernetHeader(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		h := nstest.New(t)

@@ -14,22 +14,25 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// clsact attaches direct-action BPF filters, which also stay on the device.
+// clsact is the attacher for kernels without tcx. It attaches direct-action BPF filters under the
+// clsact qdisc, which outlive the process.
 type clsact struct{}
 
 func (clsact) kind() Kind { return Clsact }
 
-// filterPref is the preference of our filters. It is the lowest that can be asked for, so that they run before those of
-// others. Among BPF filters with the same preference, the newest runs first.
+// filterPref is the preference of the fence's filters. It is the lowest value that can be
+// requested, so that they run before other filters. Among BPF filters with the same preference, the
+// newest runs first.
 const filterPref = 1
 
-// Filters with the same preference differ by their handles. A loader that names no handle gets the lowest free one, and
-// some loaders, such as Cilium's, replace whatever has handle 1. Ours begin with the letters "qu", which no loader uses
-// by default.
+// filterHandle is the base of the fence's filter handles, which distinguish filters of the same
+// preference. A loader that specifies no handle gets the lowest free one, and some loaders, such as
+// Cilium's, replace whichever filter has handle 1. The fence's handles start with the bytes "qu",
+// which no loader uses by default.
 const filterHandle = 0x7175_0000
 
-// freeHandle returns a handle that no filter of the list has. Several daemons may attach their fences at the same time,
-// so each fence looks for another one.
+// freeHandle returns a handle that no filter in list uses. The search starts at a hash of name, so
+// that daemons attaching their fences concurrently pick different handles.
 func freeHandle(name string, list []attachedProgram) uint32 {
 	h := fnv.New32a()
 	h.Write([]byte(name))
@@ -57,13 +60,14 @@ func (c clsact) listPrograms(d device, dir direction) ([]attachedProgram, error)
 	return chainZeroFilters(all), err
 }
 
-// noClsact reports whether an error means that there is no such device, or no clsact on it.
+// isNoClsactErr reports whether err means that the interface does not exist or has no clsact qdisc.
 func isNoClsactErr(err error) bool {
 	return errors.Is(err, unix.ENODEV) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT)
 }
 
-// inOrder returns the BPF filters that always run, and are not only reached by a jump. A filter of classic BPF has no
-// program that could be asked for, but it counts too, because it may end the chain.
+// chainZeroFilters returns the BPF filters that always run, as opposed to those reached only by a
+// jump to another chain. Classic BPF filters have no program ID, but are included because they can
+// end the chain.
 func chainZeroFilters(all []netlink.Filter) (list []attachedProgram) {
 	for _, f := range all {
 		b, ok := f.(*netlink.BpfFilter)
@@ -76,7 +80,8 @@ func chainZeroFilters(all []netlink.Filter) (list []attachedProgram) {
 }
 
 func (c clsact) attach(d device, dir direction, prog *ebpf.Program, name string) error {
-	// If the device has ingress in that place, this fails too. A program can still be on the incoming side.
+	// Adding the qdisc also fails with EEXIST if the ingress qdisc occupies the slot. A program can
+	// then still be attached on ingress.
 	if err := netlink.QdiscAdd(clsactQdisc(d)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return err
 	}
@@ -96,7 +101,8 @@ func (c clsact) attach(d device, dir direction, prog *ebpf.Program, name string)
 	return err
 }
 
-// noRoom explains why a device with the queueing discipline ingress has no room, and what can be done.
+// ingressQdiscError returns an error explaining that the ingress qdisc on d prevents attaching the
+// fence, and how to fix that.
 func ingressQdiscError(d device) error {
 	return fmt.Errorf("cover %s: it has the queueing discipline ingress, which has no outgoing side and leaves no room for clsact, which has both; "+
 		"so this host could go on speaking there as an address that another has, and holds nothing. Where ingress is set up write clsact instead, "+
@@ -114,7 +120,7 @@ func (c clsact) detach(d device, dir direction, a attachedProgram) error {
 		Priority: filterPref, Protocol: unix.ETH_P_ALL}})
 }
 
-// clear removes the clsact discipline when it has no filter of any kind left.
+// cleanup removes the clsact qdisc if no filter of any kind is left on it.
 func (c clsact) cleanup(d device) error {
 	dev := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: d.index}}
 	for _, dir := range directions {
@@ -126,7 +132,8 @@ func (c clsact) cleanup(d device) error {
 			return nil
 		}
 	}
-	// The name is needed, because otherwise the kernel would remove ingress as well.
+	// The request names the qdisc kind, because otherwise the kernel would also delete an ingress
+	// qdisc in that slot.
 	req := nl.NewNetlinkRequest(unix.RTM_DELQDISC, unix.NLM_F_ACK)
 	req.AddData(&nl.TcMsg{Family: nl.FAMILY_ALL, Ifindex: int32(d.index), Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT})
 	req.AddData(nl.NewRtAttr(nl.TCA_KIND, nl.ZeroTerminated("clsact")))

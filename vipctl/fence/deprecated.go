@@ -7,10 +7,11 @@ import (
 	"github.com/quorate/quorate/internal/util/clock"
 )
 
-// Set allows this host to answer for the addresses until CLOCK_BOOTTIME shows the given instant. It is for programs whose leases are
-// measured by that clock.
+// Set is like SetUntil, but takes the CLOCK_BOOTTIME deadline as an election.Instant. It is meant
+// for programs that measure their leases with that clock.
 //
-// Deprecated: quorate's own instants are of another clock, and would leave the fence open for too long.
+// Deprecated: use SetUntil. quorate's own instants come from a different clock and would leave the
+// fence open for too long.
 func (f *Fence) Set(addrs []netip.Addr, until election.Instant) error {
 	return f.SetUntil(addrs, clock.Boottime(until))
 }

@@ -11,21 +11,23 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// place and calm have the form of the structs in fence.bpf.c.
+// placeKey and helloTimes mirror struct place and struct calm in fence.bpf.c.
 type (
 	placeKey   struct{ Dev, VLAN uint32 }
 	helloTimes struct{ Since, Greeted uint64 }
 )
 
-// quiet is how long no node may have said hello on a device before it counts as one of another link (QUIET in
-// fence.bpf.c).
+// helloTimeout is how long, in nanoseconds, an interface must receive no hello before it is treated
+// as being on another link (QUIET in fence.bpf.c).
 const helloTimeout = uint64(10 * time.Second)
 
-// SetElsewhere sets the places that lead to no LAN of the cluster, as far as this host knows. There an IPv6 link-local
-// address of the cluster is somebody else's (RFC 4291, section 2.5.6), and the fence leaves it alone.
+// SetElsewhere sets the interfaces and VLANs that, as far as this host knows, are not connected to
+// any LAN of the cluster. On those, an IPv6 link-local address equal to one of the cluster's VIPs
+// is a different address (RFC 4291, section 2.5.6), and the fence ignores it.
 //
-// Two devices can lead to one LAN without the host knowing it. So a place counts only when no node of a cluster has said
-// hello there for ten seconds. If its value is true, it leads to no other host, and counts at once.
+// Two interfaces can be connected to the same LAN without the host knowing. A place therefore takes
+// effect only after no hello from any cluster's node has arrived on it for ten seconds. A value of
+// true means that the place leads to no other host, and it takes effect immediately.
 func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	have, err := readSmallMap[placeKey, helloTimes](f.maps[otherLinksMap])
 	if err != nil {
@@ -35,7 +37,8 @@ func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	for p, hostOnly := range places {
 		key := placeKey{uint32(p.Index), uint32(p.VLAN)}
 		times, exists := have[key]
-		if !exists || hostOnly != (times.Since == 0) { // else it stays, and the fence has written there when it last heard a hello
+		// Other entries stay unchanged: the BPF program records the last hello in them.
+		if !exists || hostOnly != (times.Since == 0) {
 			if times.Since = 0; !hostOnly {
 				times.Since = uint64(clock.Read().Boot)
 			}
@@ -45,8 +48,9 @@ func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	return syncMap(f.maps[otherLinksMap], have, wanted)
 }
 
-// Greeted reports whether a node has lately said hello on a device that SetElsewhere has named. Then the device leads to a
-// LAN of the cluster after all. It returns true if that cannot be known.
+// Greeted reports whether a hello was received in the last ten seconds on an interface passed to
+// SetElsewhere, which shows that it is connected to a LAN of the cluster after all. device is the
+// interface index. Greeted returns true if the map cannot be read.
 func (f *Fence) Greeted(device int) bool {
 	var c helloTimes
 	err := f.maps[otherLinksMap].Lookup(placeKey{Dev: uint32(device)}, &c)

@@ -15,8 +15,9 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// TestLinkLocalOnOtherLink: the fence is shut for a link-local address, which somebody else has on another link. There it goes on answering,
-// until a node says hello: then that device leads to the cluster's LAN too.
+// TestLinkLocalOnOtherLink: the fence is shut for a link-local address, which somebody else has on
+// another link. There it goes on answering, until a node says hello: then that device leads to the
+// cluster's LAN too.
 func TestLinkLocalOnOtherLink(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		holder, lan, inside := nstest.New(t), nstest.New(t), nstest.New(t)

@@ -7,8 +7,9 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Examine returns how a fence would be attached in the calling thread's network namespace, and changes nothing. The
-// error names each device that could not have it. The kind is zero if this process may not ask.
+// Examine returns how the fence would be attached in the calling thread's network namespace,
+// without changing anything. The error names each interface to which the fence could not be
+// attached. The Kind is zero if this process is not permitted to query the kernel.
 func Examine() (Kind, error) { return examine(0) }
 
 func examine(want Kind) (Kind, error) {
@@ -22,7 +23,8 @@ func examine(want Kind) (Kind, error) {
 	return h.kind(), (&Fence{attacher: h}).checkIngressQdiscs()
 }
 
-// obstructed names the devices that have no room for the fence.
+// checkIngressQdiscs returns an error naming each interface whose ingress qdisc prevents attaching
+// the fence.
 func (f *Fence) checkIngressQdiscs() error {
 	if f.Kind() != Clsact {
 		return nil

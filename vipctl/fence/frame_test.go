@@ -9,8 +9,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// BenchmarkFrame is what the fence costs each frame: one that is none of its business, beside a thousand guarded addresses, and one of
-// an address that is open, whose last owner may have open connections or not. It measures the program that a release had and this one.
+// BenchmarkFrame measures the per-frame cost of the fence for unrelated traffic with a thousand
+// blocklisted addresses, and for an open VIP with and without relayed connections. It covers both a
+// released program and the current one.
 func BenchmarkFrame(b *testing.B) {
 	tcp := append([]byte{2, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 2, 8, 0, 0x45, 0, 0, 86, 0, 0, 0, 0, 64, 6, 0, 0, 192, 0, 2, 1, 192, 0, 2, 2}, make([]byte, 66)...)
 	tcp[47] = 16 // ACK

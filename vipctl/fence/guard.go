@@ -13,13 +13,13 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// Guard sets the list of addresses as which nothing on this host may speak, unless Set has given them a deadline that
-// is still to come. That applies to sockets, to translated connections, and to addresses that somebody has put there by
-// hand. The list replaces the one before, even if that was an earlier process's. Only frames that leave by one of the
-// Outlets are stopped.
+// Guard sets the blocklist: the VIPs from which nothing on this host may send unless SetUntil has
+// given them a future deadline. This applies to sockets, NAT connections and manually configured
+// addresses, but only to frames that leave through one of the Outlets. The list replaces the
+// previous one, even if a previous run wrote that.
 //
-// The error names the first address that was not written. Those before it were written, and none was taken from the
-// list. Only the agent's goroutine may call it: see Fence.
+// If an address cannot be added, the error names it. Earlier addresses were added, and none was
+// removed. Guard must be called from the goroutine that owns the deadlines; see Fence.
 func (f *Fence) Guard(addrs []netip.Addr) error {
 	have, err := f.Guarded()
 	if err != nil {
@@ -56,17 +56,19 @@ func (f *Fence) Guard(addrs []netip.Addr) error {
 	return errors.Join(errs...)
 }
 
-// These values go into the map "ours" of fence.bpf.c. silent means that no device has heard the true owner yet. served
-// marks an address for which this host is a real server.
+// Values of the blocklist, the map "ours" in fence.bpf.c. ownerUnknown means that the real owner
+// has not been seen on any interface yet. realServerBit marks a VIP for which this host is a real
+// server.
 const (
 	ownerUnknown  uint32 = 1
 	realServerBit uint32 = 1 << 24
 )
 
-// Serve makes this host a real server for these of the guarded addresses, as behind a load balancer. It may send IP
-// packets as them, but nothing by which a neighbour could think that it is the owner. For all other addresses that
-// ends. Addresses that Guard and Delete add to the list later are silent again. Only the agent's goroutine may call it:
-// see Fence.
+// Serve marks this host as a real server, as behind a load balancer, for those of addrs that are on
+// the blocklist, and clears the mark on all other addresses. A real server may send IP packets from
+// the VIP, but no frames that could make a neighbor mistake it for the owner. Addresses that Guard
+// or Delete add to the blocklist later start without the mark. Serve must be called from the
+// goroutine that owns the deadlines; see Fence.
 func (f *Fence) Serve(addrs []netip.Addr) error {
 	have, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
@@ -90,7 +92,6 @@ func (f *Fence) Serve(addrs []netip.Addr) error {
 	return nil
 }
 
-// guard adds keys to the list.
 func (f *Fence) addToBlocklist(keys []addrKey) error {
 	done, err := batchUpdate(f.maps[blocklistMap], keys, ownerUnknown)
 	if err != nil {
@@ -99,7 +100,7 @@ func (f *Fence) addToBlocklist(keys []addrKey) error {
 	return nil
 }
 
-// Guarded returns the addresses of the last Guard, sorted. That may have been an earlier process's.
+// Guarded returns the blocklist (see Guard), sorted. It may have been written by a previous run.
 func (f *Fence) Guarded() ([]netip.Addr, error) {
 	guarded, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
@@ -108,22 +109,24 @@ func (f *Fence) Guarded() ([]netip.Addr, error) {
 	return slices.SortedFunc(maps.Keys(guarded), netip.Addr.Compare), nil
 }
 
-// An Outlet is a device by which frames leave this host towards the LAN of a group.
+// An Outlet is an egress interface through which frames leave this host toward the LAN of a group.
 type Outlet struct {
 	Index int
-	MAC   net.HardwareAddr // empty if its frames have none
-	// Proxies is true if the device answers ARP or Neighbor Solicitations for other hosts. It may do so for a guarded
-	// address whose owner was last heard by a device that is no outlet.
+	MAC   net.HardwareAddr // empty if the interface has no MAC address
+	// Proxies is true if the interface does proxy ARP or proxy Neighbor Discovery for other hosts.
+	// The fence allows that for a blocklisted VIP whose owner was last seen on an interface that is
+	// not an outlet.
 	Proxies bool
-	// Private is true if the device answers for hosts behind itself that cannot hear each other. It may do so for a
-	// guarded address whose owner was last heard by this device.
+	// Private is true if the interface proxies for hosts on its own LAN that are isolated from each
+	// other (private VLAN). The fence allows that for a blocklisted VIP whose owner was last seen
+	// on this interface.
 	Private bool
 }
 
-// An outlet has the form of struct outlet in fence.bpf.c.
+// An outletValue mirrors struct outlet in fence.bpf.c.
 type outletValue struct {
 	MAC     [6]byte
-	Proxies uint8 // proxy and pvlan
+	Proxies uint8 // proxyFlag and pvlanFlag
 	_       uint8
 }
 
@@ -132,8 +135,9 @@ const (
 	pvlanFlag
 )
 
-// knowVirtual names the device of a virtual router as an outlet before it can send anything. The fence would take what this host routes by an
-// unknown device for frames that a bridge passes on, and SetOutlets follows seconds later.
+// addVirtualMACOutlet registers an interface as an outlet if it has a virtual router MAC address.
+// This must happen before the interface can send anything: the fence would mistake packets routed
+// through an unregistered interface for bridged frames, and SetOutlets runs only seconds later.
 func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 	if !OfMAC(mac).IsValid() {
 		return nil
@@ -144,7 +148,7 @@ func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 	return nil
 }
 
-// SetOutlets sets the devices by which nothing may speak as a guarded address.
+// SetOutlets sets the interfaces on which the blocklist is enforced.
 func (f *Fence) SetOutlets(list []Outlet) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -167,8 +171,9 @@ func (f *Fence) SetOutlets(list []Outlet) error {
 	return syncMap(f.maps[outletsMap], have, wanted)
 }
 
-// Outlets returns a function that reports whether a device was named by the last SetOutlets, which may have been an
-// earlier process's. If there are no outlets, every device counts as one.
+// Outlets returns a function that reports whether an interface index was in the last SetOutlets
+// call, possibly of a previous run. If there are no outlets, the function returns true for every
+// interface.
 func (f *Fence) Outlets() (func(device int) bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -271,9 +271,9 @@ func guard(t *testing.T, f *Fence, addrs ...netip.Addr) {
 	must.Do(t, f.Guard(addrs))
 }
 
-// TestGuard has an address spoken for in every way, by a host that does not have it. What
-// begins there must not be heard, and what it only passes on must be. Each is heard
-// without the guard, and with a deadline to come: else this would prove nothing.
+// TestGuard makes a host without a lease send from a VIP in every possible way. Locally originated
+// frames must be dropped, and forwarded ones must pass. As a control, every frame must pass without
+// the blocklist entry and with a future deadline.
 func TestGuard(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		for _, v := range voices {
@@ -314,8 +314,8 @@ func TestGuard(t *testing.T) {
 	})
 }
 
-// TestGuardedTraffic: what is sent to a guarded address passes, and by a device that
-// leads to no LAN its answers do too: containers may ask for it on their own host.
+// TestGuardedTraffic checks that packets to a blocklisted VIP pass, and that replies do too on an
+// interface that is not an outlet, so that containers can reach the VIP on their own host.
 func TestGuardedTraffic(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		w := newTown(t)
@@ -368,8 +368,9 @@ func TestBlocklistSurvivesRestart(t *testing.T) {
 	})
 }
 
-// TestExpiredEntryStopsBlockingForwarding: what a dead daemon left keeps packets from being forwarded to the address's new owner only
-// as long as the address can be on the host, and the host from speaking as it for good.
+// TestExpiredEntryStopsBlockingForwarding: what a dead daemon left keeps packets from being
+// forwarded to the address's new owner only as long as the address can be on the host, and the host
+// from speaking as it for good.
 func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		w := newTown(t)
@@ -401,9 +402,9 @@ func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
 	})
 }
 
-// TestBridge has the leftovers of a dead daemon on a bridge, with a virtual machine and the LAN behind its ports. What the host says as
-// the address is dropped, by whatever port it would leave; and the virtual machine reaches the new owner at once, also by the hardware
-// address of a virtual router.
+// TestBridge leaves the stale state of a dead daemon on a bridge whose ports lead to a VM and the
+// LAN. Frames that the host sends from the VIP must be dropped on every port, and the VM must reach
+// the new owner immediately, also through a virtual router MAC address.
 func TestBridge(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		w := newTown(t)

@@ -10,7 +10,8 @@ import (
 
 const loopbackIndex = 1 // the same in every network namespace
 
-// openHook returns the wanted way of attaching, or the best one that this kernel has.
+// newAttacher returns the attacher of the requested kind or, if want is zero, the best one that the
+// kernel supports.
 func newAttacher(want Kind) (attacher, error) {
 	if want == Clsact {
 		return clsact{}, nil
@@ -26,8 +27,9 @@ func newAttacher(want Kind) (attacher, error) {
 	}
 }
 
-// tcx attaches the programs themselves and not BPF links. A link goes away with its last descriptor or pin, and a pin
-// with the mount namespace in which it was made.
+// tcx is the attacher for Linux 6.6 and later. It attaches programs directly instead of through BPF
+// links, because a link disappears with its last file descriptor or pin, and a pin disappears with
+// its mount namespace.
 type tcx struct{}
 
 func (tcx) kind() Kind { return TCX }
@@ -40,7 +42,7 @@ func (tcx) attachType(dir direction) ebpf.AttachType {
 }
 
 func (t tcx) listPrograms(d device, dir direction) ([]attachedProgram, error) {
-	// ENOSPC means that the list has grown since it was counted.
+	// Retry on ENOSPC, which means that the list grew after its size was queried.
 	const maxAttempts = 5
 	var err error
 	for range maxAttempts {

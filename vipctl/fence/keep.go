@@ -16,21 +16,25 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// News says what has changed about the fence.
+// News describes a change in which interfaces have the fence. Keep reports it.
 type News struct {
-	// Attached are the devices that have got the fence now. Again are those of them that had it before, until somebody
-	// took it off or put a program before it.
+	// Attached lists the interfaces to which the fence was just attached. Again is the subset that
+	// had the fence before, until it was detached or another program was inserted ahead of it.
 	Attached, Again []string
-	// Err names each device that is there, could carry frames, and could not be covered. It is nil if there is none.
+	// Err names each existing interface that could carry traffic but to which the fence could not
+	// be attached. It is nil if there is none.
 	Err error
 }
 
-// Keep keeps the fence on every device until ctx ends, and calls say for each change, one call at a time.
+// Keep keeps the fence attached to every interface until ctx is done, and calls notify for each
+// change. The calls are never concurrent.
 //
-// A device that is new, comes up or leaves a bridge is covered at once. With clsact, so is one whose filters or
-// queueing disciplines change. The kernel does not report programs that are attached with tcx. Those are found when all
-// devices are looked at, which happens regularly and whenever the kernel had to drop messages. Keep returns nil when
-// ctx ends, and an error only if nothing has worked for five seconds.
+// The fence is attached immediately to an interface that is created, comes up or leaves a bridge
+// and, with clsact, to one whose filters or qdiscs change. The kernel sends no notifications for
+// tcx programs. Changes to those are found by a full scan, which runs every interval and whenever
+// the kernel has dropped notifications.
+//
+// Keep returns nil when ctx is done, and an error only after five seconds of continuous failure.
 func (f *Fence) Keep(ctx context.Context, interval time.Duration, notify func(News)) error {
 	mon := &monitor{f: f, notify: notify, devices: map[int]deviceStatus{}}
 	groups := []uint{unix.RTNLGRP_LINK}
@@ -43,18 +47,18 @@ func (f *Fence) Keep(ctx context.Context, interval time.Duration, notify func(Ne
 	return nil
 }
 
-// A keeper is one call of Keep.
+// A monitor holds the state of one call to Keep.
 type monitor struct {
 	f       *Fence
 	notify  func(News)
-	devices map[int]deviceStatus // by the devices' numbers
+	devices map[int]deviceStatus // by interface index
 }
 
-// seen has the state of a device at the last look.
+// A deviceStatus is the state of an interface when it was last reconciled.
 type deviceStatus struct {
 	device
 	state attachState
-	err   error // why it is not covered; nil if it is
+	err   error // why the fence is not attached, or nil
 }
 
 func (mon *monitor) resync() error {
@@ -75,18 +79,18 @@ func (mon *monitor) resync() error {
 		}
 	}
 	mon.f.mu.Lock()
-	_ = mon.f.arpGuard.verify() // GuardNewDevices says so
+	_ = mon.f.arpGuard.verify() // GuardNewDevices reports the error
 	mon.f.mu.Unlock()
 	mon.notifyIfChanged(n, changed)
 	return nil
 }
 
-// hear takes one message from the kernel.
+// handleMessage handles one netlink notification.
 func (mon *monitor) handleMessage(m syscall.NetlinkMessage) error {
 	switch m.Header.Type {
 	case unix.RTM_NEWLINK, unix.RTM_DELLINK:
 		if len(m.Data) < unix.SizeofIfInfomsg || m.Data[0] != unix.AF_UNSPEC {
-			return nil // this is a bridge's message about a port
+			return nil // a bridge's notification about a port
 		}
 		l, err := netlink.LinkDeserialize(nil, m.Data)
 		if err != nil {
@@ -115,16 +119,16 @@ func (mon *monitor) handleMessage(m syscall.NetlinkMessage) error {
 	return nil
 }
 
-// heard takes the news that a device is new or has changed.
+// handleLinkChange handles a new or changed interface.
 func (mon *monitor) handleLinkChange(d device) {
 	s, known := mon.devices[d.index]
 	if known && s.err == nil && s.master == d.master && s.up == d.up {
-		s.device = d // it may have another name
+		s.device = d // the name may have changed
 		mon.devices[d.index] = s
 		return
 	}
-	// A device that was just made for a container or a virtual machine is about to come up, and perhaps to become the
-	// port of a bridge. So it can wait.
+	// With clsact, skip a new container or VM interface that is still down. It is about to come up,
+	// and may become a bridge port and thus exempt.
 	if !known && d.guest && !d.up && mon.f.Kind() == Clsact {
 		return
 	}
@@ -138,11 +142,12 @@ func (mon *monitor) reconcileAndNotify(d device) {
 	mon.notifyIfChanged(n, changed)
 }
 
-// look covers one device, and reports whether there is any news about it.
+// reconcile attaches the fence to one interface if needed, adds the result to n, and reports
+// whether there is a change to report.
 func (mon *monitor) reconcile(d device, n *News) (changed bool) {
 	prev, known := mon.devices[d.index]
 	s, attached, err := mon.f.attachUnlessInactive(d)
-	if s == stateInactive { // the kernel reports when it comes up
+	if s == stateInactive { // the kernel sends a notification when it comes up
 		return mon.forget(d.index)
 	}
 	mon.devices[d.index] = deviceStatus{d, s, err}
@@ -155,7 +160,8 @@ func (mon *monitor) reconcile(d device, n *News) (changed bool) {
 	return attached || fmt.Sprint(err) != fmt.Sprint(prev.err)
 }
 
-// forget removes a device that is gone, and reports whether there is any news about that.
+// forget drops the state of an interface that is gone or down. It reports whether that cleared an
+// error, which is a change to report.
 func (mon *monitor) forget(index int) bool {
 	prev := mon.devices[index]
 	delete(mon.devices, index)

@@ -29,7 +29,8 @@ type kept struct {
 	errs     int // how often there was one
 }
 
-// keep has Keep run until the test ends. With seldom it looks at all devices once, and goes by news.
+// keep has Keep run until the test ends. With seldom it looks at all devices once, and goes by
+// news.
 func keep(t *testing.T, f *Fence, every time.Duration) *kept {
 	t.Helper()
 	k := &kept{attached: map[string]bool{}, again: map[string]bool{}}
@@ -95,8 +96,8 @@ func alter(t *testing.T, h *nstest.Host, name string, change func(netlink.Link) 
 	})
 }
 
-// foreign attaches a program of somebody else on both sides of a device, where loaders of others put
-// theirs. It has no name, lets everything pass and ends the chain.
+// foreign attaches a program of somebody else on both sides of a device, where loaders of others
+// put theirs. It has no name, lets everything pass and ends the chain.
 func foreign(t *testing.T, h *nstest.Host, f *Fence, name string) {
 	t.Helper()
 	h.Run(t, func() error {
@@ -124,7 +125,8 @@ func foreign(t *testing.T, h *nstest.Host, f *Fence, name string) {
 	})
 }
 
-// TestKeep: a new device has the fence because the kernel told of it, and one that lost it has it again.
+// TestKeep checks that the fence is attached to a new interface on the kernel's notification, and
+// reattached to an interface that lost it.
 func TestKeep(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		holder, asker := pair(t)
@@ -162,8 +164,8 @@ func TestKeep(t *testing.T) {
 	})
 }
 
-// TestSurvivesReplacementOfHandleOne: with clsact, who replaces the filter of handle 1 at preference 1 does not take the
-// fence away by that.
+// TestSurvivesReplacementOfHandleOne: with clsact, who replaces the filter of handle 1 at
+// preference 1 does not take the fence away by that.
 func TestSurvivesReplacementOfHandleOne(t *testing.T) {
 	holder, _ := pair(t)
 	f := open(t, holder, Clsact)
@@ -174,7 +176,7 @@ func TestSurvivesReplacementOfHandleOne(t *testing.T) {
 	}
 }
 
-// TestFencesSideBySide: the fences of two daemons leave each other where they are.
+// TestFencesSideBySide checks that the fences of two daemons do not displace each other.
 func TestFencesSideBySide(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		holder, _ := pair(t)
@@ -193,8 +195,7 @@ func TestFencesSideBySide(t *testing.T) {
 	})
 }
 
-// TestChurn has devices come and go faster than they can be listed, and asks for no error in
-// all that time.
+// TestChurn creates and deletes interfaces faster than they can be listed, and expects no error.
 func TestChurn(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		holder, inside := pair(t)
@@ -247,8 +248,8 @@ func ingressQdisc(l netlink.Link) netlink.Qdisc {
 		LinkIndex: l.Attrs().Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_INGRESS}}
 }
 
-// TestGuestOnABridge: with clsact the port of a container is left to those who limit its bandwidth,
-// and the container is not answered all the same.
+// TestGuestOnABridge checks that with clsact, a container's bridge port stays free for bandwidth
+// limiters, and that the container still gets no replies from a fenced VIP.
 func TestGuestOnABridge(t *testing.T) {
 	holder, guest := nstest.New(t), nstest.New(t)
 	holder.Run(t, func() error { return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}) })
@@ -300,7 +301,8 @@ func TestGuestOnABridge(t *testing.T) {
 	nstest.Eventually(t, "port0 has the fence when an address comes to it", func() bool { return covers(t, f, "port0") })
 }
 
-// TestCoverDeviceOverridesExemption: where an address is to be placed the fence stands, port of a bridge or not.
+// TestCoverDeviceOverridesExemption: where an address is to be placed the fence stands, port of a
+// bridge or not.
 func TestCoverDeviceOverridesExemption(t *testing.T) {
 	holder, guest := nstest.New(t), nstest.New(t)
 	nstest.Connect(t, holder, "port0", guest, "eth0")
@@ -327,8 +329,9 @@ func TestCoverDeviceOverridesExemption(t *testing.T) {
 	}
 }
 
-// TestIngress: below Linux 6.6 a device that has the queueing discipline ingress has no room for the outgoing
-// side of the fence. The error names it and the way out, and ends with the cause; all else is covered.
+// TestIngress checks that before Linux 6.6, an ingress qdisc prevents attaching the egress program.
+// The error names the interface and the fix, and clears when the cause is removed. All other
+// interfaces get the fence.
 func TestIngress(t *testing.T) {
 	holder, asker := pair(t)
 	if err := addIngress(t, holder, "eth0"); err != nil {
@@ -377,8 +380,9 @@ func TestIngress(t *testing.T) {
 	}
 }
 
-// TestIngressOfAGuest: the device of a container that is routed, and has ingress because its bandwidth is
-// limited, is no reason to hold nothing. The container is not answered all the same.
+// TestIngressOfAGuest checks that an ingress qdisc that limits the bandwidth of a routed container
+// does not stop the node from holding VIPs, and that the container still gets no replies from a
+// fenced VIP.
 func TestIngressOfAGuest(t *testing.T) {
 	holder, guest := pair(t)
 	nstest.Connect(t, holder, "guest0", guest, "guest0")

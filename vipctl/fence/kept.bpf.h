@@ -1,27 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
+// This file is the part of fence.bpf.c that relays connections: after a planned move, open TCP
+// connections can stay with the previous owner of a VIP.
 //
-// Open connections stay with the last owner of an address after a planned move. It is a part of fence.bpf.c.
+//   - The previous owner sends its packets from the VIP only to the current owner, as "parcels". A
+//     parcel is a frame with the EtherType ETH_PARCEL, so no host treats it as IP, wherever a
+//     switch delivers it.
+//   - The owner turns parcels back into IP packets and sends them on, but only before its own
+//     deadline. All traffic from the VIP that the LAN sees thus comes from the owner.
+//   - The owner forwards incoming packets of these connections to the previous owner. It recognizes
+//     such a connection when its own kernel tries to reset it.
 //
-//   - The last owner speaks as the address to the owner alone, in parcels: frames of a type that no host takes for IP,
-//     wherever a switch delivers them.
-//   - The owner makes packets of these and sends them on, within its own deadline. So all that the LAN hears as the
-//     address comes from its owner.
-//   - The owner passes to the last owner what belongs to these connections. Which those are its own kernel says: it
-//     would reset them.
-//
-// The last owner greets the owner once a second: it announces the address, and that leaves as a parcel too. When it is
-// silent, the owner lets its own kernel answer.
+// The previous owner sends a keepalive once per second: it announces the VIP, and the announcement
+// also leaves as a parcel. When the keepalives stop, the owner lets its own kernel handle the
+// packets.
 
-// How this host takes part while the last owner of an address keeps its open connections.
+// This host's role in relaying the connections of one VIP.
 struct part {
-	u64 until;  // the owner passes nothing on after that, and the last owner sends nothing
-	u32 dev;    // where the address belongs
-	u8 mac[6];  // of the other one; zeros until it was heard
-	u16 behind; // this host is the last owner
-	u32 since;  // the moment from which on the owner counts what it learns about connections
+	u64 until;  // after this time, the owner stops relaying and the previous owner stops sending
+	u32 dev;    // index of the VIP's interface
+	u8 mac[6];  // the other host's MAC address; zero until learned
+	u16 behind; // nonzero if this host is the previous owner
+	u32 since;  // the owner ignores flow records older than this MOMENT
 };
 
-// Address -> part. User space writes it, and the program fills in whom it hears.
+// Maps a VIP to its struct part. User space creates the entries. The program fills in the other
+// host's MAC address and, on the owner, extends the expiry on each keepalive.
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 4096);
@@ -30,20 +33,22 @@ struct {
 	__type(value, struct part);
 } parts SEC(".maps");
 
-// A TCP connection, as the owner of the address sees it.
+// A TCP connection, from the point of view of the VIP's owner.
 struct flow {
 	struct addr peer, vip;
 	u16 port, service;
 };
 
-#define OURS 1   // it began at this host
-#define THEIRS 2 // the last owner has it
+#define OURS 1   // the connection was opened to this host
+#define THEIRS 2 // the connection belongs to the previous owner
 
-// A moment is a quarter of a second, by the clock that goes on while the host sleeps.
+// MOMENT converts CLOCK_BOOTTIME, which keeps running during suspend, to units of about a quarter
+// of a second. NOTE packs a MOMENT with OURS or THEIRS.
 #define MOMENT(now) ((u32)((now) >> 28 & 0x3fffffff))
 #define NOTE(whose, now) (MOMENT(now) << 2 | (whose))
 
-// What the owner has learned about connections, and when. What was forgotten is learned again.
+// Maps a connection to a NOTE: which host it belongs to, and when the owner learned that. Evicted
+// entries are learned again.
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, 16384);
@@ -51,10 +56,12 @@ struct {
 	__type(value, u32);
 } flows SEC(".maps");
 
-// Without a greeting of the last owner for so long, the owner counts its connections as lost.
+// The keepalive timeout in nanoseconds. After it, the owner treats the previous owner's connections
+// as lost.
 #define GREETED 4000000000ULL
 
-// Only on the device of the address itself: frames pass those below and above it too.
+// part_of returns the relay entry of a, but only on the VIP's own interface, because the same frame
+// also passes through lower and upper interfaces.
 INLINE struct part *part_of(struct __sk_buff *skb, const struct addr *a)
 {
 	struct part *p = map_lookup(&parts, a);
@@ -62,7 +69,8 @@ INLINE struct part *part_of(struct __sk_buff *skb, const struct addr *a)
 	return p && p->dev == skb->ifindex && !skb->vlan_present ? p : 0;
 }
 
-// The last owner notes the hardware address by which the owner says that it has the address.
+// meet runs on the previous owner. It records the source MAC address of a frame in which the new
+// owner claims the VIP.
 INLINE void meet(struct __sk_buff *skb, const struct addr *a)
 {
 	struct part *p = part_of(skb, a);
@@ -96,7 +104,8 @@ struct tcp {
 #define TCP_RST 4
 #define TCP_ACK 16
 
-// Reads between whom an IP packet goes, and returns where the next header begins, or 0. from_vip: the address sent it.
+// ends reads the addresses of an IP packet into f and its protocol into next. It returns the offset
+// of the next header, or 0 on failure. from_vip is set if the VIP is the source.
 INLINE u32 ends(struct __sk_buff *skb, u16 proto, u32 off, int from_vip, struct flow *f, u8 *next)
 {
 	if (proto == ETH_IPV4) {
@@ -124,7 +133,8 @@ INLINE u32 ends(struct __sk_buff *skb, u16 proto, u32 off, int from_vip, struct 
 #define NO_TCP -1
 #define UNREAD -2
 
-// Reads the connection to which a packet belongs, and returns its TCP flags.
+// connection reads the addresses and ports of a packet into f. It returns the TCP flags, NO_TCP for
+// ICMPv6, or UNREAD for anything else.
 INLINE int connection(struct __sk_buff *skb, u16 proto, u32 off, int from_vip, struct flow *f)
 {
 	struct tcp t;
@@ -142,7 +152,8 @@ INLINE int connection(struct __sk_buff *skb, u16 proto, u32 off, int from_vip, s
 
 INLINE int same(const u16 *a, const u16 *b) { return a[0] == b[0] && a[1] == b[1] && a[2] == b[2]; }
 
-// Whose connection this is, or 0 if nobody knows. A client uses its ports again, so what was learned under an earlier owner means nothing.
+// whose returns OURS or THEIRS for a connection, or 0 if that is unknown. Records from before the
+// current relay began are ignored, because clients reuse their ports.
 INLINE u32 whose(const struct part *p, const struct flow *f)
 {
 	u32 *note = map_lookup(&flows, f);
@@ -152,7 +163,8 @@ INLINE u32 whose(const struct part *p, const struct flow *f)
 
 INLINE int heard_of(const struct part *p) { return *(u32 *)p->mac | *(u16 *)(p->mac + 4); }
 
-// Of the last owner: makes a parcel for the owner, if that was heard.
+// wrap runs on the previous owner. It turns the frame into a parcel for the owner, provided that
+// the owner's MAC address is known, and returns nonzero on success.
 INLINE int wrap(struct __sk_buff *skb, const struct addr *a)
 {
 	struct part *p = part_of(skb, a);
@@ -163,7 +175,8 @@ INLINE int wrap(struct __sk_buff *skb, const struct addr *a)
 	return !store_bytes(skb, 0, p->mac, 6, 0) && !store_bytes(skb, 12, &type, 2, 0);
 }
 
-// For what it says as the address. A new connection gets no answer here, and begins at the owner.
+// parcel runs on the previous owner and wraps an IP packet sent from the VIP. SYN packets are not
+// wrapped, so new connections get no reply from this host and go to the owner.
 INLINE int parcel(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off)
 {
 	struct flow f = {};
@@ -172,7 +185,8 @@ INLINE int parcel(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 of
 	return off == 14 && flags != UNREAD && (flags == NO_TCP || !(flags & TCP_SYN)) && wrap(skb, a);
 }
 
-// Of the owner: makes a packet of a parcel, and has it come in again. The kernel sends it on from there, see relay().
+// unpack runs on the owner. It turns a parcel back into an IP packet and reinjects it on ingress,
+// from where relay() sends it on.
 INLINE int unpack(struct __sk_buff *skb, u32 off)
 {
 	u64 *deadline, now = ktime_get_boot_ns();
@@ -197,15 +211,16 @@ INLINE int unpack(struct __sk_buff *skb, u32 off)
 	if (!deadline || now >= *deadline || !(*deadline & SHARED) || !p || p->behind || load_bytes(skb, 6, mac, 6))
 		return PASS;
 	__builtin_memcpy(p->mac, mac, 6);
-	if (flags == NO_TCP) { // a greeting
+	if (flags == NO_TCP) { // a keepalive
 		p->until = now + GREETED;
 		return DROP;
 	}
 	of = whose(p, &f);
 	if (now >= p->until || flags < 0 || of == OURS)
 		return DROP;
-	// A bare reset says that the last owner does not know the connection. If nothing of it was passed on, a late packet went
-	// there directly, and the connection may be this host's: it had the address before.
+	// A bare RST means that the previous owner does not know the connection. If no packet of the
+	// connection was relayed, a late packet reached the previous owner directly. Drop the RST: the
+	// connection may belong to this host, which held the VIP earlier.
 	if (!of && flags == TCP_RST)
 		return DROP;
 	if (!of)
@@ -215,14 +230,16 @@ INLINE int unpack(struct __sk_buff *skb, u32 off)
 	return redirect(skb->ifindex, BPF_F_INGRESS);
 }
 
-// What unpack() has made comes from this host's hardware address, and goes to it. It leaves with a stamp of its own. With
-// that of a frame in transit it could still leave when another host has the address, since it may wait for its neighbour.
+// A packet from unpack() has this host's MAC address as both source and destination, which is how
+// relay() recognizes it. It leaves with its own stamp, RELAYED. The packet may have to wait for
+// neighbor resolution, and with the stamp of forwarded traffic it could still leave after another
+// host has taken over the VIP.
 #define RELAYED(a) (stamp(a) ^ 1)
 
 INLINE int relay(struct __sk_buff *skb, const struct addr *a)
 {
 	struct part *p = part_of(skb, a);
-	u16 mac[6]; // to and from
+	u16 mac[6]; // destination and source
 
 	if (!p || ktime_get_boot_ns() >= p->until || load_bytes(skb, 0, mac, 12) || !same(mac, mac + 3))
 		return 0;
@@ -230,9 +247,11 @@ INLINE int relay(struct __sk_buff *skb, const struct addr *a)
 	return relays ? redirect_neigh(skb->ifindex, 0, 0, 0) : DROP;
 }
 
-// Of the owner: is this the kernel's reset for a packet of a connection that it does not know? Then the last owner has
-// that. The packet comes again, and pass_on() has the last owner answer. The kernel knows best what is its own: sockets,
-// and whatever it translates for containers and proxies.
+// disowns runs on the owner. It reports whether an outgoing packet is the kernel's RST for a
+// connection that it does not know, and if so records that connection as the previous owner's. The
+// client then retransmits, and pass_on() forwards the packet. The kernel is the authority on which
+// connections are local, because it knows both its sockets and what it NATs for containers and
+// proxies.
 INLINE int disowns(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off)
 {
 	u64 now = ktime_get_boot_ns();
@@ -249,8 +268,9 @@ INLINE int disowns(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 o
 	return 1;
 }
 
-// Of the owner: sends what belongs to a connection of the last owner there, before connection tracking sees it. So does
-// what routers report about such a connection, as "packet too big".
+// pass_on runs on the owner. It forwards packets of the previous owner's connections to that host
+// before connection tracking sees them. This includes ICMP errors about such connections, such as
+// "packet too big".
 INLINE int pass_on(struct __sk_buff *skb, u16 proto, u32 off)
 {
 	struct flow f = {};
@@ -259,7 +279,7 @@ INLINE int pass_on(struct __sk_buff *skb, u16 proto, u32 off)
 	u32 *note, ours, l4;
 	u64 now;
 	u8 next = 0, type = 0;
-	u16 mac[6]; // to and from
+	u16 mac[6]; // destination and source
 	int error;
 
 	l4 = ends(skb, proto, off, 0, &f, &next);
@@ -281,14 +301,15 @@ INLINE int pass_on(struct __sk_buff *skb, u16 proto, u32 off)
 			map_update(&flows, &f, &ours, 0);
 		return 0;
 	}
-	note = map_lookup(&flows, &f); // before anything else, because nearly all frames belong to no such connection
+	// Look up the flow first, because almost no packet belongs to a relayed connection.
+	note = map_lookup(&flows, &f);
 	if (!note || (*note & 3) == OURS)
 		return 0;
 	p = part_of(skb, &f.vip);
 	if (!p || p->behind || (*note >> 2) < p->since || ktime_get_boot_ns() >= p->until || load_bytes(skb, 0, mac, 12))
 		return 0;
 	if (same(mac + 3, (u16 *)p->mac))
-		return 0; // the last owner has routed it back
+		return 0; // the previous owner routed the packet back
 	if (!heard_of(p) || store_bytes(skb, 6, mac, 6, 0) || store_bytes(skb, 0, p->mac, 6, 0))
 		return DROP;
 	return redirect(skb->ifindex, 0);

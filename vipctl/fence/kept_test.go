@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestRelayedConnections moves both addresses from one host to another, and a connection to each goes on. Nobody but the new owner is
-// heard as the address.
+// TestRelayedConnections moves both addresses from one host to another, and a connection to each
+// goes on. Nobody but the new owner is heard as the address.
 func TestRelayedConnections(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		w := &town{}

@@ -10,24 +10,29 @@ import (
 	"github.com/quorate/quorate/vipctl/arpfilter"
 )
 
-// newDevices keeps the host from answering ARP on devices that do not have the fence. These are devices that have just
-// appeared, and those that appear after this process has died.
+// An arpGuard maintains the nftables filter that blocks ARP for blocklisted VIPs on interfaces
+// without the fence: those that have just been created, and those created after this process has
+// died.
 type arpGuard struct {
-	blocklist atomic.Pointer[[]netip.Addr] // the last list of Guard, which may have been an earlier process's; atomic, because Guard must not wait
+	// Blocklist is the list from the last Guard call, possibly of a previous run. It is atomic
+	// because Guard must not block on Fence.mu.
+	blocklist atomic.Pointer[[]netip.Addr]
 
-	// The fence's mu guards the fields below.
+	// Fence.mu guards the fields below.
 	filter  *arpfilter.Filter
-	applied *[]netip.Addr // the addresses that the filter has
-	covered map[int]bool  // the devices that have the fence, by their numbers
-	dirty   bool          // covered has changed since the filter was told
-	err     error         // why there is no filter; nil if there is one
+	applied *[]netip.Addr // the blocklist last written to the filter
+	covered map[int]bool  // indexes of the interfaces that have the fence
+	dirty   bool          // the filter must be written again
+	err     error         // error of the last write, or nil
 }
 
-// GuardNewDevices makes the kernel drop ARP for the guarded addresses on every device that does not have the fence,
-// even after this process has died. Cover and Keep do the same when they have covered a device. After Guard it has to
-// be called soon, from a goroutine that may wait for the kernel.
+// GuardNewDevices makes the kernel drop ARP for blocklisted VIPs on every interface that does not
+// have the fence, even after this process has died. Cover and Keep do this too after attaching the
+// fence to an interface. Call GuardNewDevices soon after Guard, from a goroutine that is allowed to
+// block on the kernel.
 //
-// The error says why the kernel does not do it. Then such a device may answer ARP until it is covered.
+// If it returns an error, an interface may reply to ARP for the VIPs until the fence is attached to
+// it.
 func (f *Fence) GuardNewDevices() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -37,7 +42,7 @@ func (f *Fence) GuardNewDevices() error {
 	return f.ns.Do(f.arpGuard.apply)
 }
 
-// begin forgets which devices are covered.
+// reset starts over with the given blocklist and no covered interfaces.
 func (g *arpGuard) reset(tag string, blocklist []netip.Addr) {
 	g.blocklist.Store(&blocklist)
 	g.filter, g.covered, g.dirty = arpfilter.New(tag), map[int]bool{}, true
@@ -45,7 +50,7 @@ func (g *arpGuard) reset(tag string, blocklist []netip.Addr) {
 
 func (g *arpGuard) isUpToDate() bool { return !g.dirty && g.applied == g.blocklist.Load() }
 
-// tell brings the filter up to date.
+// apply writes pending changes to the filter.
 func (g *arpGuard) apply() error {
 	if g.isUpToDate() || errors.Is(g.err, arpfilter.ErrUnavailable) {
 		return g.err
@@ -55,13 +60,14 @@ func (g *arpGuard) apply() error {
 	return g.err
 }
 
-// check looks whether others have changed the filter, and tries again if it could not be written.
+// verify rewrites the filter if another program has changed it or the last write failed, and
+// applies any pending changes.
 func (g *arpGuard) verify() error {
 	g.dirty = g.filter.Changed() || g.dirty || g.err != nil
 	return g.apply()
 }
 
-// stands notes whether the fence stands on a device.
+// setCovered records whether the fence is attached to an interface.
 func (g *arpGuard) setCovered(device int, isCovered bool) {
 	if g.covered[device] == isCovered {
 		return
@@ -74,7 +80,8 @@ func (g *arpGuard) setCovered(device int, isCovered bool) {
 	}
 }
 
-// left notes that a device is gone or down. Another device may get its number.
+// markUncovered records that an interface is gone or down. Its index may be reused by another
+// interface.
 func (f *Fence) markUncovered(device int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -24,9 +24,9 @@ func tables(t *testing.T, h *nstest.Host) string {
 	return string(out)
 }
 
-// TestNewDevice: a device that appears on the same LAN when the daemon is dead answers no ARP for
-// a guarded address, and does for the host's own. The next life of the daemon covers it, and then the
-// deadline alone counts there.
+// TestNewDevice checks that an interface created on the same LAN after the daemon has died replies
+// to ARP for the host's own address but not for a blocklisted VIP. Once a restarted daemon attaches
+// the fence to it, only the deadline applies.
 func TestNewDevice(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		holder, asker := pair(t)
@@ -61,8 +61,8 @@ func TestNewDevice(t *testing.T) {
 	})
 }
 
-// TestNewDeviceARPRequests: a host that has the address without a lease does not name it as its own either when
-// it asks for a neighbour by such a device.
+// TestNewDeviceARPRequests: a host that has the address without a lease does not name it as its own
+// either when it asks for a neighbour by such a device.
 func TestNewDeviceARPRequests(t *testing.T) {
 	holder, asker := pair(t)
 	f := open(t, holder, 0)
@@ -87,8 +87,8 @@ func TestNewDeviceARPRequests(t *testing.T) {
 	}
 }
 
-// TestContainersBehindABridge: a bridge that is made for containers when the daemon is dead serves
-// them: they ask for the host's address there, which is none of the cluster's.
+// TestContainersBehindABridge checks that a container bridge created after the daemon has died
+// works: the containers can resolve the host's address on it, which is not a VIP.
 func TestContainersBehindABridge(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		holder, _ := pair(t)
@@ -108,8 +108,8 @@ func TestContainersBehindABridge(t *testing.T) {
 	})
 }
 
-// TestARPFilterIsRestored: whoever reloads a firewall by "flush ruleset" takes the table away. It is
-// there again when the fence is looked at next.
+// TestARPFilterIsRestored: whoever reloads a firewall by "flush ruleset" takes the table away. It
+// is there again when the fence is looked at next.
 func TestARPFilterIsRestored(t *testing.T) {
 	holder, _ := pair(t)
 	f := open(t, holder, 0)
@@ -139,7 +139,7 @@ func TestARPFilterIsRestored(t *testing.T) {
 	}
 }
 
-// TestManyAddresses: the table takes as many addresses as the fence.
+// TestManyAddresses checks that the nftables table holds as many addresses as the fence.
 func TestManyAddresses(t *testing.T) {
 	holder := nstest.New(t)
 	f := open(t, holder, 0)
@@ -156,7 +156,7 @@ func TestManyAddresses(t *testing.T) {
 	}
 }
 
-// BenchmarkCoverDevice is what it costs to cover a device that has appeared.
+// BenchmarkCoverDevice measures attaching the fence to a new interface.
 func BenchmarkCoverDevice(b *testing.B) {
 	holder := nstest.New(b)
 	var f *Fence

@@ -22,8 +22,8 @@ func (w *town) announce(t *testing.T, h *nstest.Host, device string, a netip.Add
 	packetFrom(t, h, device, frame, err)
 }
 
-// asks reports whether somebody answers the client's question for an address. Linux answers no probes, which
-// have no sender, for other hosts.
+// asks reports whether somebody answers the client's question for an address. Linux answers no
+// probes, which have no sender, for other hosts.
 func (w *town) asks(t *testing.T, a netip.Addr, within time.Duration) bool {
 	t.Helper()
 	ask, own := vipctl.ProbeARP, w.client.MAC(t, "eth0")
@@ -43,9 +43,9 @@ func (w *town) asks(t *testing.T, a netip.Addr, within time.Duration) bool {
 	})
 }
 
-// TestProxies: a member answers ARP and Neighbor Solicitations for the true owner only while that is
-// a container behind it. When the address has moved to a host of the LAN, the member's route to it still
-// leads to the container, and the kernel would go on answering.
+// TestProxies checks that a node sends proxy ARP and Neighbor Discovery replies for the owner only
+// while the owner is a container behind that node. After the VIP moves to a host on the LAN, the
+// node's route still leads to the container, and the kernel alone would keep replying.
 func TestProxies(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		w := newTown(t)
@@ -81,8 +81,8 @@ func TestProxies(t *testing.T) {
 	})
 }
 
-// TestPrivateLAN: where a switch keeps the hosts of a LAN apart, a member answers for each by the device on which
-// it hears them all. Without that setting it does not.
+// TestPrivateLAN checks that on a LAN with isolated hosts, a node with proxy_arp_pvlan may proxy
+// for the owner on the interface where it sees the owner, and may not without that setting.
 func TestPrivateLAN(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		w := newTown(t)

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrUnavailable means that this host cannot have the BPF fence. Then the daemon does not start, unless its
-// configuration allows it to do without.
+// ErrUnavailable means that the BPF fence cannot be used on this host. The daemon then refuses to
+// start, unless it is configured to run without the BPF fence.
 var ErrUnavailable = errors.New("the BPF fence is not available")
 
 func unavailableError(requirement string, cause error) error {
@@ -20,8 +20,9 @@ func unavailableError(requirement string, cause error) error {
 		"be at least 3s", ErrUnavailable, requirement, cause)
 }
 
-// needed lists the capabilities that the fence needs. CAP_SYS_ADMIN is needed to find programs and maps by their ids,
-// which is how the fence of an earlier process is found again. It includes CAP_BPF.
+// requiredCaps lists the capabilities that the fence needs. Opening programs and maps by ID, which
+// is how the fence of a previous run is found, requires CAP_SYS_ADMIN. That capability includes
+// CAP_BPF.
 var requiredCaps = []struct {
 	bit  uint
 	name string
@@ -49,14 +50,14 @@ func checkCapabilities() error {
 		ErrUnavailable, strings.Join(missing, " and "))
 }
 
-// label returns the label by which SELinux judges this process, or nothing if there is no SELinux.
+// selinuxLabel returns the SELinux label of this process, or "" if there is none.
 func selinuxLabel() string {
-	text, _ := os.ReadFile("/proc/self/attr/current") // this fails if there is no such security module
+	text, _ := os.ReadFile("/proc/self/attr/current") // fails without a security module
 	return strings.TrimRight(string(text), "\x00\n")
 }
 
-// underSELinux explains the refusal if this process has the label of an ordinary container. Processes of that type may
-// not use BPF.
+// explainSELinux adds a hint to a permission error if label is that of an ordinary container, which
+// SELinux does not allow to use BPF. Other errors are returned unchanged.
 func explainSELinux(err error, label string) error {
 	parts := strings.Split(label, ":") // user:role:type:level
 	if !errors.Is(err, os.ErrPermission) || len(parts) < 3 || !strings.HasPrefix(parts[2], "container") {
@@ -68,12 +69,13 @@ func explainSELinux(err error, label string) error {
 
 const offsetsFile = "/proc/self/timens_offsets"
 
-// CheckTimeNamespace returns an error if the CLOCK_BOOTTIME of this process is shifted against the kernel's. The
-// fence's program reads the host's clock, so every deadline would be wrong by that offset.
+// CheckTimeNamespace returns an error if this process runs in a time namespace that offsets
+// CLOCK_BOOTTIME. The BPF program reads the host's clock, so every deadline would be wrong by that
+// offset.
 func CheckTimeNamespace() error {
 	text, err := os.ReadFile(offsetsFile)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil // a kernel without time namespaces has no offsets
+		return nil // the kernel has no time namespaces
 	}
 	if err != nil {
 		return fmt.Errorf("read the time namespace's offsets: %w", err)
@@ -81,8 +83,9 @@ func CheckTimeNamespace() error {
 	return checkOffsets(string(text))
 }
 
-// checkOffsets reads lines that have the name of a clock, seconds and nanoseconds. The first kernels with time
-// namespaces write the clock as a number (7).
+// checkOffsets returns an error if text, the contents of offsetsFile, has a nonzero boottime
+// offset. Each line holds a clock name, seconds and nanoseconds. The first kernels with time
+// namespaces print the clock ID (7) instead of the name.
 func checkOffsets(text string) error {
 	for line := range strings.Lines(text) {
 		f := strings.Fields(line)

@@ -31,8 +31,8 @@ func released(t testing.TB) []byte {
 	return must.Get(io.ReadAll(unpacked))(t)
 }
 
-// TestOtherVersions: the daemon is killed and started in another version, a later or an earlier
-// one. Each takes over what the other has left: deadlines, guarded addresses and outlets.
+// TestOtherVersions kills the daemon and starts a newer or older version. Each version must adopt
+// the other's deadlines, blocklist and outlets.
 func TestOtherVersions(t *testing.T) {
 	nstest.RequireRoot(t)
 	for name, versions := range map[string][2][]byte{"upgrade": {released(t), bpfObject}, "downgrade": {bpfObject, released(t)}} {

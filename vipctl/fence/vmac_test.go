@@ -62,8 +62,8 @@ func withVirtualMACs(t *testing.T, between func(*nstest.Host)) (holder, asker *n
 	return holder, asker, k, vmacs
 }
 
-// TestVirtualMAC: the fence sees the frames of a virtual MAC on its own device and on the one below; each alone is
-// enough. Questions, connections, announcements and adverts.
+// TestVirtualMAC checks that the fence on either the virtual MAC interface or its parent is enough
+// to block ARP and Neighbor Discovery, connections, announcements and VRRP advertisements.
 func TestVirtualMAC(t *testing.T) {
 	for _, where := range []string{"on both", "on the device below", "on its own device"} {
 		t.Run(where, func(t *testing.T) {
@@ -175,8 +175,8 @@ func isAdvert(b []byte) bool {
 	return len(b) > 34 && (b[12] == 8 && b[14+9] == vrrpcompat.Protocol || b[12] == 0x86 && b[14+6] == vrrpcompat.Protocol)
 }
 
-// TestGuardedMAC: past the deadline of the hardware address nothing leaves from it, whatever it says, but adverts; other
-// hardware addresses are free.
+// TestGuardedMAC checks that after the deadline of a virtual MAC address, no frame other than a
+// VRRP advertisement leaves from it, and that other MAC addresses are unaffected.
 func TestGuardedMAC(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		var f *Fence
@@ -192,7 +192,8 @@ func TestGuardedMAC(t *testing.T) {
 				nstest.Send(t, by, frame)
 				return nstest.WaitForFrame(t, conn, within, func(b []byte) bool { return bytes.Equal(b[:len(frame)], frame) })
 			}
-			// An LLDP-like frame, and an IPv6 one from no address as the kernel's multicast reports are.
+			// An LLDP-like frame, and an IPv6 one from no address as the kernel's multicast reports
+			// are.
 			var frames [][]byte
 			for _, rest := range [][]byte{
 				slices.Concat([]byte{0x88, 0xcc}, make([]byte, 60)),
@@ -265,8 +266,8 @@ func TestOfMAC(t *testing.T) {
 	}
 }
 
-// TestMulticastQueriesAfterDeadline: the kernel itself answers multicast queries from the hardware address of a device that a dead
-// daemon left up. With the hardware address shut it cannot.
+// TestMulticastQueriesAfterDeadline: the kernel itself answers multicast queries from the hardware
+// address of a device that a dead daemon left up. With the hardware address shut it cannot.
 func TestMulticastQueriesAfterDeadline(t *testing.T) {
 	var f *Fence
 	_, asker, _, vmacs := withVirtualMACs(t, func(h *nstest.Host) { f = open(t, h, 0) })
@@ -302,8 +303,9 @@ func mldQuery(mac net.HardwareAddr) []byte {
 	return slices.Concat([]byte{0x33, 0x33, 0, 0, 0, 1}, mac, []byte{0x86, 0xdd}, ip)
 }
 
-// TestRouterWithVirtualMAC: a host whose daemon has died goes on routing. What it routes must not leave from the virtual MAC either, because
-// switches would lead others here. The daemon may have died before it named the device as an outlet.
+// TestRouterWithVirtualMAC checks that a host that keeps routing after its daemon has died does not
+// send routed packets from the virtual MAC address, which would attract the switches' traffic. This
+// must hold even if the daemon died before calling SetOutlets for the interface.
 func TestRouterWithVirtualMAC(t *testing.T) {
 	var f *Fence
 	holder, asker, _, vmacs := withVirtualMACs(t, func(h *nstest.Host) { f = open(t, h, 0) })

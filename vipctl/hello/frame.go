@@ -7,19 +7,23 @@ import (
 	"net/netip"
 )
 
-// EtherType is the first of the two that IEEE Std 802 leaves to private use on a LAN.
+// EtherType is the EtherType of hello frames. It is the first of the two that IEEE Std 802 reserves
+// for local experimental use.
 const EtherType = 0x88b5
 
-// The payload of a frame, to which zeros may be added up to the shortest frame of Ethernet:
+// The payload of a frame has the following layout, and may be padded with zeros to the minimum
+// Ethernet frame size:
 //
-//	0  "qH"
-//	2  version, 1
-//	3  how many nodes are named at the end, at most MaxHears
-//	4  cluster
-//	8  sender
-//	12 nodes that the sender has heard on this LAN lately, 4 bytes each
+//	offset  content
+//	0       "qH"
+//	2       version, 1
+//	3       number of node tags at offset 12, at most MaxHears
+//	4       cluster tag
+//	8       sender tag
+//	12      tags of the nodes recently seen on this LAN, 4 bytes each
 //
-// What may follow is ignored by earlier versions: how many addresses are silent, at most MaxSilent, and these, 16 bytes each.
+// An optional trailer follows, which older versions ignore: the number of unreachable VIPs, at most
+// MaxSilent, and then those addresses, 16 bytes each.
 const (
 	magic     = "qH"
 	version   = 1
@@ -27,30 +31,32 @@ const (
 	tagLen    = 4
 )
 
-// MaxHears is how many nodes a frame names at most.
+// MaxHears is the maximum number of nodes in the Hears list of a frame.
 const MaxHears = 64
 
-// MaxSilent is how many silent addresses a frame names at most.
+// MaxSilent is the maximum number of addresses in the Silent list of a frame.
 const MaxSilent = 8
 
-// A Tag identifies a cluster or a node by the first bytes of its id, which is random.
+// A Tag identifies a cluster or node by the first four bytes of its random ID.
 type Tag uint32
 
-// TagOf is the tag of an id.
+// TagOf returns the tag of a cluster or node ID.
 func TagOf(id [16]byte) Tag { return Tag(binary.BigEndian.Uint32(id[:])) }
 
-// A Hello is what a node says on a LAN: that it is there, which other nodes it hears, and which virtual addresses do not answer it although
-// it hears their owners.
+// A Hello is the presence message that a node broadcasts on a LAN. Hears lists the nodes from which
+// the sender has recently received hellos. Silent lists the VIPs that are unreachable from the
+// sender even though it receives hellos from their owners.
 type Hello struct {
 	Cluster, From Tag
 	Hears         []Tag
 	Silent        []netip.Addr
 }
 
-// ErrMalformed is wrapped by every error of Parse.
+// ErrMalformed is wrapped by every error that Parse returns.
 var ErrMalformed = errors.New("malformed hello")
 
-// Append appends the payload of a frame.
+// Append appends the frame payload for h to b and returns the extended slice. Lists longer than
+// MaxHears or MaxSilent are truncated.
 func (h Hello) Append(b []byte) []byte {
 	hears := h.Hears[:min(len(h.Hears), MaxHears)]
 	b = append(append(b, magic...), version, byte(len(hears)))
@@ -67,13 +73,13 @@ func (h Hello) Append(b []byte) []byte {
 	return b
 }
 
-// Head returns the beginning of the payload in every frame of a cluster, as the 32-bit words at 0 and 4. Only the bits
-// in mask count for the first one.
+// Head returns the big-endian 32-bit words at offsets 0 and 4 of every hello payload of a cluster,
+// for use in a socket filter. Only the bits of first that are set in mask are significant.
 func Head(cluster Tag) (first, mask, second uint32) {
 	return uint32(magic[0])<<24 | uint32(magic[1])<<16 | version<<8, 0xffffff00, uint32(cluster)
 }
 
-// Parse reads a payload. The result shares nothing with b.
+// Parse decodes a frame payload. The result does not reference b.
 func Parse(b []byte) (h Hello, err error) {
 	switch {
 	case len(b) < headerLen:

@@ -33,7 +33,7 @@ func TestFrame(t *testing.T) {
 	}
 }
 
-// FuzzParse: what is accepted can be said again, and then reads the same.
+// FuzzParse checks that every accepted hello survives a round trip.
 func FuzzParse(f *testing.F) {
 	f.Add(Hello{Cluster: 1, From: 2}.Append(nil))
 	f.Add(Hello{Cluster: 1, From: 2, Hears: []Tag{3, 4}}.Append(nil))

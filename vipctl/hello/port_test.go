@@ -93,7 +93,8 @@ func TestPort(t *testing.T) {
 	}
 }
 
-// A port that comes and goes is trusted later each time, and as at first when it was well for long.
+// TestPortHoldDown checks that the hold-down time of a flapping port doubles up to a maximum, and
+// is reset after a long stable period.
 func TestPortHoldDown(t *testing.T) {
 	l := newLAN(2, rand.New(rand.NewPCG(1, 1)))
 	off := false
@@ -121,8 +122,9 @@ func TestPortHoldDown(t *testing.T) {
 	}
 }
 
-// When a whole LAN fails at once every node is in doubt before any calls it lost: else its owner would be left for one that is no
-// better. A third of a second is for the word to come round.
+// TestAllNodesDoubtBeforeAnyLoses checks that when a whole LAN fails at once, every node reaches
+// Doubted before any reaches Lost. Otherwise the group would move to a node that is no better. A
+// third of a second is allowed for the state to propagate.
 func TestAllNodesDoubtBeforeAnyLoses(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -148,7 +150,7 @@ func TestAllNodesDoubtBeforeAnyLoses(t *testing.T) {
 	}
 }
 
-// Where hellos do not pass, answers say the same.
+// TestPortProbes checks that probe replies establish reachability where hellos do not pass.
 func TestPortProbes(t *testing.T) {
 	l := newLAN(2, rand.New(rand.NewPCG(1, 1)))
 	l.cut, l.other = func(_, to int) bool { return to >= 0 }, true
@@ -165,7 +167,8 @@ func TestPortProbes(t *testing.T) {
 	}
 }
 
-// What does not concern the port changes nothing, and a flood is no silence.
+// TestPortIgnoresForeignHellos checks that unrelated hellos change nothing, and that a flood is not
+// mistaken for a lost LAN.
 func TestPortIgnoresForeignHellos(t *testing.T) {
 	now := election.Instant(time.Hour)
 	p := &Port{Cluster: 9, Self: 1, Nodes: []Tag{1, 2}}

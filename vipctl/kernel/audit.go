@@ -13,27 +13,27 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A View has what was on the host at one look. It has all addresses, and those routes and rules that have our mark,
-// which are looked for when somebody first asks for them. One look serves all groups. Only one goroutine may use a View
-// at a time, and not for longer than a second or so.
+// A View is a snapshot of the host's addresses, so that one dump can serve all groups. The routes
+// and rules marked with Protocol are loaded on first use. A View is not safe for concurrent use,
+// and should not be used for more than about a second.
 type View struct {
 	k                *Kernel
 	addresses        []address
-	hasMarks         bool                    // the kernel says who has put an address there
-	byAddr           map[netip.Addr][]int    // in addresses
-	otherDaemonAddrs map[netip.Addr]bool     // addresses of other daemons; nil if nobody has asked for them yet
-	otherLinks       map[vipctl.Place]bool   // see ofOtherLink; nil if nobody has asked yet
-	linkLocal        map[netip.Addr][]string // see ofOtherLink; nil if nobody has asked for them yet
+	hasMarks         bool                    // the kernel reports IFA_PROTO
+	byAddr           map[netip.Addr][]int    // positions in addresses
+	otherDaemonAddrs map[netip.Addr]bool     // loaded lazily by isHeldByOtherDaemon
+	otherLinks       map[vipctl.Place]bool   // loaded lazily by Elsewhere
+	linkLocal        map[netip.Addr][]string // loaded lazily by isOnOtherLink
 	foundOnOtherLink bool                    // see OnOtherLinks
-	linkStates       map[string]*linkState   // by name, the devices for which somebody has asked
+	linkStates       map[string]*linkState   // cache of lookupLink, by name
 	routes           []route
 	rules            []rule
-	routesLoaded     bool // routes and rules have been looked for
+	routesLoaded     bool
 	links            map[int]LinkInfo
-	hostAddrCache    []address // see own
+	hostAddrCache    []address // cache of hostAddrs
 }
 
-// Look takes one look at the host's addresses.
+// Look returns a snapshot of the host's addresses. It is read-only.
 func (k *Kernel) Look() (*View, error) {
 	all, err := k.addresses()
 	if err != nil {
@@ -42,7 +42,8 @@ func (k *Kernel) Look() (*View, error) {
 	return &View{k: k, addresses: all, hasMarks: k.supportsMarks(all)}, nil
 }
 
-// of returns the entries of an address on all devices, with any prefix length.
+// positions returns the positions in v.addresses of all entries for addr, on any interface and with
+// any prefix length.
 func (v *View) positions(addr netip.Addr) []int {
 	if v.byAddr == nil {
 		v.byAddr = make(map[netip.Addr][]int, len(v.addresses))
@@ -53,7 +54,7 @@ func (v *View) positions(addr netip.Addr) []int {
 	return v.byAddr[addr]
 }
 
-// on returns the entries of an address on one device, with any prefix length.
+// entriesOn returns the entries for addr on one interface, with any prefix length.
 func (v *View) entriesOn(index int, addr netip.Addr) (entries []address) {
 	for _, i := range v.positions(addr) {
 		if v.addresses[i].index == index {
@@ -63,7 +64,7 @@ func (v *View) entriesOn(index int, addr netip.Addr) (entries []address) {
 	return entries
 }
 
-// findRoutes looks for our routes and rules, once for each View.
+// loadRoutesAndRules loads the routes and rules marked with Protocol, once per View.
 func (v *View) loadRoutesAndRules() (err error) {
 	if v.routesLoaded {
 		return nil
@@ -78,19 +79,23 @@ func (v *View) loadRoutesAndRules() (err error) {
 	return nil
 }
 
-// A device has addresses of ours, or will have some.
+// A linkState describes an interface that has VIPs or is about to get some.
 type linkState struct {
 	LinkInfo
-	// networks has the addresses that show whether the host already has a route for a network. These are the addresses
-	// of the device and, for the device of a virtual MAC address, also those of the device below. Link-local ones of
-	// the device below are left out, because their route counts for one device only.
-	networks       []address
-	masterNetworks []address             // the same for the bridge to which the device belongs: frames that go past the bridge get no answer
-	ipv4Networks   map[netip.Prefix]bool // the networks in which the device has an address, whoever has put it there
-	misordered     map[netip.Addr]bool   // our addresses that have to come after the host's own
+	// networks holds the host's own addresses that show whether it already has a route to a
+	// network. These are the addresses of the interface and, for a virtual MAC interface, those of
+	// its parent. The parent's link-local addresses are omitted, because their route applies to
+	// that interface only.
+	networks []address
+	// masterNetworks is the same for the bridge that the interface belongs to. Frames that bypass
+	// the bridge get no replies.
+	masterNetworks []address
+	ipv4Networks   map[netip.Prefix]bool // networks in which the interface has any IPv4 address
+	misordered     map[netip.Addr]bool   // VIPs that must be moved behind the host's own address
 }
 
-// device looks up a device, once for each View. The caller must hold k.addrs.
+// lookupLink returns the state of the named interface, cached per View. The caller must hold
+// k.configMu.
 func (v *View) lookupLink(name string) (*linkState, error) {
 	if d := v.linkStates[name]; d != nil {
 		return d, nil
@@ -119,23 +124,25 @@ func (v *View) lookupLink(name string) (*linkState, error) {
 	return d, nil
 }
 
-// routeless reports whether the address must come without a route for its network. That is so if the configuration says
-// so, if the address is a network of its own, or if the host already has a route.
+// needsNoPrefixRoute reports whether a must be added without a prefix route: if its Spec sets
+// NoPrefixRoute, if it is a single-host prefix, or if the host already has a route to the network.
 func (v *View) needsNoPrefixRoute(a vipctl.Address, d *linkState) bool {
 	return a.Spec.NoPrefixRoute || a.Prefix.IsSingleIP() || anyNetworkContains(d.networks, a) || anyNetworkContains(d.masterNetworks, a)
 }
 
-// within reports whether one of the networks contains the address.
+// anyNetworkContains reports whether a lies in one of the networks. An entry for a's own IP address
+// does not count.
 func anyNetworkContains(networks []address, a vipctl.Address) bool {
 	return slices.ContainsFunc(networks, func(n address) bool { return subnets.Covers(n.prefix, a.Prefix.Addr()) })
 }
 
-// asWanted reports whether the address has the settings on the device that it should have. The scope of an IPv6 address
-// follows from the address itself.
+// matchesSpec reports whether the existing address have has the settings that a requires. The scope
+// is not compared for IPv6, where the address determines it.
 //
-// An address that came with a route keeps it when the host gets another route. The exceptions are an address that is
-// ahead of the host's own one, and a host's address that is on the bridge. An address without a route is not as it
-// should be if the host has lost its own address there, and the route with it.
+// An address that was added with a prefix route keeps it when the host gains another route to the
+// network, unless the address precedes the host's own address or the host's address is on the
+// bridge. An address without a prefix route stops matching when the host loses its own address in
+// that network, and the route with it.
 func (v *View) matchesSpec(have address, a vipctl.Address, d *linkState) bool {
 	if have.prefix != a.Prefix || d.misordered[a.Prefix.Addr()] || a.Prefix.Addr().Is4() &&
 		(have.scope != kernelScope(a.Spec.Scope) || a.Spec.Label != "" && have.label != a.Spec.Label) {
@@ -147,20 +154,21 @@ func (v *View) matchesSpec(have address, a vipctl.Address, d *linkState) bool {
 	return v.needsNoPrefixRoute(a, d)
 }
 
-// A Difference has what is missing, or is there with other settings than it should have.
+// A Difference lists the addresses, routes and rules that are missing or have the wrong settings.
 type Difference struct {
 	Addresses []vipctl.Address
 	Routes    []fsm.Route
 	Rules     []fsm.Rule
 }
 
-// Empty reports whether everything is as it should be.
+// Empty reports whether there is no difference.
 func (d Difference) Empty() bool {
 	return len(d.Addresses) == 0 && len(d.Routes) == 0 && len(d.Rules) == 0
 }
 
-// Audit compares the host with what should be there. The result can be passed to AddAddresses, PutRoutes and PutRules
-// as it is. A device that does not exist lacks everything. Audit ignores lifetimes, because the caller renews them.
+// Audit compares the host with the desired addresses, routes and rules. The result can be passed
+// directly to AddAddresses, PutRoutes and PutRules. Everything on a nonexistent interface is
+// reported as missing. Lifetimes are ignored, because the caller renews them.
 func (v *View) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm.Rule) (Difference, error) {
 	v.k.configMu.Lock()
 	defer v.k.configMu.Unlock()
@@ -193,7 +201,8 @@ func (v *View) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm.Rul
 	return d, nil
 }
 
-// stands reports whether the address is there as it should be, and is not there a second time with other settings.
+// isInstalled reports whether a exists exactly once on its interface, is managed by this daemon,
+// and has the right settings.
 func (v *View) isInstalled(a vipctl.Address) (bool, error) {
 	d, err := v.lookupLink(a.Link)
 	if err != nil {
@@ -203,7 +212,8 @@ func (v *View) isInstalled(a vipctl.Address) (bool, error) {
 	return len(entries) == 1 && v.isOurs(entries[0]) && v.matchesSpec(entries[0], a, d), nil
 }
 
-// index returns the number of a device. The error wraps ErrNoLink if there is no such device.
+// linkIndex returns the index of the named interface. The error wraps ErrNoLink if the interface
+// does not exist.
 func (k *Kernel) linkIndex(link string) (int, error) {
 	index, err := k.conn.Index(link)
 	switch {

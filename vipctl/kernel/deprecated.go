@@ -12,10 +12,11 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// What 8e083f1 had here, for programs that were written against it. All but IsVirtualMACName need the package that does
-// the work to be in the program, and their errors say which.
+// This file keeps the API of commit 8e083f1 working for programs written against it. The Kernel
+// methods here require the package that now implements them to be linked into the program, and
+// otherwise return an error that names the package.
 
-// Acquaint is that of lan.LANs.
+// Acquaint calls lan.LANs.Acquaint.
 //
 // Deprecated: use lan.Of(k).Acquaint.
 func (k *Kernel) Acquaint(link string, with []vipctl.Neighbour) error {
@@ -25,7 +26,7 @@ func (k *Kernel) Acquaint(link string, with []vipctl.Neighbour) error {
 	return moved.LANOf(k).Acquaint(link, with)
 }
 
-// Announce is that of lan.LANs.
+// Announce calls lan.LANs.Announce.
 //
 // Deprecated: use lan.Of(k).Announce.
 func (k *Kernel) Announce(link string, addrs []netip.Addr) error {
@@ -35,7 +36,7 @@ func (k *Kernel) Announce(link string, addrs []netip.Addr) error {
 	return moved.LANOf(k).Announce(link, addrs)
 }
 
-// Tell is that of lan.LANs.
+// Tell calls lan.LANs.Tell.
 //
 // Deprecated: use lan.Of(k).Tell.
 func (k *Kernel) Tell(link string, tell []vipctl.Telling) error {
@@ -45,7 +46,7 @@ func (k *Kernel) Tell(link string, tell []vipctl.Telling) error {
 	return moved.LANOf(k).Tell(link, tell)
 }
 
-// Neighbours is that of lan.LANs.
+// Neighbours calls lan.LANs.Neighbours.
 //
 // Deprecated: use lan.Of(k).Neighbours.
 func (k *Kernel) Neighbours(link string) (vipctl.Segment, error) {
@@ -55,7 +56,7 @@ func (k *Kernel) Neighbours(link string) (vipctl.Segment, error) {
 	return moved.LANOf(k).Neighbours(link)
 }
 
-// Inquire is that of lan.LANs.
+// Inquire calls lan.LANs.Inquire.
 //
 // Deprecated: use lan.Of(k).Inquire.
 func (k *Kernel) Inquire(ctx context.Context, link string, addr netip.Addr, every time.Duration,
@@ -66,7 +67,7 @@ func (k *Kernel) Inquire(ctx context.Context, link string, addr netip.Addr, ever
 	return moved.LANOf(k).Inquire(ctx, link, addr, every, asked, answered)
 }
 
-// Probe is that of lan.LANs.
+// Probe calls lan.LANs.Probe.
 //
 // Deprecated: use lan.Of(k).Probe.
 func (k *Kernel) Probe(ctx context.Context, link string, addrs []netip.Addr, count int, gap, wait time.Duration) (
@@ -77,7 +78,7 @@ func (k *Kernel) Probe(ctx context.Context, link string, addrs []netip.Addr, cou
 	return moved.LANOf(k).Probe(ctx, link, addrs, count, gap, wait)
 }
 
-// A Claim is a lan.Claim.
+// A Claim has the same fields as lan.Claim.
 //
 // Deprecated: use lan.Claim.
 type Claim struct {
@@ -86,7 +87,7 @@ type Claim struct {
 	Dropped int
 }
 
-// WatchClaims is that of lan.LANs.
+// WatchClaims calls lan.LANs.WatchClaims.
 //
 // Deprecated: use lan.Of(k).WatchClaims.
 func (k *Kernel) WatchClaims(ctx context.Context, link string, addrs []netip.Addr, heard func(Claim)) error {
@@ -96,7 +97,7 @@ func (k *Kernel) WatchClaims(ctx context.Context, link string, addrs []netip.Add
 	return moved.WatchClaims(ctx, k, link, addrs, func(a netip.Addr, mac net.HardwareAddr, dropped int) { heard(Claim{a, mac, dropped}) })
 }
 
-// ResetConnections is that of package traffic.
+// ResetConnections calls traffic.ResetConnections.
 //
 // Deprecated: use traffic.ResetConnections.
 func (k *Kernel) ResetConnections(addrs []netip.Addr) (int, error) {
@@ -106,7 +107,7 @@ func (k *Kernel) ResetConnections(addrs []netip.Addr) (int, error) {
 	return moved.ResetConnections(k, addrs)
 }
 
-// A VirtualMAC is a vmac.Device.
+// A VirtualMAC has the same fields as vmac.Device.
 //
 // Deprecated: use vmac.Device.
 type VirtualMAC struct {
@@ -116,26 +117,26 @@ type VirtualMAC struct {
 	VRID   vrrpcompat.VRID
 }
 
-// MAC is that of vmac.Device.
+// MAC returns the virtual router's MAC address.
 //
 // Deprecated: use vmac.Device.
 func (v VirtualMAC) MAC() net.HardwareAddr {
 	return moved.Device(v).MAC()
 }
 
-// String is that of vmac.Device.
+// String returns the MAC address and the parent interface.
 //
 // Deprecated: use vmac.Device.
 func (v VirtualMAC) String() string { return "virtual MAC " + v.MAC().String() + " on " + v.Parent }
 
 var virtualMACName = regexp.MustCompile(`^qv[46]-[0-9]+-[0-9a-z]+$`)
 
-// IsVirtualMACName is vmac.IsName.
+// IsVirtualMACName is equivalent to vmac.IsName.
 //
 // Deprecated: use vmac.IsName.
 func IsVirtualMACName(name string) bool { return virtualMACName.MatchString(name) }
 
-// EnsureVirtualMAC is Ensure of vmac.Devices.
+// EnsureVirtualMAC calls vmac.Devices.Ensure.
 //
 // Deprecated: use vmac.Of(k).Ensure.
 func (k *Kernel) EnsureVirtualMAC(v VirtualMAC) (LinkInfo, error) {
@@ -149,7 +150,7 @@ func (k *Kernel) EnsureVirtualMAC(v VirtualMAC) (LinkInfo, error) {
 	return l.(LinkInfo), nil
 }
 
-// LeftoverVirtualMACs is Leftovers of vmac.Devices.
+// LeftoverVirtualMACs calls vmac.Devices.Leftovers.
 //
 // Deprecated: use vmac.Of(k).Leftovers.
 func (k *Kernel) LeftoverVirtualMACs(tag string) (all []VirtualMAC, err error) {
@@ -163,7 +164,7 @@ func (k *Kernel) LeftoverVirtualMACs(tag string) (all []VirtualMAC, err error) {
 	return all, err
 }
 
-// RaiseVirtualMAC is Raise of vmac.Devices.
+// RaiseVirtualMAC calls vmac.Devices.Raise.
 //
 // Deprecated: use vmac.Of(k).Raise.
 func (k *Kernel) RaiseVirtualMAC(v VirtualMAC) error {
@@ -173,7 +174,7 @@ func (k *Kernel) RaiseVirtualMAC(v VirtualMAC) error {
 	return moved.DevicesOf(k).Raise(moved.Device(v))
 }
 
-// LowerVirtualMAC is Lower of vmac.Devices.
+// LowerVirtualMAC calls vmac.Devices.Lower.
 //
 // Deprecated: use vmac.Of(k).Lower.
 func (k *Kernel) LowerVirtualMAC(v VirtualMAC) error {
@@ -183,7 +184,7 @@ func (k *Kernel) LowerVirtualMAC(v VirtualMAC) error {
 	return moved.DevicesOf(k).Lower(moved.Device(v))
 }
 
-// RemoveVirtualMAC is Remove of vmac.Devices.
+// RemoveVirtualMAC calls vmac.Devices.Remove.
 //
 // Deprecated: use vmac.Of(k).Remove.
 func (k *Kernel) RemoveVirtualMAC(v VirtualMAC) error {
@@ -193,7 +194,7 @@ func (k *Kernel) RemoveVirtualMAC(v VirtualMAC) error {
 	return moved.DevicesOf(k).Remove(moved.Device(v))
 }
 
-// An Address is what vipctl has by that name.
+// Address is an alias for vipctl.Address.
 //
 // Deprecated: use vipctl.Address.
 type Address = vipctl.Address

@@ -11,16 +11,19 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// LinkLocalOn sets the function that returns the cluster's link-local addresses, each with the names of the devices for which it
-// is. On other links it is no virtual address (fsm.OneLink). greeted reports whether a node was heard on a device: then
-// that leads to a LAN of the cluster, whatever the host knows about it. It may be nil.
+// LinkLocalOn sets the callbacks that scope the cluster's IPv6 link-local VIPs to their links. On
+// any other link the same address is not a VIP (see fsm.OneLink). Without LinkLocalOn, every
+// address counts on every interface. Call it before using the Kernel.
 //
-// Without LinkLocalOn every address counts on every device. Call it before anything else.
+// linksByAddr returns the link-local VIPs, each with the names of its interfaces. helloSeen reports
+// whether a hello was received on an interface, which shows that it is connected to a LAN of the
+// cluster regardless of the host's topology. helloSeen may be nil.
 func (k *Kernel) LinkLocalOn(linksByAddr func() map[netip.Addr][]string, helloSeen func(device int) bool) {
 	k.linkLocal, k.helloSeen = linksByAddr, helloSeen
 }
 
-// ofOtherLink reports whether an address is on another link than the cluster's address with the same number.
+// isOnOtherLink reports whether a equals one of the cluster's link-local VIPs but is on a different
+// link, and is therefore a different address.
 func (v *View) isOnOtherLink(a address) bool {
 	if v.k.linkLocal == nil || !fsm.OneLink(a.addr()) {
 		return false
@@ -31,17 +34,19 @@ func (v *View) isOnOtherLink(a address) bool {
 	if _, ok := v.linkLocal[a.addr()]; !ok {
 		return false
 	}
-	places, _ := v.Elsewhere() // in doubt the address counts on every device
+	places, _ := v.Elsewhere() // on error, the address counts on every interface
 	_, ok := places[vipctl.Place{Index: a.index}]
 	v.foundOnOtherLink = v.foundOnOtherLink || ok
 	return ok && (v.k.helloSeen == nil || !v.k.helloSeen(a.index) || v.isHeldByOtherDaemon(a.addr()))
 }
 
-// OnOtherLinks reports whether Foreign has found one of the cluster's link-local addresses on another link.
+// OnOtherLinks reports whether Foreign has found one of the cluster's link-local addresses on a
+// different link.
 func (v *View) OnOtherLinks() bool { return v.foundOnOtherLink }
 
-// Elsewhere returns the places that, as far as this host knows, have no link in common with the devices of LinkLocalOn. The
-// value is true if a device leads to no other host at all. There are no such places if the cluster has no link-local address.
+// Elsewhere returns the interfaces and VLANs that, as far as this host knows, share no link with
+// the interfaces given to LinkLocalOn. The value is true for an interface that leads to no other
+// host. The result is empty if the cluster has no link-local VIP.
 func (v *View) Elsewhere() (map[vipctl.Place]bool, error) {
 	if v.otherLinks != nil || v.k.linkLocal == nil {
 		return v.otherLinks, nil

@@ -8,23 +8,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// An entry is a route or a rule with our mark.
+// A routeOrRule is a route or rule marked with Protocol.
 type routeOrRule interface {
 	fmt.Stringer
 	delete(*Kernel) error
 }
 
-// noFamily reports whether the kernel was built or started without IPv6.
+// isFamilyUnsupported reports whether err means that the kernel was built or booted without IPv6.
 func isFamilyUnsupported(err error) bool {
 	return errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EOPNOTSUPP)
 }
 
-// takeOut deletes routes or rules, beginning with the last one. The caller must hold k.addrs.
+// deleteEntries deletes routes or rules in reverse order. The caller must hold k.configMu.
 func deleteEntries[E routeOrRule](k *Kernel, entries []E) error {
 	var errs []error
 	for _, e := range slices.Backward(entries) {
 		err := e.delete(k)
-		gone := errors.Is(err, unix.ESRCH) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENODEV) // it went away with its device or source address
+		// The entry may have been removed along with its interface or source address.
+		gone := errors.Is(err, unix.ESRCH) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENODEV)
 		if err != nil && !gone {
 			errs = append(errs, fmt.Errorf("take out the %s: %w", e, err))
 		}
@@ -32,7 +33,8 @@ func deleteEntries[E routeOrRule](k *Kernel, entries []E) error {
 	return joinErrors(errs)
 }
 
-// takeAll deletes what find finds, until it finds nothing more.
+// deleteUntilGone deletes the entries that find returns until it returns none. It gives up after
+// three attempts.
 func deleteUntilGone[E routeOrRule](k *Kernel, find func() ([]E, error)) error {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()

@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Frames is a packet socket on a device. It sends and reads whole Ethernet frames.
+// Frames is a packet socket on one interface that sends and receives whole Ethernet frames.
 type Frames struct{ *packet.Conn }
 
-// Listen opens a packet socket in the calling thread's network namespace. It receives the frames of the protocol that
-// the filter lets through, or none if the protocol is 0.
+// Listen opens a packet socket in the calling thread's network namespace. It receives the frames of
+// the given EtherType that pass the filter, or no frames if protocol is 0.
 func Listen(l LinkInfo, protocol int, filter []bpf.Instruction) (Frames, error) {
 	program, err := bpf.Assemble(filter)
 	if err != nil {
@@ -32,7 +32,7 @@ func Listen(l LinkInfo, protocol int, filter []bpf.Instruction) (Frames, error) 
 	return Frames{conn}, nil
 }
 
-// Listen does the same in the Kernel's network namespace.
+// Listen is like the function Listen, but opens the socket in the Kernel's network namespace.
 func (k *Kernel) Listen(l LinkInfo, protocol int, filter []bpf.Instruction) (f Frames, err error) {
 	err = k.ns.Do(func() error {
 		f, err = Listen(l, protocol, filter)
@@ -41,12 +41,12 @@ func (k *Kernel) Listen(l LinkInfo, protocol int, filter []bpf.Instruction) (f F
 	return f, err
 }
 
-// sendTime is the longest time that it may take to pass frames to a device. That is also the time before the end of a
-// lease in which nothing is announced any more.
+// sendTimeout is the time limit for handing frames to an interface. It equals the margin before the
+// end of a lease during which no announcements are sent.
 const sendTimeout = 20 * time.Millisecond
 
-// Send passes frames to the device. If some are dropped on the way out, the ones behind them are still sent. Then the
-// error wraps ENOBUFS.
+// Send transmits frames on the interface. If some are dropped on egress, the rest are still sent
+// and the error wraps ENOBUFS.
 func (f Frames) Send(frames [][]byte) error {
 	if err := f.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil {
 		return fmt.Errorf("set the time for sending: %w", err)
@@ -55,8 +55,8 @@ func (f Frames) Send(frames [][]byte) error {
 	if err != nil {
 		return fmt.Errorf("send: %w", err)
 	}
-	// One Write sends them all. It looks at the deadline only when the device takes nothing, so a process that had to
-	// wait for a processor sends all the same.
+	// Send all frames within one raw.Write. The deadline is then checked only when the interface
+	// blocks, so a process that had to wait for a CPU still sends its frames.
 	dropped, started := 0, false
 	var writeErr error
 	waitErr := raw.Write(func(fd uintptr) (done bool) {
@@ -81,7 +81,8 @@ func (f Frames) Send(frames [][]byte) error {
 	switch {
 	case writeErr != nil:
 		return fmt.Errorf("send: %w", writeErr)
-	case errors.Is(waitErr, os.ErrDeadlineExceeded) && !started: // it had to wait for one before the first frame
+	case errors.Is(waitErr, os.ErrDeadlineExceeded) && !started:
+		// The process waited for a CPU past the deadline before the first frame, so retry.
 		return f.Send(frames)
 	case errors.Is(waitErr, os.ErrDeadlineExceeded):
 		return fmt.Errorf("send: the device has taken nothing for %s: %w", sendTimeout, waitErr)
@@ -95,7 +96,7 @@ func (f Frames) Send(frames [][]byte) error {
 	return nil
 }
 
-// Stamp makes the kernel note when it got each frame, for Hear. The kernel begins with that a little later.
+// Stamp enables kernel receive timestamps, which Hear uses. They take effect after a short delay.
 func (f Frames) Stamp() error {
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -106,14 +107,15 @@ func (f Frames) Stamp() error {
 	return errors.Join(err, os.NewSyscallError("have frames stamped", optErr))
 }
 
-// Hear calls take for each frame, with the time when it came. It returns nil when ctx has ended or the deadline for
-// reading has passed, and it also ends if take returns an error. The next frame overwrites the last one.
+// Hear receives frames and calls handle for each one with its arrival time. The frame is valid only
+// during the call. Hear returns nil when ctx is done or the read deadline passes. If handle returns
+// an error, Hear stops and returns it.
 func (f Frames) Hear(ctx context.Context, handle func(at time.Time, frame []byte) error) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	// A deadline in the past wakes a goroutine that waits for a frame.
+	// A deadline in the past interrupts a blocked read.
 	defer context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })()
 	frame, control := make([]byte, 2048), make([]byte, 128)
 	var recvErr error
@@ -125,7 +127,7 @@ func (f Frames) Hear(ctx context.Context, handle func(at time.Time, frame []byte
 		})
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return nil // whoever has set the deadline knows why
+			return nil // the deadline is the normal way to stop
 		case err != nil:
 			return fmt.Errorf("listen: %w", err)
 		case ctx.Err() != nil:
@@ -139,14 +141,17 @@ func (f Frames) Hear(ctx context.Context, handle func(at time.Time, frame []byte
 	}
 }
 
-// Since returns how long ago the kernel got a frame that came with these control messages, but ten seconds at most.
+// Since returns how long ago the kernel received a frame, given the frame's socket control
+// messages. It returns about zero if the timestamp is missing, in the future, or ten or more
+// seconds old.
 func Since(control []byte) time.Duration { return time.Since(arrivalTime(control, 10*time.Second)) }
 
-// arrivedWithin returns when the kernel got a frame, with a reading of the monotonic clock. It uses the kernel's stamp, which is a
-// time of day, and ignores one that cannot be right.
+// arrivalTime returns when the kernel received a frame, with a monotonic clock reading. The
+// kernel's timestamp is wall-clock time, so it is replaced by the current time if it is missing, in
+// the future, or at least maxAge old.
 func arrivalTime(control []byte, maxAge time.Duration) time.Time {
 	now := time.Now()
-	messages, _ := unix.ParseSocketControlMessage(control) // after an error there are none
+	messages, _ := unix.ParseSocketControlMessage(control) // empty on error
 	for _, m := range messages {
 		var stamp unix.Timespec
 		_, err := binary.Decode(m.Data, binary.NativeEndian, &stamp)
@@ -160,18 +165,19 @@ func arrivalTime(control []byte, maxAge time.Duration) time.Time {
 	return now
 }
 
-// A sender is an open packet socket on a device. If the device is made anew, it needs another one.
+// A sender is a cached packet socket for one interface. It must be replaced if the interface is
+// recreated.
 type sender struct {
 	Frames
 	index int
 }
 
-// Send passes frames to a device in the same way as Frames.Send, by a socket that stays open.
+// Send is like Frames.Send, but uses a socket that the Kernel keeps open for the interface.
 func (k *Kernel) Send(l LinkInfo, frames [][]byte) error {
 	k.sendMu.Lock()
 	defer k.sendMu.Unlock()
 	s, open := k.senders[l.Name]
-	if open && s.index != l.Index { // the device was destroyed and made again
+	if open && s.index != l.Index { // the interface was recreated
 		k.closeSender(l.Name)
 		open = false
 	}
@@ -191,11 +197,12 @@ func (k *Kernel) Send(l LinkInfo, frames [][]byte) error {
 	return err
 }
 
-// fewSenders is how many sockets may be open without a look at whether their devices still exist.
+// minSendersToPrune is the number of cached sockets below which pruneSenders does nothing.
 const minSendersToPrune = 4
 
-// dropGone closes the sockets of devices that do not exist any more, when there are twice as many as the last look has left. A
-// takeover can open hundreds, and must not look at all of them each time. The caller must hold k.sending.
+// pruneSenders closes the sockets of interfaces that no longer exist. It runs only after the number
+// of sockets has more than doubled since the last pruning, because a takeover can open hundreds and
+// must not check all of them each time. The caller must hold k.sendMu.
 func (k *Kernel) pruneSenders() {
 	if len(k.senders) < minSendersToPrune+2*k.sendersAfterPrune {
 		return
@@ -209,6 +216,6 @@ func (k *Kernel) pruneSenders() {
 }
 
 func (k *Kernel) closeSender(link string) {
-	_ = k.senders[link].Close() // an error does not matter any more
+	_ = k.senders[link].Close() // best effort
 	delete(k.senders, link)
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// The sockets of devices that are gone are closed. The device of a virtual MAC address gets another name each time that it is made anew.
+// TestSendersOfDeletedInterfacesAreClosed checks that cached sockets do not leak. A virtual MAC
+// interface can get a different name each time it is recreated.
 func TestSendersOfDeletedInterfacesAreClosed(t *testing.T) {
 	host := nstest.New(t)
 	k := open(t, host)

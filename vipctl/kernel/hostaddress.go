@@ -6,17 +6,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ahead returns those of our IPv4 addresses on a device that come before the host's own one in the same network.
+// findMisordered returns the IPv4 VIPs on an interface that precede the host's own address in the
+// same network, as the keys whose value is true.
 //
-// The host uses the first address of a network as the source of what it sends, and that address has the network's
-// route. The host's own address may go away and come back, for instance by ifup, or by a DHCP client that starts again
-// or is slow at boot. Meanwhile ours becomes the first one, and the kernel would leave it so. Then connections of the
-// host would begin at the virtual address, and break when that moves. So ours are put behind the host's again. If the
-// first address belongs to another program, that does not help, and nothing is done.
+// The first (primary) address of a network is the source of outgoing traffic and owns the prefix
+// route. The host's own address can disappear and come back, for example through ifup, or a DHCP
+// client that restarts or is slow at boot. A VIP then becomes the primary, and the kernel leaves it
+// that way. The host's connections would originate from the VIP and break when it moves, so such
+// VIPs are re-added behind the host's address. That does not help if another program's address is
+// the primary, so nothing is reported then.
 func (v *View) findMisordered(index int) map[netip.Addr]bool {
 	type row struct {
-		ours []netip.Addr // our addresses from the first one on
-		over bool         // an address that is not ours has followed
+		ours []netip.Addr // the leading VIPs of the network
+		over bool         // an address that is not a VIP has followed
 	}
 	rows := map[netip.Prefix]*row{}
 	out := map[netip.Addr]bool{}

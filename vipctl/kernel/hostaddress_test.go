@@ -28,8 +28,9 @@ func onEth0(t *testing.T, host *nstest.Host, do func(netlink.Link) error) {
 	})
 }
 
-// TestHostAddressBecomesPrimaryAgain: it is the host's source again, and nothing else is changed by that, whether the kernel promotes
-// secondary addresses or removes them, and whether its absence was seen or not.
+// TestHostAddressBecomesPrimaryAgain: it is the host's source again, and nothing else is changed by
+// that, whether the kernel promotes secondary addresses or removes them, and whether its absence
+// was seen or not.
 func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 	own := netip.MustParsePrefix("192.0.2.1/24")
 	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}, {Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/24")},
@@ -76,7 +77,8 @@ func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 	}
 }
 
-// TestOrderKeptBehindForeignPrimary: where another program's address is the first, ours are left where they are.
+// TestOrderKeptBehindForeignPrimary: where another program's address is the first, ours are left
+// where they are.
 func TestOrderKeptBehindForeignPrimary(t *testing.T) {
 	k, host, _ := lan(t)
 	host.AddAddr(t, "eth0", "192.0.2.50/24")

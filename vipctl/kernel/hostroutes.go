@@ -11,22 +11,25 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// When a device loses its last IPv4 address, the kernel switches IPv4 off there and forgets every route by that device,
-// whoever has made it. If that address was ours, the routes of others are put back. Those that need no address there
-// are put back at once, and the others when there is an address of ours again, such as after a change of the document.
+// When an interface loses its last IPv4 address, the kernel disables IPv4 on it and deletes every
+// route through it, whichever program added the route. If that address was a VIP, the code in this
+// file restores the routes of other programs. Routes that need no address on the interface are
+// restored immediately. The rest are restored when a VIP is added again, for example after a
+// configuration change.
 
-// A hostRoute is an IPv4 route that is not ours, in the form in which the kernel reported it.
+// A hostRoute is an IPv4 route of another program, as reported by the kernel.
 type hostRoute struct {
-	message []byte // struct rtmsg and the attributes
-	hops    int    // 1 if it has a next hop, to which another route leads
+	message []byte // struct rtmsg and its attributes
+	hops    int    // 1 if it has a gateway, and so depends on another route
 	lostAt  time.Time
 }
 
-// routeMemory is how long a route is remembered that cannot be put back yet. After that the host's own configuration
+// lostRouteTTL is how long restoring a route is retried. After that, the host's own configuration
 // may have changed.
 const lostRouteTTL = time.Minute
 
-// emptied returns the devices that have no IPv4 address left without these.
+// linksLosingIPv4 returns the indexes of the interfaces that will have no IPv4 address left once
+// the given addresses are removed.
 func (v *View) linksLosingIPv4(removing []address) (devices []int) {
 	removed, remaining := map[addrKey]bool{}, map[int]bool{}
 	for _, a := range removing {
@@ -45,14 +48,15 @@ func (v *View) linksLosingIPv4(removing []address) (devices []int) {
 	return devices
 }
 
-// remember stores the routes of others by devices that are about to lose their last address. If the routes cannot be
-// read, they are lost, because it is more important to remove the address.
+// saveHostRoutes saves other programs' routes through interfaces that are about to lose their last
+// IPv4 address. If the routes cannot be read they are lost, because removing the VIP is more
+// important.
 func (k *Kernel) saveHostRoutes(devices []int) {
 	for _, device := range devices {
 		body := make([]byte, unix.SizeofRtMsg)
 		body[0] = unix.AF_INET
 		list := rtnetlink.List(unix.RTM_GETROUTE, body)
-		list.Attr32(unix.RTA_OIF, uint32(device)) // kernels before 4.20 do not filter
+		list.Attr32(unix.RTA_OIF, uint32(device)) // kernels before 4.20 ignore this filter
 		routes, _ := dump(k, "routes", list, func(entry []byte) (hostRoute, bool) { return parseHostRoute(entry, device) })
 		for _, r := range routes {
 			r.lostAt = time.Now()
@@ -61,7 +65,8 @@ func (k *Kernel) saveHostRoutes(devices []int) {
 	}
 }
 
-// hostRouteOf reads a route. ok is true if it belongs to others, and may go by the device.
+// parseHostRoute parses a route. ok is true if the route belongs to another program and may go
+// through the given interface.
 func parseHostRoute(entry []byte, device int) (r hostRoute, ok bool) {
 	if len(entry) < unix.SizeofRtMsg || entry[0] != unix.AF_INET {
 		return r, false
@@ -71,7 +76,7 @@ func parseHostRoute(entry []byte, device int) (r hostRoute, ok bool) {
 		return r, false
 	}
 	r = hostRoute{message: slices.Clone(entry)}
-	clear(r.message[8:unix.SizeofRtMsg]) // the flags that describe its state do not belong in a request
+	clear(r.message[8:unix.SizeofRtMsg]) // status flags are not valid in a request
 	r.message[8] = byte(flags & unix.RTNH_F_ONLINK)
 	for kind, value := range rtnetlink.Attributes(entry[unix.SizeofRtMsg:]) {
 		switch kind {
@@ -86,13 +91,15 @@ func parseHostRoute(entry []byte, device int) (r hostRoute, ok bool) {
 	return r, ok
 }
 
-// putBack puts back the routes that were lost with an address of ours, as far as that is possible now. If a route is
-// there again already, somebody else looks after it. The caller must hold k.addrs.
+// restoreHostRoutes restores as many of the saved routes as currently possible. A route that
+// already exists again is dropped from the list, because another program is maintaining it. The
+// caller must hold k.configMu.
 func (k *Kernel) restoreHostRoutes() {
 	if len(k.lostRoutes) == 0 {
 		return
 	}
-	slices.SortStableFunc(k.lostRoutes, func(a, b hostRoute) int { return cmp.Compare(a.hops, b.hops) }) // next hops are reached by the first ones
+	// Restore direct routes first, because they make the gateways reachable.
+	slices.SortStableFunc(k.lostRoutes, func(a, b hostRoute) int { return cmp.Compare(a.hops, b.hops) })
 	var b rtnetlink.Batch
 	for _, r := range k.lostRoutes {
 		b.Add(unix.RTM_NEWROUTE, unix.NLM_F_CREATE|unix.NLM_F_EXCL, r.message)

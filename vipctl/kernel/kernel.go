@@ -1,8 +1,14 @@
-// Package kernel carries out on Linux what a virtual IP needs: addresses with a
-// lifetime, routes and rules, devices with a virtual MAC address, news of links and
-// addresses, and raw frames.
+// Package kernel configures Linux for virtual IP addresses (VIPs). It adds and removes addresses,
+// routes and policy routing rules, compares them with the desired state, watches interfaces and
+// addresses for changes, and sends and receives raw Ethernet frames.
 //
-// Everything happens in the network namespace of the thread that called Open.
+// [Open] returns a [Kernel], which always operates in the network namespace of the thread that
+// called Open.
+//
+// Addresses are added with a short lifetime, so that the kernel removes them if the process stops
+// renewing them. Addresses, routes and rules are marked with [Protocol]. The lifetime and the mark
+// distinguish the managed addresses, which this package may replace or remove, from the host's own
+// addresses and those of other programs, which it leaves alone.
 package kernel
 
 import (
@@ -22,32 +28,35 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// ErrNoLink means that there is no device of that name. It may appear later.
+// ErrNoLink means that no interface has the given name. One may appear later.
 var ErrNoLink = errors.New("no such device")
 
-// A Kernel acts on one network namespace. Its methods may be called from any goroutine.
+// A Kernel operates on one network namespace. It is safe for concurrent use.
 type Kernel struct {
 	ns *netns.Handle
 	nl *netlink.Handle
 
 	conn            *rtnetlink.Conn // for addresses, routes and rules
-	versionHasMarks bool            // it is Linux 5.18 or later: see marks
+	versionHasMarks bool            // Linux 5.18 or later; see supportsMarks
 
-	configMu   sync.Mutex            // allows one change of addresses, routes or rules at a time; guards added and lost
-	added      map[addrKey]addedAddr // the addresses that this Kernel has added, by spot; they never count as the host's own
-	lostRoutes []hostRoute           // routes that were lost with the last address of their device
+	// configMu serializes changes to addresses, routes and rules, and guards added and lostRoutes.
+	configMu sync.Mutex
+	// Added holds the addresses that this Kernel has added, by identityKey. They are never treated
+	// as the host's own.
+	added      map[addrKey]addedAddr
+	lostRoutes []hostRoute // routes deleted with the last address of their interface
 
-	otherDaemonAddrs func() map[netip.Addr]bool     // see HeldByOthers; nil if there are no others
-	linkLocal        func() map[netip.Addr][]string // see LinkLocalOn; nil if it was not called
+	otherDaemonAddrs func() map[netip.Addr]bool     // set by HeldByOthers; may be nil
+	linkLocal        func() map[netip.Addr][]string // set by LinkLocalOn; may be nil
 	helloSeen        func(device int) bool
-	isVIP            func(netip.Addr) bool // see Virtual; nil if it was not called
+	isVIP            func(netip.Addr) bool // set by Virtual; may be nil
 
 	sendMu            sync.Mutex // guards the fields below
 	senders           map[string]sender
-	sendersAfterPrune int // how many of them dropGone has left
+	sendersAfterPrune int // len(senders) after the last pruning
 }
 
-// Open opens the calling thread's network namespace.
+// Open returns a Kernel for the calling thread's network namespace. The caller must close it.
 func Open() (*Kernel, error) {
 	ns, err := netns.Current()
 	if err != nil {
@@ -72,29 +81,33 @@ func Open() (*Kernel, error) {
 	return k, nil
 }
 
-// HeldByOthers sets the function that returns the addresses which other daemons with our mark have in this network
-// namespace. Those are not ours, and are neither taken over nor removed. The Kernel calls it after a look at the host,
-// and only if there is an address that could be ours and that this Kernel has not put there. Call HeldByOthers before
-// anything else.
+// HeldByOthers sets a callback that returns the addresses held by other daemons that use the same
+// mark in this network namespace. Those addresses are not managed by this Kernel, and are neither
+// adopted nor removed. The callback runs after the host's addresses have been listed, and only if
+// one of them looks managed but was not added by this Kernel. Call HeldByOthers before using the
+// Kernel.
 func (k *Kernel) HeldByOthers(addrs func() map[netip.Addr]bool) { k.otherDaemonAddrs = addrs }
 
-// Virtual sets the function that says which addresses are virtual ones, whoever has put them on the host. Without it only ours are.
-// Call it before anything else.
+// Virtual sets a callback that reports whether an address is a VIP, regardless of which program
+// added it. Without it, only addresses added by quorate are treated as VIPs. Call Virtual before
+// using the Kernel.
 func (k *Kernel) Virtual(isVIP func(netip.Addr) bool) { k.isVIP = isVIP }
 
-// In runs f on a thread of the Kernel's network namespace.
+// In runs f on a thread in the Kernel's network namespace.
 func (k *Kernel) In(f func() error) error { return k.ns.Do(f) }
 
-// Netlink returns the library's handle for that namespace. It waits up to two seconds for an answer of the kernel.
+// Netlink returns the vishvananda/netlink handle for the Kernel's network namespace. Its requests
+// time out after two seconds.
 func (k *Kernel) Netlink() *netlink.Handle { return k.nl }
 
-// Ask sends a request whose answer is a list, and calls each for every entry, without its netlink header. If a change
-// has disturbed the list, it returns netlink.ErrDumpInterrupted.
+// Ask sends a dump request and calls fn for each entry, without its netlink header. It returns
+// netlink.ErrDumpInterrupted if a concurrent change made the dump inconsistent.
 func (k *Kernel) Ask(list *rtnetlink.Batch, fn func(entry []byte)) error {
 	return k.conn.Ask(list, time.Time{}, fn)
 }
 
-// dump asks for a list until it comes complete, and returns the entries that read accepts.
+// dump runs a dump request, retrying if it is interrupted, and returns the entries that parse
+// accepts.
 func dump[T any](k *Kernel, description string, list *rtnetlink.Batch, parse func(entry []byte) (T, bool)) ([]T, error) {
 	return rtnetlink.Dump(description, func() (all []T, err error) {
 		err = k.Ask(list, func(entry []byte) {
@@ -106,8 +119,8 @@ func dump[T any](k *Kernel, description string, list *rtnetlink.Batch, parse fun
 	})
 }
 
-// Close closes all sockets. It leaves the addresses as they are. No other method may be running or be called later,
-// including Watch.
+// Close closes all sockets and leaves the addresses in place. No other method, including Watch, may
+// be running or be called afterwards.
 func (k *Kernel) Close() error {
 	k.nl.Close()
 	errs := []error{k.conn.Close()}
@@ -120,29 +133,32 @@ func (k *Kernel) Close() error {
 	return errors.Join(append(errs, k.ns.Close())...)
 }
 
-// A LinkInfo is the state of a device.
+// A LinkInfo is the state of a network interface.
 type LinkInfo struct {
 	Name string
-	// AltNames are the other names by which the device may be called (ip link property).
+	// AltNames are the alternative names of the interface (ip link property).
 	AltNames []string
 	Index    int
-	MAC      net.HardwareAddr // empty on devices without one, such as WireGuard
+	MAC      net.HardwareAddr // empty if the interface has none, as with WireGuard
 	MTU      int
-	Up       bool // it is set up
-	Carrier  bool // it has a cable, or what takes its place; only when Up
-	// VirtualOn is the number of the device below if this is the device of a virtual MAC address (package vmac), or
-	// else 0.
+	Up       bool // administratively up (IFF_UP)
+	Carrier  bool // the link is up (IFF_LOWER_UP); implies Up
+	// VirtualOn is the index of the parent if this is a virtual MAC interface (see package vmac),
+	// and 0 otherwise.
 	VirtualOn int
-	// Master is the number of the device to which this one belongs as a port, such as a bridge, or else 0.
+	// Master is the index of the interface that this one is a port of, such as a bridge, or 0 if
+	// there is none.
 	Master int
 }
 
-// HasNeighbours reports whether the kernel asks for neighbours on the device.
+// HasNeighbours reports whether the interface has a nonzero Ethernet address, and so uses ARP and
+// Neighbor Discovery.
 func (l LinkInfo) HasNeighbours() bool {
-	return len(l.MAC) == 6 && [6]byte(l.MAC) != [6]byte{} // loopback has only zeros
+	return len(l.MAC) == 6 && [6]byte(l.MAC) != [6]byte{} // the loopback address is all zeros
 }
 
-// Link returns the state of a device. The error wraps ErrNoLink if there is no such device.
+// Link returns the state of the named interface. The error wraps ErrNoLink if the interface does
+// not exist.
 func (k *Kernel) Link(name string) (LinkInfo, error) {
 	l, err := k.Device(name)
 	if err != nil {
@@ -151,7 +167,7 @@ func (k *Kernel) Link(name string) (LinkInfo, error) {
 	return InfoOf(l.Attrs()), nil
 }
 
-// Device does the same as Link, and returns everything that the library knows about the device.
+// Device is like Link, but returns the full netlink.Link.
 func (k *Kernel) Device(name string) (netlink.Link, error) {
 	l, err := k.nl.LinkByName(name)
 	if errors.As(err, &netlink.LinkNotFoundError{}) || errors.Is(err, unix.ENODEV) {
@@ -163,10 +179,10 @@ func (k *Kernel) Device(name string) (netlink.Link, error) {
 	return l, nil
 }
 
-// VirtualMark is the beginning of the alias that the device of a virtual MAC address has.
+// VirtualMark is the prefix of the alias that identifies a virtual MAC interface.
 const VirtualMark = "quorate vmac "
 
-// InfoOf converts what the library knows about a device.
+// InfoOf converts netlink link attributes to a LinkInfo.
 func InfoOf(a *netlink.LinkAttrs) LinkInfo {
 	l := LinkInfo{Name: a.Name, AltNames: a.AltNames, Index: a.Index, MAC: a.HardwareAddr, MTU: a.MTU, Master: a.MasterIndex,
 		Up: a.RawFlags&unix.IFF_UP != 0, Carrier: a.RawFlags&unix.IFF_LOWER_UP != 0}
@@ -176,7 +192,7 @@ func InfoOf(a *netlink.LinkAttrs) LinkInfo {
 	return l
 }
 
-// Links returns every device by its index.
+// Links returns all interfaces, keyed by index.
 func (k *Kernel) Links() (map[int]LinkInfo, error) {
 	list, err := rtnetlink.Dump("devices", k.nl.LinkList)
 	if err != nil {
@@ -189,7 +205,8 @@ func (k *Kernel) Links() (map[int]LinkInfo, error) {
 	return infos, nil
 }
 
-// several joins errors in such a way that people can still read a thousand of the same kind.
+// joinErrors is like errors.Join, but keeps only the first five errors and counts the rest, so that
+// the message stays readable after a thousand similar failures.
 func joinErrors(errs []error) error {
 	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 	const maxErrors = 5

@@ -132,8 +132,8 @@ func checkOnLink(t *testing.T, k *Kernel, host *nstest.Host, want bool) {
 	}
 }
 
-// TestRoutesSurvive: neither coming, renewal nor going touches the host's routes,
-// also where the prefix lengths differ.
+// TestRoutesSurvive checks that adding, renewing and removing a VIP leave the host's routes
+// unchanged, even if the prefix lengths differ.
 func TestRoutesSurvive(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
@@ -298,8 +298,9 @@ func TestLinkFor(t *testing.T) {
 	}
 }
 
-// An address that has its device stays there while the host has the network there, unless that became a port of a bridge which has it
-// too. A virtual address that comes or goes is no change of the networks.
+// TestLinkForKeepsCurrentInterface checks that an address stays on its interface while the host has
+// the network there, unless the interface becomes a port of a bridge that also has the network.
+// Adding or removing a VIP does not change the networks.
 func TestLinkForKeepsCurrentInterface(t *testing.T) {
 	k, host, neighbour := lan(t)
 	nstest.Connect(t, host, "eth1", neighbour, "eth1")

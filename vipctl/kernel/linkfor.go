@@ -10,22 +10,24 @@ import (
 	"github.com/quorate/quorate/internal/util/subnets"
 )
 
-// A Network is a network on the device with this number.
+// A Network is an IP network on the interface with the given index.
 type Network struct {
 	Index  int
 	Prefix netip.Prefix
-	Label  string // of an IPv4 address there; it begins with the name of the device, also after that was renamed
+	// Label is the label of an IPv4 address in the network. It starts with the interface name, even
+	// after a rename.
+	Label string
 }
 
-// withoutIPv6 reports whether the kernel has no IPv6, or has it switched off on all devices.
+// isIPv6Disabled reports whether the kernel lacks IPv6 or has it disabled on all interfaces.
 func (k *Kernel) isIPv6Disabled() bool {
 	off, err := k.Setting("ipv6", "all", "disable_ipv6")
 	return err != nil || off == "1"
 }
 
-// LinkFor returns the device whose network contains the address. It goes by the addresses that the host itself has
-// there. If several networks contain the address, the narrowest one counts. It is an error if there is no such device,
-// or more than one.
+// LinkFor returns the name of the interface whose network contains addr, based on the host's own
+// addresses. If several networks contain addr, the longest prefix wins. It returns an error if no
+// interface matches, or more than one.
 func (k *Kernel) LinkFor(addr netip.Addr) (string, error) {
 	v, err := k.Look()
 	if err != nil {
@@ -34,9 +36,10 @@ func (k *Kernel) LinkFor(addr netip.Addr) (string, error) {
 	return v.LinkFor(addr, "")
 }
 
-// LinkFor does the same for many addresses by one look. If an address has the device now already, it stays there as long
-// as a network of that device contains it, whatever networks other devices get. But a port of a bridge gives way to the
-// bridge.
+// LinkFor is like Kernel.LinkFor, but lets many lookups share one snapshot. current is the
+// interface that addr already uses, or "". That interface is kept as long as one of its networks
+// contains addr, even if another interface now matches better. The exception is a bridge port,
+// which is not kept if the bridge also matches.
 func (v *View) LinkFor(addr netip.Addr, current string) (string, error) {
 	if v.links == nil {
 		var err error
@@ -79,14 +82,15 @@ func (v *View) LinkFor(addr netip.Addr, current string) (string, error) {
 	}
 }
 
-// leadsTo reports whether the host itself has a network on the device that contains the address. The caller must hold
-// k.addrs.
+// hasHostNetwork reports whether the network of one of the host's own addresses on an interface
+// contains addr. The caller must hold k.configMu.
 func (v *View) hasHostNetwork(index int, addr netip.Addr) bool {
 	return slices.ContainsFunc(v.hostAddrs(), func(a address) bool { return a.index == index && subnets.Covers(a.prefix, addr) })
 }
 
-// own returns the addresses that are not virtual ones, of which a host can have thousands. It leaves out those of the loopback device, which
-// lead to nobody. The caller must hold k.addrs.
+// hostAddrs returns the host's own addresses. It omits VIPs, of which there can be thousands, and
+// addresses on the loopback interface, which lead to no other host. The caller must hold
+// k.configMu.
 func (v *View) hostAddrs() []address {
 	if v.hostAddrCache == nil {
 		v.hostAddrCache = slices.DeleteFunc(slices.Clone(v.addresses), func(a address) bool { return a.index == loopbackIndex || v.isVIP(a) })
@@ -94,8 +98,9 @@ func (v *View) hostAddrs() []address {
 	return v.hostAddrCache
 }
 
-// Networks returns the host's own networks with the numbers of their devices, in a fixed order. LinkFor goes by them. It
-// leaves out link-local ones, which every device has, also those of containers that come and go.
+// Networks returns the host's own networks, on which LinkFor bases its choice, sorted by interface
+// index and prefix. It omits single-host prefixes, and link-local networks because every interface
+// has one, including those of short-lived containers.
 func (v *View) Networks() (all []Network) {
 	v.k.configMu.Lock()
 	defer v.k.configMu.Unlock()
@@ -110,7 +115,8 @@ func (v *View) Networks() (all []Network) {
 	return slices.Compact(all)
 }
 
-// ownByDevice yields the addresses of own with the numbers of their devices. The caller must hold k.addrs.
+// hostAddrsByLink yields the interface index and prefix of each address of hostAddrs. The caller
+// must hold k.configMu.
 func (v *View) hostAddrsByLink(yield func(int, netip.Prefix) bool) {
 	for _, a := range v.hostAddrs() {
 		if !yield(a.index, a.prefix) {

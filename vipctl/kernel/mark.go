@@ -10,19 +10,23 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// Protocol marks everything that this program puts into the kernel. It is the protocol number of its addresses
-// (IFA_PROTO, from Linux 5.18), routes and rules, which ip(8) shows as "proto 112". VRRP has the same number in IP.
-// Neither include/uapi/linux/rtnetlink.h nor the files rt_protos and rt_addrprotos of iproute2 give it to anybody else
-// (keepalived has 18). The daemons of two clusters in one network namespace have the same mark: see HeldByOthers.
+// Protocol is the mark on everything that this package adds to the kernel. It is the protocol
+// number of its addresses (IFA_PROTO, since Linux 5.18), routes and rules, which ip(8) shows as
+// "proto 112".
+//
+// The value is the IP protocol number of VRRP. It is unassigned in include/uapi/linux/rtnetlink.h
+// and in iproute2's rt_protos and rt_addrprotos (keepalived uses 18). Daemons of different clusters
+// in one network namespace share the mark; see Kernel.HeldByOthers.
 const Protocol = rtnetlink.Mark
 
-// marks reports whether the kernel says who has put an address there. It does if it says so for any address, such as
-// those of loopback, or if it is recent enough.
+// supportsMarks reports whether the kernel records which program added an address (IFA_PROTO). It
+// does if its version is recent enough, or if any address in all has a protocol, as loopback
+// addresses do.
 func (k *Kernel) supportsMarks(all []address) bool {
 	return k.versionHasMarks || slices.ContainsFunc(all, func(a address) bool { return a.protocol != 0 })
 }
 
-// Release returns the version of the running kernel.
+// Release returns the release of the running kernel, as printed by uname -r.
 func Release() string {
 	var u unix.Utsname
 	if unix.Uname(&u) != nil {
@@ -31,17 +35,19 @@ func Release() string {
 	return unix.ByteSliceToString(u.Release[:])
 }
 
-// MarksAddresses reports whether this is Linux 5.18 or later, which remembers for each address who has put it there.
+// MarksAddresses reports whether the kernel is Linux 5.18 or later, which records the program that
+// added each address (IFA_PROTO).
 func MarksAddresses() bool {
 	var major, minor int
 	_, err := fmt.Sscanf(Release(), "%d.%d", &major, &minor)
 	return err == nil && (major > 5 || major == 5 && minor >= 18)
 }
 
-// ours reports whether the address is ours. Such an address has a short lifetime, and our mark if the kernel has marks.
-// The mark alone is not enough: before Linux 6.3 an address keeps it when another program writes the address anew. An
-// address that this Kernel has put there is ours as long as it has a lifetime, even if another program's change has
-// removed the mark. The caller must hold k.addrs.
+// isOurs reports whether a is managed by this daemon. A managed address has a short lifetime and,
+// if the kernel supports marks, the mark Protocol. The mark alone is not enough, because before
+// Linux 6.3 it survives when another program replaces the address. An address that this Kernel
+// added stays managed as long as it is not permanent, even if another program's change removed the
+// mark. The caller must hold k.configMu.
 func (v *View) isOurs(a address) bool {
 	if _, ok := v.k.added[identityKey(a.index, a.addr())]; ok {
 		return !a.permanent
@@ -49,13 +55,13 @@ func (v *View) isOurs(a address) bool {
 	return v.isMarked(a) && !v.isHeldByOtherDaemon(a.addr())
 }
 
-// marked reports whether a daemon like this one has put the address there.
+// isMarked reports whether a appears to have been added by a quorate daemon, this one or another.
 func (v *View) isMarked(a address) bool {
 	return !a.permanent && a.lifetime <= maxLifetime && (a.protocol == Protocol || !v.hasMarks)
 }
 
-// ofOthers reports whether another daemon has the address. Each daemon says so before it puts an address there, and so
-// before this View can have seen it.
+// isHeldByOtherDaemon reports whether another cluster's daemon holds addr. Each daemon registers an
+// address before adding it, so the registration exists before this View can have seen the address.
 func (v *View) isHeldByOtherDaemon(addr netip.Addr) bool {
 	if v.otherDaemonAddrs == nil {
 		v.otherDaemonAddrs = map[netip.Addr]bool{}
@@ -66,7 +72,8 @@ func (v *View) isHeldByOtherDaemon(addr netip.Addr) bool {
 	return v.otherDaemonAddrs[addr]
 }
 
-// virtual reports whether a is a virtual address and not the host's own. The caller must hold k.addrs.
+// isVIP reports whether a is a VIP rather than one of the host's own addresses. The caller must
+// hold k.configMu.
 func (v *View) isVIP(a address) bool {
 	_, added := v.k.added[identityKey(a.index, a.addr())]
 	return added || a.protocol == Protocol && v.isMarked(a) || v.k.isVIP != nil && v.k.isVIP(a.addr())

@@ -12,17 +12,17 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// An Outlet is a device by which frames of this host reach other hosts.
+// An Outlet is an egress interface through which this host's frames reach other hosts.
 type Outlet struct {
 	LinkInfo
-	Proxies bool // it answers ARP or Neighbor Solicitations for other hosts
-	Private bool // it does so for hosts behind itself, which cannot hear each other
+	Proxies bool // does proxy ARP or proxy Neighbor Discovery
+	Private bool // also proxies for isolated hosts on its own LAN (private VLAN)
 }
 
-// Outlets returns the devices by which this host speaks to others. These are the devices on which it has an address in
-// the network of one of the vips, the devices with these names, and all others that do not lead only to this host
-// itself. If a container asks for a virtual address, its own host may answer in the name of that address, because
-// nobody else hears it.
+// Outlets returns the interfaces through which this host reaches other hosts: those with an address
+// in the network of one of the vips, those listed in names, and all others that are not purely
+// host-local. Host-local interfaces are omitted because a host may reply to its own containers from
+// a VIP, since no other host sees that traffic.
 func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
 	list, err := rtnetlink.Dump("devices", k.nl.LinkList)
 	if err != nil {
@@ -57,7 +57,8 @@ func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
 	return out, nil
 }
 
-// DeviceTo returns the number of the device by which an address is reached, or false if there is no route.
+// DeviceTo returns the index of the interface through which addr is routed, or false if there is no
+// route.
 func (k *Kernel) DeviceTo(addr netip.Addr) (int, bool) {
 	routes, err := k.nl.RouteGet(addr.AsSlice())
 	if err != nil || len(routes) == 0 {
@@ -66,20 +67,21 @@ func (k *Kernel) DeviceTo(addr netip.Addr) (int, bool) {
 	return routes[0].LinkIndex, true
 }
 
-// proxies reports whether the host answers on the device for hosts behind other devices.
+// hasProxySysctl reports whether proxy_arp or proxy_ndp is enabled for the interface.
 func (k *Kernel) hasProxySysctl(link string) bool {
 	return k.isEnabled("ipv4", "all", "proxy_arp") || k.isEnabled("ipv4", link, "proxy_arp") ||
 		k.isEnabled("ipv6", "all", "proxy_ndp") || k.isEnabled("ipv6", link, "proxy_ndp")
 }
 
-// isOn reports whether a setting is on. One that cannot be read counts as off. Then an answer for another host is
-// stopped like one for this host.
+// isEnabled reports whether a sysctl is set to 1. An unreadable sysctl counts as disabled, which is
+// the safe choice: the fence then blocks proxy replies like the host's own.
 func (k *Kernel) isEnabled(version, device, name string) bool {
 	value, err := k.Setting(version, device, name)
 	return err == nil && value == "1"
 }
 
-// proxied returns the devices on which the host answers for single other addresses (ip neigh add proxy).
+// linksWithProxyEntries returns the indexes of the interfaces that have proxy neighbor entries (ip
+// neigh add proxy).
 func (k *Kernel) linksWithProxyEntries() (map[int]bool, error) {
 	links := map[int]bool{}
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {

@@ -13,8 +13,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// What leads to other hosts is an outlet: the LAN of the address, a bridge over a card and
-// a VPN. Containers and what joins them to this host are none, unless the document names them.
+// TestOutlets checks that interfaces that lead to other hosts are outlets: the VIP's LAN, a bridge
+// with a NIC, and a VPN. Container interfaces and their bridges are not, unless the cluster
+// configuration names them.
 func TestOutlets(t *testing.T) {
 	nstest.RequireRoot(t)
 	a, b := nstest.New(t), nstest.New(t)

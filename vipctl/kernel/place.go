@@ -17,25 +17,29 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// AddAddresses puts the addresses on their devices, in order, or renews the lifetimes of those that are there. After
-// valid, rounded up to whole seconds and at least one, the kernel removes them by itself. A thousand addresses need one
-// look and a few system calls.
+// AddAddresses adds addrs to their interfaces in order, and renews the lifetime of those that
+// already exist. The kernel removes them when lifetime expires; it is rounded up to whole seconds
+// and limited to between one second and two minutes. A thousand addresses take one dump and a few
+// system calls.
 //
-// All or nothing: after an error, everything that this call has added is removed again, in reverse order. If that
-// failed too, the error says so. Addresses that were there before may have been renewed or not.
+// The call is all or nothing: on error, the addresses that it added are removed again in reverse
+// order, and the error says so if that fails too. Addresses that existed before may or may not have
+// been renewed.
 //
-// The host keeps its own source address and routes where possible. If it has an address in a network that contains a
-// new one, the new one comes without a route for that network, so that no route goes away with it. A new IPv6 address
-// is never preferred as a source. There is no Duplicate Address Detection for IPv6: the lease has excluded others, and
-// an address that is tentative for a second does not answer.
+// The host keeps its own source address and routes where possible. If the host has an address whose
+// network contains a new address, the new one is added without a prefix route, so that removing it
+// removes no route. A new IPv6 address is never preferred as a source. IPv6 Duplicate Address
+// Detection is skipped, because the lease already excludes other owners and a tentative address
+// would be unreachable for a second.
 //
-// If an IPv4 address is the first one of its network on the device, the sysctl promote_secondaries is switched on for
-// that device, for good. Otherwise the kernel would delete the later ones together with it.
+// If an IPv4 address is the first of its network on the interface, the sysctl promote_secondaries
+// is enabled permanently for that interface. Otherwise the kernel would delete the later addresses
+// along with it.
 //
-// An address that is there and is not ours (see Leftovers) is an error. One of ours with another prefix length, label
-// or scope is from before a change of the configuration, and is replaced.
+// It is an error if an address already exists and is not managed (see Leftovers). A managed address
+// with a different prefix length, label or scope predates a configuration change, and is replaced.
 //
-// The error wraps ErrNoLink if a device does not exist.
+// The error wraps ErrNoLink if an interface does not exist.
 func (k *Kernel) AddAddresses(addrs []vipctl.Address, lifetime time.Duration) error {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
@@ -46,13 +50,14 @@ func (k *Kernel) AddAddresses(addrs []vipctl.Address, lifetime time.Duration) er
 	return k.addAddresses(v, addrs, lifetime)
 }
 
-// RenewAddresses does the same as AddAddresses, but uses a View that is at most a second old. So the renewals of many
-// groups need only one look. Addresses that the View does not have are added.
+// RenewAddresses is like AddAddresses, but uses the snapshot v, so that the renewals of many groups
+// need only one dump. v must be at most a second old. Addresses that are not in v are added.
 func (k *Kernel) RenewAddresses(v *View, addrs []vipctl.Address, lifetime time.Duration) error {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
 	err := k.addAddresses(v, addrs, lifetime)
-	if errors.Is(err, unix.EEXIST) || errors.Is(err, ErrNoLink) { // it has appeared since then, or the device was made anew
+	// The snapshot is stale: an address has appeared or an interface was recreated.
+	if errors.Is(err, unix.EEXIST) || errors.Is(err, ErrNoLink) {
 		if v, err = k.Look(); err == nil {
 			err = k.addAddresses(v, addrs, lifetime)
 		}
@@ -60,19 +65,19 @@ func (k *Kernel) RenewAddresses(v *View, addrs []vipctl.Address, lifetime time.D
 	return err
 }
 
-// A placing has what one call of AddAddresses is about to do.
+// An addPlan holds the changes that one call to AddAddresses is about to make.
 type addPlan struct {
 	v           *View
 	renewed     []vipctl.Address
-	missing     []vipctl.Address // addresses that are not there yet
+	missing     []vipctl.Address // addresses that do not exist yet
 	renewBatch  rtnetlink.Batch
 	addBatch    rtnetlink.Batch
-	stale       []address // ours with wrong settings, which are removed first
+	stale       []address // managed addresses with wrong settings, removed first
 	promote     map[string]bool
-	newNetworks map[linkNetwork]bool // the networks that get their first IPv4 address by this call
+	newNetworks map[linkNetwork]bool // networks that get their first IPv4 address in this call
 }
 
-// A network is one on a device.
+// A linkNetwork is an IP network on a named interface.
 type linkNetwork struct {
 	link   string
 	prefix netip.Prefix
@@ -107,7 +112,7 @@ func (k *Kernel) addAddresses(v *View, addrs []vipctl.Address, lifetime time.Dur
 	return nil
 }
 
-// firstOf returns the first error that the kernel gave.
+// firstError returns the first error in results, explained for the corresponding address, or nil.
 func (p *addPlan) firstError(addrs []vipctl.Address, results []error) error {
 	for i, err := range results {
 		if err != nil {
@@ -117,7 +122,7 @@ func (p *addPlan) firstError(addrs []vipctl.Address, results []error) error {
 	return nil
 }
 
-// failed says why an address could not be added, if that can be known.
+// explainError wraps the error from adding a, with the likely cause if it is known.
 func (p *addPlan) explainError(a vipctl.Address, err error) error {
 	switch {
 	case errors.Is(err, ErrNoLink):
@@ -136,11 +141,12 @@ func (p *addPlan) explainError(a vipctl.Address, err error) error {
 	return fmt.Errorf("add %s to %s: %w", a.Prefix, a.Link, err)
 }
 
-// ipv4AtLeast is the way out for a host that cannot have IPv6, because a host has all addresses of a group or none.
+// splitGroupHint is the advice for a host without IPv6. It is needed because a host holds either
+// all addresses of a group or none.
 const splitGroupHint = "or give the IPv6 addresses a group of their own, so that IPv4 at least is served"
 
-// otherScope reports whether an address of the same network has another scope on the device. The kernel refuses that,
-// but only newer versions say why.
+// hasScopeConflict reports whether another IPv4 address in the same network on the interface has a
+// different scope. The kernel rejects that, but only newer versions give the reason.
 func (p *addPlan) hasScopeConflict(a vipctl.Address) bool {
 	d, scope, network := p.v.linkStates[a.Link], kernelScope(a.Spec.Scope), a.Prefix.Masked()
 	if d == nil || !a.Prefix.Addr().Is4() {
@@ -153,7 +159,7 @@ func (p *addPlan) hasScopeConflict(a vipctl.Address) bool {
 	})
 }
 
-// undo removes the addresses that were added, and those that may have been.
+// rollBack removes the addresses that the plan added, including those whose reply was lost.
 func (k *Kernel) rollBack(p *addPlan, results []error) error {
 	var toDelete []address
 	var addrs []vipctl.Address
@@ -171,13 +177,14 @@ func (k *Kernel) rollBack(p *addPlan, results []error) error {
 	return nil
 }
 
-// note keeps in mind that this Kernel has added an address. The caller must hold k.addrs.
+// recordAdded records that this Kernel added a. The caller must hold k.configMu.
 func (k *Kernel) recordAdded(v *View, a vipctl.Address) {
 	index := v.linkStates[a.Link].Index
 	k.added[identityKey(index, a.Prefix.Addr())] = addedAddr{index, a.Link}
 }
 
-// forget is called when an address is gone from its device. The caller must hold k.addrs.
+// forgetAdded deletes the record of an address that is gone from its interface. The caller must
+// hold k.configMu.
 func (k *Kernel) forgetAdded(a vipctl.Address) {
 	addr := a.Prefix.Addr()
 	if !fsm.OneLink(addr) {
@@ -187,7 +194,7 @@ func (k *Kernel) forgetAdded(a vipctl.Address) {
 	maps.DeleteFunc(k.added, func(h addrKey, prev addedAddr) bool { return h.addr == addr && (a.Link == "" || prev.link == a.Link) })
 }
 
-// plan finds out with which settings the address has to be there, and what has to be done for it.
+// planAddress determines the settings that a needs, and adds the required changes to the plan.
 func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 	if !a.Prefix.IsValid() {
 		return errors.New("not a valid prefix")
@@ -217,7 +224,7 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 		}
 	}
 	ipv4 := a.Prefix.Addr().Is4() && !a.Prefix.IsSingleIP()
-	if old != nil { // a renewal must not touch routes
+	if old != nil { // a renewal must not change routes
 		want.flags |= old.flags & unix.IFA_F_NOPREFIXROUTE
 		want.appendAdd(&p.renewBatch, unix.NLM_F_REPLACE)
 		p.renewed = append(p.renewed, a)
@@ -237,9 +244,10 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 	return nil
 }
 
-// promoteSecondaries keeps the kernel from deleting other addresses together with ours. If an IPv4 address is the first
-// one of its network on a device and goes away, by hand or because its time is over, all later ones of that network go
-// too, even the host's own, unless this setting is on. Most distributions have it on.
+// enablePromoteSecondaries stops the kernel from deleting other addresses along with a VIP. Without
+// the sysctl promote_secondaries, when the primary IPv4 address of a network is deleted or expires,
+// all secondary addresses of that network on the interface are deleted too, including the host's
+// own. Most distributions enable it by default.
 func (k *Kernel) enablePromoteSecondaries(link string) error {
 	const name = "promote_secondaries"
 	for _, scope := range []string{"all", link} {
@@ -259,13 +267,15 @@ func (k *Kernel) enablePromoteSecondaries(link string) error {
 	return nil
 }
 
-// RemoveAddresses removes the addresses from their devices, whatever their prefix length there is. It also removes them
-// from any other device on which they are ours, because a device that is renamed while it is up keeps its addresses. So an
-// address without a device is removed from wherever it is ours. A link-local one stays on other links, where it is another address.
+// RemoveAddresses removes addrs from their interfaces, regardless of prefix length. It also removes
+// managed copies from any other interface, because an interface that is renamed while up keeps its
+// addresses. An address with an empty Link is thus removed wherever it is managed. An IPv6
+// link-local address is left alone on other links, where it is a different address.
 //
-// It returns nil only if another look shows that all of them are gone. An address or a device that does not exist is
-// gone. An address on its device that is not ours (see Leftovers) is left alone, and that is an error. After an error
-// it goes on, and the error says what is left.
+// RemoveAddresses returns nil only after a new dump confirms that all addresses are gone. A
+// nonexistent address or interface counts as gone. An unmanaged address (see Leftovers) on the
+// given interface is left in place and reported as an error. RemoveAddresses continues after an
+// error, and the error lists what remains.
 func (k *Kernel) RemoveAddresses(addrs []vipctl.Address) error {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
@@ -291,8 +301,8 @@ func (k *Kernel) RemoveAddresses(addrs []vipctl.Address) error {
 	}
 }
 
-// RemoveLeftovers removes what Leftovers returns for these addresses, and returns those that were seen to be gone.
-// After an error it goes on, and the error says what is left.
+// RemoveLeftovers removes the managed addresses (see Leftovers) among addrs, and returns those that
+// are confirmed to be gone. It continues after an error, and the error lists what remains.
 func (k *Kernel) RemoveLeftovers(addrs []netip.Addr) (removed []Found, err error) {
 	set := slicesx.Set(addrs)
 	match := func(a netip.Addr) bool { return set[a] }
@@ -314,8 +324,8 @@ func (k *Kernel) RemoveLeftovers(addrs []netip.Addr) (removed []Found, err error
 	}), err
 }
 
-// standing returns those of the addresses that are there and are ours. For others on their own devices it says why they
-// stay. It forgets those that are gone.
+// findRemovable returns the managed entries that exist for addrs, and an error for each unmanaged
+// entry on the requested interface. It also forgets the addresses that are gone.
 func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErrs []error, err error) {
 	indices := map[string]int{}
 	for _, a := range addrs {
@@ -324,7 +334,7 @@ func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErr
 			if index, err = v.k.linkIndex(a.Link); err != nil && !errors.Is(err, ErrNoLink) {
 				return nil, nil, err
 			}
-			indices[a.Link] = index // 0 if there is no device, and so nothing on it
+			indices[a.Link] = index // 0, which matches no address, if the interface is missing
 		}
 		gone := true
 		for _, i := range v.positions(a.Prefix.Addr()) {
@@ -343,8 +353,9 @@ func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErr
 	return ours, foreignErrs, nil
 }
 
-// takeOff deletes the addresses, beginning with the last one. If it began with the first IPv4 address of a network, the
-// kernel would make the next one the first, and make all routes anew, for each address. v has what was there before.
+// deleteAddresses deletes addrs in reverse order. If it started with the primary IPv4 address of a
+// network, the kernel would promote the next address and rebuild all routes for every deletion. v
+// is the snapshot from before the deletion.
 func (k *Kernel) deleteAddresses(v *View, addrs []address) error {
 	if len(addrs) == 0 {
 		return nil
@@ -357,7 +368,8 @@ func (k *Kernel) deleteAddresses(v *View, addrs []address) error {
 	}
 	var errs []error
 	for i, err := range k.conn.Run(&b, false) {
-		if err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.ENODEV) { // or it has gone by itself in the meantime
+		// These two errors mean that the address is already gone.
+		if err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.ENODEV) {
 			errs = append(errs, fmt.Errorf("delete %s: %w", addrs[len(addrs)-1-i].prefix, err))
 		}
 	}

@@ -83,8 +83,8 @@ func TestThousandAddresses(t *testing.T) {
 	checkOnLink(t, k, host, true)
 }
 
-// TestAllOrNothing: whatever is refused, at the start, in the middle or at the end, and in a later system call, leaves the
-// host as it was.
+// TestAllOrNothing checks that a rejected address leaves the host unchanged, whether it comes
+// first, in the middle, last, or in a later system call.
 func TestAllOrNothing(t *testing.T) {
 	k, host, neighbour := lan(t)
 	nstest.Connect(t, host, "eth1", neighbour, "eth1")
@@ -191,7 +191,8 @@ func replace(t *testing.T, host *nstest.Host, p netip.Prefix) {
 	})
 }
 
-// TestMark: an address with a lifetime that somebody else has put there is not ours.
+// TestMark checks that an address with a lifetime that another program added is not treated as
+// managed.
 func TestMark(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
@@ -237,7 +238,8 @@ func TestMark(t *testing.T) {
 	}
 }
 
-// TestLifetimes: on a kernel that has no marks, or leaves ours on what another program puts in its place, the lifetime tells ours.
+// TestLifetimes checks that the lifetime identifies managed addresses on kernels that have no
+// marks, or that keep the mark when another program replaces an address.
 func TestLifetimes(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
@@ -256,7 +258,7 @@ func TestLifetimes(t *testing.T) {
 	}
 }
 
-// TestRenamed: a device that is renamed while it is up keeps its addresses.
+// TestRenamed covers an interface that is renamed while up, and so keeps its addresses.
 func TestRenamed(t *testing.T) {
 	k, host, neighbour := lan(t)
 	number(t, host, "1")
@@ -283,8 +285,8 @@ func TestRenamed(t *testing.T) {
 	}
 }
 
-// TestMainAddressLost: the route for the virtual address's network goes with the host's own
-// address, and has to come from ours then; and an address may come and go beside it.
+// TestMainAddressLost checks that the VIP provides the prefix route once the host's own address,
+// and its route, are gone. Another address may be added and removed next to it.
 func TestMainAddressLost(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
@@ -322,7 +324,8 @@ func TestMainAddressLost(t *testing.T) {
 	checkOnLink(t, k, host, true)
 }
 
-// TestRenewWithAnOldView: what has come or gone since does not matter.
+// TestRenewWithAnOldView checks that RenewAddresses tolerates addresses that were added or removed
+// since the snapshot.
 func TestRenewWithAnOldView(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
@@ -362,7 +365,8 @@ func TestJoinErrors(t *testing.T) {
 	}
 }
 
-// TestRemoveLeftovers: all that can be taken off is, in spite of one that cannot, and only what is gone is said to be.
+// TestRemoveLeftovers checks that one address that cannot be removed does not stop the removal of
+// the others, and that only removed addresses are reported.
 func TestRemoveLeftovers(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")

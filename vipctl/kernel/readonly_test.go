@@ -16,8 +16,9 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// TestReadOnlySettings: in a container /proc/sys cannot be written. Where an address would need that, the error says what to write
-// on the host, and no address is left. Once it is written, all goes well.
+// TestReadOnlySettings makes /proc/sys read-only, as in a container. If an address needs a sysctl
+// change, the error must say what to set on the host, and no address may be left. Once the sysctl
+// is set, adding succeeds.
 func TestReadOnlySettings(t *testing.T) {
 	const inside = "QUORATE_TEST_INSIDE"
 	if os.Getenv(inside) == "" { // a mount is for all threads of a process, so this takes one of its own

@@ -48,7 +48,8 @@ func collected(k *Kernel) (w *watcher, news *[]string) {
 		onAddrGone: func(g AddressGone) { *news = append(*news, fmt.Sprintf("%s off %s", g.Addr, g.Link)) }}, news
 }
 
-// TestResyncAfterNameSwap: when two devices have changed names and the news of it was lost, neither is gone in the end.
+// TestResyncAfterNameSwap: when two devices have changed names and the news of it was lost, neither
+// is gone in the end.
 func TestResyncAfterNameSwap(t *testing.T) {
 	k, host, neighbour := lan(t)
 	nstest.Connect(t, host, "eth1", neighbour, "eth1")
@@ -67,7 +68,8 @@ func TestResyncAfterNameSwap(t *testing.T) {
 	}
 }
 
-// TestWatchDevices: another hardware address, another device of the same name, and another name while the device is up.
+// TestWatchDevices covers a changed MAC address, an interface recreated under the same name, and a
+// rename while the interface is up.
 func TestWatchDevices(t *testing.T) {
 	k, host, neighbour := lan(t)
 	mac := net.HardwareAddr{2, 0, 0, 0, 0, 7}
@@ -102,8 +104,8 @@ func indexOf(t *testing.T, k *Kernel, name string) int {
 	return must.Get(k.linkIndex(name))(t)
 }
 
-// TestWatchFiltersOwnAddresses: our own additions and renewals awaken nobody, of others' each does; and what of ours goes is said,
-// also when that news was lost.
+// TestWatchFiltersOwnAddresses: our own additions and renewals awaken nobody, of others' each does;
+// and what of ours goes is said, also when that news was lost.
 func TestWatchFiltersOwnAddresses(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
@@ -145,7 +147,8 @@ func TestWatchFiltersOwnAddresses(t *testing.T) {
 	}
 }
 
-// TestAddDuringResync: an address that comes while the watch compares afresh is not said to be gone.
+// TestAddDuringResync: an address that comes while the watch compares afresh is not said to be
+// gone.
 func TestAddDuringResync(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")

@@ -16,13 +16,13 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// A routeKey identifies a route. The kernel has at most one of ours with the same key.
+// A routeKey identifies a route. The kernel has at most one managed route per key.
 type routeKey struct {
 	to            netip.Prefix
 	table, metric uint32
 }
 
-// keyOf returns the key of a route, with the kernel's defaults where the route says nothing.
+// newRouteKey returns the key of r, with the kernel's defaults for an unset table or metric.
 func newRouteKey(r fsm.Route) routeKey {
 	key := routeKey{to: r.To.Masked(), table: cmp.Or(r.Table, unix.RT_TABLE_MAIN), metric: r.Metric}
 	if key.metric == 0 && r.To.Addr().Is6() {
@@ -31,12 +31,12 @@ func newRouteKey(r fsm.Route) routeKey {
 	return key
 }
 
-const ip6DefaultMetric = 1024 // IP6_RT_PRIO_USER of include/uapi/linux/ipv6_route.h
+const ip6DefaultMetric = 1024 // IP6_RT_PRIO_USER in include/uapi/linux/ipv6_route.h
 
-// A route that is in the kernel, or has to be there.
+// A route is an existing or desired kernel route.
 type route struct {
 	key         routeKey
-	via, source netip.Addr // zero if there is none
+	via, source netip.Addr // zero if unset
 	device      int
 	onLink      bool
 }
@@ -52,7 +52,7 @@ func (r route) toFSM(link string) fsm.Route {
 	return out
 }
 
-// String describes the route.
+// String describes the route for error messages.
 func (r route) String() string { return "route to " + r.toFSM("").String() }
 
 func addrFamily(addr netip.Addr) byte {
@@ -62,14 +62,15 @@ func addrFamily(addr netip.Addr) byte {
 	return unix.AF_INET6
 }
 
-// routes returns the routes with our mark.
+// routes returns the routes marked with Protocol.
 func (k *Kernel) routes() ([]route, error) {
 	body := make([]byte, unix.SizeofRtMsg)
-	body[5] = Protocol // where the kernel can, it returns no others
+	body[5] = Protocol // filter in the kernel, where supported
 	return dump(k, "routes", rtnetlink.List(unix.RTM_GETROUTE, body), parseRoute)
 }
 
-// routeOf reads struct rtmsg and its attributes (rtnetlink(7)). ok is false if the route does not have our mark.
+// parseRoute parses struct rtmsg and its attributes (rtnetlink(7)). ok is false if the route is not
+// marked with Protocol.
 func parseRoute(entry []byte) (r route, ok bool) {
 	if len(entry) < unix.SizeofRtMsg || entry[5] != Protocol {
 		return r, false
@@ -101,14 +102,14 @@ func parseRoute(entry []byte) (r route, ok bool) {
 	return r, r.key.to.IsValid()
 }
 
-// request has the kernel add or delete the route.
+// request sends a request to add or delete the route and returns the result.
 func (r route) request(k *Kernel, kind, flags uint16) error {
 	body := make([]byte, unix.SizeofRtMsg)
 	body[0], body[1] = addrFamily(r.key.to.Addr()), byte(r.key.to.Bits())
 	body[5], body[6], body[7] = Protocol, unix.RT_SCOPE_UNIVERSE, unix.RTN_UNICAST
 	switch {
 	case kind == unix.RTM_DELROUTE:
-		body[6] = unix.RT_SCOPE_NOWHERE // of any scope
+		body[6] = unix.RT_SCOPE_NOWHERE // match any scope
 	case body[0] == unix.AF_INET && !r.via.IsValid():
 		body[6] = unix.RT_SCOPE_LINK
 	}
@@ -132,14 +133,16 @@ func (r route) request(k *Kernel, kind, flags uint16) error {
 
 func (r route) delete(k *Kernel) error { return r.request(k, unix.RTM_DELROUTE, 0) }
 
-// resolve returns the route with its device. The caller must hold k.addrs.
+// resolveRoute converts r to a kernel route, including its interface index. The caller must hold
+// k.configMu.
 func (v *View) resolveRoute(r fsm.Route, addrs []vipctl.Address) (route, error) {
 	device, err := v.routeLinkIndex(r, addrs)
 	return route{key: newRouteKey(r), via: r.Via, source: r.Source, device: device, onLink: r.OnLink}, err
 }
 
-// deviceOf finds the device of a route. That is the device which the route names. Otherwise it is the device on which
-// the host has a network that contains the next hop, or else the device of a group's address whose network contains it.
+// routeLinkIndex returns the index of the interface for r. In order of preference, that is the
+// interface that r names, the interface on which a network of the host contains the next hop, or
+// the interface of the group address in addrs whose network contains it.
 func (v *View) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, error) {
 	if r.Interface != "" {
 		return v.k.linkIndex(r.Interface)
@@ -163,19 +166,19 @@ func (v *View) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, error) 
 	return v.k.linkIndex(link)
 }
 
-// hasRoute reports whether the route is there as it should be.
+// hasRoute reports whether r exists with the right settings.
 func (v *View) hasRoute(r fsm.Route, addrs []vipctl.Address) bool {
 	want, err := v.resolveRoute(r, addrs)
 	return err == nil && slices.Contains(v.routes, want)
 }
 
-// PutRoutes puts the routes into the kernel, in order, all or nothing: after an error, those that this call has added
-// are removed again, in reverse order. Routes that are there are left as they are. One of ours with another next hop,
-// device or source is replaced. A route of the host with the same destination, metric and table is left alone, and is
-// an error.
+// PutRoutes adds routes in order. The call is all or nothing: on error, the routes that it added
+// are removed again in reverse order. Existing routes are left unchanged, except that a managed
+// route with a different next hop, interface or source is replaced. A route of the host with the
+// same destination, metric and table is left alone and causes an error.
 //
-// A Source must already be an address of the host. at has the addresses of the group, which show the device for a next
-// hop that is in none of the host's networks.
+// A route's Source must already be an address of the host. addrs holds the group's VIPs, which
+// determine the interface for a next hop outside the host's own networks.
 func (k *Kernel) PutRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 	if len(routes) == 0 {
 		return nil
@@ -233,8 +236,9 @@ func routeError(r fsm.Route, err error) error {
 	return fmt.Errorf("put the route to %s: %s%w", r, hint, err)
 }
 
-// TakeRoutes removes the routes, beginning with the last one. It returns nil only if another look shows that all of
-// them are gone. It touches only routes with our mark. A route that is not there is gone.
+// TakeRoutes removes routes in reverse order. It returns nil only after a new dump confirms that
+// all of them are gone. It touches only routes marked with Protocol, and a nonexistent route is not
+// an error.
 func (k *Kernel) TakeRoutes(routes []fsm.Route) error {
 	if len(routes) == 0 {
 		return nil

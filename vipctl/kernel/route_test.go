@@ -106,7 +106,8 @@ func TestRoutes(t *testing.T) {
 	checkOnLink(t, k, host, true)
 }
 
-// TestForeignRoute: a route of the host is not replaced and not taken out, and what came before it in the call is undone.
+// TestForeignRoute checks that a route of the host is neither replaced nor removed, and that routes
+// added earlier in the same call are rolled back.
 func TestForeignRoute(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
@@ -234,7 +235,8 @@ func TestRules(t *testing.T) {
 	})
 }
 
-// TestRemoveEntriesOfPreviousRun: a later life can take out what an earlier one has put in, by their mark.
+// TestRemoveEntriesOfPreviousRun: a later life can take out what an earlier one has put in, by
+// their mark.
 func TestRemoveEntriesOfPreviousRun(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")

@@ -14,17 +14,17 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// A rule that is in the kernel, or has to be there, for one family.
+// A rule is an existing or desired policy routing rule for one address family.
 type rule struct {
 	family          byte
-	from, to        netip.Prefix // zero means any
+	from, to        netip.Prefix // zero matches any address
 	device          string
 	mark            uint32
 	table, priority uint32
 }
 
-// rulesOf returns the kernel's rules for one rule of the document. A rule that names no address applies to both
-// families.
+// kernelRules returns the kernel rules for a configured rule. A rule without addresses applies to
+// both address families.
 func kernelRules(r fsm.Rule) []rule {
 	forFamily := func(family byte) rule {
 		return rule{family: family, from: normalizePrefix(r.From), to: normalizePrefix(r.To), device: r.Interface,
@@ -40,7 +40,8 @@ func kernelRules(r fsm.Rule) []rule {
 	}
 }
 
-// anyOrMasked returns the prefix in the form that the kernel uses, in which a whole family is "any".
+// normalizePrefix returns p as the kernel reports it: masked, and with a /0 prefix replaced by the
+// zero Prefix, which matches any address.
 func normalizePrefix(p netip.Prefix) netip.Prefix {
 	if p.Bits() <= 0 {
 		return netip.Prefix{}
@@ -48,22 +49,22 @@ func normalizePrefix(p netip.Prefix) netip.Prefix {
 	return p.Masked()
 }
 
-// is reports whether h, which is in the kernel, is what r asks for.
+// matches reports whether the existing rule h satisfies the desired rule r.
 func (r rule) matches(h rule) bool {
 	if r.priority == 0 {
-		r.priority = h.priority // which the kernel has chosen
+		r.priority = h.priority // accept the priority that the kernel chose
 	}
 	return r == h
 }
 
-// anyOf reports whether one of the document's rules asks for h.
+// matchesAny reports whether the existing rule h satisfies one of the configured rules.
 func (h rule) matchesAny(rules []fsm.Rule) bool {
 	return slices.ContainsFunc(rules, func(r fsm.Rule) bool {
 		return slices.ContainsFunc(kernelRules(r), func(w rule) bool { return w.matches(h) })
 	})
 }
 
-// String writes the rule in the form of ip(8).
+// String formats the rule in the style of ip(8).
 func (h rule) String() string {
 	s := "rule " + fsm.Rule{From: h.from, To: h.to, Interface: h.device, Mark: h.mark, Table: h.table, Priority: h.priority}.String()
 	if h.family == unix.AF_INET6 {
@@ -72,7 +73,7 @@ func (h rule) String() string {
 	return s
 }
 
-// rules returns the rules with our mark.
+// rules returns the rules marked with Protocol.
 func (k *Kernel) rules() (ours []rule, err error) {
 	all, err := rtnetlink.Dump("rules", func() ([]netlink.Rule, error) { return k.nl.RuleList(netlink.FAMILY_ALL) })
 	for _, r := range all {
@@ -84,7 +85,7 @@ func (k *Kernel) rules() (ours []rule, err error) {
 	return ours, err
 }
 
-// forLibrary returns the rule as the library has it.
+// toNetlink converts the rule to a netlink.Rule marked with Protocol.
 func (h rule) toNetlink() *netlink.Rule {
 	r := netlink.NewRule()
 	r.Family, r.Src, r.Dst, r.IifName, r.Mark, r.Table, r.Protocol = int(h.family), toIPNet(h.from), toIPNet(h.to), h.device, h.mark, int(h.table), Protocol
@@ -103,7 +104,7 @@ func toIPNet(p netip.Prefix) *net.IPNet {
 
 func (h rule) delete(k *Kernel) error { return k.nl.RuleDel(h.toNetlink()) }
 
-// lacks returns what is missing in the kernel for a rule of the document.
+// missingRules returns the kernel rules for r that do not exist yet.
 func (v *View) missingRules(r fsm.Rule) (missing []rule) {
 	for _, want := range kernelRules(r) {
 		if !slices.ContainsFunc(v.rules, want.matches) {
@@ -113,9 +114,10 @@ func (v *View) missingRules(r fsm.Rule) (missing []rule) {
 	return missing
 }
 
-// PutRules puts the rules into the kernel, in order, all or nothing: after an error, those that this call has added are
-// removed again, in reverse order. Rules that are there are left as they are. If the host has exactly the same rule,
-// that one is left alone and ours is added beside it. It is an error if the kernel cannot tell the two apart.
+// PutRules adds policy routing rules in order. The call is all or nothing: on error, the rules that
+// it added are removed again in reverse order. Existing rules are left unchanged. If the host has
+// an identical rule of its own, that rule is left alone and the managed one is added next to it,
+// which is an error if the kernel cannot distinguish the two.
 func (k *Kernel) PutRules(rules []fsm.Rule) error {
 	if len(rules) == 0 {
 		return nil
@@ -129,15 +131,16 @@ func (k *Kernel) PutRules(rules []fsm.Rule) error {
 	v := &View{k: k, rules: have}
 	var added []rule
 	for _, r := range rules {
-		if r.Table == 0 { // the kernel would take any that is empty
+		if r.Table == 0 { // the kernel would pick any empty table
 			return errors.Join(fmt.Errorf("put the %s: it has no table", kernelRules(r)[0]), deleteEntries(k, added))
 		}
 		for _, want := range v.missingRules(r) {
 			err := k.nl.RuleAdd(want.toNetlink())
 			if isFamilyUnsupported(err) && want.family == unix.AF_INET6 && !r.From.IsValid() && !r.To.IsValid() {
-				continue // this host has no IPv6, and the rule names no address of it
+				continue // the host has no IPv6, and the rule does not need it
 			}
-			if err == nil || errors.Is(err, unix.EAGAIN) { // no answer came in time
+			// EAGAIN is a timeout, so the rule may have been added.
+			if err == nil || errors.Is(err, unix.EAGAIN) {
 				added = append(added, want)
 			}
 			if err != nil {
@@ -156,8 +159,9 @@ func ruleError(r rule, err error) error {
 	return fmt.Errorf("put the %s: %w", r, err)
 }
 
-// TakeRules removes the rules, beginning with the last one. It returns nil only if another look shows that all of them
-// are gone. It touches only rules with our mark. A rule that is not there is gone.
+// TakeRules removes rules in reverse order. It returns nil only after a new dump confirms that all
+// of them are gone. It touches only rules marked with Protocol, and a nonexistent rule is not an
+// error.
 func (k *Kernel) TakeRules(rules []fsm.Rule) error {
 	if len(rules) == 0 {
 		return nil

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// conf returns the file for a setting of a device, or of "all". For sysctl that is net.VERSION.conf.DEVICE.NAME.
+// sysctlPath returns the /proc path of the sysctl net.VERSION.conf.DEVICE.NAME. device is an
+// interface name or "all".
 func sysctlPath(version, device, name string) string {
 	return "/proc/sys/net/" + version + "/conf/" + device + "/" + name
 }
@@ -19,7 +20,8 @@ func readSetting(file string) (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
-// Setting reads a setting of a device, or of "all", in the Kernel's network namespace.
+// Setting reads the sysctl net.VERSION.conf.DEVICE.NAME in the Kernel's network namespace. version
+// is "ipv4" or "ipv6", and device is an interface name or "all".
 func (k *Kernel) Setting(version, device, name string) (value string, err error) {
 	err = k.ns.Do(func() error {
 		value, err = readSetting(sysctlPath(version, device, name))
@@ -28,8 +30,8 @@ func (k *Kernel) Setting(version, device, name string) (value string, err error)
 	return value, err
 }
 
-// Set changes a setting if it has another value. It does not write it otherwise, because the file may be read-only and
-// right.
+// Set writes a sysctl, named as in Setting. It skips the write if the value is already correct,
+// because the file may be read-only.
 func (k *Kernel) Set(version, device, name, value string) error {
 	have, err := k.Setting(version, device, name)
 	if err != nil || have == value {

@@ -14,15 +14,17 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// A LinkChange is the state of a device after something about it has changed.
+// A LinkChange is the state of an interface after a change.
 type LinkChange struct {
 	Name    string
 	Index   int
 	MAC     net.HardwareAddr
-	Up      bool // it is set up
+	Up      bool // administratively up
 	Carrier bool
-	Gone    bool // it was destroyed, renamed or moved away; the other fields have its last state
-	// AltNames are the other names by which the device may be called (ip link property).
+	// Gone means that the interface was deleted, renamed or moved to another namespace. Up and
+	// Carrier are then false, and the other fields hold the last known state.
+	Gone bool
+	// AltNames are the alternative names of the interface (ip link property).
 	AltNames []string
 }
 
@@ -30,20 +32,20 @@ func newLinkChange(l LinkInfo) LinkChange {
 	return LinkChange{Name: l.Name, Index: l.Index, MAC: l.MAC, Up: l.Up, Carrier: l.Carrier, AltNames: l.AltNames}
 }
 
-// An AddressGone says that an address has left a device, because we or another program have removed it, or because its
-// lifetime was over. It may be there again if somebody has put it back at once.
+// An AddressGone reports that an address was removed from an interface, by any program or because
+// its lifetime expired. The address may already have been added again.
 type AddressGone struct {
-	Link string // empty if the device went away first
+	Link string // empty if the interface was deleted first
 	Addr netip.Addr
 }
 
-// Watch calls link for each device that exists and then again for each change. It calls gone for each address that goes
-// away. It makes one call at a time, on the caller's goroutine. A device that is renamed is first reported as gone
-// under the old name.
+// Watch calls onLink for each existing interface and then for each change, and calls onAddrGone for
+// each address that is removed. The calls are never concurrent, and Watch waits for each to return.
+// A renamed interface is first reported as gone under its old name.
 //
-// If the kernel had to drop messages, or after any other problem, Watch compares what there is with what it has
-// reported, and reports the difference. So nothing is missed for good, except for what came and went in between. It
-// returns nil when ctx ends, and an error only if nothing has worked for five seconds.
+// After dropped notifications or any other error, Watch compares the current state with what it has
+// reported and reports the difference. Only changes that were undone in the meantime are missed.
+// Watch returns nil when ctx is done, and an error only after five seconds of continuous failure.
 func (k *Kernel) Watch(ctx context.Context, onLink func(LinkChange), onAddrGone func(AddressGone)) error {
 	w := &watcher{k: k, onLink: onLink, onAddrGone: onAddrGone, links: map[int]LinkChange{}, addrs: map[addrKey]bool{}}
 	if err := w.follower().Run(ctx); err != nil {
@@ -52,7 +54,7 @@ func (k *Kernel) Watch(ctx context.Context, onLink func(LinkChange), onAddrGone 
 	return nil
 }
 
-// A watch has what Watch has reported.
+// A watcher holds the state that Watch has reported so far.
 type watcher struct {
 	k          *Kernel
 	onLink     func(LinkChange)
@@ -68,13 +70,14 @@ func (w *watcher) follower() rtnetlink.Follower {
 	}
 }
 
-// resync compares what there is with what was reported last, and reports the difference.
+// resync compares the current state with the last reported state and reports the difference.
 func (w *watcher) resync() error {
 	links, err := w.k.Links()
 	if err != nil {
 		return err
 	}
-	w.trackOwnAddrs() // this comes before the look, because an address that is put there after it is not gone
+	// Do this before the dump, or an address added after the dump would be reported as gone.
+	w.trackOwnAddrs()
 	addrs, err := w.k.addresses()
 	if err != nil {
 		return err
@@ -89,7 +92,7 @@ func (w *watcher) resync() error {
 		}
 	}
 	w.addrs = current
-	// Devices that are gone come first, because two devices may have exchanged their names.
+	// Report removed interfaces first, because two interfaces may have swapped names.
 	for index, old := range w.links {
 		if l, ok := links[index]; !ok || l.Name != old.Name {
 			w.removeLink(index)
@@ -101,8 +104,8 @@ func (w *watcher) resync() error {
 	return nil
 }
 
-// addOurs notes the addresses that this program has put there. The kernel does not report those (see
-// rtnetlink.WithoutOurs).
+// trackOwnAddrs adds the addresses that this Kernel has added to w.addrs. Notifications about them
+// are filtered out (see rtnetlink.WithoutOurs).
 func (w *watcher) trackOwnAddrs() {
 	w.k.configMu.Lock()
 	defer w.k.configMu.Unlock()
@@ -121,10 +124,10 @@ func (w *watcher) handleMessage(m syscall.NetlinkMessage) error {
 	return nil
 }
 
-// linkMessage reads a message of struct ifinfomsg (rtnetlink(7)).
+// handleLinkMessage handles a notification with a struct ifinfomsg (rtnetlink(7)).
 func (w *watcher) handleLinkMessage(m syscall.NetlinkMessage) error {
 	if len(m.Data) < unix.SizeofIfInfomsg || m.Data[0] != unix.AF_UNSPEC {
-		return nil // this is a bridge's message about a port; a port that has left the bridge still exists
+		return nil // a bridge's notification about a port; a removed port still exists
 	}
 	l, err := netlink.LinkDeserialize(nil, m.Data)
 	if err != nil {
@@ -135,7 +138,7 @@ func (w *watcher) handleLinkMessage(m syscall.NetlinkMessage) error {
 		w.removeLink(c.Index)
 		return nil
 	}
-	if l.Attrs().MTU == 0 { // some messages about wireless devices have only a part of the attributes
+	if l.Attrs().MTU == 0 { // Some notifications about wireless interfaces omit attributes.
 		c.MAC, c.AltNames = w.links[c.Index].MAC, w.links[c.Index].AltNames
 	}
 	if c.Name != "" {
@@ -176,8 +179,8 @@ func (w *watcher) handleAddrMessage(m syscall.NetlinkMessage) {
 		w.addrs[h] = true
 		return
 	}
-	// This is also reported for an address that was never seen. The kernel reports an IPv6 address a little after it
-	// can be used, and not at all if it has gone by then.
+	// Report the removal even if the address was never seen. The kernel announces an IPv6 address
+	// slightly after it becomes usable, and not at all if it has been removed by then.
 	delete(w.addrs, h)
 	w.reportAddrGone(h)
 }

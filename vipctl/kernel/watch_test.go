@@ -100,8 +100,8 @@ func TestWatch(t *testing.T) {
 	expect("new1 up=false carrier=false gone=true")
 }
 
-// TestWatchLeavingABridge: a port that leaves its bridge is still a device.
-// TestAltNames: a device is found by each of its names, and news of it has them all.
+// TestAltNames checks that an interface is found by each of its names, and that its change events
+// list all of them.
 func TestAltNames(t *testing.T) {
 	k, host, _ := lan(t)
 	host.Run(t, func() error {

@@ -16,26 +16,30 @@ import (
 )
 
 const (
-	// At most claimBurst claims are read from each socket in claimRest. The kernel drops and counts the others. So a
-	// flood costs no more than a few hundred reads a second.
+	// At most claimBurst claims are read from each socket per claimBurstInterval. The kernel drops
+	// and counts the rest, so a flood costs only a few hundred reads per second.
 	claimBurst         = 64
 	claimBurstInterval = 100 * time.Millisecond
-	// ownFor is how long the list of this host's hardware addresses is used before it is read again.
+	// ownMACsTTL is how long the list of this host's MAC addresses is cached.
 	ownMACsTTL = time.Second
 )
 
-// A Claim says that another host claims an address.
+// A Claim reports that another host claims an address.
 type Claim struct {
 	Addr netip.Addr
 	MAC  net.HardwareAddr
-	// Dropped is how many claims to any of the addresses were lost since the last one, because they came too fast.
+	// Dropped is the number of claims, to any watched address, that were lost since the previous
+	// Claim because they arrived too fast.
 	Dropped int
 }
 
-// WatchClaims calls heard for each ARP packet and Neighbor Advertisement on the device by which a hardware address that
-// does not belong to this host claims one of the addresses (RFC 5227, section 2.4). It returns nil when ctx ends. The
-// virtual MAC address of a device of this host counts as another host's, as in Probe. heard is called from several
-// goroutines. While nobody claims anything, this costs nothing, because the kernel filters out everything else.
+// WatchClaims calls onClaim for each ARP packet or Neighbor Advertisement on an interface in which
+// another host's MAC address claims one of addrs (RFC 5227, section 2.4). As in Probe, a virtual
+// router MAC address counts as another host's even if a local interface uses the same address.
+// onClaim may be called concurrently. WatchClaims returns nil when ctx is done.
+//
+// A socket filter discards all other traffic in the kernel, so watching costs the process nothing
+// while there are no claims.
 func (lans LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Addr, onClaim func(Claim)) error {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
@@ -60,7 +64,8 @@ func (lans LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Add
 	return nil
 }
 
-// hearClaims reads one socket, and closes it in the end.
+// readClaims reads claims from one socket until ctx is done or an error occurs, and then closes the
+// socket.
 func (lans LANs) readClaims(ctx context.Context, conn kernel.Frames, watched map[netip.Addr]bool, onClaim func(Claim)) error {
 	defer conn.Close()
 	macs := ownMACs{kernel: lans.kernel}
@@ -89,15 +94,17 @@ func (lans LANs) readClaims(ctx context.Context, conn kernel.Frames, watched map
 	})
 }
 
-// ownMACs has this host's hardware addresses. They may be a second old, because claims can come fast.
+// ownMACs caches this host's MAC addresses for up to a second, because claims can arrive at a high
+// rate.
 type ownMACs struct {
 	kernel   *kernel.Kernel
 	known    map[string]bool
 	loadedAt time.Time
 }
 
-// has reports whether the hardware address is one of them. A virtual MAC address is not: the kernel does not pass on
-// what our own device sends, so a frame from it comes from another router.
+// contains reports whether mac belongs to this host. Virtual router MAC addresses are excluded: the
+// kernel does not deliver the frames that the local virtual MAC interface sends, so a frame from
+// that address comes from another router.
 func (o *ownMACs) contains(mac net.HardwareAddr) (bool, error) {
 	if o.known == nil || time.Since(o.loadedAt) > ownMACsTTL {
 		links, err := o.kernel.Links()

@@ -17,26 +17,28 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// A Greeter says hello on one device, and hears the hellos of other nodes there. Frames that come in do not wake the
-// process. Go's poller does not know the socket, and Heard reads what is waiting in it.
+// A Greeter sends and receives hellos (see package hello) on one interface. Its socket is not
+// registered with Go's network poller, so incoming frames do not wake the process. The caller polls
+// for them with Heard.
 type Greeter struct {
 	socket int
 	mac    net.HardwareAddr
 	frame  []byte
 }
 
-// mostHeard is how many frames are read at a time. The socket has room for a few less. If so many are waiting, others
-// may have been lost.
+// Limits for receiving hellos. Heard reads at most maxHellosPerRead frames per call. If
+// floodThreshold or more were queued, the socket buffer was nearly full and others may have been
+// lost.
 const (
 	maxHellosPerRead = 512
-	helloBufferSize  = 64 << 10 // bytes, for some 80 frames
+	helloBufferSize  = 64 << 10 // bytes; holds about 80 frames
 	floodThreshold   = 64
 )
 
-// ethernetHeader is the length of the header in front of every payload.
 const ethernetHeaderLen = 14
 
-// Greeter opens the device. If that has no neighbours, like a loopback device, the error wraps errors.ErrUnsupported.
+// Greeter opens a Greeter for the hellos of one cluster on an interface. The error wraps
+// errors.ErrUnsupported if the interface has no Ethernet address, as with loopback.
 func (lans LANs) Greeter(link string, cluster hello.Tag) (*Greeter, error) {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
@@ -68,27 +70,30 @@ func (g *Greeter) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
 	return nil
 }
 
-// helloFilter lets through what nodes of the cluster send to everybody. Frames to this host alone, which the others do
-// not get, are filtered out, so that a flood of them does no harm.
+// helloFilter returns a socket filter that accepts only the broadcast hellos of one cluster.
+// Unicast frames are rejected, so that a flood that hits only this host and not the other nodes
+// does no harm.
 func helloFilter(cluster hello.Tag) []bpf.Instruction {
 	const broadcast = 1 // PACKET_BROADCAST
 	first, mask, second := hello.Head(cluster)
 	return slices.Concat(
 		dropUnless(broadcast, bpf.LoadExtension{Num: bpf.ExtType}),
-		dropUnless(0, bpf.LoadExtension{Num: bpf.ExtVLANTagPresent}), // of another LAN on the same cable
+		// Tagged frames belong to another VLAN on the same link.
+		dropUnless(0, bpf.LoadExtension{Num: bpf.ExtVLANTagPresent}),
 		dropUnless(first, bpf.LoadAbsolute{Off: ethernetHeaderLen, Size: 4}, bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: mask}),
 		dropUnless(second, bpf.LoadAbsolute{Off: ethernetHeaderLen + 4, Size: 4}),
 		[]bpf.Instruction{bpf.RetConstant{Val: 1024}},
 	)
 }
 
-// dropUnless drops a frame from which another value is read.
+// dropUnless returns filter instructions that run load and drop the frame unless the result equals
+// value.
 func dropUnless(value uint32, load ...bpf.Instruction) []bpf.Instruction {
 	return append(load, bpf.JumpIf{Cond: bpf.JumpEqual, Val: value, SkipTrue: 1}, bpf.RetConstant{Val: 0})
 }
 
-// Say sends a hello to everybody on the LAN. It is no error if a full queue drops the frame, because the next one
-// follows in a second.
+// Say broadcasts a hello. A frame dropped by a full queue is not an error, because the next hello
+// follows within a second.
 func (g *Greeter) Say(h hello.Hello) error {
 	f := ethernet.Frame{Destination: ethernet.Broadcast, Source: g.mac, EtherType: hello.EtherType, Payload: h.Append(nil)}
 	b, err := f.MarshalBinary()
@@ -101,8 +106,9 @@ func (g *Greeter) Say(h hello.Hello) error {
 	return nil
 }
 
-// Heard calls take for each hello that has come in since the last time, with how long ago that was. many is true if
-// others may have been lost.
+// Heard calls handle for each hello received since the previous call, with the time since its
+// arrival. It does not block. overflow is true if so many frames were queued that others may have
+// been lost.
 func (g *Greeter) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow bool, err error) {
 	control := make([]byte, 64)
 	for i := range maxHellosPerRead {
@@ -112,7 +118,7 @@ func (g *Greeter) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow
 			return i >= floodThreshold, nil
 		case errors.Is(err, unix.EINTR):
 			continue
-		case err != nil: // the device is down, or gone
+		case err != nil: // the interface is down or gone
 			return false, os.NewSyscallError("hear hellos", err)
 		case n < ethernetHeaderLen:
 			continue
@@ -124,5 +130,5 @@ func (g *Greeter) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow
 	return true, nil
 }
 
-// Close ends it.
+// Close closes the socket.
 func (g *Greeter) Close() error { return unix.Close(g.socket) }

@@ -14,7 +14,8 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// Two nodes hear each other on a device without an address, and nothing else that comes in there.
+// TestGreeter checks that two nodes receive each other's hellos on an interface without an address,
+// and that other frames are filtered out.
 func TestGreeter(t *testing.T) {
 	on, host, neighbour := lan(t)
 	var k *kernel.Kernel

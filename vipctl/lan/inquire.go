@@ -16,11 +16,13 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// Inquire asks the device's LAN who has an address, by ARP probe or Neighbor Solicitation, again and again until ctx
-// ends. Then it returns nil. That changes nobody's cache. It calls asked for each question that has left, with the
-// time. It calls answered for each answer, with the time when the kernel got it and the hardware address that it names.
-// Each of them has a goroutine of its own. A question that the fence stops does not count as asked. For IPv6 addresses,
-// announcements and answers to others count as answers too, because they look the same.
+// Inquire pings addr on an interface with an ARP probe or Neighbor Solicitation every interval
+// until ctx is done, and then returns nil. The probes do not change any neighbor's cache.
+//
+// It calls onSent with the send time of each probe, except for probes that the fence drops. It
+// calls onReply for each reply, with the time at which the kernel received it and the MAC address
+// that it gives. The two callbacks run on separate goroutines. For IPv6, announcements and replies
+// to other hosts also count as replies, because they are indistinguishable.
 func (lans LANs) Inquire(ctx context.Context, link string, addr netip.Addr, interval time.Duration,
 	onSent func(time.Time), onReply func(time.Time, net.HardwareAddr)) error {
 	fail := func(err error) error { return fmt.Errorf("ask who has %s on %s: %w", addr, link, err) }
@@ -71,8 +73,8 @@ func (lans LANs) Inquire(ctx context.Context, link string, addr netip.Addr, inte
 	return nil
 }
 
-// answersProbe reports whether an ARP packet answers a probe from a hardware address. It does if it is a reply to that
-// address and, as the probe had no sender address, to none.
+// isProbeReply reports whether an ARP frame is the reply to a probe from mac: an ARP reply sent to
+// mac whose target protocol address is 0.0.0.0, the sender address of a probe.
 func isProbeReply(frame []byte, mac net.HardwareAddr) bool {
 	const operation, target = 14 + 6, 14 + 24
 	return len(frame) >= target+4 && bytes.Equal(frame[:6], mac) && frame[operation+1] == 2 && [4]byte(frame[target:]) == [4]byte{}

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestInquire asks for an address that comes, goes to another hardware address and goes;
-// nobody learns anything from the questions.
+// TestInquire probes an address that appears, moves to another MAC address and disappears, and
+// checks that the probes change no neighbor's cache.
 func TestInquire(t *testing.T) {
 	on, host, neighbour := lan(t)
 	number(t, host, "1")

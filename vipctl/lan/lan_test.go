@@ -72,8 +72,8 @@ func announce(t *testing.T, on LANs, addrs ...netip.Addr) {
 	})
 }
 
-// TestAnnounce listens at the other end of the cable, also after the device has got
-// another hardware address, and has been destroyed and made again.
+// TestAnnounce captures announcements at the other end of the link, also after the interface has
+// changed its MAC address and after it has been recreated.
 func TestAnnounce(t *testing.T) {
 	on, host, neighbour := lan(t)
 	check := func() {
@@ -149,12 +149,13 @@ func TestProbe(t *testing.T) {
 	}
 	number(t, neighbour, "200")
 	for _, p := range vips {
-		// An answer to all nodes is lost when the neighbour table is full, which all namespaces of the machine share.
+		// An answer to all nodes is lost when the neighbour table is full, which all namespaces of
+		// the machine share.
 		nstest.Eventually(t, p.String()+" is found", func() bool { return probe(p, time.Second) == neighbour.MAC(t, "eth0").String() })
 	}
 }
 
-// TestProbeSelf: a second cable of this host on the same LAN answers, and is no
+// TestProbeSelf checks that a reply from a second interface of this host on the same LAN is not a
 // conflict.
 func TestProbeSelf(t *testing.T) {
 	on, host, _ := lan(t)

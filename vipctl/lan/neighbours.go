@@ -13,15 +13,16 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// talked has the states that mean that a neighbour was heard.
+// resolvedStates are the neighbor states which imply that the neighbor has been seen.
 const resolvedStates = netlink.NUD_REACHABLE | netlink.NUD_STALE | netlink.NUD_DELAY | netlink.NUD_PROBE
 
-// clockTick is the unit of the kernel's ages: USER_HZ is 100 everywhere but on Alpha.
+// clockTick is the unit of the ages in the neighbor table. USER_HZ is 100 on every architecture
+// except Alpha.
 const clockTick = 10 * time.Millisecond
 
-// Neighbours returns what the kernel knows about the LAN on a device. That is the networks in which this host has
-// addresses there, and the hosts that have talked with it, the latest first and at most vipctl.MaxNeighbours of each
-// family.
+// Neighbours returns the kernel's view of the LAN on an interface: the networks in which this host
+// has addresses, and the resolved entries of the neighbor table, most recent first and at most
+// vipctl.MaxNeighbours per address family.
 func (lans LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
@@ -55,10 +56,11 @@ func (lans LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 	return vipctl.Segment{Networks: vipctl.Networks(own), Neighbours: vipctl.Newest(known, vipctl.MaxNeighbours)}, nil
 }
 
-// Acquaint adds the neighbours to the kernel's table for the device, as if it had heard them some time ago. So the
-// kernel can answer them without asking for their hardware address first, which hosts that hear no broadcasts would not
-// answer. Existing entries stay as they are. If a neighbour has moved, the kernel asks for it after some seconds, as
-// always. After an error Acquaint goes on, and it returns the first error.
+// Acquaint adds neighbors to the kernel's neighbor table for an interface, in the state STALE. The
+// kernel can then send to them without first resolving their MAC addresses, which would fail for
+// hosts that do not receive broadcasts. Existing entries are left unchanged. If a neighbor has
+// moved, the kernel resolves it again after a few seconds, as usual. Acquaint continues after an
+// error and returns the first one.
 func (lans LANs) Acquaint(link string, neighbours []vipctl.Neighbour) error {
 	l, err := lans.kernel.Link(link)
 	if err != nil {

@@ -70,8 +70,8 @@ func TestNeighbours(t *testing.T) {
 	}
 }
 
-// TestAcquaint: what another host told of is known, what the kernel knows itself stays, and
-// neither is heard of just now.
+// TestAcquaint checks that neighbors reported by another host are added, that existing entries are
+// kept, and that neither counts as just seen.
 func TestAcquaint(t *testing.T) {
 	on, host, neighbour := lan(t)
 	number(t, host, "1")
@@ -107,8 +107,8 @@ func TestAcquaint(t *testing.T) {
 	}
 }
 
-// TestTell: a host that takes no notice of announcements, because it is told not to and
-// because it has just updated its entry, believes what is said to it alone.
+// TestTell checks that a unicast announcement updates a host that ignores gratuitous ones, both by
+// configuration and because it has just updated its entry.
 func TestTell(t *testing.T) {
 	on, host, neighbour := lan(t)
 	number(t, neighbour, "9")
@@ -195,7 +195,7 @@ func many(n int, first string) (out []netip.Addr) {
 	return out
 }
 
-// TestAnnounceMany: each of many addresses is announced in every form.
+// TestAnnounceMany checks that each of many addresses is announced in every form.
 func TestAnnounceMany(t *testing.T) {
 	on, host, neighbour := lan(t)
 	addrs := append(many(300, "10.1.0.1"), many(300, "2001:db8:1::1")...)
@@ -219,8 +219,8 @@ func TestAnnounceMany(t *testing.T) {
 	}
 }
 
-// TestProbeMany: one of a thousand addresses is taken, and asking for all takes no longer
-// than a few of them would one by one.
+// TestProbeMany checks that Probe finds the one address in use among a thousand, and takes no
+// longer than probing a few of them one by one.
 func TestProbeMany(t *testing.T) {
 	on, host, neighbour := lan(t)
 	number(t, host, "1")
@@ -276,8 +276,8 @@ func watching(t *testing.T, on LANs, link string, addrs ...netip.Addr) *hearing 
 	return h
 }
 
-// TestWatchClaims: who claims one of the addresses is heard, by whichever packet; other
-// addresses, questions, and what this host says itself are not.
+// TestWatchClaims checks that every kind of claim to a watched address is reported, and that other
+// addresses, probes and this host's own frames are not.
 func TestWatchClaims(t *testing.T) {
 	on, host, neighbour := lan(t)
 	h := watching(t, on, "eth0", vip4.Addr(), vip6.Addr())
@@ -314,7 +314,7 @@ func TestWatchClaims(t *testing.T) {
 	}
 }
 
-// TestClaimFlood: of ten thousand claims some hundred are read, the others are counted.
+// TestClaimFlood checks that of 10,000 claims a few hundred are read and the rest are counted.
 func TestClaimFlood(t *testing.T) {
 	on, _, neighbour := lan(t)
 	h := watching(t, on, "eth0", vip4.Addr())
@@ -370,8 +370,8 @@ func packetSockets(t *testing.T, h *nstest.Host) (text string) {
 	return text
 }
 
-// TestClaimFilter: the kernel takes the filter for as many addresses as there may be, and
-// it lets through what it must.
+// TestClaimFilter checks that the kernel accepts the filter for the maximum number of addresses,
+// and that the filter passes the right frames.
 func TestClaimFilter(t *testing.T) {
 	mac := net.HardwareAddr{2, 0, 0, 0, 0, 1}
 	for _, first := range []string{"10.1.0.1", "2001:db8:1::1"} {
@@ -418,7 +418,8 @@ func TestClaimFilter(t *testing.T) {
 	}
 }
 
-// TestWatchClaimsWithLowOptmem: where the kernel has no memory for a filter of so many addresses, the watch hears claims all the same.
+// TestWatchClaimsWithLowOptmem: where the kernel has no memory for a filter of so many addresses,
+// the watch hears claims all the same.
 func TestWatchClaimsWithLowOptmem(t *testing.T) {
 	on, host, neighbour := lan(t)
 	host.Run(t, func() error {

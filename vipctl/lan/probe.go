@@ -20,22 +20,26 @@ import (
 )
 
 const (
-	// probeChunk is how many questions are sent at once, and probePause the time before the next ones: 5,000 in a
-	// second.
+	// Probes are sent in bursts of probeChunk, probeChunkInterval apart, which limits them to 5,000
+	// per second.
 	probeChunk         = 64
 	probeChunkInterval = probeChunk * time.Second / 5000
 )
 
-// errTaken ends the questions of the other family when one of these was answered.
+// errAddressInUse is returned by a probe that found a conflict. It cancels the probe of the other
+// address family.
 var errAddressInUse = errors.New("an address is taken")
 
-// Probe asks whether another host on the device's LAN has one of the addresses, by ARP probe or Neighbor Solicitation.
-// That changes nobody's cache. It asks for all of them together, count times but at least once. It listens for gap
-// after each round, and for wait after the last one. It returns the first address that is claimed by a hardware address
-// which does not belong to this host. If the device has no Ethernet addresses, nobody can be asked, and nobody is
-// found.
+// Probe checks whether another host on the interface's LAN uses one of addrs. It sends ARP probes
+// or Neighbor Solicitations, which do not change any neighbor's cache. It probes all addresses
+// together in count rounds (at least one), and listens for gap between rounds and for wait after
+// the last.
 //
-// If the fence has shut an address, a question about it is dropped on its way out. That is an error, and not silence.
+// Probe returns the first address claimed by a MAC address that does not belong to this host. On an
+// interface without an Ethernet address it sends nothing and reports no conflict.
+//
+// If the fence is closed for an address, its probe is dropped on egress. Probe then returns an
+// error rather than reporting the address as free.
 func (lans LANs) Probe(ctx context.Context, link string, addrs []netip.Addr, count int, gap, wait time.Duration) (
 	addr netip.Addr, mac net.HardwareAddr, found bool, err error) {
 	l, err := lans.kernel.Link(link)
@@ -64,17 +68,17 @@ func (lans LANs) Probe(ctx context.Context, link string, addrs []netip.Addr, cou
 	return addr, nil, false, nil
 }
 
-// A probe asks for addresses of one family.
+// A probe checks the addresses of one address family for conflicts.
 type probe struct {
 	lans      LANs
 	own       ownMACs
 	link      kernel.LinkInfo
-	addrs     []netip.Addr // without zone
+	addrs     []netip.Addr // without zones
 	count     int
 	gap, wait time.Duration
 
 	conflict netip.Addr
-	mac      net.HardwareAddr // nil if nobody has answered
+	mac      net.HardwareAddr // MAC address of the conflicting host, or nil
 }
 
 func probesByFamily(addrs []netip.Addr) []probe {
@@ -89,7 +93,8 @@ func probesByFamily(addrs []netip.Addr) []probe {
 	return slices.DeleteFunc([]probe{v4, v6}, func(p probe) bool { return len(p.addrs) == 0 })
 }
 
-// run asks until somebody answers or the time is over. If somebody answers, it returns errTaken.
+// run sends probes until another host replies or all rounds are done. It returns errAddressInUse if
+// a host replies.
 func (p *probe) run(ctx context.Context) error {
 	frames, err := p.buildFrames()
 	if err != nil {
@@ -138,20 +143,21 @@ func (p *probe) buildFrames() ([][]byte, error) {
 	return out, nil
 }
 
-// listen opens a socket that receives claims to these addresses.
+// listen opens a socket that receives claims to the probed addresses.
 func (p *probe) listen() (kernel.Frames, error) {
 	conn, err := p.lans.listenClaims(p.link, p.addrs)
 	if err != nil || p.addrs[0].Is4() {
 		return conn, err
 	}
-	// The answer goes to all nodes, and a device with IPv6 off does not receive that.
+	// The reply goes to the all-nodes group, which an interface with IPv6 disabled has not joined.
 	if err := conn.JoinGroup(vipctl.AllNodesMAC()); err != nil {
 		return kernel.Frames{}, errors.Join(fmt.Errorf("listen to all nodes: %w", err), conn.Close())
 	}
 	return conn, nil
 }
 
-// listenClaims opens a socket that receives only claims to these addresses, which are of one family.
+// listenClaims opens a socket that receives only claims to addrs, which must all be of one address
+// family.
 func (lans LANs) listenClaims(l kernel.LinkInfo, addrs []netip.Addr) (kernel.Frames, error) {
 	protocol := unix.ETH_P_IPV6
 	if addrs[0].Is4() {
@@ -164,19 +170,21 @@ func (lans LANs) listenClaims(l kernel.LinkInfo, addrs []netip.Addr) (kernel.Fra
 	return conn, err
 }
 
-// These are the places of the last four bytes of the address in a claim, from the start of the frame.
+// Offsets, from the start of the frame, of the last four bytes of the claimed address.
 const (
-	arpSenderOffset = 14 + 8 + 6       // the sender's address of ARP
-	naTargetOffset  = 14 + 40 + 8 + 12 // the target's of a Neighbor Advertisement
+	arpSenderOffset = 14 + 8 + 6       // ARP sender address
+	naTargetOffset  = 14 + 40 + 8 + 12 // Neighbor Advertisement target address
 )
 
-// maxFiltered is how many addresses fit the kernel's 4,096 instructions. They fit its memory for
-// the options of a socket (sysctl net.core.optmem_max) from Linux 6.7 on; before that some 600 do.
+// maxFilteredAddrs is the number of addresses that fit into the kernel's limit of 4,096 filter
+// instructions. Since Linux 6.7 they also fit into the socket option memory (sysctl
+// net.core.optmem_max); on older kernels only about 600 do.
 const maxFilteredAddrs = 2000
 
-// claimFilter lets claims to the addresses through, as far as their last four bytes can tell. On a busy LAN nothing
-// else wakes this process. With more addresses than most, it lets through everything between the lowest and the highest
-// one, and the reader does the rest.
+// claimFilter returns a socket filter that accepts claims to addrs, comparing only their last four
+// bytes, so that other traffic on a busy LAN does not wake the process. With more than limit
+// addresses, it accepts the whole range from the lowest to the highest, and the reader must filter
+// the rest.
 func claimFilter(addrs []netip.Addr, limit int) []bpf.Instruction {
 	const outgoing = 4 // PACKET_OUTGOING
 	accept, drop := bpf.RetConstant{Val: 2048}, bpf.RetConstant{Val: 0}
@@ -184,7 +192,8 @@ func claimFilter(addrs []netip.Addr, limit int) []bpf.Instruction {
 		bpf.LoadExtension{Num: bpf.ExtType},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: outgoing, SkipFalse: 1}, drop,
 	}
-	prog = append(prog, dropUnless(0, bpf.LoadExtension{Num: bpf.ExtVLANTagPresent})...) // of another LAN on the same cable
+	// Tagged frames belong to another VLAN on the same link.
+	prog = append(prog, dropUnless(0, bpf.LoadExtension{Num: bpf.ExtVLANTagPresent})...)
 	offset := uint32(arpSenderOffset)
 	if addrs[0].Is6() {
 		offset = naTargetOffset
@@ -209,8 +218,8 @@ func claimFilter(addrs []netip.Addr, limit int) []bpf.Instruction {
 	return append(prog, drop)
 }
 
-// hear listens for a claim to one of the addresses by a hardware address that does not belong to this host. It returns
-// errTaken if there was one.
+// waitForClaim waits up to timeout for another host to claim one of the probed addresses. It
+// returns errAddressInUse if one does.
 func (p *probe) waitForClaim(ctx context.Context, conn kernel.Frames, timeout time.Duration) error {
 	if err := conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return fmt.Errorf("set the time for listening: %w", err)

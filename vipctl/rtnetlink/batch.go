@@ -1,5 +1,7 @@
-// Package rtnetlink talks to the kernel by netlink where the library is too slow or says too little: many requests in
-// one system call, long lists entry by entry, and news that does not stop when some of it was lost.
+// Package rtnetlink is a small netlink client for the cases in which github.com/vishvananda/netlink
+// is too slow or reports too little. [Conn.Run] sends a [Batch] of many requests with few system
+// calls, [Conn.Ask] streams a large dump entry by entry, and [Follower] subscribes to notifications
+// and recovers when some are lost.
 package rtnetlink
 
 import (
@@ -8,34 +10,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Batch is a row of netlink requests, to be handed to the kernel with few system
-// calls. It is written by hand rather than by the netlink library, which has no
-// batches and allocates for each attribute: a thousand renewals are a matter of
-// each few seconds.
+// A Batch is a sequence of netlink requests that is sent to the kernel with few system calls. The
+// zero value is an empty batch.
+//
+// Requests are encoded directly because vishvananda/netlink has no batching and allocates for each
+// attribute, which is too costly for a thousand address renewals every few seconds.
 type Batch struct {
 	buf    []byte
-	starts []int // of each request in buf
+	starts []int // offset of each request in buf
 }
 
-// List returns the request for a list; body is as in Add. It may be given attributes, by which the kernel chooses.
+// List returns a dump request for Conn.Ask, with body as in Add. The caller may add attributes by
+// which the kernel filters the dump.
 func List(kind uint16, body []byte) *Batch {
 	b := &Batch{}
 	b.Add(kind, unix.NLM_F_DUMP, body)
 	return b
 }
 
-// Add begins a request; body is what comes between the header and the attributes.
+// Add starts a new request of the message type kind. body is the fixed-size part between the
+// netlink header and the attributes.
 func (b *Batch) Add(kind, flags uint16, body []byte) {
 	b.starts = append(b.starts, len(b.buf))
-	b.buf = binary.NativeEndian.AppendUint32(b.buf, 0) // the length, see Attr
+	b.buf = binary.NativeEndian.AppendUint32(b.buf, 0) // length; see updateLength
 	b.buf = binary.NativeEndian.AppendUint16(b.buf, kind)
 	b.buf = binary.NativeEndian.AppendUint16(b.buf, flags|unix.NLM_F_REQUEST)
-	b.buf = append(b.buf, make([]byte, 8)...) // sequence number, and the sender, which the kernel knows
+	b.buf = append(b.buf, make([]byte, 8)...) // sequence number (set when sending) and port ID
 	b.buf = append(b.buf, body...)
 	b.updateLength()
 }
 
-// Attr adds an attribute to the last request.
+// Attr appends an attribute to the last request.
 func (b *Batch) Attr(kind uint16, value []byte) {
 	b.buf = binary.NativeEndian.AppendUint16(b.buf, uint16(unix.SizeofRtAttr+len(value)))
 	b.buf = binary.NativeEndian.AppendUint16(b.buf, kind)
@@ -46,7 +51,7 @@ func (b *Batch) Attr(kind uint16, value []byte) {
 	b.updateLength()
 }
 
-// Attr32 adds an attribute that is a number.
+// Attr32 appends a 32-bit attribute in native byte order to the last request.
 func (b *Batch) Attr32(kind uint16, value uint32) {
 	b.Attr(kind, binary.NativeEndian.AppendUint32(nil, value))
 }
@@ -56,10 +61,10 @@ func (b *Batch) updateLength() {
 	binary.NativeEndian.PutUint32(b.buf[start:], uint32(len(b.buf)-start))
 }
 
-// Len returns how many requests there are.
+// Len returns the number of requests in the batch.
 func (b *Batch) Len() int { return len(b.starts) }
 
-// from returns requests i to j-1.
+// slice returns the encoded requests i to j-1.
 func (b *Batch) slice(i, j int) []byte {
 	if j == b.Len() {
 		return b.buf[b.starts[i]:]

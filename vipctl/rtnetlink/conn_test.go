@@ -19,7 +19,8 @@ func addAddress(b *Batch, index uint32, p netip.Prefix, bits byte) {
 	b.Attr(unix.IFA_ADDRESS, p.Addr().AsSlice())
 }
 
-// TestRepliesMatchRequests: each request has the answer that is its own, though only failures and the end of a chunk are answered.
+// TestRepliesMatchRequests: each request has the answer that is its own, though only failures and
+// the end of a chunk are answered.
 func TestRepliesMatchRequests(t *testing.T) {
 	host, neighbour := nstest.New(t), nstest.New(t)
 	nstest.Connect(t, host, "eth0", neighbour, "eth0")

@@ -8,14 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A message is one of those that the kernel sends.
+// A message is a netlink message received from the kernel.
 type message struct {
 	kind, flags uint16
 	seq         uint32
-	data        []byte // behind the header
+	data        []byte // payload after the header
 }
 
-// messages goes through what one receive has brought.
+// messages iterates over the messages in one received datagram. It stops at a malformed length.
 func messages(b []byte) iter.Seq[message] {
 	return func(yield func(message) bool) {
 		for len(b) >= unix.SizeofNlMsghdr {
@@ -35,10 +35,11 @@ func messages(b []byte) iter.Seq[message] {
 
 func align(n int) int { return (n + unix.NLMSG_ALIGNTO - 1) &^ (unix.NLMSG_ALIGNTO - 1) }
 
-// sizeofNlMsgerr is that of struct nlmsgerr: the error, and the header of the request that it is about.
+// sizeofNlMsgerr is the size of struct nlmsgerr: an error code and the header of the request.
 const sizeofNlMsgerr = 4 + unix.SizeofNlMsghdr
 
-// err is the outcome that an answer to a request or the end of a list tells, with the kernel's words if it has any.
+// err returns the error in an NLMSG_ERROR or NLMSG_DONE message, or nil on success. It includes the
+// kernel's extended error text, if there is any.
 func (m message) err() error {
 	code := int32(Uint32(m.data))
 	if code == 0 {
@@ -56,9 +57,11 @@ func (m message) err() error {
 	return errno
 }
 
-const nlmsgerrAttrMsg = 1 // NLMSGERR_ATTR_MSG of include/uapi/linux/netlink.h
+const nlmsgerrAttrMsg = 1 // NLMSGERR_ATTR_MSG in include/uapi/linux/netlink.h
 
-// Attributes goes through the attributes of a message, without the marks on their types.
+// Attributes iterates over the types and values of the netlink attributes in b. The flags
+// NLA_F_NESTED and NLA_F_NET_BYTEORDER are cleared from the types. Iteration stops at a malformed
+// length.
 func Attributes(b []byte) iter.Seq2[uint16, []byte] {
 	return func(yield func(uint16, []byte) bool) {
 		for len(b) >= unix.SizeofRtAttr {
@@ -74,7 +77,7 @@ func Attributes(b []byte) iter.Seq2[uint16, []byte] {
 	}
 }
 
-// Uint32 reads a number; 0: it is cut off.
+// Uint32 decodes a 32-bit integer in native byte order. It returns 0 if b is too short.
 func Uint32(b []byte) uint32 {
 	if len(b) < 4 {
 		return 0

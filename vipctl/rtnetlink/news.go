@@ -20,10 +20,13 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// dumpTries is how often a list that was disturbed by changes is asked for again.
+// maxDumpAttempts is the maximum number of attempts at a dump that concurrent changes keep
+// interrupting.
 const maxDumpAttempts = 10
 
-// Dump asks again if a list came incomplete. If an entry is missing, an address could seem to be gone that is there.
+// Dump calls list and retries, up to ten attempts in total, while it returns
+// netlink.ErrDumpInterrupted. An interrupted dump can miss entries, so an existing address could
+// appear to be gone. description names the entries in error messages.
 func Dump[T any](description string, list func() ([]T, error)) ([]T, error) {
 	all, err := list()
 	for attempts := 1; attempts < maxDumpAttempts && errors.Is(err, netlink.ErrDumpInterrupted); attempts++ {
@@ -35,7 +38,8 @@ func Dump[T any](description string, list func() ([]T, error)) ([]T, error) {
 	return all, nil
 }
 
-// PrefixOf returns an address or network as the library has it; zero if there is none.
+// PrefixOf converts a net.IPNet, as used by vishvananda/netlink, to a netip.Prefix. It returns the
+// zero Prefix for nil.
 func PrefixOf(n *net.IPNet) netip.Prefix {
 	if n == nil {
 		return netip.Prefix{}
@@ -45,27 +49,29 @@ func PrefixOf(n *net.IPNet) netip.Prefix {
 	return netip.PrefixFrom(a.Unmap(), bits)
 }
 
-// A Follower follows the kernel's messages about changes of devices and the like.
+// A Follower subscribes to rtnetlink notifications, such as interface and address changes, and
+// resynchronizes when notifications are lost.
 type Follower struct {
-	// In runs a function in the right network namespace.
+	// In runs a function in the network namespace to be watched.
 	In func(func() error) error
-	// Groups has the groups of messages, such as unix.RTNLGRP_LINK.
+	// Groups lists the multicast groups to subscribe to, such as unix.RTNLGRP_LINK.
 	Groups []uint
-	// Filter keeps some of the messages in the kernel, if it is set.
+	// Filter is an optional socket filter that discards unwanted notifications in the kernel.
 	Filter []bpf.Instruction
-	// Look looks at everything. It is called at the beginning, when the kernel had to drop messages or there was
-	// another problem, and regularly if Every is set. Look and Hear are called one at a time, in the namespace.
+	// Look is the callback for a full resynchronization. It is called at the start, after dropped
+	// notifications or any other error, and at the interval Every if that is positive. Look and
+	// Hear run in the namespace and are never called concurrently.
 	Look  func() error
 	Every time.Duration
-	// Hear takes a message.
+	// Hear is the callback for each notification.
 	Hear func(syscall.NetlinkMessage) error
 }
 
-// Run follows the messages until ctx ends. Then it returns nil. It returns an error only if nothing has worked for five
-// seconds.
+// Run processes notifications until ctx is done, and then returns nil. It retries after errors, and
+// returns an error only after five seconds of continuous failure.
 func (f Follower) Run(ctx context.Context) error {
-	// There is a pause even after a round that worked. If there are more messages than can be followed, looking at
-	// everything must not take all the time.
+	// Pause even after a successful resynchronization. If notifications arrive faster than they can
+	// be processed, resynchronizing must not use all CPU time.
 	const maxFailures, pause = 500, 10 * time.Millisecond
 	for failed := 0; ; {
 		synced, err := f.runOnce(ctx)
@@ -85,7 +91,8 @@ func (f Follower) Run(ctx context.Context) error {
 	}
 }
 
-// round subscribes, looks, and follows the news until something fails.
+// runOnce subscribes, resynchronizes, and then processes notifications until an error occurs.
+// synced reports whether Look succeeded at least once.
 func (f Follower) runOnce(ctx context.Context) (synced bool, err error) {
 	var s *subscription
 	if err := f.In(func() (err error) {
@@ -96,8 +103,8 @@ func (f Follower) runOnce(ctx context.Context) (synced bool, err error) {
 	}
 	defer s.file.Close()
 	defer context.AfterFunc(ctx, func() { s.file.Close() })()
-	// The first look comes after subscribing, so that a change falls into the one or the other.
-	for next := (time.Time{}); ; { // zero: never
+	// Resynchronize after subscribing, so that every change is seen by one or the other.
+	for next := (time.Time{}); ; { // zero means no periodic resync
 		if !synced || f.Every > 0 && !time.Now().Before(next) {
 			if err := f.In(f.Look); err != nil {
 				return synced, err
@@ -110,7 +117,7 @@ func (f Follower) runOnce(ctx context.Context) (synced bool, err error) {
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, unix.EINTR):
 			continue
-		case err != nil: // ENOBUFS, too: some was lost
+		case err != nil: // including ENOBUFS, which means that notifications were lost
 			return synced, fmt.Errorf("receive: %w", err)
 		}
 		for _, m := range msgs {
@@ -121,15 +128,16 @@ func (f Follower) runOnce(ctx context.Context) (synced bool, err error) {
 	}
 }
 
-// A feed is a socket on which the kernel reports changes. It reads into one buffer. The library takes another 64 KB for
-// each message, and a thousand addresses are as many messages.
+// A subscription is a socket that receives kernel notifications into a reused buffer.
+// vishvananda/netlink allocates 64 KB per message, and a thousand addresses cause a thousand
+// messages.
 type subscription struct {
 	file *os.File
 	raw  syscall.RawConn
 	buf  []byte
 }
 
-// openFeed opens a socket in the calling thread's network namespace.
+// subscribe opens a subscription in the calling thread's network namespace.
 func subscribe(groups []uint, filter []bpf.Instruction) (*subscription, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
 	if err != nil {
@@ -156,7 +164,7 @@ func subscribe(groups []uint, filter []bpf.Instruction) (*subscription, error) {
 	return s, nil
 }
 
-// receive returns the next messages from the kernel. It ignores what others send to the socket.
+// receive returns the next messages from the kernel. It ignores messages from other senders.
 func (s *subscription) receive(deadline time.Time) ([]syscall.NetlinkMessage, error) {
 	if err := s.file.SetReadDeadline(deadline); err != nil {
 		return nil, err
@@ -176,39 +184,43 @@ func (s *subscription) receive(deadline time.Time) ([]syscall.NetlinkMessage, er
 	if sender, ok := from.(*unix.SockaddrNetlink); !ok || sender.Pid != 0 {
 		return nil, nil
 	}
-	return syscall.ParseNetlinkMessage(slices.Clone(s.buf[:min(align(n), len(s.buf))])) // the caller may keep parts of it
+	// Copy the data, because the caller may retain parts of it.
+	return syscall.ParseNetlinkMessage(slices.Clone(s.buf[:min(align(n), len(s.buf))]))
 }
 
-// Mark is the protocol number of what this program has put into the kernel: see kernel.Protocol.
+// Mark is the protocol number that identifies quorate's addresses, routes and rules in the kernel.
+// See kernel.Protocol.
 const Mark = 112
 
-// WithoutOurs returns a filter that drops the messages about addresses with our mark that were added or renewed. We
-// know about those, and a thousand renewals every few seconds would wake the process as often.
+// WithoutOurs returns a socket filter that drops notifications about added or renewed addresses
+// that have the protocol Mark. The process already knows about those, and a thousand renewals every
+// few seconds would otherwise wake it a thousand times.
 func WithoutOurs() []bpf.Instruction {
-	// The program reads words as the network orders them.
+	// Classic BPF loads values in network byte order.
 	var kind [2]byte
 	binary.NativeEndian.PutUint16(kind[:], unix.RTM_NEWADDR)
 	const (
 		firstAttribute = unix.SizeofNlMsghdr + unix.SizeofIfAddrmsg
-		protocol       = 11 // IFA_PROTO of include/uapi/linux/if_addr.h, from Linux 5.18
+		protocol       = 11 // IFA_PROTO in include/uapi/linux/if_addr.h, since Linux 5.18
 	)
 	return []bpf.Instruction{
-		bpf.LoadAbsolute{Off: 4, Size: 2}, // the kind of the message
+		bpf.LoadAbsolute{Off: 4, Size: 2}, // message type
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: uint32(binary.BigEndian.Uint16(kind[:])), SkipTrue: 7},
 		bpf.LoadConstant{Dst: bpf.RegA, Val: firstAttribute},
 		bpf.LoadConstant{Dst: bpf.RegX, Val: protocol},
-		bpf.LoadExtension{Num: bpf.ExtNetlinkAttr}, // where that attribute is; 0: nowhere
+		bpf.LoadExtension{Num: bpf.ExtNetlinkAttr}, // offset of the attribute, or 0 if absent
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: 0, SkipTrue: 3},
 		bpf.TAX{},
 		bpf.LoadIndirect{Off: unix.SizeofRtAttr, Size: 1},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: Mark, SkipTrue: 1},
-		bpf.RetConstant{Val: 1 << 20}, // the whole message
+		bpf.RetConstant{Val: 1 << 20}, // accept the whole message
 		bpf.RetConstant{Val: 0},
 	}
 }
 
-// GiveRoom gives a socket a receive buffer of a megabyte, for some thousand messages that come while the reader waits
-// for a processor. More than the system's limit needs CAP_NET_ADMIN.
+// GiveRoom sets the receive buffer of a socket to 1 MiB, enough for about a thousand messages that
+// arrive while the reader waits for a CPU. Exceeding the system limit requires CAP_NET_ADMIN;
+// without it the size is capped at that limit.
 func GiveRoom(fd int) error {
 	const size = 1 << 20
 	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, size) == nil {
@@ -217,7 +229,7 @@ func GiveRoom(fd int) error {
 	return os.NewSyscallError("set receive buffer", unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, size))
 }
 
-// Attach puts a filter on a socket.
+// Attach assembles a classic BPF program and attaches it to a socket as a filter.
 func Attach(fd int, program []bpf.Instruction) error {
 	raw, err := bpf.Assemble(program)
 	if err != nil {

@@ -17,19 +17,21 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// udpConnections are the UDP sockets that are connected to another host. Others cannot be ended: their program is told of an
-// error once, and may go on sending.
+// udpConnections selects connected UDP sockets. Unconnected sockets cannot be terminated: their
+// program gets a single error and can keep sending.
 var udpConnections = socketKind{unix.IPPROTO_UDP, 1 << unix.BPF_TCP_ESTABLISHED, "UDP", "CONFIG_INET_UDP_DIAG"}
 
-// EndConnections ends everything that could go on sending as one of these addresses after they have left this host. That is TCP
-// connections, connected UDP sockets, and connections in which this host translates to or from one of them, for instance for a
-// container. It returns how many there were.
+// EndConnections terminates everything that could keep sending from one of addrs after the address
+// has left this host: TCP connections, connected UDP sockets, and connections that this host NATs
+// to or from the address, for example for a container. It returns the number of connections
+// terminated.
 //
-// outside names the devices by which nobody may be reached as such an address. Translated connections to hosts behind other
-// devices stay. Containers here may use them to reach a service at the address, which another host has by now.
+// isOutlet reports whether an interface index is one through which the host must not send from
+// these addresses. NAT connections to peers behind other interfaces are kept, because local
+// containers may use them to reach a service at the VIP's new owner.
 //
-// It takes at most two seconds. Each kind is tried, whether the others work or not. The error wraps errors.ErrUnsupported if the
-// kernel cannot do it.
+// EndConnections takes at most two seconds. It tries each kind of connection even if another fails.
+// The error wraps errors.ErrUnsupported if the kernel lacks support.
 func EndConnections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool) (int, error) {
 	tcp, tcpErr := ResetConnections(k, addrs)
 	udp, udpErr := closeSockets(k, udpConnections, addrs)
@@ -41,13 +43,16 @@ func EndConnections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device i
 	return tcp + udp + translated, errors.Join(tcpErr, udpErr, err)
 }
 
-// Follow makes the programs and containers of this host go to where these addresses are now. Call it when addresses have come to
-// this host or left it. The kernel decides once for each connection whether its packets are translated, for instance to a container
-// here that has published a port, and does not ask again when an address has moved. So Follow deletes what connection tracking knows of
-// such connections. What is sent next reaches the new owner, which resets TCP connections.
+// Follow deletes stale connection tracking entries so that local programs and containers reach
+// addrs at their current location. Call it after the addresses have been added to or removed from
+// this host.
 //
-// outside names the devices by which other hosts are reached. Their connections stay, unless they go to a container here at an address
-// that has left.
+// The kernel decides once per connection whether to apply NAT, for example to a local container
+// with a published port, and does not reconsider when an address moves. Once the entry is deleted,
+// the next packet reaches the new owner, which resets TCP connections.
+//
+// isOutlet reports whether an interface index leads to other hosts. Connections from those hosts
+// are kept, unless they go to a local container through an address that has left.
 func Follow(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool) error {
 	if !hasConntrackEntries(k) {
 		return nil
@@ -71,7 +76,7 @@ func Follow(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool
 	return err
 }
 
-// tracks reports whether the kernel tracks any connection.
+// hasConntrackEntries reports whether the kernel is tracking any connections.
 func hasConntrackEntries(k *kernel.Kernel) (tracking bool) {
 	_ = k.In(func() error {
 		n, err := os.ReadFile(conntrackCountFile)
@@ -81,25 +86,28 @@ func hasConntrackEntries(k *kernel.Kernel) (tracking bool) {
 	return tracking
 }
 
-// outdated reports whether a connection began before one of the addresses came here or left. here has all of them, and whether they are
-// here now.
+// isStale reports whether the flow predates the arrival or departure of one of the moved addresses
+// and must be deleted. isLocal has a key for every moved address, and its value is true if the
+// address is now on this host.
 func (f flow) isStale(isLocal map[netip.Addr]bool, isExternal func(netip.Addr) bool) bool {
 	local, moved := isLocal[f.orig.dst]
 	published := f.reply.src != f.orig.dst
 	switch {
-	case moved && local: // until now another host was reached at the address
+	case moved && local: // the address was on another host until now
 		return !published && !isExternal(f.orig.src)
 	case moved && published:
 		return !isExternal(f.reply.src)
-	case moved: // if the caller's own address was translated, the connection goes to another host already
+	case moved: // A flow with source NAT already goes to another host.
 		return f.reply.dst == f.orig.src && !isExternal(f.orig.src)
 	}
 	local, moved = isLocal[f.reply.dst]
 	return moved && !local && f.reply.dst != f.orig.src
 }
 
-// Connections calls each for every TCP connection that one of the addresses has with another host. It ends those with programs and
-// containers of this host, because what these send goes to the new owner.
+// Connections calls fn for every TCP connection between one of addrs and another host, including
+// established NAT connections. As a side effect, it resets the sockets whose peer is a local
+// program or container, because their traffic goes to the new owner. isOutlet reports whether an
+// interface index leads to other hosts.
 func Connections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool, fn func(own, peer netip.Addr)) error {
 	linksByAddr, err := resolveZones(k, addrs)
 	if err != nil || len(addrs) == 0 {
@@ -117,7 +125,8 @@ func Connections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int)
 					hostLocal = append(hostLocal, id)
 				}
 			}
-			_, _ = destroySockets(c, tcpConnections, family, hostLocal, deadline) // what is left ends with the others
+			// Any sockets that survive are reset later with the others.
+			_, _ = destroySockets(c, tcpConnections, family, hostLocal, deadline)
 			err = errors.Join(err, listErr)
 		}
 		return 0, err
@@ -139,7 +148,7 @@ func Connections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int)
 	return err
 }
 
-// established reports whether an entry is of a TCP connection that is open.
+// isEstablished reports whether a conntrack entry is an established TCP connection.
 func isEstablished(entry []byte) bool {
 	attr := entry[nl.SizeofNfgenmsg:]
 	for _, kind := range []uint16{nl.CTA_PROTOINFO, nl.CTA_PROTOINFO_TCP, nl.CTA_PROTOINFO_TCP_STATE} {
@@ -148,14 +157,17 @@ func isEstablished(entry []byte) bool {
 	return len(attr) == 1 && attr[0] == nl.TCP_CONNTRACK_ESTABLISHED
 }
 
-// forgetTime bounds how long the table of connections is read. It has a million entries on a busy firewall.
+// conntrackTimeout is the time limit for reading the conntrack table, which can have a million
+// entries on a busy firewall.
 const conntrackTimeout = time.Second
 
-// conntrackCount is a file that exists if the kernel tracks connections. It has their number.
+// conntrackCountFile holds the number of tracked connections. It exists only if the kernel has
+// connection tracking.
 const conntrackCountFile = "/proc/sys/net/netfilter/nf_conntrack_count"
 
-// forgetTracked deletes what connection tracking knows about some connections. Their next packets are judged by the host's rules as if
-// they began anew. So a container has another source, unless a rule translates its packets again.
+// flushConntrack deletes the conntrack entries that match, and returns their number. The host's
+// firewall rules then treat the next packet of each as a new connection. A container's packets thus
+// get a different source address, unless a NAT rule applies again.
 func flushConntrack(k *kernel.Kernel, addrs []netip.Addr, match func(flow) bool) (n int, err error) {
 	if len(addrs) == 0 || !hasConntrackEntries(k) {
 		return 0, nil
@@ -173,7 +185,8 @@ func flushConntrack(k *kernel.Kernel, addrs []netip.Addr, match func(flow) bool)
 	return n, nil
 }
 
-// reachedBy reports whether an address is reached by one of the devices, or not at all.
+// routedVia returns a function that reports whether an address is routed through a matching
+// interface or has no route. The function caches its results.
 func routedVia(k *kernel.Kernel, match func(int) bool) func(netip.Addr) bool {
 	known := map[netip.Addr]bool{}
 	return func(a netip.Addr) bool {
@@ -196,7 +209,8 @@ func deleteFlows(c *rtnetlink.Conn, match func(flow) bool, deadline time.Time) (
 		b.Add(conntrackSubsystem|nl.IPCTNL_MSG_CT_DELETE, 0, entry[:nl.SizeofNfgenmsg])
 		for kind, value := range rtnetlink.Attributes(entry[nl.SizeofNfgenmsg:]) {
 			switch kind {
-			case nl.CTA_TUPLE_ORIG, nl.CTA_ZONE, nl.CTA_ID: // the ID keeps a later connection with the same ports
+			case nl.CTA_TUPLE_ORIG, nl.CTA_ZONE, nl.CTA_ID:
+				// The ID protects a newer connection with the same ports.
 				b.Attr(kind, value)
 			}
 		}
@@ -208,7 +222,7 @@ func deleteFlows(c *rtnetlink.Conn, match func(flow) bool, deadline time.Time) (
 		switch {
 		case deleteErr == nil:
 			n++
-		case !errors.Is(deleteErr, unix.ENOENT): // that one has ended by itself
+		case !errors.Is(deleteErr, unix.ENOENT): // ENOENT means that the entry has already expired.
 			err = deleteErr
 		}
 	}
@@ -216,7 +230,7 @@ func deleteFlows(c *rtnetlink.Conn, match func(flow) bool, deadline time.Time) (
 }
 
 func forEachFlow(c *rtnetlink.Conn, deadline time.Time, fn func(f flow, entry []byte)) error {
-	header := make([]byte, nl.SizeofNfgenmsg) // no family means all of them
+	header := make([]byte, nl.SizeofNfgenmsg) // AF_UNSPEC selects all families
 	return c.Ask(rtnetlink.List(conntrackSubsystem|nl.IPCTNL_MSG_CT_GET, header), deadline, func(entry []byte) {
 		if len(entry) >= nl.SizeofNfgenmsg {
 			fn(parseFlow(entry), entry)
@@ -226,7 +240,8 @@ func forEachFlow(c *rtnetlink.Conn, deadline time.Time, fn func(f flow, entry []
 
 const conntrackSubsystem = unix.NFNL_SUBSYS_CTNETLINK << 8
 
-// A flow is a connection as it began, and as its answers come back. Without translation one mirrors the other.
+// A flow is a conntrack entry: the addresses of the original and reply directions. Without NAT,
+// each is the reverse of the other.
 type flow struct{ orig, reply addrPair }
 
 func parseFlow(entry []byte) (f flow) {
@@ -241,18 +256,20 @@ func parseFlow(entry []byte) (f flow) {
 	return f
 }
 
-// spokenTo returns the address that this host reaches as one of the wanted addresses by translating the connection.
+// natPeer returns the peer that sees this host as one of the wanted addresses because of NAT on
+// this flow. ok is false if the flow has no such NAT.
 func (f flow) natPeer(wanted map[netip.Addr]bool) (peer netip.Addr, ok bool) {
 	switch {
-	case wanted[f.orig.dst] && f.orig.dst != f.reply.src: // a published port
+	case wanted[f.orig.dst] && f.orig.dst != f.reply.src:
+		// Destination NAT, such as a published port.
 		return f.orig.src, true
-	case wanted[f.reply.dst] && f.reply.dst != f.orig.src: // the caller gets the address as its source
+	case wanted[f.reply.dst] && f.reply.dst != f.orig.src: // source NAT to the VIP
 		return f.reply.src, true
 	}
 	return peer, false
 }
 
-// ends has the addresses of a packet.
+// An addrPair holds the source and destination addresses of one direction of a flow.
 type addrPair struct{ src, dst netip.Addr }
 
 func parseTuple(tuple []byte) (e addrPair) {

@@ -17,8 +17,8 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// TestEndNATConnections: a container behind a published port no longer speaks as the address; one that
-// published another address goes on, and so does what is only forwarded.
+// TestEndNATConnections: a container behind a published port no longer speaks as the address; one
+// that published another address goes on, and so does what is only forwarded.
 func TestEndNATConnections(t *testing.T) {
 	k, host, neighbour := pair(t)
 	if n, err := EndConnections(k, []netip.Addr{vip4.Addr(), vip6.Addr()}, lanOnly(t, k)); err != nil || n != 0 {
@@ -77,8 +77,8 @@ func TestEndNATConnections(t *testing.T) {
 		}
 		peers[a] = from
 	}
-	// hears says whether the container still reaches the client from the address: a connected socket
-	// takes nothing from another.
+	// hears says whether the container still reaches the client from the address: a connected
+	// socket takes nothing from another.
 	hears := func(a netip.Addr, within time.Duration) bool {
 		must.Get(server.WriteToUDPAddrPort([]byte("!"), peers[a]))(t)
 		_ = asks[a].SetReadDeadline(time.Now().Add(within))
@@ -109,8 +109,9 @@ func TestEndNATConnections(t *testing.T) {
 	}
 }
 
-// TestFollow has an address move from a host to its neighbour and back. Both have a service there, the host in a container with a published
-// port. A program on the host and another container ask all the time, each by one socket.
+// TestFollow moves a VIP from a host to its neighbor and back. Both run a service on the VIP, the
+// first host in a container with a published port. A program on the host and another container send
+// requests throughout, each from a single socket.
 func TestFollow(t *testing.T) {
 	k, host, neighbour := pair(t)
 	if _, err := exec.LookPath("nft"); err != nil {
@@ -220,7 +221,7 @@ func command(t *testing.T, h *nstest.Host, name, args string) {
 	}
 }
 
-// TestEndUDP: a program that is connected to somebody is told that this is over; others go on.
+// TestEndUDP checks that a connected UDP socket gets an error, and that other sockets keep working.
 func TestEndUDP(t *testing.T) {
 	k, host, neighbour := pair(t)
 	number(t, host, "1")

@@ -12,20 +12,21 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// What follows reads the kernel's descriptions of queueing disciplines and their classes, as far as they bound how long a frame
-// waits. The netlink library does not know the limits of fifos, nor cake.
+// This file parses the kernel's descriptions of queueing disciplines (qdiscs) and their classes, as
+// far as needed to bound the queueing delay. vishvananda/netlink does not parse the limits of FIFO
+// qdiscs or of cake.
 
-// sizeofTcMsg is the size of struct tcmsg, which has the family, device, handle, parent and info.
+// sizeofTcMsg is the size of struct tcmsg: family, interface index, handle, parent and info.
 const sizeofTcMsg = 20
 
-// Attributes, by include/uapi/linux/rtnetlink.h and gen_stats.h.
+// Attribute types from include/uapi/linux/rtnetlink.h and gen_stats.h.
 const (
 	tcaKind, tcaOptions, tcaStats2, tcaDumpInvisible = 1, 2, 7, 10
 	statsBasic, statsQueue                           = 1, 3
 )
 
-// queueOf reads one entry of a list of disciplines or classes. It returns false for an entry that is neither, or that holds no
-// frames on their way out.
+// parseQueue parses one entry of a qdisc or class dump. ok is false if the entry is malformed or
+// does not queue outgoing frames (ingress and clsact).
 func parseQueue(entry []byte, class bool) (device int, q vipctl.Queue, ok bool) {
 	q.Class = class
 	if len(entry) < sizeofTcMsg {
@@ -66,7 +67,7 @@ func parseQueueState(stats []byte) (s vipctl.QueueState) {
 	return s
 }
 
-// limits reads the options of a discipline, by include/uapi/linux/pkt_sched.h.
+// parseQdiscLimits parses the options of a qdisc, as defined in include/uapi/linux/pkt_sched.h.
 func parseQdiscLimits(q *vipctl.Queue, b []byte) {
 	switch q.Kind {
 	case "bfifo":
@@ -90,7 +91,7 @@ func parseQdiscLimits(q *vipctl.Queue, b []byte) {
 		case qdiscOption{"codel", 2}, qdiscOption{"pie", 2}, qdiscOption{"fq_codel", 2}, qdiscOption{"fq_pie", 1}, qdiscOption{"fq", 1}:
 			q.Packets = limit
 		case qdiscOption{"fq", 7}:
-			if limit != math.MaxUint32 { // of each flow
+			if limit != math.MaxUint32 { // maximum rate per flow
 				q.Rate = limit
 			}
 		}
@@ -100,16 +101,16 @@ func parseQdiscLimits(q *vipctl.Queue, b []byte) {
 	}
 }
 
-// An option is an attribute of one kind of discipline.
+// A qdiscOption identifies an attribute of one kind of qdisc.
 type qdiscOption struct {
 	kind string
 	attr uint16
 }
 
-// A rate in bytes for each second stands at the end of struct tc_ratespec.
+// The size of struct tc_ratespec and the offset of its last field, the rate in bytes per second.
 const sizeofRate, rateOffset = 12, 8
 
-// classLimits reads which rate a class is sure to get. It may get more.
+// parseClassLimits parses the guaranteed rate of a class. The class may send faster.
 func parseClassLimits(q *vipctl.Queue, b []byte) {
 	var guaranteed, shared uint64
 	for kind, value := range rtnetlink.Attributes(b) {
@@ -118,7 +119,7 @@ func parseClassLimits(q *vipctl.Queue, b []byte) {
 			guaranteed = max(guaranteed, uint32At(value, rateOffset))
 		case qdiscOption{"htb", 6}:
 			guaranteed = parseUint64(value)
-		case qdiscOption{"hfsc", 1}: // the rate at the end of the curve
+		case qdiscOption{"hfsc", 1}: // the final slope of the service curve
 			guaranteed = uint32At(value, 8)
 		case qdiscOption{"hfsc", 2}, qdiscOption{"hfsc", 3}:
 			if r := uint32At(value, 8); r > 0 && (shared == 0 || r < shared) {
@@ -129,7 +130,8 @@ func parseClassLimits(q *vipctl.Queue, b []byte) {
 	q.Rate = cmp.Or(guaranteed, shared)
 }
 
-// netemLimits reads struct tc_netem_qopt, which counts in ticks of 64 ns, and the attributes that follow it.
+// parseNetemLimits parses struct tc_netem_qopt, whose times are in ticks of 64 ns, and the
+// attributes that follow it.
 func parseNetemLimits(q *vipctl.Queue, b []byte) {
 	const size, tick = 24, 64
 	delay, jitter := uint32At(b, 0)*tick, uint32At(b, 20)*tick
@@ -146,13 +148,14 @@ func parseNetemLimits(q *vipctl.Queue, b []byte) {
 			jitter = parseUint64(value)
 		}
 	}
-	// Its tables of distributions end at four times the jitter.
+	// The delay distribution tables of netem extend to four times the jitter.
 	const maxDelay = uint64(time.Hour)
 	q.Delay = time.Duration(min(delay, maxDelay) + 4*min(jitter, maxDelay))
 }
 
-// cakeLimits computes how much memory cake may use if no limit was set, in the same way as cake does. A frame takes more memory
-// than it has bytes.
+// parseCakeLimits parses the rate and memory limit of cake. If no limit is set, it computes the
+// default in the same way as cake. The memory limit is an upper bound on the queued bytes, because
+// a frame uses more memory than its length.
 func parseCakeLimits(q *vipctl.Queue, b []byte) {
 	const minMemory, defaultRTT = 4 << 20, 100_000 // bytes; µs
 	roundTrip := uint64(defaultRTT)
@@ -172,10 +175,10 @@ func parseCakeLimits(q *vipctl.Queue, b []byte) {
 	}
 }
 
-// from returns what follows the first n bytes, if there is anything.
+// skipBytes returns b without its first n bytes, or an empty slice if b is shorter.
 func skipBytes(b []byte, n int) []byte { return b[min(n, len(b)):] }
 
-// word reads the number of 32 bits that follows the first n bytes. It is 0 if that is cut off.
+// uint32At returns the native-endian 32-bit integer at offset n, or 0 if b is too short.
 func uint32At(b []byte, n int) uint64 { return uint64(rtnetlink.Uint32(skipBytes(b, n))) }
 
 func parseUint64(b []byte) uint64 {

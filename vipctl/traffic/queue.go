@@ -1,5 +1,9 @@
-// Package traffic deals with what a host may still send as an address that has left it: it ends connections, and waits for frames
-// in queues.
+// Package traffic handles the traffic that a host could still send from a virtual IP address (VIP)
+// after the VIP has moved away.
+//
+// [ResetConnections] and [EndConnections] terminate the VIP's connections, and [Follow] deletes
+// stale connection tracking entries. [Waits] computes how long frames can remain in egress queues,
+// and [Drain] waits until they have left.
 package traffic
 
 import (
@@ -18,8 +22,9 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// Waits returns for each device how long a frame can wait on its way out, in the queues of this device and of those below it. It
-// computes that from their settings. It leaves out devices whose queues are emptied as fast as the device takes frames.
+// Waits returns, by interface name, the maximum time that a frame can wait in the egress queues of
+// each interface and its lower interfaces, computed from the queue settings. It omits interfaces
+// whose queues drain as fast as the interface accepts frames.
 func Waits(k *kernel.Kernel) (map[string]vipctl.Wait, error) {
 	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, true)
 	if err != nil || !slices.ContainsFunc(queues, func(q linkQueue) bool { return q.Rate > 0 || q.Delay > 0 || hasClasses(q.Queue) }) {
@@ -47,17 +52,17 @@ func Waits(k *kernel.Kernel) (map[string]vipctl.Wait, error) {
 	return vipctl.Waits(devices), nil
 }
 
-// hasClasses reports whether a discipline sets rates for classes and not for the whole device.
+// hasClasses reports whether a qdisc sets rates per class rather than for the whole interface.
 func hasClasses(q vipctl.Queue) bool { return q.Kind == "htb" || q.Kind == "hfsc" }
 
-// A queued is a queue of the device with this number.
+// A linkQueue is a queue together with the index of its interface.
 type linkQueue struct {
 	device int
 	vipctl.Queue
 }
 
-// listQueues lists the disciplines or classes of a device, or of all devices if that is 0. With all it includes those that the kernel
-// has made by itself within others.
+// listQueues lists the qdiscs or classes of an interface, or of all interfaces if device is 0. With
+// includeInvisible, it also lists the default qdiscs that the kernel creates inside others.
 func listQueues(k *kernel.Kernel, kind uint16, device int, includeInvisible bool) ([]linkQueue, error) {
 	body := make([]byte, sizeofTcMsg)
 	binary.NativeEndian.PutUint32(body[4:], uint32(device))
@@ -75,7 +80,8 @@ func listQueues(k *kernel.Kernel, kind uint16, device int, includeInvisible bool
 	})
 }
 
-// stacked returns for every device the devices to which its frames go on.
+// linkStack returns all interfaces by index, each with the lower interfaces to which it passes
+// frames.
 func linkStack(k *kernel.Kernel) (map[int]vipctl.QueuedDevice, error) {
 	list, err := rtnetlink.Dump("devices", k.Netlink().LinkList)
 	if err != nil {
@@ -103,14 +109,15 @@ func linkStack(k *kernel.Kernel) (map[int]vipctl.QueuedDevice, error) {
 	return out, nil
 }
 
-// standOn has the kinds of devices whose frames leave by their parent.
+// stackedKinds lists the interface types whose frames leave through their parent.
 var stackedKinds = []string{"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"}
 
-// drainStep is the time between two looks at queues that are not empty yet.
+// drainPollInterval is the interval at which Drain polls queues that have not drained yet.
 const drainPollInterval = time.Millisecond
 
-// Drain returns when everything has left that waits now in the queues of the devices, or when ctx ends. If frames can overtake
-// each other, it waits until the queues are empty. For empty queues one question to the kernel is enough.
+// Drain waits until all frames currently queued on the named interfaces and their lower interfaces
+// have been sent. If a queue can reorder frames, Drain waits until it is empty. If all queues are
+// already empty, Drain needs only one netlink request. It returns an error if ctx is done first.
 func Drain(ctx context.Context, k *kernel.Kernel, links []string) error {
 	now, err := rootQueues(k)
 	if err != nil || allEmpty(now) {
@@ -120,7 +127,7 @@ func Drain(ctx context.Context, k *kernel.Kernel, links []string) error {
 	if err != nil {
 		return err
 	}
-	var levels [][]int // the frames of one level go on to the next
+	var levels [][]int // frames pass from each level to the next
 	for i, d := range devices {
 		if !slices.Contains(links, d.Name) {
 			continue
@@ -140,7 +147,7 @@ func Drain(ctx context.Context, k *kernel.Kernel, links []string) error {
 	return nil
 }
 
-// drainOne waits for several devices at once.
+// drainLevel waits until the current backlog of all the given interfaces has been sent.
 func drainLevel(ctx context.Context, k *kernel.Kernel, devices []int) error {
 	initial, err := rootQueues(k)
 	if err != nil {
@@ -159,7 +166,7 @@ func drainLevel(ctx context.Context, k *kernel.Kernel, devices []int) error {
 	}
 }
 
-// An outlet is the outermost queue of a device. Its length includes all queues within it.
+// A rootQueue is the state of an interface's root qdisc. Its backlog includes all nested queues.
 type rootQueue struct {
 	vipctl.QueueState
 	ordered bool
@@ -178,7 +185,7 @@ func allEmpty(queues map[int]rootQueue) bool {
 	return true
 }
 
-// outermost returns the outermost queues of all devices.
+// rootQueues returns the root qdisc of every interface, by interface index.
 func rootQueues(k *kernel.Kernel) (map[int]rootQueue, error) {
 	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, false)
 	if err != nil {
@@ -199,8 +206,8 @@ func rootQueues(k *kernel.Kernel) (map[int]rootQueue, error) {
 	return out, nil
 }
 
-// FollowQueues calls changed whenever a queueing discipline or a class may have been made, changed or removed on any device. It
-// also does so at its start. It returns nil when ctx ends.
+// FollowQueues calls changed once at the start, and then whenever a qdisc or class may have been
+// added, changed or removed on any interface. It returns nil when ctx is done.
 func FollowQueues(ctx context.Context, k *kernel.Kernel, changed func()) error {
 	resync := func() error {
 		changed()

@@ -82,7 +82,8 @@ func TestWaitsOfClasses(t *testing.T) {
 	}
 }
 
-// What was waiting has left when Drain returns, however much follows it.
+// TestDrain checks that the initial backlog has been sent when Drain returns, however much traffic
+// follows it.
 func TestDrain(t *testing.T) {
 	here, there := queuedPair(t, tbf(8*mbit, 200_000))
 	k := open(t, here)
@@ -141,7 +142,7 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// A queue that does not drain is waited for until the context ends.
+// TestDrainStopsWithContext checks that Drain waits for a stuck queue until the context is done.
 func TestDrainStopsWithContext(t *testing.T) {
 	here, _ := queuedPair(t, tbf(1000, 100_000))
 	k := open(t, here)
@@ -214,7 +215,8 @@ func encode(kind string, options ...[]byte) []byte {
 	return slices.Concat(b, attribute(tcaKind, append([]byte(kind), 0)), attribute(tcaOptions, slices.Concat(options...)))
 }
 
-// What this machine's kernel may not have is read from its description in pkt_sched.h.
+// TestParseQueue parses entries built from the definitions in pkt_sched.h, to cover qdiscs that the
+// test machine's kernel may lack.
 func TestParseQueue(t *testing.T) {
 	t.Parallel()
 	word := binary.NativeEndian.AppendUint32
@@ -238,7 +240,7 @@ func TestParseQueue(t *testing.T) {
 	}
 }
 
-// Whatever the kernel says, a wait is a time that can be added to a lease.
+// FuzzQueue checks that any kernel reply yields a wait that can safely be added to a lease.
 func FuzzQueue(f *testing.F) {
 	for _, kind := range []string{"tbf", "htb", "cake", "netem", "fq_codel", "sfq", "hfsc"} {
 		f.Add(encode(kind, make([]byte, 60)), false)

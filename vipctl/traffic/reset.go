@@ -16,37 +16,40 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// resetTime bounds one call of ResetConnections, because an address that is leaving must not wait for a host with very many
-// connections.
+// resetTimeout is the time limit for one call to ResetConnections, so that a very large number of
+// connections cannot delay the release of a VIP.
 const resetTimeout = 500 * time.Millisecond
 
-// A sockets is a kind of sockets that can be ended.
+// A socketKind selects sockets to terminate.
 type socketKind struct {
 	protocol byte
-	states   uint32 // of include/net/tcp_states.h, which UDP uses too
+	states   uint32 // bit mask of states from include/net/tcp_states.h, which UDP also uses
 	name     string
-	kconfig  string // of the kernel, to list them
+	kconfig  string // kernel option needed to list these sockets
 }
 
-// tcpConnections are the TCP connections at whose other end somebody waits for this host. Listening sockets stay as they are,
-// because the service is needed again when its address comes back.
+// tcpConnections selects the TCP sockets that have a peer waiting for this host. Listening sockets
+// are excluded, because the service is needed again when the VIP returns.
 var tcpConnections = socketKind{unix.IPPROTO_TCP, resetStates, "TCP", "CONFIG_INET_TCP_DIAG"}
 
 const resetStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_SYN_SENT | 1<<unix.BPF_TCP_SYN_RECV |
 	1<<unix.BPF_TCP_FIN_WAIT1 | 1<<unix.BPF_TCP_FIN_WAIT2 | 1<<unix.BPF_TCP_CLOSE_WAIT |
 	1<<unix.BPF_TCP_LAST_ACK | 1<<unix.BPF_TCP_CLOSING
 
-// ResetConnections ends every TCP connection whose local address is one of these, also IPv4 ones of IPv6 sockets, and returns how
-// many there were. The other end is told by a reset. For that the address must still be on this host, and its fence open.
-// Programs here see ECONNABORTED. Connections that are made meanwhile may be missed.
+// ResetConnections resets every TCP connection whose local address is one of addrs, including IPv4
+// connections on IPv6 sockets, and returns their number. Local programs see ECONNABORTED. The peer
+// is sent an RST, which requires that the address is still on this host and its fence is open.
+// Connections established during the call may be missed.
 //
-// It takes at most half a second, and if that is not enough, the error says so. The error wraps errors.ErrUnsupported if the
-// kernel cannot do it (CONFIG_INET_DIAG_DESTROY, Linux 4.5).
+// ResetConnections takes at most half a second, and returns an error if that was not enough. The
+// error wraps errors.ErrUnsupported if the kernel lacks support (CONFIG_INET_DIAG_DESTROY, Linux
+// 4.5).
 func ResetConnections(k *kernel.Kernel, addrs []netip.Addr) (int, error) {
 	return closeSockets(k, tcpConnections, addrs)
 }
 
-// end ends the sockets of a protocol whose local address is one of these.
+// closeSockets terminates the sockets of one kind whose local address is one of addrs, and returns
+// their number.
 func closeSockets(k *kernel.Kernel, kind socketKind, addrs []netip.Addr) (int, error) {
 	if len(addrs) == 0 {
 		return 0, nil
@@ -64,8 +67,9 @@ func closeSockets(k *kernel.Kernel, kind socketKind, addrs []netip.Addr) (int, e
 	return n, nil
 }
 
-// devicesFor returns the addresses without their zones. An address with a zone has the numbers of the devices on which a
-// connection can have it, and any other one has none.
+// resolveZones maps each address, without its zone, to the indexes of the interfaces that the zone
+// refers to, including virtual MAC interfaces on top of them. An address without a zone maps to
+// nil, which matches any interface.
 func resolveZones(k *kernel.Kernel, addrs []netip.Addr) (map[netip.Addr][]int, error) {
 	linksByAddr := make(map[netip.Addr][]int, len(addrs))
 	var links map[int]kernel.LinkInfo
@@ -81,7 +85,8 @@ func resolveZones(k *kernel.Kernel, addrs []netip.Addr) (map[netip.Addr][]int, e
 			}
 		}
 		plain := a.WithZone("")
-		linksByAddr[plain] = append(linksByAddr[plain], noDevice) // without any device it would stand for all
+		// An empty list would match any interface.
+		linksByAddr[plain] = append(linksByAddr[plain], noDevice)
 		for index, l := range links {
 			if l.Name == a.Zone() || slices.Contains(l.AltNames, a.Zone()) || links[l.VirtualOn].Name == a.Zone() {
 				linksByAddr[plain] = append(linksByAddr[plain], index)
@@ -91,11 +96,11 @@ func resolveZones(k *kernel.Kernel, addrs []netip.Addr) (map[netip.Addr][]int, e
 	return linksByAddr, nil
 }
 
-// noDevice is the number of no device.
+// noDevice is an index that matches no interface.
 const noDevice = -1
 
-// ask opens a socket for one question. If the answer is a list that is not read to its end, the rest of it still waits in the
-// socket, so no other question can use that.
+// withNetlinkConn calls fn with a new netlink socket and closes the socket afterwards. The socket
+// cannot be shared, because the rest of an abandoned dump stays queued in it.
 func withNetlinkConn(k *kernel.Kernel, protocol int, fn func(*rtnetlink.Conn) (int, error)) (n int, err error) {
 	var c *rtnetlink.Conn
 	if err := k.In(func() (err error) {
@@ -131,11 +136,12 @@ func destroyMatching(c *rtnetlink.Conn, kind socketKind, wanted map[netip.Addr][
 	return n, nil
 }
 
-// A socketID is struct inet_diag_sockid of include/uapi/linux/inet_diag.h. It has ports, addresses, the device, and a number that
-// no later socket with the same ports has.
+// A socketID is struct inet_diag_sockid from include/uapi/linux/inet_diag.h. It holds the ports,
+// the addresses, the interface index, and a cookie that distinguishes the socket from later ones
+// with the same ports.
 type socketID [48]byte
 
-// local returns the address on this side, and peer that on the other.
+// local and peer return the socket's local and remote address.
 func (id socketID) local(family byte) netip.Addr { return parseAddr(id[4:], family) }
 func (id socketID) peer(family byte) netip.Addr  { return parseAddr(id[20:], family) }
 
@@ -146,23 +152,25 @@ func parseAddr(b []byte, family byte) netip.Addr {
 	return netip.AddrFrom16([16]byte(b)).Unmap()
 }
 
-// device returns the number of the device to which the socket is bound, or 0. The kernel binds connections of link-local addresses.
+// device returns the index of the interface to which the socket is bound, or 0. The kernel binds
+// connections that use link-local addresses automatically.
 func (id socketID) device() int { return int(rtnetlink.Uint32(id[36:])) }
 
-// diagRequest is struct inet_diag_req_v2.
+// diagRequest encodes a struct inet_diag_req_v2.
 func diagRequest(family, protocol byte, states uint32, id socketID) []byte {
 	b := binary.NativeEndian.AppendUint32([]byte{family, protocol, 0, 0}, states)
 	return append(b, id[:]...)
 }
 
 const (
-	sockDiagByFamily    = 20 // SOCK_DIAG_BY_FAMILY of include/uapi/linux/sock_diag.h
-	inetDiagReqBytecode = 1  // of include/uapi/linux/inet_diag.h
+	sockDiagByFamily    = 20 // SOCK_DIAG_BY_FAMILY in include/uapi/linux/sock_diag.h
+	inetDiagReqBytecode = 1  // INET_DIAG_REQ_BYTECODE in include/uapi/linux/inet_diag.h
 	sizeofInetDiagMsg   = 72
 )
 
-// connections lists the connections of a family with such local addresses. The kernel filters them by networks that contain the
-// addresses, so a host's other connections cost little.
+// listSockets lists the sockets of one kind and address family whose local address is in wanted.
+// The kernel prefilters by networks that contain those addresses, so the host's other connections
+// cost little.
 func listSockets(c *rtnetlink.Conn, kind socketKind, family byte, wanted map[netip.Addr][]int, deadline time.Time) (found []socketID, err error) {
 	filter := buildDiagFilter(family, wanted)
 	if filter == nil {
@@ -182,9 +190,9 @@ func listSockets(c *rtnetlink.Conn, kind socketKind, family byte, wanted map[net
 	return found, err
 }
 
-// destroy ends connections, and counts those that still existed.
+// destroySockets terminates the given sockets and returns how many of them still existed.
 func destroySockets(c *rtnetlink.Conn, kind socketKind, family byte, found []socketID, deadline time.Time) (n int, err error) {
-	const batchSize = 128 // after that many it checks the time
+	const batchSize = 128 // the deadline is checked between batches
 	for batch := range slices.Chunk(found, batchSize) {
 		if time.Now().After(deadline) {
 			return n, errTooSlow
@@ -197,7 +205,7 @@ func destroySockets(c *rtnetlink.Conn, kind socketKind, family byte, found []soc
 			switch {
 			case err == nil:
 				n++
-			case errors.Is(err, unix.ENOENT): // ended by itself
+			case errors.Is(err, unix.ENOENT): // already closed
 			case errors.Is(err, unix.EOPNOTSUPP):
 				return n, fmt.Errorf("this kernel cannot (CONFIG_INET_DIAG_DESTROY): %w", errors.ErrUnsupported)
 			default:
@@ -208,11 +216,13 @@ func destroySockets(c *rtnetlink.Conn, kind socketKind, family byte, found []soc
 	return n, nil
 }
 
-// filterNetworks is the largest number of networks with which the kernel compares each connection. For more addresses wider
-// networks are used, and connections with other addresses are left out here.
+// maxFilterNetworks is the maximum number of networks per address family that the kernel compares
+// each socket with. More addresses are covered by wider networks, and listSockets discards the
+// extra matches.
 const maxFilterNetworks = 16
 
-// networksAround returns at most this many networks that contain all the addresses of a family.
+// coveringNetworks returns at most limit networks that together contain all of addrs, which must be
+// of one address family.
 func coveringNetworks(addrs []netip.Addr, limit int) []netip.Prefix {
 	var nets []netip.Prefix
 	for _, a := range addrs {
@@ -230,17 +240,18 @@ func coveringNetworks(addrs []netip.Addr, limit int) []netip.Prefix {
 	}
 }
 
-// The filter's instructions, of include/uapi/linux/inet_diag.h.
+// Filter opcodes and sizes from include/uapi/linux/inet_diag.h.
 const (
-	bcJump       = 1 // INET_DIAG_BC_JMP
-	bcSource     = 7 // INET_DIAG_BC_S_COND
-	sizeofBcOp   = 4 // struct inet_diag_bc_op: code, how far on if so, how far on if not
-	sizeofBcHost = 8 // struct inet_diag_hostcond without its address: family, length, padding, port
+	bcJump     = 1 // INET_DIAG_BC_JMP
+	bcSource   = 7 // INET_DIAG_BC_S_COND
+	sizeofBcOp = 4 // struct inet_diag_bc_op: opcode, jump if true, jump if false
+	// Struct inet_diag_hostcond without the address: family, prefix length, padding, port.
+	sizeofBcHost = 8
 )
 
-// filterOf returns a program for the kernel that accepts connections with a local address in one of the networks around the
-// wanted ones. It returns nil if there are none in the family. A program accepts if it ends just behind its last instruction, and
-// refuses if it ends further on.
+// buildDiagFilter returns inet_diag bytecode that accepts sockets whose local address is in a
+// network covering the wanted addresses, or nil if no wanted address applies to the family. The
+// bytecode accepts a socket by jumping exactly to its end, and rejects it by jumping past the end.
 func buildDiagFilter(family byte, wanted map[netip.Addr][]int) []byte {
 	var v4, v6 []netip.Addr
 	for a := range wanted {
@@ -251,7 +262,8 @@ func buildDiagFilter(family byte, wanted map[netip.Addr][]int) []byte {
 			v6 = append(v6, a)
 		}
 	}
-	// In IPv6 sockets too, for which the kernel compares IPv4 networks with mapped addresses.
+	// IPv4 networks also apply to IPv6 sockets, where the kernel matches them against IPv4-mapped
+	// addresses.
 	nets := slices.Concat(coveringNetworks(v4, maxFilterNetworks), coveringNetworks(v6, maxFilterNetworks))
 	if len(nets) == 0 {
 		return nil
@@ -263,9 +275,9 @@ func buildDiagFilter(family byte, wanted map[netip.Addr][]int) []byte {
 	b := make([]byte, 0, size)
 	for i, n := range nets {
 		cond := sizeofBcOp + sizeofBcHost + n.Addr().BitLen()/8
-		otherwise := cond + sizeofBcOp // the next network
+		otherwise := cond + sizeofBcOp // jump to the next network
 		if i == len(nets)-1 {
-			otherwise += sizeofBcOp // beyond the end
+			otherwise += sizeofBcOp // jump past the end to reject
 		}
 		b = append(b, bcSource, byte(cond))
 		b = binary.NativeEndian.AppendUint16(b, uint16(otherwise))
@@ -273,7 +285,7 @@ func buildDiagFilter(family byte, wanted map[netip.Addr][]int) []byte {
 		b = binary.NativeEndian.AppendUint32(b, ^uint32(0)) // any port
 		b = append(b, n.Addr().AsSlice()...)
 		b = append(b, bcJump, sizeofBcOp)
-		b = binary.NativeEndian.AppendUint16(b, uint16(size-len(b)+2)) // just behind the end
+		b = binary.NativeEndian.AppendUint16(b, uint16(size-len(b)+2)) // jump to the end to accept
 	}
 	return b
 }

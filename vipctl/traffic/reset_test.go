@@ -63,8 +63,8 @@ func dial(t testing.TB, from *nstest.Host, l *net.TCPListener, addr netip.Addr) 
 	return c
 }
 
-// TestResetConnections: those of the addresses are reset and no others, whatever socket they were accepted by; and listening
-// sockets take new ones.
+// TestResetConnections checks that exactly the connections of the given addresses are reset,
+// whichever socket accepted them, and that listening sockets still accept new ones.
 func TestResetConnections(t *testing.T) {
 	k, host, neighbour := pair(t)
 	number(t, host, "1")
@@ -112,7 +112,7 @@ func TestResetConnections(t *testing.T) {
 	}
 }
 
-// TestResetIsBounded: what has no time left says so.
+// TestResetIsBounded checks that running out of time is reported as an error.
 func TestResetIsBounded(t *testing.T) {
 	k, host, neighbour := pair(t)
 	number(t, host, "1")

@@ -135,7 +135,8 @@ func TestVirtualMACErrorsAreActionable(t *testing.T) {
 	}
 }
 
-// The device below may get another name while the group is held. Then the node lets go of the group, and must be silent.
+// TestParentIsRenamed renames the parent while the group is held. The node then releases the group,
+// and must stop sending from the virtual MAC address.
 func TestParentIsRenamed(t *testing.T) {
 	l := newSwitched(t)
 	at := map[Device]int{}

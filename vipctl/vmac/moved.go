@@ -8,14 +8,15 @@ import (
 )
 
 func init() {
-	var all sync.Map // *Devices by their Kernel, which makes one change at a time
+	var all sync.Map // one *Devices per Kernel, so that its changes are serialized
 	moved.DevicesOf = func(k any) moved.Devices {
 		ds, _ := all.LoadOrStore(k, Of(k.(*kernel.Kernel)))
 		return movedDevices{ds.(*Devices)}
 	}
 }
 
-// movedDevices are the Devices of a program that was written against 8e083f1.
+// movedDevices adapts Devices to the deprecated methods of kernel.Kernel, for programs written
+// against commit 8e083f1.
 type movedDevices struct{ *Devices }
 
 func (m movedDevices) Ensure(d moved.Device) (any, error) { return m.Devices.Ensure(Device(d)) }

@@ -9,22 +9,25 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// settings has the settings of a parent that its virtual MACs change, as text. A setting is empty if it was not read.
+// parentSettings holds the sysctls of a parent interface that its virtual MAC interfaces change. A
+// value is empty if it was not read.
 type parentSettings struct {
 	arpIgnore, arpAnnounce string
 }
 
 const (
-	// With this value the parent answers ARP only for its own addresses. The virtual ones are on another device.
+	// arpIgnoreOthers makes an interface reply to ARP only for its own addresses. The parent then
+	// does not reply for the VIPs, which are on the macvlan.
 	arpIgnoreOthers = "1"
-	// With this value it names one of its own addresses in questions. Otherwise neighbours would learn from a question that the
-	// virtual address is at the parent's hardware address.
+	// arpAnnounceOwn makes an interface use one of its own addresses as the sender of ARP requests.
+	// Otherwise neighbors could learn from a request that a VIP is at the parent's MAC address.
 	arpAnnounceOwn = "2"
-	// With this value it never answers.
+	// arpIgnoreAll makes an interface never reply to ARP.
 	arpIgnoreAll = "8"
 )
 
-// set only writes what differs, because the file may be read-only and have the right value.
+// setSysctl sets a sysctl of an interface. It writes only if the value differs, because the file
+// may be read-only and already correct.
 func (ds *Devices) setSysctl(version, device, name, value string) error {
 	if err := ds.kernel.Set(version, device, name, value); err != nil {
 		return fmt.Errorf("set net.%s.conf.%s.%s to %s (a virtual MAC needs it; in a container /proc/sys must be writable): %w",
@@ -33,7 +36,8 @@ func (ds *Devices) setSysctl(version, device, name, value string) error {
 	return nil
 }
 
-// setAll sets several settings, each by its name, and goes on after an error.
+// setSysctls sets several sysctls, given as name and value pairs, in order. It continues after an
+// error.
 func (ds *Devices) setSysctls(version, device string, values [][2]string) (err error) {
 	for _, s := range values {
 		err = errors.Join(err, ds.setSysctl(version, device, s[0], s[1]))
@@ -41,8 +45,8 @@ func (ds *Devices) setSysctls(version, device string, values [][2]string) (err e
 	return err
 }
 
-// refuseSilence returns an error if settings for all devices keep the host from answering for the virtual addresses. The settings
-// of one device cannot change that.
+// checkGlobalSysctls returns an error if a net.ipv4.conf.all sysctl would prevent correct ARP
+// replies for the VIPs. Per-interface settings cannot override those.
 func (ds *Devices) checkGlobalSysctls(d Device, parent kernel.LinkInfo) error {
 	if d.Family != vrrpcompat.IPv4 {
 		return nil
@@ -66,7 +70,8 @@ func (ds *Devices) checkGlobalSysctls(d Device, parent kernel.LinkInfo) error {
 	return nil
 }
 
-// foundSettings returns the parent's settings from before the first virtual MAC.
+// originalSettings returns the settings that the parent had before its first IPv4 virtual MAC
+// interface was created.
 func (ds *Devices) originalSettings(parent kernel.LinkInfo, all []installedDevice) (s parentSettings, err error) {
 	for _, m := range all {
 		if m.VirtualOn == parent.Index && m.Family == vrrpcompat.IPv4 {
@@ -80,7 +85,8 @@ func (ds *Devices) originalSettings(parent kernel.LinkInfo, all []installedDevic
 	return s, err
 }
 
-// restore gives the parent its former settings back, except for those that somebody has changed meanwhile.
+// restoreParent restores the parent's original settings, except those that another program has
+// changed in the meantime.
 func (ds *Devices) restoreParent(m installedDevice) error {
 	links, err := ds.kernel.Links()
 	if err != nil {
@@ -104,8 +110,8 @@ func (ds *Devices) restoreParent(m installedDevice) error {
 	return errors.Join(errs...)
 }
 
-// tune changes the settings of the virtual MAC's device, and for IPv4 those of its parent, so that the right device answers, and
-// only that one.
+// configure sets the sysctls of the virtual MAC interface and, for IPv4, of its parent, so that
+// each interface replies to address resolution only for its own addresses.
 func (ds *Devices) configure(d Device, name string) error {
 	forwarding, err := ds.kernel.Setting(d.Family.String(), d.Parent, "forwarding")
 	if err != nil {
@@ -122,7 +128,7 @@ func (ds *Devices) configureParent(parent string) error {
 	if err != nil {
 		return err
 	}
-	if ignore != "2" && ignore != arpIgnoreAll { // these are stricter
+	if ignore != "2" && ignore != arpIgnoreAll { // these values are already stricter
 		err = ds.setSysctl("ipv4", parent, "arp_ignore", arpIgnoreOthers)
 	}
 	return errors.Join(err, ds.setSysctl("ipv4", parent, "arp_announce", arpAnnounceOwn))
@@ -130,33 +136,35 @@ func (ds *Devices) configureParent(parent string) error {
 
 func (ds *Devices) configureIPv4(device, forwarding string) error {
 	return errors.Join(ds.disableIPv6(device), ds.setSysctls("ipv4", device, [][2]string{
-		// The device answers for the virtual addresses, and not for those of the parent.
+		// Reply to ARP for the VIPs, but not for the parent's addresses.
 		{"arp_ignore", arpIgnoreOthers},
 		{"arp_announce", arpAnnounceOwn},
 		{"arp_filter", "0"},
-		// Packets leave by the parent, so a strict check of the way back would drop all that come in.
+		// Outgoing packets leave through the parent, so strict reverse path filtering would drop
+		// all incoming ones.
 		{"rp_filter", "2"},
-		// Packets for the virtual MAC are forwarded like those for the parent.
+		// Forward packets sent to the virtual MAC address if the parent forwards.
 		{"forwarding", forwarding},
 	}))
 }
 
-// ipv6Off switches IPv6 off on the device of an IPv4 virtual router.
+// disableIPv6 disables IPv6 on the interface of an IPv4 virtual router.
 func (ds *Devices) disableIPv6(device string) error {
 	err := ds.setSysctl("ipv6", device, "disable_ipv6", "1")
 	if errors.Is(err, os.ErrNotExist) {
-		return nil // this host knows no IPv6
+		return nil // the kernel has no IPv6
 	}
 	return err
 }
 
 func (ds *Devices) configureIPv6(device, forwarding string) error {
-	// An IPv6 device has an IPv4 half too, which would answer ARP for the parent's addresses.
+	// IPv4 is active on the interface too, and would reply to ARP for the parent's addresses.
 	return errors.Join(ds.setSysctl("ipv4", device, "arp_ignore", arpIgnoreAll), ds.setSysctls("ipv6", device, [][2]string{
-		// The device must not make a link-local address of its hardware address, because each node of the virtual router would
-		// have the same one. This comes first, because the kernel makes that address as soon as IPv6 is on.
+		// Do not derive a link-local address from the MAC address, because it would be the same on
+		// every node of the virtual router. This must come first, because the kernel generates the
+		// address as soon as IPv6 is enabled.
 		{"addr_gen_mode", "1"},
-		// It must not get addresses by router advertisements either.
+		// Do not configure addresses from router advertisements either.
 		{"accept_ra", "0"},
 		{"forwarding", forwarding},
 		{"disable_ipv6", "0"},

@@ -54,7 +54,8 @@ func allSettings(t *testing.T, h *nstest.Host, device string) map[string]string 
 	return all
 }
 
-// The parent is left as it was found when the last virtual MAC goes, also by a later life of the daemon; and not before.
+// TestParentSettingsAreRestored checks that the parent's sysctls are restored when the last virtual
+// MAC interface is removed and not before, even by a restarted daemon.
 func TestParentSettingsAreRestored(t *testing.T) {
 	for _, c := range []struct{ ignore, announce, wantIgnore, wantAnnounce string }{
 		{"0", "0", "1", "2"},
@@ -118,7 +119,8 @@ func mapsEqual(a, b map[string]string) bool {
 	return len(a) == len(b)
 }
 
-// What somebody has changed meanwhile is not undone; what a program spoiled is set right at the next takeover.
+// TestSettingsChangedMeanwhile checks that Remove keeps changes made by others, and that the next
+// takeover repairs settings that another program broke.
 func TestSettingsChangedMeanwhile(t *testing.T) {
 	l := newSwitched(t)
 	v := vmacs[0]
@@ -139,7 +141,7 @@ func TestSettingsChangedMeanwhile(t *testing.T) {
 	}
 }
 
-// The device forwards as its parent does.
+// TestVirtualMACForwards checks that the interface copies its parent's forwarding setting.
 func TestVirtualMACForwards(t *testing.T) {
 	l := newSwitched(t)
 	for i, version := range []string{"ipv4", "ipv6"} {

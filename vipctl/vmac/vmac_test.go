@@ -144,8 +144,9 @@ func TestVirtualMACAddress(t *testing.T) {
 	}
 }
 
-// Only the virtual MAC answers for the virtual address, and only the parent for the host's own; the host's own questions
-// do not name the virtual address; and that under each reverse path check.
+// TestVirtualMACAnswers checks, under each reverse path filter mode, that only the virtual MAC
+// interface replies for the VIP, that only the parent replies for the host's own address, and that
+// the host's own requests do not use the VIP as the sender.
 func TestVirtualMACAnswers(t *testing.T) {
 	for _, check := range []string{"0", "1", "2"} {
 		t.Run("rp_filter "+check, func(t *testing.T) {
@@ -222,8 +223,8 @@ func forget(t *testing.T, h *nstest.Host) {
 	})
 }
 
-// A move from host to host changes no neighbour's entry; the switch learns the other port; and it does so at once, before
-// anybody has asked.
+// TestVirtualMACMoves checks that a move between hosts changes no neighbor entry, and that the
+// switch learns the new port immediately, before any request is sent.
 func TestVirtualMACMoves(t *testing.T) {
 	l := newSwitched(t)
 	for _, v := range vmacs {
@@ -254,7 +255,8 @@ func TestVirtualMACMoves(t *testing.T) {
 	}
 }
 
-// A Backup sends nothing from the virtual MAC: else the switch would send the Active router's frames to it.
+// TestDownVirtualMACSendsNothing checks that a Backup sends nothing from the virtual MAC address,
+// which would make the switch send it the Active router's frames.
 func TestDownVirtualMACSendsNothing(t *testing.T) {
 	l := newSwitched(t)
 	conn := l.client.ListenPacket(t, "eth0")
@@ -283,8 +285,8 @@ func answersNow(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr net
 	return ok
 }
 
-// What another router sends from the same hardware address reaches the parent, where it is listened for; and the question
-// whether somebody has the address finds it.
+// TestFramesFromSameMACReachParent checks that frames from another router with the same MAC address
+// reach the listener on the parent, and that a probe finds that router.
 func TestFramesFromSameMACReachParent(t *testing.T) {
 	l := newSwitched(t)
 	for _, v := range vmacs {
@@ -307,7 +309,8 @@ func TestFramesFromSameMACReachParent(t *testing.T) {
 	}
 }
 
-// With a link-local virtual address the device does not ask for routers, and takes no notice of what they advertise.
+// TestVirtualMACIgnoresRouterDiscovery checks that an interface with a link-local VIP sends no
+// Router Solicitations and ignores Router Advertisements.
 func TestVirtualMACIgnoresRouterDiscovery(t *testing.T) {
 	l := newSwitched(t)
 	v := vmac{vmacs[1].Device, netip.MustParsePrefix("fe80::33/64")}
@@ -329,7 +332,8 @@ func TestVirtualMACIgnoresRouterDiscovery(t *testing.T) {
 	}
 }
 
-// A virtual MAC's device has no address of its own making, and changes no route of the host.
+// TestVirtualMACLeavesRoutesAlone checks that the interface generates no address of its own and
+// changes none of the host's routes.
 func TestVirtualMACLeavesRoutesAlone(t *testing.T) {
 	l := newSwitched(t)
 	before := routes(t, l.a)

@@ -38,8 +38,8 @@ func flood(ctx context.Context, c tap, frame []byte, perSecond int) (sent int, e
 	}
 }
 
-// While 10,000 bad packets come in each second, each is counted or known to be lost; our own adverts keep their
-// interval, none being late by another one; and good adverts are heard.
+// TestFlood sends 10,000 bad packets per second. Each must be counted as received or dropped, no
+// outgoing advert may be a whole interval late, and valid adverts must still be received.
 func TestFlood(t *testing.T) {
 	if testing.Short() {
 		t.Skip("SKIPPED, NOT TESTED: takes some seconds of flood")
@@ -62,8 +62,8 @@ func TestFlood(t *testing.T) {
 
 const floodInterval = 200 * time.Millisecond
 
-// underFlood returns the longest time between two of our adverts while a flood comes in, and sees that every packet is
-// accounted for.
+// underFlood returns the longest time between two of our adverts while a flood comes in, and sees
+// that every packet is accounted for.
 func underFlood(t *testing.T, f vrrpcompat.Family) time.Duration {
 	t.Helper()
 	const rate, lasts = 10_000, 3 * time.Second
@@ -137,7 +137,8 @@ func badFrame(t *testing.T, from host, f vrrpcompat.Family) []byte {
 	return forged{from: source, to: f.Group(), hops: 255, payload: message}.frame(from.mac(t), nil)
 }
 
-// longestGap listens as a neighbour to the adverts from one address, and returns the longest time between two.
+// longestGap listens as a neighbour to the adverts from one address, and returns the longest time
+// between two.
 func longestGap(ctx context.Context, h host, t *testing.T, f vrrpcompat.Family, from string) time.Duration {
 	var longest time.Duration
 	var last atomic.Int64
@@ -167,8 +168,8 @@ func longestGap(ctx context.Context, h host, t *testing.T, f vrrpcompat.Family, 
 	return longest
 }
 
-// A receiver that is stuck costs packets, which are counted. What the socket kept is then read, though not faster than a
-// listener reads at most.
+// TestOverrun checks that packets dropped while the receiver is blocked are counted, and that the
+// queued ones are then read within the listener's rate limit.
 func TestOverrun(t *testing.T) {
 	a, b := newHosts(t)
 	for _, f := range families {

@@ -23,30 +23,32 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A linkState has what matters about a device for its sockets and memberships.
+// A linkState holds the properties of an interface that affect its sockets and multicast
+// memberships.
 type linkState struct {
 	index   int
 	mtu     int
 	up      bool
 	carrier bool
-	bridge  int // the number of the bridge of which it is a port, or 0
+	bridge  int // index of the bridge that the interface is a port of, or 0
 }
 
-// hears returns the number of the device on which packets are heard that come by this one. The bridge receives what its ports
-// receive.
+// receiveIndex returns the index of the interface on which this interface's packets are delivered.
+// For a bridge port, that is the bridge.
 func (l linkState) receiveIndex() int { return cmp.Or(l.bridge, l.index) }
 
-// A hostState has what the kernel said about the host when it was last asked. It is never changed.
+// A hostState is an immutable snapshot of the host's interfaces and addresses.
 type hostState struct {
 	readAt     time.Time
 	links      map[string]linkState
-	addrs      map[int][]hostAddr // by device number, in the kernel's order
-	macs       map[string]bool    // the bytes of each device's hardware address
-	joinedIPv6 map[int]bool       // the devices on which anybody has joined the IPv6 group
+	addrs      map[int][]hostAddr // keyed by interface index, in the kernel's order
+	macs       map[string]bool    // MAC addresses of all interfaces, as raw bytes
+	joinedIPv6 map[int]bool       // interfaces on which any process has joined the IPv6 VRRP group
 }
 
-// has reports whether the address is one of this host's, seen from a device. An IPv6 link-local address can be another host's on
-// another device.
+// hasAddr reports whether a is currently an address of this host, as seen from the interface with
+// the given index. An IPv6 link-local address counts only on that interface, because on another
+// link it may belong to a different host.
 func (h *hostState) hasAddr(index int, a netip.Addr) bool {
 	matches := func(x hostAddr) bool { return x.prefix.Addr() == a && x.lostAt.IsZero() }
 	if a.IsLinkLocalUnicast() && a.Is6() {
@@ -60,7 +62,7 @@ func (h *hostState) hasAddr(index int, a netip.Addr) bool {
 	return false
 }
 
-// ask reads the host's state from the kernel.
+// readHostState reads the interfaces, addresses and IPv6 multicast memberships from the kernel.
 func (t *Transport) readHostState() (*hostState, error) {
 	h := &hostState{readAt: time.Now(), links: map[string]linkState{}, addrs: map[int][]hostAddr{}, macs: map[string]bool{}}
 	links, err := rtnetlink.Dump("devices", t.nl.LinkList)
@@ -96,7 +98,9 @@ func (t *Transport) readHostState() (*hostState, error) {
 	return h, nil
 }
 
-// groupMembers reads the kernel's list of IPv6 memberships. Each entry has the number and name of the device, and the group.
+// parseGroupMembers parses /proc/net/igmp6 and returns the indexes of the interfaces that have
+// joined the IPv6 VRRP group. Each line starts with the interface index, the interface name and the
+// group.
 func parseGroupMembers(igmp6 string) map[int]bool {
 	members, group := map[int]bool{}, hex.EncodeToString(vrrpcompat.GroupIPv6.AsSlice())
 	for line := range strings.Lines(igmp6) {
@@ -111,25 +115,26 @@ func parseGroupMembers(igmp6 string) map[int]bool {
 	return members
 }
 
-// refreshEvery is how soon the kernel may be asked again because of trouble with sending. Without that bound it could be asked a
-// hundred times a second.
+// minRefreshInterval limits how often errors trigger a new read of the kernel's state. Without it,
+// failing sends could cause a hundred reads per second.
 const minRefreshInterval = 100 * time.Millisecond
 
-// due reports whether it makes sense to ask the kernel again.
+// isRefreshDue reports whether the cached host state is at least minRefreshInterval old.
 func (t *Transport) isRefreshDue() bool {
 	return time.Since(t.host.Load().readAt) >= minRefreshInterval
 }
 
-// refresh calls converge unless that was done a moment ago, and reports whether it did.
+// refresh calls reconcile if a refresh is due, and reports whether it ran and succeeded.
 func (t *Transport) refresh() bool { return t.isRefreshDue() && t.reconcile() == nil }
 
-// converge asks the kernel which devices and addresses there are, and makes the sockets fit. It opens listeners on devices that
-// are new, have changed or were made again, closes those on devices that are gone, and closes senders if their device is another
-// one now. It returns an error if the kernel could not be asked.
+// reconcile reads the interfaces and addresses from the kernel and updates the sockets to match. It
+// opens listeners on interfaces that are new, changed or recreated, closes those on deleted
+// interfaces, and closes senders whose interface index has changed. It returns an error if the
+// kernel's state cannot be read.
 func (t *Transport) reconcile() error {
 	t.reconcileMu.Lock()
 	defer t.reconcileMu.Unlock()
-	if t.isClosed() { // netlink would open another socket, in whatever namespace this thread is
+	if t.isClosed() { // a closed netlink.Handle would open a new socket in this thread's namespace
 		return fmt.Errorf("vrrp transport: %w", net.ErrClosed)
 	}
 	host, err := t.readHostState()
@@ -151,7 +156,7 @@ func (t *Transport) reconcile() error {
 	}
 	t.mu.Unlock()
 	for _, s := range stale {
-		_ = s.close() // it is of no more use, whatever the error
+		_ = s.close() // the socket is being discarded, so the error is irrelevant
 	}
 	for key, old := range listeners {
 		t.reconcileListener(key, old, host)
@@ -160,7 +165,8 @@ func (t *Transport) reconcile() error {
 	return nil
 }
 
-// fit makes one wanted listener fit the device as it is now.
+// reconcileListener opens, replaces, rejoins or closes one requested listener to match the current
+// state of its interface.
 func (t *Transport) reconcileListener(key portKey, old *listener, host *hostState) {
 	link, ok := host.links[key.device]
 	if !ok {
@@ -176,13 +182,14 @@ func (t *Transport) reconcileListener(key portKey, old *listener, host *hostStat
 		t.replaceListener(key, old, l, err)
 		return
 	}
-	// If the MTU was too small for IPv6 for a moment, the kernel has forgotten the membership. A host without IPv6 has no list
-	// that could show it.
+	// The kernel drops the membership if the MTU is briefly too small for IPv6. On a host without
+	// IPv6 there is no membership list to check.
 	membershipLost := key.family == vrrpcompat.IPv6 && host.joinedIPv6 != nil && !host.joinedIPv6[link.receiveIndex()]
 	if old.state == link && !membershipLost {
 		return
 	}
-	// After a pause without a cable there may be another switch, which has to learn of the membership.
+	// Rejoin the group. After a loss of carrier, the interface may be connected to a different
+	// switch, which must learn of the membership.
 	old.state = link
 	if !link.up {
 		return
@@ -192,7 +199,8 @@ func (t *Transport) reconcileListener(key portKey, old *listener, host *hostStat
 	}
 }
 
-// swap replaces an old listener by a new one, or by none because of some trouble.
+// replaceListener replaces old with l and closes old. If l is nil, listenErr is recorded as the
+// reason.
 func (t *Transport) replaceListener(key portKey, old, l *listener, listenErr error) {
 	t.mu.Lock()
 	_, wanted := t.listeners[key]
@@ -207,19 +215,21 @@ func (t *Transport) replaceListener(key portKey, old, l *listener, listenErr err
 	t.mu.Unlock()
 	t.closeListener(old)
 	if !wanted {
-		t.closeListener(l) // the Transport was closed meanwhile
+		t.closeListener(l) // the Transport was closed in the meantime
 	}
 }
 
 const (
-	// settle is the least time between two convergences, so that very many changes cost a bounded share of a processor.
+	// minReconcileInterval is the minimum time between reconciliations triggered by netlink events.
+	// It bounds the CPU usage during a burst of changes.
 	minReconcileInterval = 50 * time.Millisecond
-	// backstop is how long a change stays unseen that the kernel does not report, for instance if IPv6 is switched off and on
-	// again.
+	// pollInterval bounds how long a change goes unnoticed if the kernel sends no event for it,
+	// such as IPv6 being disabled and enabled again.
 	pollInterval = 2 * time.Second
 )
 
-// followKernel converges whenever something has changed, and reports changed source addresses, until ctx ends.
+// watchKernel reconciles after every interface or address change and reports changed source
+// addresses, until ctx is cancelled.
 func (t *Transport) watchKernel(ctx context.Context) error {
 	changed := syncx.NewSignal()
 	follower := rtnetlink.Follower{
@@ -246,7 +256,8 @@ func (t *Transport) watchKernel(ctx context.Context) error {
 			t.notifySources(reported)
 		case <-changed:
 			if t.reconcile() != nil {
-				changed.Notify() // this is tried again; if the trouble lasts, it also ends the follower, which asks the same
+				// Retry; a persistent error also stops the follower, which makes the same call.
+				changed.Notify()
 			}
 			t.notifySources(reported)
 			syncx.Sleep(ctx, minReconcileInterval)
@@ -254,7 +265,8 @@ func (t *Transport) watchKernel(ctx context.Context) error {
 	}
 }
 
-// matters returns false for virtual addresses, whose lifetimes are renewed all the time.
+// isRelevant reports whether a netlink message requires a reconciliation. Messages about VIPs do
+// not; they arrive constantly, because the VIPs' lifetimes are refreshed.
 func (t *Transport) isRelevant(m syscall.NetlinkMessage) bool {
 	if m.Header.Type != unix.RTM_NEWADDR && m.Header.Type != unix.RTM_DELADDR || len(m.Data) < unix.SizeofIfAddrmsg {
 		return true
@@ -268,7 +280,8 @@ func (t *Transport) isRelevant(m syscall.NetlinkMessage) bool {
 	return true
 }
 
-// A route names where adverts go: from a device, in a family, to a unicast peer. The zero address stands for the multicast group.
+// A route identifies a destination of adverts by interface, family and unicast peer. The zero peer
+// address denotes the multicast group.
 type route struct {
 	portKey
 	peer netip.Addr
@@ -291,7 +304,8 @@ func (t *Transport) routes() []route {
 	return out
 }
 
-// tellSources reports the source addresses that have changed. Only Run's goroutine calls it, and holds no lock.
+// notifySources calls Options.SourceChanged for each source address that differs from reported, and
+// updates that map. It is called only from Run's goroutine, with no lock held.
 func (t *Transport) notifySources(reported map[route]netip.Addr) {
 	routes := t.routes()
 	for r, last := range reported {
@@ -299,7 +313,8 @@ func (t *Transport) notifySources(reported map[route]netip.Addr) {
 			continue
 		}
 		delete(reported, r)
-		if last.IsValid() { // nobody follows this source any more; later another host may have the address, and it must not count as ours
+		// The route is no longer tracked; retract its source, which another host may get later.
+		if last.IsValid() {
 			t.opts.SourceChanged(r.device, r.family, r.peer, netip.Addr{})
 		}
 	}
@@ -308,7 +323,7 @@ func (t *Transport) notifySources(reported map[route]netip.Addr) {
 		if !to.IsValid() {
 			to = r.family.Group()
 		}
-		source, _, _ := t.cachedSource(r.device, r.family, to) // without one it is not valid
+		source, _, _ := t.cachedSource(r.device, r.family, to) // the zero address on error
 		if last, known := reported[r]; !known || last != source {
 			reported[r] = source
 			t.opts.SourceChanged(r.device, r.family, r.peer, source)

@@ -36,14 +36,16 @@ func (h host) member(t *testing.T, f vrrpcompat.Family) bool {
 	return strings.Contains(run(t, "ip", "-n", h.netns, "maddr", "show", "dev", h.ifname), " "+f.Group().String()+"\n")
 }
 
-// rename gives the device another name. It is down then, and before: older kernels do not do both at once.
+// rename gives the device another name. It is down then, and before: older kernels do not do both
+// at once.
 func (h host) rename(t *testing.T, name string) {
 	t.Helper()
 	run(t, "ip", "-n", h.netns, "link", "set", h.ifname, "down")
 	run(t, "ip", "-n", h.netns, "link", "set", h.ifname, "name", name)
 }
 
-// A device that goes and comes back, by whatever way, is heard and spoken on again.
+// TestInterfaceRemovedAndRestored checks that sending and receiving resume after an interface
+// disappears and returns in various ways.
 func TestInterfaceRemovedAndRestored(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -108,7 +110,7 @@ func TestInterfaceRemovedAndRestored(t *testing.T) {
 	}
 }
 
-// A device that is not there yet is listened on as soon as it comes.
+// TestInterfaceAppearsLater checks that listening starts as soon as a missing interface is created.
 func TestInterfaceAppearsLater(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
@@ -129,7 +131,8 @@ func TestInterfaceAppearsLater(t *testing.T) {
 	}
 }
 
-// With IPv6 switched off the trouble is named, and it is over when IPv6 is back.
+// TestIPv6SwitchedOff checks that the error points to disabled IPv6, and clears once IPv6 is
+// enabled again.
 func TestIPv6SwitchedOff(t *testing.T) {
 	t.Parallel()
 	a, _ := newHosts(t)
@@ -153,7 +156,8 @@ func TestIPv6SwitchedOff(t *testing.T) {
 	eventually(t, "Send to work", func() error { return s.say(advert(vrrpcompat.IPv6)) })
 }
 
-// The address that adverts come from is followed, told, and never a virtual one.
+// TestSourceIsFollowed checks that changes of the source address are tracked and reported, and that
+// the source is never a VIP.
 func TestSourceIsFollowed(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
@@ -195,7 +199,8 @@ func TestSourceIsFollowed(t *testing.T) {
 	ip("add", "192.0.2.3/24", "dev", a.ifname) // now secondary to the virtual one
 	told("192.0.2.3")
 	comesFrom("192.0.2.3")
-	// Without waiting for the news: the kernel refuses the old one, and the new one is found at once.
+	// Without waiting for the news: the kernel refuses the old one, and the new one is found at
+	// once.
 	ip("del", "192.0.2.3/24", "dev", a.ifname)
 	ip("add", "192.0.2.4/24", "dev", a.ifname)
 	eventually(t, "an advert from the new address", func() error {
@@ -209,8 +214,9 @@ func TestSourceIsFollowed(t *testing.T) {
 	})
 }
 
-// What adverts to unicast peers come from is told beside what those to the group do, when an address comes and when it
-// goes, and that it is none when nobody follows it any more. It is what Send uses.
+// TestSourceTowardsPeersIsFollowed checks that the source for each unicast peer is reported as
+// addresses are added and removed, is retracted when the peer is no longer tracked, and matches the
+// one that Send uses.
 func TestSourceTowardsPeersIsFollowed(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)

@@ -7,14 +7,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// formerTime is for how long adverts still come from an address that the device has lost, if it has no other one. Routers outside
-// know that address and accept the adverts, even if their kernel checks source addresses strictly. So no router takes over
-// because an address goes and comes back. That happens with ifup, with a DHCP client that starts again, and with the check for
-// duplicates after a pause without a cable. Later another host may have got the address.
+// lostAddrGrace is how long adverts are still sent from an address that the interface has lost, if
+// it has no other. External routers know that address and accept the adverts, even with strict
+// reverse path filtering. This prevents a takeover when an address disappears briefly, as it does
+// during ifup, a DHCP client restart, or duplicate address detection after a loss of carrier. The
+// time is limited because another host may later be given the address.
 const lostAddrGrace = 10 * time.Second
 
-// remember adds to the present addresses of a device those that it had at the last look, or lost a moment ago. They come last,
-// with the instant at which they were missed.
+// retainLostAddrs returns an interface's current addresses followed by those from before that it
+// lost less than lostAddrGrace ago. Each lost address is stamped with the time at which its loss
+// was noticed.
 func retainLostAddrs(before, current []hostAddr, at time.Time, isVirtual isVirtualFunc) []hostAddr {
 	out := current
 	for i, a := range before {
@@ -24,7 +26,8 @@ func retainLostAddrs(before, current []hostAddr, at time.Time, isVirtual isVirtu
 		case !lost:
 			a.lostAt = at
 			if a.flags&unix.IFA_F_SECONDARY != 0 && a.prefix.Addr().Is4() && primaryIsVirtual(before[:i], a.prefix, isVirtual) {
-				a.flags &^= unix.IFA_F_SECONDARY // this is the host's own address, behind the first one of the network
+				// The host's own address, secondary only because a VIP was primary.
+				a.flags &^= unix.IFA_F_SECONDARY
 			}
 		}
 		out = append(out, a)
@@ -32,22 +35,24 @@ func retainLostAddrs(before, current []hostAddr, at time.Time, isVirtual isVirtu
 	return out
 }
 
-// passedBy reports whether the address is on the device and passed the check for duplicates. An address that another host was
-// found to have is not ours any more.
+// isPresentAfterDAD reports whether a is among the current addresses and duplicate address
+// detection has finished for it. If detection failed, the address belongs to another host and must
+// not be retained either.
 func isPresentAfterDAD(a hostAddr, current []hostAddr) bool {
 	return slices.ContainsFunc(current, func(n hostAddr) bool {
 		return n.prefix.Addr() == a.prefix.Addr() && !n.isTentative()
 	})
 }
 
-// tentative reports whether the check for duplicates of the address is still going on.
+// isTentative reports whether duplicate address detection is still in progress for the address.
 func (a hostAddr) isTentative() bool {
 	return a.prefix.Addr().Is6() &&
 		a.flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED|unix.IFA_F_OPTIMISTIC) == unix.IFA_F_TENTATIVE
 }
 
-// speaking returns the addresses from which adverts on the device may come: its own ones, those that it had a moment ago, and
-// those of the bridge of which it is a port, because such a host has its addresses there.
+// sourceCandidates returns the possible source addresses for adverts on the interface: its current
+// and recently lost addresses and, for a bridge port, those of the bridge, where such a host keeps
+// its addresses.
 func (h *hostState) sourceCandidates(link linkState) []hostAddr {
 	if link.bridge == 0 {
 		return h.addrs[link.index]

@@ -9,7 +9,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// What a device had serves for a while when it has nothing else, and not when another host was found to have it.
+// TestRetainLostAddrs checks that a lost address is used for a limited time if there is no other,
+// unless it failed duplicate address detection.
 func TestRetainLostAddrs(t *testing.T) {
 	const secondary, tentative, dadFailed = 0x01, 0x40, 0x08
 	begin := time.Unix(1000, 0)
@@ -51,7 +52,8 @@ func TestRetainLostAddrs(t *testing.T) {
 	}
 }
 
-// Adverts go on while a device has lost its addresses, and when they are on the bridge of which it has become a port.
+// TestSendsWithoutInterfaceAddress checks that adverts continue after an interface loses its
+// addresses, or becomes a port of a bridge that now carries them.
 func TestSendsWithoutInterfaceAddress(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)

@@ -14,8 +14,9 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A captured packet is a file of ../testdata/golden: lines that begin with # say where it comes from, "# mac:" its Ethernet
-// source and "# want:" what it must be read as; the rest is the IP packet in hexadecimal digits.
+// A captured packet is a file of ../testdata/golden: lines that begin with # say where it comes
+// from, "# mac:" its Ethernet source and "# want:" what it must be read as; the rest is the IP
+// packet in hexadecimal digits.
 type captured struct {
 	ip   []byte
 	mac  string
@@ -50,7 +51,8 @@ func capturedIn(t *testing.T, file string) captured {
 	return c
 }
 
-// What real programs have sent is read as what they were told to say, and said again byte by byte.
+// TestCapturedPackets checks that packets captured from other implementations decode to their
+// configured values and encode back to the same bytes.
 func TestCapturedPackets(t *testing.T) {
 	files, err := filepath.Glob("../testdata/golden/*.txt")
 	if err != nil || len(files) < 28 {
@@ -103,7 +105,8 @@ func TestCapturedPackets(t *testing.T) {
 	}
 }
 
-// The filter in the kernel lets through what was captured, also behind an authentication header.
+// TestCapturedPacketsAreReceived checks that the socket filter accepts the captured packets,
+// including those with an authentication header.
 func TestCapturedPacketsAreReceived(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)

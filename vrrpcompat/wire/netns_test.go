@@ -21,7 +21,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// patience bounds every wait for the kernel or keepalived to do something; it is no measure of speed.
+// patience bounds every wait for the kernel or keepalived to do something; it is no measure of
+// speed.
 const patience = 20 * time.Second
 
 var netnsCount atomic.Int32
@@ -48,8 +49,8 @@ func run(t *testing.T, args ...string) string {
 	return string(out)
 }
 
-// in calls f on a thread that is in the namespace; the thread ends with the call. Sockets that f opens stay in the
-// namespace and may be used from anywhere.
+// in calls f on a thread that is in the namespace; the thread ends with the call. Sockets that f
+// opens stay in the namespace and may be used from anywhere.
 func in[T any](t *testing.T, netns string, f func() (T, error)) (T, error) {
 	t.Helper()
 	type result struct {
@@ -82,8 +83,8 @@ type host struct {
 	netns, ifname string
 }
 
-// newHosts makes two hosts with a cable between them: 192.0.2.1 on wa, 192.0.2.2 on wb, and link-local addresses that need no
-// duplicate address detection.
+// newHosts makes two hosts with a cable between them: 192.0.2.1 on wa, 192.0.2.2 on wb, and
+// link-local addresses that need no duplicate address detection.
 func newHosts(t *testing.T) (a, b host) {
 	t.Helper()
 	a, b = host{newNetns(t), "wa"}, host{newNetns(t), "wb"}

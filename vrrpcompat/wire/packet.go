@@ -12,28 +12,29 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A Packet is one IP packet of protocol 112 that was received.
+// A Packet is a received IP packet with protocol 112 (VRRP).
 type Packet struct {
-	// Device is the name of the device on which the Transport listens, and Index is its number.
+	// Device and Index are the name and index of the receiving interface.
 	Device string
 	Index  int
 	Family vrrpcompat.Family
-	// Source and Destination are the addresses in the IP header, without zones. Device says to which link they belong.
+	// Source and Destination are the addresses in the IP header, without zones. Device identifies
+	// their link.
 	Source, Destination netip.Addr
-	// HopLimit is the TTL or hop limit at arrival.
+	// HopLimit is the TTL or hop limit on arrival.
 	HopLimit int
-	// MAC is the Ethernet source. It is empty on devices without Ethernet addresses.
+	// MAC is the source MAC address. It is empty on interfaces without MAC addresses.
 	MAC net.HardwareAddr
-	// Arrival is when the packet was read, by CLOCK_BOOTTIME.
+	// Arrival is the CLOCK_BOOTTIME reading when the packet was read.
 	Arrival election.Instant
-	// Payload is the VRRP message. It is as long as the IP header says, without Ethernet padding. It is nil if the message is not
-	// complete.
+	// Payload is the VRRP message, trimmed to the length in the IP header to remove Ethernet
+	// padding. It is nil if the message is incomplete.
 	Payload []byte
-	// Reason says why the packet must not be decoded and acted on. It is zero if it may be.
+	// Reason is nonzero if the packet must be ignored instead of being decoded and acted on.
 	Reason Reason
 }
 
-// VRID returns the virtual router id in the message, which was not verified, or 0 if the message is too short to have one.
+// VRID returns the unverified virtual router ID in the message, or 0 if the message is too short.
 func (p *Packet) VRID() vrrpcompat.VRID {
 	if len(p.Payload) < 2 {
 		return 0
@@ -41,34 +42,40 @@ func (p *Packet) VRID() vrrpcompat.VRID {
 	return vrrpcompat.VRID(p.Payload[1])
 }
 
-// A Reason says why a packet must not be acted on, by what is outside the VRRP message. String returns a short kebab-case name
-// that serves as a metric label and never changes. Zero means that there is no such reason.
+// A Reason is a cause for ignoring a packet that lies outside the VRRP message itself. Its String
+// method returns a stable kebab-case name that is used as a metric label. Zero means that the
+// packet is acceptable.
 type Reason uint8
 
 const (
 	_ Reason = iota
-	// ReasonIPHeader means that the IP header is damaged or does not match the packet, by its version, lengths or checksum.
+	// ReasonIPHeader means that the IP header has an invalid version, length or checksum.
 	ReasonIPHeader
-	// ReasonFragment means that it is a part of an IPv4 packet. No router fragments adverts, and a part alone cannot be judged.
+	// ReasonFragment means that the packet is an IPv4 fragment. Routers do not fragment adverts,
+	// and a single fragment cannot be validated.
 	ReasonFragment
-	// ReasonOversize means that the message is longer than any advert can be.
+	// ReasonOversize means that the message exceeds the maximum length of an advert.
 	ReasonOversize
-	// ReasonAH means that an IPsec authentication header comes before the message, as in version 2 with keepalived's auth_type
-	// AH. That header is not verified, so the message is not trusted. The Payload shows which router needs another auth_type.
+	// ReasonAH means that an IPsec authentication header precedes the message, as with keepalived's
+	// auth_type AH in version 2. The header is not verified, so the message is untrusted. Payload
+	// is still set, to identify the router whose auth_type must be changed.
 	ReasonAH
-	// ReasonDestination means that the packet was sent neither to the family's VRRP group nor to an address of this host. It may
-	// be for another program's group, or unicast between other hosts that this one forwards.
+	// ReasonDestination means that the packet was sent neither to the family's VRRP group nor to an
+	// address of this host. It may be for another program's multicast group, or unicast that this
+	// host forwards between other hosts.
 	ReasonDestination
-	// ReasonOwn means that it is this host's own packet, and the network has returned it.
+	// ReasonOwn means that the network reflected one of this host's own packets.
 	ReasonOwn
-	// ReasonSpoofed means that the packet has an address of this host as its source, and the hardware address of another one.
-	// That host has the same address, or forges it.
+	// ReasonSpoofed means that the packet has one of this host's addresses as its source, but
+	// another host's MAC address. That host has a duplicate address or is forging it.
 	ReasonSpoofed
-	// ReasonMulticast means that it was sent to the group, and the virtual router has unicast peers.
+	// ReasonMulticast means that the packet was multicast, but the virtual router has unicast
+	// peers.
 	ReasonMulticast
-	// ReasonUnicast means that it was sent only to this host, and the virtual router uses multicast.
+	// ReasonUnicast means that the packet was unicast, but the virtual router uses multicast.
 	ReasonUnicast
-	// ReasonNotPeer means that it is unicast from an address that is not one of the virtual router's peers.
+	// ReasonNotPeer means that the packet was unicast from an address that is not a peer of the
+	// virtual router.
 	ReasonNotPeer
 
 	reasonEnd
@@ -83,23 +90,25 @@ func (r Reason) String() string {
 		"multicast", "unicast", "not-a-peer")
 }
 
-// Meta returns what vrrpcompat.Decode needs to know about the packet. unicast has the hop limits that are accepted if the advert
-// was sent only to this host.
+// Meta returns the packet's metadata for vrrpcompat.Decode. unicast is the range of hop limits to
+// accept if the advert was unicast.
 func (p *Packet) Meta(unicast vrrpcompat.Hops) vrrpcompat.Meta {
 	return vrrpcompat.Meta{Source: p.Source, Destination: p.Destination, HopLimit: p.HopLimit, Unicast: unicast}
 }
 
-// A Peer is a router that gets adverts by unicast.
+// A Peer is a router to which adverts are sent by unicast.
 type Peer struct {
 	Addr netip.Addr
-	// Hops has the TTLs or hop limits with which its packets may arrive. The zero value stands for {1, 255}, because unicast may
-	// cross routers, and keepalived sends IPv6 with 64. {255, 255} only admits packets from the same link (RFC 5082).
+	// Hops is the range of TTLs or hop limits accepted from the peer. The zero value means {1,
+	// 255}, because unicast may cross routers, and keepalived sends IPv6 with a hop limit of 64.
+	// {255, 255} accepts only packets from the same link (RFC 5082).
 	Hops vrrpcompat.Hops
 }
 
-// Admit says how a virtual router with these peers has to decode the packet, or why it must not. Without peers it uses multicast,
-// and with peers unicast. A packet that came in the other way is not for it. A packet that has a Reason already keeps that.
-// Decode checks whether the hop limit is within the bounds of the Meta.
+// Admit returns the metadata with which a virtual router that has the given peers should decode the
+// packet, or the reason to ignore the packet. A virtual router without peers accepts only
+// multicast, and one with peers accepts only unicast from them. If p.Reason is already set, Admit
+// returns it. The hop limit is checked later, by vrrpcompat.Decode.
 func (p *Packet) Admit(peers []Peer) (none vrrpcompat.Meta, reason Reason) {
 	multicast := p.Destination == p.Family.Group()
 	switch {
@@ -124,12 +133,13 @@ const (
 	ipv4HeaderLen = 20
 	ipv6HeaderLen = 40
 
-	// bufferLen has room for the longest advert behind the longest header, and for one more byte.
+	// bufferLen fits the largest advert after the largest IP header (60 bytes), plus one byte.
 	bufferLen = vrrpcompat.MaxLen + 61
 )
 
-// parse reads the IP header at the start of b into p. length is that of the whole packet, which is more than len(b) if the packet
-// did not fit. Bytes beyond the length in the header are padding of the link.
+// parse parses the IP header at the start of b into p. length is the size of the whole packet,
+// which exceeds len(b) if the packet was truncated. Bytes beyond the length in the header are
+// link-layer padding.
 func (p *Packet) parse(b []byte, length int) Reason {
 	if p.Family == vrrpcompat.IPv4 {
 		return p.parseIPv4(b, length)
@@ -143,7 +153,8 @@ func (p *Packet) parseIPv4(b []byte, length int) Reason {
 	}
 	header, total := int(b[0]&0x0f)*4, int(binary.BigEndian.Uint16(b[2:]))
 	if b[0]>>4 != 4 || header < ipv4HeaderLen || total < header || total > length || len(b) < header ||
-		checksum.Sum(0).Add(b[:header]).Checksum() != 0 { // the kernel has not verified that yet for packets that are read here
+		// Packet sockets receive packets before the kernel verifies this checksum.
+		checksum.Sum(0).Add(b[:header]).Checksum() != 0 {
 		return ReasonIPHeader
 	}
 	p.Source, p.Destination = netip.AddrFrom4([4]byte(b[12:])), netip.AddrFrom4([4]byte(b[16:]))
@@ -162,7 +173,7 @@ func (p *Packet) parseIPv4(b []byte, length int) Reason {
 	return 0
 }
 
-// protocolAH is the IPsec authentication header (RFC 4302).
+// protocolAH is the IP protocol number of the IPsec authentication header (RFC 4302).
 const protocolAH = 51
 
 // skipAH removes the authentication header from the payload.

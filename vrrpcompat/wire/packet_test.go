@@ -55,7 +55,8 @@ func sumIPv4(b []byte) {
 	binary.BigEndian.PutUint16(b[10:], ^uint16(sum>>16+sum&0xffff))
 }
 
-// frame puts an Ethernet header in front. A multicast destination gets its group's hardware address.
+// frame puts an Ethernet header in front. A multicast destination gets its group's hardware
+// address.
 func (f forged) frame(src, dst net.HardwareAddr) []byte {
 	if f.to.IsMulticast() {
 		a := f.to.AsSlice()
@@ -161,7 +162,8 @@ func TestOversize(t *testing.T) {
 	}
 }
 
-// What is said of a packet holds whatever its bytes: a payload lies within the packet and is as long as the header says.
+// FuzzParse checks that, for any input, the payload lies within the packet and has the length given
+// in the IP header.
 func FuzzParse(f *testing.F) {
 	four := forged{from: netip.MustParseAddr("192.0.2.2"), to: vrrpcompat.GroupIPv4, hops: 255, payload: []byte{0x31, 7}}
 	six := forged{from: netip.MustParseAddr("fe80::2"), to: vrrpcompat.GroupIPv6, hops: 255, payload: []byte{0x31, 7}}
@@ -240,7 +242,8 @@ func TestReasonsHaveNames(t *testing.T) {
 	}
 }
 
-// Each packet that must not be acted on comes with its reason, and the next good one is heard all the same.
+// TestRejectedPacketsAreDeliveredWithReason checks that each invalid packet is delivered with its
+// Reason, and that a valid packet after it is still received.
 func TestRejectedPacketsAreDeliveredWithReason(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
@@ -308,7 +311,8 @@ func (h host) joins(t *testing.T, group netip.Addr) {
 	}))
 }
 
-// Another program of this host that has its multicast looped back, as the sockets' default is, is not taken for a neighbour.
+// TestLoopedBackMulticastIsIgnored checks that another local program's multicast, which is looped
+// back by default, is not mistaken for a neighbour's.
 func TestLoopedBackMulticastIsIgnored(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)

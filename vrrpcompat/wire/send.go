@@ -16,38 +16,43 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// internetControl is the DSCP CS6 in its place in the TOS byte or the traffic class. Routing protocols use it.
+// internetControl is the TOS or traffic class byte for DSCP CS6, the class of routing protocols.
 const internetControl = 0xc0
 
-// A Path says where the messages of one virtual router go.
+// A Path describes how and where the messages of one virtual router are sent.
 type Path struct {
-	// Device is the virtual router's device, and Family one of its families.
+	// Device is the virtual router's interface, and Family is its address family.
 	Device string
 	Family vrrpcompat.Family
-	// Via is the device by which multicast leaves instead, so that it has that device's hardware address as its Ethernet source.
-	// The IP source is still one of Device. If Via is empty, Device is used. Unicast always leaves by Device.
+	// Via optionally names a different interface for sending multicast, so that frames have that
+	// interface's MAC address as their source. The IP source is still an address of Device. Unicast
+	// is always sent through Device.
 	Via string
-	// Source is the source address, which must be one of Device. If it is the zero Addr, Transport.Source chooses one.
+	// Source is the source address, which must belong to Device. If it is the zero Addr,
+	// Transport.Source chooses one.
 	Source netip.Addr
-	// Peers are the routers that get the messages. If there are none, all get them by multicast. A peer that is this host itself
-	// is skipped, so all nodes can have the same list.
+	// Peers lists the unicast destinations. If it is empty, messages are multicast. A peer that is
+	// this host is skipped, so all nodes can use the same list.
 	Peers []Peer
-	// HopLimit is the TTL or hop limit of unicast messages. Zero stands for 255. Multicast always has 255.
+	// HopLimit is the TTL or hop limit of unicast messages; zero means 255. Multicast always uses
+	// 255.
 	HopLimit uint8
 }
 
-// An Encode appends a message as it has to be in a packet between two addresses, and returns the longer slice. An advert's
-// AppendTo does that. The addresses are part of some checksums.
+// An Encode appends a message to dst and returns the extended slice, typically by calling
+// vrrpcompat.Advert.AppendTo. from and to are the packet's IP addresses, which some checksum
+// variants cover.
 type Encode func(dst []byte, from, to netip.Addr) ([]byte, error)
 
-// Send sends each message once to the group, or once to each peer. There are several messages if versions 2 and 3 are used side
-// by side (RFC 9568, section 8.4.2). If one destination cannot be reached, the others still get theirs, and the errors are
-// joined.
+// Send sends each message once to the multicast group, or once to each peer. Pass several messages
+// to send versions 2 and 3 together (RFC 9568, section 8.4.2). An error for one destination does
+// not affect the others, and all errors are joined.
 //
-// Messages have DSCP CS6 and no IPv4 don't-fragment bit, and do not come back to this host. Send never waits. If the socket has
-// no room because the device is stuck, the message is lost, and the error wraps ENOBUFS or EAGAIN. A message that is longer than
-// the device's MTU is refused with an error that wraps EMSGSIZE. If the device was made again, or its source address has changed,
-// the next message already uses the new one.
+// Messages are sent with DSCP CS6 and without the IPv4 don't-fragment bit, and are not looped back
+// to this host. Send never blocks. If the socket's buffer is full because the interface is stuck,
+// the message is dropped and the error wraps ENOBUFS or EAGAIN. A message that exceeds the
+// interface's MTU fails with an error that wraps EMSGSIZE. If the interface was recreated or its
+// source address changed, the next message already uses the new one.
 func (t *Transport) Send(p Path, messages ...Encode) error {
 	if p.Family != vrrpcompat.IPv4 && p.Family != vrrpcompat.IPv6 {
 		return fmt.Errorf("send vrrp on %s: %v is neither %v nor %v", p.Device, p.Family, vrrpcompat.IPv4, vrrpcompat.IPv6)
@@ -72,7 +77,8 @@ func (t *Transport) Send(p Path, messages ...Encode) error {
 	return errors.Join(errs...)
 }
 
-// sendTo sends all messages to one destination.
+// sendTo sends all messages to one destination. If an error suggests stale host state, it refreshes
+// the state and retries the message once.
 func (t *Transport) sendTo(p Path, key senderKey, to netip.Addr, messages []Encode) error {
 	var errs []error
 	for _, encode := range messages {
@@ -85,7 +91,8 @@ func (t *Transport) sendTo(p Path, key senderKey, to netip.Addr, messages []Enco
 	return errors.Join(errs...)
 }
 
-// gone reports whether an error can mean that the device or the source address has changed.
+// suggestsStaleState reports whether a send error may be due to a changed interface or source
+// address.
 func suggestsStaleState(err error) bool {
 	for _, e := range []error{unix.ENODEV, unix.ENXIO, unix.EINVAL, unix.EADDRNOTAVAIL, unix.ENETUNREACH, net.ErrClosed} {
 		if errors.Is(err, e) {
@@ -116,7 +123,7 @@ func (t *Transport) sendOne(p Path, key senderKey, to netip.Addr, encode Encode)
 	return s.send(b, source, to)
 }
 
-// sender returns the socket for the key, and opens it if necessary.
+// sender returns the socket for key, opening it if necessary.
 func (t *Transport) sender(key senderKey) (*sender, error) {
 	t.mu.Lock()
 	s, closed := t.senders[key], t.closed
@@ -139,7 +146,7 @@ func (t *Transport) sender(key senderKey) (*sender, error) {
 	if t.closed {
 		return nil, errors.Join(net.ErrClosed, s.close())
 	}
-	if other := t.senders[key]; other != nil { // another goroutine has opened it meanwhile
+	if other := t.senders[key]; other != nil { // another goroutine opened the socket first
 		_ = s.close()
 		return other, nil
 	}
@@ -147,19 +154,20 @@ func (t *Transport) sender(key senderKey) (*sender, error) {
 	return s, nil
 }
 
-// A senderKey has the settings of a socket.
+// A senderKey identifies a sending socket by its settings.
 type senderKey struct {
 	via    string
 	family vrrpcompat.Family
 	hops   uint8
-	// foreign means that the source is an address of another device, or one that this device had before.
+	// nonLocalSource means that the source address belongs to another interface, or was recently
+	// removed from this one.
 	nonLocalSource bool
 	// peer is the unicast destination, or zero for multicast. Each peer has its own socket, because
 	// adverts that wait for the MAC address of a dead peer would fill a shared send buffer.
 	peer netip.Addr
 }
 
-// A sender is a raw socket for one device. It receives nothing.
+// A sender is a send-only raw socket bound to one interface.
 type sender struct {
 	key   senderKey
 	index int
@@ -167,8 +175,8 @@ type sender struct {
 	raw   syscall.RawConn
 }
 
-// openSender needs CAP_NET_RAW. For IPv6 the encoder computes the checksum, as for IPv4, and not the kernel (IPV6_CHECKSUM stays
-// off).
+// openSender opens the raw socket for key, which requires CAP_NET_RAW. IPV6_CHECKSUM stays off,
+// because the encoder computes the checksum for both families.
 func openSender(key senderKey) (*sender, error) {
 	ifi, err := net.InterfaceByName(key.via)
 	if err != nil {
@@ -196,9 +204,9 @@ func openSender(key senderKey) (*sender, error) {
 	return s, nil
 }
 
-// setUp makes the socket receive nothing, and binds it to the device. It also makes the kernel return an error for a packet that
-// is longer than the device's MTU. The setting "interface" does not fragment here, allows routers to do so, and ignores path
-// MTUs, which somebody may have forged.
+// configureSocket binds the socket to its interface, blocks all reception, and sets the hop limits
+// and DSCP. With the PMTUDISC_INTERFACE mode, the kernel rejects packets above the interface's MTU
+// instead of fragmenting them, lets routers fragment, and ignores path MTUs, which could be forged.
 func configureSocket(fd int, key senderKey) error {
 	if err := rtnetlink.Attach(fd, []bpf.Instruction{bpf.RetConstant{Val: 0}}); err != nil {
 		return err
@@ -206,11 +214,12 @@ func configureSocket(fd int, key senderKey) error {
 	if err := unix.BindToDevice(fd, key.via); err != nil {
 		return os.NewSyscallError("bind to device "+key.via, err)
 	}
-	level, nonLocalOption, options := unix.SOL_IP, unix.IP_TRANSPARENT, map[int]int{ // IP_FREEBIND is not enough to send from a foreign address
+	// IP_FREEBIND is not enough to send from a non-local IPv4 address.
+	level, nonLocalOption, options := unix.SOL_IP, unix.IP_TRANSPARENT, map[int]int{
 		unix.IP_MTU_DISCOVER: unix.IP_PMTUDISC_INTERFACE, unix.IP_MULTICAST_TTL: vrrpcompat.HopLimit, unix.IP_TTL: int(key.hops),
 		unix.IP_MULTICAST_LOOP: 0, unix.IP_TOS: internetControl,
 	}
-	if key.family == vrrpcompat.IPv6 { // the host has a link-local address only on that address's own device
+	if key.family == vrrpcompat.IPv6 { // a link-local address is local only on its own interface
 		level, nonLocalOption, options = unix.SOL_IPV6, unix.IPV6_FREEBIND, map[int]int{
 			unix.IPV6_MTU_DISCOVER: unix.IPV6_PMTUDISC_INTERFACE, unix.IPV6_MULTICAST_HOPS: vrrpcompat.HopLimit, unix.IPV6_UNICAST_HOPS: int(key.hops),
 			unix.IPV6_MULTICAST_LOOP: 0, unix.IPV6_TCLASS: internetControl,
@@ -243,7 +252,7 @@ func (s *sender) send(b []byte, source, to netip.Addr) error {
 	err := s.raw.Write(func(fd uintptr) bool {
 		for {
 			if _, inner = unix.SendmsgN(int(fd), b, oob, dst, unix.MSG_DONTWAIT); inner != unix.EINTR {
-				return true // also with EAGAIN, because it makes no sense to wait with an advert
+				return true // also on EAGAIN, since a delayed advert is useless
 			}
 		}
 	})
@@ -256,7 +265,7 @@ func (s *sender) send(b []byte, source, to netip.Addr) error {
 	return nil
 }
 
-// advice says what to do about an error of send. It is empty if the error says that itself.
+// errorHint returns troubleshooting advice to append to a send error, or "" if there is none.
 func (s *sender) errorHint(err error, length int, source netip.Addr) string {
 	switch {
 	case errors.Is(err, unix.ENOBUFS), errors.Is(err, unix.EAGAIN):

@@ -11,25 +11,31 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// Source returns the source address for a message from the device to the given address, without a zone. It is an address of the
-// device and never a virtual one, as Options.IsVirtual says at the time of the call.
+// Source returns the source address, without a zone, for messages sent on the interface to the
+// given destination. The result is never a VIP, according to Options.IsVirtual at the time of the
+// call.
 //
-// For the family's group it is the device's first primary IPv4 address, or its first link-local IPv6 address (RFC 9568, sections
-// 5.1.1.1 and 5.1.2.1). For a peer it is an address whose network contains the peer. If there is none, it is the same IPv4
-// address as for the group, or an IPv6 address that is link-local if the peer's is, and global otherwise.
+// For the multicast group, the source is the interface's first primary IPv4 address or first
+// link-local IPv6 address (RFC 9568, sections 5.1.1.1 and 5.1.2.1). For a peer, it is an address
+// whose subnet contains the peer. Failing that, it is the same IPv4 address as for multicast, or an
+// IPv6 address that is link-local if the peer's is, and global otherwise.
 //
-// A port of a bridge has the bridge's addresses too. If there is no address, one that the device had a moment ago is used for a
-// while: see formerTime.
+// A bridge port can also use the addresses of its bridge. If the interface has no usable address,
+// one that it lost within the last ten seconds is used, so that a brief loss does not cause a
+// takeover.
 //
-// It skips deprecated addresses, and IPv6 ones that are temporary or whose check for duplicates is not over. It also skips
-// secondary IPv4 addresses, because another program's virtual address would be one, unless the first address of their network is
-// a virtual one. If nothing is left, the error lists the addresses, and why they cannot be used.
+// Source skips deprecated addresses, and IPv6 addresses that are temporary or have not passed
+// duplicate address detection. It also skips secondary IPv4 addresses, which may be another
+// program's VIPs, unless the primary address of their subnet is a VIP. If no address remains, the
+// error lists each one with the reason why it is unusable.
 func (t *Transport) Source(device string, family vrrpcompat.Family, to netip.Addr) (netip.Addr, error) {
 	source, _, err := t.sourceWithRefresh(device, family, to)
 	return source, err
 }
 
-// source also returns whether the address is borrowed, which means that the device itself does not have it.
+// sourceWithRefresh is like Source, and also reports whether the address is non-local: recently
+// lost, or a link-local address of another interface. If the cached host state has no usable
+// address, it refreshes the state and retries.
 func (t *Transport) sourceWithRefresh(device string, family vrrpcompat.Family, to netip.Addr) (source netip.Addr, nonLocal bool, err error) {
 	source, nonLocal, err = t.cachedSource(device, family, to)
 	if err == nil || !t.refresh() {
@@ -54,20 +60,21 @@ func (t *Transport) cachedSource(device string, family vrrpcompat.Family, to net
 	return source, !host.hasAddr(link.index, source), nil
 }
 
-// A hostAddr is an address on a device, with the kernel's flags.
+// A hostAddr is an interface address with its kernel flags.
 type hostAddr struct {
 	prefix netip.Prefix
 	flags  int
-	lostAt time.Time // when it was missed; zero if it is there
+	lostAt time.Time // when the loss was noticed; zero while the address is present
 }
 
-// An isVirtual reports whether an address is a virtual one.
+// An isVirtualFunc reports whether an address is a VIP.
 type isVirtualFunc = func(netip.Addr) bool
 
-// choose picks one of a device's addresses. They are in the kernel's order, with IPv4 primary addresses before their secondary
-// ones. why is empty if it has found one.
+// chooseSource picks a source address from addrs, which must be in the kernel's order, with primary
+// IPv4 addresses before their secondaries. If none is usable, problem explains why.
 func chooseSource(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isVirtual isVirtualFunc) (best netip.Addr, problem string) {
-	// These are the ranks of an address. The best one is in the network of the peer. The group has no such network.
+	// Address ranks, from worst to best. The best rank needs a subnet that contains the
+	// destination, so it never applies to multicast.
 	const rankLost, rankSecondary, rankPrimary, rankSameSubnet = 1, 2, 3, 4
 	bestPossible, rank := rankPrimary, 0
 	if !to.IsMulticast() {
@@ -94,7 +101,7 @@ func chooseSource(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isV
 			continue
 		}
 		if unusable == unusableSecondary && primaryIsVirtual(addrs[:i], a.prefix, isVirtual) {
-			unusable = "" // the host's own address came back after a virtual one had become the first of the network
+			unusable = "" // the host's own address was added again after a VIP had become primary
 		}
 		if unusable == "" && isVirtual(addr) {
 			unusable = "is a virtual address"
@@ -124,7 +131,7 @@ func chooseSource(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isV
 	return netip.Addr{}, strings.Join(skipped, ", ") + "; adverts need " + need
 }
 
-// behindVirtual reports whether the first address of the prefix's network is a virtual one.
+// primaryIsVirtual reports whether the first address in before that is in the subnet of p is a VIP.
 func primaryIsVirtual(before []hostAddr, p netip.Prefix, isVirtual isVirtualFunc) bool {
 	for _, a := range before {
 		if a.prefix.Masked() == p.Masked() {
@@ -140,7 +147,7 @@ func needsGlobalSource(to netip.Addr) bool {
 
 const unusableSecondary = "is secondary"
 
-// unfit returns the reason why no advert can come from the address, or an empty text.
+// unusableReason returns why addr cannot be the source of an advert, or "" if it can.
 func unusableReason(addr netip.Addr, flags int, family vrrpcompat.Family, to netip.Addr) string {
 	if flags&unix.IFA_F_DEPRECATED != 0 {
 		return "is deprecated"

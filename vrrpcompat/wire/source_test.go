@@ -63,7 +63,8 @@ func TestChooseSource(t *testing.T) {
 	}
 }
 
-// The kernel's own list, in the order and with the flags that choose expects.
+// TestSource runs against the kernel's real address list, to verify the order and flags that
+// chooseSource expects.
 func TestSource(t *testing.T) {
 	t.Parallel()
 	a, _ := newHosts(t)

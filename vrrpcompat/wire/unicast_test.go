@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// Messages go to each peer, from the address of its network, and not to this host or to one that cannot be reached.
+// TestUnicast checks that each peer receives messages from the local address in its subnet, and
+// that none are sent to this host or to an unreachable peer.
 func TestUnicast(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
@@ -56,7 +57,8 @@ func TestUnicast(t *testing.T) {
 	}
 }
 
-// A peer without a route is an error that does not keep the others from theirs.
+// TestUnicastContinuesAfterError checks that a peer without a route causes an error but does not
+// affect the other peers.
 func TestUnicastContinuesAfterError(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
@@ -87,7 +89,8 @@ func TestUnicastPastDeadPeers(t *testing.T) {
 	decoded(t, sb.next(t), Peer{Addr: a.source(t, vrrpcompat.IPv4)})
 }
 
-// Via another device the hardware address is that device's, and the IP source still the first one's.
+// TestVia checks that, with Path.Via, the source MAC address is that of the Via interface while the
+// IP source is still that of Device.
 func TestVia(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)

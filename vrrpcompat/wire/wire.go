@@ -1,9 +1,15 @@
-// Package wire sends and receives VRRP messages. It sends them by multicast or to unicast peers. It receives those of others,
-// together with what the message itself does not contain. It keeps its sockets, group memberships and source addresses right
-// while devices and addresses come and go.
+// Package wire sends and receives VRRP packets on Linux, by multicast or to unicast peers. A
+// [Transport] delivers each received message with the IP and link-layer metadata needed to validate
+// it, and keeps its sockets, multicast memberships and source addresses up to date as interfaces
+// and addresses change.
 //
-// Package vrrpcompat encodes, decodes and judges adverts, and the caller decides what to do about them. Sending never waits for
-// receiving. The two share no socket, no goroutine, and no lock that is held for longer than a look-up.
+// Create a Transport with [New], select interfaces with [Transport.Listen], and call
+// [Transport.Run] to receive packets through Options.Receive. [Transport.Send] works with or
+// without Run. Sending and receiving require CAP_NET_RAW.
+//
+// The package does not interpret messages: package vrrpcompat encodes, decodes and validates
+// adverts, and the caller acts on them. Receiving never delays sending, because the two share no
+// socket or goroutine, and hold their common lock only for map lookups.
 package wire
 
 import (
@@ -23,49 +29,54 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// Options has what a Transport needs. Several goroutines may call the functions at once.
+// Options configures a Transport. The callbacks may be called from several goroutines concurrently.
 type Options struct {
-	// Receive gets each packet of protocol 112 on the devices on which the Transport listens, also those that must not be acted
-	// on, which have a Reason. The goroutine that reads the device and family calls it, with one packet after the other. The
-	// packet and its payload are only valid during the call. While Receive works, the kernel queues some hundred packets and
-	// drops the rest. Receive is required.
+	// Receive is called for each VRRP packet on the interfaces that the Transport listens on,
+	// including packets that must be ignored, which have a Reason. Calls for one interface and
+	// family are made sequentially from one goroutine. The packet and its payload are valid only
+	// during the call. While Receive runs, the kernel queues a few hundred packets and drops the
+	// rest. Receive is required.
 	Receive func(*Packet)
 
-	// IsVirtual reports whether an address is a virtual one. Adverts never come from those, because they move, and other routers
-	// break ties by the source address. If IsVirtual is nil, there are none.
+	// IsVirtual reports whether an address is a VIP. Adverts are never sent from a VIP, because
+	// VIPs move and other routers break ties by source address. If IsVirtual is nil, no address is
+	// a VIP.
 	IsVirtual func(netip.Addr) bool
 
-	// SourceChanged is told the source address of adverts to a peer on a device on which the Transport listens, first at the
-	// start and then at each change. The zero address as the peer stands for the group. The other peers are those of Follow. If
-	// the source is the zero address, there is none at present, or nobody follows it any more. SourceChanged may be nil.
+	// SourceChanged, if not nil, is called with the source address of adverts to each destination
+	// on an interface that the Transport listens on, initially and after every change. peer is the
+	// zero address for the multicast group, or one of the addresses passed to Follow. A zero source
+	// means that no address is usable, or that the destination is no longer tracked.
 	SourceChanged func(device string, family vrrpcompat.Family, peer, source netip.Addr)
 
-	// In runs a function on a thread of the right network namespace. If it is nil, the process's own namespace is used.
+	// In runs a function on a thread in the desired network namespace. If In is nil, the process's
+	// own namespace is used.
 	In func(func() error) error
 }
 
-// A Transport sends and receives the VRRP messages of one network namespace. All methods are safe for concurrent use, except that
-// Run may be called only once, and Close only when Run is not running.
+// A Transport sends and receives the VRRP messages of one network namespace. All methods are safe
+// for concurrent use, except that Run may be called only once, and Close only when Run is not
+// running.
 type Transport struct {
 	opts         Options
 	nl           *netlink.Handle
 	host         atomic.Pointer[hostState]
-	sourcesDirty syncx.Signal // source addresses may have changed
+	sourcesDirty syncx.Signal // signals that source addresses may have changed
 
-	reconcileMu sync.Mutex // one convergence at a time, and none once nl is closed
+	reconcileMu sync.Mutex // serialises reconcile, and keeps it from running after nl is closed
 
-	mu          sync.Mutex // guards what follows; held for map operations only
+	mu          sync.Mutex // guards the fields below; held only for map operations
 	closed      bool
-	runCtx      context.Context // the context of Run; nil while that is not running
+	runCtx      context.Context // context of Run; nil while Run is not running
 	readers     sync.WaitGroup
-	listeners   map[portKey]*listener    // nil for a wanted one that could not be opened
-	peers       map[portKey][]netip.Addr // the peers of Follow
-	listenErrs  map[portKey]error        // why
+	listeners   map[portKey]*listener    // a nil value is a requested listener that is not open
+	peers       map[portKey][]netip.Addr // peers passed to Follow
+	listenErrs  map[portKey]error        // why a requested listener is not open
 	senders     map[senderKey]*sender
-	closedDrops uint64 // how many packets closed listeners had dropped
+	closedDrops uint64 // packets dropped by listeners that are now closed
 }
 
-// A portKey names a device and a family on it.
+// A portKey identifies an interface and an address family.
 type portKey struct {
 	device string
 	family vrrpcompat.Family
@@ -73,7 +84,8 @@ type portKey struct {
 
 func (k portKey) String() string { return fmt.Sprintf("%v on %s", k.family, k.device) }
 
-// New returns a Transport that does not listen anywhere yet. It starts nothing. The caller has to close it.
+// New returns a Transport that is not listening on any interface. It starts no goroutines. The
+// caller must call Close.
 func New(opts Options) (*Transport, error) {
 	if opts.Receive == nil {
 		return nil, errors.New("vrrp transport: Options.Receive is required: without it nobody would hear the others")
@@ -100,11 +112,12 @@ func New(opts Options) (*Transport, error) {
 	return t, nil
 }
 
-// Listen makes the Transport hear the family on the device, by joining the family's group there and by reading all messages that
-// reach this host. Unicast messages need nothing more. It may be called again, which costs nothing. It needs CAP_NET_RAW.
+// Listen starts receiving multicast and unicast VRRP packets of the family on the interface, and
+// joins the family's multicast group there. Repeated calls are cheap. Listen requires CAP_NET_RAW,
+// and no packets are read until Run is called.
 //
-// An error says why the device cannot be heard at present. The device stays wanted all the same, and Run tries again whenever
-// something about it has changed. Nothing is read before Run is called.
+// An error means that listening is not possible at present. The request is still remembered, and
+// Run retries it whenever the interface changes.
 func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 	if family != vrrpcompat.IPv4 && family != vrrpcompat.IPv6 {
 		return fmt.Errorf("listen for vrrp on %s: %v is neither %v nor %v", device, family, vrrpcompat.IPv4, vrrpcompat.IPv6)
@@ -113,7 +126,7 @@ func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 	t.mu.Lock()
 	l, listenErr, closed := t.listeners[key], t.listenErrs[key], t.closed
 	if l == nil && !closed {
-		t.listeners[key] = nil // wanted
+		t.listeners[key] = nil // mark the listener as requested
 	}
 	t.mu.Unlock()
 	switch {
@@ -122,7 +135,7 @@ func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 	case l != nil:
 		return nil
 	case listenErr != nil && !t.isRefreshDue():
-		return listenErr // this was so a moment ago
+		return listenErr // the last attempt failed moments ago
 	}
 	if err := t.reconcile(); err != nil {
 		return err
@@ -132,8 +145,9 @@ func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 	return t.listenErrs[key]
 }
 
-// Follow makes Options.SourceChanged report the source address for each of these peers, besides that for the group, while the
-// Transport listens to the family on the device. The peers replace the earlier ones. Follow does not wait for anything.
+// Follow sets the unicast peers whose source addresses Options.SourceChanged reports, in addition
+// to that of the multicast group, while the Transport listens on the interface and family. It
+// replaces the previous peers and does not block.
 func (t *Transport) Follow(device string, family vrrpcompat.Family, peers []netip.Addr) {
 	t.mu.Lock()
 	t.peers[portKey{device, family}] = slices.Clone(peers)
@@ -141,11 +155,11 @@ func (t *Transport) Follow(device string, family vrrpcompat.Family, peers []neti
 	t.sourcesDirty.Notify()
 }
 
-// Unlisten ends what Listen and Follow began. The Transport leaves the group, and receives nothing more of the family on the
-// device, except for a packet with which Receive is being called now.
+// Unlisten undoes Listen and Follow for the interface and family, and leaves the multicast group.
+// No further packets are delivered, although a call to Receive may still be in progress.
 func (t *Transport) Unlisten(device string, family vrrpcompat.Family) {
 	key := portKey{device, family}
-	t.reconcileMu.Lock() // otherwise a convergence that is running could open it again
+	t.reconcileMu.Lock() // otherwise a concurrent reconcile could reopen the listener
 	defer t.reconcileMu.Unlock()
 	t.mu.Lock()
 	l := t.listeners[key]
@@ -157,14 +171,16 @@ func (t *Transport) Unlisten(device string, family vrrpcompat.Family) {
 	t.sourcesDirty.Notify()
 }
 
-// Listening returns whether the family can be heard on the device at present.
+// Listening reports whether the Transport currently has an open listener for the interface and
+// family.
 func (t *Transport) Listening(device string, family vrrpcompat.Family) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.listeners[portKey{device, family}] != nil
 }
 
-// Overruns returns how many packets the kernel has dropped so far because they came faster than they were read.
+// Overruns returns the total number of packets that the kernel dropped because they arrived faster
+// than they were read.
 func (t *Transport) Overruns() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -177,8 +193,9 @@ func (t *Transport) Overruns() uint64 {
 	return sum
 }
 
-// Run reads from the devices and follows changes of devices and addresses until ctx ends. Then it leaves all groups and returns
-// nil. Messages can be sent before, during and after that. It returns an error if it cannot follow the kernel's news.
+// Run receives packets and tracks interface and address changes until ctx is cancelled. It then
+// leaves all multicast groups and returns nil. It returns an error if it cannot monitor the kernel
+// for changes. Send may be used before, during and after Run.
 func (t *Transport) Run(ctx context.Context) error {
 	t.mu.Lock()
 	if t.closed || t.runCtx != nil {
@@ -207,7 +224,7 @@ func (t *Transport) Run(ctx context.Context) error {
 	return err
 }
 
-// read starts the goroutine that reads from a listener, if Run is running. The caller holds t.mu.
+// startReader starts the goroutine that reads from l, if Run is running. The caller must hold t.mu.
 func (t *Transport) startReader(l *listener) {
 	if l == nil || t.runCtx == nil {
 		return
@@ -215,7 +232,8 @@ func (t *Transport) startReader(l *listener) {
 	t.readers.Go(func() { l.run(t.handle) })
 }
 
-// retire closes a listener that is not in any map any more. That also ends its reader.
+// closeListener closes a listener that has been removed from t.listeners, which also stops its
+// reader, and preserves its drop count.
 func (t *Transport) closeListener(l *listener) {
 	if l == nil {
 		return

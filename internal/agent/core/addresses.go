@@ -10,18 +10,19 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// LoopbackDevice is where a routed group has its addresses, unless the document names another device.
+// LoopbackDevice is the interface that carries the VIPs of a routed group, unless the cluster
+// configuration names another.
 const LoopbackDevice = "lo"
 
-// Without returns what this holding has and the other has not.
+// Without returns the resources that are in r but not in o.
 func (r Resources) Without(o Resources) Resources {
 	return Resources{Addrs: slicesx.Difference(r.Addrs, o.Addrs), RoutesAndRules: slicesx.Difference(r.RoutesAndRules, o.RoutesAndRules)}
 }
 
-// Empty reports whether the holding has nothing in it.
+// IsEmpty reports whether r contains no addresses, routes or rules.
 func (r Resources) IsEmpty() bool { return len(r.Addrs)+len(r.RoutesAndRules) == 0 }
 
-// Companions returns what goes with the addresses of a group.
+// RoutesAndRules returns the routes of a group, followed by its rules.
 func RoutesAndRules(def *fsm.Group) (all []RouteOrRule) {
 	for _, r := range def.Routes {
 		all = append(all, r)
@@ -32,7 +33,7 @@ func RoutesAndRules(def *fsm.Group) (all []RouteOrRule) {
 	return all
 }
 
-// AddressOn returns one of the group's addresses on a device, with the settings that the document gives to it.
+// AddressOnLink returns the group's VIP p on the given interface, with its configured settings.
 func AddressOnLink(def fsm.Group, link string, p netip.Prefix) vipctl.Address {
 	spec := def.Standing(p.Addr())
 	if fsm.OneLink(p.Addr()) {
@@ -41,7 +42,7 @@ func AddressOnLink(def fsm.Group, link string, p netip.Prefix) vipctl.Address {
 	return vipctl.Address{Link: link, Prefix: p, Spec: spec}
 }
 
-// Advertised returns the addresses that VRRP adverts list.
+// AdvertisedAddrs returns the subset of addrs that VRRP adverts list.
 func AdvertisedAddrs(def fsm.Group, addrs []vipctl.Address) []vipctl.Address {
 	if len(def.Specs) == 0 {
 		return addrs
@@ -49,17 +50,18 @@ func AdvertisedAddrs(def fsm.Group, addrs []vipctl.Address) []vipctl.Address {
 	return slices.DeleteFunc(slices.Clone(addrs), func(p vipctl.Address) bool { return def.Specs[p.Prefix.Addr()].Unadvertised })
 }
 
-// AddrsOf returns the addresses without their devices.
+// PlainAddrs returns the IP addresses without interface or zone.
 func PlainAddrs(addrs []vipctl.Address) []netip.Addr {
 	return slicesx.Map(addrs, func(p vipctl.Address) netip.Addr { return p.Prefix.Addr() })
 }
 
-// OnLinks returns them as a host tells them apart: see vipctl.Address.OnLink.
+// ZonedAddrs returns the IP addresses in the form that is unique on a host, in which link-local
+// addresses have a zone. See vipctl.Address.OnLink.
 func ZonedAddrs(addrs []vipctl.Address) []netip.Addr {
 	return slicesx.Map(addrs, vipctl.Address.OnLink)
 }
 
-// First returns the earliest instant of those that are not zero, or zero if all are.
+// Earliest returns the earliest nonzero instant, or zero if there is none.
 func Earliest(instants ...election.Instant) (earliest election.Instant) {
 	for _, at := range instants {
 		if at != 0 && (earliest == 0 || at < earliest) {
@@ -69,7 +71,7 @@ func Earliest(instants ...election.Instant) (earliest election.Instant) {
 	return earliest
 }
 
-// Later returns the instant at if it is still to come, or else zero.
+// IfFuture returns at if it is after now, and zero otherwise.
 func IfFuture(now, at election.Instant) election.Instant {
 	if at > now {
 		return at
@@ -77,8 +79,9 @@ func IfFuture(now, at election.Instant) election.Instant {
 	return 0
 }
 
-// Divide splits the addresses into those that the group keeps by its new definition, and those that it loses. An
-// address whose settings change on the same device stays, and gets the new settings there.
+// PartitionAddrs splits addrs into those that the group keeps under its new definition and those
+// that it loses. An address whose settings change on the same interface is kept, and returned with
+// the new settings.
 func PartitionAddrs(addrs []vipctl.Address, def fsm.Group) (kept, removed []vipctl.Address) {
 	for _, p := range addrs {
 		if spec := AddressOnLink(def, p.Link, p.Prefix).Spec; slices.Contains(def.Addresses, p.Prefix) && spec.Interface == p.Spec.Interface {
@@ -91,9 +94,9 @@ func PartitionAddrs(addrs []vipctl.Address, def fsm.Group) (kept, removed []vipc
 	return kept, removed
 }
 
-// OthersOwn reports whether another node holds, or will hold, a group that gets one of these addresses. That group
-// would have to wait until the voters' notes of our lease have run out. Only a release ends notes sooner, and it is
-// always for a whole group.
+// OtherNodeOwnsAny reports whether a group that is assigned to another node contains one of addrs.
+// That group would have to wait until the voters' records of this node's lease expire. Only a
+// release ends a lease record earlier, and a release always covers a whole group.
 func OtherNodeOwnsAny(st *fsm.State, self fsm.InstanceID, addrs []vipctl.Address) bool {
 	return slices.ContainsFunc(st.Document.Groups, func(o fsm.Group) bool {
 		owner := st.Assignments[o.Name].Owner
@@ -101,8 +104,9 @@ func OtherNodeOwnsAny(st *fsm.State, self fsm.InstanceID, addrs []vipctl.Address
 	})
 }
 
-// QuietFrom returns the instant, shortly before the deadline, after which this node sends nothing more for the group. A
-// frame that waits in a queue below the fence must not leave after the first frames of the next owner.
+// SendCutoff returns the instant, shortly before the deadline, after which this node sends nothing
+// more for a group. The margin keeps a frame that is queued below the fence from leaving after the
+// first frames of the next owner.
 //
 //quorate:rule announce-guard
 func SendCutoff(deadline election.Instant) election.Instant {

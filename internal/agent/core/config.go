@@ -9,39 +9,46 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Config has what a new member of a cluster needs to know.
+// Config holds the settings and the startup state of a cluster member.
 type Config struct {
 	Self fsm.Node
 	Boot election.BootID
-	// Enrolled is true for the witness of many clusters. The nodes of each cluster say there what it is called and where it is.
+	// SharedWitness is true on a shared witness. Its name and address in each cluster are set by
+	// the nodes of that cluster.
 	SharedWitness bool
-	StartedAt     election.Instant // the process's start
+	StartedAt     election.Instant // start time of the process
 	Lease         time.Duration
 	RenewInterval time.Duration
-	Grace         time.Duration // the grace of this node's fence, unless a queue holds frames for longer: see Queued
-	// LifetimeFence is true if this node has no other fence than the lifetimes of the addresses. Then each lifetime has
-	// to follow the deadline exactly. Otherwise lifetimes are only a second line of defence.
+	// Grace is the grace period of this node's fence. A transmit queue that delays frames for
+	// longer extends it; see QueueDelaysChanged.
+	Grace time.Duration
+	// LifetimeFence is true if address lifetimes are this node's only fence. Each lifetime must
+	// then track the deadline exactly. Otherwise lifetimes are only a second line of defence.
 	LifetimeFence bool
-	// Unfenced is true if there is no cluster, and only the process itself keeps the host from answering.
-	Unfenced       bool
-	CanRelay       bool          // this host can pass on what belongs to connections that the last owner of a group has kept
-	MaxLeaseBound  time.Duration // the longest hold that an earlier process confirmed
-	LogAtStart     election.LogAtStart
-	InheritedAddrs []InheritedAddr // addresses that an earlier process left; none with LifetimeFence
-	// Guarded are the addresses as which an earlier process kept this host from speaking. SpeaksFor are the groups for
-	// whose addresses this host may speak without owning them.
+	// Unfenced is true if there is no cluster, so that only the process itself stops the host from
+	// serving a VIP.
+	Unfenced bool
+	// CanRelay is true if this host can relay connections to the previous owner of a group.
+	CanRelay      bool
+	MaxLeaseBound time.Duration // longest lease bound that a previous run confirmed
+	LogAtStart    election.LogAtStart
+	// InheritedAddrs are the VIPs that a previous run left open. There are none with LifetimeFence.
+	InheritedAddrs []InheritedAddr
+	// InitialBlocklist is the blocklist that the previous run left in the fence. SpeaksFor lists
+	// the groups whose VIPs this host may send from without owning them.
 	InitialBlocklist []netip.Addr
 	SpeaksFor        []string
 }
 
-// ErrNoCluster is the answer to requests that only a cluster can fulfil.
+// ErrNoCluster is returned with election: vrrp for requests that require a cluster.
 var ErrNoCluster = errors.New("election: vrrp has no cluster: this node does what its file says, and nothing is replicated; " +
 	"change the file and restart it, or use election: raft")
 
-// AloneConfig has what a new node with election: vrrp needs to know. Such a node is a VRRP router by itself, without a
-// cluster.
+// StandaloneConfig configures a node with election: vrrp, which runs as a plain VRRP router without
+// a cluster.
 type StandaloneConfig struct {
 	Node      string
-	StartedAt election.Instant // the process's start
-	Document  fsm.Document     // has this node's priority in each group; MaxHold means nothing here
+	StartedAt election.Instant // start time of the process
+	// Document contains this node's priority in each group. Its MaxHold is unused.
+	Document fsm.Document
 }

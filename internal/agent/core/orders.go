@@ -1,12 +1,12 @@
 package core
 
-// A Removal asks for a node to be removed from the cluster for good.
+// A Removal is a request to remove a node from the cluster permanently.
 type Removal struct {
 	Node string
-	// Force leaves out whether that costs service: whether enough of the remaining voters answer, and whether the node
-	// owns groups.
+	// Force skips the availability checks: that enough of the remaining voters are reachable, and
+	// that the node owns no groups.
 	Force bool
-	// Stopped says that the host is off, and so answers for nothing.
+	// Stopped asserts that the host is powered off and therefore serves no VIP.
 	Stopped bool
-	By      string // who asks
+	By      string // the requesting user
 }

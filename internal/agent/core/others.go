@@ -2,19 +2,21 @@ package core
 
 import "github.com/quorate/quorate/fsm"
 
-// NobodyElse reports whether every other node has said that it cannot hold the group, because its process is ending or
-// because it lately was unfit. If a node is only silent, nothing is certain.
+// HasNoOtherCandidate reports whether every other node has declared that it cannot hold the group,
+// because it is stopping or has recently reported itself ineligible. A node that is merely
+// unreachable still counts as a candidate.
 func (s *NodeState) HasNoOtherCandidate(group string) bool {
 	return !s.AnyOtherNode(func(n fsm.Node) bool {
 		p := s.Peer(n.ID)
-		// After a restart the next renewal of a node says that it is not stopping.
+		// Stopping counts even for an unreachable node, because its first renewal after a restart
+		// clears the flag.
 		return n.Role == fsm.Member && !p.Health.Stopping && (!s.ReceivesFrom(n.ID) || p.Groups[group].Unfit.MayServe())
 	})
 }
 
-// CouldServe reports whether another node is known to be able to take the group. What that node said before the present
-// owner was named does not count. It may have been the owner then, and an owner that cannot send adverts says so only
-// if there is a better node.
+// CanTakeOver reports whether node n is known to be able to take the group. Reports from before the
+// current assignment are ignored: n may have been the owner then, and an owner that cannot send
+// adverts reports this only if a better node exists.
 func (s *NodeState) CanTakeOver(g fsm.Group, n fsm.Node) bool {
 	priority, configured := g.Priority[n.Name]
 	p := s.Peer(n.ID)

@@ -2,48 +2,53 @@ package core
 
 import "github.com/quorate/quorate/election"
 
-// A GroupState is how a group stands on one node.
+// A GroupState is the state of a group on one node.
 type GroupState string
 
 const (
-	GroupActive  GroupState = "active"  // the node answers for it
-	GroupBackup  GroupState = "backup"  // another node has it, or nobody needs it here
-	GroupWaiting GroupState = "waiting" // the node is its owner, and has no lease yet
-	GroupYielded GroupState = "yielded" // the node is its owner, and a router outside has the better claim
-	GroupUnowned GroupState = "unowned" // nobody is its owner
-	GroupFault   GroupState = "fault"   // the node is its owner, and cannot hold it
+	GroupActive  GroupState = "active"  // the node serves the group
+	GroupBackup  GroupState = "backup"  // the group is not assigned to, or needed on, this node
+	GroupWaiting GroupState = "waiting" // the node is the owner but has no lease yet
+	GroupYielded GroupState = "yielded" // the node is the owner but an external router outranks it
+	GroupUnowned GroupState = "unowned" // the group has no owner
+	GroupFault   GroupState = "fault"   // the node is the owner but cannot hold the group
 )
 
-// These are reasons why a group is not held that are said at more than one place. internal/util/humanize explains all reasons.
+// Reasons for not holding a group that are used in more than one place. Package
+// internal/util/humanize explains all reasons.
 const (
 	ReasonDeleted  = "group-deleted"
 	ReasonNoRouter = "no-virtual-router"
 )
 
-// A NodeState is how a node stands in its cluster. AtStep has the states of a node that has none yet.
+// A NodePhase is the lifecycle phase of a node in its cluster. FormationPhase returns the phases of
+// a node that has no cluster yet.
 type NodePhase string
 
 const (
 	NodeRunning    NodePhase = "running"
 	NodeStopping   NodePhase = "stopping"
-	NodeRemoved    NodePhase = "removed"    // the cluster has removed it
-	NodeSuperseded NodePhase = "superseded" // its cluster stands back for another one of the same name
+	NodeRemoved    NodePhase = "removed"    // removed from the cluster
+	NodeSuperseded NodePhase = "superseded" // another cluster with the same name has taken over
 )
 
-// AtStep returns the state of a node that is on its way to a cluster.
+// FormationPhase returns the phase of a node that is forming or joining a cluster.
 func FormationPhase(s election.FormationStep) NodePhase { return NodePhase(s.String()) }
 
-// A LinkState is how the last connection to another node went. If one side refused the other, it is a peerlink.Reason.
+// A LinkState is the outcome of the last connection to another node. If either side rejected the
+// other, the value is a peerlink.Reason.
 type LinkState string
 
 const (
 	LinkOK      LinkState = "well"
-	LinkClosed  LinkState = "closed" // nobody listens there
-	LinkNoReply LinkState = "silent" // there was no answer
-	LinkHung    LinkState = "hangs"  // the host took the connection, and its daemon says nothing
+	LinkClosed  LinkState = "closed" // no process listens on the port
+	LinkNoReply LinkState = "silent" // the host did not reply
+	// The host accepted the connection but the daemon did not reply.
+	LinkHung LinkState = "hangs"
 )
 
-// These are the two ways to elect an owner, and the fences of a node that has a cluster, as the configuration has them.
+// The values of the election and fence configuration keys. A fence applies only to a node in a
+// cluster.
 const (
 	ElectionRaft  = "raft"
 	ElectionVRRP  = "vrrp"
@@ -51,10 +56,10 @@ const (
 	FenceLifetime = "lifetime"
 )
 
-// Served reports whether somebody answers for the group.
+// IsServed reports whether any node serves the group.
 func (v *VIPStatus) IsServed() bool { return v.Open || v.State == GroupActive }
 
-// Voters returns how many voters the cluster has, and how many of them are heard.
+// VoterCounts returns the total number of voters and the number of reachable ones.
 func (s *Status) VoterCounts() (total, reachable int) {
 	for _, m := range s.Members {
 		if m.Voter {

@@ -5,11 +5,13 @@ import (
 	"slices"
 )
 
-// troubles are what a person has to mend on this host, each with its newest error.
+// A problemSet maps the summary of each problem that an operator must fix on this host to its
+// latest error.
 type problemSet map[string]string
 
-// Trouble notes whether something of this host is as it should be. The first error is a line of the log, and the newest
-// one a problem in the status until Trouble is called for the same with nil. What has gone wrong with a group is said by the group's own state instead.
+// SetProblem records a problem of this host, or clears it if err is nil. The first error is logged,
+// and the latest one appears in the status until the problem with the same summary is cleared.
+// Problems of a single group are reported in that group's state instead.
 func (s *NodeState) SetProblem(summary string, err error) {
 	_, known := s.problems[summary]
 	switch {
@@ -24,7 +26,7 @@ func (s *NodeState) SetProblem(summary string, err error) {
 	}
 }
 
-// Troubles returns a sentence for each of them.
+// HostProblems returns one message for each current problem, sorted by summary.
 func (s *NodeState) HostProblems() (out []string) {
 	for _, summary := range slices.Sorted(maps.Keys(s.problems)) {
 		out = append(out, summary+": "+s.problems[summary])

@@ -5,15 +5,16 @@ import (
 	"slices"
 )
 
-// Turns name a list that is longer than a renewal has room for: each renewal names the next part of it. The list is sorted, after
-// its last entry comes the first again, and each part begins with the last entry of the one before. So nothing lies between two
-// parts, and what a part leaves out between its first and its last entry has left the list.
+// A Pager transmits a sorted list that is too long for one renewal, one page per renewal. Pages
+// wrap around from the last entry to the first, and each page begins with the last entry of the
+// previous page. There are thus no gaps between pages, and any value that a page omits between its
+// first and last entries has been deleted from the list.
 type Pager[T any] struct{ last T }
 
-// Next returns what the next renewal names of a sorted list. It has room for so many entries.
+// Next returns the next page of the sorted list all, with at most pageSize entries.
 func (p *Pager[T]) Next(all []T, pageSize int, compare func(a, b T) int) []T {
 	if len(all) < pageSize {
-		return all // who gets less than fits knows that it is everything
+		return all // the receiver treats a short page as the whole list
 	}
 	from, _ := slices.BinarySearchFunc(all, p.last, compare)
 	page := make([]T, 0, pageSize)
@@ -24,10 +25,10 @@ func (p *Pager[T]) Next(all []T, pageSize int, compare func(a, b T) int) []T {
 	return page
 }
 
-// WithPart returns what is known of a sorted list after another part of it was heard.
+// MergePage returns the receiver's copy of a sorted list after another page has arrived. See Pager.
 func MergePage[T cmp.Ordered](known, page []T, pageSize int) []T {
 	if len(page) < pageSize {
-		return slices.Sorted(slices.Values(page)) // release 1c6c6ae does not sort it
+		return slices.Sorted(slices.Values(page)) // release 1c6c6ae sends the list unsorted
 	}
 	first, last := page[0], page[len(page)-1]
 	out := slices.Clone(page)

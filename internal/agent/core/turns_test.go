@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// Whoever hears a list in turns knows the whole list after one round, also when it has become another list meanwhile, and when parts
-// were lost before.
+// The receiver has the whole list after one cycle of pages, even if the list has changed or earlier
+// pages were lost.
 func TestPager(t *testing.T) {
 	t.Parallel()
 	const room = 8

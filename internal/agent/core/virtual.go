@@ -10,16 +10,17 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A Virtual is one virtual router of a group on this host. A group has one for each device and address family.
+// A VirtualRouter is one VRRP virtual router of a group on this host. A group has one per interface
+// and address family.
 type VirtualRouter struct {
-	// Link is the device that sends its adverts and hears those of others. If there is a device for a virtual MAC
-	// address, Link is the one below it.
+	// Link is the interface on which adverts are sent and received. With a virtual MAC interface,
+	// Link is the parent interface.
 	Link string
 	vrrpcompat.Virtual
 }
 
-// Virtuals returns the virtual routers of a group whose addresses are on these devices, in the order of the document. A
-// group without a VRRP id has none.
+// VirtualRouters returns the virtual routers of a group with the given addresses, in the order of
+// the cluster configuration. A group without a VRRP ID has none.
 func VirtualRouters(v fsm.VRRP, addrs []vipctl.Address) ([]VirtualRouter, error) {
 	if v.ID == 0 {
 		return nil, nil
@@ -48,8 +49,8 @@ next:
 	return out, nil
 }
 
-// newVirtual returns the virtual router for the family of its first address. Version 2 and its password exist for IPv4
-// only.
+// newVirtualRouter returns a virtual router with addr as its first address. VRRP version 2 and its
+// password apply only to IPv4.
 func newVirtualRouter(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.Virtual, err error) {
 	r = vrrpcompat.Virtual{
 		VRID: vrrpcompat.VRID(v.ID), Family: vrrpcompat.FamilyOf(addr), Version: vrrpcompat.Version(v.Version),
@@ -62,13 +63,13 @@ func newVirtualRouter(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.Virtual, err er
 	return r, err
 }
 
-// SameVRRP reports whether the two settings are the same.
+// SameVRRP reports whether two VRRP configurations are equal.
 func SameVRRP(a, b fsm.VRRP) bool {
 	return a.ID == b.ID && a.Version == b.Version && a.AlsoV2 == b.AlsoV2 && a.Priority == b.Priority && a.Interval == b.Interval &&
 		a.Checksum == b.Checksum && a.Password == b.Password && a.Outranked == b.Outranked && slices.Equal(a.Unicast, b.Unicast)
 }
 
-// AddressesOf returns the addresses that belong to the virtual router.
+// RouterAddrs returns the subset of addrs that belongs to the virtual router.
 func RouterAddrs(addrs []vipctl.Address, v VirtualRouter) (out []vipctl.Address) {
 	for _, p := range addrs {
 		if p.Link == v.Link && vrrpcompat.FamilyOf(p.Prefix.Addr()) == v.Family {
@@ -78,7 +79,8 @@ func RouterAddrs(addrs []vipctl.Address, v VirtualRouter) (out []vipctl.Address)
 	return out
 }
 
-// PeersOf returns the unicast peers of a virtual router. The zero address in the result stands for the multicast group.
+// AdvertPeers returns the unicast peers of one address family. If there are none, it returns the
+// zero address, which stands for the multicast group.
 func AdvertPeers(v fsm.VRRP, family vrrpcompat.Family) (out []netip.Addr) {
 	for _, p := range v.Unicast {
 		if vrrpcompat.FamilyOf(p.Addr) == family {

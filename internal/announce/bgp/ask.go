@@ -14,16 +14,19 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// A question is what neighbours are asked for once: how long the paths to some addresses are that they know.
+// A pathQuery collects the AS path lengths that neighbors report for a set of addresses during one
+// PathLengths call.
 type pathQuery struct {
 	addrs    map[netip.Addr]bool
 	mu       sync.Mutex
-	lengths  map[netip.Addr]int // of those that were heard
-	complete syncx.Signal       // each address was heard
+	lengths  map[netip.Addr]int // shortest AS path received so far, by address
+	complete syncx.Signal       // signalled once every address has a result
 }
 
-// PathLengths has the neighbours say again what they know (RFC 2918), until ctx ends, and returns how many ASes are in the path to each
-// of these addresses. Those are missing of which no neighbour says anything: some routers tell an AS nothing that came from there.
+// PathLengths requests a route refresh (RFC 2918) from the neighbors and returns the shortest AS
+// path length reported for each address. It waits until every address has a result or ctx is done.
+// Addresses that no neighbor reports are omitted; some routers never send a route back to the AS
+// that originated it.
 func (s *Speaker) PathLengths(ctx context.Context, addrs []netip.Addr) map[netip.Addr]int {
 	if len(addrs) == 0 {
 		return nil
@@ -50,7 +53,7 @@ func (s *Speaker) PathLengths(ctx context.Context, addrs []netip.Addr) map[netip
 	return maps.Clone(q.lengths)
 }
 
-// heard takes an UPDATE of a neighbour.
+// handleUpdate records the path lengths in a neighbor's UPDATE message.
 func (q *pathQuery) handleUpdate(update []byte) {
 	length, addrs := parseUpdate(update)
 	q.mu.Lock()
@@ -65,11 +68,12 @@ func (q *pathQuery) handleUpdate(update []byte) {
 	}
 }
 
-// readUpdate returns the single addresses that an UPDATE leads to, and the length of the path there, as far as the library understands it.
+// parseUpdate returns the AS path length and the host routes in an UPDATE message, as far as gobgp
+// can decode it.
 func parseUpdate(b []byte) (length int, addrs []netip.Addr) {
-	defer func() { _ = recover() }() // whatever a router sends, it must not end this process
+	defer func() { _ = recover() }() // a malformed message must not crash the process
 	u := &bgp.BGPUpdate{}
-	_ = u.DecodeFromBytes(b) // what is wrong with the rest does not matter
+	_ = u.DecodeFromBytes(b) // use the decoded part, even if the rest is malformed
 	nlri := u.NLRI
 	for _, a := range u.PathAttributes {
 		switch a := a.(type) {
@@ -89,7 +93,8 @@ func parseUpdate(b []byte) (length int, addrs []netip.Addr) {
 	return length, addrs
 }
 
-// cut splits off what begins with its own length, in so many octets.
+// cutLengthPrefixed splits off a value that is preceded by a length field of size octets (1 or 2).
+// It returns false if b is too short.
 func cutLengthPrefixed(b []byte, size int) (value, rest []byte, ok bool) {
 	if len(b) < size {
 		return nil, nil, false

@@ -23,20 +23,21 @@ import (
 
 const (
 	dialTimeout = 2 * time.Second
-	// openTime is for the neighbour's OPEN and first KEEPALIVE.
+	// openTimeout limits the wait for the neighbor's OPEN and first KEEPALIVE.
 	openTimeout = 10 * time.Second
-	// writeTime bounds one message. A neighbour that takes none for so long is dead.
+	// writeTimeout limits the time to write one message. A neighbor that accepts no data for this
+	// long is considered dead.
 	writeTimeout = 2 * time.Second
-	// asTrans stands for an AS of four octets where there is room for two (RFC 6793).
+	// asTrans (AS_TRANS) replaces a four-octet AS number in a two-octet field (RFC 6793).
 	asTrans = 23456
-	// perUpdate is how many addresses one message has. It may have 4,096 bytes.
+	// maxAddrsPerUpdate keeps an UPDATE below the maximum message size of 4,096 bytes.
 	maxAddrsPerUpdate = 200
 )
 
-// marker begins each message (RFC 4271, section 4.1).
+// marker is the fixed prefix of every BGP message (RFC 4271, section 4.1).
 var marker = bytes.Repeat([]byte{0xff}, 16)
 
-// A conn is a connection to a neighbour.
+// A conn is a TCP connection to a neighbor.
 type conn struct {
 	net.Conn
 	local netip.Addr
@@ -62,14 +63,16 @@ func (n *session) dial(ctx context.Context) (*conn, error) {
 		return nil, err
 	}
 	local := c.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
-	if local.IsLoopback() { // a routing daemon on this host
+	if local.IsLoopback() { // the neighbor is a routing daemon on this host
 		local = discardNextHop(local.Is4())
 	}
 	return &conn{Conn: c, local: local}, nil
 }
 
-// source returns the address to speak to a neighbour from, or none if that is left to the kernel. It takes one of the device on the way.
-// But where that has none, or for IPv6 only one for the link, it takes any that the host has, which may be a virtual IP.
+// sourceAddr returns the local address for the session, or the zero address to let the kernel
+// choose. The kernel normally picks an address of the outgoing interface. If that interface has
+// none, or only a link-local IPv6 address, the kernel picks any address of the host, which may be a
+// VIP. In that case sourceAddr selects another address explicitly.
 func (n *session) sourceAddr(to string) (from netip.Addr, err error) {
 	for _, a := range n.speaker.cfg.Source {
 		switch {
@@ -80,9 +83,9 @@ func (n *session) sourceAddr(to string) (from netip.Addr, err error) {
 			return a, nil
 		}
 	}
-	c, err := net.Dial("udp", to) // this sends nothing
+	c, err := net.Dial("udp", to) // only performs a route lookup; no packet is sent
 	if err != nil {
-		return from, nil // the session fails for the same reason, and says so
+		return from, nil // the TCP dial will fail in the same way and report the error
 	}
 	defer c.Close()
 	if !n.speaker.cfg.IsVirtual(c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()) {
@@ -106,8 +109,10 @@ func (n *session) sourceAddr(to string) (from netip.Addr, err error) {
 	return from, errors.New("this host has only virtual IPs to speak to it from: give the device on the way, or lo, an address of the same family")
 }
 
-// discard is the next hop for a routing daemon on this host, which tells others its own. FRR refuses routes whose next hop is the host
-// itself. Where somebody passes this one on, packets are dropped, as is usual for these addresses (RFC 6666).
+// discardNextHop returns the next hop to announce to a routing daemon on this host, which
+// substitutes its own address when it propagates the route. A real local address cannot be used,
+// because FRR rejects routes whose next hop is the host itself. If this next hop is propagated
+// unchanged, packets are dropped, as is conventional for these addresses (RFC 6666).
 func discardNextHop(is4 bool) netip.Addr {
 	if is4 {
 		return netip.AddrFrom4([4]byte{192, 0, 2, 1})
@@ -115,8 +120,9 @@ func discardNextHop(is4 bool) netip.Addr {
 	return netip.AddrFrom16([16]byte{0: 1, 15: 1}) // 100::1
 }
 
-// mark has each packet leave with a TTL of 255, by which many neighbours see that it comes from their own link (RFC 5082), and in the
-// traffic class of routing protocols, CS6 (RFC 4594).
+// setTTLAndDSCP sets the socket's TTL to 255, which lets neighbors verify that packets come from
+// their own link (RFC 5082), and its traffic class to CS6, the class of routing protocols (RFC
+// 4594).
 func setTTLAndDSCP(fd int, is4 bool) error {
 	level, ttl, class := unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS
 	if !is4 {
@@ -125,7 +131,7 @@ func setTTLAndDSCP(fd int, is4 bool) error {
 	return errors.Join(unix.SetsockoptInt(fd, level, ttl, 255), unix.SetsockoptInt(fd, level, class, 48<<2))
 }
 
-// sign has each segment bear an MD5 digest with the password, if there is one (RFC 2385).
+// setMD5Key enables TCP MD5 signatures (RFC 2385) on the socket, unless the password is empty.
 func setMD5Key(fd int, to netip.Addr, password string) error {
 	if password == "" {
 		return nil
@@ -135,7 +141,7 @@ func setMD5Key(fd int, to netip.Addr, password string) error {
 	}
 	sig := unix.TCPMD5Sig{Keylen: uint16(len(password))}
 	copy(sig.Key[:], password)
-	if to.Is4() { // behind the family there are a port, and for IPv6 a flow label
+	if to.Is4() { // in a sockaddr, the address follows the port and, for IPv6, the flow label
 		sig.Addr.Family = unix.AF_INET
 		copy(sig.Addr.Data[2:], to.AsSlice())
 	} else {
@@ -145,7 +151,7 @@ func setMD5Key(fd int, to netip.Addr, password string) error {
 	return unix.SetsockoptTCPMD5Sig(fd, unix.IPPROTO_TCP, unix.TCP_MD5SIG, &sig)
 }
 
-// send writes a message.
+// send serialises and writes one message within writeTimeout.
 func (c *conn) send(m *bgp.BGPMessage) error {
 	b, err := m.Serialize()
 	if err != nil {
@@ -162,15 +168,18 @@ func (c *conn) send(m *bgp.BGPMessage) error {
 
 func (c *conn) sendKeepalive() error { return c.send(bgp.NewBGPKeepAliveMessage()) }
 
-// goodbye has the neighbour drop the routes at once.
+// sendCease sends an Administrative Shutdown NOTIFICATION, which makes the neighbor drop this
+// host's routes immediately.
 func (c *conn) sendCease() error {
 	return c.send(bgp.NewBGPNotificationMessage(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN, nil))
 }
 
-// refuse tells the neighbour why the session ends, if that is an error of its own (RFC 4271, section 6).
+// notifyError sends a NOTIFICATION if err is a protocol error by the neighbor (RFC 4271, section
+// 6).
 func (c *conn) notifyError(err error) {
 	if msgErr, ok := errors.AsType[*bgp.MessageError](err); ok {
-		_ = c.send(bgp.NewBGPNotificationMessage(msgErr.TypeCode, msgErr.SubTypeCode, msgErr.Data)) // the session ends whether this arrives or not
+		// Best effort, since the session ends either way.
+		_ = c.send(bgp.NewBGPNotificationMessage(msgErr.TypeCode, msgErr.SubTypeCode, msgErr.Data))
 	}
 }
 
@@ -181,7 +190,9 @@ func addressFamily(is4 bool) bgp.Family {
 	return bgp.RF_IPv6_UC
 }
 
-// open exchanges the first messages, and gives up when ctx ends. restarted says that an earlier process may have left routes there.
+// handshake exchanges OPEN and KEEPALIVE messages, and aborts if ctx is cancelled. restarted sets
+// the graceful restart flag, meaning that the neighbor may still have routes from a previous run of
+// the daemon.
 func (c *conn) handshake(ctx context.Context, cfg Config, restarted bool) (p peerInfo, err error) {
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	f := addressFamily(c.local.Is4())
@@ -230,7 +241,8 @@ func (c *conn) handshake(ctx context.Context, cfg Config, restarted bool) (p pee
 	return p, nil
 }
 
-// routerID is this host's IPv4 address, or a number made of its IPv6 address.
+// routerID returns the BGP identifier for a node address: the address itself for IPv4, or a value
+// derived from its last four bytes for IPv6.
 func routerID(a netip.Addr) netip.Addr {
 	if a.Is4() {
 		return a
@@ -239,7 +251,7 @@ func routerID(a netip.Addr) netip.Addr {
 	return netip.AddrFrom4([4]byte{b[12] | 1, b[13], b[14], b[15]})
 }
 
-// read returns the next message. A NOTIFICATION is an error.
+// read returns the next message. A NOTIFICATION is returned as an error of type notification.
 func (c *conn) read() (kind uint8, body []byte, err error) {
 	var head [bgp.BGP_HEADER_LENGTH]byte
 	if _, err := io.ReadFull(c, head[:]); err != nil {
@@ -260,7 +272,8 @@ func (c *conn) read() (kind uint8, body []byte, err error) {
 	return kind, body, nil
 }
 
-// lastWord returns why the neighbour takes nothing any more, if it has said so before it closed the connection, and else err.
+// preferNotification is called after a failed write. It returns the NOTIFICATION that the neighbor
+// sent before closing the connection, or err if there is none.
 func (c *conn) preferNotification(err error) error {
 	if c.SetReadDeadline(time.Now().Add(writeTimeout)) != nil {
 		return err
@@ -275,8 +288,9 @@ func (c *conn) preferNotification(err error) error {
 	}
 }
 
-// listen reads until the session ends, and tells when the neighbour wants to hear all routes again (RFC 2918). What it says of its own
-// routes is of use only to who has asked.
+// readLoop reads messages until the session ends or the hold timer expires. It signals resend when
+// the neighbor requests a route refresh (RFC 2918). UPDATE messages are discarded unless a
+// pathQuery is in progress.
 func (c *conn) readLoop(hold time.Duration, resend syncx.Signal, query *atomic.Pointer[pathQuery]) error {
 	localFamily := addressFamily(c.local.Is4())
 	for {
@@ -299,7 +313,8 @@ func (c *conn) readLoop(hold time.Duration, resend syncx.Signal, query *atomic.P
 	}
 }
 
-// update tells the neighbour the difference between what was said and what is wanted.
+// sendUpdates sends the announcements and withdrawals that turn the routes in sent into those in
+// want. Both map addresses to AS path lengths.
 func (c *conn) sendUpdates(cfg Config, sent, want map[netip.Addr]int) error {
 	var withdrawn []netip.Addr
 	changed := map[int][]netip.Addr{}
@@ -345,7 +360,8 @@ func hostPrefixes(addrs []netip.Addr) (out []bgp.PathNLRI, err error) {
 	return out, nil
 }
 
-// reach is the message that these addresses of one family are at the next hop.
+// newUpdate builds an UPDATE that announces addrs, which must be of one family, with the AS
+// repeated pathLen times in the AS path.
 func newUpdate(as uint32, nextHop netip.Addr, pathLen int, addrs []netip.Addr) (*bgp.BGPMessage, error) {
 	nlri, err := hostPrefixes(addrs)
 	if err != nil {
@@ -367,7 +383,7 @@ func newUpdate(as uint32, nextHop netip.Addr, pathLen int, addrs []netip.Addr) (
 	return bgp.NewBGPUpdateMessage(nil, append([]bgp.PathAttributeInterface{mp}, attrs...), nil), nil
 }
 
-// withdraw says that these addresses are here no more.
+// withdraw sends an UPDATE that withdraws the routes to addrs.
 func (c *conn) withdraw(addrs []netip.Addr) error {
 	nlri, err := hostPrefixes(addrs)
 	if err != nil {

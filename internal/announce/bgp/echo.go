@@ -22,20 +22,23 @@ import (
 )
 
 const (
-	// echoPort is where routers expect packets that they send back to where these came from (RFC 5881, section 4).
+	// echoPort is the UDP port of BFD echo packets, which a router forwards back to their sender
+	// (RFC 5881, section 4).
 	echoPort = 3785
-	// echoEvery is how often a neighbour that restarts is looked at, and how long it has for an answer.
+	// echoInterval is how often a restarting neighbor is probed, and also the timeout of each
+	// probe.
 	echoInterval = time.Second
-	// echoLost is for how long an answer counts.
+	// echoValidity is how long a returned echo counts as evidence that the neighbor is forwarding.
 	echoValidity = 3 * echoInterval
-	// perEcho is how many of this host's addresses are tried at once.
+	// maxEchoAddrs is the maximum number of announced addresses probed at once.
 	maxEchoAddrs = 8
 )
 
-// outlive looks whether a neighbour goes on forwarding that has lost its session, and said before that it would (RFC 4724). A dead one
-// looks the same to BGP.
+// monitorForwarding probes whether a neighbor that advertised graceful restart (RFC 4724) still
+// forwards traffic after its session has dropped. BGP alone cannot distinguish a restarting router
+// from a dead one.
 func (n *session) monitorForwarding(ctx context.Context) {
-	var end time.Time // of the neighbour's restart
+	var end time.Time // end of the neighbor's restart time
 	var next <-chan time.Time
 	for {
 		select {
@@ -57,8 +60,9 @@ func (n *session) monitorForwarding(ctx context.Context) {
 	}
 }
 
-// echo sends the neighbour packets for addresses that this host has announced, as a host beyond it would (RFC 9747). It returns nil when
-// one has come back.
+// echo sends the neighbor packets addressed to this host's announced VIPs, which the neighbor
+// should route back like client traffic (RFC 9747). It returns nil as soon as one of them comes
+// back.
 func (n *session) echo(ctx context.Context) error {
 	n.mu.Lock()
 	from := n.local
@@ -98,7 +102,8 @@ func (n *session) echo(ctx context.Context) error {
 	}
 }
 
-// hardware returns the device that a neighbour is at, and its hardware address there.
+// lookupNeighbor returns the index of the interface that leads to a neighbor, and the neighbor's
+// MAC address on that link.
 func lookupNeighbor(neighbor netip.Addr) (link int, mac net.HardwareAddr, err error) {
 	routes, err := netlink.RouteGet(neighbor.AsSlice())
 	if err != nil {
@@ -106,7 +111,7 @@ func lookupNeighbor(neighbor netip.Addr) (link int, mac net.HardwareAddr, err er
 	}
 	for _, r := range routes {
 		if r.Type != unix.RTN_UNICAST {
-			continue // it is this host itself, and what is sent there always comes back
+			continue // a local address, from which an echo would always come back
 		}
 		known, err := netlink.NeighList(r.LinkIndex, netlink.FAMILY_ALL)
 		if err != nil {
@@ -121,7 +126,8 @@ func lookupNeighbor(neighbor netip.Addr) (link int, mac net.HardwareAddr, err er
 	return 0, nil, errors.New("it is not on a link of this host")
 }
 
-// echoFilter lets UDP for echoPort through. The offsets are those of the protocol and of the port behind a header without options.
+// echoFilter returns a socket filter that accepts UDP packets for echoPort. The arguments are the
+// offsets of the protocol and destination port fields, assuming an IP header without options.
 func echoFilter(protocol, port uint32) []bpf.RawInstruction {
 	program, err := bpf.Assemble([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: protocol, Size: 1},
@@ -132,12 +138,12 @@ func echoFilter(protocol, port uint32) []bpf.RawInstruction {
 		bpf.RetConstant{Val: 0},
 	})
 	if err != nil {
-		panic(err) // the program is always the same
+		panic(err) // unreachable, since the instructions are fixed
 	}
 	return program
 }
 
-// echoPacket returns an IP packet with a UDP datagram.
+// echoPacket builds an IP packet with a UDP datagram for echoPort.
 func echoPacket(from, to netip.Addr, payload []byte) []byte {
 	be := binary.BigEndian
 	size := 8 + len(payload)
@@ -146,10 +152,12 @@ func echoPacket(from, to netip.Addr, payload []byte) []byte {
 	datagram = append(datagram, payload...)
 	be.PutUint16(datagram[6:], checksum.Sum(unix.IPPROTO_UDP+size).Add(addrs).Add(datagram).Checksum())
 	if from.Is6() {
-		head := []byte{0x6c, 0, 0, 0, 0, byte(size), unix.IPPROTO_UDP, 255} // version and traffic class, size, next header, hop limit
+		// Version and traffic class, payload length, next header, hop limit.
+		head := []byte{0x6c, 0, 0, 0, 0, byte(size), unix.IPPROTO_UDP, 255}
 		return slices.Concat(head, addrs, datagram)
 	}
-	head := []byte{0x45, 48 << 2, 0, byte(20 + size), 0, 0, 0x40, 0, 255, unix.IPPROTO_UDP, 0, 0} // not to be cut into fragments
+	// 0x40 is the don't-fragment flag.
+	head := []byte{0x45, 48 << 2, 0, byte(20 + size), 0, 0, 0x40, 0, 255, unix.IPPROTO_UDP, 0, 0}
 	head = append(head, addrs...)
 	be.PutUint16(head[10:], checksum.Sum(0).Add(head).Checksum())
 	return append(head, datagram...)

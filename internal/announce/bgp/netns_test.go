@@ -36,8 +36,9 @@ func inNamespace(t *testing.T, f func(do func(script string))) {
 	<-done
 }
 
-// The kernel chooses the address that a session starts from, so that each uplink has its own. Where the device on the way has none, or for
-// IPv6 one for the link only, the kernel would take a virtual IP.
+// TestSource checks that the kernel chooses a session's source address, so that each uplink uses
+// its own, except where it would choose a VIP: on an interface with no address, or only a
+// link-local IPv6 one.
 func TestSource(t *testing.T) {
 	inNamespace(t, func(do func(string)) {
 		do(`ip link set lo up; ip addr add 10.99.0.1/32 dev lo; ip addr add 2001:db8:99::1/128 dev lo
@@ -70,7 +71,8 @@ ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
 	})
 }
 
-// Another address can be written, but no virtual IP: the file may not name the groups that the cluster has.
+// TestConfiguredSource checks that a configured source address is used unless it is a VIP. This is
+// checked at run time, because the node's file may not list all of the cluster's groups.
 func TestConfiguredSource(t *testing.T) {
 	s := New(Config{IsVirtual: virtual, Source: []netip.Addr{netip.MustParseAddr("127.0.0.9"), netip.MustParseAddr("2001:db8:99::1")}})
 	if a, err := (&session{speaker: s, neighbor: netip.MustParseAddr("127.0.0.1")}).sourceAddr("127.0.0.1:179"); err != nil || a.String() != "127.0.0.9" {
@@ -81,7 +83,8 @@ func TestConfiguredSource(t *testing.T) {
 	}
 }
 
-// A packet comes back only from a neighbour that forwards, and leads here. One on this host proves nothing.
+// TestEcho checks that an echo returns only from a neighbor that forwards traffic to this host, and
+// that a neighbor on this host does not count.
 func TestEcho(t *testing.T) {
 	inNamespace(t, func(do func(string)) {
 		leaf := exec.Command("unshare", "--net", "sleep", "600")

@@ -8,21 +8,25 @@ import (
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
-// longestRestart bounds for how long a neighbour may say that it forwards while it restarts. Usual are two minutes.
+// maxRestartTime caps the graceful restart time that a neighbor advertises. Two minutes is typical.
 const maxRestartTime = 5 * time.Minute
 
-// A peer is what a neighbour has said of itself.
+// A peerInfo holds the parameters from a neighbor's OPEN message.
 type peerInfo struct {
-	as      uint32
-	hold    time.Duration
-	restart time.Duration // for how long it goes on forwarding when BGP restarts there (RFC 4724); zero: it does not
-	refresh bool          // it says its routes again when it is asked (RFC 2918)
+	as   uint32
+	hold time.Duration
+	// Graceful restart time (RFC 4724); zero if the neighbor stops forwarding during a restart.
+	restart time.Duration
+	refresh bool // the neighbor supports route refresh (RFC 2918)
 }
 
-// extended stands in place of the first parameter's type when parameters have lengths of two octets (RFC 9072).
+// extendedParamsType, in place of the first parameter's type, indicates that optional parameters
+// have two-octet lengths (RFC 9072).
 const extendedParamsType = 255
 
-// parseOpen reads the neighbour's OPEN. An error is what the neighbour is told too. It reads no capability but those that matter here, since the others may have any form.
+// parseOpen parses the body of a neighbor's OPEN message. Errors are of type *bgp.MessageError, so
+// they can be sent back as a NOTIFICATION. Only the capabilities that this package uses are parsed,
+// since the others may have any format.
 func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 	openError := func(sub uint8, data []byte, format string, args ...any) error {
 		return bgp.NewMessageError(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, sub, data, fmt.Sprintf(format, args...))
@@ -52,7 +56,7 @@ func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 	case p.as == 0:
 		return p, openError(bgp.BGP_ERROR_SUB_UNSUPPORTED_CAPABILITY, []byte{uint8(bgp.BGP_CAP_FOUR_OCTET_AS_NUMBER), 0},
 			"it does not know AS numbers of four octets (RFC 6793)")
-	case p.hold == 0: // it wants no keepalives, and would keep the routes of a dead host for ever
+	case p.hold == 0: // without keepalives, the neighbor would keep a dead host's routes forever
 		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil, "its hold time is 0: set one there, such as 9 s")
 	case p.hold < 3*time.Second:
 		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil, "its hold time is %s, want 3 s at least", p.hold)
@@ -60,7 +64,8 @@ func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 	return p, nil
 }
 
-// capabilities reads those of one parameter, and reports whether they are complete.
+// parseCapabilities parses the capabilities in one optional parameter. It returns false if they are
+// truncated.
 func (p *peerInfo) parseCapabilities(b []byte, fam bgp.Family) bool {
 	for len(b) > 0 {
 		kind := bgp.BGPCapabilityCode(b[0])
@@ -75,7 +80,7 @@ func (p *peerInfo) parseCapabilities(b []byte, fam bgp.Family) bool {
 		case kind == bgp.BGP_CAP_FOUR_OCTET_AS_NUMBER && len(value) == 4:
 			p.as = binary.BigEndian.Uint32(value)
 		case kind == bgp.BGP_CAP_GRACEFUL_RESTART && len(value) >= 2:
-			seconds := binary.BigEndian.Uint16(value) & 0xfff // four flags are before it
+			seconds := binary.BigEndian.Uint16(value) & 0xfff // the top four bits are flags
 			for tuples := value[2:]; len(tuples) >= 4; tuples = tuples[4:] {
 				if bgp.NewFamily(binary.BigEndian.Uint16(tuples), tuples[2]) == fam {
 					p.restart = min(maxRestartTime, time.Duration(seconds)*time.Second)
@@ -86,23 +91,24 @@ func (p *peerInfo) parseCapabilities(b []byte, fam bgp.Family) bool {
 	return true
 }
 
-// A farewell is the reason for which a neighbour ends a session. The zero farewell is none.
+// A notification is the error for a NOTIFICATION message, with which a neighbor ends the session.
+// The zero value means that no reason was given.
 type notification struct {
 	code, sub uint8
-	text      string // of the person who did it
+	text      string // shutdown message from the neighbor's operator
 }
 
-// readFarewell reads a NOTIFICATION (RFC 4271, section 4.5).
+// parseNotification parses the body of a NOTIFICATION message (RFC 4271, section 4.5).
 func parseNotification(b []byte) (n notification) {
 	if len(b) >= 4 && b[0] == bgp.BGP_ERROR_CEASE && b[1] == bgp.BGP_ERROR_SUB_HARD_RESET {
-		b = b[2:] // the reason for it is inside (RFC 8538)
+		b = b[2:] // a Hard Reset encapsulates the actual reason (RFC 8538)
 	}
 	if len(b) < 2 {
 		return n
 	}
 	n.code, n.sub = b[0], b[1]
 	if n.code == bgp.BGP_ERROR_CEASE && (n.sub == bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN || n.sub == bgp.BGP_ERROR_SUB_ADMINISTRATIVE_RESET) {
-		text, _, _ := cutLengthPrefixed(b[2:], 1) // RFC 9003
+		text, _, _ := cutLengthPrefixed(b[2:], 1) // shutdown communication (RFC 9003)
 		n.text = string(text)
 	}
 	return n
@@ -118,7 +124,8 @@ func (n notification) Error() string {
 	return fmt.Sprintf("it ends the session: %s: %q", bgp.NewNotificationErrorCode(n.code, n.sub), n.text)
 }
 
-// lasts reports whether the neighbour has dropped the routes and takes none again until a person changes something there.
+// isPermanent reports whether the neighbor has dropped the routes and will accept none until its
+// operator intervenes.
 func (n notification) isPermanent() bool {
 	return n.code == bgp.BGP_ERROR_CEASE && (n.sub == bgp.BGP_ERROR_SUB_MAXIMUM_NUMBER_OF_PREFIXES_REACHED ||
 		n.sub == bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN || n.sub == bgp.BGP_ERROR_SUB_PEER_DECONFIGURED)

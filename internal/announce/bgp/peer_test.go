@@ -113,8 +113,9 @@ func FuzzReadFarewell(f *testing.F) {
 	})
 }
 
-// What a person at the neighbour has said is shown until there is a session again, although each new connection is only closed. Such an
-// end is believed at once, and the end of a connection is not.
+// TestShutDown checks that a neighbor's shutdown message stays in the status until a session is
+// established again, even while new connections are simply closed. An administrative shutdown takes
+// effect immediately, unlike a closed connection.
 func TestShutDown(t *testing.T) {
 	r := newRouter(t)
 	go func() {
@@ -158,7 +159,8 @@ func TestShutDown(t *testing.T) {
 	}
 }
 
-// A neighbour that does not offer to say its routes again is not asked, and nobody waits for it.
+// TestNoRefresh checks that PathLengths neither queries nor waits for a neighbor without the route
+// refresh capability.
 func TestNoRefresh(t *testing.T) {
 	r := newRouter(t)
 	r.can = nil
@@ -173,7 +175,8 @@ func TestNoRefresh(t *testing.T) {
 	}
 }
 
-// A neighbour can refuse packets that may have crossed a router (RFC 5082).
+// TestTTLAndDSCP checks the socket options. A TTL of 255 is needed because a neighbor may reject
+// packets that have crossed a router (RFC 5082).
 func TestTTLAndDSCP(t *testing.T) {
 	for _, tt := range []struct {
 		at                string
@@ -205,7 +208,8 @@ func TestTTLAndDSCP(t *testing.T) {
 	}
 }
 
-// Packets that come back are known by their form: routers look at the header's checksum, and firewalls at both.
+// TestEchoPacket checks the format of echo packets. Routers verify the IP header checksum, and
+// firewalls also verify the UDP checksum.
 func TestEchoPacket(t *testing.T) {
 	for _, a := range [][2]string{{"10.0.0.1", "10.99.0.1"}, {"2001:db8::1", "2001:db8:99::1"}} {
 		b := echoPacket(netip.MustParseAddr(a[0]), netip.MustParseAddr(a[1]), []byte("odd"))

@@ -1,5 +1,10 @@
-// Package bgp tells the routers of a fabric which addresses this host has (RFC 4271). It announces and learns nothing: what
-// neighbours say of their routes is read and dropped, except when somebody wants to know how long the paths are.
+// Package bgp implements a minimal BGP-4 speaker (RFC 4271) that announces this host's VIPs as host
+// routes to the routers of a fabric. It connects to each configured neighbor over external BGP,
+// reconnects with exponential backoff, and supports graceful restart, route refresh and TCP MD5
+// signatures.
+//
+// The speaker only announces routes and never installs any. Routes from neighbors are discarded,
+// except that Speaker.PathLengths reads their AS path lengths on request.
 package bgp
 
 import (
@@ -20,72 +25,86 @@ import (
 )
 
 const (
-	// Port is where neighbours listen.
+	// Port is the standard TCP port of BGP.
 	Port = 179
-	// HoldTime is after how long without a word a neighbour takes the host for dead. It is the shortest that routers take
-	// without being asked: three keepalives of three seconds.
+	// HoldTime is the proposed BGP hold time, after which a neighbor that has received no message
+	// declares this host dead. It is the shortest value that routers accept by default: three
+	// keepalive intervals of three seconds.
 	HoldTime = 9 * time.Second
-	// restartTime is for how long a neighbour keeps the routes of a process that was killed (RFC 4724).
+	// restartTime is the graceful restart time: how long a neighbor keeps the routes of a daemon
+	// that was killed (RFC 4724).
 	restartTime = HoldTime
-	// settleTime is how long a new process has for saying which routes it still has, before neighbours drop the others.
+	// endOfRIBDelay is how long a newly started daemon has to announce its routes again before it
+	// sends End-of-RIB, which makes neighbors drop the remaining stale ones.
 	endOfRIBDelay = 5 * time.Second
-	// partingTime is for how long a route stays after this host has let go of the addresses. FRR waits 50 ms after a change, and then
-	// looks at all that has come. If the last owner's leaf heard the withdrawal at once, it would look just before the next owner's
-	// route has come across the fabric, and then wait for 50 ms again. Nobody is led here for longer by that, since the next owner has
-	// the shorter path.
+	// withdrawDelay is how long a route stays announced after this host has released its VIPs. FRR
+	// waits 50 ms after a change and then processes all updates received so far. If the previous
+	// owner's leaf router received the withdrawal immediately, it would run just before the new
+	// owner's route had crossed the fabric, and then wait another 50 ms. The delay does not attract
+	// traffic for longer, because the new owner's AS path is shorter.
 	withdrawDelay = 30 * time.Millisecond
-	// retryFirst and retryLast bound the time between two attempts to reach a neighbour.
+	// minRetryInterval and maxRetryInterval bound the exponential backoff between connection
+	// attempts.
 	minRetryInterval = 200 * time.Millisecond
 	maxRetryInterval = 5 * time.Second
 )
 
-// Config is what a Speaker needs.
+// Config configures a Speaker.
 type Config struct {
-	AS        uint32
-	Address   netip.Addr            // of this host: its router ID, and what it speaks from where the device on the way has no address
-	IsVirtual func(netip.Addr) bool // reports whether an address is a virtual IP; nobody is spoken to from these
-	Neighbors []netip.Addr          // each gets the addresses of its own family
-	Source    []netip.Addr          // to speak from, at most one of each family; a family that has none is left to the kernel
-	Password  string                // RFC 2385; empty: none
-	Port      uint16                // zero: 179
-	// Changed is called when there is another Reach. There is one call at a time, and the last one is right.
+	AS uint32
+	// Node address, used for the router ID and as the source if the outgoing interface has no
+	// address.
+	Address netip.Addr
+	// Reports whether an address is a VIP, which is never used as a session's source.
+	IsVirtual func(netip.Addr) bool
+	Neighbors []netip.Addr // each neighbor receives only the routes of its own family
+	// Source addresses, at most one per family; the kernel chooses for a missing family.
+	Source   []netip.Addr
+	Password string // TCP MD5 password (RFC 2385); empty disables signatures
+	Port     uint16 // zero means 179
+	// OnChange is called when the RouteStatus changes. Calls are sequential, and the last one
+	// carries the current status.
 	OnChange func(RouteStatus)
 	Log      *slog.Logger
 }
 
-// A Reach says what neighbours do with this host's routes.
+// A RouteStatus summarises whether neighbors accept and use this host's routes.
 type RouteStatus struct {
-	// V4 and V6 say whether one of the family has a session, or had one less than HoldTime ago: a router that restarts is soon back,
-	// and another host would be no better off.
+	// V4 and V6 report whether a session of that family is established, or was less than HoldTime
+	// ago. The delay avoids a pointless failover: a restarting router returns soon, and another
+	// host would be no better off.
 	V4, V6 bool
-	// Still4 and Still6 say whether one that has lost its session is seen to lead here by the routes of before.
+	// Forwarding4 and Forwarding6 report whether echo probes show that a neighbor without a session
+	// still forwards traffic to this host using its stale routes.
 	Forwarding4, Forwarding6 bool
-	// Keep is for how long routers may keep the route of a host that is lost together with its leaf.
+	// Retention is how long routers may keep the route of a host that fails together with its leaf
+	// router.
 	Retention time.Duration
 }
 
-// A Speaker has a session with each neighbour. Its methods may be called concurrently.
+// A Speaker maintains a BGP session with each neighbor. Its methods are safe for concurrent use.
 type Speaker struct {
 	cfg       Config
-	startedAt time.Time // of the process
+	startedAt time.Time // approximates the start of the daemon
 
 	sessions []*session
-	changed  syncx.Signal // a session has begun, or a neighbour may not count any more
+	changed  syncx.Signal // signals that the RouteStatus may have changed
 	query    atomic.Pointer[pathQuery]
 
 	mu         sync.Mutex
-	routes     map[string]Route     // by group
-	withdrawAt map[string]time.Time // when the routes of groups are withdrawn that this host has let go
+	routes     map[string]Route     // keyed by group name
+	withdrawAt map[string]time.Time // when to withdraw the routes of each released group
 }
 
-// A Route says how the addresses of a group are announced.
+// A Route describes how the VIPs of one group are announced.
 type Route struct {
 	Addrs []netip.Addr
-	// Times is how often this host's AS is in the path. Routers take the shortest path.
+	// PathLength is the number of times this host's AS appears in the AS path. Routers prefer the
+	// shortest path.
 	PathLength int
 }
 
-// New returns a speaker that has no session yet.
+// New returns a Speaker. It opens no session until Run is called.
 func New(cfg Config) *Speaker {
 	cfg.Port = cmp.Or(cfg.Port, Port)
 	s := &Speaker{cfg: cfg, startedAt: time.Now(), changed: syncx.NewSignal(), routes: map[string]Route{}, withdrawAt: map[string]time.Time{}}
@@ -95,7 +114,8 @@ func New(cfg Config) *Speaker {
 	return s
 }
 
-// Announce replaces what is announced for a group. No addresses: nothing any more, after partingTime.
+// Announce replaces the routes announced for a group. If r has no addresses, the group's routes are
+// withdrawn after withdrawDelay.
 func (s *Speaker) Announce(group string, r Route) {
 	s.mu.Lock()
 	if len(r.Addrs) > 0 {
@@ -109,14 +129,15 @@ func (s *Speaker) Announce(group string, r Route) {
 	s.wakeSessions()
 }
 
-// tellAll has each session say what has changed.
+// wakeSessions makes every session send its pending route changes.
 func (s *Speaker) wakeSessions() {
 	for _, n := range s.sessions {
 		n.routesChanged.Notify()
 	}
 }
 
-// wanted returns how often this host's AS is to be in the path of each address of a family.
+// desiredRoutes returns the AS path length for each address of one family that should be announced.
+// It first drops the groups whose withdrawal is due.
 func (s *Speaker) desiredRoutes(is4 bool) map[netip.Addr]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,17 +158,18 @@ func (s *Speaker) desiredRoutes(is4 bool) map[netip.Addr]int {
 	return out
 }
 
-// A State is how the session with a neighbour is.
+// A State is the status of the BGP session with one neighbor.
 type State struct {
 	Neighbor string        `json:"neighbor"`
 	Up       bool          `json:"up"`
-	AS       uint32        `json:"as,omitempty"`        // the neighbour's
-	HoldTime time.Duration `json:"hold_time,omitempty"` // that both agreed on
-	Routes   int           `json:"routes"`              // that were announced there
-	Problem  string        `json:"problem,omitempty"`   // why there is no session
+	AS       uint32        `json:"as,omitempty"`        // AS number of the neighbor
+	HoldTime time.Duration `json:"hold_time,omitempty"` // negotiated hold time
+	// Number of routes announced to the neighbor.
+	Routes  int    `json:"routes"`
+	Problem string `json:"problem,omitempty"` // why the session is down
 }
 
-// Sessions returns how each session is.
+// Sessions returns the status of each session.
 func (s *Speaker) Sessions() (out []State) {
 	for _, n := range s.sessions {
 		out = append(out, n.currentState())
@@ -155,7 +177,8 @@ func (s *Speaker) Sessions() (out []State) {
 	return out
 }
 
-// Run keeps the sessions until ctx ends. Then it withdraws all routes and says goodbye.
+// Run maintains the sessions until ctx is cancelled. It then withdraws all routes and closes each
+// session with a Cease NOTIFICATION.
 func (s *Speaker) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.notifyChanges(ctx) })
@@ -167,7 +190,7 @@ func (s *Speaker) Run(ctx context.Context) error {
 	return nil
 }
 
-// tell calls Changed until ctx ends.
+// notifyChanges calls Config.OnChange for each change of the RouteStatus, until ctx is cancelled.
 func (s *Speaker) notifyChanges(ctx context.Context) {
 	reported := RouteStatus{}
 	for {
@@ -183,7 +206,7 @@ func (s *Speaker) notifyChanges(ctx context.Context) {
 	}
 }
 
-// Reach returns what neighbours do with this host's routes now.
+// RouteStatus returns the current status of this host's routes across all neighbors.
 func (s *Speaker) RouteStatus() RouteStatus {
 	r := RouteStatus{Retention: HoldTime}
 	for _, n := range s.sessions {
@@ -201,20 +224,20 @@ func (s *Speaker) RouteStatus() RouteStatus {
 	return r
 }
 
-// A session is that with one neighbour.
+// A session manages the BGP connection to one neighbor, across reconnects.
 type session struct {
 	speaker          *Speaker
 	neighbor         netip.Addr
-	routesChanged    syncx.Signal // the routes have changed
-	refreshRequested syncx.Signal // the neighbour is to say what it knows
-	dropped          syncx.Signal // the session has ended without a word
+	routesChanged    syncx.Signal // signals that the routes to announce have changed
+	refreshRequested syncx.Signal // signals that a ROUTE-REFRESH should be sent
+	dropped          syncx.Signal // signals that the session ended without a NOTIFICATION
 
 	mu              sync.Mutex
 	state           State
-	peer            peerInfo   // as it was in the last session
-	local           netip.Addr // of this host, in the last session
-	upUntil         time.Time  // until when the neighbour is taken for one that has a session soon
-	forwardingUntil time.Time  // until when it is taken for one that leads here without a session
+	peer            peerInfo   // parameters of the latest session
+	local           netip.Addr // local address of the latest session
+	upUntil         time.Time  // until then, the neighbor counts as up even without a session
+	forwardingUntil time.Time  // until then, the neighbor counts as forwarding without a session
 }
 
 func (n *session) currentState() State {
@@ -223,14 +246,16 @@ func (n *session) currentState() State {
 	return n.state
 }
 
-// refreshes reports whether the neighbour says its routes again when it is asked. To some others the question is an error.
+// canRefresh reports whether the session is up and the neighbor supports route refresh. Some
+// neighbors without that capability treat a request as an error.
 func (n *session) canRefresh() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.state.Up && n.peer.refresh
 }
 
-// note changes the state, and tells when the session has begun or ended.
+// updateState applies change to the session's state, and signals the Speaker if the session came up
+// or went down.
 func (n *session) updateState(change func(*State)) {
 	n.mu.Lock()
 	wasUp := n.state.Up
@@ -245,7 +270,8 @@ func (n *session) updateState(change func(*State)) {
 	}
 }
 
-// extend sets one of the session's times to so long from now, and tells when it is over.
+// setExpiry sets *t, one of the session's expiry times, to d from now. It signals the Speaker
+// immediately and again on expiry.
 func (n *session) setExpiry(t *time.Time, d time.Duration) {
 	n.mu.Lock()
 	*t = time.Now().Add(d)
@@ -254,7 +280,7 @@ func (n *session) setExpiry(t *time.Time, d time.Duration) {
 	time.AfterFunc(d, n.speaker.changed.Notify)
 }
 
-// keep makes the session again whenever it ends.
+// run keeps the session established, reconnecting with exponential backoff, until ctx is cancelled.
 func (n *session) run(ctx context.Context) {
 	backoff, lastLogged, reason := minRetryInterval, "", error(nil)
 	for ctx.Err() == nil {
@@ -270,7 +296,8 @@ func (n *session) run(ctx context.Context) {
 		notif, notified := errors.AsType[notification](err)
 		if notified {
 			reason = err
-		} else if reason != nil { // what follows from it must not hide it
+		} else if reason != nil {
+			// Later connection errors must not hide the neighbor's NOTIFICATION.
 			err = fmt.Errorf("%w (and since then: %w)", reason, err)
 		}
 		n.updateState(func(s *State) { *s = State{Neighbor: s.Neighbor, Problem: err.Error()} })
@@ -292,7 +319,7 @@ func (n *session) run(ctx context.Context) {
 	}
 }
 
-// once makes a session and returns why it has ended.
+// runOnce establishes one session, runs it, and returns the error that ended it.
 func (n *session) runOnce(ctx context.Context) (err error) {
 	c, err := n.dial(ctx)
 	if err != nil {
@@ -316,14 +343,15 @@ func (n *session) runOnce(ctx context.Context) (err error) {
 	err = n.writeLoop(ctx, c, peer, readErr, resend)
 	if ctx.Err() == nil && errors.Is(err, errClosed) {
 		select {
-		case err = <-readErr: // what the neighbour has said last is still read
+		case err = <-readErr: // prefer the reader's error, which may be the neighbor's NOTIFICATION
 		case <-time.After(writeTimeout):
 		}
 	}
 	return err
 }
 
-// talk says what changes until the session ends, and everything when the neighbour wants to hear it again.
+// writeLoop sends route changes and keepalives until the session ends. It resends all routes when
+// the neighbor requests a route refresh.
 func (n *session) writeLoop(ctx context.Context, c *conn, peer peerInfo, readErr <-chan error, resend syncx.Signal) error {
 	sent, f := map[netip.Addr]int{}, addressFamily(n.neighbor.Is4())
 	keepalive, endOfRIB := time.Tick(peer.hold/3), time.After(endOfRIBDelay-time.Since(n.speaker.startedAt))
@@ -343,7 +371,8 @@ func (n *session) writeLoop(ctx context.Context, c *conn, peer peerInfo, readErr
 		case <-ctx.Done():
 			return errors.Join(c.sendUpdates(n.speaker.cfg, sent, nil), c.sendCease())
 		case <-endOfRIB:
-			err = c.send(bgp.NewEndOfRib(f)) // all routes of before were announced again, and the neighbour drops the others (RFC 4724)
+			// The neighbor may now drop stale routes that were not announced again (RFC 4724).
+			err = c.send(bgp.NewEndOfRib(f))
 		case <-keepalive:
 			err = c.sendKeepalive()
 		case <-resend:

@@ -141,7 +141,8 @@ func virtual(a netip.Addr) bool {
 	return netip.MustParsePrefix("10.99.0.0/24").Contains(a) || netip.MustParsePrefix("2001:db8:99::/64").Contains(a)
 }
 
-// speakerTo returns a running speaker with this neighbour, which stands for a daemon on the same host.
+// speakerTo returns a running speaker with this neighbour, which stands for a daemon on the same
+// host.
 func speakerTo(t *testing.T, r *router) (s *Speaker, changed chan [2]bool, end func()) {
 	t.Helper()
 	changed = make(chan [2]bool, 99)
@@ -182,7 +183,8 @@ func TestAnnounce(t *testing.T) {
 	r.expect("it says goodbye", "ends the session")
 }
 
-// A route outlives its group for a moment, unless the group is announced again meanwhile.
+// TestWithdrawalIsDelayed checks that a released group's route is withdrawn after a short delay,
+// unless the group is announced again in the meantime.
 func TestWithdrawalIsDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{})
@@ -208,7 +210,8 @@ func TestWithdrawalIsDelayed(t *testing.T) {
 	})
 }
 
-// A session that ends is made again, and the neighbour is told everything anew.
+// TestSessionReconnects checks that a session is re-established after it ends, and that all routes
+// are sent again.
 func TestSessionReconnects(t *testing.T) {
 	r := newRouter(t)
 	first := make(chan net.Conn, 1)
@@ -232,7 +235,8 @@ func TestSessionReconnects(t *testing.T) {
 	}
 }
 
-// Each family is reported by itself, a loss after the hold time only, and the last report is right however fast sessions come and go.
+// TestOnChange checks that each family is reported separately, that a loss is reported only after
+// the hold time, and that the last report is correct even if sessions flap.
 func TestOnChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reports, last, calls := make(chan [2]bool, 999), [2]bool{}, 0
@@ -277,7 +281,8 @@ func TestOnChange(t *testing.T) {
 	})
 }
 
-// A neighbour that wants to hear the routes again is told all of its family.
+// TestRouteRefresh checks that a route refresh request makes the Speaker resend all routes of the
+// neighbor's family.
 func TestRouteRefresh(t *testing.T) {
 	r := newRouter(t)
 	ask := make(chan *bgp.BGPMessage)
@@ -294,7 +299,8 @@ func TestRouteRefresh(t *testing.T) {
 	r.expect("once for one question", "-10.99.0.1/32")
 }
 
-// Neighbours are asked how long the paths are that they know. What they do not know is not waited for longer than asked.
+// TestPathLengths checks that the neighbors' AS path lengths are returned, and that the wait for
+// unknown addresses ends with the context.
 func TestPathLengths(t *testing.T) {
 	r := newRouter(t)
 	a, b, unknown := netip.MustParseAddr("10.99.0.1"), netip.MustParseAddr("10.99.0.2"), netip.MustParseAddr("10.99.0.3")
@@ -316,7 +322,8 @@ func TestPathLengths(t *testing.T) {
 	}
 }
 
-// Only a question for the family of the session counts.
+// TestRefreshOfOtherFamily checks that a route refresh request for another address family is
+// ignored.
 func TestRefreshOfOtherFamily(t *testing.T) {
 	here, there := net.Pipe()
 	c, neighbor, again := &conn{Conn: here, local: netip.MustParseAddr("10.0.0.1")}, &conn{Conn: there}, syncx.NewSignal()
@@ -333,7 +340,8 @@ func TestRefreshOfOtherFamily(t *testing.T) {
 	<-ended
 }
 
-// The daemon ends at once, although a neighbour has taken the connection and says nothing.
+// TestStopDuringStalledHandshake checks that the Speaker stops promptly even if a neighbor accepts
+// the connection and never replies.
 func TestStopDuringStalledHandshake(t *testing.T) {
 	r := newRouter(t)
 	taken, gone := make(chan bool), make(chan error)
@@ -356,7 +364,8 @@ func TestStopDuringStalledHandshake(t *testing.T) {
 	}
 }
 
-// A neighbour that is none, or is set up wrongly, costs nothing but its session, and the reason is said.
+// TestBadNeighbors checks that a non-BGP or misconfigured neighbor affects only its own session,
+// and that the reason is reported.
 func TestBadNeighbors(t *testing.T) {
 	for what, tt := range map[string]struct {
 		as   uint32
@@ -387,7 +396,8 @@ func TestBadNeighbors(t *testing.T) {
 	}
 }
 
-// An UPDATE can be anything. What was written as one is understood.
+// FuzzReadUpdate checks that parseUpdate tolerates arbitrary input and decodes well-formed UPDATE
+// messages correctly.
 func FuzzReadUpdate(f *testing.F) {
 	for _, a := range []string{"10.99.0.1", "2001:db8::1"} {
 		addr := netip.MustParseAddr(a)

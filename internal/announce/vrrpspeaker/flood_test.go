@@ -71,9 +71,9 @@ func (f *flooded) step(ev core.Event) {
 	}
 }
 
-// TestFloodDelaysNoAdvert: 10,000 adverts in a second, whatever they are and whoever sends
-// them, make the core work seldom, make this router say little more than usual, and put
-// off none of its own adverts. Ill-formed ones do not reach the core at all.
+// TestFloodDelaysNoAdvert checks that 10,000 adverts per second, of any content and from any
+// source, cause few events in the core and few extra replies, and delay no regular advert.
+// Malformed adverts must not reach the core at all.
 func TestFloodDelaysNoAdvert(t *testing.T) {
 	const seconds, interval, lower = 5, time.Second, 100
 	floods := map[string]struct {

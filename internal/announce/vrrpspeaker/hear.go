@@ -14,38 +14,39 @@ import (
 	"github.com/quorate/quorate/vrrpcompat/wire"
 )
 
-// accepted is the result of an advert that may be acted on.
+// resultAccepted is the result label of a valid advert.
 const resultAccepted = "accepted"
 
-// A tally counts the packets with one result.
+// A resultCounter counts the packets with one result, and keeps the latest one if it was refused.
 type resultCounter struct {
 	count uint64
 	last  packetResult
 }
 
-// A hearing is one packet, and what came of it.
+// A packetResult describes one received packet and the outcome of processing it.
 type packetResult struct {
 	result  string
-	err     error // nil if it was accepted
-	quiet   bool  // nothing is wrong, so the log says nothing
+	err     error // nil if the packet was accepted
+	quiet   bool  // the refusal is expected and is not logged
 	key     routerKey
 	from    netip.Addr
 	mac     net.HardwareAddr
 	arrival election.Instant
 
-	group        string // the group for whose virtual router it is; empty if it is for none of ours, or refused
-	matchedGroup string // the same, but also there if it was refused
+	// Group of the matching virtual router; empty if none matches or the packet was refused.
+	group        string
+	matchedGroup string // like group, but also set for refused packets
 	advert       vrrpcompat.Advert
-	forward      bool // the agent has to know
+	forward      bool // the advert must be posted to the agent
 	lesson       vrrpcompat.Lesson
 	checksum     vrrpcompat.Checksum
 }
 
-// hear takes one packet. One goroutine for each device and family calls it. It has to keep up with floods, so it never waits, and
-// seldom writes to the log.
+// handlePacket processes one received packet. It is called from one goroutine per interface and
+// family. To keep up with floods, it never blocks and rate-limits its logging.
 func (s *Speaker) handlePacket(p *wire.Packet) {
 	if doctor.IsProtocolTest(p.Payload) {
-		return // the packet says nothing about any router
+		return // a doctor probe, which does not come from a router
 	}
 	res := s.processPacket(p)
 	if s.cfg.OnAdvert != nil && res.matchedGroup != "" && res.advert.VRID != 0 {
@@ -57,7 +58,7 @@ func (s *Speaker) handlePacket(p *wire.Packet) {
 	s.logResult(res)
 }
 
-// read notes the packet, and returns what came of it.
+// processPacket validates and records the packet while holding s.mu, and returns the outcome.
 func (s *Speaker) processPacket(p *wire.Packet) packetResult {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,13 +77,13 @@ func (s *Speaker) processPacket(p *wire.Packet) packetResult {
 	s.learnChecksum(router, &res)
 	if router.limiter.allow(res.arrival, res.from, res.advert) {
 		res.forward = true
-		res.advert.Addresses = slices.Clone(res.advert.Addresses) // the others are in the scratch slice
+		res.advert.Addresses = slices.Clone(res.advert.Addresses) // the original aliases s.scratch
 	}
 	return res
 }
 
-// judge decodes the packet, and compares it with the virtual router for which it is, if that is one of ours. Listening notes the
-// result.
+// validatePacket decodes the packet and checks it against router, which is nil if no local virtual
+// router matches. It stores the outcome in res and in the neighbour table.
 func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *packetResult) {
 	var peers []wire.Peer
 	if router != nil {
@@ -114,7 +115,8 @@ func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *pac
 	}
 }
 
-// noteRefused notes routers whose packets were refused before they were decoded, so that people who look for them find them.
+// recordRefusedSender adds the sender of a packet that was refused before decoding to the neighbour
+// table, so that operators can still find it.
 func (s *Speaker) recordRefusedSender(p *wire.Packet, reason wire.Reason) {
 	reject := &vrrpcompat.Reject{VRID: p.VRID()}
 	switch reason {
@@ -135,7 +137,7 @@ func packetOrigin(p *wire.Packet) vrrpcompat.Origin {
 	return vrrpcompat.Origin{Interface: p.Device, From: p.Source, MAC: p.MAC}
 }
 
-// whyNot explains what is wrong with a packet besides its VRRP message.
+// wireReasonText holds a human-readable explanation for each wire.Reason.
 var wireReasonText = map[wire.Reason]string{
 	wire.ReasonIPHeader:    "its IP header is damaged",
 	wire.ReasonFragment:    "it is a fragment; no router fragments adverts",
@@ -149,7 +151,7 @@ var wireReasonText = map[wire.Reason]string{
 	wire.ReasonNotPeer:     "its sender is not one of the virtual router's unicast peers: add it there",
 }
 
-// tally counts the packet. The caller holds s.mu.
+// countResult counts the packet under its result. The caller must hold s.mu.
 func (s *Speaker) countResult(res packetResult) {
 	c := s.results[res.result]
 	if c == nil {
@@ -165,8 +167,9 @@ func (s *Speaker) countResult(res packetResult) {
 	c.last.mac, c.last.advert = mac, vrrpcompat.Advert{}
 }
 
-// learn notes which form of checksum a router outside uses. The cluster's other nodes do the same, so nothing is learned from
-// them. The caller holds s.mu.
+// learnChecksum records the checksum variant of an external router. Adverts from the cluster's
+// other nodes are ignored, because those nodes learn their variant in the same way. The caller must
+// hold s.mu.
 func (s *Speaker) learnChecksum(r *virtualRouter, res *packetResult) {
 	if r.vrrp.Checksum != fsm.ChecksumAuto || res.advert.Version != vrrpcompat.V3 || res.key.family != vrrpcompat.IPv4 || s.clusterSources[res.from] {
 		return
@@ -176,7 +179,7 @@ func (s *Speaker) learnChecksum(r *virtualRouter, res *packetResult) {
 	}
 }
 
-// report writes to the log what a person should know, but seldom.
+// logResult logs refused adverts and checksum changes, subject to a rate limit.
 func (s *Speaker) logResult(res packetResult) {
 	switch {
 	case res.err != nil && !res.quiet && s.logLimit.Allow(res.result):
@@ -191,7 +194,7 @@ func (s *Speaker) logResult(res packetResult) {
 	}
 }
 
-// Counts returns how many packets had each result so far.
+// Counts returns the cumulative number of packets for each result.
 func (s *Speaker) Counts() map[string]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

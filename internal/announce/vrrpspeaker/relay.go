@@ -8,45 +8,46 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// These bounds say how many adverts for one virtual router go on to the agent. A router that works as it should stays far below
-// them.
+// Limits on the adverts forwarded to the agent for one virtual router. A well-behaved router stays
+// far below them.
 const (
-	// maxSpeakers is how many routers are kept apart.
+	// maxSenders is the maximum number of senders tracked at once.
 	maxSenders = 16
-	// newcomers is how many routers that were not heard before get through in a second.
+	// maxNewSendersPerSecond limits the rate of adverts forwarded from unknown senders.
 	maxNewSendersPerSecond = 32
-	// perInterval is how often one router gets through in one of its intervals. burst is how often in a row, for instance if it
-	// changes its mind.
+	// maxPerInterval limits the adverts forwarded from one sender per advertisement interval.
+	// maxBurst is how many may be forwarded back to back, for example when the priority changes.
 	maxPerInterval, maxBurst = 10, 4
-	// leastInterval is the shortest interval that counts.
+	// minInterval is the lower bound on a sender's interval when computing its rate limit.
 	minInterval = 100 * time.Millisecond
 )
 
-// A relay decides which adverts for one virtual router go on to the agent. These are the adverts that say something new. Of those
-// that repeat what was said, enough go on that no timer runs out because of the others. It reads no clock.
+// An advertLimiter rate-limits the adverts forwarded to the agent for one virtual router. It
+// prefers adverts that carry a change, and forwards enough repeated ones that dropping the rest
+// never lets a timer expire. It reads no clock.
 type advertLimiter struct {
 	senders    map[senderKey]*senderState
 	newSenders tokenBucket
 }
 
-// A speakerKey is one router in one version. If a router sends both versions, it would otherwise seem to change its mind with
-// each advert.
+// A senderKey identifies a router and a VRRP version. Without the version, a router that sends both
+// would appear to change its settings with every advert.
 type senderKey struct {
 	from    netip.Addr
 	version vrrpcompat.Version
 }
 
-// A talk has what was heard of one router.
+// A senderState holds the rate-limiting state of one sender.
 type senderState struct {
 	priority      vrrpcompat.Priority
 	interval      vrrpcompat.Centis
-	lastForwarded election.Instant // when an advert of it last went on
+	lastForwarded election.Instant // when an advert was last forwarded
 	lastSeen      election.Instant
-	adverts       int // how many were heard; it counts up to 2
+	adverts       int // number of adverts received, saturating at 2
 	bucket        tokenBucket
 }
 
-// pass reports whether an advert that came at this instant has to go on.
+// allow reports whether an advert that arrived at now should be forwarded to the agent.
 func (l *advertLimiter) allow(now election.Instant, from netip.Addr, a vrrpcompat.Advert) bool {
 	step := max(a.Interval.Duration(), minInterval) / maxPerInterval
 	key := senderKey{from.WithZone(""), a.Version}
@@ -67,8 +68,9 @@ func (l *advertLimiter) allow(now election.Instant, from netip.Addr, a vrrpcompa
 	return true
 }
 
-// room makes room for one more router. It drops one that is silent, or that was heard only once, as forged ones are. It returns
-// false if there is none.
+// makeRoom ensures that one more sender can be tracked. If the table is full, it evicts a sender
+// that has timed out or, like most forged ones, has sent only one advert. It returns false if there
+// is no such sender.
 func (l *advertLimiter) makeRoom(now election.Instant) bool {
 	if l.senders == nil {
 		l.senders = map[senderKey]*senderState{}
@@ -85,13 +87,15 @@ func (l *advertLimiter) makeRoom(now election.Instant) bool {
 	return false
 }
 
-// A bucket has permissions that come back with time. The zero value is full.
+// A tokenBucket is a token bucket rate limiter. The zero value is full.
 type tokenBucket struct {
-	tokens     int
-	refilledAt election.Instant // when the count was right; zero if the bucket is full
+	tokens int
+	// Time at which tokens was last accurate; zero for a new, full bucket.
+	refilledAt election.Instant
 }
 
-// take takes a permission out of a bucket of that size. One permission comes back in each interval of length every.
+// take removes one token and reports whether one was available. The bucket holds up to size tokens
+// and gains one per interval.
 func (b *tokenBucket) take(now election.Instant, size int, interval time.Duration) bool {
 	refill := int(min(now.Sub(b.refilledAt)/interval, time.Duration(size)))
 	switch {

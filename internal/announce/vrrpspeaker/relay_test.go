@@ -17,8 +17,8 @@ func advert(p vrrpcompat.Priority, interval vrrpcompat.Centis) vrrpcompat.Advert
 	return vrrpcompat.Advert{Version: vrrpcompat.V3, VRID: 51, Priority: p, Interval: interval}
 }
 
-// A router that keeps to its interval is never held back, at any interval, in both
-// versions side by side.
+// TestLimiterAllowsRegularAdverts checks that a router that keeps to its interval is never limited,
+// at any interval, even if it sends both versions.
 func TestLimiterAllowsRegularAdverts(t *testing.T) {
 	for _, interval := range []vrrpcompat.Centis{1, 9, 10, 100, vrrpcompat.MaxCentis} {
 		var r advertLimiter
@@ -33,7 +33,8 @@ func TestLimiterAllowsRegularAdverts(t *testing.T) {
 	}
 }
 
-// A change is told at once, and a release right behind an advert too.
+// TestLimiterAllowsChanges checks that a changed advert is forwarded immediately, including a
+// release right after a regular advert.
 func TestLimiterAllowsChanges(t *testing.T) {
 	var r advertLimiter
 	for i, p := range []vrrpcompat.Priority{100, 200, 0, 100} {
@@ -51,8 +52,8 @@ func TestLimiterAllowsChanges(t *testing.T) {
 	}
 }
 
-// Whatever comes at 10,000 a second, what goes on is bounded, and a router that was
-// there before is heard all the while.
+// TestLimiterBoundsFloods checks that any flood of 10,000 adverts per second is forwarded at a
+// bounded rate, without starving a known router.
 func TestLimiterBoundsFloods(t *testing.T) {
 	floods := map[string]func(i int) (netip.Addr, vrrpcompat.Advert){
 		"one source":            func(int) (netip.Addr, vrrpcompat.Advert) { return source(1), advert(200, 100) },
@@ -91,7 +92,8 @@ func TestLimiterBoundsFloods(t *testing.T) {
 	}
 }
 
-// When a flood of forged sources is over, a router that was never heard gets in.
+// TestLimiterEvictsForgedSenders checks that a new router is admitted once a flood of forged
+// sources has ended.
 func TestLimiterEvictsForgedSenders(t *testing.T) {
 	var r advertLimiter
 	for i := range 60000 {

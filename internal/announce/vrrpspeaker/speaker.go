@@ -1,4 +1,7 @@
-// Package vrrpspeaker sends the VRRP adverts of this node's groups, hears those of other routers, and remembers them.
+// Package vrrpspeaker connects the agent to the VRRP sockets. It sends the adverts of this node's
+// groups, validates incoming adverts, and forwards the relevant ones to the agent at a limited
+// rate. It also detects the checksum variant of external routers, and keeps a table of neighbours
+// for the status API. Election decisions are left to the agent.
 package vrrpspeaker
 
 import (
@@ -25,8 +28,9 @@ import (
 	"github.com/quorate/quorate/vrrpcompat/wire"
 )
 
-// A Speaker sends the adverts of this node's groups and hears those of others. It remembers what it hears for people
-// (vrrpcompat.Listening), and tells the agent what concerns a virtual router of this node. Any goroutine may call its methods.
+// A Speaker sends and receives the VRRP adverts of this node's groups. It records all senders for
+// diagnostics (see vrrpcompat.Listening), and posts adverts for local virtual routers to the agent.
+// Its methods are safe for concurrent use.
 type Speaker struct {
 	cfg       Config
 	log       *slog.Logger
@@ -34,64 +38,71 @@ type Speaker struct {
 	logLimit  loglimit.Limiter
 	adverts   metrics.Adverts
 
-	mu             sync.Mutex // guards what follows; held for computing only
-	routers        map[routerKey]*virtualRouter
-	sources        map[route]netip.Addr // the source addresses of our adverts; absent if there is none, or if it is not known yet
-	clusterSources map[netip.Addr]bool  // sources of the cluster's other nodes
+	mu      sync.Mutex // guards the fields below; never held during I/O
+	routers map[routerKey]*virtualRouter
+	// Source addresses of local adverts; absent if unavailable or not yet known.
+	sources        map[route]netip.Addr
+	clusterSources map[netip.Addr]bool // advert sources of the cluster's other nodes
 	listening      *vrrpcompat.Listening
-	results        map[string]*resultCounter // by result: accepted, or the reason of a refusal
-	scratch        []netip.Addr              // has the addresses of the advert that is being read
+	results        map[string]*resultCounter // keyed by resultAccepted or the reason for refusal
+	// Reusable buffer for the addresses of the advert being decoded.
+	scratch []netip.Addr
 }
 
-// A Config has what a Speaker needs. Only Overheard and Worst are optional.
+// Config configures a Speaker. All fields except OnAdvert and MaxFailoverTime are required.
 type Config struct {
 	IsVirtual func(netip.Addr) bool
-	// Via names the device by which the adverts of a virtual router with a MAC address of its own leave. It returns false if
-	// there is none at present.
+	// Via returns the interface that sends the adverts of a virtual router with a virtual MAC
+	// address, or false if that interface does not currently exist.
 	Via func(link string, family vrrpcompat.Family, vrid vrrpcompat.VRID) (device string, ok bool)
-	// Post tells the agent about adverts that may be acted on, but not about every repetition (see relay), and about the source
-	// addresses of our adverts. It must not block.
+	// Post delivers events to the agent: valid adverts, rate-limited by advertLimiter, and changes
+	// to the source addresses of local adverts. It must not block.
 	Post func(core.Event)
-	// Overheard gets each advert for a virtual router of this node, also if it is refused. It must not keep the addresses in it.
-	// It may be nil.
+	// OnAdvert, if not nil, is called for each decoded advert for a local virtual router, even a
+	// refused one. It must not retain a.Addresses.
 	OnAdvert func(group string, from netip.Addr, a vrrpcompat.Advert)
-	// Now reads the clock of the leases.
+	// Now reads the clock that leases use.
 	Now func() election.Instant
-	// Worst is the longest time that a failover in the cluster takes. It is zero if there is no cluster.
+	// MaxFailoverTime is the worst-case duration of a failover within the cluster. It is zero if
+	// there is no cluster.
 	MaxFailoverTime time.Duration
 	Log             *slog.Logger
 }
 
-// A port is a device in one family.
+// A port is an interface and an address family.
 type port struct {
 	link   string
 	family vrrpcompat.Family
 }
 
-// A route names where adverts go: to a unicast peer, or for the zero address to the multicast group.
+// A route identifies a destination of adverts: a unicast peer, or the multicast group if peer is
+// the zero address.
 type route struct {
 	port
 	peer netip.Addr
 }
 
-// A routerKey names a virtual router on this host.
+// A routerKey identifies a virtual router on this host.
 type routerKey struct {
 	port
 	vrid vrrpcompat.VRID
 }
 
-// A served is one virtual router of a group on this host.
+// A virtualRouter holds the configuration and state of one of a group's virtual routers.
 type virtualRouter struct {
 	group   string
 	virtual vrrpcompat.Virtual
 	vrrp    fsm.VRRP
 	vmac    bool
-	peers   []wire.Peer                       // those of its family; empty for multicast
-	mirrors map[netip.Addr]*vrrpcompat.Mirror // by peer; the zero Addr stands for the multicast group
+	// Unicast peers in the router's family; empty for multicast.
+	peers []wire.Peer
+	// Keyed by peer; the zero Addr denotes the multicast group.
+	mirrors map[netip.Addr]*vrrpcompat.Mirror
 	limiter advertLimiter
 }
 
-// New opens the sockets. Nothing is heard before Serve and Run are called.
+// New returns a Speaker, which receives nothing until Serve and Run are called. The caller must
+// call Close.
 func New(cfg Config) (*Speaker, error) {
 	s := &Speaker{
 		cfg: cfg, log: cfg.Log, adverts: metrics.NewAdverts(), routers: map[routerKey]*virtualRouter{}, sources: map[route]netip.Addr{},
@@ -99,16 +110,16 @@ func New(cfg Config) (*Speaker, error) {
 	}
 	var err error
 	s.transport, err = wire.New(wire.Options{Receive: func(p *wire.Packet) {
-		p.Arrival = cfg.Now() // wire has another clock
+		p.Arrival = cfg.Now() // the transport uses a different clock
 		s.handlePacket(p)
 	}, IsVirtual: cfg.IsVirtual, SourceChanged: s.sourceChanged})
 	return s, err
 }
 
-// forgetEvery is how often the Speaker forgets routers that have been silent for long.
+// expireInterval is how often idle routers are removed from the neighbour table.
 const expireInterval = time.Minute
 
-// Run reads from all devices until ctx ends.
+// Run receives adverts on all interfaces until ctx is cancelled.
 func (s *Speaker) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.transport.Run(ctx) })
@@ -123,14 +134,15 @@ func (s *Speaker) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Adverts counts all adverts since the start.
+// Adverts returns the cumulative counters of sent and received adverts.
 func (s *Speaker) Adverts() metrics.Adverts { return s.adverts }
 
 // Close closes the sockets.
 func (s *Speaker) Close() error { return s.transport.Close() }
 
-// Serve makes the Speaker hear the virtual routers of a group, instead of those that the group had before. Without addresses the
-// group is gone. An error says what cannot be heard at present. The Speaker tries that again by itself.
+// WatchAdverts starts listening for the virtual routers of a group, replacing its previous ones. An
+// empty address list removes the group. If the Speaker cannot listen on an interface at present,
+// Serve returns an error and the Speaker retries in the background.
 func (s *Speaker) WatchAdverts(g fsm.Group, addrs []vipctl.Address) error {
 	routers, err := core.VirtualRouters(g.VRRP, core.AdvertisedAddrs(g, addrs))
 	if err != nil {
@@ -150,7 +162,8 @@ func (s *Speaker) WatchAdverts(g fsm.Group, addrs []vipctl.Address) error {
 	return errors.Join(errs...)
 }
 
-// serve returns on which devices to listen, and on which no longer.
+// replaceRouters replaces the group's virtual routers. It returns the ports that they need, and the
+// ports that no virtual router uses any more.
 func (s *Speaker) replaceRouters(g fsm.Group, routers []core.VirtualRouter) (listen, unlisten []port) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -181,7 +194,8 @@ func (s *Speaker) replaceRouters(g fsm.Group, routers []core.VirtualRouter) (lis
 	return listen, slices.Collect(maps.Keys(before))
 }
 
-// follow asks for the source addresses of the adverts to every unicast peer. The caller holds s.mu.
+// updateFollowedPeers asks the transport to report the source address for every unicast peer. The
+// caller must hold s.mu.
 func (s *Speaker) updateFollowedPeers() {
 	peers := map[port][]netip.Addr{}
 	for key, r := range s.routers {
@@ -208,7 +222,7 @@ func newVirtualRouter(g fsm.Group, v vrrpcompat.Virtual) *virtualRouter {
 	return r
 }
 
-// peersOf returns the group's unicast peers of a family.
+// unicastPeers returns the configured unicast peers in the given family.
 func unicastPeers(v fsm.VRRP, family vrrpcompat.Family) []wire.Peer {
 	var out []wire.Peer
 	for _, p := range v.Unicast {
@@ -219,8 +233,8 @@ func unicastPeers(v fsm.VRRP, family vrrpcompat.Family) []wire.Peer {
 	return out
 }
 
-// Insiders says from which addresses the cluster's other nodes send adverts. Nothing is learned from those. The list replaces the
-// earlier one.
+// SetClusterSources sets the source addresses from which the cluster's other nodes send adverts,
+// replacing the previous list. Checksum detection ignores these addresses.
 func (s *Speaker) SetClusterSources(from []netip.Addr) {
 	set := make(map[netip.Addr]bool, len(from))
 	for _, a := range from {
@@ -231,7 +245,8 @@ func (s *Speaker) SetClusterSources(from []netip.Addr) {
 	s.clusterSources = set
 }
 
-// sourceChanged notes the source address of our adverts to a peer on a device.
+// sourceChanged records the source address of adverts to a peer on an interface, and notifies the
+// agent.
 func (s *Speaker) sourceChanged(device string, family vrrpcompat.Family, peer, source netip.Addr) {
 	s.mu.Lock()
 	if to := (route{port{device, family}, peer}); source.IsValid() {
@@ -244,7 +259,8 @@ func (s *Speaker) sourceChanged(device string, family vrrpcompat.Family, peer, s
 	s.cfg.Post(core.SourceChanged{Link: device, Family: family, Peer: peer, Addr: source})
 }
 
-// own returns the address if our adverts for the virtual router come from it, or else the zero address. The caller holds s.mu.
+// matchOwnSource returns a if it is a source address of the virtual router's adverts, and the zero
+// address otherwise. The caller must hold s.mu.
 func (s *Speaker) matchOwnSource(p port, r *virtualRouter, a netip.Addr) netip.Addr {
 	for to := range r.mirrors {
 		if s.sources[route{p, to}] == a {
@@ -254,8 +270,8 @@ func (s *Speaker) matchOwnSource(p port, r *virtualRouter, a netip.Addr) netip.A
 	return netip.Addr{}
 }
 
-// source returns the one source address that stands for all adverts of the virtual router: that of the adverts to the first peer
-// that can be reached. The caller holds s.mu.
+// primarySource returns one representative source address for the virtual router: the multicast
+// source, or with unicast, the source for the first peer that has one. The caller must hold s.mu.
 func (s *Speaker) primarySource(key port, r *virtualRouter) netip.Addr {
 	for _, p := range r.peers {
 		if a, ok := s.sources[route{key, p.Addr}]; ok {
@@ -268,8 +284,8 @@ func (s *Speaker) primarySource(key port, r *virtualRouter) netip.Addr {
 	return s.sources[route{port: key}]
 }
 
-// Advertise sends one advert, or one of each version, for the addresses, which are of one family. It sends the priority as it is.
-// 0 means that nobody holds the group any more.
+// Advertise sends one advert per configured version for addrs, which must be of one family. It
+// sends v.Priority unchanged; priority 0 signals that the group has been released.
 func (s *Speaker) Advertise(link string, v fsm.VRRP, addrs []netip.Addr) error {
 	vips := make([]vipctl.Address, 0, len(addrs))
 	for _, a := range addrs {
@@ -306,8 +322,8 @@ func (s *Speaker) hasVirtualMAC(key routerKey) bool {
 	return r != nil && r.vmac
 }
 
-// form returns the form of checksum for an advert to a peer or the group. The virtual router remembers what was learned as long
-// as it is served.
+// checksumFor returns the checksum variant for an advert to a peer or the multicast group. A
+// learned variant is retained as long as the virtual router exists.
 func (s *Speaker) checksumFor(key routerKey, v fsm.VRRP, to netip.Addr) vrrpcompat.Checksum {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -318,8 +334,8 @@ func (s *Speaker) checksumFor(key routerKey, v fsm.VRRP, to netip.Addr) vrrpcomp
 	return r.checksumFor(to)
 }
 
-// sends returns the form of checksum for a router outside: the configured one, or with auto the one that was learned. Until
-// another was heard, that is the one of keepalived.
+// checksumFor returns the checksum variant for adverts to the given address: the configured one or,
+// with checksum auto, the learned one. Until a variant is learned, keepalived's default is used.
 func (r *virtualRouter) checksumFor(to netip.Addr) vrrpcompat.Checksum {
 	if r.vrrp.Checksum == fsm.ChecksumPlain {
 		return vrrpcompat.Plain
@@ -330,7 +346,8 @@ func (r *virtualRouter) checksumFor(to netip.Addr) vrrpcompat.Checksum {
 	return vrrpcompat.PseudoHeader
 }
 
-// mirror returns the Mirror for a router outside, or nil if that is not a peer.
+// mirror returns the checksum detector for an external router. With unicast, it returns nil if that
+// router is not a peer.
 func (r *virtualRouter) mirror(peer netip.Addr) *vrrpcompat.Mirror {
 	if len(r.peers) == 0 {
 		peer = netip.Addr{}

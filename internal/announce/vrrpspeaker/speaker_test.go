@@ -109,8 +109,8 @@ func (st *speakerTest) multicast(from netip.Addr, a vrrpcompat.Advert, sum vrrpc
 	st.handlePacket(st.packet(from, vrrpcompat.FamilyOf(from).Group(), a, sum))
 }
 
-// TestSpeakerResults: every packet ends in one result, is counted, and goes on to the
-// agent only when it may be acted on.
+// TestSpeakerResults checks that every packet is counted under exactly one result, and that only
+// valid adverts reach the agent.
 func TestSpeakerResults(t *testing.T) {
 	plain := func(st *speakerTest, change func(*vrrpcompat.Advert)) *wire.Packet {
 		return st.packet(stranger, vrrpcompat.GroupIPv4, theirs(change), vrrpcompat.PseudoHeader)
@@ -175,7 +175,8 @@ func TestSpeakerResults(t *testing.T) {
 	}
 }
 
-// A router that is refused for how its packets come is among the neighbours all the same.
+// TestSpeakerRecordsRefusedSenders checks that a router whose packets are refused before decoding
+// still appears among the neighbours.
 func TestSpeakerRecordsRefusedSenders(t *testing.T) {
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(*fsm.Group) {}))
@@ -200,7 +201,8 @@ func TestWireReasonTextIsComplete(t *testing.T) {
 	}
 }
 
-// What the agent is told stays as it is when the next packet comes.
+// TestSpeakerPostsCopies checks that an event posted to the agent is not overwritten by the next
+// packet.
 func TestSpeakerPostsCopies(t *testing.T) {
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(g *fsm.Group) { g.Addresses = append(g.Addresses, netip.MustParsePrefix("10.0.0.201/24")) }))
@@ -256,8 +258,8 @@ func TestSpeakerLearnsChecksum(t *testing.T) {
 	}
 }
 
-// TestSpeakerUnicast: peers are heard by unicast, each with a form of its own; others
-// and multicast are not.
+// TestSpeakerUnicast checks that unicast from peers is accepted, with a checksum variant per peer,
+// and that other senders and multicast are refused.
 func TestSpeakerUnicast(t *testing.T) {
 	st := newSpeakerTest(t)
 	other := netip.MustParseAddr("10.0.0.8")
@@ -287,8 +289,8 @@ func TestSpeakerUnicast(t *testing.T) {
 	}
 }
 
-// TestSpeakerServes: what a group no longer has is no longer listened for, and another
-// group's is.
+// TestSpeakerServes checks that the Speaker stops listening for virtual routers that a group has
+// dropped, without affecting other groups.
 func TestSpeakerServes(t *testing.T) {
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(g *fsm.Group) { g.Addresses = append(g.Addresses, vip6) }))
@@ -318,7 +320,7 @@ func TestSpeakerServes(t *testing.T) {
 	}
 }
 
-// TestSpeakerView: what a person is shown of one router outside.
+// TestSpeakerView checks how View presents an external router.
 func TestSpeakerView(t *testing.T) {
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(g *fsm.Group) { g.VRRP.AlsoV2, g.VRRP.Password, g.VMAC = true, "secret", true }))

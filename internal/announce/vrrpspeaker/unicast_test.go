@@ -15,8 +15,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// TestSpeakerUnicastSource: with unicast peers it is the addresses that adverts to them
-// come from that are shown, and that our own adverts are known by when they come back.
+// TestSpeakerUnicastSource checks that, with unicast peers, the per-peer source addresses are
+// displayed and are used to recognise reflected local adverts.
 func TestSpeakerUnicastSource(t *testing.T) {
 	st := newSpeakerTest(t)
 	mine, far := netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("203.0.113.9")
@@ -47,9 +47,8 @@ func TestSpeakerUnicastSource(t *testing.T) {
 	}
 }
 
-// TestSpeakerFollowsPeers: the agent is told of the source towards every unicast peer of
-// every group on a device, and that there is none any more when the last group is gone
-// that has the peer.
+// TestSpeakerFollowsPeers checks that the agent receives the source address for every unicast peer
+// of every group on an interface, and a retraction once no group uses the peer.
 func TestSpeakerFollowsPeers(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: this test listens for VRRP on the loopback device and needs root")

@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// View describes what was heard so far, together with what the agent knows about these groups.
+// View returns the VRRP status for the API: the local virtual routers with their state from groups,
+// the neighbours, and the packet counters.
 func (s *Speaker) View(now election.Instant, groups ...core.VIPStatus) api.VRRP {
 	overruns := s.transport.Overruns()
 	s.mu.Lock()
@@ -74,9 +75,10 @@ func (s *Speaker) viewRouter(key routerKey, r *virtualRouter) api.VRRPRouter {
 	return out
 }
 
-// fillState adds what the agent knows about a virtual router.
+// fillState copies the agent's state of a virtual router from groups into r.
 func fillState(r *api.VRRPRouter, groups []core.VIPStatus) {
-	r.State = vrrpcompat.Initialize.String() // the agent does not know it yet
+	// Default for a router that the agent does not know yet.
+	r.State = vrrpcompat.Initialize.String()
 	for _, g := range groups {
 		if g.Name != r.Group || g.VRRP == nil {
 			continue
@@ -134,7 +136,8 @@ func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbo
 	return out
 }
 
-// refusals lists why packets were refused, the most frequent reason first. The caller holds s.mu.
+// refusals summarises the refused packets by reason, most frequent first. The caller must hold
+// s.mu.
 func (s *Speaker) refusals(now election.Instant) []api.VRRPRefusal {
 	out := []api.VRRPRefusal{}
 	for result, t := range s.results {

@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/internal/api"
 )
 
-// TestFillState: each virtual router is shown as the agent has it, with who outranks it;
-// one that the agent does not have yet has not begun.
+// TestFillState checks that each virtual router shows the agent's state and any rival, and
+// Initialize if the agent does not know it yet.
 func TestFillState(t *testing.T) {
 	routers := []api.VRRPRouter{
 		{Group: "web", Device: "eth0", Family: "ipv4"}, {Group: "web", Device: "eth0", Family: "ipv6"},

@@ -1,5 +1,5 @@
-// Package webui has the files of the page that a browser shows of a node. They are served as they are; what they show
-// comes from the API's /v1/live.
+// Package webui embeds the static files of a node's web status page. The files are served
+// unmodified, and the page loads its data from the API's /v1/live stream.
 package webui
 
 import (
@@ -10,12 +10,12 @@ import (
 //go:embed static
 var files embed.FS
 
-// policy lets the browser run and load what comes from here, as files of their own, and nothing else. Text never becomes
-// HTML: browsers that know Trusted Types refuse that altogether.
+// contentSecurityPolicy allows only same-origin resources, and no inline scripts or styles. In
+// browsers that support Trusted Types, it also prevents any string from being inserted as HTML.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// Files are the page and what belongs to it, by their paths as http.ServeMux has them.
+// Files returns the handlers for the page and its assets, keyed by http.ServeMux pattern.
 func Files() map[string]http.HandlerFunc {
 	out := map[string]http.HandlerFunc{"/{$}": fileHandler("index.html")}
 	for _, name := range []string{"page.css", "icon.svg", "page.js", "dom.js", "tables.js", "timeline.js", "change.js"} {
@@ -30,7 +30,7 @@ func fileHandler(name string) http.HandlerFunc {
 		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
-		h.Set("Cache-Control", "no-cache") // a new version of the daemon has new files
+		h.Set("Cache-Control", "no-cache") // the files change when the daemon is upgraded
 		http.ServeFileFS(w, r, files, "static/"+name)
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// Every file is served, and what one names is there: a browser asks nobody else, and runs nothing that stands in a page.
+// TestFiles checks that every file is served and every referenced file exists, and that the page
+// uses no external resources or inline scripts.
 func TestFiles(t *testing.T) {
 	mux := http.NewServeMux()
 	for path, serve := range Files() {

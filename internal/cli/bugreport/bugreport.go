@@ -1,5 +1,7 @@
-// Package bugreport collects in one archive what somebody needs to find out why a node did what it did. If
-// something cannot be had, the archive names it and the reason, and has the rest.
+// Package bugreport builds the support bundle of `quorate debug`: one archive with the
+// configuration, status, logs and host information that are needed to diagnose a node, with secrets
+// redacted. If an item cannot be collected, the archive lists it with the reason and still contains
+// everything else.
 package bugreport
 
 import (
@@ -25,42 +27,44 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// mostTime is how long a report may take. Whoever needs one is in trouble, and does not want to wait.
+// gatherTimeout limits the time to build a report, which is usually wanted in the middle of an
+// incident.
 const gatherTimeout = 30 * time.Second
 
-// A Source has what a report is made from.
+// A Source holds the inputs for building a report.
 type Source struct {
 	Client     *api.Client
-	Socket     string // the daemon's socket
-	ConfigFile string // the configuration file
+	Socket     string // path of the daemon's socket
+	ConfigFile string // path of the configuration file
 	Version    string // the version of this program
-	// Status writes a node's status for people.
+	// RenderStatus renders a node's status as human-readable text.
 	RenderStatus func(*termui.Page, core.Status)
 }
 
-// A Missing names files that are missing or not complete, and the reason that they have in common.
+// MissingFiles lists files that are absent from the archive or incomplete for the same reason.
 type MissingFiles struct {
 	Files  []string
 	Reason string
 }
 
-// A Report is an archive, with what the user should know about it.
+// A Report is a support bundle, together with the details to show to the user.
 type Report struct {
 	Node      string
 	CreatedAt time.Time
-	Archive   []byte // a tar file, compressed with gzip
+	Archive   []byte // a gzip-compressed tar file
 	Missing   []MissingFiles
 }
 
-// Name returns the name for the archive's file.
+// FileName returns the default file name for the archive.
 func (r Report) FileName() string { return r.dirName() + ".tar.gz" }
 
 func (r Report) dirName() string {
 	return "quorate-" + r.Node + "-" + r.CreatedAt.UTC().Format("20060102T150405Z")
 }
 
-// A part is one file of the archive. get returns its text, a function that writes it, or a value for JSON. With an error it returns
-// what could be had all the same.
+// An archiveFile describes one file of the archive. collect returns the content as raw bytes, as a
+// function that renders a page, or as a value to encode as JSON. It may return partial content
+// along with an error.
 type archiveFile struct {
 	name, description string
 	collect           func() (any, error)
@@ -83,7 +87,8 @@ func (f archiveFile) contents() ([]byte, error) {
 	return append(text, '\n'), errors.Join(err, marshalErr)
 }
 
-// Gather makes a report. It collects all parts at the same time.
+// Gather builds a report, collecting all files concurrently. Failures are recorded in the report's
+// Missing list.
 func Gather(ctx context.Context, src Source) Report {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
@@ -93,7 +98,7 @@ func Gather(ctx context.Context, src Source) Report {
 		g.redactedConfig = redact.Copy(&g.redactor, *g.config)
 	}
 	if configErrs, ok := errors.AsType[config.Errors](g.configErr); ok {
-		for _, e := range configErrs { // it shows a value, which may be a secret
+		for _, e := range configErrs { // error messages quote values, which may be secrets
 			g.redactor.Placeholder(e.Error())
 			g.redactor.Placeholder(e.Render(termui.Screen{}))
 		}
@@ -109,7 +114,7 @@ func Gather(ctx context.Context, src Source) Report {
 		wg.Go(func() { texts[i], errs[i] = p.contents() })
 	}
 	wg.Wait()
-	var archive, content bytes.Buffer // writing to memory does not fail
+	var archive, content bytes.Buffer // writes to a bytes.Buffer cannot fail
 	z := gzip.NewWriter(&archive)
 	t := tar.NewWriter(z)
 	add := func(file string, text []byte) {
@@ -149,7 +154,7 @@ func (r *Report) addMissing(file, reason string) {
 	r.Missing = append(r.Missing, MissingFiles{[]string{file}, reason})
 }
 
-// missing returns a text that says what is missing.
+// missingText returns the README section that lists the missing files, or "" if there are none.
 func (r *Report) missingText() string {
 	if len(r.Missing) == 0 {
 		return ""

@@ -15,10 +15,10 @@ import (
 	"github.com/quorate/quorate/internal/api"
 )
 
-// toolTime is how long a program of the host may take.
+// commandTimeout limits the run time of each external command.
 const commandTimeout = 10 * time.Second
 
-// These files and programs show what can disturb a lease or an address on a host.
+// The files and commands that reveal host conditions which can disrupt a lease or a VIP.
 var (
 	hostFiles = []string{
 		"/proc/version", "/proc/uptime", "/proc/loadavg", "/proc/pressure/cpu", "/proc/pressure/io", "/proc/pressure/memory", "/proc/meminfo",
@@ -31,7 +31,8 @@ var (
 	processFiles = []string{"stat", "wchan", "schedstat", "status"}
 )
 
-// read returns what these files say. If some of them fail, it returns the rest and an error.
+// readFiles returns the contents of the files, each under its own heading. If some files cannot be
+// read, it returns the rest along with an error.
 func readFiles(files []string) (all []byte, errs error) {
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -47,7 +48,7 @@ func appendSection(to []byte, name string, text []byte) []byte {
 	return fmt.Appendf(to, "== %s\n%s\n\n", name, bytes.TrimSpace(text))
 }
 
-// hostFacts returns what the files and programs above say.
+// collectHostInfo returns the contents of hostFiles and the output of hostCommands.
 func (col *collector) collectHostInfo() (any, error) {
 	all, errs := readFiles(hostFiles)
 	for _, argv := range hostCommands {
@@ -69,7 +70,7 @@ func (col *collector) runCommand(argv ...string) ([]byte, error) {
 	return out, err
 }
 
-// journal returns the end of the daemon's log, if systemd keeps it.
+// collectJournal returns the tail of the daemon's log from the systemd journal.
 func (col *collector) collectJournal() (any, error) {
 	text, err := col.runCommand("journalctl", "--unit=quorate", "--lines=5000", "--no-pager", "--quiet", "--output=short-iso-precise")
 	if err == nil && len(text) == 0 {
@@ -78,7 +79,8 @@ func (col *collector) collectJournal() (any, error) {
 	return text, err
 }
 
-// process returns what the kernel says about the process that listens on the socket. This works even if the process hangs.
+// collectProcessInfo returns the /proc files of each thread of the process that listens on the
+// socket. It works even if the process hangs.
 func (col *collector) collectProcessInfo() (any, error) {
 	conn, err := net.DialTimeout("unix", col.Socket, time.Second)
 	if err != nil {
@@ -91,7 +93,8 @@ func (col *collector) collectProcessInfo() (any, error) {
 	}
 	var files []string
 	for _, name := range processFiles {
-		found, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/%s", cred.Pid, name)) // the pattern is right
+		// Glob fails only for a malformed pattern.
+		found, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/%s", cred.Pid, name))
 		files = append(files, found...)
 	}
 	return readFiles(files)

@@ -20,13 +20,13 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// A gathering has what several parts of a report use.
+// A collector holds the state that the files of one report share.
 type collector struct {
 	Source
-	ctx            context.Context // of all parts
+	ctx            context.Context // bounds the collection of all files
 	redactor       redact.Redactor
 	config         *config.Config
-	redactedConfig config.Config // the configuration without secrets
+	redactedConfig config.Config // config with its secrets redacted
 	configErr      error
 	status         core.Status
 	statusErr      error
@@ -97,7 +97,7 @@ func (col *collector) archiveFiles() []archiveFile {
 	return all
 }
 
-// state returns the cluster's replicated state, without secrets.
+// redactedState returns the cluster's replicated state with its secrets redacted.
 func (col *collector) redactedState() (*fsm.State, error) {
 	st, err := col.Client.State(col.ctx)
 	if err != nil {
@@ -106,7 +106,8 @@ func (col *collector) redactedState() (*fsm.State, error) {
 	return new(redact.Copy(&col.redactor, *st)), nil
 }
 
-// survey asks all nodes about themselves. If the daemon does not answer, it examines only this host.
+// runDoctor runs the doctor probe on all nodes. If the daemon does not respond, it examines only
+// this host.
 func (col *collector) runDoctor() (api.DoctorResponse, error) {
 	s, err := col.Client.Doctor(col.ctx, api.DoctorRequest{Full: true})
 	if err == nil || col.configErr != nil {
@@ -117,7 +118,8 @@ func (col *collector) runDoctor() (api.DoctorResponse, error) {
 	return s, err
 }
 
-// silent returns an error that names the nodes that did not answer.
+// unreachableNodesError returns an error that lists the nodes which did not respond, or nil if all
+// did.
 func unreachableNodesError(all []doctor.Reply) (err error) {
 	for _, a := range all {
 		if a.Facts == nil {
@@ -127,6 +129,6 @@ func unreachableNodesError(all []doctor.Reply) (err error) {
 	return err
 }
 
-// arguments finds the arguments of functions in the stacks. They are words of memory, and can contain parts of a
-// secret.
+// stackArgsPattern matches the function arguments in a stack dump. They are raw memory words, which
+// can contain fragments of a secret.
 var stackArgsPattern = regexp.MustCompile(`(?m)^([^\s].*)\(.*\)$`)

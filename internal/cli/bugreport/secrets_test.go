@@ -146,8 +146,8 @@ func open(t *testing.T, archive []byte) map[string][]byte {
 	}
 }
 
-// TestNoSecrets puts a secret into every field of the configuration, the state and the events that can have
-// one. Then it makes a report and looks for the secrets in all its files.
+// TestNoSecrets plants a secret in every field of the configuration, the state and the events that
+// can hold one. It then builds a report and searches all of its files for the secrets.
 func TestNoSecrets(t *testing.T) {
 	cfg := must.Get(config.Load("testdata/all.yaml"))(t)
 	p := &planter{planted: map[string]bool{}}
@@ -214,7 +214,8 @@ func TestNoSecrets(t *testing.T) {
 	}
 }
 
-// hidesIn looks for a secret in a text, also encoded in several ways. It returns the form that it found, or an empty text.
+// hidesIn looks for a secret in a text, also encoded in several ways. It returns the form that it
+// found, or an empty text.
 func hidesIn(text []byte, secret string) string {
 	forms := []string{secret, hex.EncodeToString([]byte(secret)), strings.ToUpper(hex.EncodeToString([]byte(secret))), url.QueryEscape(secret)}
 	for before := range 3 { // in base64 a text can look in three ways, which depends on the length of what stands before it
@@ -238,7 +239,8 @@ func clone(t *testing.T, d fsm.Document) fsm.Document {
 	return s.Document
 }
 
-// TestBrokenFile has a configuration that is not accepted, while no daemon runs. The errors would show its secrets.
+// TestBrokenFile builds a report with an invalid configuration file and no daemon. The file's
+// secrets must not leak through the error messages.
 func TestBrokenFile(t *testing.T) {
 	dir := t.TempDir()
 	file, socket := filepath.Join(dir, "quorate.yaml"), filepath.Join(dir, "s")

@@ -1,4 +1,4 @@
-// Package doctortext writes the findings of the doctor for people.
+// Package doctortext renders a doctor.Report as the human-readable output of `quorate doctor`.
 package doctortext
 
 import (
@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// Write writes a report. First it explains each problem, and then it has a line for each check that found nothing wrong.
+// Write renders a report to p. It explains each problem first, then lists the checks that passed,
+// and ends with a summary.
 func Write(p *termui.Page, r doctor.Report) {
 	asked, answered := len(r.Nodes), 0
 	for _, n := range r.Nodes {
@@ -60,7 +61,8 @@ func Write(p *termui.Page, r doctor.Report) {
 	}
 }
 
-// gathered joins findings that say the same about several nodes.
+// mergeFindings combines findings that differ only in their node into one finding that lists all of
+// those nodes.
 func mergeFindings(all []doctor.Finding) []doctor.Finding {
 	var out []doctor.Finding
 	indexByFinding := map[doctor.Finding]int{}
@@ -78,7 +80,7 @@ func mergeFindings(all []doctor.Finding) []doctor.Finding {
 	return out
 }
 
-// findingLine returns a finding in one line, without its reason and advice.
+// findingLine formats a finding as one line, without its explanation and suggested fix.
 func findingLine(f doctor.Finding) string {
 	where := f.Node + humanize.Prefixed(" → ", f.To) + humanize.Parenthesize(f.Interface)
 	return f.ID + humanize.Prefixed("  ", where) + ": " + f.Message

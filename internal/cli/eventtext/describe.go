@@ -1,4 +1,5 @@
-// Package eventtext describes the history of a cluster for people: what each event means, and when to show it.
+// Package eventtext formats the events in a cluster's history as human-readable text, and decides
+// when to display each event while the history is being followed live.
 package eventtext
 
 import (
@@ -12,8 +13,9 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// Columns returns what a person reads about an event: the time, the group or node, what happened, why, and more. Columns without
-// content are empty.
+// Columns returns the five display columns of an event: time, group or node, action, reason and
+// details. A column that does not apply is empty. The time includes the date unless the event
+// happened on the same day as now.
 func Columns(e api.Event, now time.Time) []string {
 	at := e.At.In(now.Location())
 	layout := "15:04:05.000"
@@ -46,13 +48,14 @@ func Columns(e api.Event, now time.Time) []string {
 		row[2] = "no longer drained"
 	case fsm.EventLeader.String():
 		row[2] = fmt.Sprint("leads, term ", e.Term)
-	default: // what its kind says, also of a newer daemon
+	default: // print the kind as it is, which also covers kinds from a newer daemon
 		row[2] = e.Kind
 	}
 	return row
 }
 
-// Outage says how long nobody held a group, and which phases that time consists of.
+// DescribeOutage describes how long a group had no owner, broken down by failover phase. It returns
+// "" if the event has no such timings.
 func DescribeOutage(e api.Event) string {
 	if e.Phases == nil {
 		return ""

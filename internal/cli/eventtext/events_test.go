@@ -19,8 +19,8 @@ func lines(all []api.Event, now time.Time) string {
 	return b.String()
 }
 
-// TestFollower: an event that the new owner has not reported on yet is kept back for a while, and
-// what came after it with it; then it is shown as it is, and once more when the report comes.
+// TestFollower checks that an event without the new owner's report is held back, along with all
+// later events. After the timeout it is displayed as it is, and again when the report arrives.
 func TestFollower(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
 	early := api.Event{Index: 6, At: now, Kind: "owner", Group: "web", From: "n1", To: "n2", Reason: "owner-lost", Phases: &api.Phases{DetectedMS: 250}}

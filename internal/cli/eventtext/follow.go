@@ -8,30 +8,34 @@ import (
 	"github.com/quorate/quorate/internal/api"
 )
 
-// patience is how long a change of owner is held back, because the new owner reports its phases about a second later.
+// holdBackTimeout limits how long an owner change is held back while waiting for its phase timings,
+// which the new owner reports about a second later.
 const holdBackTimeout = 3 * time.Second
 
-// Same reports whether two events are versions of the same event.
+// IsSameEvent reports whether a and b are versions of the same event.
 func IsSameEvent(a, b api.Event) bool {
 	return a.Index == b.Index && a.Kind == b.Kind && a.Group == b.Group && a.Node == b.Node
 }
 
-// complete reports whether an event has all the details that it will ever have.
+// isComplete reports whether an event is final, that is, no further details will be added to it.
 func isComplete(e api.Event) bool {
 	return e.Kind != fsm.EventOwner.String() || e.To == "" || e.From == e.To || e.Phases != nil && e.Phases.WaitedMS != nil
 }
 
-// A Follower shows events to a person as they come.
+// A Follower selects the events to display while the history is being followed live. It briefly
+// holds back incomplete events, so that each event is usually printed only once.
 type Follower struct {
-	After uint64 // the index behind which to ask next
+	After uint64 // the next request should ask for the events after this index
 
-	lastIndex uint64    // the last answer had all up to this index
-	heldIndex uint64    // the event that was held back last
-	heldSince time.Time // when it came
+	lastIndex uint64    // the index up to which the last response was complete
+	heldIndex uint64    // the index of the event that was last held back
+	heldSince time.Time // when that event was first received
 }
 
-// Take returns what to show of the next answer. An event that is not complete is held back with all that came after it, and asked
-// for again. If it is shown after all, it is shown once more when the report comes.
+// Process takes the next response from the daemon and returns the events to display. An incomplete
+// event and all later events are held back, and After is rewound so that they are requested again.
+// After holdBackTimeout the event is displayed as it is, and it is displayed a second time when the
+// new owner's report arrives.
 func (f *Follower) Process(resp api.Events, now time.Time) []api.Event {
 	unseen := slices.DeleteFunc(resp.Events, func(e api.Event) bool { return e.Index <= f.After && e.Updated <= f.lastIndex })
 	f.After, f.lastIndex = resp.Index, resp.Index

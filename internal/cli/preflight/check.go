@@ -1,5 +1,7 @@
-// Package preflight checks a configuration file on the host that is to run it. It says what is wrong
-// with the file, and what the daemon will do with it.
+// Package preflight validates a configuration file against the host that will run it: its
+// interfaces, routes, keys and kernel support for the fence. It reports errors and warnings, and
+// describes what the daemon will do with the file. It implements `quorate check` and the checks at
+// daemon startup.
 package preflight
 
 import (
@@ -24,21 +26,28 @@ import (
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
-// A Report is the outcome of a check.
+// A Report is the result of Check.
 type Report struct {
-	OK bool `json:"ok"` // the daemon would start here with this file, and serve all of it
-	// nothing is wrong with the file alone, and this machine is none of its nodes; then ok is false
-	Valid    bool          `json:"valid,omitempty"`
-	Starts   bool          `json:"starts"`          // the daemon runs with this file, but without what the errors name
-	File     string        `json:"file"`            // the file that was checked
-	Notes    []string      `json:"notes,omitempty"` // what was not checked, and why; and as what a value was taken
-	Warnings []string      `json:"warnings"`        // what works but may not be meant, for people
-	Errors   config.Errors `json:"errors"`          // everything that is wrong
-	Plan     *Plan         `json:"plan,omitempty"`  // what the daemon will do; absent if there are errors
+	// Whether the daemon would start on this host and serve everything in the file.
+	OK bool `json:"ok"`
+	// whether the file itself is valid but this machine is not one of its nodes; in that case ok is
+	// false
+	Valid bool `json:"valid,omitempty"`
+	// Whether the daemon would start, leaving out the items that the errors refer to.
+	Starts bool   `json:"starts"`
+	File   string `json:"file"` // the file that was checked
+	// The checks that were skipped and why, and how ambiguous values were interpreted.
+	Notes []string `json:"notes,omitempty"`
+	// Human-readable warnings about settings that work but may be unintended.
+	Warnings []string      `json:"warnings"`
+	Errors   config.Errors `json:"errors"` // all errors that were found
+	// What the daemon will do; absent if there are errors.
+	Plan *Plan `json:"plan,omitempty"`
 }
 
-// Check checks a configuration file. The name - means the standard input. What is wrong with the file
-// stands in the report. Check returns an error only if it could not do its work.
+// Check validates a configuration file. If file is "-", the configuration is read from in. Problems
+// with the file are returned in the report. The error is non-nil only if the check itself could not
+// be carried out.
 func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 	r := Report{File: file, Warnings: []string{}, Errors: config.Errors{}}
 	if file == "-" {
@@ -94,8 +103,9 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 	return r, nil
 }
 
-// besideKeepalived returns the devices without the addresses that a running keepalived holds and that quorate is
-// to take over. During a migration such addresses are no error, so it only adds a warning for each.
+// excludeKeepalivedVIPs returns links without the VIPs that a running keepalived holds and that
+// quorate is configured to take over. Such addresses are expected during a migration, so each one
+// produces a warning instead of an error.
 func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) []config.Link {
 	keepalivedAddrs := running.Addresses()
 	var held []netip.Addr
@@ -116,9 +126,9 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 	return config.WithoutAddresses(links, func(a config.LinkAddress) bool { return slices.Contains(held, a.Prefix.Addr()) })
 }
 
-// fence adds to the plan how the fence would be attached on this host. It warns if that could not be done, and if the
-// fence of another cluster's daemon guards an address of this one. It adds nothing if the user who runs the check may not
-// find that out.
+// checkFence records in the plan how the fence would be attached on this host. It warns if
+// attaching would fail, or if one of this cluster's VIPs is on the blocklist of another cluster's
+// fence. It does nothing if the current user lacks the privileges to find out.
 func (r *Report) checkFence(cfg *config.Config) {
 	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF {
 		return
@@ -134,16 +144,16 @@ func (r *Report) checkFence(cfg *config.Config) {
 	if err != nil {
 		r.warnf("fence: the node would hold nothing: %v", err)
 	}
-	others, _ := fence.Others(host.FenceTag(cfg.Cluster)) // without them there is nothing to warn of
+	others, _ := fence.Others(host.FenceTag(cfg.Cluster)) // on error there is nothing to warn about
 	for _, a := range cfg.Document.Addrs() {
 		if slices.ContainsFunc(others, func(o fence.Other) bool { return slices.Contains(o.Guarded, a) }) {
 			r.warnf("%s", host.DuplicateVIPMessage(a))
-			return // one is enough if the cluster has got another name
+			return // one warning is enough; after a cluster rename every VIP would match
 		}
 	}
 }
 
-// settings warns of this host's settings by which clients would get no answer.
+// checkHostSettings warns about settings of this host that would keep clients from reaching a VIP.
 func (r *Report) checkHostSettings(cfg *config.Config, links []config.Link) {
 	if cfg.Role != fsm.Member {
 		return
@@ -154,12 +164,13 @@ func (r *Report) checkHostSettings(cfg *config.Config, links []config.Link) {
 	}
 }
 
-// warn adds a warning about the file as a whole.
+// warnf adds a warning that applies to the file as a whole.
 func (r *Report) warnf(format string, args ...any) {
 	r.Warnings = append(r.Warnings, r.File+": "+fmt.Sprintf(format, args...))
 }
 
-// add adds the errors that are about the file to the report. It returns any other error.
+// addConfigErrors adds err to the report and returns nil if err is a config.Errors. It returns any
+// other error unchanged.
 func (r *Report) addConfigErrors(err error) error {
 	all, ok := errors.AsType[config.Errors](err)
 	if !ok {
@@ -169,8 +180,8 @@ func (r *Report) addConfigErrors(err error) error {
 	return nil
 }
 
-// keys checks the files with the keys that protect the nodes' traffic. If the user who runs the check
-// may not read one of them, it adds a warning.
+// checkKeys validates the TLS files and the cluster key, which protect the traffic between nodes. A
+// file that the current user may not read produces a warning instead of an error.
 func (r *Report) checkKeys(cfg *config.Config) {
 	if t := cfg.TLS; t != nil {
 		if _, err := (peerlink.TLSFiles{CA: t.CA, Cert: t.Cert, Key: t.Key}).Credentials(); err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
-// TestAddressOfAnotherCluster: the daemon of another cluster guards fe80::1 on this host, and would keep this one from answering for it on
-// any link.
+// TestAddressOfAnotherCluster checks the warning for a VIP, fe80::1, that is on the blocklist of
+// another cluster's daemon on this host. That fence would block the VIP on every interface.
 func TestAddressOfAnotherCluster(t *testing.T) {
 	nstest.New(t).Run(t, func() error {
 		gateway := netip.MustParsePrefix("fe80::1/64")

@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// elsewhere finds out whether this machine is not one of the nodes, but for instance a laptop or a CI
-// runner. It then returns the reason in words, and else an empty text. A machine with a data directory is
-// a node, even if its address is wrong.
+// notANodeReason returns an explanation if this machine is not one of the configured nodes, but for
+// example a laptop or a CI runner. It returns "" for a node. A machine with a data directory counts
+// as a node even if its address is wrong.
 func notANodeReason(cfg *config.Config, links []config.Link) string {
 	const suffix = "so only the file was checked. Check it on each node too, for its devices, programs, keys and fence"
 	if cfg.Election == config.ElectVRRP {
@@ -35,7 +35,7 @@ func notANodeReason(cfg *config.Config, links []config.Link) string {
 		cfg.Cluster, suffix, cfg.Address)
 }
 
-// servesAny reports whether one of the groups has a device here.
+// hasGroupInterface reports whether this host has the interface for at least one VIP.
 func hasGroupInterface(cfg *config.Config, links []config.Link) bool {
 	for _, g := range cfg.Document.Groups {
 		for _, p := range g.Addresses {

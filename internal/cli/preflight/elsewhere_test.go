@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestNotANodeReason checks which machines count as a node. A machine is one if it has a node's address or a
-// data directory. With election: vrrp it is one if it has a device for a group.
+// TestNotANodeReason checks which machines count as a node. A machine is one if it has a node's
+// address or a data directory. With election: vrrp it is one if it has a device for a group.
 func TestNotANodeReason(t *testing.T) {
 	const cluster = "cluster: prod\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\nkey_file: /k\nvips: {web: {addresses: [10.0.0.200/24]}}\n"
 	const router = "election: vrrp\nsocket: /nowhere/s\nvips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51}}}\n"

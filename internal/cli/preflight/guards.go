@@ -12,28 +12,34 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// A check is an fsm.Check as it was understood.
+// A healthCheckPlan is the JSON representation of a parsed fsm.Check.
 type healthCheckPlan struct {
-	Name string `json:"name"` // the check's name
+	Name string `json:"name"` // the name of the health check
 	Kind string `json:"kind"` // http, tcp, icmp, command, process, file or systemd
-	// the URL, address, program, file or unit; without a password, and without the arguments of a program
+	// the URL, address, program, file or unit that is checked, without passwords or program
+	// arguments
 	Target     string  `json:"of"`
-	IntervalMS float64 `json:"interval_ms"`      // the time between two runs
-	TimeoutMS  float64 `json:"timeout_ms"`       // a run that takes longer fails
-	Rise       int     `json:"rise"`             // so many passes in a row count as passing
-	Fall       int     `json:"fall"`             // so many failures in a row count as failing
-	Weight     int     `json:"weight,omitempty"` // what it changes of the node's priority; absent if a node that fails is not to hold the group
+	IntervalMS float64 `json:"interval_ms"` // the time between two runs
+	TimeoutMS  float64 `json:"timeout_ms"`  // the time after which a run counts as failed
+	// The number of consecutive successes after which the check passes.
+	Rise int `json:"rise"`
+	// The number of consecutive failures after which the check fails.
+	Fall int `json:"fall"`
+	// The adjustment to the node's priority; absent if a failure makes the node ineligible for the
+	// group.
+	Weight int `json:"weight,omitempty"`
 }
 
 func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 	out := healthCheckPlan{Name: c.Name, IntervalMS: election.Millis(c.Interval), TimeoutMS: election.Millis(c.Timeout), Rise: c.Rise, Fall: c.Fall, Weight: c.Weight}
-	for _, a := range (fsm.Document{Checks: []fsm.Check{c}}).Actions() { // a check that is right has one
+	// A valid health check has exactly one action.
+	for _, a := range (fsm.Document{Checks: []fsm.Check{c}}).Actions() {
 		out.Kind = a.Path[strings.LastIndexByte(a.Path, '.')+1:]
 		switch action := a.Does.(type) {
 		case fsm.HTTPCheck:
 			out.Target = action.URL
 			if u, err := url.Parse(action.URL); err == nil {
-				u.RawQuery = "" // it may have a token
+				u.RawQuery = "" // the query may contain a token
 				out.Target = u.Redacted()
 			}
 		case fsm.CommandCheck:
@@ -55,7 +61,8 @@ func (c healthCheckPlan) text() string {
 	return s + humanize.Prefixed("; changes the node's priority by ", c.Weight)
 }
 
-// choice says which nodes may hold a group, and which is better.
+// placementText describes which nodes may hold the group and which are preferred: its health
+// checks, priorities, preemption and the group that it moves with.
 func (g groupPlan) placementText() string {
 	var nodes []string
 	for _, n := range slices.Sorted(maps.Keys(g.Priority)) {
@@ -69,7 +76,7 @@ func (g groupPlan) placementText() string {
 		failback, humanize.Prefixed("moves as one with ", g.MovesWith))
 }
 
-// after writes the delay. It is empty if there is none.
+// delayText returns the formatted preemption delay, or "" if there is no delay.
 func (p *preemptPlan) delayText() string {
 	if p.DelayMS == 0 {
 		return ""

@@ -9,7 +9,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A machine that is not a node must not call a file valid that the cluster would refuse.
+// TestClusterLimitsApplyOnAnyMachine checks that a machine which is not a node does not report a
+// file as valid if the cluster would reject it.
 func TestClusterLimitsApplyOnAnyMachine(t *testing.T) {
 	const head = "cluster: prod\nnode: n1\npeers: ['[2001:db8:7::1]:7950', '[2001:db8:7::2]:7950', '[2001:db8:7::3]:7950']\n" +
 		"key_file: /k\ndata_dir: /nowhere\nvips:\n"

@@ -18,7 +18,8 @@ import (
 	"github.com/quorate/quorate/vipctl/vmac"
 )
 
-// Load reads the configuration file of this host's daemon, and checks that it fits this host.
+// Load reads the daemon's configuration file and validates it against this host. If only the
+// validation fails, it returns the configuration along with the error.
 func Load(file string) (*config.Config, error) {
 	cfg, err := config.Load(file)
 	if err != nil {
@@ -31,10 +32,11 @@ func Load(file string) (*config.Config, error) {
 	return cfg, validateWith(cfg, links, selectStartupCheck(file, cfg))
 }
 
-// checkOf returns the check that the host must pass for the daemon to start. It depends on whether this
-// host was a member before.
+// selectStartupCheck returns the validation that the host must pass for the daemon to start. The
+// choice depends on whether this host has been a member before.
 func selectStartupCheck(file string, cfg *config.Config) func(*config.Config, []config.Link) error {
-	if l, _ := guard.Load(file, cfg); !l.IsEmpty() { // an error is reported later, when the fence is opened
+	// An error is reported later, when the fence is opened.
+	if l, _ := guard.Load(file, cfg); !l.IsEmpty() {
 		return config.CheckMember
 	}
 	if entries, err := os.ReadDir(cfg.DataDir); len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist)) {
@@ -43,8 +45,9 @@ func selectStartupCheck(file string, cfg *config.Config) func(*config.Config, []
 	return config.CheckNode
 }
 
-// Fit fails if the daemon cannot run on a host with these devices. If only some groups cannot be served
-// there, it adds a warning for each to the configuration, because the daemon serves the others.
+// ValidateForHost returns an error if the daemon cannot run on a host with the given interfaces. A
+// group that cannot be served there only adds a warning to cfg, because the daemon still serves the
+// other groups.
 func ValidateForHost(cfg *config.Config, links []config.Link) error {
 	return validateWith(cfg, links, config.CheckNode)
 }
@@ -56,8 +59,9 @@ func validateWith(cfg *config.Config, links []config.Link, check func(*config.Co
 	return check(cfg, links)
 }
 
-// Links returns the network devices of this host with their addresses, in the kernel's order. They are meant for config.CheckHost, and have
-// the host's own routes and rules with which those of a document could collide.
+// Links returns this host's network interfaces with their addresses, in kernel order, for use with
+// config.CheckHost. The result also includes the host's own routes and rules that could conflict
+// with those in doc.
 func Links(doc fsm.Document) ([]config.Link, error) {
 	links, err := rtnetlink.Dump("this host's devices", netlink.LinkList)
 	if err != nil {
@@ -76,7 +80,9 @@ func Links(doc fsm.Document) ([]config.Link, error) {
 	for _, l := range links {
 		a := l.Attrs()
 		if l.Type() == "macvlan" && vmac.IsName(a.Name) {
-			continue // a running daemon made this device for a group, so it is no network of the host
+			// A running daemon created this interface for a group, so it is not one of the host's
+			// networks.
+			continue
 		}
 		link := config.Link{Name: a.Name, AltNames: a.AltNames, Loopback: a.Flags&net.FlagLoopback != 0}
 		if l.Type() == "macvlan" || l.Type() == "macvtap" {

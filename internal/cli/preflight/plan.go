@@ -11,106 +11,130 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A Plan is what the daemon will do with a configuration.
+// A Plan describes what the daemon will do with a configuration.
 type Plan struct {
-	Election    string `json:"election"`     // raft or vrrp
-	SingleOwner bool   `json:"single_owner"` // two nodes can never answer for an address at the same time
-	Cluster     string `json:"cluster"`      // the cluster's name
-	Node        string `json:"node"`         // the node's name
-	Socket      string `json:"socket"`       // the socket for commands
-	// the address of the web page and the metrics; absent if they are not served
-	HTTP         string            `json:"http,omitempty"`
-	*clusterPlan                   // absent with election: vrrp
-	VIPs         []groupPlan       `json:"vips"`             // the groups
-	Checks       []healthCheckPlan `json:"checks,omitempty"` // the checks that they name
+	Election string `json:"election"` // raft or vrrp
+	// Whether it is guaranteed that two nodes never serve a VIP at the same time.
+	SingleOwner bool   `json:"single_owner"`
+	Cluster     string `json:"cluster"` // the cluster name
+	Node        string `json:"node"`    // the node name
+	Socket      string `json:"socket"`  // the path of the control socket
+	// the listen address of the web page and metrics; absent if they are disabled
+	HTTP         string      `json:"http,omitempty"`
+	*clusterPlan             // absent with election: vrrp
+	VIPs         []groupPlan `json:"vips"` // the VIP groups
+	// The health checks that the groups refer to.
+	Checks []healthCheckPlan `json:"checks,omitempty"`
 }
 
-// A membership is the node's part in its cluster.
+// A clusterPlan holds the settings of a Plan that apply only to a node of a Raft cluster.
 type clusterPlan struct {
-	Role    string         `json:"role"`     // member or witness
-	Address netip.AddrPort `json:"address"`  // the host and port for the other nodes
-	Peers   []string       `json:"peers"`    // the nodes of the cluster, by host and port
-	DataDir string         `json:"data_dir"` // where the node keeps its log
+	Role string `json:"role"` // member or witness
+	// The host and port at which other nodes reach this node.
+	Address netip.AddrPort `json:"address"`
+	Peers   []string       `json:"peers"`    // the host and port of each node in the cluster
+	DataDir string         `json:"data_dir"` // the directory in which the node stores its Raft log
 	Fence   string         `json:"fence"`    // bpf or lifetime
-	// how the fence is attached to the devices: tcx or clsact; absent if that could not be found out
-	FenceAttached   string       `json:"fence_attached,omitempty"`
-	LeaseMS         float64      `json:"lease_ms"`          // the lease
-	RenewMS         float64      `json:"renew_ms"`          // the time between two renewals of the lease
-	WorstFailoverMS float64      `json:"worst_failover_ms"` // a lost owner is replaced within this time
-	Witness         *witnessPlan `json:"witness,omitempty"` // the witness of many clusters; absent if the file names none
+	// how the fence is attached to interfaces: tcx or clsact; absent if that could not be
+	// determined
+	FenceAttached string  `json:"fence_attached,omitempty"`
+	LeaseMS       float64 `json:"lease_ms"` // the lease duration
+	RenewMS       float64 `json:"renew_ms"` // the time between lease renewals
+	// The maximum time to replace a lost owner.
+	WorstFailoverMS float64 `json:"worst_failover_ms"`
+	// The shared witness; absent if none is configured.
+	Witness *witnessPlan `json:"witness,omitempty"`
 }
 
 type groupPlan struct {
-	Name      string        `json:"name"`                // the group's name
-	Addresses []addressPlan `json:"addresses"`           // its addresses
-	Routes    []routePlan   `json:"routes,omitempty"`    // the routes that go with them
-	Rules     []rulePlan    `json:"rules,omitempty"`     // rules for policy routing
-	Placement string        `json:"placement,omitempty"` // how the owner is chosen; absent with election: vrrp
-	// the checks that say whether a node may hold it, and how well
+	Name      string        `json:"name"`      // the group name
+	Addresses []addressPlan `json:"addresses"` // the group's VIPs
+	// The routes that are installed with the VIPs.
+	Routes []routePlan `json:"routes,omitempty"`
+	Rules  []rulePlan  `json:"rules,omitempty"` // the policy routing rules
+	// How the owner is chosen; absent with election: vrrp.
+	Placement string `json:"placement,omitempty"`
+	// the health checks that determine a node's eligibility and priority for the group
 	Checks []string `json:"checks,omitempty"`
-	// the first of the groups with which it moves as one; absent if it is that one, or alone
-	MovesWith string           `json:"moves_with,omitempty"`
-	Priority  map[string]uint8 `json:"priority,omitempty"` // of the nodes that the file names; absent with election: vrrp
-	// when it goes back to a better node; absent if it does not, and with election: vrrp
-	Preempt          *preemptPlan `json:"preempt,omitempty"`
-	Announce         announcePlan `json:"announce"`          // how often its addresses are announced
-	ResetConnections bool         `json:"reset_connections"` // its TCP connections are reset in a planned move
-	// for how long its open TCP connections go on at the old host after a planned move; absent if they do not
-	KeepConnectionsMS float64   `json:"keep_connections_ms,omitempty"`
-	VRRP              *vrrpPlan `json:"vrrp,omitempty"` // absent if it sends no adverts
+	// the first of the groups that this group moves together with; absent if this group is the
+	// first or moves on its own
+	MovesWith string `json:"moves_with,omitempty"`
+	// The priority of each node that the file names; absent with election: vrrp.
+	Priority map[string]uint8 `json:"priority,omitempty"`
+	// when the group fails back to a preferred node; absent if it does not, and with election: vrrp
+	Preempt  *preemptPlan `json:"preempt,omitempty"`
+	Announce announcePlan `json:"announce"` // how often the VIPs are announced
+	// Whether TCP connections are reset on a planned move.
+	ResetConnections bool `json:"reset_connections"`
+	// how long open TCP connections are relayed to the previous owner after a planned move; absent
+	// if they are not relayed
+	KeepConnectionsMS float64 `json:"keep_connections_ms,omitempty"`
+	// The VRRP settings; absent if the group sends no VRRP advertisements.
+	VRRP *vrrpPlan `json:"vrrp,omitempty"`
 }
 
 type addressPlan struct {
-	Address       netip.Prefix `json:"address"`                 // with its prefix length
-	Device        string       `json:"device,omitempty"`        // absent on a witness
-	Scope         string       `json:"scope,omitempty"`         // absent if it is global
-	Label         string       `json:"label,omitempty"`         // the label that the address gets on its device
-	NoPrefixRoute bool         `json:"noprefixroute,omitempty"` // the address comes without a route for its network
+	Address netip.Prefix `json:"address"` // the VIP with its prefix length
+	// The interface; absent on a witness.
+	Device string `json:"device,omitempty"`
+	// The address scope; absent if it is global.
+	Scope string `json:"scope,omitempty"`
+	// The label of the address on its interface.
+	Label string `json:"label,omitempty"`
+	// Whether the address is added without a route to its subnet.
+	NoPrefixRoute bool `json:"noprefixroute,omitempty"`
 }
 
-// A route is an fsm.Route with names for JSON.
+// A routePlan is an fsm.Route with JSON tags.
 type routePlan struct {
 	To        netip.Prefix `json:"to"`               // the destination
 	Via       netip.Addr   `json:"via,omitzero"`     // the next hop
-	Interface string       `json:"device,omitempty"` // absent on a witness
+	Interface string       `json:"device,omitempty"` // the outgoing interface; absent on a witness
 	Source    netip.Addr   `json:"source,omitzero"`  // the preferred source address
-	Table     uint32       `json:"table,omitempty"`  // absent if it is the main table
-	Metric    uint32       `json:"metric,omitempty"` // absent if the kernel chooses it
-	OnLink    bool         `json:"onlink,omitempty"` // the next hop is on the link, although no network of the device contains it
+	Table     uint32       `json:"table,omitempty"`  // the routing table; absent for the main table
+	// The route metric; absent if the kernel chooses it.
+	Metric uint32 `json:"metric,omitempty"`
+	// Whether the next hop is treated as on-link although it is in none of the interface's subnets.
+	OnLink bool `json:"onlink,omitempty"`
 }
 
-// A rule is an fsm.Rule with names for JSON.
+// A rulePlan is an fsm.Rule with JSON tags.
 type rulePlan struct {
-	From      netip.Prefix `json:"from,omitzero"`      // the source of the packets
-	To        netip.Prefix `json:"to,omitzero"`        // their destination
-	Interface string       `json:"device,omitempty"`   // the device on which the packets come in
-	Mark      uint32       `json:"mark,omitempty"`     // their firewall mark
-	Table     uint32       `json:"table"`              // the routing table that they use
-	Priority  uint32       `json:"priority,omitempty"` // absent if the kernel chooses it
+	From      netip.Prefix `json:"from,omitzero"`    // the source prefix to match
+	To        netip.Prefix `json:"to,omitzero"`      // the destination prefix to match
+	Interface string       `json:"device,omitempty"` // the incoming interface to match
+	Mark      uint32       `json:"mark,omitempty"`   // the firewall mark to match
+	Table     uint32       `json:"table"`            // the routing table for matching packets
+	// The rule priority; absent if the kernel chooses it.
+	Priority uint32 `json:"priority,omitempty"`
 }
 
 type announcePlan struct {
-	Repeat    int     `json:"repeat"`     // how often the addresses are announced after a takeover
-	RefreshMS float64 `json:"refresh_ms"` // the time between further announcements; 0 if there are none
+	Repeat int `json:"repeat"` // the number of announcements after a takeover
+	// The time between periodic announcements; 0 if there are none.
+	RefreshMS float64 `json:"refresh_ms"`
 }
 
 type vrrpPlan struct {
-	ID         uint8    `json:"id"`          // the virtual router id
-	Version    string   `json:"version"`     // 2, 3 or both
-	Priority   uint8    `json:"priority"`    // the priority that its adverts state
-	IntervalMS float64  `json:"interval_ms"` // the time between two adverts
-	Checksum   string   `json:"checksum"`    // the form of their checksum
-	Password   bool     `json:"password"`    // its version 2 adverts have a password
-	Unicast    []string `json:"unicast"`     // the unicast peers; empty if the adverts are multicast
-	VMAC       bool     `json:"vmac"`        // the addresses have a virtual MAC address
-	// what happens if a router outside has a better claim: yield or hold; absent with election: vrrp
-	Outranked string       `json:"outranked,omitempty"`
-	Preempt   *preemptPlan `json:"preempt,omitempty"` // when it takes over from a worse router; only with election: vrrp
+	ID         uint8   `json:"id"`          // the virtual router ID
+	Version    string  `json:"version"`     // the VRRP version: 2, 3 or both
+	Priority   uint8   `json:"priority"`    // the advertised priority
+	IntervalMS float64 `json:"interval_ms"` // the time between advertisements
+	Checksum   string  `json:"checksum"`    // the checksum variant of the advertisements
+	Password   bool    `json:"password"`    // whether version 2 advertisements carry a password
+	// The unicast peers; empty if advertisements are multicast.
+	Unicast []string `json:"unicast"`
+	VMAC    bool     `json:"vmac"` // whether the VIPs use a virtual MAC address
+	// the reaction to an external router with a better claim: yield or hold; absent with election:
+	// vrrp
+	Outranked string `json:"outranked,omitempty"`
+	// When this router preempts a lower-priority router; only with election: vrrp.
+	Preempt *preemptPlan `json:"preempt,omitempty"`
 }
 
 type preemptPlan struct {
-	Enabled bool    `json:"yes"`      // it takes over from a worse router
-	DelayMS float64 `json:"delay_ms"` // how long it waits before that
+	Enabled bool    `json:"yes"`      // whether a lower-priority owner is preempted
+	DelayMS float64 `json:"delay_ms"` // the delay before preempting
 }
 
 func newPlan(cfg *config.Config, links []config.Link) *Plan {

@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// TestPlan compares the text of a plan with the expected one. Settings that are not used must not be in it.
+// TestPlan compares the text of a plan with the expected output. Unused settings must not appear in
+// it.
 func TestPlan(t *testing.T) {
 	links := []config.Link{{Name: "eth0", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("10.0.0.1/24"), Permanent: true}}}}
 	cfg, err := config.Parse("a file", []byte(`cluster: prod

@@ -14,8 +14,9 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// addRoutes adds the host's own routes and rules to its devices, as far as a document's routes and rules could collide with them or
-// need them. A router can have a million others.
+// addHostRoutes adds the host's own routes and rules to links. It includes only the routes that
+// those in doc could conflict with or depend on, because a router can have a million others, and it
+// includes rules only if doc has any.
 func addHostRoutes(links []config.Link, names map[int]string, doc fsm.Document) error {
 	wanted, rules := map[netip.Prefix]bool{}, false
 	for _, g := range doc.Groups {
@@ -50,12 +51,14 @@ func addHostRoutes(links []config.Link, names map[int]string, doc fsm.Document) 
 	return err
 }
 
-// isOurs reports whether the daemon has made a route or rule, or the keepalived from which somebody is moving over.
+// isManagedProtocol reports whether a route or rule with this protocol number was installed by
+// quorate or by a keepalived that is being replaced.
 func isManagedProtocol(protocol int) bool {
 	return protocol == kernel.Protocol || protocol == unix.RTPROT_KEEPALIVED
 }
 
-// ownRoutes returns the host's routes to the wanted destinations, and those that lead to a neighbour without a next hop.
+// listHostRoutes returns the host's own routes to the wanted destinations, and its directly
+// connected routes.
 func listHostRoutes(wanted map[netip.Prefix]bool) (out []netlink.Route, err error) {
 	err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE, func(r netlink.Route) bool {
 		direct := r.Gw == nil && r.Via == nil && len(r.MultiPath) == 0 && r.Type == unix.RTN_UNICAST
@@ -67,7 +70,8 @@ func listHostRoutes(wanted map[netip.Prefix]bool) (out []netlink.Route, err erro
 	return out, err
 }
 
-// linkOf returns the device of a name, or else the loopback device.
+// findLinkOrLoopback returns the interface with the given name, or the loopback interface if there
+// is no such interface.
 func findLinkOrLoopback(links []config.Link, name string) *config.Link {
 	i := slices.IndexFunc(links, func(l config.Link) bool { return l.Name == name })
 	if i < 0 {
@@ -76,7 +80,8 @@ func findLinkOrLoopback(links []config.Link, name string) *config.Link {
 	return &links[i]
 }
 
-// prefixOf returns a destination. The default route has none, or one of length 0.
+// destinationPrefix converts a route's destination to a prefix. The default route has either a nil
+// destination or one with prefix length 0.
 func destinationPrefix(n *net.IPNet, family int) netip.Prefix {
 	if p := rtnetlink.PrefixOf(n); p.IsValid() {
 		return p
@@ -87,7 +92,8 @@ func destinationPrefix(n *net.IPNet, family int) netip.Prefix {
 	return netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 }
 
-// fromOf returns the addresses for which a rule is; zero: any.
+// rulePrefix converts a rule's source or destination to a prefix. The zero Prefix matches any
+// address.
 func rulePrefix(n *net.IPNet) netip.Prefix {
 	if p := rtnetlink.PrefixOf(n); p.Bits() > 0 {
 		return p

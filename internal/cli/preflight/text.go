@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// Text writes the plan for people.
+// Text returns the plan as human-readable text.
 func (p *Plan) Text() string {
 	b := &strings.Builder{}
 	if m := p.clusterPlan; m != nil {

@@ -14,12 +14,14 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// A witnessWay is the way to the witness of many clusters that the file names.
+// A witnessPlan describes the network latency to the configured shared witness.
 type witnessPlan struct {
-	Address      netip.AddrPort `json:"address"`          // where it is reached
-	MaxLatencyMS float64        `json:"most_way_ms"`      // how long a packet may take to it, one way, with this lease
-	LatencyMS    float64        `json:"way_ms,omitempty"` // how long a packet takes to it, one way; absent if that was not measured
-	// the shortest lease that fits this way; absent if the way was not measured
+	Address netip.AddrPort `json:"address"` // the address of the witness
+	// The maximum one-way latency to the witness that the lease allows.
+	MaxLatencyMS float64 `json:"most_way_ms"`
+	// The measured one-way latency to the witness; absent if it was not measured.
+	LatencyMS float64 `json:"way_ms,omitempty"`
+	// the minimum lease for the measured latency; absent if the latency was not measured
 	MinLeaseMS float64 `json:"needs_lease_ms,omitempty"`
 }
 
@@ -30,12 +32,12 @@ func newWitnessPlan(cfg *config.Config) *witnessPlan {
 	return &witnessPlan{Address: cfg.Witness.Addr, MaxLatencyMS: math.Floor(election.Millis(cfg.Lease)*10/doctor.MinOneWayTripsPerLease) / 10}
 }
 
-// measureTime bounds how long the check waits for the witness. TCP repeats a lost packet after a second, so within this time
-// no such pause is taken for a long way.
+// measureTimeout limits how long the check waits for the witness. TCP retransmits a lost packet
+// only after a second, so a retransmission delay cannot be mistaken for high latency.
 const measureTimeout = time.Second
 
-// witness measures the way to the witness once, and warns if the lease is too short for it. It adds a note if the witness does
-// not answer: the file may be right all the same.
+// checkWitness measures the latency to the witness once, and warns if the lease is too short for
+// it. An unreachable witness only adds a note, because the file may still be correct.
 func (r *Report) checkWitness(ctx context.Context, cfg *config.Config) {
 	if cfg.Witness.IsZero() {
 		return
@@ -50,7 +52,8 @@ func (r *Report) checkWitness(ctx context.Context, cfg *config.Config) {
 	r.recordWitnessLatency(cfg, rtt)
 }
 
-// reaches adds to the plan how far away the witness is.
+// recordWitnessLatency adds the one-way latency and the minimum lease for the round-trip time rtt
+// to the plan. It warns if the configured lease is shorter.
 func (r *Report) recordWitnessLatency(cfg *config.Config, rtt time.Duration) {
 	w := r.Plan.Witness
 	w.LatencyMS, w.MinLeaseMS = election.Millis(rtt/2), math.Ceil(election.Millis(rtt/2*doctor.MinOneWayTripsPerLease)*10)/10

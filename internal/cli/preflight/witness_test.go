@@ -12,7 +12,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestWitnessLatency checks what is said about witnesses at several distances. A lease must last six ways.
+// TestWitnessLatency checks what is said about witnesses at several distances. A lease must last
+// six ways.
 func TestWitnessLatency(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)).Public().(ed25519.PublicKey)
 	line := witness.NewToken(netip.MustParseAddrPort("198.51.100.7:7950"), key, witness.Ticket{})

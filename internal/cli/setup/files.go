@@ -10,17 +10,18 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// Files are the two files that make a host a node: its configuration and the cluster's key.
+// Files holds the two files that make a host a node: its configuration and the cluster key.
 type Files struct {
 	Config *config.Config
-	Key    []byte // the text of the key file
+	Key    []byte // the contents of the key file
 }
 
 const configHeader = `# Written by quorate init. Every key, explained: quorate check --example
 # What this file does here: quorate check %s
 `
 
-// Vacant fails if the host is a node already. It is one if the configuration exists or a daemon has left votes in dataDir.
+// CheckUninitialized returns an error if the host is already a node, that is, if the configuration
+// file exists or dataDir is not empty.
 func CheckUninitialized(file, dataDir string) error {
 	if _, err := os.Stat(file); err == nil {
 		return fmt.Errorf("%s is there and is not replaced: this host has been set up. To let others join, run `quorate init --invite`; "+
@@ -33,8 +34,8 @@ func CheckUninitialized(file, dataDir string) error {
 	return nil
 }
 
-// Write writes the configuration to path, and the key to the file that the configuration names. If one of them fails, none
-// is left. It never replaces a file.
+// Write writes the configuration to path and the key to the configured key file. It never
+// overwrites an existing file. If either write fails, neither file is left behind.
 func (f Files) Write(path string) error {
 	for _, dir := range []string{filepath.Dir(path), filepath.Dir(f.Config.KeyFile)} {
 		if err := os.MkdirAll(dir, 0o750); err != nil {
@@ -51,7 +52,8 @@ func (f Files) Write(path string) error {
 	return nil
 }
 
-// create writes a new file. If that fails half-way, it removes the file.
+// createExclusive creates and syncs a file that must not exist yet. It removes the file if the
+// write fails.
 func createExclusive(path string, text []byte, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {

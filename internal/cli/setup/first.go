@@ -1,5 +1,7 @@
-// Package setup makes a host a node. It writes the first configuration of a cluster, serves the invitation by which other
-// hosts fetch theirs, and starts the daemon.
+// Package setup implements `quorate init`, which turns a host into a node. It prompts for the
+// settings of a new cluster, writes the first node's configuration and the cluster key, and starts
+// the daemon. It also issues and serves the join token with which the other hosts fetch their
+// configuration and the key, and it can undo the setup.
 package setup
 
 import (
@@ -21,27 +23,29 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// Answers are the facts about a new cluster that only people know, as they wrote them.
+// Answers holds the settings for a new cluster as the user entered them, in flags or at prompts.
 type Answers struct {
 	Cluster   string
 	Node      string   // the name of this node
 	Address   string   // the address of this node, with or without a port
-	Peers     []string // the addresses of the other nodes; this one may be among them
-	VIPs      []string // each one as [GROUP=]ADDRESS[/LENGTH]
-	Interface string   // the device for the VIPs; if it is empty, the device that is in their network
-	Witness   string   // the line of a witness that serves many clusters; empty if there is none
+	Peers     []string // the addresses of the other nodes; may also include this node
+	VIPs      []string // each in the form [GROUP=]ADDRESS[/LENGTH]
+	Interface string   // the interface for the VIPs; if empty, the interface in their subnet
+	Witness   string   // the token of a shared witness; empty if there is none
 }
 
-// DefaultGroup is the group of the addresses that were given without a group's name.
+// DefaultGroup is the group for VIPs that are given without a group name.
 const DefaultGroup = "web"
 
-// flags has the flag of the command line for each key of the file.
+// flagsByConfigKey maps configuration keys to the command line flags that set them.
 var flagsByConfigKey = []struct{ key, flag string }{
 	{"vips", "--vip"}, {"peers", "--peers"}, {"address", "--address"}, {"node", "--node"}, {"cluster", "--cluster"}, {"witness", "--witness"},
 }
 
-// First makes the files of a cluster's first node from the answers. The configuration is to be written to path, and the key
-// beside it. links are the devices of this host. First checks the configuration as any other, but writes nothing.
+// FirstNodeFiles builds the configuration and a new cluster key for the first node of a cluster.
+// path is where the configuration will be written, and the key goes into the same directory. The
+// configuration gets the usual validation against links, this host's interfaces. Nothing is written
+// to disk.
 func FirstNodeFiles(a Answers, path string, links []config.Link) (Files, error) {
 	peers := []string{values.WithDefaultPort(a.Address)}
 	for _, p := range splitPeers(a.Peers) {
@@ -86,7 +90,8 @@ func FirstNodeFiles(a Answers, path string, links []config.Link) (Files, error) 
 	return Files{Config: cfg, Key: peerlink.GenerateKey()}, nil
 }
 
-// byFlag changes errors so that they name flags. The places in the file would help nobody, since the user has not seen the file.
+// toFlagErrors rewrites configuration errors to refer to flags. File positions would not help,
+// because the user has never seen the generated file.
 func toFlagErrors(err error) error {
 	all, ok := errors.AsType[config.Errors](err)
 	if !ok {
@@ -109,12 +114,13 @@ func toFlagErrors(err error) error {
 	return errors.Join(out...)
 }
 
-// A flagError says what is wrong with the value of a flag.
+// A flagError reports an invalid flag value.
 type flagError struct{ flag, text string }
 
 func (e *flagError) Error() string { return e.flag + ": " + e.text }
 
-// nodes returns the addresses that the user wrote for other nodes, each with a port. There may be several in one text.
+// splitPeers returns the node addresses in peers, adding the default port where it is missing. One
+// element may contain several addresses, separated by whitespace, commas or semicolons.
 func splitPeers(peers []string) (out []string) {
 	for _, p := range peers {
 		for one := range strings.FieldsFuncSeq(p, func(r rune) bool { return r <= ' ' || r == ';' || r == ',' }) {
@@ -124,8 +130,9 @@ func splitPeers(peers []string) (out []string) {
 	return out
 }
 
-// withLength adds the prefix length to an address without one. The length is that of the host's network that contains the
-// address.
+// withPrefixLength appends a prefix length to a bare address, taken from the host's subnet that
+// contains the address. It returns s unchanged if s is not a bare address or there is no such
+// subnet.
 func withPrefixLength(s string, links []config.Link) string {
 	a, err := netip.ParseAddr(s)
 	names := config.InterfacesFor(a, links)
@@ -143,27 +150,28 @@ func withPrefixLength(s string, links []config.Link) string {
 	return netip.PrefixFrom(a, bits).String()
 }
 
-// byAddress compares two nodes by their addresses as numbers, so that 10.0.0.9 comes before 10.0.0.10.
+// compareAddrPorts orders node addresses numerically, so that 10.0.0.9 comes before 10.0.0.10.
 func compareAddrPorts(a, b string) int {
 	x, _ := netip.ParseAddrPort(a)
 	y, _ := netip.ParseAddrPort(b)
 	return cmp.Or(x.Compare(y), cmp.Compare(a, b))
 }
 
-// An Own is one of this host's addresses, by which other hosts could reach it.
+// A LocalAddr is an address of this host at which other hosts may be able to reach it.
 type LocalAddr struct {
 	Address   netip.Addr
 	Interface string
 }
 
-// OwnAddresses returns this host's addresses. Those that the other nodes probably use come first: addresses on the device of
-// the default route, then IPv4 before IPv6, then private before public ones.
+// LocalAddrs returns this host's addresses, ordered by how likely the other nodes are to use them.
+// It prefers the interface of the default route, then IPv4 to IPv6, and then private to public
+// addresses.
 func LocalAddrs(links []config.Link) ([]LocalAddr, error) {
 	routes, err := rtnetlink.Dump("this host's routes", func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, err
 	}
-	defaultIndex := -1 // the device of the default route
+	defaultIndex := -1 // the interface index of the default route
 	for _, r := range routes {
 		if r.Dst == nil || r.Dst.IP.IsUnspecified() {
 			defaultIndex = r.LinkIndex
@@ -198,7 +206,8 @@ func rankLocalAddrs(links []config.Link, defaultInterface string) []LocalAddr {
 	return all
 }
 
-// Towards returns the address from which this host's kernel sends to another host. It is not valid if there is no route to it.
+// RouteSource returns the source address that the kernel would use to reach dst, or the zero Addr
+// if there is no route.
 func RouteSource(dst netip.Addr) netip.Addr {
 	routes, err := netlink.RouteGet(dst.AsSlice())
 	if err != nil || len(routes) == 0 {
@@ -208,9 +217,14 @@ func RouteSource(dst netip.Addr) netip.Addr {
 	return from.Unmap()
 }
 
-// Likeliest guesses the address by which the other nodes reach this host. If one of the peers is an address of this host, it
-// is that one. Else it is the address from which this host sends to a peer, which towards returns. If there is none either,
-// it is the host's first address. It is empty if the host has no address.
+// GuessNodeAddress guesses the address at which the other nodes reach this host. In order of
+// preference, it returns:
+//
+//   - an entry of peers that is a local address
+//   - the local address that routeSource returns for one of the peers
+//   - the first local address
+//
+// It returns "" if the host has no address.
 func GuessNodeAddress(local []LocalAddr, peers []string, routeSource func(netip.Addr) netip.Addr) string {
 	isLocal := func(a netip.Addr) bool {
 		return slices.ContainsFunc(local, func(o LocalAddr) bool { return o.Address == a })
@@ -219,7 +233,7 @@ func GuessNodeAddress(local []LocalAddr, peers []string, routeSource func(netip.
 	for _, p := range splitPeers(peers) {
 		addr, err := netip.ParseAddrPort(p)
 		if err != nil {
-			continue // the checks will say later what is wrong with it
+			continue // validation reports the invalid address later
 		}
 		if isLocal(addr.Addr()) {
 			return p

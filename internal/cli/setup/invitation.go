@@ -19,25 +19,29 @@ import (
 	"github.com/quorate/quorate/internal/token/tokentext"
 )
 
-// An Invitation lets the other nodes fetch the cluster's key and configuration from the node that made it, until it ends. Its
-// text is one line, which the user pastes on the other nodes.
+// A JoinToken lets other hosts fetch the cluster key and their configuration from the node that
+// issued it, until it expires. Its text form is a single line that the user pastes on those hosts.
 //
-// Whoever knows its secret may fetch them. Both sides derive their TLS keys from the secret, and so each proves to the other
-// that it knows the secret. So nobody without the secret can answer in the place of the node that invites.
+// Anyone who knows the token's secret can fetch the key. Both sides derive their TLS keys from the
+// secret, so the handshake proves to each side that the other knows it. An attacker without the
+// secret therefore cannot impersonate the issuing node.
 type JoinToken struct {
-	Addr    netip.AddrPort // where the node serves the invitation
-	Expires time.Time      // when it ends, in whole seconds
-	secret  [16]byte       // so long that nobody can guess it, even with a recorded connection
+	Addr    netip.AddrPort // the address of the issuing node's join server
+	Expires time.Time      // truncated to whole seconds
+	// Long enough to resist guessing, even offline from a recorded connection.
+	secret [16]byte
 }
 
-// NewInvitation makes an invitation with a new secret. Some chat and mail programs change hyphens and underscores, so it tries
-// up to 100 secrets to find a token without them. At some times that is not possible, because the encoded end of the invitation
-// has one itself. Then it returns the token with the fewest.
+// NewJoinToken returns a join token with a new random secret.
+//
+// Some chat and mail programs mangle hyphens and underscores, so it tries up to 100 secrets to find
+// a payload without them. That is impossible when the encoded expiry time itself contains one. In
+// that case it returns the token with the fewest.
 func NewJoinToken(addr netip.AddrPort, expires time.Time) (best JoinToken) {
 	fewest := payloadChars + 1
 	for i := 0; i < 100 && fewest > 0; i++ {
 		t := JoinToken{Addr: addr, Expires: expires.Truncate(time.Second)}
-		rand.Read(t.secret[:]) // never fails: package crypto/rand ends the program instead
+		rand.Read(t.secret[:]) // never fails: crypto/rand crashes the program instead
 		text := t.encodePayload()
 		if punctuation := strings.Count(text, "-") + strings.Count(text, "_"); punctuation < fewest {
 			best, fewest = t, punctuation
@@ -46,13 +50,14 @@ func NewJoinToken(addr netip.AddrPort, expires time.Time) (best JoinToken) {
 	return best
 }
 
-// A token has the secret, the time when the invitation ends, and a checksum of both and the address.
+// A token's payload consists of the secret, the expiry time, and a checksum over both and the
+// address. It is encoded in base64.
 const (
 	payloadBytes = 16 + 4 + 4
 	payloadChars = payloadBytes * 4 / 3
 )
 
-// String returns the line that the user pastes on another node. It contains the secret.
+// String returns the text that the user pastes on a joining node. It contains the secret.
 func (t JoinToken) String() string { return t.Addr.String() + "/" + t.encodePayload() }
 
 func (t JoinToken) encodePayload() string {
@@ -60,7 +65,8 @@ func (t JoinToken) encodePayload() string {
 	return base64.RawURLEncoding.EncodeToString(tokentext.AppendChecksum(t.Addr, b))
 }
 
-// ParseInvitation finds an invitation in a text that a user pasted. No error contains the secret.
+// ParseJoinToken extracts a join token from text that a user pasted. Its errors never contain the
+// secret.
 func ParseJoinToken(text string) (JoinToken, error) {
 	t, err := tokentext.Parse(text, payloadChars, decodePayload)
 	if err != nil {
@@ -69,7 +75,7 @@ func ParseJoinToken(text string) (JoinToken, error) {
 	return t, nil
 }
 
-// decode reads a token, and checks that it belongs to the address.
+// decodePayload decodes a token's payload and verifies that its checksum matches addr.
 func decodePayload(addr netip.AddrPort, payload string) (t JoinToken, ok bool) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(payload)
 	if err != nil || len(b) != payloadBytes || !bytes.Equal(b, tokentext.AppendChecksum(addr, b[:20])) {
@@ -80,8 +86,8 @@ func decodePayload(addr netip.AddrPort, payload string) (t JoinToken, ok bool) {
 	return t, true
 }
 
-// A side is one end of a connection. Each side has its own key. So an attacker cannot pass a check by sending a side's own
-// messages back to it.
+// A side identifies one end of a join connection. Each side has its own key, so an attacker cannot
+// authenticate by reflecting a side's own messages back to it.
 type side string
 
 const (
@@ -92,15 +98,17 @@ const (
 func (t JoinToken) deriveKey(s side) ed25519.PrivateKey {
 	seed, err := hkdf.Key(sha256.New, t.secret[:], nil, string(s), ed25519.SeedSize)
 	if err != nil {
-		panic(fmt.Sprintf("setup: derive a key: %v", err)) // only for lengths past 8160
+		// Fails only for key lengths above 8160 bytes.
+		panic(fmt.Sprintf("setup: derive a key: %v", err))
 	}
 	return ed25519.NewKeyFromSeed(seed)
 }
 
-// errStranger means that the other side does not know the invitation's secret.
+// errWrongSecret means that the remote side does not know the join token's secret.
 var errWrongSecret = errors.New("it does not know the invitation's secret")
 
-// tls returns the TLS settings of one side.
+// tlsConfig returns the TLS configuration for the local side. It accepts only a peer with the key
+// derived for the remote side.
 func (t JoinToken) tlsConfig(local, remote side) (*tls.Config, error) {
 	want := t.deriveKey(remote).Public().(ed25519.PublicKey)
 	return peerlink.BareTLS(t.deriveKey(local), func(key ed25519.PublicKey) error {

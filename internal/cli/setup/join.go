@@ -19,15 +19,15 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// A Joiner is what the host that accepts an invitation says about itself.
+// A JoinRequest describes the joining host to the join server.
 type JoinRequest struct {
-	Node      string       `json:"node"`      // its name in the cluster
-	Addresses []netip.Addr `json:"addresses"` // all addresses of the host
+	Node      string       `json:"node"`      // the node name to use in the cluster
+	Addresses []netip.Addr `json:"addresses"` // all global unicast addresses of the host
 	Witness   bool         `json:"witness,omitempty"`
 }
 
-// Join fetches this node's configuration and the cluster's key, and calls keep to store them. Then it tells the node that
-// invited that this node has them.
+// Join fetches this node's configuration and the cluster key from the node that issued token, and
+// calls store to save them. It then acknowledges the files to the issuing node.
 func Join(ctx context.Context, token JoinToken, req JoinRequest, store func(Files) error) error {
 	tlsCfg, err := token.tlsConfig(clientSide, serverSide)
 	if err != nil {
@@ -56,14 +56,17 @@ func Join(ctx context.Context, token JoinToken, req JoinRequest, store func(File
 	if err != nil {
 		return err
 	}
-	_ = out.Encode(joinAck{Stored: true}) // If this is lost, the invitation only stays open until its time is over.
+	// If the acknowledgment is lost, the token merely stays valid until it expires.
+	_ = out.Encode(joinAck{Stored: true})
 	return nil
 }
 
-// received checks the answer of the other node before anything is written.
+// parseJoinResponse validates the configuration and the key in the server's response, before
+// anything is written.
 func parseJoinResponse(resp joinResponse) (Files, error) {
 	const versionHint = "the other node has another version of quorate: install the same here"
-	// The other node has already made sure that the address in the configuration is one of this host.
+	// The server has already verified that the node address in the configuration belongs to this
+	// host.
 	cfg, err := config.Parse("the configuration from the other node", []byte(resp.Config))
 	if err != nil {
 		return Files{}, fmt.Errorf("%s: %w", versionHint, err)
@@ -74,7 +77,8 @@ func parseJoinResponse(resp joinResponse) (Files, error) {
 	return Files{Config: cfg, Key: []byte(resp.Key)}, nil
 }
 
-// explain returns an error that says why the connection failed and what the user can do.
+// explainDialError turns a failure to connect to the join server into an error that gives the
+// likely cause and a fix.
 func (t JoinToken) explainDialError(err error, now time.Time) error {
 	const newTokenHint = "run `quorate init --invite` on that node, and paste the new line here"
 	var timeout net.Error
@@ -94,8 +98,8 @@ func (t JoinToken) explainDialError(err error, now time.Time) error {
 	return fmt.Errorf("%s speaks otherwise than expected; %s: %w", t.Addr, newTokenHint, err)
 }
 
-// Joining returns what this host says about itself when it joins: its name and all its addresses. If name is empty, it is the
-// host name.
+// NewJoinRequest returns the join request for this host, with its node name and addresses. An empty
+// name defaults to the host name.
 func NewJoinRequest(name string, witness bool) (JoinRequest, error) {
 	links, err := preflight.Links(fsm.Document{})
 	if err != nil {

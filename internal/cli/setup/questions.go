@@ -14,18 +14,21 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// Alone is the answer to the question for the other nodes if there are none.
+// NoneAnswer is the value that the user enters when there are no other nodes, or no witness.
 const NoneAnswer = "none"
 
-// Here is what the questions go by.
+// HostNetwork describes this host's network configuration, which Prompt uses to suggest and
+// validate answers.
 type HostNetwork struct {
 	Links       []config.Link
-	LocalAddrs  []LocalAddr                 // see OwnAddresses
-	RouteSource func(netip.Addr) netip.Addr // see Towards
+	LocalAddrs  []LocalAddr                 // the result of the LocalAddrs function
+	RouteSource func(netip.Addr) netip.Addr // normally the RouteSource function
 }
 
-// Ask asks the user for what the answers do not have yet, and proposes something where it can. It asks for the other nodes before this
-// node's address, because they help to find it: see Likeliest. Each answer is judged at once, and asked for again if it is wrong.
+// Prompt interactively completes the answers, offering a default where it can. It asks for the
+// other nodes before this node's address, because GuessNodeAddress uses them to suggest that
+// address. Each answer is validated immediately, and the prompt is repeated if the answer is
+// invalid.
 func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 	q := &prompter{in: bufio.NewReader(in), out: out}
 	validator := func(flags ...string) func() error { return func() error { return a.validate(host.Links, flags...) } }
@@ -50,7 +53,8 @@ func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 		}
 	}
 	q.promptString(&a.Address, "The address of this node", note, validator("--address"))
-	// lacksDevice reports whether the virtual addresses are right, but for the device that only the user knows.
+	// needsInterface reports whether the VIPs are valid except that the user has to name their
+	// interface.
 	needsInterface := func() bool {
 		trial := *a
 		if len(host.LocalAddrs) > 0 {
@@ -70,10 +74,11 @@ func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 	return q.err
 }
 
-// pair reports whether there is one other node.
+// isPair reports whether there is exactly one other node.
 func (a *Answers) isPair() bool { return len(a.Peers) == 1 && a.Peers[0] != NoneAnswer }
 
-// wrong returns what is wrong with the answers that these flags stand for. What was not asked yet counts as right.
+// validate returns the validation errors for the answers that correspond to flags. Answers that
+// have not been given yet are replaced with placeholders.
 func (a *Answers) validate(links []config.Link, flags ...string) error {
 	t := *a
 	if len(t.VIPs) == 0 {
@@ -101,19 +106,22 @@ func (a *Answers) validate(links []config.Link, flags ...string) error {
 	return errors.Join(out...)
 }
 
-// An asker asks questions. After the first error it asks no more.
+// A prompter asks questions on a terminal. After the first read error, all further prompts do
+// nothing.
 type prompter struct {
 	in  *bufio.Reader
 	out io.Writer
 	err error
 }
 
-// text asks one question, and proposes the present value of answer. It repeats the question until there is a right answer.
+// promptString prompts for one value, offering the current value of answer as the default. It
+// repeats the prompt until validate accepts the answer.
 func (p *prompter) promptString(answer *string, label, note string, validate func() error) {
 	p.prompt(*answer, label, note, validate, func(line string) { *answer = line })
 }
 
-// list asks for a list with commas or spaces between its parts. It does not ask if answers has some already.
+// promptList prompts for a list separated by commas or spaces. It does nothing if answers is
+// already non-empty.
 func (p *prompter) promptList(answers *[]string, label, note string, validate func() error) {
 	if len(*answers) > 0 {
 		return
@@ -123,7 +131,8 @@ func (p *prompter) promptList(answers *[]string, label, note string, validate fu
 	})
 }
 
-// ask takes the proposal for an empty line.
+// prompt reads a line and passes it to set, repeating until validate succeeds. An empty line
+// selects defaultValue.
 func (p *prompter) prompt(defaultValue, label, note string, validate func() error, set func(line string)) {
 	label += humanize.Parenthesize(note)
 	if defaultValue != "" {

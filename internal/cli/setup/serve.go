@@ -24,15 +24,18 @@ import (
 )
 
 const (
-	maxMessageBytes = 2 << 20 // in bytes; a configuration file has at most half of that
+	maxMessageBytes = 2 << 20 // twice the maximum size of a configuration file
 	exchangeTimeout = 15 * time.Second
-	// maxStrangers is how many callers without the secret end an invitation, because somebody may be trying to guess it.
+	// maxAuthFailures is the number of handshakes with a wrong secret after which the join token is
+	// revoked, because an attacker may be trying to guess it.
 	maxAuthFailures = 10
-	// maxCallers is how many callers may be there at the same time that have not proven yet that they know the secret.
+	// maxUnauthenticatedConns limits the concurrent connections that have not completed the TLS
+	// handshake.
 	maxUnauthenticatedConns = 128
 )
 
-// The reply has what a Joiner needs. By the receipt it confirms that it has stored that.
+// The server answers a JoinRequest with a joinResponse, which carries the configuration and the
+// key. The joining node sends a joinAck once it has stored them.
 type (
 	joinResponse struct {
 		Error  string `json:"error,omitempty"`
@@ -44,32 +47,36 @@ type (
 	}
 )
 
-// A Cluster is what the daemon of the inviting node knows about its cluster.
+// ClusterInfo is the state of the cluster as reported by the daemon on the issuing node.
 type ClusterInfo struct {
-	Reachable []netip.AddrPort // the addresses of the members that run
-	Document  *fsm.Document    // the document in force, with its secrets; nil if the cluster is not formed yet
+	Reachable []netip.AddrPort // the node addresses of the running members
+	// The active cluster configuration, including secrets; nil if the cluster has not formed yet.
+	Document *fsm.Document
 }
 
-// Missing returns the peers that have not joined yet: all other nodes of the configuration that do not run as members.
+// MissingPeers returns the peers that still have to join: the other nodes in cfg that are not
+// running members.
 func (c ClusterInfo) MissingPeers(cfg *config.Config) []netip.AddrPort {
 	return slicesx.Difference(OtherPeers(cfg), c.Reachable)
 }
 
-// A Host serves one invitation.
+// A JoinServer hands out the cluster key and a configuration to the hosts that present one join
+// token.
 type JoinServer struct {
-	Token        JoinToken
-	ConfigFile   string // the configuration file of the inviting node
-	Log          *slog.Logger
-	QueryCluster func(context.Context, *config.Config) ClusterInfo // asks the daemon with this configuration; without one the Cluster is empty
+	Token      JoinToken
+	ConfigFile string // the configuration file of the issuing node
+	Log        *slog.Logger
+	// Queries the daemon for the given configuration; the result is empty if no daemon runs.
+	QueryCluster func(context.Context, *config.Config) ClusterInfo
 
 	mu           sync.Mutex
-	addrsByName  map[string]netip.AddrPort // the addresses of the nodes that have joined, by their names
-	authFailures int                       // how many callers did not know the secret
+	addrsByName  map[string]netip.AddrPort // the nodes that have joined
+	authFailures int                       // the number of handshakes with a wrong secret
 	pendingPeers []netip.AddrPort          // the nodes that have not joined yet
 }
 
-// Serve answers callers until all nodes have joined, the invitation's time is over, or too many callers did not know the
-// secret. Only the last of these is an error.
+// Serve handles join requests on l until all nodes have joined, the token expires, or too many
+// handshakes have used a wrong secret. Of these three, only the last is reported as an error.
 func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 	defer l.Close()
 	cfg, err := config.Load(s.ConfigFile)
@@ -89,9 +96,10 @@ func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 	limiter := connlimit.Limiter{MaxTotal: maxUnauthenticatedConns, MaxPerAddr: maxUnauthenticatedConns / 2}
 	err = limiter.Serve(ctx, l, s.Log, func(conn net.Conn, handshakeDone func()) {
 		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(exchangeTimeout)) // this fails only if the connection is closed already
+		// Fails only if the connection is already closed.
+		_ = conn.SetDeadline(time.Now().Add(exchangeTimeout))
 		tlsConn := tls.Server(conn, tlsCfg)
-		err := tlsConn.HandshakeContext(ctx) // by which the caller proves that it knows the secret
+		err := tlsConn.HandshakeContext(ctx) // proves that the client knows the secret
 		handshakeDone()
 		if cause := s.handleConn(ctx, tlsConn, err); cause != nil {
 			stop(cause)
@@ -105,11 +113,11 @@ func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 
 var errJoinClosed = errors.New("the invitation has ended")
 
-// talk answers one caller. err says why its handshake failed. If the invitation has to end after this caller, talk returns the reason, and
-// else nil.
+// handleConn serves one connection, whose TLS handshake returned err. It returns a non-nil error
+// only if the server must stop after this connection.
 func (s *JoinServer) handleConn(ctx context.Context, conn *tls.Conn, err error) error {
 	from := conn.RemoteAddr()
-	if errors.Is(err, net.ErrClosed) { // it has made room for others
+	if errors.Is(err, net.ErrClosed) { // the connection limiter evicted this connection
 		return nil
 	}
 	if err != nil {
@@ -139,7 +147,7 @@ func (s *JoinServer) handleConn(ctx context.Context, conn *tls.Conn, err error) 
 	}
 	var ack joinAck
 	if werr := json.NewEncoder(conn).Encode(resp); werr != nil || err != nil || dec.Decode(&ack) != nil || !ack.Stored {
-		return nil // the node may try again
+		return nil // the node may retry
 	}
 	s.Log.Info("a node has joined", "node", req.Node, "address", addr)
 	s.mu.Lock()
@@ -152,16 +160,18 @@ func (s *JoinServer) handleConn(ctx context.Context, conn *tls.Conn, err error) 
 	return nil
 }
 
-// knowsNothing reports whether a handshake failed because one side does not know the secret. It returns false if the connection
-// ended or the caller spoke another protocol.
+// isAuthFailure reports whether a handshake failed because the two sides have different secrets. It
+// returns false if the connection was closed or the client used another protocol.
 func isAuthFailure(err error) bool {
-	alert, ok := errors.AsType[*net.OpError](err) // the TLS alert by which the other side refused this one
+	// A TLS alert means that the client rejected our key.
+	alert, ok := errors.AsType[*net.OpError](err)
 	return errors.Is(err, errWrongSecret) || ok && alert.Op == "remote error"
 }
 
-// admit finds out which of the peers the caller is, and makes its configuration from that of this node. The groups, checks and
-// hooks come from the daemon, because `quorate apply` changes them there and not in this node's file. The configuration and the
-// key are read again for each caller, because they may have changed since the invitation was made.
+// admit matches the joining host to one of the configured peers, and derives its configuration from
+// this node's. The groups, health checks and hooks come from the daemon, because `quorate apply`
+// updates them there and not in this node's file. The configuration and the key are reread for each
+// request, because they may have changed since the token was issued.
 func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.AddrPort, none joinResponse, err error) {
 	cfg, err := config.Load(s.ConfigFile)
 	if err != nil {
@@ -192,7 +202,8 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 	}
 	if doc := s.QueryCluster(ctx, cfg).Document; doc != nil {
 		cfg.Document = *doc
-		cfg.SpeaksFor = slices.DeleteFunc(cfg.SpeaksFor, func(group string) bool { // the group may have been deleted since
+		// The group may have been deleted since the file was written.
+		cfg.SpeaksFor = slices.DeleteFunc(cfg.SpeaksFor, func(group string) bool {
 			_, exists := doc.Group(group)
 			return !exists
 		})
@@ -200,7 +211,7 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 	return addr, joinResponse{Config: string(config.Render(configForJoiner(*cfg, req, addr))), Key: string(key)}, nil
 }
 
-// forNode changes this node's configuration into that of the node that joins at an address.
+// configForJoiner adapts this node's configuration for the node that joins at addr.
 func configForJoiner(cfg config.Config, req JoinRequest, addr netip.AddrPort) config.Config {
 	if web, err := netip.ParseAddrPort(cfg.HTTP); err == nil && web.Addr() == cfg.Address.Addr() {
 		cfg.HTTP = netip.AddrPortFrom(addr.Addr(), web.Port()).String()
@@ -212,7 +223,7 @@ func configForJoiner(cfg config.Config, req JoinRequest, addr netip.AddrPort) co
 	return cfg
 }
 
-// Others returns the peers of a node without the node itself.
+// OtherPeers returns the configured peers except the node itself.
 func OtherPeers(cfg *config.Config) []netip.AddrPort {
 	return slicesx.Difference(cfg.Peers, []netip.AddrPort{cfg.Address})
 }

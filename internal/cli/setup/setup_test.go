@@ -71,7 +71,8 @@ func TestFirstNodeFiles(t *testing.T) {
 	}
 }
 
-// TestLocalAddrsOrder checks that the address by which the others most likely reach this host comes first.
+// TestLocalAddrsOrder checks that the address by which the others most likely reach this host comes
+// first.
 func TestLocalAddrsOrder(t *testing.T) {
 	for way, want := range map[string]string{"eth0": "10.0.0.9", "eth1": "203.0.113.7", "": "10.0.0.9"} {
 		own := rankLocalAddrs(here, way)
@@ -84,8 +85,8 @@ func TestLocalAddrsOrder(t *testing.T) {
 	}
 }
 
-// TestGuessNodeAddress checks that the proposed address is the one by which the other nodes reach this host, even if the default route
-// uses another device.
+// TestGuessNodeAddress checks that the proposed address is the one by which the other nodes reach
+// this host, even if the default route uses another device.
 func TestGuessNodeAddress(t *testing.T) {
 	own := rankLocalAddrs(here, "eth1")
 	towards := func(a netip.Addr) netip.Addr {
@@ -120,8 +121,8 @@ func TestGuessNodeAddress(t *testing.T) {
 	}
 }
 
-// TestPrompt checks that an empty line accepts the proposed answer, that a wrong answer is asked for again at once, and that all questions
-// must be answered.
+// TestPrompt checks that an empty line accepts the proposed answer, that a wrong answer is asked
+// for again at once, and that all questions must be answered.
 func TestPrompt(t *testing.T) {
 	host := HostNetwork{here, rankLocalAddrs(here, "eth1"), func(netip.Addr) netip.Addr { return netip.MustParseAddr("10.0.0.9") }}
 	line := witness.NewToken(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32), witness.Ticket{}).String()
@@ -207,7 +208,8 @@ func joiner(name, address string) JoinRequest {
 	return JoinRequest{Node: name, Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr(address)}}
 }
 
-// TestJoin checks that each node gets the key and its own configuration, and that the invitation ends after the last node.
+// TestJoin checks that each node gets the key and its own configuration, and that the join server
+// stops after the last node.
 func TestJoin(t *testing.T) {
 	v, served := invited(t, time.Hour, ClusterInfo{})
 	read, err := ParseJoinToken("quorate init --join '" + v.String() + "'\n")
@@ -246,8 +248,9 @@ func TestJoin(t *testing.T) {
 	}
 }
 
-// TestJoinRunningCluster lets a node join a cluster that runs already. The node must get the groups in force, and not those of the file.
-// The invitation must not wait for nodes that are members already.
+// TestJoinRunningCluster lets a node join a cluster that runs already. The node must get the groups
+// in force, and not those of the file. The invitation must not wait for nodes that are members
+// already.
 func TestJoinRunningCluster(t *testing.T) {
 	inForce, err := config.Parse("applied", []byte("cluster: prod\nnode: n1\naddress: 127.0.0.1:7950\npeers: [127.0.0.1:7950]\nkey_file: /x\n"+
 		"vips: {db: {addresses: [10.0.0.201/24], interface: eth0}}\n"))
@@ -266,7 +269,8 @@ func TestJoinRunningCluster(t *testing.T) {
 	}
 }
 
-// TestJoinWithWrongSecret checks that callers without the secret learn nothing, and that the invitation ends after too many of them.
+// TestJoinWithWrongSecret checks that callers without the secret learn nothing, and that the
+// invitation ends after too many of them.
 func TestJoinWithWrongSecret(t *testing.T) {
 	v, served := invited(t, time.Hour, ClusterInfo{})
 	if conn, err := tls.Dial("tcp", v.Addr.String(), &tls.Config{InsecureSkipVerify: true}); err == nil { // no certificate at all
@@ -286,7 +290,8 @@ func TestJoinWithWrongSecret(t *testing.T) {
 	}
 }
 
-// TestJoinDespiteIdleConnections has somebody open as many connections as there may be, and say nothing. Whoever was invited must be able to join.
+// TestJoinDespiteIdleConnections has somebody open as many connections as there may be, and say
+// nothing. Whoever was invited must be able to join.
 func TestJoinDespiteIdleConnections(t *testing.T) {
 	v, _ := invited(t, time.Hour, ClusterInfo{})
 	for range maxUnauthenticatedConns {
@@ -298,7 +303,8 @@ func TestJoinDespiteIdleConnections(t *testing.T) {
 	}
 }
 
-// TestExpiredJoinToken checks that somebody who uses an invitation too late is told until when it was valid.
+// TestExpiredJoinToken checks that somebody who uses an invitation too late is told until when it
+// was valid.
 func TestExpiredJoinToken(t *testing.T) {
 	v, served := invited(t, 0, ClusterInfo{})
 	if err := <-served; err != nil {
@@ -309,7 +315,8 @@ func TestExpiredJoinToken(t *testing.T) {
 	}
 }
 
-// TestParseJoinToken checks that the error says what is wrong with the line: it is empty, cut off or changed.
+// TestParseJoinToken checks that the error says what is wrong with the line: it is empty, cut off
+// or changed.
 func TestParseJoinToken(t *testing.T) {
 	v := NewJoinToken(netip.MustParseAddrPort("[fd00::1]:7952"), time.Unix(1_800_000_000, 0))
 	s := v.String()
@@ -331,8 +338,8 @@ func TestParseJoinToken(t *testing.T) {
 	}
 }
 
-// TestJoinTokenWithAnyExpiry makes invitations whose end cannot be written without a hyphen or an underscore. They must work, and
-// have only few of these letters.
+// TestJoinTokenWithAnyExpiry makes invitations whose end cannot be written without a hyphen or an
+// underscore. They must work, and have only few of these letters.
 func TestJoinTokenWithAnyExpiry(t *testing.T) {
 	at := netip.MustParseAddrPort("10.0.0.1:7952")
 	for _, until := range []int64{1_800_000_000, 0x6b3ffbff, 0x6b7effff, 0x6bffffff, 1<<32 - 1} {
@@ -344,8 +351,9 @@ func TestJoinTokenWithAnyExpiry(t *testing.T) {
 	}
 }
 
-// TestPastedJoinToken checks that a line can still be read after what chats, mails and terminals do to it. This must also work
-// for a line of an earlier version, which may have many hyphens and underscores.
+// TestPastedJoinToken checks that a line can still be read after what chats, mails and terminals do
+// to it. This must also work for a line of an earlier version, which may have many hyphens and
+// underscores.
 func TestPastedJoinToken(t *testing.T) {
 	until := time.Unix(1_800_000_000, 0)
 	old := JoinToken{Addr: netip.MustParseAddrPort("10.0.0.1:7952"), Expires: until, secret: [16]byte{0xfb, 0xff, 0xbe, 1, 2, 3}}

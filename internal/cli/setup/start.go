@@ -21,20 +21,22 @@ import (
 )
 
 const (
-	// unitConfig is the configuration file of the daemon that systemd starts.
+	// systemdConfigFile is the configuration file that the systemd unit passes to the daemon.
 	systemdConfigFile = "/etc/quorate/quorate.yaml"
-	// startTime is how long to wait until the daemon answers on its socket. Usually it takes some ten milliseconds.
+	// startTimeout limits the wait for the daemon to listen on its socket, which usually takes tens
+	// of milliseconds.
 	startTimeout = 20 * time.Second
-	// lookEvery is how often the socket is tried during that time.
+	// pollInterval is how often to check whether a process has started or exited.
 	pollInterval = 20 * time.Millisecond
-	// These files have the process ids of the daemon and of the process that serves an invitation. They are in the directory of
-	// the socket. The scripts of the deb and rpm packages use them too, to end these processes.
+	// The PID files of the daemon and the join server, in the directory of the socket. The scripts
+	// of the deb and rpm packages also read them to stop these processes.
 	daemonPIDFile, joinServerPIDFile = "quorate.pid", "invitation.pid"
 )
 
-// Start starts the daemon with the configuration at file. If systemd runs on this host, the daemon becomes a service of it.
-// Else, as in a container, it becomes a process of its own, and Start waits until it answers on its socket. how says in words
-// which of the two it is.
+// StartDaemon starts the daemon with the configuration at file. If systemd is running, it enables
+// and starts the service. Otherwise, as in a container, it starts a detached process and waits
+// until that process listens on its socket. The result how is a human-readable description of the
+// method used.
 func StartDaemon(ctx context.Context, file string, cfg *config.Config) (how string, err error) {
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
 		return startDetached(ctx, file, cfg)
@@ -48,7 +50,7 @@ func StartDaemon(ctx context.Context, file string, cfg *config.Config) (how stri
 	return "as a service: systemctl status quorate", nil
 }
 
-// startAlone starts the daemon in a session of its own, so that it goes on when this program ends.
+// startDetached starts the daemon in a new session, so that it outlives this process.
 func startDetached(ctx context.Context, file string, cfg *config.Config) (string, error) {
 	runDir := filepath.Dir(cfg.Socket)
 	if err := os.MkdirAll(runDir, 0o755); err != nil {
@@ -95,12 +97,12 @@ func startDetached(ctx context.Context, file string, cfg *config.Config) (string
 }
 
 func lastLine(path string) string {
-	text, _ := os.ReadFile(path) // the message names the file
+	text, _ := os.ReadFile(path) // the caller's message names the file anyway
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	return lines[len(lines)-1]
 }
 
-// detached returns a command that runs this program with other arguments, in a session of its own.
+// detachedCommand returns a command that runs this executable with args in a new session.
 func detachedCommand(args ...string) (*exec.Cmd, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -111,19 +113,21 @@ func detachedCommand(args ...string) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// portAbove is the difference between the node's port and the port for invitations. If that port is in use, another one is taken.
+// joinPortOffset is added to the node's port to get the join server's port. If that port is in use,
+// the kernel picks a free one.
 const joinPortOffset = 2
 
-// ServeCommand is the hidden command with which Invite starts this program again to serve an invitation.
+// ServeCommand is the hidden subcommand that IssueJoinToken runs to start the join server.
 const ServeCommand = "serve-invitation"
 
-// Invite makes an invitation to the cluster of the configuration at file, and starts a process that serves it as long as it is
-// valid. An earlier invitation ends.
+// IssueJoinToken creates a join token for the cluster configured in file, and starts a background
+// process that serves the token for up to ttl. Any previous token is revoked.
 func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (JoinToken, error) {
 	revokeJoinToken(cfg)
 	addr := netip.AddrPortFrom(cfg.Address.Addr(), cfg.Address.Port()+joinPortOffset)
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(addr))
-	if errors.Is(err, syscall.EADDRINUSE) { // Any free port will do, because the invitation names it.
+	// Any free port works, because the token includes the port.
+	if errors.Is(err, syscall.EADDRINUSE) {
 		l, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(addr.Addr(), 0)))
 	}
 	if err != nil {
@@ -141,7 +145,8 @@ func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (JoinTok
 		return token, err
 	}
 	cmd.ExtraFiles = []*os.File{socket}
-	in, err := cmd.StdinPipe() // The secret goes this way because other users can read the command line of a process.
+	// Pass the secret on stdin, because other users can read a process's command line.
+	in, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()
 	}
@@ -155,7 +160,7 @@ func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (JoinTok
 	return token, nil
 }
 
-// writePID notes the id of a process in a file beside the socket.
+// writePID writes a PID file in the directory of the socket.
 func writePID(cfg *config.Config, file string, pid int) error {
 	path := filepath.Join(filepath.Dir(cfg.Socket), file)
 	err := os.MkdirAll(filepath.Dir(path), 0o755)
@@ -168,19 +173,19 @@ func writePID(cfg *config.Config, file string, pid int) error {
 	return nil
 }
 
-// ServeInvitation serves an invitation in the process that Invite has started. text is the invitation, and ask becomes the
-// field Ask of Host. Messages go to the system's log.
+// ServeJoinToken runs the join server in the process that IssueJoinToken started. text is the join
+// token, and queryCluster is used as JoinServer.QueryCluster. The server logs to syslog.
 func ServeJoinToken(ctx context.Context, file, text string, queryCluster func(context.Context, *config.Config) ClusterInfo) error {
 	token, err := ParseJoinToken(text)
 	if err != nil {
 		return err
 	}
-	const listenerFD = 3 // the first file descriptor after standard input, output and error
+	const listenerFD = 3 // the first file descriptor after stdin, stdout and stderr
 	l, err := net.FileListener(os.NewFile(listenerFD, "invitation"))
 	if err != nil {
 		return fmt.Errorf("serve an invitation: no socket was handed over, this is `quorate init --invite`'s: %w", err)
 	}
-	log := slog.New(slog.DiscardHandler) // for hosts without a system log, such as containers
+	log := slog.New(slog.DiscardHandler) // for hosts without syslog, such as containers
 	if to, err := syslog.New(syslog.LOG_DAEMON|syslog.LOG_INFO, "quorate"); err == nil {
 		log = slog.New(slog.NewTextHandler(to, nil))
 	}

@@ -17,11 +17,13 @@ import (
 	"github.com/quorate/quorate/internal/host/guard"
 )
 
-// endTime is how long to wait until a daemon has ended. It first hands its addresses over to other nodes.
+// stopTimeout limits the wait for a process to exit. The daemon first hands its VIPs over to other
+// nodes.
 const stopTimeout = 20 * time.Second
 
-// Stop ends what Start and Invite have started: the daemon with the configuration at file, and the invitation. The daemon does
-// not start again at the next boot.
+// StopDaemon stops the processes that StartDaemon and IssueJoinToken started: the daemon with the
+// configuration at file, and the join server. It also disables the service, so that the daemon does
+// not start at the next boot.
 func StopDaemon(ctx context.Context, file string, cfg *config.Config) error {
 	revokeJoinToken(cfg)
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
@@ -37,9 +39,10 @@ func StopDaemon(ctx context.Context, file string, cfg *config.Config) error {
 	return nil
 }
 
-// Remove removes what makes this host a node: the directory with the daemon's votes, the key, and the configuration. The
-// configuration comes last because it names the others. Remove returns the paths that it has removed. The daemon must have
-// ended before.
+// RemoveNodeFiles deletes the files that make this host a node: the persisted blocklist, the data
+// directory, the key and the configuration. The configuration goes last, because it holds the paths
+// of the others. RemoveNodeFiles returns the paths that it removed. The daemon must already be
+// stopped.
 func RemoveNodeFiles(file string, cfg *config.Config) (removed []string, err error) {
 	for _, path := range append(guard.NewStore(file, cfg), cfg.DataDir, cfg.KeyFile, file) {
 		if path == "" { // with election: vrrp there is no data directory and no key
@@ -49,7 +52,8 @@ func RemoveNodeFiles(file string, cfg *config.Config) (removed []string, err err
 			continue
 		}
 		if err := os.RemoveAll(path); err != nil {
-			if left, rerr := os.ReadDir(path); rerr != nil || len(left) > 0 { // an empty directory that stays is a mount point
+			// An empty directory that cannot be removed is a mount point.
+			if left, rerr := os.ReadDir(path); rerr != nil || len(left) > 0 {
 				return removed, fmt.Errorf("remove %s: %w", path, err)
 			}
 		}
@@ -58,15 +62,18 @@ func RemoveNodeFiles(file string, cfg *config.Config) (removed []string, err err
 	return removed, nil
 }
 
-// revoke ends the process that serves an earlier invitation, if there is one. After that its port is free.
+// revokeJoinToken stops the join server of a previous token, if one is running, which frees its
+// port.
 func revokeJoinToken(cfg *config.Config) {
 	terminateProcess(cfg, joinServerPIDFile, ServeCommand)
 }
 
-// end ends the process whose id is in a file beside the socket, and waits until it has ended. It does so only if the process runs
-// the command, because the id may belong to another program by now.
+// terminateProcess sends SIGTERM to the process in the given PID file and waits up to stopTimeout
+// for it to exit. It does nothing unless the process has command among its arguments, because the
+// PID may have been reused.
 func terminateProcess(cfg *config.Config, file, command string) {
-	text, _ := os.ReadFile(filepath.Join(filepath.Dir(cfg.Socket), file)) // if the file is missing or has no number, there is no process to end
+	// A missing or malformed file means that there is no process to stop.
+	text, _ := os.ReadFile(filepath.Join(filepath.Dir(cfg.Socket), file))
 	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	if pid <= 1 {
 		return

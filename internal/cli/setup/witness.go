@@ -11,8 +11,9 @@ import (
 	"github.com/quorate/quorate/internal/config/values"
 )
 
-// WitnessAt returns the address by which clusters reach a witness on this host, and the address on which it has to listen. An
-// empty argument means that WitnessAt chooses the address itself.
+// WitnessAddrs returns the address at which clusters reach a shared witness on this host, and the
+// address that the witness must listen on. An empty address defaults to the first result of
+// LocalAddrs, and an empty listen to the wildcard address with the advertised port.
 func WitnessAddrs(address, listen string) (advertised, bind netip.AddrPort, err error) {
 	if address == "" {
 		links, err := preflight.Links(fsm.Document{})

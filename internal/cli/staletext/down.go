@@ -14,7 +14,9 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// Finding says how bad it is that the daemon does not answer, and what to do. The daemon may run all the same.
+// DaemonDownFinding returns the finding for a daemon that does not respond, with the likely cause
+// and a suggested fix. requestErr is the error from the failed request. mayBeRunning is true if the
+// daemon may be hung rather than stopped.
 func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diagnose.Finding {
 	f := diagnose.Finding{ID: "daemon", Grade: diagnose.Outage, Message: requestErr.Error(), Advice: "systemctl start quorate, then look again; " +
 		"journalctl -u quorate says why it ended"}
@@ -41,7 +43,7 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 	return f
 }
 
-// Report writes the finding, and what the daemon left on this host.
+// WriteReport renders the finding, followed by the stale state that the daemon left on this host.
 func WriteReport(p *termui.Page, f diagnose.Finding, h stale.Report) {
 	statustext.WriteFinding(p, f.Grade, strings.ToUpper(f.Grade.String())+": "+f.Message, f.Advice)
 	if h.Node != "" {

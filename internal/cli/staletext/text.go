@@ -1,4 +1,5 @@
-// Package staletext writes what a dead daemon left on a host for people.
+// Package staletext renders the output of `quorate status` for a daemon that does not respond: the
+// likely cause, and the addresses and fence entries that remain on the host.
 package staletext
 
 import (
@@ -10,7 +11,8 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// row is an address with its device, its fence, when it goes, and when this host reaches its owner.
+// addressRow returns the table row for a stale address: its interface, its fence state, when it
+// expires, and when this host will be able to reach the VIP's new owner.
 func addressRow(a stale.Address) []termui.Cell {
 	fenceCell := termui.Good.Cell(a.Fence)
 	switch {

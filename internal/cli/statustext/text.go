@@ -1,4 +1,5 @@
-// Package statustext is a node's status as people read it on a terminal.
+// Package statustext renders a node's status for a terminal. It provides the output of `quorate
+// status`, and the headline and table cells that other commands reuse.
 package statustext
 
 import (
@@ -14,7 +15,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// Status is all of it: the headline, the groups, the nodes, and what is wrong besides.
+// WriteStatus renders the full status: the headline, the groups, the nodes and any further
+// findings.
 func WriteStatus(p *termui.Page, st core.Status, findings []diagnose.Finding) {
 	if st.Shadow {
 		p.Line("SHADOW: this node only looks on; what it says of owners is what would be, and REALLY is what is")
@@ -33,12 +35,12 @@ func WriteStatus(p *termui.Page, st core.Status, findings []diagnose.Finding) {
 		return
 	}
 	p.Heading("besides")
-	for _, f := range findings[1:] { // the first is in the headline
+	for _, f := range findings[1:] { // the first finding is in the headline
 		WriteFinding(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, f.Message), f.Advice)
 	}
 }
 
-// Headline is what a glance should say, and an empty line.
+// WriteHeadline renders the overall verdict and its basis, followed by a blank line.
 func WriteHeadline(p *termui.Page, st core.Status, findings []diagnose.Finding) {
 	v := diagnose.Summarize(st, findings)
 	WriteFinding(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.Message, v.Advice)
@@ -46,7 +48,8 @@ func WriteHeadline(p *termui.Page, st core.Status, findings []diagnose.Finding) 
 	p.WriteString("\n")
 }
 
-// Graded is a line that looks as bad as it is, and below it what to do.
+// WriteFinding renders line in the color for its grade. If hint is not empty, it follows on the
+// next line as the suggested action.
 func WriteFinding(p *termui.Page, g diagnose.Grade, line, hint string) {
 	style := termui.Bad
 	switch g {
@@ -99,7 +102,8 @@ func baseGroupRows(st core.Status) termui.Table {
 	return rows
 }
 
-// LeasePaint warns when half of the lease is gone: an answer comes each quarter of it.
+// LeaseStyle returns the color for the remaining lease time. It warns once half of the lease has
+// elapsed, because a renewal is normally confirmed every quarter of a lease.
 func LeaseStyle(remaining, lease float64) termui.Style {
 	switch {
 	case remaining >= lease/2:
@@ -110,7 +114,8 @@ func LeaseStyle(remaining, lease float64) termui.Style {
 	return termui.Bad
 }
 
-// StateCell is the group's state on this node, and whether anybody answers for it.
+// StateCell returns the table cell for a group's state on this node. The cell also shows if the
+// group is not served anywhere, is held unconfirmed, or has relayed connections.
 func StateCell(st core.Status, v core.VIPStatus) termui.Cell {
 	c := termui.Cell{Text: string(v.State)}
 	switch {
@@ -155,13 +160,15 @@ func vrrpCell(st core.Status, v core.VIPStatus) string {
 	if v.VRRP.State == vrrpcompat.Active.String() {
 		text += " (master)"
 	}
-	if st.Election == core.ElectionVRRP { // in a cluster it matters to the holder only, and quorate vrrp has it
+	// In a cluster the priority matters only to the owner, and `quorate vrrp` shows it.
+	if st.Election == core.ElectionVRRP {
 		text += fmt.Sprintf(" priority %d", v.VRRP.Priority)
 	}
 	return text
 }
 
-// vrrpState is the state of the group's virtual routers: it moves as one.
+// vrrpState returns one state for all of a group's virtual routers, since the group moves as a
+// unit.
 func vrrpState(v *core.VRRPStatus) string {
 	started := func(r core.RouterStatus) bool { return r.State != vrrpcompat.Initialize.String() }
 	if len(v.Routers) > 0 && !slices.ContainsFunc(v.Routers, started) {
@@ -170,7 +177,8 @@ func vrrpState(v *core.VRRPStatus) string {
 	return v.State
 }
 
-// MemberNote is what sets a member apart from the others.
+// MemberLabels returns the labels that apply to a member, such as "leader" or "drained", as one
+// string.
 func MemberLabels(s core.Status, m core.MemberStatus) string {
 	var notes []string
 	if m.Name == s.Leader {

@@ -1,5 +1,6 @@
-// Package timing names every timeout of a cluster and what it follows from, says why two
-// nodes cannot answer at once, and compares leases.
+// Package timing computes the report of `quorate explain timing`. The report lists every timeout of
+// a cluster and how it is derived, explains why two nodes cannot serve a VIP at the same time, and
+// compares alternative lease durations.
 package timing
 
 import (
@@ -19,61 +20,74 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A Report is every timeout of a node, and what follows from its lease.
+// A Report describes a node's timeouts and the consequences of its lease duration.
 type Report struct {
-	Node   string `json:"node"`   // the node to which the figures apply
+	Node   string `json:"node"`   // the node that the report applies to
 	Fence  string `json:"fence"`  // bpf or lifetime
-	Voters int    `json:"voters"` // how many nodes have a vote
-	// the longest time from the loss of an owner to the first advert of the next one
+	Voters int    `json:"voters"` // the number of voters
+	// the maximum time from the loss of an owner to the next owner's first advertisement
 	WorstFailoverMS float64   `json:"worst_failover_ms"`
 	Timeouts        []Timeout `json:"timeouts"` // every timeout of the node
-	SafetyArgument  []string  `json:"why"`      // why two nodes cannot answer at the same time, in a sentence each
-	Groups          []Group   `json:"groups"`   // when each group is announced, and how long routers outside wait
-	Leases          []Lease   `json:"leases"`   // what other leases would mean
+	// The argument for why two nodes cannot serve a VIP at the same time, one step per sentence.
+	SafetyArgument []string `json:"why"`
+	// The announcement schedule and VRRP timers of each group.
+	Groups []Group `json:"groups"`
+	Leases []Lease `json:"leases"` // a comparison of alternative lease durations
 }
 
-// A Timeout is one of them.
+// A Timeout describes one timeout of a node.
 type Timeout struct {
-	Name        string  `json:"name"` // a fixed name, such as renew, lease, grace or note
-	MS          float64 `json:"ms"`   // how long it is
-	Description string  `json:"text"` // what it is for, and what it follows from
+	Name        string  `json:"name"` // a stable name, such as renew, lease, grace or note
+	MS          float64 `json:"ms"`   // the duration
+	Description string  `json:"text"` // the purpose of the timeout and how it is derived
 }
 
-// A Group is when a group is announced, and how long routers outside wait.
+// A Group describes a group's announcement schedule and how long external VRRP routers wait before
+// they claim it.
 type Group struct {
-	Group      string    `json:"group"`       // the group's name
-	AnnounceMS []float64 `json:"announce_ms"` // when the announcements follow, counted from the takeover
-	RefreshMS  float64   `json:"refresh_ms"`  // the time between the announcements after those; 0 if there are none
-	// the time between two VRRP adverts; like the fields below it is absent without VRRP
+	Group string `json:"group"` // the group name
+	// The time of each initial announcement, relative to the takeover.
+	AnnounceMS []float64 `json:"announce_ms"`
+	// The time between the periodic announcements that follow; 0 if there are none.
+	RefreshMS float64 `json:"refresh_ms"`
+	// the time between VRRP advertisements; this field and the following ones are absent without
+	// VRRP
 	AdvertMS float64 `json:"advert_ms,omitempty"`
-	DownMS   float64 `json:"down_ms,omitempty"` // how long a backup outside of equal priority waits for an advert
-	// when a backup outside may claim the group at the earliest, after its owner was lost
-	ClaimMS             float64 `json:"claim_ms,omitempty"`
-	BackupMayClaimFirst bool    `json:"outruns,omitempty"` // that can be sooner than the failover in the cluster
+	// How long an external backup router of equal priority waits for an advertisement.
+	DownMS float64 `json:"down_ms,omitempty"`
+	// the earliest time after the loss of the owner at which an external backup router may claim
+	// the group
+	ClaimMS float64 `json:"claim_ms,omitempty"`
+	// Whether an external backup router may claim the group before the cluster has failed over.
+	BackupMayClaimFirst bool `json:"outruns,omitempty"`
 }
 
-// A Lease is what a lease would mean for this cluster.
+// A Lease describes how the cluster would behave with a given lease duration.
 type Lease struct {
-	LeaseMS         float64 `json:"lease_ms"`          // another lease that the cluster could have
-	Current         bool    `json:"present"`           // this is the lease of this node
-	RenewMS         float64 `json:"renew_ms"`          // the time between two renewals, in the configured proportion
-	WorstFailoverMS float64 `json:"worst_failover_ms"` // how long a failover would take at worst
-	// for how long the owner's process or the network can stand still, at the worst moment, without losing the lease
+	LeaseMS float64 `json:"lease_ms"` // the lease duration being compared
+	// Whether this is the node's configured lease.
+	Current bool `json:"present"`
+	// The time between renewals, at the configured ratio to the lease.
+	RenewMS         float64 `json:"renew_ms"`
+	WorstFailoverMS float64 `json:"worst_failover_ms"` // the worst-case failover time
+	// how long the owner's process or the network can stall at the worst possible moment without
+	// the lease being lost
 	StallMS float64 `json:"stall_ms"`
-	// how many datagrams each node sends in a second, including answers
+	// the number of datagrams that each node sends per second, including replies
 	DatagramsPerSecond float64 `json:"datagrams_per_second"`
-	// the shortest VRRPv3 interval with which routers outside wait for a failover
+	// the minimum VRRPv3 advertisement interval at which external routers wait long enough for a
+	// failover
 	MinAdvertMS float64 `json:"shortest_advert_ms"`
 }
 
-// Of returns the report of a node with that status, in a cluster with that document.
+// NewReport returns the timing report for a node with status st and cluster configuration doc.
 func NewReport(st core.Status, doc fsm.Document) *Report {
 	lease, renew := humanize.FromMillis(st.LeaseMS), humanize.FromMillis(st.RenewMS)
 	grace := election.GraceBPF
 	switch {
 	case st.GraceMS > 0:
 		grace = humanize.FromMillis(st.GraceMS)
-	case st.Fence == core.FenceLifetime: // the daemon is of an earlier version, which does not say it
+	case st.Fence == core.FenceLifetime: // older daemons do not report the grace period
 		grace = election.GraceLifetime
 	}
 	worst := config.WorstFailover(lease, grace)
@@ -107,7 +121,8 @@ func NewReport(st core.Status, doc fsm.Document) *Report {
 	return r
 }
 
-// whyOne is the argument of docs/safety.md in five sentences, with this cluster's figures.
+// safetyArgument summarizes the argument of docs/safety.md in five sentences, using this cluster's
+// values.
 func safetyArgument(voters int, lease, grace, recordLifetime, restartWait time.Duration) []string {
 	exact := func(d time.Duration) string { return humanize.PreciseDuration(election.Millis(d)) }
 	return []string{
@@ -141,15 +156,16 @@ func groupTiming(g fsm.Group, worst time.Duration) Group {
 	return t
 }
 
-// candidates are the leases that are compared, by fence; each is one that a configuration
-// may have.
+// candidateLeases holds the lease durations to compare, keyed by whether the fence mode is
+// lifetime. Each one is valid in a configuration file.
 var candidateLeases = map[bool][]time.Duration{
 	false: {50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond, time.Second,
 		3 * time.Second},
 	true: {3 * time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second},
 }
 
-// choices compares leases, with renewals in the proportion that is configured.
+// compareLeases evaluates the configured lease and the candidate leases, keeping the configured
+// ratio of renewal interval to lease.
 func compareLeases(lease, renew, grace time.Duration, nodes int) []Lease {
 	all := append([]time.Duration{lease}, candidateLeases[grace == election.GraceLifetime]...)
 	slices.Sort(all)

@@ -1,4 +1,5 @@
-// Package timingtext writes the timeouts of a cluster for people.
+// Package timingtext renders a timing.Report as the human-readable output of `quorate explain
+// timing`.
 package timingtext
 
 import (
@@ -10,7 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// Write puts the report on a page.
+// Write renders the report to p.
 func Write(p *termui.Page, r *timing.Report) {
 	p.StyledLine(termui.Strong, "a lost owner is replaced within %s at worst (%s)", humanize.PreciseDuration(r.WorstFailoverMS), r.Node)
 	p.Line("That is with a whole round of campaigns lost and a busy disk; usually it takes about a lease.")

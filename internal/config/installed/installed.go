@@ -1,4 +1,5 @@
-// Package installed checks whether this host has the programs, users and certificates that a document names.
+// Package installed verifies that the programs, users and CA files that a cluster configuration
+// refers to exist on this host.
 package installed
 
 import (
@@ -12,8 +13,9 @@ import (
 	"github.com/quorate/quorate/internal/config"
 )
 
-// Missing returns what the checks and hooks of a document need and this host lacks: programs, users and certificates. Only a
-// member needs them. It looks with the rights of the caller, and runs nothing.
+// Missing returns a problem for each program, user or CA file that the health checks and hooks of
+// doc need but that is missing or unusable on this host. A witness needs none of them. Missing
+// inspects files with the caller's privileges and executes nothing.
 func Missing(doc fsm.Document) []config.Problem {
 	var p problemList
 	for _, a := range doc.Actions() {
@@ -78,7 +80,7 @@ func (p *problemList) checkCAFile(path, name string) {
 	_ = f.Close()
 }
 
-// reason returns the text of an error without the path, which the message shows already.
+// errorWithoutPath returns the text of err without the file path, which the problem already shows.
 func errorWithoutPath(err error) string {
 	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		err = path.Err

@@ -53,7 +53,8 @@ func TestMissing(t *testing.T) {
 	}
 }
 
-// TestProblemPositions checks that a problem which is found later is shown with its place in the file.
+// TestProblemPositions checks that a problem which is found later is shown with its place in the
+// file.
 func TestProblemPositions(t *testing.T) {
 	cfg := must.Get(config.Host{Name: os.Hostname}.Parse("q.yaml", []byte("cluster: prod\npeers: [10.0.0.1:7950]\nkey_file: /k\n"+
 		"checks: {a: {command: {argv: [/none/x], user: no-such-user-here}}, b: {http: {url: \"https://a/\", ca: /none/ca}}}\n"+

@@ -12,10 +12,11 @@ import (
 	"github.com/quorate/quorate/internal/config/yamlfile"
 )
 
-// The functions here read addresses and networks. They also return what is wrong with one that nobody can mean, and what to write
-// instead.
+// This file parses addresses and networks. For invalid input, the Parse functions return a
+// description of the problem and a hint.
 
-// Port is the default port of the nodes. ServingPort is the one that messages propose for http.
+// DefaultPort is the default port for traffic between nodes. SuggestedHTTPPort is the port that
+// hints suggest for the http key.
 const (
 	DefaultPort       = 7950
 	SuggestedHTTPPort = 7951
@@ -30,7 +31,8 @@ const (
 	msgNotAddrPort = "must be ADDRESS:PORT"
 )
 
-// VIP reads an address with its prefix length. It must be one that a host can have.
+// ParseVIP parses an address with a prefix length. It must be a unicast address that can be
+// assigned to a host.
 func ParseVIP(s string) (p netip.Prefix, text, hint string) {
 	p, err := netip.ParsePrefix(s)
 	if err != nil {
@@ -60,11 +62,11 @@ func ParseVIP(s string) (p netip.Prefix, text, hint string) {
 	return p, text, hint
 }
 
-// dotted matches what looks like an IPv4 address.
+// ipv4Like matches strings that start like an IPv4 address.
 var ipv4Like = regexp.MustCompile(`^[0-9]+\.`)
 
-// Fault returns the reason why a text is no IPv4 address, to be put behind what it must be. It is empty if the text is one, or
-// does not look like one.
+// IPv4ErrorDetail explains why s is a malformed IPv4 address, as a suffix for an error message that
+// starts with ": ". It returns "" if s is valid or does not resemble an IPv4 address.
 func IPv4ErrorDetail(s string) string {
 	s, _, _ = strings.Cut(s, "/")
 	if _, err := netip.ParseAddr(s); err != nil && ipv4Like.MatchString(s) {
@@ -91,7 +93,7 @@ func suggestVIP(s string) string {
 	return a.String() + "/64, with the length of your network"
 }
 
-// lastOf returns the last address of an IPv4 network.
+// broadcastAddr returns the last address of an IPv4 network.
 func broadcastAddr(p netip.Prefix) netip.Addr {
 	b := p.Masked().Addr().As4()
 	for i := p.Bits(); i < 32; i++ {
@@ -100,7 +102,7 @@ func broadcastAddr(p netip.Prefix) netip.Addr {
 	return netip.AddrFrom4(b)
 }
 
-// Network reads a network. It must have no bits beyond its prefix.
+// ParseNetwork parses a network in CIDR notation. All host bits must be zero.
 func ParseNetwork(s string) (p netip.Prefix, text, hint string) {
 	p, err := netip.ParsePrefix(s)
 	a, addrErr := netip.ParseAddr(s)
@@ -119,8 +121,8 @@ func ParseNetwork(s string) (p netip.Prefix, text, hint string) {
 	return p, "", ""
 }
 
-// Target reads the destination of a route. The network of "default" depends on the next hop, so for this word the result is not
-// valid yet.
+// ParseRouteDestination parses the destination of a route. For "default" it returns the zero
+// Prefix, because the address family depends on the next hop.
 func ParseRouteDestination(s string) (p netip.Prefix, text, hint string) {
 	if s == "default" {
 		return netip.Prefix{}, "", ""
@@ -128,7 +130,8 @@ func ParseRouteDestination(s string) (p netip.Prefix, text, hint string) {
 	return ParseNetwork(s)
 }
 
-// Selector reads the network that a rule matches. A network with all addresses would match everything, so it is refused.
+// ParseRuleSelector parses the network that a routing rule matches. It rejects a prefix length of
+// zero, which would match all traffic.
 func ParseRuleSelector(s string) (p netip.Prefix, text, hint string) {
 	p, text, hint = ParseNetwork(s)
 	if text == "" && p.Bits() == 0 {
@@ -155,7 +158,7 @@ func ParseNextHop(s string) (a netip.Addr, text, hint string) {
 	return a, "", ""
 }
 
-// Router reads the address of a unicast peer.
+// ParseUnicastPeer parses the address of a VRRP unicast peer.
 func ParseUnicastPeer(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	switch {
@@ -174,8 +177,9 @@ func isRouterAddr(a netip.Addr) bool {
 	return !a.IsUnspecified() && !a.IsMulticast() && !a.IsLoopback() && a != limitedBroadcast
 }
 
-// Source reads the source address of a route. If the text is no address, it returns one that no group has, and the rule for
-// sources reports it.
+// ParseRouteSource parses the source address of a route. It never fails: for invalid input it
+// returns the unspecified address, which is then rejected by the rule that the source must be a VIP
+// of the group.
 func ParseRouteSource(s string) (netip.Addr, string, string) {
 	a, err := netip.ParseAddr(s)
 	if err != nil {
@@ -184,7 +188,7 @@ func ParseRouteSource(s string) (netip.Addr, string, string) {
 	return a, "", ""
 }
 
-// AddrPort reads the address of a node.
+// ParseAddrPort parses a node address in the form ADDRESS:PORT.
 func ParseAddrPort(s string) (p netip.AddrPort, text, hint string) {
 	p, err := netip.ParseAddrPort(s)
 	switch {
@@ -204,14 +208,16 @@ func ParseAddrPort(s string) (p netip.AddrPort, text, hint string) {
 	return p, "", ""
 }
 
-// bare splits an IPv6 address without brackets from what looks like a port behind it. That could also be the end of the address.
+// splitUnbracketed splits an IPv6 address without brackets from a suffix that looks like a port,
+// but could also be the address's last group. The returned port includes the colon.
 func splitUnbracketed(s string) (host netip.Addr, port string, ok bool) {
 	i := max(0, strings.LastIndexByte(s, ':'))
 	host, err := netip.ParseAddr(s[:i])
 	return host, s[i:], err == nil && len(s)-i > 4 && isPort(s[i+1:])
 }
 
-// WithPort adds the default port to an address without one. It leaves other text as it is, and what may have a port already.
+// WithDefaultPort appends DefaultPort to an IP address. It returns s unchanged if s is not an IP
+// address or might already end in a port.
 func WithDefaultPort(s string) string {
 	a, err := netip.ParseAddr(strings.Trim(s, "[]"))
 	if _, _, hasPort := splitUnbracketed(s); err != nil || hasPort {
@@ -231,7 +237,8 @@ func suggestAddrPort(s string) string {
 	return fmt.Sprintf("an address, not a name, and a port, such as 10.0.0.1:%d or \"[fd00::1]:%d\"", DefaultPort, DefaultPort)
 }
 
-// Serving reads the address for http. An empty text means that nothing is served.
+// ParseHTTPAddress parses the listen address in the http key. An empty string is valid and disables
+// the HTTP server.
 func ParseHTTPAddress(s string) (address, text, hint string) {
 	if s == "" {
 		return "", "", ""
@@ -267,7 +274,7 @@ func suggestHTTPAddress(s string) string {
 	return "an address, not a name, and a port, such as 127.0.0.1:" + port
 }
 
-// Neighbor reads the address of a router that speaks BGP.
+// ParseBGPNeighbor parses the address of a BGP neighbor.
 func ParseBGPNeighbor(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	if err != nil || a.IsUnspecified() || a.IsMulticast() || a.Is4In6() || a.Zone() != "" {
@@ -276,7 +283,7 @@ func ParseBGPNeighbor(s string) (a netip.Addr, text, hint string) {
 	return a, "", ""
 }
 
-// Speaker reads an address of this host that neighbours are spoken to from.
+// ParseBGPSource parses a local address for BGP sessions.
 func ParseBGPSource(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	if err != nil || !a.IsGlobalUnicast() || a.Is4In6() {

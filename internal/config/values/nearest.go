@@ -2,8 +2,9 @@ package values
 
 import "strings"
 
-// Nearest returns the known word that key was most likely meant to be. If more than a third of the letters would have to change,
-// the word was not meant.
+// Nearest returns the word in known that key is most likely a misspelling of. It returns false if
+// even the closest word requires changing more than a third of the characters, although one edit is
+// always allowed.
 func Nearest(key string, known []string) (string, bool) {
 	if len(key) > 80 {
 		return "", false
@@ -18,7 +19,8 @@ func Nearest(key string, known []string) (string, bool) {
 	return best, best != ""
 }
 
-// distance counts how many letters have to be inserted, deleted, replaced, or swapped with the next one, to turn a into b.
+// editDistance returns the number of insertions, deletions, substitutions and transpositions of
+// adjacent bytes that turn a into b.
 func editDistance(a, b string) int {
 	var older []int
 	prev := make([]int, len(b)+1)
@@ -43,8 +45,8 @@ func editDistance(a, b string) int {
 	return prev[len(b)]
 }
 
-// SameHost reports whether two names of nodes are probably the same name, spelled in two ways: N1 and n1, or lb1 and
-// lb1.example.com.
+// SameHost reports whether two node names probably refer to the same host, such as N1 and n1, or
+// lb1 and lb1.example.com.
 func SameHost(a, b string) bool {
 	shortA, domainA, _ := strings.Cut(strings.ToLower(strings.TrimRight(a, ".")), ".")
 	shortB, domainB, _ := strings.Cut(strings.ToLower(strings.TrimRight(b, ".")), ".")

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// The functions here turn what people type into the usual form. If a text could also mean something else, they return it
-// unchanged, and it is refused later.
+// The Normalize functions in this file rewrite alternative spellings into the canonical form. They
+// leave ambiguous input unresolved, so that validation rejects it later.
 
-// units has the units of time by the words that people use for them.
+// unitAliases maps common names of time units to those that time.ParseDuration accepts.
 var unitAliases = map[string]string{
 	"msec": "ms", "msecs": "ms", "millisecond": "ms", "milliseconds": "ms", "sec": "s", "secs": "s", "second": "s", "seconds": "s",
 	"min": "m", "mins": "m", "minute": "m", "minutes": "m", "hr": "h", "hrs": "h", "hour": "h", "hours": "h",
@@ -25,7 +25,8 @@ var (
 	spacedDuration = regexp.MustCompile(`^(?: *[0-9.]+ *[a-zµ]+)+$`)
 )
 
-// Duration accepts 3 s, 3000 MS and 1 min 30 sec.
+// NormalizeDuration rewrites durations such as "3 s", "3000 MS" and "1 min 30 sec" into the syntax
+// of time.ParseDuration.
 func NormalizeDuration(s string) string {
 	s = unitWord.ReplaceAllStringFunc(strings.ToLower(s), func(word string) string { return cmp.Or(unitAliases[word], word) })
 	if spacedDuration.MatchString(s) {
@@ -34,8 +35,8 @@ func NormalizeDuration(s string) string {
 	return s
 }
 
-// WithUnit returns what a duration without a unit, or with a comma, may have been meant to be. It only proposes what is within the
-// bounds; longest is 0 if there is none.
+// SuggestDurations returns the likely meanings of a duration that lacks a unit or has a decimal
+// comma. It only returns durations within the given range; a zero maxDuration means no upper limit.
 func SuggestDurations(s string, minDuration, maxDuration time.Duration) (suggestions []string) {
 	number := strings.ReplaceAll(s, ",", ".")
 	for _, unit := range []string{"", "s", "ms"} {
@@ -46,16 +47,17 @@ func SuggestDurations(s string, minDuration, maxDuration time.Duration) (suggest
 	return suggestions
 }
 
-// A Length is a duration on the command line. It may be typed as in a configuration file.
+// DurationFlag is a command-line flag value that accepts the same duration spellings as the
+// configuration file.
 type DurationFlag time.Duration
 
-// Flag makes the flag for a duration, and sets the duration to its default.
+// NewDurationFlag sets *d to def and returns a flag value that stores into d.
 func NewDurationFlag(d *time.Duration, def time.Duration) *DurationFlag {
 	*d = def
 	return (*DurationFlag)(d)
 }
 
-// Set reads it.
+// Set parses s as a duration and stores the result.
 func (f *DurationFlag) Set(s string) error {
 	d, err := time.ParseDuration(NormalizeDuration(strings.TrimSpace(s)))
 	if err != nil {
@@ -69,7 +71,7 @@ func (f *DurationFlag) Set(s string) error {
 	return nil
 }
 
-// String returns it as its default is shown in the help text, which is not at all for 0.
+// String formats the duration. Zero is formatted as "0", so that the help text shows no default.
 func (f *DurationFlag) String() string {
 	if *f == 0 {
 		return "0"
@@ -77,10 +79,10 @@ func (f *DurationFlag) String() string {
 	return time.Duration(*f).String()
 }
 
-// Type is what the help text calls it.
+// Type returns the name of the value's type for the help text.
 func (l *DurationFlag) Type() string { return "duration" }
 
-// Truth accepts yes and no, and on and off, also in capitals.
+// NormalizeBool rewrites yes and on to true, and no and off to false, ignoring case.
 func NormalizeBool(s string) string {
 	s = strings.ToLower(s)
 	switch s {
@@ -92,10 +94,11 @@ func NormalizeBool(s string) string {
 	return s
 }
 
-// Number accepts a number with a plus before it.
+// NormalizeNumber removes a leading plus sign.
 func NormalizeNumber(s string) string { return strings.TrimPrefix(s, "+") }
 
-// Table accepts the name of the only routing table that is called the same on every host.
+// NormalizeTable is like NormalizeNumber, and also resolves the routing table name "main", which
+// has the same number on every host.
 func NormalizeTable(s string) string {
 	if s == "main" {
 		return "254"
@@ -103,7 +106,8 @@ func NormalizeTable(s string) string {
 	return NormalizeNumber(s)
 }
 
-// Whole accepts a single address in place of a network, and the word default in capitals.
+// NormalizeNetwork is like NormalizeAddress, and also turns a single address into a full-length
+// prefix and accepts "default" in any case.
 func NormalizeNetwork(s string) string {
 	s = NormalizeAddress(strings.ToLower(s))
 	if a, err := netip.ParseAddr(s); err == nil && a.Zone() == "" {
@@ -112,11 +116,13 @@ func NormalizeNetwork(s string) string {
 	return s
 }
 
-// lengthBehind matches an address with the length of its prefix, or a netmask, in the ways in which other programs have them.
+// addrWithMask matches an address followed by a prefix length or netmask, in the notations that
+// other programs use.
 var addrWithMask = regexp.MustCompile(`^\[?([0-9A-Fa-f.:]*[.:][0-9A-Fa-f.:]*)\]?(?: *[/\\] *| +(?:(?:net)?mask +)?)([0-9.]+)$`)
 
-// Address accepts an address with a comma or full stop behind it, spaces around its slash or a backslash in its place, and a
-// netmask in place of the length of a prefix.
+// NormalizeAddress removes trailing punctuation from an address and rewrites its prefix length into
+// CIDR notation. It accepts spaces around the slash, a backslash instead of the slash, and a
+// netmask instead of the length.
 func NormalizeAddress(s string) string {
 	s = addrWithMask.ReplaceAllString(strings.TrimRight(s, ",;."), "$1/$2")
 	address, mask, _ := strings.Cut(s, "/")
@@ -125,7 +131,7 @@ func NormalizeAddress(s string) string {
 		return s
 	}
 	bits, all := net.IPMask(m.AsSlice()).Size()
-	if all == 0 { // it is no netmask
+	if all == 0 { // not a contiguous netmask
 		return s
 	}
 	return address + "/" + strconv.Itoa(bits)

@@ -2,7 +2,7 @@ package values
 
 import "github.com/quorate/quorate/internal/witness"
 
-// Witness reads the line of a witness that serves many clusters.
+// ParseWitnessToken parses the token of a shared witness, as printed by quorate witness.
 func ParseWitnessToken(s string) (token witness.Token, text, hint string) {
 	token, err := witness.ParseToken(s)
 	if err != nil {

@@ -12,18 +12,20 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// utf32 is the byte-order mark of UTF-32. It begins with that of UTF-16.
+// utf32BOM is the little-endian UTF-32 byte order mark. It has the UTF-16 mark as a prefix.
 var utf32BOM = []byte("\xff\xfe\x00\x00")
 
-// decoded returns the text of the file without a byte-order mark, if it is UTF-8. If it is not, it reports the first place that
-// is wrong, because the YAML parser would name no place.
+// decode returns the file's contents as valid UTF-8 without a byte order mark. If the encoding is
+// unsupported or there is a control character, it reports an error and returns false. The YAML
+// parser would report these without a position.
 func (r *Report) decode(b []byte) ([]byte, bool) {
 	b = DecodeBOM(b)
 	if text, hint := CheckWideEncoding(b); text != "" {
 		r.addFileError(Pos{}, text, hint)
 		return nil, false
 	}
-	valid := bytes.ToValidUTF8(b, []byte("\ufffd")) // such letters do no harm in comments, and misread finds the others
+	// Invalid bytes are harmless in comments; reportInvalidUTF8 finds the others.
+	valid := bytes.ToValidUTF8(b, []byte("\ufffd"))
 	r.src = newSource(string(valid))
 	if loc := controlChars.FindIndex(valid); loc != nil {
 		c, _ := utf8.DecodeRune(valid[loc[0]:])
@@ -33,8 +35,8 @@ func (r *Report) decode(b []byte) ([]byte, bool) {
 	return valid, true
 }
 
-// Marked returns the text of a file in UTF-8 and without a byte-order mark, if such a mark shows how the file is encoded. It
-// returns other files unchanged.
+// DecodeBOM converts text that starts with a UTF-8 or UTF-16 byte order mark to UTF-8 without the
+// mark. It returns other input unchanged.
 func DecodeBOM(b []byte) []byte {
 	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil && !bytes.HasPrefix(b, utf32BOM) {
 		return text
@@ -42,10 +44,10 @@ func DecodeBOM(b []byte) []byte {
 	return b
 }
 
-// control matches the characters that no YAML file may have.
+// controlChars matches the characters that YAML forbids.
 var controlChars = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f\x{fffe}\x{ffff}]`)
 
-// misread reports the values with letters that are not UTF-8.
+// reportInvalidUTF8 reports each value in the tree n that contained invalid UTF-8.
 func (r *Report) reportInvalidUTF8(n *yaml.Node) {
 	if strings.ContainsRune(n.Value, utf8.RuneError) {
 		r.addFileError(NodePos(n), "letters that are not UTF-8, so the file is in another encoding", HintConvertToUTF8)
@@ -55,8 +57,8 @@ func (r *Report) reportInvalidUTF8(n *yaml.Node) {
 	}
 }
 
-// Wide returns what to do with a file whose letters have two or four bytes each, as Windows and PowerShell save them. It returns
-// nothing for other files.
+// CheckWideEncoding returns an error text and a hint if b is encoded in UTF-16 or UTF-32, as files
+// saved by Windows tools and PowerShell often are. Otherwise both are empty.
 func CheckWideEncoding(b []byte) (text, hint string) {
 	from := ""
 	switch {
@@ -64,7 +66,7 @@ func CheckWideEncoding(b []byte) (text, hint string) {
 		from = "UTF-32"
 	case bytes.HasPrefix(b, []byte("\xff\xfe")) || bytes.HasPrefix(b, []byte("\xfe\xff")):
 		from = "UTF-16"
-	case len(b) > 3 && b[0] != 0 && b[1] == 0 && b[2] != 0 && b[3] == 0: // without a mark
+	case len(b) > 3 && b[0] != 0 && b[1] == 0 && b[2] != 0 && b[3] == 0: // no byte order mark
 		from = "UTF-16LE"
 	case len(b) > 3 && b[0] == 0 && b[1] != 0 && b[2] == 0 && b[3] != 0:
 		from = "UTF-16BE"
@@ -74,10 +76,10 @@ func CheckWideEncoding(b []byte) (text, hint string) {
 	return "the file is text in " + from[:6] + ", and must be in UTF-8", "save it as UTF-8, or convert it: iconv -f " + from + " -t UTF-8 FILE > NEW"
 }
 
-// ToUTF8 is what to do with a file if nothing shows its encoding.
+// HintConvertToUTF8 is the hint for a file that is not UTF-8 and whose encoding is unknown.
 const HintConvertToUTF8 = "save the file as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 FILE > NEW, with the encoding that it has, such as GBK or SHIFT_JIS"
 
-// place returns the place of the character after a text.
+// posAfter returns the position of the character that follows before, a prefix of the file.
 func posAfter(before []byte) Pos {
 	lines := lineBreak.Split(strings.ToValidUTF8(string(before), "\ufffd"), -1)
 	return Pos{len(lines), 1 + utf8.RuneCountInString(lines[len(lines)-1])}

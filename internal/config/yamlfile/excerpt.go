@@ -12,15 +12,15 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// A source has the lines of a file, so that errors can show them.
+// A source holds the lines of a file, for excerpts in error messages.
 type source struct{ lines []string }
 
-// breaks matches the end of a line as the YAML parser sees it.
+// lineBreak matches the line breaks that the YAML parser recognizes.
 var lineBreak = regexp.MustCompile("\r\n|[\n\r\u0085\u2028\u2029]")
 
 func newSource(text string) *source { return &source{lineBreak.Split(text, -1)} }
 
-// at returns the character at a place, or zero if there is none.
+// runeAt returns the character at p, or zero if p is out of range.
 func (s *source) runeAt(p Pos) rune {
 	if line := []rune(s.line(p.Line)); p.Column >= 1 && p.Column <= len(line) {
 		return line[p.Column-1]
@@ -28,13 +28,15 @@ func (s *source) runeAt(p Pos) rune {
 	return 0
 }
 
-// These are how many columns of a line are shown, usually and on the narrowest screen.
+// Width of an excerpt in columns: maxExcerpt by default, and at least minExcerpt on a narrow
+// terminal.
 const (
 	maxExcerpt = 96
 	minExcerpt = 24
 )
 
-// On returns the error for a screen, with the line of the file that it is about and a mark below the place.
+// Render formats the error for the terminal s, followed by the offending line of the file and a
+// marker under the position.
 func (e *Error) Render(s termui.Screen) string {
 	msg := e.Error()
 	if location, rest, ok := strings.Cut(msg, e.Text); ok {
@@ -47,11 +49,11 @@ func (e *Error) Render(s termui.Screen) string {
 	return fmt.Sprintf("%s\n%s%s\n%s%s", msg, s.Render(termui.Dim, fmt.Sprintf("%5d | ", e.Line)), line, s.Render(termui.Dim, "      | "), s.Render(termui.Bad, mark))
 }
 
-// excerpt returns the line of the file that the error is about, and a second line that marks the place below it. Both are empty
-// if the error has no place.
+// excerpt returns the offending line of the file and a marker line to print below it. Both are
+// empty if the error has no position.
 //
-// A character that cannot be printed is replaced, and a password is masked. If the line has more columns than room, only the part
-// around the place is shown. If room is not positive, the usual number of columns counts.
+// Unprintable characters are replaced and passwords are masked. A line that is wider than width
+// columns is cut to the part around the position. If width is not positive, maxExcerpt is used.
 func (e *Error) excerpt(width int) (line, mark string) {
 	if width <= 0 || width > maxExcerpt {
 		width = maxExcerpt
@@ -63,7 +65,7 @@ func (e *Error) excerpt(width int) (line, mark string) {
 	}
 	all := e.src.maskedLine(e.Line)
 	if strings.TrimSpace(string(all)) == "" {
-		return "", "" // something is missing at the end of the file
+		return "", "" // the parser reached the end of the file while expecting more
 	}
 	start := min(max(e.Column-1, 0), len(all))
 	end := start + e.markLen(all[start:])
@@ -102,8 +104,8 @@ func (e *Error) excerpt(width int) (line, mark string) {
 	return strings.TrimRight(text.String(), " "), marker.String()
 }
 
-// length returns how many characters of the line the error is about. That is the value, or the word or quoted text that begins
-// there.
+// markLen returns how many characters of rest, the line from the error's position on, the marker
+// covers: the offending value, or else the word or quoted string that starts there.
 func (e *Error) markLen(rest []rune) int {
 	if value := []rune(e.Value); len(value) > 0 && len(value) <= len(rest) && slices.Equal(value, rest[:len(value)]) {
 		return len(value)
@@ -123,7 +125,7 @@ func (e *Error) markLen(rest []rune) int {
 	return len(rest)
 }
 
-// quoted returns the length of a text that begins with a quote.
+// quotedLen returns the length of the quoted string at the start of text, including the quotes.
 func quotedLen(text []rune) int {
 	for i := 1; i < len(text); i++ {
 		if text[i] == '\\' && text[0] == '"' {
@@ -135,8 +137,9 @@ func quotedLen(text []rune) int {
 	return len(text)
 }
 
-// shown returns a character in a form that can be printed. A tab becomes an arrow. Other characters that only look like a space
-// become a bracket. One that a terminal would react to is replaced.
+// displayRune returns a printable form of r. A tab becomes an arrow, a character in fakeSpaces
+// becomes a visible space symbol, and other unprintable characters, which a terminal might
+// interpret, become U+FFFD.
 func displayRune(r rune) string {
 	switch {
 	case r == '\t':
@@ -149,10 +152,10 @@ func displayRune(r rune) string {
 	return string(r)
 }
 
-// cells knows how wide characters are on a terminal. It does not ask for the language of this process.
+// runeWidths measures characters in terminal columns, independently of the process's locale.
 var runeWidths = &runewidth.Condition{StrictEmojiNeutral: true}
 
-// columns returns how many columns a text takes when it is shown.
+// displayWidth returns the number of terminal columns that text occupies in an excerpt.
 func displayWidth(text ...rune) (n int) {
 	for _, r := range text {
 		n += runeWidths.StringWidth(displayRune(r))
@@ -160,11 +163,12 @@ func displayWidth(text ...rune) (n int) {
 	return n
 }
 
-// secretKey matches a key whose value is probably a password, even if the key is misspelt.
+// secretKey matches a key whose value is probably a password, even if the key is misspelled.
 var secretKey = regexp.MustCompile(`(?i)(pas{1,3}w|pswd|pwd|passphrase|auth_pass|secret)[a-z_-]*["']?\s*:|auth_pass\s`)
 
-// masked returns a line without the passwords in it. Nobody knows where a mistyped value ends. So everything after such a key is
-// masked, and also a next line that may belong to it.
+// maskedLine returns the given line with passwords masked. Because the end of a malformed value
+// cannot be determined, it masks everything after a password key, as well as lines that may
+// continue the value.
 func (s *source) maskedLine(line int) []rune {
 	plain := s.lines[line-1]
 	text := []rune(plain)
@@ -181,7 +185,7 @@ func (s *source) maskedLine(line int) []rune {
 	return text
 }
 
-// stars replaces each character that is no space.
+// maskRunes replaces every character of text except white space with an asterisk.
 func maskRunes(text []rune) {
 	for i, r := range text {
 		if !unicode.IsSpace(r) {

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestExcerpt checks that the mark stands below the place, whatever comes before it in the line.
+// TestExcerpt checks that the marker lines up with the error's position, regardless of the
+// characters that precede it.
 func TestExcerpt(t *testing.T) {
 	long := strings.Repeat("x", 200)
 	tests := []struct {

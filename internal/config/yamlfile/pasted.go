@@ -8,15 +8,17 @@ import (
 	"unicode/utf8"
 )
 
-// odd replaces characters that a word processor, a phone or an input method writes in place of those on a keyboard.
+// typographyReplacer undoes the character substitutions of word processors, phones and input
+// methods, and removes invisible characters.
 var typographyReplacer = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`, "«", `"`, "»", `"`, "‘", "'", "’", "'", "‚", "'",
 	"\u2010", "-", "\u2011", "-", "\u2012", "-", "–", "-", "—", "-", "−", "-", "…", "...", "。", ".", "、", ",", "\u00ad", "", "\u200b", "", "\u2060", "", "\ufeff", "")
 
-// keyboard returns a text with the characters of a keyboard. If the text has odd quotes around it, it removes them.
+// toKeyboardChars replaces typographic and full-width characters in s with their ASCII equivalents.
+// If that changes s and the result is enclosed in quotes, it also strips the quotes.
 func toKeyboardChars(s string) string {
 	plain := typographyReplacer.Replace(strings.Map(func(r rune) rune {
 		switch {
-		case r >= '！' && r <= '～': // Chinese and Japanese input methods write these wide characters
+		case r >= '！' && r <= '～': // full-width forms from Chinese and Japanese input methods
 			return r - '！' + '!'
 		case r > unicode.MaxASCII && unicode.IsSpace(r):
 			return ' '
@@ -29,11 +31,12 @@ func toKeyboardChars(s string) string {
 	return plain
 }
 
-// Retype is the advice for a character that nobody types.
+// HintRetype is the hint for a character that was probably introduced by copy and paste.
 const HintRetype = "type the character anew, or leave it out"
 
-// Pasted returns what a text contains that nobody types, and what the text was probably meant to be. Both are empty if there is
-// no such thing.
+// FindPasteArtifact looks for signs that s was copied from a template, an email, Markdown or a word
+// processor. It returns a description of the first artifact and the probably intended text. The
+// intended text is empty for a placeholder, and both results are empty if there is no artifact.
 func FindPasteArtifact(s string) (problem, cleaned string) {
 	if inner := strings.Trim(s, "<>"); strings.HasPrefix(s, "<") && strings.Contains(inner, "://") {
 		return "is in angle brackets, as mails have links", inner
@@ -57,7 +60,8 @@ func FindPasteArtifact(s string) (problem, cleaned string) {
 	return "", ""
 }
 
-// pastedAt returns where that begins.
+// pasteArtifactIndex returns the byte offset of the first placeholder in s, or else of the first
+// typographic character, or -1 if there is neither.
 func pasteArtifactIndex(s string) int {
 	if loc := placeholder.FindStringIndex(s); loc != nil {
 		return loc[0]
@@ -65,8 +69,9 @@ func pasteArtifactIndex(s string) int {
 	return strings.IndexFunc(s, func(r rune) bool { return toKeyboardChars(string(r)) != string(r) })
 }
 
-// AsPasted does the same for a text that may contain such characters on purpose. So it ignores one in the middle of the text that
-// only stands for another character.
+// FindPasteArtifactInText is like FindPasteArtifact for free-form text, which may contain
+// typographic characters on purpose. It ignores those that are not at the start and that stand for
+// exactly one other character.
 func FindPasteArtifactInText(s string) (problem, cleaned string) {
 	first, _ := utf8.DecodeRuneInString(s)
 	problem, cleaned = FindPasteArtifact(s)
@@ -76,11 +81,12 @@ func FindPasteArtifactInText(s string) (problem, cleaned string) {
 	return problem, cleaned
 }
 
-// FillIn is the advice for a placeholder.
+// HintFillIn is the hint for an unexpanded placeholder.
 const HintFillIn = "write the value itself"
 
-// placeholder matches the place in a template where somebody should have written a value.
+// placeholder matches an unexpanded shell variable or template placeholder.
 var placeholder = regexp.MustCompile(`\$[A-Z][A-Z0-9_]+|\$\{[^{}]*\}|` + TemplatePlaceholder.String())
 
-// Template matches placeholders that only template languages have. No other configuration file contains them.
+// TemplatePlaceholder matches placeholder syntax that is specific to template languages and does
+// not occur in a finished configuration file.
 var TemplatePlaceholder = regexp.MustCompile(`\{\{.*\}\}|\{%.*%\}|<-*[A-Za-z][^<>@]*>|@[A-Z][A-Z0-9_]+@`)

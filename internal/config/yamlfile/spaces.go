@@ -10,11 +10,12 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// likeSpace has the characters that look like a space or like nothing, but that YAML reads as letters. They come with text that
-// was copied from a web page or a word processor.
+// fakeSpaces lists the characters that look like a space or are invisible, but that YAML does not
+// treat as white space. They typically come from text copied from a web page or word processor.
 const fakeSpaces = "\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u200b\u202f\u205f\u2060\u3000\ufeff"
 
-// Spaced returns a text with a plain space in place of each such character, and the first of them. It is 0 if there is none.
+// NormalizeSpaces replaces invisible and space-like Unicode characters with ASCII spaces. It also
+// returns the first character that it replaced, or 0 if there was none.
 func NormalizeSpaces(s string) (plain string, first rune) {
 	plain = strings.Map(func(r rune) rune {
 		if !strings.ContainsRune(fakeSpaces, r) {
@@ -26,10 +27,12 @@ func NormalizeSpaces(s string) (plain string, first rune) {
 	return plain, first
 }
 
-// instead matches such a character where a line is indented, or where YAML needs a space.
+// misplacedFakeSpace matches a character of fakeSpaces in the indentation, or after a dash or colon
+// where YAML requires a space.
 var misplacedFakeSpace = regexp.MustCompile(`^[ \t]*(?:- +)*-?([` + fakeSpaces + `])|:([` + fakeSpaces + `])`)
 
-// likeSpaces reports each value without quotes that begins or ends with such a character, or has one after a colon.
+// reportFakeSpaces reports each unquoted scalar in the tree n that has a character of fakeSpaces at
+// its start, at its end or after a colon.
 func (r *Report) reportFakeSpaces(n *yaml.Node) {
 	if n.Kind == yaml.ScalarNode && n.Style == 0 {
 		offset := -1
@@ -48,7 +51,8 @@ func (r *Report) reportFakeSpaces(n *yaml.Node) {
 	}
 }
 
-// likeSpaceIn returns the first such character in the lines where the parser failed.
+// reportFakeSpaceInLines looks for a misplaced character of fakeSpaces in the given range of lines,
+// where the parser failed. It records an error for the first one and returns whether it found any.
 func (r *Report) reportFakeSpaceInLines(from, to int) (found bool) {
 	for line := max(from, 1); line <= to; line++ {
 		text := r.src.line(line)

@@ -14,14 +14,15 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// A syntaxNote explains an error of the YAML parser in simpler words, and says what to do. If the parser notices a mistake late,
-// the note finds the place where it began.
+// A syntaxHelp replaces a YAML parser error that contains match with a simpler text and a hint.
+// useContextPos is set for mistakes that the parser detects late; these are reported where the
+// construct began.
 type syntaxHelp struct {
 	match, text, hint string
 	useContextPos     bool
 }
 
-// syntaxNotes has notes for the most frequent mistakes. Other errors are shown in the parser's own words.
+// syntaxHelpTable covers the most common mistakes. Other errors keep the parser's message.
 var syntaxHelpTable = []syntaxHelp{
 	{"found a tab character", "a tab where the line is indented", "indent with spaces", false},
 	{"found mixed spaces and tabs", "spaces and tabs mixed where the line is indented",
@@ -55,7 +56,8 @@ var syntaxHelpTable = []syntaxHelp{
 		"see that it is the configuration", false},
 }
 
-// syntax reports an error of the YAML parser at its place.
+// addSyntaxError records an error of the YAML parser, with the most specific explanation and
+// position that it can determine.
 func (r *Report) addSyntaxError(err error) {
 	le, ok := errors.AsType[*yaml.LoadError](err)
 	if !ok {
@@ -63,9 +65,10 @@ func (r *Report) addSyntaxError(err error) {
 		return
 	}
 	pos := Pos{le.Mark.Line, le.Mark.Column}
-	from := min(cmp.Or(le.ContextMark.Line, pos.Line), pos.Line-1) // the line before may continue in this one
+	// The previous line may continue on this one.
+	from := min(cmp.Or(le.ContextMark.Line, pos.Line), pos.Line-1)
 	if strings.Contains(le.Message, "<document start>") {
-		from = 1 // the parser has read everything before it as one text
+		from = 1 // the parser read everything before this point as one scalar
 	}
 	if r.reportFakeSpaceInLines(from, pos.Line) {
 		return
@@ -97,7 +100,8 @@ func (r *Report) addSyntaxError(err error) {
 	if strings.HasPrefix(strings.TrimSpace(r.src.line(pos.Line)), "```") {
 		text, hint = "the mark of a block of code in Markdown", "remove this line, and the one that ends the block"
 	}
-	for _, lineNum := range []int{pos.Line, pos.Line - 1} { // a line may continue in the next one
+	// The previous line may continue on this one.
+	for _, lineNum := range []int{pos.Line, pos.Line - 1} {
 		line, _, _ := strings.Cut(r.src.line(lineNum), " #")
 		if problem, cleaned := FindPasteArtifact(line); problem != "" {
 			pos, text, hint = Pos{lineNum, 1 + utf8.RuneCountInString(line[:pasteArtifactIndex(line)])}, "the line "+problem, HintFillIn
@@ -118,23 +122,23 @@ func (r *Report) addSyntaxError(err error) {
 	r.addFileError(pos, "not YAML: "+text, hint)
 }
 
-// bracketed matches an IPv6 address with its port and without quotes.
+// unquotedIPv6Port matches an unquoted [ADDRESS]:PORT, which YAML mistakes for a list.
 var unquotedIPv6Port = regexp.MustCompile(`(?:^|[^"'])(\[[0-9A-Fa-f:]+\]:\d+)`)
 
-// conflict matches a line that a version control system writes between two versions.
+// conflictMarker matches a merge conflict marker of a version control system.
 var conflictMarker = regexp.MustCompile(`^(<<<<<<<|=======|>>>>>>>)`)
 
-// importIt is the advice for a file of keepalived.
+// hintImport is the hint for a file that is a keepalived configuration.
 const hintImport = "it looks like a configuration of keepalived: quorate import FILE makes one of quorate of it"
 
 var keepalivedBlock = regexp.MustCompile(`(?m)^\s*(global_defs|vrrp_instance|vrrp_sync_group|virtual_server)\b[^:\n]*\{`)
 
-// foreign reports whether the text is a configuration of keepalived.
+// isKeepalivedConf reports whether the file looks like a keepalived configuration.
 func (s *source) isKeepalivedConf() bool {
 	return keepalivedBlock.MatchString(strings.Join(s.lines, "\n"))
 }
 
-// line returns a line of the file. It is empty if there is no such line.
+// line returns line n of the file, counting from 1, or "" if there is no such line.
 func (s *source) line(n int) string {
 	if n < 1 || n > len(s.lines) {
 		return ""

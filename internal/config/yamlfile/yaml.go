@@ -1,5 +1,6 @@
-// Package yamlfile reads a YAML file strictly. Each error has the line and column, the line itself with a mark below it, and what
-// to write.
+// Package yamlfile parses YAML strictly and produces user-friendly errors. Each error has a line
+// and column, an excerpt of the file with a marker, and a hint on how to fix it. The package also
+// diagnoses wrong encodings and characters introduced by copy and paste.
 package yamlfile
 
 import (
@@ -17,17 +18,18 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// A Pos is a place in the file. Lines and columns count from 1. The zero value is no place.
+// Pos is a position in a file. Lines and columns start at 1, and the zero value means no position.
 type Pos struct{ Line, Column int }
 
-// At returns the place of a node.
+// NodePos returns the position of n.
 func NodePos(n *yaml.Node) Pos { return Pos{n.Line, n.Column} }
 
-// MaxFile is the size of the largest file that is read, in bytes.
+// MaxFile is the maximum file size in bytes.
 const MaxFile = 1 << 20
 
-// Document parses b and returns the root mapping of its only document. It refuses aliases, anchors and merge keys. So each value
-// has one place in the file, and a small file cannot expand into a huge one.
+// Parse parses b, which must contain exactly one YAML document, and returns its root node. On
+// failure it records errors in r and returns nil. It rejects aliases, anchors and merge keys, so
+// that every value has one position and a small file cannot expand into a huge one.
 func (r *Report) Parse(b []byte) *yaml.Node {
 	if len(b) > MaxFile {
 		r.addFileError(Pos{}, fmt.Sprintf("the file is longer than %d bytes", MaxFile), "see that it is the configuration")
@@ -80,7 +82,7 @@ func (r *Report) Parse(b []byte) *yaml.Node {
 	return root
 }
 
-// plainTags has the tags that YAML gives to values without a written tag.
+// implicitTags lists the tags that YAML assigns to values without an explicit tag.
 var implicitTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!map", "!!seq"}
 
 func (r *Report) rejectAliases(n *yaml.Node) {
@@ -102,13 +104,14 @@ func (r *Report) rejectAliases(n *yaml.Node) {
 	}
 }
 
-// An Entry is one key of a mapping with its value.
+// Entry is one key-value pair of a mapping.
 type Entry struct {
 	Name       string
 	Key, Value *yaml.Node
 }
 
-// Entries returns the keys of a mapping in the order of the file, each once.
+// Entries returns the entries of the mapping n in file order. It reports and skips duplicate and
+// malformed keys. If n is not a mapping, it reports that and returns false.
 func (r *Report) Entries(n *yaml.Node, path string) ([]Entry, bool) {
 	if n.Kind != yaml.MappingNode {
 		r.AddWrongType(n, path, "keys with values", "write key: value pairs under it")
@@ -132,7 +135,7 @@ func (r *Report) Entries(n *yaml.Node, path string) ([]Entry, bool) {
 	return out, true
 }
 
-// Join returns the path of a key below another path. An empty path is the file itself.
+// JoinPath appends key to a dotted key path. The empty path denotes the top level.
 func JoinPath(path, key string) string {
 	if path == "" {
 		return key
@@ -140,7 +143,7 @@ func JoinPath(path, key string) string {
 	return path + "." + key
 }
 
-// WrongType reports a node of another type than the key needs.
+// AddWrongType reports that n is not of the type described by want.
 func (r *Report) AddWrongType(n *yaml.Node, path, want, hint string) {
 	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" {
 		r.Add(NodePos(n), path, "is empty, must be "+want, "", hint+", or leave the key out")
@@ -149,7 +152,7 @@ func (r *Report) AddWrongType(n *yaml.Node, path, want, hint string) {
 	r.Add(NodePos(n), path, "must be "+want, describe(n), hint)
 }
 
-// describe returns the value of a scalar, or the type of another node.
+// describe returns the text of a scalar, or the type of any other node, for use in a message.
 func describe(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
@@ -163,7 +166,8 @@ func describe(n *yaml.Node) string {
 	return n.Value
 }
 
-// Bracketed returns an address such as [fd00::1]:7950 as a text. Without quotes YAML reads it as a key that is a list.
+// FixUnquotedIPv6 turns an unquoted address such as [fd00::1]:7950, which YAML parses as a mapping
+// with a list as its key, back into a string. It returns other nodes unchanged.
 func FixUnquotedIPv6(n *yaml.Node) *yaml.Node {
 	if n.Kind != yaml.MappingNode || len(n.Content) != 2 || n.Content[0].Kind != yaml.SequenceNode || len(n.Content[0].Content) != 1 || n.Content[1].Kind != yaml.ScalarNode {
 		return n
@@ -171,12 +175,12 @@ func FixUnquotedIPv6(n *yaml.Node) *yaml.Node {
 	return StringAt(n, "["+n.Content[0].Content[0].Value+"]:"+n.Content[1].Value)
 }
 
-// TextAt returns a text with the place of another node.
+// StringAt returns a string scalar with the given text at the position of n.
 func StringAt(n *yaml.Node, text string) *yaml.Node {
 	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text, Line: n.Line, Column: n.Column}
 }
 
-// Inline returns a value as it is written on one line.
+// FormatInline formats n on one line in YAML flow style, for use in a message.
 func FormatInline(n *yaml.Node) string {
 	var parts []string
 	for i, c := range n.Content {
@@ -195,8 +199,8 @@ func FormatInline(n *yaml.Node) string {
 	return Printable(n.Value)
 }
 
-// CommandLine returns a program with its arguments that was written as one text. It returns nil if the text has a character that
-// a shell would treat in a special way.
+// SplitCommandLine splits a command written as one string into a list of words. It returns nil if n
+// is not a string, is blank, or contains shell metacharacters.
 func SplitCommandLine(n *yaml.Node) *yaml.Node {
 	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!str" || strings.TrimSpace(n.Value) == "" || strings.ContainsAny(n.Value, "'\"\\$&|;<>()*?[]{}~#!`\n") {
 		return nil

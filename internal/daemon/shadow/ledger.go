@@ -1,7 +1,8 @@
-// Package shadow keeps the records of a node that only watches: who really has each group, and who would have it if quorate
-// replaced the program that runs now.
+// Package shadow keeps the records of a node in shadow mode. For each group it compares the host
+// that actually holds the VIPs with the node that would hold them if quorate replaced the current
+// failover software, and it summarises the results in a Report.
 //
-// It reads no clock. Its callers pass the time, from a clock that never goes back.
+// The package reads no clock. Callers pass the time, which must be monotonic.
 package shadow
 
 import (
@@ -17,48 +18,52 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// maxNotes limits each list in a report, because a shadow may run for weeks.
+// maxListEntries limits the length of each list in a report, because a shadow node may run for
+// weeks.
 const maxListEntries = 500
 
-// maxSenders limits how many senders are remembered for one group, because anybody on the LAN can forge adverts from any number of
-// them.
+// maxSenders limits the number of advert senders tracked for one group, because any host on the LAN
+// can forge adverts from arbitrarily many addresses.
 const maxSenders = 64
 
-// A Group is what is known about one group at one time.
+// A Group is a snapshot of one group, and the input to Ledger.Compare.
 type Group struct {
 	Name      string
 	Addresses []string
-	// Here has the devices of this host, such as eth0, on which another program has put addresses of the group.
+	// LocalInterfaces lists the interfaces of this host, such as eth0, on which another program has
+	// installed the group's addresses.
 	LocalInterfaces []string
-	// Would is the node that would have the group. It is empty if no node would, or if another router would (with a router of its
-	// own). Known says whether that is decided at all.
+	// PredictedOwner is the node that would hold the group under quorate. It is empty if no node
+	// would or, in standalone mode, if another router would. Decided reports whether quorate has
+	// made a decision yet.
 	PredictedOwner string
 	Decided        bool
 	Reason         string
-	// Priority is the priority that the node's adverts would have, and Interval the time between them.
+	// Priority and Interval are the priority and the interval that this node's adverts would have.
 	Priority uint8
 	Interval time.Duration
 }
 
-// Listen returns how long an Active router may be silent at most.
+// MaxSilence returns the longest time that an active router can go without sending an advert.
 func (g Group) MaxSilence() time.Duration { return 4 * g.Interval }
 
-// A Heard is one advert for a group. Priority 0 means that the sender gives up the group.
+// An Advert is a VRRP advertisement received for a group. Priority 0 means that the sender is
+// giving up the group.
 type Advert struct {
 	From     netip.Addr
 	Priority uint8
 	Interval time.Duration
 }
 
-// These are the verdicts after a look at a group.
+// These are the possible verdicts of Ledger.Compare.
 const (
 	VerdictUnknown = "open"    // not known yet
-	VerdictAgreed  = "agreed"  // the node that would have the group has it
-	VerdictDiffers = "differs" // another host has it
-	VerdictNobody  = "nobody"  // no host was heard to have it
+	VerdictAgreed  = "agreed"  // the predicted owner holds the group
+	VerdictDiffers = "differs" // another host holds the group
+	VerdictNobody  = "nobody"  // no host was seen to hold the group
 )
 
-// A Ledger has the records of all groups. Only one goroutine at a time may call its methods.
+// A Ledger holds the records of all groups. It is not safe for concurrent use.
 type Ledger struct {
 	node       string
 	standalone bool
@@ -68,32 +73,36 @@ type Ledger struct {
 	order      []*groupRecord
 }
 
-// New returns an empty Ledger. alone says that the node is a router of its own and knows no other node. name returns the node
-// that has an address, or an empty string if that is not known.
+// New returns an empty Ledger for the named node. standalone means that the node is a plain VRRP
+// router and knows no other nodes. nodeName returns the name of the node with a given address, or
+// "" if it is unknown.
 func New(startedAt time.Time, node string, standalone bool, nodeName func(netip.Addr) string) *Ledger {
 	return &Ledger{node: node, standalone: standalone, nodeName: nodeName, startedAt: startedAt, groups: map[string]*groupRecord{}}
 }
 
-// A group has the records of one group, with who has it and who would have it, as of the last look.
+// A groupRecord holds one group's history, and its actual and predicted owners as of the last
+// comparison.
 type groupRecord struct {
 	GroupReport
 	senders       map[netip.Addr]*sender
 	comparedAt    time.Time
-	timeByVerdict map[string]time.Duration // by the verdict
+	timeByVerdict map[string]time.Duration // total time spent under each verdict
 }
 
-// A sender claims to be Active. This host is one too, without an address, while it has addresses of the group.
+// A sender is a router that claims to be active. This host counts as a sender with the zero address
+// while it has any of the group's addresses.
 type sender struct {
 	Advert
-	first, last time.Time // when it began to send, and when it sent last
+	first, last time.Time // when the current series of adverts began, and the latest advert
 }
 
-// beside reports whether both can be Active for one virtual router. There is one for each address family.
+// competesWith reports whether s and o are different senders that can be active for the same
+// virtual router. Each address family has its own virtual router.
 func (s *sender) competesWith(o *sender) bool {
 	return s != o && (!s.From.IsValid() || !o.From.IsValid() || s.From.Is4() == o.From.Is4())
 }
 
-// gaveWay reports whether the other sender has taken over from this one, which is silent since then.
+// wasReplacedBy reports whether o has taken over from s, which has sent no advert since.
 func (s *sender) wasReplacedBy(o *sender) bool {
 	return s.competesWith(o) && (o.first.After(s.last) || o.last.Sub(s.last) > s.Interval*3/2)
 }
@@ -109,7 +118,7 @@ func (l *Ledger) record(name string) *groupRecord {
 	return g
 }
 
-// Hear records an advert.
+// RecordAdvert records an advert received for the named group.
 func (l *Ledger) RecordAdvert(now time.Time, name string, advert Advert) {
 	g := l.record(name)
 	if advert.Priority == 0 {
@@ -138,10 +147,11 @@ func (g *groupRecord) updateSender(now time.Time, advert Advert) {
 	s.Advert, s.last = advert, now
 }
 
-// Gone records that another program has removed an address of the group from this host.
+// RecordAddressRemoved records that another program has removed an address of the group from this
+// host.
 func (l *Ledger) RecordAddressRemoved(group string) { delete(l.record(group).senders, netip.Addr{}) }
 
-// note appends to a list, or counts the value as left out if the list is full.
+// appendBounded appends v to the list, or counts it as omitted if the list is full.
 func appendBounded[T any](g *groupRecord, list *[]T, v T) {
 	if len(*list) < maxListEntries {
 		*list = append(*list, v)
@@ -150,13 +160,15 @@ func appendBounded[T any](g *groupRecord, list *[]T, v T) {
 	g.Omitted++
 }
 
-// Look compares what is with what would be, and reports whether something is new that can be told. It must be called once a second for
+// Compare compares the group's actual owner with the predicted one and records any change. changed
+// reports whether there is a new result worth logging. Compare must be called once a second for
 // each group.
 func (l *Ledger) Compare(now time.Time, def Group) (r GroupReport, changed bool) {
 	g := l.record(def.Name)
 	g.Addresses, g.Priority = def.Addresses, def.Priority
 	if len(def.LocalInterfaces) > 0 {
-		g.updateSender(now, Advert{Interval: time.Minute}) // much longer than the time between two looks
+		// Much longer than the time between two comparisons.
+		g.updateSender(now, Advert{Interval: time.Minute})
 	} else {
 		l.RecordAddressRemoved(def.Name)
 	}
@@ -182,7 +194,8 @@ func (g *groupRecord) isMismatch() bool {
 	return g.Verdict == VerdictDiffers || g.Verdict == VerdictNobody
 }
 
-// spend adds the time since the last look to the total of that look's verdict.
+// accumulateTime adds the time since the last comparison to the total for that comparison's
+// verdict, and extends the current Difference.
 func (g *groupRecord) accumulateTime(now time.Time) {
 	if !g.comparedAt.IsZero() {
 		g.timeByVerdict[g.Verdict] += now.Sub(g.comparedAt)
@@ -193,8 +206,8 @@ func (g *groupRecord) accumulateTime(now time.Time) {
 	g.comparedAt = now
 }
 
-// judge finds out who has the group, and whether that is the node that would have it. since is when the last of them took it, if that was
-// after the last look.
+// evaluate determines which hosts hold the group and whether that matches the prediction. since is
+// when a holder took the group if that happened after the last comparison, and now otherwise.
 func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, actual string, since time.Time) {
 	maps.DeleteFunc(g.senders, func(_ netip.Addr, s *sender) bool { return now.Sub(s.last) > 4*s.Interval })
 	all := slices.SortedFunc(maps.Values(g.senders), func(a, b *sender) int { return a.From.Compare(b.From) })
@@ -218,7 +231,8 @@ func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, ac
 			overlap.Hosts = append(overlap.Hosts, text)
 			overlap.At, overlap.Until = later(overlap.At, s.first), later(overlap.Until, s.last)
 		}
-		if last := len(texts) - 1; last >= 0 && strings.HasSuffix(texts[last], suffix) { // perhaps one router, with an address for each family
+		// Probably one router with an address in each family.
+		if last := len(texts) - 1; last >= 0 && strings.HasSuffix(texts[last], suffix) {
 			texts[last] = strings.TrimSuffix(texts[last], suffix) + " and " + text
 		} else if !slices.Contains(nodes, node) || node == "" {
 			texts = append(texts, text)
@@ -250,17 +264,18 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// Really returns who had the group at the last look, or an empty string if nobody was heard.
+// ActualOwner returns a description of the hosts that held the group at the last comparison, or ""
+// if none was seen.
 func (l *Ledger) ActualOwner(name string) string { return l.record(name).ActualOwner }
 
-// Report returns all records as of now.
+// Report returns all records up to now.
 func (l *Ledger) Report(now time.Time) Report {
 	r := Report{Node: l.node, Election: "raft", From: l.startedAt, Until: now, Groups: []GroupReport{}}
 	if l.standalone {
 		r.Election = "vrrp"
 	}
 	for _, g := range l.order {
-		if g.comparedAt.IsZero() { // it was heard of, and is none of ours any more
+		if g.comparedAt.IsZero() { // adverts were received, but the group is no longer configured
 			continue
 		}
 		slices.SortFunc(g.Routers, func(a, b Router) int {

@@ -64,8 +64,8 @@ func (x *tale) wantSaid(want ...string) {
 	}
 }
 
-// The owner of keepalived's is killed, and the other takes over: quorate's stays, and the
-// times are told apart.
+// The active keepalived is killed and the other one takes over, while quorate's predicted owner
+// stays the same. The time under each verdict must be counted separately.
 func TestOwnerDies(t *testing.T) {
 	x := newTale(t, "n3", false)
 	for s := range 10 {
@@ -99,7 +99,7 @@ func TestOwnerDies(t *testing.T) {
 	}
 }
 
-// A better router that comes back, and one that gives up with priority 0, are no two hosts.
+// Neither preemption by a returning router nor a handover with priority 0 counts as an overlap.
 func TestHandover(t *testing.T) {
 	x := newTale(t, "n3", false)
 	x.hear(.1, two, 100)
@@ -118,7 +118,7 @@ func TestHandover(t *testing.T) {
 	}
 }
 
-// Two that go on beside each other are two hosts, for as long as both do.
+// Two routers that keep advertising at the same time count as an overlap for as long as both do.
 func TestTwoActiveRouters(t *testing.T) {
 	x := newTale(t, "n3", false)
 	for s := range 5 {
@@ -139,8 +139,8 @@ func TestTwoActiveRouters(t *testing.T) {
 		"6.5 agreed n1 (10.0.0.1, priority 150)|n1")
 }
 
-// The address stands here while another router claims it: only if it does before and
-// after the claim are these two hosts.
+// A local address and another router's advert count as an overlap only if the address is present
+// both before and after the advert.
 func TestLocalAddressAndRemoteAdvert(t *testing.T) {
 	x := newTale(t, "n1", false)
 	x.hear(.5, two, 100)
@@ -170,7 +170,7 @@ func TestLocalAddressAndRemoteAdvert(t *testing.T) {
 		"6 differs n1 (this host, on eth0) and n2 (10.0.0.2, priority 200)|n1")
 }
 
-// A router of its own knows whether it would have the group, and not who else would.
+// A standalone router knows whether it would hold the group, but not which other router would.
 func TestStandalone(t *testing.T) {
 	x := newTale(t, "n2", true)
 	x.would = ""
@@ -186,7 +186,8 @@ func TestStandalone(t *testing.T) {
 		"4 differs n2 (this host, on eth0)|")
 }
 
-// A router of both families is one, whether its node is known or not.
+// A router that advertises both address families counts as one host, whether or not its node name
+// is known.
 func TestTwoFamilies(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		x := newTale(t, "n3", alone)
@@ -212,7 +213,7 @@ func TestTwoFamilies(t *testing.T) {
 	}
 }
 
-// Before a router that is Active must have been heard, nothing is said of there being none.
+// The verdict is not "nobody" until an active router would have had to send an advert.
 func TestSilence(t *testing.T) {
 	x := newTale(t, "n1", false)
 	x.look(1)
@@ -224,7 +225,7 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// What does not fit into a list is counted.
+// Entries that do not fit into a list are counted as omitted.
 func TestListsAreBounded(t *testing.T) {
 	x := newTale(t, "n1", false)
 	for s := range 2 * maxListEntries {
@@ -236,7 +237,7 @@ func TestListsAreBounded(t *testing.T) {
 	}
 }
 
-// Forged senders are not remembered without bound, and do not keep out who was there.
+// Forged senders must not use unbounded memory or displace the known ones.
 func TestForgedSenders(t *testing.T) {
 	x := newTale(t, "n3", false)
 	x.hear(0, one, 150)

@@ -2,73 +2,80 @@ package shadow
 
 import "time"
 
-// A Report is what a shadow saw from its beginning to its end.
+// A Report contains the observations of a shadow node over its whole run.
 type Report struct {
-	Node     string        `json:"node"`              // the node's name
-	Cluster  string        `json:"cluster,omitempty"` // the cluster of the shadows
-	Election string        `json:"election"`          // raft or vrrp
-	From     time.Time     `json:"from"`              // when the shadow began to watch
-	Until    time.Time     `json:"until"`             // when this report was made
-	Groups   []GroupReport `json:"groups"`            // what it saw of each group
+	Node     string        `json:"node"`              // the name of this node
+	Cluster  string        `json:"cluster,omitempty"` // the name of the shadow cluster
+	Election string        `json:"election"`          // the election mode: raft or vrrp
+	From     time.Time     `json:"from"`              // when the observation began
+	Until    time.Time     `json:"until"`             // when this report was created
+	Groups   []GroupReport `json:"groups"`            // the observations for each group
 }
 
-// A GroupReport is a Report's part of one group. What is not counted as agreed, differed
-// or nobody was before anything could be said.
+// A GroupReport contains the observations for one group. Time that is not counted as agreed,
+// differed or nobody passed before a verdict was possible.
 type GroupReport struct {
-	Group       string   `json:"group"`     // the group's name
-	Addresses   []string `json:"addresses"` // with their prefix lengths
-	ActualOwner string   `json:"really"`    // who had it at the end; empty if nobody was heard
-	// who would have had it at the end; empty if nobody, or with election: vrrp another router
+	Group     string   `json:"group"`     // the name of the group
+	Addresses []string `json:"addresses"` // the VIPs, with their prefix lengths
+	// The host that held the group at the end; empty if none was seen.
+	ActualOwner string `json:"really"`
+	// the node that would have held the group at the end; empty if none or, with election: vrrp,
+	// another router
 	PredictedOwner string `json:"would"`
-	// at the end: agreed, differs, nobody (was heard) or open (nothing can be said)
-	Verdict     string       `json:"verdict"`
-	AgreedMS    float64      `json:"agreed_ms"`   // for how long it was where quorate would have had it
-	DifferedMS  float64      `json:"differed_ms"` // for how long it was elsewhere
-	NobodyMS    float64      `json:"nobody_ms"`   // for how long nobody was heard to have it
-	Priority    uint8        `json:"priority"`    // the priority that quorate's adverts would have
-	Routers     []Router     `json:"heard"`       // the routers that claimed it, the highest priority first
-	Differences []Difference `json:"differences"` // the times in which it was not where quorate would have had it
-	Changes     []Change     `json:"changes"`     // its real moves
-	Decisions   []Decision   `json:"decisions"`   // the moves that quorate would have made
-	Overlaps    []Overlap    `json:"two_hosts"`   // the times in which two hosts had it
-	Omitted     int          `json:"left_out"`    // how many entries were left out, because a list has at most 500
+	// the final verdict: agreed, differs, nobody (no holder was seen) or open (not known yet)
+	Verdict string `json:"verdict"`
+	// How long the group was on the node that quorate would have chosen.
+	AgreedMS   float64 `json:"agreed_ms"`
+	DifferedMS float64 `json:"differed_ms"` // how long the group was on another host
+	NobodyMS   float64 `json:"nobody_ms"`   // how long no host was seen to hold the group
+	Priority   uint8   `json:"priority"`    // the priority that quorate's adverts would have
+	// The routers that advertised the group, highest priority first.
+	Routers []Router `json:"heard"`
+	// The periods in which the group was not on the node that quorate would have chosen.
+	Differences []Difference `json:"differences"`
+	Changes     []Change     `json:"changes"` // the actual changes of owner
+	// The changes of owner that quorate would have made.
+	Decisions []Decision `json:"decisions"`
+	Overlaps  []Overlap  `json:"two_hosts"` // the periods in which two hosts held the group
+	// The number of entries omitted because each list is limited to 500.
+	Omitted int `json:"left_out"`
 }
 
-// A Router is one that claimed a group.
+// A Router is a VRRP router that advertised a group.
 type Router struct {
 	Address  string `json:"address"`        // the source address of its adverts
-	Node     string `json:"node,omitempty"` // its name, if it is a node
-	Priority uint8  `json:"priority"`       // the highest that was heard
+	Node     string `json:"node,omitempty"` // its node name, if it is a node of the shadow cluster
+	Priority uint8  `json:"priority"`       // the highest priority that it advertised
 }
 
-// A Difference is a time in which somebody had a group who would not have had it.
+// A Difference is a period in which a group's actual owner differed from the predicted one.
 type Difference struct {
-	At             time.Time `json:"at"`     // when it began
-	Until          time.Time `json:"until"`  // when it ended
-	ActualOwner    string    `json:"really"` // the host that had the group
-	PredictedOwner string    `json:"would"`  // the node that would have had it
+	At             time.Time `json:"at"`     // when the period began
+	Until          time.Time `json:"until"`  // when the period ended
+	ActualOwner    string    `json:"really"` // the host that held the group
+	PredictedOwner string    `json:"would"`  // the node that would have held the group
 }
 
-// A Change is one of who really had a group; empty: nobody was heard. Would is who would
-// have had it then.
+// A Change is a change of a group's actual owner.
 type Change struct {
-	At             time.Time `json:"at"`    // when it happened
-	From           string    `json:"from"`  // empty if nobody was heard
-	To             string    `json:"to"`    // empty if nobody was heard
-	PredictedOwner string    `json:"would"` // who would have had it then
+	At             time.Time `json:"at"`    // when the owner changed
+	From           string    `json:"from"`  // the previous owner; empty if none was seen
+	To             string    `json:"to"`    // the new owner; empty if none was seen
+	PredictedOwner string    `json:"would"` // the node that would have held the group at that time
 }
 
-// A Decision is one of quorate's: who would have had the group from then on.
+// A Decision is a change of owner that quorate would have made.
 type Decision struct {
-	At     time.Time `json:"at"`               // when it was made
-	From   string    `json:"from"`             // the last owner
-	To     string    `json:"to"`               // the new owner
-	Reason string    `json:"reason,omitempty"` // docs/observability.md lists the reasons
+	At   time.Time `json:"at"`   // when the decision was made
+	From string    `json:"from"` // the previous owner
+	To   string    `json:"to"`   // the new owner
+	// The reason for the change, as listed in docs/observability.md.
+	Reason string `json:"reason,omitempty"`
 }
 
-// A TwoHosts is a time in which two hosts had a group at once.
+// An Overlap is a period in which two hosts held a group at the same time.
 type Overlap struct {
-	At    time.Time `json:"at"`    // when it began
-	Until time.Time `json:"until"` // when it ended
-	Hosts []string  `json:"who"`   // both hosts
+	At    time.Time `json:"at"`    // when the period began
+	Until time.Time `json:"until"` // when the period ended
+	Hosts []string  `json:"who"`   // the hosts that held the group
 }

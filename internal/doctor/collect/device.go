@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// A deviceSurvey is the part of a survey on one device.
+// An interfaceProbe is the part of a Probe that runs on one network interface.
 type interfaceProbe struct {
 	Probe
 	iface doctor.Interface
@@ -29,17 +29,17 @@ type interfaceProbe struct {
 	start time.Time
 }
 
-// unlooked notes why a check could not be made on this device.
+// skipf records that a check could not be run on this interface, with a formatted reason.
 func (s *interfaceProbe) skipf(id, format string, args ...any) {
 	s.out.addSkipped(id, s.iface.Name, fmt.Sprintf(format, args...))
 }
 
-// run listens until ctx ends, and sends its test packets in the meantime.
+// run sends the test packets and listens for those of other nodes until ctx is done.
 func (s *interfaceProbe) run(ctx context.Context) {
 	conns, err := s.listen()
 	defer func() {
 		for _, c := range conns {
-			_ = c.Close() // an error would change nothing now
+			_ = c.Close() // a close error cannot affect the results
 		}
 	}()
 	if err != nil {
@@ -56,7 +56,8 @@ func (s *interfaceProbe) run(ctx context.Context) {
 	s.sendRounds(ctx, conns[0])
 }
 
-// listen opens a socket for each kind of frame that the survey listens for. The first one also sends.
+// listen opens a packet socket for each frame type that the probe receives. The first socket is
+// also used for sending. The caller must close the returned sockets even if there is an error.
 func (s *interfaceProbe) listen() (conns []kernel.Frames, err error) {
 	d := kernel.LinkInfo{Index: s.iface.Index, MTU: s.iface.MTU, Name: s.iface.Name, MAC: s.mac}
 	for _, l := range []struct {
@@ -69,7 +70,8 @@ func (s *interfaceProbe) listen() (conns []kernel.Frames, err error) {
 		}
 		conns = append(conns, conn)
 		if l.protocol == unix.ETH_P_IPV6 {
-			// Answers about IPv6 addresses go to the group of all nodes, and a device where IPv6 is off is not in that group.
+			// Replies about IPv6 addresses are sent to the all-nodes group, which an interface with
+			// IPv6 disabled has not joined.
 			if err := conn.JoinGroup(vipctl.AllNodesMAC()); err != nil {
 				return conns, fmt.Errorf("listen to all nodes: %w", err)
 			}
@@ -78,7 +80,7 @@ func (s *interfaceProbe) listen() (conns []kernel.Frames, err error) {
 	return conns, nil
 }
 
-// toGroup4 is a filter for packets to 224.0.0.18.
+// multicastFilter4 is a socket filter that accepts packets addressed to 224.0.0.18.
 var multicastFilter4 = []bpf.Instruction{
 	bpf.LoadAbsolute{Off: 14 + 16, Size: 4},
 	bpf.JumpIf{Cond: bpf.JumpEqual, Val: 0xe0000012, SkipFalse: 1},
@@ -86,7 +88,8 @@ var multicastFilter4 = []bpf.Instruction{
 	bpf.RetConstant{Val: 0},
 }
 
-// toGroup6 is a filter for packets to groups of the link, such as ff02::12, and for ICMPv6, which has the Neighbor Advertisements.
+// multicastFilter6 is a socket filter that accepts packets addressed to link-local multicast groups
+// such as ff02::12, and ICMPv6, which carries Neighbor Advertisements.
 var multicastFilter6 = []bpf.Instruction{
 	bpf.LoadAbsolute{Off: 14 + 24, Size: 4},
 	bpf.JumpIf{Cond: bpf.JumpEqual, Val: 0xff020000, SkipTrue: 2},
@@ -96,7 +99,7 @@ var multicastFilter6 = []bpf.Instruction{
 	bpf.RetConstant{Val: 0},
 }
 
-// read takes the frames that arrive until ctx ends.
+// readFrames handles incoming frames until ctx is done.
 func (s *interfaceProbe) readFrames(ctx context.Context, conn kernel.Frames) {
 	err := conn.Hear(ctx, func(_ time.Time, frame []byte) error {
 		s.handleFrame(frame)
@@ -124,9 +127,9 @@ func (s *interfaceProbe) newTag(k doctor.Kind) doctor.Tag {
 	return doctor.Tag{Kind: k, Nonce: s.Request.Nonce, From: s.Self, Index: uint32(s.iface.Index)}
 }
 
-const queryRounds = 2 // in so many rounds the node asks who has each address
+const queryRounds = 2 // number of rounds in which the VIPs are queried
 
-// send sends all test packets in each round.
+// sendRounds sends all test packets once per round, and then blocks until ctx is done.
 func (s *interfaceProbe) sendRounds(ctx context.Context, conn kernel.Frames) {
 	frames := s.buildFrames()
 	tests := s.openMulticastTests()
@@ -143,7 +146,8 @@ func (s *interfaceProbe) sendRounds(ctx context.Context, conn kernel.Frames) {
 			s.sendFrame(conn, f)
 		}
 		for _, m := range tests {
-			_ = m.conn.SetDeadline(time.Now().Add(time.Second)) // so that a full queue holds nothing up for long
+			// Do not block for long on a full queue.
+			_ = m.conn.SetDeadline(time.Now().Add(time.Second))
 			if _, err := m.conn.WriteTo(s.newTag(m.kind).Payload(), m.to); err != nil {
 				s.skipf(m.checkID, "cannot be sent: %v", err)
 			}
@@ -157,13 +161,14 @@ func (s *interfaceProbe) sendRounds(ctx context.Context, conn kernel.Frames) {
 
 func (s *interfaceProbe) sendFrame(conn kernel.Frames, frame []byte) {
 	err := conn.Send([][]byte{frame})
-	// ENOBUFS means that a queue is full, or that this host's own fence has dropped the frame.
+	// ENOBUFS means that a queue is full or that the local fence dropped the frame.
 	if err != nil && !errors.Is(err, unix.ENOBUFS) && !errors.Is(err, os.ErrDeadlineExceeded) {
 		s.skipf("lan", "a frame cannot be sent: %v", err)
 	}
 }
 
-// frames returns the frames of a round: the tests, and the announcements of this node's test addresses.
+// buildFrames returns the Ethernet frames of one round: the test frames, and the announcements of
+// this node's test addresses.
 func (s *interfaceProbe) buildFrames() (out [][]byte) {
 	out = append(out, s.newTag(doctor.Broadcast).Frame(s.mac, 60), s.newTag(doctor.FullSize).Frame(s.mac, 14+s.iface.MTU))
 	if s.iface.VMAC {
@@ -199,11 +204,12 @@ func (s *interfaceProbe) hasVIP(family func(netip.Addr) bool) bool {
 }
 
 const (
-	maxQueriedVIPs        = 256 // so many addresses of a device are asked about at most
-	queriesPerMillisecond = 4   // so many questions are sent in a millisecond
+	maxQueriedVIPs        = 256 // maximum number of VIPs queried per interface
+	queriesPerMillisecond = 4   // limits the rate of queries
 )
 
-// ask asks who has each virtual address. It does so without changing the neighbour table of any host.
+// queryVIPs sends an ARP probe or Neighbor Solicitation for each VIP to find out which hosts hold
+// it. The queries do not change any host's neighbour table.
 func (s *interfaceProbe) queryVIPs(ctx context.Context, conn kernel.Frames) {
 	for i, text := range s.iface.VIPs {
 		if i == maxQueriedVIPs {

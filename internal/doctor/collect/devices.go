@@ -18,18 +18,19 @@ import (
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
-// A Use says what the cluster uses a device for.
+// An InterfaceUse describes how the cluster uses a network interface.
 type InterfaceUse struct {
-	Interface          string
-	VIPs               []netip.Addr
-	Slash32            []netip.Addr // those of the IPv4 addresses that come without a network
-	WithRoutes         []netip.Addr // those that bring routes or rules with them, by which the kernel answers then
-	Adverts4, Adverts6 bool         // whether adverts go out here by multicast
-	VMAC               bool         // whether some of them have a virtual MAC address as their source
+	Interface string
+	VIPs      []netip.Addr
+	Slash32   []netip.Addr // the IPv4 VIPs with a prefix length of 32
+	// The VIPs whose group installs routes or rules, which then decide the return path.
+	WithRoutes         []netip.Addr
+	Adverts4, Adverts6 bool // whether VRRP adverts are multicast on the interface
+	VMAC               bool // whether any group uses a virtual MAC address
 }
 
-// Devices adds to the facts the devices that the document's groups use on this host, and how long frames can wait in their
-// queues.
+// AddInterfaces sets f.Interfaces to the interfaces that the groups in doc use on this host,
+// including their queueing delays.
 func AddInterfaces(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
 	waits, err := traffic.Waits(k)
 	if err != nil {
@@ -38,7 +39,8 @@ func AddInterfaces(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
 	f.Interfaces = DescribeInterfaces(InterfaceUses(doc, NewInterfaceResolver(k)), waits)
 }
 
-// Describe reads the state and the sysctls of the devices. waits says how long frames can wait in the queues of some of them.
+// DescribeInterfaces reads the link state and sysctls of the given interfaces. waits holds the
+// maximum queueing delay by interface name and need not cover all of them.
 func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.Wait) []doctor.Interface {
 	var out []doctor.Interface
 	for _, u := range uses {
@@ -49,7 +51,8 @@ func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.Wait) []doc
 			d.Up, d.Carrier, d.NoARP = a.RawFlags&unix.IFF_UP != 0, a.RawFlags&unix.IFF_LOWER_UP != 0, a.RawFlags&unix.IFF_NOARP != 0
 			d.Sysctls = effectiveSysctls(u.Interface)
 			d.OffSubnet = offSubnetVIPs(u, l)
-			if d.Sysctls["rp_filter"] == 1 && !u.VMAC { // the device of a virtual MAC address has a setting of its own
+			// A virtual MAC interface has its own rp_filter setting.
+			if d.Sysctls["rp_filter"] == 1 && !u.VMAC {
 				d.RPFiltered = rpFilteredVIPs(u, l, d.OffSubnet)
 			}
 			if w := waits[u.Interface]; w.For > 0 {
@@ -61,15 +64,16 @@ func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.Wait) []doc
 	return out
 }
 
-// apart returns the single addresses that no network of the host on the device contains. The device of a virtual MAC address has no
-// other networks than those of its own addresses.
+// offSubnetVIPs returns the /32 VIPs that are in none of the host's subnets on the interface. With
+// a virtual MAC address that is all of them, because a virtual MAC interface has no subnets other
+// than those of its VIPs.
 func offSubnetVIPs(u InterfaceUse, l netlink.Link) (out []string) {
 	if len(u.Slash32) == 0 {
 		return nil
 	}
 	networks, err := netlink.AddrList(l, netlink.FAMILY_V4)
 	if err != nil {
-		return nil // it is not known
+		return nil // unknown
 	}
 	networks = slices.DeleteFunc(networks, func(n netlink.Addr) bool { ones, bits := n.Mask.Size(); return ones == bits })
 	for _, a := range u.Slash32 {
@@ -80,27 +84,31 @@ func offSubnetVIPs(u InterfaceUse, l netlink.Link) (out []string) {
 	return out
 }
 
-// refused returns the IPv4 addresses for which the kernel drops what clients send by the device. The kernel's own routing says so: nothing
-// is sent, and a node can ask before it has the address. Then the question is about a broadcast, which is judged alike.
+// rpFilteredVIPs returns the IPv4 VIPs for which the kernel drops client packets that arrive on the
+// interface. It uses route lookups, so nothing is sent. If the node does not hold a VIP, it looks
+// up the broadcast address instead, to which the kernel applies the same source validation.
 func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []string) {
 	all, err := netlink.AddrList(nil, netlink.FAMILY_V4)
 	routes, rerr := netlink.RouteList(l, netlink.FAMILY_V4)
 	if err != nil || rerr != nil {
-		return nil // it is not known
+		return nil // unknown
 	}
 	for _, a := range u.VIPs {
 		ip, to := net.IP(a.AsSlice()), net.IPv4bcast
 		if slices.ContainsFunc(all, func(n netlink.Addr) bool { return n.IP.Equal(ip) }) {
 			to = ip
 		} else if slices.Contains(u.WithRoutes, a) {
-			continue // it will bring the way to its clients with it
+			continue // the group will install its own return route
 		}
 		isOffSubnet := slices.Contains(offSubnet, a.String())
 		onSubnet := slices.ContainsFunc(all, func(n netlink.Addr) bool { return n.LinkIndex == l.Attrs().Index && n.Contains(ip) })
-		if !a.Is4() || isOffSubnet && len(routes) > 0 || !isOffSubnet && !onSubnet { // clients come by other routes, or are in a network that it will bring
+		// Skip the VIP if its clients come through other routes, or are in a subnet that the VIP
+		// itself will add.
+		if !a.Is4() || isOffSubnet && len(routes) > 0 || !isOffSubnet && !onSubnet {
 			continue
 		}
-		drops := func(bit byte) bool { // of three others in its network the host itself may be one
+		// Three nearby source addresses are tried, because one of them may belong to this host.
+		drops := func(bit byte) bool {
 			from := slices.Clone(ip)
 			from[3] ^= bit
 			_, err := netlink.RouteGetWithOptions(to, &netlink.RouteGetOptions{Iif: l.Attrs().Name, SrcAddr: from})
@@ -113,16 +121,17 @@ func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []s
 	return out
 }
 
-// ethernet reports whether the device can send and receive Ethernet frames now, and returns its hardware address.
+// usableEthernetMAC returns the interface's MAC address and reports whether the interface can
+// currently send and receive Ethernet frames.
 func usableEthernetMAC(d doctor.Interface) (mac net.HardwareAddr, ok bool) {
 	mac, err := net.ParseMAC(d.MAC)
 	return mac, err == nil && len(mac) == 6 && mac.String() != "00:00:00:00:00:00" && d.Index != 0 && d.Up && d.Carrier && !d.NoARP
 }
 
-// RouteMTU returns the size of the largest packet that this kernel would send to an address, in bytes. It returns 0 if the kernel
-// does not know.
+// RouteMTU returns the kernel's path MTU for the given destination in bytes, or 0 if it is unknown.
 func RouteMTU(to netip.AddrPort) (mtu int) {
-	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to)) // this sends nothing
+	// Connecting a UDP socket sends nothing.
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
 	if err != nil {
 		return 0
 	}

@@ -15,15 +15,17 @@ import (
 
 const (
 	diskWrites      = 9
-	diskTestTimeout = 1200 * time.Millisecond // how long to wait for the writes; none begins in the second half
-	diskBlockSize   = 4 << 10                 // in bytes; a commit of Raft writes a few such blocks
+	diskTestTimeout = 1200 * time.Millisecond // no write starts in the second half of this time
+	diskBlockSize   = 4 << 10                 // in bytes; a Raft commit writes a few such blocks
 	diskFile        = "doctor.tmp"
 )
 
-// trying is full during the writes. If one hangs, it cannot be ended, and another one would only hang too.
+// diskTestSem allows one disk test at a time. A hung write cannot be interrupted, and a second test
+// would only hang as well.
 var diskTestSem = make(chan struct{}, 1)
 
-// tryDisk writes as Raft does: a block at a time, and then it waits until the block is on the disk.
+// measureDisk measures the write latency in dir. Like Raft, it syncs after each block that it
+// writes.
 func measureDisk(ctx context.Context, dir string) doctor.Disk {
 	d := doctor.Disk{Path: dir}
 	ctx, cancel := context.WithTimeout(ctx, diskTestTimeout)
@@ -33,7 +35,7 @@ func measureDisk(ctx context.Context, dir string) doctor.Disk {
 	var err error
 	done := make(chan struct{})
 	select {
-	case diskTestSem <- struct{}{}: // another doctor may have been at it
+	case diskTestSem <- struct{}{}: // wait for any other disk test to finish
 		go func() {
 			latencies, err = timeWrites(filepath.Join(dir, diskFile))
 			<-diskTestSem
@@ -57,7 +59,8 @@ func measureDisk(ctx context.Context, dir string) doctor.Disk {
 	return d
 }
 
-// writes returns how long each write took.
+// timeWrites writes and syncs blocks to a temporary file at path, and returns the latency of each
+// write.
 func timeWrites(path string) (latencies []time.Duration, err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {

@@ -9,10 +9,11 @@ import (
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
-// nobody is an address that no ARP packet has, so that a filter for it drops nothing.
+// unusedAddr appears in no ARP packet, so a filter for it drops nothing.
 var unusedAddr = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
-// examineFence finds out whether this host can have the fence.
+// checkFenceSupport tests whether this host can run the BPF fence and the ARP filter for new
+// interfaces, and stores the result in out.
 func checkFenceSupport(out *doctor.Fence) {
 	kind, err := fence.Examine()
 	if kind != 0 {

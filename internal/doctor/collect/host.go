@@ -1,8 +1,8 @@
-// Package collect gathers the facts that the doctor judges. They are about this host by itself, and about what passes between its
-// devices and those of other nodes.
+// Package collect gathers the facts that `quorate doctor` evaluates. Gather inspects the local
+// host, and Probe exchanges test packets with the other nodes on the VIP interfaces.
 //
-// It changes nothing that lasts. No program reacts to the addresses and protocols in the packets that it sends. It only adds
-// neighbour entries of its own, and removes them again.
+// The package makes no lasting changes. Its test packets use addresses and protocols that other
+// software ignores, and it removes the neighbour entries that it adds.
 package collect
 
 import (
@@ -25,13 +25,14 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// Options say what this node uses of the host.
+// Options describes which host facilities the node uses.
 type Options struct {
 	DataDir string // empty if the node stores nothing
 	Fence   string // bpf or lifetime; empty if there is no fence
 }
 
-// Gather finds out the facts about this host. On a healthy host it takes a second at most, and it always ends with ctx.
+// Gather collects the facts about this host. It takes at most a second on a healthy host, and does
+// not wait for the disk once ctx is done.
 func Gather(ctx context.Context, opt Options) doctor.Host {
 	h := doctor.Host{MissingCaps: missingCaps(), Kernel: kernel.Release(), Cloud: detectCloud(), NonlocalBind: -1}
 	h.Privileged, h.MACs = len(h.MissingCaps) == 0, hostMACs()
@@ -41,7 +42,8 @@ func Gather(ctx context.Context, opt Options) doctor.Host {
 	if v, err := readSysctl("ipv4/ip_nonlocal_bind"); err == nil {
 		h.NonlocalBind = v
 	}
-	if v, err := readSysctl("core/optmem_max"); err == nil { // only the first network namespace has it
+	// Exists only in the initial network namespace.
+	if v, err := readSysctl("core/optmem_max"); err == nil {
 		h.OptmemMax = v
 	}
 	h.AddressProto = kernel.MarksAddresses()
@@ -58,7 +60,8 @@ func Gather(ctx context.Context, opt Options) doctor.Host {
 	return h
 }
 
-// needed are the capabilities that the daemon uses, with their bits (capabilities(7)).
+// requiredCaps lists the capabilities that the daemon needs, with their bit numbers
+// (capabilities(7)).
 var requiredCaps = []struct {
 	bit  uint
 	name string
@@ -83,10 +86,10 @@ func missingCaps() []string {
 	return out
 }
 
-// hardware returns all hardware addresses by which this host may answer.
+// hostMACs returns the MAC addresses of all interfaces of this host.
 func hostMACs() []string {
 	out := []string{}
-	list, _ := net.Interfaces() // without them the facts still have the devices of the groups
+	list, _ := net.Interfaces() // on error, the facts still have the MACs of the VIP interfaces
 	for _, d := range list {
 		if len(d.HardwareAddr) > 0 {
 			out = append(out, d.HardwareAddr.String())
@@ -95,7 +98,7 @@ func hostMACs() []string {
 	return out
 }
 
-// sysctl reads a number by the parts of its path below /proc/sys/net.
+// readSysctl reads an integer sysctl, given the elements of its path below /proc/sys/net.
 func readSysctl(path ...string) (int, error) {
 	text, err := os.ReadFile("/proc/sys/net/" + filepath.Join(path...))
 	if err != nil {
@@ -104,8 +107,9 @@ func readSysctl(path ...string) (int, error) {
 	return strconv.Atoi(strings.TrimSpace(string(text)))
 }
 
-// effective returns sysctls of a device as the kernel uses them. For these the kernel takes the greater value of "all" and the
-// device's own (Documentation/networking/ip-sysctl.rst).
+// effectiveSysctls returns the sysctl values that apply to an interface. For the IPv4 settings, the
+// kernel uses the greater of the "all" value and the interface's own
+// (Documentation/networking/ip-sysctl.rst).
 func effectiveSysctls(device string) map[string]int {
 	out := map[string]int{}
 	for _, name := range []string{"arp_ignore", "arp_announce", "rp_filter", "promote_secondaries", "drop_gratuitous_arp"} {
@@ -121,8 +125,8 @@ func effectiveSysctls(device string) map[string]int {
 	return out
 }
 
-// clouds are the words by which a machine's firmware shows that it runs in a cloud. The networks of these clouds are no real
-// LANs.
+// cloudVendors maps substrings of the DMI firmware data to cloud providers whose networks are not
+// real LANs.
 var cloudVendors = []struct{ word, name string }{
 	{"amazon ec2", "Amazon EC2"}, {"google", "Google Cloud"}, {"7783-7084-3265-9085-8269-3286-77", "Microsoft Azure"},
 	{"alibaba", "Alibaba Cloud"}, {"oraclecloud", "Oracle Cloud"}, {"digitalocean", "DigitalOcean"}, {"hetzner", "Hetzner"},
@@ -144,10 +148,10 @@ func detectCloud() string {
 	return ""
 }
 
-// sockDestroy asks the kernel to destroy a connection that cannot exist. If the kernel is able to destroy connections, it answers
-// that it does not find this one.
+// sockDestroySupport detects SOCK_DESTROY by asking the kernel to destroy a connection that cannot
+// exist. A kernel that supports the operation returns ENOENT.
 func sockDestroySupport() doctor.Support {
-	bogus := &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} // no connection has port 0
+	bogus := &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} // no connection uses port 0
 	switch err := netlink.SocketDestroy(bogus, bogus); {
 	case errors.Is(err, unix.ENOENT):
 		return doctor.Supported

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestGather gathers the facts about this machine. It must be able to have the fence.
+// TestGather gathers the facts about the test machine, which must support the fence.
 func TestGather(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: this test makes a network namespace and attaches BPF programs, which needs root")

@@ -14,17 +14,18 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// A planting is a neighbour entry that was made for the test address of another node.
+// A testNeighbor is a neighbour entry created for another node's test address.
 type testNeighbor struct {
-	from    string // instance
+	from    string // instance ID of the other node
 	addr    netip.Addr
 	family  int
-	checkID string // the id of the check that it is for
+	checkID string // ID of the check that uses the entry
 }
 
-// plant makes a neighbour entry for the test address of each other node, with a hardware address that nobody has. Linux only
-// follows an unsolicited announcement if it has an entry for the address already. So the host is now like one that has just
-// spoken with the address. plant makes no entry if another host could have the address.
+// addTestNeighbors creates a neighbour entry with a placeholder MAC address for the test addresses
+// of every other node. Linux accepts an unsolicited announcement only if it already has an entry
+// for the address, so this makes the host behave like a client that has recently talked to it. No
+// entry is created if a real host could have the address.
 func (s *interfaceProbe) addTestNeighbors() (out []testNeighbor) {
 	try := func(p testNeighbor) {
 		if err := s.addTestNeighbor(p); err != nil {
@@ -67,7 +68,8 @@ func (s *interfaceProbe) neighborEntry(p testNeighbor) *netlink.Neigh {
 	return &netlink.Neigh{LinkIndex: s.iface.Index, Family: p.family, State: unix.NUD_STALE, IP: p.addr.AsSlice(), HardwareAddr: doctor.PlaceholderMAC()}
 }
 
-// inUse reports whether this host has an address in the same network as addr.
+// isSubnetInUse reports whether this host has an address in the documentation network that contains
+// addr.
 func isSubnetInUse(addr netip.Addr, family int) (bool, error) {
 	bits := 24
 	if addr.Is6() {
@@ -78,7 +80,8 @@ func isSubnetInUse(addr netip.Addr, family int) (bool, error) {
 	return slices.ContainsFunc(list, func(own netlink.Addr) bool { return network.Contains(rtnetlink.PrefixOf(own.IPNet).Addr()) }), err
 }
 
-// harvest looks whether the announcements changed the entries, and removes the entries.
+// collectTestNeighbors records whether the announcements updated the test entries, and then removes
+// the entries.
 func (s *interfaceProbe) collectTestNeighbors(neighbors []testNeighbor) {
 	for _, p := range neighbors {
 		list, err := netlink.NeighList(s.iface.Index, p.family)

@@ -10,14 +10,14 @@ import (
 	"github.com/quorate/quorate/internal/doctor"
 )
 
-// discardPort is a port where nobody listens (RFC 863).
+// discardPort is the port of the discard protocol (RFC 863), on which normally nothing listens.
 const discardPort = 9
 
-// A message is a test packet to one of VRRP's groups. It is sent by an ordinary socket, as adverts are, so that the filters of this
-// host apply to it too.
+// A multicastTest is a test packet addressed to a VRRP multicast group. Like an advert, it is sent
+// through an IP socket, so the host's firewall rules apply to it.
 type multicastTest struct {
 	kind    doctor.Kind
-	checkID string // the id of the check that it is for
+	checkID string // ID of the check that uses the packet
 	network string
 	to      net.Addr
 	conn    net.PacketConn
@@ -36,7 +36,7 @@ var (
 	}
 )
 
-// messages opens a socket for each message that the device's groups need.
+// openMulticastTests opens a socket for each multicast test that applies to the interface.
 func (s *interfaceProbe) openMulticastTests() (out []multicastTest) {
 	var all []multicastTest
 	if s.iface.Adverts4 {

@@ -13,7 +13,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestRPFilteredVIPs asks a real kernel with strict rp_filter whether it would take the packets of clients, before and after it has the address.
+// TestRPFilteredVIPs asks a real kernel with strict rp_filter whether it would take the packets of
+// clients, before and after it has the address.
 func TestRPFilteredVIPs(t *testing.T) {
 	nstest.RequireRoot(t)
 	for name, c := range map[string]struct {

@@ -13,14 +13,14 @@ import (
 	"github.com/quorate/quorate/internal/doctor"
 )
 
-// A Survey is one node's part in a measurement between the devices of several nodes.
+// A Probe is one node's part of a connectivity test between the VIP interfaces of several nodes.
 type Probe struct {
 	Request    doctor.Request
 	Self       fsm.InstanceID
 	Interfaces []doctor.Interface
 }
 
-// Results are what a survey has found on the devices.
+// Results holds what a Probe observed on the interfaces.
 type Results struct {
 	Received        []doctor.PacketCount
 	NeighborUpdates []doctor.NeighborUpdate
@@ -28,19 +28,20 @@ type Results struct {
 	Skipped         []doctor.SkippedCheck
 }
 
-// These are the times of a survey. All nodes get the question within Settle. So all of them listen before the first one sends.
+// Timing of a probe. All nodes are expected to receive the request within StartDelay, so that every
+// node is listening before the first one sends.
 const (
 	StartDelay = 300 * time.Millisecond
-	drainTime  = 250 * time.Millisecond // the time for the last packets to arrive
-	Rounds     = 5                      // how often each test packet is sent
+	drainTime  = 250 * time.Millisecond // time allowed for the last packets to arrive
+	Rounds     = 5                      // number of times each test packet is sent
 )
 
-// Round returns when round i of a survey begins, counted from its start.
+// RoundStart returns the start of round i, relative to the start of a probe of the given duration.
 func RoundStart(duration time.Duration, i int) time.Duration {
 	return StartDelay + time.Duration(i)*(duration-StartDelay-drainTime)/Rounds
 }
 
-// Run sends and listens for as long as the request says.
+// Run sends and receives test packets for the duration given in the request.
 func (s Probe) Run(ctx context.Context) Results {
 	ctx, cancel := context.WithTimeout(ctx, s.Request.Duration)
 	defer cancel()
@@ -64,19 +65,20 @@ func (s Probe) Run(ctx context.Context) Results {
 	return r.Results
 }
 
-// number returns the place of this node in the request, or -1 if it is not in it.
+// selfIndex returns this node's index in Request.Nodes, or -1 if it is not listed.
 func (s Probe) selfIndex() int {
 	return slices.IndexFunc(s.Request.Nodes, func(p doctor.Peer) bool { return p.Instance == s.Self.String() })
 }
 
-// maxNoted bounds how much of what it hears a survey remembers.
+// maxRecords limits the number of distinct packet counters, and of claims, that a probe stores.
 const maxRecords = 4096
 
-// results collects what several goroutines find.
+// A recorder collects the results of a probe from several goroutines.
 type recorder struct {
-	mu           sync.Mutex
-	Results                                 // Heard and Claims are filled at the end, from the maps
-	packetCounts map[doctor.PacketCount]int // without their counts
+	mu sync.Mutex
+	// Received and Claims are filled in from the maps at the end.
+	Results
+	packetCounts map[doctor.PacketCount]int // Count is zero in the keys
 	claims       map[doctor.Claim]bool
 }
 

@@ -9,13 +9,15 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// noDevice stands for the device of an address if there is none.
+// noInterface is the interface name reported for a VIP that matches no interface.
 const noInterface = "any device"
 
-// A DeviceOf says to which device of this host an address of a group belongs. The name is empty if there is none.
+// An InterfaceResolver returns the name of the local interface for a group's VIP, or "" if there is
+// none.
 type InterfaceResolver func(fsm.Group, netip.Addr) string
 
-// Look looks at the host once, for all addresses that will be asked for: there may be thousands.
+// NewInterfaceResolver returns a resolver backed by a single snapshot of the kernel's state,
+// because it may be called for thousands of VIPs.
 func NewInterfaceResolver(k *kernel.Kernel) InterfaceResolver {
 	v, err := k.Look()
 	return func(g fsm.Group, a netip.Addr) string {
@@ -27,12 +29,13 @@ func NewInterfaceResolver(k *kernel.Kernel) InterfaceResolver {
 	}
 }
 
-// Uses returns the devices that a document's groups use on this host. Groups that are announced by BGP use no device.
+// InterfaceUses returns the interfaces that the groups in doc use on this host. Groups announced by
+// BGP use none.
 func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
 	var out []InterfaceUse
 	for _, g := range doc.Groups {
 		if g.Routed() {
-			continue // clients find it by the routers, and not on a LAN
+			continue // clients reach the group through routers, not on a LAN
 		}
 		for _, p := range g.Addresses {
 			addr := p.Addr()

@@ -1,13 +1,13 @@
 package diagnose
 
-// An entry has the texts that all findings with one id share.
+// A catalogEntry holds the texts shared by all findings with the same ID.
 type catalogEntry struct {
 	impact, advice string
-	okText         string // what the summary says if all was well
-	page           string // the page of the manual that helps, if another one does than docs/troubleshooting.md
+	okText         string // the message when the check passed everywhere
+	page           string // the relevant manual page, if it is not docs/troubleshooting.md
 }
 
-// catalogue has an entry for each id that a finding can have.
+// catalog has an entry for every finding ID.
 var catalog = map[string]catalogEntry{
 	"daemon": {
 		impact: "nothing on this host takes part in the cluster, and what lies between the nodes was not looked at",

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestManualListsAllFindings: the manual has a line for each finding, and for nothing else, and the page to which a finding refers has that heading.
+// TestManualListsAllFindings: the manual has a line for each finding, and for nothing else, and the
+// page to which a finding refers has that heading.
 func TestManualListsAllFindings(t *testing.T) {
 	read := func(page string) string {
 		text, err := os.ReadFile("../../../" + page)

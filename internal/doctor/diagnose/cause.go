@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// strangers describes the differences for which two nodes refuse each other, by the state of their link. %[1]s is the node that
-// differs, and %[2]s are the nodes from which it differs.
+// mismatchTexts holds the message and advice for each link state in which two nodes reject each
+// other. %[1]s is the node that differs, and %[2]s is the node that it differs from.
 var mismatchTexts = map[core.LinkState]struct{ what, do string }{
 	"other-key": {"%[1]s has another cluster key than %[2]s",
 		"copy the key_file of %[2]s to %[1]s, then restart quorate on %[1]s"},
@@ -25,9 +25,10 @@ var mismatchTexts = map[core.LinkState]struct{ what, do string }{
 		"renew the one that has expired; if none has, set the clocks"},
 }
 
-// strange looks for nodes that refuse each other, because such a problem does not pass by itself. It also returns the addresses
-// of the other nodes concerned. If this node gets on with no other, it is taken for the one that differs. In a formed cluster,
-// only members that are not heard count.
+// findMismatch looks for peers that this node rejects or is rejected by, a problem that never
+// resolves by itself. It returns the finding and the addresses of those peers, which are nil if
+// there is no mismatch. If several peers mismatch and none is healthy, this node is assumed to be
+// the misconfigured one. In a formed cluster, only unreachable members are considered.
 func findMismatch(s core.Status) (f Finding, addrs []string) {
 	state, healthy := core.LinkState(""), 0
 	var names, clusters []string
@@ -51,7 +52,7 @@ func findMismatch(s core.Status) (f Finding, addrs []string) {
 	case healthy > 0:
 	case len(names) > 1:
 		differs, from = from, names[0]
-	default: // either node may be wrong, and only a third one could tell
+	default: // either node may be wrong, and only a third node could tell
 		caveat = "; if it is this node's that is wrong, the other way round"
 	}
 	text := mismatchTexts[state]
@@ -59,7 +60,8 @@ func findMismatch(s core.Status) (f Finding, addrs []string) {
 	if peerCluster := clusters[0]; peerCluster != "" {
 		f.Message += fmt.Sprintf(": here it is %q, and there %q", s.Cluster, peerCluster)
 	}
-	if state == "other-key" && !s.CertificateExpiry.IsZero() { // the operator issued the certificates
+	// The cluster uses certificates issued by the operator.
+	if state == "other-key" && !s.CertificateExpiry.IsZero() {
 		f.Message = fmt.Sprintf("%s has a certificate of another authority than %s", differs, from)
 		f.Advice = "bring the `tls` files of all nodes into line: docs/security.md"
 	}
@@ -76,7 +78,7 @@ func memberLabel(m core.MemberStatus, address string) string {
 	return m.Name + " (" + address + ")"
 }
 
-// unformed returns why a node has no cluster.
+// unformedFinding explains why the node is not part of a cluster yet.
 func unformedFinding(s core.Status) Finding {
 	f := s.Formation
 	switch {
@@ -89,7 +91,8 @@ func unformedFinding(s core.Status) Finding {
 	return newFinding("quorum", Outage, "this node has no cluster: "+f.Reason, f.Hint)
 }
 
-// homeless says that the other nodes cannot reach this one, because its own address is gone.
+// addressGoneFinding reports that the node address is no longer configured on the host, so the
+// other nodes cannot reach this one.
 func addressGoneFinding(s core.Status) Finding {
 	f := newFinding("address-gone", Warning, "this node's own address is gone: "+s.NodeAddressMissing,
 		"give the address back to its device; if the host has another one for good, write that one as address: in this node's file and restart the daemon")
@@ -99,7 +102,8 @@ func addressGoneFinding(s core.Status) Finding {
 	return f
 }
 
-// noQuorum names the voters that are missing, and says where to look first.
+// noQuorumFinding reports the loss of quorum. It names the unreachable voters and suggests what to
+// check first.
 func noQuorumFinding(s core.Status) Finding {
 	var unreachable, stopped []string
 	others := 0
@@ -119,7 +123,7 @@ func noQuorumFinding(s core.Status) Finding {
 	f := newFinding("quorum", Outage, "no quorum: this node is not in touch with a majority, so no VIP can be held or moved from here",
 		"start the nodes that are not heard, or mend the network to them; if a majority is lost for good: quorate recover --help")
 	if slices.ContainsFunc(s.VIPs, func(v core.VIPStatus) bool { return v.Unconfirmed }) {
-		f.Grade = Unsafe // so that it comes before what follows from it
+		f.Grade = Unsafe // sort the cause before the findings that follow from it
 	}
 	if unreachable == nil {
 		return f
@@ -144,7 +148,7 @@ func joinWithVerb(names []string) string {
 	return strings.Join(names, " and ") + " are"
 }
 
-// linkTo returns the state of the link to an address, or an empty state if there was no connection.
+// linkStateTo returns the state of the link to address, or "" if the status lists no such link.
 func linkStateTo(s core.Status, address string) core.LinkState {
 	for _, l := range s.Links {
 		if l.Address == address {
@@ -154,8 +158,8 @@ func linkStateTo(s core.Status, address string) core.LinkState {
 	return ""
 }
 
-// unheard returns why a member is not heard, as far as that is known. It recommends to remove the member only if it cannot come
-// back.
+// unreachableFinding reports an unreachable member, with the cause if it is known. It recommends
+// removing the member only if the member cannot come back.
 func unreachableFinding(s core.Status, m core.MemberStatus) Finding {
 	name, service, lostAdvice := memberLabel(m, m.Address), "quorate", "quorate remove "+m.Name
 	if m.Address == s.Witness {
@@ -170,7 +174,7 @@ func unreachableFinding(s core.Status, m core.MemberStatus) Finding {
 	case m.ReplacedBy != "":
 		f.Message = "node " + name + " came back with a new data_dir, and the cluster counts on the old one"
 		f.Advice = fmt.Sprintf("if the old one is lost: quorate remove %s; the node then joins by itself", m.Name)
-	case !m.Voter && m.Version != "": // the member is heard by gossip but does not take part in leases yet
+	case !m.Voter && m.Version != "": // visible through gossip, but not yet taking part in leases
 		f = newFinding("joining", Warning, "node "+name+" is joining", "wait until quorate members says READY yes")
 	case m.FailureReason != "":
 		f.Message = "quorate does not start on node " + name + ": " + m.FailureReason

@@ -8,8 +8,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// TestRootCauseComesFirst: the first finding is the cause, and its advice never makes things worse: a node is removed
-// only where it cannot come back.
+// TestRootCauseComesFirst: the first finding is the cause, and its advice never makes things worse:
+// a node is removed only where it cannot come back.
 func TestRootCauseComesFirst(t *testing.T) {
 	link := func(n string, state core.LinkState) core.LinkStatus {
 		return core.LinkStatus{Address: "10.0.0." + n + ":7950", State: state}

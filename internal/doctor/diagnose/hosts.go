@@ -8,8 +8,9 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// hostFindings names the nodes that are broken or could not take over. They come before what follows from them. known has the addresses
-// of nodes whose problem is already explained. This node's own problems are named in full elsewhere.
+// hostFindings returns findings for members that are down, impaired or unable to take over. They
+// sort before the findings that they cause. Members whose addresses are in explained already have a
+// finding and are skipped, as is the local node, whose problems are reported in detail elsewhere.
 func hostFindings(s core.Status, explained []string) (out findingList) {
 	for _, m := range s.Members {
 		switch {
@@ -30,7 +31,8 @@ func hostFindings(s core.Status, explained []string) (out findingList) {
 	return out
 }
 
-// gravest gives a finding about a node the grade of what follows from it, so that it comes first.
+// escalateIfOutage raises a finding about m to at least Outage if m owns a group that is not being
+// served, so that the cause sorts before its effect.
 func escalateIfOutage(s core.Status, m core.MemberStatus, f Finding) Finding {
 	if slices.ContainsFunc(s.VIPs, func(v core.VIPStatus) bool { return v.Owner == m.Name && !v.IsServed() }) {
 		f.Grade = max(f.Grade, Outage)

@@ -38,5 +38,5 @@ func PrimaryProblems(s core.Status) []string {
 }
 
 // lacksStandby reports whether no other node could take over the group. A node without quorum
-// cannot tell, because the nodes that it does not hear may be healthy.
+// cannot tell, because the nodes that it cannot reach may be healthy.
 func lacksStandby(s core.Status, v core.VIPStatus) bool { return v.NoStandby && s.Quorum }

@@ -44,7 +44,8 @@ func TestDerivedProblems(t *testing.T) {
 	}
 }
 
-// A daemon that does not set VIPStatus.Alone reports a missing standby only as a problem.
+// TestStandbyProblemFromOlderDaemon checks that a missing standby is reported only as a problem if
+// the daemon does not set VIPStatus.NoStandby.
 func TestStandbyProblemFromOlderDaemon(t *testing.T) {
 	s := healthyStatus()
 	s.Problems = []string{"no other node may take web, should the owner fail: each is drained, not heard, a witness, or of priority 0"}

@@ -6,14 +6,16 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A host or a document can have a thousand groups. What is wrong with more of them than this is said once, with their number.
+// maxUnmergedFindings is the number of groups with an identical finding that are still listed
+// individually. A cluster can have a thousand groups, so beyond this number the finding is reported
+// once, with a count.
 const maxUnmergedFindings = 8
 
-// comesInTurn says why new groups may have no owner for some seconds.
+// batchedAssignmentAdvice explains why many new groups may have no owner for a few seconds.
 const batchedAssignmentAdvice = "wait and look again: hundreds of new groups get their owners in portions, so that the ones which are served do not suffer"
 
-// allGroupFindings returns the findings about every group, each with its group's name. One that many groups have in common is
-// returned once.
+// allGroupFindings returns the findings of all groups, each prefixed with the group's name. A
+// finding that many groups share is merged into one.
 func allGroupFindings(s core.Status) (out []Finding) {
 	type kind struct {
 		id    string
@@ -33,9 +35,11 @@ func allGroupFindings(s core.Status) (out []Finding) {
 	for _, f := range perGroup {
 		k, group := kind{f.ID, f.Grade, f.Message}, f.groups[0]
 		switch n := len(groupsByKind[k]); {
-		case n == 0: // it is part of an earlier one
+		case n == 0: // already merged into an earlier finding
 			continue
-		case n > maxUnmergedFindings, n > 1 && f.ID == "standby": // which follows from the nodes that are missing
+		case n > maxUnmergedFindings, n > 1 && f.ID == "standby":
+			// A missing standby is caused by missing nodes, not by the group, so it is always
+			// merged.
 			f.groups, groupsByKind[k] = groupsByKind[k], nil
 			f.Message = fmt.Sprintf("%d of %d groups, such as %s: %s", n, len(s.VIPs), group, f.Message)
 			if k.what == noOwnerYet {

@@ -11,17 +11,18 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A judge collects the findings of a survey.
+// An evaluator accumulates the findings for one doctor probe.
 type evaluator struct {
 	in          doctor.ProbeResult
 	facts       []*doctor.Facts
-	byID        map[string]*doctor.Facts // the same facts by the node's instance
+	byID        map[string]*doctor.Facts // the same facts, keyed by instance ID
 	findings    []Finding
-	checkCounts map[string]int // how often each check was made, by its id
+	checkCounts map[string]int // number of times each check ran, keyed by ID
 	settings    []core.SettingStatus
 }
 
-// Examine makes a report of what the nodes answered: would a failover work? It has all that the status says, and what was measured.
+// Examine evaluates the results of a doctor probe and reports whether a failover would work. The
+// report combines the findings from the node's status with those from the measurements.
 func Examine(in doctor.ProbeResult) doctor.Report {
 	e := &evaluator{in: in, byID: map[string]*doctor.Facts{}, checkCounts: map[string]int{}}
 	for _, a := range in.Answers {
@@ -57,8 +58,8 @@ func Examine(in doctor.ProbeResult) doctor.Report {
 	return r
 }
 
-// reported returns a finding as the doctor shows it. If something is wrong, the catalogue says why it matters, and also what to do if the
-// finding itself does not.
+// toDoctorFinding converts a finding to the form used in the doctor's report. Unless the check
+// passed, the catalog supplies the impact, and also the advice if the finding has none.
 func toDoctorFinding(f Finding) doctor.Finding {
 	out := doctor.Finding{ID: f.ID, Severity: gradeTable[f.Grade].next, Node: f.loc.node, To: f.loc.to, Interface: f.loc.device, Message: f.Message, Advice: f.Advice}
 	if f.Grade > Healthy {
@@ -68,7 +69,7 @@ func toDoctorFinding(f Finding) doctor.Finding {
 	return out
 }
 
-// aliases returns a copy of each renamed finding under its former id.
+// aliasFindings returns a copy of each renamed finding under its former ID.
 func aliasFindings(all []Finding) []doctor.Finding {
 	var out []doctor.Finding
 	for _, f := range all {
@@ -101,14 +102,14 @@ func explainsNoCluster(id string) bool {
 	return refused || id == "address-gone" || id == "joining" || id == "starting"
 }
 
-// find adds a finding.
+// addFinding adds a finding at the given location.
 func (e *evaluator) addFinding(g Grade, id string, loc location, format string, args ...any) {
 	f := newFinding(id, g, fmt.Sprintf(format, args...), "")
 	f.loc = loc
 	e.findings = append(e.findings, f)
 }
 
-// between adds a finding about the way from one node to another, and overall one about the cluster.
+// addPairFinding adds a finding about the network path from one node to another.
 func (e *evaluator) addPairFinding(from, to *doctor.Facts, g Grade, id, format string, args ...any) {
 	e.addFinding(g, id, location{node: from.Name, to: to.Name}, format, args...)
 }
@@ -117,15 +118,15 @@ func (e *evaluator) addClusterFinding(g Grade, id, format string, args ...any) {
 	e.addFinding(g, id, location{}, format, args...)
 }
 
-// look counts that a check was made once more.
+// countCheck records one run of the check with the given ID.
 func (e *evaluator) countCheck(id string) { e.checkCounts[id]++ }
 
-// has reports whether there is a finding of this kind.
+// hasFinding reports whether a finding with the given ID has been added.
 func (e *evaluator) hasFinding(id string) bool {
 	return slices.ContainsFunc(e.findings, func(f Finding) bool { return f.ID == id })
 }
 
-// summaries adds a finding for each check that was made and found nothing wrong.
+// addPassedChecks adds a Healthy finding for each check that ran and produced no finding.
 func (e *evaluator) addPassedChecks() {
 	for id, n := range e.checkCounts {
 		if !e.hasFinding(id) {
@@ -134,7 +135,9 @@ func (e *evaluator) addPassedChecks() {
 	}
 }
 
-// status adds what the status of the node that asked says, except for what was measured too. That says more, and what it does not find is over.
+// addStatusFindings adds the findings from the coordinating node's status, except for conditions
+// that the probe also checked. The probe's result takes precedence: it is more detailed, and a
+// problem that it does not find has been resolved.
 func (e *evaluator) addStatusFindings(st core.Status) {
 	var fromStatus []Finding
 	all, reachable := st.VoterCounts()
@@ -144,11 +147,11 @@ func (e *evaluator) addStatusFindings(st core.Status) {
 			f.formerID = "quorum"
 		}
 		switch {
-		case f.ID == "problem": // those of other nodes are in their facts
+		case f.ID == "problem": // the problems of other nodes are in their facts
 			f.loc.node = st.Node
-		case f.ID == "voters" && all == 1: // clients are served, but there is no failover
+		case f.ID == "voters" && all == 1: // clients are served, but failover is impossible
 			f.Grade = Broken
-		case f.ID == "witness": // that it answers does not say that it votes
+		case f.ID == "witness": // a witness that replies to the probe may still have no vote
 		case e.checkCounts[f.ID] > 0 || e.hasFinding(f.ID):
 			e.inheritFormerID(f)
 			continue
@@ -160,7 +163,7 @@ func (e *evaluator) addStatusFindings(st core.Status) {
 	case all == 0 || e.hasFinding("quorum"):
 	case st.Quorum && st.Leader != "":
 		e.addClusterFinding(Healthy, "quorum", "%d of %s are heard, the leader is %s", reachable, humanize.Count(all, "voter"), st.Leader)
-	default: // the status has named the cause instead
+	default: // the status reported the cause instead of the lost quorum
 		e.addClusterFinding(Broken, "quorum", "%d of %s are heard, and there is no majority with a leader", reachable, humanize.Count(all, "voter"))
 	}
 	if n := FaultTolerance(st.Members); n > 0 && !e.hasFinding("voters") {
@@ -180,8 +183,9 @@ func (e *evaluator) addStatusFindings(st core.Status) {
 	}
 }
 
-// besideRouters returns a finding as it is while people move over from keepalived: a VRRP router outside the cluster has the group, or takes
-// it if the owner fails.
+// adjustForMigration downgrades a finding that is expected during a migration from keepalived, when
+// a VRRP router outside the cluster holds the affected groups or would take them over if the owner
+// failed.
 func (e *evaluator) adjustForMigration(st core.Status, f Finding) Finding {
 	groups := f.groups
 	if f.ID == "voters" {
@@ -209,7 +213,7 @@ func (e *evaluator) adjustForMigration(st core.Status, f Finding) Finding {
 	return f
 }
 
-// silent reports the nodes that did not answer the doctor.
+// checkMissingReplies adds a finding for each node that did not reply to the probe.
 func (e *evaluator) checkMissingReplies(st core.Status) {
 	for _, a := range e.in.Answers {
 		if a.Facts != nil {
@@ -224,7 +228,7 @@ func (e *evaluator) checkMissingReplies(st core.Status) {
 	}
 }
 
-// leases compares the nodes' leases, which should be the same.
+// checkLeases adds a note for each node whose lease duration differs from that of the first node.
 func (e *evaluator) checkLeases() {
 	for _, f := range e.facts {
 		if first := e.facts[0]; f.LeaseMS != first.LeaseMS {

@@ -11,47 +11,50 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// These are the bounds for a disk, in milliseconds. Raft's timeouts are 500 ms (election/raftnode).
+// Thresholds for disk write latency, in milliseconds. Raft's timeouts are 500 ms
+// (election/raftnode).
 const (
 	slowDiskMS   = 100
 	brokenDiskMS = 500
 )
 
-// perFiltered is how much of a socket's memory the kernel needs for each address in a filter, in bytes.
+// filterBytesPerAddr is the socket memory that the kernel needs for each address in a filter.
 const filterBytesPerAddr = 32
 
-// coveredMS is the delay by queues that the voters always allow for (election.GraceBPF).
+// allowedQueueDelayMS is the queueing delay that the voters always allow for (election.GraceBPF).
 const allowedQueueDelayMS = 5
 
-// holdTimeMS is what a node asks routers for, in milliseconds (internal/announce/bgp). It never agrees on more.
+// holdTimeMS is the BGP hold time that a node proposes (internal/announce/bgp). The negotiated
+// value is never higher.
 const holdTimeMS = 9000
 
-// A hostJudge judges the facts of one node.
+// A hostEvaluator evaluates the facts of one node.
 type hostEvaluator struct {
 	*evaluator
 	*doctor.Facts
-	iface string // the device that its findings are about; empty if they are about the whole node
+	iface string // the interface that findings apply to; empty for the whole node
 }
 
-// on returns the judge for one device of the node.
+// forInterface returns a copy of the evaluator whose findings apply to the given interface.
 func (e hostEvaluator) forInterface(device string) hostEvaluator {
 	e.iface = device
 	return e
 }
 
-// here adds a finding about the node, or about its device.
+// addHostFinding adds a finding about the node, or about its interface if one is selected.
 func (e hostEvaluator) addHostFinding(g Grade, id, format string, args ...any) {
 	e.addFinding(g, id, location{node: e.Name, device: e.iface}, format, args...)
 }
 
-// host judges what a node says about itself.
+// checkHost evaluates the facts that a node reports about itself.
 func (e hostEvaluator) checkHost() {
 	e.checkWitness()
 	e.checkRoutes()
 	e.checkBGPSessions()
 	h := e.Host
 	for _, p := range e.Problems {
-		if e.in.Status == nil || e.Name != e.in.Node { // otherwise the status says the same
+		// Otherwise the status already reports the problem.
+		if e.in.Status == nil || e.Name != e.in.Node {
 			e.addHostFinding(Warning, "problem", "%s", p)
 		}
 	}
@@ -103,7 +106,7 @@ func (e hostEvaluator) checkFence() {
 	case n.Problem != "":
 		severity := Broken
 		if !e.Host.Privileged {
-			severity = Note // an ordinary user may not ask the kernel, but the daemon perhaps can
+			severity = Note // the daemon may have privileges that this process lacks
 		}
 		e.addHostFinding(severity, "fence", "%s", n.Problem)
 		return
@@ -131,7 +134,8 @@ func (e hostEvaluator) checkDisk() {
 	}
 }
 
-// witness judges the way to a witness of many clusters.
+// checkWitness checks that the shared witness is reachable, and close enough for the lease
+// duration.
 func (e hostEvaluator) checkWitness() {
 	w := e.Witness
 	if w == nil {
@@ -146,7 +150,8 @@ func (e hostEvaluator) checkWitness() {
 	}
 }
 
-// routes judges whether routers have taken the routes of groups with announce: bgp.
+// checkRoutes checks that the routers have accepted the routes of groups with announce: bgp, and
+// have not shortened their AS paths.
 func (e hostEvaluator) checkRoutes() {
 	for _, r := range e.Routes {
 		e.countCheck("route")
@@ -156,14 +161,15 @@ func (e hostEvaluator) checkRoutes() {
 		if r.ASPathLen > 0 {
 			e.countCheck("path")
 		}
-		if r.ASPathLen > 0 && r.ASPathLen <= fsm.LongestPath { // each router on the way adds its own AS
+		// Each router along the path should have added its own AS.
+		if r.ASPathLen > 0 && r.ASPathLen <= fsm.LongestPath {
 			e.addHostFinding(Warning, "path", "the path to %s of group %q has a length of %d, and its owner announces one of %d",
 				r.Address, r.Group, r.ASPathLen, fsm.LongestPath)
 		}
 	}
 }
 
-// sessions judges what was agreed on with the routers of a fabric.
+// checkBGPSessions checks the hold time negotiated with each BGP neighbour.
 func (e hostEvaluator) checkBGPSessions() {
 	for _, s := range e.Sessions {
 		e.countCheck("hold-time")
@@ -176,7 +182,8 @@ func (e hostEvaluator) checkBGPSessions() {
 	}
 }
 
-// Settings returns the settings of a host by which clients get no answer from it, on devices that are well otherwise.
+// BlockingSettings returns the host settings that keep clients from reaching the VIPs on interfaces
+// that are otherwise healthy.
 func BlockingSettings(f *doctor.Facts) []core.SettingStatus {
 	e := hostEvaluator{evaluator: &evaluator{}, Facts: f}
 	for _, d := range f.Interfaces {
@@ -185,17 +192,18 @@ func BlockingSettings(f *doctor.Facts) []core.SettingStatus {
 	return e.settings
 }
 
-// mute adds a finding about a setting of a host by which clients get no answer for these addresses, or would not find them after a takeover if
-// there are none.
+// addBlockingSetting records a host setting that keeps clients from reaching the given addresses,
+// and adds a finding for it. An empty list means that clients would not learn the VIPs' new
+// location after a failover.
 func (e hostEvaluator) addBlockingSetting(id string, addresses []string, format string, args ...any) {
 	e.addHostFinding(Broken, id, format, args...)
 	e.settings = append(e.settings, core.SettingStatus{ID: id, Addresses: addresses, Description: fmt.Sprintf(format, args...), Hint: catalog[id].advice})
 }
 
-// device judges a device for virtual addresses, and its sysctls.
+// checkInterface checks the state, queues and sysctls of a VIP interface.
 func (e hostEvaluator) checkInterface(d doctor.Interface) {
 	if e.Role != fsm.Member.String() && e.Role != "" {
-		return // a witness holds nothing
+		return // a witness holds no VIPs
 	}
 	state := ""
 	switch {

@@ -12,7 +12,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// lan judges what hosts outside the cluster do on the LAN.
+// checkLAN looks for hosts outside the cluster that claim a VIP or use one of the cluster's virtual
+// router IDs.
 func (e *evaluator) checkLAN() {
 	own := map[string]bool{}
 	for _, f := range e.facts {
@@ -47,8 +48,8 @@ func (e *evaluator) checkLAN() {
 	}
 }
 
-// claimed reports that another host answers for an address. If a node did not answer the doctor, its hardware addresses are not
-// known, and so it may be that node.
+// reportClaim reports that a host with an unknown MAC address serves a VIP. If a node did not reply
+// to the probe, the MAC address may be that node's, so the finding is only a warning.
 func (e hostEvaluator) reportClaim(c doctor.Claim) {
 	if a, silent := slicesx.Find(e.in.Answers, func(a doctor.Reply) bool { return a.Facts == nil }); silent {
 		e.addHostFinding(Warning, "duplicate-address", "%s answers for %s: %s, which did not answer the doctor, or a host that is none of the cluster",
@@ -58,15 +59,17 @@ func (e hostEvaluator) reportClaim(c doctor.Claim) {
 	e.addHostFinding(Broken, "duplicate-address", "%s, which is no device of this cluster, answers for %s", c.MAC, c.Address)
 }
 
-// virtualMAC reports whether a hardware address belongs to a virtual router (RFC 9568, section 7.3). With vmac the group itself
-// answers by such an address. If another router does, the finding vrid-collision reports it.
+// isVirtualMAC reports whether mac is a VRRP virtual router MAC address (RFC 9568, section 7.3). A
+// group with vmac replies from such an address itself. If another router uses it, the
+// vrid-collision finding reports that.
 func isVirtualMAC(mac string) bool {
 	return strings.HasPrefix(mac, "00:00:5e:00:01:") || strings.HasPrefix(mac, "00:00:5e:00:02:")
 }
 
-// outside returns the VRRP router outside the cluster that shares a group with the cluster, as while users move over from
-// keepalived. Either the router has the group and no node does, or a node has it and the router is silent as a Backup. It returns
-// nil if there is no such router.
+// migrationPeer returns the VRRP router outside the cluster that shares the group with the cluster,
+// as during a migration from keepalived, or nil if there is none. Exactly one side must hold the
+// group: either the router is Active and no node serves the group, or a node serves it and the
+// router is a Backup.
 func (e *evaluator) migrationPeer(group string) *doctor.ForeignRouter {
 	held := e.in.Status == nil || slices.ContainsFunc(e.in.Status.VIPs, func(v core.VIPStatus) bool {
 		return v.Name == group && v.IsServed()
@@ -81,7 +84,8 @@ func (e *evaluator) migrationPeer(group string) *doctor.ForeignRouter {
 	return nil
 }
 
-// isOutside reports whether the host that answers for an address is that router.
+// isMigrationPeerClaim reports whether the claim comes from an Active router that migrationPeer
+// returns.
 func (e *evaluator) isMigrationPeerClaim(c doctor.Claim) bool {
 	return e.in.Status != nil && slices.ContainsFunc(e.in.Status.VIPs, func(v core.VIPStatus) bool {
 		r := e.migrationPeer(v.Name)

@@ -10,14 +10,14 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// These are the bounds for what two nodes measure of each other.
+// Thresholds for the clock differences between two nodes.
 const (
-	warnRatePPM      = 1000 // a smaller difference between the rates of two clocks is not reported
-	brokenRatePPM    = 8000 // each clock alone may be off by 4,000 (election.MaxClockDeviation)
+	warnRatePPM      = 1000 // smaller differences in clock rate are not reported
+	brokenRatePPM    = 8000 // each clock may deviate by 4,000 ppm (election.MaxClockDeviation)
 	noteWallOffsetMS = 1000
 )
 
-// pairs judges what each node received from each other one.
+// checkPairs checks the connectivity between every ordered pair of nodes.
 func (e *evaluator) checkPairs() {
 	for _, from := range e.facts {
 		for _, to := range e.facts {
@@ -27,14 +27,16 @@ func (e *evaluator) checkPairs() {
 			}
 		}
 		for _, p := range from.Paths {
-			if e.byID[p.To] == nil && e.isReachedByAny(p.To) { // if nobody reaches it, the finding node-silent is enough
+			// If no node can reach it, the node-silent finding is sufficient.
+			if e.byID[p.To] == nil && e.isReachedByAny(p.To) {
 				e.checkTCP(from, e.nodeName(p.To), p)
 			}
 		}
 	}
 }
 
-// reachedBySome reports whether a node that did not answer is up, because another node can connect to it.
+// isReachedByAny reports whether any node can open a TCP connection to the instance, which shows
+// that it is up even if it did not reply to the probe.
 func (e *evaluator) isReachedByAny(instance string) bool {
 	return slices.ContainsFunc(e.facts, func(f *doctor.Facts) bool {
 		p, ok := findPath(f, instance)
@@ -51,8 +53,9 @@ func (e *evaluator) nodeName(instance string) string {
 	return instance
 }
 
-// heard returns how many packets of a kind came from a node. They came from the device with this index, or from the nodes' own
-// port if the index is 0.
+// receivedCount returns how many test packets of the given kind f's node received from the instance
+// from. index is the sending interface and device is the receiving one; 0 and "" select the cluster
+// port.
 func receivedCount(f *doctor.Facts, from string, index int, device string, kind doctor.Kind) int {
 	for _, h := range f.Received {
 		if h.From == from && h.Index == index && h.Interface == device && h.Kind == kind.String() {
@@ -66,7 +69,7 @@ func findPath(f *doctor.Facts, to string) (doctor.PathStats, bool) {
 	return slicesx.Find(f.Paths, func(p doctor.PathStats) bool { return p.To == to })
 }
 
-// ports judges the nodes' own port, which leases and Raft use.
+// checkClusterPort checks TCP and UDP on the cluster port, which carries Raft and lease traffic.
 func (e *evaluator) checkClusterPort(from, to *doctor.Facts) {
 	path, measured := findPath(from, to.Instance)
 	if !measured {
@@ -76,7 +79,7 @@ func (e *evaluator) checkClusterPort(from, to *doctor.Facts) {
 	e.countCheck("udp")
 	if receivedCount(to, from.Instance, 0, "", doctor.Small) == 0 {
 		e.addPairFinding(from, to, Broken, "udp", "no datagram of %s arrives at %s", from.Name, to.Name)
-		return // the other checks of this way would fail for the same reason
+		return // the remaining checks would fail for the same reason
 	}
 	e.countCheck("mtu")
 	switch {
@@ -95,8 +98,8 @@ func (e *evaluator) checkTCP(from *doctor.Facts, to string, path doctor.PathStat
 	}
 }
 
-// trips judges round trips and clocks. Where no answer came at all, that is the finding
-// udp of one of the two ways.
+// checkRTTAndClocks checks round-trip times, packet loss and clock differences. It does nothing if
+// no ping was answered, because the udp finding for one of the two directions covers that.
 func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats) {
 	if p.Replies == 0 {
 		return
@@ -114,7 +117,7 @@ func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats
 		e.addPairFinding(from, to, Warning, "rtt", "of %d questions %d were answered", p.Sent, p.Replies)
 	}
 	if from.Instance > to.Instance {
-		return // one of the two nodes is enough to compare their clocks
+		return // compare the clocks only once per pair
 	}
 	if p.RateErrPPM > 0 {
 		e.countCheck("clock-rate")
@@ -132,7 +135,7 @@ func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats
 	}
 }
 
-// segments judges each LAN that the two nodes should share.
+// checkSharedLANs checks each LAN that the two nodes should have in common.
 func (e *evaluator) checkSharedLANs(from, to *doctor.Facts) {
 	for _, out := range from.Interfaces {
 		for _, in := range to.Interfaces {
@@ -156,7 +159,7 @@ func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interf
 	}
 	require("lan", "broadcasts of %s do not arrive at %s", arrived(doctor.Broadcast), from.Name, to.Name)
 	if !arrived(doctor.Broadcast) {
-		return // the other checks would fail for the same reason
+		return // the remaining checks would fail for the same reason
 	}
 	if out.MTU <= in.MTU {
 		require("mtu", "frames of %s with %d bytes do not arrive at %s, and short ones do", arrived(doctor.FullSize), from.Name, out.MTU, to.Name)
@@ -180,7 +183,8 @@ func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interf
 	e.checkNeighborUpdates(from, to, in)
 }
 
-// learnt judges whether the neighbour table of one node changed as the other node announced.
+// checkNeighborUpdates checks that the sender's announcements updated the receiver's neighbour
+// table.
 func (e *evaluator) checkNeighborUpdates(from, to *doctor.Facts, in doctor.Interface) {
 	for _, l := range to.NeighborUpdates {
 		if l.From != from.Instance || l.Interface != in.Name {

@@ -71,7 +71,7 @@ func TestHealthy(t *testing.T) {
 	}
 }
 
-// TestFindings changes one thing at a time, and wants exactly the findings that it causes.
+// TestExamine injects one fault at a time and expects exactly the findings that it causes.
 func TestExamine(t *testing.T) {
 	facts := func(s *doctor.ProbeResult, i int) *doctor.Facts { return s.Answers[i].Facts }
 	path := func(s *doctor.ProbeResult, do func(*doctor.PathStats)) { do(&facts(s, 0).Paths[0]) } // n1 to n2
@@ -367,8 +367,8 @@ func last(s *doctor.ProbeResult) {
 	s.Status.VIPs[0].NoStandby = true
 }
 
-// yield gives the group to a router outside the cluster, as in the middle of a migration from keepalived. The router answers by
-// this hardware address.
+// yield gives the group to a router outside the cluster, as in the middle of a migration from
+// keepalived. The router answers by this hardware address.
 func yield(s *doctor.ProbeResult, mac string) {
 	last(s)
 	v := &s.Status.VIPs[0]

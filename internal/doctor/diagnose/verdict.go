@@ -1,5 +1,8 @@
-// Package diagnose is the one judge of a cluster. It gets facts: the status of a node, and what a survey has measured. It returns findings
-// for people: what is wrong, how bad that is, and what to do. Whoever shows how a cluster is asks here, so that all say the same.
+// Package diagnose evaluates the health of a cluster. Its input is a node's status and, for
+// `quorate doctor`, the results of a probe. Its output is a list of human-readable findings: what
+// is wrong, how severe it is, and what to do.
+//
+// Every command and API that reports cluster health uses this package, so that they all agree.
 package diagnose
 
 import (
@@ -14,51 +17,55 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// NoSingleOwner is the warning for a node without a cluster.
+// NoSingleOwner is the warning shown on a node that uses election: vrrp instead of a Raft cluster.
 const NoSingleOwner = "election: vrrp cannot promise a single owner: routers that do not hear each other all answer, " +
 	"and nothing stops a hung one; election: raft does"
 
-// A Grade says how bad something is. The greatest value is the worst.
+// A Grade is the severity of a finding. Greater values are more severe.
 type Grade uint8
 
 const (
 	_       Grade = iota
-	Healthy       // all groups are served, each by one node only
-	Note          // the same is true, and nobody has to do anything; only quorate doctor shows it
-	Warning       // the same is true, but somebody should look
-	Broken        // the same is true, and the next failover would not go well
+	Healthy       // every group is served by exactly one node
+	Note          // served; no action is needed, and only quorate doctor shows the finding
+	Warning       // served, but an operator should investigate
+	Broken        // served, but the next failover would not work properly
 	Outage        // some clients are not served
-	Unsafe        // two hosts may answer
+	Unsafe        // two hosts may serve the same VIP
 )
 
-// grades has the words for the present, as `quorate status` says them, and those for the next failover, as the doctor does.
+// gradeTable maps each Grade to its name in `quorate status`, which describes the current state,
+// and to its severity in `quorate doctor`, which describes the next failover.
 var gradeTable = [...]struct {
 	now  string
 	next doctor.Severity
 }{{"grade(0)", 0}, {"ok", doctor.OK}, {"ok", doctor.Note}, {"warning", doctor.Warning}, {"warning", doctor.Broken}, {"outage", doctor.Broken}, {"unsafe", doctor.Broken}}
 
-// String returns the grade as it appears in texts and JSON.
+// String returns the name of the grade as it appears in text and JSON output.
 func (g Grade) String() string { return gradeTable[g].now }
 
-// MarshalText returns the same word for JSON.
+// MarshalText encodes the grade as its name.
 func (g Grade) MarshalText() ([]byte, error) { return []byte(g.String()), nil }
 
-// A Finding is one thing that a person should look at. The meaning of an ID never changes.
+// A Finding is a condition that needs an operator's attention. The meaning of an ID never changes.
 type Finding struct {
-	ID      string `json:"id"`              // a fixed name; docs/troubleshooting.md has a line for each
-	Grade   Grade  `json:"grade"`           // warning, outage or unsafe
-	Group   string `json:"group,omitempty"` // absent if it is not about one group
-	Message string `json:"what"`            // what was found, for people
-	Advice  string `json:"do,omitempty"`    // what to do about it
-	Page    string `json:"page,omitempty"`  // the page of the manual that helps
+	// Stable identifier; docs/troubleshooting.md lists all of them.
+	ID    string `json:"id"`
+	Grade Grade  `json:"grade"` // warning, outage or unsafe
+	// The affected group; absent unless exactly one group is affected.
+	Group   string `json:"group,omitempty"`
+	Message string `json:"what"`           // human-readable description of the finding
+	Advice  string `json:"do,omitempty"`   // recommended action
+	Page    string `json:"page,omitempty"` // the relevant page of the manual
 	loc     location
-	groups  []string // all that it is about
+	groups  []string // all affected groups
 	// formerID is the id under which an earlier release of doctor reported the same condition. The
 	// doctor's JSON lists the finding under both ids, so that scripts for either release work.
 	formerID string
 }
 
-// A place says where something was found: on a node, on its way to another one, or on a device.
+// A location is where a finding applies: a node, the path from that node to another, or an
+// interface.
 type location struct{ node, to, device string }
 
 func newFinding(id string, g Grade, msg, advice string) Finding {
@@ -77,7 +84,8 @@ func (f *findingList) addRenamed(formerID, id string, g Grade, advice, format st
 	(*f)[len(*f)-1].formerID = formerID
 }
 
-// Worst returns the worst grade of all findings, for the present: what only the next failover would show is a warning.
+// WorstGrade returns the most severe grade among the findings, as it applies to the current state.
+// Broken only affects the next failover, so it is returned as Warning.
 func WorstGrade(all []Finding) Grade {
 	g := Healthy
 	for _, f := range all {
@@ -89,16 +97,17 @@ func WorstGrade(all []Finding) Grade {
 	return g
 }
 
-// Findings returns what a person should look at, the worst first.
+// Findings returns the findings of grade Warning or worse for a node's status, most severe first.
 func Findings(s core.Status) []Finding {
 	return slices.DeleteFunc(findingsWithNotes(s), func(f Finding) bool { return f.Grade < Warning })
 }
 
-// judged returns the same with notes.
+// findingsWithNotes is like Findings but also returns notes.
 func findingsWithNotes(s core.Status) []Finding {
 	var out findingList
 	add := out.add
-	if (s.State == core.NodeSuperseded || s.State == core.NodeRemoved) && s.Formation != nil { // all other problems follow from this one
+	// Every other problem is a consequence of this one.
+	if (s.State == core.NodeSuperseded || s.State == core.NodeRemoved) && s.Formation != nil {
 		return []Finding{newFinding(string(s.State), Warning, s.Formation.Reason, s.Formation.Hint)}
 	}
 	if s.Election != core.ElectionVRRP && s.State != core.NodeRemoved {
@@ -110,7 +119,7 @@ func findingsWithNotes(s core.Status) []Finding {
 			out = append(out, addressGoneFinding(s))
 		}
 		switch {
-		case len(out) > 0: // which explains the rest
+		case len(out) > 0: // the cause has already been reported
 		case s.ClusterID == "":
 			out = append(out, unformedFinding(s))
 		case !s.Quorum:
@@ -125,7 +134,8 @@ func findingsWithNotes(s core.Status) []Finding {
 		add("daemon", Warning, "journalctl -u quorate says why", "this node is %s", s.State)
 	}
 	for _, p := range PrimaryProblems(s) {
-		if s.Formation == nil || !strings.Contains(p, s.Formation.Reason) { // otherwise the problem is already named
+		// Otherwise the formation finding already reports the problem.
+		if s.Formation == nil || !strings.Contains(p, s.Formation.Reason) {
 			add("problem", Warning, "", "%s", p)
 		}
 	}
@@ -143,10 +153,11 @@ func findingsWithNotes(s core.Status) []Finding {
 	return out
 }
 
-// stopNone is the advice while a vote does not count.
+// dontStopAdvice is the advice while a node's vote does not count yet.
 const dontStopAdvice = "do not stop another node now; wait until quorate members says READY yes"
 
-// unanswering says that clients get no answer from this host because of its own settings.
+// settingFinding reports a host setting that keeps clients from reaching VIPs on this node. It is
+// an outage if the node currently holds an affected VIP.
 func settingFinding(s core.Status, setting core.SettingStatus) Finding {
 	for _, v := range s.VIPs {
 		if v.State == core.GroupActive && slices.ContainsFunc(v.Addresses, func(a string) bool { return slices.Contains(setting.Addresses, strings.Split(a, "/")[0]) }) {
@@ -159,10 +170,11 @@ func settingFinding(s core.Status, setting core.SettingStatus) Finding {
 	return newFinding(setting.ID, Broken, "if this node takes over, clients get no answer: "+setting.Description, setting.Hint)
 }
 
-// starts reports whether this node has just started. It hears enough others, has not heard everybody yet, and its voter still waits.
+// isStarting reports whether the node has just started: it has quorum but does not confirm leases
+// yet, and may not have received anything from some members.
 func isStarting(s core.Status) bool { return s.State == core.NodeRunning && s.Quorum && !s.Ready }
 
-// clusterFindings returns the findings about a cluster with a majority as a whole.
+// clusterFindings returns the cluster-wide findings for a cluster that has quorum.
 func clusterFindings(s core.Status) (out findingList) {
 	if s.Leader == "" && !isStarting(s) {
 		out.add("quorum", Broken, "wait two seconds and look again; journalctl -u quorate says who stands for it",
@@ -182,7 +194,8 @@ func clusterFindings(s core.Status) (out findingList) {
 	return out
 }
 
-// Versions names the versions that the nodes run. If there are several, it also names the nodes of each.
+// DescribeVersions lists the versions that the members run. If they differ, it also names the
+// members that run each version.
 func DescribeVersions(st core.Status) string {
 	var all []string
 	nodes := map[string][]string{}
@@ -202,31 +215,34 @@ func DescribeVersions(st core.Status) string {
 	return "versions " + humanize.Join(all)
 }
 
-// Outranked reports whether a router outside the cluster keeps the group from being held.
+// IsOutranked reports whether the group is not being held because a VRRP router outside the cluster
+// takes precedence.
 func IsOutranked(v core.VIPStatus) bool {
 	return v.Problem != "" && v.VRRP != nil &&
 		slices.ContainsFunc(v.VRRP.Routers, func(r core.RouterStatus) bool { return r.Outranked != nil && !r.Alarm })
 }
 
-// contested reports whether this node answers for the group although a router outside has the better claim.
+// isContested reports whether this node serves the group even though a VRRP router outside the
+// cluster takes precedence.
 func isContested(v core.VIPStatus) bool {
 	return v.VRRP != nil && slices.ContainsFunc(v.VRRP.Routers, func(r core.RouterStatus) bool { return r.Alarm })
 }
 
-// claimFresh is how long a claim of another host counts as present, in milliseconds.
+// maxClaimAgeMS is how long another host's claim to a VIP is still reported.
 const maxClaimAgeMS = 60_000
 
-// noOwnerYet is said of a group that never had an owner.
+// noOwnerYet is the message for a group that has never had an owner.
 const noOwnerYet = "no node owns it yet"
 
-// groupFindings returns what is wrong with one group, without its name. Problem is one sentence of the node that answered. A finding that says
-// the same takes it away, and what is left of it comes after them.
+// groupFindings returns the findings for one group, without the group's name. v.Problem is the
+// reporting node's one-sentence description of the problem. A more specific finding that covers it
+// clears it; otherwise it is added as a finding after them.
 func groupFindings(s core.Status, v core.VIPStatus) []Finding {
 	explainAdvice := "quorate explain " + v.Name
 	problem := newFinding("group", Warning, "", explainAdvice)
 	var out findingList
 	switch {
-	case s.Election == core.ElectionVRRP: // this node does not know who else answers
+	case s.Election == core.ElectionVRRP: // this node cannot know which other hosts serve the group
 		problem.Advice = "quorate vrrp"
 		if v.State == core.GroupFault {
 			problem.Grade = Outage
@@ -234,14 +250,15 @@ func groupFindings(s core.Status, v core.VIPStatus) []Finding {
 	case v.Unconfirmed:
 		problem = newFinding("without-proof", Unsafe, "", "mend the network to the other nodes; on_quorum_loss: hold asked for this")
 		problem.formerID = "group"
-	case IsOutranked(v): // this is why no node answers
+	case IsOutranked(v): // this explains why no node serves the group
 		problem = newFinding("outranked", Warning, "", "quorate vrrp")
 		problem.formerID = "group"
 	default:
 		out = unservedFindings(s, &v, explainAdvice)
 	}
 	out = append(out, conflictFindings(s, &v)...)
-	if v.Owner != s.Node && slices.Contains(v.NoLAN, v.Owner) { // on the owner itself, Problem says so
+	// On the owner itself, v.Problem reports this.
+	if v.Owner != s.Node && slices.Contains(v.NoLAN, v.Owner) {
 		out.add("no-lan", Warning, explainAdvice, "no-lan: its owner %s is answered by nobody on the LAN of its addresses: clients there may not be served", v.Owner)
 	}
 	if len(v.Unanswered) > 0 && v.IsServed() {
@@ -249,7 +266,8 @@ func groupFindings(s core.Status, v core.VIPStatus) []Finding {
 			humanize.JoinTruncated(v.Unanswered), v.Owner)
 	}
 	fails := strings.Join(v.FailingReasons, "; ")
-	if v.Problem != "" && !(v.Failing && strings.HasSuffix(v.Problem, fails)) { // otherwise the next finding says the same
+	// Otherwise the next finding has the same text.
+	if v.Problem != "" && !(v.Failing && strings.HasSuffix(v.Problem, fails)) {
 		problem.Message = v.Problem
 		out = append(out, problem)
 	}
@@ -265,7 +283,8 @@ func groupFindings(s core.Status, v core.VIPStatus) []Finding {
 	return out
 }
 
-// unserved says why nobody answers for a group, if that is so.
+// unservedFindings explains why a group is not being served, if that is the case. It clears
+// v.Problem if a finding covers it.
 func unservedFindings(s core.Status, v *core.VIPStatus, explainAdvice string) (out findingList) {
 	switch {
 	case v.Conflict != nil:
@@ -292,7 +311,8 @@ func unservedFindings(s core.Status, v *core.VIPStatus, explainAdvice string) (o
 	return out
 }
 
-// alsoThere names the other hosts that answer for a group, or would without the fence.
+// conflictFindings reports other hosts that serve one of the group's VIPs, or would do so without
+// the fence. It clears v.Problem if a finding covers it.
 func conflictFindings(s core.Status, v *core.VIPStatus) (out findingList) {
 	for _, c := range v.Claims {
 		if c.LastAgoMS >= maxClaimAgeMS {
@@ -305,7 +325,7 @@ func conflictFindings(s core.Status, v *core.VIPStatus) (out findingList) {
 			c.MAC, c.Address, humanize.Count(int(c.Count), "time"), humanize.Ago(c.LastAgoMS))
 	}
 	for _, node := range v.ManuallyAddedOn {
-		if node != s.Node { // on this node, a problem names the device
+		if node != s.Node { // on this node, a status problem reports it and names the interface
 			out.add("by-hand", Warning, fmt.Sprintf("quorate status on %s says which, and how to remove it there and from that host's own network settings", node),
 				"an address of it (%s) stands on the host of %s too, put there by somebody else: only the fence keeps that host from answering",
 				humanize.Join(v.Addresses[:min(len(v.Addresses), 3)]), node)
@@ -317,19 +337,21 @@ func conflictFindings(s core.Status, v *core.VIPStatus) (out findingList) {
 	return out
 }
 
-// takeOff says how to find the host that has an address of the cluster, and what to do there.
+// removeAddressAdvice tells the operator how to find the host that has a duplicate of a VIP, and to
+// remove the address there.
 func removeAddressAdvice(address, mac string) string {
 	return fmt.Sprintf("take %s off that host; ip neigh | grep -i %s shows its other addresses", address, mac)
 }
 
-// A Summary is what a person should see at a glance: how things are, what to do if something is wrong, and what the judgement is
-// based on.
+// A Summary is the headline of a status report: the overall state, the recommended action if
+// something is wrong, and the facts on which the assessment is based.
 type Summary struct {
 	Grade                  Grade
 	Message, Advice, Basis string
 }
 
-// Summarize sums up a status and its findings.
+// Summarize returns the Summary of a status and its findings, which must be sorted most severe
+// first.
 func Summarize(s core.Status, all []Finding) Summary {
 	out := Summary{Grade: WorstGrade(all)}
 	switch {
@@ -356,10 +378,10 @@ func Summarize(s core.Status, all []Finding) Summary {
 	return out
 }
 
-// Fence names the kind of a fence, and how it is attached to devices if that is known.
+// DescribeFence formats the kind of a fence, followed by its attachment method if that is known.
 func DescribeFence(kind, attached string) string { return kind + humanize.Parenthesize(attached) }
 
-// facts lists what the promise of a single owner depends on at present.
+// describeBasis lists the facts on which the single-owner guarantee currently depends.
 func describeBasis(s core.Status) string {
 	voters, reachable := s.VoterCounts()
 	out := fmt.Sprintf("%d of %s heard", reachable, humanize.Count(voters, "voter"))
@@ -384,7 +406,8 @@ func describeBasis(s core.Status) string {
 	return out + humanize.Prefixed("; leader ", s.Leader)
 }
 
-// leastLease returns the shortest remaining time of the leases held by this node, in milliseconds.
+// minLeaseRemaining returns the shortest remaining time among the leases that this node holds, in
+// milliseconds. ok is false if it holds none.
 func minLeaseRemaining(s core.Status) (left float64, ok bool) {
 	for _, v := range s.VIPs {
 		if v.State == core.GroupActive && !v.Unconfirmed && (!ok || v.LeaseRemainingMS < left) {

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor"
 )
 
-// well is a cluster of three whose groups are served.
+// healthyStatus is a cluster of three whose groups are served.
 func healthyStatus() core.Status {
 	return core.Status{
 		Cluster: "prod", ClusterID: "fedc", Node: "n1", Leader: "n2", Quorum: true, Ready: true, Fence: "bpf", LeaseMS: 250, State: "running", Election: "raft",
@@ -97,7 +97,8 @@ func TestRemovedNode(t *testing.T) {
 	}
 }
 
-// What is wrong with hundreds of groups is one line, which says how many there are still to come.
+// TestIdenticalGroupFindingsAreMerged checks that a problem shared by hundreds of groups is
+// reported once, with the number of affected groups.
 func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 	s := healthyStatus()
 	for i := range 998 {

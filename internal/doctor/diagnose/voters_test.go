@@ -9,7 +9,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// voters makes a cluster in which all hear each other, and which cannot connect where pairs say so, as "1>2".
+// voters makes a cluster in which all hear each other, and which cannot connect where pairs say so,
+// as "1>2".
 func voters(n int, pairs ...string) []core.MemberStatus {
 	all := make([]core.MemberStatus, n)
 	for i := range all {
@@ -63,7 +64,7 @@ func TestFaultTolerance(t *testing.T) {
 	}
 }
 
-// A voter that is heard and cannot do its part is as good as lost.
+// TestUnableVoter checks that a voter that is reachable but cannot work counts as failed.
 func TestUnableVoter(t *testing.T) {
 	s := core.Status{Node: "1", Members: voters(3)}
 	s.Members[1].UnableReason = "it hears nobody"
@@ -146,7 +147,8 @@ func survives(members []core.MemberStatus, k int) bool {
 	return true
 }
 
-// What MayFail promises holds for each loss of so many nodes.
+// TestFaultToleranceHoldsForAnyFailure checks that the cluster survives every combination of as
+// many failures as FaultTolerance returns.
 func TestFaultToleranceHoldsForAnyFailure(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {

@@ -1,6 +1,9 @@
-// Package drill judges what happened to an address when somebody caused a fault on purpose. An
-// observer asks for the address again and again. From its questions and the answers the package
-// finds out how long nobody answered, and whether two hosts answered at the same time.
+// Package drill analyzes the availability of a VIP during a deliberately injected fault (`quorate
+// try`).
+//
+// An observer sends a steady stream of requests for the VIP and records the replies. From that
+// record the package computes how long the VIP was down, and whether two hosts served it at the
+// same time.
 package drill
 
 import (
@@ -12,59 +15,63 @@ import (
 )
 
 const (
-	// Every is how often an observer asks.
+	// RequestInterval is the interval between an observer's requests.
 	RequestInterval = 5 * time.Millisecond
-	// Late is how late an answer may come, by the kernel's time stamp. An answer does not say which
-	// question it is for. So if two hosts answer at the same time for less than this, it could also
-	// be one late answer, and it is not counted.
+	// MaxReplyDelay is the longest expected delay of a reply, measured by its kernel timestamp. A
+	// reply does not identify its request, so a shorter overlap between two hosts cannot be told
+	// from one late reply and is not counted.
 	MaxReplyDelay = 20 * time.Millisecond
-	// runGap is the longest time between two answers of one run.
+	// maxRunGap is the longest gap between two replies of the same replyRun.
 	maxRunGap = 3 * RequestInterval
-	// endTime is how old the last answer may be at the end of a record, if the address is still to
-	// count as answered.
+	// finalReplyWindow is the maximum age of the last reply at the end of a record for the VIP to
+	// count as up.
 	finalReplyWindow = 100 * time.Millisecond
 )
 
-// A Record has what one observer asked and heard. Its times count from any instant that the
-// observer chose.
+// A Record holds the requests that one observer sent and the replies that it received. Times are
+// relative to an origin of the observer's choice.
 type Record struct {
-	Requests []time.Duration // when each question was sent, in rising order
+	Requests []time.Duration // send times, in ascending order
 	Replies  []Reply
 }
 
-// An Answer is one answer for the address, from any host.
+// A Reply is one reply for the VIP, from any host.
 type Reply struct {
 	At  time.Duration
 	MAC string
 }
 
-// A Seen is the result of a record. Its times are in milliseconds.
+// An Analysis summarizes a Record. Its times are in milliseconds.
 type Analysis struct {
-	Requests    int     `json:"asked"`       // how many questions were asked
-	Answered    int     `json:"answered"`    // how many of them were answered before the next one
-	OutageMS    float64 `json:"outage_ms"`   // the outage lasted no longer than this
-	MinOutageMS float64 `json:"at_least_ms"` // the outage lasted at least so long
-	// the longest time between two questions; a shorter outage can have gone unseen
+	Requests int `json:"asked"` // number of requests sent
+	// Number of requests that got a reply before the next request.
+	Answered    int     `json:"answered"`
+	OutageMS    float64 `json:"outage_ms"`   // upper bound on the duration of the outage
+	MinOutageMS float64 `json:"at_least_ms"` // lower bound on the duration of the outage
+	// the longest gap between two requests; a shorter outage may have been missed
 	ResolutionMS float64 `json:"resolution_ms"`
-	// for how long two hosts answered, by what all probes saw; it must be 0
+	// how long two hosts served the VIP at the same time, across all probes; must be 0
 	TwoOwnersMS float64 `json:"two_owners_ms"`
-	UpAtEnd     bool    `json:"answered_last"` // the address was answered at the end
-	Hosts       []Host  `json:"hosts"`         // the hosts that answered, in the order of their first answers
+	UpAtEnd     bool    `json:"answered_last"` // whether the VIP was up at the end
+	// The hosts that replied, in the order of their first replies.
+	Hosts []Host `json:"hosts"`
 }
 
-// A Host is a host that answered for the address.
+// A Host is a host that replied for the VIP.
 type Host struct {
-	MAC     string  `json:"mac"`            // its hardware address
-	Node    string  `json:"node,omitempty"` // the node that has this hardware address, if that is known
-	Replies int     `json:"answers"`        // how many answers it sent
-	FirstMS float64 `json:"first_ms"`       // when its first answer came, since the first question
-	LastMS  float64 `json:"last_ms"`        // when its last answer came, since the first question
+	MAC     string `json:"mac"`            // the host's MAC address
+	Node    string `json:"node,omitempty"` // the node that has this MAC address, if known
+	Replies int    `json:"answers"`        // number of replies from the host
+	// Time of its first reply, relative to the first request.
+	FirstMS float64 `json:"first_ms"`
+	LastMS  float64 `json:"last_ms"` // time of its last reply, relative to the first request
 }
 
-// Judge returns what a record shows. It does not change the record.
+// Analyze computes the Analysis of a record, which it does not modify.
 //
-// The outage is the time between two answers in which the most questions went unanswered. A time without questions is only a pause
-// of the observer. The time before the first answer does not count, because the observer cannot know about it.
+// The outage is the gap between two replies that contains the most unanswered requests. A gap
+// without requests only means that the observer paused. The time before the first reply is ignored,
+// because the observer cannot know what happened then.
 func Analyze(r Record) Analysis {
 	s := Analysis{Requests: len(r.Requests), Hosts: []Host{}}
 	if len(r.Requests) == 0 {
@@ -72,7 +79,9 @@ func Analyze(r Record) Analysis {
 	}
 	r.Replies = slices.SortedStableFunc(slices.Values(r.Replies), func(a, b Reply) int { return cmp.Compare(a.At, b.At) })
 	first, last := r.Requests[0], r.Requests[len(r.Requests)-1]
-	lastReply, nextRequest, maxUnanswered := first, 0, 0 // the last answer, the index of the next question, and how many went unanswered in the outage
+	// The time of the last reply, the index of the first request after it, and the number of
+	// unanswered requests in the worst gap so far.
+	lastReply, nextRequest, maxUnanswered := first, 0, 0
 	considerGap := func(to time.Duration, unanswered []time.Duration) {
 		outage := election.Millis(max(0, to-lastReply))
 		if len(unanswered) < maxUnanswered || len(unanswered) == maxUnanswered && outage <= s.OutageMS {
@@ -115,8 +124,8 @@ func Analyze(r Record) Analysis {
 	return s
 }
 
-// Steady reports whether there was always an answer in less than gap during the last part of a
-// record. over is the length of that part.
+// IsSteady reports whether, during the final window of the record, the time without a reply was
+// always shorter than maxGap. It returns false if the record is shorter than window.
 func (r Record) IsSteady(window, maxGap time.Duration) bool {
 	if len(r.Requests) == 0 {
 		return false
@@ -138,15 +147,16 @@ func (r Record) IsSteady(window, maxGap time.Duration) bool {
 	return last-prev < maxGap
 }
 
-// A run is a time in which one host answered without a break.
+// A replyRun is a period during which one host replied without interruption.
 type replyRun struct {
 	mac      string
 	from, to time.Duration
 }
 
-// twoOwners returns for how long two hosts certainly had the address. Each answer counts as the time of one question if another
-// host had the address then. That host had it from its first answer on, and until Late before its last one, because that one can
-// be for a question of then.
+// twoOwnerDuration returns how long two hosts certainly held the VIP at the same time. Each reply
+// that arrived while another host held the VIP adds up to one RequestInterval. Because any reply
+// may be delayed, the other host's run must have started at least MaxReplyDelay before the reply
+// and continued for at least MaxReplyDelay after it.
 func (r Record) twoOwnerDuration() (sum time.Duration) {
 	runs, until := r.replyRuns(), time.Duration(0)
 	for _, a := range r.Replies {

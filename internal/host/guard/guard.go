@@ -22,15 +22,16 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// Enforce makes the fence drop what this host sends from the addresses of the list. Addresses that the fence guards already
-// remain guarded, and their deadlines stay as they are.
+// Enforce makes the fence drop traffic that this host sends from the blocklisted addresses.
+// Addresses that the fence already blocks stay blocked, and existing deadlines are not changed.
 func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	addrs, devices := slices.Clone(l.Addresses), slices.Clone(l.Interfaces)
 	manual, err := k.Foreign(func(a netip.Addr) bool { return slices.Contains(l.Addresses, a) || slices.Contains(l.SpeaksFor, a) })
 	if err != nil {
 		return err
 	}
-	for _, s := range manual { // includes those of SpeaksFor for which this host answers
+	// Includes addresses in SpeaksFor for which this host would answer ARP.
+	for _, s := range manual {
 		addrs, devices = append(addrs, s.Prefix.Addr()), append(devices, s.Link)
 	}
 	if err := host.SetEgressInterfaces(f, k, addrs, devices); err != nil {
@@ -46,11 +47,12 @@ func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	if err := l.allowRealServer(f, k); err != nil {
 		return err
 	}
-	_ = f.GuardNewDevices() // the daemon and quorate doctor report a kernel that cannot do this
+	_ = f.GuardNewDevices() // the daemon and quorate doctor report a kernel without support
 	return nil
 }
 
-// serve allows a real server behind a load balancer to send from the addresses on its loopback device.
+// allowRealServer lets a real server behind a load balancer send from the blocklisted addresses on
+// its loopback interface.
 func (l Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
 	v, err := k.Look()
 	if err != nil {
@@ -63,14 +65,14 @@ func (l Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
 	return f.Serve(slices.DeleteFunc(lo.Addrs, func(a netip.Addr) bool { return !slices.Contains(l.Addresses, a) || !inherit.IsRealServerSetup(a, lo) }))
 }
 
-// A post is the fence of a host without a running daemon.
+// An offlineFence is the fence of a host whose daemon is not running.
 type offlineFence struct {
 	fence     *fence.Fence
 	kernel    *kernel.Kernel
-	attachErr error // names the devices on which there is no fence
+	attachErr error // names the interfaces to which the fence could not be attached
 }
 
-// open puts the fence on every device and guards the list.
+// openOfflineFence attaches the fence to every interface and enforces l.
 func openOfflineFence(l Blocklist) (p *offlineFence, err error) {
 	p = &offlineFence{}
 	defer func() {
@@ -99,8 +101,9 @@ func (f *offlineFence) close() (err error) {
 	return err
 }
 
-// Alone puts up the fence on a host whose daemon does not run, and reports whether it had to. It does nothing if there is nothing
-// to guard or if another process guards it already.
+// EnforceOnce attaches the fence and enforces l on a host whose daemon is not running, and reports
+// whether that was necessary. It does nothing if l is empty or another process holds the fence
+// lock.
 func EnforceOnce(l Blocklist) (attempted bool, err error) {
 	if l.IsEmpty() {
 		return false, nil
@@ -120,28 +123,32 @@ func EnforceOnce(l Blocklist) (attempted bool, err error) {
 	return true, errors.Join(p.attachErr, p.close())
 }
 
-// withoutFence does what is possible if the fence could not be opened. Its error says what the host may still do wrong.
+// handleOpenError handles a failure to open the fence, and falls back to an ARP filter if BPF is
+// unavailable. The returned error describes which protection the host lacks.
 func handleOpenError(l Blocklist, err error) error {
 	switch {
 	case errors.Is(err, ebpf.ErrMapIncompatible):
-		return nil // the fence of another version is there and guards
+		return nil // the fence of another version is attached and still protects the host
 	case errors.Is(err, fence.ErrUnavailable) && blockARP(l) == nil:
 		return errors.New("without the fence this host is kept from answering ARP for the cluster's addresses, and from nothing else")
 	}
 	return fmt.Errorf("nothing keeps this host from answering for addresses of the cluster that stand on it: %w", err)
 }
 
-// silentByARP does what a process without BPF can do. See package arpfilter.
+// blockARP stops the host from answering ARP for the addresses in l, which is all that a process
+// without BPF can do. See package arpfilter.
 func blockARP(l Blocklist) error {
 	return arpfilter.New(host.FenceTag(l.Cluster)).Set(slices.Concat(l.Addresses, l.SpeaksFor), nil)
 }
 
-// lookEvery is how often all devices are checked, even without news from the kernel.
+// recheckInterval is how often all interfaces are checked even without a notification from the
+// kernel.
 const recheckInterval = 5 * time.Second
 
-// Until guards the list from the start of the host to the start of its daemon. Unlike Alone, it also covers devices and addresses
-// that appear in that time. It returns when the daemon wants the fence or ctx ends, and leaves the fence in place. It calls ready
-// when everything that exists is guarded.
+// EnforceUntilDaemonStarts enforces l from boot until the daemon starts. Unlike EnforceOnce, it
+// also covers interfaces and addresses that appear in the meantime. It calls ready once all
+// existing ones are covered. It returns when the daemon requests the fence lock or ctx is
+// cancelled, and leaves the fence attached.
 func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) error {
 	if l.IsEmpty() {
 		return nil
@@ -162,7 +169,7 @@ func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) er
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)
-	changed := syncx.NewSignal() // while a host starts, many changes come at once, and they are handled together
+	changed := syncx.NewSignal() // coalesces the bursts of changes during boot
 	g.Go(func() error { return watchInterfaces(ctx, changed) })
 	g.Go(func() error { return p.fence.Keep(ctx, recheckInterval, func(fence.News) {}) })
 	g.Go(func() error {
@@ -173,15 +180,17 @@ func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) er
 				return nil
 			case <-ctx.Done():
 				return nil
-			case <-changed: // the fence has to know each new device by which the host speaks to others
-				_ = l.Enforce(p.fence, p.kernel) // it fails if a device has just disappeared, and then there is more news
+			case <-changed: // the fence must learn of each new egress interface
+				// Fails if an interface has just vanished, which triggers another pass.
+				_ = l.Enforce(p.fence, p.kernel)
 			}
 		}
 	})
 	return errors.Join(g.Wait(), p.close())
 }
 
-// followDevices signals when a device or an address may have changed, until ctx ends.
+// watchInterfaces signals changed whenever an interface or an address may have changed, until ctx
+// is cancelled.
 func watchInterfaces(ctx context.Context, changed syncx.Signal) error {
 	notify := func() error {
 		changed.Notify()

@@ -1,5 +1,6 @@
-// Package guard keeps a host that was ever a member of a cluster from using the addresses of the cluster, even if its daemon does
-// not run. It writes down what the fence guards, and restores the fence after a reboot or a failed start.
+// Package guard keeps a host that has ever been a member of a cluster from using the cluster's
+// VIPs, even while its daemon is not running. It persists the fence's blocklist, and restores the
+// fence from it after a reboot or a failed start.
 package guard
 
 import (
@@ -20,29 +21,34 @@ import (
 	"github.com/quorate/quorate/internal/host"
 )
 
-// A List contains what a member guards.
+// A Blocklist is the persistent record of the VIPs that a member must not use without a lease.
 type Blocklist struct {
-	// Serial counts the changes. Of two copies, the one with the greater Serial is up to date.
+	// Serial is incremented with each change. Of two copies, the one with the higher Serial is
+	// current.
 	Serial    uint64       `json:"serial"`
 	Cluster   string       `json:"cluster"`
 	Addresses []netip.Addr `json:"addresses"`
-	// SpeaksFor has the addresses from which the host may send without a lease, as long as it does not answer ARP for them.
+	// SpeaksFor lists the VIPs from which the host may send without a lease, provided that it does
+	// not answer ARP for them.
 	SpeaksFor []netip.Addr `json:"speaks_for,omitempty"`
-	// Devices are the devices by which the host speaks to others. They are stored, because the device of a container cannot be
-	// recognised before it has an address.
+	// Interfaces lists the egress interfaces, through which the host reaches other hosts. They are
+	// stored because a container's interface cannot be recognised until it has an address.
 	Interfaces []string `json:"devices,omitempty"`
-	// LinkLocal has the link-local addresses with the devices for which they are. On other links they are somebody else's.
+	// LinkLocal maps each link-local VIP to the interfaces for which it is configured. On other
+	// links the same address does not belong to the cluster.
 	LinkLocal map[netip.Addr][]string `json:"link_local,omitempty"`
 }
 
-// Empty reports whether there is nothing to guard.
+// IsEmpty reports whether the blocklist contains no addresses.
 func (l Blocklist) IsEmpty() bool { return len(l.Addresses)+len(l.SpeaksFor) == 0 }
 
-// A Memory has the paths of the files that contain the list. One is beside the configuration file, where it is found even if the
-// configuration cannot be read. The other is in data_dir. There are two because each place may be lost, full or read-only.
+// A Store lists the paths of the files that hold copies of the blocklist. One is next to the
+// configuration file, where it can be found even if the configuration is unreadable, and the other
+// is in data_dir. There are two because either location may be lost, full or read-only.
 type Store []string
 
-// MemoryOf returns the Memory of the daemon with this configuration file. cfg is nil if the file cannot be read.
+// NewStore returns the Store of the daemon with the given configuration file. cfg is nil if the
+// file could not be loaded.
 func NewStore(file string, cfg *config.Config) Store {
 	var dir string
 	if cfg != nil {
@@ -51,7 +57,7 @@ func NewStore(file string, cfg *config.Config) Store {
 		dir = guessDataDir(file)
 	}
 	s := Store{file + ".guarded"}
-	if dir == "" { // election: vrrp
+	if dir == "" { // election: vrrp has no data_dir
 		return s
 	}
 	return append(s, filepath.Join(dir, "guarded"))
@@ -59,18 +65,18 @@ func NewStore(file string, cfg *config.Config) Store {
 
 var dataDirPattern = regexp.MustCompile(`(?m)^data_dir:[ \t]+["']?([^"'#\r\n]*[^"'#\s])`)
 
-// dirIn finds data_dir in a configuration file that has an error elsewhere. If the directory of the file is read-only, as in a
-// container, the only list is in data_dir.
+// guessDataDir extracts data_dir from a configuration file that has an error elsewhere. If the
+// file's directory is read-only, as in a container, data_dir holds the only copy of the blocklist.
 func guessDataDir(file string) string {
-	text, _ := os.ReadFile(file) // if the file cannot be read, the default is the best guess
+	text, _ := os.ReadFile(file) // for an unreadable file, the default is the best guess
 	if m := dataDirPattern.FindSubmatch(text); m != nil {
 		return string(m[1])
 	}
 	return config.DefaultDataDir
 }
 
-// Read returns the newest copy of the list, or an empty list if none was written. A copy that cannot be read is an error only if
-// there is no other.
+// Read returns the newest copy of the blocklist, or an empty blocklist if none exists. An
+// unreadable copy is an error only if no other copy can be read.
 func (s Store) Read() (newest Blocklist, err error) {
 	var errs []error
 	found := false
@@ -90,8 +96,8 @@ func (s Store) Read() (newest Blocklist, err error) {
 	return Blocklist{}, errors.Join(errs...)
 }
 
-// follows reports whether l is newer than the other copy. An older copy remains if its place could not be written when the list
-// changed, and it may lack addresses.
+// isNewerThan reports whether l is a newer copy than other. An older copy remains if its location
+// was not writable when the blocklist changed, and it may lack addresses.
 //
 //quorate:rule guard-newest
 func (l Blocklist) isNewerThan(other Blocklist) bool { return l.Serial > other.Serial }
@@ -101,15 +107,17 @@ func readBlocklist(path string) (l Blocklist, err error) {
 	if err != nil {
 		return l, err
 	}
-	if err := json.Unmarshal(b, &l); err != nil { // not strict: a later version may write more fields
+	// Unknown fields are allowed, as a later version may add some.
+	if err := json.Unmarshal(b, &l); err != nil {
 		return l, &fs.PathError{Op: "understand", Path: path, Err: err}
 	}
 	return l, nil
 }
 
-// Write writes the list to each place that does not have it yet. It fails only if no place has it afterwards.
+// Write stores l at each location whose copy differs. It fails only if no location holds l
+// afterwards.
 func (s Store) Write(l Blocklist) error {
-	prev, _ := s.Read() // a copy that cannot be read is replaced
+	prev, _ := s.Read() // an unreadable copy is overwritten
 	l.Serial = prev.Serial
 	if !equalJSON(l, prev) {
 		l.Serial++
@@ -140,11 +148,13 @@ func equalJSON(a, b Blocklist) bool {
 	return errA == nil && errB == nil && bytes.Equal(x, y)
 }
 
-// Of returns the list of the host with this configuration. The list is empty if the host never was a member of the cluster.
+// ForConfig returns the blocklist for the host with the given configuration. It is empty if the
+// host has never been a member of the cluster.
 //
-// A host may have been a member according to its data_dir but have no list, because its release wrote none. Then the list is made
-// from the configuration file. If the stored list has another cluster's name, either the name or the whole file may be wrong, so
-// the addresses of both are guarded.
+// A host may have Raft state in its data_dir but no stored blocklist, because it ran a release that
+// wrote none. The blocklist is then built from the configuration file. If the stored blocklist has
+// another cluster's name, either the name or the whole file may be wrong, so the addresses of both
+// are included.
 func (s Store) ForConfig(cfg *config.Config) (Blocklist, error) {
 	l, err := s.Read()
 	switch {
@@ -156,16 +166,17 @@ func (s Store) ForConfig(cfg *config.Config) (Blocklist, error) {
 	return blocklistFromConfig(cfg, slices.Concat(l.Addresses, l.SpeaksFor)), err
 }
 
-// without removes this host's own address, which may have been an address of the cluster before. If that address were guarded,
-// the daemon could never learn that the cluster has given it up.
+// without returns a copy of l without this host's node address, which may once have been a VIP. If
+// that address were blocked, the daemon could never learn that the cluster no longer uses it.
 func (l Blocklist) without(own netip.Addr) Blocklist {
 	isOwn := func(a netip.Addr) bool { return a == own }
 	l.Addresses, l.SpeaksFor = slices.DeleteFunc(slices.Clone(l.Addresses), isOwn), slices.DeleteFunc(slices.Clone(l.SpeaksFor), isOwn)
 	return l
 }
 
-// Known returns what the host with this configuration file must guard. cfg is nil if the file cannot be read. The list is empty
-// if the host never was a member or uses no fence.
+// Load returns the blocklist that the host with the given configuration file must enforce. cfg is
+// nil if the file could not be loaded. The result is empty if the host has never been a member or
+// does not use the BPF fence.
 func Load(file string, cfg *config.Config) (Blocklist, error) {
 	store := NewStore(file, cfg)
 	switch {
@@ -177,7 +188,8 @@ func Load(file string, cfg *config.Config) (Blocklist, error) {
 	return store.ForConfig(cfg)
 }
 
-// listOf returns a list with the addresses of the configuration file and some more. It never contains this host's own address.
+// blocklistFromConfig returns a blocklist with the VIPs of the configuration file and the addresses
+// in extra. It excludes this host's node address.
 func blocklistFromConfig(cfg *config.Config, extra []netip.Addr) Blocklist {
 	addrs := slices.Concat(cfg.Document.Addrs(), extra)
 	slices.SortFunc(addrs, netip.Addr.Compare)
@@ -185,7 +197,8 @@ func blocklistFromConfig(cfg *config.Config, extra []netip.Addr) Blocklist {
 	return NewBlocklist(cfg, cfg.Document, addrs, nil)
 }
 
-// New returns the list of a host that guards these addresses while the cluster has this document.
+// NewBlocklist returns the blocklist for addrs under the cluster configuration doc. The VIPs of the
+// groups that cfg names in speaks_for are listed in SpeaksFor instead of Addresses.
 func NewBlocklist(cfg *config.Config, doc fsm.Document, addrs []netip.Addr, devices []string) Blocklist {
 	l := Blocklist{Cluster: cfg.Cluster, Interfaces: devices, LinkLocal: host.LinkLocalInterfaces(doc)}
 	for _, name := range cfg.SpeaksFor {

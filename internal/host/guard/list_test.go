@@ -71,7 +71,8 @@ func TestNewestCopyWins(t *testing.T) {
 	}
 }
 
-// TestBlocklistSurvivesClusterRename: with state in data_dir, a file that names another cluster takes nothing off the list.
+// TestBlocklistSurvivesClusterRename: with state in data_dir, a file that names another cluster
+// takes nothing off the list.
 func TestBlocklistSurvivesClusterRename(t *testing.T) {
 	dir := t.TempDir()
 	own, written, inFile := netip.MustParsePrefix("192.0.2.9/24"), addrs("192.0.2.1", "192.0.2.9"), netip.MustParsePrefix("192.0.2.2/24")
@@ -90,7 +91,8 @@ func TestBlocklistSurvivesClusterRename(t *testing.T) {
 	check("with that of a member", addrs("192.0.2.1", "192.0.2.2"))
 }
 
-// TestDataDirFromInvalidConfig: where the file's own directory is read-only, the only list is in data_dir.
+// TestDataDirFromInvalidConfig: where the file's own directory is read-only, the only list is in
+// data_dir.
 func TestDataDirFromInvalidConfig(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
 	for text, want := range map[string]string{

@@ -8,13 +8,14 @@ import (
 	"strings"
 )
 
-// endedFile is the file in data_dir that contains the last error with which the daemon ended.
+// exitErrorFile is the file in data_dir that stores the error with which the daemon last exited.
 const exitErrorFile = "ended-with"
 
-// NoteEnd stores the error with which a daemon ended, so that the status can show it while no daemon runs. With a nil error, it
-// deletes the stored one. If the file cannot be written, the error is still in the log.
+// RecordExitError stores the error with which the daemon exits, so that quorate status can show it
+// while no daemon runs. A nil error deletes the stored one. Write failures are ignored, because the
+// error is also in the log.
 func RecordExitError(dataDir string, exitErr error) {
-	if dataDir == "" { // election: vrrp
+	if dataDir == "" { // election: vrrp has no data_dir
 		return
 	}
 	file := filepath.Join(dataDir, exitErrorFile)
@@ -25,7 +26,7 @@ func RecordExitError(dataDir string, exitErr error) {
 	_ = os.WriteFile(file, []byte(exitErr.Error()+"\n"), 0o600)
 }
 
-// endedWith returns the stored error, or an empty string if there is none.
+// readExitError returns the stored exit error, or "" if there is none.
 func readExitError(dataDir string) (string, error) {
 	b, err := os.ReadFile(filepath.Join(dataDir, exitErrorFile))
 	if errors.Is(err, fs.ErrNotExist) {

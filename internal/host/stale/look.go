@@ -1,5 +1,5 @@
-// Package stale handles what a dead daemon left on this host: the addresses that it held, and the fence that guards them. It
-// shows them and removes them.
+// Package stale inspects and removes the state that a dead daemon has left on this host: the VIPs
+// that it held and the fence that blocks them. The command line uses it when no daemon is running.
 package stale
 
 import (
@@ -18,38 +18,47 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// A Report is what is known of this host without its daemon.
+// A Report describes the state of this host while its daemon is not running.
 type Report struct {
-	Config     string    `json:"config"`            // the configuration file that was read; node, cluster and socket are from it
-	Node       string    `json:"node,omitempty"`    // the node's name, by its file
-	Cluster    string    `json:"cluster,omitempty"` // the cluster's name, by its file
-	Socket     string    `json:"socket,omitempty"`  // the socket that does not answer
-	Addresses  []Address `json:"addresses"`         // the virtual addresses that are on this host or in its fence
-	Unknown    []string  `json:"unknown"`           // what could not be examined, and why
-	ExitError  string    `json:"ended,omitempty"`   // the error with which the daemon ended last, if that is known
-	StartError string    `json:"wrong,omitempty"`   // what keeps the daemon from starting, in the file or on this host
+	// The configuration file that was read; node, cluster and socket come from it.
+	Config  string `json:"config"`
+	Node    string `json:"node,omitempty"`    // the node name in the configuration file
+	Cluster string `json:"cluster,omitempty"` // the cluster name in the configuration file
+	// The API socket on which the daemon does not respond.
+	Socket string `json:"socket,omitempty"`
+	// The VIPs that are on this host or in its fence.
+	Addresses []Address `json:"addresses"`
+	Unknown   []string  `json:"unknown"` // what could not be inspected, and why
+	// The error with which the daemon last exited, if known.
+	ExitError string `json:"ended,omitempty"`
+	// The problem in the configuration or on this host that prevents startup.
+	StartError string `json:"wrong,omitempty"`
 }
 
-// An Address is a virtual address that the daemon left on this host.
+// An Address is a VIP that is on this host or in its fence while the daemon is not running.
 type Address struct {
-	Address   string  `json:"address"`            // with its prefix length if it is on the host
-	Interface string  `json:"device,omitempty"`   // absent if it is on none
-	Fence     string  `json:"fence"`              // open, shut or none
-	FenceMS   float64 `json:"fence_ms,omitempty"` // the time until the fence shuts
-	// the time until the kernel removes the address; absent if it never does
+	// The VIP, with its prefix length if it is installed.
+	Address string `json:"address"`
+	// The interface that has the VIP; absent if it is not installed.
+	Interface string `json:"device,omitempty"`
+	// State of the fence entry: open, shut (closed) or none.
+	Fence   string  `json:"fence"`
+	FenceMS float64 `json:"fence_ms,omitempty"` // time until the fence closes
+	// time until the kernel removes the address; absent if it never expires
 	ExpiresMS float64 `json:"expires_ms,omitempty"`
-	// quorate has not left it there: another program or the host's own configuration has put it there
+	// true if another program or the host's network configuration added the address, not quorate
 	Foreign bool `json:"foreign,omitempty"`
-	// the time until this host itself reaches the address at its new owner; absent if it does now; -1 if it does only after
-	// quorate release
+	// time until this host can reach the VIP at its new owner; absent if it can now; -1 if only
+	// after quorate release
 	ReachedMS float64 `json:"reached_ms,omitempty"`
 }
 
-// discard is the prefix of the fence's entries for virtual hardware addresses (fence.OfMAC).
+// vmacEntryPrefix is the prefix of the fence entries for virtual MAC addresses. See fence.OfMAC.
 var vmacEntryPrefix = netip.MustParsePrefix("100::/64")
 
-// Look reports what is left on this host, and changes nothing. If socket is not empty and not the socket in the configuration
-// file, nothing is examined, because the file belongs to another daemon.
+// Inspect reports the stale state on this host without changing it. If socket is not empty and
+// differs from the socket in the configuration file, the file belongs to another daemon and nothing
+// is inspected.
 func Inspect(file, socket string) Report {
 	report := Report{Config: file, Addresses: []Address{}, Unknown: []string{}}
 	unknown := func(subject string, err error) {
@@ -58,7 +67,8 @@ func Inspect(file, socket string) Report {
 	cfg, err := config.Load(file)
 	if err != nil {
 		unknown("the configuration", err)
-		if all, ok := errors.AsType[config.Errors](err); ok { // else the file does not exist, or may not be read
+		// Otherwise the file is missing or unreadable.
+		if all, ok := errors.AsType[config.Errors](err); ok {
 			report.StartError = all[0].Error()
 		}
 		return report
@@ -87,8 +97,8 @@ func Inspect(file, socket string) Report {
 	return report
 }
 
-// addressesOf returns the virtual addresses on this host, from the configuration and from the fence. ours are those that the
-// daemon has bound, and foreign are all others.
+// findVIPs returns the installed addresses that are in the configuration or have a fence entry.
+// ours lists those that the daemon installed, and foreign all others.
 func findVIPs(cfg *config.Config, entries map[netip.Addr]election.Instant) (ours, foreign []kernel.Found, err error) {
 	k, err := kernel.Open()
 	if err != nil {
@@ -117,7 +127,8 @@ func buildAddressList(ours, foreign []kernel.Found, entries map[netip.Addr]elect
 				l.Fence, l.FenceMS = "open", election.Millis(remaining)
 			}
 		}
-		l.ReachedMS = l.ExpiresMS // this host reaches the new owner when the address is gone from this host
+		// This host reaches the new owner once its own copy of the VIP is gone.
+		l.ReachedMS = l.ExpiresMS
 		if l.Interface != "" && l.ExpiresMS == 0 {
 			l.ReachedMS = -1
 		}

@@ -16,17 +16,18 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// Remove removes what a dead daemon left on this host, and returns the names of what it removed. It holds the lock on data_dir,
-// so that no daemon starts in the meantime, and fails with raftnode.ErrLocked while one runs. With election: vrrp there is no
-// data_dir, and the lock of the host's addresses is used.
+// Remove removes the stale state of a dead daemon from this host, and returns a description of each
+// removed item. It holds the lock on data_dir so that no daemon can start meanwhile, and fails with
+// raftnode.ErrLocked if one is running. With election: vrrp there is no data_dir, and only the
+// fence lock is taken.
 //
-// The fence stays if somebody else has put a virtual address on this host, unless unguard is set. warn receives errors that do
-// not prevent the removal of the fence.
+// The fence stays if an operator or another program has added a VIP to this host, unless unguard is
+// set. warn receives errors that do not prevent the removal of the fence.
 func Remove(cfg *config.Config, unguard bool, warn func(error)) ([]string, error) {
 	if cfg.Election != config.ElectVRRP {
 		unlock, err := raftnode.TryLock(cfg.DataDir)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, nil // no daemon ever ran here
+			return nil, nil // no daemon has ever run here
 		}
 		if err != nil {
 			return nil, err
@@ -36,11 +37,12 @@ func Remove(cfg *config.Config, unguard bool, warn func(error)) ([]string, error
 	return RemoveWithoutDataDir(cfg, unguard, warn)
 }
 
-// RemoveGuard does the same for a member whose configuration file or data_dir cannot be read. cfg contains what is known from
-// elsewhere. Only the lock of the fence shows that no daemon runs.
+// RemoveWithoutDataDir is like Remove, but also works for a member whose configuration file or
+// data_dir cannot be read. cfg then contains the settings that are known from other sources. Only
+// the fence lock ensures that no daemon is running.
 //
-// It first shuts the fence and then removes the addresses. The fence forgets an address only when it is seen to be gone.
-// Addresses without a lifetime belong to the host and stay.
+// It closes the fence first and then removes the addresses. A fence entry is deleted only once its
+// address is confirmed gone. Addresses without a lifetime belong to the host and are not removed.
 func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (removed []string, err error) {
 	k, err := kernel.Open()
 	if err != nil {
@@ -53,19 +55,20 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 		return nil, err
 	}
 	defer unlock()
-	host.NewOtherClusters(k, cfg.Cluster, slog.Default()) // keeps what the daemons of other clusters have on this host
+	// Makes k leave the addresses of other clusters untouched.
+	host.NewOtherClusters(k, cfg.Cluster, slog.Default())
 	k.LinkLocalOn(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
 	ours, tag := cfg.Document.Addrs(), host.FenceTag(cfg.Cluster)
 	var f *fence.Fence
 	var fenceErr error
-	if cfg.Election != config.ElectVRRP { // with VRRP there is no lease to guard
+	if cfg.Election != config.ElectVRRP { // plain VRRP has no lease and no fence
 		f, fenceErr = fence.Open(fence.Options{Tag: tag})
 	}
 	if errors.Is(fenceErr, fence.ErrUnavailable) && cfg.Fence == config.Lifetime {
-		fenceErr = nil // the fence was never used on this host
+		fenceErr = nil // the BPF fence was never used on this host
 	}
 	if f == nil {
-		// Even without the fence, the addresses must go, because nobody renews their lease.
+		// The addresses must be removed even without a fence, because no daemon renews their lease.
 		found, err := k.RemoveLeftovers(ours)
 		return describe(found), errors.Join(err, host.RemoveStaleInterfaces(k, tag), arpfilter.New(tag).Remove(), fenceErr)
 	}

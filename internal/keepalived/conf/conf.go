@@ -1,6 +1,6 @@
-// Package conf does with a keepalived.conf what keepalived does before it looks for keywords. It
-// removes comments and lines for other hosts, reads included files, replaces names by their
-// values, and repeats lines.
+// Package conf implements the preprocessing that keepalived applies to keepalived.conf before
+// parsing keywords. It strips comments, evaluates @config-id conditions, reads included files,
+// substitutes $NAME variables, and expands ~SEQ and ~LST loops.
 package conf
 
 import (
@@ -18,17 +18,17 @@ import (
 	"github.com/quorate/quorate/internal/config/yamlfile"
 )
 
-// maxLine is keepalived's own limit: it ignores a line of so many bytes or more, or takes it for
-// several lines, depending on its version.
+// maxLineLen is keepalived's line length limit in bytes. Depending on its version, keepalived
+// ignores or splits a line of this length or more.
 const maxLineLen = 1024
 
-// A Pos is a line of a file. The first line has the number 1, and 0 means the whole file.
+// Pos identifies a line of a file. Lines start at 1, and 0 refers to the whole file.
 type Pos struct {
 	File string
 	Line int
 }
 
-// String returns file:line, which editors understand.
+// String formats the position as file:line, or as the file name alone for line 0.
 func (p Pos) String() string {
 	if p.Line == 0 {
 		return p.File
@@ -36,47 +36,51 @@ func (p Pos) String() string {
 	return fmt.Sprintf("%s:%d", p.File, p.Line)
 }
 
-// A Line is a line without its comment and condition, and with the values of names.
+// Line is a preprocessed line: its comment and condition are removed, and its variables are
+// substituted.
 type Line struct {
 	Text string
 	Pos
 }
 
-// A Note says what is wrong with a line, or that keepalived reads it in another way than it seems.
+// Diagnostic is an error in a line, a warning that keepalived reads the line in a surprising way,
+// or a record that the line was skipped.
 type Diagnostic struct {
 	Pos
 	Subject, Text string
-	Hint          string // what to do about it; empty if keepalived accepts the line
-	Skippable     bool   // true if the other lines still make sense without this one
-	// Only is set for a line that was left out because it is for another config-id, and is that
-	// config-id. With a ^ before it, the line is for all others.
+	Hint          string // how to fix an error; empty if keepalived accepts the line
+	Skippable     bool   // the other lines remain meaningful without this one
+	// OnlyFor is set if the line was skipped because of its condition, and holds the config-id in
+	// that condition. A leading ^ means that the line is for all other config-ids.
 	OnlyFor string
-	// Here is true if any line of the files names the config-id that they were read with.
+	// ConfigIDUsed is true if any condition in the files mentions the config-id that was passed to
+	// Read.
 	ConfigIDUsed bool
 }
 
-// A reader reads one node's files.
+// A reader preprocesses the files of one node.
 type reader struct {
 	fsys     *lookupFS
-	configID string // the config-id
+	configID string
 
 	defs            map[string]definition
 	out             []Line
 	diags           []Diagnostic
-	includeStack    []string // the paths of the files that are being read; each one includes the next
-	displayStack    []string // the names of the same files in messages
-	configIDUsed    bool     // true if a line names the config-id
-	stopped         bool     // true if a bound was reached, so that nothing more is read
-	hasPlaceholders bool     // true if there are placeholders that were never filled in
+	includeStack    []string // paths of the files being read; each includes the next
+	displayStack    []string // names of the same files in messages
+	configIDUsed    bool     // a condition mentions configID
+	stopped         bool     // a limit was exceeded, so nothing more is read
+	hasPlaceholders bool     // the input contains unexpanded template placeholders
 
 	steps    int // counts against maxSteps
 	expanded int // counts against maxExpanded
 	input    int // counts against maxInput
 }
 
-// Read reads the file at a path as keepalived with the config-id id would. Notes call the file by name. It returns no lines if
-// a bound was reached, because the missing end would leave braces open. It also returns none if placeholders were not filled
-// in, because their braces would be taken for blocks.
+// Read preprocesses the file at path as keepalived would with the given config-id. Positions refer
+// to the file as name. Read returns only diagnostics if a limit was exceeded, because truncated
+// input would have unbalanced braces, or if there are unexpanded placeholders, because their braces
+// would be parsed as blocks.
 func Read(fsys fs.FS, path, name, configID string) ([]Line, []Diagnostic) {
 	r := &reader{fsys: &lookupFS{FS: fsys}, configID: configID, defs: map[string]definition{}}
 	r.readFile(path, name)
@@ -97,7 +101,7 @@ func (r *reader) addWarning(pos Pos, subject, text string) {
 	r.diags = append(r.diags, Diagnostic{Pos: pos, Subject: subject, Text: text})
 }
 
-// file reads one file and all files that it includes.
+// readFile preprocesses one file and the files that it includes.
 func (r *reader) readFile(name, displayName string) {
 	pos := Pos{File: displayName}
 	if slices.Contains(r.includeStack, name) {
@@ -166,7 +170,7 @@ const hintCheckFile = "see that it is the keepalived.conf, and whole"
 func (r *reader) load(name string) ([]byte, error) {
 	f, err := r.fsys.Open(name)
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, pe.Err // the message has the path already
+		return nil, pe.Err // the message already includes the path
 	} else if err != nil {
 		return nil, err
 	}
@@ -178,7 +182,8 @@ func (r *reader) load(name string) ([]byte, error) {
 	return b, err
 }
 
-// clean removes a line's end and comment. It returns an empty text if the line cannot be used.
+// cleanLine strips the line ending and the comment from a line, and diagnoses encoding and
+// copy-and-paste problems. It returns "" if the line is unusable.
 func (r *reader) cleanLine(text string, pos Pos) string {
 	text = strings.TrimRight(text, "\r")
 	cut := len(beforeComment.FindString(text))
@@ -210,7 +215,8 @@ func (r *reader) cleanLine(text string, pos Pos) string {
 	return text
 }
 
-// free matches a line whose value may have any characters: a command, or a password that does not begin with a brace.
+// freeFormLine matches a line whose argument may contain any characters: a command, or a password
+// that does not start with a brace.
 var freeFormLine = regexp.MustCompile(`^\s*(?:(?:script|notify\w*|quorum_\w+|misc_path)\s|auth_pass\s+[^{])`)
 
 func (r *reader) reportPlaceholder(pos Pos, found, extraHint string) {
@@ -221,11 +227,13 @@ func (r *reader) reportPlaceholder(pos Pos, found, extraHint string) {
 // beforeComment matches a line up to the first # or ! that is neither escaped nor in double quotes.
 var beforeComment = regexp.MustCompile(`^(?:[^"\\#!]|\\.?|"(?:[^"\\]|\\.?)*"?)*`)
 
-// conditional matches a line that is for the host with a config-id, or with a ^ for all others.
+// conditional matches a line that starts with @ID, for the host with that config-id, or with @^ID,
+// for all other hosts.
 var conditional = regexp.MustCompile(`^[ \t]*@((\^?)([^ \t]*))(.*)`)
 
-// condition removes @id from the beginning of a line, and reports whether the line is for this
-// config-id. If not, it notes that, but not twice in a row.
+// applyCondition strips a leading @ID condition from a line and reports whether the line applies to
+// r.configID. For a line that does not apply it records a diagnostic, unless the previous
+// diagnostic is identical.
 func (r *reader) applyCondition(text string, pos Pos) (rest string, keep bool) {
 	m := conditional.FindStringSubmatch(text)
 	if m == nil {
@@ -240,12 +248,12 @@ func (r *reader) applyCondition(text string, pos Pos) (rest string, keep bool) {
 	return m[4], keep
 }
 
-// includes are the forms of the include keyword. In keepalived some of them are stricter than
-// others. Here all are equally strict.
+// includeKeywords lists the variants of the include keyword. They differ in strictness in
+// keepalived, but are treated alike here.
 var includeKeywords = []string{"include", "includer", "includem", "includew", "includeb", "includea"}
 
-// include reads all files that match the pattern. A relative pattern begins at the directory of the
-// file that has the line.
+// include reads all files that match pattern. A relative pattern is resolved against the directory
+// of the including file.
 func (r *reader) include(pattern string, pos Pos) {
 	pattern = strings.Trim(pattern, `"`)
 	if pattern == "" {
@@ -299,8 +307,7 @@ func (r *reader) include(pattern string, pos Pos) {
 	}
 }
 
-// expandBraces returns the patterns that a pattern with {a,b} stands for, or nil if it exceeds a
-// limit.
+// expandBraces expands the {a,b} alternatives in pattern. It returns nil if that exceeds a limit.
 func (r *reader) expandBraces(pattern string, pos Pos) (out []string) {
 	pending := []string{pattern} // a stack; the next pattern is last
 	for len(pending) > 0 && !r.stopped {

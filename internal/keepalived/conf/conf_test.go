@@ -7,8 +7,8 @@ import (
 	"testing/fstest"
 )
 
-// TestRead has an example of everything that Read does with a text. In the expected texts, notes
-// stand as "! subject: text".
+// TestRead has a case for every preprocessing step. In the expected output, diagnostics appear as
+// "! subject: text".
 func TestRead(t *testing.T) {
 	const marked = "begins with a byte-order mark or is saved as UTF-16, which keepalived does not understand; save the file as UTF-8 without a mark"
 	doubled := "$A0=\n" // each other name stands for the one before it, twice

@@ -6,22 +6,22 @@ import (
 	"io/fs"
 )
 
-// These limits bound the time and memory that reading one node's files takes. A small file can
-// describe a huge one, and the daemon reads the file of any process that is called keepalived.
-// docs/migrate.md lists them.
+// These limits bound the time and memory spent on one node's files. A small file can expand into a
+// huge one, and the daemon reads the configuration of any process named keepalived. All limits are
+// listed in docs/migrate.md.
 const (
-	maxFile            = 4 << 20      // bytes of one file
-	maxInput           = 16 << 20     // bytes of all files; a file counts each time it is included
-	maxLookups         = 100_000      // paths and directory entries that include lines examine
-	maxAlternatives    = 1000         // patterns that the braces of one include line stand for
-	maxDepth           = 32           // depth of includes, and of definitions and repetitions
-	maxExpandedLineLen = 64 << 10     // bytes of one line after expansion
+	maxFile            = 4 << 20      // bytes per file
+	maxInput           = 16 << 20     // bytes in all files, counting each inclusion
+	maxLookups         = 100_000      // paths and directory entries examined for includes
+	maxAlternatives    = 1000         // patterns from the brace expansion of one include
+	maxDepth           = 32           // nesting of includes, and of definitions and loops
+	maxExpandedLineLen = 64 << 10     // bytes per line after expansion
 	maxLines           = 200_000      // lines after expansion
-	maxSteps           = 4 * maxLines // lines and names processed, also those that yield nothing
+	maxSteps           = 4 * maxLines // lines and variables processed, even without output
 	maxExpanded        = 32 << 20     // bytes processed, including intermediate results
 )
 
-// A limit has the error message for one of the limits above.
+// A limit holds the error text and hint for exceeding one of the limits above.
 type limit struct{ text, hint string }
 
 const (
@@ -41,7 +41,7 @@ var (
 	expandedLimit     = limit{fmt.Sprintf("expansion exceeds the limit of %d MiB of text", maxExpanded>>20), hintExpansion}
 )
 
-// stop ends the reading because a limit was exceeded. Only the first one is reported.
+// stop aborts reading because a limit was exceeded. Only the first such limit is reported.
 func (r *reader) stop(pos Pos, l limit) {
 	if !r.stopped {
 		r.stopped = true
@@ -49,7 +49,7 @@ func (r *reader) stop(pos Pos, l limit) {
 	}
 }
 
-// charge accounts for one step that processes size bytes, and stops the reading if that exceeds a
+// charge accounts for one step that processes size bytes, and aborts reading if that exceeds a
 // limit.
 func (r *reader) charge(pos Pos, size int) {
 	r.steps++

@@ -8,8 +8,8 @@ import (
 	"testing/fstest"
 )
 
-// Each input describes far more text or work than its size. Read must stop at the responsible line,
-// name the limit, and allocate a bounded amount on the way.
+// TestLimits uses inputs that expand into far more text or work than their size. Read must stop at
+// the responsible line, name the limit, and allocate a bounded amount of memory.
 func TestLimits(t *testing.T) {
 	const maxAllocated = 400 << 20                                                          // in total, including garbage
 	wide := "$A=" + strings.Repeat("x", 1000) + "\n$B=" + strings.Repeat("${A}", 60) + "\n" // $B has 60 kB

@@ -12,23 +12,23 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A definition has the text that $NAME stands for. It may have several lines.
+// A definition is the value of a $NAME variable, with one element per line.
 type definition []string
 
 var (
 	variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
-	// definitionOf matches $NAME=value. Only spaces and a condition may stand before the $, and nothing between the
-	// name and the =.
+	// definitionLine matches $NAME=value. Only white space and a condition may precede the $, and
+	// the = must follow the name directly.
 	definitionLine = regexp.MustCompile(`^[ \t]*(?:@[^ \t]*[ \t]+)?\$([A-Za-z_]\w*)=(.*)$`)
-	// nameIn matches a name that is used. ${NAME} may stand anywhere. After $NAME there must be a
-	// space, a comma, a closing parenthesis or the end of the line.
+	// variableRef matches a reference to a variable. ${NAME} is recognized anywhere, but $NAME only
+	// before white space, a comma, a closing parenthesis or the end of the line.
 	variableRef = regexp.MustCompile(`\$(?:\{([A-Za-z_][^}]*)\}|([A-Za-z_]\w*)(?:[ \t,)]|$))`)
-	// alone matches a line that has nothing but a name.
+	// loneVariable matches a line that consists only of a variable reference.
 	loneVariable = regexp.MustCompile(`^\$(?:(\w+)|\{(\w+)\})$`)
 )
 
-// line handles the condition, the include, the repetition and the names of one line, and adds the
-// result to r.out. vars has the variables of the repetitions that the line stands in.
+// expandLine processes the condition, include, loop and variables of one line, and appends the
+// resulting lines to r.out. The vars map holds the variables of the enclosing loops.
 func (r *reader) expandLine(text string, pos Pos, vars map[string]string, depth int) {
 	r.charge(pos, len(text))
 	if depth > maxDepth {
@@ -73,7 +73,8 @@ func (r *reader) expandLine(text string, pos Pos, vars map[string]string, depth 
 	r.out = append(r.out, Line{replaced, pos})
 }
 
-// replace replaces the names in a text by their values, and reports whether there were any.
+// substitute replaces the variable references in text with their values, and reports whether it
+// replaced any.
 func (r *reader) substitute(text string, pos Pos, vars map[string]string, depth int) (out string, changed bool) {
 	var b strings.Builder
 	quoted, done := false, 0
@@ -114,15 +115,15 @@ func (r *reader) substitute(text string, pos Pos, vars map[string]string, depth 
 // reportUndefined reports a $NAME or ${NAME} that has no definition.
 func (r *reader) reportUndefined(pos Pos, use string, quoted bool) {
 	switch {
-	case quoted: // it may be a shell variable
-	case strings.HasPrefix(use, "${"): // its brace would begin a block
+	case quoted: // may be a shell variable
+	case strings.HasPrefix(use, "${"): // the brace would open a block
 		r.reportPlaceholder(pos, use, ", or define it above: $NAME=VALUE")
 	default:
 		r.addWarning(pos, use, "not defined before this line, so it stays as it is written")
 	}
 }
 
-// value returns the text that a name stands for. Names in that text are replaced too.
+// lookup returns the recursively expanded value of a variable, and whether the variable is defined.
 func (r *reader) lookup(name string, pos Pos, vars map[string]string, depth int) (string, bool) {
 	if v, ok := vars[name]; ok {
 		return v, true
@@ -154,17 +155,18 @@ func (r *reader) lookup(name string, pos Pos, vars map[string]string, depth int)
 	return "", false
 }
 
-// repeated matches a line that begins with ~SEQ(…) or ~LST(…).
+// loopLine matches a line that starts with ~SEQ(…) or ~LST(…).
 var loopLine = regexp.MustCompile(`^~(SEQx?|LST)\(([^)]*)\)(.*)$`)
 
-// A loop is a parsed ~SEQ or ~LST. The zero value stands for one that is invalid.
+// A loop is a parsed ~SEQ or ~LST. The zero value represents an invalid loop.
 type loop struct {
 	names      []string
 	iterations int64
-	values     func(round int64) []string // one for each name
+	values     func(round int64) []string // returns one value per name
 }
 
-// repeat expands such a line. It sets the loop's variables in vars, and restores them afterwards.
+// expandLoop expands a line that starts with ~SEQ or ~LST. It sets the loop's variables in vars,
+// and restores their previous values afterwards.
 func (r *reader) expandLoop(text string, pos Pos, vars map[string]string, depth int) {
 	var l loop
 	m := loopLine.FindStringSubmatch(text)
@@ -192,7 +194,7 @@ func (r *reader) expandLoop(text string, pos Pos, vars map[string]string, depth 
 	for round := int64(0); round < l.iterations && !r.stopped; round++ {
 		for i, v := range l.values(round) {
 			vars[l.names[i]] = v
-			r.expanded += len(l.names[i]) // hashing a long name is work too
+			r.expanded += len(l.names[i]) // account for the cost of hashing a long name
 		}
 		r.expandLine(m[3], pos, vars, depth+1)
 	}
@@ -202,7 +204,7 @@ func (r *reader) expandLoop(text string, pos Pos, vars map[string]string, depth 
 	maps.Copy(vars, outer)
 }
 
-// parseLoop parses what stands between the parentheses. kind is SEQ, SEQx or LST.
+// parseLoop parses the arguments between a loop's parentheses. The kind is SEQ, SEQx or LST.
 func parseLoop(kind, args string) loop {
 	if strings.Count(args, "{") != strings.Count(args, "}") {
 		return loop{}
@@ -226,7 +228,8 @@ func parseLoop(kind, args string) loop {
 func parseSequence(name string, args []string, base int) loop {
 	var n []int64
 	for _, p := range args {
-		v, err := strconv.ParseInt(p, 0, 32) // as in C, 0x begins a hexadecimal number and 0 an octal one
+		// As in C, the prefix 0x means hexadecimal and 0 means octal.
+		v, err := strconv.ParseInt(p, 0, 32)
 		if err != nil {
 			return loop{}
 		}
@@ -270,10 +273,10 @@ func splitTuple(s string) []string {
 	return []string{s}
 }
 
-// item matches a text up to the next comma that is not in braces.
+// listItem matches text up to the next comma outside braces.
 var listItem = regexp.MustCompile(`(?:\{[^}]*\}|[^,])*`)
 
-// split splits a text at such commas.
+// splitArgs splits s at commas outside braces, and trims white space from each part.
 func splitArgs(s string) []string {
 	return slicesx.Map(listItem.FindAllString(s, -1), strings.TrimSpace)
 }

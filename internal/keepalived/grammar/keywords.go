@@ -1,4 +1,5 @@
-// Package grammar has a table of keepalived's keywords. It says what may follow each keyword, and what becomes of it here.
+// Package grammar lists keepalived's configuration keywords. For each keyword it defines the syntax
+// that follows, and whether the importer translates it, reports it or omits it as unneeded.
 package grammar
 
 import (
@@ -6,51 +7,53 @@ import (
 	"strings"
 )
 
-// A Class says why a person has to know of a statement. What has a place in the new file has none, nor has what nobody needs there.
+// Class is the category of a finding in the import report. Statements that are translated exactly
+// or that quorate does not need have no class.
 type Class string
 
-// The classes.
+// The classes of findings.
 const (
-	Changed  Class = "changed"          // it means something slightly different here, or is said elsewhere
-	LVS      Class = "LVS"              // it belongs to the load balancer and is left out
-	Lost     Class = "lost"             // it was useful, and is not in the new file
-	Trap     Class = "trap"             // in keepalived it does not mean what it seems to mean
+	Changed  Class = "changed"          // behaves slightly differently or is configured elsewhere
+	LVS      Class = "LVS"              // load balancer setting, which is omitted
+	Lost     Class = "lost"             // had an effect but is not in the output
+	Trap     Class = "trap"             // has a surprising effect in keepalived
 	Decision Class = "needs a decision" // the user must choose
 )
 
-// A Shape says what may follow a keyword.
+// Shape is the syntax that follows a keyword.
 type Shape uint8
 
 const (
 	_       Shape = iota
-	Value         // words on the same line
-	Entries       // a block with a list, whose lines have no keywords
-	Section       // a block with keywords
-	Opaque        // anything, because nobody reads it
+	Value         // arguments on the same line
+	Entries       // a block of list entries, which have no keywords
+	Section       // a block of keywords
+	Opaque        // a block whose contents are not interpreted
 )
 
-// A Keyword says what is known about one of keepalived's keywords. If it has neither Read nor Class, nobody needs it here.
+// Keyword describes one of keepalived's keywords. If neither Translated nor Class is set, quorate
+// does not need the keyword.
 type Keyword struct {
 	Shape          Shape
-	Translated     bool     // whether the translation uses it
-	Class          Class    // what always has to be said of it
-	Text           string   // the reason for Class
-	StandaloneLoss string   // why it is lost with election: vrrp only
-	HarmlessValues string   // the values with which nothing is lost
-	Sub            Keywords // the keywords in its block, for a Section
-	TakesArg       bool     // whether a word belongs to it, for an option of an address
+	Translated     bool     // the importer interprets the keyword
+	Class          Class    // class of the finding that the keyword produces
+	Text           string   // text of that finding
+	StandaloneLoss string   // why the keyword is lost, if that happens only with election: vrrp
+	HarmlessValues string   // space-separated arguments with which nothing is lost
+	Sub            Keywords // keywords in the block of a Section
+	TakesArg       bool     // for an address option, whether an argument follows
 }
 
-// Keywords has the keywords of one block.
+// Keywords holds the keywords that are valid in one block, by name.
 type Keywords map[string]Keyword
 
-// A row describes one or more keywords about which the same is known. words has them with spaces between.
+// A row assigns the same description to all keywords in words, which are separated by white space.
 type row struct {
 	words string
 	Keyword
 }
 
-// build makes the keywords of one block from tables.
+// build merges tables of rows into the keywords of one block.
 func build(tables ...[]row) Keywords {
 	out := Keywords{}
 	for _, r := range slices.Concat(tables...) {
@@ -77,14 +80,14 @@ func reportedBlock(class Class, text string) Keyword {
 	return Keyword{Shape: Opaque, Class: class, Text: text}
 }
 
-// valued has the keywords for which keepalived 2.2.7 demands a value.
+// valueRequired lists the keywords for which keepalived 2.2.7 requires an argument.
 var valueRequired = strings.Fields(`state interface virtual_router_id priority advert_int version preempt_delay mcast_src_ip mcast_dst_ip unicast_src_ip
 	unicast_ttl notify notify_master notify_backup notify_fault notify_stop garp_master_delay garp_master_repeat garp_master_refresh
 	garp_master_refresh_repeat garp_lower_prio_delay garp_lower_prio_repeat down_timer_adverts lvs_sync_daemon_interface interval timeout rise fall
 	weight user process quorum vrrp_version vrrp_garp_master_delay vrrp_garp_master_repeat vrrp_garp_master_refresh vrrp_garp_interval
 	vrrp_gna_interval vrrp_mcast_group4 vrrp_mcast_group6 vrrp_startup_delay smtp_server smtp_connect_timeout`)
 
-// Blockless reports whether a keyword never has a block, wherever it stands.
+// IsBlockless reports whether word is a known keyword that takes no block in any context.
 func IsBlockless(word string) bool {
 	found := false
 	for _, all := range []Keywords{Root, Global, Instance, Auth, Sync, scriptKeywords, processKeywords, trackFileKeywords} {
@@ -97,13 +100,13 @@ func IsBlockless(word string) bool {
 	return found
 }
 
-// LacksValue reports whether a line has only a keyword, although that keyword must have a value.
+// LacksValue reports whether words consists only of a keyword that requires an argument.
 func LacksValue(words []string) bool {
 	return len(words) == 1 && slices.Contains(valueRequired, words[0])
 }
 
-// Second returns a second keyword on a line that begins with a keyword and its value. It returns an empty text if there is
-// none, and for commands, which may have any words.
+// SecondKeyword returns a keyword that follows the first keyword and its argument on the same line.
+// It returns "" if there is none, and for commands, which may contain any words.
 func (k Keywords) SecondKeyword(words []string) string {
 	for i := 2; i < len(words) && !strings.HasPrefix(words[0], "notify") && words[0] != "script"; i++ {
 		if k[words[i]].Shape != 0 {

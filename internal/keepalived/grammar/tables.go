@@ -1,6 +1,6 @@
 package grammar
 
-// These texts are used in more than one row.
+// Finding texts shared by several rows.
 const (
 	lvsText      = "the load balancer is not part of this program; keep keepalived with -C for it (checkers only), or use another"
 	mailText     = "no mail is sent: alert on the metrics and events of the daemon, or send it from a hook"
@@ -16,12 +16,13 @@ const (
 var (
 	multicast = Keyword{Shape: Value, Class: Lost, HarmlessValues: "224.0.0.18 ff02::12",
 		Text: "adverts go to the standard's group, 224.0.0.18 or ff02::12; choose: that in the outside routers too, or vrrp.unicast"}
-	// In a cluster a lost owner is known by its lease.
+	// A cluster detects a failed owner by its lease, so this matters only with election: vrrp.
 	downTimer = Keyword{Shape: Value, HarmlessValues: "3",
 		StandaloneLoss: "always 3, as RFC 9568 has it (6.1): with another number there the two sides wait for different times"}
 )
 
-// Root has the keywords at the top of a file, and through them the whole grammar.
+// Root holds the top-level keywords. The rest of the block grammar is reachable through
+// Keyword.Sub.
 var Root = build(rootAndGlobalRows, []row{
 	{"global_defs", translatedBlock(Global)},
 	{"vrrp_instance", translatedBlock(Instance)},
@@ -36,7 +37,7 @@ var Root = build(rootAndGlobalRows, []row{
 	{"garp_group", Keyword{Shape: Opaque}},
 })
 
-// everywhere has the keywords that may stand at the top of a file and in global_defs.
+// rootAndGlobalRows lists the keywords that are valid both at the top level and in global_defs.
 var rootAndGlobalRows = []row{
 	{"interface_up_down_delays", reportedBlock(Lost,
 		"a device counts from the moment that the kernel says so; choose: a check with rise and fall for one that flaps")},
@@ -59,7 +60,8 @@ var Global = build(rootAndGlobalRows, []row{
 	{"shutdown_script shutdown_script_timeout", reportedValue(Lost, stopText)},
 	{"vrrp_startup_delay vrrp_delay_after_boot", Keyword{Shape: Value, StandaloneLoss: "a router waits for its down time after its start, and no longer"}},
 	{"max_auto_priority min_auto_priority_delay", Keyword{Shape: Value, StandaloneLoss: lateText}},
-	{"smtp_alert smtp_alert_vrrp", reportedValue(Lost, mailText)}, // without one of these keepalived sends no mail
+	// Keepalived sends no mail without one of these.
+	{"smtp_alert smtp_alert_vrrp", reportedValue(Lost, mailText)},
 	{"notification_email", Keyword{Shape: Opaque}},
 	{"enable_snmp_vrrp enable_snmp_keepalived enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 enable_traps snmp_socket",
 		reportedValue(Lost, "no SNMP agent: the metrics are for Prometheus")},
@@ -83,7 +85,8 @@ var Global = build(rootAndGlobalRows, []row{
 		data_use_instance state_dump_file stats_dump_file json_dump_file json_version random_seed iproute_usr_dir iproute_etc_dir`, unneeded},
 })
 
-// following has the keywords that instances and sync groups share. They say what is tracked and which commands are run.
+// trackAndNotifyRows lists the tracking and notification keywords that instances and sync groups
+// share.
 var trackAndNotifyRows = []row{
 	{"track_interface track_script track_file track_process", translatedList},
 	{"track_bfd", reportedBlock(Lost, bfdText)},
@@ -139,7 +142,7 @@ var trackFileKeywords = build([]row{
 	{"init_file", reportedValue(Lost, "the file is not made: make it before the daemon starts, such as by tmpfiles.d")},
 })
 
-// VIP has the options that may follow an address.
+// VIPOptions holds the options that may follow an address in virtual_ipaddress.
 var VIPOptions = build([]row{
 	{"dev scope label", Keyword{Translated: true, TakesArg: true}},
 	{"noprefixroute", translatedValue},

@@ -1,5 +1,5 @@
-// Package running finds the keepalived that runs on this host. It only reads /proc and the
-// configuration that the process was started with.
+// Package running finds the VIPs of keepalived processes on this host. It only reads /proc and the
+// configuration files that the processes were started with.
 package running
 
 import (
@@ -19,40 +19,43 @@ import (
 	"github.com/quorate/quorate/internal/keepalived"
 )
 
-// Addresses returns the addresses in the configuration of a running keepalived. It may hold them now or not.
+// Addresses returns the VIPs configured in the keepalived processes of this network namespace,
+// whether or not keepalived currently holds them.
 func Addresses() []netip.Addr { return addressesInProc("/proc") }
 
 func addressesInProc(proc string) (out []netip.Addr) {
 	own, _ := os.Readlink(proc + "/thread-self/ns/net")
-	names, _ := filepath.Glob(proc + "/[0-9]*/comm") // this fails only if the pattern is wrong
+	names, _ := filepath.Glob(proc + "/[0-9]*/comm") // fails only for a malformed pattern
 	for _, name := range names {
 		dir := filepath.Dir(name)
 		if comm, err := os.ReadFile(name); err != nil || string(bytes.TrimSpace(comm)) != "keepalived" {
 			continue
 		}
-		// Only root may see the namespace. Other users assume that it is their own, since mostly there is only one.
+		// Only root can read the namespace link. For other users, assume the same namespace,
+		// because most hosts have only one.
 		if net, err := os.Readlink(dir + "/ns/net"); err == nil && net != own {
 			continue
 		}
 		line, err := os.ReadFile(dir + "/cmdline")
 		if err != nil {
-			continue // the process has ended
+			continue // the process has exited
 		}
 		args := strings.Split(string(line), "\x00")
-		root := dir + "/root" // the root directory of the process, which may be that of a container
+		root := dir + "/root" // the process may run in a container with its own root directory
 		if _, err := os.Stat(root + "/"); err != nil {
 			root = "/"
 		}
-		host, _ := os.Hostname() // keepalived's default for its config-id
+		host, _ := os.Hostname() // keepalived's default config-id
 		file := cmp.Or(flagValue(args, "-f", "--use-file"), "/etc/keepalived/keepalived.conf")
 		out = append(out, keepalived.Addresses(regularFileFS(root), keepalived.Source{Path: strings.TrimPrefix(file, "/")},
 			cmp.Or(flagValue(args, "-i", "--config-id"), host))...)
 	}
 	slices.SortFunc(out, netip.Addr.Compare)
-	return slices.Compact(out) // keepalived runs as two processes, so each address was found twice
+	return slices.Compact(out) // keepalived runs as two processes, so each VIP was found twice
 }
 
-// option returns the value of an option on a command line. It is empty if the option is not there.
+// flagValue returns the value of a command-line flag given by its short or long name, or "" if the
+// flag is absent.
 func flagValue(args []string, short, long string) string {
 	for i, a := range args {
 		if value, ok := strings.CutPrefix(a, long+"="); ok {
@@ -65,13 +68,15 @@ func flagValue(args []string, short, long string) string {
 	return ""
 }
 
-// files are the files below a directory. Any user may run a process that is called keepalived, and give it any path. So only regular
-// files and directories are opened: a pipe would wait for ever, and opening a device may do something.
+// regularFileFS is a file system, rooted at the named directory, that opens only regular files and
+// directories. Any user can run a process named keepalived with an arbitrary configuration path,
+// and opening a FIFO would block forever, while opening a device node could have side effects.
 type regularFileFS string
 
-// Open opens a file by its path below the directory.
+// Open implements fs.FS.
 func (root regularFileFS) Open(name string) (fs.File, error) {
-	fd, err := unix.Open(filepath.Join(string(root), name), unix.O_PATH|unix.O_CLOEXEC, 0) // which only finds the file
+	// O_PATH resolves the path without opening the file itself.
+	fd, err := unix.Open(filepath.Join(string(root), name), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
 	}

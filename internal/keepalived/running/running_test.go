@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestAddresses checks that only a keepalived in this network namespace counts, and that the file is read with which it was
-// started.
+// TestAddresses checks that only keepalived processes in this network namespace are considered, and
+// that the configuration file named on the command line is read.
 func TestAddresses(t *testing.T) {
 	proc := t.TempDir()
 	write := func(name, text string) {

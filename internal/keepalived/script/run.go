@@ -10,21 +10,24 @@ import (
 )
 
 var (
-	// operator matches a word that only a shell understands, such as > or |.
+	// shellOperator matches a word that starts with a shell operator, such as > or |.
 	shellOperator = regexp.MustCompile(`^(?:\d*[<>]|[|&;])`)
-	// quotedPart matches text in quotes that a shell would not change either.
+	// quotedPart matches quoted or escaped text in which a shell would expand nothing.
 	quotedPart = regexp.MustCompile(`'[^']*'|"(?:[^"\\` + "`" + `$]|\\.)*"|\\.`)
-	// forShell matches what only a shell understands, in a text without its quoted parts. It does not
-	// match an & inside a word, because that is usually part of a URL.
+	// shellSyntax matches syntax that requires a shell, in a command whose quoted parts have been
+	// removed. It does not match an & inside a word, because that is usually part of a URL.
 	shellSyntax = regexp.MustCompile("[|;<>`*]|&&|\\$\\(|(?:^|\\s)&|&(?:\\s|$)|^(?:!|\\(|exit|[A-Za-z_]\\w*=\\S*)(?:\\s|$)")
 )
 
-// ForShell reports whether the command was written for a shell, which keepalived does not use.
+// NeedsShell reports whether the command uses shell syntax, even though keepalived runs commands
+// without a shell.
 func (c Command) NeedsShell() bool {
 	return shellSyntax.MatchString(quotedPart.ReplaceAllString(c.Text, "x"))
 }
 
-// Program returns the command with the absolute path of its program. That may be a shell, or env, which looks in PATH.
+// ExecArgs returns an argument vector that runs the command and starts with an absolute path. It
+// wraps the command in /bin/sh if it needs a shell, or in env if the program must be looked up in
+// PATH.
 func (c Command) ExecArgs() []string {
 	switch {
 	case c.NeedsShell():
@@ -36,14 +39,16 @@ func (c Command) ExecArgs() []string {
 }
 
 var (
-	// silent matches parts of a command that only hide its output, or that only repeat that it failed.
+	// ignorableSyntax matches the parts of a command that only discard its output or propagate its
+	// failure.
 	ignorableSyntax = regexp.MustCompile(`\s*(?:(?:\d|&)?>>?\s*/dev/null|2>&1|\|\|\s*exit\s+[1-9]\d*|;\s*$)`)
 	devTCP          = regexp.MustCompile(`^(?:\d*<|true\s*<|: *<|cat\s*<|exec \d*<>?)\s*/dev/tcp/([A-Za-z0-9.:_-]+)/(\d{1,5})$`)
 	processProbe    = regexp.MustCompile(`^(?:/\S*/)?(?:killall -0|killall -s 0|pkill -0 -x|pidof|pgrep -x) ([A-Za-z0-9_.-]{1,15})$`)
 )
 
-// Asks recognises commands that only ask whether a port is open or whether a program runs. It returns
-// the port or the program. Both are empty if the command does something else.
+// ProbeTarget recognizes commands that only test whether a TCP port is open or a process is
+// running, and returns the host:port or the process name. Both results are empty for any other
+// command.
 func (c Command) ProbeTarget() (tcp, process string) {
 	line := ignorableSyntax.ReplaceAllString(strings.Join(c.Argv, " "), "")
 	if m := devTCP.FindStringSubmatch(line); m != nil {
@@ -55,7 +60,8 @@ func (c Command) ProbeTarget() (tcp, process string) {
 	return "", ""
 }
 
-// With adds arguments to a command. This also works if the command is run by a shell.
+// AppendArgs returns argv with additional arguments. For a /bin/sh -c command, it appends them in
+// quoted form to the script.
 func AppendArgs(argv []string, more ...string) []string {
 	if len(argv) == 3 && argv[0] == "/bin/sh" && argv[1] == "-c" {
 		return []string{argv[0], argv[1], argv[2] + " " + Quote(more)}
@@ -63,7 +69,7 @@ func AppendArgs(argv []string, more ...string) []string {
 	return slices.Concat(argv, more)
 }
 
-// InTurn returns one command that runs several commands one after the other.
+// Chain returns one command that runs the given commands in order, or nil if there are none.
 func Chain(argvs [][]string) []string {
 	switch len(argvs) {
 	case 0:
@@ -74,10 +80,10 @@ func Chain(argvs [][]string) []string {
 	return []string{"/bin/sh", "-c", strings.Join(slicesx.Map(argvs, Quote), "; ")}
 }
 
-// shellWord matches a word that a shell does not change, so that it needs no quotes.
+// shellWord matches a word that needs no quoting in a shell.
 var shellWord = regexp.MustCompile(`^[A-Za-z0-9/._+:=@%,-]+$`)
 
-// Quote writes a command as one text. A shell splits that text into the same words again.
+// Quote joins argv into a command line that a shell splits back into the same words.
 func Quote(argv []string) string {
 	var out []string
 	for _, a := range argv {

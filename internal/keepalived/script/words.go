@@ -1,6 +1,6 @@
-// Package script reads the commands of a keepalived.conf, and says how to run them here. keepalived
-// splits a command by its own rules and starts the program without a shell. But many people write
-// commands for a shell.
+// Package script parses the commands in a keepalived.conf and converts them for use in quorate's
+// health checks and hooks. keepalived splits a command by its own rules and runs it without a
+// shell, but many users write shell syntax anyway, so the package detects that as well.
 package script
 
 import (
@@ -10,29 +10,29 @@ import (
 	"strings"
 )
 
-// A Command is the value of a script keyword.
+// Command is the parsed argument of a script or notify keyword.
 type Command struct {
-	Text string   // the command for a shell
-	Argv []string // the program and the arguments that keepalived would start
-	// After has the words that follow a command in quotes. For a check they are arguments. For notify
-	// they are a user and a group.
+	Text string   // the command as a shell command line
+	Argv []string // the program and arguments as keepalived would run them
+	// Trailing holds the words that follow the command and are outside its quotes. For a script
+	// they are intended as arguments. For notify they are a user and a group.
 	Trailing []string
 }
 
-// Read reads a line with a keyword and a command. It returns false if there is no command, or if a quote
-// in it is not closed.
+// Parse parses a line that consists of a keyword and a command. It returns false if the command is
+// missing or has an unterminated quote.
 func Parse(line string) (c Command, ok bool) {
 	all, closed := split(quoteReplacer.Replace(line))
 	if len(all) < 2 || !closed {
 		return c, false
 	}
 	c.Text, c.Trailing = all[1], all[2:]
-	// The text is split a second time here. Doubled backslashes make sure that they are kept.
+	// Double the backslashes so that they survive this second split.
 	c.Argv, closed = split(strings.ReplaceAll(c.Text, `\`, `\\`))
 	return c, closed && len(c.Argv) > 0
 }
 
-// Whole returns the command with the words of After as further arguments.
+// WithTrailingArgs returns the command with the Trailing words appended as arguments.
 func (c Command) WithTrailingArgs() Command {
 	for _, w := range c.Trailing {
 		if !shellOperator.MatchString(w) {
@@ -43,12 +43,12 @@ func (c Command) WithTrailingArgs() Command {
 	return Command{Text: c.Text, Argv: slices.Concat(c.Argv, c.Trailing)}
 }
 
-// straight replaces the quotes that word processors and web pages write. keepalived takes them for
-// ordinary letters.
+// quoteReplacer converts the typographic quotes of word processors and web pages to ASCII quotes.
+// keepalived treats them as ordinary characters.
 var quoteReplacer = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`, "‟", `"`, "‘", "'", "’", "'", "‚", "'", "‛", "'")
 
-// split splits a text into words as keepalived does for commands. Both ' and " are quotes, and
-// backslashes mean the same as in C. whole is false if a quote is not closed.
+// split splits s into words by keepalived's rules for commands: both ' and " quote, and backslash
+// escapes work as in C. The closed result is false if a quote is unterminated.
 func split(s string) (out []string, closed bool) {
 	var b strings.Builder
 	inWord, quote := false, byte(0)
@@ -81,10 +81,12 @@ func split(s string) (out []string, closed bool) {
 	return out, quote == 0
 }
 
-// coded matches a letter that is written as a number in C, or as a control letter.
+// numericEscape matches the text after the backslash of an octal, hexadecimal or control character
+// escape.
 var numericEscape = regexp.MustCompile(`^(?:[0-7]{1,3}|x[0-9A-Fa-f]{1,2}|c.)`)
 
-// escape returns the byte that the text after a backslash stands for, and how long that text is.
+// decodeEscape decodes the escape sequence at the start of s, which is the text after a backslash.
+// It returns the resulting byte and the number of bytes consumed.
 func decodeEscape(s string) (byte, int) {
 	if i := strings.IndexByte("abEfnrtv", s[0]); i >= 0 {
 		return "\a\b\x1b\f\n\r\t\v"[i], 1

@@ -1,4 +1,5 @@
-// Package tokentext reads the lines that quorate prints on one host and that a user pastes on another: ADDRESS:PORT/TOKEN.
+// Package tokentext handles the text form of join tokens and witness tokens, ADDRESS:PORT/TOKEN,
+// which quorate prints on one host and a user pastes on another.
 package tokentext
 
 import (
@@ -13,19 +14,23 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// longestAddress is how many letters an ADDRESS:PORT with a zone can have. A token has fewer, even if a link was put into it.
+// maxAddressLen is the maximum length of an ADDRESS:PORT, including a zone. A token is shorter than
+// this, even if link markup was inserted into it.
 const maxAddressLen = 80
 
-// Seal returns the token with a checksum of it and its address behind it.
+// AppendChecksum returns token followed by a CRC-32 of the address and the token.
 func AppendChecksum(addr netip.AddrPort, token []byte) []byte {
 	sum := crc32.ChecksumIEEE(append([]byte(addr.String()), token...))
 	return binary.BigEndian.AppendUint32(slices.Clip(token), sum)
 }
 
-// Line finds a line in a text that a user pasted. The text may have more around the line or inside it: the rest of the command
-// line, spaces, line ends, quotes, or a link. So decode gets each text that may be the token, with more behind it, and says by
-// the token's checksum whether it is one. A token has this many letters. The error continues a sentence about the line, and does
-// not contain the token, which may be a secret.
+// Parse extracts an ADDRESS:PORT/TOKEN from text pasted by a user. It tolerates extra text around
+// or inside the token, such as the rest of a command line, spaces, line breaks, quotes or link
+// markup. It passes each candidate, truncated to tokenLen characters, to decode, which must verify
+// the checksum and report whether the candidate is valid.
+//
+// The error message is a predicate, such as "is empty", to which the caller adds a subject. It
+// never contains the token, which may be secret.
 func Parse[T any](text string, tokenLen int, decode func(at netip.AddrPort, token string) (T, bool)) (line T, err error) {
 	text = strings.Map(func(r rune) rune {
 		switch {
@@ -39,7 +44,7 @@ func Parse[T any](text string, tokenLen int, decode func(at netip.AddrPort, toke
 	if text == "" {
 		return line, errors.New("is empty")
 	}
-	maxFound := -1 // the most letters that were found behind an address
+	maxFound := -1 // length of the longest candidate found after an address
 	for i, r := range text {
 		if r != '/' {
 			continue

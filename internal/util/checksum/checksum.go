@@ -1,12 +1,13 @@
-// Package checksum computes the checksum of the Internet (RFC 1071), which IPv4, UDP, ICMPv6 and VRRP have in common.
+// Package checksum computes the Internet checksum (RFC 1071) used by IPv4, UDP, ICMPv6 and VRRP.
 package checksum
 
 import "encoding/binary"
 
-// A Sum is that of all 16-bit words that a checksum covers. Their order makes no difference.
+// A Sum accumulates the 16-bit words that a checksum covers. The words may be added in any order.
 type Sum uint64
 
-// Add adds the words of b. If their last one lacks a byte, that is 0.
+// Add returns s plus the big-endian 16-bit words of b. If b has an odd length, it is padded with a
+// zero byte.
 func (s Sum) Add(b []byte) Sum {
 	for ; len(b) >= 2; b = b[2:] {
 		s += Sum(binary.BigEndian.Uint16(b))
@@ -17,7 +18,9 @@ func (s Sum) Add(b []byte) Sum {
 	return s
 }
 
-// Checksum returns what goes into the field for it, which has to be 0 in the sum. It is 0 if the field was among the words, and right.
+// Checksum returns the value for a packet's checksum field, which must have been zero when the
+// packet was summed. To verify a packet, sum it with its checksum field intact: the result is 0 if
+// the checksum is correct.
 func (s Sum) Checksum() uint16 {
 	for s > 0xffff {
 		s = s>>16 + s&0xffff

@@ -2,7 +2,7 @@ package checksum
 
 import "testing"
 
-// The example of RFC 1071, section 3, and the same with a last byte that stands alone.
+// TestChecksum uses the example from RFC 1071, section 3, and a variant of odd length.
 func TestChecksum(t *testing.T) {
 	words := []byte{0x00, 0x01, 0xf2, 0x03, 0xf4, 0xf5, 0xf6, 0xf7}
 	if got := Sum(0).Add(words).Checksum(); got != ^uint16(0xddf2) {

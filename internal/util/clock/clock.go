@@ -1,5 +1,5 @@
-// Package clock has the clock by which quorate measures leases, and translates its deadlines for the kernel's fence, which has
-// another one.
+// Package clock provides the clock that quorate uses to measure leases, and converts lease
+// deadlines to and from CLOCK_BOOTTIME, which the BPF fence uses.
 package clock
 
 import (
@@ -13,17 +13,18 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// Now returns the time by which leases are measured. That is CLOCK_MONOTONIC_RAW, which no time service steers, and the time in
-// which the host has slept, which that clock leaves out.
+// Now returns the current time on the lease clock. The lease clock is CLOCK_MONOTONIC_RAW, which no
+// time service adjusts, plus the time that the host has spent suspended, which CLOCK_MONOTONIC_RAW
+// does not count.
 func Now() election.Instant { return Read().Now }
 
-// Read reads both clocks.
+// Read reads the lease clock and the fence's clock.
 func Read() Reading {
 	boot, monotonic, raw := readClock(unix.CLOCK_BOOTTIME), readClock(unix.CLOCK_MONOTONIC), readClock(unix.CLOCK_MONOTONIC_RAW)
 	return Reading{Boot: Boottime(boot), Now: election.Instant(raw + suspended.observe(boot-monotonic))}
 }
 
-// read returns the value of a POSIX clock.
+// readClock returns the current value of a POSIX clock.
 func readClock(clock int32) time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(clock, &ts); err != nil {
@@ -32,15 +33,18 @@ func readClock(clock int32) time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// A sleep is how long the host has slept since its boot. CLOCK_BOOTTIME is ahead of CLOCK_MONOTONIC by exactly that. But the two
-// are read one after the other, and the process may have to wait in between. So a pair of readings shows only that it was no less.
-// As it never becomes less either, the greatest value of all is right, and no instant is before an earlier one.
+// A suspendTracker tracks the total time that the host has been suspended since boot, which is
+// CLOCK_BOOTTIME minus CLOCK_MONOTONIC. The two clocks are read one after the other, and the
+// process may be descheduled in between, so each sample is only a lower bound. The true value never
+// decreases, so the tracker keeps the maximum of all samples. That also keeps the lease clock from
+// going backwards.
 type suspendTracker struct{ atomic.Int64 }
 
 var suspended = newSuspendTracker()
 
-// firstLook reads the two until that took less than a millisecond, which is at once unless the process had to wait. With a greater
-// error this process could begin with stamps that are older than the last ones of the process before it.
+// newSuspendTracker samples the clocks until one sample takes less than a millisecond, which is the
+// first unless the process was descheduled. With a larger error, this process could produce
+// timestamps older than the last ones of the previous run.
 func newSuspendTracker() *suspendTracker {
 	s := &suspendTracker{}
 	s.Store(math.MinInt64)
@@ -53,7 +57,7 @@ func newSuspendTracker() *suspendTracker {
 	}
 }
 
-// atLeast notes a pair of readings, and returns the greatest value.
+// observe records the sample d and returns the maximum of all samples so far.
 func (s *suspendTracker) observe(d time.Duration) time.Duration {
 	for {
 		known := s.Load()

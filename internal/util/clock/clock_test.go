@@ -8,7 +8,8 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// TestNow: no reading is before an earlier one, and the clock runs at about the rate of every other.
+// TestNow checks that the clock never goes backwards and runs at about the same rate as other
+// clocks.
 func TestNow(t *testing.T) {
 	outer, first := time.Now(), Now()
 	inner, last := time.Now(), first
@@ -25,7 +26,8 @@ func TestNow(t *testing.T) {
 	}
 }
 
-// TestSuspendTracker: a process that had to wait between two readings does not take that for sleep, nor forget what it knows.
+// TestSuspendTracker: a process that had to wait between two readings does not take that for sleep,
+// nor forget what it knows.
 func TestSuspendTracker(t *testing.T) {
 	s := &suspendTracker{}
 	s.Store(math.MinInt64)
@@ -39,7 +41,8 @@ func TestSuspendTracker(t *testing.T) {
 // rates are those at which the fence's clock may run.
 var rates = []float64{0.9, 0.917, 1, 1.1}
 
-// TestFenceDeadline: the fence is shut at the deadline, however its clock is steered, and never much more than a tenth too early.
+// TestFenceDeadline: the fence is shut at the deadline, however its clock is steered, and never
+// much more than a tenth too early.
 func TestFenceDeadline(t *testing.T) {
 	const boot, now = Boottime(7e9), election.Instant(5e9)
 	for _, left := range []time.Duration{1, 9, 3 * time.Millisecond, 250 * time.Millisecond, 30 * time.Second} {
@@ -59,8 +62,8 @@ func TestFenceDeadline(t *testing.T) {
 	}
 }
 
-// TestInherit: what an earlier process left open is held no longer than that process could have held it, and counts as open until the
-// fence has surely shut.
+// TestInherit checks that an inherited fence entry is held no longer than the previous run could
+// have held it, and counts as open until the fence has certainly closed.
 func TestInherit(t *testing.T) {
 	const boot, now, lease = Boottime(7e9), election.Instant(5e9), 250 * time.Millisecond
 	entry := Reading{boot, now}.FenceDeadline(now.Add(lease))

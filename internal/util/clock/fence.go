@@ -6,32 +6,36 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// A Boottime is a reading of CLOCK_BOOTTIME. The fence in the kernel measures by it: no Linux up to 6.18 has a clock for BPF programs
-// that nobody steers. So it says nothing beside an election.Instant, and a Reading translates.
+// A Boottime is a reading of CLOCK_BOOTTIME. The fence uses that clock because, as of Linux 6.18,
+// BPF programs have no clock that is free from slewing. A Boottime cannot be compared with an
+// election.Instant; use a Reading to convert between them.
 type Boottime int64
 
-// A Reading has both clocks at one instant. Boot is read first. If the process had to wait in between, a deadline that is
-// translated comes too early, and never too late.
+// A Reading holds the values of both clocks at one instant. Boot is read first, so if the process
+// is descheduled between the reads, a converted deadline is too early rather than too late.
 type Reading struct {
 	Boot Boottime
 	Now  election.Instant
 }
 
-// slowingPercent is how much anybody slows CLOCK_BOOTTIME, at most. chrony does so by 8.3 % unless it is configured otherwise, and by
-// 10 % at most, and systemd-timesyncd by 5 %. The kernel can be told to do it by 12.5 % for a second, which docs/safety.md excludes: to
-// allow for that would have each killed owner's host fall silent 3 % of the lease earlier.
+// maxSlewPercent is the most by which a time service is assumed to slow CLOCK_BOOTTIME. chrony
+// slews by up to 8.3% by default and 10% at most, and systemd-timesyncd by 5%. The kernel can be
+// told to slew by 12.5% for one second. docs/safety.md excludes that case, because allowing for it
+// would close the fence of every killed owner earlier by another 3% of the lease.
 const maxSlewPercent = 10
 
-// BySlowedClock returns how much of d may be measured by CLOCK_BOOTTIME, or by another clock of the kernel that runs at its rate, so
-// that it is over in time even if that clock is slowed.
+// ShortenForSlew shortens d so that a timer set to the result expires within d, even if its clock
+// is slowed by maxSlewPercent. It applies to CLOCK_BOOTTIME and to the other kernel clocks that run
+// at the same rate.
 //
 //quorate:rule slowed-fence
 func ShortenForSlew(d time.Duration) time.Duration {
 	return d - (max(d, 0)*maxSlewPercent+99)/100
 }
 
-// ShutAt translates a deadline for the fence, which shuts at the deadline at the latest, however its clock is steered from now on.
-// Zero is no deadline: it keeps the fence shut.
+// FenceDeadline converts a lease deadline to the fence's clock. The fence closes no later than
+// deadline, however its clock is slewed from now on. A zero deadline converts to zero, which keeps
+// the fence closed.
 func (r Reading) FenceDeadline(deadline election.Instant) Boottime {
 	if deadline == 0 {
 		return 0
@@ -39,8 +43,10 @@ func (r Reading) FenceDeadline(deadline election.Instant) Boottime {
 	return max(r.Boot+Boottime(ShortenForSlew(deadline.Sub(r.Now))), 1)
 }
 
-// Inherit translates an entry of the fence that an earlier process left open. Until until its address may be held without asking
-// anybody, which is no later than the deadline that process had. At over the fence has shut by itself, however slow its clock is.
+// Inherit converts the deadline of a fence entry that a previous run left open to the lease clock.
+// The VIP may be held without a renewal until holdUntil, which is no later than the previous run's
+// lease deadline. By closedBy the fence has closed on its own, even if its clock is slowed by
+// maxSlewPercent.
 func (r Reading) Inherit(fenceDeadline Boottime) (holdUntil, closedBy election.Instant) {
 	left := time.Duration(fenceDeadline - r.Boot)
 	holdUntil = r.Now.Add(left)

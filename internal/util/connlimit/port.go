@@ -8,7 +8,8 @@ import (
 	"syscall"
 )
 
-// NoPort explains why a port between the nodes cannot be opened. network is tcp or udp.
+// ListenError wraps an error from listening on the cluster port with advice for the common causes.
+// network is "tcp" or "udp".
 func ListenError(network string, addr netip.AddrPort, err error) error {
 	advice := ""
 	switch {

@@ -5,7 +5,8 @@ import (
 	"sync"
 )
 
-// A Queue is a net.Listener for the connections of one kind that come by a port.
+// A Queue is a net.Listener that is fed by Put. It delivers the connections of one protocol from a
+// port that several protocols share.
 type Queue struct {
 	addr  net.Addr
 	ready chan net.Conn
@@ -14,7 +15,7 @@ type Queue struct {
 	closed bool
 }
 
-// NewQueue returns the queue of a port. That many connections may wait in it.
+// NewQueue returns a Queue that has the address of listener and buffers up to capacity connections.
 func NewQueue(listener net.Listener, capacity int) *Queue {
 	return &Queue{addr: listener.Addr(), ready: make(chan net.Conn, capacity)}
 }
@@ -43,8 +44,8 @@ func (q *Queue) Accept() (net.Conn, error) {
 	return conn, nil
 }
 
-// Close refuses further connections and closes those that were not accepted yet. The port itself stays open. Close may be called
-// more than once.
+// Close rejects further connections and closes those that have not been accepted yet. The shared
+// listener stays open. Close may be called more than once.
 func (q *Queue) Close() error {
 	q.mu.Lock()
 	first := !q.closed
@@ -61,5 +62,5 @@ func (q *Queue) Close() error {
 	return nil
 }
 
-// Addr is the address of the shared port.
+// Addr returns the address of the shared listener.
 func (q *Queue) Addr() net.Addr { return q.addr }

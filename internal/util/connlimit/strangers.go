@@ -1,4 +1,6 @@
-// Package connlimit takes connections from a port, and bounds how many are open of which it is not known yet who has opened them.
+// Package connlimit accepts connections from a listener and limits how many of them may be open
+// before the peer has authenticated. It also provides Queue, which lets several protocols share one
+// listener.
 package connlimit
 
 import (
@@ -15,21 +17,27 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// A Gate has such connections. One address may have only a part of the places, and the last part is reserved for addresses that have none. So
-// strangers with few addresses cannot keep others out, not even others behind the same address translation: if an address has its part, its
-// oldest connection makes room for the next one. A Gate may be used concurrently.
+// A Limiter limits the number of unauthenticated connections, in total and per source address.
+//
+// The last MaxPerAddr slots are reserved for addresses that have no connection yet, so an attacker
+// with a few addresses cannot lock out other clients. When an address reaches its limit, its oldest
+// connection is dropped in favour of the new one, so even clients behind the same NAT as the
+// attacker get in. A Limiter is safe for concurrent use.
 type Limiter struct {
-	MaxTotal   int            // how many there may be at the same time
-	MaxPerAddr int            // how many of them one address may have
-	OnDrop     func(net.Conn) // is told which connections had to go; may be nil
+	MaxTotal   int            // maximum number of unauthenticated connections
+	MaxPerAddr int            // maximum number from one source address
+	OnDrop     func(net.Conn) // called for each dropped connection; may be nil
 
-	mu     sync.Mutex
-	total  int
-	byAddr map[netip.Addr][]*net.Conn // the oldest first; by pointer, since not every connection can be compared
+	mu    sync.Mutex
+	total int
+	// Oldest first; pointers, because not every net.Conn is comparable.
+	byAddr map[netip.Addr][]*net.Conn
 }
 
-// Serve takes connections from a port until ctx ends, and returns when all is done that it has begun. Each connection has a goroutine of its own,
-// so that a slow stranger delays nobody. That calls known as soon as it knows who has opened the connection. Until then the end of ctx closes it.
+// Serve accepts connections from listener until ctx is done, and returns after all handlers have
+// returned. It calls handle in a new goroutine for each connection, so a slow client delays no
+// other. The handler must call its second argument as soon as the peer has authenticated. Until
+// then, the connection counts against the limits and is closed when ctx is done.
 func (l *Limiter) Serve(ctx context.Context, listener net.Listener, log *slog.Logger, handle func(conn net.Conn, authenticated func())) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -44,7 +52,7 @@ func (l *Limiter) Serve(ctx context.Context, listener net.Listener, log *slog.Lo
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("accept connections: %w", err)
-		case err != nil: // mostly a lack of file descriptors, which passes
+		case err != nil: // usually a temporary shortage of file descriptors
 			log.Warn("cannot accept a connection", "error", err)
 			syncx.Sleep(ctx, backoff)
 			backoff = min(2*backoff, time.Second)
@@ -54,7 +62,7 @@ func (l *Limiter) Serve(ctx context.Context, listener net.Listener, log *slog.Lo
 		from, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
 		dropped := l.admit(from.Addr().Unmap(), &conn)
 		if dropped != nil {
-			_ = (*dropped).Close() // its goroutine ends by that
+			_ = (*dropped).Close() // this makes its handler return
 			if l.OnDrop != nil {
 				l.OnDrop(*dropped)
 			}
@@ -70,7 +78,8 @@ func (l *Limiter) Serve(ctx context.Context, listener net.Listener, log *slog.Lo
 	}
 }
 
-// enter takes a connection in. It returns the one that has to go, if any: an older one, or this one itself.
+// admit registers a new connection. It returns the connection that must be dropped, if any, which
+// is either an older one from the same address or conn itself.
 func (l *Limiter) admit(a netip.Addr, conn *net.Conn) (dropped *net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -90,13 +99,13 @@ func (l *Limiter) admit(a netip.Addr, conn *net.Conn) (dropped *net.Conn) {
 	return dropped
 }
 
-// leave takes a connection out, because it has ended or it is known now who has opened it.
+// release unregisters a connection that has ended or whose peer has authenticated.
 func (l *Limiter) release(a netip.Addr, conn *net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	i := slices.Index(l.byAddr[a], conn)
 	if i < 0 {
-		return // it had to go
+		return // already dropped or released
 	}
 	l.total--
 	l.byAddr[a] = slices.Delete(slices.Clone(l.byAddr[a]), i, i+1)

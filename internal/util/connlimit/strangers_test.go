@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestLimiter has strangers open as many connections as they can. Another address must get in, and all must be able to leave.
+// TestLimiter has strangers open as many connections as they can. Another address must get in, and
+// all must be able to leave.
 func TestLimiter(t *testing.T) {
 	g := Limiter{MaxTotal: 128, MaxPerAddr: 16}
 	of := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}) }
@@ -53,7 +54,8 @@ func TestLimiter(t *testing.T) {
 	}
 }
 
-// TestServeStopsWithIdleClient has a stranger that says nothing. The port must be able to end all the same.
+// TestServeStopsWithIdleClient has a stranger that says nothing. The port must be able to end all
+// the same.
 func TestServeStopsWithIdleClient(t *testing.T) {
 	port := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	silent := must.Get(net.Dial("tcp", port.Addr().String()))(t)

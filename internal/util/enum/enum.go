@@ -1,9 +1,10 @@
-// Package enum gives the values of an enumeration their names.
+// Package enum helps to implement String methods for enumerations.
 package enum
 
 import "fmt"
 
-// Name returns the name of a value. The first name is that of 1. A value that has no name becomes "kind(7)".
+// Name returns the name of v, where names[0] is the name of the value 1. A value without a name is
+// formatted as kind followed by the number, as in "kind(7)".
 func Name[T ~uint8](v T, kind string, names ...string) string {
 	if v == 0 || int(v) > len(names) {
 		return fmt.Sprintf("%s(%d)", kind, uint8(v))

@@ -2,10 +2,11 @@ package humanize
 
 import "strings"
 
-// elsewhere has other words for commands of systemd. It is nil where systemd runs.
+// noSystemdReplacer rewrites systemd commands in advice. It is nil on hosts that run systemd.
 var noSystemdReplacer *strings.Replacer
 
-// WithoutSystemd has Advice name no command of systemd from now on, as in a container.
+// DisableSystemdAdvice makes AdaptAdvice remove or reword systemd commands from now on, for example
+// in a container.
 func DisableSystemdAdvice() {
 	const log = "the daemon's log"
 	noSystemdReplacer = strings.NewReplacer(
@@ -14,7 +15,8 @@ func DisableSystemdAdvice() {
 		"systemctl restart quorate", "restart the daemon", "systemctl status quorate", log, "journalctl -u quorate", log)
 }
 
-// Advice returns a text with commands that can be typed on this host.
+// AdaptAdvice returns text with its suggested commands adapted to this host. The text is unchanged
+// unless DisableSystemdAdvice has been called.
 func AdaptAdvice(text string) string {
 	if noSystemdReplacer == nil {
 		return text

@@ -1,9 +1,9 @@
 package humanize
 
-// reasons explains each reason for which a group got its owner, or for which a node let it go. Logs, events, metrics, hooks and
-// the API use the names of the reasons, so the names never change.
+// reasons describes each reason for which a group changes owner or a node releases it. The keys
+// appear in logs, events, metrics, hooks and the API, so they must never change.
 var reasons = map[string]string{
-	// These say why a group got another owner.
+	// Reasons for a change of owner.
 	"first":        "the group had no owner",
 	"owner-lost":   "no majority heard the owner for a lease",
 	"not-open":     "the owner got no lease in time",
@@ -21,7 +21,7 @@ var reasons = map[string]string{
 	"together":     "it is to be with another group",
 	"no-lan":       "the owner did not reach the LAN of its addresses, and another node did",
 
-	// These say why a node let a group go, or cannot hold it.
+	// Reasons why a node released a group or cannot hold it.
 	"lease-expired":     "no majority confirmed the lease in time",
 	"daemon-restarted":  "the daemon was restarted",
 	"device-changed":    "a device of its addresses changed",
@@ -38,7 +38,7 @@ var reasons = map[string]string{
 	"starting":          "the daemon has only started",
 	"stale":             "the node learned of a newer assignment that it has not applied yet",
 
-	// These say why a virtual router changed its state (with election: vrrp).
+	// Reasons for a state change of a virtual router (with election: vrrp).
 	"startup":    "the router started",
 	"link-up":    "the device can carry adverts again",
 	"link-down":  "the device can carry no adverts",
@@ -49,5 +49,5 @@ var reasons = map[string]string{
 	"initialize": "the router is not started, or its device carries no adverts",
 }
 
-// Reason returns what the name of a reason means. It is empty if this version does not know the name.
+// DescribeReason returns the description of a reason, or "" if this version does not know the name.
 func DescribeReason(name string) string { return reasons[name] }

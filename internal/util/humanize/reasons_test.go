@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// TestReasons checks that every reason which the program can name is in the list.
+// TestReasons checks that every reason that the program can produce has a description.
 func TestReasons(t *testing.T) {
 	var named []string
 	for r := fsm.ReasonFirst; r <= fsm.ReasonNoLAN; r++ {

@@ -1,6 +1,6 @@
-// Package humanize writes durations and numbers of things as people read them.
+// Package humanize formats durations, counts, lists and advice for human-readable output.
 //
-// It takes durations in milliseconds, because the API has them so.
+// Durations are passed in milliseconds, the unit that the API uses.
 package humanize
 
 import (
@@ -10,15 +10,16 @@ import (
 	"time"
 )
 
-// Plain reports whether a character is an ASCII letter or digit, or one of others.
+// IsAlnumOr reports whether r is an ASCII letter, an ASCII digit, or one of the characters in
+// extra.
 func IsAlnumOr(r rune, extra string) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(extra, r)
 }
 
-// Duration converts milliseconds into a time.Duration.
+// FromMillis converts milliseconds to a time.Duration.
 func FromMillis(ms float64) time.Duration { return time.Duration(ms * float64(time.Millisecond)) }
 
-// Exact writes a duration with the digits that matter: 83.3 ms, 2.01 s, 1 min.
+// PreciseDuration formats a duration without trailing zeros, as in "83.3 ms", "2.01 s" or "1 min".
 func PreciseDuration(ms float64) string {
 	d := FromMillis(ms).Round(100 * time.Microsecond)
 	if d < time.Second {
@@ -30,11 +31,11 @@ func PreciseDuration(ms float64) string {
 	return formatTrimmed(d.Seconds(), 2) + " s"
 }
 
-// Tenths always writes one digit after the point, so that the numbers of a column can be
-// compared: 231.4 ms.
+// FixedMillis formats a duration in milliseconds with exactly one decimal, as in "231.4 ms", so
+// that values in a column are easy to compare.
 func FixedMillis(ms float64) string { return strconv.FormatFloat(ms, 'f', 1, 64) + " ms" }
 
-// Glance writes a duration as short as possible: 4.2 ms, 318 ms, 45.0 s.
+// ShortDuration formats a duration compactly, as in "4.2 ms", "318 ms" or "45.0 s".
 func ShortDuration(ms float64) string {
 	switch {
 	case ms < 10:
@@ -45,7 +46,8 @@ func ShortDuration(ms float64) string {
 	return strconv.FormatFloat(ms/1000, 'f', 1, 64) + " s"
 }
 
-// Number writes a duration without its unit, for a row that has the unit at its end: 0.3, 4, 251.
+// BareMillis formats milliseconds without the unit, as in "0.3", "4" or "251", for rows that state
+// the unit once at the end.
 func BareMillis(ms float64) string {
 	if ms < 10 {
 		return formatTrimmed(ms, 1)
@@ -53,10 +55,10 @@ func BareMillis(ms float64) string {
 	return strconv.FormatFloat(ms, 'f', 0, 64)
 }
 
-// All writes all names of a list.
+// Join joins names with commas.
 func Join(names []string) string { return strings.Join(names, ", ") }
 
-// List writes the first four names of a list, and how many more there are.
+// JoinTruncated joins the first four names with commas and summarizes the rest as "and N more".
 func JoinTruncated(names []string) string {
 	const maxNames = 4
 	if len(names) > maxNames {
@@ -65,12 +67,13 @@ func JoinTruncated(names []string) string {
 	return Join(names)
 }
 
-// trimmed writes a number with at most so many digits after the point, and without zeros at the end.
+// formatTrimmed formats x with at most the given number of decimals and no trailing zeros. digits
+// must be at least 1.
 func formatTrimmed(x float64, digits int) string {
 	return strings.TrimSuffix(strings.TrimRight(strconv.FormatFloat(x, 'f', digits, 64), "0"), ".")
 }
 
-// Ago says how long ago something happened.
+// Ago formats the age of an event, as in "2.5 s ago".
 func Ago(ms float64) string {
 	d := FromMillis(ms)
 	if d < time.Minute {
@@ -79,7 +82,7 @@ func Ago(ms float64) string {
 	return d.Round(time.Second).String() + " ago"
 }
 
-// Count writes a number of things: 1 voter, 3 voters.
+// Count formats n and a noun, which it pluralizes with "s", as in "1 voter" or "3 voters".
 func Count(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
@@ -87,7 +90,7 @@ func Count(n int, noun string) string {
 	return strconv.Itoa(n) + " " + noun
 }
 
-// Texts returns the String of each value.
+// Strings returns the result of calling String on each element.
 func Strings[T fmt.Stringer](all []T) []string {
 	out := make([]string, 0, len(all))
 	for _, x := range all {
@@ -96,7 +99,7 @@ func Strings[T fmt.Stringer](all []T) []string {
 	return out
 }
 
-// With writes a word and the value that belongs to it. It returns an empty text if the value is zero.
+// Prefixed returns prefix followed by v, or "" if v is the zero value.
 func Prefixed[T comparable](prefix string, v T) string {
 	var zero T
 	if v == zero {
@@ -105,7 +108,7 @@ func Prefixed[T comparable](prefix string, v T) string {
 	return prefix + fmt.Sprint(v)
 }
 
-// Aside writes a text in parentheses, with a space before them. It returns an empty text as it is.
+// Parenthesize returns text in parentheses with a leading space, or "" if text is empty.
 func Parenthesize(text string) string {
 	if text == "" {
 		return ""
@@ -113,7 +116,7 @@ func Parenthesize(text string) string {
 	return " (" + text + ")"
 }
 
-// Joined joins the parts that are not empty.
+// JoinNonEmpty joins the non-empty parts with sep.
 func JoinNonEmpty(sep string, parts ...string) (all string) {
 	for _, p := range parts {
 		if all != "" && p != "" {

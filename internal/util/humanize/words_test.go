@@ -55,7 +55,7 @@ func TestCount(t *testing.T) {
 	}
 }
 
-// TestReasonsInManual checks that the manual has the whole list of reasons.
+// TestReasonsInManual checks that the manual lists every reason.
 func TestReasonsInManual(t *testing.T) {
 	manual := must.Get(os.ReadFile("../../../docs/observability.md"))(t)
 	for name := range reasons {

@@ -1,4 +1,5 @@
-// Package linktopo finds out which devices of a host are on one link, and which lead to other hosts, by what the kernel says of them.
+// Package linktopo derives a host's layer 2 topology from the kernel's list of interfaces: which
+// interfaces are on the same link, and which lead to other hosts.
 package linktopo
 
 import (
@@ -9,22 +10,29 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// Inside returns the devices that, as far as is known, do not lead to other hosts. These are the ports of a bridge,
-// whose own frames are judged at the bridge, the pairs and taps of containers and virtual machines, bridges that have
-// no other ports, and devices that lead nowhere. The ports of a bond count as devices of their own, because in some
-// modes the bond's driver answers ARP on a port.
+// HostInternal maps interface indexes to true for the interfaces that, as far as can be told, do
+// not lead to other hosts:
+//
+//   - bridge ports, because the host's own frames are filtered at the bridge
+//   - veth pairs and taps of containers and virtual machines
+//   - bridges that have only such ports
+//   - interfaces that lead nowhere, such as dummy interfaces
+//
+// Bond ports are treated as independent interfaces, because in some modes the bonding driver
+// replies to ARP directly on a port.
 func HostInternal(list []netlink.Link) map[int]bool {
 	kind, inside := map[int]string{}, map[int]bool{}
 	for _, l := range list {
 		kind[l.Attrs().Index] = l.Type()
 	}
-	uplink := map[int]bool{} // bridges with a port that leads elsewhere
+	uplink := map[int]bool{} // bridges with a port that leads off the host
 	for _, l := range list {
 		a := l.Attrs()
 		bridged := kind[a.MasterIndex] == "bridge" || kind[a.MasterIndex] == "openvswitch"
 		switch l.Type() {
 		case "veth", "dummy", "ifb", "nlmon", "tuntap", "tun", "netkit":
-			inside[a.Index] = a.RawFlags&unix.IFF_POINTOPOINT == 0 // a tunnel of the IP layer, such as a VPN's, leads to other hosts
+			// An IP tunnel, such as a VPN, leads to other hosts.
+			inside[a.Index] = a.RawFlags&unix.IFF_POINTOPOINT == 0
 		default:
 			inside[a.Index] = bridged
 			uplink[a.MasterIndex] = uplink[a.MasterIndex] || bridged
@@ -38,12 +46,18 @@ func HostInternal(list []netlink.Link) map[int]bool {
 	return inside
 }
 
-// Elsewhere returns every device that shares no link with the named ones. What stands there under the number of one of the
-// cluster's link-local addresses is another address. While a named device is missing, it may be any, and the value is false.
+// OtherLinks returns, as map keys, the interfaces and VLANs that share no link with the named
+// interfaces. On those, an address equal to one of the cluster's link-local VIPs is a different
+// address.
+//
+// A value is true if the interface is a bridge or bridge port that is known not to lead to other
+// hosts. All values are false while a named interface is missing, because any interface could turn
+// out to be that one.
 //
 //quorate:rule other-link
 func OtherLinks(list []netlink.Link, names []string) map[vipctl.Place]bool {
-	sets, own := groupByLink(list), map[int]bool{1: true} // the loopback device, which has this number everywhere, is on no link
+	// The loopback interface always has index 1 and is on no link.
+	sets, own := groupByLink(list), map[int]bool{1: true}
 	ports, missing := map[int][]int{}, slicesx.Set(names)
 	for _, l := range list {
 		a := l.Attrs()
@@ -61,13 +75,15 @@ func OtherLinks(list []netlink.Link, names []string) map[vipctl.Place]bool {
 		if own[sets.find(a.Index)] {
 			continue
 		}
-		bridge := l.Type() == "bridge" || a.MasterIndex != 0 // the other end of a pair by itself may be on any LAN
+		// The peer of a standalone veth may be on any LAN.
+		bridge := l.Type() == "bridge" || a.MasterIndex != 0
 		out[vipctl.Place{Index: a.Index}] = inside[a.Index] && bridge && len(missing) == 0
 		vlan, is := l.(*netlink.Vlan)
 		if !is || vlan.VlanProtocol == netlink.VLAN_PROTOCOL_8021AD {
 			continue
 		}
-		below := []int{a.ParentIndex} // its frames leave by this device, or by one of the ports that this has
+		// The VLAN's frames leave through its parent or one of the parent's ports.
+		below := []int{a.ParentIndex}
 		for i := 0; i < len(below); i++ {
 			out[vipctl.Place{Index: below[i], VLAN: vlan.VlanId}] = false
 			below = append(below, ports[below[i]]...)
@@ -76,12 +92,14 @@ func OtherLinks(list []netlink.Link, names []string) map[vipctl.Place]bool {
 	return out
 }
 
-// links has for each device another one on the same link, or the device itself.
+// linkSets is a union-find structure over interface indexes. It maps each interface to another one
+// on the same link, or to itself if it represents the link.
 type linkSets map[int]int
 
-// linksOf finds out which devices are on one link, because the host passes frames between them without a router: a bridge or
-// bond with its ports, what stands on a device with a hardware address of its own, and the two ends of a pair. A VLAN is a link of
-// its own. The kernel does not say what Open vSwitch connects, so all of that counts as one link.
+// groupByLink groups the interfaces between which the host forwards frames without routing: a
+// bridge or bond and its ports, a macvlan or ipvlan interface and its parent, and the two ends of a
+// veth pair. A VLAN is a separate link. The kernel does not expose the topology of Open vSwitch, so
+// all of its interfaces count as one link.
 func groupByLink(list []netlink.Link) linkSets {
 	sets, kind, ovs := linkSets{}, map[int]string{}, 0
 	for _, l := range list {
@@ -89,12 +107,12 @@ func groupByLink(list []netlink.Link) linkSets {
 	}
 	for _, l := range list {
 		a := l.Attrs()
-		if kind[a.MasterIndex] != "vrf" { // that routes between its ports
+		if kind[a.MasterIndex] != "vrf" { // a VRF routes between its ports
 			sets.union(a.Index, a.MasterIndex)
 		}
 		switch l.Type() {
 		case "macvlan", "macvtap", "ipvlan", "ipvtap", "veth":
-			if a.NetNsID < 0 { // else the number is that of a device in another namespace
+			if a.NetNsID < 0 { // otherwise ParentIndex refers to another namespace
 				sets.union(a.Index, a.ParentIndex)
 			}
 		case "openvswitch":
@@ -105,7 +123,7 @@ func groupByLink(list []netlink.Link) linkSets {
 	return sets
 }
 
-// find returns the device that stands for the link.
+// find returns the interface that represents the link of the given interface.
 func (s linkSets) find(index int) int {
 	for s[index] != index {
 		s[index] = s[s[index]]
@@ -114,7 +132,7 @@ func (s linkSets) find(index int) int {
 	return index
 }
 
-// join notes that two devices are on one link, if there are both.
+// union merges the links of interfaces a and b. It does nothing if b is unknown.
 func (s linkSets) union(a, b int) {
 	if _, ok := s[b]; ok {
 		s[s.find(a)] = s.find(b)

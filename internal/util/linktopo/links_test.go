@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// TestOtherLinks has the devices of several hosts. The cluster has fe80::1 on the device "lan", so that address is somebody else's on
-// every device that is named, and in doubt on no other.
+// TestOtherLinks has the devices of several hosts. The cluster has fe80::1 on the device "lan", so
+// that address is somebody else's on every device that is named, and in doubt on no other.
 func TestOtherLinks(t *testing.T) {
 	at := func(index int, name string, master, parent int) netlink.LinkAttrs {
 		a := netlink.NewLinkAttrs()

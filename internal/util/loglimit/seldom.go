@@ -1,4 +1,4 @@
-// Package loglimit keeps a problem that goes on from filling the log.
+// Package loglimit rate-limits log messages, so that a persistent problem does not flood the log.
 package loglimit
 
 import (
@@ -8,22 +8,25 @@ import (
 )
 
 const (
-	// every is how often the same problem is logged.
+	// logInterval is the minimum time between two messages with the same key.
 	logInterval = time.Minute
-	// most is how many problems are remembered. Strangers may cause any number of them.
+	// maxKeys limits the number of remembered keys, because remote hosts can cause any number of
+	// distinct messages. When the limit is reached, all keys are forgotten.
 	maxKeys = 256
 )
 
-// A Log remembers what was logged lately. The zero value is ready to use, from any goroutine.
+// A Limiter allows one log message per key per minute. The zero value is ready to use, and a
+// Limiter is safe for concurrent use.
 type Limiter struct {
 	mu   sync.Mutex
 	last map[string]time.Time
 }
 
-// Allow reports whether it has not allowed the same what within the last minute.
+// Allow reports whether a message with the given key may be logged now, which is the case if none
+// was allowed during the last minute.
 func (l *Limiter) Allow(key string) bool { return l.AllowAt(time.Now(), key) }
 
-// AllowAt does the same for a caller with a clock of its own.
+// AllowAt is like Allow but takes the current time from the caller.
 func (l *Limiter) AllowAt(now time.Time, key string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -37,7 +40,8 @@ func (l *Limiter) AllowAt(now time.Time, key string) bool {
 	return true
 }
 
-// Counts returns how often each kind of problem was counted. The first count is that of 0, which is no kind.
+// SnapshotCounts returns the current values of counters that are indexed by an enumeration. Index 0
+// is not a valid value and is omitted.
 func SnapshotCounts[K ~uint8](counts []atomic.Uint64) map[K]uint64 {
 	out := map[K]uint64{}
 	for i := 1; i < len(counts); i++ {

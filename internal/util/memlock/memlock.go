@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MaxSize is the largest number of bytes that is locked of one file.
+// MaxSize is the maximum number of bytes locked per file.
 const MaxSize = 64 << 20
 
 // A File locks the first MaxSize bytes of a file into the page cache, through a mapping of its own

@@ -37,7 +37,8 @@ func TestLockGrowsWithFile(t *testing.T) {
 	}
 }
 
-// A file that cannot be locked whole, by the resource limit or by MaxSize, causes one warning.
+// TestLockWarnsOnce checks that a file that cannot be locked completely, because of the resource
+// limit or MaxSize, causes only one warning.
 func TestLockWarnsOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	var logged bytes.Buffer

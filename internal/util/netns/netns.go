@@ -1,8 +1,8 @@
-// Package netns runs a function in a given network namespace.
+// Package netns runs functions in a given network namespace.
 //
-// Sockets, device indices and traffic control hooks belong to the namespace of
-// the thread that makes the call, and Go moves goroutines between threads. Code
-// that must stay in the namespace it was opened in therefore keeps a Handle.
+// Sockets, interface indexes and traffic control hooks belong to the namespace of the calling
+// thread, and Go moves goroutines between threads. Code that must stay in the namespace in which it
+// was opened therefore keeps a Handle.
 package netns
 
 import (
@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Handle keeps one network namespace alive and reachable. Safe for concurrent use.
+// A Handle is a reference to a network namespace and keeps it alive. It is safe for concurrent use.
 type Handle struct {
 	file *os.File
 	ino  uint64
@@ -35,8 +35,8 @@ func Current() (*Handle, error) {
 	return &Handle{f, st.Ino}, nil
 }
 
-// New makes an empty network namespace, which lives until the last handle, process or device link that needs it is gone. It needs
-// CAP_SYS_ADMIN.
+// New creates an empty network namespace, which exists until the last handle, process or link that
+// refers to it is gone. It requires CAP_SYS_ADMIN.
 func New() (ns *Handle, err error) {
 	origin, err := Current()
 	if err != nil {
@@ -52,8 +52,9 @@ func New() (ns *Handle, err error) {
 		} else {
 			ns, err = Current()
 		}
-		// A thread that stays locked ends with its goroutine, but not the first one of the process. That one would stay in the new
-		// namespace, and all who look at the process from outside would take it for the daemon's.
+		// Switch back explicitly. A locked thread normally exits with its goroutine, but the main
+		// thread does not. It would stay in the new namespace, and external tools would take that
+		// for the daemon's namespace.
 		if unix.Setns(origin.Fd(), unix.CLONE_NEWNET) == nil {
 			runtime.UnlockOSThread()
 		}
@@ -62,21 +63,21 @@ func New() (ns *Handle, err error) {
 	return ns, err
 }
 
-// Fd is the descriptor of the namespace, for netlink messages that name one.
+// Fd returns the namespace's file descriptor, for use in netlink messages.
 func (h *Handle) Fd() int { return int(h.file.Fd()) }
 
-// Close lets go of the namespace.
+// Close releases the reference to the namespace.
 func (h *Handle) Close() error { return h.file.Close() }
 
-// Do runs f on a thread of the namespace. When the calling thread is there
-// already, which in the daemon is always, it only calls f; otherwise it goes
-// there and back, and that needs CAP_SYS_ADMIN.
+// Do runs f on a thread in the namespace. If the calling thread is already in it, as is always the
+// case in the daemon, Do simply calls f. Otherwise it enters the namespace and switches back
+// afterwards, which requires CAP_SYS_ADMIN.
 func (h *Handle) Do(f func() error) error {
 	runtime.LockOSThread()
 	unlock := true
 	defer func() {
-		// A thread that could not be brought back must not be used for anything
-		// else: left locked, it ends with its goroutine.
+		// A thread that could not be switched back must not be reused. Leaving it locked makes it
+		// exit with its goroutine.
 		if unlock {
 			runtime.UnlockOSThread()
 		}

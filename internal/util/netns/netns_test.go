@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestNew: whichever thread makes a namespace, the process stays in its own one.
+// TestNew checks that the process stays in its own namespace, whichever thread creates the new one.
 func TestNew(t *testing.T) {
 	nstest.RequireRoot(t)
 	const process, thread = "/proc/self/ns/net", "/proc/thread-self/ns/net"

@@ -11,8 +11,8 @@ const (
 	MaxTimeout = 4 * MinTimeout
 
 	// MaxHeartbeatInterval is the longest pause between two heartbeats: hashicorp/raft sends one
-	// every tenth to fifth of its timeout. The pause must stay below MinTimeout, because the nodes of
-	// a cluster can have different leases.
+	// every tenth to fifth of its timeout. The pause must stay below MinTimeout, because the nodes
+	// of a cluster can have different leases.
 	MaxHeartbeatInterval = MaxTimeout / 5
 
 	// LegacyHeartbeatInterval is the longest pause between two Raft messages from a leader of
@@ -20,6 +20,7 @@ const (
 	LegacyHeartbeatInterval = 2 * time.Second
 
 	// LeaderContactWindow is how long after the last Raft message a follower still regards its
-	// leader as connected. It covers the longest pause of any release, plus half as much for delays.
+	// leader as connected. It covers the longest pause of any release, plus half as much for
+	// delays.
 	LeaderContactWindow = max(MaxHeartbeatInterval, LegacyHeartbeatInterval) * 3 / 2
 )

@@ -1,12 +1,12 @@
-// Package redact removes secrets from data that leaves a host and that others may read.
+// Package redact removes secrets from data that leaves the host and may be read by others.
 //
-// The tag of a field, such as `secret:"all"`, says which part of its value may be secret:
+// A struct tag such as `secret:"all"` declares which part of a field's value may be secret:
 //
 //	all        the whole value
-//	url        everything but scheme and host
-//	arguments  everything but the first word, which is the program
+//	url        everything except the scheme and host
+//	arguments  everything except the first word, which is the program
 //
-// A test of internal/config demands the tag of each key whose value may be secret.
+// A test in internal/config requires this tag on every configuration key whose value may be secret.
 package redact
 
 import (
@@ -21,14 +21,16 @@ import (
 	"sync"
 )
 
-// A Hider replaces each secret by a name. The same secret always gets the same name, so that equal values stay equal. The zero
-// value is ready for use. It may be used concurrently.
+// A Redactor replaces secrets with placeholders. The same secret always gets the same placeholder,
+// so equal values stay equal. The zero value is ready to use, and a Redactor is safe for concurrent
+// use.
 type Redactor struct {
 	mu           sync.Mutex
 	placeholders map[string]string
 }
 
-// Name returns the name for a secret, and has Scrub look for it. It is not longer than a VRRP password may be.
+// Placeholder returns the placeholder for the secret s and registers s with Scrub. A placeholder is
+// short enough to be a valid VRRP password.
 func (r *Redactor) Placeholder(s string) string {
 	if s == "" {
 		return ""
@@ -45,7 +47,7 @@ func (r *Redactor) Placeholder(s string) string {
 	return r.placeholders[s]
 }
 
-// field returns the value of a struct's field without its secret.
+// redactField returns the value of a struct field, redacted according to its secret tag.
 func (r *Redactor) redactField(f reflect.StructField, v reflect.Value) reflect.Value {
 	tag, ok := f.Tag.Lookup("secret")
 	if !ok || v.IsZero() {
@@ -55,7 +57,8 @@ func (r *Redactor) redactField(f reflect.StructField, v reflect.Value) reflect.V
 	switch {
 	case tag == "all" && v.Kind() == reflect.String:
 		out.SetString(r.Placeholder(v.String()))
-	case tag == "all" && v.Kind() == reflect.Array && v.Type().Elem().Kind() == reflect.Uint8: // the text is filled up with zeros
+	case tag == "all" && v.Kind() == reflect.Array && v.Type().Elem().Kind() == reflect.Uint8:
+		// A string padded with zero bytes.
 		text := make([]byte, v.Len())
 		reflect.Copy(reflect.ValueOf(text), v)
 		reflect.Copy(out, reflect.ValueOf([]byte(r.Placeholder(strings.TrimRight(string(text), "\x00")))))
@@ -67,8 +70,9 @@ func (r *Redactor) redactField(f reflect.StructField, v reflect.Value) reflect.V
 			words[i] = r.Placeholder(words[i])
 		}
 		out.Set(reflect.ValueOf(words))
-	default: // the whole value is left out
-		if text, ok := v.Interface().(encoding.TextMarshaler); ok { // Scrub must know it all the same
+	default: // replace the value with its zero value
+		// Register the text form with Scrub.
+		if text, ok := v.Interface().(encoding.TextMarshaler); ok {
 			b, _ := text.MarshalText()
 			r.Placeholder(string(b))
 		}
@@ -76,7 +80,8 @@ func (r *Redactor) redactField(f reflect.StructField, v reflect.Value) reflect.V
 	return out
 }
 
-// url hides everything in a URL but scheme and host.
+// redactURL replaces everything in a URL except the scheme and host. It also registers the
+// individual parts with Scrub.
 func (r *Redactor) redactURL(text string) string {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" {
@@ -100,7 +105,8 @@ func (r *Redactor) redactURL(text string) string {
 	return text
 }
 
-// Of returns a copy of a value, such as a configuration, without its secrets.
+// Copy returns a copy of v, such as a configuration, in which all fields tagged as secret are
+// redacted.
 func Copy[T any](r *Redactor, v T) T {
 	return r.redactValue(reflect.ValueOf(&v).Elem()).Interface().(T)
 }
@@ -138,8 +144,9 @@ func (r *Redactor) redactValue(v reflect.Value) reflect.Value {
 	return out
 }
 
-// Scrub replaces every secret that was hidden before in a text, such as a line of a log or an answer in JSON. It only looks for
-// values that look like secrets, because an argument may be an ordinary word that often appears in the text.
+// Scrub replaces the secrets that the Redactor has seen so far wherever they occur in text, such as
+// a log line or a JSON response. It replaces only values that look like secrets, because a redacted
+// argument may be an ordinary word that is common in the text.
 func (r *Redactor) Scrub(text []byte) []byte {
 	r.mu.Lock()
 	var pairs [][]string
@@ -159,12 +166,13 @@ func (r *Redactor) Scrub(text []byte) []byte {
 	if len(pairs) == 0 {
 		return text
 	}
-	// A secret is replaced before any shorter one that it contains.
+	// Replace longer secrets first, because they may contain shorter ones.
 	slices.SortFunc(pairs, func(a, b []string) int { return cmp.Or(len(b[0])-len(a[0]), strings.Compare(a[0], b[0])) })
 	return []byte(strings.NewReplacer(slices.Concat(pairs...)...).Replace(string(text)))
 }
 
-// tellsMuch reports whether a value looks like a secret: it contains both letters and digits, or it is long and not a path.
+// looksLikeSecret reports whether s has at least 6 bytes including both letters and digits, or has
+// at least 16 bytes and is not an absolute path.
 func looksLikeSecret(s string) bool {
 	digits := strings.ContainsAny(s, "0123456789")
 	letters := strings.ContainsFunc(s, func(r rune) bool { return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' })

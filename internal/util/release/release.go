@@ -1,4 +1,4 @@
-// Package release knows which version of the product this is.
+// Package release determines the version of the running program.
 package release
 
 import (
@@ -12,17 +12,19 @@ import (
 //go:embed VERSION
 var versionFile string
 
-// Next is the release that is being made, or was made last: the one place that says it.
+// BaseVersion returns the release in preparation, or the latest release if none is. The embedded
+// VERSION file is the single source of this number.
 func BaseVersion() string { return strings.TrimSpace(versionFile) }
 
-// tagged is a version that Go knows by a tag, and made is one that it makes up where there is none.
+// taggedVersionRE matches a module version that comes from a tag. pseudoVersionRE matches the
+// pseudo-version that Go generates for an untagged commit.
 var (
 	taggedVersionRE = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z]+)?$`)
 	pseudoVersionRE = regexp.MustCompile(`^v.*[-.](\d{8})(\d{6})-([0-9a-f]{7})[0-9a-f]{5}$`)
 )
 
-// Of is the version of a program that was built without the Makefile, as with go install, in the form that
-// deploy/version.sh gives it.
+// FromBuildInfo returns the version of a binary that was built without the Makefile, for example by
+// go install. The format matches that of deploy/version.sh.
 func FromBuildInfo(b *debug.BuildInfo) string {
 	v, dirty := strings.CutSuffix(b.Main.Version, "+dirty")
 	timestamp, commit := "", ""

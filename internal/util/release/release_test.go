@@ -39,8 +39,9 @@ func TestFromBuildInfo(t *testing.T) {
 	}
 }
 
-// TestVersionOrder: deploy/version.sh names the builds of a history so that dpkg and rpm take each for an upgrade of the one
-// before, and the packages from before there were releases for the oldest.
+// TestVersionOrder: deploy/version.sh names the builds of a history so that dpkg and rpm take each
+// for an upgrade of the one before, and the packages from before there were releases for the
+// oldest.
 func TestVersionOrder(t *testing.T) {
 	dir := t.TempDir()
 	script := must.Get(os.ReadFile("../../../deploy/version.sh"))(t)

@@ -1,9 +1,9 @@
-// Package slicesx compares, searches and converts lists of things.
+// Package slicesx provides generic slice functions that the standard slices package lacks.
 package slicesx
 
 import "slices"
 
-// Set returns the elements of a list as the keys of a map.
+// Set returns a map in which every element of s is a key with the value true.
 func Set[T comparable](s []T) map[T]bool {
 	set := make(map[T]bool, len(s))
 	for _, v := range s {
@@ -12,10 +12,11 @@ func Set[T comparable](s []T) map[T]bool {
 	return set
 }
 
-// manyPairs is the number of pairs above which a map is faster than comparing each element with each.
+// maxLinearPairs is the number of element pairs above which building a map is faster than comparing
+// every pair.
 const maxLinearPairs = 256
 
-// Minus returns the elements of the first list that are not in the second.
+// Difference returns the elements of s that are not in exclude, in their original order.
 func Difference[T comparable](s, exclude []T) []T {
 	isExcluded := func(v T) bool { return slices.Contains(exclude, v) }
 	if len(s)*len(exclude) > maxLinearPairs {
@@ -31,7 +32,8 @@ func Difference[T comparable](s, exclude []T) []T {
 	return out
 }
 
-// Find returns the first element that matches, or a zero one if there is none.
+// Find returns the first element of s that satisfies match. If there is none, it returns the zero
+// value and false.
 func Find[T any](s []T, match func(T) bool) (first T, found bool) {
 	if i := slices.IndexFunc(s, match); i >= 0 {
 		return s[i], true
@@ -39,7 +41,8 @@ func Find[T any](s []T, match func(T) bool) (first T, found bool) {
 	return first, false
 }
 
-// Map returns what f makes of each element. The result is never nil, so JSON has it as a list.
+// Map returns the results of applying f to each element of s. The result is never nil, so it
+// encodes as a JSON array rather than null.
 func Map[T, U any](s []T, f func(T) U) []U {
 	out := make([]U, len(s))
 	for i, v := range s {

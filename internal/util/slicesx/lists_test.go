@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Long lists are compared in another way than short ones, with the same result.
+// TestDifference checks that the algorithms for short and for long slices give the same result.
 func TestDifference(t *testing.T) {
 	for _, n := range []int{4, 1000} {
 		var all, even, odd []int

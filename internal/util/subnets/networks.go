@@ -1,5 +1,5 @@
-// Package subnets says to which device of a host an address belongs if nobody names one. The daemon and `quorate check` both go by it, so
-// that they name the same.
+// Package subnets selects the interface for a VIP whose configuration names none. The daemon and
+// `quorate check` both use it, so that they select the same interface.
 package subnets
 
 import (
@@ -8,12 +8,14 @@ import (
 	"slices"
 )
 
-// Leads reports whether an address of the host, with the length of its network, leads to another address. No address leads to itself: it
-// has brought that network along.
+// Covers reports whether addr is in the subnet of own, which is one of the host's addresses with
+// its prefix length. An address does not cover itself, because in that case the subnet exists only
+// through that address.
 func Covers(own netip.Prefix, addr netip.Addr) bool { return own.Addr() != addr && own.Contains(addr) }
 
-// Narrowest returns the devices that have the narrowest network which leads to an address. That may be none, or several from which somebody
-// has to choose. own are the host's own addresses with their devices, without those of the loopback device, which lead to nobody.
+// LongestMatch returns the interfaces with the most specific subnet that covers addr. The result
+// may be empty, or ambiguous if it has several elements. own yields the host's addresses with their
+// interfaces, and must exclude the loopback interface, which leads to no other host.
 func LongestMatch[Device comparable](own iter.Seq2[Device, netip.Prefix], addr netip.Addr) (devices []Device) {
 	bits := -1
 	for device, p := range own {

@@ -18,7 +18,7 @@ type account struct {
 	credential *syscall.Credential
 }
 
-// lookUp finds an account by its name or number.
+// lookupAccount finds an account by user name or numeric user ID.
 func lookupAccount(name string) (account, error) {
 	u, err := user.Lookup(name)
 	if err != nil {
@@ -50,7 +50,7 @@ func lookupAccount(name string) (account, error) {
 	return account{name: u.Username, home: u.HomeDir, credential: c}, nil
 }
 
-// explain says why a program could not be started, and how to mend that.
+// startError wraps an error from starting a program with advice on how to fix it.
 func startError(j Job, err error) error {
 	as := ""
 	if j.User != "" {
@@ -73,7 +73,7 @@ func startError(j Job, err error) error {
 	case errors.Is(err, exec.ErrDot):
 		advice = "write its whole path"
 	}
-	cause := err // the innermost error; the others repeat the path
+	cause := err // use the innermost error, because the outer ones repeat the path
 	for inner := err; inner != nil; inner = errors.Unwrap(inner) {
 		cause = inner
 	}

@@ -1,7 +1,8 @@
-// Package subprocess runs a program of the operator in a process group of its own, until the program and its group are gone.
+// Package subprocess runs operator-supplied programs, such as health checks and hooks, in a way
+// that cannot harm the daemon.
 //
-// Health checks and hooks are such programs. They must not harm the daemon. They run at ordinary priority, only the end of their
-// output is kept, and a child process that keeps the output open is not waited for.
+// Each program runs in its own process group and at normal priority. Only the end of its output is
+// kept, and Run does not wait for child processes that keep the output open.
 package subprocess
 
 import (
@@ -21,36 +22,39 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MaxOutput is how many bytes of a program's output are kept. The last ones are kept.
+// MaxOutput is the number of bytes kept from the end of a program's output.
 const MaxOutput = 4 << 10
 
-// outputWait is how long Run waits for the rest of the output after the program has ended, if another process still has the
-// output open.
+// outputTimeout is how long Run waits for remaining output after the program has exited, if another
+// process still has the pipe open.
 const outputTimeout = 100 * time.Millisecond
 
-// A Job is one run of a program.
+// A Job describes one run of a program.
 type Job struct {
-	Argv  []string // argv[0] is a path, or a name that is looked up in PATH
-	User  string   // name or number of the account that it runs as; empty: the daemon's
-	Env   []string // KEY=value, added to the environment of the daemon (see Environment)
-	Stdin []byte   // nil: nothing to read
-	// Alone kills the processes that the program left behind when it ended.
+	Argv  []string // Argv[0] is a path, or a name that is looked up in PATH
+	User  string   // user name or ID to run as; empty for the daemon's user
+	Env   []string // KEY=value pairs added to the daemon's environment (see FilterEnv)
+	Stdin []byte   // nil for no input
+	// KillOrphans kills any processes that remain in the program's process group after it has
+	// exited.
 	KillOrphans bool
 }
 
-// ErrKilled means that the program was killed because the context ended.
+// ErrKilled indicates that the program was killed because its context was done.
 var ErrKilled = errors.New("killed")
 
-// Run runs the job and returns when the program is gone. If ctx ends first, Run kills the program with its process group. It
-// returns at most MaxOutput bytes of the output, stdout and stderr together. The error is nil if the program exited with 0.
-// Otherwise it says in one line what happened, or how to mend a program that could not be started.
+// Run runs the job and waits for the program to exit. If ctx is done first, Run kills the program's
+// process group. It returns the last MaxOutput bytes of the combined stdout and stderr. The error
+// is nil if the program exited with status 0. Otherwise it is a one-line description, which
+// includes advice if the program could not be started.
 //
-// A process that hangs in the kernel cannot be killed until that ends, and Run waits for it. A caller that cannot wait must call
-// Run in a goroutine of its own. Run may be called concurrently.
+// A process that is stuck in the kernel cannot be killed, and Run blocks until it exits. A caller
+// that must not block has to call Run in a separate goroutine. Run is safe for concurrent use.
 func Run(ctx context.Context, j Job) (output string, err error) {
 	var thread sync.WaitGroup
 	thread.Go(func() {
-		// The goroutine keeps its thread, and both end together, because the priority of the thread cannot be raised again.
+		// The thread stays locked and exits with the goroutine, because its priority cannot be
+		// raised again.
 		runtime.LockOSThread()
 		resetThreadPriority()
 		output, err = run(ctx, j)
@@ -59,10 +63,11 @@ func Run(ctx context.Context, j Job) (output string, err error) {
 	return output, err
 }
 
-// beOrdinary gives this thread ordinary priority, so that the program does not inherit the high priority of the daemon. On Linux,
-// each thread has its own niceness (setpriority(2)).
+// resetThreadPriority lowers the calling thread to normal priority, so that the program does not
+// inherit the daemon's high priority. On Linux, the nice value is per thread (setpriority(2)).
 func resetThreadPriority() {
-	// The kernel returns 20 minus the niceness. A daemon that already has a low priority keeps it.
+	// The system call returns 20 minus the nice value. A priority that is already below normal is
+	// left unchanged.
 	if p, err := unix.Getpriority(unix.PRIO_PROCESS, 0); err == nil && 20-p < 0 {
 		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, 0) // lowering the priority is always allowed
 	}
@@ -85,7 +90,7 @@ func run(ctx context.Context, j Job) (string, error) {
 	killed := waitForExit(ctx, cmd.Process.Pid, j.KillOrphans)
 	err = cmd.Wait()
 	if errors.Is(err, exec.ErrWaitDelay) {
-		err = nil // the program exited with 0, and another process has its output open
+		err = nil // the program succeeded, but another process still has its output open
 	}
 	if killed {
 		err = ErrKilled
@@ -93,7 +98,7 @@ func run(ctx context.Context, j Job) (string, error) {
 	return out.String(), err
 }
 
-// command builds the command for a job.
+// buildCommand returns the exec.Cmd for a job.
 func buildCommand(j Job) (*exec.Cmd, error) {
 	if len(j.Argv) == 0 || j.Argv[0] == "" {
 		return nil, errors.New("no program is named: write its path and arguments")
@@ -120,14 +125,15 @@ func buildCommand(j Job) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// beExpendable makes the kernel kill the program before the daemon when memory is short. Without it, the program would inherit
-// the daemon's score. An error is ignored.
+// resetOOMScore resets the OOM score adjustment that the program inherited from the daemon, so that
+// the OOM killer picks the program first. Errors are ignored.
 func resetOOMScore(pid int) {
 	_ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/oom_score_adj", []byte("0"), 0)
 }
 
-// await waits until the program has ended, and reports whether it was killed because ctx ended. The process is not reaped yet
-// when await returns. So its number still belongs to it, and killing its group hits nobody else.
+// waitForExit waits for the program to exit and reports whether it was killed because ctx was done.
+// It does not reap the process, so the PID cannot be reused, and killing the process group cannot
+// hit an unrelated process.
 func waitForExit(ctx context.Context, pid int, killOrphans bool) (killed bool) {
 	exited := make(chan struct{})
 	go func() {
@@ -146,15 +152,17 @@ func waitForExit(ctx context.Context, pid int, killOrphans bool) (killed bool) {
 		<-exited
 	}
 	if killed || killOrphans {
-		killGroup(pid) // also the processes that it started in between
+		killGroup(pid) // also kill processes that were started in the meantime
 	}
 	return killed
 }
 
-// killGroup kills a process group. It ignores errors: the group may be gone, or may not be killed by this user.
+// killGroup kills a process group. It ignores errors, because the group may already be gone or
+// belong to another user.
 func killGroup(pid int) { _ = unix.Kill(-pid, unix.SIGKILL) }
 
-// Environment returns the environment of the daemon without the variables that systemd set for the daemon alone.
+// FilterEnv returns env without the variables that systemd sets only for the daemon itself. It adds
+// a default PATH if env has none.
 func FilterEnv(env []string) []string {
 	var out []string
 	hasPath := false
@@ -174,10 +182,11 @@ func FilterEnv(env []string) []string {
 	return out
 }
 
-// printed introduces a program's output in a sentence that says why the program failed.
+// outputPrefix separates an error message from the program output appended to it.
 const outputPrefix = "; it printed last: "
 
-// WithOutput appends the last output of a program, cut to a number of letters, to the sentence that says why it failed.
+// WithOutput appends the last maxRunes runes of a program's output to err. It returns err unchanged
+// if err is nil or the output is blank.
 func WithOutput(err error, output string, maxRunes int) error {
 	if line := OneLine(output, maxRunes); err != nil && line != "" {
 		return fmt.Errorf("%w%s%s", err, outputPrefix, line)
@@ -185,7 +194,7 @@ func WithOutput(err error, output string, maxRunes int) error {
 	return err
 }
 
-// WithoutOutput returns the sentence without what WithOutput appended.
+// StripOutput removes the output that WithOutput appended from an error message.
 func StripOutput(msg string) string {
 	msg, _, _ = strings.Cut(msg, outputPrefix)
 	return msg

@@ -39,7 +39,7 @@ func TestRunReportsExitStatus(t *testing.T) {
 	}
 }
 
-// What cannot be started says what to do.
+// TestStartErrors checks that the error for a program that cannot be started includes advice.
 func TestStartErrors(t *testing.T) {
 	for name, c := range map[string]struct {
 		job  Job
@@ -69,7 +69,7 @@ func TestStartErrors(t *testing.T) {
 	}
 }
 
-// When the time is over, the children go with their parent.
+// TestTimeoutKillsChildren checks that a timeout kills the program's children too.
 func TestTimeoutKillsChildren(t *testing.T) {
 	pidFile := filepath.Join(t.TempDir(), "pid")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -90,8 +90,8 @@ func TestTimeoutKillsChildren(t *testing.T) {
 	}
 }
 
-// A child that keeps the output open is not waited for; it is killed if the program is
-// to be alone, and lives on if not.
+// TestOrphanedChild checks that Run does not wait for a child that keeps the output open, and kills
+// the child only if KillOrphans is set.
 func TestOrphanedChild(t *testing.T) {
 	for _, alone := range []bool{true, false} {
 		t.Run("alone="+strconv.FormatBool(alone), func(t *testing.T) {
@@ -113,7 +113,8 @@ func TestOrphanedChild(t *testing.T) {
 	}
 }
 
-// Even one that left the group and keeps the output does not make us wait.
+// TestChildOutsideProcessGroup checks that Run does not wait for a child that has left the process
+// group and keeps the output open.
 func TestChildOutsideProcessGroup(t *testing.T) {
 	pidFile := filepath.Join(t.TempDir(), "pid")
 	_, err := Run(t.Context(), Job{Argv: sh("setsid sh -c 'echo $$ >" + pidFile + "; exec sleep 1000' & until [ -s " + pidFile + " ]; do :; done"), KillOrphans: true})
@@ -130,7 +131,8 @@ func TestLargeOutput(t *testing.T) {
 	}
 }
 
-// Another account, with its groups and home, and ordinary urgency.
+// TestUser checks that a program run as another user gets that user's groups and home directory,
+// and normal priority.
 func TestUser(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("not root: cannot run as another user")
@@ -147,7 +149,7 @@ func TestUser(t *testing.T) {
 	}
 }
 
-// The daemon is more urgent than others, and what it starts is not.
+// TestChildRunsAtNormalPriority checks that a program does not inherit the daemon's high priority.
 func TestChildRunsAtNormalPriority(t *testing.T) {
 	const score = "/proc/self/oom_score_adj"
 	before, err := os.ReadFile(score)

@@ -5,13 +5,13 @@ import (
 	"unicode"
 )
 
-// A tail keeps the last MaxOutput bytes of what is written to it. The zero value is
-// ready to use, from one goroutine.
+// A tailBuffer is a writer that keeps the last MaxOutput bytes written to it. The zero value is
+// ready to use. It is not safe for concurrent use.
 type tailBuffer struct {
 	b []byte
 }
 
-// Write never fails.
+// Write implements io.Writer and never fails.
 func (t *tailBuffer) Write(p []byte) (int, error) {
 	n := len(p)
 	if n > MaxOutput {
@@ -26,8 +26,8 @@ func (t *tailBuffer) Write(p []byte) (int, error) {
 
 func (t *tailBuffer) String() string { return string(t.b) }
 
-// OneLine makes a text fit for a log line or a status: one line without control
-// characters, of at most maxRunes runes, of which the last ones are kept.
+// OneLine converts text to a single line without control characters, for use in logs and status
+// output. If the result is longer than maxRunes runes, its beginning is replaced with an ellipsis.
 func OneLine(text string, maxRunes int) string {
 	blank := func(r rune) bool { return unicode.IsControl(r) || unicode.IsSpace(r) }
 	text = strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), blank), " ")

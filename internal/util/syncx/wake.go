@@ -1,4 +1,5 @@
-// Package syncx wakes a goroutine that waits: for news, or for its time.
+// Package syncx provides helpers for goroutines that wait: a coalescing wake-up signal, and sleeps
+// and tickers that respect a context.
 package syncx
 
 import (
@@ -7,13 +8,14 @@ import (
 	"time"
 )
 
-// A Signal says that there is news. Whoever reads from it is woken once, however often that was said meanwhile.
+// A Signal wakes a goroutine that receives from it. Notifications are coalesced: any number of
+// calls to Notify between two receives cause one wake-up.
 type Signal chan struct{}
 
-// New returns a Signal.
+// NewSignal returns a Signal with no pending notification.
 func NewSignal() Signal { return make(Signal, 1) }
 
-// Send says that there is news. It never waits.
+// Notify wakes the receiver. It never blocks.
 func (s Signal) Notify() {
 	select {
 	case s <- struct{}{}:
@@ -21,7 +23,7 @@ func (s Signal) Notify() {
 	}
 }
 
-// After waits for this long, or until ctx ends. It reports whether ctx goes on.
+// Sleep waits until d has elapsed or ctx is done. It returns false if ctx is done.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -30,16 +32,18 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// phase differs from one process to the next, so that not all hosts use a disk or call a witness at the same instant.
+// processPhase is a random offset per process, so that hosts do not all access a disk or call a
+// witness at the same instant.
 var processPhase = rand.N(time.Minute)
 
-// Soon returns how long a chore waits that is done at an interval of whole seconds, which is that interval at most. All such chores of a process are
-// due at the same point within a second, so that it wakes once for them.
+// AlignedDelay returns the time until the next run of a periodic task, which is at most interval.
+// All tasks of a process whose intervals are whole seconds become due at the same point within a
+// second, so that the process wakes up only once for them.
 func AlignedDelay(interval time.Duration) time.Duration {
 	return interval - time.Duration(time.Now().Add(processPhase).UnixNano())%interval
 }
 
-// Every is for a loop that looks at something at once, and then at regular intervals until ctx ends.
+// Ticks returns an iterator that yields immediately and then once per interval, until ctx is done.
 func Ticks(ctx context.Context, interval time.Duration) func(yield func() bool) {
 	return func(yield func() bool) {
 		for tick := time.Tick(interval); yield(); {

@@ -44,7 +44,8 @@ func TestTicks(t *testing.T) {
 	})
 }
 
-// Chores of every interval are due at the same point within a second, and keep their interval although they take time themselves.
+// TestAlignedDelay checks that tasks with different intervals are due at the same point within a
+// second, and keep their interval even though they take time to run.
 func TestAlignedDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, every := range []time.Duration{2 * time.Second, 5 * time.Second} {

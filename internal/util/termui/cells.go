@@ -2,10 +2,11 @@ package termui
 
 import "time"
 
-// Cell returns a cell that has a text with this look.
+// Cell returns a table cell that shows text in this style.
 func (s Style) Cell(text string) Cell { return Cell{text, s} }
 
-// YesNo returns a cell for something that should be true: a good yes, or a bad NO.
+// YesNo returns a cell for a condition that should be true: "yes" in the Good style, or "NO" in the
+// Bad style.
 func YesNo(b bool) Cell {
 	if b {
 		return Good.Cell("yes")
@@ -13,7 +14,7 @@ func YesNo(b bool) Cell {
 	return Bad.Cell("NO")
 }
 
-// Date writes a time in the local time zone, or a hyphen if the time is zero.
+// FormatTime formats t in the local time zone, or returns "-" if t is zero.
 func FormatTime(t time.Time) string {
 	if t.IsZero() {
 		return "-"

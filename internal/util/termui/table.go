@@ -6,13 +6,14 @@ import (
 	"strings"
 )
 
-// A Cell is one field of a table: plain text and its look.
+// A Cell is one field of a table: unformatted text and its style.
 type Cell struct {
 	Text  string
 	Style Style
 }
 
-// Row makes a cell from each field. A Cell stays as it is, and any other value becomes plain text.
+// Row converts fields to cells. A Cell is used as it is, and any other value is formatted as plain
+// text.
 func Row(fields ...any) []Cell {
 	out := make([]Cell, len(fields))
 	for i, f := range fields {
@@ -25,21 +26,21 @@ func Row(fields ...any) []Cell {
 	return out
 }
 
-// A Table has rows of cells. The first row has the names of the columns.
+// A Table is a list of rows. The first row holds the column names.
 type Table [][]Cell
 
-// Columns makes a table that has only the names of its columns.
+// NewTable returns a table with the given column names and no other rows.
 func NewTable(names ...any) Table { return Table{Row(names...)} }
 
-// Add adds a row.
+// Add appends a row, converting the fields as Row does.
 func (t *Table) Add(fields ...any) { *t = append(*t, Row(fields...)) }
 
-// between is the space between columns.
+// columnGap separates adjacent columns.
 const columnGap = "  "
 
-// Table writes a table in columns. If the screen is too narrow, long fields continue in further
-// lines. If that is not enough, each row becomes a block of lines: the first field, and then one
-// line for each other field with the name of its column.
+// FormatTable lays out a table in aligned columns. If the screen is too narrow, long cells are
+// wrapped. If the table still does not fit, each row becomes a block of lines: the first cell,
+// followed by one line for each other cell, labelled with its column name.
 func (s Screen) FormatTable(rows Table) string {
 	if len(rows) == 0 {
 		return ""
@@ -76,8 +77,8 @@ func styleHeader(r []Cell) []Cell {
 	return out
 }
 
-// longest returns the width of the longest piece of a text that Table does not break: a word, or a
-// part of a word that ends with a comma.
+// minCellWidth returns the width of the longest piece of text that FormatTable does not break: a
+// word, or the part of a word up to and including a comma.
 func minCellWidth(text string) int {
 	n := 0
 	for word := range strings.SplitSeq(text, " ") {
@@ -88,8 +89,8 @@ func minCellWidth(text string) int {
 	return n
 }
 
-// shrink makes the widest columns narrower until all of them fit into the room. It returns false
-// if they cannot fit.
+// shrinkColumns narrows the widest columns in place until their total width is at most avail. It
+// returns false if minWidths makes that impossible.
 func shrinkColumns(widths, minWidths []int, avail int) bool {
 	sum := 0
 	for _, w := range widths {
@@ -118,7 +119,7 @@ func (s Screen) writeRow(b *strings.Builder, r []Cell, widths []int) {
 		height = max(height, len(parts[i]))
 	}
 	for line := range height {
-		pending := "" // spaces that are written only if more text follows, so that no line ends with spaces
+		pending := "" // padding is deferred until more text follows, to avoid trailing spaces
 		for i, c := range r {
 			text := ""
 			if line < len(parts[i]) {

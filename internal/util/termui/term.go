@@ -1,5 +1,5 @@
-// Package termui writes text for people. It has tables and colours, and breaks lines that
-// are wider than the terminal.
+// Package termui formats human-readable terminal output. It provides tables, colours, and word
+// wrapping at the width of the terminal.
 package termui
 
 import (
@@ -14,22 +14,22 @@ import (
 	xterm "golang.org/x/term"
 )
 
-// A When says when output has colours. It is the value of the flag --color.
+// A ColorMode selects when output is coloured. It is the value of the --color flag.
 type ColorMode string
 
 const (
 	ColorAuto   ColorMode = "auto"   // on a terminal, unless NO_COLOR is set or TERM is dumb
-	ColorAlways ColorMode = "always" // whatever the output is
+	ColorAlways ColorMode = "always" // even if the output is not a terminal
 	ColorNever  ColorMode = "never"
 )
 
-// Whens are all of them.
+// ColorModes lists the valid values of ColorMode.
 var ColorModes = []string{string(ColorAuto), string(ColorAlways), string(ColorNever)}
 
-// String returns the word for --color.
+// String returns the mode as it is written for --color.
 func (m *ColorMode) String() string { return string(*m) }
 
-// Set reads the word that was given to --color.
+// Set parses the argument of --color.
 func (m *ColorMode) Set(text string) error {
 	if !slices.Contains(ColorModes, text) {
 		return fmt.Errorf("must be auto, always or never, got %q", text)
@@ -38,55 +38,56 @@ func (m *ColorMode) Set(text string) error {
 	return nil
 }
 
-// Type returns what help texts show as the flag's values.
+// Type returns the list of values that the help text shows for the flag.
 func (m *ColorMode) Type() string { return strings.Join(ColorModes, "|") }
 
-// A Screen describes an output. The zero value is for files and pipes: lines may have any
-// length, and there are no colours.
+// A Screen describes the capabilities of an output stream. The zero value suits files and pipes: no
+// width limit and no colours.
 type Screen struct {
-	Width int // in columns; zero means that lines may have any length
+	Width int // in columns; zero means no limit
 	Color bool
 }
 
-// Is reports whether an input or output is a terminal.
+// IsTerminal reports whether stream, a reader or writer, is a terminal.
 func IsTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && xterm.IsTerminal(int(f.Fd()))
 }
 
-// Of returns the Screen of an output. Its width is the variable COLUMNS if that is set, and
-// else the width of the terminal.
+// NewScreen returns the Screen for w. The width is taken from the COLUMNS environment variable if
+// that is set, and otherwise from the terminal.
 func NewScreen(w io.Writer, mode ColorMode) Screen {
 	terminal := IsTerminal(w)
 	var s Screen
 	if n, err := strconv.Atoi(os.Getenv("COLUMNS")); err == nil && n > 0 {
 		s.Width = n
 	} else if terminal {
-		s.Width, _, _ = xterm.GetSize(int(w.(*os.File).Fd())) // For a terminal this does not fail. If it did, there would be no limit.
+		// This does not fail for a terminal. If it did, the width would be unlimited.
+		s.Width, _, _ = xterm.GetSize(int(w.(*os.File).Fd()))
 	}
-	// NO_COLOR counts if it is set and not empty, see https://no-color.org.
+	// NO_COLOR applies if it is set and not empty; see https://no-color.org.
 	plain := os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb"
 	s.Color = mode == ColorAlways || mode != ColorNever && terminal && !plain
 	return s
 }
 
-// A Paint is the look of a piece of text. It tells the reader how important or how good something is.
+// A Style is the appearance of a piece of text, which conveys its importance or severity.
 type Style uint8
 
 const (
 	Plain  Style = iota
 	Strong       // headings
-	Good         // all is well
-	Warn         // somebody should look at it
-	Bad          // something is broken
-	Dim          // less important
+	Good         // a healthy state
+	Warn         // needs attention
+	Bad          // a failure
+	Dim          // less important text
 )
 
-// String returns the SGR parameter (ECMA-48). The colours are the terminal's own, so they
-// fit its background.
+// String returns the style's SGR parameter (ECMA-48). The colours come from the terminal's palette,
+// so they suit its background.
 func (s Style) String() string { return [...]string{"0", "1", "32", "33", "31", "2"}[s] }
 
-// Paint gives each line of the text a look.
+// Render applies a style to each line of text. It returns text unchanged if colours are disabled.
 func (s Screen) Render(p Style, text string) string {
 	if !s.Color || p == Plain || text == "" {
 		return text
@@ -100,12 +101,12 @@ func (s Screen) Render(p Style, text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// width returns how many columns a plain text needs. It counts characters, because names
-// and addresses have no wide ones.
+// width returns the number of columns that unstyled text occupies. It counts runes, because names
+// and addresses contain no wide characters.
 func width(text string) int { return utf8.RuneCountInString(text) }
 
-// Wrap breaks plain text at spaces into lines that fit the screen. All lines but the first
-// begin with the indent.
+// Wrap breaks unstyled text at spaces into lines that fit the screen. Every line except the first
+// is prefixed with indent.
 func (s Screen) Wrap(text, indent string) string {
 	if s.Width == 0 {
 		return text
@@ -126,10 +127,9 @@ func (s Screen) Wrap(text, indent string) string {
 	return strings.Join(out, "\n")
 }
 
-// fold breaks a line into shorter ones. The first gets at most room columns, and the
-// others get at most rest columns. It breaks at a space. If there is none, it breaks after
-// a comma or slash, and if there is none either, anywhere. Spaces at the beginning of the
-// line stay.
+// wrapLine splits line into a first line of at most firstWidth columns and further lines of at most
+// restWidth columns. It breaks at a space if possible, otherwise after a comma or slash, and
+// otherwise anywhere. Leading spaces on the first line are kept.
 func wrapLine(line string, firstWidth, restWidth int) (out []string) {
 	firstWidth, restWidth = max(firstWidth, 1), max(restWidth, 1)
 	for width(line) > firstWidth {
@@ -140,8 +140,8 @@ func wrapLine(line string, firstWidth, restWidth int) (out []string) {
 	return append(out, line)
 }
 
-// cutAt returns the index in bytes at which the line is to be broken. The text before it
-// has at most room columns.
+// breakIndex returns the byte offset at which to break line so that the text before it occupies at
+// most avail columns.
 func breakIndex(line string, avail int) int {
 	indented := len(line) - len(strings.TrimLeft(line, " "))
 	end, space, mark := 0, 0, 0

@@ -85,7 +85,8 @@ x
 	}
 }
 
-// TestTableFits checks for many widths that no line of a table is too wide, and that no name is missing.
+// TestTableFits checks for many screen widths that no line of a table is too wide and that no name
+// is lost.
 func TestTableFits(t *testing.T) {
 	for width := 14; width < 60; width++ {
 		text := Screen{Width: width}.FormatTable(rows)
@@ -130,7 +131,8 @@ func TestColorMode(t *testing.T) {
 	}
 }
 
-// TestNewScreen checks that a file, which is no terminal, gets colours only if the user asks for them.
+// TestNewScreen checks that a file, which is no terminal, gets colours only if the user asks for
+// them.
 func TestNewScreen(t *testing.T) {
 	file := must.Get(os.CreateTemp(t.TempDir(), ""))(t)
 	defer file.Close()
@@ -150,7 +152,7 @@ func TestNewScreen(t *testing.T) {
 	}
 }
 
-// TestRow checks that a cell keeps its look, and that any other value becomes plain text.
+// TestRow checks that a Cell keeps its style and that any other value becomes plain text.
 func TestRow(t *testing.T) {
 	got := Row("web", uint8(51), Cell{Text: "NO", Style: Bad})
 	if want := []Cell{{Text: "web"}, {Text: "51"}, {Text: "NO", Style: Bad}}; !slices.Equal(got, want) {

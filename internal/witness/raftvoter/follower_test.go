@@ -25,8 +25,9 @@ import (
 
 var seeds = flag.Uint64("seeds", 30, "how many runs TestUnderALeader has")
 
-// TestUnderALeader has two servers of the library with the follower as their third. Messages to it are lost, late, and come twice; its disk
-// fails; all three crash. No two logs may ever differ in what is committed, and in the end all must have the same.
+// TestUnderALeader runs a Follower with two hashicorp/raft servers. Messages to the follower are
+// lost, delayed and duplicated, its disk fails, and all three servers crash. Committed entries must
+// never differ between logs, and all servers must eventually converge.
 func TestUnderALeader(t *testing.T) {
 	for seed := range *seeds {
 		synctest.Test(t, func(t *testing.T) {
@@ -193,7 +194,8 @@ func (w *wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, a *raft.Ap
 	return ask(w.h.c, copied(a), nil, r)
 }
 
-// copied copies a request with its entries, because the library uses them again, and the follower keeps them.
+// copied copies a request with its entries, because the library uses them again, and the follower
+// keeps them.
 func copied(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	b := *a
 	b.Entries = nil
@@ -204,7 +206,8 @@ func copied(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	return &b
 }
 
-// sendSnapshot sends the follower a snapshot now and then, as if the leader had no earlier entries any more.
+// sendSnapshot sends the follower a snapshot now and then, as if the leader had no earlier entries
+// any more.
 func (h *host) sendSnapshot(a *raft.AppendEntriesRequest) {
 	h.c.mu.Lock()
 	state, send := h.state, h.c.rng.IntN(2) == 0

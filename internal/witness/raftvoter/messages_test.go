@@ -22,8 +22,8 @@ func entry(term, index uint64, kind raft.LogType, data string) *raft.Log {
 	return &raft.Log{Term: term, Index: index, Type: kind, Data: []byte(data)}
 }
 
-// TestInvalidMessagesAreRejected begins with three entries of term 2, of which two are committed. None of the messages may change anything. The library
-// would end the process by some of them.
+// TestInvalidMessagesAreRejected begins with three entries of term 2, of which two are committed.
+// None of the messages may change anything. The library would end the process by some of them.
 func TestInvalidMessagesAreRejected(t *testing.T) {
 	now := time.Unix(0, 0)
 	f := New(Record{}, func(Record) error { return nil })
@@ -65,7 +65,8 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 	}
 }
 
-// TestLargeEntries sends as many documents as fit into a message. A cluster that has applied large ones must be able to take the witness in.
+// TestLargeEntries sends as many configurations as fit into one request. A cluster that has applied
+// large configurations must still be able to add the witness.
 func TestLargeEntries(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
 	a := &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 2}
@@ -84,8 +85,8 @@ func TestLargeEntries(t *testing.T) {
 	}
 }
 
-// TestCommitsOnlyReceivedEntries keeps an entry of a leader that is gone, and hears of a commit beyond what the next leader has sent. That entry
-// was never committed.
+// TestCommitsOnlyReceivedEntries keeps an entry of a leader that is gone, and hears of a commit
+// beyond what the next leader has sent. That entry was never committed.
 func TestCommitsOnlyReceivedEntries(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
 	for _, a := range []*raft.AppendEntriesRequest{
@@ -101,7 +102,7 @@ func TestCommitsOnlyReceivedEntries(t *testing.T) {
 	}
 }
 
-// TestVotes asks for votes. Who is refused changes nothing.
+// TestVotes sends vote requests and checks that a denied request changes no state.
 func TestVotes(t *testing.T) {
 	now := time.Unix(0, 0)
 	full := false
@@ -173,7 +174,8 @@ func TestVotes(t *testing.T) {
 	}
 }
 
-// TestMemoryUsage sends entries that take memory without having data. They must count as long as they are kept.
+// TestMemoryUsage sends entries that take memory without having data. They must count as long as
+// they are kept.
 func TestMemoryUsage(t *testing.T) {
 	f, a := New(Record{}, func(Record) error { return nil }), &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 1}
 	for i := range uint64(1000) {
@@ -186,7 +188,8 @@ func TestMemoryUsage(t *testing.T) {
 	}
 }
 
-// TestRefusedSnapshot has a leader send a state that is too large, again and again. What is refused takes nothing, so it must not count.
+// TestRefusedSnapshot has a leader repeatedly send an oversized state. A rejected snapshot is not
+// kept, so it must not count toward MemoryUsage.
 func TestRefusedSnapshot(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
 	large := must.Get((&fsm.State{Cluster: fsm.ClusterID{1}, Document: fsm.Document{Groups: []fsm.Group{{Name: strings.Repeat("x", maxStateSize)}}}}).Encode())(t)

@@ -19,21 +19,23 @@ import (
 	"github.com/quorate/quorate/internal/witness"
 )
 
-// fileControl is the socket by which commands on this host ask the witness that runs here.
+// fileControl is the name of the Unix socket through which local commands reach the running
+// witness.
 const fileControl = "control"
 
-// Served asks the witness that runs with this directory for its clusters. The silent ones come first.
+// ListClusters returns the clusters of the witness that is running in dir, inactive ones first.
 func ListClusters(ctx context.Context, dir string) ([]Cluster, error) {
 	return controlRequest[[]Cluster](ctx, dir, http.MethodGet, "/v1/clusters")
 }
 
-// Forget has the witness that runs with this directory end a cluster, by its name or id. With force it does so although the cluster
-// is heard.
+// Forget makes the witness that is running in dir delete a cluster, identified by name or ID.
+// Unless force is set, the cluster must be inactive.
 func Forget(ctx context.Context, dir, nameOrID string, force bool) (Cluster, error) {
 	return controlRequest[Cluster](ctx, dir, http.MethodDelete, "/v1/clusters/"+url.PathEscape(nameOrID)+"?force="+strconv.FormatBool(force))
 }
 
-// Renew has the witness that runs with this directory change its line for new clusters. Those that are served keep theirs.
+// RenewToken makes the witness that is running in dir issue a new token, and returns it. Clusters
+// that are already registered can keep using their old token.
 func RenewToken(ctx context.Context, dir string) (witness.Token, error) {
 	if _, err := controlRequest[struct{}](ctx, dir, http.MethodPost, "/v1/line"); err != nil {
 		return witness.Token{}, err
@@ -52,7 +54,8 @@ func controlRequest[T any](ctx context.Context, dir, method, path string) (T, er
 	return out, err
 }
 
-// control opens the socket, and returns what answers the commands until ctx ends. If that fails, the clusters are served all the same.
+// listenControl opens the control socket and returns a function that serves it until ctx is done. A
+// failure to open the socket is only logged, so that the clusters are still served.
 func (w *Server) listenControl(ctx context.Context) func() error {
 	l, err := api.ListenUnix(filepath.Join(w.opt.Dir, fileControl))
 	if err != nil {
@@ -73,19 +76,22 @@ func (w *Server) handleList(out http.ResponseWriter, _ *http.Request) {
 	writeJSONResponse(out, w.Clusters(), nil)
 }
 
-// answer answers in JSON, as the daemon does.
+// writeJSONResponse writes body or err as JSON, in the format of the daemon's API.
 func writeJSONResponse(out http.ResponseWriter, body any, err error) {
 	out.Header().Set("Content-Type", "application/json")
 	if err != nil {
 		out.WriteHeader(http.StatusConflict)
 		body = map[string]string{"error": err.Error()}
 	}
-	_ = json.NewEncoder(out).Encode(body) // the caller may be gone
+	_ = json.NewEncoder(out).Encode(body) // the client may have disconnected
 }
 
-// end ends a cluster for good. While a node of the cluster is heard that is refused without force, because the cluster would have the
-// witness back within a minute, unless the line was changed since. If a cluster comes back, the witness has another identity there, and so
-// no votes that it has forgotten: begin makes a new one.
+// forgetByName permanently deletes a cluster, identified by name or ID. Unless force is set, it
+// refuses to delete an active cluster, which would register again within a minute if its token is
+// still valid.
+//
+// If the cluster does return, createTenant gives the witness a new identity in it, so the deleted
+// votes cannot be cast twice.
 func (w *Server) forgetByName(nameOrID string, force bool) (Cluster, error) {
 	c, err := findCluster(w.Clusters(), nameOrID)
 	if err != nil {
@@ -115,7 +121,7 @@ func (w *Server) forgetByName(nameOrID string, force bool) (Cluster, error) {
 	return c, nil
 }
 
-// pick returns the cluster that a person means.
+// findCluster returns the one cluster whose name, short ID or full ID is nameOrID.
 func findCluster(all []Cluster, nameOrID string) (found Cluster, err error) {
 	var ids []string
 	for _, c := range all {

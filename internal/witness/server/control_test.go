@@ -12,7 +12,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestForget ends clusters by the commands' socket: only those that are silent, and only the one that is meant.
+// TestForget deletes clusters through the control socket, and checks that only the requested
+// cluster is deleted, and only if it is inactive.
 func TestForget(t *testing.T) {
 	dir := t.TempDir()
 	forget := func(which, refused string) {

@@ -17,14 +17,21 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 )
 
-// Who puts an earlier copy in the place of the votes makes the witness forget some, and it could give them twice. The kernel notes when a file was
-// changed, and no program that copies files can set that. But it also notes a change when somebody sets the mode or the owner that the
-// file has anyway, as Kubernetes and restorecon do. Then the file is still the same one, and nothing that is newer was ever beside it.
+// This file detects a rollback of the vote database. Restoring an older copy makes the witness
+// forget votes, which it could then cast a second time.
+//
+// The kernel updates a file's ctime on every change, and no copying tool can set it. However, ctime
+// also changes when the mode or owner is set to its existing value, as Kubernetes and restorecon
+// do. That case is recognized because the inode is the same, the mtime is unchanged, and no write
+// marker is newer than the file's contents.
 
-// copiedAfter is how much later than its last write a file may have been changed without a reason.
+// timestampTolerance is how much later than the last recorded write the file's timestamps can be
+// without suggesting a rollback.
 const timestampTolerance = 10 * time.Second
 
-// copied returns why the file may be an earlier copy. It is empty if the file is what this witness has written last, as far as that can be known.
+// detectRollback returns the reason why the vote database may be an older copy, or "" if it appears
+// to be the file that this witness last wrote. The last argument is the time of the newest write
+// marker.
 func detectRollback(path string, file unix.Stat_t, last int64, votes *bbolt.Bucket) string {
 	written := int64(decodeUint64(votes.Get(keyWritten)))
 	after := func(t unix.Timespec) bool { return time.Duration(t.Nano()-written) > timestampTolerance }
@@ -41,16 +48,17 @@ func detectRollback(path string, file unix.Stat_t, last int64, votes *bbolt.Buck
 	return ""
 }
 
-// stat returns what the kernel knows of a file; nothing if there is none.
+// statOrZero returns the metadata of a file, or the zero value on any error.
 func statOrZero(path string) (file unix.Stat_t) {
 	_ = unix.Stat(path, &file)
 	return file
 }
 
-var statx = unix.Statx // but for tests
+var statx = unix.Statx // replaced in tests
 
-// inodeOf returns what tells a file from every other one that the disk has had: its number, and when it was made. It is empty where the
-// disk or the kernel does not know the latter, because numbers are used again.
+// fileFingerprint returns a file's inode number and birth time, which together distinguish it from
+// every other file that the file system has held. Inode numbers alone are reused, so it returns ""
+// if the kernel or file system does not report the birth time.
 func fileFingerprint(path string) string {
 	var file unix.Statx_t
 	if statx(unix.AT_FDCWD, path, 0, unix.STATX_INO|unix.STATX_BTIME, &file) != nil || file.Mask&unix.STATX_BTIME == 0 {
@@ -59,8 +67,9 @@ func fileFingerprint(path string) string {
 	return fmt.Sprint(file.Ino, file.Btime)
 }
 
-// A trace is an empty file that has in its name when votes were last written. Programs that copy files put an earlier trace beside it, and
-// not in its place.
+// A writeMarker is an empty file whose name contains the time of the last write to the vote
+// database. Restoring a backup adds an older marker without overwriting the newer one, which
+// reveals the rollback.
 type writeMarker struct {
 	mu        sync.Mutex
 	dir       string
@@ -69,24 +78,27 @@ type writeMarker struct {
 
 const markerPrefix = "written-"
 
-// find returns what the latest trace says.
+// load finds the newest marker in dir and returns its time in Unix nanoseconds, or 0 if there is
+// none.
 func (m *writeMarker) load(dir string) int64 {
 	m.dir = dir
-	all, _ := filepath.Glob(filepath.Join(dir, markerPrefix+"*")) // the pattern is a good one
+	all, _ := filepath.Glob(filepath.Join(dir, markerPrefix+"*")) // the pattern is well formed
 	for _, path := range all {
 		var ts int64
-		_, _ = fmt.Sscanf(filepath.Base(path), markerPrefix+"%d", &ts) // another name is no trace
+		// A name that does not parse is not a marker.
+		_, _ = fmt.Sscanf(filepath.Base(path), markerPrefix+"%d", &ts)
 		m.timestamp = max(m.timestamp, ts)
 	}
 	return m.timestamp
 }
 
-// leave notes a time, at most once a second. If that fails, only one way to notice a copy is missing.
+// update replaces the marker with one for time ts, at most once per second. Errors are ignored,
+// because the marker is only one of several ways to detect a rollback.
 func (m *writeMarker) update(ts int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if ts-m.timestamp > int64(time.Second) && os.WriteFile(m.path(ts), nil, 0o600) == nil {
-		_ = os.Remove(m.path(m.timestamp)) // an earlier one does no harm
+		_ = os.Remove(m.path(m.timestamp)) // a leftover older marker is harmless
 		m.timestamp = ts
 	}
 }
@@ -95,7 +107,8 @@ func (m *writeMarker) path(ts int64) string {
 	return filepath.Join(m.dir, fmt.Sprint(markerPrefix, ts))
 }
 
-// mayPass reports whether an error says nothing about what is in a file, because there are too many open ones, or the disk does not answer.
+// isTransient reports whether err does not imply that a file is missing or corrupt. Examples are
+// running out of file descriptors, an unresponsive disk and a held lock.
 func isTransient(err error) bool {
 	return errors.As(err, new(syscall.Errno)) && !errors.Is(err, fs.ErrNotExist) || errors.Is(err, bolterrors.ErrTimeout) || errors.Is(err, raftnode.ErrLocked)
 }

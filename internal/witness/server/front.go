@@ -21,27 +21,33 @@ import (
 )
 
 const (
-	// prefaceTime is how long a caller may take to send the preface, which says for which cluster the connection is.
+	// prefaceTimeout is the time limit for a client to send the preface that identifies its
+	// cluster.
 	prefaceTimeout = 2 * time.Second
-	// mostStrangers is how many connections may be at that point, or introduce a cluster, at the same time, if the process may open enough. One address may have half of
-	// them: hundreds of hosts may be behind the same address translation, and start at the same time.
+	// maxPreauthConns is the maximum number of connections that are waiting for a preface or
+	// registering, if the file descriptor limit allows that many. One source address can use half
+	// of them, because hundreds of hosts behind the same NAT may start at the same time.
 	maxPreauthConns = 1024
-	// packetsWaiting is how many packets of one cluster wait to be read. More are dropped, as a full socket drops them. A node that owns
-	// 2,000 groups sends 170 at once. What strangers send in the cluster's name also waits here, and is found out sooner than it comes.
+	// packetQueueLength is the capacity of each cluster's receive queue. Further packets are
+	// dropped, as with a full socket buffer. A node that owns 2,000 groups sends 170 packets at
+	// once. Forged packets with the cluster's label share the queue, but are rejected faster than
+	// they arrive.
 	packetQueueLength = 1024
-	// mostPacket is the length of the longest packet, in bytes.
+	// maxPacketSize is the maximum size of a packet, in bytes.
 	maxPacketSize = 2048
-	// mostStreams is how many connections one cluster may have open, with those that have not proven yet that they are the cluster's.
+	// maxConnsPerCluster is the maximum number of open connections per cluster, including those
+	// that have not authenticated yet.
 	maxConnsPerCluster = 192
 )
 
-// A front is the witness's only port, for TCP and UDP. It hands each connection and each packet to the cluster that it is for.
+// A portMux owns the witness's single TCP and UDP port, and dispatches each connection and packet
+// to its cluster.
 type portMux struct {
 	log *slog.Logger
 	tcp net.Listener
 	udp UDPConn
 
-	preauth connlimit.Limiter // the connections that have no preface yet, or introduce a cluster
+	preauth connlimit.Limiter // limits connections that are waiting for a preface or registering
 
 	mu    sync.RWMutex
 	ports map[fsm.ClusterID]*tenantPort
@@ -66,7 +72,8 @@ func openPortMux(opt Options, maxPreauth int) (*portMux, error) {
 
 func (m *portMux) close() error { return errors.Join(m.tcp.Close(), m.udp.Close()) }
 
-// open makes a cluster's part of the port. It is told how many connections there are more, or fewer.
+// addCluster creates the tenantPort of a cluster. It calls onConnDelta with 1 for each new
+// connection and with -1 for each closed one.
 func (m *portMux) addCluster(cluster fsm.ClusterID, onConnDelta func(int)) *tenantPort {
 	tp := &tenantPort{mux: m, cluster: cluster, onConnDelta: onConnDelta, conns: connlimit.NewQueue(m.tcp, maxConnsPerCluster), packets: make(chan *packet, packetQueueLength), returnPaths: map[netip.AddrPort]returnPath{}}
 	m.mu.Lock()
@@ -75,10 +82,12 @@ func (m *portMux) addCluster(cluster fsm.ClusterID, onConnDelta func(int)) *tena
 	return tp
 }
 
-// accept takes connections until ctx ends. It calls introduce for a connection by which a cluster introduces itself.
+// acceptLoop accepts and dispatches connections until ctx is done. It passes registration
+// connections to register.
 func (m *portMux) acceptLoop(ctx context.Context, register func(net.Conn)) error {
 	return m.preauth.Serve(ctx, m.tcp, m.log, func(conn net.Conn, known func()) {
-		_ = conn.SetReadDeadline(time.Now().Add(prefaceTimeout)) // this fails only if the connection is closed already
+		// Fails only if the connection is already closed.
+		_ = conn.SetReadDeadline(time.Now().Add(prefaceTimeout))
 		cluster, err := witness.ReadPreface(conn)
 		_ = conn.SetReadDeadline(time.Time{})
 		if err == nil && cluster.IsZero() {
@@ -98,7 +107,7 @@ func (m *portMux) acceptLoop(ctx context.Context, register func(net.Conn)) error
 	})
 }
 
-// read takes packets until the port is closed.
+// readLoop receives and dispatches packets until the port is closed.
 func (m *portMux) readLoop(ctx context.Context) error {
 	buf := make([]byte, maxPacketSize+1)
 	for {
@@ -122,22 +131,26 @@ type packet struct {
 	returnTo returnPath
 }
 
-// A door is one cluster's part of the port. The witness's node in that cluster has no other access to the network.
+// A tenantPort is one cluster's view of the shared port. It is the tenant's only access to the
+// network.
 type tenantPort struct {
 	mux         *portMux
 	cluster     fsm.ClusterID
 	onConnDelta func(int)
 	conns       *connlimit.Queue
-	packets     chan *packet // closed with the door; guarded by front.mu
+	packets     chan *packet // closed by Close; sending and closing are guarded by mux.mu
 
-	lastPath    returnPath // back to the sender of the packet that was read last; only the goroutine that reads uses it
-	mu          sync.Mutex
-	returnPaths map[netip.AddrPort]returnPath // for each node's own address, the way back to the sender of its last packet
+	// Return path of the packet read last; used only by the reading goroutine.
+	lastPath returnPath
+	mu       sync.Mutex
+	// Return path of each node's latest packet, by node address.
+	returnPaths map[netip.AddrPort]returnPath
 }
 
 var _ gossip.Learner = (*tenantPort)(nil)
 
-// Close ends this part of the port. Connections that were accepted stay open until their users close them.
+// Close removes the cluster from the shared port. Connections that were already accepted stay open
+// until their users close them.
 func (tp *tenantPort) Close() error {
 	tp.mux.mu.Lock()
 	defer tp.mux.mu.Unlock()
@@ -148,17 +161,18 @@ func (tp *tenantPort) Close() error {
 	return tp.conns.Close()
 }
 
-// Listen returns the listener of the cluster's connections.
+// Listen returns a listener for the cluster's connections. The address is ignored.
 func (tp *tenantPort) Listen(netip.AddrPort) (net.Listener, error) {
 	return netutil.LimitListener(tp.conns, maxConnsPerCluster), nil
 }
 
-// Dial always fails. The nodes may be behind address translation, where the witness cannot reach them, so they call the witness.
+// Dial always fails. Nodes can be behind NAT, where the witness cannot reach them, so only they
+// open connections.
 func (tp *tenantPort) Dial(context.Context, netip.AddrPort) (net.Conn, error) {
 	return nil, errors.New("a witness of many clusters calls nobody")
 }
 
-// put hands a packet to the cluster. It drops the packet if the cluster does not read fast enough.
+// enqueue adds a packet to the cluster's receive queue, or drops it if the queue is full.
 func (tp *tenantPort) enqueue(p *packet) {
 	select {
 	case tp.packets <- p:
@@ -166,7 +180,7 @@ func (tp *tenantPort) enqueue(p *packet) {
 	}
 }
 
-// ReadFromUDPAddrPort waits for a packet.
+// ReadFromUDPAddrPort blocks until it can return the cluster's next packet.
 func (tp *tenantPort) ReadFromUDPAddrPort(b []byte) (int, netip.AddrPort, error) {
 	p, open := <-tp.packets
 	if !open {
@@ -176,18 +190,19 @@ func (tp *tenantPort) ReadFromUDPAddrPort(b []byte) (int, netip.AddrPort, error)
 	return copy(b, p.b), p.returnTo.to, nil
 }
 
-// Learn notes that the packet which was read last came from the node with this address. Address translation may have changed
-// the sender's address, and answers must go to the changed one.
+// Learn records that the packet read last came from the node whose own address is from. NAT may
+// have rewritten the packet's source address, and replies must go to the rewritten one.
 func (tp *tenantPort) Learn(from netip.AddrPort) {
 	tp.mu.Lock()
 	defer tp.mu.Unlock()
-	if len(tp.returnPaths) > 256 { // nodes come and go
+	if len(tp.returnPaths) > 256 { // bound the map, since nodes change over time
 		clear(tp.returnPaths)
 	}
 	tp.returnPaths[from] = tp.lastPath
 }
 
-// WriteToUDPAddrPort sends a packet to the address that the node's last packet came from. If none came yet, the packet is dropped.
+// WriteToUDPAddrPort sends a packet to a node along the return path of that node's latest packet.
+// If nothing has been received from the node yet, the packet is silently dropped.
 func (tp *tenantPort) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
 	tp.mu.Lock()
 	back, known := tp.returnPaths[to]

@@ -27,7 +27,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A villain is a cluster that has nothing but a line, and means harm.
+// A hostileCluster is a cluster that has nothing but a line, and means harm.
 type hostileCluster struct {
 	id   fsm.ClusterID
 	self fsm.InstanceID
@@ -105,8 +105,8 @@ func (v *hostileCluster) harm(ctx context.Context) {
 	}
 }
 
-// intrude does what somebody can do who knows the id of a cluster, and has no key: 10,000 packets a second in its name, and 560 connections
-// that say nothing, half of them in its name.
+// intrude does what somebody can do who knows the id of a cluster, and has no key: 10,000 packets a
+// second in its name, and 560 connections that say nothing, half of them in its name.
 func intrude(ctx context.Context, at netip.AddrPort, victim fsm.ClusterID) {
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -144,7 +144,7 @@ func intrude(ctx context.Context, at netip.AddrPort, victim fsm.ClusterID) {
 	}
 }
 
-// TestVillains is what BenchmarkSites runs as a process of its own.
+// TestVillains runs the hostile clusters for BenchmarkSites, which starts it as a separate process.
 func TestVillains(t *testing.T) {
 	f := strings.Fields(os.Getenv("VILLAINS"))
 	if len(f) != 3 {
@@ -162,8 +162,9 @@ func TestVillains(t *testing.T) {
 	intrude(ctx, line.Addr, victim)
 }
 
-// TestHostileClustersAreIsolated has a host that serves alone with the witness's word, while others mean harm. They want more memory than there is for all. The host
-// must go on, and the other one must be able to come back.
+// TestHostileClustersAreIsolated has a host that serves alone with the witness's word, while others
+// mean harm. They want more memory than there is for all. The host must go on, and the other one
+// must be able to come back.
 func TestHostileClustersAreIsolated(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -209,7 +210,8 @@ func TestHostileClustersAreIsolated(t *testing.T) {
 	s.kill()
 }
 
-// TestLongErrorsAreTruncated has a cluster send what would make an error of a megabyte. The list of clusters must stay readable.
+// TestLongErrorsAreTruncated has a cluster send what would make an error of a megabyte. The list of
+// clusters must stay readable.
 func TestLongErrorsAreTruncated(t *testing.T) {
 	dir := t.TempDir()
 	w, end := serve(t, dir, freePort(t), 9)
@@ -221,7 +223,7 @@ func TestLongErrorsAreTruncated(t *testing.T) {
 	}
 }
 
-// TestLongNames has a cluster with a node whose name has megabytes. It is not listed.
+// TestLongNames checks that a node name of several megabytes is omitted from the cluster list.
 func TestLongNames(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
@@ -251,8 +253,8 @@ func (h *pairHost) serves() bool {
 	return err == nil && len(st.VIPs) > 0 && st.VIPs[0].Open && st.VIPs[0].LeaseRemainingMS > 0
 }
 
-// TestDamagedFiles has the key of one cluster readable by others, as after a restore with cp. The others are served, and that one is again when
-// a host calls.
+// TestDamagedFiles makes one cluster's key file world-readable, as after a restore with cp. The
+// other clusters must be served, and the affected one must recover when a host registers.
 func TestDamagedFiles(t *testing.T) {
 	dir, at, key := t.TempDir(), freePort(t), peerlink.NewKey()
 	w, end := serve(t, dir, at, 9)
@@ -277,8 +279,8 @@ func TestDamagedFiles(t *testing.T) {
 	}
 }
 
-// TestStoppedTenantKeepsVotes has the witness's part in a cluster end, and then something keeps it from beginning again. Its votes stay, and nobody else may take
-// the cluster's place.
+// TestStoppedTenantKeepsVotes has the witness's part in a cluster end, and then something keeps it
+// from beginning again. Its votes stay, and nobody else may take the cluster's place.
 func TestStoppedTenantKeepsVotes(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
@@ -309,7 +311,8 @@ func TestStoppedTenantKeepsVotes(t *testing.T) {
 	}
 }
 
-// TestPanic has a fault in the program show in one cluster. The witness must go on, and serve that cluster again.
+// TestPanic causes a panic in one tenant. The witness must keep running and serve that cluster
+// again.
 func TestPanic(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
@@ -366,7 +369,7 @@ func TestRenewToken(t *testing.T) {
 	}
 }
 
-// TestSameNames has two clusters of one name whose ids begin alike. The metrics must tell them apart.
+// TestSameNames checks that the metrics distinguish two clusters with the same name and short ID.
 func TestSameNames(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()

@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// TestLargeDocuments has a pair that was given the largest document again and again. A witness that starts anew gets to know all of that, also if
-// a host is lost meanwhile.
+// TestLargeDocuments repeatedly applies a configuration of the maximum size to a two-host cluster.
+// A restarted witness must catch up with all of it, even if a host fails in the meantime.
 func TestLargeDocuments(t *testing.T) {
 	defer func(usual time.Duration) { *pairLease = usual }(*pairLease)
 	*pairLease = 4 * time.Second // a busy machine needs more than a second for so many groups

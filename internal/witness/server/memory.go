@@ -10,12 +10,16 @@ import (
 )
 
 const (
-	// mostMemory is how many bytes the witness may have at a time of what all clusters have sent: requests that are coming in, entries and states.
-	// The process takes more, because a request is decoded, and what it took is collected later: 440 MB were measured.
+	// maxTenantMemory is the limit in bytes on the data held for all clusters together: incoming
+	// requests, log entries and states. The process uses more than this because of decoding and
+	// delayed garbage collection; 440 MB was measured.
 	maxTenantMemory = 128 << 20
-	// usualRequest is how many bytes a request of Raft may have before it counts as a large one. Each cluster may
-	// send one of these at a time. It may take largeTime. The next one has to wait, because such a request costs processor time: a second
-	// for each largeRate bytes, and as long as the last one was handled. A leader gives up after little more than a second, and tries again.
+	// A Raft request of more than largeRequestThreshold bytes counts as large. Each cluster can
+	// send one large request at a time, and must finish sending it within largeRequestTimeout.
+	//
+	// Large requests are CPU-intensive, so the cluster's next one is delayed by one second per
+	// largeRequestRate bytes, plus the time that it took to handle the last one. A leader times out
+	// after slightly more than a second and retries.
 	largeRequestThreshold = 256 << 10
 	largeRequestTimeout   = 30 * time.Second
 	largeRequestRate      = 16 << 20
@@ -26,22 +30,23 @@ var (
 	errFileQuota   = errors.New("it had more connections to this witness than any other cluster, and the process may not open enough for all")
 )
 
-// A memory shares bytes between the clusters, or open files.
+// A quota shares a limited resource, either bytes of memory or file descriptors, among the tenants.
 type quota struct {
 	limit    int
-	evictErr error // for the cluster that had most
+	evictErr error // the cause with which an evicted tenant is stopped
 
 	mu    sync.Mutex
 	total int
 	usage map[*tenant]int
 }
 
-// add notes that the witness has n more of a cluster. If it has too many then, it ends its part in the cluster that has most. So a
-// cluster that has less than an equal share loses nothing by others.
+// add adjusts a tenant's usage by n. While the total exceeds the limit, it stops the tenant with
+// the highest usage. A tenant that uses less than an equal share is therefore never affected by
+// others.
 func (q *quota) add(t *tenant, n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if t.ctx.Err() != nil { // see forget
+	if t.ctx.Err() != nil { // a stopped tenant is no longer counted; see releaseAll
 		return
 	}
 	q.total += n
@@ -58,7 +63,7 @@ func (q *quota) add(t *tenant, n int) {
 	}
 }
 
-// forget takes off all that a cluster had, because its site has ended.
+// releaseAll removes all usage of a stopped tenant from the quota.
 func (q *quota) releaseAll(t *tenant) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -66,13 +71,14 @@ func (q *quota) releaseAll(t *tenant) {
 	delete(q.usage, t)
 }
 
-// filesOf returns how many files the process may open: for connections of strangers, and for all clusters.
+// splitFileLimit divides the process's file descriptor limit into budgets for unauthenticated
+// connections and for all clusters together.
 func splitFileLimit(limit unix.Rlimit) (forPreauth, forClusters int) {
 	all := int(min(limit.Cur, 1<<20))
 	return min(maxPreauthConns, all/4), all / 2
 }
 
-// A counted connection is one of a cluster's files until it is closed.
+// A countedConn counts against its cluster's file descriptor quota until it is closed.
 type countedConn struct {
 	net.Conn
 	onClose func()
@@ -83,26 +89,29 @@ func (c countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// A measured connection bounds what comes by it between two calls of next.
+// A meteredConn charges the bytes of the current request to its tenant's memory quota, and
+// throttles large requests. Call finishRequest after each request.
 type meteredConn struct {
 	net.Conn
 	tenant         *tenant
 	bytesRead      int
-	large          bool          // this request is a large one, and it is its cluster's turn
-	handleDuration time.Duration // how long it was handled
+	large          bool          // the request is large and holds the tenant's largeSlot
+	handleDuration time.Duration // the time spent handling the request
 }
 
-// next ends a request.
+// finishRequest releases the memory charged for the current request. After a large request, it
+// frees the tenant's largeSlot once the throttling delay has passed.
 func (m *meteredConn) finishRequest() {
 	if m.large {
 		time.AfterFunc(m.handleDuration+time.Second*time.Duration(m.bytesRead)/largeRequestRate, func() { <-m.tenant.largeSlot })
-		_ = m.SetReadDeadline(time.Time{}) // the next read shows it if the connection has ended
+		_ = m.SetReadDeadline(time.Time{}) // if the connection is closed, the next read reports it
 	}
 	m.tenant.server.memoryQuota.add(m.tenant, -m.bytesRead)
 	m.bytesRead, m.large, m.handleDuration = 0, false, 0
 }
 
-// Read waits for its turn if the request is a large one.
+// Read reads from the connection. Once the request exceeds largeRequestThreshold, Read first waits
+// for the tenant's largeSlot.
 func (m *meteredConn) Read(p []byte) (n int, err error) {
 	if m.bytesRead > largeRequestThreshold && !m.large {
 		select {

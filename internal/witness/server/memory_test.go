@@ -13,8 +13,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestWitnessRejoins restarts the witness after many kinds of trouble: it has lost files, the cluster has another key, or an
-// operator removes it. Each time it must vote again without help. If it has lost votes, it must have a new identity.
+// TestWitnessRejoins restarts the witness after many kinds of trouble: it has lost files, the
+// cluster has another key, or an operator removes it. Each time it must vote again without help. If
+// it has lost votes, it must have a new identity.
 func TestWitnessRejoins(t *testing.T) {
 	t.Parallel()
 	for n := range 3 { // they share the troubles, since each takes seconds of waiting

@@ -120,7 +120,8 @@ func TestRegistration(t *testing.T) {
 	}
 }
 
-// TestGarbageInput sends nonsense to the port. The witness must still answer others, and no cluster may receive the nonsense.
+// TestGarbageInput sends nonsense to the port. The witness must still answer others, and no cluster
+// may receive the nonsense.
 func TestGarbageInput(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
@@ -143,7 +144,8 @@ func TestGarbageInput(t *testing.T) {
 	}
 }
 
-// TestPacketQueueIsPerCluster checks that a cluster which does not read what comes in its name loses packets, and that other clusters lose none.
+// TestPacketQueueIsPerCluster checks that a cluster which does not read what comes in its name
+// loses packets, and that other clusters lose none.
 func TestPacketQueueIsPerCluster(t *testing.T) {
 	f := must.Get(openPortMux(Options{Listen: freePort(t)}, maxPreauthConns))(t)
 	defer f.close()
@@ -171,7 +173,8 @@ func TestPacketQueueIsPerCluster(t *testing.T) {
 	}
 }
 
-// The votes stay locked in memory, so that a stalled disk cannot pause the leases of every cluster.
+// TestVotesAreLockedInMemory checks that the vote database stays locked in memory, so that a
+// stalled disk cannot pause the leases of every cluster.
 func TestVotesAreLockedInMemory(t *testing.T) {
 	dir := t.TempDir()
 	_, end := serve(t, dir, freePort(t), 1)

@@ -17,7 +17,8 @@ import (
 	"github.com/quorate/quorate/internal/witness"
 )
 
-// TestMemoryQuota has clusters send more than the witness has room for. The one that has most goes, and nobody else.
+// TestMemoryQuota has clusters send more than the witness has room for. The one that has most goes,
+// and nobody else.
 func TestMemoryQuota(t *testing.T) {
 	m := quota{limit: maxTenantMemory, evictErr: errMemoryQuota, usage: map[*tenant]int{}}
 	all := make([]*tenant, 4)
@@ -57,7 +58,8 @@ func TestMemoryQuota(t *testing.T) {
 	}
 }
 
-// TestFileQuota has a cluster keep more connections open than there are for all. It is the one that goes, and another one is served.
+// TestFileQuota has a cluster keep more connections open than there are for all. It is the one that
+// goes, and another one is served.
 func TestFileQuota(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
@@ -84,7 +86,8 @@ func TestFileQuota(t *testing.T) {
 	}
 }
 
-// TestCoreRecordsCountTowardQuota has a node of a cluster release groups that do not exist, again and again. What the witness has to remember of that must count.
+// TestCoreRecordsCountTowardQuota has a node of a cluster release groups that do not exist, again
+// and again. What the witness has to remember of that must count.
 func TestCoreRecordsCountTowardQuota(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()

@@ -11,22 +11,25 @@ import (
 	"github.com/quorate/quorate/election/gossip"
 )
 
-// A UDP is the witness's UDP port. A *net.UDPConn is one.
+// A UDPConn is the witness's UDP socket. It is implemented by *net.UDPConn.
 type UDPConn interface {
 	ReadMsgUDPAddrPort(b, control []byte) (n, controls, flags int, from netip.AddrPort, err error)
 	WriteMsgUDPAddrPort(b, control []byte, to netip.AddrPort) (n, controls int, err error)
 	Close() error
 }
 
-// A way leads to a node: where its packets come from, and the control message by which the kernel sends from the address that they go to. The host
-// may have several addresses, and the kernel would send all answers from the same one. But firewalls and address translation let an answer pass
-// only if it comes from the address that the node wrote to.
+// A returnPath describes how to reply to a node. It holds the source address of the node's packets,
+// and a control message that makes the kernel send from the local address at which they arrived.
+//
+// On a host with several addresses, the kernel would otherwise send all replies from the same one.
+// Firewalls and NAT pass a reply only if it comes from the address that the node sent to.
 type returnPath struct {
 	to      netip.AddrPort
-	control string // a string, so that ways can be compared
+	control string // a string, so that the struct is comparable
 }
 
-// listenUDP opens the port, and has the kernel say to which address packets are sent.
+// listenUDP opens the UDP socket, and enables packet info so that the kernel reports each packet's
+// destination address.
 func listenUDP(addr netip.AddrPort) (UDPConn, error) {
 	port, err := gossip.ListenUDP(addr)
 	if err != nil {
@@ -45,7 +48,8 @@ func listenUDP(addr netip.AddrPort) (UDPConn, error) {
 		var optErr error
 		err = raw.Control(func(fd uintptr) {
 			optErr = unix.SetsockoptInt(int(fd), level, option, 1)
-			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 4<<20) // the kernel allows less, mostly
+			// Best effort; the kernel usually caps the size.
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, 4<<20)
 		})
 		err = errors.Join(err, optErr)
 	}
@@ -55,17 +59,19 @@ func listenUDP(addr netip.AddrPort) (UDPConn, error) {
 	return conn, nil
 }
 
-// receive waits for a packet, and returns its length and the way back.
+// readPacket blocks until a packet arrives, and returns its length and return path.
 func readPacket(conn UDPConn, b []byte) (int, returnPath, error) {
 	var control [64]byte
 	n, size, _, from, err := conn.ReadMsgUDPAddrPort(b, control[:])
 	return n, returnPath{netip.AddrPortFrom(from.Addr().Unmap(), from.Port()), replyControlMessage(control[:size])}, err
 }
 
-// answering turns the control message of a packet that has come into that of its answer: the kernel uses the same form for both. It says
-// through which device the packet came, too, and the answer may take another one.
+// replyControlMessage converts the packet info of a received packet into the control message for
+// its reply; the kernel uses the same format for both. It drops the interface index, because the
+// reply may be routed through a different interface.
 func replyControlMessage(control []byte) string {
-	all, _ := unix.ParseSocketControlMessage(control) // without one, the kernel chooses the address
+	// Without a control message, the kernel chooses the source address.
+	all, _ := unix.ParseSocketControlMessage(control)
 	for _, m := range all {
 		switch {
 		case m.Header.Level == unix.IPPROTO_IP && m.Header.Type == unix.IP_PKTINFO && len(m.Data) >= unix.SizeofInet4Pktinfo:

@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestReplySourceAddress writes to one of several addresses of this host. A connected socket takes the answer only from there.
+// TestReplySourceAddress writes to one of several addresses of this host. A connected socket takes
+// the answer only from there.
 func TestReplySourceAddress(t *testing.T) {
 	for _, tt := range []struct{ listen, asked string }{
 		{"0.0.0.0", "127.0.0.5"}, {"::", "127.0.0.5"}, {"::", "::1"}, {"127.0.0.5", "127.0.0.5"},

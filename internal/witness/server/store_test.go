@@ -26,7 +26,8 @@ func voteStoreAt(t testing.TB, dir string) *voteStore {
 	return j
 }
 
-// TestVotes writes what the witness remembers of some clusters, opens the file again and again, and compares.
+// TestVotes saves records for several clusters and checks that they survive repeated reopening of
+// the database.
 func TestVotes(t *testing.T) {
 	dir, want := t.TempDir(), map[fsm.ClusterID]raftvoter.Record{}
 	j := voteStoreAt(t, dir)
@@ -72,8 +73,8 @@ func writtenAt(t *testing.T, dir string, at time.Time) {
 	}
 }
 
-// TestCopiedVotes puts a copy in the place of the file. Votes that were given since must not be given again, so none of them count. They do if
-// somebody has only set the mode or the owner of the file.
+// TestCopiedVotes replaces the database with a copy. All votes must be discarded, so that newer
+// ones are not cast twice. Merely setting the file's mode or owner must not discard them.
 func TestCopiedVotes(t *testing.T) {
 	earlier := time.Now().Add(-2 * timestampTolerance)
 	for what, tt := range map[string]struct {
@@ -120,7 +121,8 @@ func TestCopiedVotes(t *testing.T) {
 	}
 }
 
-// The library ends the process if the keys are not in order, as after a letter of one was damaged. So they are looked at before.
+// TestDamagedKey corrupts a key so that the keys are out of order. This must be detected up front,
+// because bbolt would crash the process.
 func TestDamagedKey(t *testing.T) {
 	dir := t.TempDir()
 	j := voteStoreAt(t, dir)
@@ -147,7 +149,8 @@ func TestDamagedKey(t *testing.T) {
 	must.Do(t, j.close())
 }
 
-// An old kernel does not say when a file was made. A copy is noticed there too.
+// TestCopiedVotesOnOldKernel checks that a copy is detected on a kernel that does not report file
+// birth times.
 func TestCopiedVotesOnOldKernel(t *testing.T) {
 	statx = func(int, string, int, int, *unix.Statx_t) error { return unix.ENOSYS }
 	defer func() { statx = unix.Statx }()
@@ -164,7 +167,8 @@ func TestCopiedVotesOnOldKernel(t *testing.T) {
 	}
 }
 
-// TestOpenedWithoutVotes opens the file, in which nothing is written for a long time after that. The next start must not take it for a copy.
+// TestOpenedWithoutVotes opens the database and then writes nothing for a long time. The next start
+// must not mistake it for a copy.
 func TestOpenedWithoutVotes(t *testing.T) {
 	dir := t.TempDir()
 	must.Do(t, voteStoreAt(t, dir).close())
@@ -180,7 +184,8 @@ func TestOpenedWithoutVotes(t *testing.T) {
 	must.Do(t, errors.Join(err, j.close()))
 }
 
-// TestWritesAreBatched checks that the writes of many clusters at the same time need only few transactions.
+// TestWritesAreBatched checks that the writes of many clusters at the same time need only few
+// transactions.
 func TestWritesAreBatched(t *testing.T) {
 	j := voteStoreAt(t, t.TempDir())
 	j.db.MaxBatchDelay = time.Second // so that a slow machine has them together too
@@ -212,7 +217,7 @@ func TestVoteStoreInUse(t *testing.T) {
 	}
 }
 
-// What is not on the disk must be told to the clusters.
+// TestDiskProblem checks that a failed write is reported to the clusters.
 func TestDiskProblem(t *testing.T) {
 	j := voteStoreAt(t, t.TempDir())
 	for _, wrong := range []bool{false, true} {

@@ -18,7 +18,8 @@ import (
 
 var record = flag.String("record", "", "have TestStored write the directory of a witness with a cluster in it into `file`, for a release")
 
-// TestStored opens the directories that the witnesses of releases left. Each has one cluster of two hosts, at the level of that release.
+// TestStored opens the witness directories written by earlier releases. Each contains one two-host
+// cluster at the format version of that release.
 func TestStored(t *testing.T) {
 	if *record != "" {
 		keep(t, *record)
@@ -66,7 +67,8 @@ func openStored(t *testing.T, file string) {
 	}
 }
 
-// keep has a witness serve a cluster until that goes by this version's level, and packs its directory.
+// keep has a witness serve a cluster until that goes by this version's level, and packs its
+// directory.
 func keep(t *testing.T, file string) {
 	t.Helper()
 	dir := t.TempDir()

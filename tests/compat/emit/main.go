@@ -1,4 +1,4 @@
-// Command emit prints what this version writes, for tests/compat.
+// Command emit prints samples of the data that this version writes, as fixtures for tests/compat.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Package browser looks at the node's page as its readers do: in a headless Chromium.
+// Package browser drives a headless Chromium, to test a node's web UI as users see it.
 package browser
 
 import (
@@ -14,14 +14,14 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// A Look is how a reader sees the page.
+// A Viewport describes the screen size, colour scheme and device type to emulate.
 type Viewport struct {
 	Name          string
 	Width, Height int64
 	Dark, Phone   bool
 }
 
-// Looks are those that the page is made for.
+// Viewports lists the viewports that the web UI is designed for.
 var Viewports = []Viewport{
 	{Name: "desktop", Width: 1200, Height: 900},
 	{Name: "desktop-dark", Width: 1200, Height: 900, Dark: true},
@@ -29,7 +29,7 @@ var Viewports = []Viewport{
 	{Name: "phone-dark", Width: 390, Height: 844, Phone: true, Dark: true},
 }
 
-// Find is the path of Chromium; empty: there is none on PATH.
+// FindChromium returns the path of Chromium, or "" if it is not on PATH.
 func FindChromium() string {
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
@@ -39,18 +39,19 @@ func FindChromium() string {
 	return ""
 }
 
-// A Browser has one tab. It is to be used by one goroutine at a time.
+// A Browser is a Chromium instance with a single tab. It is not safe for concurrent use.
 type Browser struct {
 	ctx     context.Context
 	mu      sync.Mutex
 	console []string
 }
 
-// Open starts the Chromium at path, and opens the page at url. end ends it.
+// Open starts the Chromium binary at path and navigates to url. The caller must call closeBrowser
+// to stop the browser.
 func Open(ctx context.Context, path, url string) (b *Browser, closeBrowser func(), err error) {
 	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.StartTimeout(time.Minute),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))
-	if os.Geteuid() == 0 { // it does not start otherwise
+	if os.Geteuid() == 0 { // Chromium's sandbox does not start as root
 		opts = append(opts, chromedp.NoSandbox)
 	}
 	ctx, stop := chromedp.NewExecAllocator(ctx, opts...)
@@ -71,14 +72,14 @@ func (b *Browser) logConsole(format string, args ...any) {
 	b.console = append(b.console, fmt.Sprintf(format, args...))
 }
 
-// Complaints are what the browser's console has had to say against the page.
+// ConsoleMessages returns the messages that the browser console has logged so far.
 func (b *Browser) ConsoleMessages() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.console
 }
 
-// Text evaluates an expression in the page, and returns the result as text.
+// Eval evaluates a JavaScript expression in the page and returns the result as a string.
 func (b *Browser) Eval(expression string) (string, error) {
 	text, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("String("+expression+")"))
 	if err != nil {
@@ -87,7 +88,8 @@ func (b *Browser) Eval(expression string) (string, error) {
 	return text, nil
 }
 
-// Until waits until an expression is true in the page. Its error has what the page shows instead.
+// WaitFor polls until a JavaScript expression is true. On timeout, the error includes the text of
+// the page and the console messages.
 func (b *Browser) WaitFor(expression string, timeout time.Duration) error {
 	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		if result, err := b.Eval("Boolean(" + expression + ")"); err != nil || result == "true" {
@@ -101,10 +103,11 @@ func (b *Browser) WaitFor(expression string, timeout time.Duration) error {
 	return fmt.Errorf("it did not come to this within %s: %s\nthe page:\n%s\nthe console: %q", timeout, expression, text, b.ConsoleMessages())
 }
 
-// Type presses keys, as package kb of chromedp names them.
+// Type sends key presses, named as in chromedp's kb package.
 func (b *Browser) Type(keys string) error { return chromedp.Do(b.ctx, chromedp.KeyEvent(keys)) }
 
-// Picture is the page as a PNG: the whole, or what the screen has room for.
+// Screenshot returns a PNG of the page as rendered in vp. It captures the full page unless
+// viewportOnly is set.
 func (b *Browser) Screenshot(vp Viewport, viewportOnly bool) ([]byte, error) {
 	scheme, size := "light", []chromedp.EmulateViewportOption{chromedp.EmulateScale(1)}
 	if vp.Dark {
@@ -117,7 +120,8 @@ func (b *Browser) Screenshot(vp Viewport, viewportOnly bool) ([]byte, error) {
 		features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}
 		_, err := cdp.Call(ctx, t, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: features})
 		return err
-	}), chromedp.Sleep(1500*time.Millisecond)) // the lanes are drawn anew each second
+		// Wait for the timeline lanes, which are redrawn every second.
+	}), chromedp.Sleep(1500*time.Millisecond))
 	if err != nil {
 		return nil, fmt.Errorf("have the page look like %s: %w", vp.Name, err)
 	}

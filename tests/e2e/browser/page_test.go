@@ -141,7 +141,8 @@ func uncomplaining(t *testing.T, b *Browser) {
 	}
 }
 
-// TestPage: the first line says how things are, and changes with them; names are text; a change can be chosen by keys.
+// TestPage checks that the summary line of the web UI follows the cluster's state, that names are
+// rendered as plain text, and that an event can be selected with the keyboard.
 func TestPage(t *testing.T) {
 	n := well(time.Now())
 	b, end := shown(t, n)

@@ -19,9 +19,10 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// bookConf returns the keepalived.conf of n1 or n2, the pair that docs/migrate.md is about. Each is the master of one of the first two
-// instances. It has what people have besides: a password that keepalived cuts, an address that is not in the adverts, adverts by unicast, and
-// IPv6 with another version of VRRP and a short interval.
+// bookConf returns the keepalived.conf of n1 or n2, the pair that docs/migrate.md is about. Each is
+// the master of one of the first two instances. It has what people have besides: a password that
+// keepalived cuts, an address that is not in the adverts, adverts by unicast, and IPv6 with another
+// version of VRRP and a short interval.
 func bookConf(n int) string {
 	web, db := strconv.Itoa(200-50*n), strconv.Itoa(50+50*n)
 	conf := `vrrp_script up {
@@ -55,7 +56,8 @@ func bookConf(n int) string {
 	return conf
 }
 
-// bookVIP is the address of which n2 is the master. The two others are where that of the group web is.
+// bookVIP is the address of which n2 is the master. The two others are where that of the group web
+// is.
 var (
 	bookVIP      = netip.MustParsePrefix("10.0.0.201/24")
 	bookVIP6     = netip.MustParsePrefix("2001:db8::f:1/64")
@@ -195,8 +197,9 @@ func bookHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*boo
 	return hosts, all
 }
 
-// TestMigrationGuide runs the commands of docs/migrate.md word for word, beside the real
-// keepalived of both hosts. After each step the addresses are where the page's table says, and in the end one host may fail.
+// TestMigrationGuide runs the commands of docs/migrate.md word for word, beside the real keepalived
+// of both hosts. After each step the addresses are where the page's table says, and in the end one
+// host may fail.
 func TestMigrationGuide(t *testing.T) {
 	t.Parallel()
 	l := lab.NewForTest(t)
@@ -268,7 +271,8 @@ func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 	}
 }
 
-// TestQuickMigration moves an ordinary pair of keepalived over at once: from the first command to the answer that one host may fail.
+// TestQuickMigration moves an ordinary pair of keepalived over at once: from the first command to
+// the answer that one host may fail.
 func TestQuickMigration(t *testing.T) {
 	t.Parallel()
 	l := lab.NewForTest(t)

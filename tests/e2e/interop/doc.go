@@ -1,7 +1,7 @@
-// Package interop puts quorate on one LAN with routers that others have written,
-// keepalived and FRR's vrrpd as Debian has them, and judges from outside who is Active.
+// Package interop tests quorate on one LAN with third-party VRRP routers, namely Debian's
+// keepalived and FRR's vrrpd, and determines from the network which router is Active.
 //
-// The judge is a capture at every host's switch port (adverts, and the answers to ARP
-// and neighbour discovery): what quorate says of itself decides nothing, except which
-// packets it has counted as refused.
+// The evidence is a packet capture at every host's switch port, which records VRRP adverts and
+// replies to ARP and neighbour discovery. quorate's own status is used only for its counts of
+// rejected packets.
 package interop

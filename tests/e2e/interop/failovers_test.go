@@ -15,14 +15,14 @@ import (
 
 var failoversFor = flag.Duration("failovers", 15*time.Second, "how long the failovers inside a cluster beside an outside Backup go on")
 
-// TestFailoversBesideKeepalived has a keepalived as Backup beside a cluster in which the
-// group fails over again and again, then takes the whole cluster away and brings it back.
+// TestFailoversBesideKeepalived runs keepalived as Backup next to a cluster whose group fails over
+// repeatedly. It then stops the whole cluster and brings it back.
 func TestFailoversBesideKeepalived(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	testFailovers(t, func(t *testing.T, h *lab.Host) peer { return startKeepalived(t, h, nil) })
 }
 
-// TestFailoversBesideFRR does the same beside FRR's vrrpd.
+// TestFailoversBesideFRR is like TestFailoversBesideKeepalived, with FRR's vrrpd.
 func TestFailoversBesideFRR(t *testing.T) {
 	t.Parallel()
 	testFailovers(t, func(t *testing.T, h *lab.Host) peer { return startFRR(t, h) })
@@ -117,7 +117,8 @@ func (b *beside) wholeClusterAway(how string, away func() error) {
 	from := lab.Now()
 	must.Do(b.t, away())
 	last := b.lastAdvert(from)
-	// A Backup that was told waits for its skew time, and one that was not for its down timer, from the last advert on.
+	// A Backup that was told waits for its skew time, and one that was not for its down timer, from
+	// the last advert on.
 	limit := downTimer(virtual{version: 3, interval: besideInterval}, besidePriority)
 	if last.Priority == 0 {
 		limit -= 3 * besideInterval

@@ -43,7 +43,8 @@ func (f *frr) device(v virtual) error {
 		return nil
 	}
 	f.known[name] = true
-	// FRR wants a link-local address there, and the one made of the hardware address would be every router's.
+	// FRR wants a link-local address there, and the one made of the hardware address would be every
+	// router's.
 	steps := fmt.Sprintf("link add %s link eth0 type macvlan mode bridge\nlink set %[1]s addrgenmode random\nlink set %[1]s address 00:00:5e:00:%02x:%02x\n", name, kind, v.vrid)
 	for _, a := range v.addresses {
 		steps += fmt.Sprintf("addr add %s dev %s%s\n", a, name, map[bool]string{true: " nodad"}[v.is6()])

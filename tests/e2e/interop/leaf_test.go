@@ -135,8 +135,9 @@ func (b *leaf) await(what string, want ...string) {
 	until(b.t, what, eventually.Slack, func() bool { got = b.routes(); return slices.Equal(got, want) })
 }
 
-// TestLeaf has BIRD or FRR as the leaf of three nodes, and asks it for its routes in both families. The nodes speak with it themselves,
-// or with another such daemon on their own host. All have the examples of the manual.
+// TestLeaf runs BIRD or FRR as the leaf router of three nodes and checks its routes in both address
+// families. The nodes peer with the leaf either directly or through a routing daemon on their own
+// host. All configurations are the examples from the manual.
 func TestLeaf(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -178,7 +179,8 @@ func named(hosts []*lab.Host) []string {
 	return []string{" neighbor 10.0.1.1 peer-group HOSTS\n", four, " neighbor 2001:db8:1::1 peer-group HOSTS\n", six}
 }
 
-// routedFleet starts a cluster with the group of the example fabric.yaml, which can have more addresses.
+// routedFleet starts a cluster with the group of the example fabric.yaml, which can have more
+// addresses.
 func routedFleet(t *testing.T, l *lab.Lab, hosts []*lab.Host, section string, more ...string) *fleet {
 	t.Helper()
 	binary := must.Get(build())(t)
@@ -208,7 +210,8 @@ func routedFleet(t *testing.T, l *lab.Lab, hosts []*lab.Host, section string, mo
 // shorter is by how much the path of the next owner is.
 const shorter = 5
 
-// follows moves the group, kills its owner and stops the others. The routes have to follow, with so long a path at rest.
+// follows moves the group, kills its owner and stops the others. The routes have to follow, with so
+// long a path at rest.
 func (b *leaf) follows(f *fleet, long int) {
 	b.t.Helper()
 	at := func(host string, times int) []string {
@@ -230,7 +233,8 @@ func (b *leaf) follows(f *fleet, long int) {
 	must.Do(b.t, f.nodes[next].proc.Kill())
 	until(b.t, "a killed owner's routes are kept beside those of the next one", eventually.Slack, func() bool {
 		got := strings.Join(b.routes(), ", ")
-		// Until 20 s after a change the next path is shorter than that of this change, by whatever clock it was made long again.
+		// Until 20 s after a change the next path is shorter than that of this change, by whatever
+		// clock it was made long again.
 		return strings.Count(got, " "+name+" ") == 2 && strings.Count(got, fmt.Sprintf(" %d", long-2*shorter)) == 2
 	})
 	until(b.t, "they are gone after the time for a restart", eventually.Slack, func() bool { return !strings.Contains(strings.Join(b.routes(), ", "), " "+name+" ") })

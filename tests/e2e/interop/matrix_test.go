@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestMatrix tries every combination of version, family, transport, hardware address and
-// mode with every program in every scenario, and prints what came of it.
+// TestMatrix runs every combination of VRRP version, address family, transport, MAC address and
+// mode against every implementation in every scenario, and prints the results.
 func TestMatrix(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	rows := matrix()

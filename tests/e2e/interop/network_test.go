@@ -41,7 +41,8 @@ type network struct {
 	spoilt   eventually.RetryFunc // takes them; nil: they count at once
 }
 
-// try has a network go through what run does with it. VRRP is a protocol of timers, and on a busy machine real routers miss theirs.
+// try has a network go through what run does with it. VRRP is a protocol of timers, and on a busy
+// machine real routers miss theirs.
 func try(t *testing.T, run func(t *testing.T) *network) {
 	t.Helper()
 	eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { run(t).spoilt = spoilt })
@@ -246,8 +247,9 @@ func not(s side) func(string) bool { return func(host string) bool { return !s(h
 // awaited is for how long a side is looked at before it counts as the only Active one.
 const awaited = 300 * time.Millisecond
 
-// await waits until a side alone has been Active for a while in every row, and returns
-// when it first answered after an instant. A row for which it does not come fails; the limit is for an idle machine.
+// await waits until a side alone has been Active for a while in every row, and returns when it
+// first answered after an instant. A row for which it does not come fails; the limit is for an idle
+// machine.
 func (n *network) await(rows []*row, by side, what string, since lab.Instant, limit time.Duration) map[*row]time.Duration {
 	n.t.Helper()
 	took := map[*row]time.Duration{}
@@ -294,7 +296,8 @@ func (n *network) oneAtATime(rows []*row, since lab.Instant, allowed func(*row) 
 	return worst
 }
 
-// seenLate is by how much two routers on a busy machine may be late with what they do at once on an idle one.
+// seenLate is by how much two routers on a busy machine may be late with what they do at once on an
+// idle one.
 const seenLate = 500 * time.Millisecond
 
 // anInterval is for how long two hosts may answer: until the next advert.
@@ -321,8 +324,8 @@ func afterACut(r *row) time.Duration {
 	return r.virtual.interval
 }
 
-// onlyActive fails the rows in which in [from, to] somebody else than one host of a side
-// sent an advert or answered, or in which adverts stayed away for so long that a Backup would take over.
+// onlyActive fails the rows in which in [from, to] somebody else than one host of a side sent an
+// advert or answered, or in which adverts stayed away for so long that a Backup would take over.
 func (n *network) onlyActive(rows []*row, by side, from, to lab.Instant) {
 	n.t.Helper()
 	n.wire.catchUp()

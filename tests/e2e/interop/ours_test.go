@@ -20,7 +20,8 @@ import (
 const (
 	// ourPriority is what our adverts say.
 	ourPriority = 150
-	// longLease is as long as adverts every interval3 allow, for a machine that is busy with many networks.
+	// longLease is as long as adverts every interval3 allow, for a machine that is busy with many
+	// networks.
 	longLease = 500 * time.Millisecond
 )
 

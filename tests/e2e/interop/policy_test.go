@@ -18,9 +18,9 @@ func plainRow(m mode, number int, change func(*virtual)) *row {
 	return r
 }
 
-// TestOutrankedHold: a cluster that was told to keep its addresses does so beside a
-// keepalived of a better priority. Two hosts answer, which is what was asked for, and it
-// says so.
+// TestOutrankedHold checks that a cluster configured to keep its VIPs when outranked does so next
+// to a keepalived with a higher priority. Both hosts then serve the VIPs, as configured, and the
+// cluster reports that.
 func TestOutrankedHold(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	try(t, outrankedHold)
@@ -57,8 +57,8 @@ func outrankedHold(t *testing.T) *network {
 	return n
 }
 
-// TestPreempt: a router of its own that comes to a keepalived of a worse priority leaves
-// it alone for as long as it was told to.
+// TestPreempt checks that a standalone VRRP router that joins a keepalived with a lower priority
+// does not preempt it before the configured time.
 func TestPreempt(t *testing.T) {
 	t.Parallel()
 	try(t, preempt)

@@ -64,7 +64,8 @@ var settings = map[string]setting{
 	}},
 }
 
-// TestLeafSettings has a leaf with each setting that hosts once did not get on with.
+// TestLeafSettings runs a leaf router with each setting that is known to have caused
+// interoperability problems.
 func TestLeafSettings(t *testing.T) {
 	t.Parallel()
 	for what, s := range settings {
@@ -98,7 +99,8 @@ func limited(t *testing.T, b *leaf, _ *node) {
 	}
 }
 
-// notAsked has the doctor look at everything. BIRD ends a session in which it is asked for what it has not offered.
+// notAsked has the doctor look at everything. BIRD ends a session in which it is asked for what it
+// has not offered.
 func notAsked(t *testing.T, b *leaf, n *node) {
 	both(t, b, n)
 	out, _ := exec.Command(n.binary, "doctor", "--time", "2s", "--socket", n.socket).CombinedOutput()
@@ -117,7 +119,8 @@ func silent(t *testing.T, b *leaf, n *node) {
 		return err == nil && strings.Contains(string(out), "Hold timer expired")
 	})
 	must.Do(t, n.proc.Thaw())
-	// As it comes, BIRD refuses the host for a minute. So a busy machine gets a little less than that here.
+	// As it comes, BIRD refuses the host for a minute. So a busy machine gets a little less than
+	// that here.
 	until(t, "it has the routes again", 45*time.Second-eventually.Slack, func() bool { return len(b.routes()) == 2 })
 }
 

@@ -29,9 +29,9 @@ var (
 	shadowVIP6 = netip.MustParsePrefix("2001:db8::f:1/64")
 )
 
-// TestShadowBesideKeepalived has shadows run on the hosts of a pair of keepalived, and on a
-// third. The first keepalived stops and comes back: all that is sent for the addresses and
-// all that stands on the hosts is keepalived's, and the shadows tell what they saw.
+// TestShadowBesideKeepalived runs shadow nodes on both hosts of a keepalived pair and on a third
+// host, while the first keepalived stops and restarts. Only keepalived may send frames for the VIPs
+// or change the hosts, and the shadow nodes must report what they observed.
 func TestShadowBesideKeepalived(t *testing.T) {
 	t.Parallel()
 	t.Run("router", func(t *testing.T) {
@@ -136,8 +136,8 @@ func told(t *testing.T, spoilt eventually.RetryFunc, m mode, reports []shadow.Gr
 		if len(seen) != 3 || !strings.Contains(seen[0], want[0]) || !strings.Contains(seen[1], want[1]) || !strings.Contains(seen[2], want[2]) {
 			spoilt("n%d saw the addresses at %q, want %q", i+1, seen, want)
 		}
-		// Only of n1 is it known to a router of its own that it would go on. One of the looks, a second apart, can fall between
-		// the steps of keepalived and of the shadow.
+		// Only of n1 is it known to a router of its own that it would go on. One of the looks, a
+		// second apart, can fall between the steps of keepalived and of the shadow.
 		if differs := m == cluster || i == 0; differs != (r.DifferedMS > 1100) || differs != slices.ContainsFunc(r.Differences, func(d shadow.Difference) bool {
 			return d.PredictedOwner == "n1" && strings.Contains(d.ActualOwner, moves[1])
 		}) {

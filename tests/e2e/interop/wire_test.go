@@ -26,8 +26,9 @@ const (
 	askEvery            = 50 * time.Millisecond
 	answersSlack        = 100 * time.Millisecond // how late an answer may be on a busy machine
 	printed             = 40                     // adverts of a virtual router that a failure shows
-	// Of the questions of lab.Questions so many are taken in turn. Each sender is an entry in the neighbour table of every
-	// host that answers, and all hosts share one of 1024 entries: when it is full, frames to groups are lost too.
+	// Of the questions of lab.ProbeRequests so many are taken in turn. Each sender is an entry in
+	// the neighbour table of every host that answers, and all hosts share one of 1024 entries: when
+	// it is full, frames to groups are lost too.
 	questionsBeforeAgain = 8
 )
 

@@ -29,8 +29,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/testbin"
 )
 
-// A kube is Kubernetes without kubelets on the three nodes of a quorate cluster: a real API server and kube-proxy. Pods are programs in
-// the network of their node.
+// A kube is Kubernetes without kubelets on the three nodes of a quorate cluster: a real API server
+// and kube-proxy. Pods are programs in the network of their node.
 type kube struct {
 	*lab.Cluster
 	t       *testing.T

@@ -1,4 +1,5 @@
-// Package kubernetes tries cmd/quorate-services with a real API server and kube-proxy. `make kubernetes-test` builds both first.
+// Package kubernetes tests cmd/quorate-services with a real API server and kube-proxy. `make
+// kubernetes-test` builds both first.
 package kubernetes
 
 import (
@@ -27,7 +28,8 @@ func (k *kube) owner(a netip.Addr) *lab.Node {
 	return nil
 }
 
-// TestServices: a Service gets an address that one node answers for, whatever fails.
+// TestServices checks that a Service gets a VIP that a single node serves through every injected
+// fault.
 func TestServices(t *testing.T) {
 	if *programs == "" {
 		t.Skip("SKIPPED: it needs Kubernetes' own programs; make kubernetes-test builds them")
@@ -53,7 +55,8 @@ func TestServices(t *testing.T) {
 	}
 }
 
-// faults does each fault to the owner of an address, and demands that another node takes over. How long that may take depends on the machine.
+// faults does each fault to the owner of an address, and demands that another node takes over. How
+// long that may take depends on the machine.
 func (k *kube) faults(a netip.Addr, client *lab.Process, probe *lab.Probe) {
 	k.t.Helper()
 	for _, f := range []struct {

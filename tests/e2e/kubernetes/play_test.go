@@ -31,7 +31,8 @@ func TestMain(m *testing.M) {
 	os.Exit(lab.RunTests(m, 1, &buildDir))
 }
 
-// connect asks an address on a new connection every 10 ms, and prints when and by whom it was answered.
+// connect asks an address on a new connection every 10 ms, and prints when and by whom it was
+// answered.
 func connect(address string) {
 	for range time.Tick(10 * time.Millisecond) {
 		go func() {

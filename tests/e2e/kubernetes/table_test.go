@@ -161,7 +161,8 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 	k.try("random events", func(*testing.T) { k.random() })
 }
 
-// many makes as many Services as the pool has room for, and stops and starts each node. No address changes, and none moves back.
+// many makes as many Services as the pool has room for, and stops and starts each node. No address
+// changes, and none moves back.
 func (k *kube) many() {
 	const many = 36
 	begun, has := time.Now(), map[string]netip.Addr{}
@@ -210,7 +211,8 @@ func (k *kube) events(name string) string {
 	return fmt.Sprint(got["items"])
 }
 
-// random makes and removes Services while programs and daemons are killed. No address may change or be given twice.
+// random makes and removes Services while programs and daemons are killed. No address may change or
+// be given twice.
 func (k *kube) random() {
 	has := map[string]netip.Addr{}
 	r := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0))

@@ -86,8 +86,8 @@ func somebodyHolds(t *testing.T, c *Cluster, ip netip.Addr) bool {
 	return false
 }
 
-// TestAdminDrain: a drained node owns nothing, also after it was restarted, and a node
-// that is needed or serves is not removed.
+// TestAdminDrain checks that a drained node owns no groups, even after a restart, and that a node
+// cannot be removed while it is needed or serves a group.
 func TestAdminDrain(t *testing.T) {
 	t.Parallel()
 	c := formedCluster(t, ClusterOptions{})

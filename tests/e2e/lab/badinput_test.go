@@ -101,8 +101,8 @@ var badInputs = []badInput{
 		want: []string{"DIR/sock", "no socket"}},
 }
 
-// TestBadInput starts daemons that cannot run. Each has to end soon with exit code 1,
-// say why, and leave nothing on the host.
+// TestBadInput starts daemons that cannot run. Each must exit promptly with code 1, explain why,
+// and leave no state on the host.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
 	l := NewForTest(t)

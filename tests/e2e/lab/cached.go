@@ -15,23 +15,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A client that has talked with an address has its old owner in its ARP cache. It does not ask who has the address, and goes on
-// with the old owner until the new one announces itself.
+// A client that has used a VIP has the previous owner in its ARP cache. Such a client sends no ARP
+// requests, and keeps sending to the previous owner until the new owner announces itself.
 
-// claims lets the ARP packets pass whose sender asks for its own address, or tells it: the four bytes of both addresses are the same.
+// gratuitousARPFilter accepts ARP requests and replies whose sender and target IP addresses are
+// equal.
 var gratuitousARPFilter = []bpf.Instruction{
 	bpf.LoadAbsolute{Off: 28, Size: 4}, bpf.TAX{}, bpf.LoadAbsolute{Off: 38, Size: 4},
 	bpf.JumpIfX{Cond: bpf.JumpEqual, SkipFalse: 1}, bpf.RetConstant{Val: 64}, bpf.RetConstant{},
 }
 
-// A Cache learns from announcements where addresses are.
+// An ARPCache models a client's ARP cache, which is updated only by gratuitous ARP.
 type ARPCache struct {
 	receiver *frameReader
-	pending  map[netip.Addr]bool // those that nobody has announced yet
-	oldOwner MAC                 // the announcements of the old owner do not count
+	pending  map[netip.Addr]bool // addresses not announced yet
+	oldOwner MAC                 // announcements from this MAC address are ignored
 }
 
-// NewCache returns the cache of a client on this host that has talked with the addresses when the host of that hardware address had them.
+// NewARPCache returns the ARP cache of a client on this host that last reached addrs at the MAC
+// address oldOwner.
 func (h *Host) NewARPCache(addrs []netip.Prefix, oldOwner MAC) (*ARPCache, error) {
 	c := &ARPCache{pending: map[netip.Addr]bool{}, oldOwner: oldOwner}
 	for _, a := range addrs {
@@ -59,7 +61,8 @@ func (h *Host) NewARPCache(addrs []netip.Prefix, oldOwner MAC) (*ARPCache, error
 	return c, nil
 }
 
-// Learn returns when the last of the addresses was announced by a new owner. The cache cannot be used again.
+// WaitForAnnouncements waits until a new owner has announced every address, and returns the time of
+// the last announcement. The cache cannot be used afterwards.
 func (c *ARPCache) WaitForAnnouncements(ctx context.Context) (last Instant, err error) {
 	stop := context.AfterFunc(ctx, func() { _ = c.receiver.conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer func() {

@@ -11,8 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Capture hears what leaves a host by eth0, behind its fence and its queues: also the frames that a cut swallows, and
-// whatever hardware address they bear. The switch port would get them later: on a busy machine by a second.
+// A Capture records the frames that leave a host on eth0, after they have passed the fence and the
+// transmit queues. It sees frames with any source MAC address, including frames that injected loss
+// then drops. It does not capture at the switch port, where frames can arrive a second later on a
+// busy machine.
 type Capture struct {
 	host     *Host
 	conn     *packet.Conn
@@ -26,16 +28,16 @@ type Capture struct {
 	err error
 }
 
-// Capture calls take with each Ethernet frame that the host sends and the filter lets
-// pass (nil: every one), one after the other, and with the instant at which the kernel got it. The frame
-// is valid during the call. It ends with Close of the capture or of the lab.
+// Capture calls onFrame sequentially for each Ethernet frame that the host sends and filter
+// accepts, with the frame's kernel timestamp. A nil filter accepts every frame. The frame is valid
+// only during the call. The capture runs until it or the lab is closed.
 func (h *Host) Capture(filter []bpf.RawInstruction, onFrame func(frame []byte, at Instant)) (*Capture, error) {
 	if filter == nil {
 		filter = acceptAllFilter
 	}
 	c := &Capture{host: h, onFrame: onFrame, done: make(chan struct{})}
 	err := h.Do(func() (err error) {
-		// Taps of a single protocol are not shown what leaves.
+		// Only ETH_P_ALL sockets receive outgoing frames.
 		c.conn, err = packet.Listen(h.ifi, packet.Raw, unix.ETH_P_ALL, &packet.Config{Filter: slices.Concat(outgoingFilter, filter)})
 		return err
 	})
@@ -50,11 +52,12 @@ func (h *Host) Capture(filter []bpf.RawInstruction, onFrame func(frame []byte, a
 	return c, nil
 }
 
-// everything is a filter that lets all pass: BPF_RET | BPF_K, with the number of bytes to keep.
+// acceptAllFilter accepts every frame. Its one instruction is BPF_RET | BPF_K, with the number of
+// bytes to capture.
 var acceptAllFilter = []bpf.RawInstruction{{Op: 0x06, K: 1 << 16}}
 
-// outgoing is put before a filter, and drops what comes in: the type of the packet is loaded, and is 4 (PACKET_OUTGOING) or
-// the packet is not for us.
+// outgoingFilter is prepended to a filter to drop incoming frames. It loads the packet type and
+// rejects the frame unless the type is PACKET_OUTGOING (4).
 var outgoingFilter = []bpf.RawInstruction{{Op: 0x20, K: 0xffff_f004}, {Op: 0x15, Jt: 1, K: unix.PACKET_OUTGOING}, {Op: 0x06}}
 
 func (c *Capture) readLoop() { c.setErr(c.receiver.forEach(c.onFrame)) }
@@ -62,7 +65,7 @@ func (c *Capture) readLoop() { c.setErr(c.receiver.forEach(c.onFrame)) }
 func (c *Capture) setErr(err error) {
 	select {
 	case <-c.done:
-		return // closing the socket under its reader is how a capture ends
+		return // the read error is expected after Close
 	default:
 	}
 	c.mu.Lock()
@@ -70,22 +73,23 @@ func (c *Capture) setErr(err error) {
 	c.err = fmt.Errorf("capture of %s: %w", c.host.Name, err)
 }
 
-// CatchUp waits until take has had each frame that was there at an instant: on a busy machine it is late.
+// CatchUp waits until onFrame has been called for every frame captured up to the given time. The
+// reader can lag on a busy machine.
 func (c *Capture) CatchUp(to Instant) { c.receiver.catchUp(to) }
 
-// Err returns what went wrong in the capture itself, if anything: its silence is then
-// no evidence.
+// Err returns the error that stopped the capture, if any. After an error, the absence of frames
+// proves nothing.
 func (c *Capture) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err
 }
 
-// Close ends the capture. It may be called again.
+// Close stops the capture. It is idempotent.
 func (c *Capture) Close() {
 	c.once.Do(func() {
 		close(c.done)
-		_ = c.conn.Close() // ends the reader
+		_ = c.conn.Close() // unblocks the read loop
 		c.wg.Wait()
 	})
 }

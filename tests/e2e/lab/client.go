@@ -14,12 +14,12 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// EchoPort is the UDP port of the service that [Host.ServeEcho] runs.
+// EchoPort is the port of the echo services that [Host.ServeEcho] and [Host.ServeTCP] run.
 const EchoPort = 7007
 
-// ServeEcho runs the host's service: it answers each datagram, from the address that
-// it was sent to, with the datagram and the host's name behind it. The service belongs
-// to the lab, not to the daemon under test: no fault at the daemon stops it.
+// ServeEcho starts a UDP echo service on the host. The service replies to each datagram with the
+// payload followed by the host's name, sent from the datagram's destination address. It runs in the
+// test process, so faults injected into the daemon do not stop it.
 func (h *Host) ServeEcho() error {
 	var c4, c6 *net.UDPConn
 	err := h.Do(func() (err error) {
@@ -45,7 +45,7 @@ func (h *Host) ServeEcho() error {
 			if err != nil {
 				return 0, err
 			}
-			// A failed write is a lost datagram, as on any network. So is the next one's.
+			// A failed write counts as ordinary packet loss, here and for IPv6 below.
 			_, _ = p4.WriteTo(append(b[:n], h.Name...), &ipv4.ControlMessage{Src: cm.Dst}, from)
 			return n, nil
 		})
@@ -61,13 +61,13 @@ func (h *Host) ServeEcho() error {
 		})
 	})
 	h.lab.onClose(func() {
-		_, _ = c4.Close(), c6.Close() // ends both loops
+		_, _ = c4.Close(), c6.Close() // stops both echo loops
 		wg.Wait()
 	})
 	return nil
 }
 
-// echo serves until its socket is closed.
+// echo calls serve repeatedly until the socket is closed.
 func (h *Host) echo(serve func([]byte) (int, error)) {
 	buf := make([]byte, 64, 128)
 	for {
@@ -77,8 +77,8 @@ func (h *Host) echo(serve func([]byte) (int, error)) {
 	}
 }
 
-// A Client is an ordinary user of the virtual address: it sends a datagram a period
-// through its kernel's own neighbour cache to EchoPort and records who answers.
+// A Client is an ordinary user of a VIP. It sends one datagram per period to EchoPort, through its
+// kernel's neighbour cache, and records which host replies.
 type Client struct {
 	host   *Host
 	conn   *net.UDPConn
@@ -90,9 +90,9 @@ type Client struct {
 	trace Trace
 }
 
-// StartClient starts a client of target on the host; it ends with Close of the client
-// or of the lab. A client should not share its host with a probe, whose answers would
-// keep the host's neighbour cache fresh.
+// StartClient starts a client of target on the host. The client runs until it or the lab is closed.
+// Do not run a client on the same host as a probe, because replies to the probe would keep the
+// host's neighbour cache up to date.
 func (h *Host) StartClient(target netip.Addr, period time.Duration) (*Client, error) {
 	c := &Client{
 		host: h, cancel: make(chan struct{}),
@@ -116,16 +116,16 @@ func (h *Host) StartClient(target netip.Addr, period time.Duration) (*Client, er
 	return c, nil
 }
 
-// Close ends the client; its trace stays. It may be called again.
+// Close stops the client. The trace remains available. Close is idempotent.
 func (c *Client) Close() {
 	c.once.Do(func() {
 		close(c.cancel)
-		_ = c.conn.Close() // ends the reader
+		_ = c.conn.Close() // unblocks the read loop
 		c.wg.Wait()
 	})
 }
 
-// Trace returns a copy of what was recorded so far.
+// Trace returns a copy of everything recorded so far.
 func (c *Client) Trace() Trace {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,7 +135,7 @@ func (c *Client) Trace() Trace {
 	return t
 }
 
-// TraceBetween returns the answers in [from, to], and no questions.
+// TraceBetween returns a trace with the replies received in [from, to] and no requests.
 func (c *Client) TraceBetween(from, to Instant) Trace {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,9 +156,10 @@ func (c *Client) sendLoop() {
 		c.mu.Lock()
 		c.trace.Requests = append(c.trace.Requests, Now())
 		c.mu.Unlock()
-		// An address without an owner, or a cable that is out, is what a client sits through.
+		// Ignore send errors, which are expected while the VIP has no owner or the link is down.
 		_, _ = c.conn.WriteToUDPAddrPort(binary.BigEndian.AppendUint64(nil, uint64(n)), to)
-		// Sleeping the ordinary way, as a client does: it is no measuring device. All clients wake together, which costs less.
+		// An ordinary sleep is enough, because a client needs less precision than a probe. All
+		// clients share one schedule, which saves wakeups.
 		time.Sleep(sendSchedule{period: c.trace.Period}.next().Sub(Now()))
 	}
 }

@@ -15,68 +15,70 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// The group, its addresses and its VRRP router id in every cluster of the lab.
+// The name and the VRRP router ID of the group that every lab cluster serves.
 const (
 	Group = "web"
 	VRID  = 51
 )
 
-// Addresses of the group.
+// The VIPs of the group.
 var (
 	VIP4 = netip.MustParsePrefix("10.0.0.200/24")
 	VIP6 = netip.MustParsePrefix("2001:db8::200/64")
 )
 
 const (
-	commandTimeout = time.Minute            // for one call of the command line
-	pollInterval   = 100 * time.Millisecond // between two looks at every node's status
-	apiTimeout     = 2 * time.Second        // for one question to a daemon
+	commandTimeout = time.Minute            // for one CLI invocation
+	pollInterval   = 100 * time.Millisecond // between status polls
+	apiTimeout     = 2 * time.Second        // for one API request to a daemon
 )
 
-// ClusterOptions say what to form. Binary is required.
+// ClusterOptions configures a lab cluster. Binary is required.
 type ClusterOptions struct {
-	Binary string        // path of quorate
-	Nodes  int           // 0: 3
-	Lease  time.Duration // 0: 250 ms
-	Fence  string        // value of `fence:`; empty: the daemon's default
-	IPv6   bool          // the group has VIP6 as well
-	// Keepalived puts a keepalived of priority 100 with the same group beside the
-	// cluster, once it is formed.
+	Binary string        // path of the quorate binary
+	Nodes  int           // number of nodes; default 3
+	Lease  time.Duration // default 250 ms
+	Fence  string        // value of `fence:`; empty for the daemon's default
+	IPv6   bool          // add VIP6 to the group
+	// Keepalived starts a keepalived with priority 100 and the same VIPs on the LAN, once the
+	// cluster has formed.
 	Keepalived bool
-	// Inside gives the lab a second probe, for [Lab.Partition] to put beside a node.
+	// InsideProbe adds a second probe host, which [Lab.Partition] can place on the same side as a
+	// node.
 	InsideProbe    bool
-	AdvertInterval time.Duration // of VRRP adverts; 0: 1 s
-	PrivateMounts  bool          // each daemon in a mount namespace of its own, see [Command]
-	Disks          bool          // each data directory on a disk of its own, see [Disk]
-	MemoryCgroups  bool          // each daemon in a memory group of its own
-	HTTP           bool          // each node serves `http` at HTTPPort
-	Nice           int           // of the daemons, as `nice -n` has it: see PackagedNice
-	StablePeriod   time.Duration // one owner for as long as this is "stable"; 0: 2 s
-	ClientInterval time.Duration // how often the client sends a datagram; 0: DefaultPeriod
-	ExtraGroupKeys string        // more keys of the group, a line each
-	ExtraGroups    string        // more groups, as they stand under vips
-	Checks         string        // the checks section, as it stands in the file
+	AdvertInterval time.Duration // between VRRP adverts; default 1 s
+	PrivateMounts  bool          // run each daemon in its own mount namespace; see [Command]
+	Disks          bool          // put each data directory on its own [Disk]
+	MemoryCgroups  bool          // run each daemon in its own memory cgroup
+	HTTP           bool          // serve `http` on HTTPPort on each node
+	Nice           int           // niceness of the daemons, as for `nice -n`; see PackagedNice
+	// How long one owner must serve for the cluster to be healthy; default 2 s.
+	StablePeriod   time.Duration
+	ClientInterval time.Duration // between client datagrams; default DefaultPeriod
+	ExtraGroupKeys string        // additional YAML keys of the group, one per line
+	ExtraGroups    string        // additional groups, as YAML under `vips:`
+	Checks         string        // the complete `checks:` section, as YAML
 }
 
-// A Cluster is quorate on hosts n1, n2, …, with a judge, a client and perhaps a
-// keepalived beside it. It is to be used by one caller at a time.
+// A Cluster is a quorate cluster on hosts n1, n2, and so on, together with probes, a client and
+// optionally a keepalived. It is not safe for concurrent use.
 type Cluster struct {
 	Lab        *Lab
 	Nodes      []*Node
-	Inside     *Host    // nil unless asked for
-	Keepalived *Process // nil unless asked for
+	Inside     *Host    // host of the second probe; nil unless InsideProbe is set
+	Keepalived *Process // nil unless requested in the options
 	Client     *Client
-	Probes4    []*Probe              // outside first, then inside
-	Probes6    []*Probe              // the same for VIP6; empty without IPv6
-	Watches    map[string]*VRRPWatch // by host
+	Probes4    []*Probe              // the outside probe, then the inside probe if any
+	Probes6    []*Probe              // likewise for VIP6; empty without IPv6
+	Watches    map[string]*VRRPWatch // by host name
 
 	opt            ClusterOptions
-	keyFile        string // path of the cluster's key
-	keepalivedHost *Host  // keepalived's
+	keyFile        string // path of the cluster key
+	keepalivedHost *Host
 }
 
-// StartCluster makes the hosts in l, starts the observers and the nodes, and waits
-// until the cluster is formed. What it made goes with l.
+// StartCluster creates the hosts in l, starts the observers and the nodes, and waits until the
+// cluster has formed. Closing l removes the cluster.
 func StartCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, error) {
 	c, err := NewCluster(ctx, l, opt)
 	if err != nil {
@@ -88,7 +90,8 @@ func StartCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, er
 	return c, nil
 }
 
-// Form starts all nodes of a new cluster and waits until it is formed. Then it puts the keepalived beside it, if there is to be one.
+// Form starts all nodes of a new cluster and waits until the cluster is healthy. It then starts
+// keepalived if the options request it.
 func (c *Cluster) Form(ctx context.Context) error {
 	for _, n := range c.Nodes {
 		if err := n.Start(); err != nil {
@@ -104,8 +107,8 @@ func (c *Cluster) Form(ctx context.Context) error {
 	return nil
 }
 
-// NewCluster makes the hosts in l and starts the observers. The nodes are not started
-// yet: see [Cluster.Form], or [Node.Start] and [Cluster.WaitHealthy].
+// NewCluster creates the hosts in l and starts the observers, but not the nodes. To start the
+// nodes, call [Cluster.Form], or [Node.Start] and [Cluster.WaitHealthy].
 func NewCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, error) {
 	opt.Nodes = cmp.Or(opt.Nodes, 3)
 	opt.Lease = cmp.Or(opt.Lease, 250*time.Millisecond)
@@ -121,7 +124,7 @@ func NewCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, erro
 	return c, nil
 }
 
-// prepare makes the nodes' hosts, key and configurations.
+// prepare generates the cluster key and creates each node's host and configuration file.
 func (c *Cluster) prepare(ctx context.Context) error {
 	c.keyFile = filepath.Join(c.Lab.dir, "cluster.key")
 	if _, err := runCLI(ctx, c.opt.Binary, "keygen", "--out", c.keyFile); err != nil {
@@ -137,7 +140,7 @@ func (c *Cluster) prepare(ctx context.Context) error {
 	return nil
 }
 
-// makeNode makes host number i, a data directory and a configuration for a node.
+// makeNode creates a node on host number i, with its data directory and configuration file.
 func (c *Cluster) makeNode(name string, i int) (*Node, error) {
 	h, err := c.Lab.AddHost(name, i)
 	if err != nil {
@@ -149,7 +152,8 @@ func (c *Cluster) makeNode(name string, i int) (*Node, error) {
 		Data: filepath.Join(c.Lab.dir, name),
 	}
 	if c.opt.Disks {
-		n.Data = filepath.Join(c.Lab.dir, c.Lab.id+"-"+name) // a name that Sweep knows
+		// CleanUpStale recognises disks by this prefix.
+		n.Data = filepath.Join(c.Lab.dir, c.Lab.id+"-"+name)
 	}
 	if err := os.Mkdir(n.Data, 0o700); err != nil {
 		return nil, fmt.Errorf("make the data directory of %s: %w", name, err)
@@ -204,7 +208,7 @@ vips:
 		indent(c.opt.ExtraGroupKeys, 4), indent(c.opt.ExtraGroups, 2), indent(c.opt.Checks, 0))
 }
 
-// indent makes every line of a text begin with so many more blanks.
+// indent prefixes every line of text with the given number of spaces.
 func indent(text string, by int) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {
@@ -220,7 +224,7 @@ func (c *Cluster) vips() []netip.Prefix {
 	return []netip.Prefix{VIP4}
 }
 
-// vipAddrs returns the group's addresses without prefix length.
+// vipAddrs returns the group's VIPs without their prefix lengths.
 func (c *Cluster) vipAddrs() (out []netip.Addr) {
 	for _, v := range c.vips() {
 		out = append(out, v.Addr())
@@ -228,7 +232,8 @@ func (c *Cluster) vipAddrs() (out []netip.Addr) {
 	return out
 }
 
-// observe adds the outside hosts and starts everything that records.
+// startObservers adds the client and probe hosts, and starts the echo services, VRRP watches,
+// client and probes.
 func (c *Cluster) startObservers() error {
 	for _, n := range c.Nodes {
 		if err := errors.Join(n.Host.ServeEcho(), n.Host.ServeTCP()); err != nil {
@@ -286,7 +291,7 @@ func (c *Cluster) startWatch(h *Host) error {
 	return nil
 }
 
-// startKeepalived starts it and waits until it listens.
+// startKeepalived starts keepalived on a new host and waits until it is listening for adverts.
 func (c *Cluster) startKeepalived(ctx context.Context) error {
 	h, err := c.Lab.AddHost("keepalived", 104)
 	if err != nil {
@@ -302,7 +307,8 @@ func (c *Cluster) startKeepalived(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// It says so for each family. Had it heard nobody, it would leave Backup three intervals later, which is judged.
+	// keepalived logs one "VRRP sockpool" line per address family. If it then receives no adverts,
+	// it leaves the Backup state after three intervals, which the verdict reports.
 	for listening := 0; listening < len(c.vips()); {
 		if err := Sleep(ctx, pollInterval); err != nil {
 			return err
@@ -319,9 +325,10 @@ func (c *Cluster) startKeepalived(ctx context.Context) error {
 	return nil
 }
 
-// WaitHealthy waits until every node runs and sees every other, all agree on leader
-// and owner, exactly the owner is active, and the judge has had answers from it alone
-// for the time of ClusterOptions.Stable. A node that does not run ends the waiting.
+// WaitHealthy waits until all of the following hold: every node is running and reaches every other
+// node, all nodes agree on the leader and the owner, only the owner is active, and only the owner
+// has replied to the probes for ClusterOptions.StablePeriod. It fails immediately if a node is not
+// running.
 func (c *Cluster) WaitHealthy(ctx context.Context, timeout time.Duration) error {
 	deadline := Now().Add(timeout)
 	for {
@@ -355,7 +362,8 @@ func (c *Cluster) checkHealthy(ctx context.Context) error {
 		if err := p.Err(); err != nil {
 			return err
 		}
-		from := min(from, p.requests.nthLatest(int(stable/p.trace.Period))) // on a busy machine it asks less
+		// Widen the window on a busy machine, where the probe sends fewer requests.
+		from := min(from, p.requests.nthLatest(int(stable/p.trace.Period)))
 		tr := p.TraceBetween(from, now)
 		if got := Owners(tr.Replies, from, now); len(got) != 1 || got[0] != owner.Host.Name {
 			return fmt.Errorf("%s is owner, and in the last %v %v answered for %s", owner.Name, stable, got, tr.Target)
@@ -367,8 +375,9 @@ func (c *Cluster) checkHealthy(ctx context.Context) error {
 	return nil
 }
 
-// agreed waits until all nodes say the same of owner and leader, and returns them: on a busy machine either may change
-// at any time, and its lease may run out.
+// waitForAgreement waits until all nodes agree on the owner and the leader, and returns both.
+// Waiting is necessary because on a busy machine either can change, or the lease can expire, at any
+// time.
 func (c *Cluster) waitForAgreement(ctx context.Context) (owner, leader *Node, err error) {
 	for deadline := Now().Add(eventually.Slack); ; {
 		if owner, leader, err = c.checkAgreement(ctx); err == nil || Now() > deadline {
@@ -380,7 +389,8 @@ func (c *Cluster) waitForAgreement(ctx context.Context) (owner, leader *Node, er
 	}
 }
 
-// agreement asks every node and returns owner and leader if all say the same.
+// checkAgreement queries every node once. It returns the owner and the leader, or an error if the
+// nodes disagree.
 func (c *Cluster) checkAgreement(ctx context.Context) (owner, leader *Node, err error) {
 	var names, leaders []string
 	for _, n := range c.Nodes {
@@ -421,19 +431,19 @@ func (c *Cluster) checkAgreement(ctx context.Context) (owner, leader *Node, err 
 	return owner, leader, nil
 }
 
-// Owner returns the node that all nodes call owner.
+// Owner waits until all nodes agree, and returns the owner of the group.
 func (c *Cluster) Owner(ctx context.Context) (*Node, error) {
 	owner, _, err := c.waitForAgreement(ctx)
 	return owner, err
 }
 
-// Leader returns the node that all nodes call Raft leader.
+// Leader waits until all nodes agree, and returns the Raft leader.
 func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	_, leader, err := c.waitForAgreement(ctx)
 	return leader, err
 }
 
-// Node returns the node of that name, or nil.
+// Node returns the node with the given name, or nil if there is none.
 func (c *Cluster) Node(name string) *Node {
 	for _, n := range c.Nodes {
 		if n.Name == name {
@@ -443,16 +453,17 @@ func (c *Cluster) Node(name string) *Node {
 	return nil
 }
 
-// Other returns a node that is not n.
+// OtherNode returns a node other than n.
 func (c *Cluster) OtherNode(n *Node) *Node {
 	i := slices.Index(c.Nodes, n)
 	return c.Nodes[(i+1)%len(c.Nodes)]
 }
 
-// Move asks a node's daemon to have the group moved.
+// Move asks the daemon of node from to move the group to node to.
 func (c *Cluster) Move(ctx context.Context, from, to *Node) error { return from.Move(ctx, to) }
 
-// insist gives an order again for as long as a busy machine can be why it fails.
+// retryTransient calls op, and retries it for up to eventually.Slack while it fails with an error
+// that a busy machine can cause.
 func retryTransient(ctx context.Context, op func() error) error {
 	for deadline := Now().Add(eventually.Slack); ; {
 		err := op()
@@ -465,17 +476,18 @@ func retryTransient(ctx context.Context, op func() error) error {
 	}
 }
 
-// excuses are what an order says that failed because somebody had no processor or disk in time.
+// transientErrors lists substrings of the errors that a command returns when a node was short of
+// CPU time or waited for its disk.
 var transientErrors = []string{
-	"(not-open", "(owner-lost", "did not answer for it within", "no answer within", "is not heard by a majority", // the new owner
-	"the outcome is not known", "no Raft leader is known", "this node is not the Raft leader", "the Raft leader is busy", // the leader
+	"(not-open", "(owner-lost", "did not answer for it within", "no answer within", "is not heard by a majority", // The new owner was slow
+	"the outcome is not known", "no Raft leader is known", "this node is not the Raft leader", "the Raft leader is busy", // The leader was slow
 }
 
 func isTransient(msg string) bool {
 	return slices.ContainsFunc(transientErrors, func(e string) bool { return strings.Contains(msg, e) })
 }
 
-// Sleep lets time pass, or returns why ctx ended earlier.
+// Sleep waits for d. If ctx is cancelled first, Sleep returns the cause.
 func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():

@@ -12,7 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// questions returns the codec for an address as the host asks for it, and its questions.
+// buildRequests returns the codec for probing target from this host, and one request frame per
+// sender ID.
 func (h *Host) buildRequests(target netip.Addr, index int) (c codec, frames [senderIDs][]byte, err error) {
 	if target.Is4() {
 		c = newARPCodec(h.MAC, target, index)
@@ -30,34 +31,37 @@ func (h *Host) buildRequests(target netip.Addr, index int) (c codec, frames [sen
 	return c, frames, nil
 }
 
-// Questions are those of a probe, for an observer that looks for the answers where they
-// come from: see [Host.Capture].
+// ProbeRequests holds a probe's request frames, for an observer that captures the replies on the
+// replying host. See [Host.Capture].
 type ProbeRequests struct {
-	Frames [senderIDs][]byte // to be sent in turn, from the host
+	Frames [senderIDs][]byte // to be sent in rotation from the host
 	codec  codec
 }
 
-// Questions returns the questions for an address, asked from the host.
+// NewProbeRequests builds the requests for probing target from this host.
 func (h *Host) NewProbeRequests(target netip.Addr) (*ProbeRequests, error) {
 	c, frames, err := h.buildRequests(target, 0)
 	return &ProbeRequests{frames, c}, err
 }
 
-// Answered returns which of the questions a frame answers; not ok: none.
+// MatchReply returns the index of the request that frame replies to. ok is false if the frame is
+// not a reply to any of the requests.
 func (r *ProbeRequests) MatchReply(frame []byte) (id int, ok bool) {
 	_, id, ok = r.codec.parse(frame)
 	return id, ok && id >= 0
 }
 
-// senderMAC returns the hardware address that a question comes from. A few dozen IP addresses are all that the hosts' one
-// neighbour table has room for; with some hardware addresses for each of them, even an answer that is seconds late finds its
-// question. The probe's socket hears what is sent to any of them.
+// senderMAC returns the source MAC address for a sender ID. All hosts share one kernel neighbour
+// table, which has space for only a few dozen sender IP addresses. Combining each of those with
+// several MAC addresses yields enough IDs to match a reply that is seconds late to its request. The
+// probe's socket receives frames sent to any of these MAC addresses.
 func senderMAC(self MAC, id int) MAC {
-	self[0] ^= byte(id/senderIPs) << 2 // above the bits for multicast and for addresses that are not a vendor's
+	self[0] ^= byte(id/senderIPs) << 2 // skips the multicast and locally administered bits
 	return self
 }
 
-// senderID finds the question whose answer goes to these addresses, -1: none.
+// senderID returns the sender ID for a reply's destination MAC and IP addresses, or -1 if there is
+// none.
 func senderID(self, mac MAC, ip netip.Addr, sender func(id int) netip.Addr) int {
 	for first := 0; first < senderIDs; first += senderIPs {
 		if senderMAC(self, first) != mac {
@@ -72,8 +76,8 @@ func senderID(self, mac MAC, ip netip.Addr, sender func(id int) netip.Addr) int 
 	return -1
 }
 
-// arpCodec asks by ARP request. Its sender addresses are 10.0.0.128 and up: nobody's
-// own, since an ARP answer goes straight to the hardware address in the question.
+// arpCodec probes with ARP requests. Its sender addresses start at 10.0.0.128 and need not be
+// configured on any host, because an ARP reply goes directly to the MAC address in the request.
 type arpCodec struct {
 	self       MAC
 	target     netip.Addr
@@ -122,8 +126,8 @@ func (c arpCodec) parse(frame []byte) (MAC, int, bool) {
 	return mac, senderID(c.self, toMAC(pkt.TargetHardwareAddr), pkt.TargetIP, c.sender), true
 }
 
-// ndpCodec asks by neighbour solicitation. An answer goes to the sender's IP address,
-// so a probe's host really has these.
+// ndpCodec probes with neighbour solicitations. Replies are sent to the sender's IP address, so the
+// sender addresses must be configured on the probe's host.
 type ndpCodec struct {
 	self   MAC
 	target netip.Addr
@@ -138,7 +142,7 @@ func (c ndpCodec) sender(id int) netip.Addr { return sender6(c.index, id%senderI
 
 func sender6(index, n int) netip.Addr { return numberedIPv6(0xa5+uint16(index), n) }
 
-// addSenders6 gives the host the sender addresses of an IPv6 probe.
+// addSenders6 configures the sender addresses of an IPv6 probe on the host.
 func (h *Host) addSenders6(index int) error {
 	eth0 := namedLink("eth0")
 	for n := range senderIPs {
@@ -174,11 +178,13 @@ func (c ndpCodec) request(id int) ([]byte, error) {
 	ip := make([]byte, ipv6Header, ipv6Header+len(icmp))
 	ip[0] = 6 << 4
 	binary.BigEndian.PutUint16(ip[4:], uint16(len(icmp)))
-	ip[6], ip[7] = protoICMP6, ndp.HopLimit // RFC 4861, section 7.1.1: 255 or it is dropped
+	ip[6], ip[7] = protoICMP6, ndp.HopLimit // RFC 4861, section 7.1.1, requires a hop limit of 255
 	copy(ip[8:], src.AsSlice())
 	copy(ip[24:], dst.AsSlice())
 	group := dst.As16()
-	f := ethernet.Frame{ // RFC 2464, section 7: 33:33 and the group's last four bytes
+	// RFC 2464, section 7: the destination is 33:33 plus the last four bytes of the multicast
+	// group.
+	f := ethernet.Frame{
 		Destination: net.HardwareAddr{0x33, 0x33, group[12], group[13], group[14], group[15]},
 		Source:      from[:], EtherType: ethernet.EtherTypeIPv6, Payload: append(ip, icmp...),
 	}

@@ -11,19 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrNoDisks means that this machine cannot mount a file as a disk.
+// ErrNoDisks indicates that this machine cannot mount a file as a loop device.
 var ErrNoDisks = errors.New("no disks in files here")
 
-// A Disk is an ext4 file system of its own, in a file: it can fill, hang and turn
-// read-only without touching anything else.
+// A Disk is a separate ext4 file system backed by a file. It can be filled, frozen or made
+// read-only without affecting anything else.
 type Disk struct{ path, image string }
 
-// diskSize has room for a Raft log, and is full in a moment.
+// diskSize is large enough for a Raft log and small enough to fill quickly.
 const diskSize = 32 << 20
 
-// NewDisk makes a disk and mounts it under a path, of which the last part has to begin
-// with the lab's id, so that [Sweep] knows it. It goes with Close of the lab. The error
-// is [ErrNoDisks] where the machine lacks something.
+// NewDisk creates a disk and mounts it at path. The last element of path must start with the lab's
+// ID, so that [CleanUpStale] recognises it. Closing the lab unmounts the disk. The error wraps
+// [ErrNoDisks] if the machine lacks a prerequisite.
 func (l *Lab) NewDisk(path string) (*Disk, error) {
 	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
 		return nil, fmt.Errorf("%w: mkfs.ext4 is not installed (apt-get install e2fsprogs)", ErrNoDisks)
@@ -44,14 +44,15 @@ func (l *Lab) NewDisk(path string) (*Disk, error) {
 	if err := d.Mount(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoDisks, err)
 	}
-	// A process that waits for a hanging disk cannot be killed: thaw before processes are
-	// ended. Detached at the end, it goes when the last of them has.
+	// A process that is blocked on a frozen file system cannot be killed, so thaw the disk before
+	// the lab kills its processes. The final unmount is lazy and completes when the last of them
+	// has exited.
 	l.onClose(func() { _ = d.Thaw() })
 	l.addFinalizer(d.unmount)
 	return d, nil
 }
 
-// Mount mounts the disk, again after it was unmounted.
+// Mount mounts the disk. It can be called again after the disk was unmounted.
 func (d *Disk) Mount() error {
 	return run("mount", "-o", "loop,errors=remount-ro", d.image, d.path)
 }
@@ -63,14 +64,14 @@ func (d *Disk) unmount() error {
 	return nil
 }
 
-// ioctl(2) numbers of linux/fs.h.
+// The FIFREEZE and FITHAW ioctl(2) requests from linux/fs.h.
 const fiFreeze, fiThaw = 0xc0045877, 0xc0045878
 
-// Hang makes every write to the disk, and every sync, wait until Thaw, as those to a
-// disk do that does not answer. Reads go on.
+// Freeze simulates an unresponsive disk: writes and syncs block until Thaw is called. Reads still
+// succeed.
 func (d *Disk) Freeze() error { return freezeIoctl(d.path, fiFreeze) }
 
-// Thaw lets the writes go on that waited. Thawing a disk that does not hang is an error.
+// Thaw unblocks the writes that Freeze suspended. It returns an error if the disk is not frozen.
 func (d *Disk) Thaw() error { return freezeIoctl(d.path, fiThaw) }
 
 func freezeIoctl(path string, request uint) error {
@@ -85,7 +86,7 @@ func freezeIoctl(path string, request uint) error {
 	return nil
 }
 
-// Fill writes a file until there is no room left for anything.
+// Fill writes a filler file until the disk has no free space.
 func (d *Disk) Fill() error { return fillFile(d.fillerPath()) }
 
 func fillFile(path string) error {
@@ -106,20 +107,21 @@ func fillFile(path string) error {
 	return nil
 }
 
-// Empty undoes Fill.
+// Unfill removes the file that Fill wrote.
 func (d *Disk) Unfill() error { return os.Remove(d.fillerPath()) }
 
-// Fail has the disk turn itself read-only, as one does on which an error was found.
+// FailReadOnly aborts the file system so that it becomes read-only, as it would after a disk error.
 func (d *Disk) FailReadOnly() error {
-	mountErr := run("mount", "-o", "remount,abort", d.path) // it reports the error that it makes
+	mountErr := run("mount", "-o", "remount,abort", d.path) // mount reports the injected error
 	if err := os.WriteFile(d.fillerPath(), nil, 0o600); !errors.Is(err, unix.EROFS) {
 		return fmt.Errorf("%s should be read-only, and writing a file says %w: %w", d.path, err, mountErr)
 	}
 	return nil
 }
 
-// Replace puts a copy in the place of a disk that failed, which nobody may use. The disk itself is as it was for as long as the mount
-// namespace of another process has it too.
+// Replace mounts a copy of a failed disk in its place. The disk must not be in use. Remounting the
+// original would not help, because the file system stays failed while it is mounted in another
+// process's mount namespace.
 func (d *Disk) Replace() error {
 	oldImage := d.image
 	d.image += "-copy"
@@ -128,7 +130,7 @@ func (d *Disk) Replace() error {
 
 func (d *Disk) fillerPath() string { return filepath.Join(d.path, "filler") }
 
-// sweepDisks unmounts what killed runs left mounted.
+// cleanUpStaleDisks unmounts the disks that killed test runs left mounted.
 func cleanUpStaleDisks() error {
 	table, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
@@ -137,7 +139,8 @@ func cleanUpStaleDisks() error {
 	var errs []error
 	for line := range strings.Lines(string(table)) {
 		fields := strings.Fields(line)
-		if len(fields) < 3 || fields[2] != "ext4" { // namespaces are mounts of such names too
+		// Skips namespace mounts, which have similar names.
+		if len(fields) < 3 || fields[2] != "ext4" {
 			continue
 		}
 		pid, ok := creatorPID(filepath.Base(fields[1]))
@@ -145,7 +148,7 @@ func cleanUpStaleDisks() error {
 			continue
 		}
 		d := &Disk{path: fields[1]}
-		_ = d.Thaw() // most do not hang
+		_ = d.Thaw() // fails harmlessly unless the disk is frozen
 		errs = append(errs, d.unmount())
 	}
 	return errors.Join(errs...)

@@ -196,8 +196,9 @@ func forgeAdverts(h *Host, a vrrpcompat.Advert) (undo func() error, err error) {
 	return func() error { close(stop); return <-stopped }, err
 }
 
-// TestDoctor finds nothing in a healthy cluster, and then each of many faults, planted
-// one at a time, by its id; and nothing else that would break a failover.
+// TestDoctor checks that the doctor finds nothing in a healthy cluster. It then injects many faults
+// one at a time. The doctor must report each by its ID, and report nothing else that would break a
+// failover.
 func TestDoctor(t *testing.T) {
 	t.Parallel()
 	eventually.Passes(t, testDoctor)

@@ -10,12 +10,14 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// TestEdgeIdle judges how much memory a node of a cluster takes that has nothing to do, with hundreds of groups. What it costs besides is
-// measured by tests/tools/bench. Then the owner is killed, and at last the power fails everywhere: each time every group is served again.
+// TestEdgeIdle checks the memory usage of an idle node with hundreds of groups; tests/tools/bench
+// measures the other idle costs. The test then kills the owner, and finally simulates a power
+// failure on all hosts. Every group must be served again after each fault.
 func TestEdgeIdle(t *testing.T) {
 	t.Parallel()
 	const most = 56 << 20 // a third more than usual
-	// With a short lease, three such nodes on one busy machine pass the groups round, and take the processors from all other tests.
+	// With a short lease, three such nodes on one busy machine pass the groups round, and take the
+	// processors from all other tests.
 	const lease = 2 * time.Second
 	c := formedCluster(t, ClusterOptions{ExtraGroups: idleGroups(249), Lease: lease, AdvertInterval: lease})
 	served := func(when string, from Instant, asked *Node) {

@@ -16,8 +16,10 @@ const deaf = `table netdev deaf { chain in { type filter hook ingress device "et
 }
 }`
 
-// TestEdgeNeighbours has a client that hears no announcement, and reaches a new owner at once because it is told by itself. Beside it is a
-// host that has the addresses of another group: nobody holds them until it has given them up. When it claims the owner's, it is named.
+// TestEdgeNeighbours checks that a client that receives no broadcast announcements reaches a new
+// owner immediately, because the owner notifies it individually. It also runs a host that has the
+// VIPs of another group, which no node may hold until that host removes them. When the host claims
+// the owner's VIPs, it must be identified.
 func TestEdgeNeighbours(t *testing.T) {
 	t.Parallel()
 	eventually.Passes(t, testEdgeNeighbours)

@@ -12,8 +12,8 @@ import (
 
 var restartRounds = flag.Int("restart-rounds", 1, "how often TestEdgeRestart kills and starts each kind of owner")
 
-// TestEdgeRestart kills owners outright and starts them again at once. They are back within
-// their lease and keep the addresses: nobody outside sees anything of it, and nothing moves.
+// TestEdgeRestart kills owners with SIGKILL and restarts them immediately. An owner that returns
+// within its lease must keep its VIPs, with no visible outage and no move.
 func TestEdgeRestart(t *testing.T) {
 	t.Parallel()
 	const lease = 3 * time.Second

@@ -171,8 +171,8 @@ func absence(t *testing.T, h *Host, addr netip.Addr, takeOff func()) time.Durati
 	}
 }
 
-// TestEdgeAddress: what a group has on its owner stays there, whoever takes it off; moves
-// with the group; is there as a whole or not at all; and is nowhere else.
+// TestEdgeAddress checks that a group's resources on the owner are restored when something removes
+// them, move with the group, are installed completely or not at all, and exist on no other host.
 func TestEdgeAddress(t *testing.T) {
 	t.Parallel()
 	c := edgeCluster(t, ClusterOptions{IPv6: true})

@@ -13,16 +13,18 @@ import (
 	"time"
 )
 
-// Addresses that the routers of a fabric lead to.
+// The VIPs that the nodes of a Fabric announce over BGP.
 var (
 	RoutedVIP4 = netip.MustParseAddr("10.99.0.1")
 	RoutedVIP6 = netip.MustParseAddr("2001:db8:99::1")
 )
 
-// A Fabric is a network in which no two hosts share a LAN. A client is behind a spine, which has two leaves. The first
-// host is at one leaf, the two others are at the other one. Each leaf has a client too. The routers are FRR, with a hold time of 9 s.
+// A Fabric is a routed spine-and-leaf network in which no two hosts share a LAN. It has one spine
+// and two leaves. The first node is attached to one leaf, and the other two nodes to the other
+// leaf. The spine and each leaf also have a client host. The routers run FRR with a BGP hold time
+// of 9 s.
 type Fabric struct {
-	Clients []*Host // at the spine, and at each leaf
+	Clients []*Host // one at the spine, then one at each leaf
 	Spine   *FRR
 	Leaves  []*FRR
 	Nodes   []*Node
@@ -31,14 +33,15 @@ type Fabric struct {
 	clients  []*Client
 }
 
-// A side is one end of a cable.
+// A linkEnd is one end of a point-to-point link.
 type linkEnd struct {
 	host   *Host
 	device string
 }
 
-// NewFabric makes the routers and starts them, and makes the nodes of a cluster that has the addresses in one group.
-// The error wraps fs.ErrNotExist when FRR is not installed. The routers can have more lines about BGP.
+// NewFabric creates and starts the routers, and creates the nodes of a cluster that serves both
+// routed VIPs in one group. The lines in extraBGP are added to each router's BGP configuration. The
+// error wraps fs.ErrNotExist if FRR is not installed.
 func (l *Lab) NewFabric(binary string, extraBGP ...string) (*Fabric, error) {
 	f := &Fabric{}
 	hosts := map[string]*Host{}
@@ -59,9 +62,11 @@ func (l *Lab) NewFabric(binary string, extraBGP ...string) (*Fabric, error) {
 		}
 	}
 	for _, r := range []struct {
-		name       string
-		as         int
-		neighbours map[int]int // the number of the cable, and the AS at its lower end, or 0 for the spine's
+		name string
+		as   int
+		// Maps a link number to the AS at the link's lower end, or to 0 if the neighbour is the
+		// spine.
+		neighbours map[int]int
 	}{
 		{"spine", 65100, map[int]int{4: 65001, 5: 65002}},
 		{"leaf1", 65001, map[int]int{1: 65500, 4: 0}},
@@ -83,7 +88,8 @@ func (l *Lab) NewFabric(binary string, extraBGP ...string) (*Fabric, error) {
 	return f, f.makeNodes(l, binary, hosts)
 }
 
-// forward makes a host a router. Flows are spread over routes that are as good as each other.
+// enableForwarding makes the current network namespace a router that hashes flows across equal-cost
+// routes.
 func enableForwarding() error {
 	for key, value := range map[string]string{
 		"ipv4/ip_forward": "1", "ipv6/conf/all/forwarding": "1", "ipv4/conf/all/rp_filter": "0", "ipv4/conf/default/rp_filter": "0",
@@ -96,7 +102,7 @@ func enableForwarding() error {
 	return nil
 }
 
-// ends returns the addresses at the two ends of a cable, the upper one first.
+// linkAddrs returns the addresses of both ends of a link, with the upper end first.
 func linkAddrs(link int) (v4, v6 [2]netip.Addr) {
 	for i := range 2 {
 		v4[i] = netip.AddrFrom4([4]byte{10, 91, byte(link), byte(i + 1)})
@@ -105,7 +111,8 @@ func linkAddrs(link int) (v4, v6 [2]netip.Addr) {
 	return v4, v6
 }
 
-// cable connects two hosts by a network of their own. What the lower one does not know it sends up.
+// connect joins two hosts with a point-to-point link in its own subnet. Unless the lower host is a
+// leaf, it gets default routes through the upper host.
 func (f *Fabric) connect(upper, lower linkEnd) error {
 	f.numLinks++
 	v4, v6 := linkAddrs(f.numLinks)
@@ -171,7 +178,8 @@ func (f *Fabric) makeNodes(l *Lab, binary string, hosts map[string]*Host) error 
 		base := filepath.Join(l.dir, "fabric-"+name)
 		n := &Node{Name: name, Host: h, Config: base + ".yaml", Socket: base + ".sock", Data: base + ".data", binary: binary, nice: PackagedNice}
 		config := fmt.Sprintf("cluster: fabric\nnode: %s\naddress: %s\npeers: [%s]\nkey_file: %s\ndata_dir: %s\nsocket: %s\n"+
-			"bgp: {as: 65500, neighbors: [%s, \"%s\"]}\nvips:\n  %s: {addresses: [%s/32, \"%s/128\"], announce: bgp, placement: priority, priority: {n1: 200}}\n", // so that it goes from one leaf to the other
+			// The priority of n1 makes the group move from one leaf to the other.
+			"bgp: {as: 65500, neighbors: [%s, \"%s\"]}\nvips:\n  %s: {addresses: [%s/32, \"%s/128\"], announce: bgp, placement: priority, priority: {n1: 200}}\n",
 			name, peers[i], strings.Join(peers, ", "), key, n.Data, n.Socket, v4[0], v6[0], Group, RoutedVIP4, RoutedVIP6)
 		if err := errors.Join(os.WriteFile(n.Config, []byte(config), 0o644), h.ServeEcho()); err != nil {
 			return err
@@ -181,7 +189,7 @@ func (f *Fabric) makeNodes(l *Lab, binary string, hosts map[string]*Host) error 
 	return nil
 }
 
-// LeafOf returns the router that a node is at.
+// LeafOf returns the leaf router that n is attached to.
 func (f *Fabric) LeafOf(n *Node) *FRR {
 	if n == f.Nodes[0] {
 		return f.Leaves[0]
@@ -189,22 +197,23 @@ func (f *Fabric) LeafOf(n *Node) *FRR {
 	return f.Leaves[1]
 }
 
-// Cut loses all frames from and to a node without a trace: the leaf still sees a carrier.
+// Isolate silently drops all frames to and from a node. The leaf still sees carrier on the link.
 func (f *Fabric) Isolate(n *Node) error {
 	return run("ip", "netns", "exec", f.LeafOf(n).Host.ns.name, "nft", fmt.Sprintf(`add table netdev %[1]s
 add chain netdev %[1]s i { type filter hook ingress device %[1]s priority 0; policy drop; }
 add chain netdev %[1]s o { type filter hook egress device %[1]s priority 0; policy drop; }`, n.Name))
 }
 
-// Mend ends that.
+// Reconnect undoes Isolate.
 func (f *Fabric) Reconnect(n *Node) error {
 	return run("ip", "netns", "exec", f.LeafOf(n).Host.ns.name, "nft", "delete", "table", "netdev", n.Name)
 }
 
-// flows is how many clients of each host ask for each address: the routers may send each another way.
+// flowsPerVIP is the number of clients per host and VIP. There are several because the routers may
+// hash each flow to a different path.
 const flowsPerVIP = 4
 
-// StartClients has all clients' hosts ask for both addresses.
+// StartClients starts clients for both VIPs on every client host.
 func (f *Fabric) StartClients(period time.Duration) error {
 	for range flowsPerVIP {
 		for _, h := range f.Clients {
@@ -220,10 +229,11 @@ func (f *Fabric) StartClients(period time.Duration) error {
 	return nil
 }
 
-// lately is for how long one node has to answer before all clients are led to it.
+// recentWindow is how recent a client's last reply must be to count in ServingNode.
 const recentWindow = 200 * time.Millisecond
 
-// Answers returns the node that all clients are led to, or nil.
+// ServingNode returns the node that sent the latest reply to every client. It returns nil if the
+// clients disagree or one of them has no recent reply.
 func (f *Fabric) ServingNode() *Node {
 	now, name := Now(), ""
 	for _, c := range f.clients {
@@ -236,13 +246,15 @@ func (f *Fabric) ServingNode() *Node {
 	return f.Nodes[slices.IndexFunc(f.Nodes, func(n *Node) bool { return n.Name == name })]
 }
 
-// A Lead is whom the routers lead to.
+// An Ownership identifies the node that the routers forward to, and its epoch.
 type Ownership struct {
 	Owner *Node
 	Epoch uint64
 }
 
-// Look returns an error unless one node answers all clients, and each node hears the others and has its sessions.
+// CheckHealthy returns the current owner and epoch. It returns an error unless one node serves all
+// clients, and every node agrees on that owner, reaches the other nodes and has its BGP sessions
+// up.
 func (f *Fabric) CheckHealthy(ctx context.Context) (current Ownership, err error) {
 	if current.Owner = f.ServingNode(); current.Owner == nil {
 		return current, errors.New("the clients are not all answered by one node")
@@ -264,7 +276,8 @@ func (f *Fabric) CheckHealthy(ctx context.Context) (current Ownership, err error
 	return current, nil
 }
 
-// Judge returns what the clients saw. An outage is that of the client who had the longest.
+// Judge returns what the clients observed in [from, to]. Each reported outage is the longest that
+// any client saw.
 func (f *Fabric) Judge(from, to Instant) Verdict {
 	v := Verdict{From: from, To: to}
 	traces := map[netip.Addr][]Trace{}

@@ -15,8 +15,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// TestFabric moves a group between hosts that share no LAN, and takes its owners away in each way that there is, three of them
-// within one hold time of BGP. The routers go on leading some clients to a lost owner. No two owners may ever answer.
+// TestFabric moves a group between hosts that share no LAN, and makes its owners fail in every
+// possible way, three of them within one BGP hold time. The routers keep forwarding some clients to
+// a lost owner, but two owners must never reply at once.
 func TestFabric(t *testing.T) {
 	t.Parallel()
 	f, _ := newFabric(t)
@@ -59,8 +60,8 @@ func TestFabric(t *testing.T) {
 	}
 }
 
-// newFabric starts a fabric, its nodes and its clients. The routers can have more lines about BGP. However the test ends, no two owners may
-// ever have answered.
+// newFabric starts a fabric, its nodes and its clients. The routers can have more lines about BGP.
+// However the test ends, no two owners may ever have answered.
 func newFabric(t *testing.T, bgp ...string) (f *Fabric, binary string) {
 	t.Helper()
 	l := NewForTest(t)
@@ -87,14 +88,16 @@ func newFabric(t *testing.T, bgp ...string) (f *Fabric, binary string) {
 	return f, binary
 }
 
-// The owner's leaf restarts BGP for longer than the hold time, and goes on forwarding meanwhile (RFC 4724): nothing may move. Then it does so
-// again and leads nowhere. BGP sees no difference, and the group has to go.
+// TestFabricLeafRestarts restarts BGP on the owner's leaf for longer than the hold time while the
+// leaf keeps forwarding (RFC 4724). The group must not move. The leaf then restarts again without
+// forwarding, which looks the same to BGP, and the group must move.
 func TestFabricLeafRestarts(t *testing.T) {
 	t.Parallel()
 	f, _ := newFabric(t, "bgp graceful-restart", "bgp graceful-restart preserve-fw-state")
 	first := f.Nodes[0] // alone at its leaf
 	leaf := f.LeafOf(first)
-	// When BGP is back on the leaf, FRR drops all ways for a moment, which is longer than a lease. That between the hosts is to stay.
+	// When BGP is back on the leaf, FRR drops all ways for a moment, which is longer than a lease.
+	// That between the hosts is to stay.
 	ip(t, f.Spine.Host, "route", "add", first.Host.IPv4.String(), "via", "10.91.4.2")
 	ip(t, leaf.Host, "route", "add", "10.91.0.0/16", "via", "10.91.4.1")
 	if owner := well(t, f).Owner; owner != first {
@@ -119,7 +122,8 @@ func TestFabricLeafRestarts(t *testing.T) {
 	})
 }
 
-// The doctor must see when routers take the hosts' AS out of the path. It has nothing to say of a fabric that leaves the path alone.
+// TestFabricDoctor checks that the doctor detects routers that strip the hosts' AS from the path,
+// and reports nothing for a fabric that leaves the path unchanged.
 func TestFabricDoctor(t *testing.T) {
 	t.Parallel()
 	f, binary := newFabric(t)

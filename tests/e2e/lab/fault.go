@@ -12,25 +12,27 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// A Fault is one row of the table: what is done to a node, and undone.
+// A Fault is an entry of the fault table. It describes a failure to inject into a node and how to
+// undo it.
 type Fault struct {
-	Name          string // one word, for journals and the names of tests
-	Description   string // for people; %v in it is Hold
+	Name          string // a single word, for journals and test names
+	Description   string // human-readable; %v is replaced by Duration
 	Target        Target
-	Effect        Effect        // what it may do to the group
-	Layer         Layer         // what of a node it takes hold of
-	Duration      time.Duration // between Do and its undoing
-	FixedDuration bool          // another Hold would make another fault of it
-	InDemo        bool          // by make demo
+	Effect        Effect        // the worst permitted impact on the group
+	Layer         Layer         // the part of the node or lab that is affected
+	Duration      time.Duration // time between Inject and the undo
+	FixedDuration bool          // set if changing Duration would make it a different fault
+	InDemo        bool          // included in `make demo`
 
-	// Do does it and returns how it is undone, also when it failed half-way; nil: there
-	// is nothing to undo.
+	// Inject injects the fault and returns a function that undoes it, even if the injection failed
+	// partway. undo is nil if there is nothing to undo.
 	Inject func(context.Context, *Injection) (undo func() error, err error)
-	// Check looks in the end whether it was what it says, and did what it should. May be nil.
+	// Verify, if not nil, runs after recovery and checks that the fault really occurred and had the
+	// expected effect.
 	Verify func(context.Context, *Injection) error
 }
 
-// Title is the fault's text with its length.
+// Title returns the fault's description with its duration filled in.
 func (f Fault) Title() string {
 	length := fmt.Sprintf("%d ms", f.Duration.Milliseconds())
 	if f.Duration%time.Second == 0 {
@@ -39,7 +41,7 @@ func (f Fault) Title() string {
 	return strings.ReplaceAll(f.Description, "%v", length)
 }
 
-// Lasting returns the fault with another length, unless that is fixed.
+// WithDuration returns a copy of the fault that lasts for d, unless its duration is fixed.
 func (f Fault) WithDuration(d time.Duration) Fault {
 	if !f.FixedDuration {
 		f.Duration = d
@@ -47,40 +49,41 @@ func (f Fault) WithDuration(d time.Duration) Fault {
 	return f
 }
 
-// A Target says to whom a fault is done.
+// A Target selects the node that a fault is injected into.
 type Target uint8
 
-// Targets.
+// The possible targets of a fault.
 const (
-	TargetOwner       Target = iota + 1 // whoever is owner
-	TargetOwnerLeader                   // an owner that leads Raft as well
-	TargetLeader                        // the Raft leader, which is not the owner
+	TargetOwner       Target = iota + 1 // the owner, whether or not it is the leader
+	TargetOwnerLeader                   // an owner that is also the Raft leader
+	TargetLeader                        // a Raft leader that is not the owner
 )
 
-// String gives words for a table.
+// String returns the target's name for use in reports.
 func (t Target) String() string { return enum.Name(t, "target", "owner", "owner and leader", "leader") }
 
-// An Effect is what a fault may do to the group.
+// An Effect is the worst impact that a fault is permitted to have on the group.
 type Effect uint8
 
-// Effects.
+// The possible effects of a fault.
 const (
-	NoOutage        Effect = iota + 1 // nothing
-	Handover                          // the owner hands the group over in order
-	Takeover                          // the owner is lost, and another takes over
-	LateTakeover                      // the same, and the owner itself has to say first that it hears nobody
-	UnboundedOutage                   // nobody may be able to answer while it lasts: no bound
+	NoOutage Effect = iota + 1 // the group is unaffected
+	Handover                   // the owner hands the group over gracefully
+	Takeover                   // the owner is lost and another node takes over
+	// Like Takeover, but the owner must first report that it reaches no other node.
+	LateTakeover
+	UnboundedOutage // the VIPs may be down for as long as the fault lasts
 )
 
-// String gives a word for a table.
+// String returns the effect's name for use in reports.
 func (e Effect) String() string {
 	return enum.Name(e, "effect", "unnoticed", "hand-over", "take-over", "late take-over", "dark")
 }
 
-// Bound returns how long the design lets a fault of this effect leave the group without
-// an answer; 0 is no bound.
+// MaxOutage returns the longest outage that the design permits for this effect, or 0 if there is no
+// limit.
 func (e Effect) MaxOutage(lease time.Duration) time.Duration {
-	const work = 150 * time.Millisecond // a campaign, a commit, taking over
+	const work = 150 * time.Millisecond // for an election, a commit and the takeover
 	switch e {
 	case NoOutage, Handover:
 		return 50 * time.Millisecond
@@ -92,38 +95,39 @@ func (e Effect) MaxOutage(lease time.Duration) time.Duration {
 	return 0
 }
 
-// A Layer is the part of a node, or of the lab, that a fault takes hold of. Two faults
-// in one layer of one node would undo each other.
+// A Layer is the part of a node, or of the lab, that a fault affects. Two concurrent faults in the
+// same layer of the same node would undo each other.
 type Layer uint8
 
-// Layers. Those from Pairs on belong to the lab as a whole.
+// The layers. PairLayer and those after it apply to the whole lab.
 const (
 	ProcessLayer Layer = iota + 1
 	LinkLayer
-	CommandLayer // an operator's
+	CommandLayer // operator commands
 	PairLayer
 	PartitionLayer
 	LoadLayer
 )
 
-// String gives a word.
+// String returns the layer's name.
 func (l Layer) String() string {
 	return enum.Name(l, "layer", "process", "link", "command", "pair", "partition", "load")
 }
 
-// OfLab says that only one fault of the layer can be in a lab, whatever its node.
+// IsLabWide reports whether a lab can have only one fault of this layer at a time, regardless of
+// the target node.
 func (l Layer) IsLabWide() bool { return l >= PairLayer }
 
-// A Case is one doing of a fault.
+// An Injection is one execution of a fault.
 type Injection struct {
 	Cluster *Cluster
-	Node    *Node // to whom it is done
-	Peer    *Node // another one; neither owner nor leader if there is one like that
+	Node    *Node // the target of the fault
+	Peer    *Node // another node; if possible neither owner nor leader
 
-	logOffsets map[*Node]int // lengths of the logs when it began
+	logOffsets map[*Node]int // size of each node's log at the start
 }
 
-// NewCase prepares to do a fault to a node.
+// NewInjection prepares to inject a fault into node.
 func (c *Cluster) NewInjection(node, peer *Node) (*Injection, error) {
 	inj := &Injection{Cluster: c, Node: node, Peer: peer, logOffsets: map[*Node]int{}}
 	for _, n := range c.Nodes {
@@ -136,7 +140,7 @@ func (c *Cluster) NewInjection(node, peer *Node) (*Injection, error) {
 	return inj, nil
 }
 
-// logged returns what a node has logged since the case began.
+// logSinceStart returns what n has logged since the injection was created.
 func (inj *Injection) logSinceStart(n *Node) (string, error) {
 	b, err := os.ReadFile(n.proc.Log)
 	if err != nil {
@@ -145,33 +149,37 @@ func (inj *Injection) logSinceStart(n *Node) (string, error) {
 	return string(b[inj.logOffsets[n]:]), nil
 }
 
-// A Row is a fault as it went.
+// A FaultResult is the outcome of running one fault.
 type FaultResult struct {
 	Fault      string        `json:"fault"`
-	MaxOutage  time.Duration `json:"bound_ns"` // 0: none
-	Node       string        `json:"node"`     // to which it was done
-	Owner      string        `json:"owner"`    // before
-	Leader     string        `json:"leader"`   // before
-	FinalOwner string        `json:"after"`    // owner in the end
+	MaxOutage  time.Duration `json:"bound_ns"` // longest permitted outage; 0 if unlimited
+	Node       string        `json:"node"`     // the target of the fault
+	Owner      string        `json:"owner"`    // the owner before the fault
+	Leader     string        `json:"leader"`   // the leader before the fault
+	FinalOwner string        `json:"after"`    // the owner after recovery
 	Injected   Instant       `json:"injected"`
-	Restored   Instant       `json:"restored"` // 0 when there was nothing to undo
-	Verdict    Verdict       `json:"verdict"`
+	// When the fault was undone; 0 if there was nothing to undo.
+	Restored Instant `json:"restored"`
+	Verdict  Verdict `json:"verdict"`
 }
 
-// Outage is the longest time without an answer, by ARP or by neighbour discovery.
+// Outage returns the longest time without a reply to ARP or to neighbour discovery.
 func (r FaultResult) Outage() time.Duration { return max(r.Verdict.Outage, r.Verdict.Outage6) }
 
-// Within says whether the row's outage keeps its bound, in both families.
+// IsWithinBound reports whether the outage stayed within MaxOutage in both address families.
 func (r FaultResult) IsWithinBound() bool { return r.MaxOutage == 0 || r.Outage() <= r.MaxOutage }
 
-// probeJitter is how late a probe may be with a question and still measure an outage.
+// maxProbeGap is the longest pause between a probe's requests that still allows an outage to be
+// measured.
 const maxProbeGap = 50 * time.Millisecond
 
-// Disturbed says that the probe itself paused for so long that the row's outage may be
-// the measuring machine's and not the cluster's. What it says of two owners holds.
+// IsUnreliable reports whether the probe itself paused for so long that the measured outage may be
+// due to the test machine rather than the cluster. Any overlap of two owners in the result is still
+// valid.
 func (r FaultResult) IsUnreliable() bool { return r.Verdict.ProbeGap > maxProbeGap }
 
-// Arrange moves the group until its owner is, or is not, the Raft leader.
+// ArrangeOwner moves the group until its owner is the Raft leader or, if ownerIsLeader is false,
+// until it is not.
 func (c *Cluster) ArrangeOwner(ctx context.Context, ownerIsLeader bool) error {
 	const tries = 5
 	for range tries {
@@ -190,7 +198,7 @@ func (c *Cluster) ArrangeOwner(ctx context.Context, ownerIsLeader bool) error {
 			to = c.OtherNode(leader)
 		}
 		if err := c.Move(ctx, owner, to); err != nil {
-			// It was told to keep off for a while; a new life knows nothing of that.
+			// The target may be in a back-off period, which a restart clears.
 			if rerr := errors.Join(to.proc.Stop(stopTimeout), to.Start()); rerr != nil {
 				return errors.Join(err, rerr)
 			}
@@ -199,10 +207,10 @@ func (c *Cluster) ArrangeOwner(ctx context.Context, ownerIsLeader bool) error {
 	return fmt.Errorf("after %d moves leader and owner are still not arranged (owner leads: want %v)", tries, ownerIsLeader)
 }
 
-// RunFault waits until the cluster is healthy, does a fault to its target, undoes it,
-// waits until the cluster is healthy again, and judges all that time. A fault that is done to
-// the owner finds it leading or not: see [Cluster.Arrange]. A Row returned with an error holds what was
-// seen until then.
+// RunFault waits until the cluster is healthy, injects f into its target, undoes it, waits for
+// recovery, and judges the whole period. With TargetOwner, the owner may or may not be the leader;
+// use [Cluster.ArrangeOwner] to choose. On error, the result holds what was observed up to that
+// point.
 func (c *Cluster) RunFault(ctx context.Context, f Fault) (res FaultResult, err error) {
 	res = FaultResult{Fault: f.Title(), MaxOutage: c.maxOutage(f.Effect)}
 	inj, err := c.selectTarget(ctx, f, &res)
@@ -211,7 +219,7 @@ func (c *Cluster) RunFault(ctx context.Context, f Fault) (res FaultResult, err e
 	}
 	res.Injected = Now()
 	defer func() {
-		// A few periods ahead, so that the last answer before the fault is in the window.
+		// Start a few periods early, so that the window includes the last reply before the fault.
 		v, jerr := c.Judge(res.Injected.Add(-4*DefaultPeriod), Now())
 		res.Verdict, err = v, errors.Join(err, jerr)
 		if n := len(v.Owners); n > 0 {
@@ -245,8 +253,9 @@ func (c *Cluster) RunFault(ctx context.Context, f Fault) (res FaultResult, err e
 	return res, nil
 }
 
-// target waits until the cluster is healthy and finds to whom the fault is done. Where that depends on who leads, it
-// arranges it.
+// selectTarget waits until the cluster is healthy and selects the node to inject f into. If the
+// target requires the owner to be the leader, or not to be, selectTarget moves the group
+// accordingly.
 func (c *Cluster) selectTarget(ctx context.Context, f Fault, res *FaultResult) (*Injection, error) {
 	if err := c.WaitHealthy(ctx, eventually.Slack); err != nil {
 		return nil, err
@@ -270,19 +279,19 @@ func (c *Cluster) selectTarget(ctx context.Context, f Fault, res *FaultResult) (
 	if peer == leader {
 		peer = c.OtherNode(leader)
 	}
-	if peer == owner { // of two nodes that are all
+	if peer == owner { // the cluster has only two nodes
 		peer = leader
 	}
 	return c.NewInjection(node, peer)
 }
 
-// lifetimeGrace is what `fence: lifetime` tells voters that it may be late by.
+// lifetimeGrace is the grace period that a node with `fence: lifetime` declares to the voters.
 const lifetimeGrace = 1500 * time.Millisecond
 
-// bound is the effect's bound in this cluster.
+// maxOutage returns the longest outage that effect e may cause in this cluster.
 func (c *Cluster) maxOutage(e Effect) time.Duration {
 	if c.opt.Fence == "lifetime" && e == Takeover {
-		// docs/maintainers/lease.md, section 4: WorstFailover.
+		// See WorstFailover in docs/maintainers/lease.md, section 4.
 		return (c.opt.Lease+lifetimeGrace)*101/100 + 600*time.Millisecond
 	}
 	return e.MaxOutage(c.opt.Lease)

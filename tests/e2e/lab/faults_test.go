@@ -54,9 +54,9 @@ func testFault(t *testing.T, c *Cluster, f Fault) (FaultResult, error) {
 	return row, err
 }
 
-// TestKillAll ends every daemon at once by SIGKILL, so that only what they left in the
-// kernel works on: the fence ends the answers with the lease, the lifetime takes the
-// address away later. Then all start again beside those remains.
+// TestKillAll kills all daemons at once with SIGKILL, so that only their kernel state remains. The
+// fence must stop the replies when the lease expires, and the address lifetime must remove the VIP
+// later. All daemons then restart with that stale state in place.
 func TestKillAll(t *testing.T) {
 	t.Parallel()
 	const (

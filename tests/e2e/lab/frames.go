@@ -15,18 +15,19 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// clockSlack is how far two readings of clocks may be apart that were meant as one.
+// clockSlack is the tolerated difference between two clock readings of the same instant.
 const clockSlack = 20 * time.Microsecond
 
-// A frameReader takes the frames of a packet socket, with the instants at which the kernel got them. On a busy
-// machine it may be seconds late, which changes nothing about what was recorded: see catchUp.
+// A frameReader reads frames with their kernel timestamps from a packet socket. On a busy machine
+// the reader can lag by seconds, which does not affect the recorded times. See catchUp.
 type frameReader struct {
 	conn        *packet.Conn
 	raw         syscall.RawConn
-	handledUpTo atomic.Int64 // an Instant: whatever had arrived by then has been taken
+	handledUpTo atomic.Int64 // an Instant; all frames that arrived by then have been handled
 }
 
-// readFrames asks the kernel for receive times, and for room for what comes while the reader has no processor.
+// newFrameReader enables receive timestamps on conn, and enlarges its receive buffer to hold the
+// frames that arrive while the reader is not scheduled.
 func newFrameReader(conn *packet.Conn) (*frameReader, error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -41,15 +42,15 @@ func newFrameReader(conn *packet.Conn) (*frameReader, error) {
 	return &frameReader{conn: conn, raw: raw}, errors.Join(err, serr)
 }
 
-// all takes every frame until the socket is closed or fails, and returns why.
+// forEach calls onFrame for every frame until the socket is closed or fails, and returns the error.
 func (r *frameReader) forEach(onFrame func(frame []byte, at Instant)) error {
 	defer r.handledUpTo.Store(math.MaxInt64)
 	buf := make([]byte, 2048)
 	for {
 		n, at, err := r.next(buf)
 		switch {
-		case errors.Is(err, unix.ENETDOWN): // the cable came out; the socket stays good
-		case errors.Is(err, os.ErrDeadlineExceeded): // somebody wants to know whether all has been taken
+		case errors.Is(err, unix.ENETDOWN): // the link went down; the socket remains usable
+		case errors.Is(err, os.ErrDeadlineExceeded): // woken by catchUp
 			err = r.conn.SetReadDeadline(time.Time{})
 			if err != nil {
 				return err
@@ -58,12 +59,13 @@ func (r *frameReader) forEach(onFrame func(frame []byte, at Instant)) error {
 			return err
 		default:
 			onFrame(buf[:n], at)
-			r.handledUpTo.Store(max(r.handledUpTo.Load(), int64(at))) // they come in about the order of their instants
+			// Frames arrive roughly in timestamp order.
+			r.handledUpTo.Store(max(r.handledUpTo.Load(), int64(at)))
 		}
 	}
 }
 
-// next reads one frame and the instant at which the kernel got it.
+// next reads one frame and returns its length and kernel timestamp.
 func (r *frameReader) next(buf []byte) (n int, at Instant, err error) {
 	oob := make([]byte, 128)
 	rerr := r.raw.Read(func(fd uintptr) bool {
@@ -87,10 +89,11 @@ func (r *frameReader) next(buf []byte) (n int, at Instant, err error) {
 	return n, at, err
 }
 
-// catchUp waits until whatever had arrived at an instant has been taken.
+// catchUp waits until all frames that arrived up to the given time have been handled.
 func (r *frameReader) catchUp(to Instant) {
 	deadline := Now().Add(eventually.Slack)
-	// Each time a reader is woken to whom nothing comes. It needs some time in between, or it would read nothing at all.
+	// Each iteration wakes an idle reader by expiring its read deadline. Pause between iterations,
+	// or the reader would never get to read.
 	for pause := time.Millisecond; Instant(r.handledUpTo.Load()) < to && Now() < deadline; pause = min(2*pause, 50*time.Millisecond) {
 		if r.conn.SetReadDeadline(time.Now()) != nil {
 			return // the socket is closed
@@ -99,9 +102,9 @@ func (r *frameReader) catchUp(to Instant) {
 	}
 }
 
-// arrival turns the kernel's wall-clock stamp into boot time by the age that it has
-// now. An age that is no time that a reader can be late by means that the wall clock was
-// stepped in between: then now is the honest answer.
+// arrivalTime converts the kernel's wall-clock timestamp in oob to boot time, by subtracting the
+// timestamp's age from the current time. An implausible age means that the wall clock was stepped
+// in between, in which case arrivalTime returns the current time.
 func arrivalTime(oob []byte) Instant {
 	now, wall := readClocks()
 	msgs, err := unix.ParseSocketControlMessage(oob)
@@ -123,14 +126,14 @@ func arrivalTime(oob []byte) Instant {
 	return now
 }
 
-// bothClocks reads boot time and wall clock (ns) at one instant: again if the processor
-// was taken away between the two, for then they would be of two instants.
+// readClocks reads the boot time and the wall clock, in nanoseconds, at the same instant. It
+// retries if the thread was preempted between the two readings.
 func readClocks() (boot Instant, wall int64) {
 	const maxSkew, tries = 10 * time.Microsecond, 20
 	for range tries {
 		var ts unix.Timespec
 		before := Now()
-		_ = unix.ClockGettime(unix.CLOCK_REALTIME, &ts) // as with Now, it cannot fail
+		_ = unix.ClockGettime(unix.CLOCK_REALTIME, &ts) // cannot fail; see Now
 		boot, wall = Now(), ts.Nano()
 		if boot.Sub(before) < maxSkew {
 			break

@@ -12,14 +12,17 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// PairInterval is the time between two adverts of [Cluster.FrozenPair]. With it a keepalived takes over about as soon as quorate does.
+// PairAdvertInterval is the advert interval in [Cluster.RunFrozenKeepalived]. At this interval
+// keepalived fails over about as fast as quorate.
 const PairAdvertInterval = 100 * time.Millisecond
 
-// PairHosts are the hosts of [Cluster.FrozenPair]. The first one is master.
+// PairHosts names the hosts of [Cluster.RunFrozenKeepalived]. The first is the master.
 var PairHosts = []string{"k1", "k2"}
 
-// FrozenPair has two keepalived serve the cluster's addresses, before any of its nodes is started, and freezes the VRRP process of the
-// master for a while. The row says what the cluster's own observers saw. In the end the addresses are free again.
+// RunFrozenKeepalived serves the cluster's VIPs from a pair of keepalived hosts, and freezes the
+// master's VRRP process for the given duration. It must be called before any node is started. The
+// result holds what the cluster's observers recorded. On success, both keepalived instances are
+// stopped and the VIPs are free again.
 func (c *Cluster) RunFrozenKeepalived(ctx context.Context, duration time.Duration) (res FaultResult, err error) {
 	frozen := Fault{Description: "keepalived alone: VRRP process frozen %v, thawed", Duration: duration}
 	res = FaultResult{Fault: frozen.Title(), Node: PairHosts[0], Owner: PairHosts[0]}
@@ -37,7 +40,8 @@ func (c *Cluster) RunFrozenKeepalived(ctx context.Context, duration time.Duratio
 			return res, err
 		}
 		procs = append(procs, p)
-		if err := c.waitForResponders(ctx, PairHosts[:1]); err != nil { // the second one comes when there is a master
+		// Start the backup only once the master is serving.
+		if err := c.waitForResponders(ctx, PairHosts[:1]); err != nil {
 			return res, err
 		}
 	}
@@ -67,7 +71,8 @@ func (c *Cluster) RunFrozenKeepalived(ctx context.Context, duration time.Duratio
 	return res, c.waitForResponders(ctx, nil)
 }
 
-// answeredBy waits until these hosts, and no others, have answered the first probe for half a second.
+// waitForResponders waits until exactly the given hosts have replied to the first probe in the last
+// half second.
 func (c *Cluster) waitForResponders(ctx context.Context, hosts []string) error {
 	const settled = 500 * time.Millisecond
 	for deadline := Now().Add(eventually.Slack); ; {

@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// Where Debian's FRR has its files. A pathspace is a directory in each, which keeps
-// several FRR on one machine apart.
+// The directories of Debian's FRR package. A pathspace is a subdirectory of the configuration and
+// run directories, and separates several FRR instances on one machine.
 const (
 	frrConfigDir = "/etc/frr"
 	frrRunDir    = "/var/run/frr"
@@ -25,17 +25,18 @@ const (
 	vtyshTimeout = 10 * time.Second
 )
 
-// An FRR is the machine's zebra and vrrpd on one host, or zebra, staticd and bgpd.
+// An FRR is an instance of the system's FRR on one host. It runs either zebra and vrrpd, or zebra,
+// staticd and bgpd.
 type FRR struct {
 	Host      *Host
 	Processes []*Process
 
-	pathspace string   // the pathspace
-	daemons   []string // in the order in which they are started
+	pathspace string
+	daemons   []string // in start order
 }
 
-// NewFRR makes the directories of an FRR on the host, which go with the lab. The error wraps
-// fs.ErrNotExist when FRR is not installed.
+// NewFRR creates the directories for a VRRP instance of FRR on the host. Closing the lab removes
+// them. The error wraps fs.ErrNotExist if FRR is not installed.
 func (h *Host) NewFRR() (*FRR, error) {
 	if _, err := os.Stat(filepath.Join(frrDaemonDir, "vrrpd")); err != nil {
 		return nil, fmt.Errorf("FRR is not installed (apt-get install frr): %w", err)
@@ -59,12 +60,13 @@ func (h *Host) NewFRR() (*FRR, error) {
 	return f, errors.Join(f.writeConfig("vtysh", ""), f.writeConfig("zebra", ""), f.writeConfig("vrrpd", ""), h.Do(restrictARP))
 }
 
-// configure writes the file that a daemon reads when it starts.
+// writeConfig writes the configuration file that a daemon reads at startup.
 func (f *FRR) writeConfig(daemon, text string) error {
 	return os.WriteFile(filepath.Join(frrConfigDir, f.pathspace, daemon+".conf"), []byte(text), 0o644)
 }
 
-// NewBGP makes an FRR that speaks BGP and has static routes. The configuration is bgpd's; Vtysh can read one for all daemons later.
+// NewBGP creates an FRR instance that runs BGP and static routes. config is the configuration of
+// bgpd. Use Vtysh to load a configuration for all daemons later.
 func (h *Host) NewBGP(config string) (*FRR, error) {
 	if _, err := os.Stat(filepath.Join(frrDaemonDir, "bgpd")); err != nil {
 		return nil, fmt.Errorf("FRR's bgpd is not installed (apt-get install frr): %w", err)
@@ -74,11 +76,12 @@ func (h *Host) NewBGP(config string) (*FRR, error) {
 		return nil, err
 	}
 	f.daemons = []string{"zebra", "staticd", "bgpd"}
-	return f, errors.Join(f.writeConfig("bgpd", config), f.writeConfig("staticd", ""), f.writeConfig("zebra", "zebra work-queue 0\n")) // as docs/fabric.md says
+	// As recommended in docs/fabric.md.
+	return f, errors.Join(f.writeConfig("bgpd", config), f.writeConfig("staticd", ""), f.writeConfig("zebra", "zebra work-queue 0\n"))
 }
 
-// quietParent has the devices answer ARP for their own addresses only: FRR leaves the
-// virtual ones on a device without carrier while it is Backup.
+// restrictARP makes each interface reply to ARP only for its own addresses. This is needed because
+// FRR in the Backup state leaves the VIPs on an interface without carrier.
 func restrictARP() error {
 	for key, value := range map[string]string{"arp_ignore": "1", "arp_announce": "2"} {
 		if err := os.WriteFile("/proc/sys/net/ipv4/conf/all/"+key, []byte(value), 0); err != nil {
@@ -88,7 +91,8 @@ func restrictARP() error {
 	return nil
 }
 
-// Start starts the daemons, vrrpd without any virtual router, and waits until they listen for Vtysh.
+// Start starts the daemons and waits until they accept vtysh connections. vrrpd starts without any
+// virtual router.
 func (f *FRR) Start() error {
 	f.Processes = nil
 	for _, name := range f.daemons {
@@ -101,14 +105,14 @@ func (f *FRR) Start() error {
 	return nil
 }
 
-// StartDaemon starts one of them, and waits until it listens for Vtysh.
+// StartDaemon starts the named daemon and waits until it accepts vtysh connections.
 func (f *FRR) StartDaemon(name string) (*Process, error) {
-	// One that was killed leaves its process id.
+	// A killed daemon leaves a stale PID file.
 	if err := os.Remove(filepath.Join(frrRunDir, f.pathspace, name+".pid")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	// A process that changes its user, as these do, forgets that it is to die with its parent. In a PID namespace it
-	// dies with the first process there, which does not forget.
+	// FRR daemons change their user ID, which clears the parent-death signal. Run each in a PID
+	// namespace, so that it dies with the namespace's init process, which keeps the signal.
 	p, err := f.Host.Start(Command{Name: name, Nice: PackagedNice, Args: []string{"unshare", "--pid", "--fork", "--kill-child",
 		"sh", "-c", "\"$@\"; exit", "sh", filepath.Join(frrDaemonDir, name), "-N", f.pathspace, "--log", "stdout", "-f", filepath.Join(frrConfigDir, f.pathspace, name+".conf")}})
 	if err != nil {
@@ -126,8 +130,9 @@ func (f *FRR) StartDaemon(name string) (*Process, error) {
 	}
 }
 
-// Show asks a daemon as FRR's shell does, which needs 40 ms of processor time to start. A command ends with a zero, and an answer with
-// three of them and a status.
+// Show runs a show command on a daemon. It uses the vty socket directly, because vtysh needs 40 ms
+// of CPU time to start. In that protocol a command ends with a NUL byte, and a reply ends with
+// three NUL bytes and a status byte.
 func (f *FRR) Show(daemon, subject string) (string, error) {
 	conn, err := net.Dial("unix", filepath.Join(frrRunDir, f.pathspace, daemon+".vty"))
 	if err != nil {
@@ -140,7 +145,7 @@ func (f *FRR) Show(daemon, subject string) (string, error) {
 	return strings.TrimSuffix(text, "\x00"), errors.Join(err, rerr)
 }
 
-// Vtysh runs FRR's shell and returns what it printed.
+// Vtysh runs FRR's shell and returns its output.
 func (f *FRR) Vtysh(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), vtyshTimeout)
 	defer cancel()
@@ -151,8 +156,8 @@ func (f *FRR) Vtysh(args ...string) (string, error) {
 	return string(out), nil
 }
 
-// Configure feeds lines to the section of eth0. FRR's shell prints what it refuses, and
-// ends with success all the same.
+// Configure applies configuration lines to interface eth0. Any output is treated as an error,
+// because vtysh prints a message for a rejected line but still exits with status 0.
 func (f *FRR) Configure(lines ...string) error {
 	args := []string{"-c", "configure terminal", "-c", "interface eth0"}
 	for _, l := range lines {
@@ -165,7 +170,8 @@ func (f *FRR) Configure(lines ...string) error {
 	return err
 }
 
-// sweepFRR removes the directories that killed runs left. They have the names of the hosts' namespaces.
+// cleanUpStaleFRR removes the FRR directories that killed test runs left behind. They are named
+// after the hosts' network namespaces.
 func cleanUpStaleFRR() (err error) {
 	for _, parent := range []string{frrConfigDir, frrRunDir} {
 		dirs, gerr := filepath.Glob(filepath.Join(parent, namePrefix+"-*"))

@@ -20,8 +20,8 @@ type glance struct {
 	diagnose.Summary
 }
 
-// watchStatus looks at the status several times a second, as a monitor would, until the returned function is called. It
-// asks the first node whose daemon answers.
+// watchStatus looks at the status several times a second, as a monitor would, until the returned
+// function is called. It asks the first node whose daemon answers.
 func (c *Cluster) watchStatus(t *testing.T) (end func() []glance) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan []glance, 1)
@@ -43,8 +43,8 @@ func (c *Cluster) watchStatus(t *testing.T) (end func() []glance) {
 	return func() []glance { cancel(); return <-done }
 }
 
-// agree demands that all who judge a status say the same of it: the status itself, the doctor, and the answer to whether the next node may be
-// stopped.
+// agree demands that all who judge a status say the same of it: the status itself, the doctor, and
+// the answer to whether the next node may be stopped.
 func agree(t *testing.T, s core.Status) {
 	found := diagnose.Findings(s)
 	worst, report := diagnose.WorstGrade(found), diagnose.Examine(doctor.ProbeResult{Node: s.Node, Daemon: true, Status: &s})
@@ -64,11 +64,13 @@ func agree(t *testing.T, s core.Status) {
 	}
 }
 
-// behind reports whether a node still lacks something that was decided. After each decision that is so for a moment, and nothing is wrong then.
+// behind reports whether a node still lacks something that was decided. After each decision that is
+// so for a moment, and nothing is wrong then.
 func behind(m core.MemberStatus) bool { return m.Lagging }
 
-// wantNoFalseOK demands that no status was OK while a client had got no answer for longer than two leases and a second. An OK
-// is not false if the client has its answer within a second: an owner is there a moment before it is asked.
+// wantNoFalseOK demands that no status was OK while a client had got no answer for longer than two
+// leases and a second. An OK is not false if the client has its answer within a second: an owner is
+// there a moment before it is asked.
 func (c *Cluster) wantNoFalseOK(t *testing.T, seen []glance, from, to Instant) {
 	t.Helper()
 	late := 2*c.opt.Lease + time.Second
@@ -88,8 +90,9 @@ func (c *Cluster) wantNoFalseOK(t *testing.T, seen []glance, from, to Instant) {
 	}
 }
 
-// A firewall drops the TCP of one voter and passes UDP. Nothing is out of order yet, but nobody could take over from an
-// owner that fails: status says so before that happens.
+// TestVoterWithoutTCP uses a firewall that drops one voter's TCP traffic but passes UDP. Service is
+// unaffected, but no node could take over from a failed owner. The status must report that before a
+// failure happens.
 func TestVoterWithoutTCP(t *testing.T) {
 	t.Parallel()
 	c := formedCluster(t, ClusterOptions{})

@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// clientsCluster has the group edge on a second LAN, with a client that asks for it there. The nodes hear each other by the first.
+// clientsCluster has the group edge on a second LAN, with a client that asks for it there. The
+// nodes hear each other by the first.
 func clientsCluster(t *testing.T, keys string) (c *Cluster, client *Client) {
 	t.Helper()
 	c = newCluster(t, ClusterOptions{Lease: time.Second, ExtraGroups: "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n"})
@@ -33,15 +34,16 @@ func clientsCluster(t *testing.T, keys string) (c *Cluster, client *Client) {
 	return c, client
 }
 
-// passes has the switch pass a node's frames on the clients' LAN, or none, as spanning tree does. The carrier stays.
+// passes has the switch pass a node's frames on the clients' LAN, or none, as spanning tree does.
+// The carrier stays.
 func passes(t *testing.T, n *Node, yes bool) {
 	t.Helper()
 	state := map[bool]string{true: "3", false: "0"}[yes]
 	must(t, run("bridge", "-n", n.Host.lab.bridge.name, "link", "set", "dev", "e"+n.Name, "state", state))
 }
 
-// greeted waits until every node has been heard on the clients' LAN. That has no sign, but begins when all have agreed on how they
-// speak with each other.
+// greeted waits until every node has been heard on the clients' LAN. That has no sign, but begins
+// when all have agreed on how they speak with each other.
 func greeted(t *testing.T, c *Cluster) {
 	t.Helper()
 	until(t, "the cluster has its level", eventually.Slack, func() bool {
@@ -60,7 +62,8 @@ func says(t *testing.T, c *Cluster, n *Node, args ...string) string {
 	return string(out)
 }
 
-// The owner's port passes nothing any more. Another node serves the clients, and the reason is said by its name.
+// TestClientLANFailure makes the owner's switch port on the client LAN drop all traffic. Another
+// node must take over, and the reported reason must name the cause.
 func TestClientLANFailure(t *testing.T) {
 	t.Parallel()
 	c, client := clientsCluster(t, "placement: leader")

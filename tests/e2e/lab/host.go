@@ -16,13 +16,13 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A MAC is an Ethernet address; comparable, and text in JSON.
+// A MAC is an Ethernet address. It is comparable, and is encoded as a string in JSON.
 type MAC [6]byte
 
-// String gives the usual six pairs of digits.
+// String returns the address in colon-separated hexadecimal form.
 func (m MAC) String() string { return net.HardwareAddr(m[:]).String() }
 
-// MarshalText makes a MAC readable in JSON.
+// MarshalText implements encoding.TextMarshaler.
 func (m MAC) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
 func toMAC(hw net.HardwareAddr) (m MAC) {
@@ -30,19 +30,20 @@ func toMAC(hw net.HardwareAddr) (m MAC) {
 	return m
 }
 
-// A Direction names which frames of a host a fault concerns.
+// A Direction selects a host's inbound or outbound frames for a fault.
 type Direction uint8
 
-// Directions as the host sees them.
+// The directions, from the host's point of view.
 const (
 	Inbound  Direction = iota + 1 // frames to the host
 	Outbound                      // frames from the host
 )
 
-// String gives "in" or "out".
+// String returns "in" or "out".
 func (d Direction) String() string { return enum.Name(d, "direction", "in", "out") }
 
-// hook is where nftables meets these frames on the bridge's end of the cable.
+// hook returns the nftables hook that sees frames of this direction on the bridge's end of the veth
+// pair.
 func (d Direction) hook() string {
 	if d == Inbound {
 		return "egress"
@@ -50,8 +51,8 @@ func (d Direction) hook() string {
 	return "ingress"
 }
 
-// A Host is one network namespace with eth0 on the bridge. Its methods may be called
-// concurrently, except that faults on one host are to be injected by one caller.
+// A Host is a network namespace whose eth0 is attached to the lab's bridge. Its methods are safe
+// for concurrent use, except that only one goroutine at a time may inject faults into a host.
 type Host struct {
 	Name string
 	IPv4 netip.Addr // 10.0.0.N
@@ -60,14 +61,14 @@ type Host struct {
 
 	lab         *Lab
 	ns          *netns
-	port        string // the bridge's end of the cable
+	port        string // name of the bridge's end of the veth pair
 	nl          *netlink.Handle
 	ifi         *net.Interface
-	lossPercent map[Direction]int // percent of frames lost, by direction
+	lossPercent map[Direction]int // current frame loss, by direction
 }
 
-// AddHost makes host number n (1 to MaxHost) and plugs it in. Names are lower-case
-// letters and digits, at most 13.
+// AddHost creates host number n, from 1 to MaxHost, and attaches it to the bridge. The name
+// consists of at most 13 lower-case letters and digits.
 func (l *Lab) AddHost(name string, n int) (*Host, error) {
 	if n < 1 || n > MaxHost {
 		return nil, fmt.Errorf("host %s: number %d is outside 1 to %d", name, n, MaxHost)
@@ -83,7 +84,7 @@ func (l *Lab) AddHost(name string, n int) (*Host, error) {
 	return h, nil
 }
 
-// addUnplugged makes a host without any device but lo. Close takes it away.
+// addDetachedHost creates a host whose only interface is lo. Closing the lab removes the host.
 func (l *Lab) addDetachedHost(name string) (*Host, error) {
 	if !hostNamePattern.MatchString(name) {
 		return nil, fmt.Errorf("host name %q: want a lower-case letter, then at most 12 lower-case letters or digits", name)
@@ -99,8 +100,8 @@ func (l *Lab) addDetachedHost(name string) (*Host, error) {
 	return h, nil
 }
 
-// numbered6 returns 2001:db8::GROUP:N with N's decimal digits read as hexadecimal, so
-// that host 12 is 2001:db8::12.
+// numberedIPv6 returns 2001:db8::GROUP:N. The decimal digits of n are used as hexadecimal digits,
+// so that host 12 is 2001:db8::12.
 func numberedIPv6(group uint16, n int) netip.Addr {
 	return netip.MustParseAddr(fmt.Sprintf("2001:db8::%x:%d", group, n))
 }
@@ -134,12 +135,14 @@ func (h *Host) attachToBridge() error {
 	})
 }
 
-// device names a device for netlink, which looks it up.
+// namedLink returns a netlink.Link with only its name set. The netlink package looks up the index
+// on use.
 func namedLink(name string) netlink.Link {
 	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: name}}
 }
 
-// onLAN is an address with the prefix of the lab's LAN, which can be used at once.
+// lanAddr returns a with the prefix length of the lab's LAN. IPv6 addresses skip duplicate address
+// detection, so that they are usable immediately.
 func lanAddr(a netip.Addr) *netlink.Addr {
 	if a.Is4() {
 		return &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(24, 32)}}
@@ -147,8 +150,9 @@ func lanAddr(a netip.Addr) *netlink.Addr {
 	return &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(64, 128)}, Flags: unix.IFA_F_NODAD}
 }
 
-// quietIPv6 spares the host's own link-local address the second of duplicate address
-// detection: nobody else is on the LAN before the lab says so.
+// disableDADAndRA turns off duplicate address detection and the processing of router
+// advertisements. Detection would delay the host's link-local address by a second, and is
+// unnecessary because the lab controls every host on the LAN.
 func disableDADAndRA() error {
 	for _, key := range []string{"accept_dad", "dad_transmits", "accept_ra"} {
 		for _, scope := range []string{"all", "default"} {
@@ -163,40 +167,44 @@ func disableDADAndRA() error {
 
 func (h *Host) close() error {
 	if h.nl != nil {
-		// The kernel removes the devices of a namespace under one lock, which all namespaces share, and takes 12 ms or more for each that
-		// has the fence. With dozens of them the owners of other tests would not open in time.
+		// Delete extra interfaces one by one. The kernel removes all interfaces of a namespace
+		// under one global lock, and takes 12 ms or more for each that has the fence attached. With
+		// dozens of interfaces, that would keep the owners in parallel tests from activating their
+		// VIPs in time.
 		links, _ := h.nl.LinkList()
 		for _, l := range links[min(2, len(links)):] {
-			_ = h.nl.LinkDel(l) // some go with others, and some only with the namespace
+			// Some interfaces are removed with others, and some only with the namespace.
+			_ = h.nl.LinkDel(l)
 		}
 		h.nl.Close()
 	}
 	return h.ns.close()
 }
 
-// Do runs f on a thread inside the host's network namespace. Sockets that f opens
-// stay in it. f must not call Do of the same host.
+// Do runs f on a thread in the host's network namespace. Sockets that f opens stay in that
+// namespace. f must not call Do on the same host.
 func (h *Host) Do(f func() error) error { return h.ns.do(f) }
 
-// Namespace returns the name by which `ip netns exec` finds the host.
+// Namespace returns the name of the host's network namespace, for use with `ip netns exec`.
 func (h *Host) Namespace() string { return h.ns.name }
 
-// An Address is one address on a host's eth0.
+// An Address is an IP address configured on a host's eth0.
 type Address struct {
 	Prefix netip.Prefix
-	// ValidLft is how many seconds the kernel still keeps it, rounded up by the
-	// kernel; Forever when no end was set.
+	// ValidLft is the remaining valid lifetime in seconds, rounded up by the kernel, or
+	// InfiniteLifetime for a permanent address.
 	ValidLft int
 }
 
-// Forever is the ValidLft of an address without an end.
+// InfiniteLifetime is the ValidLft of a permanent address.
 const InfiniteLifetime = 1<<32 - 1
 
-// Addresses lists what eth0 holds, both families.
+// Addresses returns the IPv4 and IPv6 addresses of eth0.
 func (h *Host) Addresses() ([]Address, error) {
 	link := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "eth0", Index: h.ifi.Index}}
 	list, err := h.nl.AddrList(link, netlink.FAMILY_ALL)
-	for tries := 0; errors.Is(err, netlink.ErrDumpInterrupted) && tries < 100; tries++ { // it changed meanwhile
+	// Retry, because the addresses changed during the dump.
+	for tries := 0; errors.Is(err, netlink.ErrDumpInterrupted) && tries < 100; tries++ {
 		list, err = h.nl.AddrList(link, netlink.FAMILY_ALL)
 	}
 	if err != nil {
@@ -214,7 +222,7 @@ func (h *Host) Addresses() ([]Address, error) {
 	return out, nil
 }
 
-// Holds says whether eth0 has the address, and how it has it.
+// LookupAddress returns the entry for ip on eth0, and reports whether there is one.
 func (h *Host) LookupAddress(ip netip.Addr) (Address, bool, error) {
 	list, err := h.Addresses()
 	if err != nil {
@@ -228,24 +236,26 @@ func (h *Host) LookupAddress(ip netip.Addr) (Address, bool, error) {
 	return Address{}, false, nil
 }
 
-// Cut loses all frames from and to the host without a trace: its carrier stays up.
+// Isolate silently drops all frames to and from the host. The host's carrier stays up.
 func (h *Host) Isolate() error { return h.applyLoss(map[Direction]int{Inbound: 100, Outbound: 100}) }
 
-// CutOneWay loses all frames in one direction; the other direction works.
+// IsolateOneWay drops all frames in direction d and none in the other direction.
 func (h *Host) IsolateOneWay(d Direction) error { return h.applyLoss(map[Direction]int{d: 100}) }
 
-// Lossy loses a random percentage (0 to 100) of frames in each direction.
+// SetLoss randomly drops the given percentage (0 to 100) of frames in each direction.
 func (h *Host) SetLoss(percent int) error {
 	return h.applyLoss(map[Direction]int{Inbound: percent, Outbound: percent})
 }
 
-// Mend ends every kind of loss at this host's port. Partitions stay: see [Lab.Heal].
+// ClearLoss undoes Isolate, IsolateOneWay and SetLoss. It does not remove partitions; see
+// [Lab.Heal].
 func (h *Host) ClearLoss() error { return h.applyLoss(nil) }
 
-// setDrops brings the port's loss to want in one step.
+// applyLoss atomically sets the loss percentages of the host's switch port to want.
 func (h *Host) applyLoss(want map[Direction]int) error {
 	var script strings.Builder
-	for _, d := range []Direction{Inbound, Outbound} { // nothing is done before both are checked
+	// Both directions are validated before anything is applied.
+	for _, d := range []Direction{Inbound, Outbound} {
 		chain := d.String() + "_" + h.port
 		if h.lossPercent[d] > 0 {
 			fmt.Fprintf(&script, "flush chain netdev lab %s\ndelete chain netdev lab %s\n", chain, chain)
@@ -277,10 +287,10 @@ func dropRule(percent int) string {
 	return "numgen random mod 100 < " + strconv.Itoa(percent) + " drop"
 }
 
-// Pull takes the cable out at the switch: the host sees its carrier go.
+// Unplug takes the host's switch port down, so that the host loses carrier.
 func (h *Host) Unplug() error { return h.setPort("down") }
 
-// Replug puts the cable back.
+// Replug undoes Unplug.
 func (h *Host) Replug() error { return h.setPort("up") }
 
 func (h *Host) setPort(state string) error {
@@ -290,5 +300,5 @@ func (h *Host) setPort(state string) error {
 	return nil
 }
 
-// errClosed is what a lab that has been closed answers.
+// errClosed is returned for an attempt to start a process in a closed lab.
 var errClosed = errors.New("the lab is closed")

@@ -16,8 +16,10 @@ import (
 
 const clusterPort = 7950
 
-// TestHostile has a strange host open connections to every node as fast as it can, and say nothing, or nonsense: the owner keeps its
-// group. Then the owner is killed, and all that the nodes had said to each other is sent again: the dead one stays dead, and its group moves once.
+// TestHostile has an unauthenticated host open connections to every node as fast as it can, and
+// send nothing or garbage. The owner must keep its group. The test then kills the owner and replays
+// all recorded traffic between the nodes. The dead node must stay dead, and its group must move
+// exactly once.
 func TestHostile(t *testing.T) {
 	t.Parallel()
 	eventually.Passes(t, testHostile)
@@ -73,8 +75,9 @@ func testHostile(t *testing.T, spoilt eventually.RetryFunc) {
 	healthy(t, c)
 }
 
-// talkNonsense opens hundreds of connections to a node, keeps them, and sends datagrams besides. It makes the system calls itself: on a
-// busy machine Go's sockets take so long that the first connections are over before there are many.
+// talkNonsense opens hundreds of connections to a node, keeps them, and sends datagrams besides. It
+// makes the system calls itself: on a busy machine Go's sockets take so long that the first
+// connections are over before there are many.
 func talkNonsense(t *testing.T, from, to *Host) {
 	words := []string{"", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "SSH-2.0-x\r\n", string(make([]byte, 5000))}
 	runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
@@ -121,8 +124,8 @@ func recordDatagrams(t *testing.T, c *Cluster) (end func() [][]byte) {
 	}
 }
 
-// sender sends frames from a host, with its own hardware address: with another's the switch would send that one's traffic
-// here, which is a fault of the network that no program can mend.
+// sender sends frames from a host, with its own hardware address: with another's the switch would
+// send that one's traffic here, which is a fault of the network that no program can mend.
 func sender(t *testing.T, h *Host) func(frame []byte) error {
 	t.Helper()
 	var conn *packet.Conn

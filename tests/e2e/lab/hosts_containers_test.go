@@ -17,8 +17,9 @@ const (
 	containersLeft = 50  // how many of them stay
 )
 
-// TestHostsContainers has containers start and end on the owner while its cable comes out: another takes over as soon as without them, and
-// nothing is let go nor said for the devices' sake.
+// TestHostsContainers starts and stops containers on the owner while its cable is unplugged.
+// Failover must be as fast as without containers, and their interfaces must not cause any release
+// or report.
 func TestHostsContainers(t *testing.T) {
 	t.Parallel()
 	eventually.Passes(t, testHostsContainers)

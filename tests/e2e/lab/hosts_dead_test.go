@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
-// TestHostsDeadDaemon kills an owner for good. What it left in the kernel keeps its own host
-// from reaching the new owner only for a time that status says.
+// TestHostsDeadDaemon kills an owner permanently. Its stale kernel state may keep its host from
+// reaching the new owner only for the time that the status reports.
 func TestHostsDeadDaemon(t *testing.T) {
 	t.Parallel()
 	const backstop = 10 * time.Second // the lifetime of the addresses

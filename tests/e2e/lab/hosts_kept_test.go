@@ -8,8 +8,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// TestHostsKept moves a group under load. Open connections go on at the old host, and none breaks, whatever happens to the daemons and
-// hosts that does not take them away. Else they are reset soon. From start to end nobody sees two owners.
+// TestHostsKept moves a group with keep_connections under load. Open connections must continue on
+// the previous owner through every daemon or host fault that they can survive, and must be reset
+// promptly otherwise. There must never be two owners.
 func TestHostsKept(t *testing.T) {
 	t.Parallel()
 	const keep = 8 * time.Second

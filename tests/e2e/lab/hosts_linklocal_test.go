@@ -27,7 +27,8 @@ func plugLAN(t *testing.T, lan string, hosts ...*Host) {
 	}
 }
 
-// gateway returns the hardware address by which a host reaches fe80::1 on a device, or an empty text.
+// gateway returns the hardware address by which a host reaches fe80::1 on a device, or an empty
+// text.
 func gateway(t *testing.T, h *Host, device string) string {
 	t.Helper()
 	answered := false
@@ -48,9 +49,10 @@ func gateway(t *testing.T, h *Host, device string) string {
 	return strings.Fields(mac + " ")[0]
 }
 
-// TestHostsGatewayOfManyLANs: the cluster is the gateway of several LANs by one link-local address, as routers are, each with a
-// virtual router of its own. One node serves them all, also after a move, a restart and the loss of the owner or of one LAN.
-// Somebody else has the address on another link of each host, and keeps it.
+// TestHostsGatewayOfManyLANs makes the cluster the gateway of several LANs, with the same
+// link-local address and a separate virtual router on each. One node must serve all LANs, including
+// after a move, a restart, and the loss of the owner or of one LAN. Each host also has that address
+// on an unrelated link, where it must stay.
 func TestHostsGatewayOfManyLANs(t *testing.T) {
 	t.Parallel()
 	lans := []string{"red", "green", "blue"}
@@ -114,8 +116,9 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 	}
 }
 
-// TestHostsGatewayByVRRP: two VRRP routers of their own are the gateway of two LANs in the same way. The backup hears the other one on each
-// LAN, and takes over on the one that this has lost, and on both when it ends.
+// TestHostsGatewayByVRRP makes two standalone VRRP routers the gateway of two LANs in the same way.
+// The backup receives the other router's adverts on each LAN. It must take over on a LAN that the
+// other router loses, and on both LANs when the other router exits.
 func TestHostsGatewayByVRRP(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, ClusterOptions{Nodes: 2})

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TestOtherNamespace kills an owner and starts it at once in another network namespace, with the same data
-// directory and the same address. The first namespace goes on answering until the lease ends, and the process in
-// the second can do nothing about it: it has to wait like any other node.
+// TestOtherNamespace kills an owner and immediately restarts it in another network namespace, with
+// the same data directory and node address. The first namespace keeps serving the VIP until the
+// lease expires. The new process cannot prevent that, so it must wait like any other node.
 func TestOtherNamespace(t *testing.T) {
 	t.Parallel()
 	const lease = 10 * time.Second // longer than a daemon takes to start on a busy machine

@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// asRealServer puts the virtual address on the loopback device of a host, with the settings of LVS direct routing.
+// asRealServer puts the virtual address on the loopback device of a host, with the settings of LVS
+// direct routing.
 func asRealServer(t *testing.T, h *Host) {
 	t.Helper()
 	must(t, h.Do(func() error {
@@ -25,7 +26,8 @@ func asRealServer(t *testing.T, h *Host) {
 	onLoopback(t, h, "forever")
 }
 
-// onLoopback puts the virtual address on the loopback device of a host, or changes its lifetime there, in seconds.
+// onLoopback puts the virtual address on the loopback device of a host, or changes its lifetime
+// there, in seconds.
 func onLoopback(t *testing.T, h *Host, lifetime string) {
 	t.Helper()
 	must(t, run("ip", "-n", h.Namespace(), "addr", "replace", VIP4.Addr().String()+"/32", "dev", "lo", "valid_lft", lifetime, "preferred_lft", lifetime))
@@ -37,9 +39,10 @@ func balance(t *testing.T, balancer *Host, n *Node) {
 	must(t, run("ip", "-n", balancer.Namespace(), "neigh", "replace", VIP4.Addr().String(), "lladdr", n.Host.MAC.String(), "dev", "eth0", "nud", "permanent"))
 }
 
-// TestHostsRealServer: every host has the virtual address on its loopback device too, as a real
-// server of LVS direct routing. Check says what that needs. One host answers ARP for the address,
-// before and after a move, and each serves what a balancer sends to it by its hardware address.
+// TestHostsRealServer also configures the VIP on every host's loopback interface, as on a real
+// server for LVS direct routing. The configuration check must report the required settings. Exactly
+// one host must reply to ARP for the VIP, before and after a move, and every host must serve the
+// traffic that a load balancer sends to its MAC address.
 func TestHostsRealServer(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, ClusterOptions{})
@@ -79,9 +82,10 @@ func TestHostsRealServer(t *testing.T) {
 	healthy(t, c)
 }
 
-// TestHostsRealServerUpgrade: real servers of the first release, which does not know the key speaks_for, are upgraded one
-// after the other, and one goes back. What the balancer sends to a host that does not own the group is answered all the
-// time, the address has one owner, and the status says what to write. A host that answers ARP for it is silent.
+// TestHostsRealServerUpgrade upgrades real servers one at a time from the first release, which
+// lacks the key speaks_for, and rolls one back. Throughout, non-owners must serve the load
+// balancer's traffic, the VIP must have one owner, and the status must say what to configure. A
+// host that would reply to ARP for the VIP must be kept silent.
 func TestHostsRealServerUpgrade(t *testing.T) {
 	t.Parallel()
 	old := buildRelease(t, releases[0].commit)

@@ -9,9 +9,10 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// TestHostsRebuilt rebuilds the networks of hosts while their daemons run. One address has no device in the file, so it belongs where
-// the host has the network now. The others have a device by a name that another device gets. The LAN of the clients is not that of the
-// nodes, so the nodes hear each other all the time.
+// TestHostsRebuilt reconfigures the hosts' networks while their daemons run. One VIP has no
+// configured interface, so it must follow its subnet. The others name an interface whose name
+// passes to another interface. Clients and nodes use separate LANs, so the nodes stay connected
+// throughout.
 func TestHostsRebuilt(t *testing.T) {
 	t.Parallel()
 	eventually.Passes(t, testHostsRebuilt)
@@ -57,7 +58,8 @@ func testHostsRebuilt(t *testing.T, spoilt eventually.RetryFunc) {
 	}
 	must(t, probe.Err())
 
-	// The network of the nodes themselves: the one that has lost its address says so, and not that its cable is bad.
+	// The network of the nodes themselves: the one that has lost its address says so, and not that
+	// its cable is bad.
 	lost := c.Nodes[0]
 	ip(t, lost.Host, "addr", "del", lost.Host.IPv4.String()+"/24", "dev", "eth0")
 	until(t, "the node misses its own address", 10*time.Second, func() bool {
@@ -69,7 +71,8 @@ func testHostsRebuilt(t *testing.T, spoilt eventually.RetryFunc) {
 	judgeWhole(t, c)
 }
 
-// rebuilt changes the networks of a node's host, and waits until the group is served as it should be.
+// rebuilt changes the networks of a node's host, and waits until the group is served as it should
+// be.
 func rebuilt(t *testing.T, spoilt eventually.RetryFunc, c *Cluster, probe *Probe, n *Node, to change) {
 	from := Now()
 	to.do(n.Host)
@@ -138,7 +141,8 @@ func bridged(t *testing.T) []change {
 	}
 }
 
-// reset has changes that distributions, hypervisors and people make to the card of any host. Each happens to the owner.
+// reset has changes that distributions, hypervisors and people make to the card of any host. Each
+// happens to the owner.
 func reset(t *testing.T) []change {
 	return []change{
 		{"the network service is started anew", func(h *Host) {

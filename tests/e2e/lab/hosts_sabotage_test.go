@@ -107,7 +107,8 @@ func misconfigured(old, with string) func(*testing.T, *Cluster, *Node) func() {
 	}
 }
 
-// otherLayout makes a quorate whose fence has room for half as many addresses, which is another layout of its maps.
+// otherLayout makes a quorate whose fence has room for half as many addresses, which is another
+// layout of its maps.
 func otherLayout(t *testing.T, c *Cluster, binary string) string {
 	t.Helper()
 	program := need(os.ReadFile("../../../vipctl/fence/fence.bpf.o"))(t)
@@ -116,7 +117,8 @@ func otherLayout(t *testing.T, c *Cluster, binary string) string {
 	if at < 0 {
 		t.Skip("SKIPPED: this quorate has another program for its fence than this source")
 	}
-	// The size of a map is that of an array type in BTF: no name, kind 3, no size, two types, 4096 elements.
+	// The size of a map is that of an array type in BTF: no name, kind 3, no size, two types, 4096
+	// elements.
 	sizes := regexp.MustCompile(`(?s)\x00{7}\x03\x00{4}.{8}\x00\x10\x00\x00`).FindAllIndex(program, -1)
 	if len(sizes) == 0 {
 		t.Fatal("no map of the fence has room for 4096 addresses")
@@ -129,9 +131,9 @@ func otherLayout(t *testing.T, c *Cluster, binary string) string {
 	return path
 }
 
-// TestHostsSabotage has the cluster's address in the network settings of a member that does not own it, and something
-// that keeps its daemon from running. The member is stopped, started and rebooted. It never answers for the address, and
-// the others say that something is wrong with it.
+// TestHostsSabotage puts the VIP into the static network configuration of a standby and prevents
+// its daemon from running. The standby is stopped, started and rebooted. It must never serve the
+// VIP, and the other nodes must report a problem with it.
 func TestHostsSabotage(t *testing.T) {
 	t.Parallel()
 	c := formedCluster(t, ClusterOptions{IPv6: true, Disks: hasDisks(t)})
@@ -196,8 +198,9 @@ func ownAddresses(t *testing.T, h *Host, device string) {
 	ip(t, h, "addr", "replace", h.IPv6.String()+"/64", "dev", device, "nodad")
 }
 
-// silent waits until the daemon runs or has ended, as it should, and another node names the member as one to look at.
-// The member must have answered nothing since it got the address, nor for a while after that.
+// silent waits until the daemon runs or has ended, as it should, and another node names the member
+// as one to look at. The member must have answered nothing since it got the address, nor for a
+// while after that.
 func (s sabotage) silent(t *testing.T, c *Cluster, n *Node, since Instant, when string, runs bool) {
 	t.Helper()
 	begun := Now()
@@ -240,8 +243,9 @@ func complaints(t *testing.T, n *Node) (all []string) {
 	return all
 }
 
-// reboot leaves a host as a boot does that has the cluster's address in its network settings: nothing of the time before
-// is in its kernel, and the unit quorate-guard is ready before the network is configured.
+// reboot leaves a host as a boot does that has the cluster's address in its network settings:
+// nothing of the time before is in its kernel, and the unit quorate-guard is ready before the
+// network is configured.
 func (s sabotage) reboot(t *testing.T, n *Node) {
 	t.Helper()
 	must(t, n.proc.Kill())

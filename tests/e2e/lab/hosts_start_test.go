@@ -21,8 +21,10 @@ const needy = `db:
 six: {addresses: ["2001:db8::201/64"], interface: eth0}
 `
 
-// TestHostsMissingPrerequisites starts nodes on hosts without the devices, the programs and the IPv6 that two of three groups need. The other one is served, the
-// nodes vote, and status and explain name what is missing. A group is held as soon as it is there, and a node starts again when it has gone.
+// TestHostsMissingPrerequisites starts nodes on hosts without the devices, the programs and the
+// IPv6 that two of three groups need. The other one is served, the nodes vote, and status and
+// explain name what is missing. A group is held as soon as it is there, and a node starts again
+// when it has gone.
 func TestHostsMissingPrerequisites(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, ClusterOptions{ExtraGroups: needy, Checks: "checks:\n  gone: {command: [/nowhere/check], weight: 1}\n"})

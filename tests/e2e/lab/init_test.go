@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// TestInit has three hosts become a cluster by `quorate init` and the line that it prints, without anything else.
+// TestInit forms a cluster of three hosts using only `quorate init` and the join token that it
+// prints.
 func TestInit(t *testing.T) {
 	t.Parallel()
 	binary := need(buildQuorate())(t)

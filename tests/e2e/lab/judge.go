@@ -7,62 +7,66 @@ import (
 	"time"
 )
 
-// The judge's definitions. All of them are pure functions of what probes recorded.
+// This file defines how outages and overlapping owners are measured. Every measure is a pure
+// function of the probes' traces.
 //
-// A probe asks "who has the address?" once a period and stamps each answer with the
-// kernel's own receive time, so a slow reader moves nothing. Each question carries one
-// of 1,024 pairs of sender addresses in turn, which an answer echoes: an answer finds its
-// question as long as it is less than 1,024 periods late, five seconds. An answer proves that its sender owned
-// the address at one instant between the sending of the question and its own arrival,
-// and no more. On an idle machine these are 30 µs apart; on a starved one 100 ms were
-// seen, and answers that overtook others.
+// A probe sends one request for the VIP per period. It stamps each reply with the kernel's receive
+// time, so a slow reader does not affect the result. Requests rotate through 1,024 pairs of sender
+// addresses, which the replies echo. A reply can therefore be matched to its request if it is less
+// than 1,024 periods (five seconds) late. A reply proves only that its sender held the VIP at some
+// instant between the sending of the request and the arrival of the reply. On an idle machine that
+// interval is 30 µs. On an overloaded machine, intervals of 100 ms and reordered replies have been
+// observed.
 //
-// Outage: the longest stretch of a window in which no answer arrived, the window's ends
-// counting as answers. It is never too short by more than a period.
+// The outage is the longest part of a window in which no reply arrived, where both ends of the
+// window count as replies. It is never underestimated by more than one period.
 //
-// Two owners: a sender is taken to own the address from one answer to the next when
-// their questions are at most runGap periods apart. A hand-over there and back that is
-// as quick, two moves by hand without a pause, is taken for two owners: the error is on
-// the side of seeing them. What such a chain of answers proves
-// is the time from its earliest arrival to its latest sending. Two senders owned the
-// address at once
+// A sender is assumed to hold the VIP from one reply to the next if their requests are at most
+// maxRunGap periods apart. Such a chain of replies proves ownership from its earliest arrival to
+// its latest request. A handover and its reversal within that gap, such as two manual moves without
+// a pause, is reported as two owners, so the measure errs towards false positives. Two senders held
+// the VIP at the same time in any of these cases:
 //
-//   - while what they proved overlaps, or
-//   - when the whole time from question to answer of one lies within what the other
-//     proved, or
-//   - when both answered the very same question within a millisecond.
+//   - Their proven intervals overlap.
+//   - The whole interval from a request to one sender's reply lies within the other's proven
+//     interval.
+//   - Both replied to the same request within a millisecond.
 //
-// The latter two count one period for each such question, so the sum may be too long by
-// a period at either end. A hand-over, where the last answer of one comes before the
-// first question that the other answered, counts nothing however close they are.
+// The last two cases count one period per request, so the total can be too long by one period at
+// each end. A handover counts as no overlap, however fast it is, if the old owner's last reply
+// precedes the first request that the new owner replied to.
 //
-// What it misses: two owners for less than a period between two questions; two that
-// share only questions whose answers are late; one whose answers form no chain. If a
-// probe did not ask for a while, Blind says so.
-// What it could imagine: one question reaches two hosts one after the other. If the
-// processor is taken away in between, and a complete hand-over happens on another
-// processor, and all that within a millisecond, both answer it. 1,000 hand-overs on an
-// idle machine and 2,000 on one with three busy loops to a core showed none.
+// The measure misses an overlap that falls between two requests, an overlap in which all shared
+// requests got late replies, and an owner whose replies form no chain. LongestProbeGap shows
+// whether the probe itself paused.
+//
+// A false positive is also possible because a request reaches the hosts one after the other. If
+// delivery is preempted between two hosts while a complete handover runs on another CPU, all within
+// a millisecond, both hosts reply. This did not occur in 1,000 handovers on an idle machine, or in
+// 2,000 on a machine with three busy loops per core.
 
-// DefaultPeriod is how often a probe asks.
+// DefaultPeriod is the default interval between a probe's requests.
 const DefaultPeriod = 5 * time.Millisecond
 
-// runGap is how many periods may lie between two answers of one run.
+// maxRunGap is the maximum number of periods between consecutive replies of one run or chain.
 const maxRunGap = 3
 
-// promptly is how soon two answers to one question prove two owners at one instant.
+// maxPromptDelay is the longest delay at which two replies to the same request prove that there
+// were two owners at once.
 const maxPromptDelay = time.Millisecond
 
-// An Answer is one answer for the address, as seen by one observer.
+// A Reply is one reply for the VIP, as recorded by one observer.
 type Reply struct {
-	MAC  MAC     `json:"mac"`            // who answered, as it calls itself; zero for a Client's answer
-	Host string  `json:"host,omitempty"` // which host that is
-	At   Instant `json:"at"`             // when it arrived, stamped by the kernel
-	Seq  int     `json:"seq"`            // number of the question in the same Trace; -1: none known
-	Sent Instant `json:"sent"`           // just before the question was sent; 0 if Seq is -1
+	// MAC address that the sender reported; zero in a Client's trace.
+	MAC  MAC     `json:"mac"`
+	Host string  `json:"host,omitempty"` // name of the replying host
+	At   Instant `json:"at"`             // arrival time; a kernel timestamp in a Probe's trace
+	Seq  int     `json:"seq"`            // index of the request in the same Trace, or -1 if unknown
+	Sent Instant `json:"sent"`           // time just before the request was sent; 0 if Seq is -1
 }
 
-// An identity tells those who answer apart. It has the name too, since a client's answers have no hardware address.
+// An identity distinguishes the senders of replies. It includes the host name because replies to a
+// Client have no MAC address.
 type identity struct {
 	mac  MAC
 	host string
@@ -70,25 +74,25 @@ type identity struct {
 
 func (a Reply) identity() identity { return identity{a.MAC, a.Host} }
 
-// An Announcement is an unsolicited claim: gratuitous ARP or neighbour advertisement.
+// An Announcement is a gratuitous ARP or an unsolicited neighbour advertisement for the VIP.
 type Announcement struct {
 	MAC  MAC     `json:"mac"`
 	Host string  `json:"host,omitempty"`
 	At   Instant `json:"at"`
 }
 
-// A Trace is all that one observer recorded about one address.
+// A Trace holds everything that one observer recorded about one VIP.
 type Trace struct {
 	Observer      string         `json:"observer"`
 	Target        netip.Addr     `json:"target"`
 	Period        time.Duration  `json:"period"`
-	Requests      []Instant      `json:"asked"`   // question by question, rising
-	Replies       []Reply        `json:"answers"` // in order of At
+	Requests      []Instant      `json:"asked"`   // send times, in ascending order
+	Replies       []Reply        `json:"answers"` // ordered by At
 	Announcements []Announcement `json:"announcements"`
 }
 
-// Between returns the part of a trace that lies in [from, to]. Sequence numbers keep
-// their meaning as labels, not as indices.
+// Between returns the part of the trace in [from, to]. In the result, Reply.Seq still identifies a
+// request but is no longer an index into Requests.
 func (t Trace) Between(from, to Instant) Trace {
 	out := t
 	out.Requests, out.Replies, out.Announcements = nil, nil, nil
@@ -119,7 +123,7 @@ type Span struct {
 // Length returns To - From.
 func (s Span) Length() time.Duration { return s.To.Sub(s.From) }
 
-// Outage returns the longest stretch of [from, to] without an answer.
+// Outage returns the longest part of [from, to] without a reply.
 func Outage(replies []Reply, from, to Instant) Span {
 	times := make([]Instant, 0, len(replies))
 	for _, a := range replies {
@@ -128,8 +132,8 @@ func Outage(replies []Reply, from, to Instant) Span {
 	return longestGap(times, from, to)
 }
 
-// Blind returns the longest stretch of [from, to] in which a probe asked nothing. An
-// outage that is not much longer than it says little about the hosts.
+// LongestProbeGap returns the longest part of [from, to] in which the probe sent no request. An
+// outage that is not much longer than this gap says little about the hosts.
 func LongestProbeGap(t Trace, from, to Instant) Span { return longestGap(t.Requests, from, to) }
 
 func longestGap(times []Instant, from, to Instant) Span {
@@ -150,7 +154,7 @@ func longestGap(times []Instant, from, to Instant) Span {
 	return worst
 }
 
-// A Run is a time during which one sender answered without a break.
+// A Run is a span in which one sender replied without interruption.
 type Run struct {
 	MAC  MAC
 	Host string
@@ -158,8 +162,8 @@ type Run struct {
 	Replies int
 }
 
-// Runs returns the runs of every sender by times of arrival, ordered by their
-// beginnings: what an observer got, for people to look at.
+// Runs groups replies into runs by sender and arrival time, and returns the runs ordered by start
+// time. Runs show what an observer received and are meant for display.
 func Runs(replies []Reply, period time.Duration) []Run {
 	sorted := slices.Clone(replies)
 	slices.SortStableFunc(sorted, func(a, b Reply) int { return cmp.Compare(a.At, b.At) })
@@ -182,9 +186,9 @@ func Runs(replies []Reply, period time.Duration) []Run {
 	return out
 }
 
-// Overlaps returns when two owners answered at once, as disjoint spans in order. All
-// traces are of one address; each may have an observer of its own. Answers that found
-// no question prove nothing here.
+// Overlaps returns the spans in which two owners held the VIP at once, disjoint and in order. All
+// traces must be for the same VIP, but may come from different observers. Replies that match no
+// request are ignored.
 func Overlaps(traces []Trace) []Span {
 	var spans []Span
 	var all []Reply
@@ -200,7 +204,7 @@ func Overlaps(traces []Trace) []Span {
 	for i, a := range chains {
 		for _, b := range chains[i+1:] {
 			if b.first > a.last {
-				break // chains are ordered by their first question: the rest begin later still
+				break // Chains are sorted by first request, so the rest start even later
 			}
 			if a.sender != b.sender {
 				spans = append(spans, a.overlaps(b, period)...)
@@ -210,15 +214,15 @@ func Overlaps(traces []Trace) []Span {
 	return union(spans)
 }
 
-// A chain is a sender's answers to questions that follow each other closely.
+// A chain is a sequence of one sender's replies to requests that are close together in time.
 type chain struct {
 	sender      identity
 	replies     []Reply
-	first, last Instant // first sending and latest arrival: it says nothing outside
-	proven      Span    // earliest arrival to latest sending; To < From when it proves no stretch
+	first, last Instant // first request and latest arrival; the chain proves nothing outside them
+	proven      Span    // earliest arrival to latest request; empty if To < From
 }
 
-// chainsOf puts answers into chains, ordered by their first question.
+// buildChains groups replies into chains, ordered by their first request.
 func buildChains(replies []Reply, period time.Duration) []*chain {
 	sorted := slices.DeleteFunc(slices.Clone(replies), func(a Reply) bool { return a.Seq < 0 })
 	slices.SortStableFunc(sorted, func(a, b Reply) int { return cmp.Compare(a.Sent, b.Sent) })
@@ -238,7 +242,7 @@ func buildChains(replies []Reply, period time.Duration) []*chain {
 	return all
 }
 
-// both returns when the senders of two chains owned the address at once.
+// overlaps returns the spans in which the senders of c and o both held the VIP.
 func (c *chain) overlaps(o *chain, period time.Duration) []Span {
 	var spans []Span
 	if from, to := max(c.proven.From, o.proven.From), min(c.proven.To, o.proven.To); from < to {
@@ -254,9 +258,10 @@ func (c *chain) overlaps(o *chain, period time.Duration) []Span {
 	return spans
 }
 
-// sharedQuestions returns a period for each question that two senders answered promptly.
+// duplicateReplySpans returns a span of one period for each request that two senders replied to
+// within maxPromptDelay.
 func duplicateReplySpans(t Trace) []Span {
-	prompt := map[int]identity{} // by question
+	prompt := map[int]identity{} // first prompt sender, by request
 	var spans []Span
 	for _, a := range t.Replies {
 		if a.Seq < 0 || a.At.Sub(a.Sent) > maxPromptDelay {
@@ -271,7 +276,7 @@ func duplicateReplySpans(t Trace) []Span {
 	return spans
 }
 
-// union merges spans that meet, so that no instant counts twice.
+// union merges overlapping and adjacent spans, so that no instant is counted twice.
 func union(spans []Span) []Span {
 	slices.SortFunc(spans, func(a, b Span) int { return cmp.Compare(a.From, b.From) })
 	var out []Span
@@ -285,7 +290,7 @@ func union(spans []Span) []Span {
 	return out
 }
 
-// Total returns the sum of the spans' lengths.
+// TotalLength returns the sum of the spans' lengths.
 func TotalLength(spans []Span) time.Duration {
 	var sum time.Duration
 	for _, s := range spans {
@@ -294,8 +299,8 @@ func TotalLength(spans []Span) time.Duration {
 	return sum
 }
 
-// Owners returns who answered in [from, to], by the beginnings of their runs; a name
-// again only after another.
+// Owners returns the names of the hosts that replied in [from, to], in the order in which their
+// runs started. Consecutive duplicates are removed.
 func Owners(replies []Reply, from, to Instant) []string {
 	inside := slices.DeleteFunc(slices.Clone(replies), func(a Reply) bool { return a.At < from || a.At > to })
 	var out []string

@@ -71,8 +71,8 @@ func TestOverlaps(t *testing.T) {
 	}
 }
 
-// An owner cut off together with an observer is seen only by that one; the judge puts
-// both observers' records together.
+// TestOverlapsAcrossObservers checks that the traces of two observers are combined. An owner that
+// is partitioned together with one observer is visible only to that observer.
 func TestOverlapsAcrossObservers(t *testing.T) {
 	inside := script("a", "a", "a", "a", "a", "-", "-", "-")
 	outside := script("-", "-", "b", "b", "b", "b", "b", "b")
@@ -88,7 +88,8 @@ func TestOverlapsAcrossObservers(t *testing.T) {
 	}
 }
 
-// A client's answers have no hardware address, and still show that two hosts answer.
+// TestOverlapsForClients checks that two owners are detected from a client's replies, which have no
+// MAC address.
 func TestOverlapsForClients(t *testing.T) {
 	tr := script("ab", "ab", "ab")
 	for i, a := range tr.Replies {

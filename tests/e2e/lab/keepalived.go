@@ -12,25 +12,26 @@ import (
 	"time"
 )
 
-// A Keepalived says how a keepalived is to be run: as the outside router beside a
-// cluster, or as the daemon under test.
+// KeepalivedOptions configures a keepalived that runs either as an external router next to a
+// cluster or as the daemon under test.
 type KeepalivedOptions struct {
-	State    string        // MASTER or BACKUP; empty: BACKUP
+	State    string        // MASTER or BACKUP; default BACKUP
 	Priority int           // 1 to 255
-	VRID     int           // of the instance, or of both when VIPs have two families
+	VRID     int           // shared by both instances if VIPs has both address families
 	Interval time.Duration // between adverts
-	// VIPs with prefix length. Each family gets an instance of its own, as VRRPv3 has it.
+	// VIPs lists the addresses with their prefix lengths. Each address family gets its own
+	// instance, as VRRPv3 requires.
 	VIPs []netip.Prefix
-	// Track is the path of a file with a number that is added to the priority; empty: there is none.
+	// TrackFile is the optional path of a file that holds a number to add to the priority.
 	TrackFile string
 }
 
-// StartKeepalived writes a configuration and starts the machine's keepalived with it.
+// StartKeepalived writes a configuration file for k and starts the system's keepalived with it.
 func (h *Host) StartKeepalived(k KeepalivedOptions) (*Process, error) {
 	return h.RunKeepalived(KeepalivedConfig(h.Name, k), LogDetail)
 }
 
-// KeepalivedConfig is a configuration file with these instances.
+// KeepalivedConfig returns the text of a keepalived.conf with the given instances.
 func KeepalivedConfig(router string, instances ...KeepalivedOptions) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "global_defs {\n\trouter_id %s\n\tvrrp_version 3\n}\n", router)
@@ -40,10 +41,11 @@ func KeepalivedConfig(router string, instances ...KeepalivedOptions) string {
 	return b.String()
 }
 
-// LogDetail has keepalived log each announcement, for instance. That makes it slower.
+// LogDetail is the flag that makes keepalived log details such as each announcement. It slows
+// keepalived down.
 const LogDetail = "--log-detail"
 
-// RunKeepalived starts it with a whole configuration file, and more flags.
+// RunKeepalived starts keepalived with the given configuration text and additional flags.
 func (h *Host) RunKeepalived(config string, flags ...string) (*Process, error) {
 	path, err := exec.LookPath("keepalived")
 	if err != nil {
@@ -53,7 +55,8 @@ func (h *Host) RunKeepalived(config string, flags ...string) (*Process, error) {
 	if err := os.WriteFile(base+".conf", []byte(config), 0o644); err != nil {
 		return nil, fmt.Errorf("write keepalived's configuration: %w", err)
 	}
-	// It takes one that was killed here, and that nobody has waited for, for one that runs.
+	// Remove stale PID files. keepalived mistakes a killed instance that has not been reaped for a
+	// running one.
 	for _, pid := range []string{base + ".pid", base + "-vrrp.pid"} {
 		if err := os.Remove(pid); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
@@ -65,7 +68,8 @@ func (h *Host) RunKeepalived(config string, flags ...string) (*Process, error) {
 	}, flags...)})
 }
 
-// advertRoom is how many addresses keepalived puts into an advert at most. Its manual wants the others beside them.
+// maxAdvertAddrs is the maximum number of addresses that keepalived puts into an advert. Its manual
+// says to list the rest under virtual_ipaddress_excluded.
 const maxAdvertAddrs = 20
 
 func (k KeepalivedOptions) write(b *strings.Builder) {

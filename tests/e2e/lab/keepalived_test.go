@@ -90,9 +90,9 @@ func (k *keepalivedPair) verdict(t *testing.T, row string, from Instant) (two, o
 	return two, outage
 }
 
-// TestJudge_seesKeepalivedSplitBrain is the lab's proof of itself: the three faults
-// after which keepalived is known to leave two owners (design, section 1) show them,
-// and a clean stop shows none. What a pulled cable does on its return is logged only.
+// TestJudge_seesKeepalivedSplitBrain validates the lab itself. The three faults that are known to
+// leave keepalived with two owners (design.md, section 1) must show an overlap, and a clean stop
+// must not. The result of replugging a pulled cable is only logged.
 func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 	t.Parallel()
 	t.Run("kill -9", func(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// TestKeys changes the cluster's key while a client asks: nothing moves, and no question is lost. Who has the old key alone
-// is kept out from then on.
+// TestKeys rotates the cluster key while a client sends requests. No group may move and no request
+// may be lost. Afterwards, a node that has only the old key must be rejected.
 func TestKeys(t *testing.T) {
 	t.Parallel()
 	eventually.Passes(t, testKeys)
@@ -59,7 +59,8 @@ func testKeys(t *testing.T, spoilt eventually.RetryFunc) {
 	old := read(third)
 	rotate()
 
-	// One that is away would be cut off, so it is waited for; and what was begun is finished by the next.
+	// One that is away would be cut off, so it is waited for; and what was begun is finished by the
+	// next.
 	must(t, third.proc.Stop(20*time.Second))
 	order(t, c, owner, 1, []string{third.Name, "run quorate keys rotate again"}, "keys", "rotate", "--socket", owner.Socket)
 	must(t, third.Start())

@@ -1,13 +1,14 @@
-// Package lab builds hosts as network namespaces round a bridge, starts daemons in
-// them, injects faults, and judges from outside who answered for a virtual IP and when.
+// Package lab is the end-to-end test harness. It creates hosts as network namespaces attached to a
+// bridge, starts daemons on them, injects faults, and observes from the network which host served a
+// VIP and when.
 //
-// The bridge lives in a namespace of its own, so no firewall of the machine sees its
-// frames. Hosts have eth0 with 10.0.0.N/24 and 2001:db8::N/64. A lab needs root,
-// iproute2 and nftables. Everything that it makes carries the name of the run
-// (qlab-PID-COUNTER-HOST) and goes with Close, or with Sweep when the run was killed.
+// The bridge has its own namespace, so the machine's firewall does not see its frames. Host N has
+// an eth0 with 10.0.0.N/24 and 2001:db8::N/64. A lab requires root, iproute2 and nftables. Its
+// resources are named after the run (qlab-PID-COUNTER-HOST) and are removed by Close, or by
+// CleanUpStale if the run was killed.
 //
-// The judge knows nothing of the daemons under test: see [Probe], [Client], [VRRPWatch]
-// and [Judge].
+// The observers do not depend on the daemons under test. See [Probe], [Client], [VRRPWatch] and
+// [Cluster.Judge].
 package lab
 
 import (
@@ -30,46 +31,46 @@ import (
 
 const namePrefix = "qlab"
 
-// Address plan of a lab's one LAN.
+// The address plan of the lab's LAN.
 const (
-	// MaxHost is the highest host number; a host N has 10.0.0.N and 2001:db8::N.
+	// MaxHost is the highest host number. Host N is assigned 10.0.0.N and 2001:db8::N.
 	MaxHost = 127
-	// From firstSender on, the two probes of an address have their sender addresses.
+	// firstSender is the last octet of the first sender address of a VIP's two probes.
 	firstSender = 128
-	// FirstVIP to LastVIP are the last octets left for virtual addresses.
+	// FirstVIP and LastVIP delimit the last octets that are available for VIPs.
 	FirstVIP, LastVIP = firstSender + 2*senderIPs, 254
 )
 
 var labCounter atomic.Int64
 
-// An Instant is a reading of CLOCK_BOOTTIME in nanoseconds: one clock for every
-// namespace of the machine.
+// An Instant is a reading of CLOCK_BOOTTIME in nanoseconds. All network namespaces on the machine
+// share this clock.
 type Instant int64
 
 // Now reads CLOCK_BOOTTIME.
 func Now() Instant {
 	var ts unix.Timespec
-	// It fails only for an unknown clock id, and this one is in every kernel since 2.6.39.
+	// The call fails only for an unknown clock ID, and CLOCK_BOOTTIME exists since Linux 2.6.39.
 	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts)
 	return Instant(ts.Nano())
 }
 
-// Add returns the instant d later.
+// Add returns i + d.
 func (i Instant) Add(d time.Duration) Instant { return i + Instant(d) }
 
 // Sub returns i - j.
 func (i Instant) Sub(j Instant) time.Duration { return time.Duration(i - j) }
 
-// Options say how a lab is made. The zero value is good.
+// Options configures a Lab. The zero value is valid.
 type Options struct {
-	// Dir takes logs and configurations. Empty: a new directory under the system's
-	// temporary one. It is left in place by Close, for whoever wants to read the logs.
+	// Dir is the directory for logs and configuration files. If it is empty, a new temporary
+	// directory is created. Close does not remove the directory, so that the logs can be inspected.
 	Dir string
-	// MulticastSnooping turns on the bridge's IGMP and MLD snooping.
+	// MulticastSnooping enables IGMP and MLD snooping on the bridge.
 	MulticastSnooping bool
 }
 
-// A Lab is one LAN with its hosts. Its methods may be called concurrently.
+// A Lab is one LAN and its hosts. Its methods are safe for concurrent use.
 type Lab struct {
 	id     string
 	dir    string
@@ -81,12 +82,12 @@ type Lab struct {
 	closers        []func()
 	finalizers     []func() error
 	closed         bool
-	blocked        map[[2]string]int // how many cuts lose the frames from one port to another
-	partitionPairs [][2]string       // what Partition added to it
+	blocked        map[[2]string]int // number of active blocks, by source and destination port
+	partitionPairs [][2]string       // the entries that Partition added to blocked
 }
 
-// New makes a lab with a bridge and no hosts. It fails when not root or when ip or
-// nft are missing. The caller closes it.
+// New creates a lab with a bridge and no hosts. It fails if the caller is not root, or if ip or nft
+// is missing. The caller must close the lab.
 func New(opt Options) (*Lab, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("a lab makes network namespaces and needs root: run it as root")
@@ -120,17 +121,18 @@ func New(opt Options) (*Lab, error) {
 	return l, nil
 }
 
-// makeBridge makes it in the namespace of the calling thread.
+// makeBridge creates the bridge in the calling thread's network namespace.
 func makeBridge(opt Options) error {
-	// Where Docker has loaded br_netfilter, a bridge would take each frame through the filters of IP. No switch does that.
+	// If br_netfilter is loaded, for example by Docker, the bridge passes every frame through the
+	// IP filters. Disable that, because a real switch does not do it.
 	filters, _ := filepath.Glob("/proc/sys/net/bridge/bridge-nf-call-*")
 	for _, path := range filters {
-		_ = os.WriteFile(path, []byte("0"), 0) // it only saves time
+		_ = os.WriteFile(path, []byte("0"), 0) // only an optimisation
 	}
 	return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0", Flags: net.FlagUp, TxQLen: -1}, MulticastSnooping: &opt.MulticastSnooping})
 }
 
-// Dir returns the directory with logs and configurations.
+// Dir returns the directory that holds the logs and configuration files.
 func (l *Lab) Dir() string { return l.dir }
 
 // Hosts returns the hosts in the order in which they were added.
@@ -140,8 +142,8 @@ func (l *Lab) Hosts() []*Host {
 	return append([]*Host(nil), l.hosts...)
 }
 
-// HostByMAC returns the name of the host whose eth0 has the address, or the address
-// itself as text when it is nobody's.
+// HostByMAC returns the name of the host whose eth0 has the given MAC address. If there is no such
+// host, it returns the address as a string.
 func (l *Lab) HostByMAC(mac MAC) string {
 	for _, h := range l.Hosts() {
 		if h.MAC == mac {
@@ -151,22 +153,22 @@ func (l *Lab) HostByMAC(mac MAC) string {
 	return mac.String()
 }
 
-// onClose has f run by Close before processes are ended.
+// onClose registers f to run in Close, before the processes are killed.
 func (l *Lab) onClose(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closers = append(l.closers, f)
 }
 
-// onEnd has f run by Close after processes were ended.
+// addFinalizer registers f to run in Close, after the processes have been killed.
 func (l *Lab) addFinalizer(f func() error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.finalizers = append(l.finalizers, f)
 }
 
-// Close ends the lab's observers and processes and removes its namespaces. It may be
-// called again; then it does nothing. Files in Dir stay.
+// Close stops the lab's observers and processes and removes its namespaces. It leaves the files in
+// Dir. Further calls do nothing.
 func (l *Lab) Close() error {
 	l.mu.Lock()
 	if l.closed {
@@ -195,9 +197,9 @@ func (l *Lab) Close() error {
 	return errors.Join(append(errs, l.bridge.close())...)
 }
 
-// nft feeds a script to nft inside the bridge's namespace; it takes effect as a whole
-// or not at all. Cuts act in the table "netdev lab", ahead of the bridge, so that it learns no address
-// from frames that a real switch would never have got. Partitions act inside it.
+// nft applies a script atomically in the bridge's namespace. Per-host loss rules go into the table
+// "netdev lab", which runs before the bridge, so that the bridge does not learn addresses from
+// frames that a real switch would never have received. Partition rules run inside the bridge.
 func (l *Lab) nft(script string) error {
 	var out bytes.Buffer
 	cmd := exec.Command("nft", "-f", "-")
@@ -214,7 +216,7 @@ func (l *Lab) nft(script string) error {
 
 var hostNamePattern = regexp.MustCompile(`^[a-z][a-z0-9]{0,12}$`)
 
-// run carries out a command and puts what it printed into the error.
+// run runs a command. If the command fails, the error includes its output.
 func run(name string, args ...string) error {
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if err != nil {

@@ -32,7 +32,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// need returns the value of what a function returns: n := need(c.Owner(ctx))(t). The test ends if there is an error.
+// need returns the value of what a function returns: n := need(c.Owner(ctx))(t). The test ends if
+// there is an error.
 func need[T any](v T, err error) func(*testing.T) T {
 	return func(t *testing.T) T {
 		t.Helper()
@@ -163,7 +164,8 @@ func carrier(t *testing.T, h *Host) (up bool) {
 	return up
 }
 
-// Two hosts with one address: the plainest case of what the judge is for.
+// TestJudge_seesDuplicateAddress checks the simplest case of two owners: two hosts configured with
+// the same address.
 func TestJudge_seesDuplicateAddress(t *testing.T) {
 	l := NewForTest(t)
 	a, b, judge := addHost(t, l, "a", 1), addHost(t, l, "b", 2), addHost(t, l, "judge", 12)
@@ -195,7 +197,8 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 	}
 }
 
-// Hand-overs as close as two calls of the kernel: never two owners, and none imagined.
+// TestJudge_seesHandOvers checks that handovers made by two consecutive system calls are never
+// reported as two owners.
 func TestJudge_seesHandOvers(t *testing.T) {
 	l := NewForTest(t)
 	hosts := [2]*Host{addHost(t, l, "a", 1), addHost(t, l, "b", 2)}

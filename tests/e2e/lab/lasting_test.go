@@ -73,7 +73,8 @@ func sendBufferErrors(t *testing.T, h *Host) string {
 
 // TestMixedClusterKeepsLeader runs upgraded followers under a leader of release 004fe3d9, which
 // withholds heartbeats for up to 2 s. A pause of a busy machine can also cause an election, so one
-// attempt without an election is enough; followers that miss their leader have one in every attempt.
+// attempt without an election is enough; followers that miss their leader have one in every
+// attempt.
 func TestMixedClusterKeepsLeader(t *testing.T) {
 	t.Parallel()
 	old := buildRelease(t, "004fe3d9")

@@ -15,8 +15,8 @@ import (
 // 3.3), and the way to the probe.
 const fenceLate = 20 * time.Millisecond
 
-// TestKillInPrivateMountNamespace kills an owner whose mount namespace dies with it:
-// what it put into the kernel has to work on, and to be found again.
+// TestKillInPrivateMountNamespace kills an owner whose mount namespace is destroyed with it. The
+// daemon's kernel state must stay in effect, and the next run must find it.
 func TestKillInPrivateMountNamespace(t *testing.T) {
 	t.Parallel()
 	const lease = 250 * time.Millisecond
@@ -41,7 +41,8 @@ func TestKillInPrivateMountNamespace(t *testing.T) {
 	onlyOwnerHolds(t, c)
 }
 
-// TestSecondSignal has the owner stop while nobody can take over, and loses patience.
+// TestSecondSignal sends SIGTERM to the owner while no node can take over, and then a second
+// SIGTERM to force an immediate exit.
 func TestSecondSignal(t *testing.T) {
 	t.Parallel()
 	const lease = time.Second
@@ -82,8 +83,8 @@ func TestSecondSignal(t *testing.T) {
 	onlyOwnerHolds(t, c)
 }
 
-// TestLifetimeFence kills an owner that has no fence but the lifetime of its addresses.
-// Freezing it is left out: docs/safety.md says why that may show two owners.
+// TestLifetimeFence kills an owner that is fenced only by its address lifetimes. It does not test a
+// freeze, which can cause two owners as docs/safety.md explains.
 func TestLifetimeFence(t *testing.T) {
 	t.Parallel()
 	const (
@@ -111,7 +112,7 @@ func TestLifetimeFence(t *testing.T) {
 	}
 }
 
-// TestShortLease is five nodes with about the shortest lease that can be written.
+// TestShortLease runs five nodes with a lease close to the configurable minimum.
 func TestShortLease(t *testing.T) {
 	t.Parallel()
 	c := formedCluster(t, ClusterOptions{Nodes: 5, Lease: 60 * time.Millisecond})

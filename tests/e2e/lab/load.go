@@ -5,10 +5,10 @@ import (
 	"runtime"
 )
 
-// A Load is busy loops beside the daemons under test, of the same priority as they.
+// A CPULoad is a set of busy loops that compete with the daemons under test at normal priority.
 type CPULoad struct{ loops []*Process }
 
-// Starve starts twice as many busy loops as the machine has processors.
+// StartCPULoad starts two busy loops per CPU.
 func (l *Lab) StartCPULoad() (*CPULoad, error) {
 	ld := &CPULoad{}
 	for range 2 * runtime.NumCPU() {
@@ -21,7 +21,7 @@ func (l *Lab) StartCPULoad() (*CPULoad, error) {
 	return ld, nil
 }
 
-// Stop ends these loops. It may be called again.
+// Stop kills the busy loops. It is idempotent.
 func (ld *CPULoad) Stop() error {
 	var errs []error
 	for _, p := range ld.loops {

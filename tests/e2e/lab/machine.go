@@ -2,9 +2,9 @@ package lab
 
 import "fmt"
 
-// StartMachine starts the program of a virtual machine beside the switch, where it finds
-// a tap device of the machine's name, plugged in. The device stays when the machine ends,
-// for the next one of that name.
+// StartVM starts the process of a virtual machine in the bridge's namespace, where a tap interface
+// with the given name is attached to the bridge. The interface outlives the VM and is reused by the
+// next VM of that name.
 func (l *Lab) StartVM(name string, c Command) (*Process, error) {
 	if !hostNamePattern.MatchString(name) {
 		return nil, fmt.Errorf("machine name %q: want a lower-case letter, then at most 12 lower-case letters or digits", name)

@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// TestJoinAndWipe has a fourth node join, then a node lose its memory and come back.
+// TestJoinAndWipe adds a fourth node, and then wipes a node's state and lets it rejoin.
 func TestJoinAndWipe(t *testing.T) {
 	t.Parallel()
 	eventually.Passes(t, testJoinAndWipe)

@@ -12,25 +12,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrNoMemoryGroups means that this machine does not let us limit memory by group.
+// ErrNoMemoryCgroups indicates that memory cgroups cannot be created on this machine.
 var ErrNoMemoryCgroups = errors.New("no memory groups here")
 
-// A MemoryGroup is a control group with a limit of memory, of version 1 or 2, whichever
-// the machine has. What is started in it is killed by the kernel when it does not fit.
+// A MemoryCgroup is a control group with a memory limit. It uses cgroup v1 or v2, whichever the
+// machine has. The kernel kills processes in the cgroup if they exceed the limit.
 type MemoryCgroup struct {
 	dir                              string
-	limitFile, usageFile, eventsFile string // names of its files
+	limitFile, usageFile, eventsFile string // file names within dir
 }
 
-// NewMemoryGroup makes a group without a limit; it goes with Close of the lab. The error
-// is [ErrNoMemoryGroups] where the machine has none to give.
+// NewMemoryCgroup creates a cgroup without a limit. Closing the lab removes it. The error wraps
+// [ErrNoMemoryCgroups] if the machine does not provide memory cgroups.
 func (l *Lab) NewMemoryCgroup(name string) (*MemoryCgroup, error) {
 	g := &MemoryCgroup{limitFile: "memory.limit_in_bytes", usageFile: "memory.usage_in_bytes", eventsFile: "memory.failcnt"}
 	root := "/sys/fs/cgroup/memory"
 	if _, err := os.Stat(filepath.Join(root, g.limitFile)); err != nil {
 		root = "/sys/fs/cgroup"
 		g.limitFile, g.usageFile, g.eventsFile = "memory.max", "memory.current", "memory.events"
-		// Fails where it is on already, or not ours to turn on: what counts is seen below.
+		// The write fails if the controller is already enabled or may not be enabled. The check for
+		// the limit file below is what matters.
 		_ = os.WriteFile(filepath.Join(root, "cgroup.subtree_control"), []byte("+memory"), 0)
 	}
 	g.dir = filepath.Join(root, l.id+"-"+name)
@@ -44,8 +45,8 @@ func (l *Lab) NewMemoryCgroup(name string) (*MemoryCgroup, error) {
 	return g, nil
 }
 
-// remove takes the group away; the kernel may need a moment to see that its last
-// process has gone.
+// remove deletes the cgroup. It retries, because the kernel can take a moment to notice that the
+// last process has exited.
 func (g *MemoryCgroup) remove() error {
 	deadline := Now().Add(5 * time.Second)
 	for {
@@ -60,12 +61,12 @@ func (g *MemoryCgroup) remove() error {
 	}
 }
 
-// wrap has a command enter the group before it becomes itself.
+// wrap returns a command line that joins the cgroup and then executes args.
 func (g *MemoryCgroup) wrap(args []string) []string {
 	return append([]string{"sh", "-c", `echo $$ > "$0" && exec "$@"`, filepath.Join(g.dir, "cgroup.procs")}, args...)
 }
 
-// Leave limits the group to so many bytes more than it uses.
+// LimitHeadroom sets the cgroup's limit to its current usage plus the given number of bytes.
 func (g *MemoryCgroup) LimitHeadroom(bytes int) error {
 	b, err := os.ReadFile(filepath.Join(g.dir, g.usageFile))
 	if err != nil {
@@ -78,10 +79,10 @@ func (g *MemoryCgroup) LimitHeadroom(bytes int) error {
 	return g.setLimit(used + bytes)
 }
 
-// Unlimit takes the limit away.
+// RemoveLimit removes the memory limit.
 func (g *MemoryCgroup) RemoveLimit() error { return g.setLimit(-1) }
 
-// write sets the limit; negative is none.
+// setLimit sets the limit in bytes. A negative value removes the limit.
 func (g *MemoryCgroup) setLimit(limit int) error {
 	text := strconv.Itoa(limit)
 	if limit < 0 && g.limitFile == "memory.max" {
@@ -93,13 +94,13 @@ func (g *MemoryCgroup) setLimit(limit int) error {
 	return nil
 }
 
-// Full returns how often the group reached its limit, since it was made.
+// LimitHits returns how many times the cgroup has reached its limit since it was created.
 func (g *MemoryCgroup) LimitHits() (int, error) {
 	b, err := os.ReadFile(filepath.Join(g.dir, g.eventsFile))
 	if err != nil {
 		return 0, fmt.Errorf("read how often a memory group was full: %w", err)
 	}
-	text := string(b) // version 1: a number; version 2: lines of words and numbers
+	text := string(b) // v1 has a single number; v2 has lines of keys and values
 	for line := range strings.Lines(text) {
 		if rest, ok := strings.CutPrefix(line, "max "); ok {
 			text = rest
@@ -112,14 +113,14 @@ func (g *MemoryCgroup) LimitHits() (int, error) {
 	return n, nil
 }
 
-// reader is a command that reads a file again and again. If that is longer than its group
-// has room, the kernel looks for memory in that group all the time.
+// rereadCommand returns a command that reads a file in an endless loop. If the file is larger than
+// the cgroup's headroom, the kernel constantly reclaims memory from the cgroup.
 func rereadCommand(path string) []string {
 	return []string{"sh", "-c", `while :; do cat "$0" > /dev/null; done`, path}
 }
 
-// longFile makes a file of that many bytes that is in nobody's memory: whoever reads it
-// first has it in his.
+// createUncachedFile writes a file of the given size and evicts it from the page cache, so that its
+// pages are charged to the cgroup of the first reader.
 func createUncachedFile(path string, size int) error {
 	f, err := os.Create(path)
 	if err != nil {
@@ -142,12 +143,12 @@ func createUncachedFile(path string, size int) error {
 	return nil
 }
 
-// hog is a command that takes memory without end.
+// memoryHogCommand returns a command that allocates memory without limit.
 func memoryHogCommand() []string {
-	return []string{"tail", "/dev/zero"} // it keeps what it read for want of a line's end
+	return []string{"tail", "/dev/zero"} // tail buffers its input while waiting for a newline
 }
 
-// dieFirst has the kernel kill the process before others for want of memory.
+// preferForOOMKill makes the process the OOM killer's first choice.
 func (p *Process) preferForOOMKill() error {
 	if err := os.WriteFile(p.procPath("oom_score_adj"), []byte("1000"), 0); err != nil {
 		return fmt.Errorf("have %s die first for want of memory: %w", p.Name, err)

@@ -12,20 +12,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// netnsDir is where iproute2 keeps named namespaces; by using it, `ip netns exec
-// NAME` is open to whoever wants to look into a running lab.
+// netnsDir is where iproute2 keeps named namespaces. Using it allows a running lab to be inspected
+// with `ip netns exec NAME`.
 const netnsDir = "/run/netns"
 
-// netns is one named network namespace with a thread that stays inside it. The
-// thread shares the machine's mount namespace (so bpffs and /run are the usual
-// ones), which is what `ip netns exec` would not give.
+// A netns is a named network namespace with a dedicated thread inside it. Unlike with `ip netns
+// exec`, the thread shares the machine's mount namespace, so it sees the usual bpffs and /run.
 type netns struct {
 	name  string
 	calls chan func()
 	done  chan struct{}
 }
 
-// newNetns makes the namespace and its thread.
+// newNetns creates the namespace and starts its thread.
 func newNetns(name string) (*netns, error) {
 	if err := run("ip", "netns", "add", name); err != nil {
 		return nil, fmt.Errorf("make network namespace %s: %w", name, err)
@@ -39,10 +38,10 @@ func newNetns(name string) (*netns, error) {
 	return n, nil
 }
 
-// serve runs calls on a thread inside the namespace. It never unlocks the thread,
-// so the runtime ends the thread with the goroutine and nobody else gets one that
-// is in the wrong namespace. Children carry a parent-death signal of this very
-// thread: it must live as long as they do, hence one thread for a namespace's life.
+// serve runs calls on a thread inside the namespace. It never unlocks the thread, so the runtime
+// destroys the thread when the goroutine exits and no other goroutine runs in the wrong namespace.
+// A child's parent-death signal is tied to the thread that started the child, so a single thread
+// must live as long as the namespace.
 func (n *netns) serve(entered chan<- error) {
 	defer close(n.done)
 	runtime.LockOSThread()
@@ -61,36 +60,38 @@ func enterNetns(name string) error {
 	return unix.Setns(int(f.Fd()), unix.CLONE_NEWNET)
 }
 
-// do runs f on the namespace's thread and returns its error. Sockets opened and
-// processes started by f belong to the namespace for good. It may be called
-// concurrently (calls queue up), but not from within f and not after close.
+// do runs f on the namespace's thread and returns its error. Sockets that f opens and processes
+// that f starts stay in the namespace permanently. Concurrent calls are serialised. do must not be
+// called from within f or after close.
 func (n *netns) do(f func() error) error {
 	result := make(chan error, 1)
 	n.calls <- func() { result <- f() }
 	return <-result
 }
 
-// close ends the thread and removes the namespace's name; the kernel takes the
-// namespace apart once the last socket and process in it have gone.
+// close stops the thread and removes the namespace's name. The kernel destroys the namespace once
+// its last socket and process are gone.
 func (n *netns) close() error {
 	close(n.calls)
 	<-n.done
 	return removeNetns(n.name)
 }
 
-// removeNetns does what `ip netns del` does, without a process. It is no error that somebody else was quicker.
+// removeNetns is equivalent to `ip netns del`, without starting a process. It succeeds if the
+// namespace was already removed.
 func removeNetns(name string) error {
 	path := filepath.Join(netnsDir, name)
-	_ = unix.Unmount(path, unix.MNT_DETACH) // if it stays mounted, it cannot be removed
+	_ = unix.Unmount(path, unix.MNT_DETACH) // if this fails, the removal below reports the error
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove network namespace %s: %w", name, err)
 	}
 	return nil
 }
 
-// Sweep removes what earlier runs left when they were killed: processes that still
-// live in a namespace of ours whose maker is gone, and those namespaces. It returns
-// the names removed. It touches nothing that lies outside such a namespace.
+// CleanUpStale removes the resources of earlier test runs that were killed. For each lab namespace
+// whose creator has exited, it kills the processes inside and removes the namespace. It also
+// removes the disks and FRR directories of those runs, and touches nothing else. It returns the
+// names of the removed namespaces.
 func CleanUpStale() ([]string, error) {
 	entries, err := os.ReadDir(netnsDir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -118,7 +119,7 @@ func CleanUpStale() ([]string, error) {
 	return removed, errors.Join(errs...)
 }
 
-// maker returns the pid in a namespace name of ours, "qlab-PID-COUNTER-HOST".
+// creatorPID extracts the PID from a lab resource name of the form "qlab-PID-COUNTER-HOST".
 func creatorPID(name string) (pid int, ok bool) {
 	rest, ok := strings.CutPrefix(name, namePrefix+"-")
 	if !ok {
@@ -134,12 +135,12 @@ func creatorPID(name string) (pid int, ok bool) {
 
 func isAlive(pid int) bool { return !errors.Is(unix.Kill(pid, 0), unix.ESRCH) }
 
-// endProcessesIn kills the processes whose network namespace is the named one.
+// killProcessesIn kills all processes in the named network namespace.
 func killProcessesIn(name string) error {
 	var want unix.Stat_t
 	err := unix.Stat(filepath.Join(netnsDir, name), &want)
 	if errors.Is(err, unix.ENOENT) {
-		return nil // another sweep was quicker
+		return nil // a concurrent cleanup removed the namespace
 	}
 	if err != nil {
 		return fmt.Errorf("look at namespace %s: %w", name, err)
@@ -156,7 +157,7 @@ func killProcessesIn(name string) error {
 		}
 		var got unix.Stat_t
 		if unix.Stat(filepath.Join("/proc", p.Name(), "ns/net"), &got) != nil {
-			continue // it ended meanwhile
+			continue // the process has exited
 		}
 		if got.Dev != want.Dev || got.Ino != want.Ino {
 			continue

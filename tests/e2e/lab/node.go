@@ -17,19 +17,19 @@ import (
 type Node struct {
 	Name   string
 	Host   *Host
-	Config string // path
-	Socket string // path
-	Data   string // path of its data_dir
+	Config string // path of the configuration file
+	Socket string // path of the API socket
+	Data   string // path of the data_dir
 
 	binary        string
 	privateMounts bool
 	nice          int
-	disk          *Disk         // nil unless asked for
-	memory        *MemoryCgroup // nil unless asked for
+	disk          *Disk         // nil unless ClusterOptions.Disks is set
+	memory        *MemoryCgroup // nil unless ClusterOptions.MemoryCgroups is set
 	proc          *Process
 }
 
-// Start starts the node's daemon; it must not be running.
+// Start starts the node's daemon, which must not be running already.
 func (n *Node) Start() error {
 	if n.proc != nil && n.proc.Running() {
 		return fmt.Errorf("start %s: it runs already (pid %d)", n.Name, n.proc.Pid())
@@ -45,10 +45,11 @@ func (n *Node) Start() error {
 	return nil
 }
 
-// Process returns the node's daemon as it was started last; nil before Start.
+// Process returns the most recently started daemon process, or nil before the first Start.
 func (n *Node) Process() *Process { return n.proc }
 
-// ended says how the node's daemon ended, with the end of its log.
+// exitError returns an error that describes how the daemon exited and includes the last lines of
+// its log.
 func (n *Node) exitError() error {
 	if n.proc == nil {
 		return fmt.Errorf("%s was not started", n.Name)
@@ -66,24 +67,26 @@ func (n *Node) exitError() error {
 		n.Name, how, n.proc.Log, strings.Join(lines[max(0, len(lines)-6):], "\n"))
 }
 
-// Move asks the node's daemon to have the group moved to another.
+// Move asks this node's daemon to move the group to the given node, and retries on transient
+// errors.
 func (n *Node) Move(ctx context.Context, to *Node) error {
 	return retryTransient(ctx, func() error {
 		err := n.moveOnce(ctx, to)
-		if err != nil && strings.Contains(err.Error(), "is on "+to.Name+" already") { // by an earlier order, or since the owner stood still
+		// An earlier attempt, or a failover after the owner stalled, has moved the group.
+		if err != nil && strings.Contains(err.Error(), "is on "+to.Name+" already") {
 			return nil
 		}
 		return err
 	})
 }
 
-// move is Move without another try.
+// moveOnce is like Move but does not retry.
 func (n *Node) moveOnce(ctx context.Context, to *Node) error {
 	_, err := runCLI(ctx, n.binary, "move", Group, to.Name, "--socket", n.Socket)
 	return err
 }
 
-// Status asks the node's daemon what it sees.
+// Status returns the daemon's status by running `quorate status --json`.
 func (n *Node) Status(ctx context.Context) (Status, error) {
 	var s Status
 	if n.proc == nil || !n.proc.Running() {
@@ -93,13 +96,14 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	if err := json.Unmarshal(out, &s); err != nil && cliErr == nil {
 		return s, fmt.Errorf("read the status of %s: %w; it was: %s", n.Name, err, out)
 	}
-	if s.Node == "" { // else the daemon has answered: without a quorum that is exit code 1 all the same
+	// Otherwise the daemon replied, although the command exits with 1 when there is no quorum.
+	if s.Node == "" {
 		return s, cliErr
 	}
 	return s, nil
 }
 
-// Look asks the daemon the same without the command line, which costs a process each time.
+// APIStatus is like Status, but queries the API socket directly to avoid starting a process.
 func (n *Node) APIStatus(ctx context.Context) (Status, error) {
 	var s Status
 	if n.proc == nil || !n.proc.Running() {
@@ -111,7 +115,8 @@ func (n *Node) APIStatus(ctx context.Context) (Status, error) {
 	return s, nil
 }
 
-// Ask asks the daemon at a socket and decodes its answer into v.
+// GetJSON sends a GET request for path to the daemon's Unix socket and decodes the JSON response
+// into v.
 func GetJSON(ctx context.Context, socket, path string, v any) error {
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
@@ -135,10 +140,10 @@ func GetJSON(ctx context.Context, socket, path string, v any) error {
 	return json.NewDecoder(resp.Body).Decode(v)
 }
 
-// Status is the part of `quorate status --json` that outside tools rely on.
+// Status is the subset of `quorate status --json` that external tools rely on.
 type Status struct {
 	Cluster   string         `json:"cluster"`
-	ClusterID string         `json:"cluster_id"` // empty until formed
+	ClusterID string         `json:"cluster_id"` // empty until the cluster has formed
 	Node      string         `json:"node"`
 	Leader    string         `json:"leader"`
 	Quorum    bool           `json:"quorum"`
@@ -147,14 +152,15 @@ type Status struct {
 	Problems  []string       `json:"problems"`
 	Members   []StatusMember `json:"members"`
 	VIPs      []StatusVIP    `json:"vips"`
-	// Neighbours is how many hosts the node would tell of a take-over, one by one.
+	// Neighbours is the number of hosts that the node would notify individually of a takeover.
 	Neighbours int `json:"neighbours"`
-	// Refused counts the connections that were refused, and Foreign the datagrams of strangers, by reason.
+	// Refused counts rejected connections, and Foreign counts datagrams from outside the cluster,
+	// both by reason.
 	Refused map[string]uint64 `json:"refused"`
 	Foreign map[string]uint64 `json:"foreign"`
 }
 
-// StatusMember is one node as another sees it.
+// StatusMember is a cluster member as seen by the reporting node.
 type StatusMember struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
@@ -164,7 +170,7 @@ type StatusMember struct {
 	Drained bool   `json:"drained"`
 }
 
-// StatusVIP is one group as a node sees it.
+// StatusVIP is a group as seen by the reporting node.
 type StatusVIP struct {
 	Name             string        `json:"name"`
 	Addresses        []string      `json:"addresses"`
@@ -182,14 +188,14 @@ type StatusVIP struct {
 	} `json:"vrrp"`
 }
 
-// StatusClaim is another host's claim to an address of the owner.
+// StatusClaim is another host's conflicting claim to one of the owner's VIPs.
 type StatusClaim struct {
 	Address string `json:"address"`
 	MAC     string `json:"mac"`
 	Count   int    `json:"count"`
 }
 
-// Group returns the lab's group in a status.
+// Group returns the status of the lab's default group, and reports whether the group exists.
 func (s Status) Group() (StatusVIP, bool) { return s.groupByName(Group) }
 
 func (s Status) groupByName(name string) (StatusVIP, bool) {
@@ -200,12 +206,13 @@ func (s Status) groupByName(name string) (StatusVIP, bool) {
 	return s.VIPs[i], true
 }
 
-// quorate calls the command line and returns what it printed, also when it fails.
+// runCLI runs the quorate binary and returns its standard output, even if the command fails.
 func runCLI(ctx context.Context, binary string, args ...string) ([]byte, error) {
 	return runCLIOn(ctx, nil, binary, args...)
 }
 
-// quorateIn does it on a host; nil: outside all of them.
+// runCLIOn is like runCLI but runs the command in the network namespace of h. If h is nil, the
+// command runs outside the lab's namespaces.
 func runCLIOn(ctx context.Context, h *Host, binary string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()

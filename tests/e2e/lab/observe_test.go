@@ -14,8 +14,9 @@ import (
 	"github.com/quorate/quorate/tests/e2e/browser"
 )
 
-// TestObserve kills an owner while its cluster is looked at. The page shows it as it happens, and page, events, metrics and
-// log agree on who has the group now, why, since when, and for how long nobody had it.
+// TestObserve kills an owner while the cluster is being monitored. The web UI must show the
+// failover live. The web UI, events, metrics and log must agree on the new owner, the reason, the
+// time and the length of the outage.
 func TestObserve(t *testing.T) {
 	t.Parallel()
 	path := browser.FindChromium()

@@ -20,8 +20,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// TestPairs has a small cluster for each row of covering, and kills each of its hosts in turn. Another host answers for what that one
-// had, with its routes, rules and hooks, and the groups of all others do not notice.
+// TestPairs starts a small cluster for each row returned by covering, and kills each host in turn.
+// Another host must take over that host's groups with their routes, rules and hooks, and all other
+// groups must be unaffected.
 func TestPairs(t *testing.T) {
 	t.Parallel()
 	for _, r := range covering() {
@@ -234,7 +235,8 @@ func (c *trial) run(t *testing.T, spoilt eventually.RetryFunc) {
 	}
 }
 
-// owners returns who answers for each group now; empty: nobody, or several, or not for all addresses.
+// owners returns who answers for each group now; empty: nobody, or several, or not for all
+// addresses.
 func (c *trial) owners() map[string]string {
 	out, now := map[string]string{}, Now()
 	for g, probes := range c.probes {
@@ -254,8 +256,8 @@ func (c *trial) owners() map[string]string {
 	return out
 }
 
-// hostOf returns the host that answers. With vmac all answer with the hardware address of the virtual router, and it is the one that runs
-// and has the address.
+// hostOf returns the host that answers. With vmac all answer with the hardware address of the
+// virtual router, and it is the one that runs and has the address.
 func (c *trial) hostOf(who string, a netip.Addr) (name string) {
 	if c.row["vrrp"] != "vmac" {
 		return who
@@ -283,7 +285,8 @@ func (c *trial) settle(t *testing.T) {
 	}
 }
 
-// settled asks the daemons themselves, and starts the command line only when all is well: that costs a process each time.
+// settled asks the daemons themselves, and starts the command line only when all is well: that
+// costs a process each time.
 func (c *trial) settled(ctx context.Context) error {
 	for _, n := range c.nodes {
 		var s core.Status

@@ -12,13 +12,15 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A setting is something that the author of a configuration chooses, with the choices that are tried. The first one is the default.
+// A setting is something that the author of a configuration chooses, with the choices that are
+// tried. The first one is the default.
 type setting struct {
 	name    string
 	choices []string
 }
 
-// settings are tried in pairs: TestPairs has a cluster for each two choices. Whoever adds a setting to the product adds it here.
+// settings are tried in pairs: TestPairs has a cluster for each two choices. Whoever adds a setting
+// to the product adds it here.
 var settings = []setting{
 	{"voters", []string{"three members", "role: witness", "quorate witness"}},
 	{"family", []string{"IPv4", "IPv6", "both", "IPv6 between the nodes"}},
@@ -45,7 +47,8 @@ var triedBy = map[string]string{
 	"Part": "(who writes the group, which is the same for the hosts)", "TrackInterfaces": "(as a check)", "WhenAllFail": "(all nodes fail there)",
 }
 
-// TestPairsHaveEverySetting fails when a group has a setting that nobody has thought of here.
+// TestPairsHaveEverySetting fails if a group has a setting that the pairwise tests do not account
+// for.
 func TestPairsHaveEverySetting(t *testing.T) {
 	t.Parallel()
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[fsm.Group]()) {
@@ -91,7 +94,8 @@ func (r row) String() string {
 	return strings.ReplaceAll(strings.Join(out, ","), " ", "_")
 }
 
-// covering returns rows that have every pair of choices which is not refused. It is the same each time.
+// covering returns rows that have every pair of choices which is not refused. It is the same each
+// time.
 var covering = sync.OnceValue(func() []row {
 	var best []row
 	for seed := range uint64(20) {
@@ -146,7 +150,8 @@ func news(r row, todo map[pair]bool) (n int) {
 	return n
 }
 
-// completed returns a row with a pair, and for each other setting the choice that brings the most pairs.
+// completed returns a row with a pair, and for each other setting the choice that brings the most
+// pairs.
 func completed(r *rand.Rand, todo map[pair]bool, begin pair) row {
 	out := row{}
 	for _, c := range begin {

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Block loses the frames that one host sends to another, until [Lab.Unblock]: the other
-// way, and to everybody else, all is well. Blocks of one pair add up.
+// Block drops the frames that one host sends to another until [Lab.Unblock] is called. The reverse
+// direction and other hosts are unaffected. Blocks of the same pair are counted, and each needs its
+// own Unblock.
 func (l *Lab) Block(from, to *Host) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -20,9 +21,9 @@ func (l *Lab) Unblock(from, to *Host) error {
 	return l.updateBlocks([][2]string{{from.port, to.port}}, -1)
 }
 
-// Partition separates the given hosts from all others; among themselves they hear
-// each other. Unlike [Host.Cut] this lets an observer stand on the far side with the
-// host that was cut off. A second partition comes on top of the first.
+// Partition separates the given hosts from all others, while they can still reach each other.
+// Unlike [Host.Isolate], it allows an observer on the same side as the partitioned host. Multiple
+// partitions are cumulative.
 func (l *Lab) Partition(inside ...*Host) error {
 	in := map[string]bool{}
 	for _, h := range inside {
@@ -45,7 +46,7 @@ func (l *Lab) Partition(inside ...*Host) error {
 	return nil
 }
 
-// Heal ends every partition; what was blocked by [Lab.Block] stays so.
+// Heal removes all partitions. Pairs blocked by [Lab.Block] stay blocked.
 func (l *Lab) Heal() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -56,15 +57,16 @@ func (l *Lab) Heal() error {
 	return nil
 }
 
-// block counts cuts of the pairs up or down, and has the bridge follow in one step. The
-// caller holds the lock.
+// updateBlocks adds delta to the block count of each pair and updates the bridge's rules
+// atomically. The caller must hold l.mu.
 func (l *Lab) updateBlocks(pairs [][2]string, delta int) error {
 	want := map[[2]string]int{}
 	for _, p := range pairs {
 		want[p] += delta
 	}
 	var script strings.Builder
-	if len(l.blocked) == 0 && len(want) > 0 { // no sooner, for every frame has to pass it
+	// Create the chain lazily, because every frame has to traverse it.
+	if len(l.blocked) == 0 && len(want) > 0 {
 		script.WriteString(`table bridge lab {
 	set blocked { type ifname . ifname; }
 	chain between { type filter hook forward priority 0; meta iifname . meta oifname @blocked drop; }

@@ -15,8 +15,9 @@ import (
 // fine is how often a probe asks that measures planned moves.
 const fine = time.Millisecond
 
-// hiccup is how long a busy machine may stand still without failing a test. What is to be quicker is measured in virtual
-// time (tests/sim), and by make demo; here it is seen that nothing waits for something that does not come.
+// hiccup is how long a busy machine may stand still without failing a test. What is to be quicker
+// is measured in virtual time (tests/sim), and by make demo; here it is seen that nothing waits for
+// something that does not come.
 const hiccup = 5 * time.Second
 
 // held waits until the node asked says that a group is owned and open on another.
@@ -44,8 +45,8 @@ func secondProbe(t *testing.T, c *Cluster, addr netip.Addr, period time.Duration
 	return p
 }
 
-// TestPlacementHealth fails a check where the group is. It moves while the old owner
-// still serves, so it costs no more than a planned move does.
+// TestPlacementHealth fails a health check on the owner. The group moves while the old owner is
+// still serving, so the outage must be no longer than for a planned move.
 func TestPlacementHealth(t *testing.T) {
 	t.Parallel()
 	eventually.Passes(t, testPlacementHealth)
@@ -112,8 +113,8 @@ func command(t *testing.T, c *Cluster, n *Node, args ...string) string {
 	return string(out)
 }
 
-// TestPlacementReplace puts a fresh node in the place of a dead one, once under the same
-// name and once under another, as docs/operations.md has it.
+// TestPlacementReplace replaces a dead node with a new one as docs/operations.md describes, once
+// with the same name and once with a different name.
 func TestPlacementReplace(t *testing.T) {
 	t.Parallel()
 	eventually.Passes(t, testPlacementReplace)

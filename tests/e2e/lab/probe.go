@@ -16,22 +16,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A probe's questions come from these addresses in turn: see judge.go, and senderMAC.
+// A probe's requests rotate through all combinations of this many sender IP and MAC addresses. See
+// judge.go and senderMAC.
 const (
 	senderIPs  = 32
 	senderMACs = 32
 	senderIDs  = senderIPs * senderMACs
 )
 
-// A Probe asks a LAN, once a period, who has an address (ARP for IPv4, neighbour
-// solicitation for IPv6), and records every answer and announcement. It works on raw
-// frames, so neither its host's neighbour cache nor anyone else's has a part in it.
+// A Probe sends one request for a VIP per period, using ARP for IPv4 and neighbour solicitation for
+// IPv6, and records every reply and announcement. It uses raw frames, so no neighbour cache affects
+// its results.
 type Probe struct {
 	host          *Host
 	codec         codec
 	conn          *packet.Conn
 	receiver      *frameReader
-	requestFrames [senderIDs][]byte // the questions
+	requestFrames [senderIDs][]byte // indexed by sender ID
 	cancel        chan struct{}
 	sendWG        sync.WaitGroup
 	readWG        sync.WaitGroup
@@ -39,21 +40,21 @@ type Probe struct {
 	requests      requestLog
 
 	mu    sync.Mutex
-	trace Trace // but for Asked
+	trace Trace // all fields except Requests
 	err   error
 }
 
-// A codec builds questions and reads answers of one address family.
+// A codec builds requests and parses replies for one address family.
 type codec interface {
 	protocol() int
 	request(id int) ([]byte, error)
-	// parse returns the sender of a claim to the target, and the sender id that it
-	// answers or -1 when it answers none of ours.
+	// parse returns the MAC address that claims the target in frame, and the sender ID of the
+	// request that the frame replies to. id is -1 if the frame is not a reply to this probe.
 	parse(frame []byte) (mac MAC, id int, ok bool)
 }
 
-// StartProbe starts a probe for target on the host. index (0 or 1) tells apart probes
-// of one address on one LAN. It ends with Close of the probe or of the lab.
+// StartProbe starts a probe for target on the host. index is 0 or 1, and distinguishes two probes
+// of the same VIP on one LAN. The probe runs until it or the lab is closed.
 func (h *Host) StartProbe(target netip.Addr, period time.Duration, index int) (*Probe, error) {
 	if index < 0 || index > 1 {
 		return nil, fmt.Errorf("probe on %s: index %d is neither 0 nor 1", h.Name, index)
@@ -77,7 +78,8 @@ func (h *Host) StartProbe(target netip.Addr, period time.Duration, index int) (*
 		return nil, errors.Join(fmt.Errorf("prepare the probe's socket on %s: %w", h.Name, err), p.conn.Close())
 	}
 	sched := sendSchedule{period: period}
-	if (index == 1) != target.Is6() { // two probes of a cluster see more if they ask in turn
+	// Interleave the probes of a cluster for better time resolution.
+	if (index == 1) != target.Is6() {
 		sched.offset = period / 2
 	}
 	newProbes, running := sendLoops.LoadOrStore(sched, make(chan *Probe, 64))
@@ -91,17 +93,19 @@ func (h *Host) StartProbe(target netip.Addr, period time.Duration, index int) (*
 	return p, nil
 }
 
-// Close ends the probe; its trace stays. It may be called again.
+// Close stops the probe. The trace remains available. Close is idempotent.
 func (p *Probe) Close() {
 	p.once.Do(func() {
 		close(p.cancel)
-		p.sendWG.Wait()    // else it might be the one that closes the socket, which takes long, and the other probes would wait
-		_ = p.conn.Close() // ends the reader
+		// Wait for the send loop, or it might do the slow final close of the socket and delay other
+		// probes.
+		p.sendWG.Wait()
+		_ = p.conn.Close() // unblocks the read loop
 		p.readWG.Wait()
 	})
 }
 
-// Trace returns a copy of what was recorded so far.
+// Trace returns a copy of everything recorded so far.
 func (p *Probe) Trace() Trace {
 	p.receiver.catchUp(Now())
 	p.mu.Lock()
@@ -113,7 +117,7 @@ func (p *Probe) Trace() Trace {
 	return t
 }
 
-// TraceBetween returns the part of the trace in [from, to] without copying all of it.
+// TraceBetween returns the part of the trace in [from, to] without copying the whole trace.
 func (p *Probe) TraceBetween(from, to Instant) Trace {
 	p.receiver.catchUp(min(to, Now()))
 	p.mu.Lock()
@@ -128,10 +132,11 @@ func (p *Probe) TraceBetween(from, to Instant) Trace {
 	return t
 }
 
-// answersSlack is how far answers may be out of the order of their times of arrival.
+// maxReplyReordering is how far recorded replies can be out of arrival order.
 const maxReplyReordering = time.Second
 
-// within returns the answers that arrived in [from, to] out of those in about that order.
+// repliesBetween returns the replies that arrived in [from, to]. The input must be sorted by
+// arrival time to within maxReplyReordering.
 func repliesBetween(replies []Reply, from, to Instant) (out []Reply) {
 	i, _ := slices.BinarySearchFunc(replies, from.Add(-maxReplyReordering), func(a Reply, at Instant) int { return cmp.Compare(a.At, at) })
 	for _, a := range replies[i:] {
@@ -145,8 +150,8 @@ func repliesBetween(replies []Reply, from, to Instant) (out []Reply) {
 	return out
 }
 
-// Err returns what went wrong in the probe itself, if anything: its trace is then
-// no evidence.
+// Err returns the first error of the probe itself, if any. After an error the trace is not valid
+// evidence.
 func (p *Probe) Err() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -156,7 +161,7 @@ func (p *Probe) Err() error {
 func (p *Probe) setErr(err error) {
 	select {
 	case <-p.cancel:
-		return // closing the socket under its reader is how a probe ends
+		return // errors are expected after Close
 	default:
 	}
 	p.mu.Lock()
@@ -166,7 +171,7 @@ func (p *Probe) setErr(err error) {
 	}
 }
 
-// ask sends the next question, and reports whether the probe goes on.
+// sendRequest sends the next request and reports whether the probe is still running.
 func (p *Probe) sendRequest() (more bool) {
 	select {
 	case <-p.cancel:
@@ -184,27 +189,30 @@ func (p *Probe) sendRequest() (more bool) {
 	return false
 }
 
-// A rhythm is when probes ask: whenever the clock shows a multiple of the period, and the offset more.
+// A sendSchedule defines when probes send: at every multiple of period on the clock, plus offset.
 type sendSchedule struct{ period, offset time.Duration }
 
-// next returns its first instant after now.
+// next returns the first scheduled instant after now.
 func (s sendSchedule) next() Instant {
 	now := Now()
 	return now.Add(s.period - time.Duration(now.Add(-s.offset))%s.period)
 }
 
-// askers has a channel for each rhythm, which takes new probes. Waking a thread costs more than a question, so all probes of
-// a rhythm share one.
+// sendLoops maps each sendSchedule to the channel on which its send loop accepts new probes. All
+// probes with the same schedule share one thread, because waking a thread costs more than sending a
+// request.
 var sendLoops sync.Map
 
-// askFor asks for the probes that come, from a thread of its own on one processor, ahead of ordinary
-// load. A veth handles a frame on the processor that sent it, so most frames of all
-// probes keep their order; the judge does not rely on it. Missed questions are not asked in a burst.
+// sendLoop sends the requests of all probes received on newProbes. It runs on a dedicated thread
+// that is pinned to one CPU and has real-time priority. A veth processes a frame on the sending
+// CPU, so most frames stay in order across probes, although the analysis does not rely on that.
+// Missed periods are skipped rather than sent in a burst.
 //
-// Its system calls are raw ones: an ordinary one gives the goroutine's place in the
-// scheduler away, and on a busy machine it takes up to a second to get one back.
+// The loop uses raw system calls. An ordinary system call releases the goroutine's P in the Go
+// scheduler, and on a busy machine reacquiring one can take up to a second.
 func (s sendSchedule) sendLoop(newProbes <-chan *Probe) {
-	runtime.LockOSThread() // never unlocked: the thread's priority must not be inherited
+	// Never unlocked, so that no other goroutine inherits the thread's priority.
+	runtime.LockOSThread()
 	prioritizeThread()
 	for first := range newProbes {
 		tuneRuntime(1)
@@ -218,14 +226,14 @@ func (s sendSchedule) sendLoop(newProbes <-chan *Probe) {
 	}
 }
 
-// send sends a frame on a bound packet socket.
+// sendRaw sends a frame on a bound packet socket with a raw system call.
 func sendRaw(fd uintptr, frame []byte) unix.Errno {
 	_, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, fd,
 		uintptr(unsafe.Pointer(&frame[0])), uintptr(len(frame)), unix.MSG_DONTWAIT, 0, 0)
 	return errno
 }
 
-// sleepUntil sleeps by a raw system call.
+// sleepUntil sleeps until due with a raw system call.
 func sleepUntil(due Instant) {
 	ts := unix.NsecToTimespec(int64(due))
 	for errno := unix.EINTR; errno == unix.EINTR; {
@@ -233,16 +241,16 @@ func sleepUntil(due Instant) {
 	}
 }
 
-// scheduler is what the running probes have changed about this process.
+// runtimeTuning records the Go runtime settings that running probes have changed.
 var runtimeTuning struct {
 	sync.Mutex
 	probes    int
-	gcPercent int // as it was before the first
+	gcPercent int // the value before the first probe started
 }
 
-// moreProcs gives the process's scheduler n more places, of which each thread that asks takes one,
-// and has it collect garbage seldom while probes run: a collection halts all threads,
-// also these, until the last one that lost its processor has got it back.
+// tuneRuntime adds n, which may be negative, to GOMAXPROCS, because each sending thread occupies
+// one P. It also makes garbage collection rare while probes run. A collection stops all threads,
+// including the senders, until every preempted thread has been scheduled again.
 func tuneRuntime(n int) {
 	const relaxedGCPercent = 1000
 	runtimeTuning.Lock()
@@ -256,7 +264,8 @@ func tuneRuntime(n int) {
 	}
 }
 
-// carrierGone tells the errors of a host whose cable is out, which an observer sits through.
+// isLinkDown reports whether err is a send error that occurs while the host's link is down.
+// Observers ignore such errors.
 func isLinkDown(err unix.Errno) bool {
 	switch err {
 	case unix.ENETDOWN, unix.ENETUNREACH, unix.EHOSTUNREACH, unix.ENOBUFS, unix.ENXIO, unix.EAGAIN:
@@ -265,9 +274,9 @@ func isLinkDown(err unix.Errno) bool {
 	return false
 }
 
-// preferThread pins the calling thread to the first processor it may use and asks for
-// the lowest real-time priority. Both only sharpen the measurement, which records what
-// it missed, so refusals are left at that.
+// prioritizeThread pins the calling thread to the first CPU that it may use and requests the lowest
+// real-time priority. Errors are ignored, because both settings only improve precision and the
+// trace shows any gaps.
 func prioritizeThread() {
 	var set unix.CPUSet
 	if unix.SchedGetaffinity(0, &set) == nil {

@@ -16,37 +16,39 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// PackagedNice is the niceness that the packages' unit gives the daemon: on a busy machine it is to be
-// scheduled before ordinary work. Other routers get the same here, to be on equal terms.
+// PackagedNice is the niceness that the packaged systemd unit gives the daemon, so that it is
+// scheduled before ordinary work on a busy machine. The lab gives other routers the same niceness
+// for a fair comparison.
 const PackagedNice = -10
 
-// A Command says what to start in a host.
+// A Command describes a process to start on a host.
 type Command struct {
-	Name string   // of the log file: DIR/HOST-NAME.log, appended to
+	Name string   // output is appended to DIR/HOST-NAME.log
 	Args []string // program and arguments
 	Env  []string // added to the environment
-	// OwnMounts starts it through `ip netns exec`, that is in a mount namespace of
-	// its own with a fresh /sys, in which bpffs is not mounted.
+	// PrivateMounts starts the process through `ip netns exec`, which gives it a private mount
+	// namespace with a fresh /sys and no bpffs mount.
 	PrivateMounts bool
-	Nice          int // added to this process's
-	// Memory starts it in a memory group; nil: in this process's.
+	Nice          int // added to the test process's niceness
+	// Memory is the cgroup to start the process in. If it is nil, the process inherits the test
+	// process's cgroup.
 	Memory *MemoryCgroup
 }
 
-// A Process is a daemon under test with all its children. Its methods may be called
-// concurrently.
+// A Process is a daemon under test together with its descendants. Its methods are safe for
+// concurrent use.
 type Process struct {
 	Name string
-	Log  string // path of its output
+	Log  string // path of the file that receives stdout and stderr
 
 	cmd       *exec.Cmd
 	startedAt Instant
 	done      chan struct{}
-	err       error // how it ended; read after done
+	err       error // exit error; valid once done is closed
 }
 
-// Start starts a command in the host's network namespace, in a session and a process group
-// of its own. It dies with this process, even when this process is killed.
+// Start starts a command in the host's network namespace, in a new session and process group. The
+// command dies with the test process, even if the test process is killed.
 func (h *Host) Start(c Command) (*Process, error) {
 	if len(c.Args) == 0 {
 		return nil, fmt.Errorf("start %s on %s: no program given", c.Name, h.Name)
@@ -65,7 +67,7 @@ func (h *Host) Start(c Command) (*Process, error) {
 	return h.lab.start(h.ns, c)
 }
 
-// start starts the command as it stands in a namespace.
+// start starts c.Args unmodified in the namespace ns.
 func (l *Lab) start(ns *netns, c Command) (*Process, error) {
 	p := &Process{Name: c.Name, done: make(chan struct{}), Log: filepath.Join(l.dir, c.Name+".log")}
 	log, err := os.OpenFile(p.Log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
@@ -94,12 +96,13 @@ func (l *Lab) start(ns *netns, c Command) (*Process, error) {
 	return p, p.renice(c.Nice)
 }
 
-// renice gives the process's session its niceness too. Many kernels share the processors out between sessions first
-// (sched_autogroup_enabled), and a process's own niceness then counts only within its session.
+// renice sets the niceness of the process's autogroup. With sched_autogroup_enabled, which many
+// kernels use, CPU time is divided between sessions first, and a process's own niceness counts only
+// within its session.
 func (p *Process) renice(nice int) error {
 	f, err := os.OpenFile(fmt.Sprintf("/proc/%d/autogroup", p.Pid()), os.O_WRONLY, 0)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil // the kernel does not do that, or the process has ended
+		return nil // the kernel has no autogroups, or the process has exited
 	}
 	if err == nil {
 		_, err = f.WriteString(strconv.Itoa(nice))
@@ -111,10 +114,10 @@ func (p *Process) renice(nice int) error {
 	return nil
 }
 
-// Pid returns the process id, which is also its group's.
+// Pid returns the process ID, which is also the process group ID.
 func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
-// Running says whether the process has not ended.
+// Running reports whether the process has not exited yet.
 func (p *Process) Running() bool {
 	select {
 	case <-p.done:
@@ -124,7 +127,8 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Wait waits for the end and returns how it ended: nil for exit code 0. The timeout is for an idle machine.
+// Wait waits for the process to exit and returns its exit error, which is nil for exit code 0.
+// timeout is the time needed on an idle machine, and Wait adds eventually.Slack to it.
 func (p *Process) Wait(timeout time.Duration) error {
 	if !p.Running() {
 		return p.err
@@ -137,8 +141,8 @@ func (p *Process) Wait(timeout time.Duration) error {
 	}
 }
 
-// Kill sends SIGKILL to the process and all its children and waits until the process
-// has gone. Killing what has ended already is no error.
+// Kill sends SIGKILL to the process and its descendants, and waits for the process to exit. It
+// succeeds if the process has already exited.
 func (p *Process) Kill() error {
 	if err := p.signal(unix.SIGKILL); err != nil {
 		return err
@@ -150,17 +154,19 @@ func (p *Process) Kill() error {
 	return nil
 }
 
-// Freeze stops the process and its children (SIGSTOP); the kernel goes on serving
-// whatever they set up.
+// Freeze suspends the process and its descendants with SIGSTOP. Anything that they configured in
+// the kernel stays in effect.
 func (p *Process) Freeze() error { return p.signal(unix.SIGSTOP) }
 
-// Thaw lets them run again (SIGCONT).
+// Thaw resumes the process and its descendants with SIGCONT.
 func (p *Process) Thaw() error { return p.signal(unix.SIGCONT) }
 
-// starting is for how long a process may still read its configuration, and not listen for signals yet.
+// startupPeriod is how long a new process may still be reading its configuration, without signal
+// handlers installed.
 const startupPeriod = 3 * time.Second
 
-// Stop asks the process itself to end cleanly (SIGTERM) and waits. One that does not listen for signals yet is ended by the kernel.
+// Stop sends SIGTERM to the main process and waits for it to exit. Within startupPeriod,
+// termination by the signal's default action also counts as success.
 func (p *Process) Stop(timeout time.Duration) error {
 	if !p.Running() {
 		return nil
@@ -177,9 +183,9 @@ func (p *Process) Stop(timeout time.Duration) error {
 	return err
 }
 
-// signal reaches the process group and also children that left it. A parent that
-// outlived its child for a moment would start it anew, and a child that outlived its
-// parent would tidy up: so the group is held still while strays are killed.
+// signal sends sig to the process group and to descendants that have left the group. For SIGKILL,
+// it first suspends the group while those descendants are killed. Otherwise a parent that briefly
+// outlived its child would restart it, or a child that outlived its parent would clean up.
 func (p *Process) signal(sig unix.Signal) error {
 	if !p.Running() {
 		return nil
@@ -198,7 +204,7 @@ func (p *Process) signal(sig unix.Signal) error {
 	return nil
 }
 
-// kill is kill(2), to which a process that has ended already is no error.
+// kill calls kill(2), and succeeds if the process has already exited.
 func kill(pid int, sig unix.Signal) error {
 	if err := unix.Kill(pid, sig); err != nil && !errors.Is(err, unix.ESRCH) {
 		return err
@@ -206,7 +212,7 @@ func kill(pid int, sig unix.Signal) error {
 	return nil
 }
 
-// strays lists descendants that are not in the process's group.
+// escapedDescendants returns the PIDs of descendants that are outside the process group.
 func (p *Process) escapedDescendants() []int {
 	var out []int
 	for _, pid := range descendants(p.Pid()) {
@@ -217,7 +223,7 @@ func (p *Process) escapedDescendants() []int {
 	return out
 }
 
-// descendants lists the children of pid, theirs, and so on.
+// descendants returns the PIDs of all direct and indirect children of pid.
 func descendants(pid int) []int {
 	var all []int
 	paths, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
@@ -227,7 +233,7 @@ func descendants(pid int) []int {
 	for _, path := range paths {
 		data, err := os.ReadFile(path)
 		if err != nil {
-			continue // the thread ended meanwhile
+			continue // the thread has exited
 		}
 		for _, word := range strings.Fields(string(data)) {
 			if child, err := strconv.Atoi(word); err == nil {

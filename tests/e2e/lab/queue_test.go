@@ -21,8 +21,8 @@ func shape(t *testing.T, h *Host) {
 	}
 }
 
-// TestQueue has frames wait below the owner's fence while it loses the group. Everything that it
-// said of the address has left before the next owner says anything.
+// TestQueue delays frames in a queue behind the owner's fence while the owner loses the group. All
+// of its frames from the VIP must leave before the next owner sends any.
 func TestQueue(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, ClusterOptions{IPv6: true, Lease: 500 * time.Millisecond})

@@ -16,13 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A RollCall is when each of many IPv4 addresses was first answered for by a new host.
+// An ARPScan records when a new owner first replied for each of many IPv4 addresses.
 type ARPScan struct {
-	Started    Instant // of the asking
+	Started    Instant // when the scan began
 	FirstReply map[netip.Addr]Instant
 }
 
-// Span returns the first and the last answer.
+// Span returns the times of the earliest and the latest reply.
 func (s ARPScan) Span() (first, last Instant) {
 	for _, at := range s.FirstReply {
 		if first == 0 || at < first {
@@ -33,16 +33,16 @@ func (s ARPScan) Span() (first, last Instant) {
 	return first, last
 }
 
-// A roll call asks so many questions each so often: each of 1,000 addresses once in 100 ms
-// at first, and those that are still missing more often.
+// A scan sends scanBatchSize requests every scanInterval. With 1,000 addresses, each is requested
+// every 100 ms at first, and more often as fewer remain.
 const (
 	scanBatchSize = 10
 	scanInterval  = time.Millisecond
 )
 
-// CallRoll asks by ARP in turn for each address that no host but the one of MAC not has
-// answered for yet (zero: no host at all), until all are, or ctx ends: then what is
-// missing is an error, and what came is returned beside it.
+// ScanARP sends ARP requests for addrs in rotation until each address has a reply from a MAC
+// address other than ignore. If ignore is zero, a reply from any host counts. If ctx is cancelled
+// first, ScanARP returns the partial result and an error that describes the missing addresses.
 func (h *Host) ScanARP(ctx context.Context, addrs []netip.Addr, ignore MAC) (ARPScan, error) {
 	scan := ARPScan{FirstReply: make(map[netip.Addr]Instant, len(addrs))}
 	frames, err := h.buildScanRequests(addrs)
@@ -67,7 +67,7 @@ func (h *Host) ScanARP(ctx context.Context, addrs []netip.Addr, ignore MAC) (ARP
 	var mu sync.Mutex
 	var reader sync.WaitGroup
 	reader.Go(func() {
-		_ = read.forEach(func(frame []byte, at Instant) { // it ends when the socket is closed below
+		_ = read.forEach(func(frame []byte, at Instant) { // Returns when the socket is closed below
 			var f ethernet.Frame
 			var pkt arp.Packet
 			if f.UnmarshalBinary(frame) != nil || pkt.UnmarshalBinary(f.Payload) != nil || pkt.Operation != arp.OperationReply {
@@ -116,10 +116,12 @@ func (h *Host) buildScanRequests(addrs []netip.Addr) (map[netip.Addr][]byte, err
 	return frames, nil
 }
 
-// askRoll asks from a thread of its own, as [Probe] does.
+// sendScanRequests sends the requests of a scan from a dedicated high-priority thread, as [Probe]
+// does.
 func sendScanRequests(ctx context.Context, control func(func(uintptr)) error, addrs []netip.Addr, frames map[netip.Addr][]byte,
 	missing func(netip.Addr) bool) (err error) {
-	runtime.LockOSThread() // never unlocked: the thread's priority must not be inherited
+	// Never unlocked, so that no other goroutine inherits the thread's priority.
+	runtime.LockOSThread()
 	prioritizeThread()
 	cerr := control(func(fd uintptr) {
 		pending := append([]netip.Addr(nil), addrs...)

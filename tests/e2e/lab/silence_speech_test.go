@@ -79,8 +79,8 @@ func (s *speeches) take(h *Host, frame []byte, at Instant) {
 	s.heard = append(s.heard, f.speech)
 }
 
-// forwarded reports whether a router has taken a hop from the packet: hosts begin with 64, and with 255 what is for
-// their own link.
+// forwarded reports whether a router has taken a hop from the packet: hosts begin with 64, and with
+// 255 what is for their own link.
 func forwarded(frame []byte) bool {
 	const header = etherHeader
 	switch binary.BigEndian.Uint16(frame[header-2:]) {

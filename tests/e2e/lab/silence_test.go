@@ -23,8 +23,9 @@ type silence struct {
 	distant []*Client
 }
 
-// TestSilence: whatever goes on speaking as an address on a host that had it before, nothing of that is
-// heard outside from the new owner's first frame on. What this host only forwards for the new owner is.
+// TestSilence keeps services sending from a VIP on its previous owner. None of those frames may
+// reach the network after the new owner's first frame. Frames that the previous owner only forwards
+// for the new owner must still pass.
 func TestSilence(t *testing.T) {
 	t.Parallel()
 	s := newSilence(t)
@@ -57,7 +58,8 @@ func TestSilence(t *testing.T) {
 	t.Run("a clean stop", func(t *testing.T) {
 		owner, end := s.begin(t)
 		must(t, owner.proc.Stop(10*time.Second))
-		// Without the fence, the programs and the rules of the host can say what they like (docs/safety.md, section 3).
+		// Without the fence, the programs and the rules of the host can say what they like
+		// (docs/safety.md, section 3).
 		end(s.heir(t, owner), false, "IPv6 UDP socket", "container with the address as its source")
 		must(t, owner.Start())
 	})
@@ -130,9 +132,9 @@ func (s *silence) toFar(t *testing.T, n, through *Node) {
 	}
 }
 
-// begin has both callers talk to every service of the owner. The one keeps it for good in its table of
-// neighbours. What is returned judges all that was heard since, when the heir is the owner; allowed are the
-// services that may go on.
+// begin has both callers talk to every service of the owner. The one keeps it for good in its table
+// of neighbours. What is returned judges all that was heard since, when the heir is the owner;
+// allowed are the services that may go on.
 func (s *silence) begin(t *testing.T) (owner *Node, end func(heir *Node, forwards bool, allowed ...string)) {
 	t.Helper()
 	healthy(t, s.Cluster)
@@ -222,7 +224,8 @@ func (s *silence) forwards(t *testing.T, earlier, heir *Node) {
 	}
 }
 
-// judge fails the test for each frame of somebody who was not the owner, but for those of the allowed services.
+// judge fails the test for each frame of somebody who was not the owner, but for those of the
+// allowed services.
 func (s *silence) judge(t *testing.T, earlier *Node, from Instant, allowed []string) {
 	t.Helper()
 	said := s.heard.between(t, from, Now(), func(f speech) bool { return f.by == earlier.Name && f.begun == f.by })

@@ -15,8 +15,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// Squeezes returns the faults that take disk or memory from a node. They need a cluster
-// with Disks, or with Memory.
+// ResourceFaults returns the faults that deprive a node of its disk or of memory. They require a
+// cluster with ClusterOptions.Disks or ClusterOptions.MemoryCgroups, respectively.
 func ResourceFaults() []Fault {
 	both := func(f Fault) []Fault {
 		onLeader, onOwner := f, f
@@ -34,7 +34,7 @@ func ResourceFaults() []Fault {
 	)
 }
 
-// Possible returns why a fault cannot be done in a cluster, or nil.
+// CheckSupported returns an error if f cannot be injected into this cluster.
 func (c *Cluster) CheckSupported(f Fault) error {
 	kind, _, _ := strings.Cut(f.Name, "-")
 	switch {
@@ -57,15 +57,17 @@ func fillDisk(ctx context.Context, inj *Injection) (func() error, error) {
 	return inj.Node.disk.Unfill, inj.waitForOtherLeader(ctx)
 }
 
-// diskBad is what a node says whose disk is full, or failed.
+// diskErrorMessage is the message that a node logs when its disk is full or has failed.
 const diskErrorMessage = "the disk under data_dir does not take writes"
 
-// logs returns a check that waits until the node has logged all of these words.
+// expectLogged returns a Fault.Verify function that waits until the target node has logged all the
+// given strings.
 func expectLogged(words ...string) func(context.Context, *Injection) error {
 	return func(ctx context.Context, inj *Injection) error {
 		for deadline := Now().Add(eventually.Slack); ; {
 			logText, err := inj.logSinceStart(inj.Node)
-			logText = logText[max(0, strings.LastIndex(logText, `level=ERROR msg="`+words[0])):] // it may have begun again since it was over
+			// Start at the latest error, because the problem may have recurred after it cleared.
+			logText = logText[max(0, strings.LastIndex(logText, `level=ERROR msg="`+words[0])):]
 			missing := slices.IndexFunc(words, func(w string) bool { return !strings.Contains(logText, w) })
 			if err != nil || missing < 0 {
 				return err
@@ -91,12 +93,12 @@ func freezeDisk(ctx context.Context, inj *Injection) (func() error, error) {
 	return inj.Node.disk.Thaw, inj.waitForOtherLeader(ctx)
 }
 
-// leadsElsewhere has the cluster commit things, which a leader with a bad disk cannot,
-// until another node leads.
+// waitForOtherLeader generates Raft commits, which a leader with a faulty disk cannot write, until
+// another node becomes leader.
 func (inj *Injection) waitForOtherLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, eventually.Slack)
 	defer cancel()
-	var last error // what the last move said
+	var last error // result of the last move
 	var wg sync.WaitGroup
 	wg.Go(func() { last = inj.moveRepeatedly(ctx) })
 	for ctx.Err() == nil {
@@ -106,22 +108,23 @@ func (inj *Injection) waitForOtherLeader(ctx context.Context) error {
 			wg.Wait()
 			return nil
 		}
-		_ = Sleep(ctx, DefaultPeriod) // the loop ends with the context
+		_ = Sleep(ctx, DefaultPeriod) // the loop condition handles cancellation
 	}
 	wg.Wait()
 	return fmt.Errorf("after %v %s still leads, with a disk that takes nothing; the last move said: %w", eventually.Slack, inj.Node.Name, last)
 }
 
-// keepMoving moves the group between the other nodes. It returns what the last move said that came to an end.
+// moveRepeatedly moves the group back and forth between the two other nodes until ctx is cancelled.
+// It returns the result of the last completed move.
 func (inj *Injection) moveRepeatedly(ctx context.Context) (last error) {
 	to := [2]*Node{inj.Peer, inj.Cluster.thirdNode(inj.Node, inj.Peer)}
 	for turn := 0; ; turn++ {
-		// It is there already, or the leader can write nothing: either is expected.
+		// Errors are expected: the group may be on the target already, or the leader cannot write.
 		moveCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		err := inj.Cluster.Move(moveCtx, inj.Peer, to[turn%2])
 		cancel()
-		// A move there and back within three of its questions looks to the judge like
-		// two owners, see judge.go.
+		// Pause, because a move and its reversal within three probe periods would be reported as
+		// two owners. See judge.go.
 		if Sleep(ctx, 10*DefaultPeriod) != nil {
 			return last
 		}
@@ -129,7 +132,7 @@ func (inj *Injection) moveRepeatedly(ctx context.Context) (last error) {
 	}
 }
 
-// third returns a node that is neither.
+// thirdNode returns a node other than a and b, or a if there is none.
 func (c *Cluster) thirdNode(a, b *Node) *Node {
 	for _, n := range c.Nodes {
 		if n != a && n != b {
@@ -139,11 +142,11 @@ func (c *Cluster) thirdNode(a, b *Node) *Node {
 	return a
 }
 
-// room is what is left of a node's memory when it is squeezed.
+// memoryHeadroom is the memory that remains available to a node during a memory fault.
 const memoryHeadroom = 32 << 20 // bytes
 
-// memoryFull has the daemon share its memory with something that uses all that is left:
-// whatever it asks for, the kernel has to find first.
+// exhaustMemory starts a process in the daemon's cgroup that fills all remaining memory with page
+// cache, so that the kernel must reclaim memory for each allocation of the daemon.
 func exhaustMemory(_ context.Context, inj *Injection) (func() error, error) {
 	n, path := inj.Node, filepath.Join(inj.Cluster.Lab.dir, "long")
 	if err := errors.Join(createUncachedFile(path, 4*memoryHeadroom), n.memory.LimitHeadroom(memoryHeadroom)); err != nil {
@@ -156,7 +159,7 @@ func exhaustMemory(_ context.Context, inj *Injection) (func() error, error) {
 	return func() error { return errors.Join(p.Kill(), n.memory.RemoveLimit(), os.Remove(path)) }, nil
 }
 
-// memoryWasFull looks whether it was.
+// verifyMemoryLimitHit checks that the node's cgroup reached its memory limit many times.
 func verifyMemoryLimitHit(_ context.Context, inj *Injection) error {
 	const minHits = 100
 	times, err := inj.Node.memory.LimitHits()
@@ -166,8 +169,7 @@ func verifyMemoryLimitHit(_ context.Context, inj *Injection) error {
 	return err
 }
 
-// oomKilled takes all memory that the daemon's group may have, so that the kernel ends
-// the daemon.
+// oomKillNode exhausts the memory of the daemon's cgroup, so that the OOM killer kills the daemon.
 func oomKillNode(_ context.Context, inj *Injection) (func() error, error) {
 	const limit = 20 * time.Second
 	n := inj.Node

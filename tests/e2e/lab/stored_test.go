@@ -23,8 +23,8 @@ var asked = map[string][]string{
 	"status": {"status"}, "members": {"members"}, "events": {"events"}, "explain": {"explain", Group}, "history": {"history"},
 }
 
-// TestStored starts this version on the data directories that the nodes of a release left. It knows all that they
-// knew, and its JSON has every field that theirs had.
+// TestStored starts this version on the data directories written by the nodes of a release. It must
+// recover all their state, and its JSON output must have every field that theirs had.
 func TestStored(t *testing.T) {
 	t.Parallel()
 	for _, r := range releases {
@@ -69,7 +69,8 @@ func startStored(t *testing.T, r release) {
 	}
 }
 
-// lacking are the fields that the one has and the other has not. A list has what any of its elements has.
+// lacking are the fields that the one has and the other has not. A list has what any of its
+// elements has.
 func lacking(was, is any, path string) (out []string) {
 	switch was := was.(type) {
 	case map[string]any:
@@ -97,7 +98,8 @@ func lacking(was, is any, path string) (out []string) {
 	return slices.Compact(out)
 }
 
-// recordStored has a cluster of the release go through all that its log can hold, and more than one snapshot takes.
+// recordStored has a cluster of the release go through all that its log can hold, and more than one
+// snapshot takes.
 func recordStored(t *testing.T, r release) {
 	t.Helper()
 	old := buildRelease(t, r.commit)

@@ -13,8 +13,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// boot makes a host out of this machine's Debian: what is changed there is in its own memory, and it has no systemd.
-// Its first process goes on as a shell, which also buries the orphans of others.
+// bootScript turns this machine's Debian installation into a separate host without systemd. Changes
+// to /etc, /usr and /var go to in-memory overlays. The shell keeps running as the init process and
+// reaps orphans.
 const bootScript = `set -e
 cd "$0"
 mount -t tmpfs host .
@@ -31,13 +32,14 @@ hostname "$1"
 touch "$2"
 while sleep 1d; do :; done`
 
-// A System is a host whose programs see files, processes and a host name of their own.
+// A System is a host with its own mount, PID and UTS namespaces, so that its programs see separate
+// files, processes and a separate host name.
 type System struct {
 	*Host
-	initPID string // its first process
+	initPID string // PID of the init process, as seen from outside
 }
 
-// Boot gives a host files, processes and a name of its own. They go with the lab.
+// Boot gives the host its own files, processes and host name. Closing the lab discards them.
 func (h *Host) Boot(ctx context.Context) (*System, error) {
 	own, up := filepath.Join(h.lab.dir, h.Name), filepath.Join(h.lab.dir, h.Name+".up")
 	if err := os.Mkdir(own, 0o755); err != nil {
@@ -67,14 +69,14 @@ func (h *Host) Boot(ctx context.Context) (*System, error) {
 	return &System{h, strings.TrimSpace(string(b))}, nil
 }
 
-// Command is a program that is run there, with its arguments.
+// Command returns a command that runs the given program and arguments inside the system.
 func (s *System) Command(args ...string) *exec.Cmd {
 	cmd := exec.Command("nsenter", append([]string{"--target", s.initPID, "--mount", "--uts", "--pid", "--net"}, args...)...)
 	cmd.Env = append(os.Environ(), "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "TERM=xterm")
 	return cmd
 }
 
-// Run has a shell there run a line, and returns what it printed.
+// Run runs a shell command line inside the system and returns its combined output.
 func (s *System) Run(line string) (string, error) {
 	out, err := s.Command("sh", "-c", line).CombinedOutput()
 	var exit *exec.ExitError

@@ -12,15 +12,15 @@ import (
 
 const (
 	stopTimeout       = 15 * time.Second
-	moveRetryTimeout  = 3 * time.Second       // for a refused move to be tried again
+	moveRetryTimeout  = 3 * time.Second       // how long to retry a rejected move
 	quickRestartDelay = 20 * time.Millisecond // much shorter than a lease
-	wallClockStep     = 400 * 24 * time.Hour  // a step of the time of day that nothing survives that counts by it
+	wallClockStep     = 400 * 24 * time.Hour  // large enough to break any logic based on wall time
 )
 
-// A doing is what a fault does.
+// An injectFunc is the type of Fault.Inject.
 type injectFunc = func(context.Context, *Injection) (func() error, error)
 
-// Faults returns what the demo shows, the first of [Table].
+// DemoFaults returns the faults that the demo shows, which are the first entries of [FaultTable].
 func DemoFaults() (out []Fault) {
 	for _, f := range FaultTable() {
 		if f.InDemo {
@@ -30,7 +30,7 @@ func DemoFaults() (out []Fault) {
 	return out
 }
 
-// Named returns the fault of that name in [Table].
+// FaultByName returns the entry of [FaultTable] with the given name.
 func FaultByName(name string) (Fault, bool) {
 	table := FaultTable()
 	i := slices.IndexFunc(table, func(f Fault) bool { return f.Name == name })
@@ -40,9 +40,9 @@ func FaultByName(name string) (Fault, bool) {
 	return table[i], true
 }
 
-// Table returns all faults that need no more than a cluster; the partition needs one
-// with an inside probe, since only that sees what an owner says that is cut off with its
-// clients. Those that a cluster's disks and memory groups are for follow in [Squeezes].
+// FaultTable returns all faults that need no disks or memory cgroups; see [ResourceFaults] for
+// those that do. The partition fault requires ClusterOptions.InsideProbe, because only the inside
+// probe can observe an owner that is partitioned together with its clients.
 func FaultTable() []Fault {
 	return slices.Concat(processFaults(), linkFaults(), commandFaults(), pairFaults(), leaderFaults(), clockFaults(), loadFaults())
 }
@@ -90,7 +90,7 @@ func pairFaults() []Fault {
 	}
 }
 
-// leaderFaults are done to a leader that is not the owner.
+// leaderFaults returns the faults that target a leader that is not the owner.
 func leaderFaults() (out []Fault) {
 	for _, f := range append(processFaults()[:4], linkFaults()[1:3]...) {
 		f.Name, f.Description = "leader-"+f.Name, "leader: "+f.Description
@@ -129,8 +129,8 @@ func stopNode(_ context.Context, inj *Injection) (func() error, error) {
 	return inj.Node.Start, inj.Node.proc.Stop(stopTimeout)
 }
 
-// moved has the group moved to the peer. One that was stopped and started just now is
-// refused until everybody has heard of its new life.
+// moveToPeer moves the group to the peer. It retries, because a peer that has just restarted is
+// rejected until all nodes have learned of the restart.
 func moveToPeer(ctx context.Context, inj *Injection) (func() error, error) {
 	deadline := Now().Add(moveRetryTimeout)
 	for {
@@ -160,13 +160,13 @@ func killAllNodes(_ context.Context, inj *Injection) (func() error, error) {
 	}, errors.Join(errs...)
 }
 
-// twoKilled leaves one node alive, which is no majority.
+// killNodeAndPeer kills two nodes, which leaves a three-node cluster without a majority.
 func killNodeAndPeer(_ context.Context, inj *Injection) (func() error, error) {
 	start := func() error { return errors.Join(inj.Node.Start(), inj.Peer.Start()) }
 	return start, errors.Join(inj.Node.proc.Kill(), inj.Peer.proc.Kill())
 }
 
-// atLink makes a doing of what is done to a host's cable.
+// injectOnLink returns an injectFunc that applies do to the target's host and reverts it with undo.
 func injectOnLink(do, undo func(*Host) error) injectFunc {
 	return func(_ context.Context, inj *Injection) (func() error, error) {
 		return func() error { return undo(inj.Node.Host) }, do(inj.Node.Host)
@@ -196,14 +196,14 @@ func flapLink(ctx context.Context, inj *Injection) (func() error, error) {
 	return nil, nil
 }
 
-// released has the daemon let go by hand. The command is to succeed.
+// releaseManually runs `quorate release` on the target and expects it to succeed.
 func releaseManually(ctx context.Context, inj *Injection) (func() error, error) {
 	_, err := inj.runRelease(ctx)
 	return nil, err
 }
 
-// releasedFrozen calls the same while the daemon cannot answer: it is to refuse, and to
-// leave the daemon's fence alone.
+// releaseWhileFrozen runs `quorate release` while the daemon is frozen. The command must refuse to
+// act and must leave the daemon's fence untouched.
 func releaseWhileFrozen(ctx context.Context, inj *Injection) (func() error, error) {
 	p := inj.Node.proc
 	if err := p.Freeze(); err != nil {
@@ -219,12 +219,13 @@ func releaseWhileFrozen(ctx context.Context, inj *Injection) (func() error, erro
 	return p.Thaw, nil
 }
 
-// release calls quorate release on the node's host.
+// runRelease runs `quorate release` on the target's host.
 func (inj *Injection) runRelease(ctx context.Context) ([]byte, error) {
 	return runCLIOn(ctx, inj.Node.Host, inj.Node.binary, "release", "--config", inj.Node.Config)
 }
 
-// unheard cuts the way from the node to its peer, the way back, or both.
+// blockPair returns an injectFunc that drops the frames from the target to its peer, from the peer
+// to the target, or both.
 func blockPair(toPeer, fromPeer bool) injectFunc {
 	return func(_ context.Context, inj *Injection) (func() error, error) {
 		var pairs [][2]*Host
@@ -251,8 +252,9 @@ func stepNodeClock(_ context.Context, inj *Injection) (func() error, error) {
 	return func() error { return p.StepWallClock(-wallClockStep) }, p.StepWallClock(wallClockStep)
 }
 
-// wallsThenKilled steps one node ahead and the others back, then kills the owner, so
-// that all that follows is decided by nodes of different days.
+// stepClocksAndKill steps the wall clocks of the owner and the other nodes, one back and the rest
+// forward, and then kills the owner. The failover is thus decided by nodes that disagree about the
+// date.
 func stepClocksAndKill(ctx context.Context, inj *Injection) (func() error, error) {
 	step := -wallClockStep
 	for _, n := range inj.Cluster.Nodes {
@@ -268,7 +270,7 @@ func stepClocksAndKill(ctx context.Context, inj *Injection) (func() error, error
 		return nil, err
 	}
 	restart, err := killNode(ctx, inj)
-	return func() error { // steps are undone by a second one the other way
+	return func() error { // each step is undone by an opposite step
 		errs := []error{restart()}
 		step := wallClockStep
 		for _, n := range inj.Cluster.Nodes {
@@ -281,8 +283,8 @@ func stepClocksAndKill(ctx context.Context, inj *Injection) (func() error, error
 	}, err
 }
 
-// wallsLogged looks whether the daemons took the stepped time for the time: each line of
-// their logs begins with it.
+// verifyClockStepLogged checks that the daemons saw the stepped clock, using the timestamps at the
+// start of their log lines.
 func verifyClockStepLogged(_ context.Context, inj *Injection) error {
 	ahead := "time=" + time.Now().Add(wallClockStep).Format("2006-01-")
 	back := "time=" + time.Now().Add(-wallClockStep).Format("2006-01-")
@@ -294,7 +296,7 @@ func verifyClockStepLogged(_ context.Context, inj *Injection) error {
 		}
 		all.WriteString(text)
 	}
-	// Whoever only follows may have nothing to log.
+	// One match is enough, because a follower may have had nothing to log.
 	if !strings.Contains(all.String(), ahead) && !strings.Contains(all.String(), back) {
 		return fmt.Errorf("no line of the logs has %q or %q: the step was not seen; they are\n%s", ahead, back, all.String())
 	}
@@ -309,7 +311,7 @@ func injectCPULoad(_ context.Context, inj *Injection) (func() error, error) {
 	return ld.Stop, nil
 }
 
-// starvedAnd does something on a machine that was starved a while before.
+// underCPULoad returns an injectFunc that starts a CPU load, waits briefly, and then calls inject.
 func underCPULoad(inject injectFunc) injectFunc {
 	return func(ctx context.Context, inj *Injection) (func() error, error) {
 		stopLoad, err := injectCPULoad(ctx, inj)

@@ -33,15 +33,16 @@ type laneFault struct {
 	also  bool // and the other way, in turn
 }
 
-// TestFaults does every fault of the table *runs times, with an IPv6 address in the group
-// and a keepalived of lower priority beside it. Outside there must never be two owners.
+// TestFaults injects every fault in the table *runs times. The group includes an IPv6 VIP, and a
+// keepalived with a lower priority runs on the LAN. The observers must never see two owners.
 func TestFaults(t *testing.T) {
 	if _, err := exec.LookPath("keepalived"); err != nil {
 		t.Skip("SKIPPED: keepalived is not installed (apt-get install keepalived)")
 	}
 	usual := ClusterOptions{
 		IPv6: true, Keepalived: true, InsideProbe: true, StablePeriod: 500 * time.Millisecond,
-		// When all nodes are down a router beside them does right to take over, after three of these.
+		// When all nodes are down a router beside them does right to take over, after three of
+		// these.
 		AdvertInterval: 5 * time.Second,
 	}
 	beside, alone := append(ownerLeads(usual).halves(), anotherLeads(usual), lifetimeFence(usual)), squeezed(usual)
@@ -61,7 +62,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// Every fault is complete, and the demo's six are among them.
+// TestTable checks that every fault is fully specified and that the table includes the demo's six
+// faults.
 func TestTable(t *testing.T) {
 	names := map[string]bool{}
 	for _, f := range append(FaultTable(), ResourceFaults()...) {
@@ -268,8 +270,9 @@ func (r *results) lateness() time.Duration {
 	return late[len(late)/2]
 }
 
-// markdown has a row for each fault. That there was one owner at a time, and that the keepalived outside
-// stayed Backup, is what every row has to say: only where it is otherwise is that written, behind the fault.
+// markdown has a row for each fault. That there was one owner at a time, and that the keepalived
+// outside stayed Backup, is what every row has to say: only where it is otherwise is that written,
+// behind the fault.
 func (r *results) markdown() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -317,7 +320,8 @@ func millis(d time.Duration) string {
 	return fmt.Sprintf("%d ms", d.Round(time.Millisecond).Milliseconds())
 }
 
-// A row says that there were two owners, or that keepalived took over, only where it was so.
+// TestSummary checks that a summary row reports two owners, or a takeover by keepalived, only if
+// that happened.
 func TestSummary(t *testing.T) {
 	well := FaultResult{MaxOutage: 400 * time.Millisecond, Verdict: Verdict{Outage: 10 * time.Millisecond, Owners: []string{"n1", "n2"}}}
 	bad := well

@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// ServeTCP returns whatever comes over a connection to EchoPort. Like the service of [Host.ServeEcho] it belongs to the lab.
+// ServeTCP starts a TCP echo service on EchoPort. Like [Host.ServeEcho], it runs in the test
+// process and is independent of the daemon.
 func (h *Host) ServeTCP() error {
 	var l net.Listener
 	err := h.Do(func() (err error) {
@@ -32,7 +33,7 @@ func (h *Host) ServeTCP() error {
 				return
 			}
 			go func() {
-				_, _ = io.Copy(c, c) // the other end says whether that was right
+				_, _ = io.Copy(c, c) // the client detects any error
 				_ = c.Close()
 			}()
 		}
@@ -40,18 +41,20 @@ func (h *Host) ServeTCP() error {
 	return nil
 }
 
-// Talks are open connections. Over each of them bytes go there and back, which is checked.
+// TCPStreams is a set of open TCP connections, each of which continuously sends data to the echo
+// service and verifies the response.
 type TCPStreams struct {
 	wg          sync.WaitGroup
 	conns       []net.Conn
 	closing     atomic.Bool
-	BytesEchoed atomic.Int64 // bytes that came back right
+	BytesEchoed atomic.Int64 // total bytes echoed correctly
 
 	mu     sync.Mutex
 	Errors []error
 }
 
-// MovedWhileTalking is a planned move during a transfer that is checked. The group must have keep_connections, and the transfer goes on.
+// MoveDuringTransfer returns a fault that performs a planned move during a verified TCP transfer,
+// which must continue. The group must have keep_connections set.
 func MoveDuringTransfer() Fault {
 	return Fault{Name: "move-talking", Description: "planned move, a transfer goes on", Target: TargetOwner, Effect: Handover, Layer: CommandLayer, Duration: 2 * time.Second,
 		Inject: func(ctx context.Context, inj *Injection) (func() error, error) {
@@ -71,12 +74,13 @@ func MoveDuringTransfer() Fault {
 		}}
 }
 
-// Talk has the cluster's client open connections: see [Host.Talk].
+// StartStreams opens streams from the cluster's client host to the VIPs. See [Host.StartStreams].
 func (c *Cluster) StartStreams(perAddr, size int, interval time.Duration) (*TCPStreams, error) {
 	return c.Client.host.StartStreams(c.vipAddrs(), perAddr, size, interval)
 }
 
-// Talk opens so many connections to each address, and sends a block of that size over each of them again and again.
+// StartStreams opens perAddr connections to each address. Each connection repeatedly sends a block
+// of size bytes, verifies the echo, and pauses for interval.
 func (h *Host) StartStreams(to []netip.Addr, perAddr, size int, interval time.Duration) (*TCPStreams, error) {
 	s := &TCPStreams{}
 	err := h.Do(func() error {
@@ -104,7 +108,7 @@ func (h *Host) StartStreams(to []netip.Addr, perAddr, size int, interval time.Du
 	return s, nil
 }
 
-// talk returns why the connection has ended.
+// echoLoop sends and verifies blocks until the connection fails, and returns the error.
 func (s *TCPStreams) echoLoop(c net.Conn, size int, interval time.Duration) error {
 	block, back := make([]byte, size), make([]byte, size)
 	for n := byte(1); ; n++ {
@@ -128,14 +132,14 @@ func (s *TCPStreams) echoLoop(c net.Conn, size int, interval time.Duration) erro
 	}
 }
 
-// Ended returns how many connections have ended.
+// NumFailed returns the number of connections that have failed.
 func (s *TCPStreams) NumFailed() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.Errors)
 }
 
-// End closes what is still open, and returns why the others have ended.
+// Close closes all connections and returns the errors of those that failed earlier.
 func (s *TCPStreams) Close() error {
 	s.closing.Store(true)
 	for _, c := range s.conns {

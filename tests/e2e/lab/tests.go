@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// For makes a lab that goes with a test, after removing what killed runs left. Its directory stays if the test fails.
+// NewForTest cleans up after killed test runs, and returns a lab that is closed when the test ends.
+// The lab's directory is kept if the test fails. NewForTest skips the test unless it runs as root.
 func NewForTest(t testing.TB) *Lab {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -37,9 +38,11 @@ func NewForTest(t testing.TB) *Lab {
 	return l
 }
 
-// RunTests runs a package's tests that wait for timers most of the time: unless the command line says how many, this many at once, which
-// is more than there are processors, and half as many again where the kernel has room for their neighbours. dir is where they may
-// build the program under test, until they are done. It returns the exit code.
+// RunTests runs the tests of a package and returns the exit code. It is meant for tests that mostly
+// wait for timers, so parallel may exceed the number of CPUs. Unless -parallel is given, RunTests
+// runs that many tests at once, or 50% more if the kernel's neighbour table is large enough. It
+// sets *dir to a temporary directory for building the program under test, and removes the directory
+// afterwards.
 func RunTests(m interface{ Run() int }, parallel int, dir *string) int {
 	flag.Parse()
 	code, err := runTests(m, parallel, dir)
@@ -54,7 +57,8 @@ func runTests(m interface{ Run() int }, parallel int, dir *string) (code int, er
 	if eventually.HasLargeNeighborTable() {
 		parallel += parallel / 2
 	}
-	// On a busy machine each thread gets little. With few of them, all tests wait for one that has lost its processor.
+	// On a busy machine each thread gets little CPU time. With few threads, all tests would wait
+	// for one that has been preempted.
 	runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), parallel))
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
 		if err := f.Value.Set(strconv.Itoa(parallel)); err != nil {

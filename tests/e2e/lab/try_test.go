@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// TestTry makes faults on purpose with the command line, and compares what it reports
-// with what the judge outside saw.
+// TestTry runs fault drills through the CLI, and compares their reports with what the lab's
+// observers recorded.
 func TestTry(t *testing.T) {
 	t.Parallel()
 	const six = "six"

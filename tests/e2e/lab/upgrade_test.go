@@ -13,7 +13,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// A release is a commit that counts as released: what it wrote and said is understood by every later version.
+// A release is a commit that counts as released: what it wrote and said is understood by every
+// later version.
 type release struct {
 	commit string
 	level  uint8 // that its nodes agree on among themselves
@@ -24,8 +25,9 @@ var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef5
 // built has a function for each commit that builds it once.
 var built sync.Map
 
-// buildRelease builds the quorate of an earlier commit of this repository. With -trimpath Go compiles an earlier release once, and not
-// each time. go run keeps also the linked program in its cache, which go build does not. Without optimizing, that takes a quarter less time.
+// buildRelease builds the quorate of an earlier commit of this repository. With -trimpath Go
+// compiles an earlier release once, and not each time. go run keeps also the linked program in its
+// cache, which go build does not. Without optimizing, that takes a quarter less time.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	if out, err := exec.Command("git", "-C", "../../..", "cat-file", "-e", commit).CombinedOutput(); err != nil {
@@ -47,8 +49,8 @@ func agreed(t *testing.T, c *Cluster, level uint8) {
 	})
 }
 
-// TestUpgrade replaces the nodes of a cluster by this version, one at a time, as an operator does: with what they have
-// stored. One goes back once. All the time nodes of both versions work together.
+// TestUpgrade performs a rolling upgrade to this version, in which each node keeps its stored data
+// and one node is rolled back once. Nodes of both versions must interoperate throughout.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, r := range releases {
@@ -91,8 +93,8 @@ func upgrade(t *testing.T, r release) {
 		t.Helper()
 		for range c.Nodes {
 			owner := ownerOf(t, c)
-			// A node that has just started does not know yet that it reaches the LAN. As long as there are nodes that
-			// do not know this reason, it says that a check fails.
+			// A node that has just started does not know yet that it reaches the LAN. As long as
+			// there are nodes that do not know this reason, it says that a check fails.
 			until(t, "the other node can hold the group", eventually.Slack, func() bool {
 				err := c.Move(t.Context(), owner, c.OtherNode(owner))
 				if err != nil && strings.Contains(err.Error(), "cannot hold group "+Group+": check-failed") {

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Usage is what a daemon and its children have taken: processor time in all, how often a thread of theirs was given a processor for it, and
-// memory now.
+// Usage is a sample of the resource usage of a daemon and its descendants: the total CPU time, the
+// number of times that their threads were scheduled, and the current resident memory.
 type Usage struct {
 	CPUTime time.Duration
 	Wakeups int
@@ -20,20 +20,20 @@ type Usage struct {
 	At      Instant
 }
 
-// Share is how much of one processor, in percent, was taken from an earlier reading to this one.
+// CPUPercent returns the CPU usage between an earlier sample and u, as a percentage of one CPU.
 func (u Usage) CPUPercent(since Usage) float64 {
 	return 100 * float64(u.CPUTime-since.CPUTime) / float64(u.At.Sub(since.At))
 }
 
-// Wakes is how often in a second a thread was woken from an earlier reading to this one. On a busy machine it is more, since a thread that had to
-// make room counts once more.
+// WakeupsPerSecond returns the rate of thread wakeups between an earlier sample and u. The rate is
+// higher on a busy machine, because a thread is counted again after each preemption.
 func (u Usage) WakeupsPerSecond(since Usage) float64 {
 	return float64(u.Wakeups-since.Wakeups) / u.At.Sub(since.At).Seconds()
 }
 
-// Usage reads it from /proc. The processor time is what the scheduler has measured for each
-// thread: the sum in stat is sampled, and a program that runs for microseconds at a time on
-// the clock's tick looks twice as busy in it.
+// Usage samples the resource usage of the process from /proc. The CPU time comes from each thread's
+// schedstat. The total in stat is sampled on the clock tick, and overstates by a factor of two a
+// program that runs for microseconds on each tick.
 func (p *Process) Usage() (u Usage, err error) {
 	for _, pid := range append(descendants(p.Pid()), p.Pid()) {
 		if err := u.add(filepath.Join("/proc", strconv.Itoa(pid))); err != nil {
@@ -44,7 +44,7 @@ func (p *Process) Usage() (u Usage, err error) {
 	return u, nil
 }
 
-// add adds one process.
+// add adds the usage of the process with the given /proc directory.
 func (u *Usage) add(dir string) error {
 	threads, err := filepath.Glob(filepath.Join(dir, "task", "*", "schedstat"))
 	if err != nil {
@@ -53,7 +53,7 @@ func (u *Usage) add(dir string) error {
 	for _, thread := range threads {
 		text, err := os.ReadFile(thread)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // it has ended
+			continue // the thread has exited
 		}
 		if err != nil {
 			return err

@@ -7,22 +7,27 @@ import (
 	"time"
 )
 
-// A Verdict is what was seen from outside in a window of time.
+// A Verdict summarises what the observers recorded in a time window.
 type Verdict struct {
-	From             Instant       `json:"from"`
-	To               Instant       `json:"to"`
-	Outage           time.Duration `json:"outage_ns"`          // longest time in which nobody answered by ARP
-	Outage6          time.Duration `json:"outage6_ns"`         // the same by neighbour discovery; 0 without IPv6
-	ClientOutage     time.Duration `json:"client_outage_ns"`   // longest time in which the client got nothing
-	TwoOwners        time.Duration `json:"two_owners_ns"`      // time with two owners, of either family
-	Overlaps         []Span        `json:"overlaps"`           // when that was
-	Owners           []string      `json:"owners"`             // who answered, in order
-	KeepalivedActive bool          `json:"keepalived_left"`    // keepalived sent an advert or held an address
-	ProbeGap         time.Duration `json:"longest_unasked_ns"` // longest time in which the probe itself asked nothing
+	From   Instant       `json:"from"`
+	To     Instant       `json:"to"`
+	Outage time.Duration `json:"outage_ns"` // longest time without an ARP reply
+	// Longest time without a neighbour discovery reply; 0 without IPv6.
+	Outage6 time.Duration `json:"outage6_ns"`
+	// Longest time without a reply to the client.
+	ClientOutage time.Duration `json:"client_outage_ns"`
+	// Total time with two owners, in either address family.
+	TwoOwners time.Duration `json:"two_owners_ns"`
+	Overlaps  []Span        `json:"overlaps"` // the spans with two owners
+	Owners    []string      `json:"owners"`   // the hosts that replied, in order
+	// Whether keepalived sent an advert or held a VIP.
+	KeepalivedActive bool `json:"keepalived_left"`
+	// Longest time in which the probe sent no request.
+	ProbeGap time.Duration `json:"longest_unasked_ns"`
 }
 
-// Judge looks at everything recorded from one instant to another. It fails when an
-// observer was broken, since its silence would prove nothing.
+// Judge evaluates everything recorded in [from, to]. It returns an error if an observer has failed,
+// because the absence of records would then prove nothing.
 func (c *Cluster) Judge(from, to Instant) (Verdict, error) {
 	v := Verdict{From: from, To: to}
 	traces := func(probes []*Probe) (out []Trace) {

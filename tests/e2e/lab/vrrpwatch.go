@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// An Advert is one VRRP advertisement (RFC 9568, section 5), as a host sent it.
+// An Advert is a VRRP advertisement (RFC 9568, section 5) that a host sent.
 type Advert struct {
 	Host     string     `json:"host"`
 	At       Instant    `json:"at"`
@@ -23,23 +23,24 @@ type Advert struct {
 	Priority int        `json:"priority"`
 }
 
-// A Holding is one observation that a host got (Held) or lost an address.
+// An AddressChange records that an address was added to a host (Held is true) or removed from it.
 type AddressChange struct {
 	Host string     `json:"host"`
 	Addr netip.Addr `json:"addr"`
 	At   Instant    `json:"at"`
 	Held bool       `json:"held"`
-	// ValidLft is the lifetime seen first, in seconds; Forever when without end.
+	// ValidLft is the valid lifetime in seconds when the address was first seen, or
+	// InfiniteLifetime for a permanent address.
 	ValidLft int `json:"valid_lft,omitempty"`
 }
 
-// A VRRPWatch stands at a host's switch port and at its address list: it records what
-// adverts the host sends, also those that a cut swallows, and when it holds which of
-// the watched addresses.
+// A VRRPWatch monitors a host's outgoing frames and its addresses. It records the adverts that the
+// host sends, including those that injected loss then drops, and when the host holds each of the
+// watched addresses.
 type VRRPWatch struct {
 	host       *Host
 	capture    *Capture
-	addrEvents *os.File // where the kernel tells that an address has come or gone
+	addrEvents *os.File // netlink socket for address notifications
 	cancel     chan struct{}
 	wg         sync.WaitGroup
 	once       sync.Once
@@ -50,8 +51,8 @@ type VRRPWatch struct {
 	err         error
 }
 
-// Watch starts a watch of the host for the given addresses. It ends with Close of the
-// watch or of the lab.
+// StartVRRPWatch starts watching the host's adverts and the given addresses. The watch runs until
+// it or the lab is closed.
 func (h *Host) StartVRRPWatch(addrs ...netip.Addr) (*VRRPWatch, error) {
 	w := &VRRPWatch{host: h, cancel: make(chan struct{})}
 	filter, err := vrrpFilter()
@@ -82,7 +83,8 @@ const (
 	etherHeader = 14
 )
 
-// vrrpFilter lets IP protocol 112 pass, in IPv4 and directly in IPv6.
+// vrrpFilter returns a filter that accepts IP protocol 112, in IPv4 and in IPv6 without extension
+// headers.
 func vrrpFilter() ([]bpf.RawInstruction, error) {
 	prog, err := bpf.Assemble([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: 12, Size: 2},
@@ -102,12 +104,12 @@ func vrrpFilter() ([]bpf.RawInstruction, error) {
 	return prog, nil
 }
 
-// Close ends the watch; its records stay. It may be called again.
+// Close stops the watch. The records remain available. Close is idempotent.
 func (w *VRRPWatch) Close() {
 	w.once.Do(func() {
 		close(w.cancel)
 		w.capture.Close()
-		_ = w.addrEvents.Close() // ends follow
+		_ = w.addrEvents.Close() // stops trackAddresses
 		w.wg.Wait()
 	})
 }
@@ -120,15 +122,15 @@ func (w *VRRPWatch) Adverts(from, to Instant) []Advert {
 	return slices.DeleteFunc(slices.Clone(w.adverts), func(a Advert) bool { return a.At < from || a.At > to })
 }
 
-// Holdings returns all changes so far.
+// AddressChanges returns all address changes recorded so far.
 func (w *VRRPWatch) AddressChanges() []AddressChange {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.addrChanges)
 }
 
-// Acted says whether in [from, to] the host sent an advert or held a watched address:
-// for a router that should have been Backup throughout, it left that state.
+// WasActive reports whether the host sent an advert or held a watched address in [from, to]. For a
+// router that should have stayed in the Backup state, true means that it left that state.
 func (w *VRRPWatch) WasActive(from, to Instant) bool {
 	if len(w.Adverts(from, to)) > 0 {
 		return true
@@ -151,7 +153,7 @@ func (w *VRRPWatch) WasActive(from, to Instant) bool {
 	return false
 }
 
-// Err returns what went wrong in the watch itself, if anything.
+// Err returns the error that stopped the watch or its capture, if any.
 func (w *VRRPWatch) Err() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -182,7 +184,8 @@ func (w *VRRPWatch) recordAdvert(frame []byte, at Instant) {
 	w.adverts = append(w.adverts, a)
 }
 
-// parseAdvert reads as much as the judge needs, and is no judge of the rest.
+// parseAdvert extracts the fields of Advert from a frame. It does not validate the rest of the
+// packet.
 func parseAdvert(frame []byte) (Advert, bool) {
 	if len(frame) < etherHeader {
 		return Advert{}, false
@@ -211,7 +214,8 @@ func parseAdvert(frame []byte) (Advert, bool) {
 	return a, true
 }
 
-// follow looks at the host's addresses whenever they have changed, and returns why it cannot go on.
+// trackAddresses rereads the host's addresses after every netlink notification and records the
+// changes. It returns the error that stopped it.
 func (w *VRRPWatch) trackAddresses(addrs []netip.Addr) error {
 	held := map[netip.Addr]bool{}
 	for {
@@ -234,7 +238,8 @@ func (w *VRRPWatch) trackAddresses(addrs []netip.Addr) error {
 			w.addrChanges = append(w.addrChanges, change)
 			w.mu.Unlock()
 		}
-		if _, err := w.addrEvents.Read(make([]byte, 1)); err != nil && !errors.Is(err, unix.ENOBUFS) { // too many changes are a change too
+		// ENOBUFS means lost notifications, which also calls for a reread.
+		if _, err := w.addrEvents.Read(make([]byte, 1)); err != nil && !errors.Is(err, unix.ENOBUFS) {
 			return err
 		}
 	}

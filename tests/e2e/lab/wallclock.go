@@ -16,29 +16,31 @@ import (
 	"time"
 )
 
-// ErrNoWallStep means that the time of day of a single process cannot be stepped here.
+// ErrNoClockStep indicates that the wall clock of a single process cannot be stepped on this
+// architecture.
 var ErrNoClockStep = errors.New("the time of day of one process can be stepped on amd64 only")
 
-// Stepping the machine's time of day would hit everybody on it. Programs read it
-// through a function that the kernel maps into each of them (vdso(7)), and a debugger
-// may write to that mapping: the page becomes the process's own. This puts there
+// clockGettimeStub is amd64 code that replaces clock_gettime in one process. Stepping the machine's
+// wall clock would affect every process. However, programs read the clock through the vDSO (see
+// vdso(7)), and a debugger may write to that mapping, which gives the process a private copy of the
+// page. The stub is:
 //
-//	mov  eax, 228          clock_gettime, by an ordinary system call
+//	mov  eax, 228           clock_gettime, as an ordinary system call
 //	syscall
-//	test edi, edi          CLOCK_REALTIME is 0
+//	test edi, edi           CLOCK_REALTIME is 0
 //	jne  1f
-//	add  qword [rsi], step seconds
+//	add  qword [rsi], step  seconds
 //	1: ret
 //
-// so that one process finds its time of day stepped, and its other clocks as they were.
+// The patched process sees a stepped wall clock, while its other clocks are unchanged.
 var clockGettimeStub = []byte{0xb8, 0xe4, 0, 0, 0, 0x0f, 0x05, 0x85, 0xff, 0x75, 0x07, 0x48, 0x81, 0x06, 0, 0, 0, 0, 0xc3}
 
-// stepAt is where in the stub the step is, a signed number of 32 bits.
+// stubStepOffset is the offset in clockGettimeStub of the step, a signed 32-bit number of seconds.
 const stubStepOffset = 14
 
-// StepWall moves the process's time of day, by whole seconds, for the rest of its life
-// or until it is stepped back. The process is stopped for a moment; it must not be
-// frozen otherwise meanwhile. With one that has ended there is nothing to do.
+// StepWallClock shifts the process's wall clock by a whole number of seconds, until the process
+// exits or the clock is stepped back. It suspends the process briefly, so the caller must not
+// freeze the process concurrently. It does nothing if the process has exited.
 func (p *Process) StepWallClock(by time.Duration) error {
 	if runtime.GOARCH != "amd64" {
 		return ErrNoClockStep
@@ -59,7 +61,8 @@ func (p *Process) StepWallClock(by time.Duration) error {
 	return fmt.Errorf("step the time of day of %s: a thread was reading it, %d times over", p.Name, tries)
 }
 
-// stepWall says false when a thread was just where it would have written.
+// tryStepWallClock makes one attempt to patch the vDSO. It returns false if a thread was executing
+// the code to be overwritten.
 func (p *Process) tryStepWallClock(seconds int64) (done bool, err error) {
 	if err := p.Freeze(); err != nil {
 		return false, err
@@ -90,7 +93,8 @@ func (p *Process) tryStepWallClock(seconds int64) (done bool, err error) {
 	if _, err := mem.ReadAt(oldCode, int64(addr)); err != nil {
 		return false, err
 	}
-	if bytes.Equal(oldCode[:stubStepOffset], code[:stubStepOffset]) { // it was stepped before
+	// Already patched, so add to the earlier step.
+	if bytes.Equal(oldCode[:stubStepOffset], code[:stubStepOffset]) {
 		seconds += int64(int32(binary.LittleEndian.Uint32(oldCode[stubStepOffset:])))
 	}
 	if seconds < math.MinInt32 || seconds > math.MaxInt32 {
@@ -105,7 +109,7 @@ func (p *Process) procPath(name string) string {
 	return filepath.Join("/proc", strconv.Itoa(p.Pid()), name)
 }
 
-// stopped waits until every thread of a process that was sent SIGSTOP has stopped.
+// waitStopped waits until every thread of the process has stopped after a SIGSTOP.
 func (p *Process) waitStopped() error {
 	deadline := Now().Add(5 * time.Second)
 	for {
@@ -117,7 +121,7 @@ func (p *Process) waitStopped() error {
 		for _, path := range stats {
 			b, err := os.ReadFile(path)
 			if err != nil {
-				continue // the thread ended meanwhile
+				continue // the thread has exited
 			}
 			_, rest, _ := strings.Cut(string(b), ") ")
 			all = all && strings.HasPrefix(rest, "T")
@@ -132,7 +136,7 @@ func (p *Process) waitStopped() error {
 	}
 }
 
-// inside says whether a stopped thread stands in [from, to).
+// hasThreadIn reports whether the program counter of any stopped thread is in [from, to).
 func (p *Process) hasThreadIn(from, to uint64) (bool, error) {
 	paths, err := filepath.Glob(p.procPath("task/*/syscall"))
 	if err != nil {
@@ -143,7 +147,7 @@ func (p *Process) hasThreadIn(from, to uint64) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		words := strings.Fields(string(b)) // the last is where it goes on
+		words := strings.Fields(string(b)) // the last field is the program counter
 		pc, err := strconv.ParseUint(words[len(words)-1], 0, 64)
 		if err != nil {
 			return false, fmt.Errorf("read where a thread stands, %q: %w", b, err)
@@ -155,7 +159,7 @@ func (p *Process) hasThreadIn(from, to uint64) (bool, error) {
 	return false, nil
 }
 
-// vdsoStart returns where the kernel's mapping is in a process ("self" is one too).
+// vdsoStart returns the start address of the vDSO in a process. pid may be "self".
 func vdsoStart(pid string) (uint64, error) {
 	maps, err := os.ReadFile(filepath.Join("/proc", pid, "maps"))
 	if err != nil {
@@ -171,8 +175,8 @@ func vdsoStart(pid string) (uint64, error) {
 	return 0, errors.New("it has no [vdso]")
 }
 
-// clockGettimeOffset returns where in the kernel's mapping its clock_gettime is: every
-// process has the same image.
+// clockGettimeOffset returns the offset of clock_gettime in the vDSO, which is the same in every
+// process.
 func clockGettimeOffset() (offset uint64, err error) {
 	start, err := vdsoStart("self")
 	if err != nil {
@@ -183,7 +187,7 @@ func clockGettimeOffset() (offset uint64, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, mem.Close()) }()
-	const maxImageSize = 1 << 20 // bytes; the image is two pages
+	const maxImageSize = 1 << 20 // bytes; the actual image is two pages
 	image, err := elf.NewFile(io.NewSectionReader(mem, int64(start), maxImageSize))
 	if err != nil {
 		return 0, err

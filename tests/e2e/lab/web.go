@@ -10,18 +10,18 @@ import (
 	"time"
 )
 
-// HTTPPort is where a node serves `http`, if [ClusterOptions].HTTP says so.
+// HTTPPort is the port on which a node serves `http` if [ClusterOptions].HTTP is set.
 const HTTPPort = "7951"
 
-// webTime bounds how long a connection to a node's port may take.
+// httpTimeout limits how long the proxy waits to connect to a node or to read a request header.
 const httpTimeout = time.Second
 
-// web is where the node serves `http`, in the network of its host.
+// httpURL returns the URL of the node's HTTP server on the lab's LAN.
 func (n *Node) httpURL() *url.URL {
 	return &url.URL{Scheme: "http", Host: net.JoinHostPort(n.Host.IPv4.String(), HTTPPort)}
 }
 
-// dial connects from the node's own host.
+// dial opens a connection from the node's network namespace.
 func (n *Node) dial(_ context.Context, network, address string) (conn net.Conn, err error) {
 	err = n.Host.Do(func() error {
 		conn, err = net.DialTimeout(network, address, httpTimeout) //nolint:noctx // the namespace is the thread's
@@ -30,8 +30,8 @@ func (n *Node) dial(_ context.Context, network, address string) (conn net.Conn, 
 	return conn, err
 }
 
-// ServeWeb has a browser of this machine reach what the node serves in the lab's network. It returns the address for
-// that, which is good until end is called.
+// ProxyHTTP starts a reverse proxy on the loopback interface, so that a browser outside the lab can
+// reach the node's HTTP server. It returns the proxy's URL, which is valid until stop is called.
 func (n *Node) ProxyHTTP() (address string, stop func(), err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -41,6 +41,6 @@ func (n *Node) ProxyHTTP() (address string, stop func(), err error) {
 	proxy.Transport = &http.Transport{DialContext: n.dial}
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 	s := &http.Server{Handler: proxy, ReadHeaderTimeout: httpTimeout}
-	go func() { _ = s.Serve(l) }() // until it is closed
+	go func() { _ = s.Serve(l) }() // returns when the server is closed
 	return "http://" + l.Addr().String() + "/", func() { _ = s.Close() }, nil
 }

@@ -1,4 +1,5 @@
-// Package manifests holds deploy/kubernetes to Kubernetes' own types: `kubectl kustomize` builds it, and every field is known.
+// Package manifests validates deploy/kubernetes against the Kubernetes API types. `kubectl
+// kustomize` must build the manifests, and they must have no unknown fields.
 package manifests
 
 import (
@@ -49,7 +50,8 @@ func TestNodes(t *testing.T) {
 	}
 }
 
-// TestServices: one kustomization has all that Services need, also for a cluster that had MetalLB.
+// TestServices checks that one kustomization has everything that Services need, including on a
+// cluster that used MetalLB before.
 func TestServices(t *testing.T) {
 	set := build(t, "instead-of-metallb", "ClusterRole", "ClusterRoleBinding", "ConfigMap", "DaemonSet", "Namespace", "Role", "RoleBinding", "ServiceAccount")
 	spec := set.Spec.Template.Spec

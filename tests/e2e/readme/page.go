@@ -1,4 +1,5 @@
-// Package readme tries the first page as a newcomer does: each command as it stands, on hosts of their own.
+// Package readme tests the README as a new user would follow it, by running each command verbatim
+// on separate hosts.
 package readme
 
 import (
@@ -8,17 +9,17 @@ import (
 	"strings"
 )
 
-// A command is a line of the page for a shell.
+// A command is a shell command line from the README.
 type command struct {
 	line    string
-	comment string // its comment
-	output  string // what the page shows below it
+	comment string // the trailing shell comment
+	output  string // the output shown below the command
 }
 
-// A page is what a README has for people to type, and to compare with what they see.
+// A page holds the commands of a README and the results that the README shows for them.
 type page struct {
-	commands []command // in code blocks
-	inline   []string  // commands of quorate in the text
+	commands []command // from code blocks
+	inline   []string  // quorate commands from inline code spans
 	config   string    // the configuration that `quorate init` writes
 }
 
@@ -28,7 +29,8 @@ var (
 	trailingCommentPattern = regexp.MustCompile(`^(\S.*?)\s+# (.+)$`)
 )
 
-// read refuses a code block of a kind that it does not know, so that no command is left out.
+// parsePage parses a README. It returns an error for a code block that it does not recognise, so
+// that no command goes untested.
 func parsePage(file string) (page, error) {
 	var p page
 	b, err := os.ReadFile(file)
@@ -64,10 +66,10 @@ func parsePage(file string) (page, error) {
 	return p, nil
 }
 
-// program is what a command of the page begins with.
+// knownCommandPattern matches the programs that a README command may start with.
 var knownCommandPattern = regexp.MustCompile(`^(sudo make|dpkg|quorate|docker compose|docker run|curl|dig|cd) `)
 
-// links returns the links of a page of the manual, without what stands in code blocks.
+// links returns the link targets of a Markdown page, ignoring code blocks.
 func links(text string) (out []string) {
 	for _, m := range linkPattern.FindAllStringSubmatch(codeBlockPattern.ReplaceAllString(text, ""), -1) {
 		out = append(out, m[1])
@@ -75,7 +77,7 @@ func links(text string) (out []string) {
 	return out
 }
 
-// anchors returns the names by which links find the headings of a page.
+// anchors returns the set of link anchors for the headings of a Markdown page.
 func anchors(text string) map[string]bool {
 	out := map[string]bool{}
 	for _, m := range headingPattern.FindAllStringSubmatch(codeBlockPattern.ReplaceAllString(text, ""), -1) {

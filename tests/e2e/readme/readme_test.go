@@ -36,7 +36,8 @@ var notRun = map[string]string{
 // places are where the comments of the commands say that they are to be run.
 var places = map[string][]int{"on each host": {1, 2, 3}, "on one:": {1}, "on the others:": {2, 3}}
 
-// The pages have the same commands. Those for Docker Compose, which only the Chinese one has, are those of the examples' own pages.
+// TestSameCommands checks that the READMEs have the same commands. The Docker Compose commands,
+// which only the Chinese README has, must match those on the examples' own pages.
 func TestSameCommands(t *testing.T) {
 	en, zh := mustRead(t, english), mustRead(t, chinese)
 	if len(zh.commands) < len(en.commands) {
@@ -69,7 +70,8 @@ func TestSameCommands(t *testing.T) {
 	}
 }
 
-// Every link from one page of the manual to another leads to a page and a heading that are there, also where the packages put them.
+// TestLinks checks that every link between pages of the manual points to an existing page and
+// heading, including in the layout that the packages install.
 func TestLinks(t *testing.T) {
 	installed := t.TempDir()
 	cmd := exec.Command("deploy/package/manual.sh", installed)
@@ -114,7 +116,7 @@ func linked(t *testing.T, root string) {
 	}
 }
 
-// The argument for the promise names the tests of its steps. They are there.
+// TestNamedTests checks that the tests cited by the safety argument exist.
 func TestNamedTests(t *testing.T) {
 	there := map[string]bool{}
 	must.Do(t, filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
@@ -139,7 +141,7 @@ func TestNamedTests(t *testing.T) {
 	}
 }
 
-// TestCommands installs quorate on three hosts, and does all that the page says, word for word.
+// TestCommands installs quorate on three hosts and runs every command of the README verbatim.
 func TestCommands(t *testing.T) {
 	l, dist := packed(t)
 	p := mustRead(t, english)
@@ -184,7 +186,8 @@ var pack = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("make", "-C", "../../..", "package", "ARCHES="+runtime.GOARCH, "DIST="+filepath.Join(buildDir, "dist")).CombinedOutput()
 })
 
-// packed begins a test that installs the package, beside the other one. It returns a lab, and the folder of the package.
+// packed begins a test that installs the package, beside the other one. It returns a lab, and the
+// folder of the package.
 func packed(t *testing.T) (*lab.Lab, string) {
 	t.Helper()
 	if testing.Short() {
@@ -246,7 +249,8 @@ func (n *newcomer) do(t *testing.T, c command) {
 	}
 }
 
-// look runs a command of which the page shows the output, until it is like that: the reader types more slowly than nodes start.
+// look runs a command of which the page shows the output, until it is like that: the reader types
+// more slowly than nodes start.
 func (n *newcomer) look(t *testing.T, c command) {
 	t.Helper()
 	h := n.hosts[0]
@@ -264,7 +268,8 @@ func (n *newcomer) look(t *testing.T, c command) {
 	t.Logf("n1# %s\n%s", c.line, out)
 }
 
-// alike takes from an output what differs from one time or kernel to the next: numbers, the width of columns, who leads and who owns.
+// alike takes from an output what differs from one time or kernel to the next: numbers, the width
+// of columns, who leads and who owns.
 func alike(out string) string {
 	out = strings.ReplaceAll(out, "(clsact)", "(tcx)")
 	out = regexp.MustCompile(`,? *leader,? ?`).ReplaceAllString(out, " ")
@@ -285,7 +290,8 @@ func (n *newcomer) doInline(t *testing.T, line string) {
 	}
 }
 
-// replace does what the manual says of a lost host: the third one loses its disk, and votes again in the end.
+// replace does what the manual says of a lost host: the third one loses its disk, and votes again
+// in the end.
 func (n *newcomer) replace(t *testing.T) {
 	t.Helper()
 	text := must.Get(os.ReadFile(operations))(t)

@@ -14,8 +14,8 @@ import (
 
 const witnessPage = "../../../docs/witness.md"
 
-// TestTwoHostsAndAWitness does the three commands of the page on three hosts. The address is served, either host may fail
-// afterwards, and the witness too.
+// TestTwoHostsAndAWitness runs the three commands of the witness guide on three hosts. The VIP must
+// be served, and must survive the failure of either host or of the witness.
 func TestTwoHostsAndAWitness(t *testing.T) {
 	l, dist := packed(t)
 	text := must.Get(os.ReadFile(witnessPage))(t)

@@ -29,8 +29,9 @@ type reply struct {
 	err       error
 }
 
-// ask has a host ask a service every so often until the test ends. One question waits for the one before. What ask opens
-// is in the host's network, if it does so itself and not in another goroutine.
+// ask has a host ask a service every so often until the test ends. One question waits for the one
+// before. What ask opens is in the host's network, if it does so itself and not in another
+// goroutine.
 func ask(t *testing.T, h *lab.Host, every time.Duration, ask func() (who string, err error)) *client {
 	t.Helper()
 	c := &client{}
@@ -118,7 +119,8 @@ func (c *client) servedBy(t *testing.T, name string) {
 	})
 }
 
-// step does something to the services, waits until the client is served again, and returns what it noticed.
+// step does something to the services, waits until the client is served again, and returns what it
+// noticed.
 func (c *client) step(t *testing.T, what string, do func()) notice {
 	t.Helper()
 	from := lab.Now()
@@ -136,7 +138,8 @@ func (n notice) nothingFailed(t *testing.T) {
 	}
 }
 
-// movesFrom does something to the owner's host, after which another one is to serve. It returns that.
+// movesFrom does something to the owner's host, after which another one is to serve. It returns
+// that.
 func (c *client) movesFrom(t *testing.T, s *site, what string, owner *host, do func()) *host {
 	t.Helper()
 	from := lab.Now()

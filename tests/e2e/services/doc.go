@@ -1,3 +1,4 @@
-// Package services has the examples of deploy/examples do what docs/services.md says of them: with the real programs as
-// Debian has them, on hosts with files and processes of their own, and clients that notice what fails.
+// Package services verifies that the examples in deploy/examples behave as docs/services.md
+// describes. The tests run the real Debian programs on hosts with separate file systems and process
+// trees, and use clients that record every failure.
 package services

@@ -68,8 +68,8 @@ func (s *site) addOutside(t *testing.T) {
 	}()
 }
 
-// connect has each host begin a connection from the same port, and returns clients that go on speaking in it. The
-// firewall gives one of two such connections another port.
+// connect has each host begin a connection from the same port, and returns clients that go on
+// speaking in it. The firewall gives one of two such connections another port.
 func (s *site) connect(t *testing.T, port uint16, hosts ...*lab.Host) (clients []*client) {
 	t.Helper()
 	for _, h := range hosts {
@@ -94,7 +94,8 @@ func (s *site) connect(t *testing.T, port uint16, hosts ...*lab.Host) (clients [
 	return clients
 }
 
-// A gateway is the site with firewalls on the first two hosts, and connections that go through them.
+// A gateway is the site with firewalls on the first two hosts, and connections that go through
+// them.
 type gateway struct {
 	*site
 	owner   *host
@@ -132,7 +133,8 @@ func (g *gateway) move(t *testing.T) {
 	}
 }
 
-// fail does something after which the other firewall takes over, and the connections go on. It returns the earlier owner.
+// fail does something after which the other firewall takes over, and the connections go on. It
+// returns the earlier owner.
 func (g *gateway) fail(t *testing.T, what string, do func()) *host {
 	t.Helper()
 	time.Sleep(time.Second)
@@ -185,7 +187,8 @@ func TestFirewalls(t *testing.T) {
 	n3.startQuorate(t)
 	g.whole(t)
 
-	// Without conntrackd the next owner knows no connection, once it has forgotten those of its own time.
+	// Without conntrackd the next owner knows no connection, once it has forgotten those of its own
+	// time.
 	next, from := g.other(), lab.Now()
 	next.run(t, "conntrackd -F")
 	next.signal(t, "conntrackd", "KILL")

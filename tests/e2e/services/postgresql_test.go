@@ -16,8 +16,8 @@ import (
 
 var withPostgreSQL = flag.Bool("postgresql", false, "also try the example with PostgreSQL and Patroni, which takes minutes")
 
-// sql asks the database at an address as a client does, on a connection of its own, and returns the first line of the
-// answer.
+// sql asks the database at an address as a client does, on a connection of its own, and returns the
+// first line of the answer.
 func sql(address string, statements ...string) (string, error) {
 	args := []string{"5", "psql", "-XAtq", "-v", "ON_ERROR_STOP=1"}
 	for _, s := range statements {
@@ -88,8 +88,9 @@ func newDatabase(t *testing.T) *database {
 	return d
 }
 
-// failover does something to the primary's host, after which the other one is to be primary and have the address. Once
-// that is primary, nobody may have written through the address to the earlier one.
+// failover does something to the primary's host, after which the other one is to be primary and
+// have the address. Once that is primary, nobody may have written through the address to the
+// earlier one.
 func (d *database) failover(t *testing.T, what string, do func(owner, other *host)) {
 	t.Helper()
 	d.paired(t)
@@ -182,7 +183,8 @@ func TestPostgreSQL(t *testing.T) {
 	d.failover(t, "the host is cut off", func(owner, _ *host) { must.Do(t, owner.Isolate()) })
 }
 
-// first returns when somebody served the client first, of the questions that were asked from an instant on.
+// first returns when somebody served the client first, of the questions that were asked from an
+// instant on.
 func (c *client) first(from lab.Instant, who string) (lab.Instant, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

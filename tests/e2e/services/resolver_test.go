@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// resolve asks a resolver for its own name, as its clients ask: a socket that is connected to the address hears only
-// what comes from it.
+// resolve asks a resolver for its own name, as its clients ask: a socket that is connected to the
+// address hears only what comes from it.
 func resolve(address string) (string, error) {
 	conn, err := net.Dial("udp", address)
 	if err != nil {

@@ -43,8 +43,8 @@ type site struct {
 // A host is one of the site, with the services that run there.
 type host struct{ *lab.System }
 
-// newSite installs quorate with an example's configuration on three hosts, and starts nothing. However the test ends,
-// nobody may have seen two owners of the address.
+// newSite installs quorate with an example's configuration on three hosts, and starts nothing.
+// However the test ends, nobody may have seen two owners of the address.
 func newSite(t *testing.T, config string, programs ...string) *site {
 	t.Helper()
 	l := lab.NewForTest(t)

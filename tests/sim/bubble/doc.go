@@ -1,31 +1,29 @@
-// Package bubble runs whole nodes in virtual time: the agent with its goroutines,
-// hashicorp/raft with its own timers, memberlist, the node link with its TLS, wired
-// as the daemon wires them, on networks, kernels and disks in memory.
+// Package bubble runs complete nodes in virtual time. Each node consists of the agent with its
+// goroutines, hashicorp/raft with its own timers, memberlist and the TLS peer link, wired together
+// as in the daemon.
 //
-// Each run is a testing/synctest bubble. Faults are drawn from a seed; what the
-// goroutines make of them is not, for the scheduler and the libraries' own random
-// timeouts have a say. So a run cannot be replayed, and the same seed twice is two
-// runs: this is a statistical test. The deterministic one is tests/sim.
+// Each run is a testing/synctest bubble. A seed determines the faults, but the outcome also depends
+// on the Go scheduler and on the libraries' random timeouts. Runs therefore cannot be replayed, and
+// the tests are statistical. See tests/sim for the deterministic simulator.
 //
-// Below the nodes everything is made up:
+// Everything below the nodes is simulated:
 //
-//	network  datagrams are lost, doubled, late and out of order; streams are reliable
-//	         or break, as TCP's do; links are cut, one way or both
-//	kernel   a clock with an offset and a rate of its own; the fence, whose deadlines
-//	         hold whatever becomes of the process; addresses with a lifetime
-//	disk     the real files of Raft, in memory where the host has such a file
-//	         system, and late by the virtual clock
+//	network  datagrams are lost, duplicated, delayed and reordered; streams are
+//	         reliable or break, like TCP; links are blocked in one or both directions
+//	kernel   a clock with its own offset and rate; the fence, whose deadlines apply
+//	         regardless of the process; addresses with a lifetime
+//	disk     Raft's real files, on an in-memory file system if there is one, with
+//	         delays in virtual time
 //
-// Virtual time passes only while every goroutine waits. Computing takes none, and
-// nothing happens between two steps of a goroutine unless one of them waits: so the
-// agent is made to wait, now and then, where it reads its clock or deals with its host.
+// Virtual time advances only while all goroutines are blocked, so computation takes no time. To let
+// other events interleave with the agent's steps, the agent is occasionally made to sleep when it
+// reads its clock or calls into its host.
 //
-// A judge sees every kernel at once, in true time: whether two hosts could answer for
-// one address, whether anybody speaks for an address that he has no fence for, and
-// how long nobody answered.
+// A checker observes all kernels in true time. It verifies that two hosts can never answer for the
+// same VIP and that no host sends from a VIP without an open fence, and it measures outages.
 //
-//	go test ./tests/sim/bubble -v                        the figures of each run
-//	go test ./tests/sim/bubble -bubble.seeds 500 -timeout 1h   more runs
-//	go test ./tests/sim/bubble -run Meet -bubble.seeds 500 -timeout 0   two clusters of one name, which meet
-//	go test ./tests/sim/bubble -bubble.seed 17 -v        one of them, with its story
+//	go test ./tests/sim/bubble -v                                      # statistics for each run
+//	go test ./tests/sim/bubble -bubble.seeds 500 -timeout 1h           # more runs
+//	go test ./tests/sim/bubble -run Meet -bubble.seeds 500 -timeout 0  # two clusters of one name
+//	go test ./tests/sim/bubble -bubble.seed 17 -v                      # one run, with its trace
 package bubble

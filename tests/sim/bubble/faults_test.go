@@ -105,8 +105,8 @@ func (c *testCluster) release(h *host) {
 	}
 }
 
-// rotateKey is quorate keys rotate on a host. Whatever fails meanwhile, all have to understand each other in the end. Who has yet to join
-// would need the new key from a person.
+// rotateKey is quorate keys rotate on a host. Whatever fails meanwhile, all have to understand each
+// other in the end. Who has yet to join would need the new key from a person.
 func (c *testCluster) rotateKey(h *host) {
 	if !h.up() || len(h.life.part.Raft().State().Nodes) < len(c.hosts) {
 		return

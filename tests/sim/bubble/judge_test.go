@@ -37,8 +37,8 @@ func (c *testCluster) sees(what string) {
 	c.fail("the judge saw %q, want %q in it", c.judge.verdict(), what)
 }
 
-// A fence that forgets its deadlines lets a dead owner go on answering: the judge
-// must see two.
+// TestCheckerDetectsBrokenFence uses a fence that ignores its deadlines, so that a dead owner keeps
+// answering. The checker must report two owners.
 func TestCheckerDetectsBrokenFence(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *testCluster) {
 		old := c.owner()
@@ -51,8 +51,9 @@ func TestCheckerDetectsBrokenFence(t *testing.T) {
 	})
 }
 
-// A host whose clock runs far too slow, and says that it is well, is outside of what
-// the promise assumes: its lease lasts longer than the others think.
+// TestCheckerDetectsSlowClock gives a host a clock that runs far too slowly while appearing
+// healthy. This violates the safety assumptions, because its lease lasts longer than the voters
+// expect, and the checker must notice.
 func TestCheckerDetectsSlowClock(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *testCluster) {
 		old := c.owner()
@@ -68,7 +69,8 @@ func TestCheckerDetectsSlowClock(t *testing.T) {
 	})
 }
 
-// Without a majority nobody serves, and the test's idea of being well says so.
+// TestNoServiceWithoutMajority checks that no host serves without a majority, and that the test
+// harness reports this state as unhealthy.
 func TestNoServiceWithoutMajority(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *testCluster) {
 		if wrong := c.unsettled(); wrong != "" {

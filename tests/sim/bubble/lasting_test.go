@@ -61,8 +61,9 @@ func (c *testCluster) prepare(leader *host) {
 	}
 }
 
-// An owner that stops receiving is replaced within the worst case that `quorate check` prints,
-// whether it is the leader or not, and its successor keeps the VIP for as long as the fault lasts.
+// TestOwnerStopsReceiving checks that an owner that stops receiving is replaced within the
+// worst-case time printed by `quorate check`, whether or not it is the leader. Its successor must
+// keep the VIP for as long as the fault lasts.
 func TestOwnerStopsReceiving(t *testing.T) {
 	for _, topo := range topologies {
 		for _, lease := range []time.Duration{config.DefaultLease, time.Second, 4 * time.Second} {
@@ -105,7 +106,8 @@ func (c *testCluster) replaceDeafOwner(ownerLeads bool) time.Duration {
 	return took
 }
 
-// A standby that stops receiving disturbs neither the leader nor the VIP.
+// TestStandbyStopsReceiving checks that a standby that stops receiving disturbs neither the leader
+// nor the VIP.
 func TestStandbyStopsReceiving(t *testing.T) {
 	pairs(t, func(c *testCluster, _ *shared) {
 		c.form()
@@ -119,8 +121,8 @@ func TestStandbyStopsReceiving(t *testing.T) {
 	})
 }
 
-// The hosts lose each other for minutes, and both reach the witness. The witness keeps its leader, so
-// the host that survives the other one can still take over.
+// TestHostsStayPartitioned partitions two hosts for minutes while both reach the witness. The
+// witness must keep its leader, so that either host can still take over if the other fails.
 func TestHostsStayPartitioned(t *testing.T) {
 	pairs(t, func(c *testCluster, _ *shared) {
 		c.form()
@@ -136,7 +138,8 @@ func TestHostsStayPartitioned(t *testing.T) {
 	})
 }
 
-// staysStable fails the test if the owner or the leader's term changes, or the VIP goes down, within d.
+// staysStable fails the test if the owner or the leader's term changes, or the VIP goes down,
+// within d.
 func (c *testCluster) staysStable(owner, leader *host, d time.Duration) {
 	c.t.Helper()
 	before := leader.life.part.Raft().Leader()
@@ -156,8 +159,9 @@ func (c *testCluster) finish() {
 	}
 }
 
-// A firewall blocks the TCP connections of a standby and passes its datagrams. The status stops
-// claiming fault tolerance within 20 s, and claims it again when the firewall is fixed.
+// TestBlockedConnectionsAreReported simulates a firewall that blocks a standby's TCP connections
+// but passes its datagrams. The status must stop claiming fault tolerance within 20 s, and claim it
+// again once the firewall is fixed.
 func TestBlockedConnectionsAreReported(t *testing.T) {
 	for _, wait := range []time.Duration{0, 4 * time.Second, 8 * time.Second} { // the attempts to connect are periodic
 		inBubble(t, func(t *testing.T, c *testCluster) {

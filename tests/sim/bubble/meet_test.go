@@ -25,8 +25,8 @@ type meeting struct {
 	rest    []*host
 }
 
-// meetings are the ways in which two clusters of one name come to meet. stays says whether the one stays that was recovered, if that is
-// certain.
+// meetings are the ways in which two clusters of one name come to meet. stays says whether the one
+// stays that was recovered, if that is certain.
 var meetings = []struct {
 	name, stays string
 	hosts       int // if they are not three or five
@@ -122,7 +122,8 @@ func (c *testCluster) recover(h *host) {
 	}
 }
 
-// recovers has all hosts fail, and one come back that is recovered. So are others, which do not come back yet.
+// recovers has all hosts fail, and one come back that is recovered. So are others, which do not
+// come back yet.
 func (m *meeting) recovers(others ...*host) {
 	for _, h := range m.hosts {
 		h.life.kill(true)
@@ -185,7 +186,9 @@ func (c *testCluster) servers() (who []*host) {
 	return who
 }
 
-// However two clusters meet, within seconds exactly one of them serves, and never two hosts of one cluster. The others stand back.
+// TestTwoClustersMeet connects two clusters of the same name in various ways. Within seconds
+// exactly one must serve and the other must be superseded. Two hosts of the same cluster must never
+// serve at once.
 func TestTwoClustersMeet(t *testing.T) {
 	for s := range from(max(*seeds, len(meetings))) {
 		k := meetings[s%uint64(len(meetings))]
@@ -226,7 +229,8 @@ func TestTwoClustersMeet(t *testing.T) {
 
 func (h *host) cluster() fsm.ClusterID { return h.life.part.Raft().Cluster() }
 
-// oneStays lets time pass until one host has served for three seconds, and returns for how long two did before, and nobody.
+// oneStays lets time pass until one host has served for three seconds, and returns for how long two
+// did before, and nobody.
 func (m *meeting) oneStays() (two, none time.Duration) {
 	began := m.judge.now()
 	for last := began; m.judge.now()-last < 3*time.Second; {

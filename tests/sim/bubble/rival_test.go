@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// rivalBound is within how long after two clusters of one name can speak to each other only one still serves.
+// rivalBound is within how long after two clusters of one name can speak to each other only one
+// still serves.
 const rivalBound = 5 * time.Second
 
 // gossipBound is within how long after that every node knows of the other cluster.
@@ -35,7 +36,8 @@ func (h *host) status() core.Status {
 	return s
 }
 
-// grown is a cluster whose first host was set up alone, and others joined. More hosts are beside it.
+// grown is a cluster whose first host was set up alone, and others joined. More hosts are beside
+// it.
 func grown(t *testing.T, n, beside int, f func(c *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, n+beside, 1)
@@ -55,7 +57,8 @@ func grown(t *testing.T, n, beside int, f func(c *testCluster)) {
 	})
 }
 
-// servedBy awaits that each address is served by exactly one host, of these, and stays so without anybody beside it.
+// servedBy awaits that each address is served by exactly one host, of these, and stays so without
+// anybody beside it.
 func (c *testCluster) servedBy(bound time.Duration, hosts ...*host) {
 	c.t.Helper()
 	took := c.await("one cluster to serve", bound, func() bool {
@@ -71,7 +74,8 @@ func (c *testCluster) servedBy(bound time.Duration, hosts ...*host) {
 	}
 }
 
-// The others are there when it comes back with nothing: it forms no cluster.
+// TestFirstHostLosesItsDisk checks that a host that returns with an empty disk does not bootstrap a
+// new cluster while the other hosts are reachable.
 func TestFirstHostLosesItsDisk(t *testing.T) {
 	grown(t, 3, 0, func(c *testCluster) {
 		first := c.hosts[0]
@@ -89,8 +93,9 @@ func TestFirstHostLosesItsDisk(t *testing.T) {
 	})
 }
 
-// It is cut off when it comes back, and begins anew. A new host joins it there, which the others never heard of. When the cut is
-// mended the cluster that was there before goes on, and the other one stands back, also after a restart.
+// TestYoungerClusterIsSuperseded covers a host that returns with an empty disk during a partition
+// and bootstraps a new cluster, which a previously unknown host joins. When the partition heals,
+// the original cluster must continue and the new one must be superseded, even after a restart.
 func TestYoungerClusterIsSuperseded(t *testing.T) {
 	grown(t, 4, 1, func(c *testCluster) {
 		old, young := c.hosts[1:4], []*host{c.hosts[0], c.hosts[4]}
@@ -137,8 +142,9 @@ func TestYoungerClusterIsSuperseded(t *testing.T) {
 	})
 }
 
-// Two clusters stand back for each other, and one goes on while a host of it is away. That learns so from its own cluster, since nobody is
-// left of the other one.
+// TestAbsentNodeLearnsClusterResumed covers two clusters that are each superseded by the other. One
+// resumes while one of its hosts is down. That host must learn of this from its own cluster,
+// because no node of the other cluster remains.
 func TestAbsentNodeLearnsClusterResumed(t *testing.T) {
 	grown(t, 5, 0, func(c *testCluster) {
 		young, old, away := c.hosts[0], c.hosts[1:4], c.hosts[4]
@@ -174,7 +180,8 @@ func TestAbsentNodeLearnsClusterResumed(t *testing.T) {
 	})
 }
 
-// An older cluster that has no majority silences nobody, however loud its last node is.
+// TestClusterWithoutQuorumCannotSupersede checks that the last node of an older cluster, which has
+// no majority, cannot make a working cluster stop serving.
 func TestClusterWithoutQuorumCannotSupersede(t *testing.T) {
 	grown(t, 3, 0, func(c *testCluster) {
 		for _, h := range c.hosts {

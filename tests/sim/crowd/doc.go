@@ -1,6 +1,7 @@
-// Package crowd runs clusters of many nodes, groups and addresses in virtual time: the real agent loop on hosts, a network and
-// a log that never fail by themselves. It is for what grows with a cluster; what fails in a small one is for tests/sim.
+// Package crowd simulates clusters with many nodes, groups and VIPs in virtual time. It runs the
+// real agent loop on simplified hosts, with a network and a Raft log that fail only when a test
+// says so. It tests scalability; see tests/sim for faults in small clusters.
 //
-// Computing takes no time here, unless a World is told that it does: then a node that is busy hears nothing meanwhile, as on a
-// real host.
+// By default computation takes no time. If Env.CPUFactor or World.CostPerEvent is set, a busy node
+// does not process new events until it has finished, as on a real host.
 package crowd

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// stutter has a node's process wait for a processor for a moment, again and again, as in a container whose processor time is limited.
+// stutter has a node's process wait for a processor for a moment, again and again, as in a
+// container whose processor time is limited.
 func stutter(w *World, n *Node, every, late time.Duration) {
 	w.after(every, func() {
 		at := w.now + late
@@ -19,7 +20,8 @@ func stutter(w *World, n *Node, every, late time.Duration) {
 	})
 }
 
-// A leader that is 50 ms late now and then, and for ever, harms nobody who is served. So new groups must not wait for it to become quick.
+// TestNewGroupsWithSlowLeader uses a leader that keeps stalling for 50 ms at a time. This does not
+// harm groups that are already served, so new groups must not wait for the stalls to end.
 func TestNewGroupsWithSlowLeader(t *testing.T) {
 	const groups = 60
 	w := formed(t, Env{Nodes: 3, Document: Document(1)})

@@ -22,7 +22,8 @@ var (
 	sceneGroups = flag.Int("scene.groups", 1, "with so many groups")
 )
 
-// scenes are what may not take more for each node or group because there are many. Each prepares the next.
+// scenes are what may not take more for each node or group because there are many. Each prepares
+// the next.
 var scenes = []struct {
 	name string
 	play func(w *World)
@@ -40,7 +41,8 @@ var scenes = []struct {
 	}},
 }
 
-// TestScene plays the first scenes in the program that counts.
+// TestScene is a helper for TestWorkScalesLinearly, which runs it in a binary built with coverage
+// counters. It plays the number of scenes given by -scene.
 func TestScene(t *testing.T) {
 	if *scene < 0 {
 		t.Skip("for TestWorkScalesLinearly")
@@ -75,7 +77,8 @@ func counted(t *testing.T) (program string) {
 	return program
 }
 
-// play counts what each of the scenes from first to last takes. A program tells its counts only when it ends, so each needs a run.
+// play counts what each of the scenes from first to last takes. A program tells its counts only
+// when it ends, so each needs a run.
 func play(t *testing.T, program string, first, last, nodes, groups int) (each []work) {
 	t.Helper()
 	before := profile(t, program, first, nodes, groups)
@@ -111,8 +114,8 @@ func profile(t *testing.T, program string, scenes, nodes, groups int) work {
 	return w
 }
 
-// Ten times as many groups or nodes must take about ten times the work. The test counts statements and no time, so a busy machine
-// changes nothing.
+// TestWorkScalesLinearly checks that ten times as many groups or nodes take about ten times the
+// work. It counts executed statements instead of time, so machine load does not affect it.
 func TestWorkScalesLinearly(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -127,8 +130,8 @@ func TestWorkScalesLinearly(t *testing.T) {
 	})
 }
 
-// straight fails the test if ten times as many make more than most times the work. It also names the places that have grown by more
-// than twice of that and take a good part of the work.
+// straight fails the test if ten times as many make more than most times the work. It also names
+// the places that have grown by more than twice of that and take a good part of the work.
 func straight(t *testing.T, most int, few, many work) {
 	t.Helper()
 	sum := many.sum()

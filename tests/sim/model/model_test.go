@@ -67,7 +67,8 @@ var takings = []taking{
 	{majority, []string{"WITHOUT_EVERY_MEMBER"}},
 }
 
-// TestExclusion searches every state within the bounds: at no instant two hosts answer.
+// TestExclusion exhaustively checks, within the model's bounds, that two hosts never serve at the
+// same time.
 func TestExclusion(t *testing.T) {
 	for _, bounds := range []string{smallest, leases, freezes, documents, epochs, majority, three} {
 		t.Run("bounds "+bounds, func(t *testing.T) {
@@ -81,7 +82,8 @@ func TestExclusion(t *testing.T) {
 	}
 }
 
-// TestRules takes each rule out and demands two hosts that answer.
+// TestRules disables each rule in turn and requires the model checker to find two hosts that serve
+// at the same time.
 func TestRules(t *testing.T) {
 	for _, k := range takings {
 		t.Run(strings.Join(k.rules, " and "), func(t *testing.T) {
@@ -93,7 +95,7 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// Every rule that can be taken out of the model is taken out.
+// TestEveryModelRuleIsMutated checks that TestRules covers every rule that the model can disable.
 func TestEveryModelRuleIsMutated(t *testing.T) {
 	text := must.Get(os.ReadFile("lease.pml"))(t)
 	there, listed := map[string]bool{}, map[string]bool{}

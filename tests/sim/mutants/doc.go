@@ -1,5 +1,9 @@
-// Package mutants takes each rule of safety out of the product in turn, and demands that a test fails without it.
+// Package mutants performs mutation testing of the safety rules. It disables each rule in turn and
+// requires that a test fails as a result.
 //
-//	go test ./tests/sim/mutants -run each/NAME      # one rule
-//	go test ./tests/sim/mutants -mutants update     # pin the seeds anew: after a change of the product, looking for them takes most of the time
+//	go test ./tests/sim/mutants -run each/NAME    # test one rule
+//	go test ./tests/sim/mutants -mutants update   # record new seeds
+//
+// After a change to the product, most of the time goes into searching for seeds that fail, until
+// new ones are recorded.
 package mutants

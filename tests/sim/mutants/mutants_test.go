@@ -30,15 +30,16 @@ var (
 
 const (
 	seedsFile = "testdata/seeds.txt"
-	// mostRuns is how many one process makes. It makes them all, also when the first one has shown the mutant.
+	// mostRuns is how many one process makes. It makes them all, also when the first one has shown
+	// the mutant.
 	mostRuns = 50
 	// runPatience bounds one run of a mutated binary; one that takes longer hangs.
 	runPatience = 10 * time.Minute
 )
 
-// TestMutants takes each rule of safety out of the product in turn, and fails unless
-// that shows. What shows is a broken promise, in the words of whoever watches the
-// runs: a mutant that does not compile, hangs or panics is not caught by that.
+// TestMutants disables each safety rule in turn and requires a test to detect it. Only a reported
+// violation counts as detection. A mutant that fails to compile, hangs or panics does not count as
+// caught.
 func TestMutants(t *testing.T) {
 	if testing.Short() {
 		t.Skip("SKIPPED: it builds the tests of many packages")

@@ -7,21 +7,22 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Errors of Append and of the changes of configuration. Nothing was appended.
+// Errors returned by Append and by configuration changes. In each case nothing was appended.
 var (
-	// ErrNotLeader means that the server does not lead.
+	// ErrNotLeader means that the server is not the leader.
 	ErrNotLeader = errors.New("the server does not lead")
-	// ErrNotOpened means that the leader's term does not have its Lead yet, which
-	// goes before everything else.
+	// ErrLeadRequired means that the leader has not yet appended the fsm.Lead command, which must
+	// be the first command of its term.
 	ErrLeadRequired = errors.New("the first command of a term must be Lead")
-	// ErrUnstable means that the previous change of configuration is not committed, or
-	// that the leader has committed nothing of its own term yet.
+	// ErrUnstable means that the previous configuration change is not committed, or that the leader
+	// has not yet committed an entry of its own term.
 	ErrUnstable = errors.New("the configuration is not stable")
-	// ErrNoChange means a change that would change nothing, or leave no voter.
+	// ErrNoChange means that a configuration change would have no effect or would leave no voters.
 	ErrNoChange = errors.New("not a possible change of the configuration")
 )
 
-// Append appends a command on a leader and returns where it stands. Nothing is sent.
+// Append appends cmd to the log of the leader l and returns its position. It does not replicate the
+// entry.
 func (c *Cluster) Append(l int, cmd fsm.Command) (Position, error) {
 	sv := c.servers[l]
 	switch {
@@ -34,7 +35,7 @@ func (c *Cluster) Append(l int, cmd fsm.Command) (Position, error) {
 	return c.appendOwn(l, Entry{Kind: KindCommand, Command: &cmd}), nil
 }
 
-// AddNonvoter has a server get the log without a vote.
+// AddNonvoter makes the leader l add s as a server that receives the log but does not vote.
 func (c *Cluster) AddNonvoter(l, s int) (Position, error) {
 	return c.changeConfiguration(l, func(v Configuration) Configuration {
 		if !v.Voters.Has(s) {
@@ -44,8 +45,7 @@ func (c *Cluster) AddNonvoter(l, s int) (Position, error) {
 	})
 }
 
-// AddVoter gives a non-voter its vote. As with raftnode it must have been added
-// without one before.
+// AddVoter makes the leader l promote s to a voter. As in raftnode, s must already be a non-voter.
 func (c *Cluster) AddVoter(l, s int) (Position, error) {
 	return c.changeConfiguration(l, func(v Configuration) Configuration {
 		if v.Nonvoters.Has(s) {
@@ -55,7 +55,7 @@ func (c *Cluster) AddVoter(l, s int) (Position, error) {
 	})
 }
 
-// Demote takes a voter's vote and leaves it the log.
+// Demote makes the leader l turn the voter s into a non-voter.
 func (c *Cluster) Demote(l, s int) (Position, error) {
 	return c.changeConfiguration(l, func(v Configuration) Configuration {
 		if v.Voters.Has(s) {
@@ -65,15 +65,15 @@ func (c *Cluster) Demote(l, s int) (Position, error) {
 	})
 }
 
-// Remove takes a server out of the cluster.
+// Remove makes the leader l remove s from the configuration.
 func (c *Cluster) Remove(l, s int) (Position, error) {
 	return c.changeConfiguration(l, func(v Configuration) Configuration {
 		return Configuration{Voters: v.Voters.Without(s), Nonvoters: v.Nonvoters.Without(s)}
 	})
 }
 
-// change appends a configuration on a leader. It counts from when it is appended, as
-// in Raft, and takes the marks of those that lose their vote.
+// changeConfiguration appends the edited configuration to the log of the leader l. As in Raft, it
+// takes effect when it is appended. The match indexes of servers that lose their vote are reset.
 func (c *Cluster) changeConfiguration(l int, edit func(Configuration) Configuration) (Position, error) {
 	sv := c.servers[l]
 	switch {
@@ -109,8 +109,8 @@ func (c *Cluster) appendOwn(l int, e Entry) Position {
 	return e.Position
 }
 
-// store appends entries to a server's log. The trail is told before anyone can hear
-// that the server has them.
+// store appends entries to a server's log. It updates the voter trail before any other server can
+// learn that the entries are stored.
 func (c *Cluster) store(s int, entries ...Entry) {
 	sv := c.servers[s]
 	for i := range entries {
@@ -122,8 +122,8 @@ func (c *Cluster) store(s int, entries ...Entry) {
 	c.notifyVoters(s, sv.voterTrail.Stored(entries[0].Index, c.voterSetsIn(entries, 0, ^uint64(0))...))
 }
 
-// acknowledged notes on a leader that a server has its log up to an index. Who has no
-// vote does not count, be it the leader.
+// recordMatch records on the leader l that s has its log up to index. Non-voters are ignored,
+// including a leader that has no vote.
 func (c *Cluster) recordMatch(l, s int, index uint64) {
 	sv := c.servers[l]
 	if sv.latest.Voters.Has(s) && index > sv.match[s] {
@@ -132,11 +132,11 @@ func (c *Cluster) recordMatch(l, s int, index uint64) {
 	}
 }
 
-// count raises a leader's commit index to what a majority of its newest
-// configuration has, if that is of its own term.
+// advanceCommit raises the leader's commit index to the highest index stored by a majority of its
+// latest configuration, provided that the entry is from the leader's own term.
 func (c *Cluster) advanceCommit(l int) {
 	sv := c.servers[l]
-	var matched [MaxServers]uint64 // ascending
+	var matched [MaxServers]uint64 // in ascending order
 	n := 0
 	for set := sv.latest.Voters; set != 0; set = set.rest() {
 		m := sv.match[set.first()]
@@ -150,12 +150,12 @@ func (c *Cluster) advanceCommit(l int) {
 	if index := matched[(n-1)/2]; index >= sv.termStart && index > sv.commit {
 		c.commitTo(l, index)
 		if !sv.committed.Voters.Has(l) && sv.committed.index == sv.latest.index {
-			sv.becomeFollower() // it was removed
+			sv.becomeFollower() // the leader is no longer a voter
 		}
 	}
 }
 
-// committed raises a server's commit index and hands the entries to its state machine.
+// commitTo raises a server's commit index and dispatches the entries to its state machine.
 func (c *Cluster) commitTo(s int, index uint64) {
 	sv := c.servers[s]
 	c.safety.recordCommit(s, sv, index)
@@ -168,23 +168,23 @@ func (c *Cluster) commitTo(s int, index uint64) {
 	}
 }
 
-// An Outcome is what a leader can say of an entry that it appended.
+// An Outcome is the status of an entry as known to the leader that appended it.
 type Outcome uint8
 
-// The outcomes.
+// The possible outcomes.
 const (
 	_       Outcome = iota
-	Pending         // not yet
-	Done            // it is committed, and the leader has applied it
-	Unknown         // the server no longer leads in that term: the entry may be committed still
+	Pending         // not yet applied
+	Done            // committed and applied by the leader
+	Unknown         // leadership was lost; the entry may still be committed
 )
 
-// String is the outcome's word in stories.
+// String returns the name of the outcome for use in traces.
 func (o Outcome) String() string {
 	return [...]string{"outcome(0)", "pending", "done", "unknown"}[o]
 }
 
-// Outcome says what a server that appended an entry as leader knows of it.
+// Outcome returns the status of the entry that l appended at pos as the leader.
 func (c *Cluster) Outcome(l int, pos Position) Outcome {
 	sv := c.servers[l]
 	switch {

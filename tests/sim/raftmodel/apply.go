@@ -7,22 +7,22 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Applied is what one step did to a server's state machine.
+// Applied is the result of applying one command or snapshot to a server's state machine.
 type Applied struct {
-	State    *fsm.State   // shared with other servers: read-only
+	State    *fsm.State   // shared with other servers; do not modify
 	Command  *fsm.Command // nil if Restored
-	Err      error        // why the command changed nothing
-	Restored bool         // a snapshot took the place of the state
-	Position Position     // of the command, or of the snapshot's last entry
+	Err      error        // why the command was rejected
+	Restored bool         // the state was replaced by a snapshot
+	Position Position     // position of the command, or of the snapshot's last entry
 }
 
-// ErrGap means that an entry which is to be applied is not in the log any more, as
-// can be after a late snapshot. The library panics there: crash and start the server.
+// ErrGap means that the next entry to apply is no longer in the log, which can happen after a late
+// snapshot. hashicorp/raft panics in this case, so the caller should crash and restart the server.
 var ErrGap = errors.New("an entry to apply was compacted away")
 
-// Apply has a server's state machine take up to n further entries that it knows to be
-// committed, all of them if n is negative. Entries of all kinds count; only commands
-// are in the result, which is valid until the next operation.
+// Apply applies up to n committed entries to the state machine of s, or all of them if n is
+// negative. Entries of every kind count towards n, but only commands appear in the result. The
+// result is valid until the next operation on the Cluster.
 func (c *Cluster) Apply(s int, n int) ([]Applied, error) {
 	c.out = c.out[:0]
 	err := c.apply(s, n)
@@ -51,7 +51,8 @@ func (c *Cluster) apply(s, n int) error {
 	return nil
 }
 
-// step applies a command, or finds the result of when another server did.
+// applyCached applies the command in e to a state, reusing the result if another server has already
+// done the same.
 func (c *Cluster) applyCached(from *fsm.State, e *Entry) applyResult {
 	for uint64(len(c.applyCache)) <= e.Index {
 		c.applyCache = append(c.applyCache, applyResult{})

@@ -1,20 +1,20 @@
 package raftmodel
 
-// A Campaign is the way in which a server stands for election.
+// A Campaign is a way of starting an election.
 type Campaign uint8
 
-// The ways.
+// The kinds of campaign.
 const (
 	_ Campaign = iota
-	// Forced is the library's TimeoutNow, and raftnode's Node.Campaign: the votes are
-	// asked for at once, and voters give them whoever leads.
+	// Forced corresponds to TimeoutNow in hashicorp/raft and to Node.Campaign in raftnode. The
+	// candidate requests votes immediately, and voters grant them even if they have a leader.
 	Forced
-	// Ordinary is what follows a timeout: a pre-vote comes first, which changes
-	// nothing, and a voter that knows a leader gives neither.
+	// Ordinary is an election after a timeout. It begins with a pre-vote, which changes no state. A
+	// voter that has a leader rejects both the pre-vote and the vote.
 	Ordinary
 )
 
-// String is the way's word in stories.
+// String returns the name of the campaign kind for use in traces.
 func (w Campaign) String() string {
 	if w == Forced {
 		return "forced"
@@ -22,7 +22,7 @@ func (w Campaign) String() string {
 	return "ordinary"
 }
 
-// A ballot is what a candidate asks with.
+// A voteRequest is a candidate's request for a vote or pre-vote.
 type voteRequest struct {
 	from int
 	term uint64
@@ -30,13 +30,12 @@ type voteRequest struct {
 	mode Campaign
 }
 
-// Elect has a server stand for election and reports whether it leads now. Of each
-// voter in its newest configuration reach is asked for the way there, and for the
-// way back if an answer is sent: a vote can be given and lost. A nil reach reaches
-// everyone. A server that does not run, leads already, or has no vote of its own
-// does not stand.
+// Elect makes s run for leader and reports whether it won. For each voter in the latest
+// configuration of s, it calls reach once for the request and once more for the reply, so a granted
+// vote can be lost. If reach is nil, all messages are delivered. A server that is down, is already
+// the leader or is not a voter does not run.
 //
-// A new leader appends the no-op of its term. Its first command must be Lead.
+// A new leader appends the no-op entry of its term. Its first command must be fsm.Lead.
 func (c *Cluster) Elect(s int, mode Campaign, reach func(from, to int) bool) bool {
 	sv := c.servers[s]
 	if !sv.up || sv.role == leader || !sv.latest.Voters.Has(s) {
@@ -55,8 +54,8 @@ func (c *Cluster) Elect(s int, mode Campaign, reach func(from, to int) bool) boo
 	return true
 }
 
-// poll asks everyone for a vote and reports whether a majority gave it. A candidate
-// that did not win and hears of a newer term follows.
+// requestVotes sends the request to all voters and reports whether a majority granted it. A
+// candidate that loses and sees a higher term becomes a follower.
 func (c *Cluster) requestVotes(b voteRequest, reach func(from, to int) bool, ask func(*server, voteRequest) (bool, uint64)) bool {
 	sv := c.servers[b.from]
 	granted, newest := 1, b.term
@@ -85,14 +84,14 @@ func (c *Cluster) requestVotes(b voteRequest, reach func(from, to int) bool, ask
 	return false
 }
 
-// preVote says whether the server would vote, and its term.
+// preVote reports whether the server would grant its vote, and returns its term.
 func (s *server) preVote(b voteRequest) (bool, uint64) {
 	return !s.ignoresRequest(b) && b.term >= s.term && s.isEligibleCandidate(b.from) && !isNewer(s.last(), b.last), s.term
 }
 
-// refuses reports whether the server does not even look at a ballot's term: the
-// candidate is unknown to it, or it has a leader. A server without a configuration
-// knows nobody and refuses nobody.
+// ignoresRequest reports whether the server rejects a vote request without looking at its term,
+// because the candidate is not in its configuration or because it has a leader. A server without a
+// configuration treats every candidate as known.
 func (s *server) ignoresRequest(b voteRequest) bool {
 	known := s.latest.all()
 	return known != 0 && !known.Has(b.from) || b.mode != Forced && s.leader != noServer && s.leader != b.from
@@ -102,8 +101,8 @@ func (s *server) isEligibleCandidate(candidate int) bool {
 	return s.latest.all() == 0 || s.latest.Voters.Has(candidate)
 }
 
-// vote gives a vote or not, and says the server's term before or, if that was raised,
-// after.
+// vote handles a vote request. It reports whether the vote was granted and returns the server's
+// term, which the request may have raised.
 func (s *server) vote(b voteRequest) (bool, uint64) {
 	if s.ignoresRequest(b) || b.term < s.term {
 		return false, s.term
@@ -125,7 +124,7 @@ func (s *server) vote(b voteRequest) (bool, uint64) {
 	return true, s.term
 }
 
-// lead makes a server that won its election the leader.
+// becomeLeader makes s the leader after it has won an election.
 func (c *Cluster) becomeLeader(s int) {
 	sv := c.servers[s]
 	sv.role, sv.leader = leader, s
@@ -137,8 +136,8 @@ func (c *Cluster) becomeLeader(s int) {
 	c.appendOwn(s, Entry{Kind: KindNoop})
 }
 
-// Lapse tells a server that its election timeout, or as a leader the library's own
-// leader lease, has passed without a word: it knows no leader any more.
+// ExpireTimeout makes s forget its leader, as when its election timeout expires. A leader steps
+// down, as when the leader lease of hashicorp/raft expires.
 func (c *Cluster) ExpireTimeout(s int) {
 	if sv := c.servers[s]; sv.up && sv.role != candidate {
 		sv.becomeFollower()

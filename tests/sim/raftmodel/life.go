@@ -7,18 +7,18 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// Started is what a process knows when it has read its disk.
+// Started is the state that a server loads from its disk at startup.
 type Started struct {
 	AtStart election.LogAtStart
-	// Applied holds the snapshot that was restored, if there is one. It is valid
-	// until the next operation.
+	// Applied holds the restored snapshot, if any. It is valid until the next operation on the
+	// Cluster.
 	Applied []Applied
 	Voters  election.VoterLog
 }
 
-// Start starts the process of a stopped server. What it knew of commits and leaders
-// before is gone; what it applied beyond its snapshot is applied again when a leader
-// has said what is committed. It panics if the server runs.
+// Start starts a stopped server, and panics if it is already running. The server has forgotten its
+// commit index and its leader. It applies the entries after its snapshot again once a leader tells
+// it that they are committed.
 func (c *Cluster) Start(s int) Started {
 	sv := c.servers[s]
 	if sv.up {
@@ -37,8 +37,9 @@ func (c *Cluster) Start(s int) Started {
 	return Started{AtStart: sv.atStart(), Applied: c.out, Voters: sv.voterTrail.View()}
 }
 
-// readTrail reads the voter sets as raftnode does when it opens its stores. What the
-// log holds behind the snapshot comes first: a snapshot lacks the term of its set.
+// loadVoterTrail loads the voter sets as raftnode does when it opens its stores. Log entries
+// covered by the snapshot are read first, because a snapshot does not record the term of its voter
+// set.
 func (c *Cluster) loadVoterTrail(sv *server, snap *Snapshot) {
 	sv.voterTrail = election.VoterTrail{}
 	from := uint64(0)
@@ -54,7 +55,7 @@ func (c *Cluster) snapshotVoterSet(snap *Snapshot) election.VoterSet {
 	return election.VoterSet{Index: snap.ConfiguredAt, Voters: c.sortedIDs(snap.Configuration.Voters)}
 }
 
-// setsIn returns the voter sets that stand in a log from one index up to before another.
+// voterSetsIn returns the voter sets of the configuration entries with an index in [from, before).
 func (c *Cluster) voterSetsIn(log []Entry, from, before uint64) []election.VoterSet {
 	var sets []election.VoterSet
 	for i := range log {
@@ -65,7 +66,8 @@ func (c *Cluster) voterSetsIn(log []Entry, from, before uint64) []election.Voter
 	return sets
 }
 
-// atStart is raftnode's Node.AtStart: no-ops and configurations are not waited for.
+// atStart mirrors Node.AtStart in raftnode. Only commands count as entries that must be replayed,
+// not no-ops or configurations.
 func (s *server) atStart() election.LogAtStart {
 	at := election.LogAtStart{LastTerm: s.snapshotPosition().Term, LastCommand: s.state.Index}
 	for i := range s.log {
@@ -78,26 +80,25 @@ func (s *server) atStart() election.LogAtStart {
 	return at
 }
 
-// Crash ends the process of a server. Its disk stays. A server that does not run
-// stays as it is.
+// Crash stops a server and keeps its disk. It has no effect on a stopped server.
 func (c *Cluster) Crash(s int) {
 	sv := c.servers[s]
 	*sv = server{id: sv.id, leader: noServer,
 		term: sv.term, votedTerm: sv.votedTerm, votedFor: sv.votedFor, log: sv.log, snapshots: sv.snapshots}
 }
 
-// Wipe ends the process of a server and empties its disk. A voter that comes back
-// so breaks what Raft rests on, and quorate refuses it; a host without its disk is a
-// new instance (AddServer).
+// Wipe stops a server and erases its disk. A voter that returns in this state violates Raft's
+// assumptions, and quorate rejects it. A host that lost its disk normally returns as a new
+// instance; see AddServer.
 func (c *Cluster) Wipe(s int) { c.servers[s].wipe() }
 
-// HasState reports whether a server's disk holds anything.
+// HasState reports whether a server has any Raft state on its disk.
 func (c *Cluster) HasState(s int) bool {
 	sv := c.servers[s]
 	return sv.term > 0 || len(sv.log) > 0 || len(sv.snapshots) > 0
 }
 
-// ErrHasState means that a server which has state was to be bootstrapped.
+// ErrHasState means that Bootstrap was called on a server that already has state.
 var ErrHasState = errors.New("the server has state already")
 
 // Bootstrap writes the first configuration to the empty disk of a running server.
@@ -114,13 +115,12 @@ func (c *Cluster) Bootstrap(s int, conf Configuration) error {
 	return nil
 }
 
-// ErrDown means that the server does not run.
+// ErrDown means that the server is not running.
 var ErrDown = errors.New("the server does not run")
 
-// Compact makes a snapshot of what a server has applied and cuts off the log before
-// it, less Trailing. It reports false if there is nothing new, or while a
-// configuration that the server knows to be committed is not applied: a snapshot
-// could not say so.
+// Compact takes a snapshot of the state that s has applied and discards the log up to it, except
+// for the last Trailing entries. It returns false if nothing new was applied, or if a configuration
+// known to be committed is not applied yet, which a snapshot could not represent.
 func (c *Cluster) Compact(s int) bool {
 	sv := c.servers[s]
 	if !sv.up || sv.lastSeen.Index <= sv.snapshotPosition().Index || sv.lastSeen.Index < sv.committed.index {
@@ -132,7 +132,7 @@ func (c *Cluster) Compact(s int) bool {
 	return true
 }
 
-// keep puts a snapshot on the disk.
+// storeSnapshot writes a snapshot to the server's disk, retaining only the newest maxSnapshots.
 func (c *Cluster) storeSnapshot(s int, snap *Snapshot) {
 	sv := c.servers[s]
 	i := 0
@@ -144,12 +144,13 @@ func (c *Cluster) storeSnapshot(s int, snap *Snapshot) {
 	c.notifyVoters(s, sv.voterTrail.Snapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap)))
 }
 
-// newer orders positions as Raft orders last entries.
+// isNewer reports whether a is more up to date than b, comparing terms and then indexes as Raft
+// does.
 func isNewer(a, b Position) bool {
 	return a.Term > b.Term || a.Term == b.Term && a.Index > b.Index
 }
 
-// compactLog cuts off the log up to a snapshot's index, less Trailing.
+// compactLog discards the log entries up to index, except for the last Trailing entries of the log.
 func (c *Cluster) compactLog(s int, index uint64) {
 	sv := c.servers[s]
 	if len(sv.log) == 0 {
@@ -165,8 +166,8 @@ func (c *Cluster) compactLog(s int, index uint64) {
 	}
 }
 
-// restore puts a snapshot in the place of the state. As in the library the commit
-// index stays, and nothing asks whether the snapshot is older than the state.
+// restore replaces the server's state with snap. Like hashicorp/raft, it leaves the commit index
+// unchanged and does not check whether the snapshot is older than the state.
 func (s *server) restore(snap *Snapshot) {
 	s.lastSeen, s.state = snap.Position, snap.State
 	s.dispatched, s.applied = snap.Index, snap.Index
@@ -174,7 +175,8 @@ func (s *server) restore(snap *Snapshot) {
 	s.committed = s.latest
 }
 
-// readConfigurations looks for them in the newest snapshot and in the log behind it.
+// readConfigurations recomputes the latest and the committed configuration from the newest snapshot
+// and the log entries after it.
 func (s *server) readConfigurations() {
 	s.latest, s.committed = indexedConfiguration{}, indexedConfiguration{}
 	if len(s.snapshots) > 0 {
@@ -192,8 +194,8 @@ func (s *server) readConfigurations() {
 	}
 }
 
-// reconfigure takes a configuration that the log now holds. A leader changes the
-// next only when the one before is committed.
+// reconfigure adopts the configuration in a newly stored entry. The previous one must be committed,
+// because a leader waits for that before it makes another change.
 func (s *server) reconfigure(e *Entry) {
 	s.committed = s.latest
 	s.latest = indexedConfiguration{e.Configuration, e.Index}

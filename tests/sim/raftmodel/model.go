@@ -1,12 +1,12 @@
-// Package raftmodel is an abstract Raft log for the simulator: terms, votes, logs,
-// configurations, snapshots and commits of a handful of servers, without clock,
-// goroutines, network or randomness of its own.
+// Package raftmodel is an abstract model of Raft for the simulator. It models the terms, votes,
+// logs, configurations, snapshots and commits of a few servers, and has no clock, goroutines,
+// network or randomness of its own.
 //
-// Every operation is one exchange between two servers, or one step of one server,
-// and the caller chooses which comes next and what of it is lost: the model can be
-// driven into any order of events that Raft allows, and is a million times faster
-// than the library. Where hashicorp/raft has ways of its own that the leases could
-// feel, the model has them too; comments name them. It checks itself: see Violation.
+// Each operation is one exchange between two servers or one step of a single server. The caller
+// chooses the order of operations and which messages are lost, so it can produce any sequence of
+// events that Raft allows, about a million times faster than with hashicorp/raft. The model
+// reproduces the quirks of hashicorp/raft that could affect leases, as noted in the comments. It
+// also checks Raft's safety properties; see Cluster.Violation.
 package raftmodel
 
 import (
@@ -18,13 +18,13 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// MaxServers is how many servers a Cluster can have, wiped and replaced ones included.
+// MaxServers is the maximum number of servers in a Cluster, including wiped and replaced ones.
 const MaxServers = 16
 
-// A Set is a set of servers by number.
+// A Set is a bit set of server numbers.
 type Set uint16
 
-// SetOf returns the set of the given servers.
+// NewSet returns the set of the given servers.
 func NewSet(servers ...int) Set {
 	var s Set
 	for _, i := range servers {
@@ -36,41 +36,41 @@ func NewSet(servers ...int) Set {
 // Has reports whether server i is in the set.
 func (s Set) Has(i int) bool { return s>>i&1 != 0 }
 
-// With returns the set and server i.
+// With returns the set with server i added.
 func (s Set) With(i int) Set { return s | 1<<i }
 
-// Without returns the set less server i.
+// Without returns the set with server i removed.
 func (s Set) Without(i int) Set { return s &^ (1 << i) }
 
-// Len is how many servers are in the set.
+// Len returns the number of servers in the set.
 func (s Set) Len() int { return bits.OnesCount16(uint16(s)) }
 
-// first is the lowest server of a set that is not empty.
+// first returns the lowest server number in the set, which must not be empty.
 func (s Set) first() int { return bits.TrailingZeros16(uint16(s)) }
 
-// rest is the set without its lowest server.
+// rest returns the set without its lowest server number.
 func (s Set) rest() Set { return s & (s - 1) }
 
-// A Configuration is who gets the log. No server is in both sets.
+// A Configuration lists the servers that receive the log. The two sets are disjoint.
 type Configuration struct{ Voters, Nonvoters Set }
 
 func (c Configuration) all() Set { return c.Voters | c.Nonvoters }
 
-// majority is how many voters decide.
+// majority returns the number of voters that form a quorum.
 func (c Configuration) majority() int { return c.Voters.Len()/2 + 1 }
 
-// A Kind says what an Entry is for.
+// A Kind is the type of an Entry.
 type Kind uint8
 
-// The kinds of entries. All take an index; only commands change the state machine.
+// The kinds of entries. Every entry occupies an index, but only commands change the state machine.
 const (
 	_                 Kind = iota
-	KindNoop               // the first of a term
-	KindCommand            // for fsm.State.Apply
-	KindConfiguration      // who gets the log from here on
+	KindNoop               // the first entry of a term
+	KindCommand            // a command for fsm.State.Apply
+	KindConfiguration      // a membership change
 )
 
-// String is the kind's word in stories.
+// String returns the name of the kind for use in traces.
 func (k Kind) String() string {
 	switch k {
 	case KindNoop:
@@ -83,47 +83,49 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind(%d)", uint8(k))
 }
 
-// A Position is where an entry stands in a log. In a correct Raft it names the entry.
+// A Position is the term and index of a log entry. In a correct Raft cluster it identifies the
+// entry uniquely.
 type Position struct{ Term, Index uint64 }
 
-// An Entry is one entry of a log.
+// An Entry is a Raft log entry.
 type Entry struct {
 	Position
 	Kind          Kind
-	Command       *fsm.Command  // of KindCommand
-	Configuration Configuration // of KindConfiguration
+	Command       *fsm.Command  // set for KindCommand
+	Configuration Configuration // set for KindConfiguration
 }
 
-// A Snapshot is what stands for all entries up to its position.
+// A Snapshot replaces all log entries up to and including its position.
 type Snapshot struct {
 	Position
 	State         *fsm.State
 	Configuration Configuration
-	ConfiguredAt  uint64 // index of the entry that made the configuration
+	ConfiguredAt  uint64 // index of the entry that set Configuration
 }
 
-// A Cluster is a number of servers and what is true of them. It belongs to one
-// goroutine. Servers are named by their number, from 0.
+// A Cluster is a set of Raft servers, numbered from 0, together with a safety checker. It is not
+// safe for concurrent use.
 type Cluster struct {
-	// Trailing is how many entries a server keeps behind its snapshot, for followers
-	// that are a little late.
+	// Trailing is the number of log entries that a server retains after taking a snapshot, for
+	// followers that lag slightly.
 	Trailing uint64
-	// LostConfigurations has a snapshot that comes late take the configuration back, as
-	// it does in the library: then this is no Raft any more. See InstallSnapshot.
+	// LostConfigurations makes a late snapshot roll back the configuration, as it does in
+	// hashicorp/raft. Raft's safety properties then no longer hold. See InstallSnapshot.
 	LostConfigurations bool
-	// OnVoters, if set, is told within any operation when a server's own view of the
-	// voter sets changed. It must not call the Cluster.
+	// OnVoters, if set, is called during any operation that changes a server's view of the voter
+	// sets. It must not call methods of the Cluster.
 	OnVoters func(server int, log election.VoterLog)
 
 	servers    []*server
 	empty      *fsm.State
-	voters     map[Set][]fsm.InstanceID // sorted, as election wants them
-	applyCache []applyResult            // by index: the last application of an entry there
+	voters     map[Set][]fsm.InstanceID // cache for sortedIDs
+	applyCache []applyResult            // most recent result for each log index
 	out        []Applied
 	safety     safetyChecker
 }
 
-// A step remembers an application, so that servers with the same log share states.
+// An applyResult caches the result of applying a command, so that servers with the same log share
+// their states.
 type applyResult struct {
 	from    *fsm.State
 	command *fsm.Command
@@ -143,42 +145,42 @@ const (
 
 const noServer = -1
 
-// A server is one instance: what is on its disk, and what its process knows.
+// A server is the persistent and volatile state of one Raft instance.
 type server struct {
 	id fsm.InstanceID
 
-	// On the disk.
+	// Persistent state.
 	term      uint64
 	votedTerm uint64
 	votedFor  int
-	log       []Entry     // without gaps
-	snapshots []*Snapshot // newest first, at most snapshotsKept
+	log       []Entry     // contiguous
+	snapshots []*Snapshot // newest first, at most maxSnapshots
 
-	// In the process.
+	// Volatile state.
 	up          bool
 	role        role
-	leader      int // whom it takes for the leader
+	leader      int // the leader known to this server, or noServer
 	latest      indexedConfiguration
-	committed   indexedConfiguration // the latest that is known to be committed
+	committed   indexedConfiguration // latest configuration known to be committed
 	commit      uint64
-	dispatched  uint64 // entries up to here were handed to the state machine
-	applied     uint64 // up to here it has taken them
+	dispatched  uint64 // highest index passed to the state machine
+	applied     uint64 // highest index that the state machine has processed
 	state       *fsm.State
-	lastSeen    Position // the last entry that the state machine saw: no no-op
+	lastSeen    Position // last applied entry that is not a no-op
 	voterTrail  election.VoterTrail
-	replication // while it leads
+	replication // valid only on a leader
 }
 
-// configured is a configuration and the index of its entry.
+// An indexedConfiguration is a configuration and the index of the entry that set it.
 type indexedConfiguration struct {
 	Configuration
 	index uint64
 }
 
-// replication is what a leader keeps.
+// replication is the state that only a leader keeps.
 type replication struct {
-	termStart    uint64 // the first index of its term
-	leadAppended bool   // it has appended the Lead of its term
+	termStart    uint64 // first index of the leader's term
+	leadAppended bool   // the fsm.Lead command of this term has been appended
 	next         [MaxServers]uint64
 	match        [MaxServers]uint64 // voters only
 }
@@ -194,8 +196,8 @@ func New(ids ...fsm.InstanceID) *Cluster {
 	return c
 }
 
-// AddServer adds a stopped server with an empty disk and returns its number. A host
-// that comes back without its disk is a new server.
+// AddServer adds a stopped server with an empty disk and returns its number. Use it also for a host
+// that returns after losing its disk.
 func (c *Cluster) AddServer(id fsm.InstanceID) int {
 	if len(c.servers) == MaxServers {
 		panic(fmt.Sprintf("raftmodel: more than %d servers in one cluster", MaxServers))
@@ -206,25 +208,25 @@ func (c *Cluster) AddServer(id fsm.InstanceID) int {
 	return len(c.servers) - 1
 }
 
-// Len is how many servers there are.
+// Len returns the number of servers.
 func (c *Cluster) Len() int { return len(c.servers) }
 
-// ID is the instance id of a server.
+// ID returns the instance ID of a server.
 func (c *Cluster) ID(s int) fsm.InstanceID { return c.servers[s].id }
 
-// Up reports whether a server's process runs.
+// IsUp reports whether a server is running.
 func (c *Cluster) IsUp(s int) bool { return c.servers[s].up }
 
-// Term is a server's current term.
+// Term returns a server's current term.
 func (c *Cluster) Term(s int) uint64 { return c.servers[s].term }
 
-// Last is the position of the last entry of a server's log or snapshot.
+// Last returns the position of the last entry in a server's log or snapshot.
 func (c *Cluster) Last(s int) Position { return c.servers[s].last() }
 
-// CommitIndex is up to where a server knows its log to be committed; 0 after a start.
+// CommitIndex returns the highest index that a server knows to be committed. It is 0 after a start.
 func (c *Cluster) CommitIndex(s int) uint64 { return c.servers[s].commit }
 
-// Pending is how many entries a server knows to be committed and has not applied.
+// Pending returns the number of entries that a server knows to be committed but has not applied.
 func (c *Cluster) Pending(s int) int {
 	if sv := c.servers[s]; sv.dispatched > sv.applied {
 		return int(sv.dispatched - sv.applied)
@@ -232,16 +234,16 @@ func (c *Cluster) Pending(s int) int {
 	return 0
 }
 
-// State is a server's state as applied. It is shared with other servers: read-only.
+// State returns a server's applied state. It is shared with other servers and must not be modified.
 func (c *Cluster) State(s int) *fsm.State { return c.servers[s].state }
 
-// Configuration is the newest in a server's log, committed or not.
+// Configuration returns the latest configuration in a server's log, whether committed or not.
 func (c *Cluster) Configuration(s int) Configuration { return c.servers[s].latest.Configuration }
 
-// Voters is what a server's log says about who votes (lease.md, V5).
+// Voters returns the voter sets according to a server's log (lease.md, V5).
 func (c *Cluster) Voters(s int) election.VoterLog { return c.servers[s].voterTrail.View() }
 
-// Snapshot is the newest snapshot on a server's disk, nil if there is none.
+// Snapshot returns the newest snapshot on a server's disk, or nil.
 func (c *Cluster) Snapshot(s int) *Snapshot {
 	if l := c.servers[s].snapshots; len(l) > 0 {
 		return l[0]
@@ -249,28 +251,28 @@ func (c *Cluster) Snapshot(s int) *Snapshot {
 	return nil
 }
 
-// Log is a server's log behind its compaction. It is valid until the next operation
-// and must not be changed.
+// Log returns the entries of a server's log that have not been compacted. The slice is valid until
+// the next operation and must not be modified.
 func (c *Cluster) Log(s int) []Entry { return c.servers[s].log }
 
-// Leader is whom a server takes for the leader.
+// Leader is one server's view of who the leader is.
 type Leader struct {
-	Server int // -1: nobody
+	Server int // -1 if no leader is known
 	Self   bool
 	Term   uint64
 }
 
-// Leader returns whom a server takes for the leader, and its term.
+// Leader returns the leader known to s, and the term of s.
 func (c *Cluster) Leader(s int) Leader {
 	sv := c.servers[s]
 	return Leader{Server: sv.leader, Self: sv.role == leader, Term: sv.term}
 }
 
-// Leads reports whether a server thinks that it leads. More than one can, in
-// different terms.
+// IsLeader reports whether a server considers itself the leader. Several servers can do so at once,
+// in different terms.
 func (c *Cluster) IsLeader(s int) bool { return c.servers[s].role == leader }
 
-// last is the position of the last entry that the server holds in any form.
+// last returns the position of the server's last entry, in either its log or its snapshot.
 func (s *server) last() Position {
 	top := s.snapshotPosition()
 	if n := len(s.log); n > 0 && s.log[n-1].Index >= top.Index {
@@ -279,7 +281,8 @@ func (s *server) last() Position {
 	return top
 }
 
-// top is where the newest snapshot on the disk ends.
+// snapshotPosition returns the position of the newest snapshot, or the zero Position if there is
+// none.
 func (s *server) snapshotPosition() Position {
 	if len(s.snapshots) == 0 {
 		return Position{}
@@ -287,7 +290,7 @@ func (s *server) snapshotPosition() Position {
 	return s.snapshots[0].Position
 }
 
-// at returns the entry at an index, nil if the log does not hold it.
+// entryAt returns the entry at index, or nil if it is not in the log.
 func (s *server) entryAt(index uint64) *Entry {
 	if len(s.log) == 0 || index < s.log[0].Index || index > s.log[len(s.log)-1].Index {
 		return nil
@@ -295,15 +298,15 @@ func (s *server) entryAt(index uint64) *Entry {
 	return &s.log[index-s.log[0].Index]
 }
 
-// follow makes the server a follower that knows no leader.
+// becomeFollower makes the server a follower with no known leader.
 func (s *server) becomeFollower() { s.role, s.leader = follower, noServer }
 
-// wipe empties the disk and stops the process.
+// wipe erases the disk and stops the server.
 func (s *server) wipe() {
 	*s = server{id: s.id, votedFor: noServer, leader: noServer}
 }
 
-// sorted returns the instances of a set in the order that election wants.
+// sortedIDs returns the instance IDs of a set in ascending order, as package election requires.
 func (c *Cluster) sortedIDs(set Set) []fsm.InstanceID {
 	if v, ok := c.voters[set]; ok {
 		return v
@@ -321,7 +324,7 @@ func (c *Cluster) voterSet(e *Entry) election.VoterSet {
 	return election.VoterSet{Term: e.Term, Index: e.Index, Voters: c.sortedIDs(e.Configuration.Voters)}
 }
 
-// viewChanged tells that a server's view of the voter sets changed, if it did.
+// notifyVoters calls OnVoters for s if changed is true.
 func (c *Cluster) notifyVoters(s int, changed bool) {
 	if changed && c.OnVoters != nil {
 		c.OnVoters(s, c.servers[s].voterTrail.View())

@@ -41,7 +41,8 @@ func join(c *Cluster, id byte) int {
 	return s
 }
 
-// A leader that is removed leads until that is committed, without counting itself.
+// TestRemovedLeader checks that a leader that removes itself stays the leader until the change is
+// committed, and does not count itself towards the majority.
 func TestRemovedLeader(t *testing.T) {
 	c := three(t)
 	at := must.Get(c.Remove(0, 0))(t)
@@ -64,8 +65,9 @@ func TestRemovedLeader(t *testing.T) {
 	}
 }
 
-// A server that knows no configuration votes for anyone; one that knows a leader only
-// when it is forced; one that knows the candidate to have no vote for nobody.
+// TestVoteGranting checks that a server without a configuration votes for any candidate, that a
+// server with a leader votes only in a forced election, and that no server votes for a known
+// non-voter.
 func TestVoteGranting(t *testing.T) {
 	c := three(t)
 	c.Wipe(1)
@@ -90,8 +92,8 @@ func TestVoteGranting(t *testing.T) {
 	}
 }
 
-// Entries that were stored and not acknowledged are there after a crash, and the
-// voter sets say so.
+// TestStoredNotAcknowledged checks that entries which were stored but not acknowledged survive a
+// crash and are reflected in the voter sets.
 func TestStoredNotAcknowledged(t *testing.T) {
 	c := three(t)
 	spare := join(c, 4)
@@ -121,8 +123,9 @@ func TestStoredNotAcknowledged(t *testing.T) {
 	}
 }
 
-// A late snapshot takes the state back until more is committed (lease.md, section 3,
-// wording 6). If what comes next was compacted away, the server cannot go on.
+// TestLateSnapshot checks that a late snapshot rolls the state back until the next commit
+// (lease.md, section 3, wording 6). If the following entries were compacted, the server cannot
+// continue.
 func TestLateSnapshot(t *testing.T) {
 	c := three(t)
 	_, _ = c.Apply(0, -1)

@@ -39,7 +39,7 @@ func TestRaftSafetyProperties(t *testing.T) {
 	}
 }
 
-// TestMutants breaks Raft in the ways that its rules forbid. The model must find each out.
+// TestMutants breaks Raft's rules in several ways and checks that the model detects each violation.
 func TestMutants(t *testing.T) {
 	each := func(x *run, do func(s int, sv *server)) {
 		for s, sv := range x.servers {
@@ -107,8 +107,8 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// TestEarlierTermEntryIsNotCommittedByCount is the story of figure 8 of the Raft paper: an entry of an earlier
-// term is on a majority, and the leader must not count it, for one who lacks it can
+// TestEarlierTermEntryIsNotCommittedByCount is the story of figure 8 of the Raft paper: an entry of
+// an earlier term is on a majority, and the leader must not count it, for one who lacks it can
 // still win. A leader that does count it is found out.
 func TestEarlierTermEntryIsNotCommittedByCount(t *testing.T) {
 	for _, mutant := range []bool{false, true} {

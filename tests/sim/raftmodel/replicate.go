@@ -1,37 +1,39 @@
 package raftmodel
 
-// A Sent says what became of a message from a leader.
+// A SendResult is the result of a message from a leader to a follower.
 type SendResult uint8
 
-// What can become of it.
+// The possible results.
 const (
 	_ SendResult = iota
-	// NotSent: the sender does not lead, the other does not run, or is not in the
+	// NotSent means that the sender is not the leader, or that the receiver is down or not in the
 	// leader's configuration.
 	NotSent
-	// Accepted: the follower did as it was told.
+	// Accepted means that the follower accepted the message.
 	Accepted
-	// NewerTerm: the follower is in a newer term. A leader that hears it steps down.
+	// NewerTerm means that the follower has a higher term. The leader steps down if it receives the
+	// reply.
 	NewerTerm
-	// NeedsSnapshot: what the follower lacks is not in the leader's log any more.
+	// NeedsSnapshot means that the entries which the follower needs are no longer in the leader's
+	// log.
 	NeedsSnapshot
-	// Refused: the logs do not meet, as can be after a late snapshot.
+	// Refused means that the logs have no matching entry, which can happen after a late snapshot.
 	Refused
 )
 
-// String is the word in stories.
+// String returns the name of the result for use in traces.
 func (s SendResult) String() string {
 	return [...]string{"sent(0)", "not sent", "accepted", "newer term", "needs a snapshot", "refused"}[s]
 }
 
-// reached brings a message of a leader's term to a server. Without an accepting
-// answer there is no more to do.
+// handleTerm performs the term check for a message from a leader. If the result is not Accepted,
+// the message must not be processed further.
 func (c *Cluster) handleTerm(from int, term uint64, to int, answered bool) SendResult {
 	f := c.servers[to]
 	if term < f.term {
 		if l := c.servers[from]; answered && l.role == leader && l.term == term {
 			l.becomeFollower()
-			l.term = f.term // the library only steps down; raftnode makes it adopt the term
+			l.term = f.term // hashicorp/raft only steps down; raftnode makes it adopt the term
 		}
 		return NewerTerm
 	}
@@ -48,8 +50,8 @@ func (c *Cluster) canSend(l, f int) bool {
 	return sv.role == leader && l != f && c.servers[f].up && sv.latest.all().Has(f)
 }
 
-// Heartbeat tells a follower who leads, and no more. With answered false the leader
-// does not hear the answer.
+// Heartbeat tells f that l is the leader, without sending entries or the commit index. If answered
+// is false, the reply is lost.
 func (c *Cluster) Heartbeat(l, f int, answered bool) SendResult {
 	if !c.canSend(l, f) {
 		return NotSent
@@ -57,11 +59,10 @@ func (c *Cluster) Heartbeat(l, f int, answered bool) SendResult {
 	return c.handleTerm(l, c.servers[l].term, f, answered)
 }
 
-// Replicate gives a follower the leader's entries up to an index, 0 for all, and the
-// leader's commit index. That the two first look for where their logs meet, message
-// by message, is part of it. With answered false the follower stored the entries and
-// the leader does not know. An index behind what the follower has only tells it what
-// is committed.
+// Replicate sends f the leader's commit index and its entries up to index upTo, or all entries if
+// upTo is 0. It includes the round trips needed to find the last matching entry. If answered is
+// false, the follower stores the entries but the reply is lost. If the follower already has upTo,
+// it only learns the commit index.
 func (c *Cluster) Replicate(l, f int, upTo uint64, answered bool) SendResult {
 	if !c.canSend(l, f) {
 		return NotSent
@@ -95,8 +96,8 @@ func (c *Cluster) Replicate(l, f int, upTo uint64, answered bool) SendResult {
 	}
 }
 
-// entries returns the entries from one index to another, and whether the log still
-// holds the first, if there is one.
+// entries returns the entries with an index in [from, to]. It returns false if the range is not
+// empty and its first entry is no longer in the log.
 func (s *server) entries(from, to uint64) ([]Entry, bool) {
 	if from > to {
 		return nil, true
@@ -108,7 +109,8 @@ func (s *server) entries(from, to uint64) ([]Entry, bool) {
 	return s.log[from-first : to-first+1], true
 }
 
-// before returns the position before an index, and whether the server knows it.
+// positionBefore returns the position of the entry that precedes index, and whether the server
+// knows it.
 func (s *server) positionBefore(index uint64) (Position, bool) {
 	if index == 1 {
 		return Position{}, true
@@ -122,14 +124,15 @@ func (s *server) positionBefore(index uint64) (Position, bool) {
 	return Position{}, false
 }
 
-// take has a follower check, store and commit.
+// appendEntries handles an AppendEntries request on the follower s: it checks prev, stores the
+// entries and advances the commit index. It returns false if prev does not match.
 //
-// The library takes as committed what the leader has committed and the follower has
-// at all; here it is only what this message has shown to be the same in both logs.
-// That is Raft's own rule and the library's in effect, which never sends less than
-// what would cut off a wrong tail. And what a follower has under its snapshot is
-// taken to be the same as the leader's, which it is; the library, which keeps some
-// hundreds of entries behind a snapshot, has no need of that.
+// The model differs from hashicorp/raft in two ways. First, hashicorp/raft commits up to the end of
+// the follower's log, whereas the model commits only the entries that this request has shown to
+// match. That is the rule in the Raft paper, and it is equivalent because hashicorp/raft always
+// sends enough entries to truncate a conflicting tail. Second, the model assumes, correctly, that
+// entries covered by the follower's snapshot match the leader's. hashicorp/raft does not need this,
+// because it retains several hundred entries after taking a snapshot.
 func (c *Cluster) appendEntries(s int, prev Position, entries []Entry, leaderCommit uint64) bool {
 	sv := c.servers[s]
 	snapIndex := sv.snapshotPosition().Index
@@ -155,7 +158,8 @@ func (c *Cluster) appendEntries(s int, prev Position, entries []Entry, leaderCom
 	return true
 }
 
-// has reports whether the server has an entry, or a snapshot that ends with it.
+// hasEntry reports whether the entry at p is in the server's log, or is the last entry of its
+// snapshot.
 func (s *server) hasEntry(p Position) bool {
 	if s.last() == p {
 		return true
@@ -171,7 +175,8 @@ func (s *server) logEnd() uint64 {
 	return 0
 }
 
-// cutOff removes the entries from an index on, which another leader never committed.
+// truncateLog deletes the entries from index on, which an earlier leader appended but never
+// committed.
 func (c *Cluster) truncateLog(s int, index uint64) {
 	sv := c.servers[s]
 	last := sv.logEnd()
@@ -182,20 +187,19 @@ func (c *Cluster) truncateLog(s int, index uint64) {
 	}
 }
 
-// InstallSnapshot brings a snapshot that a leader sent in a term to a server, and
-// returns what the server's state machine went through, valid until the next
-// operation. Any snapshot that the leader had in that term can be given, also an old
-// one: a message that was held up. Neither the library nor the model compares it with
-// what the server has: the state and the applied index jump back to it, and stay there
-// until more is committed. The log and the commit index do not (lease.md, section 3,
-// wording 6).
+// InstallSnapshot delivers to f a snapshot that l sent in the given term. It returns the resulting
+// state machine steps, which are valid until the next operation. The caller may pass any snapshot
+// that the leader had in that term, including an old one, to simulate a delayed message. Neither
+// hashicorp/raft nor the model checks whether the snapshot is outdated. The state and the applied
+// index roll back to it and stay there until the next commit, while the log and the commit index
+// are unaffected (lease.md, section 3, wording 6).
 //
-// In the library the configuration jumps back too, although the log holds a later one.
-// Once members change again that can break Raft itself (TestMutants), so it does so here
-// only with LostConfigurations.
+// In hashicorp/raft the configuration rolls back too, even if the log holds a later one. After
+// further membership changes this can violate Raft's safety (see TestMutants), so the model does it
+// only if LostConfigurations is set.
 //
-// A log that does not continue the snapshot is dropped. The library keeps such a tail
-// until the leader's next message; it would have to be longer than Trailing to be there.
+// A log that does not continue from the snapshot is discarded. hashicorp/raft retains such a tail
+// until the leader's next message, but only if the tail is longer than Trailing.
 func (c *Cluster) InstallSnapshot(l int, term uint64, f int, snap *Snapshot, answered bool) (SendResult, []Applied) {
 	sv := c.servers[f]
 	if !sv.up || l == f {
@@ -205,7 +209,7 @@ func (c *Cluster) InstallSnapshot(l int, term uint64, f int, snap *Snapshot, ans
 		return sent, nil
 	}
 	c.out = c.out[:0]
-	if err := c.apply(f, -1); err != nil { // the state machine takes one thing after the other
+	if err := c.apply(f, -1); err != nil { // earlier entries are applied first
 		return Refused, c.out
 	}
 	c.install(f, snap)
@@ -228,7 +232,7 @@ func (c *Cluster) install(s int, snap *Snapshot) {
 	c.compactLog(s, snap.Index)
 }
 
-// dropUnjoined empties a log that went another way than a snapshot, or ended before it.
+// dropDivergentLog discards the server's log if it conflicts with snap or ends before it.
 func (c *Cluster) dropDivergentLog(s int, snap *Snapshot) {
 	sv := c.servers[s]
 	if len(sv.log) == 0 || snap.Index < sv.log[0].Index {

@@ -2,18 +2,18 @@ package raftmodel
 
 import "fmt"
 
-// truth is what an onlooker who sees everything knows: who led, and what was
-// committed. It finds out when Raft's promises are broken.
+// A safetyChecker records the leader of every term and every committed entry across all servers, in
+// order to detect violations of Raft's safety properties.
 type safetyChecker struct {
-	chosen    []Position // what was committed first, by index - 1
-	leaders   []int      // by term: the leader + 1, 0 if there was none
+	chosen    []Position // the entry first committed at each index, at [index-1]
+	leaders   []int      // for each term, the leader's number plus 1, or 0 if there was none
 	violation error
 }
 
-// Violation is the first promise of Raft that was broken, nil as long as all are
-// kept: one leader in a term, one entry committed at an index, and a leader that
-// lacks nothing which is committed. Late snapshots, wiped voters and two clusters that
-// meet can break them.
+// Violation returns the first violation of Raft's safety properties, or nil. The properties are: at
+// most one leader per term, at most one committed entry per index, and every leader has all
+// committed entries. Late snapshots, wiped voters and contact between two separate clusters can
+// violate them.
 func (c *Cluster) Violation() error { return c.safety.violation }
 
 func (t *safetyChecker) violatef(format string, args ...any) {
@@ -22,7 +22,7 @@ func (t *safetyChecker) violatef(format string, args ...any) {
 	}
 }
 
-// leads notes a won election.
+// recordLeader records that s won an election, and checks election safety and leader completeness.
 func (t *safetyChecker) recordLeader(s int, sv *server) {
 	for uint64(len(t.leaders)) <= sv.term {
 		t.leaders = append(t.leaders, 0)
@@ -36,7 +36,7 @@ func (t *safetyChecker) recordLeader(s int, sv *server) {
 	}
 }
 
-// holds reports whether an entry is in the server's log or under a snapshot of it.
+// coversEntry reports whether the entry at p is in the server's log or covered by its snapshot.
 func (s *server) coversEntry(p Position) bool {
 	if e := s.entryAt(p.Index); e != nil {
 		return e.Term == p.Term
@@ -44,12 +44,13 @@ func (s *server) coversEntry(p Position) bool {
 	return p.Index <= s.snapshotPosition().Index
 }
 
-// committed notes that a server takes its log as committed up to an index.
+// recordCommit records that s considers its log committed up to index, and checks that no different
+// entry was committed at the same indexes.
 func (t *safetyChecker) recordCommit(s int, sv *server, index uint64) {
 	for i := sv.commit + 1; i <= index; i++ {
 		e := sv.entryAt(i)
 		switch {
-		case e == nil: // under a snapshot
+		case e == nil: // covered by a snapshot
 		case i > uint64(len(t.chosen)):
 			t.chosen = append(t.chosen, e.Position)
 		case t.chosen[i-1] != e.Position:

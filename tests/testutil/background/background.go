@@ -1,4 +1,4 @@
-// Package background runs a part of the product while a test goes on.
+// Package background runs a component in a goroutine for the duration of a test.
 package background
 
 import (
@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Run calls run, and ends its context when the test ends, or when stop is called. Then run has to return nil.
+// Run calls run in a new goroutine. When the test ends or stop is called, it cancels run's context
+// and waits for run to return. The test fails if run returns an error.
 func Run(t testing.TB, run func(context.Context) error) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)

@@ -12,28 +12,31 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A Crowd has the core of a leader, and plays the other nodes as far as the leader hears them.
+// A Cluster runs the core of a leader and simulates the messages that the leader receives from the
+// other nodes.
 type Cluster struct {
 	*SingleNode
-	Nodes          []fsm.Node // the first is this one
+	Nodes          []fsm.Node // the first is the node under test
 	Dead           map[fsm.InstanceID]bool
 	index          uint64
 	lastRenewalAt  election.Instant
-	Lagging        map[fsm.InstanceID]bool // nodes that have not applied everything
+	Lagging        map[fsm.InstanceID]bool // nodes that are one entry behind the log
 	AppliedIndex   map[fsm.InstanceID]uint64
 	PriorityAdjust map[fsm.InstanceID]int16
-	EditRenewal    func(fsm.Node, *election.Renewal) // changes what a node says; nil: nothing does
-	commitCursor   int                               // how many of Did Obey has seen
-	OpenOn         fsm.InstanceID                    // the other node that says it has the group open
-	RunCursor      int                               // how many of Did Run has seen
+	EditRenewal    func(fsm.Node, *election.Renewal) // if not nil, modifies each renewal of a peer
+	// Number of Emitted effects that RunAndCommit has handled.
+	commitCursor int
+	OpenOn       fsm.InstanceID // the peer that reports the group as open
+	// Number of Emitted effects that Run has handled.
+	RunCursor int
 
-	Partitioned  bool // nobody else is heard, nor hears this node
-	NoReplies    bool // the others send renewals and do not answer
+	Partitioned  bool // no messages pass between this node and its peers
+	NoReplies    bool // peers send renewals but do not reply to this node's
 	Verdict      election.Verdict
-	BlockedUntil election.Instant // until then the others' notes of another owner run
+	BlockedUntil election.Instant // when the peers' lease records for another owner expire
 }
 
-// NewCrowd returns the leader of a cluster with so many voters and so many other nodes.
+// NewCluster returns the leader of a cluster with the given numbers of voters and non-voters.
 func NewCluster(t *testing.T, voters, nonvoters int) *Cluster {
 	t.Helper()
 	c := &Cluster{SingleNode: NewSingleNode(t, time.Hour), Dead: map[fsm.InstanceID]bool{}, Lagging: map[fsm.InstanceID]bool{}, index: 1,
@@ -54,7 +57,7 @@ func NewCluster(t *testing.T, voters, nonvoters int) *Cluster {
 	return c
 }
 
-// NewPair returns the leader of two voters, which owns and holds its group with both votes.
+// NewPair returns the leader of a two-voter cluster. The leader holds its group with both votes.
 func NewPair(t *testing.T, loss fsm.QuorumLoss) *Cluster {
 	t.Helper()
 	c := NewCluster(t, 2, 0)
@@ -70,7 +73,7 @@ func NewPair(t *testing.T, loss fsm.QuorumLoss) *Cluster {
 	return c
 }
 
-// Vote makes these nodes the voters, by an entry that is committed.
+// SetVoters commits a Raft configuration in which the given nodes are the voters.
 func (c *Cluster) SetVoters(nodes ...fsm.Node) {
 	c.index++
 	set := election.VoterSet{Term: 1, Index: c.index}
@@ -80,13 +83,14 @@ func (c *Cluster) SetVoters(nodes ...fsm.Node) {
 	c.Step(core.VotersChanged{Log: election.VoterLog{Last: set, Previous: c.Core.VoterLog.Last, LastCommitted: true}})
 }
 
-// Voters returns the nodes that have a vote.
+// Voters returns the current voters.
 func (c *Cluster) Voters() []fsm.Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n fsm.Node) bool { return !c.Core.VoterLog.Last.Has(n.ID) })
 }
 
-// Run lets time pass. Meanwhile the others say that they are well, and Raft does at once what it is asked to do. Run
-// returns what Raft was asked to do.
+// Run advances time by d. Meanwhile the peers send healthy renewals, and Raft applies membership
+// changes immediately. Run returns a description of each membership or leadership request that the
+// core made to Raft.
 func (c *Cluster) Run(d time.Duration) []string {
 	var calls []string
 	for end := c.Now.Add(d); c.Now.Before(end); {
@@ -120,7 +124,7 @@ func (c *Cluster) Run(d time.Duration) []string {
 	return calls
 }
 
-// answer makes every other living voter answer what the datagram asks for.
+// replyToRenewal delivers a reply from every other live voter if e is a renewal.
 func (c *Cluster) replyToRenewal(e core.Send) {
 	r, is := DecodeFirst(c.t, e).(election.Renewal)
 	if !is || c.Partitioned || c.NoReplies {
@@ -172,10 +176,10 @@ func (c *Cluster) deliverRenewals() {
 	}
 }
 
-// Retire removes a node from the cluster.
+// RemoveNode commits the removal of n from the cluster.
 func (c *Cluster) RemoveNode(n fsm.Node) { c.Apply(fsm.Command{Retire: &fsm.Retire{Node: n.ID}}) }
 
-// Want fails the test unless Raft was asked to do exactly this.
+// WantRaftCalls fails the test unless got, a result of Run, equals want.
 func (c *Cluster) WantRaftCalls(desc string, got []string, want ...string) {
 	c.t.Helper()
 	if !slices.Equal(got, want) {
@@ -183,24 +187,25 @@ func (c *Cluster) WantRaftCalls(desc string, got []string, want ...string) {
 	}
 }
 
-// Drain drains a node. Like the methods below, it counts the nodes from zero.
+// Drain drains node i. Here and in the methods below, i is an index into Nodes.
 func (c *Cluster) Drain(i int) {
 	c.Apply(fsm.Command{Drain: &fsm.Drain{Node: c.Nodes[i].ID, Drained: true}})
 }
 
-// Assign moves the group to a node.
+// Assign commits a move of the group to node i.
 func (c *Cluster) Assign(i int) {
 	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Nodes[i].ID, Seen: c.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 }
 
-// Prioritize gives the nodes these priorities for the group.
+// SetPriorities commits the group's priorities, by node name.
 func (c *Cluster) SetPriorities(p map[string]uint8) {
 	doc := c.State.Document
 	doc.Groups[0].Priority = p
 	c.ReplaceConfig(doc)
 }
 
-// Says makes a node say that it is unfit for the group.
+// ReportIneligible delivers a renewal in which node i reports that it is ineligible for the group,
+// for reason u.
 func (c *Cluster) ReportIneligible(i int, u election.Unfit) {
 	n := c.Nodes[i]
 	c.Step(core.Datagram{Message: election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Lease: Lease,
@@ -208,7 +213,8 @@ func (c *Cluster) ReportIneligible(i int, u election.Unfit) {
 		Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: u}}}})
 }
 
-// Obey lets time pass while all proposals are committed, and returns the owners that were named.
+// RunAndCommit advances time by d and commits every proposed assignment that is still current. It
+// returns each assignment as "owner reason".
 func (c *Cluster) RunAndCommit(d time.Duration) []string {
 	var assigned []string
 	for end := c.Now.Add(d); c.Now.Before(end); {
@@ -228,10 +234,11 @@ func (c *Cluster) RunAndCommit(d time.Duration) []string {
 	return assigned
 }
 
-// Freeze lets time pass while the process stands still.
+// Freeze advances time by d without stepping the core, as if the process were suspended.
 func (c *Cluster) Freeze(d time.Duration) { c.Now = c.Now.Add(d) }
 
-// MustHold fails the test unless the node holds its group, or does not, and with or without proof.
+// MustHold fails the test unless held matches whether the node holds its group, and unconfirmed
+// matches whether it does so without a quorum's confirmation.
 func (c *Cluster) MustHold(held, unconfirmed bool) {
 	c.t.Helper()
 	if v := c.VIP(); (v.State == "active") != held || v.Unconfirmed != unconfirmed {
@@ -239,7 +246,9 @@ func (c *Cluster) MustHold(held, unconfirmed bool) {
 	}
 }
 
-// Succeed makes this node the owner again after another one, whose notes still run for a while.
+// TakeOver assigns the group to the other node and then back to this one. The voters' lease records
+// for the other node last for another blockedFor. Effects emitted before the second assignment are
+// discarded.
 func (c *Cluster) TakeOver(reason fsm.Reason, blockedFor time.Duration) {
 	c.AssignToOther()
 	c.Run(time.Second)
@@ -248,7 +257,8 @@ func (c *Cluster) TakeOver(reason fsm.Reason, blockedFor time.Duration) {
 	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Seen: c.State.Assignments["web"].Epoch, Reason: reason}})
 }
 
-// MustBeSilent checks that the fence was shut before the address came, and that nothing is sent.
+// MustNotAnnounce fails the test unless the fence was closed and never opened, and no announcement,
+// advert or transition was emitted before the VIPs were installed.
 func (c *Cluster) MustNotAnnounce() {
 	c.t.Helper()
 	if closed, opened := CountFenceUpdates(c.Emitted); closed == 0 || opened != 0 {

@@ -16,13 +16,13 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A LAN has some routers with election: vrrp on one link, in virtual time.
+// A LAN simulates routers with `election: vrrp` on one link, in virtual time.
 type LAN struct {
 	t             *testing.T
 	Now           election.Instant
-	queue         []delivery // in order
+	queue         []delivery // ordered by delivery time
 	Routers       []*Router
-	probeDuration time.Duration // how long a probe of the LAN takes
+	probeDuration time.Duration // how long a probe for an address conflict takes
 }
 
 type delivery struct {
@@ -30,24 +30,25 @@ type delivery struct {
 	do func()
 }
 
-// A Router is one router. Its work takes no time, and its frames arrive a tenth of a millisecond later.
+// A Router is one simulated VRRP router. Its host operations take no time, and its frames arrive
+// after LANDelay.
 type Router struct {
 	LAN      *LAN
 	name     string
 	Core     *node.Standalone
 	Sources  map[vrrpcompat.Family]netip.Addr
-	Isolated bool // it hears nothing, and nobody hears it
+	Isolated bool // adverts to and from the router are dropped
 	Bound    map[netip.Addr]bool
-	Actions  []string // what it sent and did, with the time
+	Actions  []string // timestamped log of adverts and host operations
 	Stopped  bool
 }
 
-// NewLAN returns a link without routers.
+// NewLAN returns a LAN without routers.
 func NewLAN(t *testing.T) *LAN {
 	return &LAN{t: t, Now: lanStart, probeDuration: 350 * time.Millisecond}
 }
 
-// Add starts a router. Its source addresses end in these numbers.
+// Add starts a router. end4 and end6 are the last bytes of its IPv4 and IPv6 source addresses.
 func (l *LAN) Add(name string, v fsm.VRRP, preempt fsm.Preempt, end4, end6 byte, addrs ...netip.Prefix) *Router {
 	v.ID, v.Checksum, v.Outranked = 51, fsm.ChecksumAuto, fsm.OutrankedYield
 	if v.Version == 0 {
@@ -80,7 +81,7 @@ func (l *LAN) schedule(d time.Duration, do func()) {
 	l.queue = slices.Insert(l.queue, i, delivery{at, do})
 }
 
-// Run lets a while pass.
+// Run advances time by d.
 func (l *LAN) Run(d time.Duration) {
 	for end := l.Now.Add(d); ; {
 		next := end
@@ -97,7 +98,7 @@ func (l *LAN) Run(d time.Duration) {
 			}
 		}
 		l.Now = next
-		if len(l.queue) > 0 && l.queue[0].at <= next { // events that have arrived come before those that are due
+		if len(l.queue) > 0 && l.queue[0].at <= next { // Deliver queued events before firing timers
 			do := l.queue[0].do
 			l.queue = l.queue[1:]
 			do()
@@ -116,7 +117,7 @@ func (rt *Router) record(format string, args ...any) {
 	rt.Actions = append(rt.Actions, fmt.Sprintf("%v ", rt.LAN.Elapsed())+fmt.Sprintf(format, args...))
 }
 
-// Step gives the router's core an event, and does what the core wants.
+// Step passes an event to the router's core and executes the resulting effects.
 func (rt *Router) Step(ev core.Event) {
 	if rt.Stopped {
 		return
@@ -126,7 +127,7 @@ func (rt *Router) Step(ev core.Event) {
 	}
 }
 
-// Later delivers an event to the router after some time.
+// StepAfter delivers an event to the router after d.
 func (rt *Router) StepAfter(d time.Duration, ev core.Event) {
 	rt.LAN.schedule(d, func() { rt.Step(ev) })
 }
@@ -184,7 +185,7 @@ func (rt *Router) advertise(e core.Advertise) {
 	}
 }
 
-// Broadcast delivers the advert to all other routers.
+// Broadcast delivers an advert to all routers other than sender, which may be nil.
 func (l *LAN) Broadcast(sender *Router, from netip.Addr, a vrrpcompat.Advert) {
 	for _, o := range l.Routers {
 		if o != sender && !o.Isolated && (sender == nil || !sender.Isolated) {
@@ -193,13 +194,14 @@ func (l *LAN) Broadcast(sender *Router, from netip.Addr, a vrrpcompat.Advert) {
 	}
 }
 
-// Kill ends the router without a last advert. The kernel keeps its addresses.
+// Kill stops the router without a final advert. Its addresses stay in the simulated kernel.
 func (rt *Router) Kill() { rt.Stopped = true }
 
-// Active reports whether the router has the addresses.
+// IsActive reports whether the router is running and holds the VIPs.
 func (rt *Router) IsActive() bool { return !rt.Stopped && len(rt.Bound) > 0 }
 
-// Only fails the test unless this router holds the group, says so, and is the only one.
+// MustBeOnlyActive fails the test unless h is the only router that holds the group, and reports
+// itself as Active. If h is nil, no router may hold the group.
 func (l *LAN) MustBeOnlyActive(h *Router) {
 	l.t.Helper()
 	for _, o := range l.Routers {
@@ -214,7 +216,8 @@ func (l *LAN) MustBeOnlyActive(h *Router) {
 	}
 }
 
-// When returns the time at which the router last did something. It fails the test if the router never did.
+// LastTime returns the elapsed time at which the router last performed action. It fails the test if
+// the router never did.
 func (rt *Router) LastTime(action string) time.Duration {
 	rt.LAN.t.Helper()
 	for _, line := range slices.Backward(rt.Actions) {
@@ -227,10 +230,10 @@ func (rt *Router) LastTime(action string) time.Duration {
 	return 0
 }
 
-// Elapsed returns how much time has passed.
+// Elapsed returns the virtual time since the LAN was created.
 func (l *LAN) Elapsed() time.Duration { return l.Now.Sub(lanStart) }
 
-// AddChecked starts a router whose group has the check "c".
+// AddWithCheck starts a router whose group has a health check named "c" with the given weight.
 func (l *LAN) AddWithCheck(name string, priority uint8, weight int) *Router {
 	h := l.Add(name, fsm.VRRP{Priority: priority}, PreemptEnabled, 1, 1, Addr)
 	doc := h.Core.State.Document

@@ -13,15 +13,17 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A Relict is the core of a process that has just started, on a node where an earlier process held groups.
+// A RestartedNode is the core of a daemon that has just started on a node where a previous run held
+// groups.
 type RestartedNode struct {
-	ReleaseStamps map[string]election.Instant // of the last releases
+	ReleaseStamps map[string]election.Instant // time of each group's last release; set by Releases
 	*SingleNode
 	Inherited []core.InheritedAddr
 }
 
-// Restarted returns a relict that finds these addresses on eth0, with open entries in the fence. By its log it owns
-// every group of the document. Its own voter does not confirm anything yet.
+// NewRestartedNode returns a node that finds the inherited addresses on eth0, with open fence
+// entries. According to its log, the node owns every group in doc. Its own voter does not confirm
+// leases yet.
 func NewRestartedNode(t *testing.T, doc fsm.Document, inherited ...netip.Prefix) *RestartedNode {
 	t.Helper()
 	r := &RestartedNode{SingleNode: NewSingleNode(t, time.Hour)}
@@ -43,7 +45,7 @@ func NewRestartedNode(t *testing.T, doc fsm.Document, inherited ...netip.Prefix)
 	return r
 }
 
-// Begin starts the process with a log of this length.
+// Start creates a new core with the given Raft log position and discards earlier effects.
 func (r *RestartedNode) Start(logAtStart election.LogAtStart) {
 	r.Core = node.New(core.Config{Self: r.Self, Boot: election.BootID{1}, StartedAt: r.Now, Lease: Lease, RenewInterval: RenewInterval,
 		Grace: election.GraceBPF, MaxLeaseBound: 2 * Lease, LogAtStart: logAtStart, InheritedAddrs: r.Inherited})
@@ -52,7 +54,8 @@ func (r *RestartedNode) Start(logAtStart election.LogAtStart) {
 	r.Step(core.VotersChanged{Log: election.VoterLog{Last: set, LastCommitted: true}})
 }
 
-// Sweep makes the core apply its log, find its devices, and finish its sweep.
+// FinishStartup makes the core apply its log, resolve its VIPs to the given interface, and complete
+// the startup cleanup.
 func (r *RestartedNode) FinishStartup(link string) {
 	r.Step(core.Applied{State: r.State})
 	for _, e := range Effects[core.ResolveLinks](r.Emitted) {
@@ -64,7 +67,7 @@ func (r *RestartedNode) FinishStartup(link string) {
 	}
 }
 
-// Shut returns the addresses whose entries were shut so far.
+// ClosedAddrs returns the addresses whose fence entries have been closed so far, sorted.
 func (r *RestartedNode) ClosedAddrs() (out []netip.Addr) {
 	for _, e := range Effects[core.SetFence](r.Emitted) {
 		if e.Until == 0 {
@@ -75,7 +78,8 @@ func (r *RestartedNode) ClosedAddrs() (out []netip.Addr) {
 	return slices.Compact(out)
 }
 
-// Releases returns the groups whose release was sent so far.
+// Releases returns the sorted names of the groups for which a release has been sent so far, and
+// updates ReleaseStamps.
 func (r *RestartedNode) Releases() (out []string) {
 	r.ReleaseStamps = map[string]election.Instant{}
 	for _, e := range Effects[core.Send](r.Emitted) {

@@ -16,24 +16,25 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A Solo has one core that is stepped by hand. It is the only voter of two nodes.
+// A SingleNode is one core that the test drives step by step. It is the only voter in a cluster of
+// two nodes.
 type SingleNode struct {
-	Foreign      []netip.Addr // addresses that somebody else has put on its host
+	Foreign      []netip.Addr // addresses on the host that quorate did not add
 	Loopback     core.Loopback
-	ManualVIPs   []vipctl.Address // those of them that are in the document
+	ManualVIPs   []vipctl.Address // the foreign addresses that are configured as VIPs
 	t            *testing.T
 	Core         *node.Clustered
 	Self, Other  fsm.Node
 	Now          election.Instant
 	State        *fsm.State
 	Emitted      []core.Effect
-	Deadline     election.Instant // the last deadline of web in the fence
-	EffectCursor int              // how many of Did Serve has seen
-	SlowReset    bool             // the reset of connections takes long
-	KernelErr    error            // if it is not nil, the test itself answers for the host
+	Deadline     election.Instant // the latest fence deadline of group web
+	EffectCursor int              // number of Emitted effects that the Advance methods have handled
+	SlowReset    bool             // if set, Step does not complete connection resets
+	KernelErr    error            // if not nil, the test replies to core.Reconcile itself
 }
 
-// NewSolo returns a node that has no cluster yet, on a host that has been up for so long.
+// NewSingleNode returns a node that has no cluster yet, on a host with the given uptime.
 func NewSingleNode(t *testing.T, uptime time.Duration) *SingleNode {
 	s := &SingleNode{t: t, Now: election.Instant(uptime), State: &fsm.State{}}
 	for i, n := range []*fsm.Node{&s.Self, &s.Other} {
@@ -46,7 +47,7 @@ func NewSingleNode(t *testing.T, uptime time.Duration) *SingleNode {
 	return s
 }
 
-// Step gives the core an event, a millisecond after the last one.
+// Step advances time by one millisecond, passes ev to the core, and appends the effects to Emitted.
 func (s *SingleNode) Step(ev core.Event) {
 	s.Now = s.Now.Add(time.Millisecond)
 	effects := s.Core.Step(s.Now, ev)
@@ -74,7 +75,7 @@ func (s *SingleNode) Step(ev core.Event) {
 	}
 }
 
-// Group returns a group from the core's status.
+// Group returns the status of the named group.
 func (s *SingleNode) Group(name string) core.VIPStatus {
 	s.t.Helper()
 	for _, v := range s.Core.Status(s.Now).VIPs {
@@ -86,7 +87,7 @@ func (s *SingleNode) Group(name string) core.VIPStatus {
 	return core.VIPStatus{}
 }
 
-// Apply commits a command.
+// Apply commits cmd and passes the new state to the core.
 func (s *SingleNode) Apply(cmd fsm.Command) {
 	s.t.Helper()
 	next := must.Get(s.State.Apply(s.State.Index+1, 1, cmd))(s.t)
@@ -94,17 +95,18 @@ func (s *SingleNode) Apply(cmd fsm.Command) {
 	s.Step(core.Applied{State: next})
 }
 
-// Form makes the node form a cluster with this document.
+// Form commits the formation of a cluster with the configuration doc.
 func (s *SingleNode) Form(doc fsm.Document) {
 	s.Apply(fsm.Command{Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "x", Nodes: []fsm.Node{s.Self, s.Other}, Document: doc}})
 }
 
-// Replace commits another document.
+// ReplaceConfig commits doc as the new cluster configuration.
 func (s *SingleNode) ReplaceConfig(doc fsm.Document) {
 	s.Apply(fsm.Command{Replace: &fsm.Replace{Seen: s.State.Document.Revision, Document: doc}})
 }
 
-// Serve lets time pass. Meanwhile all writes succeed, and no other host has an address.
+// AdvanceWithoutInstall advances time by d. Meanwhile disk writes succeed and probes find no
+// address conflict. Unlike Advance, it does not reply to core.ResolveLinks or core.Ensure.
 func (s *SingleNode) AdvanceWithoutInstall(d time.Duration) {
 	for end := s.Now.Add(d); s.Now.Before(end); s.Step(core.TimerFired{}) {
 		for ; s.EffectCursor < len(s.Emitted); s.EffectCursor++ {
@@ -118,7 +120,8 @@ func (s *SingleNode) AdvanceWithoutInstall(d time.Duration) {
 	}
 }
 
-// Renewal lets time pass, and returns the next renewal as the other node hears it.
+// NextRenewal discards earlier effects, advances time by after, and returns the renewal that the
+// node then sends.
 func (s *SingleNode) NextRenewal(after time.Duration) election.Renewal {
 	s.t.Helper()
 	s.Emitted, s.EffectCursor, s.Now = nil, 0, s.Now.Add(after)
@@ -132,10 +135,11 @@ func (s *SingleNode) NextRenewal(after time.Duration) election.Renewal {
 	return election.Renewal{}
 }
 
-// Looked answers the next look at the host with these findings, and returns what the core does about them.
+// ReplyToReconcile advances time until the core emits a core.Reconcile, and responds with the
+// result of reply. It returns the effects of that response.
 func (s *SingleNode) ReplyToReconcile(reply func(e core.Reconcile) core.ReconcileResult) []core.Effect {
 	s.t.Helper()
-	s.KernelErr = ErrKernel // nobody else answers
+	s.KernelErr = ErrKernel // disables the automatic reply in Step
 	before := len(s.Emitted)
 	for end := s.Now.Add(2 * ReconcileInterval); s.Now.Before(end) && len(Effects[core.Reconcile](s.Emitted[before:])) == 0; {
 		s.Advance(20 * time.Millisecond)
@@ -147,7 +151,7 @@ func (s *SingleNode) ReplyToReconcile(reply func(e core.Reconcile) core.Reconcil
 	return s.EffectsDuring(func() { s.Step(reply(requests[0])) })
 }
 
-// Attend lets time pass on a host where everything works at once.
+// Advance advances time by d, on a host where every operation succeeds immediately.
 func (s *SingleNode) Advance(d time.Duration) {
 	for end := s.Now.Add(d); s.Now.Before(end); s.Step(core.TimerFired{}) {
 		for ; s.EffectCursor < len(s.Emitted); s.EffectCursor++ {
@@ -165,30 +169,32 @@ func (s *SingleNode) Advance(d time.Duration) {
 	}
 }
 
-// Clean answers the last of the Sweeps: the host has nothing more of an earlier process.
+// FinishCleanup completes the latest startup cleanup, by reporting that no stale state remains on
+// the host.
 func (s *SingleNode) FinishCleanup() {
 	if all := StartupCleanups(s.Emitted); len(all) > 0 {
 		s.Step(core.EnsureResult{Gen: all[len(all)-1].Gen})
 	}
 }
 
-// Since returns the effects that come during f.
+// EffectsDuring calls f and returns the effects emitted during the call.
 func (s *SingleNode) EffectsDuring(f func()) []core.Effect {
 	n := len(s.Emitted)
 	f()
 	return s.Emitted[n:]
 }
 
-// Hear delivers an advert for the group's virtual router.
+// ReceiveAdvert delivers a VRRP advert for the group's virtual router.
 func (s *SingleNode) ReceiveAdvert(from netip.Addr, p vrrpcompat.Priority) {
 	s.Step(core.AdvertReceived{Group: "web", Link: "eth0", From: from, Advert: vrrpcompat.Advert{
 		Version: vrrpcompat.V3, VRID: 51, Priority: p, Interval: 100, Addresses: []netip.Addr{Addr.Addr()}}})
 }
 
-// Tell delivers a renewal of the other node.
+// ReceiveRenewal delivers a renewal from the other node, which has applied the whole log.
 func (s *SingleNode) ReceiveRenewal(r election.Renewal) { s.ReceiveRenewalAt(s.State.Index, r) }
 
-// TellAt does the same for a node that has applied only so much of the log.
+// ReceiveRenewalAt is like ReceiveRenewal, but the other node has applied the log only up to the
+// given index.
 func (s *SingleNode) ReceiveRenewalAt(applied uint64, r election.Renewal) {
 	r.Sender = election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID}
 	r.Stamp, r.Applied = election.Stamp{Boot: election.BootID{2}, At: s.Now}, applied
@@ -196,10 +202,10 @@ func (s *SingleNode) ReceiveRenewalAt(applied uint64, r election.Renewal) {
 	s.Step(core.Datagram{Message: r})
 }
 
-// VIP returns the first group from the core's status.
+// VIP returns the status of the first group.
 func (s *SingleNode) VIP() core.VIPStatus { return s.Core.Status(s.Now).VIPs[0] }
 
-// guarded returns the last list that the fence got, or nil if it got none.
+// blocklist returns the latest blocklist written to the fence, or nil if none was written.
 func (s *SingleNode) blocklist() []netip.Addr {
 	lists := Effects[core.SetBlocklist](s.Emitted)
 	if len(lists) == 0 {
@@ -208,7 +214,8 @@ func (s *SingleNode) blocklist() []netip.Addr {
 	return lists[len(lists)-1].Addrs
 }
 
-// WantGuarded fails the test unless the fence was told to guard exactly these addresses.
+// WantBlocklist fails the test unless the fence's blocklist consists of exactly the given
+// addresses.
 func (s *SingleNode) WantBlocklist(when string, want ...netip.Addr) {
 	s.t.Helper()
 	if got := s.blocklist(); !slices.Equal(got, want) {
@@ -216,7 +223,8 @@ func (s *SingleNode) WantBlocklist(when string, want ...netip.Addr) {
 	}
 }
 
-// Said returns what the next renewal says about the group. The result is empty if the renewal does not name it.
+// NextGroupState returns the group's state in the next renewal, or the zero value if the renewal
+// lists no group.
 func (s *SingleNode) NextGroupState() election.GroupState {
 	r := s.NextRenewal(RenewInterval)
 	if len(r.Groups) == 0 {
@@ -225,12 +233,13 @@ func (s *SingleNode) NextGroupState() election.GroupState {
 	return r.Groups[0]
 }
 
-// Check gives the core the result of a check.
+// SetCheckResult delivers the result of a health check to the core.
 func (s *SingleNode) SetCheckResult(name string, pass bool) {
 	s.Step(core.CheckResult{Check: name, Pass: pass, Reason: "it is so"})
 }
 
-// MustTell fails the test unless f makes the core tell the hooks exactly this.
+// WantTransitions fails the test unless f makes the core report exactly the given transitions to
+// the hooks.
 func (s *SingleNode) WantTransitions(desc string, f func(), want ...string) {
 	s.t.Helper()
 	if got := Transitions(s.EffectsDuring(f)); !slices.Equal(got, want) {
@@ -238,12 +247,12 @@ func (s *SingleNode) WantTransitions(desc string, f func(), want ...string) {
 	}
 }
 
-// NameOther moves the group to the other node.
+// AssignToOther commits a move of the group to the other node.
 func (s *SingleNode) AssignToOther() {
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 }
 
-// Readdress gives the group other addresses.
+// SetAddresses commits a cluster configuration in which the group has the given VIPs.
 func (s *SingleNode) SetAddresses(addrs ...netip.Prefix) {
 	doc := s.State.Document
 	doc.Groups = slices.Clone(doc.Groups)
@@ -251,7 +260,7 @@ func (s *SingleNode) SetAddresses(addrs ...netip.Prefix) {
 	s.ReplaceConfig(doc)
 }
 
-// Released reports whether there is a release among these effects.
+// HasRelease reports whether any of the effects sends a release.
 func (s *SingleNode) HasRelease(effects []core.Effect) bool {
 	return slices.ContainsFunc(Effects[core.Send](effects), func(e core.Send) bool {
 		_, ok := DecodeFirst(s.t, e).(election.Release)
@@ -259,18 +268,20 @@ func (s *SingleNode) HasRelease(effects []core.Effect) bool {
 	})
 }
 
-// Claim makes another host claim the address of the group.
+// ReceiveClaim delivers another host's claim to the group's VIP and returns the resulting effects.
 func (s *SingleNode) ReceiveClaim() []core.Effect {
 	return s.EffectsDuring(func() { s.Step(core.AddressClaimed{Link: "eth0", Addr: Addr.Addr(), MAC: OtherMAC, Count: 3}) })
 }
 
-// Voice sets the source address of the adverts on the group's device. With an empty one no adverts can be sent.
+// SetAdvertSource sets the source address for adverts on the group's interface. If from is empty,
+// no adverts can be sent.
 func (s *SingleNode) SetAdvertSource(from string) {
 	addr, _ := netip.ParseAddr(from)
 	s.Step(core.SourceChanged{Link: "eth0", Family: vrrpcompat.IPv4, Addr: addr})
 }
 
-// Beside lets time pass while the other node says how fit it is for the group.
+// AdvanceWithPeer advances time by d while the other node keeps reporting the given eligibility for
+// the group.
 func (s *SingleNode) AdvanceWithPeer(other election.Unfit, d time.Duration) {
 	for end := s.Now.Add(d); s.Now.Before(end); s.Advance(50 * time.Millisecond) {
 		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: other}}})

@@ -9,8 +9,9 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 )
 
-// Unsaid returns the errors that a step has told the log and not the status. An error is for a person to mend, and people look at the
-// status first. If the error names a group, a finding about that group is wanted.
+// ErrorsMissingFromStatus describes each error that the effects log but the status does not report.
+// An error needs an operator's attention, and operators check the status first. If an error names a
+// group, any finding about that group is accepted.
 func ErrorsMissingFromStatus(effects []core.Effect, status func() core.Status) (out []string) {
 	for _, l := range Effects[core.Log](effects) {
 		if l.Level != core.Error {
@@ -21,10 +22,11 @@ func ErrorsMissingFromStatus(effects []core.Effect, status func() core.Status) (
 			subject = fmt.Sprint(l.Args[i+1])
 		}
 		s := status()
-		if s.State == core.NodeRemoved || s.State == core.NodeSuperseded { // the daemon adds what to do
+		// The daemon adds the advice for these states.
+		if s.State == core.NodeRemoved || s.State == core.NodeSuperseded {
 			continue
 		}
-		s.Starting = false // otherwise it is named two seconds later
+		s.Starting = false // findings are otherwise withheld for two seconds
 		found := diagnose.Findings(s)
 		if !slices.ContainsFunc(found, func(f diagnose.Finding) bool { return strings.Contains(f.Message, subject) }) {
 			out = append(out, fmt.Sprintf("the log says %q %v as an error, and the status names no problem of %s: %v", l.Text, l.Args, subject, found))

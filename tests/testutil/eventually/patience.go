@@ -1,7 +1,9 @@
-// Package eventually is for tests with real clocks and processes, on machines that may be busy.
+// Package eventually provides polling and retries for tests that use real clocks and processes on a
+// machine that may be busy.
 //
-// Such a test asserts what holds on every machine: what is safe, and what comes in the end. How soon it comes is measured, in
-// tests/tools/bench and in virtual time. What a busy machine alone can spoil is tried again.
+// Such a test should assert only what holds on every machine: safety properties and eventual
+// outcomes. Latency is measured separately, in tests/tools/bench and in virtual time. A failure
+// that machine load alone can cause is retried.
 package eventually
 
 import (
@@ -13,11 +15,12 @@ import (
 	"time"
 )
 
-// More is what a busy machine is given beyond the time that an idle one needs.
+// Slack is the extra time allowed on a busy machine, beyond what an idle machine needs.
 const Slack = 3 * time.Minute
 
-// Until polls until something is so. The limit is for an idle machine. A look that takes long, as one does that starts a program, is
-// followed by a longer pause.
+// True polls until cond returns true, and fails the test if that takes longer than timeout plus
+// Slack. timeout is the time needed on an idle machine. The pause between polls grows with the time
+// that cond takes, for example when cond starts a process.
 func True(t testing.TB, desc string, timeout time.Duration, cond func() bool) {
 	t.Helper()
 	for start, lastPoll := time.Now(), time.Now(); !cond(); lastPoll = time.Now() {
@@ -28,15 +31,17 @@ func True(t testing.TB, desc string, timeout time.Duration, cond func() bool) {
 	}
 }
 
-// attempts is how often a test is tried before what spoilt it counts.
+// maxAttempts is the number of times that Passes runs a test before a retryable failure becomes
+// final.
 const maxAttempts = 3
 
-// Spoilt says what is not as it should be, where a busy machine can be the reason: a process that stood still for
-// longer than a lease has lost its group, for instance.
+// A RetryFunc reports a failure that a busy machine can cause, such as an owner losing its group
+// because its process stalled for longer than the lease.
 type RetryFunc func(format string, args ...any)
 
-// Attempts runs a test until nothing has spoilt it, and fails if something did each time: a fault of the product is there
-// each time. What no machine excuses, such as two owners, the test reports as any other does, and is not run again.
+// Passes runs a test until an attempt completes without calling its RetryFunc. It fails if all
+// maxAttempts attempts call it, because a real bug shows up every time. Failures that load cannot
+// explain, such as two owners, must be reported through testing.T as usual and are not retried.
 func Passes(t *testing.T, run func(*testing.T, RetryFunc)) {
 	t.Helper()
 	for n := 1; ; n++ {
@@ -58,8 +63,9 @@ func Passes(t *testing.T, run func(*testing.T, RetryFunc)) {
 	}
 }
 
-// HasRoom reports whether the hosts of two packages of tests fit into the kernel's table of neighbours, which all namespaces share. Linux
-// has room for 1,024 unless it is told otherwise, and the hosts of one package have half of that. When it is full, frames are lost.
+// HasLargeNeighborTable reports whether the kernel's neighbour table, which all namespaces share,
+// can hold the hosts of two test packages. The default limit is 1,024 entries, and one package uses
+// half of that. Frames are lost when the table is full.
 func HasLargeNeighborTable() bool {
 	for _, family := range []string{"ipv4", "ipv6"} {
 		text, _ := os.ReadFile("/proc/sys/net/" + family + "/neigh/default/gc_thresh3")

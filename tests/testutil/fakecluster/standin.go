@@ -1,5 +1,5 @@
-// Package fakecluster is a cluster of three that is not there. The real command line asks it over a real socket, so that a test
-// of a script has the output that people get, without root and in no time.
+// Package fakecluster provides a fake three-node cluster behind a real API socket. Tests of scripts
+// run the real CLI against it, and so get the output that users see, quickly and without root.
 package fakecluster
 
 import (
@@ -18,13 +18,15 @@ import (
 	"github.com/quorate/quorate/tests/testutil/testbin"
 )
 
-// A Cluster has nodes n1 to n3, which all have the same to say.
+// A Cluster is a fake cluster of the nodes n1 to n3, which all report the same status.
 type Cluster struct {
-	api.Agent // what has no method below is not asked
+	api.Agent // nil; only the methods defined below may be called
 
-	// Socket is where it answers. Program is the path of this version's quorate.
+	// Socket is the path of the API socket. Program is the path of a quorate binary built from this
+	// tree.
 	Socket, Program string
-	// Broken is a file that is not there. Once somebody has made it, n2 is not ready.
+	// BreakFile is the path of a file that does not exist initially. Once the file is created, n2
+	// reports that it is not ready.
 	BreakFile string
 
 	mu       sync.Mutex
@@ -34,7 +36,7 @@ type Cluster struct {
 	drained  map[string]bool
 }
 
-// New serves a cluster with these owners, by group, until the test ends.
+// New serves a fake cluster until the test ends. owners maps each group to its owner.
 func New(t *testing.T, owners map[string]string) *Cluster {
 	t.Helper()
 	dir := t.TempDir()
@@ -54,20 +56,20 @@ func New(t *testing.T, owners map[string]string) *Cluster {
 	return c
 }
 
-// build compiles the program once for all tests of a process. It stays in the system's folder for temporary files, under
-// one name, so there is never more than one.
+// build compiles quorate once per test process. The binary stays in the system's temporary
+// directory under a fixed name, so that copies do not accumulate.
 var build = sync.OnceValues(func() (string, error) {
 	return testbin.Build(filepath.Join(os.TempDir(), fmt.Sprintf("quorate-standin-%d", os.Getuid())))
 })
 
-// Sicken has a node not be ready any more.
+// SetNotReady makes a node report that it is not ready.
 func (c *Cluster) SetNotReady(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.notReady[node] = true
 }
 
-// Status is that of node n1.
+// Status returns the status as seen by node n1.
 func (c *Cluster) Status(context.Context) (core.Status, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +98,7 @@ func (c *Cluster) groups() (names []string) {
 	return names
 }
 
-// Move gives a group to a node.
+// Move assigns a group to a node.
 func (c *Cluster) Move(_ context.Context, group, node string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -105,7 +107,8 @@ func (c *Cluster) Move(_ context.Context, group, node string) error {
 	return nil
 }
 
-// Drain gives what a node has to the last of the others.
+// Drain sets whether a node is drained. Draining moves the node's groups to the highest-numbered
+// other node.
 func (c *Cluster) Drain(_ context.Context, node string, drained bool, _ string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

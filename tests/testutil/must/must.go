@@ -1,9 +1,10 @@
-// Package must ends a test when something fails that the test only needs, and is not about.
+// Package must provides helpers that fail a test immediately on an error. Use them for setup steps
+// that are not the subject of the test.
 package must
 
 import "testing"
 
-// Do ends the test unless err is nil.
+// Do fails the test immediately if err is not nil.
 func Do(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -11,7 +12,10 @@ func Do(t testing.TB, err error) {
 	}
 }
 
-// Get takes what a function returns, and returns its value: f := must.Get(os.Open(name))(t). The test ends if there is an error.
+// Get takes the results of a call and returns a function that yields the value, or fails the test
+// immediately if err is not nil:
+//
+//	f := must.Get(os.Open(name))(t)
 func Get[T any](v T, err error) func(testing.TB) T {
 	return func(t testing.TB) T {
 		t.Helper()

@@ -1,7 +1,6 @@
-// Package nstest builds small networks out of network namespaces for tests that
-// need a real kernel.
+// Package nstest builds small networks of network namespaces for tests that need a real kernel.
 //
-// The namespaces have no name and vanish with the test, however it ends.
+// The namespaces are anonymous, so they disappear when the test ends, even if it is killed.
 package nstest
 
 import (
@@ -23,7 +22,7 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// NeedRoot skips the test, saying why, unless it runs as root.
+// RequireRoot skips the test with an explanation unless it runs as root.
 func RequireRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -31,12 +30,12 @@ func RequireRoot(t testing.TB) {
 	}
 }
 
-// A Host is a network namespace with its loopback up.
+// A Host is a network namespace whose loopback interface is up.
 type Host struct {
 	*netns.Handle
 }
 
-// New makes a host.
+// New creates a host that is removed when the test ends. It skips the test unless it runs as root.
 func New(t testing.TB) *Host {
 	t.Helper()
 	RequireRoot(t)
@@ -56,7 +55,7 @@ func New(t testing.TB) *Host {
 	return h
 }
 
-// Run calls f on a thread of the host and fails the test on its error.
+// Run calls f on a thread in the host's namespace, and fails the test if f returns an error.
 func (h *Host) Run(t testing.TB, f func() error) {
 	t.Helper()
 	if err := h.Do(f); err != nil {
@@ -64,8 +63,8 @@ func (h *Host) Run(t testing.TB, f func() error) {
 	}
 }
 
-// Connect puts a cable between two hosts: a device of the given name in each, up,
-// with carrier, without IPv6 link-local addresses of their own making.
+// Connect joins two hosts with a veth pair whose ends have the given names. On return both
+// interfaces are up with carrier, and have no automatic IPv6 link-local address.
 func Connect(t testing.TB, a *Host, aName string, b *Host, bName string) {
 	t.Helper()
 	a.Run(t, func() error {
@@ -81,8 +80,8 @@ func Connect(t testing.TB, a *Host, aName string, b *Host, bName string) {
 	b.waitOperUp(t, bName)
 }
 
-// running waits until the kernel passes frames on a device, which is a little
-// after it has been set up; what is sent before is lost.
+// waitOperUp waits until an interface is operationally up. That happens shortly after it is set up,
+// and frames sent earlier are lost.
 func (h *Host) waitOperUp(t testing.TB, name string) {
 	t.Helper()
 	Eventually(t, name+" runs", func() bool {
@@ -95,9 +94,10 @@ func (h *Host) waitOperUp(t testing.TB, name string) {
 	})
 }
 
-const genModeNone = 1 // IN6_ADDR_GEN_MODE_NONE of include/uapi/linux/if_link.h
+const genModeNone = 1 // IN6_ADDR_GEN_MODE_NONE in include/uapi/linux/if_link.h
 
-// Up brings a device of the calling thread's namespace up.
+// SetLinkUp brings up an interface in the calling thread's namespace, without an automatic IPv6
+// link-local address.
 func SetLinkUp(name string) error {
 	l, err := netlink.LinkByName(name)
 	if err != nil {
@@ -109,7 +109,7 @@ func SetLinkUp(name string) error {
 	return netlink.LinkSetUp(l)
 }
 
-// Addr adds a permanent address.
+// AddAddr adds a permanent address to the named interface.
 func (h *Host) AddAddr(t testing.TB, name, prefix string) {
 	t.Helper()
 	h.Run(t, func() error {
@@ -128,7 +128,7 @@ func (h *Host) AddAddr(t testing.TB, name, prefix string) {
 	})
 }
 
-// MAC returns a device's hardware address.
+// MAC returns the MAC address of the named interface.
 func (h *Host) MAC(t testing.TB, name string) net.HardwareAddr {
 	t.Helper()
 	var mac net.HardwareAddr
@@ -142,7 +142,7 @@ func (h *Host) MAC(t testing.TB, name string) net.HardwareAddr {
 	return mac
 }
 
-// Open opens a packet socket for all frames of a device.
+// ListenPacket opens a packet socket that receives all frames of the named interface.
 func (h *Host) ListenPacket(t testing.TB, name string) *packet.Conn {
 	t.Helper()
 	var conn *packet.Conn
@@ -161,9 +161,8 @@ func (h *Host) ListenPacket(t testing.TB, name string) *packet.Conn {
 	return conn
 }
 
-// Asks sends one ARP probe, or a Neighbor Solicitation, for the address, and
-// reports whether anybody answers within the time given, and by which hardware
-// address.
+// ProbeAddr sends one ARP probe or Neighbor Solicitation for addr. It returns the MAC address of
+// the host that replied, and reports whether a reply arrived within the timeout.
 func ProbeAddr(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr, timeout time.Duration) (net.HardwareAddr, bool) {
 	t.Helper()
 	build := vipctl.ProbeARP
@@ -174,7 +173,7 @@ func ProbeAddr(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr neti
 	if err != nil {
 		t.Fatal(err)
 	}
-	// What came before the question is no answer to it.
+	// Discard earlier frames, which cannot be replies to this probe.
 	WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false })
 	Send(t, conn, frame)
 	var mac net.HardwareAddr
@@ -187,8 +186,8 @@ func ProbeAddr(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr neti
 	return mac, ok
 }
 
-// Send puts a frame on the wire. The kernel says ENOBUFS when traffic control
-// drops it on its way out; whether it does is for the test to see at the other end.
+// Send transmits a frame. It ignores ENOBUFS, which the kernel returns when traffic control drops
+// an outgoing frame. Tests check for drops at the receiving end.
 func Send(t testing.TB, conn *packet.Conn, frame []byte) {
 	t.Helper()
 	if _, err := conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil && !errors.Is(err, unix.ENOBUFS) {
@@ -196,7 +195,8 @@ func Send(t testing.TB, conn *packet.Conn, frame []byte) {
 	}
 }
 
-// Hears reads frames until one pleases the function or the time is over.
+// WaitForFrame reads frames until one satisfies match, and reports whether that happened before the
+// timeout.
 func WaitForFrame(t testing.TB, conn *packet.Conn, timeout time.Duration, match func([]byte) bool) bool {
 	t.Helper()
 	if err := conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
@@ -206,7 +206,8 @@ func WaitForFrame(t testing.TB, conn *packet.Conn, timeout time.Duration, match 
 	for {
 		n, _, err := conn.ReadFrom(b)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			// On a busy machine the time may be over before the first look at what has come.
+			// On a busy machine the deadline can pass before the first read, so check the queued
+			// frames.
 			return slices.ContainsFunc(drainFrames(t, conn), match)
 		}
 		if err != nil {
@@ -218,7 +219,7 @@ func WaitForFrame(t testing.TB, conn *packet.Conn, timeout time.Duration, match 
 	}
 }
 
-// waiting returns the frames that have come and were not read.
+// drainFrames reads and returns all frames queued on the socket, without blocking.
 func drainFrames(t testing.TB, conn *packet.Conn) (frames [][]byte) {
 	t.Helper()
 	raw, err := conn.SyscallConn()
@@ -245,8 +246,8 @@ func drainFrames(t testing.TB, conn *packet.Conn) (frames [][]byte) {
 	return frames
 }
 
-// Connects reports whether a TCP connection attempt to a closed port of the
-// address is refused, which says that the host there answered by IP.
+// CanReach reports whether a host replies to IP traffic for addr. It connects to a closed TCP port,
+// and treats a refused connection as a reply.
 func (h *Host) CanReach(t testing.TB, addr netip.Addr, timeout time.Duration) bool {
 	t.Helper()
 	var answered bool
@@ -254,8 +255,8 @@ func (h *Host) CanReach(t testing.TB, addr netip.Addr, timeout time.Duration) bo
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		var d net.Dialer
-		// Control runs where the socket is made, but Go may make it on another
-		// thread; for one address literal it does not.
+		// The socket must be created on this thread. Go may dial on another thread in general, but
+		// does not for a single literal address.
 		conn, err := d.DialContext(ctx, "tcp", netip.AddrPortFrom(addr, 9).String())
 		if err == nil {
 			return errors.Join(errors.New("port 9 is open: the test expects it closed"), conn.Close())
@@ -277,13 +278,13 @@ func Boottime(t testing.TB) int64 {
 }
 
 const (
-	// Long bounds a wait for what will come: a busy machine may take as long.
+	// LongTimeout is how long to wait for an expected event. It allows for a busy machine.
 	LongTimeout = eventually.Slack
-	// Short is how long silence is listened to.
+	// QuietPeriod is how long to wait to confirm that nothing arrives.
 	QuietPeriod = 150 * time.Millisecond
 )
 
-// Eventually polls until the condition holds.
+// Eventually polls until cond returns true, and fails the test after LongTimeout.
 func Eventually(t testing.TB, desc string, cond func() bool) {
 	t.Helper()
 	eventually.True(t, desc, 0, cond)

@@ -7,7 +7,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A port belongs to one test at a time, which can listen on it while others ask for ports.
+// TestReserve checks that a port is reserved for one test at a time, and that the test can listen
+// on it while others reserve ports.
 func TestReserve(t *testing.T) {
 	seen := map[uint16]bool{}
 	for range 100 {

@@ -1,8 +1,10 @@
-// Package samples reads test data of which there are hundreds of small files: they lie in a few archives, one for each subject.
+// Package samples reads test data that consists of hundreds of small files, stored in one txtar
+// archive per subject.
 //
-// An archive NAME.txtar is text: a comment, and then each file behind a line "-- NAME --". What such a file cannot hold, or
-// a reader would not see (line ends of Windows, a byte-order mark, bytes that are no UTF-8, no line end at the end), is written
-// behind "-- NAME (quoted) --", as one Go string for each line.
+// An archive NAME.txtar is a text file with a comment followed by the files, each introduced by a
+// line "-- NAME --". Some content cannot be stored in that format or would be invisible: Windows
+// line endings, a byte order mark, invalid UTF-8, or a missing final newline. Such a file is
+// introduced by "-- NAME (quoted) --" and stored as one Go string literal per line.
 package samples
 
 import (
@@ -26,13 +28,13 @@ import (
 
 const quotedSuffix = " (quoted)"
 
-// A Set is the files of all archives in one folder, as a file system.
+// A Set presents the files of all archives in one directory as a file system.
 type Set struct {
 	fstest.MapFS
-	archives map[string]string // by the name of a file
+	archives map[string]string // archive path, by file name
 }
 
-// Read reads the archives in a folder.
+// Read reads all archives in dir.
 func Read(t testing.TB, dir string) *Set {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(dir, "*.txtar"))
@@ -59,7 +61,8 @@ func Read(t testing.TB, dir string) *Set {
 	return s
 }
 
-// Files yields the name and text of the files that match a pattern, by name.
+// Files yields the name and content of each file that matches pattern, in name order. It fails the
+// test if no file matches.
 func (s *Set) Files(t testing.TB, pattern string) iter.Seq2[string, []byte] {
 	t.Helper()
 	names, err := s.Glob(pattern)
@@ -75,11 +78,11 @@ func (s *Set) Files(t testing.TB, pattern string) iter.Seq2[string, []byte] {
 	}
 }
 
-// Archive is the archive that a file lies in.
+// Archive returns the path of the archive that contains the named file.
 func (s *Set) Archive(name string) string { return s.archives[name] }
 
-// Compare compares what a test got with the file that has what is expected. Where nothing is expected there is no such file.
-// With update it writes that file into the archive instead.
+// Compare compares got with the named golden file. A missing file stands for empty output. If
+// update is set, Compare writes got to the archive instead.
 func (s *Set) Compare(t testing.TB, archive, name string, got []byte, update bool) {
 	t.Helper()
 	if update {
@@ -95,7 +98,8 @@ func (s *Set) Compare(t testing.TB, archive, name string, got []byte, update boo
 	}
 }
 
-// write puts a file into an archive, in the place that it has or behind those of its case, and takes it out if it is empty.
+// updateArchive stores a file in the archive at path. An existing file keeps its position, and a
+// new one goes after the other files of its test case. If data is empty, the file is removed.
 func updateArchive(path, name string, data []byte) error {
 	archive, err := txtar.ParseFile(path)
 	if err != nil {
@@ -118,13 +122,14 @@ func updateArchive(path, name string, data []byte) error {
 	return os.WriteFile(path, txtar.Format(archive), 0o644)
 }
 
-// caseOf is the name of the case that a file belongs to: NAME of NAME.yaml, NAME.txt and NAME.n1.conf.
+// caseName returns the test case that a file belongs to, which is NAME for NAME.yaml, NAME.txt and
+// NAME.n1.conf.
 func caseName(file string) string {
 	name, _, _ := strings.Cut(file, ".")
 	return name
 }
 
-// file is a file as its archive has it.
+// encodeFile returns the archive entry for a file, quoted if necessary.
 func encodeFile(name string, data []byte) txtar.File {
 	f := txtar.File{Name: name, Data: data}
 	if alone := txtar.Parse(txtar.Format(&txtar.Archive{Files: []txtar.File{f}})); len(alone.Files) == 1 && bytes.Equal(alone.Files[0].Data, data) && isPrintable(data) {
@@ -137,7 +142,8 @@ func encodeFile(name string, data []byte) txtar.File {
 	return txtar.File{Name: name + quotedSuffix, Data: b.Bytes()}
 }
 
-// visible reports whether a reader sees all that is there.
+// isPrintable reports whether data is valid UTF-8 and consists only of printable characters, tabs
+// and newlines.
 func isPrintable(data []byte) bool {
 	return utf8.Valid(data) && !bytes.ContainsFunc(data, func(r rune) bool { return r != '\n' && r != '\t' && !strconv.IsPrint(r) })
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// What is written comes back byte for byte, beside what else is of its case; what a reader would not see is quoted.
+// TestWrite checks that a written file is read back byte for byte, is stored next to the other
+// files of its test case, and is quoted if it has invisible content.
 func TestWrite(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "a.txtar")

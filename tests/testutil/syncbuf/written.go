@@ -1,4 +1,4 @@
-// Package syncbuf keeps what a program or a log writes, for a test that reads it meanwhile.
+// Package syncbuf provides a buffer that a test can read while a process or logger writes to it.
 package syncbuf
 
 import (
@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// A Text is written by some goroutines and read by others. The zero value is ready to use.
+// A Buffer accumulates text and is safe for concurrent use. The zero value is ready to use.
 type Buffer struct {
 	mu      sync.Mutex
 	builder strings.Builder

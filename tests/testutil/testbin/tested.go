@@ -1,4 +1,4 @@
-// Package testbin builds the program that tests start.
+// Package testbin builds the quorate binary for tests that execute it.
 package testbin
 
 import (
@@ -10,14 +10,14 @@ import (
 	"strings"
 )
 
-// Variable names a program that is there already. make test builds one for all tests, and others can put one out of a package to the
-// same tests.
+// EnvVar is the environment variable that holds the path of a prebuilt binary. `make test` uses it
+// to share one build between all tests. It also allows the tests to run against a packaged binary.
 const EnvVar = "QUORATE_BINARY"
 
 const mainPackage = "github.com/quorate/quorate/cmd/quorate"
 
-// Build builds quorate in dir, as it is released but for its version, and returns its path. If Variable names a program, it returns that
-// one.
+// Build builds quorate in dir and returns the path of the binary. The build matches a release build
+// except for the version. If EnvVar is set, Build returns that path instead.
 func Build(dir string) (string, error) {
 	if path := os.Getenv(EnvVar); path != "" {
 		return filepath.Abs(path)
@@ -34,13 +34,14 @@ const sourcesTemplate = `{{$dir := .Dir}}{{if .Module}}{{if .Module.Main}}{{rang
 {{end}}{{range .EmbedFiles}}{{$dir}}/{{.}}
 {{end}}{{end}}{{end}}`
 
-// Sources returns the files of this module that packages are made of, which are given as go list takes them. Go's cache answers for a test
-// until a file changes that it looked at: so a test that has something built calls this.
+// Sources returns this module's source files for the given packages, which are passed as arguments
+// to `go list`. A test that builds a program must call Sources: Go reuses a cached test result
+// until a file that the test accessed changes, and Sources accesses each file.
 func Sources(packages ...string) (files []string, err error) {
 	out, err := runGo(append([]string{"list", "-f", sourcesTemplate}, packages...)...)
 	for file := range strings.Lines(out) {
 		file = strings.TrimSpace(file)
-		if _, err := os.Stat(file); err == nil { // what go test itself adds is nowhere
+		if _, err := os.Stat(file); err == nil { // skips the files that go test generates
 			files = append(files, file)
 		}
 	}
@@ -49,7 +50,8 @@ func Sources(packages ...string) (files []string, err error) {
 
 func runGo(args ...string) (string, error) {
 	cmd := exec.Command("go", args...)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // the tests themselves may have it, for the race detector
+	// The tests themselves may have cgo enabled for the race detector.
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.Output()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		err = fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, exit.Stderr)

@@ -65,7 +65,8 @@ func markdown(rows [][]string) string {
 	return b.String()
 }
 
-// faultTable has every fault at every contender, at one heartbeat: the median, and the shortest and the longest.
+// faultTable has every fault at every contender, at one heartbeat: the median, and the shortest and
+// the longest.
 func (r *report) faultTable(heartbeat time.Duration) string {
 	rows := [][]string{{"no answer when", ours, theirs, tuned, frr, "quorate : tuned"}}
 	for _, f := range faults {
@@ -144,18 +145,21 @@ func (r *report) idleCell(who, what string, heartbeat time.Duration, groups int)
 		return "-"
 	}
 	text := fmt.Sprintf("%.2f %%, %.0f MB", s.median(), m.median())
-	if w := r.find(who, what+inWakes, millis(heartbeat), groups); w != nil { // figures of an earlier program have none
+	// Figures of an earlier program have none.
+	if w := r.find(who, what+inWakes, millis(heartbeat), groups); w != nil {
 		text += fmt.Sprintf(", woken %.0f/s", w.median())
 	}
 	return text
 }
 
-// slowerTable has what keepalived does faster or cheaper, the greatest difference first. It is empty if there is nothing.
+// slowerTable has what keepalived does faster or cheaper, the greatest difference first. It is
+// empty if there is nothing.
 func (r *report) slowerTable() string {
 	type figure struct {
 		what, series, unit string
-		heartbeat          time.Duration // of keepalived; beside one each second, quorate has that of its default lease
-		size               int
+		// Of keepalived; beside one each second, quorate has that of its default lease.
+		heartbeat time.Duration
+		size      int
 	}
 	all := []figure{
 		{"an idle owner of 1 group, of one core", "idle owner", "%", usual, 1},

@@ -18,11 +18,13 @@ type fabricFault struct {
 	do         func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (undo func() error, err error)
 }
 
-// The group is on the second node at first, and each change but that of the leaf brings it to the other leaf.
+// The group is on the second node at first, and each change but that of the leaf brings it to the
+// other leaf.
 var fabricFaults = []fabricFault{
 	{"cut", faultNames["cut"], func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
 		return func() error {
-			return errors.Join(f.Reconnect(owner), lab.Sleep(ctx, 2*steady)) // until then TCP may wait before it speaks to the leaf again
+			// Until then TCP may wait before it speaks to the leaf again.
+			return errors.Join(f.Reconnect(owner), lab.Sleep(ctx, 2*steady))
 		}, f.Isolate(owner)
 	}},
 	{"move", faultNames["move"], func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
@@ -91,7 +93,8 @@ func (b *run) fabric(ctx context.Context, until time.Time) (err error) {
 		if err != nil {
 			return err
 		}
-		// Then the changes of the last run do not count any more, and the next owner has the longest path but one.
+		// Then the changes of the last run do not count any more, and the next owner has the
+		// longest path but one.
 		if err := lab.Sleep(ctx, 2*fsm.RouteTime+steady); err != nil {
 			return err
 		}

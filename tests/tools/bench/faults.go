@@ -12,10 +12,12 @@ import (
 )
 
 const (
-	quick    = 50 * time.Millisecond  // the shortest heartbeat that is measured
-	usual    = 80 * time.Millisecond  // a third of the default lease, in the tens of milliseconds in which keepalived counts
-	slow     = 200 * time.Millisecond // with a thousand addresses keepalived misses shorter ones while it announces them
-	attempts = 3                      // when the machine disturbed the measurement
+	quick = 50 * time.Millisecond // the shortest heartbeat that is measured
+	// A third of the default lease, in the tens of milliseconds in which keepalived counts.
+	usual = 80 * time.Millisecond
+	// With a thousand addresses keepalived misses shorter ones while it announces them.
+	slow     = 200 * time.Millisecond
+	attempts = 3 // when the machine disturbed the measurement
 )
 
 var faults = []string{"cut", "pull", "kill", "freeze", "stop", "move"}
@@ -27,7 +29,8 @@ type entrant struct {
 	out bool // nothing more is measured of it
 }
 
-// faultsAt has each contender go through all faults in turn, with this heartbeat, until the time is over.
+// faultsAt has each contender go through all faults in turn, with this heartbeat, until the time is
+// over.
 func (b *run) faultsAt(heartbeat time.Duration) func(ctx context.Context, until time.Time) error {
 	return func(ctx context.Context, until time.Time) error { return b.faults(ctx, until, heartbeat) }
 }
@@ -83,7 +86,8 @@ func (b *run) isNear(heartbeat time.Duration) bool {
 	return o != nil && t != nil && math.Abs(o.median()/t.median()-1) < 0.1
 }
 
-// try does a fault once, and again when the probe itself paused. What any attempt says of two owners counts.
+// try does a fault once, and again when the probe itself paused. What any attempt says of two
+// owners counts.
 func (b *run) try(ctx context.Context, e entrant, fault string, heartbeat time.Duration) error {
 	var two time.Duration
 	for n := 1; ; n++ {

@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// A vrrpd is FRR with one virtual router. Its address stands on a device that has the router's hardware address.
+// A vrrpd is FRR with one virtual router. Its address stands on a device that has the router's
+// hardware address.
 type vrrpd struct {
 	*lab.FRR
 	priority  int
@@ -51,7 +52,8 @@ func (v *vrrpd) say(format string, args ...any) string {
 	return fmt.Sprintf("vrrp %d ", lab.VRID) + fmt.Sprintf(format, args...)
 }
 
-// name is the router's hardware address, which the other one has too. So the probe cannot tell them apart.
+// name is the router's hardware address, which the other one has too. So the probe cannot tell them
+// apart.
 func (v *vrrpd) name() string { return hardware }
 
 func (v *vrrpd) active() (bool, error) {
@@ -61,8 +63,8 @@ func (v *vrrpd) active() (bool, error) {
 
 func (v *vrrpd) processes() []*lab.Process { return v.Processes }
 
-// stop takes the virtual router out, with which FRR says goodbye: the daemons run under a program that keeps signals
-// from them.
+// stop takes the virtual router out, with which FRR says goodbye: the daemons run under a program
+// that keeps signals from them.
 func (v *vrrpd) stop() error {
 	err := v.Configure(fmt.Sprintf("no vrrp %d", lab.VRID))
 	for _, p := range v.Processes {

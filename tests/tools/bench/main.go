@@ -1,10 +1,11 @@
-// Command bench measures quorate beside a real keepalived and FRR, in network namespaces of one machine. On the terminal it also
-// says how the figures stand to the bars that the project has set itself.
+// Command bench benchmarks quorate against real keepalived and FRR in network namespaces on one
+// machine. On the terminal it also compares the results with the project's performance targets.
 //
-// All contenders have the same heartbeat, get the same faults in turn, and are judged by the same probe, which asks by
-// ARP each millisecond who has the address. The figures go to out/bench.json and out/bench.svg; with -page also into a
-// page of the manual. It is no test: a bar that is missed is marked. The exit code is 0 unless quorate had two owners, or
-// something could not be measured.
+// All contenders use the same heartbeat interval, undergo the same faults, and are measured by the
+// same probe, which sends an ARP request for the VIP every millisecond. The results are written to
+// out/bench.json and out/bench.svg and, with -page, to a page of the manual. A missed target is
+// flagged but is not a failure. The exit code is 0 unless quorate had two owners or a measurement
+// could not be made.
 package main
 
 import (
@@ -72,7 +73,8 @@ func bench(ctx context.Context, opt options) error {
 	return errors.Join(failed, err)
 }
 
-// measure goes through all that is measured. What failed does not keep the rest from being measured.
+// measure goes through all that is measured. What failed does not keep the rest from being
+// measured.
 func (r *report) measure(ctx context.Context, opt options) error {
 	binary, err := filepath.Abs(opt.binary)
 	if err != nil {

@@ -29,8 +29,8 @@ type router interface {
 	clean() error
 }
 
-// Priorities of two routers. The backup of keepalived waits for three adverts, and then the longer the lower its priority is. Who
-// wants a quick takeover gives both a high one.
+// Priorities of two routers. The backup of keepalived waits for three adverts, and then the longer
+// the lower its priority is. Who wants a quick takeover gives both a high one.
 var priorities = map[string][2]int{theirs: {150, 100}, tuned: {253, 252}, frr: {150, 100}}
 
 // A pair is two routers. The first has the higher priority, and the address whenever all is well.
@@ -133,7 +133,8 @@ func (p *pair) try(ctx context.Context, fault string) (outcome, error) {
 	return seen(p.fine, from, to, lab.TotalLength(lab.Overlaps([]lab.Trace{t})))
 }
 
-// do does a fault to the first and returns how it is undone. The names are those of the lab's table.
+// do does a fault to the first and returns how it is undone. The names are those of the lab's
+// table.
 func (p *pair) do(fault string) (undo func() error, err error) {
 	h, r := p.hosts[0], p.routers[0]
 	each := func(f func(*lab.Process) error) func() error {
@@ -170,7 +171,8 @@ type keepalived struct {
 	proc   *lab.Process
 }
 
-// startKeepalived starts a pair with these groups, each an instance of its own. The first has the address that is probed.
+// startKeepalived starts a pair with these groups, each an instance of its own. The first has the
+// address that is probed.
 func (b *run) startKeepalived(ctx context.Context, heartbeat time.Duration, of [2]int, groups [][]netip.Prefix) (*pair, error) {
 	return b.startPair(ctx, of, func(l *lab.Lab, h *lab.Host, priority int) (router, error) {
 		k := &keepalived{host: h, track: filepath.Join(l.Dir(), h.Name+"-track")}

@@ -18,7 +18,8 @@ const (
 
 var colours = map[string]string{ours: "#1565c0", theirs: "#6d6d6d", tuned: "#9e9e9e", frr: "#a8741a"}
 
-// picture has a lane for each fault and contender, with a dot for each run and a line at the median.
+// picture has a lane for each fault and contender, with a dot for each run and a line at the
+// median.
 func (r *report) picture() string {
 	var lanes []*Series
 	most := 1.0

@@ -26,8 +26,9 @@ type outcome struct {
 	blind     time.Duration // the longest time in which the probe itself asked nothing
 }
 
-// fineProbe asks so often that it measures an outage to a millisecond. Who answered, and whether two did, is for the
-// lab's own probe to say: an answer that is late by 32 questions is taken for one to a later question.
+// fineProbe asks so often that it measures an outage to a millisecond. Who answered, and whether
+// two did, is for the lab's own probe to say: an answer that is late by 32 questions is taken for
+// one to a later question.
 func fineProbe(l *lab.Lab) (*lab.Probe, error) {
 	h, err := l.AddHost("stopwatch", 106)
 	if err != nil {
@@ -44,7 +45,8 @@ func seen(p *lab.Probe, from, to lab.Instant, twoOwners time.Duration) (outcome,
 
 // A contender is some hosts of which one has the address.
 type contender interface {
-	// try does a fault of the lab's table to that host, undoes it, and waits until all is well again.
+	// try does a fault of the lab's table to that host, undoes it, and waits until all is well
+	// again.
 	try(ctx context.Context, fault string) (outcome, error)
 	close() error
 }
@@ -55,7 +57,8 @@ type quorate struct {
 	fine *lab.Probe
 }
 
-// startQuorate forms a cluster; the lease is three heartbeats of the others, which wait for so many.
+// startQuorate forms a cluster; the lease is three heartbeats of the others, which wait for so
+// many.
 func (b *run) startQuorate(ctx context.Context, heartbeat time.Duration, groups string) (*quorate, error) {
 	l, err := b.newLab()
 	if err != nil {
@@ -86,7 +89,8 @@ func (q *quorate) try(ctx context.Context, fault string) (outcome, error) {
 	return o, errors.Join(err, perr)
 }
 
-// judged adds the fine probe's outage to a verdict. Of two owners it keeps the evidence beside the daemons' logs.
+// judged adds the fine probe's outage to a verdict. Of two owners it keeps the evidence beside the
+// daemons' logs.
 func (q *quorate) judged(v lab.Verdict) (outcome, error) {
 	o, err := seen(q.fine, v.From, v.To, v.TwoOwners)
 	if v.TwoOwners == 0 {

@@ -113,8 +113,8 @@ func (m machine) String() string {
 		m.Processor, m.Cores, m.Kernel, m.Load, m.Quorate, m.Keepalived, m.FRR, m.Date)
 }
 
-// Busy warns of figures that say more of the machine than of the contenders; empty when it was idle. The load is an average of
-// the last minute, in which quorate was built.
+// Busy warns of figures that say more of the machine than of the contenders; empty when it was
+// idle. The load is an average of the last minute, in which quorate was built.
 func (m machine) Busy() string {
 	var load float64
 	if _, err := fmt.Sscan(m.Load, &load); err != nil || load <= 2*float64(m.Cores) {

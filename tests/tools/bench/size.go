@@ -21,7 +21,8 @@ func numbered(n int) (out []netip.Prefix) {
 	return out
 }
 
-// sampled is the first and the last of the addresses and nine between: each is asked for every millisecond or so.
+// sampled is the first and the last of the addresses and nine between: each is asked for every
+// millisecond or so.
 func sampled(all []netip.Prefix) (out []netip.Addr) {
 	const parts = 10
 	for i := range parts + 1 {
@@ -50,7 +51,8 @@ type size struct {
 var (
 	sizes      = []size{{addresses: 100}, {addresses: 1000}, {addresses: 250, apart: true}}
 	idleGroups = []int{1, 250}
-	// seldom is keepalived's usual heartbeat. With hundreds of groups hardly anybody has a shorter one.
+	// seldom is keepalived's usual heartbeat. With hundreds of groups hardly anybody has a shorter
+	// one.
 	seldom = time.Second
 )
 
@@ -130,9 +132,9 @@ func (b *run) size(ctx context.Context, s size, until time.Time) (err error) {
 	return nil
 }
 
-// takeOver has the host die until another has answered for all of the addresses: it is cut off, and its processes stand
-// still. All hosts of the lab share one kernel, and one that only was cut off would take a thousand addresses off in the same
-// moment as the other puts them on.
+// takeOver has the host die until another has answered for all of the addresses: it is cut off, and
+// its processes stand still. All hosts of the lab share one kernel, and one that only was cut off
+// would take a thousand addresses off in the same moment as the other puts them on.
 func (b *run) takeOver(ctx context.Context, who string, judge, owner *lab.Host, alive []*lab.Process, addrs []netip.Prefix) error {
 	ctx, cancel := context.WithTimeout(ctx, settled)
 	defer cancel()
@@ -268,7 +270,8 @@ const (
 // usage measures some stretches, once what came with the start is over.
 func (b *run) usage(ctx context.Context, of Series, owner *lab.Process, others []*lab.Process) error {
 	const stretches, stretch = 5, 3 * time.Second
-	if err := lab.Sleep(ctx, 12*time.Second); err != nil { // a node that was late stays awake for ten
+	// A node that was late stays awake for ten.
+	if err := lab.Sleep(ctx, 12*time.Second); err != nil {
 		return err
 	}
 	for range stretches {

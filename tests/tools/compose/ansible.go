@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// hosts are three machines with systemd that deploy/ansible makes nodes, from the client's host and by ssh, as its README says.
+// hosts are three machines with systemd that deploy/ansible makes nodes, from the client's host and
+// by ssh, as its README says.
 var hosts = set{
 	name: "ansible", folder: "tests/tools/compose/hosts", number: 6, vips: 1, url: "http://10.51.6.200/", single: true,
 	before: (*show).keys, prepare: (*show).firstPlay,

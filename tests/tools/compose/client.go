@@ -20,14 +20,16 @@ import (
 
 const (
 	clientPeriod = 20 * time.Millisecond
-	patience     = 3 * time.Second // a connection that met nobody is tried again by the kernel after one second
-	// The old owner resets connections for 20 ms, or longer on a busy machine: who comes again in that time can be reset once more.
+	// A connection that met nobody is tried again by the kernel after one second.
+	patience = 3 * time.Second
+	// The old owner resets connections for 20 ms, or longer on a busy machine: who comes again in
+	// that time can be reset once more.
 	pause = 100 * time.Millisecond
 )
 
-// A client gets a page again and again, each time on a new connection, from a host that is no node. As browsers do, it sends a
-// request once more, a moment later, when the connection was reset: a planned move resets them all, for clients to connect to the new
-// owner.
+// A client gets a page again and again, each time on a new connection, from a host that is no node.
+// As browsers do, it sends a request once more, a moment later, when the connection was reset: a
+// planned move resets them all, for clients to connect to the new owner.
 type client struct {
 	url  string
 	http *http.Client
@@ -47,7 +49,8 @@ type request struct {
 	over  chan struct{}
 }
 
-// startClient begins to ask for the page. dns is the server that knows the name in the URL; empty: it has none.
+// startClient begins to ask for the page. dns is the server that knows the name in the URL; empty:
+// it has none.
 func startClient(h *lab.Host, url, dns string) *client {
 	within := dialer{namespace: "/run/netns/" + h.Namespace()}
 	if dns != "" {
@@ -131,7 +134,9 @@ func (d dialer) dial(ctx context.Context, network, address string) (conn net.Con
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine, and nobody else is in the wrong namespace
+		// Never unlocked: the thread ends with the goroutine, and nobody else is in the wrong
+		// namespace.
+		runtime.LockOSThread()
 		if err = enter(d.namespace); err == nil {
 			conn, err = d.DialContext(ctx, network, address)
 		}

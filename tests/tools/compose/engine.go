@@ -15,13 +15,16 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-const engineLimit = time.Minute // for the engine to answer; it takes a second or two on an idle machine
+// For the engine to answer; it takes a second or two on an idle machine.
+const engineLimit = time.Minute
 
-// inside starts the engine so that all it makes ends with it: its processes are those of a PID namespace, and its mounts of a
-// mount namespace. With a /run of its own it neither finds nor disturbs another engine on this machine.
+// inside starts the engine so that all it makes ends with it: its processes are those of a PID
+// namespace, and its mounts of a mount namespace. With a /run of its own it neither finds nor
+// disturbs another engine on this machine.
 const inside = `mount -t tmpfs run /run && exec "$@"`
 
-// An engine is a Docker engine of the test's own, on a host of the lab. Containers are on networks of that host.
+// An engine is a Docker engine of the test's own, on a host of the lab. Containers are on networks
+// of that host.
 type engine struct {
 	host    *lab.Host
 	dir     string   // its data and its socket
@@ -70,13 +73,14 @@ func (e *engine) start(ctx context.Context, l *lab.Lab) (err error) {
 	}
 }
 
-// prefer gives all containers together the processor before a busy machine's other work, as the unit's niceness does for the
-// daemon. Otherwise they share what one process gets.
+// prefer gives all containers together the processor before a busy machine's other work, as the
+// unit's niceness does for the daemon. Otherwise they share what one process gets.
 func (e *engine) prefer() error {
 	const weight = "16384" // 1024 is that of an ordinary process
 	group := filepath.Join("/sys/fs/cgroup/cpu", e.cgroup())
 	if _, err := os.Stat(filepath.Dir(group)); errors.Is(err, os.ErrNotExist) {
-		return nil // cgroups of version 2: the engine makes the group, with the controllers that it needs
+		// Cgroups of version 2: the engine makes the group, with the controllers that it needs.
+		return nil
 	}
 	if err := os.Mkdir(group, 0o755); err != nil {
 		return fmt.Errorf("make the containers' control group: %w", err)
@@ -94,7 +98,8 @@ func (e *engine) socket() string { return filepath.Join(e.dir, "docker.sock") }
 
 // tidy removes what an engine that has ended left.
 func (e *engine) tidy() error {
-	// Below it the groups of containers are gone with these; a group that is not empty stays, and says so.
+	// Below it the groups of containers are gone with these; a group that is not empty stays, and
+	// says so.
 	var errs []error
 	groups, _ := filepath.Glob("/sys/fs/cgroup/*/" + e.cgroup()) // fails only for a wrong pattern
 	for _, g := range append(groups, "/sys/fs/cgroup/"+e.cgroup()) {
@@ -114,8 +119,8 @@ func (e *engine) docker(ctx context.Context, in io.Reader, args ...string) (stri
 func (e *engine) run(ctx context.Context, dir string, in io.Reader, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir, cmd.Stdin = dir, in
-	// The old builder takes images that are only here. The user's own settings and contexts are left out. docker-compose would
-	// give up after a minute, which is too soon on a busy machine.
+	// The old builder takes images that are only here. The user's own settings and contexts are
+	// left out. docker-compose would give up after a minute, which is too soon on a busy machine.
 	cmd.Env = append(os.Environ(), "DOCKER_HOST=unix://"+e.socket(), "DOCKER_BUILDKIT=0", "COMPOSE_HTTP_TIMEOUT=600", "DOCKER_CONFIG="+filepath.Join(e.dir, "config"))
 	var out, said bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &said

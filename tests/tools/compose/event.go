@@ -158,7 +158,8 @@ func (w *show) label(answers []lab.Reply) {
 	}
 }
 
-// overlaps returns when two nodes of the cluster answered at once. One without quorate answers until it has heard that it is outranked.
+// overlaps returns when two nodes of the cluster answered at once. One without quorate answers
+// until it has heard that it is outranked.
 func (w *show) overlaps(t lab.Trace) []lab.Span {
 	t.Replies = slices.DeleteFunc(slices.Clone(t.Replies), func(a lab.Reply) bool { return w.others[a.Host] })
 	return lab.Overlaps([]lab.Trace{t})

@@ -13,7 +13,8 @@ import (
 
 const base = "debian:bookworm-slim"
 
-// standIns are images that the examples name and that cannot be fetched here: a Debian with the same programs.
+// standIns are images that the examples name and that cannot be fetched here: a Debian with the
+// same programs.
 var standIns = map[string]string{
 	"nginx.Dockerfile":   "nginx:1.28-alpine",
 	"haproxy.Dockerfile": "haproxy:3.2-alpine",
@@ -21,7 +22,8 @@ var standIns = map[string]string{
 
 const golang = "golang:1.26-alpine"
 
-// debian makes the image of which all others are made. cache keeps what takes long. The engine has no way out to the network.
+// debian makes the image of which all others are made. cache keeps what takes long. The engine has
+// no way out to the network.
 func (e *engine) debian(ctx context.Context, cache string) error {
 	debian := filepath.Join(cache, "debian-systemd.tar")
 	if _, err := os.Stat(debian); errors.Is(err, os.ErrNotExist) {
@@ -96,8 +98,9 @@ func (e *engine) buildFrom(ctx context.Context, archive *exec.Cmd, name, dockerf
 	return err
 }
 
-// toolchain returns a folder with links to this machine's Go and to the modules that quorate needs, and with what is
-// compiled of them already, so that the image has not to compile all of it each time.
+// toolchain returns a folder with links to this machine's Go and to the modules that quorate needs,
+// and with what is compiled of them already, so that the image has not to compile all of it each
+// time.
 func toolchain(ctx context.Context, cache string) (string, error) {
 	folder := filepath.Join(cache, "golang")
 	if err := os.MkdirAll(folder, 0o755); err != nil {

@@ -18,7 +18,8 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// A set is one of the examples. Its folder below deploy/compose has its name, and its network is 10.51.number.0/24.
+// A set is one of the examples. Its folder below deploy/compose has its name, and its network is
+// 10.51.number.0/24.
 type set struct {
 	name   string
 	number int
@@ -123,7 +124,8 @@ func (w *show) compose(ctx context.Context, args ...string) error {
 	return err
 }
 
-// plug joins the network of the containers with that of the lab, and gives the observers an address in it.
+// plug joins the network of the containers with that of the lab, and gives the observers an address
+// in it.
 func (w *show) plug(ctx context.Context, observers []*lab.Host) error {
 	id, err := w.engine.docker(ctx, nil, "network", "ls", "--quiet", "--no-trunc", "--filter", "label=com.docker.compose.project="+w.name)
 	if err != nil {
@@ -224,7 +226,8 @@ func (w *show) name4(mac lab.MAC) string {
 	return mac.String()
 }
 
-// settle returns when all nodes have been well for a while, and every address is on a node of its own.
+// settle returns when all nodes have been well for a while, and every address is on a node of its
+// own.
 func (w *show) settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settleLimit)
 	defer cancel()

@@ -1,9 +1,12 @@
-// Command demo freezes the master of two keepalived, and shows that two hosts answer. Then it forms three nodes of quorate in their
-// place, breaks their owner in every way of the table, and shows what the same probe, a client and a keepalived beside them saw.
+// Command demo compares keepalived and quorate under faults. It first freezes the master of a
+// keepalived pair and shows that two hosts answer for the VIP. It then replaces the pair with a
+// three-node quorate cluster, injects each fault in its table on the owner, and reports what the
+// same probe, a client and a neighboring keepalived observed.
 //
-// It needs root, keepalived, iproute2 and nftables, which make demo installs. Its exit
-// code is 0 only if nobody ever saw two owners, keepalived stayed Backup, and somebody
-// took over each time. An outage over its bound is marked: a busy machine makes it longer.
+// It requires root, keepalived, iproute2 and nftables; `make demo` installs the packages. The exit
+// code is 0 only if quorate never had two owners, the neighboring keepalived stayed in the Backup
+// state, and every failover succeeded. An outage that exceeds its limit is only flagged, because
+// machine load can prolong it.
 package main
 
 import (

@@ -1,8 +1,8 @@
-// Command record makes docs/recordings anew: what the command line shows of a real
-// cluster of three, on a terminal, as text, and pictures of the page.
+// Command record regenerates docs/recordings: text captures of the CLI's terminal output for a real
+// three-node cluster, and screenshots of the web UI.
 //
-// It needs root, tmux and chromium. Each scene is one command on one node, typed into a terminal
-// of a given size; what stands on the screen afterwards is the recording.
+// It requires root, tmux and chromium. Each recording is the screen content after one command has
+// been typed on one node, in a terminal of a given size.
 package main
 
 import (

@@ -23,12 +23,13 @@ const enough = 20 * time.Second
 type pkg struct {
 	Dir, ImportPath                    string
 	Imports, TestImports, XTestImports []string
-	names                              []string // files and folders elsewhere in the tree that its sources name
-	concurrent                         bool     // several goroutines can meet in it
+	// Files and folders elsewhere in the tree that its sources name.
+	names      []string
+	concurrent bool // several goroutines can meet in it
 }
 
-// changed tests the packages that files belong to which changed since a commit, and then those that import them, as far as
-// that goes within seconds.
+// changed tests the packages that files belong to which changed since a commit, and then those that
+// import them, as far as that goes within seconds.
 func (r *runner) changed(since string, all []pkg) error {
 	files, err := changedFiles(since)
 	if err != nil {
@@ -109,9 +110,10 @@ func list() (all []pkg, err error) {
 	}
 }
 
-// affected returns the packages that files belong to, and those that import them. A file belongs to the package in whose folder it lies,
-// or in the next one above, as test data and embedded files do; and to every package that names it. What has few imports comes first:
-// it is near to what changed, and quick.
+// affected returns the packages that files belong to, and those that import them. A file belongs to
+// the package in whose folder it lies, or in the next one above, as test data and embedded files
+// do; and to every package that names it. What has few imports comes first: it is near to what
+// changed, and quick.
 func affected(files []string, all []pkg) (own, importers []string) {
 	byDir, compiled := map[string]pkg{}, map[string]bool{}
 	for _, p := range all {

@@ -1,5 +1,6 @@
-// Command run runs tests, and says in the end which took longest, which failed, and how to repeat those. `make test` runs all by
-// it, `make resume` what has not passed since, and `make changed` what belongs to the files that changed.
+// Command run runs the project's tests and prints a summary of the slowest tests, the failures, and
+// the commands to rerun them. `make test` uses it to run all tests, `make resume` to run those that
+// have not passed yet, and `make changed` to run those affected by changed files.
 package main
 
 import (
@@ -157,7 +158,8 @@ func (r *runner) call(s step) {
 // passed is what has passed: a step and a package, and perhaps a test.
 type passed map[string]bool
 
-// whole, in the place of a test, says that the package failed and none of its tests did: all of them have to run again.
+// whole, in the place of a test, says that the package failed and none of its tests did: all of
+// them have to run again.
 const whole = "*"
 
 func readPassed(file string) (passed, error) {
@@ -169,7 +171,8 @@ func readPassed(file string) (passed, error) {
 	return all, err
 }
 
-// without returns the calls that are left of a step: one for all packages of which nothing has passed, and one for each other.
+// without returns the calls that are left of a step: one for all packages of which nothing has
+// passed, and one for each other.
 func (p passed) without(s step) (calls []step) {
 	rest := s
 	rest.packages = nil

@@ -19,7 +19,8 @@ import (
 // slowest is how many tests are named in the end.
 const slowest = 20
 
-// A report prints what people read of the tests, and remembers what they are told in the end. Several steps may write to it at once.
+// A report prints what people read of the tests, and remembers what they are told in the end.
+// Several steps may write to it at once.
 type report struct {
 	mu     sync.Mutex
 	out    io.Writer
@@ -113,7 +114,8 @@ func (r *report) take(s step, pkg string, p *running, e event) {
 	}
 }
 
-// endTest ends a test that is no part of another one. If it failed, all is printed that it said, and its parts that failed too.
+// endTest ends a test that is no part of another one. If it failed, all is printed that it said,
+// and its parts that failed too.
 func (r *report) endTest(s step, pkg string, p *running, test, how string, took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -136,8 +138,8 @@ func (r *report) endTest(s step, pkg string, p *running, test, how string, took 
 	p.said = slices.DeleteFunc(p.said, func(line spoken) bool { return of(line.test) })
 }
 
-// why is the last lines that a failed test began with their place. What it said before were mostly notes, and the very last are often
-// those of its clean-up.
+// why is the last lines that a failed test began with their place. What it said before were mostly
+// notes, and the very last are often those of its clean-up.
 func (p *running) why(test string) string {
 	var lines []string
 	for _, line := range p.said {
@@ -151,7 +153,8 @@ func (p *running) why(test string) string {
 // place is the place in a source that package testing puts before what a test says.
 var place = regexp.MustCompile(`^ *\w+\.go:\d+: `)
 
-// endPackage prints the line of a package, and what was said outside of tests that ended if it failed.
+// endPackage prints the line of a package, and what was said outside of tests that ended if it
+// failed.
 func (r *report) endPackage(s step, pkg string, p *running, failed bool, took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -218,7 +221,8 @@ func (r *report) endTool(s step, said string, err error) {
 	r.failed = append(r.failed, failure{s.name, err.Error(), strings.Join(slices.Concat(s.tool, s.packages), " ")})
 }
 
-// endStep notes how long a step took, and what it took of the processors, which does not depend on what else they do.
+// endStep notes how long a step took, and what it took of the processors, which does not depend on
+// what else they do.
 func (r *report) endStep(s step, took time.Duration, of *os.ProcessState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -29,7 +29,8 @@ func TestBad(t *testing.T) {
 	"broken/a_test.go": "package a\nfunc TestBroken(t *testing.T) {}\n",
 }
 
-// TestFailures: every failure is told in the end, with its name and the command that repeats it, and what has passed is not run again.
+// TestFailures: every failure is told in the end, with its name and the command that repeats it,
+// and what has passed is not run again.
 func TestFailures(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range examples {

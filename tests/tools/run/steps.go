@@ -25,17 +25,19 @@ type step struct {
 }
 
 var (
-	// measured are packages that look at a real kernel's behaviour in network namespaces. Half of their time they wait for timers.
+	// measured are packages that look at a real kernel's behaviour in network namespaces. Half of
+	// their time they wait for timers.
 	measured = regexp.MustCompile(`^\./(tests/e2e/(lab|interop|readme|services)|vipctl)(/|$)`)
 	// searches compute on many seeds.
 	searches = regexp.MustCompile(`^\./tests/(sim|sim/crowd|sim/model|sim/mutants|sim/raftmodel)$`)
-	// raced are the product's packages, and whole nodes in virtual time. The race detector makes all take ten times as long, and needs
-	// everything compiled once more: it runs only where several goroutines can meet.
+	// raced are the product's packages, and whole nodes in virtual time. The race detector makes
+	// all take ten times as long, and needs everything compiled once more: it runs only where
+	// several goroutines can meet.
 	raced = regexp.MustCompile(`^\./(cmd|election|fsm|internal|vipctl|vrrpcompat)(/|$)`)
 )
 
-// unraced are tests that the race detector makes slow by their size alone, with their packages. They run without it: where their
-// goroutines meet, those of other tests meet too.
+// unraced are tests that the race detector makes slow by their size alone, with their packages.
+// They run without it: where their goroutines meet, those of other tests meet too.
 var unraced = map[string]string{
 	"TestCompaction": "./election/raftnode", "TestFloodDelaysNoAdvert": "./internal/announce/vrrpspeaker", "TestLargeDocuments": "./internal/witness/server",
 }
@@ -43,8 +45,9 @@ var unraced = map[string]string{
 // named is the pattern by which go test finds just these tests.
 func named(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$" }
 
-// everything returns the steps of make test, in lanes: those of one run one after the other, and beside them those of the others. Go's
-// cache answers for each package of which nothing has changed, neither its sources nor the program under test nor a file that it reads.
+// everything returns the steps of make test, in lanes: those of one run one after the other, and
+// beside them those of the others. Go's cache answers for each package of which nothing has
+// changed, neither its sources nor the program under test nor a file that it reads.
 func everything(all []pkg, runs int, room bool) (lanes [][]step) {
 	var vipctl, race, bubbles, plain []string
 	for _, p := range all {
@@ -68,14 +71,17 @@ func everything(all []pkg, runs int, room bool) (lanes [][]step) {
 	first := []step{lab, {name: "unraced", args: []string{"-run", named(large)}, packages: slices.Compact(slices.Sorted(maps.Values(unraced)))}}
 	others := []step{
 		{name: "network", args: []string{"-p", "1"}, packages: []string{"./tests/e2e/interop", "./tests/e2e/services"}},
-		{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/e2e/readme"}}, // it installs a package that make has made
+		// It installs a package that make has made.
+		{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/e2e/readme"}},
 		{name: "vipctl", race: true, args: []string{"-p", "1"}, packages: vipctl},
 	}
-	// The kind steps take the processor time that the others leave while they wait. Two lanes that compute keep the processors busy, and more
-	// would only make the hosts of the lab wait.
+	// The kind steps take the processor time that the others leave while they wait. Two lanes that
+	// compute keep the processors busy, and more would only make the hosts of the lab wait.
 	computes := []step{
-		// The race detector crashes if two threads fire timers of virtual time at once (golang/go#78156). It sees races on one thread too.
-		{name: "bubbles", race: true, args: []string{"-cpu", "1", "-parallel", "8"}, skip: large, packages: bubbles}, // first, so that vipctl finds compiled what it needs
+		// The race detector crashes if two threads fire timers of virtual time at once
+		// (golang/go#78156). It sees races on one thread too. First, so that vipctl finds compiled
+		// what it needs.
+		{name: "bubbles", race: true, args: []string{"-cpu", "1", "-parallel", "8"}, skip: large, packages: bubbles},
 		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: race},
 		{name: "plain", packages: plain},
 		{name: "services", kind: true, dir: "cmd/quorate-services", packages: []string{"."}},
@@ -92,7 +98,8 @@ func everything(all []pkg, runs int, room bool) (lanes [][]step) {
 	return [][]step{first, others, computes, search}
 }
 
-// brief returns the steps that need neither root nor more than a minute. What needs root skips itself, and what takes long is left out.
+// brief returns the steps that need neither root nor more than a minute. What needs root skips
+// itself, and what takes long is left out.
 func brief(packages []string) (steps []step) {
 	short := slices.DeleteFunc(slices.Clone(packages), func(p string) bool {
 		return measured.MatchString(p) || searches.MatchString(p) || p == "./tests/sim/bubble"
@@ -106,10 +113,12 @@ func brief(packages []string) (steps []step) {
 	return steps
 }
 
-// hangs is when a package counts as hanging. With a load of 40 on two processors the seeds were not through after 40 minutes.
+// hangs is when a package counts as hanging. With a load of 40 on two processors the seeds were not
+// through after 40 minutes.
 const hangs = "3h"
 
-// command is what runs the step. make lint vets all sources, and go test would do it again for each step.
+// command is what runs the step. make lint vets all sources, and go test would do it again for each
+// step.
 func (s step) command() *exec.Cmd {
 	tool := s.tool
 	if tool == nil {
@@ -125,15 +134,16 @@ func (s step) command() *exec.Cmd {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = s.dir
 	cmd.Env = append(os.Environ(), s.environment())
-	// Tests make much garbage, and so does the compiler: this saves a fifth of their time. A daemon that is measured must not inherit it.
+	// Tests make much garbage, and so does the compiler: this saves a fifth of their time. A daemon
+	// that is measured must not inherit it.
 	if s.race || !slices.ContainsFunc(s.packages, measured.MatchString) {
 		cmd.Env = append(cmd.Env, "GOGC=400", "GOMEMLIMIT=2GiB")
 	}
 	return cmd
 }
 
-// detector turns the race detector on, but not for the arithmetic of TLS handshakes, whose numbers no two goroutines share. Watching
-// that would take a third of the time of whole nodes.
+// detector turns the race detector on, but not for the arithmetic of TLS handshakes, whose numbers
+// no two goroutines share. Watching that would take a third of the time of whole nodes.
 func (s step) detector() []string {
 	if s.race {
 		return []string{"-race", "-gcflags=crypto/internal/fips140/edwards25519/...=-race=false", "-gcflags=crypto/internal/fips140/mlkem=-race=false"}

@@ -14,8 +14,8 @@ import (
 // testedDir keeps the program that all tests start.
 const testedDir = "out/tested"
 
-// buildTested builds that program, and tells the tests where it is. Its folder is named by its content: so Go's cache answers for the tests
-// that start it, as long as it is the same.
+// buildTested builds that program, and tells the tests where it is. Its folder is named by its
+// content: so Go's cache answers for the tests that start it, as long as it is the same.
 func buildTested() error {
 	built, err := testbin.Build(testedDir)
 	if err != nil {

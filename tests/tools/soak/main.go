@@ -1,10 +1,10 @@
-// Command soak does random, overlapping faults to a real cluster for as long as asked,
-// and stops at the first sign that a promise was broken, with what it takes to see why.
+// Command soak injects random, overlapping faults into a real cluster for a given duration. It
+// stops at the first violated guarantee and reports the information needed to diagnose it.
 //
-// It needs root, and what [github.com/quorate/quorate/tests/e2e/lab] needs. The schedule of
-// the faults is a function of the seed: -seed and -from do the same ones again, as far as
-// a real machine does anything again. Its exit code is 1 when something was broken, and
-// 130 when it was interrupted before.
+// It requires root and the prerequisites of [github.com/quorate/quorate/tests/e2e/lab]. The seed
+// determines the fault schedule, so -seed and -from repeat the same faults, subject to the timing
+// of a real machine. The exit code is 1 if a guarantee was violated, and 130 if the run was
+// interrupted before any violation.
 package main
 
 import (

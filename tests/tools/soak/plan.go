@@ -40,7 +40,7 @@ type phase struct {
 // A step is one fault.
 type step struct {
 	At    time.Duration // after the phase's beginning
-	Fault string        // its name in lab.Table
+	Fault string        // its name in lab.FaultTable
 	Node  int           // to which it is done; theOwner: whoever is owner then
 	Peer  int           // how many nodes further its peer is, where it has one
 	Hold  time.Duration

@@ -186,8 +186,9 @@ func (s *soak) phase(ctx context.Context, p phase) error {
 	return err
 }
 
-// allServed waits until all groups are served, and not only the one that the cluster's health is judged by. Those that a fault left
-// without an owner are given new ones in portions, and the next phase must not take that for changes of its own.
+// allServed waits until all groups are served, and not only the one that the cluster's health is
+// judged by. Those that a fault left without an owner are given new ones in portions, and the next
+// phase must not take that for changes of its own.
 func (s *soak) allServed(ctx context.Context) error {
 	for deadline := lab.Now().Add(healsWithin); ; {
 		dark := 0

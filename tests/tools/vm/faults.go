@@ -13,7 +13,8 @@ type fault struct {
 	quick bool // also in the quick run
 	moves bool // somebody else takes over before it is mended
 	all   bool // it is then done to the others too
-	// talks is done after that, when the group has moved away from the machine under open connections. None of them may break.
+	// talks is done after that, when the group has moved away from the machine under open
+	// connections. None of them may break.
 	talks func(context.Context, *machine, *lab.TCPStreams) error
 	do    func(context.Context, *machine) error
 	mend  func(context.Context, *machine) error // nil: it mends itself
@@ -35,8 +36,9 @@ dpkg -P quorate
 left=$(find /etc /usr /var /run -path /var/lib/dpkg -prune -o -name '*quorate*' -print)
 [ -z "$left" ] || { echo "left: $left"; exit 1; }`
 
-// ownAddress gives the machine's own address from one device to another, while change does the same to the network card, and returns when
-// all is well and the group has left the old device. All of it is one command, because each takes half a second on an emulated machine.
+// ownAddress gives the machine's own address from one device to another, while change does the same
+// to the network card, and returns when all is well and the group has left the old device. All of
+// it is one command, because each takes half a second on an emulated machine.
 func ownAddress(from, to, prepare, change string) func(context.Context, *machine) error {
 	return func(ctx context.Context, m *machine) error {
 		return script(fmt.Sprintf(`%[4]s

@@ -63,7 +63,8 @@ func (s *suite) run(ctx context.Context, m *machine, log string) error {
 
 var result = regexp.MustCompile(`(?m)^( *)--- (PASS|FAIL|SKIP): (\S+)`)
 
-// count reads the log of `-test.v`. Each test counts once, however many parts it has; of what failed, and of what was skipped, parts are named too.
+// count reads the log of `-test.v`. Each test counts once, however many parts it has; of what
+// failed, and of what was skipped, parts are named too.
 func (s *suite) count(log string) {
 	for _, r := range result.FindAllStringSubmatch(log, -1) {
 		whole := r[1] == ""

@@ -20,7 +20,8 @@ const (
 	lookEvery = 100 * time.Millisecond // for a file in the shared folder
 )
 
-// A machine is a virtual one, emulated: it needs no KVM. Its disk holds what was written to it over a cut of its power.
+// A machine is a virtual one, emulated: it needs no KVM. Its disk holds what was written to it over
+// a cut of its power.
 type machine struct {
 	name   string
 	number int // its address is 10.0.0.number

@@ -1,10 +1,14 @@
-// Command vm tries quorate on whole machines with the kernel, the systemd and the ifupdown of a Debian release, emulated by qemu without KVM.
+// Command vm tests quorate on virtual machines that run the kernel, systemd and ifupdown of a
+// Debian release, emulated by QEMU without KVM.
 //
-// Three of them form a cluster with the package, time services correct all their clocks, and the owner is killed, frozen, restarted, rebooted, upgraded and cut off its
-// power, while a probe outside sees who answers. Then the tests of what a kernel matters to run on them. The exit code is 0 only if nobody ever
-// saw two owners, somebody took over each time, and no test failed.
+// Three machines install the package and form a cluster, and time services correct their clocks.
+// The owner is then killed, frozen, restarted, rebooted, upgraded and powered off, while an
+// external probe records which host answers. Finally the kernel-dependent tests run on the
+// machines. The exit code is 0 only if two owners were never observed, every failover succeeded and
+// all tests passed.
 //
-// It needs root, and the packages that the Makefile names. The image is built once for each release: see image.sh.
+// It requires root and the packages listed in the Makefile. The image is built once per release;
+// see image.sh.
 package main
 
 import (
@@ -121,7 +125,8 @@ type report struct {
 	Tests   []*suite `json:"tests"`
 }
 
-// image returns the folder of the release's image, which it builds when there is none that is whole.
+// image returns the folder of the release's image, which it builds when there is none that is
+// whole.
 func (r *report) image(ctx context.Context, opt options) (string, error) {
 	dir := filepath.Join(opt.images, opt.debian)
 	release := filepath.Join(dir, "release")
@@ -235,7 +240,8 @@ func (r *report) cluster(ctx context.Context, l *lab.Lab, opt options, machines 
 	return err
 }
 
-// tests runs the packages' tests, on two machines at once. The cluster is ended first: they would disturb each other.
+// tests runs the packages' tests, on two machines at once. The cluster is ended first: they would
+// disturb each other.
 func (r *report) tests(ctx context.Context, machines []*machine, out string) error {
 	const atOnce = 2
 	for _, m := range machines[atOnce:] {

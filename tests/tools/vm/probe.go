@@ -22,9 +22,10 @@ const (
 	fresh    = 2 * time.Second // an answer that is younger says who the owner is
 )
 
-// A probe asks by ARP who has an address, from a host of the lab, at the speed of the real machine. The lab's own probe takes an answer for one to
-// a later question when it is more than 32 questions late, and an emulated machine that gets no processor may be. So each question here comes
-// from a hardware address of its own, which the answer repeats; the judge is the lab's.
+// A probe asks by ARP who has an address, from a host of the lab, at the speed of the real machine.
+// The lab's own probe takes an answer for one to a later question when it is more than 32 questions
+// late, and an emulated machine that gets no processor may be. So each question here comes from a
+// hardware address of its own, which the answer repeats; the judge is the lab's.
 type probe struct {
 	names map[lab.MAC]string
 	conn  *packet.Conn
@@ -127,12 +128,14 @@ func (p *probe) name(mac lab.MAC) string {
 	return mac.String()
 }
 
-// asker is the hardware address from which question n comes. Its first byte says that it is nobody's by birth.
+// asker is the hardware address from which question n comes. Its first byte says that it is
+// nobody's by birth.
 func asker(n int) net.HardwareAddr {
 	return binary.BigEndian.AppendUint32([]byte{0x02, 0xf0}, uint32(n))
 }
 
-// question asks as somebody who has no address yet (RFC 5227, section 2.1.1), which changes nobody's neighbour cache.
+// question asks as somebody who has no address yet (RFC 5227, section 2.1.1), which changes
+// nobody's neighbour cache.
 func question(n int, target netip.Addr) ([]byte, error) {
 	from := asker(n)
 	ask, err := arp.NewPacket(arp.OperationRequest, from, netip.IPv4Unspecified(), make(net.HardwareAddr, 6), target)

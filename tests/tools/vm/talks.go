@@ -13,12 +13,14 @@ import (
 )
 
 const (
-	talkers  = 50               // connections, each of which is a process on the machine
-	talkSize = 1 << 14          // of a block: its frames are cut up by the card, or by what stands for one
+	talkers = 50 // connections, each of which is a process on the machine
+	// Of a block: its frames are cut up by the card, or by what stands for one.
+	talkSize = 1 << 14
 	talkFor  = 20 * time.Second // after each step, longer than the unit's TimeoutStopSec
 )
 
-// moveTalking moves the group away from its owner while clients talk to a service there, and goes on with then.
+// moveTalking moves the group away from its owner while clients talk to a service there, and goes
+// on with then.
 func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(context.Context, *machine, *lab.TCPStreams) error) error {
 	serve := fmt.Sprintf(`
 		printf '[Socket]\nListenStream=%d\nAccept=yes\nMaxConnections=%d\n' >/run/systemd/system/echo.socket
@@ -30,10 +32,12 @@ func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(con
 	if err := c.settle(ctx); err != nil {
 		return err
 	}
-	if err := lab.Sleep(ctx, talkFor); err != nil { // the nodes say hello by a new device, and know then who can pass frames on
+	// The nodes say hello by a new device, and know then who can pass frames on.
+	if err := lab.Sleep(ctx, talkFor); err != nil {
 		return err
 	}
-	if now, err := c.owner(); err != nil || now != owner { // the group may have left while the machine's devices changed
+	// The group may have left while the machine's devices changed.
+	if now, err := c.owner(); err != nil || now != owner {
 		if _, err := owner.do(ctx, "quorate move web "+owner.name); err != nil {
 			return err
 		}
@@ -75,7 +79,8 @@ func moveBack(ctx context.Context, to *machine, talks *lab.TCPStreams) error {
 	return goesOn(ctx, talks)
 }
 
-// stopTalking stops the daemon of the host where the connections go on. systemd must wait until they have ended, and then find that all went well.
+// stopTalking stops the daemon of the host where the connections go on. systemd must wait until
+// they have ended, and then find that all went well.
 func stopTalking(ctx context.Context, old *machine, talks *lab.TCPStreams) error {
 	var stop errgroup.Group
 	stop.Go(func() error {

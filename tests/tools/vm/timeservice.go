@@ -17,11 +17,12 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// ahead is how far the clocks are off when a time service starts: so little that both services change the clock's rate, and do not step it.
+// ahead is how far the clocks are off when a time service starts: so little that both services
+// change the clock's rate, and do not step it.
 const ahead = 300 * time.Millisecond
 
-// A timeServer tells the machines the time by SNTP (RFC 4330): the right one at first, and after Shift another, to each second machine
-// one that is behind and to the others one that is ahead.
+// A timeServer tells the machines the time by SNTP (RFC 4330): the right one at first, and after
+// Shift another, to each second machine one that is behind and to the others one that is ahead.
 type timeServer struct {
 	conn  *net.UDPConn
 	shift atomic.Int64
@@ -64,10 +65,12 @@ func reply(question []byte, now time.Time) []byte {
 	const since1900 = 2_208_988_800
 	stamp := uint64(now.Unix()+since1900)<<32 | uint64(now.Nanosecond())<<32/1e9
 	b := make([]byte, 48)
-	b[0], b[1], b[2], b[3] = question[0]&0x38|4, 1, question[2], 0xec // the asker's version, server, stratum 1, precision of a microsecond
+	// The asker's version, server, stratum 1, precision of a microsecond.
+	b[0], b[1], b[2], b[3] = question[0]&0x38|4, 1, question[2], 0xec
 	copy(b[12:], "LAB")
 	copy(b[24:], question[40:48])
-	for _, at := range []int{16, 32, 40} { // when its clock was set, and when the question came and the answer leaves
+	// When its clock was set, and when the question came and the answer leaves.
+	for _, at := range []int{16, 32, 40} {
 		binary.BigEndian.PutUint64(b[at:], stamp)
 	}
 	return b
@@ -85,8 +88,9 @@ sed 's/^\(pool\|server\) .*/server SERVER iburst/' /etc/chrony/chrony.conf >/run
 chronyd -u root -f /run/chrony.conf`, "kill $(cat /run/chrony/chronyd.pid)"},
 }
 
-// setClock steps the time of day to the server's. corrected returns when the clock's rate was changed for so long that it has gained or
-// lost most of what it was off, which only CLOCK_MONOTONIC_RAW shows. Both fail if that does not come.
+// setClock steps the time of day to the server's. corrected returns when the clock's rate was
+// changed for so long that it has gained or lost most of what it was off, which only
+// CLOCK_MONOTONIC_RAW shows. Both fail if that does not come.
 const (
 	setClock  = `mkdir -p /run/chrony; chronyd -u root -q -t 60 'server SERVER iburst' 'makestep 0.001 -1'`
 	corrected = `perl -e '
@@ -97,7 +101,8 @@ while (abs(off() - $was) < 0.2) { die "the clock was not corrected\n" if at(4) >
 	released = `journalctl -u quorate | grep -c 'vip released' || :`
 )
 
-// correct has a time service correct the clocks of all machines at once, and fails if the owner lets go.
+// correct has a time service correct the clocks of all machines at once, and fails if the owner
+// lets go.
 func (c *cluster) correct(ctx context.Context, s timeService, server *timeServer) (row, error) {
 	r := row{Fault: fmt.Sprintf("%s corrects all clocks by %s", s.name, ahead)}
 	script := func(text string) string { return "set -e\n" + strings.ReplaceAll(text, "SERVER", server.addr.String()) }

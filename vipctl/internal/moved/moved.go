@@ -1,5 +1,6 @@
-// Package moved leads from methods that vipctl/kernel had in 8e083f1 to the packages that have them now. Those import
-// vipctl/kernel, which so cannot call them by itself: they enter themselves here when a program has them.
+// Package moved connects the deprecated methods of vipctl/kernel (its API as of commit 8e083f1) to
+// the packages that implement them. Those packages import vipctl/kernel, so it cannot call them
+// directly. Instead, they register themselves here when they are linked into a program.
 package moved
 
 import (
@@ -13,7 +14,7 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A LAN is what vipctl/lan does.
+// LAN is the part of lan.LANs that the deprecated methods use.
 type LAN interface {
 	Acquaint(link string, with []vipctl.Neighbour) error
 	Announce(link string, addrs []netip.Addr) error
@@ -23,7 +24,7 @@ type LAN interface {
 	Tell(link string, tell []vipctl.Telling) error
 }
 
-// A Device is a vmac.Device.
+// A Device has the same fields as vmac.Device.
 type Device struct {
 	Tag    string
 	Parent string
@@ -31,7 +32,7 @@ type Device struct {
 	VRID   vrrpcompat.VRID
 }
 
-// MAC returns its hardware address.
+// MAC returns the virtual router's MAC address.
 func (d Device) MAC() net.HardwareAddr {
 	family := byte(1)
 	if d.Family == vrrpcompat.IPv6 {
@@ -40,7 +41,8 @@ func (d Device) MAC() net.HardwareAddr {
 	return net.HardwareAddr{0, 0, 0x5e, 0, family, byte(d.VRID)}
 }
 
-// Devices is what vipctl/vmac does. Ensure returns a kernel.LinkInfo.
+// Devices is the part of vmac.Devices that the deprecated methods use. Ensure returns a
+// kernel.LinkInfo.
 type Devices interface {
 	Ensure(Device) (any, error)
 	Raise(Device) error
@@ -49,7 +51,8 @@ type Devices interface {
 	Leftovers(tag string) ([]Device, error)
 }
 
-// What the packages enter. The first argument is a *kernel.Kernel.
+// These functions are set by the init functions of the implementing packages, and are nil if the
+// package is not linked in. The argument kernel is a *kernel.Kernel.
 var (
 	LANOf            func(kernel any) LAN
 	WatchClaims      func(ctx context.Context, kernel any, link string, addrs []netip.Addr, heard func(netip.Addr, net.HardwareAddr, int)) error
@@ -57,7 +60,8 @@ var (
 	ResetConnections func(kernel any, addrs []netip.Addr) (int, error)
 )
 
-// Missing is the error of a program that calls the old method and has not the package that does it.
+// Missing returns the error for a call to a deprecated method whose implementing package pkg is not
+// linked into the program.
 func Missing(method, pkg string) error {
 	return fmt.Errorf("kernel.%s is done by package vipctl/%s: call that, or add to the program: import _ %q", method, pkg, "github.com/quorate/quorate/vipctl/"+pkg)
 }

@@ -14,67 +14,72 @@ import (
 )
 
 const (
-	// addressPace is how much time the announcement of one address takes on average. It consists of three frames (both forms of
-	// ARP, or NA to nodes and to routers, and a question), and 15,000 frames a second are sent. A switch handles broadcasts in
-	// software. If they come faster, it drops some, whoever has sent them.
+	// addressInterval is the average time allotted to announcing one address. An announcement has
+	// three frames (both forms of ARP, or NA to nodes and to routers, plus a request), which gives
+	// 15,000 frames a second. Switches handle broadcasts in software, and at higher rates they drop
+	// some, from any sender.
 	addressInterval = 200 * time.Microsecond
-	// tellPace is the time between two portions of what neighbours are told one by one. It is for all groups together.
+	// unicastInterval is the time between two chunks of unicast announcements, across all groups.
 	unicastInterval = 3200 * time.Microsecond
-	// spread is how long a round takes that is sent slowly. Some switches let 50 or even 15 frames of ARP a second pass from a port, and
-	// drop the rest.
+	// slowRoundDuration is the time over which a slow round is spread. Some switches pass only 50
+	// or even 15 ARP frames a second per port, and drop the rest.
 	slowRoundDuration = 20 * time.Second
 )
 
-// A Pace keeps all groups of a host together from sending more than switches can take.
+// A Pacer limits the combined announcement rate of all groups on a host to a rate that switches can
+// handle.
 type Pacer struct {
-	nextBroadcast election.Instant // when the next announcement to the whole LAN may be sent
-	nextUnicast   election.Instant // when the next portion for single neighbours may be sent
+	nextBroadcast election.Instant // when the next broadcast announcement may be sent
+	nextUnicast   election.Instant // when the next unicast chunk may be sent
 }
 
-// speak reserves the time that the announcement of so many addresses takes, behind what is to be sent before, and returns
-// when it begins.
+// reserveBroadcast reserves the next free time slot for announcing the given number of addresses,
+// and returns its start.
 func (p *Pacer) reserveBroadcast(now election.Instant, addresses int) (from election.Instant) {
 	from = max(p.nextBroadcast, now)
 	p.nextBroadcast = from.Add(time.Duration(addresses) * addressInterval)
 	return from
 }
 
-// tell does the same for a portion of what single neighbours are told, which may not begin before an instant.
+// reserveUnicast reserves the next free time slot for a unicast chunk, no earlier than after, and
+// returns its start.
 func (p *Pacer) reserveUnicast(after election.Instant) (from election.Instant) {
 	from = max(p.nextUnicast, after)
 	p.nextUnicast = from.Add(unicastInterval)
 	return from
 }
 
-// A Gratuitous announces by gratuitous ARP and unsolicited NA where the addresses are now. It tells the whole LAN by a schedule,
-// and then each single neighbour that is known to have talked with the group.
+// Gratuitous announces the location of a group's VIPs by gratuitous ARP and unsolicited NA. It
+// broadcasts on a schedule and, after the first round, unicasts to each neighbour that is known to
+// have exchanged traffic with the group.
 type Gratuitous struct {
 	scheduled      roundState
-	since          election.Instant // when the schedule of all began
-	extra          roundState       // what is announced once more besides the schedule
+	since          election.Instant // when the schedule started
+	extra          roundState       // repetitions outside the schedule
 	unicast        unicastState
-	opened         bool // the fence was opened
-	announcedEarly bool // many addresses were announced as soon as it was
+	opened         bool // the fence has opened
+	announcedEarly bool // a core.AnnounceOnce was sent when the fence opened
 }
 
-// A rounds says how far a list of addresses has been announced by its schedule.
+// A roundState tracks the progress of announcing a list of addresses in rounds.
 type roundState struct {
-	remaining   []vipctl.Address // the addresses that are left in this round, in the order in which they are sent
-	count       int              // the number of rounds that were begun
-	startedAt   election.Instant // when this round began
-	duration    time.Duration    // the time over which this round is spread; zero if it is sent as fast as the pace allows
-	sentAny     bool             // something was sent
-	slot        election.Instant // when the next part may be sent; zero if that is not known yet
-	unicastNext bool             // the single neighbours have to be told after this round
+	remaining   []vipctl.Address // addresses left in this round, in sending order
+	count       int              // number of rounds started
+	startedAt   election.Instant // start of this round
+	duration    time.Duration    // time over which this round is spread; zero for full speed
+	sentAny     bool             // at least one announcement was sent
+	slot        election.Instant // reserved time of the next chunk; zero if none is reserved
+	unicastNext bool             // unicast announcements follow this round
 }
 
-// A telling informs each known neighbour alone, once for each time that addresses come.
+// A unicastState tracks the unicast announcements to known neighbours, which are sent once each
+// time addresses are added.
 type unicastState struct {
-	addrs     []vipctl.Address // the addresses to begin with
-	gen       uint64           // the number of the telling under way, or zero
-	notBefore election.Instant // the next portion must not come before
-	slot      election.Instant // when the next portion comes; zero if that is not known yet
-	inFlight  bool             // a portion is on its way
+	addrs     []vipctl.Address // addresses for the next series
+	gen       uint64           // Gen of the series in progress, or zero
+	notBefore election.Instant // earliest time of the next chunk
+	slot      election.Instant // reserved time of the next chunk; zero if none is reserved
+	inFlight  bool             // a chunk is being sent
 }
 
 func (a *Gratuitous) announce(v View, m Trigger) {
@@ -83,8 +88,8 @@ func (a *Gratuitous) announce(v View, m Trigger) {
 	}
 	switch m {
 	case OnFenceOpened:
-		// It takes some 10 ms to put a thousand addresses on the host, and as long to announce them. Until they are there, clients get no
-		// answer either way.
+		// Installing a thousand addresses takes about 10 ms, and so does announcing them. Do both
+		// in parallel, since clients get no reply until the addresses are installed anyway.
 		if !a.opened && len(v.Bound) > vipctl.AnnounceChunk && !v.Def.VMAC {
 			v.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: v.Bound, Until: v.Cutoff})
 			a.announcedEarly = true
@@ -92,7 +97,7 @@ func (a *Gratuitous) announce(v View, m Trigger) {
 		a.opened = true
 	case OnActivated:
 		*a = Gratuitous{since: v.Now, opened: true, announcedEarly: a.announcedEarly}
-	case OnFenceClosed, OnRemoved: // the second one alone if the fence could not be shut
+	case OnFenceClosed, OnRemoved: // only OnRemoved occurs if the fence could not be closed
 		a.opened, a.announcedEarly = false, false
 	case OnTick:
 		a.runSchedule(v)
@@ -101,32 +106,34 @@ func (a *Gratuitous) announce(v View, m Trigger) {
 	}
 }
 
-// Join announces addresses that have joined the group, and begins its schedule anew.
+// AddAddrs announces addresses that were added to the group, and restarts the schedule.
 func (a *Gratuitous) AddAddrs(now election.Instant, addrs []vipctl.Address) {
 	a.since = now
 	a.scheduled.remaining = slices.Concat(a.scheduled.remaining, addrs)
 	a.scheduled.count, a.scheduled.duration, a.scheduled.unicastNext = 1, 0, true
 }
 
-// Complete returns when the group got the last of its addresses.
+// CompletedAt returns when the last of the group's addresses was added.
 func (a *Gratuitous) CompletedAt() election.Instant { return a.since }
 
-// Leave notes which addresses stay in the group. If neighbours are being told about others too, that begins again.
+// RetainAddrs is called when addresses leave the group. If a unicast series is in progress, it
+// restarts with the remaining addresses.
 func (a *Gratuitous) RetainAddrs(remaining []vipctl.Address) {
 	if a.unicast.gen != 0 {
 		a.unicast = unicastState{addrs: remaining}
 	}
 }
 
-// Repeat announces these addresses once more, besides the schedule.
+// Repeat announces addrs once more, outside the schedule.
 func (a *Gratuitous) Repeat(addrs []vipctl.Address) {
 	queued := a.extra.remaining
 	a.extra.remaining = append(slices.Clip(queued), slicesx.Difference(addrs, queued)...)
 }
 
-// due returns when round n begins, counted from the takeover, and over what time it is spread. The rounds that the configuration
-// counts are sent as fast as the pace allows. If a switch lets only some of that pass, others are left with the earlier owner's
-// hardware address. So a slow round follows, and the later ones are as slow.
+// roundSchedule returns the start of round n relative to the takeover, and the time over which it
+// is spread. The configured repeat rounds are sent at full speed. If a switch drops part of them,
+// some hosts keep the previous owner's MAC address, so a slow round follows, and all later rounds
+// are slow too.
 func roundSchedule(n, repeat int, refresh time.Duration) (at, duration time.Duration, ok bool) {
 	if n >= repeat {
 		n, duration = n-1, slowRoundDuration
@@ -138,7 +145,8 @@ func roundSchedule(n, repeat int, refresh time.Duration) (at, duration time.Dura
 	return at, duration, ok
 }
 
-// schedule sends what is due, and sets the time for the next call. A round ends before the next one begins.
+// runSchedule sends the announcements that are due and schedules the next call. Rounds never
+// overlap.
 func (a *Gratuitous) runSchedule(v View) {
 	r, repeat, refresh := &a.scheduled, max(v.Def.Announce.Repeat, 1), v.Def.Announce.Refresh
 	if at, duration, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 && v.Now >= a.since.Add(at) {
@@ -154,8 +162,8 @@ func (a *Gratuitous) runSchedule(v View) {
 	}
 }
 
-// shuffled returns the addresses in an order that is another one in each round. If each round were sent in the same order, a switch
-// that lets only the first frames pass would let the same ones pass each time.
+// shuffled returns the addresses in an order that differs in each round. With a fixed order, a
+// switch that passes only the first frames would always pass the same ones.
 func (r *roundState) shuffled(addrs []vipctl.Address) []vipctl.Address {
 	out := slices.Clone(addrs)
 	slices.SortFunc(out, func(a, b vipctl.Address) int {
@@ -164,15 +172,17 @@ func (r *roundState) shuffled(addrs []vipctl.Address) []vipctl.Address {
 	return out
 }
 
-// turn returns when an address has its turn in this round, if that is spread over a time. It depends on the address and on when the
-// round began, as if it were drawn by lot. So the addresses of many groups are spread as well as those of one.
+// sendTime returns when an address is due in a round that is spread over the given duration. The
+// time is a pseudorandom function of the address and the start of the round, so the addresses of
+// many groups are spread as evenly as those of one.
 func (r *roundState) sendTime(at vipctl.Address, duration time.Duration) election.Instant {
 	h, addr := fnv.New32a(), at.Prefix.Addr().As16()
 	h.Write(binary.BigEndian.AppendUint64(addr[:], uint64(r.startedAt)))
 	return r.startedAt.Add(duration * time.Duration(h.Sum32()>>8) >> 24)
 }
 
-// sendSome sends a part of the present round if it is the turn of this group. All groups share one pace.
+// sendChunk sends the next chunk of a round once its time slot has come. All groups share one
+// Pacer.
 func (a *Gratuitous) sendChunk(v View, r *roundState) {
 	r.remaining = v.FilterPresent(r.remaining)
 	if len(r.remaining) == 0 || v.Now >= v.Cutoff {
@@ -183,7 +193,7 @@ func (a *Gratuitous) sendChunk(v View, r *roundState) {
 		v.WakeAt(first)
 		return
 	}
-	if r.slot == 0 { // its turn comes when everything is sent that was to be sent before
+	if r.slot == 0 { // reserve a slot behind all earlier announcements
 		r.slot = v.Pacer.reserveBroadcast(v.Now, min(len(r.remaining), vipctl.AnnounceChunk))
 	}
 	if r == &a.scheduled && !r.sentAny && !a.announcedEarly && (r.slot > v.Now || len(r.remaining) > vipctl.AnnounceChunk) {
@@ -214,7 +224,7 @@ func (a *Gratuitous) sendChunk(v View, r *roundState) {
 	}
 }
 
-// tell informs each neighbour that is known to have talked with the group, in portions.
+// sendUnicast sends the next chunk of unicast announcements to the group's known neighbours.
 func (a *Gratuitous) sendUnicast(v View) {
 	u := &a.unicast
 	if u.inFlight || len(u.addrs) == 0 && u.gen == 0 || v.Now >= v.Cutoff {
@@ -237,7 +247,8 @@ func (a *Gratuitous) sendUnicast(v View) {
 	v.Emit(e)
 }
 
-// Told notes that a portion was sent, or came too late. It returns false if the answer belongs to an earlier telling.
+// OnUnicastAnnounced records that a chunk was sent or expired. It returns false if the result
+// belongs to an earlier series.
 func (a *Gratuitous) OnUnicastAnnounced(now election.Instant, ev core.UnicastAnnounced) bool {
 	u := &a.unicast
 	if u.gen != ev.Gen {

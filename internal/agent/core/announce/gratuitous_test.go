@@ -18,7 +18,7 @@ const addressInterval = 200 * time.Microsecond
 
 const unicastInterval = 3200 * time.Microsecond
 
-// Shortly before the deadline the node must not send anything any more.
+// The node must stop sending shortly before the deadline.
 func TestNothingIsSentAfterCutoff(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.AdvanceWithoutInstall(coretest.Lease)
@@ -32,8 +32,9 @@ func TestNothingIsSentAfterCutoff(t *testing.T) {
 	}
 }
 
-// A thousand addresses must all be announced by one frame each as soon as the fence is open, before they are on the host. Then they must be announced in portions, at a limited pace, and
-// each before the deadline that the group has by then. The neighbours must be told only after that.
+// Each of a thousand addresses must be announced with one frame as soon as the fence opens, before
+// the addresses are installed. The full announcements must follow in paced chunks, each before the
+// group's current deadline. Unicast announcements must come last.
 func TestThousandAddressesAreAnnounced(t *testing.T) {
 	var addrs []netip.Prefix
 	for i := range 1000 {
@@ -94,7 +95,7 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 	}
 }
 
-// Neighbours must not be told of addresses that have left the group.
+// Unicast announcements must not include addresses that have left the group.
 func TestUnicastSkipsRemovedAddresses(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Addr, coretest.OtherAddr)
 	s.Advance(100 * time.Millisecond)
@@ -113,7 +114,7 @@ func TestUnicastSkipsRemovedAddresses(t *testing.T) {
 	}
 }
 
-// Each group must send its first announcement at once, even if another group with many addresses came first.
+// Each group must send its first announcement immediately, even behind a group with many addresses.
 func TestFirstAnnouncementIsImmediate(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
@@ -145,7 +146,8 @@ func TestFirstAnnouncementIsImmediate(t *testing.T) {
 	}
 }
 
-// A group that was let go because the fence refused a deadline is announced in the same way when it is back.
+// A group that was released because a fence write failed is announced in the same way when it
+// reopens.
 func TestFirstAnnouncementAfterFenceFailure(t *testing.T) {
 	var addrs []netip.Prefix
 	for i := range 2 * vipctl.AnnounceChunk {
@@ -164,8 +166,8 @@ func TestFirstAnnouncementAfterFenceFailure(t *testing.T) {
 	}
 }
 
-// A switch lets 50 frames of ARP a second pass and drops the rest. Every address must have passed within half a minute, whether they are in
-// one group or in many.
+// A switch passes 50 ARP frames a second and drops the rest. Every address must pass within 30
+// seconds, whether the addresses are in one group or in many.
 func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 	const addrs, rate, burst = 100, 50, 20
 	for _, groups := range []int{1, addrs} {

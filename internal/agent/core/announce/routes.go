@@ -10,25 +10,26 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// Routes announce a group to the routers of a fabric. There is no deadline for what they say: where a route leads to a node whose
-// lease is over, the fence drops everything.
+// Routes announces a group to the BGP routers of a fabric. Routes need no deadline: if one leads to
+// a node whose lease has expired, the fence drops the traffic.
 //
-// Routers take their time to pass a route on: each one of FRR 50 ms. So the next owner announces the group while the last one still
-// has it. Both are announced then, and the path of the next one is shorter.
+// Routes propagate slowly; each FRR router adds 50 ms. The next owner therefore announces the group
+// while the previous owner still holds it. Both routes then exist, and that of the next owner has
+// the shorter AS path.
 type Routes struct {
 	announced  []vipctl.Address
 	pathLength int
-	since      election.Instant // when this owner's routes were first said
+	since      election.Instant // when this owner first announced its routes
 	open       bool
 
 	shortKey        pathKey
-	shortPathLength int // how often this host's AS is in the path until the routes of earlier owners are gone
+	shortPathLength int // AS path length until the routes of previous owners have expired
 }
 
-// A ranking is what the length of a path is made of.
+// A pathKey holds the inputs from which shortPathLength was computed.
 type pathKey struct {
 	epoch     uint64
-	retention time.Duration // for so long routers may keep the route of an earlier owner
+	retention time.Duration // how long routers may keep the route of a previous owner
 }
 
 func (r *Routes) announce(v View, m Trigger) {
@@ -49,8 +50,9 @@ func (r *Routes) announce(v View, m Trigger) {
 	}
 }
 
-// say announces the addresses, if that is not what was said last. What is said first when the group opens counts as its announcement.
-// When the routes of earlier owners are gone, the path becomes as long as it is at rest, so that the next owner can have a shorter one.
+// update announces addrs if the routes have changed. first forces an announcement and marks it as
+// the first since the group opened. Once the routes of previous owners have expired, the AS path
+// returns to its maximum length, so that the next owner can use a shorter one.
 func (r *Routes) update(v View, addrs []vipctl.Address, first bool) {
 	if r.announced == nil {
 		r.since = v.Now

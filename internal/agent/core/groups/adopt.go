@@ -5,8 +5,9 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// swept is called when everything that an earlier process left is gone from the host, except for what groups keep. This process
-// tells the voters so for all other groups.
+// onCleanupDone is called when the startup cleanup has removed all stale state of the previous run,
+// except for the addresses that groups inherit. Groups with inherited addresses are adopted. All
+// other groups enter the closing phase, so that the voters receive a release for them.
 func (h *Groups) onCleanupDone() {
 	inherited := h.PreviousRun.Finish()
 	for _, g := range h.all() {
@@ -20,8 +21,9 @@ func (h *Groups) onCleanupDone() {
 	}
 }
 
-// adopt opens the group with what an earlier process left of it. If anything forbids that (another owner, another device), the
-// group is shut like any other open group.
+// adopt opens the group with the addresses inherited from the previous run. If the group may not
+// stay open, for example because it has another owner or belongs on another interface, it is closed
+// like any other open group.
 func (g *group) adopt(leftovers []core.InheritedAddr) {
 	g.openUntil(core.InheritedDeadline(leftovers))
 	var addrs []vipctl.Address

@@ -13,8 +13,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// A Group is kept if all of its addresses are there and it still belongs to this node. The node must ask for it, and
-// must not shut, remove or release anything of it. It writes to the fence when answers come.
+// A group is adopted after a restart if all of its addresses are installed and this node is still
+// its owner. The node must request the lease, must not close, remove or release anything, and
+// writes to the fence when replies arrive.
 func TestAdoptsInheritedAddresses(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr, coretest.ThirdAddr)
 	r.FinishStartup("eth0")
@@ -44,8 +45,8 @@ func TestAdoptsInheritedAddresses(t *testing.T) {
 	}
 }
 
-// The deadline of a kept group is the earliest one that the fence has for its addresses. Without answers the group must
-// be shut then, and all its addresses removed.
+// An adopted group's deadline is the earliest deadline of its fence entries. Without replies, the
+// group must be closed at that time and all of its addresses removed.
 func TestInheritedDeadline(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.OtherAddr, coretest.Addr, coretest.ThirdAddr)
 	r.FinishStartup("eth0")
@@ -63,7 +64,8 @@ func TestInheritedDeadline(t *testing.T) {
 	}
 }
 
-// If a group cannot be kept exactly as it is, it must be shut at once and removed before the node asks for anything.
+// A group that cannot be adopted exactly as it is must be closed immediately, and removed before
+// the node requests any lease.
 func TestMismatchedGroupIsNotAdopted(t *testing.T) {
 	all := []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}
 	for name, tt := range map[string]struct {
@@ -98,8 +100,8 @@ func TestMismatchedGroupIsNotAdopted(t *testing.T) {
 	}
 }
 
-// If the group does not belong here any more, it must be let go like any open one: first shut, then removed, and
-// Released only when it was seen to be gone.
+// An adopted group that no longer belongs on this node is released like any open group: it is
+// closed, then removed, and the release is sent only once the removal is confirmed.
 func TestAdoptedGroupIsReleased(t *testing.T) {
 	for name, tt := range map[string]struct {
 		link string
@@ -135,8 +137,8 @@ func TestAdoptedGroupIsReleased(t *testing.T) {
 	}
 }
 
-// The earlier process may have held a group without proof. Such a group must be shut at once, without a wait for the
-// reset of its connections. One that a majority had confirmed may wait for that.
+// The previous run may have held a group unconfirmed. Such a group must close immediately, without
+// waiting for its connections to be reset. A group that a majority had confirmed may wait.
 func TestAdoptedGroupMayBeUnconfirmed(t *testing.T) {
 	for loss, resets := range map[fsm.QuorumLoss]int{fsm.QuorumLossHold: 0, fsm.QuorumLossRelease: 1} {
 		doc := coretest.TwoGroupDocument()
@@ -155,8 +157,8 @@ func TestAdoptedGroupMayBeUnconfirmed(t *testing.T) {
 	}
 }
 
-// A process that has just started must not say that it hears nobody, nor that it cannot hold a group which it may turn
-// out to have. Otherwise the leader would name another owner.
+// A process that has just started must not report that it is isolated, or that it is ineligible for
+// a group that it may inherit. Otherwise the leader would reassign the group.
 func TestRestartDoesNotTriggerFailover(t *testing.T) {
 	doc := coretest.TwoGroupDocument()
 	doc.Checks = []fsm.Check{{Name: "nginx", File: &fsm.FileCheck{Path: "/x"}, Interval: time.Second, Timeout: time.Second / 2, Rise: 1, Fall: 1}}

@@ -10,40 +10,47 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A behind has the addresses whose open connections go on here although another node owns the group by now. This host speaks as them
-// to the owner alone, so for all others it is as silent as any other node. What makes it silent is the fence, and that has to stay
-// until all of this was seen to be gone.
+// A relayState tracks the VIPs whose established connections continue on this host after the group
+// has moved to another node (keep_connections). This host sends from those VIPs only to the new
+// owner, which relays the packets, so to all other hosts it looks like any standby. The fence
+// enforces that restriction and must stay in place until the relay is confirmed to be removed.
 type relayState struct {
-	addrs      []vipctl.Address // empty if there are none
-	until      election.Instant // then they are reset
-	nextPollAt election.Instant // when to count them, and to greet the owner
-	connCount  int              // how many there were at the last count
-	stopGen    uint64           // the number of the Forsake under way, or zero
+	addrs      []vipctl.Address // empty if no connections are relayed
+	until      election.Instant // when the remaining connections are reset
+	nextPollAt election.Instant // when to count connections and send the next keepalive
+	connCount  int              // number of connections at the last poll
+	stopGen    uint64           // generation of the core.StopRelay in flight, or zero
 }
 
 const (
-	// tendEvery must be well below fence.Greeted.
+	// relayPollInterval is the maximum time between two polls of the relay. Each poll sends a
+	// keepalive to the owner, so the interval must be well below fence.Greeted.
 	relayPollInterval = time.Second
-	// firstTend is soon, because the next owner cannot pass anything on before it was greeted.
+	// firstRelayPollDelay is short because the new owner cannot relay any packets until it has
+	// received the first keepalive.
 	firstRelayPollDelay = 20 * time.Millisecond
 )
 
-// former says since when this process knows who had the group before: see fsm.State.Former.
+// A previousOwner records which node owned the group before the current owner, and when this
+// process learned that. See fsm.State.Former.
 type previousOwner struct {
 	id    fsm.InstanceID
 	epoch uint64
 	since election.Instant
 }
 
-// shares reports whether another node may have kept open connections of the group that is about to be opened here.
+// shouldRelayForPreviousOwner reports whether this host, which is about to open the group, must
+// relay packets to a previous owner that may still have established connections.
 func (g *groupView) shouldRelayForPreviousOwner() bool {
 	prev := &g.prevOwner
 	return g.def.KeepFor > 0 && g.CanRelay && g.IsFenced() && !prev.id.IsZero() && prev.id != g.Self.ID && g.Since(prev.since) < g.def.KeepFor
 }
 
-// keep lets the open connections of a group go on here that leaves by plan, and then shuts the group. It returns false if they have to
-// be reset. The next owner must be able to pass on what belongs to them, on a LAN where both are heard. And the fence has to keep all others
-// from hearing them.
+// tryKeepConnections handles a planned move of a group with keep_connections: it arranges for the
+// established connections to continue on this host, and closes the group. It returns false, without
+// closing the group, if the connections must be reset instead. Keeping them requires that the next
+// owner can relay packets, that both nodes reach each other on the group's LAN, and that the fence
+// hides the connections from all other hosts.
 func (g *group) tryKeepConnections(reason string) bool {
 	if g.def.KeepFor == 0 || g.prevOwner.id != g.Self.ID {
 		return false
@@ -53,7 +60,9 @@ func (g *group) tryKeepConnections(reason string) bool {
 	switch p := g.Peer(next); {
 	case g.canSendWithoutLease():
 		obstacle = "this host may speak for the group without owning it (speaks_for), so the LAN would hear two owners"
-	case len(g.leaving.Addrs) > 0: // they go in the same order, and their connections would go on too
+	case len(g.leaving.Addrs) > 0:
+		// Addresses that are leaving the group share the removal request, so their connections
+		// would be kept too.
 		obstacle = "the document has just taken addresses out of the group"
 	case !p.Health.Relays:
 		obstacle = "it cannot pass on what belongs to them: that takes Linux 5.10 and fence: bpf"
@@ -70,18 +79,20 @@ func (g *group) tryKeepConnections(reason string) bool {
 	return true
 }
 
-// speaksFreely reports whether the fence lets this host speak as the group's addresses without owning them. Others would hear it then.
+// canSendWithoutLease reports whether the fence lets this host send from the group's VIPs without
+// owning them. Other hosts would then receive the packets of relayed connections.
 //
 //quorate:rule kept-silent
 func (g *groupView) canSendWithoutLease() bool {
 	return slices.Contains(slices.Concat(g.SpeaksFor, g.groups.VIPBlocklist.RealServerGroups()), g.def.Name)
 }
 
-// whileBehind looks after connections that go on here. It ends them when their time is over, and when the owner would not pass
-// anything on to this host any more.
+// advanceRelay polls the relayed connections when a poll is due. It stops the relay when
+// keep_connections has expired or the owner would no longer relay packets to this host.
 func (g *group) advanceRelay() {
 	relay := &g.relay
-	if len(relay.addrs) == 0 || relay.stopGen != 0 || g.phase == closing || g.phase == binding || g.prestaged.gen != 0 { // it is just leaving, or coming back
+	// The relay is left alone while the group is leaving or returning.
+	if len(relay.addrs) == 0 || relay.stopGen != 0 || g.phase == closing || g.phase == binding || g.prestaged.gen != 0 {
 		return
 	}
 	if !g.shouldContinueRelay() {
@@ -98,14 +109,16 @@ func (g *group) advanceRelay() {
 
 func (g *groupView) shouldContinueRelay() bool {
 	relay := &g.relay
-	if _, removed := core.PartitionAddrs(relay.addrs, *g.def); len(removed) > 0 { // another group may get them, on this host too
+	// Another group may take over the addresses, even on this host.
+	if _, removed := core.PartitionAddrs(relay.addrs, *g.def); len(removed) > 0 {
 		return false
 	}
 	return relay.connCount > 0 && g.Now < relay.until && g.def.KeepFor > 0 && !g.deleted && (g.prevOwner.id == g.Self.ID || g.isOwner()) &&
 		!g.groups.SkipConnectionWait && !g.groups.isFenceMissing() && g.groups.manualReleaseUntil <= g.Now
 }
 
-// forsaken notes that nothing of the connections is left here, or tries again.
+// onRelayStopped handles the result of a core.StopRelay. On success it clears the relay state, and
+// on failure it schedules a retry.
 func (h *Groups) onRelayStopped(ev core.RelayStopped) {
 	g := h.byName[ev.Group]
 	if g == nil || g.relay.stopGen != ev.Gen {

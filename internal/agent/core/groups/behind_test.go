@@ -26,7 +26,8 @@ func keepConnections(s *coretest.SingleNode, long time.Duration) {
 	s.ReplaceConfig(doc)
 }
 
-// keeping returns a node that holds web, whose open connections are to go on after a planned move. The other node is on the same LAN.
+// keeping returns a node that holds web, whose open connections are to go on after a planned move.
+// The other node is on the same LAN.
 func keeping(t *testing.T) *coretest.SingleNode {
 	s := coretest.NewOwner(t)
 	keepConnections(s, keepFor)
@@ -41,8 +42,9 @@ func keeping(t *testing.T) *coretest.SingleNode {
 	return s
 }
 
-// TestConnectionsAreRelayedAfterMove: the connections of a group that is moved are not reset. They are counted, and ended when their time is over, when there
-// are none left, or when the owner would not pass anything on any more. Until nothing of them is left the node is not idle.
+// TestConnectionsAreRelayedAfterMove: the connections of a group that is moved are not reset. They
+// are counted, and ended when their time is over, when there are none left, or when the owner would
+// not pass anything on any more. Until nothing of them is left the node is not idle.
 func TestConnectionsAreRelayedAfterMove(t *testing.T) {
 	for name, ends := range map[string]func(s *coretest.SingleNode){
 		"the time is over": func(s *coretest.SingleNode) { s.Advance(keepFor) },
@@ -115,8 +117,8 @@ func TestRelayedConnectionsSurviveFailback(t *testing.T) {
 	}
 }
 
-// TestStaleGroupWaitsForNextOwner: a voter may know of a planned move first. The group stays open until this node knows it too, and then its
-// connections go on.
+// TestStaleGroupWaitsForNextOwner: a voter may know of a planned move first. The group stays open
+// until this node knows it too, and then its connections go on.
 func TestStaleGroupWaitsForNextOwner(t *testing.T) {
 	s := keeping(t)
 	did := s.EffectsDuring(func() { callStale(s) })
@@ -128,7 +130,8 @@ func TestStaleGroupWaitsForNextOwner(t *testing.T) {
 	}
 }
 
-// TestStaleGroupIsNotHeldUnconfirmed: who waits to hear of the next owner does so within its lease, also with on_quorum_loss: hold.
+// TestStaleGroupIsNotHeldUnconfirmed: who waits to hear of the next owner does so within its lease,
+// also with on_quorum_loss: hold.
 func TestStaleGroupIsNotHeldUnconfirmed(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossHold)
 	keepConnections(p.SingleNode, keepFor)
@@ -138,7 +141,8 @@ func TestStaleGroupIsNotHeldUnconfirmed(t *testing.T) {
 	p.MustHold(false, false)
 }
 
-// TestConnectionsAreResetWithoutRelay: connections are reset as ever if the next owner cannot pass anything on, or if the fence would let the LAN hear this host.
+// TestConnectionsAreResetWithoutRelay: connections are reset as ever if the next owner cannot pass
+// anything on, or if the fence would let the LAN hear this host.
 func TestConnectionsAreResetWithoutRelay(t *testing.T) {
 	for name, do := range map[string]func(s *coretest.SingleNode){
 		"it cannot": func(s *coretest.SingleNode) {

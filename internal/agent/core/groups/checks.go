@@ -5,14 +5,15 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// checks are the checks of the document, with their results on this node.
+// A healthCheckSet holds the weights of the configured health checks and their latest results on
+// this node.
 type healthCheckSet struct {
 	weights map[string]int
-	results map[string]core.CheckResult // absent if there is none yet
+	results map[string]core.CheckResult // no entry until the check has produced a result
 }
 
-// replace takes over the checks of another document. It forgets the results of checks that are gone, because a later check of the
-// same name can be another one.
+// setDefinitions replaces the health checks with those of a new cluster configuration. It discards
+// the results of removed checks, because a later check with the same name may test something else.
 func (c *healthCheckSet) setDefinitions(defs []fsm.Check) {
 	weights := map[string]int{}
 	for _, check := range defs {
@@ -26,23 +27,27 @@ func (c *healthCheckSet) setDefinitions(defs []fsm.Check) {
 	c.weights = weights
 }
 
-// mostAdjust bounds the sum of the weights. A larger sum would make no difference to a priority of 1 to 254.
+// maxPriorityAdjustment bounds the sum of the weights in both directions. Priorities range from 1
+// to 254, so a larger sum would make no difference.
 const maxPriorityAdjustment = 254
 
-// A condition is what checks and tracked devices say about a group on this node.
+// A healthSummary is the combined result of a group's health checks and tracked interfaces on this
+// node.
 type healthSummary struct {
-	// failing names the checks and devices of weight zero that fail. The owner goes on serving until the leader has named another
-	// node.
+	// failing describes the failing health checks and tracked interfaces of weight zero. An owner
+	// with such a failure keeps serving until the leader assigns the group to another node.
 	failing []string
-	// pending names the checks of weight zero that have no result yet. A node that has the group open does not lose it because of
-	// these.
+	// pending describes the health checks of weight zero that have no result yet. They do not make
+	// a node lose a group that is already open.
 	pending []string
-	// lowered names the others that fail. They only change the priority.
+	// weightedFailing describes the failing health checks and tracked interfaces with a nonzero
+	// weight. They only affect the priority.
 	weightedFailing    []string
 	priorityAdjustment int
 }
 
-// condition returns what the checks and tracked devices of the group say. A witness holds no group, and so it runs no checks.
+// healthStatus evaluates the group's health checks and tracked interfaces. The result is empty on a
+// witness, which holds no groups and runs no checks.
 func (g *groupView) healthStatus() (out healthSummary) {
 	if g.Self.Role == fsm.Witness {
 		return out
@@ -54,7 +59,7 @@ func (g *groupView) healthStatus() (out healthSummary) {
 			out.add(w, r.Pass, "check "+name, r.Reason)
 		case w == 0:
 			out.pending = append(out.pending, "check "+name+" has no result yet")
-		default: // a new check is no reason to move a group, so it counts as passed on the node that serves
+		default: // a new check must not move a group, so it counts as passing on the serving node
 			out.add(w, g.isOpen() || g.mayInherit(), "check "+name, "")
 		}
 	}
@@ -79,11 +84,12 @@ func (s *healthSummary) add(weight int, pass bool, subject, reason string) {
 	}
 }
 
-// checked takes the result of a check.
+// onHealthCheckResult stores the result of a health check, and re-evaluates eligibility if the
+// check has started to pass or fail.
 func (h *Groups) onHealthCheckResult(ev core.CheckResult) {
 	prev, known := h.healthChecks.results[ev.Check]
 	h.healthChecks.results[ev.Check] = ev
-	if !known || prev.Pass != ev.Pass { // otherwise only its text has changed
+	if !known || prev.Pass != ev.Pass { // otherwise only the message has changed
 		h.updateRouters()
 		h.onEligibilityChanged()
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// The results of checks and tracked devices must be in each renewal, and in this node's own view of itself. A group
-// that has no problem must not be named.
+// The results of health checks and tracked interfaces must appear in each renewal and in the node's
+// view of itself. A group without problems must not be listed.
 func TestHealthIsReportedInRenewal(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.DocumentWithChecks())
@@ -47,7 +47,8 @@ func TestHealthIsReportedInRenewal(t *testing.T) {
 	}
 }
 
-// A witness runs no checks, and so it must not wait for their results. One of many clusters says nothing of groups at all.
+// A witness runs no health checks, so it must not wait for their results. A shared witness reports
+// no groups at all.
 func TestWitnessHasNoChecks(t *testing.T) {
 	for _, enrolled := range []bool{false, true} {
 		s := coretest.NewSingleNode(t, time.Hour)
@@ -63,8 +64,8 @@ func TestWitnessHasNoChecks(t *testing.T) {
 	}
 }
 
-// An owner that fails a check must go on serving, and say that it fails. If a check has no result yet, that must not
-// count against an open group, but it must count for other groups.
+// An owner with a failing health check must keep serving and report the failure. A check without a
+// result must not count against an open group, but must count against other groups.
 func TestUnhealthyOwnerKeepsServing(t *testing.T) {
 	s := coretest.NewOwner(t)
 	doc := coretest.DocumentWithChecks()
@@ -99,7 +100,7 @@ func TestUnhealthyOwnerKeepsServing(t *testing.T) {
 	}
 }
 
-// The result of a check that was removed must not count for a later check of the same name.
+// The result of a removed health check must not apply to a later check with the same name.
 func TestRemovedCheckResultIsDiscarded(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.DocumentWithChecks()

@@ -10,7 +10,8 @@ import (
 
 const defendInterval = 10 * time.Second
 
-// If another host claims an address, the status must name it, and the node must defend the address once in ten seconds.
+// When another host claims a VIP, the status must name that host, and the node must defend the VIP
+// at most once every ten seconds.
 func TestClaimIsReportedAndDefended(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(20 * time.Second) // past the announcements of the takeover
@@ -31,7 +32,7 @@ func TestClaimIsReportedAndDefended(t *testing.T) {
 	}
 }
 
-// If two hosts claim an address in turns, the claims must be counted and not fill the log.
+// Alternating claims from two hosts must be counted without flooding the log.
 func TestAlternatingClaimsDoNotFloodLog(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(20 * time.Second)
@@ -53,8 +54,8 @@ func TestAlternatingClaimsDoNotFloodLog(t *testing.T) {
 	}
 }
 
-// Claims just after a takeover are the last frames of the old owner. The node must answer them, but not complain about
-// them. A node that does not hold the address must not answer.
+// Claims just after a takeover are late frames from the previous owner. The node must defend the
+// VIP without reporting a conflict. A node that does not hold the VIP must not respond.
 func TestPreviousOwnerClaimIsNotReported(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(500 * time.Millisecond)

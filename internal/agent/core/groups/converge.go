@@ -12,24 +12,26 @@ import (
 )
 
 const (
-	// convergeEvery is the time between two looks at the host. The kernel reports some changes by itself, and these are mended at
-	// once. The look finds the others.
+	// reconcileInterval is the time between two reconciliations of the host. Changes that the
+	// kernel reports are repaired immediately; the periodic pass finds the rest.
 	reconcileInterval = time.Second
-	// refreshEvery is how often the lifetime of an address is renewed if that is only the second line behind the fence.
+	// refreshInterval is how often address lifetimes are refreshed when they are only a backup for
+	// the BPF fence.
 	refreshInterval = 3 * time.Second
-	// refreshTries is how long the kernel may fail to renew the lifetime of an address. That allows for two failures in a row,
-	// and the lifetime is not over by then.
+	// refreshTimeout is how long after the last success a failed lifetime refresh is still
+	// tolerated. It leaves room for a retry, and is shorter than the address lifetime.
 	refreshTimeout = refreshInterval * 3 / 2
 )
 
-// An upkeep notes how well the kernel keeps what an active group has on the host.
+// A reconcileState tracks the lifetime refreshes and repairs of an active group.
 type reconcileState struct {
-	lastSuccessAt election.Instant // when the kernel last accepted the addresses or their lifetimes
-	nextRefreshAt election.Instant // when their lifetimes have to be renewed
-	repairCount   int              // how often something was missing and was put back
+	lastSuccessAt election.Instant // when the kernel last accepted the addresses or a refresh
+	nextRefreshAt election.Instant // when the lifetimes must be refreshed
+	repairCount   int              // how often missing resources were reinstalled
 }
 
-// renew reports whether the next look at the host has to renew the lifetimes.
+// startRefreshIfDue reports whether the next reconciliation must refresh the address lifetimes. If
+// so, it also schedules the following refresh.
 func (u *reconcileState) startRefreshIfDue(now election.Instant) bool {
 	if now < u.nextRefreshAt {
 		return false
@@ -38,8 +40,9 @@ func (u *reconcileState) startRefreshIfDue(now election.Instant) bool {
 	return true
 }
 
-// took notes what the host has answered. It returns false if the kernel fails for too long to keep the addresses: an address is
-// missing, or two renewals in a row have failed.
+// recordResult records the result of a refresh or repair. It returns false if the group can no
+// longer be served: a missing address could not be reinstalled, or no attempt has succeeded for
+// refreshTimeout.
 func (u *reconcileState) recordResult(now election.Instant, ev core.EnsureResult) (ok bool) {
 	if ev.Err != nil {
 		u.nextRefreshAt = now
@@ -52,14 +55,16 @@ func (u *reconcileState) recordResult(now election.Instant, ev core.EnsureResult
 	return true
 }
 
-// A look compares the host with what it should hold. This is the one under way, or the next one.
+// A reconcilePass describes the reconciliation in progress, or the next one. A reconciliation
+// compares the host with the desired state and repairs the differences.
 type reconcilePass struct {
-	dueAt      election.Instant  // when it is due
-	activeGens map[string]uint64 // the groups that were held when it began, with their gen; nil if no look is under way
+	dueAt election.Instant // when the next pass is due
+	// Generation of each group that was active at the start; nil if no pass is running.
+	activeGens map[string]uint64
 }
 
-// converge has the host compared with what it should hold, all groups in one look. It also renews the lifetimes of addresses if
-// these are only the second line behind the fence.
+// reconcileIfDue starts one reconciliation for all groups if one is due and none is running. With
+// the BPF fence, where address lifetimes are only a backup, the pass also refreshes them.
 func (h *Groups) reconcileIfDue() {
 	if !h.isCleanupDone() || h.reconciliation.activeGens != nil || h.Now < h.reconciliation.dueAt {
 		return
@@ -76,7 +81,8 @@ func (h *Groups) reconcileIfDue() {
 	h.Emit(e)
 }
 
-// seen takes what that look has found, and has put right where that was possible.
+// onReconcileResult handles the result of a reconciliation: the differences that the host worker
+// found, and whether it could repair them.
 func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 	activeGens := h.reconciliation.activeGens
 	h.reconciliation.activeGens = nil
@@ -94,7 +100,7 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 			g.resolveLinks()
 		}
 	}
-	for i, p := range ev.ManualVIPs { // the document may call the device by another name
+	for i, p := range ev.ManualVIPs { // the configuration may use another name for the interface
 		for _, g := range h.all() {
 			if idx := slices.IndexFunc(g.resolved.addrs, p.Is); idx >= 0 {
 				ev.ManualVIPs[i].Spec = g.resolved.addrs[idx].Spec
@@ -113,7 +119,8 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 	h.reconcileIfDue()
 }
 
-// has takes what the host has of a group, or has no more.
+// onEnsureResult dispatches the result of a core.Ensure, which installs or removes resources, to
+// the operation that requested it.
 func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 	g := h.byName[ev.Group]
 	switch {
@@ -121,14 +128,14 @@ func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 		if h.PreviousRun.OnEnsureResult(ev) {
 			h.onCleanupDone()
 		}
-	case g == nil, ev.Gen == 0: // nothing depends on it, and the next look shows whether it has worked
+	case g == nil, ev.Gen == 0: // no operation waits for it; the next reconciliation verifies it
 	case g.isOpen() && ev.Gen == g.leaving.gen:
 		g.onRemovalResult(&g.leaving, ev)
 	case g.phase == closing && ev.Gen == g.removal.gen:
 		g.onRemovalResult(&g.removal, ev)
 	case g.phase == active && ev.Gen == g.joining.gen:
 		g.onJoinResult(ev)
-	case ev.Gen != g.gen: // the group was shut meanwhile, and its removal follows in the same queue
+	case ev.Gen != g.gen: // the group was closed since; its removal is queued behind this request
 	case g.phase == active:
 		g.onRefreshResult(ev)
 	case g.phase == binding, g.prestaged.gen != 0:
@@ -136,8 +143,9 @@ func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 	}
 }
 
-// keeps takes how the host keeps an active group. If the kernel does not keep its addresses, the group is let go. Then this node
-// serves nobody, however good its lease is, and another node may do better.
+// onRefreshResult handles the result of refreshing or repairing an active group. If the kernel
+// fails to keep the addresses installed, the group is released: this node cannot serve clients even
+// with a valid lease, and another node may be able to.
 func (g *group) onRefreshResult(ev core.EnsureResult) {
 	g.obsoleteRoutesAndRules = slicesx.Difference(g.obsoleteRoutesAndRules, ev.Removed.RoutesAndRules)
 	switch {
@@ -153,20 +161,24 @@ func (g *group) onRefreshResult(ev core.EnsureResult) {
 	}
 }
 
-// strayed removes an address of the document that this daemon has put on the host although no group has it there. Such an address
-// has no entry in the fence, so the host would answer for it. It is shut, removed, seen to be gone, and only then forgotten, like
-// a group that is let go. held has the groups that were held when the look began. A group that was opened since then may have its
-// addresses there.
+// removeOrphan removes a configured VIP that this daemon installed but that no group accounts for.
+// Such an address has no fence entry, so the host would serve it. As for a released group, the
+// fence is closed first, the address is removed, and the entry is deleted only once the address is
+// confirmed gone.
+//
+// activeGens lists the groups that were active when the reconciliation began. An address of a group
+// that has opened since then is not an orphan.
 func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 	addr := p.Prefix.Addr()
 	if fsm.OneLink(addr) && h.isAddressManaged(p) {
-		return // a group was opened since then, and others have the same number on other links
+		return // a group has opened since; others use the same address on other links
 	}
 	for _, g := range h.all() {
 		switch {
 		case g.phase == active && activeGens[g.name] == g.gen && slices.ContainsFunc(g.bound, func(b vipctl.Address) bool { return b.Prefix.Addr() == addr && b.Link != p.Link }):
 			g.LogForGroup(core.Warn, "an address that is held stands on a second device, and is taken off there", "address", p.Prefix, "link", p.Link)
-			req := g.ensureRequest(g.bound, g.gen) // the address may be removed from the right device too
+			// The kernel may also remove it from the correct interface.
+			req := g.ensureRequest(g.bound, g.gen)
 			req.Remove.Addrs = []vipctl.Address{p}
 			h.Emit(req)
 			return
@@ -174,7 +186,8 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 			continue
 		}
 		g.LogForGroup(core.Warn, "an address that this host does not hold was there, and is taken off", "address", p.Prefix, "link", p.Link)
-		if g.phase == active { // the address has not joined the others yet, and its entry stays shut until it does
+		// The address has not joined the group yet; its entry stays closed until then.
+		if g.phase == active {
 			g.closeFence([]vipctl.Address{p})
 			h.Emit(core.Ensure{Group: g.name, Remove: core.Resources{Addrs: []vipctl.Address{p}}})
 		} else {
@@ -184,7 +197,8 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 	}
 }
 
-// handled reports whether a group has the address on this host, or is removing it.
+// isAddressManaged reports whether any group has installed the address on this host or is removing
+// it.
 func (h *Groups) isAddressManaged(addr vipctl.Address) bool {
 	matches := func(p vipctl.Address) bool { return p.Is(addr) }
 	for _, o := range h.byName {
@@ -195,7 +209,7 @@ func (h *Groups) isAddressManaged(addr vipctl.Address) bool {
 	return false
 }
 
-// purge removes what is on the host of a group that this node does not hold.
+// purge closes the fence for addresses of a group that this node does not hold, and removes them.
 func (g *group) purge(addrs []vipctl.Address) {
 	g.bound = addrs
 	g.beginRemoval()
@@ -204,14 +218,16 @@ func (g *group) purge(addrs []vipctl.Address) {
 	g.requestRemoval(&g.removal)
 }
 
-// refresh gives the host the group as it is now, with new lifetimes for its addresses.
+// refresh reinstalls the group's current resources with new address lifetimes, and removes its
+// obsolete routes and rules.
 func (g *group) refresh() {
 	req := g.ensureRequest(g.bound, g.gen)
 	req.Remove.RoutesAndRules = g.obsoleteRoutesAndRules
 	g.Emit(req)
 }
 
-// addressGone looks at the host at once if somebody has removed an address of a group that is held.
+// onAddressGone starts a reconciliation immediately if an address of an active group was removed
+// from the host.
 func (h *Groups) onAddressGone(ev core.AddressRemoved) {
 	groups := h.all()
 	if !fsm.OneLink(ev.Addr) {

@@ -21,7 +21,7 @@ func missing(what Resources, err error) func(e Reconcile) ReconcileResult {
 	}
 }
 
-// Something that was missing must be counted and announced again.
+// A repair must be counted, and the reinstalled address announced again.
 func TestMissingAddressIsRepaired(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(20 * time.Second) // past the announcements of the takeover
@@ -31,7 +31,7 @@ func TestMissingAddressIsRepaired(t *testing.T) {
 	}
 }
 
-// If an address cannot be put back, another node must get the group.
+// If a missing address cannot be reinstalled, the group must move to another node.
 func TestFailedRepairReleasesGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
@@ -41,7 +41,7 @@ func TestFailedRepairReleasesGroup(t *testing.T) {
 	}
 }
 
-// If a route cannot be put in, the node may keep the group for a moment, but not for long.
+// If a route cannot be installed, the node may keep the group only briefly.
 func TestRouteInstallFailure(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
@@ -57,8 +57,8 @@ func TestRouteInstallFailure(t *testing.T) {
 	}
 }
 
-// If an address of the document is on the host with our mark although no group holds it, it must be shut and removed.
-// The fence may forget it only when it was seen to be gone.
+// A VIP that quorate installed but no group holds must be fenced off and removed. Its fence entry
+// may be deleted only once the removal is confirmed.
 func TestOrphanIsRemoved(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
@@ -83,8 +83,9 @@ func TestOrphanIsRemoved(t *testing.T) {
 	}
 }
 
-// If such an address belongs to an open group that does not have it yet, it must be shut and removed without touching
-// the others. One that is just joining or leaving the group must be left alone.
+// An orphan that belongs to an open group but has not joined it yet must be fenced off and removed
+// without affecting the other addresses. An address that is currently joining or leaving must not
+// be touched.
 func TestOrphanOfOpenGroup(t *testing.T) {
 	stray := vipctl.Address{Link: "eth0", Prefix: coretest.OtherAddr}
 	found := func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: []vipctl.Address{stray}} }
@@ -121,8 +122,8 @@ func TestOrphanOfOpenGroup(t *testing.T) {
 	}
 }
 
-// If an address that is held is on a second device too, it must be removed there. The kernel may remove it from the right
-// device with it, so the same order must put it back.
+// A held address that also appears on a second interface must be removed there. The kernel may
+// remove it from the correct interface too, so the same request must reinstall it.
 func TestAddressOnTwoInterfaces(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
@@ -137,7 +138,8 @@ func TestAddressOnTwoInterfaces(t *testing.T) {
 	}
 }
 
-// The result of a look must not count for a group that has opened since the look was asked for.
+// The result of a reconciliation must not apply to a group that opened after the reconciliation was
+// requested.
 func TestOutdatedOrphanReportIsIgnored(t *testing.T) {
 	for name, p := range map[string]vipctl.Address{"in its place": {Link: "eth0", Prefix: coretest.Addr}, "on the device above": {Link: "qv-1", Prefix: coretest.Addr}} {
 		s := coretest.NewSingleNode(t, time.Hour)
@@ -158,8 +160,8 @@ func TestOutdatedOrphanReportIsIgnored(t *testing.T) {
 	}
 }
 
-// If a device is flushed, it loses many addresses at once. The host must be looked at at once, and then once more for
-// those that were lost in the meantime.
+// Flushing an interface removes many addresses at once. The host must be reconciled immediately,
+// and once more for the addresses lost in the meantime.
 func TestManyAddressesGone(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Addr, coretest.OtherAddr)
 	s.Advance(time.Second)
@@ -184,8 +186,8 @@ func TestManyAddressesGone(t *testing.T) {
 	}
 }
 
-// The routes and rules of an open group may change. New ones must be put in, and those that the group no longer has
-// must be removed, once each.
+// When the routes and rules of an open group change, each new one must be installed once and each
+// obsolete one removed once.
 func TestRoutesChangeWhileOpen(t *testing.T) {
 	route := func(i int) fsm.Route {
 		return fsm.Route{To: netip.MustParsePrefix(fmt.Sprintf("192.0.%d.0/24", i)), Interface: "eth0"}
@@ -216,7 +218,7 @@ func TestRoutesChangeWhileOpen(t *testing.T) {
 	}
 }
 
-// A route whose source is an address of the group must wait for that address.
+// A route whose source is one of the group's VIPs must not be installed before that VIP.
 func TestRouteWaitsForSourceAddress(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
@@ -236,7 +238,8 @@ func TestRouteWaitsForSourceAddress(t *testing.T) {
 	}
 }
 
-// If only the settings of an address change on its device, it must be replaced there and not be let go.
+// If only the settings of an address change, it must be replaced on its interface without being
+// released.
 func TestAddressSettingsChangeInPlace(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
@@ -267,8 +270,9 @@ func TestAddressSettingsChangeInPlace(t *testing.T) {
 
 const refreshInterval = 3 * time.Second
 
-// If the kernel does not keep the address on the host, the node cannot serve, however good its lease is. It must let
-// the group go when two renewals of the lifetime fail in a row. A single failure must not matter.
+// A node whose kernel fails to keep the address installed cannot serve, even with a valid lease. It
+// must release the group after two consecutive failed lifetime refreshes, but tolerate a single
+// failure.
 func TestRepeatedRefreshFailureReleasesGroup(t *testing.T) {
 	answer := func(s *coretest.SingleNode, err error) {
 		asked := coretest.Effects[Reconcile](s.Emitted)

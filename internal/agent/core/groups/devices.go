@@ -11,16 +11,16 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// resolveEvery is the time between two searches for the device of a group that has none.
+// resolveInterval is the time between two attempts to find the interface of an unresolved group.
 const resolveInterval = 5 * time.Second
 
-// link takes news of a device. Groups on a device that cannot carry anything are let go at once, because it would only cost time
-// to wait for the end of the lease.
+// onLinkChange handles a change of a network interface. Groups on an interface that is down are
+// released immediately, because waiting for the lease to expire would only delay the failover.
 func (h *Groups) onLinkChange(ev core.LinkChanged) {
 	inUse := h.isLinkInUse(ev.Name)
 	wasDown, known := h.IsDown(ev.Name)
 	oldMAC := h.Ports.UpdateLink(ev)
-	if oldMAC != "" && inUse { // neighbours do not notice that by themselves
+	if oldMAC != "" && inUse { // neighbours do not notice a new MAC address on their own
 		h.Log(core.Warn, "a device has another hardware address; what is held there is announced again", "link", ev.Name, "was", oldMAC, "is", ev.MAC)
 		h.reannounce(ev.Name)
 	}
@@ -31,8 +31,8 @@ func (h *Groups) onLinkChange(ev core.LinkChanged) {
 		return
 	}
 	if !inUse {
-		// Containers come and go by the hundred. One look soon is enough for the groups without a device, to which a new one may
-		// be the right one.
+		// Container interfaces can appear and disappear by the hundred. A new interface may be the
+		// one that an unresolved group needs, but one retry in the near future covers them all.
 		h.nextResolveAt = min(h.nextResolveAt, h.Now)
 		return
 	}
@@ -45,7 +45,7 @@ func (h *Groups) onLinkChange(ev core.LinkChanged) {
 	h.onEligibilityChanged()
 }
 
-// concerns reports whether a group uses the device.
+// isLinkInUse reports whether any group uses the interface.
 func (h *Groups) isLinkInUse(link string) bool {
 	for _, g := range h.byName {
 		if g.usesLink(link) {
@@ -55,20 +55,22 @@ func (h *Groups) isLinkInUse(link string) bool {
 	return false
 }
 
-// uses reports whether the group has its addresses on the device, is meant to have them there, or tracks the device. It may know the device
-// by another name than the kernel.
+// usesLink reports whether the group's addresses resolve to the interface, are configured for it,
+// or the group tracks it. The configured name may differ from the kernel's name for the interface.
 func (g *groupView) usesLink(link string) bool {
 	return slices.ContainsFunc(g.resolved.addrs, func(p vipctl.Address) bool { return p.Link == link }) ||
 		g.configuresLink(link) ||
 		slices.ContainsFunc(g.def.TrackInterfaces, func(t fsm.Track) bool { return t.Interface == link })
 }
 
-// names reports whether the document names the device for an address of the group.
+// configuresLink reports whether the cluster configuration names the interface for one of the
+// group's addresses.
 func (g *groupView) configuresLink(link string) bool {
 	return slices.ContainsFunc(g.def.Addresses, func(p netip.Prefix) bool { return g.def.DeviceOf(p.Addr()) == link })
 }
 
-// missed reports whether a group that has no device here names this one. Then the device is new, or has its name again.
+// isLinkAwaited reports whether an unresolved group is configured for the interface. An event for
+// such an interface means that it is new or has got its name back.
 func (h *Groups) isLinkAwaited(link string) bool {
 	for _, g := range h.byName {
 		if !g.resolved.known && g.configuresLink(link) {
@@ -78,7 +80,7 @@ func (h *Groups) isLinkAwaited(link string) bool {
 	return false
 }
 
-// resolveAgain searches for devices again now and then for the groups that have none.
+// retryResolveIfDue periodically repeats the interface lookup for unresolved groups.
 func (h *Groups) retryResolveIfDue() {
 	if h.Now < h.nextResolveAt {
 		return
@@ -91,25 +93,28 @@ func (h *Groups) retryResolveIfDue() {
 	}
 }
 
-// resolve asks on which devices the group's addresses belong.
+// resolveLinks requests a lookup of the interfaces on which the group's addresses belong.
 func (g *group) resolveLinks() {
 	g.resolved.gen = g.NextGen()
 	req := core.ResolveLinks{Group: *g.def, Gen: g.resolved.gen}
-	if g.resolved.known || g.isOpen() { // open means that the document has changed, and what stays is served on
+	// Open but unresolved: the configuration changed and the remaining addresses are still served.
+	if g.resolved.known || g.isOpen() {
 		req.Current = g.resolved.addrs
 	}
 	g.Emit(req)
 }
 
-// resolved takes the answer to that.
+// onResolved handles the result of a core.ResolveLinks. It closes an open group whose addresses now
+// belong on another interface.
 func (h *Groups) onResolved(ev core.LinksResolved) {
 	g := h.byName[ev.Group]
 	if g == nil || ev.Gen != g.resolved.gen {
-		return // the answer is for an older version of the group
+		return // the result is for an older version of the group
 	}
 	g.MarkDirty()
 	if ev.Err != nil {
-		if h.Self.Role != fsm.Witness && (g.resolved.known || g.resolved.err != ev.Err.Error()) { // a witness needs none
+		// A witness needs no interface.
+		if h.Self.Role != fsm.Witness && (g.resolved.known || g.resolved.err != ev.Err.Error()) {
 			g.LogForGroup(core.Warn, "no device for the group on this host", "error", ev.Err)
 		}
 		g.resolved.known, g.resolved.pending, g.resolved.err = false, false, ev.Err.Error()
@@ -117,7 +122,8 @@ func (h *Groups) onResolved(ev core.LinksResolved) {
 	}
 	if g.isOpen() && len(slicesx.Difference(g.bound, ev.Addrs)) > 0 {
 		g.closeGroup("device-changed")
-		g.resolved.conflictFree = false // the new device may lead to another LAN, where a host has the address
+		// The new interface may lead to another LAN, where the address may be in use.
+		g.resolved.conflictFree = false
 	}
 	g.resolved.addrs, g.resolved.known, g.resolved.pending, g.resolved.err = ev.Addrs, true, false, ""
 	if ev.KeptErr != nil {

@@ -15,7 +15,8 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// Devices of containers come and go by the hundred. The core must not do, log or remember anything for them.
+// Container interfaces appear and disappear by the hundred. They must cause no effects, log
+// messages or retained state in the core.
 func TestUnrelatedInterfacesAreIgnored(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(20 * time.Second)
@@ -36,8 +37,8 @@ func TestUnrelatedInterfacesAreIgnored(t *testing.T) {
 	}
 }
 
-// If a group has no device, one that comes up may be the right one. The node must check that soon, but only once for
-// many new devices.
+// A new interface may be the one that an unresolved group needs. The node must retry the lookup
+// soon, but only once for many new interfaces.
 func TestNewInterfaceTriggersResolve(t *testing.T) {
 	s := coretest.NewOwner(t)
 	asked := coretest.Effects[ResolveLinks](s.EffectsDuring(func() { s.Step(LinkChanged{Name: "eth0", Deleted: true}) }))
@@ -55,8 +56,8 @@ func TestNewInterfaceTriggersResolve(t *testing.T) {
 	}
 }
 
-// The host's networks are rebuilt while it holds the group: the address has to leave the old device, behind the shut fence, before
-// it is on the new one.
+// When the host's network moves to another interface while it holds the group, the VIP must be
+// fenced off and removed from the old interface before it is installed on the new one.
 func TestNetworkMovesToAnotherInterface(t *testing.T) {
 	s := coretest.NewOwner(t)
 	asked := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{NetworksChanged: true} }))
@@ -90,7 +91,8 @@ func TestNetworkMovesToAnotherInterface(t *testing.T) {
 	}
 }
 
-// The host has lost its own address, but not the LAN. Clients are still served, and people are told.
+// A host that loses its own address but not its link keeps serving clients, and reports the
+// problem.
 func TestKeepsServingWithoutHostAddress(t *testing.T) {
 	s := coretest.NewOwner(t)
 	asked := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{NetworksChanged: true} }))
@@ -104,8 +106,8 @@ func TestKeepsServingWithoutHostAddress(t *testing.T) {
 	}
 }
 
-// A late reply about devices, from before the addresses had changed, once put the old address on the host while the
-// fence was open for the new one.
+// A lookup result from before an address change must be ignored. Otherwise the old address would be
+// installed while the fence is open for the new one.
 func TestOutdatedResolveResultIsIgnored(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())
@@ -132,8 +134,8 @@ func TestOutdatedResolveResultIsIgnored(t *testing.T) {
 	}
 }
 
-// If the hardware address of a device changes, the addresses there must be announced again. When a device gets its
-// first one, that is not necessary.
+// When an interface's MAC address changes, its VIPs must be announced again. That is unnecessary
+// when the MAC address is first learned.
 func TestMACChangeTriggersAnnouncement(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(20 * time.Second)
@@ -147,7 +149,7 @@ func TestMACChangeTriggersAnnouncement(t *testing.T) {
 	}
 }
 
-// The document names no device, so the status has to say which one is down.
+// If the configuration names no interface, the status must still say which one is down.
 func TestStatusNamesDownInterface(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Step(LinkChanged{Name: "eth0"})

@@ -2,14 +2,15 @@ package groups
 
 import "github.com/quorate/quorate/fsm"
 
-// TouchAll makes the step look at every group before it ends.
+// MarkAllGroupsDirty schedules every group to be advanced before the current step ends.
 func (h *Groups) MarkAllGroupsDirty() {
 	for _, g := range h.all() {
 		g.MarkDirty()
 	}
 }
 
-// DocumentChanged takes over the groups of a new document.
+// OnConfigChanged creates, updates and marks as deleted the groups according to a new cluster
+// configuration.
 func (h *Groups) OnConfigChanged() {
 	configured := h.GroupNames()
 	for name, g := range h.byName {
@@ -34,7 +35,8 @@ func (h *Groups) OnConfigChanged() {
 	h.updateRouters()
 }
 
-// Owned starts to remove what an earlier process left, if that is due, and takes the owners and epochs from the applied state.
+// OnAssignmentsApplied starts the startup cleanup if it is due, and updates each group's owner and
+// epoch from the applied state.
 func (h *Groups) OnAssignmentsApplied() {
 	h.PreviousRun.Start()
 	for _, g := range h.all() {

@@ -9,23 +9,27 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// An early describes a group that is on this host while it still waits for the end of the voters' notes about its last owner. The
-// fence is shut, so the host answers nobody. When the notes are over, one write opens all of the group, even if that has a
-// thousand addresses.
+// A prestageState describes a group whose addresses are installed while it still waits for the
+// voters' lease records of the previous owner to expire. The fence is closed, so the host does not
+// serve the addresses yet. When the records expire, a single fence write opens the whole group,
+// even if it has a thousand addresses.
 //
-// While the addresses are there, packets that this host itself sends to them do not leave the host. So the group is only put
-// there when the lease of the last owner is over too and nobody can answer: see election.NoteOutlasts.
+// While the addresses are installed, packets that this host sends to them are delivered locally. A
+// group is therefore prestaged only after the previous owner's lease has expired, when no node can
+// be serving it. See election.NoteOutlasts.
 type prestageState struct {
-	gen       uint64           // the number of its Have; zero if nothing of the group is there
-	installed bool             // the whole group is there
-	until     election.Instant // then it is removed, unless the group is open or about to be
+	gen       uint64           // generation of the core.Ensure; zero if the group is not prestaged
+	installed bool             // the installation has completed
+	until     election.Instant // when to remove the group unless it is open or about to open
 }
 
-// putEarly puts the group on this host if it is about to be opened. The answers of the voters say when that is. If the last owner
-// was lost, there is no need to wait for answers, because the leader has waited for the end of the lease.
+// maybePrestage installs the group behind the closed fence if the voters' replies show that it is
+// about to open. If the previous owner was lost, maybePrestage does not wait for replies, because
+// the leader has already waited for that owner's lease to expire.
 //
-// It does so once in an epoch, because the voters may know of a longer note. It does not do so if the group was open here in this
-// epoch, because then its next owner may begin.
+// Prestaging without replies happens only once per epoch, because the voters may have a longer
+// lease record. It is also skipped if the group was already open here in this epoch, because a new
+// owner may then be about to start.
 func (g *group) maybePrestage() {
 	start, known := g.lease.earliestStart()
 	g.WakeAt(start)
@@ -35,20 +39,23 @@ func (g *group) maybePrestage() {
 	if g.prestaged.gen != 0 || g.isAddressInUse() || !g.canPrestage() || !known && !ownerLost || known && g.wakeIfFuture(from) {
 		return
 	}
-	g.install()                                  // the group has no deadline, so this shuts the fence first
-	until := g.Now.Add(margin + g.RenewInterval) // by then a lost question was asked again
+	// The group has no deadline, so this closes the fence first.
+	g.install()
+	until := g.Now.Add(margin + g.RenewInterval) // leaves time to repeat a lost renewal
 	g.prestaged, g.prestagedEpoch = prestageState{gen: g.gen, until: until}, g.epoch
 	g.WakeAt(until)
 }
 
-// mayBeEarly reports whether only the notes keep the group from being opened, and whether a shut fence keeps the host from
-// answering. With on_quorum_loss: hold the last owner may answer after its lease. The device for a virtual MAC address is only
-// set up on the host that speaks by it.
+// canPrestage reports whether lease records are the only obstacle to opening the group, and a
+// closed fence is enough to keep the host from serving it. Two kinds of group are excluded. With
+// on_quorum_loss: hold, the previous owner may keep serving after its lease. With a virtual MAC
+// address, the VMAC interface may only be up on the host that serves the group.
 func (g *groupView) canPrestage() bool {
 	return g.IsFenced() && !g.def.VMAC && !holdsOnQuorumLoss(g.def) && g.vrrpBlockReason() == "" && !g.needsProbe()
 }
 
-// mayStandEarly reports whether what is on the host is still what has to be opened soon.
+// shouldStayPrestaged reports whether the group is still expected to open soon with exactly the
+// prestaged resources. It also schedules a wake-up for the end of the prestaging period.
 func (g *group) shouldStayPrestaged() bool {
 	g.wakeIfFuture(g.prestaged.until)
 	start, known := g.lease.earliestStart()
@@ -57,7 +64,7 @@ func (g *group) shouldStayPrestaged() bool {
 		slices.Equal(g.bound, g.resolved.addrs) && slices.Equal(g.routesAndRules, routesAndRulesFor(g.def, g.resolved.addrs))
 }
 
-// withdraw removes what was put on the host early.
+// cancelPrestage removes the group's prestaged resources, if there are any.
 func (g *group) cancelPrestage() {
 	if g.prestaged.gen != 0 {
 		g.LogForGroup(core.Debug, "the group is not opened after all, and is taken off this host", "epoch", g.epoch)
@@ -65,8 +72,9 @@ func (g *group) cancelPrestage() {
 	}
 }
 
-// Soon returns the addresses of a group that only its last owner keeps from being opened here. After a lease that owner seems to go
-// on, and clients had better be led there.
+// UpcomingAddrs returns the group's addresses if only the previous owner keeps it from opening
+// here, and nil otherwise. It also returns nil once the group has waited for a whole lease: the
+// previous owner then appears to be still serving, and clients should be routed there.
 func (g *groupView) UpcomingAddrs() []vipctl.Address {
 	until := g.since.Add(g.Lease)
 	_, wants := g.shouldHold()

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// newEarly returns a node that has become the owner of its group, already has its addresses on the host, and waits
-// until the last owner's notes have run out.
+// newEarly returns a node that has become the owner of its group, already has its addresses on the
+// host, and waits until the last owner's notes have run out.
 func newEarly(t *testing.T) *coretest.Cluster {
 	t.Helper()
 	p := coretest.NewPair(t, 0)
@@ -27,7 +27,7 @@ func newEarly(t *testing.T) *coretest.Cluster {
 	return p
 }
 
-// If the addresses are already there, one write to the fence must open them, and the group is held at once.
+// A prestaged group must open with a single fence write and become active immediately.
 func TestPrestagedGroupOpensWithOneWrite(t *testing.T) {
 	p := newEarly(t)
 	p.Run(p.BlockedUntil.Sub(p.Now) - 2*time.Millisecond)
@@ -40,8 +40,9 @@ func TestPrestagedGroupOpensWithOneWrite(t *testing.T) {
 	}
 }
 
-// After an owner was lost, the addresses must be put on the host without waiting for the first answer. If the notes
-// still run for long, the addresses must be removed again, and put there only when the notes are about to end.
+// After the owner is lost, the addresses must be prestaged without waiting for the first reply. If
+// the lease records turn out to last much longer, the addresses must be removed, and prestaged
+// again only when the records are about to expire.
 func TestPrestageAfterLostOwner(t *testing.T) {
 	p := coretest.NewPair(t, 0)
 	p.NoReplies = true
@@ -64,7 +65,8 @@ func TestPrestageAfterLostOwner(t *testing.T) {
 	p.MustHold(true, false)
 }
 
-// If such a group is not opened in the end, its addresses must be removed, and they must never have been open.
+// If a prestaged group does not open after all, its addresses must be removed without the fence
+// ever having opened.
 func TestUnusedPrestageIsRemoved(t *testing.T) {
 	replace := func(change func(g *fsm.Group)) func(p *coretest.Cluster) {
 		return func(p *coretest.Cluster) {

@@ -10,24 +10,26 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// This file decides whether this host may hold a group.
+// This file decides whether this host is eligible to hold a group.
 
-// A fault is the reason why this host could not hold a group lately.
+// A fault is a recent failure that makes this host temporarily ineligible for a group.
 type fault struct {
 	reason  election.Unfit
-	err     error // the error behind it; nil if there is none
+	err     error // underlying error, or nil
 	until   election.Instant
-	retryAt election.Instant // when this host tries again, if it still is the owner
+	retryAt election.Instant // when this host retries if it is still the owner
 }
 
-// failed makes the host unfit for the group for a while. err is the error behind that, if there is one.
+// markIneligible makes this host ineligible for the group for the duration wait, and schedules a
+// renewal to report that. err is the underlying error and may be nil.
 func (g *group) markIneligible(reason election.Unfit, err error, wait time.Duration) {
 	until := g.Now.Add(wait)
 	g.fault = fault{reason, err, until, until}
 	g.RenewSoon()
 }
 
-// wants reports whether this node should try to hold the group, and if not, why.
+// shouldHold reports whether this node should try to hold the group. If not, the string gives the
+// reason.
 func (g *groupView) shouldHold() (string, bool) {
 	switch {
 	case g.deleted:
@@ -46,20 +48,23 @@ func (g *groupView) shouldHold() (string, bool) {
 	if u := g.ineligibleReason(); u != 0 && u != election.UnfitConflict {
 		return u.String(), false
 	}
-	if g.Unfenced && len(g.failingReasons()) > 0 { // nobody names another owner here, so this host lets go by itself
+	// In standalone mode no leader reassigns the group, so this host releases it.
+	if g.Unfenced && len(g.failingReasons()) > 0 {
 		return election.UnfitCheck.String(), false
 	}
 	return "", true
 }
 
-// awaitsNext reports whether a group that has a newer owner stays open until this node knows which one: only behind that can its open
-// connections go on. That is safe as long as voters have confirmed the lease, because the next owner waits for their notes.
+// isAwaitingNextOwner reports whether a group with a stale epoch stays open until this node learns
+// its new owner, which it must know in order to keep the established connections. This is safe
+// while the lease is confirmed, because the new owner waits for the voters' lease records to
+// expire.
 func (g *groupView) isAwaitingNextOwner() bool {
 	return g.isOpen() && g.def.KeepFor > 0 && g.lease.unconfirmedSince == 0
 }
 
-// heldOn reports whether another node may still hold one of the addresses that this group has open or would open, without proof.
-// Addresses that have yet to join an open group do not matter.
+// mayBeHeldElsewhere reports whether another node may still hold, unconfirmed, an address that this
+// group serves or would serve. Addresses that have not yet joined an open group are ignored.
 func (g *groupView) mayBeHeldElsewhere() bool {
 	if !g.isOpen() {
 		return len(g.lease.heldElsewhere) > 0
@@ -67,18 +72,18 @@ func (g *groupView) mayBeHeldElsewhere() bool {
 	return g.lease.anyHeldElsewhere(slicesx.Difference(g.bound, g.joining.addrs))
 }
 
-// owns reports whether the applied state names this node as the owner. If it names another one, this node lets go at once, and
-// does not wait for the end of the lease.
+// isOwner reports whether the applied state names this node as the group's owner. As soon as it
+// names another node, this node releases the group without waiting for the lease to expire.
 //
 //quorate:rule shut-when-named-away
 func (g *groupView) isOwner() bool {
 	return g.State.Assignments[g.def.Name].Owner == g.Self.ID
 }
 
-// mayInherit reports whether an earlier process may have left the group open.
+// mayInherit reports whether the previous run may have left the group open.
 func (g *groupView) mayInherit() bool { return g.groups.PreviousRun.MayInherit(*g.def) }
 
-// unfit returns the reason why this host cannot hold the group now, or zero if it can.
+// ineligibleReason returns why this host cannot hold the group now, or zero if it can.
 func (g *groupView) ineligibleReason() election.Unfit {
 	switch {
 	case g.Now < g.groups.manualReleaseUntil:
@@ -97,7 +102,8 @@ func (g *groupView) ineligibleReason() election.Unfit {
 	return 0
 }
 
-// cause explains that reason to people. It is empty if there is none.
+// ineligibleDetail returns a human-readable explanation of why this host cannot hold the group or
+// should not be chosen for it. It returns "" if there is no such reason.
 func (g *groupView) ineligibleDetail() string {
 	u := g.ineligibleReason()
 	switch {
@@ -121,8 +127,8 @@ func (g *groupView) ineligibleDetail() string {
 	return core.DescribeIneligible(u, def)
 }
 
-// fitness returns what this node tells the others about itself and the group: why it cannot hold the group or should not be
-// chosen, and what is added to its priority.
+// eligibility returns what this node reports to its peers about the group: why it cannot hold the
+// group or should not be chosen for it, and its priority adjustment.
 func (g *groupView) eligibility() (election.Unfit, int16) {
 	u, health := g.ineligibleReason(), g.healthStatus()
 	if u == 0 && (g.readOnlyRouterView().ShouldHandOff() || len(health.failing) > 0 || len(health.pending) > 0 && !g.isOpen() && !g.mayInherit()) {
@@ -134,7 +140,8 @@ func (g *groupView) eligibility() (election.Unfit, int16) {
 	return u, int16(health.priorityAdjustment)
 }
 
-// ails returns the reasons why this node should not be chosen for the group.
+// failingReasons returns human-readable reasons why this node should not be chosen as the group's
+// owner.
 func (g *groupView) failingReasons() []string {
 	health := g.healthStatus()
 	reasons := health.failing
@@ -150,7 +157,8 @@ func (g *groupView) failingReasons() []string {
 	return append(reasons, health.pending...)
 }
 
-// deadLink names a device of the group that cannot carry anything. It is empty if there is none.
+// firstDownLink returns the name of the first of the group's interfaces that is down, or "" if all
+// are up.
 func (g *groupView) firstDownLink() string {
 	for _, p := range g.resolved.addrs {
 		if down, _ := g.groups.IsDown(p.Link); down {
@@ -160,27 +168,29 @@ func (g *groupView) firstDownLink() string {
 	return ""
 }
 
-// mayBegin reports whether everything that an earlier process left on the host is gone, except for what groups keep. Until then
-// this node asks for nothing.
+// isCleanupDone reports whether all stale state of the previous run is gone from the host, apart
+// from inherited addresses. Until then this node requests no leases.
 //
 //quorate:rule sweep-first
 func (h *Groups) isCleanupDone() bool { return h.PreviousRun.Done }
 
-// uncovered reports whether a device has no fence. Such a device would answer for any address that is on the host.
+// isFenceMissing reports whether the fence is missing on any interface. The host would serve all of
+// its addresses through such an interface, regardless of their deadlines.
 //
 //quorate:rule fence-everywhere
 func (h *Groups) isFenceMissing() bool { return h.FenceAttachErr != nil }
 
-// fitnessChanged tells the other nodes and the leader's part of this one at once that this host can hold other groups than
-// before.
+// onEligibilityChanged is called when the set of groups that this host can hold has changed. It
+// informs the peers and this node's leader logic immediately, and marks all groups dirty.
 func (h *Groups) onEligibilityChanged() {
 	h.RenewSoon()
 	h.MarkAllGroupsDirty()
 	h.leader.Decide()
 }
 
-// covered notes whether all devices have the fence. While one has none the node holds nothing, because that device could answer
-// for an address whose lease is over.
+// onFenceAttachResult records whether the fence is attached to all interfaces. While it is missing
+// on one, the node holds no groups, because that interface could serve a VIP after its lease has
+// expired.
 func (h *Groups) onFenceAttachResult(err error) {
 	h.SetProblem("a device is without the fence, and this node holds nothing until that is mended", err)
 	if (err == nil) != (h.FenceAttachErr == nil) {
@@ -190,11 +200,12 @@ func (h *Groups) onFenceAttachResult(err error) {
 	}
 }
 
-// standBack lets go of everything, including what an earlier process left. If err is nil, this cluster goes on again.
+// onSuperseded releases all groups, including inherited ones, when another cluster with the same
+// name and key supersedes this one. A nil err means that this cluster resumes.
 func (h *Groups) onSuperseded(err error) {
 	h.SupersededErr = err
 	for _, g := range h.all() {
-		g.resolved.conflictFree = false // the other cluster may have the addresses
+		g.resolved.conflictFree = false // the other cluster may hold the addresses
 	}
 	if err == nil {
 		h.Log(core.Warn, "two clusters of one name and key stood back for each other, and this one goes on")

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// While a device has no fence, the node must hold nothing.
+// The node must hold no group while the fence is missing on any interface.
 func TestHoldsNothingWhileFenceIsMissing(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Emitted = nil
@@ -20,8 +20,8 @@ func TestHoldsNothingWhileFenceIsMissing(t *testing.T) {
 	}
 }
 
-// If a node's cluster stands back, the node must let go of what it holds, and must not confirm anything to the other
-// Nodes of its cluster.
+// A node whose cluster is superseded must release its groups, and must not confirm any lease for
+// the other nodes of its cluster.
 func TestSupersededClusterReleasesGroups(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Emitted, s.EffectCursor = nil, 0
@@ -52,7 +52,7 @@ func TestSupersededClusterReleasesGroups(t *testing.T) {
 	t.Fatal("it does not answer")
 }
 
-// A node must let go as soon as another owner is named, and not at the end of its lease.
+// A node must release a group as soon as it is reassigned, without waiting for the lease to expire.
 func TestReassignmentReleasesGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Emitted = nil

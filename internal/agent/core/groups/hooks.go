@@ -6,20 +6,21 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// Transitions tells the hooks where each group stands now, if they were told something else before. It comes after everything
-// else in a step, because nothing waits for a hook.
+// EmitTransitions emits a core.Transition for each group whose state differs from the one last
+// reported to the hooks, or whose hooks must run again. It is called last in a step, so that no
+// other effect waits for a hook.
 func (h *Groups) EmitTransitions() {
 	if !h.AnyGroupAdvanced {
 		return
 	}
 	h.AnyGroupAdvanced = false
-	if h.Self.Role == fsm.Witness { // a witness never has a group
+	if h.Self.Role == fsm.Witness { // a witness never holds a group
 		return
 	}
 	h.forEachMatching(wasAdvanced, func(g *group) {
 		g.advanced = false
 		g.invalidateChunk()
-		if g.phase == active && g.notified.state == core.GroupActive && !g.notified.rerun { // nearly always
+		if g.phase == active && g.notified.state == core.GroupActive && !g.notified.rerun { // the common case
 			return
 		}
 		to, reason := g.hookState()
@@ -32,14 +33,15 @@ func (h *Groups) EmitTransitions() {
 	})
 }
 
-// stands returns the state of the group and the reason for it. The state is empty if it is not known yet.
+// hookState returns the group's state as reported to hooks, and the reason for it. The state is
+// empty while it is not yet known.
 func (g *groupView) hookState() (state core.GroupState, reason string) {
 	u, health := g.ineligibleReason(), g.healthStatus()
 	switch {
 	case g.phase == active:
 		return core.GroupActive, g.assignmentReason()
 	case g.notified.state == "" && (!g.groups.PreviousRun.Done || !g.resolved.known && g.resolved.err == "" || len(health.pending) > 0):
-		return "", "" // the process has just begun
+		return "", "" // the process has only just started
 	case g.deleted:
 		return core.GroupBackup, core.ReasonDeleted
 	case g.conflict.ongoing:
@@ -56,7 +58,7 @@ func (g *groupView) hookState() (state core.GroupState, reason string) {
 	return core.GroupBackup, g.assignmentReason()
 }
 
-// why returns the reason for which the group is where it is. It is empty if the group never had an owner.
+// assignmentReason returns why the group is on its current owner, or "" if it has never had one.
 func (g *groupView) assignmentReason() string {
 	a := g.assignment()
 	switch {
@@ -68,11 +70,12 @@ func (g *groupView) assignmentReason() string {
 	return a.Reason.String()
 }
 
-// A quorum notes whether this node has heard a majority of the voters, and whether it has lost that since.
+// A quorumTracker records whether this node has ever reached a majority of the voters, and whether
+// it has currently lost that majority.
 type quorumTracker struct{ everReached, lost bool }
 
-// WatchQuorum runs the hooks of all groups again when this node hears a majority again. What the hooks did during the cut may
-// have reached nobody, or somebody too late.
+// WatchQuorum reruns the hooks of all groups when this node regains a quorum. Actions that the
+// hooks took during the partition may have had no effect, or taken effect too late.
 func (h *Groups) WatchQuorum() {
 	reachable := h.HasQuorum()
 	if reachable && h.quorum.lost {
@@ -81,15 +84,17 @@ func (h *Groups) WatchQuorum() {
 	h.quorum = quorumTracker{everReached: h.quorum.everReached || reachable, lost: h.quorum.everReached && !reachable}
 }
 
-// CameBack is called when a node is heard again that was silent for a lease and had not said that it would stop. Meanwhile that
-// node may have changed things outside, such as the routes of a cloud. So the hooks of the present owner run again.
+// OnPeerReturned is called on a message from a peer. If the peer was unreachable for a lease and
+// had not announced a shutdown, the hooks of the active groups run again, because the peer may
+// meanwhile have changed external state such as cloud routes.
 func (h *Groups) OnPeerReturned(from fsm.InstanceID) {
 	if p := h.Peers[from]; p != nil && !p.Health.Stopping && h.IsUnreachable(h.Now, from) {
 		h.rerunHooks(func(g *group) bool { return g.phase == active })
 	}
 }
 
-// repeat runs the hooks of some groups again, and announces everything again that is held here.
+// rerunHooks schedules the hooks of the matching groups to run again, and reannounces all VIPs held
+// on this host.
 func (h *Groups) rerunHooks(match func(*group) bool) {
 	for _, g := range h.byName {
 		if match(g) {

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// Hooks must be told the state of a group as soon as that is known, and at each change, with everything that they may
-// need.
+// Hooks must receive a group's state as soon as it is known and on every change, with all the
+// details that they may need.
 func TestTransitions(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
@@ -51,7 +51,8 @@ func TestTransitions(t *testing.T) {
 	}
 }
 
-// In each step hooks must come after the fence and the addresses, even if the process gives up in a hurry.
+// In each step, transitions must be emitted after the fence and address effects, even during an
+// abrupt shutdown.
 func TestTransitionsComeLast(t *testing.T) {
 	s := coretest.NewOwner(t)
 	for name, effects := range map[string][]Effect{
@@ -70,7 +71,7 @@ func TestTransitionsComeLast(t *testing.T) {
 	}
 }
 
-// A witness holds no groups, so its hooks must not be told anything.
+// A witness holds no groups, so it must emit no transitions.
 func TestWitnessHasNoTransitions(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Core.Self.Role = fsm.Witness
@@ -78,8 +79,9 @@ func TestWitnessHasNoTransitions(t *testing.T) {
 	s.WantTransitions("on a witness", func() { s.Advance(time.Second); s.Step(LinkChanged{Name: "eth0"}) })
 }
 
-// When a cut is over, hooks must be told the state again. A node that has a majority again must do that for all groups.
-// A node that only hears another one again, which had not said that it would stop, must do it for its active groups.
+// Hooks must run again when a partition heals. A node that regains a quorum reruns them for all
+// groups. A node that only regains contact with a peer, which had not announced a shutdown, reruns
+// them for its active groups.
 func TestTransitionsAfterPartitionHeals(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossRelease)
 	p.Partitioned = true

@@ -12,35 +12,40 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A permit is the right to hold a group here. It knows until when the voters allow that, and what to tell them.
+// A groupLease is this node's right to hold one group. It computes the deadline from the voters'
+// replies and tracks the release that must be sent to them.
 type groupLease struct {
 	groupEnv
-	replies *election.Holder // of the voters
-	// awaits has the addresses that another node may still hold without proof: see fsm.State.Awaited.
+	replies *election.Holder // the voters' replies
+	// heldElsewhere lists the addresses that another node may still hold unconfirmed. See
+	// fsm.State.Awaited.
 	heldElsewhere []netip.Addr
-	// queue is how long frames of the group can wait below the fence, if that is longer than usual. The voters wait for these
-	// frames too.
+	// queueDelay is how long the group's frames can wait in transmit queues after passing the
+	// fence, if that is longer than usual. The voters add this time to their lease records.
 	queueDelay vipctl.Wait
 
-	// unproven is since when the group has been open without the confirmation of a majority, or zero. That happens only if the
-	// document prefers service to a single owner while no majority can be heard (`on_quorum_loss: hold`). A node that has such a
-	// group open with proof may then go on without it. No node opens a group without proof.
+	// unconfirmedSince is when the group began to be held without a majority's confirmation, or
+	// zero if it is confirmed. This happens only with on_quorum_loss: hold, which prefers
+	// availability to a single owner while no quorum is reachable. A node may keep such a group
+	// open once it has been confirmed, but never opens a group unconfirmed.
 	unconfirmedSince    election.Instant
-	unconfirmedLoggedAt election.Instant // when people were last told so
+	unconfirmedLoggedAt election.Instant // when the unconfirmed state was last logged
 
-	releasedAt  election.Instant // when the group was let go; zero if the voters need not know
-	repeatUntil election.Instant // until then the release is repeated
+	releasedAt  election.Instant // when the group was released; zero if there is no release to send
+	repeatUntil election.Instant // until when the release is retransmitted
 	refusal     refusal
 }
 
-// unprovenEvery is how often people are told that a group is held without proof.
+// unconfirmedLogInterval is how often the log reports that a group is held unconfirmed.
 const unconfirmedLogInterval = 10 * time.Second
 
-// aloneFor is how long the addresses stay on a host after its process has died, if there is no cluster. The deadline moves on every
-// second. So it only passes if the process stood still for as long, and then the group begins anew.
+// standaloneLifetime is how long the addresses outlive the process in standalone mode (election:
+// vrrp). The deadline advances every second, so it expires only if the process stalls for this
+// long. The group is then closed and starts over.
 const standaloneLifetime = 10 * time.Second
 
-// allows returns until when the group may be held now, and start from when on it may be held.
+// allowedDeadline returns until when the group may be held, and whether it may be held now. Its
+// counterpart earliestStart returns from when the group may be held.
 func (l *groupLease) allowedDeadline() (until election.Instant, ok bool) {
 	if l.Unfenced {
 		return (l.Now - l.Now%election.Instant(time.Second)).Add(standaloneLifetime), true
@@ -52,8 +57,8 @@ func (l *groupLease) earliestStart() (from election.Instant, ok bool) {
 	return l.replies.NextStart(l.Now, l.VoterLog)
 }
 
-// renamed takes the epoch that was applied, and reports whether it is a new one. An open deadline stays as it is, and only
-// answers for the new epoch extend it.
+// updateEpoch records the applied epoch and reports whether it has changed. The current deadline
+// remains valid, but only replies for the new epoch can extend it.
 func (l *groupLease) updateEpoch(epoch uint64) bool {
 	if l.epoch == epoch {
 		return false
@@ -63,15 +68,17 @@ func (l *groupLease) updateEpoch(epoch uint64) bool {
 	return true
 }
 
-// extend moves the deadline of an open group as far as the answers allow. Without enough answers the deadline moves only if the
-// document asks to hold the group without proof (mayHoldOn). A group whose deadline has passed is never opened again here.
-// regained means that the group was held without proof until now.
+// extend moves the deadline of an open group as far as the voters' replies allow. Without enough
+// replies, the deadline moves only if canExtendUnconfirmed permits it. An expired deadline is never
+// extended. reconfirmed reports that a majority has confirmed a group that was held unconfirmed
+// until now.
 func (l *groupLease) extend() (moved, reconfirmed bool) {
 	if l.Now >= l.deadline {
 		return false, false
 	}
 	var d election.Instant
-	ok := l.Unfenced || l.replies.Latest().After(l.deadline) // otherwise no answer has come that could move it
+	// Otherwise no reply could move the deadline.
+	ok := l.Unfenced || l.replies.Latest().After(l.deadline)
 	if ok {
 		d, ok = l.allowedDeadline()
 	}
@@ -90,15 +97,16 @@ func (l *groupLease) extend() (moved, reconfirmed bool) {
 	return true, reconfirmed
 }
 
-// mayHoldOn reports whether the deadline of an open group may move without proof now. The document must ask for that, and the
-// deadline must be near. So few voters must be heard that there can be no answers, and nothing that was heard may speak against
-// it. A process that was late does not begin to hold without proof, because the answers may be there without having been read.
-// And if the deadline has passed, the group was let go.
+// canExtendUnconfirmed reports whether the deadline of an active group may be extended now without
+// confirmation. That requires on_quorum_loss: hold, a deadline that is close, too few reachable
+// voters for a quorum, and no sign of a newer epoch. A process that was recently delayed does not
+// start to hold unconfirmed, because replies may be waiting unread. The caller has already ruled
+// out an expired deadline.
 func (l *groupLease) canExtendUnconfirmed() bool {
 	switch {
 	case !holdsOnQuorumLoss(l.def), !nodeMayHoldUnconfirmed(l.NodeState), l.phase != active:
 		return false
-	case l.confirmedEpoch != l.epoch, l.isStale(): // an owner was named since then
+	case l.confirmedEpoch != l.epoch, l.isStale(): // a newer epoch exists than the confirmed one
 		return false
 	case l.Now < l.unconfirmedExtensionAt():
 		return false
@@ -108,19 +116,22 @@ func (l *groupLease) canExtendUnconfirmed() bool {
 	return !l.HasFreshQuorum()
 }
 
-// holdAsked reports whether the document asks to hold the group without proof. Without the key, the group is released.
+// holdsOnQuorumLoss reports whether the group is configured with on_quorum_loss: hold. By default a
+// group is released when the quorum is lost.
 //
 //quorate:rule hold-asked
 func holdsOnQuorumLoss(def *fsm.Group) bool { return def.OnQuorumLoss == fsm.QuorumLossHold }
 
-// mayOutlast reports whether this node may hold anything on without proof. A node that was removed from the cluster may not, because the
-// others do not wait for it any more: see fsm.State.HeldOn.
+// nodeMayHoldUnconfirmed reports whether this node may hold any group unconfirmed. A node that was
+// removed from the cluster may not, because the other nodes no longer wait for it. See
+// fsm.State.HeldOn.
 //
 //quorate:rule removed-holds-by-proof
 func nodeMayHoldUnconfirmed(s *core.NodeState) bool { return !s.IsSelfRemoved() }
 
-// holdOnAt returns from when the deadline of an open group may move without proof. At first that is so late that two renewals in
-// a row have brought no answer. Once the group is held without proof, there is no need to wait.
+// unconfirmedExtensionAt returns the earliest instant at which the deadline may be extended without
+// confirmation. The first extension waits until two consecutive renewals have gone unanswered.
+// Later ones need not wait that long.
 func (l *groupLease) unconfirmedExtensionAt() election.Instant {
 	if l.unconfirmedSince != 0 {
 		return l.deadline.Add(l.RenewInterval/2 - l.Lease)
@@ -128,7 +139,8 @@ func (l *groupLease) unconfirmedExtensionAt() election.Instant {
 	return l.deadline.Add(-l.RenewInterval / 2)
 }
 
-// holdOn tells people, at once and then repeatedly, that the group is held without proof.
+// markUnconfirmed records that the group is held unconfirmed. It logs an error the first time and
+// then once per unconfirmedLogInterval.
 func (l *groupLease) markUnconfirmed() {
 	if l.unconfirmedSince == 0 {
 		l.unconfirmedSince = l.Now
@@ -141,8 +153,8 @@ func (l *groupLease) markUnconfirmed() {
 		"addresses", l.def.Addresses, "for", l.Since(l.unconfirmedSince))
 }
 
-// endUnproven notes that the group is no longer held without proof, and tells people why. It returns false if the group was not
-// held so.
+// clearUnconfirmed records that the group is no longer held unconfirmed, and logs msg. It does
+// nothing and returns false if the group was not held unconfirmed.
 func (l *groupLease) clearUnconfirmed(msg string) bool {
 	if l.unconfirmedSince == 0 {
 		return false
@@ -152,14 +164,14 @@ func (l *groupLease) clearUnconfirmed(msg string) bool {
 	return true
 }
 
-// answered takes a voter's answer.
+// onReply handles a voter's reply for this group.
 func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 	switch ga.Verdict {
 	case election.Confirmed:
 		l.replies.Confirm(l.Now, a, ga)
 	case election.Stale:
 		l.onStaleReply(a, ga)
-	case election.Renewed: // a group with proof is held until this node applies the new epoch
+	case election.Renewed: // a confirmed group is held until this node applies the new epoch
 		if l.unconfirmedSince != 0 {
 			l.onStaleReply(a, ga)
 		}
@@ -168,9 +180,9 @@ func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 	}
 }
 
-// matters reports whether an answer is a reason to look at the group. Most answers for an open group only repeat what other
-// voters have said to the same question, and cannot move its deadline. With hundreds of groups there are hundreds of these a
-// second.
+// isReplyRelevant reports whether a reply requires the group to be advanced. Most replies for an
+// active group only repeat what other voters replied to the same renewal, and cannot move the
+// deadline. With hundreds of groups, hundreds of these arrive per second.
 func (l *groupLease) isReplyRelevant(a election.Answer, ga election.GroupAnswer) bool {
 	if ga.Verdict != election.Confirmed || l.phase != active || l.confirmedEpoch != l.epoch || l.unconfirmedSince != 0 {
 		return true
@@ -179,22 +191,23 @@ func (l *groupLease) isReplyRelevant(a election.Answer, ga election.GroupAnswer)
 	return a.Echo.At.Add(a.Lease).After(l.deadline) && (singleVoter || a.From != l.Self.ID)
 }
 
-// calledStale is called when a voter has applied a newer epoch than this node asked for. Then another owner was named, and this
-// node lets go.
+// onStaleReply handles a reply from a voter that has applied a newer epoch than the requested one.
+// The group has been reassigned, so the epoch is marked stale and this node releases the group.
 func (l *groupLease) onStaleReply(a election.Answer, ga election.GroupAnswer) {
 	if ga.Epoch == l.epoch && a.Echo.Boot == l.Boot && l.markStale() {
 		l.LogForGroup(core.Info, "a voter knows a newer owner", "epoch", l.epoch, "voter", l.NodeName(a.From))
 	}
 }
 
-// A refusal is why a voter does not confirm what this node asks for, until an operator has mended that.
+// A refusal records why a voter rejects this node's lease requests. It persists until an operator
+// fixes the cause.
 type refusal struct {
 	message     string
-	lastSeenAt  election.Instant // when a voter last said so
-	loggedEpoch uint64           // the one in which the log has it
+	lastSeenAt  election.Instant // when a voter last refused
+	loggedEpoch uint64           // the epoch in which the refusal was logged
 }
 
-// complain notes why a voter refuses, and tells people once in an epoch.
+// onRefusal records a voter's refusal and logs it once per epoch.
 func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 	if l.refusal.loggedEpoch == l.epoch {
 		l.refusal.lastSeenAt = l.Now
@@ -209,7 +222,8 @@ func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 	l.LogForGroup(core.Error, msg)
 }
 
-// release tells the voters that now the fence is shut and nothing of the group is on the host.
+// release makes the group idle and queues a release for the voters. The fence must be closed and
+// the group's resources must be gone from the host.
 func (l *groupLease) release() {
 	l.enterPhase(idle, l.Now)
 	l.deadline = 0
@@ -218,20 +232,21 @@ func (l *groupLease) release() {
 	l.groups.pendingReleases = append(l.groups.pendingReleases, l)
 }
 
-// void makes all answers void to questions that were asked until now.
+// invalidateReplies discards the replies to all renewals sent so far, including replies that have
+// yet to arrive.
 func (l *groupLease) invalidateReplies() {
 	l.groups.voters.InvalidateRequests()
 	l.replies.Released(l.Now)
 }
 
-// releaseStamp returns the instant at which the group was let go. Every repetition of the release has the same one. A later one
-// would void what was asked since then.
+// releaseStamp returns the instant at which the group was released. Every retransmission of the
+// release carries this same stamp, because a later one would cancel leases requested since then.
 //
 //quorate:rule release-stamp
 func (l *groupLease) releaseStamp() election.Instant { return l.releasedAt }
 
-// await takes from the applied state which addresses of the group another node may still hold without proof. It reports whether
-// that has changed.
+// updateHeldElsewhere reads from the applied state which of the group's addresses another node may
+// still hold unconfirmed. It reports whether their number has changed.
 func (l *groupLease) updateHeldElsewhere() bool {
 	prevCount := len(l.heldElsewhere)
 	l.heldElsewhere = nil
@@ -241,12 +256,13 @@ func (l *groupLease) updateHeldElsewhere() bool {
 	return len(l.heldElsewhere) != prevCount
 }
 
-// heldOn reports whether another node may still hold one of these addresses without proof.
+// anyHeldElsewhere reports whether another node may still hold one of the addresses unconfirmed.
 func (l *groupLease) anyHeldElsewhere(addrs []vipctl.Address) bool {
 	return slices.ContainsFunc(addrs, func(p vipctl.Address) bool { return slices.Contains(l.heldElsewhere, p.Prefix.Addr()) })
 }
 
-// gauge notes for how long the group's frames can wait now. It reports whether that has moved the deadline of an open group.
+// setQueueDelay records how long the group's frames can currently wait in transmit queues. It
+// reports whether that has moved the deadline of an open group.
 func (l *groupLease) setQueueDelay(wait vipctl.Wait) (moved bool) {
 	prev := max(l.queueDelay.For, election.GraceBPF)
 	l.queueDelay = wait
@@ -256,8 +272,9 @@ func (l *groupLease) setQueueDelay(wait vipctl.Wait) (moved bool) {
 	return l.onQueueDelayIncreased(wait.For - prev)
 }
 
-// lengthened makes earlier answers void. With those questions the voters were told of a shorter queue, so their notes end too
-// early. The deadline of an open group moves forward by the difference.
+// onQueueDelayIncreased invalidates all earlier replies. Their renewals stated a shorter grace
+// period, so the voters' lease records expire too early. The deadline of an open group is shortened
+// by the difference.
 //
 //quorate:rule queue-lengthened
 func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {
@@ -270,8 +287,9 @@ func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {
 	return l.isOpen()
 }
 
-// tooLong reports whether a queue holds frames back for longer than the voters can wait. They confirm no hold above the
-// document's bound. So this node holds nothing on such a device.
+// isQueueDelayTooLong reports whether a transmit queue delays frames for longer than the voters can
+// wait. Voters confirm no lease bound above the configured maximum, so this node cannot hold a
+// group on such an interface.
 func (l *groupLease) isQueueDelayTooLong() bool {
 	return l.queueDelay.For > election.GraceBPF && l.Lease+l.groups.graceFor(l.queueDelay.For) > l.State.Document.MaxHold
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// A node that is cut off from the majority must let its group go at the end of the lease. Only the setting hold itself
-// may change that, and nothing else may count as it.
+// A node that is partitioned from the majority must release its group when the lease expires. Only
+// the exact setting on_quorum_loss: hold may change that.
 func TestQuorumLossReleasesByDefault(t *testing.T) {
 	for _, loss := range []fsm.QuorumLoss{0, fsm.QuorumLossRelease} {
 		p := coretest.NewPair(t, loss)
@@ -22,8 +22,9 @@ func TestQuorumLossReleasesByDefault(t *testing.T) {
 	}
 }
 
-// With on_quorum_loss: hold, the node must keep the group for as long as it is cut off. It must not do that without
-// proof sooner than necessary, and must report it at once and repeatedly. After an answer everything is as usual.
+// With on_quorum_loss: hold, the node must keep the group for the whole partition. It must not hold
+// it unconfirmed earlier than necessary, and must log that state immediately and periodically.
+// Normal operation resumes when replies arrive.
 func TestHoldUnconfirmed(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossHold)
 	p.Partitioned = true
@@ -52,8 +53,8 @@ func TestHoldUnconfirmed(t *testing.T) {
 	p.MustHold(true, true)
 }
 
-// Each of these cases must end holding without proof for good. The group is shut, and nothing may open it again until a
-// majority confirms it.
+// Each of these cases must end an unconfirmed hold permanently. The group closes, and must not
+// reopen until a majority confirms it.
 func TestUnconfirmedHoldEnds(t *testing.T) {
 	for name, end := range map[string]func(p *coretest.Cluster){
 		"the process stood still":                          func(p *coretest.Cluster) { p.Freeze(2 * coretest.Lease) },
@@ -98,8 +99,8 @@ func TestUnconfirmedHoldEnds(t *testing.T) {
 	}
 }
 
-// If a process was late when its lease ran out, the answers may be there and not read yet. So it must not hold the
-// Group without proof.
+// A process that was delayed as its lease ran out may have unread replies, so it must not hold the
+// group unconfirmed.
 func TestLateProcessDoesNotHold(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossHold)
 	p.Partitioned = true
@@ -108,7 +109,8 @@ func TestLateProcessDoesNotHold(t *testing.T) {
 	p.MustHold(false, false)
 }
 
-// A process that has just started has never had a proof, and so must not hold on without one.
+// A process that has just started has never been confirmed, so it must not hold a group
+// unconfirmed.
 func TestFreshStartDoesNotHold(t *testing.T) {
 	p := &coretest.Cluster{SingleNode: coretest.NewSingleNode(t, time.Hour), Partitioned: true}
 	set := election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{p.Self.ID, p.Other.ID}}
@@ -121,7 +123,7 @@ func TestFreshStartDoesNotHold(t *testing.T) {
 	p.MustHold(false, false)
 }
 
-// A Group that is held without proof must be shut at once, without a wait for the reset of its connections.
+// An unconfirmed group must close immediately, without waiting for its connections to be reset.
 func TestUnconfirmedGroupClosesImmediately(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossHold)
 	p.Partitioned = true
@@ -134,7 +136,8 @@ func TestUnconfirmedGroupClosesImmediately(t *testing.T) {
 	}
 }
 
-// A node must also let go if a voter says that there is a newer owner, even if the node does not know that owner yet.
+// A node must release a group when a voter reports a newer owner, even before it has learned who
+// that is.
 func TestStaleReplyReleasesGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Emitted = nil

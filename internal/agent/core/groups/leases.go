@@ -7,22 +7,25 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// This file is this host's side of the leases: what this node asks for, the answers, and which groups it has let go.
+// This file is the owner's side of the lease protocol for all groups: it supplies the content of
+// renewals, handles the voters' replies and sends releases.
 
-// voters are told which groups this host has let go.
+// A voterNotifier sends this host's releases to the voters.
 type voterNotifier interface {
 	Release([]election.GroupRelease)
-	// Void makes all questions void that were asked until now.
+	// InvalidateRequests invalidates all renewals sent so far.
 	InvalidateRequests()
 }
 
-// States returns what the renewal says about the groups: those that this node asks for, and those that it cannot hold.
+// GroupReports returns the group states to include in a renewal. They cover the groups that this
+// node requests, those for which it is ineligible or has a priority adjustment, and those whose
+// owner is reachable but not serving.
 func (h *Groups) GroupReports() []election.GroupState {
-	if h.SharedWitness { // nodes of earlier versions take no renewal of such a witness that names groups
+	if h.SharedWitness { // older versions reject a shared witness's renewal if it names groups
 		return nil
 	}
 	var out []election.GroupState
-	if !h.AllGroupsIdle() { // otherwise there is seldom anything to say
+	if !h.AllGroupsIdle() { // an idle node rarely has anything to report
 		out = make([]election.GroupState, 0, len(h.byName))
 	}
 	for _, g := range h.all() {
@@ -37,7 +40,8 @@ func (h *Groups) GroupReports() []election.GroupState {
 	return out
 }
 
-// StateOf returns what the renewal says about a group, and CauseOf tells people why this host cannot hold it.
+// GroupReport returns the state that a renewal reports for the named group. IneligibleReason
+// returns a human-readable reason why this host cannot hold the group.
 func (h *Groups) GroupReport(name string) (s election.GroupState) {
 	if g := h.byName[name]; g != nil {
 		s = g.renewalState()
@@ -67,10 +71,10 @@ func (g *groupView) renewalState() election.GroupState {
 	return s
 }
 
-// WatchIsolation suspends the lease requests of the groups that are not open while this node receives
-// from no majority, and releases those groups. If only the inbound direction has failed, the voters
-// would otherwise keep granting leases that this node cannot use, and the next owner would have to
-// wait for a second lease to expire.
+// WatchIsolation suspends the lease requests of the groups that are not open while this node
+// receives from no majority, and releases those groups. If only the inbound direction has failed,
+// the voters would otherwise keep granting leases that this node cannot use, and the next owner
+// would have to wait for a second lease to expire.
 func (h *Groups) WatchIsolation() {
 	isolated := h.Detector.Isolated(h.Now, h.VoterLog.Last)
 	if isolated == h.isolated {
@@ -89,7 +93,8 @@ func (h *Groups) WatchIsolation() {
 	}
 }
 
-// heardDark reports a group whose owner is heard, but has not had the group open for a lease.
+// ownerNotServingState returns a state with election.PhaseDark if the group's owner is reachable
+// but has not had the group open for a whole lease.
 func (h *Groups) ownerNotServingState(g *group) (election.GroupState, bool) {
 	owner := g.assignment().Owner
 	reported := h.Peer(owner).Groups[g.name]
@@ -101,7 +106,7 @@ func (h *Groups) ownerNotServingState(g *group) (election.GroupState, bool) {
 	return election.GroupState{Group: g.name, Epoch: g.epoch, Phase: election.PhaseDark, Since: since}, true
 }
 
-// Answered takes the answer of a voter, which may be this node's own.
+// HandleReply handles a voter's reply, which may come from this node's own voter.
 func (h *Groups) HandleReply(a election.Answer) {
 	for _, ga := range a.Groups {
 		if g := h.byName[ga.Group]; g != nil {
@@ -113,8 +118,8 @@ func (h *Groups) HandleReply(a election.Answer) {
 	}
 }
 
-// RepeatReleases sends each release again for one lease, with its own stamp. A datagram can be lost, and a voter that missed it
-// would make others wait.
+// RepeatReleases retransmits each release, with its original stamp, for the duration of one lease.
+// Datagrams can be lost, and a voter that missed a release would make the next owner wait.
 func (h *Groups) RepeatReleases() {
 	for _, g := range h.all() {
 		if g.lease.releasedAt != 0 && h.Now < g.lease.repeatUntil {
@@ -124,7 +129,8 @@ func (h *Groups) RepeatReleases() {
 	h.flushReleases()
 }
 
-// tellFreed tells the voters which groups were let go.
+// flushReleases sends the pending releases to the voters. It drops them while inherited addresses
+// may still be open; RepeatReleases sends them later.
 func (h *Groups) flushReleases() {
 	var releases []election.GroupRelease
 	for _, g := range h.pendingReleases {
@@ -136,29 +142,32 @@ func (h *Groups) flushReleases() {
 	}
 }
 
-// HeardOpen notes that another node has the group open. So its addresses need no probe.
+// OnPeerGroupOpen records that a peer serves all addresses of a group, so they need no conflict
+// probe on takeover.
 func (h *Groups) OnPeerGroupOpen(s election.GroupState) {
 	if g := h.byName[s.Group]; g != nil && s.HoldsAll() {
 		g.resolved.conflictFree = true
 	}
 }
 
-// HeardRelease makes this node ask again at once for the groups for which it waits, because the last answers still speak of the
-// old owner.
+// OnPeerRelease handles a release from a peer. If this node is waiting for a released group, it
+// renews immediately, because the last replies were still blocked by the previous owner's lease.
 func (h *Groups) OnPeerRelease(r election.Release) {
 	for _, released := range r.Groups {
 		if g := h.byName[released.Group]; g != nil && g.phase == waiting {
 			h.RenewSoon()
 		}
 	}
-	h.forEachMatching((*lifecycle).isPresent, func(g *group) { // an address that joins an open group may have been in another one
+	// An address that joins an open group may come from a released one.
+	h.forEachMatching((*lifecycle).isPresent, func(g *group) {
 		if g.isOpen() && g.confirmedEpoch != g.epoch {
 			h.RenewSoon()
 		}
 	})
 }
 
-// ToldUntil returns until when this node itself has to repeat the releases of the groups that it has let go since an instant.
+// RepeatReleasesUntil returns until when this node must retransmit the releases that it has made
+// since the given instant. Each release is repeated for at most repeatFor.
 func (h *Groups) RepeatReleasesUntil(since election.Instant, repeatFor time.Duration) (until election.Instant) {
 	for _, g := range h.byName {
 		if at := g.lease.releasedAt; at >= since {
@@ -168,8 +177,8 @@ func (h *Groups) RepeatReleasesUntil(since election.Instant, repeatFor time.Dura
 	return until
 }
 
-// HeardOfGroup takes what another node says about a group, as far as it matters before the next tick. If that node knows a newer
-// epoch, this one stops holding the group without proof.
+// OnPeerGroupState handles the part of a peer's group state that cannot wait for the next tick: if
+// the peer knows a newer epoch, this node stops holding the group unconfirmed.
 func (h *Groups) OnPeerGroupState(s election.GroupState) {
 	g := h.byName[s.Group]
 	if g != nil && g.lease.unconfirmedSince != 0 && s.Epoch > g.epoch && g.markStale() {
@@ -178,16 +187,17 @@ func (h *Groups) OnPeerGroupState(s election.GroupState) {
 	}
 }
 
-// Proven reports whether everything that is open here has the confirmation of a majority. What an earlier process left open may
-// have been held without it.
+// AllConfirmed reports whether everything that may be open on this host was confirmed by a
+// majority. Addresses left open by the previous run count as possibly unconfirmed.
 //
 //quorate:rule held-on-over
 func (h *Groups) AllConfirmed() bool {
 	return h.PreviousRun.Done && h.PreviousRun.MayRelease() && !h.Now.Before(h.lastUnconfirmedDeadline.Add(h.GracePeriod()))
 }
 
-// StatedGrace returns what this node tells the voters: how long after its deadline the last frame can leave. The slowest device
-// with groups decides.
+// GracePeriod returns the grace period that this node states to the voters: how long after the
+// deadline its last frame can still leave the host. It is determined by the slowest interface that
+// carries a group.
 //
 //quorate:rule queue-stated
 func (h *Groups) GracePeriod() time.Duration {
@@ -200,8 +210,8 @@ func (h *Groups) GracePeriod() time.Duration {
 	return h.graceFor(maxDelay)
 }
 
-// graceFor returns the grace for a wait in the queues. The fence's own grace contains election.GraceBPF for that, and a longer
-// wait replaces this part.
+// graceFor returns the grace period for a given queue delay. The fence's default grace period
+// includes election.GraceBPF for queueing, and a longer delay replaces that part.
 func (h *Groups) graceFor(wait time.Duration) time.Duration {
 	return h.Grace + max(0, wait-election.GraceBPF)
 }

@@ -42,7 +42,8 @@ func newGateway(t *testing.T) *coretest.SingleNode {
 	return s
 }
 
-// TestSameLinkLocalAddressOnTwoLinks: each group opens and shuts its own address, and removes it from its own device.
+// TestSameLinkLocalAddressOnTwoLinks: each group opens and shuts its own address, and removes it
+// from its own device.
 func TestSameLinkLocalAddressOnTwoLinks(t *testing.T) {
 	s := newGateway(t)
 	red := netip.MustParseAddr("fe80::1%red")
@@ -68,7 +69,8 @@ func TestSameLinkLocalAddressOnTwoLinks(t *testing.T) {
 	}
 }
 
-// TestLinkLocalOrphan: an address that was left on one link is taken off there, and one that a group has on its link is none.
+// TestLinkLocalOrphan: an address that was left on one link is taken off there, and one that a
+// group has on its link is none.
 func TestLinkLocalOrphan(t *testing.T) {
 	s := newGateway(t)
 	on := func(link string) []vipctl.Address {

@@ -8,25 +8,29 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A measured has what this node has seen of one epoch of a group. The history gets it, to show how long each part of a change of
-// owner takes. It only watches what the other parts do.
+// A failoverTimings records when this node passed each stage in one epoch of a group. The event
+// history uses it to show how long each stage of a failover took. It only observes the group and
+// influences no decision.
 type failoverTimings struct {
 	epoch            uint64
 	ownedHere        bool // the epoch names this node as the owner
-	firstOpenPending bool // the first opening of the group was not reported yet
+	firstOpenPending bool // the first opening in this epoch has yet to be reported
 
-	assignedAt     election.Instant // when the epoch was applied
-	leaseGrantedAt election.Instant // when the lease allowed the group; zero if it has not yet, or if there is nothing to report
-	installedAt    election.Instant // when the addresses were on the host; zero if they were not yet
+	assignedAt election.Instant // when the epoch was applied
+	// When the lease allowed opening; zero if not yet, or if there is nothing to report.
+	leaseGrantedAt election.Instant
+	installedAt    election.Instant // when the addresses were installed; zero until then
 
-	held        bool             // the group was held in this epoch at the last look
-	deadline    election.Instant // its deadline at that time
-	closedAt    election.Instant // when it was let go; zero if this process has not done that
-	closeReason string           // why it was let go
+	held     bool             // the group was held in this epoch at the last update
+	deadline election.Instant // the group's deadline at the last update
+	// When the group was closed; zero if this process has not closed it.
+	closedAt    election.Instant
+	closeReason string // why the group was closed
 }
 
-// Measure looks after a step at every group that the step has looked at. It returns for the history which of them have left this node since
-// their checks fail here.
+// UpdateTimings updates the timings of every group that the step has advanced. It returns a report
+// for the event history that lists the groups which left this node because of failing health
+// checks.
 func (h *Groups) UpdateTimings() (r fsm.Report) {
 	h.forEachMatching(wasAdvanced, func(g *group) {
 		m := &g.timings
@@ -42,8 +46,9 @@ func (h *Groups) UpdateTimings() (r fsm.Report) {
 	return r
 }
 
-// failedChecks names the checks by which the last change of owner was decided, if this node was the owner. The output of a check is for this
-// node's users only.
+// failedChecks returns the names of the health checks that caused the group to leave this node, or
+// "" if it left for another reason. It strips the checks' output, which only users of this node may
+// see.
 func (g *groupView) failedChecks() string {
 	health := g.healthStatus()
 	names := health.failing
@@ -60,16 +65,18 @@ func (g *groupView) failedChecks() string {
 	return strings.Join(names, ", ")
 }
 
-// byRestart is the reason why a group is not held that an earlier process had.
+// reasonDaemonRestarted is the reason reported for an interruption of a group that was assigned
+// before this process started.
 const reasonDaemonRestarted = "daemon-restarted"
 
-// look notes when the group was first seen in its phases, and when it was let go. Only the process that was running when the node
-// was named reports the first opening.
+// update records when the group first reached each phase and when it was closed. Only the process
+// that was running when the group was assigned reports the first opening.
 func (m *failoverTimings) update(g *group) {
 	if m.epoch != g.epoch {
 		beforeStart := g.epoch <= g.LogAtStart.LastCommand
 		*m = failoverTimings{epoch: g.epoch, ownedHere: g.isOwner(), assignedAt: g.Now, held: g.isOpen()}
-		m.firstOpenPending = m.ownedHere && !m.held && !beforeStart // held: the same node was named again, and there was no gap
+		// Held: reassigned to the same node without a gap.
+		m.firstOpenPending = m.ownedHere && !m.held && !beforeStart
 		if beforeStart {
 			m.closeReason = reasonDaemonRestarted
 		}
@@ -80,20 +87,21 @@ func (m *failoverTimings) update(g *group) {
 		if m.held {
 			m.held, m.closedAt, m.closeReason = false, min(g.Now, m.deadline), g.notified.closeReason
 		}
-		m.leaseGrantedAt, m.installedAt = 0, 0 // it has to be opened again
+		m.leaseGrantedAt, m.installedAt = 0, 0 // the group must be opened again
 	case m.held:
 		m.deadline = g.deadline
 	case g.phase == binding && m.leaseGrantedAt == 0 && !g.inherited:
 		m.leaseGrantedAt = g.Now
 	case g.phase == active:
 		m.held, m.deadline = true, g.deadline
-		if m.leaseGrantedAt != 0 { // else it was found held
+		if m.leaseGrantedAt != 0 { // zero if the group was inherited
 			m.installedAt = g.Now
 		}
 	}
 }
 
-// AnnouncedFirst is called when an open group was announced for the first time. It returns the report for the history.
+// OnFirstAnnouncement is called when a group has been announced for the first time after opening.
+// It returns the timings as a report for the event history.
 func (h *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
 	g := h.byName[ev.Group]
 	if g == nil || !g.timings.held || g.timings.installedAt == 0 || g.timings.epoch != g.epoch {

@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// The owner must report once, some time after its first announcement. A report that fails must be tried again.
+// The owner must report its timings once, some time after its first announcement, and must retry a
+// failed report.
 func TestOwnerReportsTimings(t *testing.T) {
 	s := coretest.NewFollowerOwner(t, func(*coretest.SingleNode) {})
 	if n := len(coretest.Effects[Announce](s.Emitted)); n == 0 || !coretest.Effects[Announce](s.Emitted)[0].First || n > 1 && coretest.Effects[Announce](s.Emitted)[1].First {
@@ -49,8 +50,9 @@ func TestOwnerReportsTimings(t *testing.T) {
 	}
 }
 
-// After a restart a process must not report the change by which the earlier process became the owner, because it would
-// measure its own start. It holds the group again, and nobody knows since when no host held it.
+// After a restart, the process must not report timings for an assignment made to the previous run,
+// because it would measure its own startup. It reports that the group reopened after an
+// interruption of unknown length.
 func TestReportAfterARestart(t *testing.T) {
 	s := coretest.NewFollowerOwner(t, func(s *coretest.SingleNode) { s.Core.LogAtStart = election.LogAtStart{LastCommand: 2} })
 	got := coretest.Reports(s.EffectsDuring(func() { s.Step(Announced{Group: "web"}); s.Advance(2 * coretest.ReportDelay) }))
@@ -59,8 +61,8 @@ func TestReportAfterARestart(t *testing.T) {
 	}
 }
 
-// If an owner lets a group go and opens it again, it must report that after the first announcement, with the time in
-// between and the reason.
+// An owner that closes and reopens a group must report the length of the interruption and its
+// reason after the first announcement.
 func TestInterruptionIsReported(t *testing.T) {
 	s := coretest.NewFollowerOwner(t, func(*coretest.SingleNode) {})
 	s.Step(Announced{Group: "web"})
@@ -83,7 +85,7 @@ func TestInterruptionIsReported(t *testing.T) {
 	}
 }
 
-// If the owner gets a new epoch without a gap, there must be no report.
+// A new epoch for the same owner without an interruption must produce no report.
 func TestNoReportWithoutAGap(t *testing.T) {
 	s := coretest.NewFollowerOwner(t, func(*coretest.SingleNode) {})
 	s.Step(Announced{Group: "web"})

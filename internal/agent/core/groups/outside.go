@@ -5,10 +5,10 @@ import (
 	"github.com/quorate/quorate/internal/agent/core/announce"
 )
 
-// announce tells others what follows for them from this moment of the group's life.
+// announce passes a lifecycle event of the group to its announcers (ARP and NDP, VRRP and BGP).
 func (g *group) announce(m announce.Trigger) { g.announcers.Announce(g.announceView(), m) }
 
-// view returns what announcers decide by.
+// announceView returns the group's state in the form that the announcers need.
 func (g *groupView) announceView() announce.View {
 	advert := g.def.VRRP
 	advert.Priority = uint8(g.advertPriority())

@@ -9,44 +9,52 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// resetTime is the longest time that the fence stays open for connections to be reset. On an idle machine that takes a
-// millisecond, and then nobody waits longer. On a busy one 5 ms were not enough.
+// resetTimeout is the maximum time that the fence stays open while connections are reset. On an
+// idle machine the reset takes a millisecond, and the fence closes as soon as it is done. A busy
+// machine can need more than 5 ms.
 const resetTimeout = 20 * time.Millisecond
 
-// routedTime is for how long the fence stays open if routers lead to the group. With FRR they lead clients to the next owner after 50 ms
-// at its own leaf, and after some 120 ms at the leaf of this node. The fence is shut 10 ms before the first of them, so that the last
-// frames of this node have crossed the fabric when clients hear the next owner.
+// routedHandoverDelay is how long the fence stays open during the handover of a group that is
+// announced by BGP. With FRR, clients are routed to the next owner after 50 ms at that owner's leaf
+// switch, and after about 120 ms at this node's leaf. The fence closes 10 ms before the earlier of
+// the two, so that this node's last frames have crossed the fabric before clients receive any from
+// the next owner.
 const routedHandoverDelay = 40 * time.Millisecond
 
-// connections are the open connections to a group's addresses. When the group leaves by plan, they are reset before its fence is
-// shut, because the fence would drop the RST that makes a client connect again.
+// A handoverState tracks the reset of a group's TCP connections during a planned move. The
+// connections are reset before the fence closes, because a closed fence would drop the RST that
+// makes a client reconnect.
 //
-// The fence stays open only for a short time, within the deadline that has proof. Nothing else changes by that: no deadline, no
-// release, and no announcement. To the voters and to the next owner it looks as if this node had applied the new epoch a moment
-// later (lease.md, section 3, wording 8).
+// The fence stays open only briefly, and never beyond the confirmed deadline. During that time no
+// deadline is extended, and no release or announcement is sent. To the voters and the next owner it
+// looks as if this node had applied the new epoch slightly later (lease.md, section 3, wording 8).
 type handoverState struct {
-	reason   string           // why the group leaves
-	closeAt  election.Instant // until when the fence stays open for that; zero if it does not
-	resetGen uint64           // the number of the last ResetConnections; zero when it was answered
-	// lingers has addresses whose connections were not reset when the group was let go, because this node might have stayed the
-	// owner.
+	reason   string           // why the group is leaving
+	closeAt  election.Instant // when the fence closes; zero if no handover has started
+	resetGen uint64           // generation of the core.ResetConnections in flight, or zero
+	// lingering lists the addresses whose connections were not reset when the group closed, because
+	// this node might have remained the owner.
 	lingering []vipctl.Address
 }
 
-// waits reports whether the fence stays open for that, or has done so.
+// isStarted reports whether a handover has started. It stays true after closeAt has passed, until
+// finish is called.
 func (c *handoverState) isStarted() bool { return c.closeAt != 0 }
 
-// over ends the wait. linger has the addresses whose connections may go on if this node stays the owner.
+// finish ends the handover. linger lists the addresses whose connections may continue if this node
+// remains the owner.
 func (c *handoverState) finish(linger []vipctl.Address) {
 	c.reason, c.closeAt, c.lingering = "", 0, linger
 }
 
-// resetsOver reports whether no reset is under way. The shut fence holds back a late RST, so its entry has to stay until then.
+// isResetDone reports whether no connection reset is in flight. The closed fence entry must stay
+// until then, so that it drops a late RST.
 //
 //quorate:rule reset-over
 func (c *handoverState) isResetDone() bool { return c.resetGen == 0 }
 
-// leave lets go of an open group that this node should not hold any more.
+// handOver closes an open group that this node should no longer hold. In a planned move it first
+// resets the group's connections, or arranges for them to be relayed.
 func (g *group) handOver(reason string) {
 	c := &g.handover
 	if !c.isStarted() && g.canHandOverGracefully() {
@@ -70,15 +78,17 @@ func (g *group) handOver(reason string) {
 	g.closeGroup(reason)
 }
 
-// parting reports whether the fence stays open for now. It is shut when the time for the resets is over, at the latest at its
-// deadline. It is shut at once if there is any other reason than the plan to let the group go.
+// isHandingOver reports whether the fence may remain open for the handover. It closes when the time
+// for the resets has run out, and at the deadline at the latest. It closes immediately if the group
+// must be released for any reason other than the planned move.
 //
 //quorate:rule part-briefly
 func (g *groupView) isHandingOver() bool {
 	return g.handover.closeAt != 0 && g.Now.Before(g.handover.closeAt) && g.canHandOverGracefully()
 }
 
-// mayPart reports whether the group leaves only by plan, and still has a lease that voters have confirmed.
+// canHandOverGracefully reports whether the group is leaving only because of a planned move and
+// still has a confirmed lease.
 func (g *groupView) canHandOverGracefully() bool {
 	switch {
 	case g.def.KeepConnections, !g.IsFenced():
@@ -89,15 +99,16 @@ func (g *groupView) canHandOverGracefully() bool {
 		return false
 	case g.epoch == 0: // the group was deleted, so no other node takes it over
 		return false
-	case g.confirmedEpoch == 0 && holdsOnQuorumLoss(g.def): // the earlier process may have held it without proof
+	case g.confirmedEpoch == 0 && holdsOnQuorumLoss(g.def):
+		// The previous run may have held it unconfirmed.
 		return false
 	}
 	u := g.ineligibleReason()
 	return u == 0 || u == election.UnfitReleased
 }
 
-// connectionsReset takes the answer to a core.ResetConnections. The fence need not stay open for it any longer, except where routers still
-// lead clients here.
+// onConnectionsReset handles the result of a core.ResetConnections. The fence can now close, unless
+// the group is announced by BGP and clients may still be routed here.
 func (h *Groups) onConnectionsReset(ev core.ConnectionsReset) {
 	g := h.byName[ev.Group]
 	if g == nil || g.handover.resetGen != ev.Gen {
@@ -110,17 +121,19 @@ func (h *Groups) onConnectionsReset(ev core.ConnectionsReset) {
 	g.MarkDirty()
 }
 
-// resets reports whether the connections of a group that is let go have to be ended on this host. If this node stays the owner
-// they may go on, for instance when the cable was out for a moment.
+// shouldResetConnections reports whether the group's connections must be reset when it closes. They
+// may continue if this node remains the owner, for example after a brief loss of carrier.
 func (g *groupView) shouldResetConnections() bool {
-	if g.def.KeepConnections || g.LifetimeFence { // without a fence nothing holds back a late RST
+	// Without a BPF fence nothing would drop a late RST.
+	if g.def.KeepConnections || g.LifetimeFence {
 		return false
 	}
 	return !g.isOwner() || g.deleted || g.Stopping || g.Unfenced
 }
 
-// endLingering ends connections that were left alone because this node might have stayed the owner, when another node was named.
-// The fence is shut by then, so nobody hears what they still send.
+// resetLingeringConnections ends the connections that were spared because this node might have
+// remained the owner, once the group is assigned elsewhere. The fence is already closed, so any
+// packets that they still send are dropped.
 func (g *group) resetLingeringConnections() {
 	lingering, addrs := g.handover.lingering, g.def.Addrs()
 	if len(lingering) == 0 || g.isOwner() || !g.groups.PreviousRun.Done || g.isOpen() || g.phase == closing {
@@ -130,7 +143,7 @@ func (g *group) resetLingeringConnections() {
 	if slices.ContainsFunc(lingering, func(p vipctl.Address) bool {
 		return !slices.Contains(addrs, p.Prefix.Addr()) || g.groups.isAddressManaged(p)
 	}) {
-		return // the group has changed, and another group may have one of these addresses
+		return // the configuration has changed, and another group may use one of the addresses
 	}
 	g.purge(lingering)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// If a group leaves by plan, its connections must be reset while the fence is still open, and then the fence must be
-// Shut.
+// In a planned move, the group's connections must be reset while the fence is still open, and the
+// fence must close afterwards.
 func TestConnectionsResetBeforeFenceCloses(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.SlowReset = true
@@ -28,8 +28,8 @@ func TestConnectionsResetBeforeFenceCloses(t *testing.T) {
 	}
 }
 
-// The wait for that reset must be short and end with the deadline at the latest. During the wait the node must not ask
-// for the group or announce it. If a group leaves without a plan, there must be no wait.
+// The wait for the connection reset must be short and end by the deadline. During the wait the node
+// must neither renew the lease nor announce the group. An unplanned close must not wait at all.
 func TestHandoverIsBounded(t *testing.T) {
 	for name, during := range map[string]func(s *coretest.SingleNode){
 		"nothing happens": func(*coretest.SingleNode) {},
@@ -58,8 +58,8 @@ func TestHandoverIsBounded(t *testing.T) {
 	}
 }
 
-// Routers go on leading clients here for a moment. So a group that they lead to must stay open as long as it may, also when all
-// connections are reset.
+// BGP routers keep sending clients to the old owner for a moment. A group announced by BGP must
+// therefore stay open for the full handover delay, even after all connections are reset.
 func TestRoutedHandoverWaitsFullDelay(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.BGPDocument())
@@ -114,7 +114,8 @@ func TestGracefulHandoverOnlyWhenPlanned(t *testing.T) {
 	}
 }
 
-// While a reset is on its way, the entry in the fence must stay and be shut, and nothing may be released.
+// While a connection reset is in flight, the closed fence entry must remain and no release may be
+// sent.
 func TestLateReset(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(2 * coretest.Lease) // the release from the start is no longer repeated
@@ -132,8 +133,8 @@ func TestLateReset(t *testing.T) {
 	}
 }
 
-// If an owner has lost its lease and is still the owner, its connections must be left alone, because it may go on in a
-// moment. When another owner is named, they must be ended behind the shut fence.
+// An owner that loses its lease but remains the owner must not reset its connections, because it
+// may resume shortly. Once the group is reassigned, they must be ended behind the closed fence.
 func TestLingeringConnections(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(100 * time.Millisecond)

@@ -6,22 +6,23 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// people has what people were told about a group by hooks and the log, so that nothing is said twice.
+// A notifiedState records the group state last reported to the hooks and the log, to avoid
+// duplicate notifications.
 type notifiedState struct {
-	state       core.GroupState // the state that hooks were told last; empty if they were not told any
-	rerun       bool            // hooks have to be told that once more
-	closeReason string          // why this host let go of the group; empty if the group was opened after that
+	state       core.GroupState // the state last reported to hooks; empty if none
+	rerun       bool            // the hooks must run again for the same state
+	closeReason string          // why this host closed the group; empty if it has reopened since
 }
 
-// A conflict is an address of the group that another host was found to have.
+// A conflict records that a probe found another host using one of the group's addresses.
 type conflict struct {
-	ongoing     bool // as far as is known, that host still has it
+	ongoing     bool // as far as is known, the other host still uses the address
 	addr        netip.Addr
 	mac         string
-	loggedEpoch uint64 // in which people were told
+	loggedEpoch uint64 // the epoch in which the conflict was logged
 }
 
 func (c *conflict) String() string { return c.addr.String() + " is at " + c.mac }
 
-// repeat makes hooks run once more with the same state, if they were told any.
+// requestRerun makes the hooks run again for the same state, if they have run before.
 func (p *notifiedState) requestRerun() { p.rerun = p.state != "" }

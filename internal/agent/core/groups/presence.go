@@ -9,49 +9,57 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A resolution says where the addresses of a group belong on this host.
+// A linkResolution records on which interfaces of this host a group's addresses belong.
 type linkResolution struct {
-	addrs []vipctl.Address // the addresses on their devices, by the last answer of the host
-	known bool             // the answer was for the present document, and each address has a device
-	// fresh is true if the document has changed and the answer is still to come. Then a missing device says nothing against this
-	// host.
+	addrs []vipctl.Address // the addresses with their interfaces, from the last lookup
+	known bool             // the lookup was for the current configuration and found all interfaces
+	// pending is true while the lookup for a changed configuration is outstanding. During that time
+	// the lack of an interface does not make this host ineligible.
 	pending bool
-	gen     uint64 // the number of the last Resolve; older answers do not count
-	err     string // for people, why there is no device, or why a start would find none
-	// free is true if no other host has the addresses: a node of the cluster was seen to hold them, or the LAN was asked. Then a
-	// takeover need not ask it.
+	gen     uint64 // generation of the last core.ResolveLinks; results of older ones are ignored
+	// Human-readable reason why no interface was found, or none would be after a restart.
+	err string
+	// conflictFree is true if no foreign host uses the addresses, either because a node of the
+	// cluster was seen to hold them or because a probe found no conflict. A takeover can then skip
+	// the probe.
 	conflictFree bool
 }
 
-// A presence is what a group has on this host, or may have. All of it must be removed before the group is gone.
+// An installState lists the resources that a group has, or may have, installed on this host. All of
+// them must be removed before the group is released.
 type installState struct {
-	// bound has the addresses and the devices on which they were put, even if the devices have changed since then. Those of
-	// joining are among them as soon as they are on their way.
+	// bound lists the addresses with the interfaces on which they were installed, even if they have
+	// since resolved to other interfaces. It includes joining addresses as soon as their
+	// installation is requested.
 	bound          []vipctl.Address
-	routesAndRules []core.RouteOrRule // what was put there too
-	// dropped has what went with the addresses, and is still to be removed.
+	routesAndRules []core.RouteOrRule // installed along with the addresses
+	// obsoleteRoutesAndRules lists routes and rules that the group no longer needs and that have
+	// yet to be removed.
 	obsoleteRoutesAndRules []core.RouteOrRule
-	gen                    uint64 // the number of the last Have or Probe of the whole group; older answers do not count
-	inherited              bool   // an earlier process has put it there
+	// Generation of the last core.Ensure or core.Probe for the whole group.
+	gen       uint64
+	inherited bool // the resources were installed by the previous run
 
-	prestaged      prestageState // while the group waits
-	prestagedEpoch uint64        // the last epoch in which the group was put on the host early
-	joining        joinState     // while it is active
-	leaving        removal       // while it is active: the addresses that have left it
-	removal        removal       // while it is closing: everything
+	prestaged      prestageState // used in the waiting phase
+	prestagedEpoch uint64        // the last epoch in which the group was prestaged
+	joining        joinState     // active phase: addresses being added to the group
+	leaving        removal       // active phase: addresses being removed from the group
+	removal        removal       // closing phase: all of the group's resources
 }
 
-// put notes that the whole group is being put on the host.
+// markInstalling records that the whole group is being installed, under a new generation.
 func (g *group) markInstalling(addrs []vipctl.Address) {
 	g.gen, g.bound, g.routesAndRules = g.NextGen(), addrs, routesAndRulesFor(g.def, g.resolved.addrs)
 }
 
-// having returns the order to have these addresses on the host, with the routes and rules of the group.
+// ensureRequest returns the effect that installs the given addresses together with the group's
+// routes and rules.
 func (g *groupView) ensureRequest(addrs []vipctl.Address, gen uint64) core.Ensure {
 	return core.Ensure{Group: g.name, Gen: gen, Resources: core.Resources{Addrs: addrs, RoutesAndRules: g.routesAndRules}, Until: g.deadline, RelayFor: g.def.KeepFor}
 }
 
-// Here returns those of the addresses that the group has on this host, and that stay there.
+// FilterPresent filters addrs down to those that are installed for the group, and are neither still
+// joining nor leaving.
 func (p *installState) FilterPresent(addrs []vipctl.Address) []vipctl.Address {
 	if len(p.joining.addrs) == 0 && len(addrs) > 0 && len(addrs) == len(p.bound) && &addrs[0] == &p.bound[0] {
 		return addrs
@@ -59,8 +67,8 @@ func (p *installState) FilterPresent(addrs []vipctl.Address) []vipctl.Address {
 	return slicesx.Difference(addrs, slices.Concat(slicesx.Difference(addrs, p.bound), p.joining.addrs))
 }
 
-// along returns the routes and rules that go with these addresses of a group. A route whose source is an address of the group can
-// only be put in when that address is there.
+// routesAndRulesFor returns the group's routes and rules that can be installed along with addrs. A
+// route whose source is one of the group's VIPs is omitted until that VIP is installed.
 func routesAndRulesFor(def *fsm.Group, addrs []vipctl.Address) []core.RouteOrRule {
 	pending := slicesx.Difference(def.Addrs(), core.PlainAddrs(addrs))
 	return slices.DeleteFunc(core.RoutesAndRules(def), func(c core.RouteOrRule) bool {
@@ -69,18 +77,21 @@ func routesAndRulesFor(def *fsm.Group, addrs []vipctl.Address) []core.RouteOrRul
 	})
 }
 
-// accompany gives an open group the routes and rules of the document. It reports whether the host has to hear of that.
+// syncRoutesAndRules updates an open group's routes and rules from its definition. It reports
+// whether they have changed, in which case the caller must apply them to the host.
 func (g *group) syncRoutesAndRules(addrs []vipctl.Address) bool {
 	want := routesAndRulesFor(g.def, addrs)
 	if slices.Equal(g.routesAndRules, want) {
 		return false
 	}
-	obsolete := g.excludeUsedByOthers(slicesx.Difference(g.routesAndRules, want)) // the next refresh removes it
+	// Removed by the next refresh.
+	obsolete := g.excludeUsedByOthers(slicesx.Difference(g.routesAndRules, want))
 	g.obsoleteRoutesAndRules, g.routesAndRules = slicesx.Difference(slices.Concat(g.obsoleteRoutesAndRules, obsolete), want), want
 	return true
 }
 
-// unclaimed leaves out the routes and rules that another group here has by now, because they may pass from one group to another.
+// excludeUsedByOthers returns items without the routes and rules that another open or prestaged
+// group now uses. A configuration change can move them from one group to another.
 func (g *groupView) excludeUsedByOthers(items []core.RouteOrRule) []core.RouteOrRule {
 	if len(items) == 0 {
 		return nil

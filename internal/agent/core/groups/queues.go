@@ -8,11 +8,13 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// What follows counts with the queues below the fence. A frame that passed it just before the deadline, or before a planned shut,
-// leaves the host when they let it, and the voters have to wait for that too.
+// This file accounts for the transmit queues below the fence. A frame that passes the fence just
+// before the deadline or a planned close leaves the host only when its queue sends it, and the
+// voters must wait for that time too.
 
-// Gauge finds out how long frames of each group can wait in queues. This comes first in each step, because a document, a device
-// or a queueing discipline may have changed.
+// UpdateQueueDelays recomputes how long each group's frames can wait in transmit queues. It runs
+// first in each step, because the configuration, an interface or a queueing discipline may have
+// changed.
 func (h *Groups) UpdateQueueDelays() {
 	if h.queues.IsEmpty() && !h.hasSlowQueue {
 		return
@@ -21,7 +23,8 @@ func (h *Groups) UpdateQueueDelays() {
 	before := h.GracePeriod()
 	for _, g := range h.all() {
 		prev, wait := g.lease.queueDelay, g.maxQueueDelay(g.resolved.addrs, g.bound, g.leaving.Addrs)
-		if g.lease.setQueueDelay(wait) && g.deadline > h.Now { // otherwise this step shuts it
+		// Otherwise this step closes the group.
+		if g.lease.setQueueDelay(wait) && g.deadline > h.Now {
 			g.writeDeadline(g.bound)
 		}
 		h.hasSlowQueue = h.hasSlowQueue || wait.For > 0
@@ -38,9 +41,10 @@ func (h *Groups) UpdateQueueDelays() {
 	}
 }
 
-// waits returns how long frames of the group can wait that has addresses there. What leaves from an address that routers lead to
-// takes whichever device the host's routes name, and not the one that has the address. That counts until the group is gone, even if
-// the document no longer says that routers lead to it.
+// maxQueueDelay returns how long frames sent from the given addresses can be queued. Traffic from a
+// VIP that is announced by BGP leaves through whichever interface the routing table selects, not
+// the one that has the address, so the queues of all interfaces count. That applies until the group
+// is removed, even if the configuration no longer announces it by BGP.
 //
 //quorate:rule queue-of-routes
 func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.Wait {
@@ -50,7 +54,7 @@ func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.Wait {
 	return g.maxLinkQueueDelay(addrLists)
 }
 
-// waitsAt returns the longest wait of frames that leave by the devices of these addresses.
+// maxLinkQueueDelay returns the longest queue delay among the interfaces of the given addresses.
 func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.Wait) {
 	for _, addrs := range addrLists {
 		for _, p := range addrs {
@@ -62,8 +66,9 @@ func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.
 	return longest
 }
 
-// drain makes the host watch how the queues send what passed the fence before that was shut. There is no need if the queues are
-// emptied as fast as the device takes frames.
+// watchQueuesFlush asks the host to report when the queues have sent all frames that passed the
+// fence before it closed. It does nothing if the queues empty as fast as the interface accepts
+// frames.
 func (g *group) watchQueuesFlush(r *removal) {
 	if wait := g.lease.queueDelay.For; wait > election.GraceBPF {
 		var links []string
@@ -78,7 +83,8 @@ func (g *group) watchQueuesFlush(r *removal) {
 	}
 }
 
-// drained notes that the queues have sent everything that they held when the fence was shut.
+// onQueuesFlushed records that the queues have sent all frames that they held when the fence
+// closed.
 func (h *Groups) onQueuesFlushed(ev core.QueuesDrained) {
 	g := h.byName[ev.Group]
 	if g == nil {

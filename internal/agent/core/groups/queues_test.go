@@ -13,8 +13,9 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// If a queue holds frames back for longer than any lease can cover, the node must not hold groups on that device. It
-// must not tell the voters about that queue, because they would refuse everything that it asks for.
+// If a queue delays frames for longer than any lease bound can cover, the node must not hold groups
+// on that interface. It must not state that delay to the voters, who would then refuse all of its
+// requests.
 func TestQueueDelayExceedsLeaseBound(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Document().Groups[0].Addresses...)
 	const device = "eth0"
@@ -43,7 +44,8 @@ func TestQueueDelayExceedsLeaseBound(t *testing.T) {
 	}
 }
 
-// What is sent from an address that routers lead to leaves by any device, so the queue of each counts, although the address is on lo.
+// Traffic from a VIP announced by BGP can leave through any interface, so all queues count although
+// the VIP is on lo.
 func TestRoutedGroupCountsAllQueues(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.BGPDocument())
@@ -71,7 +73,8 @@ func TestRoutedGroupCountsAllQueues(t *testing.T) {
 	}
 }
 
-// When a group is announced on a LAN from now on, what was sent before may still be in the queue of any device.
+// When a group changes from BGP to LAN announcements, its earlier frames may still be queued on any
+// interface.
 func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
 	for _, device := range []string{"eth0", "eth1"} { // of the group on the LAN; first it stays where it is
 		s := coretest.NewSingleNode(t, time.Hour)

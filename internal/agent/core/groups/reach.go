@@ -12,31 +12,34 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// What follows changes some addresses of a group that is open, and leaves those alone that stay: their entries in the fence run
-// on to the deadline that they have, and are extended when the answers for the new epoch come. Those that go are shut at once,
-// and those that come are opened by the new epoch's answers.
+// This file adds and removes addresses of an open group without interrupting the others. The fence
+// entries of the remaining addresses keep their deadline, and are extended when replies for the new
+// epoch arrive. Removed addresses are closed immediately, and added ones are opened only by replies
+// for the new epoch.
 
-// The next change may come before the last one is done. What is still to leave then leaves together with what the new one takes
-// away. What is on its way to the group arrives first, and what the new change adds comes after it.
+// A change may arrive before the previous one has completed. Addresses that are still being removed
+// are then merged into the new removal. Addresses that are already joining finish first, and newly
+// added ones follow.
 
-// A joining has the addresses that come to an open group next.
+// A joinState tracks the next batch of addresses to be added to an open group.
 type joinState struct {
-	addrs        []vipctl.Address // empty if there are none
-	gen          uint64           // the number of the Probe or Have under way, or zero
-	conflictFree bool             // the LAN was asked, and no other host has them
-	notBefore    election.Instant // nothing is done before
-	listenUntil  election.Instant // until then new virtual routers listen
+	addrs        []vipctl.Address // empty if none are joining
+	gen          uint64           // generation of the core.Probe or core.Ensure in flight, or zero
+	conflictFree bool             // a probe found no other host using the addresses
+	notBefore    election.Instant // earliest time of the next attempt
+	listenUntil  election.Instant // until when new virtual routers only listen
 }
 
-// keep leaves out the addresses that are not to come any more.
+// setAddrs replaces the joining addresses. If none remain, it resets all state except listenUntil.
 func (j *joinState) setAddrs(addrs []vipctl.Address) {
 	if j.addrs = addrs; len(addrs) == 0 {
 		*j = joinState{listenUntil: j.listenUntil}
 	}
 }
 
-// changeReach gives the group other addresses or devices. If possible, the addresses that stay are served on meanwhile. Otherwise
-// the whole group is shut first, and then the LAN is asked about the new addresses.
+// changeAddresses applies a definition with different addresses or interfaces. If possible, the
+// remaining addresses are served throughout. Otherwise the whole group is closed, and the new
+// addresses are probed before it reopens.
 func (g *group) changeAddresses(def fsm.Group) {
 	stay, removed := core.PartitionAddrs(g.bound, def)
 	settingsChanged := len(slicesx.Difference(stay, g.bound)) > 0
@@ -51,7 +54,7 @@ func (g *group) changeAddresses(def fsm.Group) {
 		g.resolved.conflictFree = false
 		g.vrrp.Routers, g.vrrp.ListenUntil = nil, 0
 		g.ScheduleTick(0)
-		if g.phase == probing { // the LAN is being asked about the old addresses
+		if g.phase == probing { // the probe in flight is for the old addresses
 			g.setPhase(waiting)
 		}
 	}
@@ -63,8 +66,9 @@ func (g *group) changeAddresses(def fsm.Group) {
 	g.resolveLinks()
 }
 
-// mayStay reports whether the addresses that stay can be served on meanwhile. The group does that only for a change of addresses. In
-// every other case it is shut as a whole.
+// canChangeInPlace reports whether the remaining addresses can be served during the change to def.
+// That is possible only if nothing but the addresses changes. In all other cases the whole group is
+// closed.
 func (g *groupView) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 	switch {
 	case g.phase != active, !g.resolved.known && !g.resolved.pending, g.lease.unconfirmedSince != 0, !g.isOwner():
@@ -75,14 +79,16 @@ func (g *groupView) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bo
 	if serve, _ := core.PartitionAddrs(g.FilterPresent(g.bound), def); len(serve) == 0 {
 		return false
 	}
-	if _, outranked := g.vrrp.Outranked(); outranked { // the gates are made anew, and have to listen first
+	// The VRRP gates are recreated and must listen first.
+	if _, outranked := g.vrrp.Outranked(); outranked {
 		return false
 	}
 	return !core.OtherNodeOwnsAny(g.State, g.Self.ID, removed)
 }
 
-// depart shuts and removes the addresses that leave an open group. There is no release, because that would also end the voters'
-// notes of the addresses that stay. The notes of the others end by themselves within a lease.
+// removeAddresses closes the fence for addresses that leave an open group, and removes them. It
+// sends no release, which would also cancel the lease records of the remaining addresses. The
+// records of the removed ones expire within a lease.
 func (g *group) removeAddresses(addrs []vipctl.Address) {
 	g.LogForGroup(core.Info, "the addresses of the group change, those that stay are held on", "stay", g.bound, "go", addrs)
 	if len(addrs) == 0 {
@@ -96,7 +102,8 @@ func (g *group) removeAddresses(addrs []vipctl.Address) {
 	g.requestRemoval(&g.leaving)
 }
 
-// whileLeaving notes when nothing can be heard any more of the addresses that have left the group.
+// advanceLeaving advances the removal of addresses that have left the group, and clears it once it
+// is complete.
 func (g *group) advanceLeaving() {
 	if len(g.leaving.Addrs) > 0 && g.advanceRemoval(&g.leaving) {
 		g.leaving = removal{}
@@ -104,8 +111,8 @@ func (g *group) advanceLeaving() {
 	}
 }
 
-// joins finds out which addresses an open group has still to get, after their devices have become known. If these addresses need
-// a new virtual router, the node listens there first.
+// planJoin determines which addresses an open group still lacks, once their interfaces are known.
+// If they need a new virtual router, the node first listens for other routers on that interface.
 func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 	j := &g.joining
 	for _, s := range g.vrrp.Routers {
@@ -113,18 +120,19 @@ func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 			j.listenUntil = g.Now.Add(vrouter.ListenDuration(g.def.VRRP.Interval))
 		}
 	}
-	j.setAddrs(slicesx.Difference(j.addrs, slicesx.Difference(j.addrs, g.resolved.addrs))) // another device may have been found for one
+	// An address may now resolve to another interface.
+	j.setAddrs(slicesx.Difference(j.addrs, slicesx.Difference(j.addrs, g.resolved.addrs)))
 	missing := slicesx.Difference(g.resolved.addrs, g.bound)
 	switch {
 	case len(missing) == 0:
-		g.bound = g.resolved.addrs // in the order of the document
+		g.bound = g.resolved.addrs // adopt the order of the configuration
 	case j.gen == 0 && !j.conflictFree && !slices.Equal(missing, j.addrs):
 		*j = joinState{addrs: missing, listenUntil: j.listenUntil}
 	}
 }
 
-// whileJoining opens the addresses that came to the group. It needs answers for the present epoch, and gives them the same
-// deadline as the others.
+// advanceJoining probes and then installs the addresses that were added to the group. It requires
+// replies for the current epoch, and gives the new addresses the same deadline as the others.
 func (g *group) advanceJoining() {
 	j := &g.joining
 	if len(j.addrs) == 0 || j.gen != 0 || g.wakeIfFuture(max(j.notBefore, j.listenUntil)) {
@@ -143,14 +151,16 @@ func (g *group) advanceJoining() {
 	g.writeFenceThenInstall(j.addrs, j.gen)
 }
 
-// mayJoin reports whether the answers allow exactly the deadline that the group has. If an earlier process left the group open,
-// its deadline may be later. The voters have noted that later deadline only for the addresses of that time.
+// canJoin reports whether the voters' replies allow exactly the group's current deadline. A
+// deadline inherited from the previous run may be later, and the voters have recorded it only for
+// the addresses that the group had then.
 //
 //quorate:rule join-by-answers
 func (g *groupView) canJoin(allowed election.Instant) bool { return allowed == g.deadline }
 
-// joinProbed takes the answer of the LAN about addresses that are to join the group. If another host has one of them, they do not
-// join, and the LAN is asked again later. The group goes on serving its other addresses.
+// onJoinProbeResult handles the result of a conflict probe for joining addresses. If another host
+// uses one of them, none of them joins and the probe is repeated later. The group keeps serving its
+// other addresses.
 func (g *group) onJoinProbeResult(ev core.Probed) {
 	g.MarkDirty()
 	j := &g.joining
@@ -159,7 +169,8 @@ func (g *group) onJoinProbeResult(ev core.Probed) {
 	case ev.Err != nil:
 		g.LogForGroup(core.Error, "cannot ask the LAN whether the address is free", "error", ev.Err)
 		j.notBefore = g.Now.Add(kernelErrorBackoff)
-	case ev.MAC != "" && !slices.Contains(core.PlainAddrs(g.addrsToProbe(j.addrs)), ev.Addr): // meanwhile a router was heard that advertises it
+	case ev.MAC != "" && !slices.Contains(core.PlainAddrs(g.addrsToProbe(j.addrs)), ev.Addr):
+		// A VRRP router has since been seen advertising the address.
 	case ev.MAC != "":
 		j.notBefore = g.recordConflict(ev, "it does not join the group")
 	default:
@@ -168,8 +179,8 @@ func (g *group) onJoinProbeResult(ev core.Probed) {
 	}
 }
 
-// joined is called when the addresses are on their devices. If the kernel refused one, the whole group is shut, as if the kernel
-// had refused all of it.
+// onJoinResult handles the result of installing the joining addresses. If the kernel rejected one
+// of them, the whole group is closed, as after a failed initial installation.
 func (g *group) onJoinResult(ev core.EnsureResult) {
 	g.MarkDirty()
 	if ev.Err != nil {
@@ -185,8 +196,8 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 	}
 }
 
-// openFor returns for how long the group has been open, for the renewal. It is zero while some of its addresses are still to
-// come, because the other nodes must not take these for free.
+// openDuration returns how long the group has been open, for use in renewals. It returns zero while
+// some addresses have yet to join, so that peers do not assume those to be free of conflicts.
 func (g *groupView) openDuration() time.Duration {
 	if !g.resolved.known || len(g.joining.addrs) > 0 {
 		return 0
@@ -194,8 +205,8 @@ func (g *groupView) openDuration() time.Duration {
 	return max(g.Since(g.since), time.Microsecond)
 }
 
-// redefine takes over a definition in which the addresses stay where they are. The virtual routers are told if it changes
-// anything for them.
+// updateDefinition applies a definition that leaves the addresses and interfaces unchanged. It
+// updates the routes and rules, and the virtual routers if their settings differ.
 func (g *group) updateDefinition(def fsm.Group) {
 	same := core.SameVRRP(g.def.VRRP, def.VRRP) && g.def.Preempt == def.Preempt && slices.Equal(g.def.Advertised(), def.Advertised())
 	*g.def = def

@@ -17,8 +17,9 @@ import (
 
 const removeRetryInterval = 100 * time.Millisecond
 
-// An address that leaves an open group must be shut, removed, seen to be gone and forgotten, in this order. The other
-// addresses must not be shut or run out, and nothing may be released.
+// An address that leaves an open group must be fenced off, removed, confirmed gone and deleted from
+// the fence, in that order. The other addresses must neither close nor expire, and no release may
+// be sent.
 func TestAddressLeavesAnOpenGroup(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Addr, coretest.OtherAddr)
 	before := len(s.Emitted)
@@ -59,8 +60,8 @@ func TestAddressLeavesAnOpenGroup(t *testing.T) {
 	}
 }
 
-// If anything else happens in the meantime, the whole group must be shut. The release may be sent only when everything
-// is gone, including the address that left before.
+// If anything else happens while an address is leaving, the whole group must close. The release may
+// be sent only when all addresses are gone, including the one that was leaving.
 func TestCloseDuringAddressRemoval(t *testing.T) {
 	for name, do := range map[string]func(s *coretest.SingleNode){
 		"another owner": func(s *coretest.SingleNode) {
@@ -101,8 +102,9 @@ func TestCloseDuringAddressRemoval(t *testing.T) {
 	}
 }
 
-// However fast changes follow each other, the address that is in all of them must be served on. In the end exactly the addresses of
-// the last one must be on the host, behind an open fence.
+// However quickly changes follow each other, an address that is in all of them must be served
+// throughout. In the end exactly the addresses of the last change must be installed, with an open
+// fence.
 func TestConsecutiveAddressChanges(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -153,7 +155,8 @@ func TestConsecutiveAddressChanges(t *testing.T) {
 	}
 }
 
-// An address that joins a group must be asked for, fenced and put on the host by itself, and then announced.
+// An address that joins a group must be probed, given a fence entry and installed on its own, and
+// then announced.
 func TestAddressJoinsAnOpenGroup(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
 	s.SetAddresses(coretest.Addr, coretest.OtherAddr)
@@ -196,8 +199,8 @@ func TestAddressJoinsAnOpenGroup(t *testing.T) {
 	}
 }
 
-// If another host has an address, it must not join the group. The status must show that as a problem, and the other
-// addresses must be served.
+// An address that another host uses must not join the group. The status must report the conflict,
+// and the other addresses must still be served.
 func TestConflictOnJoiningAddress(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
 	s.SetAddresses(coretest.Addr, coretest.OtherAddr)
@@ -219,8 +222,8 @@ func TestConflictOnJoiningAddress(t *testing.T) {
 	}
 }
 
-// If an address goes to a group of another node, all of its old group must be released at once. Otherwise the other
-// node would have to wait for the voters' notes.
+// If an address moves to a group on another node, its old group must be released entirely and
+// immediately. Otherwise the other node would have to wait for the lease records to expire.
 func TestAddressForAnotherNode(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Addr, coretest.OtherAddr)
 	doc := s.State.Document
@@ -240,8 +243,8 @@ func TestAddressForAnotherNode(t *testing.T) {
 	}
 }
 
-// The next owner waits until what passed the fence has left the host: from when the
-// fence was shut, if that is known, and never before the addresses are gone.
+// The release waits until the frames that passed the fence have left the host. The wait counts from
+// the closing of the fence if that time is known, and never ends before the addresses are gone.
 func TestReleaseWaitsForQueuesToFlush(t *testing.T) {
 	for name, tt := range map[string]struct {
 		lifetime bool
@@ -271,7 +274,7 @@ func TestReleaseWaitsForQueuesToFlush(t *testing.T) {
 	}
 }
 
-// The result of a probe must not count for other addresses than those that were probed.
+// The result of a probe must apply only to the addresses that were probed.
 func TestOutdatedProbeResultIsIgnored(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())

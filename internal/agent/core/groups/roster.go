@@ -10,21 +10,24 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A roster lists the groups of a host by name and in a fixed order, so that the same events always have the same effects.
+// A groupTable indexes the groups by name and iterates over them in a fixed order, so that the same
+// events always produce the same effects.
 type groupTable struct {
 	byName map[string]*group
-	sorted []*group      // nil if it has to be made anew
-	chunks []*groupChunk // of the groups, in the same order
-	// sharers has the groups that can have an address on this host. It is nil if that has to be found out anew.
+	sorted []*group      // nil if it must be rebuilt
+	chunks []*groupChunk // partitions sorted, in the same order
+	// byAddr maps an address to the groups that may have it on this host. It is nil if it must be
+	// rebuilt.
 	byAddr map[netip.Addr][]*group
 }
 
-// A block has some of the groups, and sums up their standings in one. Where nothing in that concerns a step, the step need not look at
-// the groups. With a thousand of them that is most of the work.
+// A groupChunk is a run of groups with a cached summary of their lifecycles. A step skips every
+// chunk whose summary shows nothing to do, which saves most of the work when there are a thousand
+// groups.
 type groupChunk struct {
 	groups     []*group
 	cached     lifecycle
-	cacheValid bool // false if a group has changed since the sum was made
+	cacheValid bool // false if a group has changed since the summary was computed
 }
 
 const groupsPerChunk = 64
@@ -32,7 +35,7 @@ const groupsPerChunk = 64
 func (r *groupTable) add(g *group)    { r.byName[g.name], r.sorted = g, nil }
 func (r *groupTable) remove(g *group) { delete(r.byName, g.name); r.sorted = nil }
 
-// all returns the groups in order.
+// all returns the groups sorted by name, and rebuilds the chunks if necessary.
 func (r *groupTable) all() []*group {
 	if r.sorted == nil {
 		r.sorted = slices.SortedFunc(maps.Values(r.byName), func(a, chunk *group) int { return cmp.Compare(a.def.Name, chunk.def.Name) })
@@ -48,8 +51,8 @@ func (r *groupTable) all() []*group {
 	return r.sorted
 }
 
-// all returns what the groups of a block have in common: it is touched, has news or is present if one of them is, and is due when the
-// first of them is.
+// summary returns a lifecycle that aggregates the chunk's groups. It is dirty, advanced or present
+// if any group is, and due when the earliest group is.
 func (c *groupChunk) summary() *lifecycle {
 	if !c.cacheValid {
 		c.cached, c.cacheValid = lifecycle{phase: idle}, true
@@ -64,8 +67,8 @@ func (c *groupChunk) summary() *lifecycle {
 	return &c.cached
 }
 
-// each calls do for all groups of which something is true, in order. That includes a group of which it becomes true meanwhile, if its
-// turn is still to come.
+// forEachMatching calls fn, in order, for each group whose lifecycle satisfies match. That includes
+// a group that starts to match during the iteration, if the iteration has not yet passed it.
 func (r *groupTable) forEachMatching(match func(*lifecycle) bool, fn func(*group)) {
 	r.all()
 	for _, chunk := range r.chunks {
@@ -83,20 +86,21 @@ func (r *groupTable) forEachMatching(match func(*lifecycle) bool, fn func(*group
 func isDirty(s *lifecycle) bool     { return s.dirty }
 func wasAdvanced(s *lifecycle) bool { return s.advanced }
 
-// wake returns when the first group is due, or zero if none is.
+// nextWakeup returns the earliest instant at which a group is due, or zero if none is.
 func (r *groupTable) nextWakeup(now election.Instant) (at election.Instant) {
 	r.all()
 	for _, chunk := range r.chunks {
 		s := chunk.summary()
 		at = core.Earliest(at, s.dueAt, s.routerDueAt)
-		if s.dirty { // another group has touched it after its turn
+		if s.dirty { // another group marked it dirty after it was advanced
 			at = core.Earliest(at, now)
 		}
 	}
 	return at
 }
 
-// Idle reports whether no group is on the host, on its way there, or being removed.
+// AllGroupsIdle reports whether no group is being opened, served or removed on this host, and no
+// connections are being relayed.
 func (r *groupTable) AllGroupsIdle() bool {
 	r.all()
 	return !slices.ContainsFunc(r.chunks, func(b *groupChunk) bool { return b.summary().isPresent() })

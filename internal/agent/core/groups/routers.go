@@ -11,14 +11,15 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// vrrpView returns what the group's virtual routers decide by, and lets them act on the group.
+// routerView returns the group's state in the form that its virtual routers need, and allows them
+// to act on the group.
 func (g *group) routerView() vrouter.View {
 	v := g.readOnlyRouterView()
 	v.Group = g
 	return v
 }
 
-// vrrpFacts returns the same for a question to them, which changes nothing.
+// readOnlyRouterView is like routerView, but only for queries that change nothing.
 func (g *groupView) readOnlyRouterView() vrouter.View {
 	return vrouter.View{Set: &g.vrrp, NodeState: g.NodeState, Ports: g.groups.Ports, Def: g.def, Priority: g.advertPriority(), Open: g.isOpen(), Active: g.phase == active}
 }
@@ -28,8 +29,8 @@ func (g *group) AdvertiseNow(addrs []vipctl.Address) {
 }
 func (g *group) Resign(addrs []vipctl.Address) { g.announcers.Adverts.Resign(addrs) }
 
-// Repeat announces addresses of an open group once more, besides the schedule, because some host may have forgotten them or
-// believed another one.
+// Reannounce announces addresses of an active group again, outside the regular schedule, because a
+// neighbour may have forgotten them or learned another host's MAC address.
 func (g *group) Reannounce(addrs []vipctl.Address) {
 	if g.phase == active {
 		g.announcers.LAN.Repeat(g.FilterPresent(addrs))
@@ -37,8 +38,9 @@ func (g *group) Reannounce(addrs []vipctl.Address) {
 	}
 }
 
-// Competes is called when a router outside was heard to advertise these addresses. That router answers for them in competition
-// with this node, and this is no address conflict. So an earlier conflict about them is void.
+// OnExternalAdvert is called when a VRRP router outside the cluster advertises these addresses.
+// That router competes for them by VRRP, which is not an address conflict, so any conflict recorded
+// for them is cleared.
 func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
 	if g.fault.reason == election.UnfitConflict && slices.Contains(core.PlainAddrs(addrs), g.conflict.addr) {
 		g.fault = fault{}
@@ -47,23 +49,23 @@ func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
 	}
 }
 
-// forbidden returns the reason why the routers that are heard do not let this node hold the group, or an empty text if they do.
-// That can only forbid what the lease allows.
+// vrrpBlockReason returns why other VRRP routers prevent this node from holding the group, or "" if
+// they do not. VRRP can only restrict what the lease allows.
 func (g *groupView) vrrpBlockReason() string {
 	return g.readOnlyRouterView().BlockReason(g.resolved.conflictFree)
 }
 
-// unasked returns the addresses for which the LAN has to be asked whether another host has them.
+// addrsToProbe returns those of the addresses that need a conflict probe.
 func (g *groupView) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
 	if g.def.Routed() {
-		return nil // there is no LAN that could be asked
+		return nil // a group announced by BGP has no LAN to probe
 	}
 	return g.vrrp.AddrsToProbe(g.def, addrs)
 }
 
-// yielded reports whether only the routers outside keep this node from opening the group, while it has the lease. The renewal
-// says so, and then the leader does not name another owner. That one would find the same, or might not hear the router that this
-// node hears.
+// hasYielded reports whether this node has the lease and only VRRP routers outside the cluster keep
+// it from opening the group. The renewal reports this so that the leader does not reassign the
+// group. Another owner would yield too, or might not receive the adverts that this node receives.
 func (g *groupView) hasYielded() bool {
 	if g.phase != waiting || g.vrrpBlockReason() == "" {
 		return false
@@ -72,23 +74,26 @@ func (g *groupView) hasYielded() bool {
 	return ok
 }
 
-// adaptRouters tells all virtual routers what they can send now.
+// updateRouters re-evaluates for all virtual routers which adverts they can send.
 func (h *Groups) updateRouters() {
 	for _, g := range h.all() {
 		g.routerView().Refresh()
 	}
 }
 
-// sourceChanged is called when adverts leave from another address of this host, or when none can be sent.
+// onAdvertSourceChanged handles a change of the source address of this host's adverts, including
+// the loss of any usable source.
 func (h *Groups) onAdvertSourceChanged(ev core.SourceChanged) {
 	h.Ports.UpdateSource(h.Now, ev)
 	h.updateRouters()
-	h.RenewSoon() // the other nodes must know whose adverts these are
+	h.RenewSoon() // peers must recognise these adverts as this node's
 }
 
-// NameInsiders makes known which adverts are the cluster's own. These come from the source addresses that the other nodes state,
-// and from the addresses where they listen. A silent node stays on the list, because its last adverts are no claim either. A node
-// that is not on the list yet counts as a stranger, and so nothing is opened until its next renewal.
+// RefreshClusterAdvertSources tells the VRRP speaker and the virtual routers which adverts come
+// from the cluster itself. Their sources are the peers' node addresses and the advert source
+// addresses that the peers report. An unreachable node stays on the list, because its last adverts
+// must not count as a foreign router's either. A node that is not yet listed counts as a foreign
+// router, so nothing opens until its next renewal arrives.
 func (h *Groups) RefreshClusterAdvertSources() {
 	var sources []netip.Addr
 	for _, n := range h.Nodes() {

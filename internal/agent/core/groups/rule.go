@@ -10,11 +10,13 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// With election: vrrp nobody names an owner (Unfenced). Groups are held as their vrrpcompat.Routers decide, and this file has what is
-// different then. In a cluster routers outside can only forbid what the voters allow.
+// This file contains what differs in standalone mode (election: vrrp, core.Config.Unfenced). No
+// leader assigns owners there, and each group is held as its vrrpcompat.Router instances decide. In
+// a cluster, by contrast, outside routers can only restrict what the voters allow.
 
-// priority returns what the group's adverts state: the priority of the document and, without a cluster, what checks and tracked devices
-// add to it. RFC 9568, section 6.1, allows 1 to 254, and 255 for the owner of the addresses, who keeps that.
+// advertPriority returns the priority for the group's adverts: the configured one, adjusted in
+// standalone mode by the weights of health checks and tracked interfaces. RFC 9568, section 6.1,
+// allows 1 to 254 and reserves 255 for the address owner, whose priority is never adjusted.
 func (g *groupView) advertPriority() vrrpcompat.Priority {
 	p := vrrpcompat.Priority(g.def.VRRP.Priority)
 	if !g.Unfenced || p == vrrpcompat.Owner {
@@ -23,7 +25,8 @@ func (g *groupView) advertPriority() vrrpcompat.Priority {
 	return vrrpcompat.Priority(min(max(int(p)+g.healthStatus().priorityAdjustment, 1), int(vrrpcompat.Owner)-1))
 }
 
-// resign decides, while the group is still open, which adverts are sent after it was closed.
+// prepareFinalAdverts decides which adverts to send after the group has closed. It must be called
+// while the group is still open.
 func (g *group) prepareFinalAdverts() {
 	if g.Unfenced {
 		g.routerView().RestartActive()
@@ -32,7 +35,8 @@ func (g *group) prepareFinalAdverts() {
 	}
 }
 
-// askAhead asks the LAN while the Routers still wait.
+// probeWhileBackup starts the conflict probe in standalone mode while the virtual routers are still
+// waiting to become active.
 func (g *group) probeWhileBackup() {
 	if !g.Unfenced || !g.needsProbe() {
 		return
@@ -42,7 +46,8 @@ func (g *group) probeWhileBackup() {
 	}
 }
 
-// describeAlone leaves out of a status what only a cluster has, such as a named owner.
+// adjustStandaloneStatus removes from v the information that exists only in a cluster, such as an
+// assigned owner, and substitutes the VRRP state.
 func (g *groupView) adjustStandaloneStatus(v *core.VIPStatus) {
 	v.Owner, v.LeaseRemainingMS = "", 0
 	if g.phase == active {
@@ -56,11 +61,12 @@ func (g *groupView) adjustStandaloneStatus(v *core.VIPStatus) {
 	}
 }
 
-// lastHolder reports whether the whole cluster lets the group go, because it is certain that no other node can hold it. Only then
-// may the routers outside be told to take over at once. At a planned move they would claim the group.
+// isLastHolder reports whether the cluster as a whole is giving up the group, because no other node
+// can hold it. Only then may outside routers be told to take over immediately. During a planned
+// move they would take the group from the next owner.
 func (g *groupView) isLastHolder() bool {
 	if _, wants := g.shouldHold(); wants {
-		return false // the group is let go only for a moment
+		return false // the group is closed only temporarily
 	}
 	if g.deleted {
 		return !g.hasSuccessorGroup()
@@ -70,7 +76,8 @@ func (g *groupView) isLastHolder() bool {
 	return unassigned || g.isOwner() && !g.isStale() && g.HasNoOtherCandidate(g.name)
 }
 
-// lives reports whether another group of the document has an address of this one, or its virtual router id.
+// hasSuccessorGroup reports whether a configured group uses one of this deleted group's addresses
+// or its virtual router ID.
 func (g *groupView) hasSuccessorGroup() bool {
 	return slices.ContainsFunc(g.State.Document.Groups, func(o fsm.Group) bool {
 		return o.VRRP.ID == g.def.VRRP.ID ||

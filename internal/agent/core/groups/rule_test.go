@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// With election: vrrp, a router must send a lower priority while a check with a weight fails, so that another one takes
-// over. When the check passes it must send the old priority again.
+// With election: vrrp, a router must advertise a lower priority while a weighted health check
+// fails, so that another router takes over. It must restore the priority when the check passes.
 func TestStandaloneCheckLowersPriority(t *testing.T) {
 	l := coretest.NewLAN(t)
 	a := l.AddWithCheck("a", 150, -60)
@@ -33,8 +33,8 @@ func TestStandaloneCheckLowersPriority(t *testing.T) {
 	a.LastTime("advert ipv4 150")
 }
 
-// If a check with weight 0 fails, the router must go to Initialize and give the group up with priority 0, because
-// nobody names another owner here.
+// If a health check of weight 0 fails, a standalone router must enter the Initialize state and give
+// up the group with priority 0, because no leader reassigns it.
 func TestStandaloneCheckStopsRouter(t *testing.T) {
 	l := coretest.NewLAN(t)
 	a := l.AddWithCheck("a", 150, 0)

@@ -7,8 +7,9 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// sharing returns the groups that can have an address on this host: by the document, or because they had it there before. It
-// keeps a table, because a thousand groups that begin at once would otherwise each ask all others.
+// groupsWithAddr returns the groups that may have addr on this host, because it is configured for
+// them or they installed it earlier. The index avoids quadratic work when a thousand groups open at
+// once.
 func (r *groupTable) groupsWithAddr(addr netip.Addr) []*group {
 	if r.byAddr == nil {
 		r.byAddr = map[netip.Addr][]*group{}

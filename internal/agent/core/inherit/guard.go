@@ -14,39 +14,45 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// After an address has left this host, something here may still speak as it: IPv6 sockets keep their source address,
-// and translated connections go on. So the fence also has a list of addresses as which this host must not speak unless
-// a deadline allows it. This file keeps that list. Every address of the document is on it, on every member and at all
-// times.
+// After a VIP has left this host, local traffic may still use it as its source: IPv6 sockets keep
+// their source address, and NAT connections continue. The fence therefore has a blocklist of
+// addresses that this host must not send from without an unexpired deadline. This file maintains
+// the blocklist. Every configured VIP is on it, on every member and at all times.
 
-// A GuardList is the list of guarded addresses that the fence has. It also knows which addresses are not on the list,
-// and why.
+// A Blocklist maintains the fence's list of blocked addresses. It also tracks which VIPs are not on
+// the list, and why.
 type Blocklist struct {
 	*core.NodeState
 
-	blocked     map[netip.Addr]bool
-	preexisting map[netip.Addr]bool           // not on the list, because this host had the address before the document named it
-	manual      map[netip.Addr]vipctl.Address // where somebody else has put addresses of the document, by vipctl.Address.OnLink
-	needsRetry  bool                          // the fence has not taken the list yet
+	blocked map[netip.Addr]bool
+	// Preexisting holds the VIPs that are not blocked, because this host had them before they were
+	// configured.
+	preexisting map[netip.Addr]bool
+	// Manual holds the VIPs that were added outside quorate, keyed by vipctl.Address.OnLink.
+	manual     map[netip.Addr]vipctl.Address
+	needsRetry bool // the last write to the fence failed
 
-	loopback        core.Loopback
-	realServerAddrs []netip.Addr // addresses on the list for which this host is a real server: see served.go
+	loopback core.Loopback
+	// realServerAddrs are the blocked addresses for which this host is a real server. See
+	// realserver.go.
+	realServerAddrs []netip.Addr
 }
 
-// NewGuard returns a list that begins with the one of the earlier process.
+// NewBlocklist returns a Blocklist that starts with the list of the previous run.
 func NewBlocklist(s *core.NodeState) *Blocklist {
 	return &Blocklist{NodeState: s, blocked: slicesx.Set(initialBlocklist(s.InitialBlocklist)), preexisting: map[netip.Addr]bool{}}
 }
 
-// guardedBefore returns the list with which a new process begins, which is that of the process before it. If it began
-// with an empty list, it would misjudge an address that somebody has put on this host in between: that would seem to
-// have been there all along.
+// initialBlocklist returns the list that a new process starts with, which is that of the previous
+// run. With an empty list, a VIP that was added manually between the runs would be mistaken for a
+// preexisting address.
 //
 //quorate:rule guard-outlives
 func initialBlocklist(on []netip.Addr) []netip.Addr { return on }
 
-// Look updates the list after a look at the host. foreign has the addresses that somebody else has put there, and
-// standing says on which devices those are that the document has. Look reports whether standing has changed.
+// Update recomputes the blocklist after the host has been reconciled. foreign lists the addresses
+// that were added outside quorate, and manualVIPs lists, with their interfaces, those that are
+// configured VIPs. Update reports whether the manually added VIPs have changed.
 func (b *Blocklist) Update(foreign []netip.Addr, lo core.Loopback, manualVIPs []vipctl.Address) (changed bool) {
 	prevManual := b.manual
 	b.loopback = lo
@@ -90,12 +96,13 @@ func (b *Blocklist) Update(foreign []netip.Addr, lo core.Loopback, manualVIPs []
 	return !maps.Equal(prevManual, b.manual)
 }
 
-// servedElsewhere reports whether another node has the address open. A node opens an address only when nobody else
-// answers for it, so this host was silent then. If it spoke as the address now, two hosts would answer.
+// isServedElsewhere reports whether another node has the VIP open. A node opens a VIP only if no
+// other host replies for it, so this host was not using it then. If this host sent from it now, two
+// hosts would serve it.
 //
 //quorate:rule guard-what-is-served
 func (b *Blocklist) isServedElsewhere(a netip.Addr) bool {
-	if a == b.Self.Address.Addr() { // without its own address this host could not be a node
+	if a == b.Self.Address.Addr() { // the node cannot work without its own address
 		return false
 	}
 	for _, def := range b.State.Document.Groups {
@@ -111,25 +118,25 @@ func (b *Blocklist) isServedElsewhere(a netip.Addr) bool {
 	return false
 }
 
-// Taken reports whether somebody else has put an address of the group on this host.
+// HasManualVIP reports whether a VIP of the group was added to this host outside quorate.
 func (b *Blocklist) HasManualVIP(def fsm.Group) bool {
 	return len(b.manual) > 0 && len(b.manualVIPs(def)) > 0
 }
 
-// Unfit returns the reason why this host cannot hold the group, or zero if it can. If somebody else has put an address
-// of the group on this host, it cannot: a device has an address only once, and that one would not come and go with the
-// lease.
+// Ineligibility returns the reason why this host cannot hold the group, or zero if it can. A
+// manually added VIP makes the host ineligible: an interface can have an address only once, and the
+// manual one would not follow the lease.
 func (b *Blocklist) Ineligibility(def fsm.Group) election.Unfit {
 	switch {
 	case !b.HasManualVIP(def):
 		return 0
-	case b.State.Level == 0: // nodes of the first version ignore a renewal that has a reason which they do not know
+	case b.State.Level == 0: // Nodes of the first version ignore a renewal with an unknown reason.
 		return election.UnfitKernel
 	}
 	return election.UnfitByHand
 }
 
-// TakenText names the addresses of the group that somebody else has put here, and says what to do.
+// ManualVIPProblem describes the group's manually added VIPs and how to fix them.
 func (b *Blocklist) ManualVIPProblem(def fsm.Group) string {
 	return strings.Join(slicesx.Map(b.manualVIPs(def), b.manualVIPMessage), "; ")
 }
@@ -143,8 +150,8 @@ func (b *Blocklist) manualVIPs(def fsm.Group) (out []netip.Addr) {
 	return out
 }
 
-// takenText says what to do about an address that somebody else has put here. The daemon never removes such an address
-// itself, because the mistake may be in the document.
+// manualVIPMessage explains how to fix a manually added VIP. The daemon never removes such an
+// address itself, because the mistake may be in the cluster configuration.
 func (b *Blocklist) manualVIPMessage(a netip.Addr) string {
 	if !b.blocked[a.WithZone("")] {
 		return preexistingMessage(a)
@@ -157,17 +164,17 @@ func (b *Blocklist) manualVIPMessage(a netip.Addr) string {
 		"Remove it: ip address del %[1]s dev %[2]s, and from this host's own network settings", at.Prefix, at.Link, effect)
 }
 
-// foreignText explains why such an address is not guarded: a typing error in the document must not cut a host off from
-// its own address.
+// preexistingMessage explains why a preexisting address is not blocked: a typo in the cluster
+// configuration must not cut a host off from its own address.
 func preexistingMessage(a netip.Addr) string {
 	return fmt.Sprintf("%s is a virtual address of the cluster, and this host had it before: somebody else has put it there. "+
 		"This host is not kept from speaking as it. Correct the document, or remove the address from this host", a)
 }
 
-// toGuard returns the addresses that belong on the list. These are all of the document, except for groups for which
-// this host may speak without owning them (speaks_for). Such a host is a real server, and must not answer ARP for the
-// address. If it does, it would attract the packets that are meant for the owner, and so the address is guarded all the
-// same.
+// addrsToBlock returns the addresses that belong on the blocklist: all configured VIPs, except
+// those of the groups in speaks_for. A host with speaks_for is a real server and must not reply to
+// ARP for the VIP. If it does, it would attract packets meant for the owner, so the VIP is blocked
+// anyway.
 //
 //quorate:rule guard-by-document
 func (b *Blocklist) addrsToBlock() []netip.Addr {
@@ -180,15 +187,16 @@ func (b *Blocklist) addrsToBlock() []netip.Addr {
 	return out
 }
 
-// answersFor reports whether this host would answer ARP for an address of the group that others have put here.
+// wouldReplyToARP reports whether this host would reply to ARP for a manually added VIP of the
+// group.
 func (b *Blocklist) wouldReplyToARP(def fsm.Group) bool {
 	return b.HasManualVIP(def) || slices.ContainsFunc(def.Addrs(), func(a netip.Addr) bool {
 		return slices.Contains(b.loopback.Addrs, a) && !IsRealServerSetup(a, b.loopback)
 	})
 }
 
-// exempt reports whether the configuration file allows this host to speak as the address without owning it, as a real
-// server behind a load balancer does.
+// isExempt reports whether the configuration file allows this host to send from the VIP without
+// owning it, as a real server behind a load balancer does.
 func (b *Blocklist) isExempt(a netip.Addr) bool {
 	return slices.ContainsFunc(b.SpeaksFor, func(group string) bool {
 		def, ok := b.State.Document.Group(group)
@@ -196,20 +204,20 @@ func (b *Blocklist) isExempt(a netip.Addr) bool {
 	})
 }
 
-// mayForget reports whether an address that is no longer in the document may leave the list. It stays there until
-// somebody else has put it on this host. Otherwise a later document might name the address again while this host is cut
-// off and does not hear of it.
+// mayUnblock reports whether an address that is no longer a configured VIP may leave the blocklist.
+// It stays until it is added to this host outside quorate. Otherwise a later configuration could
+// make it a VIP again while this host is partitioned and unaware of the change.
 //
 //quorate:rule guard-after-document
 func mayUnblock(a netip.Addr, foreign []netip.Addr) bool { return slices.Contains(foreign, a) }
 
-// Forget deletes the entries of addresses that were seen to be gone. From then on the fence treats these addresses as
-// if they were on the list.
+// DeleteFenceEntries deletes the fence entries of addresses whose removal has been confirmed. The
+// fence then treats these addresses as if they were on the blocklist.
 func (b *Blocklist) DeleteFenceEntries(group string, addrs []netip.Addr) {
 	b.Emit(core.ClearFence{Group: group, Addrs: addrs})
 	isRealServer := false
 	for _, a := range addrs {
-		a = a.WithZone("") // the fence guards a link-local address on all links of the cluster
+		a = a.WithZone("") // the fence blocks a link-local VIP on all of the cluster's links
 		if b.isExempt(a) {
 			delete(b.blocked, a)
 			isRealServer = true
@@ -218,13 +226,13 @@ func (b *Blocklist) DeleteFenceEntries(group string, addrs []netip.Addr) {
 			isRealServer = isRealServer || slices.Contains(b.realServerAddrs, a)
 		}
 	}
-	if isRealServer { // a real server goes on serving after it has lost the group
+	if isRealServer { // a real server keeps serving after it has lost the group
 		b.push()
 	}
 }
 
-// Problems returns a sentence for each address that somebody else has put on this host, and for each one on the
-// loopback device that does not serve well.
+// Problems returns a message for each manually added VIP, and for each misconfigured VIP on the
+// loopback interface.
 func (b *Blocklist) Problems() (out []string) {
 	for _, a := range sortedAddrs(b.preexisting) {
 		out = append(out, preexistingMessage(a))
@@ -246,7 +254,8 @@ func (b *Blocklist) push() {
 	b.Emit(core.SetBlocklist{Addrs: sortedAddrs(b.blocked), RealServerAddrs: b.realServerAddrs})
 }
 
-// Took notes whether the fence has taken the list. If not, it is sent again after the next look at the host.
+// OnResult records whether the fence accepted the list. If it did not, the next Update sends the
+// list again.
 func (b *Blocklist) OnResult(ev core.BlocklistResult) {
 	b.SetProblem("the fence does not take the list of addresses that this host must not speak as, and it is tried again", ev.Err)
 	b.needsRetry = ev.Err != nil

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// Every address of the document must be on the list of every member, even of one that has never held any. It must stay
-// there when the document no longer names it.
+// Every configured VIP must be on the blocklist of every member, even one that has never held a
+// group. It must stay there after it is removed from the configuration.
 func TestBlocklistFollowsConfig(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
@@ -33,8 +33,8 @@ func TestBlocklistFollowsConfig(t *testing.T) {
 	s.WantBlocklist("when the administrator has put it here", coretest.Addr.Addr())
 }
 
-// A typing error in the document must not cut a host off from its own address. But an address that somebody puts there
-// after it has become a virtual one must stay silent.
+// A typo in the configuration must not cut a host off from its own address. An address that is
+// added manually after it became a VIP must stay blocked.
 func TestBlocklistSparesPreexistingAddress(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Foreign = []netip.Addr{coretest.Addr.Addr()}
@@ -63,8 +63,8 @@ func TestBlocklistSparesPreexistingAddress(t *testing.T) {
 	}
 }
 
-// A new process must begin with the list of the one before. Otherwise it would think that an address which somebody has
-// put here in between was here first.
+// A new process must start with the blocklist of the previous run. Otherwise it would mistake a VIP
+// that was added manually between the runs for a preexisting address.
 func TestBlocklistSurvivesRestart(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	cfg := s.Core.Config
@@ -89,7 +89,7 @@ func ownedAndLost(s *coretest.SingleNode) []Effect {
 	})
 }
 
-// A real server behind a load balancer speaks as an address that another node owns.
+// A real server behind a load balancer may send from a VIP that another node owns.
 func TestBlocklistExemptsSpeaksFor(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	cfg := s.Core.Config
@@ -108,9 +108,9 @@ func TestBlocklistExemptsSpeaksFor(t *testing.T) {
 	}
 }
 
-// A host may have been a real server before there was the key speaks_for. It must be recognised by its loopback device.
-// If it answers ARP for the address there, that may be a mistake, and it must be silent. In both cases its status must
-// say what to write.
+// A real server that predates speaks_for must be recognized by its loopback interface. If it
+// replies to ARP for the VIP, that may be a mistake, and the VIP must be blocked. In both cases the
+// status must name the setting to add.
 func TestBlocklistDetectsRealServer(t *testing.T) {
 	six := netip.MustParsePrefix("2001:db8::9/64")
 	s := coretest.NewSingleNode(t, time.Hour)
@@ -149,8 +149,9 @@ func TestBlocklistDetectsRealServer(t *testing.T) {
 	serves("when the addresses are removed")
 }
 
-// Routers lead clients to whoever announces an address, also if that is on the loopback device of a host that is silent on the LAN. So no
-// such host is a real server, and none can own the group beside what others have put there.
+// Routers forward clients to any host that announces a VIP, even if the VIP is on the loopback
+// interface and ARP is disabled for it. Such a host is therefore not a real server, and cannot own
+// the group while the manually added VIP exists.
 func TestNoRealServerOnAFabric(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.BGPDocument()
@@ -172,7 +173,7 @@ func TestNoRealServerOnAFabric(t *testing.T) {
 	}
 }
 
-// If the fence did not take a list, the list must be sent again.
+// A blocklist that the fence rejected must be sent again.
 func TestBlocklistWriteIsRetried(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
@@ -196,8 +197,8 @@ func TestBlocklistWriteIsRetried(t *testing.T) {
 	}
 }
 
-// An address that somebody else has put on the host must stay there and stay silent. Other nodes must get the group,
-// and the status must say what to remove.
+// A manually added VIP must stay on the host and stay blocked. The group must move to another node,
+// and the status must name the address to remove.
 func TestManuallyAddedVIP(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
@@ -224,8 +225,8 @@ func TestManuallyAddedVIP(t *testing.T) {
 	}
 }
 
-// A link-local address that somebody has put on another link does not keep this host from holding the cluster's own. The document may call
-// the device of that one by another name than the kernel.
+// A link-local address that was manually added to another interface does not prevent this host from
+// holding the same VIP. The configuration may refer to the VIP's interface by an alternative name.
 func TestManuallyAddedLinkLocal(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
@@ -243,8 +244,8 @@ func TestManuallyAddedLinkLocal(t *testing.T) {
 	}
 }
 
-// If another node serves an address, this host did not answer for it when that began. So when the address comes back
-// with its host, it must not seem to be one that the host has always had.
+// If another node serves a VIP, this host was not using it when that node opened it. When this host
+// returns with the address, it must not be treated as preexisting.
 func TestBlocklistIncludesVIPServedElsewhere(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Foreign = []netip.Addr{coretest.Addr.Addr()}
@@ -254,8 +255,8 @@ func TestBlocklistIncludesVIPServedElsewhere(t *testing.T) {
 	s.WantBlocklist("with another node that serves it", coretest.Addr.Addr())
 }
 
-// A real server may speak as an address if it does not answer ARP for it. If it does, it would take the address from
-// its owner.
+// A real server may send from a VIP only if it does not reply to ARP for it. Otherwise it would
+// take the VIP's traffic from the owner.
 func TestRealServerThatRepliesToARP(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	cfg := s.Core.Config

@@ -8,7 +8,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// The fence may measure by a slow clock. So what was kept counts as open for longer than this process may hold it.
+// The fence may run on a slowed clock, so an adopted VIP counts as open for longer than this
+// process may hold it.
 func TestInheritedUntil(t *testing.T) {
 	over := election.Instant(time.Second)
 	p := Cleanup{adopted: []core.InheritedAddr{{Until: over.Add(-25 * time.Millisecond), ClosedBy: over}, {Until: 1, ClosedBy: 2}}}

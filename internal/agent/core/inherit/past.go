@@ -1,6 +1,7 @@
-// Package inherit keeps track of everything by which a host could still speak as an address although nobody wants it
-// to. This is what an earlier process left open, the frames in queues below the fence, and the addresses as which
-// nothing on this host may speak.
+// Package inherit tracks the ways in which a host could still send from a VIP that it should not be
+// using. Cleanup handles the fence entries and addresses of a previous run of the daemon,
+// QueueDelays covers frames in transmit queues below the fence, and Blocklist maintains the
+// addresses that nothing on this host may send from.
 package inherit
 
 import (
@@ -16,59 +17,64 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A Past keeps addresses over a restart of the process.
+// A Cleanup adopts or removes, at startup, the VIPs that a previous run left on the host.
 //
-// An earlier process leaves entries in the fence that are still open, and the voters' notes of them run at least as
-// long. So it is safe to leave them open: that process could have held the addresses for just as long. The new process
-// takes them over as an open group with the deadline that the kernel has. From then on only answers to its own
-// questions can extend that.
+// The previous run leaves fence entries that are still open, and the voters' lease records last at
+// least as long. Leaving the entries open is therefore safe: the previous run could have held the
+// VIPs for just as long. The new process adopts them as an open group with the deadline that is in
+// the kernel. From then on only replies to its own renewals can extend the deadline.
 type Cleanup struct {
 	*core.NodeState
 	blocklist *Blocklist
 	queues    *QueueDelays
 
-	Done     bool             // the host has nothing left of the earlier process except what was kept
-	gen      uint64           // the number of the removal that is under way; zero if there is none
-	revision uint64           // the revision of the document whose addresses are being removed; 0 if only those in shut are
-	RetryAt  election.Instant // when a removal that failed is tried again
+	Done bool   // the host has no stale state except the adopted VIPs
+	gen  uint64 // Gen of the removal in flight; zero if there is none
+	// Revision is the configuration revision whose VIPs are being removed, or 0 if only those in
+	// closed are.
+	revision uint64
+	RetryAt  election.Instant // when a failed removal is retried
 
-	open    []core.InheritedAddr            // what was found on the host, and is still open
-	closed  []netip.Addr                    // addresses that were shut, and whose entries are deleted when they are gone
-	toAdopt map[string][]core.InheritedAddr // by group, what the present sweep leaves alone
-	adopted []core.InheritedAddr            // what was kept, of all groups
-	// leaves is when the last frame of the earlier process has left the queues.
+	open []core.InheritedAddr // inherited VIPs whose fence entries are still open
+	// VIPs whose fence entries are closed, and deleted after removal.
+	closed  []netip.Addr
+	toAdopt map[string][]core.InheritedAddr // by group, the VIPs that the current removal spares
+	adopted []core.InheritedAddr            // adopted VIPs of all groups
+	// drainedAt is when the last frame of the previous run has left the transmit queues.
 	drainedAt election.Instant
 }
 
-// NewPast returns the past of a process that does not know yet what is on the host: see Found.
+// NewCleanup returns a Cleanup that has not loaded the inherited addresses yet. See Init.
 func NewCleanup(s *core.NodeState, g *Blocklist, q *QueueDelays) *Cleanup {
 	return &Cleanup{NodeState: s, blocklist: g, queues: q}
 }
 
-// heldBack reports whether an earlier process has left something open on a device whose queues hold frames back. That
-// process may have told the voters about shorter queues.
+// hasQueueDelay reports whether the previous run left a VIP open on an interface whose queues delay
+// frames. That run may have reported a shorter delay to the voters.
 //
 //quorate:rule queue-keeps-nothing
 func (c *Cleanup) hasQueueDelay() bool {
 	return slices.ContainsFunc(c.open, func(l core.InheritedAddr) bool {
-		if l.Addr.Prefix.IsSingleIP() { // routers may lead to it, on whichever device it is
+		if l.Addr.Prefix.IsSingleIP() { // A routed VIP can use any interface.
 			return c.queues.MaxDelay(c.Now).For > election.GraceBPF
 		}
 		return c.queues.Delay(c.Now, l.Addr.Link).For > election.GraceBPF
 	})
 }
 
-// withoutLog reports whether the log was empty at the start. Then everything that was found is shut: this can be
-// another cluster of the same name, whose voters have no notes of the earlier process.
+// startedWithEmptyLog reports whether the Raft log was empty at startup. Nothing is adopted in that
+// case: this may be a different cluster with the same name, whose voters have no lease records for
+// the previous run.
 //
 //quorate:rule inherit-by-log
 func (c *Cleanup) startedWithEmptyLog() bool { return c.LogAtStart.LastCommand == 0 }
 
-// DropUnfit shuts and removes at once what an earlier process left, if this host may not hold anything. That is so if
-// a device has no fence to look at the deadlines, or if a queue below the fence may hold frames back for longer.
+// DropIfIneligible immediately closes and removes the inherited VIPs if this host may not hold any.
+// That is the case if the log was empty, if an interface lacks the fence, if the cluster is
+// superseded, or if a queue below the fence may delay frames.
 //
-// It also removes what has run out before it is known to which group it belongs. There may never be a sweep if the rest
-// of the cluster no longer knows this node.
+// It also removes inherited VIPs that expire before their group is known. The full cleanup may
+// never run if the rest of the cluster no longer knows this node.
 //
 //quorate:rule inherit-when-fit
 func (c *Cleanup) DropIfIneligible() {
@@ -81,8 +87,8 @@ func (c *Cleanup) DropIfIneligible() {
 	}
 }
 
-// remove has everything removed that is not kept. It replaces a removal that is under way. Addresses are removed from
-// whichever device an earlier process has put them on.
+// startRemoval removes everything that is not adopted, superseding any removal in flight. Addresses
+// are removed from whichever interface the previous run installed them on.
 func (c *Cleanup) startRemoval() {
 	c.gen, c.RetryAt = c.NextGen(), 0
 	var e core.Ensure
@@ -102,12 +108,13 @@ func onAnyLink(a netip.Addr) vipctl.Address {
 	return vipctl.Address{Prefix: netip.PrefixFrom(a, a.BitLen())}
 }
 
-// sweepRetry is the pause between two attempts to remove what an earlier process left. Until one succeeds, this node
-// holds nothing.
+// cleanupRetryInterval is the time between attempts to remove stale state. This node holds no group
+// until an attempt succeeds.
 const cleanupRetryInterval = time.Second
 
-// Removed takes the answer to that. The entries of addresses that were seen to be gone are deleted. It reports whether
-// the host is clean, so that from here on only this process holds anything there: see End.
+// OnEnsureResult handles the result of startRemoval and deletes the fence entries of the removed
+// addresses. It reports whether the host is clean, so that only this process holds VIPs there from
+// now on. See Finish.
 func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 	if c.gen == 0 || ev.Gen != c.gen {
 		return false
@@ -124,7 +131,7 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 		c.closed = nil
 	}
 	switch {
-	case c.revision == 0: // the documents follow when the log is replayed
+	case c.revision == 0: // the full cleanup starts once the log has been replayed
 		return false
 	case !c.isRevisionCurrent():
 		c.startRemoval()
@@ -133,15 +140,15 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 	return true
 }
 
-// Unshut is called when the fence could not be written. What an earlier process left runs out by itself, and is removed
-// all the same.
+// OnFenceFailed retries the removal after a failed fence write. The inherited fence entries expire
+// on their own, but the addresses must still be removed.
 func (c *Cleanup) OnFenceFailed() {
 	if c.gen != 0 {
 		c.gen, c.RetryAt = 0, c.Now
 	}
 }
 
-// Found takes over what the process found on the host when it started.
+// Init loads the inherited addresses that the process found at startup.
 func (c *Cleanup) Init() {
 	c.open = c.InheritedAddrs
 	if c.startedWithEmptyLog() {
@@ -149,7 +156,8 @@ func (c *Cleanup) Init() {
 	}
 }
 
-// shutAllBut shuts everything that is not kept, and reports whether there was anything.
+// closeAllExcept closes the fence for every inherited VIP that keep rejects, and reports whether
+// there was any.
 func (c *Cleanup) closeAllExcept(keep func(core.InheritedAddr) bool) bool {
 	var kept []core.InheritedAddr
 	var closed []netip.Addr
@@ -167,9 +175,9 @@ func (c *Cleanup) closeAllExcept(keep func(core.InheritedAddr) bool) bool {
 	return len(closed) > 0
 }
 
-// sortOut finds the groups that keep what an earlier process left of them, and shuts everything else. It returns what
-// all documents name that are remembered, except for those groups: the earlier process may not have known the latest
-// document.
+// planRemoval selects the groups that adopt their inherited VIPs and closes the fence for all
+// others. It returns the resources of every retained configuration revision except those of the
+// adopting groups, because the previous run may not have known the latest revision.
 func (c *Cleanup) planRemoval() (remove core.Resources) {
 	c.toAdopt = map[string][]core.InheritedAddr{}
 	var kept core.Resources
@@ -192,7 +200,7 @@ func (c *Cleanup) planRemoval() (remove core.Resources) {
 	return remove.Without(kept)
 }
 
-// add adds what a group can have on a host, on whichever device.
+// addGroupResources adds every resource that the group could have installed, on any interface.
 func addGroupResources(to *core.Resources, def *fsm.Group) {
 	for _, a := range def.Addrs() {
 		to.Addrs = append(to.Addrs, onAnyLink(a))
@@ -200,9 +208,9 @@ func addGroupResources(to *core.Resources, def *fsm.Group) {
 	to.RoutesAndRules = append(to.RoutesAndRules, slicesx.Difference(core.RoutesAndRules(def), to.RoutesAndRules)...)
 }
 
-// leftOf returns what an earlier process left of a group, if all of its addresses are there and open. Otherwise it
-// returns nothing. It also returns nothing for a group with a virtual MAC address, because the device for that is made
-// anew.
+// adoptableAddrs returns the inherited addresses of a group if all of its VIPs are present and
+// open, and nil otherwise. It also returns nil for a group with a virtual MAC address, because its
+// interface is recreated.
 func (c *Cleanup) adoptableAddrs(def fsm.Group) (out []core.InheritedAddr) {
 	for _, want := range def.Addresses {
 		zoned := core.AddressOnLink(def, "", want).OnLink()
@@ -217,8 +225,8 @@ func (c *Cleanup) adoptableAddrs(def fsm.Group) (out []core.InheritedAddr) {
 	return out
 }
 
-// InheritedUntil returns the last instant at which something may be open because of an earlier process's lease, or may
-// leave a queue into which it went then.
+// InheritedUntil returns the last instant at which a VIP may be open under the previous run's
+// lease, or at which a frame queued under that lease may leave the host.
 func (c *Cleanup) InheritedUntil() election.Instant {
 	until := c.drainedAt
 	for _, l := range c.adopted {
@@ -227,20 +235,21 @@ func (c *Cleanup) InheritedUntil() election.Instant {
 	return until
 }
 
-// MayRelease reports whether this process may send releases. A release ends every note that the voters have of the
-// group. An earlier process may have held an address as part of that group which is in another group now. So there is
-// no release until everything that was kept is gone, or is open only because of answers to this process.
+// MayRelease reports whether this process may send releases. A release ends all of the voters'
+// lease records for a group, and the previous run may have held a VIP in that group that now
+// belongs to another. Releases therefore wait until every adopted VIP is removed or is open only
+// under this process's own lease.
 //
 //quorate:rule release-outlives
 func (c *Cleanup) MayRelease() bool { return !c.Now.Before(c.InheritedUntil()) }
 
-// Outlived forgets what an earlier process left, for addresses that were seen to be gone.
+// ForgetRemoved stops tracking the adopted VIPs among addrs, whose removal has been confirmed.
 func (c *Cleanup) ForgetRemoved(addrs []vipctl.Address) {
 	c.adopted = slices.DeleteFunc(c.adopted, func(l core.InheritedAddr) bool { return slices.ContainsFunc(addrs, l.Addr.Is) })
 }
 
-// Begin starts the removal of what an earlier process left. It does so once. When that is done, this process may hold
-// addresses itself.
+// Start begins the full cleanup, once, as soon as the configuration is known and the log is
+// replayed. This process may hold groups after the cleanup has finished.
 func (c *Cleanup) Start() {
 	if !c.Done && c.revision == 0 && c.State.Document.Revision != 0 && c.isLogReplayed() {
 		c.revision = c.State.Document.Revision
@@ -248,24 +257,26 @@ func (c *Cleanup) Start() {
 	}
 }
 
-// knowsEarlierLife reports whether this node has applied all of the log that it had at the start. Only that log names
-// everything that the earlier process held. Before that, a group that was held may not be known yet, and its release
-// would come too early.
+// isLogReplayed reports whether this node has applied the whole log that it had at startup. Only
+// that log covers everything that the previous run held. Before then a held group may still be
+// unknown, and its release would come too early.
 //
 //quorate:rule sweep-replayed
 func (c *Cleanup) isLogReplayed() bool { return c.Voter.Caught() }
 
-// sweptAll reports whether the document is still the one with which the sweep began. Otherwise the sweep does not
-// count, because the earlier process may have held an address that only the newer document names.
+// isRevisionCurrent reports whether the configuration is unchanged since the removal began.
+// Otherwise the removal must be repeated, because the previous run may have held a VIP that only
+// the newer revision contains.
 //
 //quorate:rule sweep-all
 func (c *Cleanup) isRevisionCurrent() bool { return c.revision == c.State.Document.Revision }
 
-// End is called at the end of a sweep. The host has nothing left of an earlier process except what groups keep, and End
-// returns that by group.
+// Finish completes the cleanup and returns the adopted VIPs by group. The host has no other stale
+// state.
 func (c *Cleanup) Finish() map[string][]core.InheritedAddr {
 	toAdopt := c.toAdopt
-	for _, group := range slices.Sorted(maps.Keys(toAdopt)) { // in a fixed order, so that a replay ends in the same state
+	// Sort so that a replay yields the same state.
+	for _, group := range slices.Sorted(maps.Keys(toAdopt)) {
 		c.adopted = append(c.adopted, toAdopt[group]...)
 	}
 	c.Done, c.open, c.toAdopt = true, nil, nil
@@ -273,13 +284,13 @@ func (c *Cleanup) Finish() map[string][]core.InheritedAddr {
 	return toAdopt
 }
 
-// MayInherit reports whether a group may turn out to be open already. Until that is known, the results of its checks
-// and the state of its devices are not known either, and must not be a reason to move it.
+// MayInherit reports whether a group may turn out to be open already. Until that is known, its
+// health check results and interface states are unknown too, and must not cause a move.
 func (c *Cleanup) MayInherit(def fsm.Group) bool {
 	return !c.Done && slices.ContainsFunc(c.open, func(l core.InheritedAddr) bool { return slices.Contains(def.Addrs(), l.Addr.Prefix.Addr()) })
 }
 
-// Turn tries a removal again when that is due.
+// RetryIfDue retries a failed removal once RetryAt is reached.
 func (c *Cleanup) RetryIfDue() {
 	if c.IsDue(c.RetryAt) {
 		c.startRemoval()

@@ -12,8 +12,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// If a process finds out that this host may hold nothing before it knows what it may keep, it must shut and remove
-// everything at once. That also applies while a sweep is on its way that would leave it alone.
+// If a process learns that this host may hold nothing before it has decided which VIPs to adopt, it
+// must close and remove all of them immediately. This also applies while a removal that would spare
+// them is in flight.
 func TestIneligibleHostDropsInherited(t *testing.T) {
 	want := []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}
 	for name, tt := range map[string]struct {
@@ -56,9 +57,9 @@ func TestIneligibleHostDropsInherited(t *testing.T) {
 	}
 }
 
-// A node may not get its log, for instance because the others do not know it any more. Then it must not keep an address
-// whose deadline is over. It removes the address, tries again if that fails, and deletes the entry in the fence. A
-// reply that comes after the sweep must not count.
+// A node may never get its log, for example because the other nodes no longer know it. It must
+// still not keep a VIP whose deadline has passed: it removes the address, retries on failure, and
+// deletes the fence entry. A result that arrives after the cleanup must be ignored.
 func TestInheritedExpiresBeforeCleanup(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr)
 	want := []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}
@@ -91,8 +92,9 @@ func TestInheritedExpiresBeforeCleanup(t *testing.T) {
 	}
 }
 
-// If the fence cannot be shut for what an earlier process left, that runs out by itself, and must be removed all the same.
-// The agent leaves out the removal that follows such a write, so there must be another one without a write.
+// If the fence cannot be closed for inherited VIPs, their entries expire on their own, but the
+// addresses must still be removed. The agent skips the removal that follows a failed write, so
+// another removal must be issued without a write.
 func TestCleanupAfterFenceFailure(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr)
 	r.Step(FenceAttachResult{Err: coretest.ErrKernel})
@@ -102,7 +104,8 @@ func TestCleanupAfterFenceFailure(t *testing.T) {
 	}
 }
 
-// The same reply must not count after the sweep, because the address may be held again by then.
+// The result of such a removal must be ignored after the cleanup, because the VIP may be held again
+// by then.
 func TestLateRemovalResultIsIgnored(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr)
 	r.Step(FenceAttachResult{Err: coretest.ErrKernel})
@@ -115,9 +118,10 @@ func TestLateRemovalResultIsIgnored(t *testing.T) {
 	}
 }
 
-// A release ends all notes of its group. The earlier process may have held an address as part of this group that is in
-// another group now. So there must be no release while anything that was kept can be open by the lease of the earlier
-// process. Afterwards the release has the stamp of the instant at which the group was really let go.
+// A release ends all lease records of its group, and the previous run may have held a VIP in this
+// group that now belongs to another. No release may be sent while an adopted VIP can be open under
+// the previous run's lease. The delayed release carries the time at which the group was actually
+// released.
 func TestReleaseWaitsForInheritedLease(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.ThirdAddr) // nothing of web is on the host, so it has nothing to let go
 	r.FinishStartup("eth0")
@@ -141,8 +145,8 @@ func TestReleaseWaitsForInheritedLease(t *testing.T) {
 	}
 }
 
-// A node whose log was empty at the start cannot have the right to hold what it finds. It must shut it before anything
-// else.
+// A node whose log was empty at startup has no right to the VIPs that it finds. It must close their
+// fence entries first.
 func TestEmptyLogInheritsNothing(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr, coretest.ThirdAddr)
 	r.Start(election.LogAtStart{})
@@ -155,8 +159,8 @@ func TestEmptyLogInheritsNothing(t *testing.T) {
 	}
 }
 
-// A process that stands for election at once, because it was the leader before its restart, must be the only candidate.
-// So the others have to wait as long as the lease that they last heard of.
+// A former leader that campaigns immediately after its restart must be the only candidate. The
+// other nodes must therefore wait for the last lease that they know of.
 func TestRestartUnnoticed(t *testing.T) {
 	left := []InheritedAddr{{Until: election.Instant(time.Second)}, {Until: election.Instant(2 * time.Second)}}
 	for _, tt := range []struct {
@@ -175,8 +179,8 @@ const (
 	cleanupRetryInterval = time.Second
 )
 
-// A Sweep must look for the addresses that the document names when the sweep ends. There must be only one sweep at a
-// time.
+// The cleanup must cover the VIPs that are configured when it ends. Only one removal may be in
+// flight at a time.
 func TestCleanupFollowsConfig(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())
@@ -196,9 +200,9 @@ func TestCleanupFollowsConfig(t *testing.T) {
 	}
 }
 
-// A snapshot can be older than what an earlier process has held, and only the log behind it names the rest. So before
-// that log is applied the node must not sweep, ask for or release anything. It must also look for the addresses of
-// earlier documents.
+// A snapshot can be older than the groups that the previous run held, and only the log after it
+// covers the rest. The node must not clean up, request or release anything before that log is
+// applied. The cleanup must also cover the VIPs of earlier configuration revisions.
 func TestCleanupWaitsForLogReplay(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
 	s.Core.Voter = election.NewVoter(s.Self.ID, 0, 0, election.LogAtStart{LastCommand: 2, LastTerm: 1})

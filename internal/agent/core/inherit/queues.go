@@ -9,15 +9,15 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// Queues knows for how long the queues of the devices can hold a frame back.
+// QueueDelays tracks how long the transmit queues of each interface can delay a frame.
 type QueueDelays struct {
-	current       map[string]vipctl.Wait // by device, as the queues are now
-	previous      map[string]vipctl.Wait // as they were before; this counts until the instant in until
+	current       map[string]vipctl.Wait // by interface
+	previous      map[string]vipctl.Wait // earlier delays, which apply until previousUntil
 	previousUntil election.Instant
 }
 
-// Wait returns how long a frame can wait that leaves by the device. A queue that has become shorter counts as before
-// until it has sent what it held.
+// Delay returns how long a frame can be queued on the interface. After a queue is shortened, the
+// previous delay applies until its backlog has been sent.
 //
 //quorate:rule queue-outlasts
 func (q *QueueDelays) Delay(now election.Instant, link string) vipctl.Wait {
@@ -27,7 +27,7 @@ func (q *QueueDelays) Delay(now election.Instant, link string) vipctl.Wait {
 	return q.current[link]
 }
 
-// WaitAnywhere returns the longest time that a frame can wait that may leave by any device.
+// MaxDelay returns the longest delay of any interface.
 func (q *QueueDelays) MaxDelay(now election.Instant) (longest vipctl.Wait) {
 	for _, link := range q.Links() {
 		if w := q.Delay(now, link); w.For > longest.For {
@@ -37,14 +37,14 @@ func (q *QueueDelays) MaxDelay(now election.Instant) (longest vipctl.Wait) {
 	return longest
 }
 
-// Links returns the devices that hold frames back now, or did before.
+// Links returns the interfaces that delay frames now or did so before, sorted by name.
 func (q *QueueDelays) Links() []string {
 	all := slices.AppendSeq(slices.Collect(maps.Keys(q.current)), maps.Keys(q.previous))
 	slices.Sort(all)
 	return slices.Compact(all)
 }
 
-// Set notes for how long the queues of the devices can hold frames back from now on.
+// Set records the current delays of the interfaces.
 func (q *QueueDelays) Set(now election.Instant, delays map[string]vipctl.Wait) {
 	previous := map[string]vipctl.Wait{}
 	for _, link := range q.Links() {
@@ -53,13 +53,16 @@ func (q *QueueDelays) Set(now election.Instant, delays map[string]vipctl.Wait) {
 	q.current, q.previous, q.previousUntil = delays, previous, now.Add(q.MaxDelay(now).For)
 }
 
-// None reports whether no queue holds frames back.
+// IsEmpty reports whether no queue currently delays frames.
 func (q *QueueDelays) IsEmpty() bool { return len(q.current) == 0 }
 
-// DrainedAt returns when the frames that the fence let pass just before it was shut have left the host. Either the queues below the
-// fence were seen to have handed them to the devices, which send them within election.GraceBPF, or the longest time that all of this can
-// take is over. Until then the next owner must wait, as after a deadline. If it is not known when the fence was shut, frames may have
-// passed until the address was gone.
+// DrainedAt returns when the last frames that passed the fence before it closed have left the host.
+// Until then the next owner must wait, as it does after a deadline.
+//
+// The result is election.GraceBPF after the queues were seen to be drained (seen), or the
+// worst-case delay after the fence closed, whichever comes first, but never before the addresses
+// were removed (gone). If the closing time is unknown, frames may have passed until the addresses
+// were removed.
 //
 //quorate:rule drained-first
 func DrainedAt(gone, shut, seen election.Instant, longest time.Duration) election.Instant {

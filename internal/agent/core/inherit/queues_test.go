@@ -7,8 +7,9 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// The next owner must wait until the frames that passed the fence have left the host. This time counts from when the
-// fence was shut, if that is known. It never ends before the addresses are gone.
+// The next owner must wait until the frames that passed the fence have left the host. The wait
+// counts from the closing of the fence, if that time is known, and never ends before the addresses
+// are removed.
 func TestDrainedAt(t *testing.T) {
 	const ms = election.Instant(time.Millisecond)
 	for _, tt := range []struct {

@@ -9,21 +9,24 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A real server behind a load balancer has a virtual address on its loopback device, and answers as that address to the
-// packets that the balancer forwards. Its configuration file says so with the key speaks_for. Releases before that key
-// let such a host speak, but refuse a file that has the key. So a host that is being upgraded cannot have the key yet,
-// and one that goes back to an older release cannot keep it. If the settings of the host leave no doubt, it goes on
-// serving without the key.
+// A real server behind a load balancer has a VIP on its loopback interface, and replies from that
+// VIP to the packets that the balancer forwards. Its configuration file declares this with
+// speaks_for. Releases that predate the key allow such a host to send, but reject a file that
+// contains the key. A host that is being upgraded thus cannot have the key yet, and a host that is
+// downgraded cannot keep it. If the host's settings are unambiguous, it therefore keeps serving
+// without the key.
 
-// OnPurpose reports whether an address is on the loopback device on purpose. Whoever puts it there and makes the host
-// answer no ARP for it wants a real server and not a second owner. For an IPv6 address on that device Linux never
-// answers its neighbours. In any case the fence drops frames that claim the address.
+// IsRealServerSetup reports whether a VIP on the loopback interface is a deliberate real server
+// setup. An operator who adds the VIP there and disables ARP replies for it wants a real server,
+// not a second owner. Linux never replies to neighbour solicitations for an IPv6 address on that
+// interface. In either case the fence drops frames that claim the VIP.
 //
 //quorate:rule serve-on-purpose
 func IsRealServerSetup(a netip.Addr, lo core.Loopback) bool { return a.Is6() || !lo.RepliesToARP }
 
-// led returns the addresses on the loopback device to which routers lead. Nothing tells them apart from those of an owner: whoever has
-// a route to this host is answered. So this host is no real server for them, and nobody has put them there on purpose.
+// routedOnLoopback returns the VIPs of routed groups that are on the loopback interface. They are
+// indistinguishable from an owner's: the host replies to any client that has a route to it. They
+// therefore never count as a real server setup.
 //
 //quorate:rule led-by-routes
 func routedOnLoopback(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
@@ -40,7 +43,8 @@ func routedOnLoopback(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
 	return out
 }
 
-// lookForServed notes for which guarded addresses this host is a real server, and reports whether they have changed.
+// updateRealServerAddrs recomputes the blocked addresses for which this host is a real server, and
+// reports whether they have changed.
 func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 	var addrs []netip.Addr
 	for _, a := range b.loopback.Addrs {
@@ -60,7 +64,8 @@ func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 	return changed
 }
 
-// Serves returns the groups as whose addresses this host speaks without owning them, although its file does not say so.
+// RealServerGroups returns the groups for which this host acts as a real server although they are
+// not listed in speaks_for.
 func (b *Blocklist) RealServerGroups() (groups []string) {
 	for _, def := range b.State.Document.Groups {
 		if slices.ContainsFunc(def.Addrs(), func(a netip.Addr) bool { return slices.Contains(b.realServerAddrs, a) }) {
@@ -70,13 +75,13 @@ func (b *Blocklist) RealServerGroups() (groups []string) {
 	return groups
 }
 
-// mute returns a sentence for each address on the loopback device that does not serve, or does not serve well. It says
-// which setting to change.
+// loopbackProblems returns a message for each VIP on the loopback interface that is blocked or
+// misconfigured, naming the setting to change.
 func (b *Blocklist) loopbackProblems() (out []string) {
 	for _, def := range b.State.Document.Groups {
 		for _, a := range def.Addrs() {
 			switch _, taken := b.manual[a]; {
-			case taken: // takenText says what to do
+			case taken: // reported by manualVIPMessage
 			case !b.blocked[a] || !slices.Contains(b.loopback.Addrs, a):
 			case !slices.Contains(b.realServerAddrs, a):
 				out = append(out, fmt.Sprintf("%s of group %s stands on the loopback device of this host, which answers ARP for it whoever owns the group. "+

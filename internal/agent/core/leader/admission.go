@@ -8,45 +8,51 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// Hundreds of groups can need an owner at once: new ones come with a document, and others have lost theirs. If all of them were
-// opened at once, the groups that are served would have to wait for them. A host that is busy already would lose those too, and
-// they would have to be opened elsewhere. So groups are given to their owners in portions.
+// Hundreds of groups can need an owner at once, after a configuration change or the failure of a
+// node. Opening them all together would delay the renewals of the active groups. A host that is
+// already busy would then lose those as well, and they would have to be opened elsewhere.
+// Assignments are therefore limited by a window.
 
 const (
-	// A portion is how many new groups may be on their way to an owner at once. It grows by one with each group that is opened, and
-	// shrinks by half as long as a node is late with its renewals.
+	// The window is the number of new groups that may be opening at once. It grows by one for each
+	// group that opens, and is halved on each tick while a node is late with its renewals.
 	initialWindow = 32
 	minWindow     = 4
 	maxWindow     = 128
-	// hurry is how many times as many may be on their way if they had an owner before, because they have clients that wait.
+	// failoverWindowFactor multiplies the window for groups that had an owner before, because their
+	// clients are waiting.
 	failoverWindowFactor = 8
-	// openingCounts is for how long a new group counts as on its way. After that it may never be opened, and others must not wait
-	// for it. One that had an owner before counts for a lease only.
+	// openingTimeout is how long a new group occupies the window. After that it may never open, and
+	// must not block others. A group that had an owner before occupies the window for only one
+	// lease.
 	openingTimeout = 2 * time.Second
-	// longestRest is the longest time for which new groups wait after a node was late, and longestPatience that between two portions while
-	// nodes are late again and again.
+	// maxBackoff is the longest time that new groups wait after a node was late. maxAdmitInterval
+	// is the longest time between two admissions while nodes keep being late.
 	maxBackoff       = 2 * time.Second
 	maxAdmitInterval = 8 * time.Second
 )
 
-// An admission says how many groups the nodes can open at once, as far as this node knows.
+// An admission estimates how many groups the nodes can open at once.
 type admission struct {
 	*core.NodeState
 	window   int
 	lastTick election.Instant
-	// rest is how long new groups wait after a node was late, and until when they do. Each group that is opened costs every node more
-	// than before, so it would not be enough to open fewer at once.
+	// backoff is how long new groups wait after a node was late, and backoffUntil is the end of
+	// that wait. Shrinking the window is not enough, because every open group adds to the permanent
+	// load of every node.
 	backoff      time.Duration
 	backoffUntil election.Instant
-	// begun is when a new group was last given to an owner. Nodes may be late for ever, because of other programs or of a bad network. So
-	// after patience some groups go on all the same. Each time that doubles, up to longestPatience, until the nodes are quick again.
+	// lastAdmitted is when a new group was last assigned. Nodes may be late indefinitely, because
+	// of other programs or a bad network, so some groups are admitted after admitInterval
+	// regardless. The interval doubles each time, up to maxAdmitInterval, until the nodes recover.
 	lastAdmitted  election.Instant
 	admitInterval time.Duration
-	hasWaiting    bool // a group that needs an owner has to wait
-	progressed    bool // a group was opened since the leader decided last
-	// opened has, for each node, when it last opened a group.
+	hasWaiting    bool // a group is waiting for admission
+	progressed    bool // a group has opened since the last placement
+	// lastOpened holds the time at which each node last opened a group.
 	lastOpened map[fsm.InstanceID]election.Instant
-	// judges is since when this node has been quick enough to judge others.
+	// responsiveSince is the time since which this node has been responsive enough to detect the
+	// failures of others.
 	responsiveSince election.Instant
 }
 
@@ -54,12 +60,13 @@ func newAdmission(s *core.NodeState) admission {
 	return admission{NodeState: s, window: initialWindow, admitInterval: maxBackoff, lastTick: s.StartedAt, responsiveSince: s.StartedAt, lastOpened: map[fsm.InstanceID]election.Instant{}}
 }
 
-// openedBy notes that a node has opened a group. That went well, so one more group may be given away at once.
+// recordOpened records that a node has opened a group, and grows the window by one.
 func (a *admission) recordOpened(id fsm.InstanceID) {
 	a.lastOpened[id], a.window, a.progressed = a.Now, min(a.window+1, maxWindow), true
 }
 
-// Tick looks once in each renewal interval whether the nodes have too much to do.
+// Tick adjusts the window and the backoff to the load of the nodes. It is called once per renewal
+// interval.
 func (a *admission) Tick() {
 	switch {
 	case a.isOverloaded():
@@ -71,8 +78,9 @@ func (a *admission) Tick() {
 	a.lastTick = a.Now
 }
 
-// strained reports whether this node is late with its own tick, or has missed a renewal of a node that is alive. A node that is alive and
-// not heard here at all is not late. The network between the two is cut, and that may last.
+// isOverloaded reports whether this node's own tick is late, or a renewal of a live node is
+// overdue. A live node from which nothing arrives at all does not count: that indicates a network
+// partition, which may last.
 func (a *admission) isOverloaded() bool {
 	return a.Since(a.lastTick) > a.RenewInterval*5/4 || a.AnyOtherNode(func(n fsm.Node) bool {
 		gap, lease := a.Detector.QuietFor(a.Now, n.ID), a.Detector.LeaseOf(n.ID)
@@ -80,12 +88,12 @@ func (a *admission) isOverloaded() bool {
 	})
 }
 
-// rests reports whether new groups have to wait now.
+// isBackingOff reports whether new groups must wait.
 func (a *admission) isBackingOff() bool {
 	return a.Now < a.backoffUntil && a.Since(a.lastAdmitted) < a.admitInterval
 }
 
-// begin notes that new groups were given to owners.
+// recordAdmitted records that new groups were assigned.
 func (a *admission) recordAdmitted() {
 	a.lastAdmitted = a.Now
 	if a.Now < a.backoffUntil {
@@ -93,14 +101,16 @@ func (a *admission) recordAdmitted() {
 	}
 }
 
-// GoOn names more owners if groups have waited for that, and others are open by now.
+// AdmitWaiting runs placement again if groups are waiting for admission and others have opened in
+// the meantime.
 func (lc *Controller) AdmitWaiting() {
 	if lc.Leader.Self && lc.Admission.hasWaiting && lc.Admission.progressed {
 		lc.Decide()
 	}
 }
 
-// admit returns those of the moves that are made now. The others come up again when some groups have been opened.
+// admit returns the moves that fit into the window. Placement proposes the others again after some
+// groups have opened.
 func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 	lc.Admission.hasWaiting, lc.Admission.progressed = false, false
 	if len(moves) == 0 {
@@ -140,8 +150,9 @@ func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 	return admitted
 }
 
-// onItsWay reports whether the group's owner is opening it, as far as is known. A group that another node could not open does not
-// count: its address may be taken, and then nobody can.
+// isOpening reports whether the owner is believed to be opening the group. A group that another
+// node failed to open does not count: it may have an address conflict, in which case no node can
+// open it.
 func (lc *Controller) isOpening(group string) bool {
 	o, timeout := lc.openings[group], openingTimeout
 	if lc.State.Assignments[group].Reason != fsm.ReasonFirst {
@@ -150,8 +161,8 @@ func (lc *Controller) isOpening(group string) bool {
 	return lc.isAssignInFlight(group) || o != nil && o.openedAt == 0 && len(o.failed) == 0 && lc.Since(o.since) < timeout && !lc.isBlockedByHolder(group)
 }
 
-// openTimes returns for each node how long it may take to ask the LAN about the addresses that it has still to open, and to put
-// them on: little, unless there are a thousand.
+// estimateOpenTimes returns, for each node, the time needed to probe and install the addresses that
+// it has yet to open. The time is significant only with about a thousand addresses.
 func estimateOpenTimes(lc *Controller) map[fsm.InstanceID]time.Duration {
 	out := map[fsm.InstanceID]time.Duration{}
 	for _, def := range lc.State.Document.Groups {

@@ -1,6 +1,6 @@
-// Package leader does the leader's work for its cluster. It names an owner for each group, lets nodes join, vote and
-// leave, and checks what an operator asks for. Every node keeps watch as if it were the leader, so that a new leader
-// can decide at once.
+// Package leader implements the work of the Raft leader. It assigns an owner to each group, adds,
+// promotes and removes nodes, and validates operator commands. Every node tracks the inputs to
+// these decisions, so that a new leader can act immediately.
 package leader
 
 import (
@@ -15,82 +15,89 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// Duties has what a node needs for the leader's work. Every node collects it, so that a new leader does not have to
-// begin by waiting.
+// A Controller makes the leader's decisions. It runs on every node and acts only on the leader, so
+// that a new leader does not have to collect information first.
 type Controller struct {
 	*core.NodeState
-	Local     LocalHost // this node's own host
+	Local     LocalHost // the groups on this node
 	Members   membership
 	Admission admission
 
-	lastNoop     noopPlacement               // the last time that everything was well where it was
-	proposed     map[string]election.Instant // by group, since when an Assign is on its way
+	lastNoop     noopPlacement               // the last placement that needed no moves
+	proposed     map[string]election.Instant // by group, when the in-flight Assign was proposed
 	openings     map[string]*openProgress
 	lastHandOver election.Instant // when another node was last asked to lead
 
 	lastCampaign election.Instant
 	CampaignAt   election.Instant
 
-	readySince election.Instant // since when a majority of the voters confirms leases; zero if none does
+	// Since when a majority of the voters has been ready; zero if it is not.
+	readySince election.Instant
 
-	documentIndex     uint64           // the index at which the present document was applied
-	DocumentAppliedAt election.Instant // when the present document was applied
-	newChecks         bool             // the present document has a new check
-	peerAheadSince    election.Instant // since when another node has applied more than the leader; zero if none has
+	documentIndex     uint64           // log index at which the current configuration was applied
+	DocumentAppliedAt election.Instant // when the current configuration was applied
+	newChecks         bool             // the current configuration added a health check
+	// Since when a peer has applied more than the leader; zero if none has.
+	peerAheadSince election.Instant
 
-	// broken has, for each node and group, when the node was last seen to be unfit for the group. Every node keeps
-	// that, so that as a new leader it can say for how long another node has been fit.
+	// lastIneligible records when each node was last seen to be ineligible for each group. Every
+	// node tracks this, so that a new leader knows how long the others have been eligible.
 	lastIneligible map[eligibilityKey]election.Instant
 
-	timings         pendingTimings                      // what is to be reported to the history
-	releaseProposed map[fsm.InstanceID]election.Instant // by node, since when a LetGo is on its way
+	// Failover timings not yet recorded in the history.
+	timings pendingTimings
+	// By node, when the in-flight fsm.LetGo was proposed.
+	releaseProposed map[fsm.InstanceID]election.Instant
 }
 
-// opening says how far the present owner of a group is with opening it.
+// An openProgress tracks how far the current owner of a group is with opening it.
 type openProgress struct {
 	epoch    uint64
-	since    election.Instant // the owner's time to open the group counts from here
-	openedAt election.Instant // since when it has been seen to be open in this epoch; zero if it has not
-	attempts int              // how many owners in a row did not open it
+	since    election.Instant // start of the owner's time to open the group
+	openedAt election.Instant // when the group was first seen open in this epoch; zero if never
+	attempts int              // number of consecutive owners that failed to open it
 	failed   map[fsm.InstanceID]openFailure
 }
 
-// A failure counts how often a node was named owner without opening the group, and says when that last happened.
+// An openFailure records how often, and when last, a node was assigned a group and did not open it.
 type openFailure struct {
 	count int
 	last  election.Instant
 }
 
-// counts reports whether the node is still passed over because of its failures. It is for two seconds after the first
-// one, and twice as long after each further one. So a node that was repaired gets its group back.
+// isBackingOff reports whether placement still avoids the node because of its failures. The backoff
+// is two seconds after the first failure and doubles with each further one, so a repaired node
+// eventually gets its group back.
 func (f openFailure) isBackingOff(now election.Instant) bool {
 	return f.count > 0 && now.Sub(f.last) < time.Second<<min(f.count, 9)
 }
 
-// forgiven is the number of leases for which a node must hold a group before its failures are forgotten. Without that,
-// a node that holds the group for a moment and then fails would get it back again and again.
+// failureResetLeases is the number of leases for which a node must hold a group before its failures
+// are reset. Otherwise a node that holds the group briefly and then fails would get it back
+// repeatedly.
 const failureResetLeases = 10
 
 const (
-	// proposalPatience is the time after which an Assign that was not answered is proposed again. Doing it twice does
-	// no harm, because an Assign only applies to the epoch that it names.
+	// proposalTimeout is the time after which an Assign without a result is proposed again. A
+	// duplicate is harmless, because an Assign applies only to the epoch that it names.
 	proposalTimeout = 2 * time.Second
-	// proposalRetry is the time after which an Assign that failed is proposed again.
+	// proposalRetryDelay is the time after which a failed Assign is proposed again.
 	proposalRetryDelay = 250 * time.Millisecond
 )
 
-// Own is this node's own host. It tells the leader what renewals tell about the other nodes.
+// LocalHost provides the information about this node that renewals provide about the other nodes.
 type LocalHost interface {
-	// StateOf returns what the renewal says about a group.
+	// GroupReport returns the state of a group as this node's renewal would report it.
 	GroupReport(group string) election.GroupState
-	// CauseOf tells people why this host cannot hold a group, or should not be chosen. It is empty if there is nothing.
+	// IneligibleReason returns a human-readable reason why this host cannot hold a group or should
+	// not be chosen for it, or "" if there is none.
 	IneligibleReason(group string) string
 	GracePeriod() time.Duration
-	// Proven reports whether everything that is open here has the confirmation of a majority.
+	// AllConfirmed reports whether every group that is open on this host is confirmed by a quorum.
 	AllConfirmed() bool
 }
 
-// New returns the duties of a node that has not heard of a leader yet.
+// New returns the Controller of a node that does not know a leader yet.
 func New(s *core.NodeState) *Controller {
 	return &Controller{
 		NodeState:       s,
@@ -104,7 +111,8 @@ func New(s *core.NodeState) *Controller {
 	}
 }
 
-// Opened notes that the owner holds the group, or would if there were no better router outside.
+// OnGroupOpened records that the owner holds the group, or would hold it if no external router
+// outranked it.
 func (lc *Controller) OnGroupOpened(group string, epoch uint64) {
 	o := lc.openings[group]
 	if o == nil || o.epoch != epoch {
@@ -120,8 +128,8 @@ func (lc *Controller) OnGroupOpened(group string, epoch uint64) {
 	}
 }
 
-// passedOn notes that a group has a new owner. If the last owner was never seen to have it open, that counts as a
-// failure.
+// onOwnerChanged resets the progress for a new assignment. If the previous owner was replaced
+// because it did not open the group, that is recorded as a failure.
 func (lc *Controller) onOwnerChanged(o *openProgress, group string, a fsm.Assignment) {
 	failedToOpen := a.Reason == fsm.ReasonNotOpen || a.Reason == fsm.ReasonUnfit && o.epoch != 0 && o.openedAt == 0
 	if e, known := lc.State.Change(group, a.Epoch); known && failedToOpen {
@@ -133,8 +141,8 @@ func (lc *Controller) onOwnerChanged(o *openProgress, group string, a fsm.Assign
 	o.epoch, o.since, o.openedAt = a.Epoch, lc.Now, 0
 }
 
-// NewLeader takes from Raft which node leads. If there is none, the last leader is remembered, because its loss is the
-// reason to campaign.
+// OnLeaderChanged records the current Raft leader. If there is none, the previous leader is
+// remembered, because its loss is the trigger for a campaign.
 func (lc *Controller) OnLeaderChanged(ev core.LeaderChanged) {
 	if ev.ID.IsZero() {
 		lc.Leader.Self = false
@@ -144,8 +152,9 @@ func (lc *Controller) OnLeaderChanged(ev core.LeaderChanged) {
 		lc.Log(core.Info, "raft leader", "leader", lc.NodeName(ev.ID), "term", ev.Term, "self", ev.Self)
 		lc.peerAheadSince = 0
 		clear(lc.proposed)
-		clear(lc.releaseProposed)           // which was proposed in the last term
-		lc.Admission.window = initialWindow // a new leader does not know yet what the nodes can do
+		clear(lc.releaseProposed) // these proposals belong to the previous term
+		// A new leader does not know the capacity of the nodes yet.
+		lc.Admission.window = initialWindow
 		lc.Members.resetTerm()
 	}
 	lc.Leader = ev
@@ -153,17 +162,21 @@ func (lc *Controller) OnLeaderChanged(ev core.LeaderChanged) {
 	lc.Decide()
 }
 
-// Decide does the leader's work. It is called when anything has changed, and at each tick.
+// Decide runs placement and membership changes if this node is the leader. It is called after every
+// relevant change and on every tick.
 func (lc *Controller) Decide() {
 	lc.observeOpenings()
 	if !lc.Leader.Self || !lc.State.Formed() || !lc.CanDetectFailures(lc.Now) {
-		return // a node that hears no majority may itself be the one that was away
+		return // a node without a quorum may itself be the one that was cut off
 	}
 	if !lc.Detector.Audible(lc.Now, lc.VoterLog.Last) {
-		return // a lost owner would be no worse off than this node, so the groups would only go from one to the other and back
+		// The voters do not receive from this node, so it is no better than a lost owner. Groups
+		// would only move back and forth.
+		return
 	}
 	v, configPending, tooEarly := lc.View(), lc.isConfigPending(), lc.areChecksPending() || lc.isPeerAhead()
-	for id, n := range v.Nodes { // that can be over by the next tick
+	// Record lost nodes now, because they may be back by the next tick.
+	for id, n := range v.Nodes {
 		if !n.Alive {
 			lc.MarkIneligible(id)
 		}
@@ -175,7 +188,8 @@ func (lc *Controller) Decide() {
 	for name := range lc.proposed {
 		v.Pending = v.Pending || lc.isAssignInFlight(name)
 	}
-	moves := slices.DeleteFunc(lc.place(v), func(a fsm.Assign) bool { // these can wait; made now, a second move might soon follow
+	// These moves can wait. If they were made now, a second move might soon follow.
+	moves := slices.DeleteFunc(lc.place(v), func(a fsm.Assign) bool {
 		return (configPending || tooEarly) && a.Reason.Serves() || configPending && lc.GroupOwner(a.Group).IsZero()
 	})
 	for _, a := range lc.admit(moves) {
@@ -189,13 +203,13 @@ func (lc *Controller) Decide() {
 	lc.Members.changeMembers()
 }
 
-// underWay reports whether an Assign for the group was proposed and has no answer yet.
+// isAssignInFlight reports whether an Assign for the group was proposed and is still pending.
 func (lc *Controller) isAssignInFlight(group string) bool {
 	at, ok := lc.proposed[group]
 	return ok && lc.Since(at) < proposalTimeout
 }
 
-// observeOpenings keeps track of how long each owner has had to open its group.
+// observeOpenings tracks how long each owner has had to open its group.
 func (lc *Controller) observeOpenings() {
 	switch {
 	case !lc.hasReadyQuorum():
@@ -233,7 +247,7 @@ func (lc *Controller) observeOpenings() {
 	}
 }
 
-// votersReady reports whether a majority of the voters says that it confirms leases.
+// hasReadyQuorum reports whether a majority of the voters reports that it confirms leases.
 func (lc *Controller) hasReadyQuorum() bool {
 	return lc.VoterLog.Last.Most(func(id fsm.InstanceID) bool {
 		if id == lc.Self.ID {
@@ -243,13 +257,15 @@ func (lc *Controller) hasReadyQuorum() bool {
 	})
 }
 
-// overdue reports whether the owner should have opened the group by now. It has three leases and openTime for that.
-// After each failure in a row the three leases double. As long as the owner opens one group after the other, each of them only
-// waits for its turn. And while this node was too late to judge others, it cannot have heard what they have opened.
+// isOverdue reports whether the owner should have opened the group by now. The owner gets three
+// leases plus openTime, and the three leases double with each consecutive failure. The timer
+// restarts whenever the owner opens another group, because this group may just be queued. It also
+// restarts while this node is too slow to detect failures, because it may then have missed reports.
 //
-// This finds an owner whose questions arrive while the answers do not reach it. The time doubles so that the group does
-// not go round when no node reaches a majority. If only this node does not hear the owner, the group may well be open,
-// and then the word of those nodes counts that hear it.
+// This detects an owner that can send renewals but does not receive the replies. The timeout
+// doubles so that the group does not circulate when no node can reach a majority. If only this node
+// cannot receive from the owner, the group may well be open, so the reports of the nodes that do
+// receive from it are used instead.
 func (lc *Controller) isOverdue(group string, owner fsm.InstanceID, o *openProgress, openTime time.Duration) bool {
 	if lc.readySince == 0 {
 		return false
@@ -263,8 +279,8 @@ func (lc *Controller) isOverdue(group string, owner fsm.InstanceID, o *openProgr
 	return waited > timeout && waited > timeout+openTime+max(0, lc.maxGrace()-lease)
 }
 
-// toldDark returns for how long the group has not been open, as the nodes say that hear its owner. It is zero if none
-// says so.
+// reportedDowntime returns how long the group has not been open, according to the nodes that
+// receive from its owner. It is zero if none reports that.
 func (lc *Controller) reportedDowntime(group string, epoch uint64) (longest time.Duration) {
 	for id, p := range lc.Peers {
 		if report, ok := p.NotServing[group]; ok && report.Epoch == epoch && lc.ReceivesFrom(id) {
@@ -274,7 +290,7 @@ func (lc *Controller) reportedDowntime(group string, epoch uint64) (longest time
 	return longest
 }
 
-// Committed takes the result of a proposal.
+// OnProposed handles the result of a proposal.
 func (lc *Controller) OnProposed(ev core.Proposed) {
 	if e := ev.Command.Enrol; e != nil && ev.Err != nil {
 		lc.Log(core.Warn, "the node's entry was not committed; it is tried again", "node", e.Node.Name, "error", ev.Err)
@@ -287,7 +303,7 @@ func (lc *Controller) OnProposed(ev core.Proposed) {
 	}
 	a := ev.Command.Assign
 	if a == nil || ev.Err == nil {
-		return // an Assign is under way until its state is applied here: see observeOpenings
+		return // An Assign stays in flight until it is applied here; see observeOpenings.
 	}
 	delete(lc.proposed, a.Group)
 	if !errors.Is(ev.Err, fsm.ErrStale) {
@@ -296,7 +312,7 @@ func (lc *Controller) OnProposed(ev core.Proposed) {
 	}
 }
 
-// Move checks a move by hand and returns the command for it.
+// Move validates a manual move and returns the command for it.
 func (lc *Controller) Move(group, node string) (none fsm.Command, _ error) {
 	if _, ok := lc.State.Document.Group(group); !ok {
 		return none, fsm.UnknownGroup(lc.State.Document, group)
@@ -314,7 +330,7 @@ func (lc *Controller) Move(group, node string) (none fsm.Command, _ error) {
 		return none, fmt.Errorf("group %s is on %s already", group, node)
 	case !v.Alive && !lc.ReceivesFrom(n.ID):
 		return none, fmt.Errorf("node %s is not heard by a majority", node)
-	case !v.Alive: // by this node it is, and the others may hear it in a moment
+	case !v.Alive: // This node receives from it, and the others may do so shortly.
 		return none, transientError{fmt.Errorf("node %s is not heard by a majority", node)}
 	case v.Stopping:
 		return none, fmt.Errorf("node %s is stopping", node)
@@ -330,7 +346,7 @@ func (lc *Controller) Move(group, node string) (none fsm.Command, _ error) {
 	return fsm.Command{Assign: &fsm.Assign{Group: group, Owner: n.ID, Seen: a.Epoch, Reason: fsm.ReasonMove}}, nil
 }
 
-// Says returns what a node has said last about a group.
+// LastReport returns a node's latest report about a group.
 func (lc *Controller) LastReport(id fsm.InstanceID, group string) core.GroupReport {
 	if id == lc.Self.ID {
 		return core.GroupReport{GroupState: lc.Local.GroupReport(group), ReceivedAt: lc.Now}
@@ -338,7 +354,7 @@ func (lc *Controller) LastReport(id fsm.InstanceID, group string) core.GroupRepo
 	return lc.Peer(id).Groups[group]
 }
 
-// Campaign makes this node stand for election when the leader is lost and it is this node's turn.
+// MaybeCampaign starts an election if the leader is lost and this node's time slot has come.
 func (lc *Controller) MaybeCampaign() {
 	lc.CampaignAt = 0
 	at, ok := lc.Detector.CampaignTurn(lc.Now, lc.Leader.ID, lc.VoterLog.Last, lc.IsWitness, lc.lastCampaign)
@@ -354,19 +370,20 @@ func (lc *Controller) MaybeCampaign() {
 	lc.Emit(core.Campaign{})
 }
 
-// DiskFailed notes whether Raft's disk takes writes. A leader whose disk hangs would stay the leader for ever and
-// commit nothing (hashicorp/raft #503), so it hands over the leadership.
+// OnDiskHealthChanged records whether Raft's disk accepts writes. A leader whose disk hangs would
+// remain leader forever without committing anything (hashicorp/raft #503), so it hands over the
+// leadership.
 func (lc *Controller) OnDiskHealthChanged(ev core.DiskHealthChanged) {
 	lc.DiskErr = ev.Err
-	lc.RenewSoon() // the others are to know
+	lc.RenewSoon() // notify the other nodes
 	lc.SetProblem("the disk under data_dir does not take writes", ev.Err)
 	if ev.Err != nil {
 		lc.MaybeHandOver()
 	}
 }
 
-// longestGrace returns the longest grace that any node has stated. The next owner may have to wait for it. Up to the
-// length of a lease, the usual patience with an owner covers it.
+// maxGrace returns the longest grace period that any node has reported. The next owner may have to
+// wait that long. The normal timeout for opening a group covers a grace period of up to one lease.
 func (lc *Controller) maxGrace() time.Duration {
 	longest := lc.Local.GracePeriod()
 	for _, p := range lc.Peers {

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// What another node says about itself must be seen in the same way.
+// The condition that a peer reports must appear in the view in the same way as this node's own.
 func TestPeerConditionIsReported(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.DocumentWithChecks())
@@ -34,8 +34,8 @@ func TestPeerConditionIsReported(t *testing.T) {
 	}
 }
 
-// If a group is given to nobody, its owner must let it go at once, and no node may ask for it or open it. Later it may
-// get an owner again.
+// When a group is unassigned, its owner must release it immediately, and no node may request or
+// open it. It can be assigned again later.
 func TestUnassignedGroupIsReleased(t *testing.T) {
 	s := coretest.NewOwner(t)
 	got := coretest.Effects[SetFence](s.EffectsDuring(func() {
@@ -61,7 +61,7 @@ func TestUnassignedGroupIsReleased(t *testing.T) {
 	}
 }
 
-// A move to a node that must not have the group must be refused, with the reason.
+// A move to a node that must not own the group is rejected with the reason.
 func TestRefusedMoves(t *testing.T) {
 	for want, do := range map[string]func(c *coretest.Cluster){
 		"n2 is drained":           func(c *coretest.Cluster) { c.Drain(1) },
@@ -97,8 +97,9 @@ func TestRefusedMoves(t *testing.T) {
 	}
 }
 
-// A node that did not open its group must not be preferred for a while, and for longer after each time. It must not be
-// forgiven because another node has the group open. It must be forgiven when it has held the group for ten leases.
+// Placement must avoid a node that failed to open its group, for longer after each failure. The
+// failures are not reset when another node opens the group, but only after the node itself has held
+// it for ten leases.
 func TestFailuresAreRemembered(t *testing.T) {
 	for name, reason := range map[string]fsm.Reason{"not open in time": fsm.ReasonNotOpen, "unfit before it was open": fsm.ReasonUnfit} {
 		t.Run(name, func(t *testing.T) {

@@ -9,10 +9,11 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// This file is about addresses that a node may hold without proof: see fsm.HeldOn.
+// This file handles VIPs that a node may still hold unconfirmed (on_quorum_loss: hold). See
+// fsm.HeldOn.
 
-// free tells the cluster which nodes have let go of the addresses that they have lost. The newest entry that a node
-// knows stands for all entries before it.
+// proposeReleased proposes an fsm.LetGo for each node that has released the VIPs that it lost. The
+// newest entry that a node has applied also covers all earlier entries.
 func (lc *Controller) proposeReleased() {
 	for _, h := range slices.Backward(lc.State.HeldOn) {
 		if at, inFlight := lc.releaseProposed[h.Node]; inFlight && lc.Since(at) < proposalTimeout || !lc.hasReleased(h) {
@@ -23,8 +24,8 @@ func (lc *Controller) proposeReleased() {
 	}
 }
 
-// hasLetGo reports whether a node has said that it knows which addresses it has lost, and that it has nothing open
-// without proof.
+// hasReleased reports whether a node has applied the loss of the VIPs in h and reports that it
+// holds nothing unconfirmed.
 //
 //quorate:rule held-on-known
 func (lc *Controller) hasReleased(h fsm.HeldOn) bool {
@@ -35,7 +36,8 @@ func (lc *Controller) hasReleased(h fsm.HeldOn) bool {
 	return p.Health.Proven && p.Applied >= h.Before
 }
 
-// committed takes the result of a LetGo. One that failed is proposed again.
+// onReleaseProposed handles the result of an fsm.LetGo proposal, and schedules a retry if it
+// failed.
 func (lc *Controller) onReleaseProposed(l *fsm.LetGo, err error) {
 	delete(lc.releaseProposed, l.Node)
 	if err != nil {
@@ -43,18 +45,18 @@ func (lc *Controller) onReleaseProposed(l *fsm.LetGo, err error) {
 	}
 }
 
-// awaits reports whether the owner of a group cannot open it yet, because another node may still hold one of its
-// addresses.
+// isBlockedByHolder reports whether the owner of a group cannot open it yet, because another node
+// may still hold one of its VIPs.
 func (lc *Controller) isBlockedByHolder(group string) bool {
-	if len(lc.State.HeldOn) == 0 { // as nearly always
+	if len(lc.State.HeldOn) == 0 { // the common case
 		return false
 	}
 	g, _ := lc.State.Document.Group(group)
 	return len(lc.State.Awaited(&g, lc.GroupOwner(group))) > 0
 }
 
-// listed returns the state with its list of nodes that may hold addresses on. Below level 4 there is none, so any member
-// counts as one.
+// stateWithHolders returns the state with its list of possible unconfirmed holders. Below format
+// version 4 the list is not maintained, so every member counts as one.
 func (lc *Controller) stateWithHolders() *fsm.State {
 	if lc.State.Level > 1 {
 		return lc.State
@@ -63,9 +65,10 @@ func (lc *Controller) stateWithHolders() *fsm.State {
 	return st
 }
 
-// mayHold returns an address that a node may hold on without proof if it is removed now, and whether the node has lost it already. The
-// address is not valid if there is none. Only the node itself can say that it has let go of what it has lost. It does not matter whether it
-// still counts as heard, because it may have been cut off for less than a lease.
+// mayHoldUnconfirmed returns a VIP that a node might keep holding unconfirmed if it were removed
+// now, and whether the node has already lost that VIP. The address is invalid if there is none.
+// Only the node itself can confirm that it has released a lost VIP. Whether the node still counts
+// as reachable is irrelevant, because it may have been partitioned for less than a lease.
 //
 //quorate:rule held-on-removed
 func (lc *Controller) mayHoldUnconfirmed(id fsm.InstanceID) (a netip.Addr, lost bool) {
@@ -76,7 +79,8 @@ func (lc *Controller) mayHoldUnconfirmed(id fsm.InstanceID) (a netip.Addr, lost 
 		}
 	}
 	for _, h := range st.HeldOn {
-		said := lc.hasReleased(h) || lc.State.Level <= 1 && lc.IsAlive(id) // below level 4 nobody says it
+		// Below format version 4, nodes do not report this.
+		said := lc.hasReleased(h) || lc.State.Level <= 1 && lc.IsAlive(id)
 		if h.Node == id && !said {
 			return h.Addresses[0], true
 		}
@@ -84,9 +88,9 @@ func (lc *Controller) mayHoldUnconfirmed(id fsm.InstanceID) (a netip.Addr, lost 
 	return a, false
 }
 
-// promisable refuses a document that promises a single owner for an address while a node that is not heard may still
-// hold that address without proof.
-// Below level 4 a cut that begins before the document is committed is not noticed.
+// checkSingleOwner rejects a configuration that guarantees a single owner for a VIP while an
+// unreachable node may still hold that VIP unconfirmed. Below format version 4, a partition that
+// begins before the configuration is committed is not detected.
 func (lc *Controller) checkSingleOwner(cmd fsm.Command) error {
 	st, harm := lc.stateWithHolders(), "nobody could answer for it until that node is back"
 	if lc.State.Level <= 1 {
@@ -94,13 +98,13 @@ func (lc *Controller) checkSingleOwner(cmd fsm.Command) error {
 	}
 	next, err := st.Apply(st.Index, st.Term, cmd)
 	if err != nil {
-		return nil // this error comes again when the command is committed
+		return nil // the same error is returned when the command is committed
 	}
 	for i := range next.Document.Groups {
 		g := &next.Document.Groups[i]
 		owner := next.Assignments[g.Name].Owner
 		if !lc.IsAlive(owner) {
-			owner = fsm.InstanceID{} // another owner is about to be named
+			owner = fsm.InstanceID{} // the group is about to be reassigned
 		}
 		for _, h := range next.Awaited(g, owner) {
 			a := h.Addresses[0]
@@ -114,7 +118,8 @@ func (lc *Controller) checkSingleOwner(cmd fsm.Command) error {
 	return nil
 }
 
-// promised reports whether the present document already promises a single owner for the address.
+// isSingleOwner reports whether the current configuration already guarantees a single owner for the
+// VIP.
 func (lc *Controller) isSingleOwner(a netip.Addr) bool {
 	return slices.ContainsFunc(lc.State.Document.Groups, func(g fsm.Group) bool {
 		return g.OnQuorumLoss != fsm.QuorumLossHold && slices.Contains(g.Addrs(), a)

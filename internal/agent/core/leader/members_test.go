@@ -17,7 +17,7 @@ import (
 // spaced is the time between two changes of the voters.
 var spaced = election.Spacing(coretest.Document().MaxHold)
 
-// A removed node must lose its vote, with the same spacing as any change of the voters.
+// A removed node must lose its vote, with the same spacing as any other voter change.
 func TestRemovedVoter(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.RemoveNode(c.Nodes[2])
@@ -29,8 +29,8 @@ func TestRemovedVoter(t *testing.T) {
 	c.WantRaftCalls("and no more", c.Run(2*spaced))
 }
 
-// While a removed node still has a vote, it must be asked, and its answers must count, because the others may need
-// them.
+// While a removed node still has a vote, it must get renewals and its replies must count, because
+// the other nodes may need them.
 func TestRemovedVoterGetsRenewals(t *testing.T) {
 	c := coretest.NewCluster(t, 2, 0)
 	c.Run(time.Second)
@@ -50,8 +50,8 @@ func TestRemovedVoterGetsRenewals(t *testing.T) {
 	}
 }
 
-// A living node must keep its vote until it owns nothing and the node that replaces it has a vote. A dead node must
-// not.
+// A live node must keep its vote until it owns no group and its replacement has a vote. A dead node
+// loses its vote without waiting.
 func TestRemovalOfLiveVoterWaits(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 1)
 	c.Lagging[c.Nodes[3].ID] = true
@@ -75,7 +75,8 @@ func TestRemovalOfLiveVoterWaits(t *testing.T) {
 	c.WantRaftCalls("it is dead", c.Run(3*spaced), "remove n3", "vote n4")
 }
 
-// A Vote must not be removed if the others would have no majority without it. The last vote must never be removed.
+// A vote must not be revoked if the other voters would have no majority without it. The last vote
+// must never be revoked.
 func TestRemovalLeavesAMajority(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Dead[c.Nodes[2].ID] = true
@@ -90,8 +91,8 @@ func TestRemovalLeavesAMajority(t *testing.T) {
 	c.WantRaftCalls("the last voter", c.Run(3*spaced), "log n2")
 }
 
-// A leader that was removed must hand over the leadership, and not remove its own vote. It must not stand for election
-// any more.
+// A removed leader must hand over the leadership instead of revoking its own vote, and must not
+// campaign again.
 func TestRemovedLeaderHandsOver(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
@@ -108,8 +109,8 @@ func TestRemovedLeaderHandsOver(t *testing.T) {
 	c.WantRaftCalls("the new leader is lost", c.Run(2*time.Second))
 }
 
-// Nodes beyond the greatest number of voters must get the log without a vote. When a voter is removed, one of them must
-// get a vote.
+// Nodes beyond the maximum number of voters must become nonvoters. When a voter is removed, one of
+// them must be promoted.
 func TestNodesBeyondMaxVoters(t *testing.T) {
 	c := coretest.NewCluster(t, election.MaxVoters, 2)
 	c.WantRaftCalls("two more", c.Run(3*spaced), "log n8", "log n9")
@@ -125,7 +126,7 @@ func TestNodesBeyondMaxVoters(t *testing.T) {
 	}
 }
 
-// A change that Raft refuses is tried again.
+// A configuration change that Raft rejects is retried.
 func TestServerRemovalIsRetried(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(spaced)
@@ -138,8 +139,8 @@ func TestServerRemovalIsRetried(t *testing.T) {
 	c.WantRaftCalls("after a while", c.Run(proposalTimeout+time.Second), "remove n3")
 }
 
-// A new node at the address of a removed one must wait until that has left Raft's members, because Raft has only one
-// server for an address.
+// A new node at the address of a removed one must wait until the removed node has left the Raft
+// configuration, because Raft allows only one server per address.
 func TestFreshNodeAtTheSameAddress(t *testing.T) {
 	for name, dead := range map[string]bool{"of a dead one": true, "of one that still runs": false} {
 		t.Run(name, func(t *testing.T) {
@@ -159,7 +160,8 @@ func TestFreshNodeAtTheSameAddress(t *testing.T) {
 	}
 }
 
-// A later leader does not know which nodes were removed from Raft's members, so it must ask once more.
+// A new leader does not know which nodes have left the Raft configuration, so it must request their
+// removal again.
 func TestNextLeaderRepeatsRemoval(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(2 * spaced)
@@ -172,7 +174,8 @@ func TestNextLeaderRepeatsRemoval(t *testing.T) {
 	}
 }
 
-// While the cluster has another address for a node than its file, the status must show a problem.
+// The status must show a problem while a node's address in the cluster differs from that in its
+// configuration file.
 func TestNodeAddressMismatch(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	moved := c.Self
@@ -186,7 +189,8 @@ func TestNodeAddressMismatch(t *testing.T) {
 	}
 }
 
-// A node corrects its own name in the cluster's list. A witness of many clusters must not: it does not know what each calls it.
+// A node corrects its own name in the replicated state. A shared witness must not, because it does
+// not know its name in each cluster.
 func TestNodeCorrectsOwnName(t *testing.T) {
 	for _, named := range []bool{false, true} {
 		c := coretest.NewCluster(t, 3, 0)
@@ -202,7 +206,7 @@ func TestNodeCorrectsOwnName(t *testing.T) {
 	}
 }
 
-// A removed instance must not come back, and its name must be free for another one.
+// A removed instance must not rejoin, and its name must be available to another instance.
 func TestRemovedInstanceCannotJoin(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.RemoveNode(c.Nodes[2])
@@ -221,7 +225,8 @@ func TestRemovedInstanceCannotJoin(t *testing.T) {
 	}
 }
 
-// A removed owner must go on serving until another one is named, and then its release must count.
+// A removed owner must keep serving until its group is reassigned, and its release must then be
+// accepted.
 func TestRemovedOwnerKeepsServing(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossRelease)
 	p.Apply(fsm.Command{Retire: &fsm.Retire{Node: p.Self.ID}})
@@ -263,8 +268,8 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 
 const proposalTimeout = 2 * time.Second
 
-// If the leader has not seen that a change of the voters is committed, it must not make the next one, however long ago
-// the last change was.
+// The leader must not change the voters until it has seen the previous change committed, however
+// long ago that change was.
 func TestChangeWaitsForTheCommit(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
@@ -284,8 +289,9 @@ func TestChangeWaitsForTheCommit(t *testing.T) {
 	}
 }
 
-// Of two clusters of one name the one stays that can serve. A cluster must not claim that if no node could ever hold a group, and must not
-// deny it because of what is not known yet.
+// Of two clusters with the same name, the one that can serve survives. A cluster must not claim to
+// be able to serve if no node could ever hold a group, and must not deny it for lack of
+// information.
 func TestCanServe(t *testing.T) {
 	for name, tt := range map[string]struct {
 		prepare func(*coretest.Cluster)

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// node finds a node by its name.
+// nodeByName looks up a current member of the cluster.
 func (lc *Controller) nodeByName(name string) (none fsm.Node, _ error) {
 	if !lc.State.Formed() {
 		return none, fsm.ErrNotFormed
@@ -30,18 +30,24 @@ func (lc *Controller) nodeByName(name string) (none fsm.Node, _ error) {
 	return none, fmt.Errorf("there is no node %q; `quorate members` lists them", name)
 }
 
-// passing refuses an order for a reason that is often over in a moment: a node that has just started says that it can hold nothing, until it
-// has found its devices and removed what an earlier process had left.
+// A transientError rejects a command for a reason that often ends within moments. For example, a
+// node that has just started reports itself ineligible until it has found its interfaces and
+// finished its startup cleanup.
 type transientError struct{ error }
 
-// Sure reports whether this node knows enough to judge an order that was given at that instant, with the result refused. A node counts as heard until it has been silent
-// for a lease, and an order that relies on it would be wrong if it had just died. So when a renewal is overdue, the order waits until it comes, or
-// until the node counts as lost. It also waits for a node that is about to say that it has let go of an address. That takes a lease at most.
+// CanDecide reports whether this node has enough information to accept or reject a command that was
+// issued at issuedAt and whose validation returned validationErr.
+//
+// A node counts as reachable until a full lease has passed without a datagram, so a command could
+// wrongly rely on a node that has just died. If a renewal is overdue, the command therefore waits
+// until it arrives or the node counts as lost. It also waits for a node that is about to confirm
+// the release of a VIP. These waits last at most one lease. A transientError is retried for
+// core.StartupGrace.
 func (lc *Controller) CanDecide(issuedAt election.Instant, validationErr error) bool {
 	if _, transient := errors.AsType[transientError](validationErr); transient && lc.Since(issuedAt) < core.StartupGrace {
 		return false
 	}
-	const late = 5.0 / 12 // a quarter more than the usual third of a lease
+	const late = 5.0 / 12 // 25% more than the usual renewal interval of a third of a lease
 	return !lc.AnyOtherNode(func(n fsm.Node) bool {
 		p, lease := lc.Peer(n.ID), lc.Detector.LeaseOf(n.ID)
 		if !lc.ReceivesFrom(n.ID) || lc.Since(issuedAt) > lease {
@@ -53,7 +59,7 @@ func (lc *Controller) CanDecide(issuedAt election.Instant, validationErr error) 
 	})
 }
 
-// Drain checks that a node can be drained, or undrained if yes is false, and returns the command for it.
+// Drain returns the command that drains a node, or undrains it if drained is false.
 func (lc *Controller) Drain(node string, drained bool, by string) (none fsm.Command, _ error) {
 	n, err := lc.nodeByName(node)
 	if err != nil {
@@ -62,8 +68,8 @@ func (lc *Controller) Drain(node string, drained bool, by string) (none fsm.Comm
 	return fsm.Command{Drain: &fsm.Drain{Node: n.ID, Drained: drained, By: by}}, nil
 }
 
-// Remove checks that a node can be removed, and returns the command for it. It never leaves a cluster without a voter, and
-// never has the others answer beside a node that may hold an address on.
+// Remove validates the removal of a node and returns the command for it. It never removes the last
+// voter, and never lets other nodes serve a VIP that the removed node may still hold unconfirmed.
 func (lc *Controller) Remove(r core.Removal) (none fsm.Command, _ error) {
 	n, err := lc.nodeByName(r.Node)
 	if err != nil {
@@ -94,10 +100,10 @@ func (lc *Controller) Remove(r core.Removal) (none fsm.Command, _ error) {
 	return fsm.Command{Retire: &fsm.Retire{Node: n.ID, By: r.By, Running: !r.Stopped && lc.State.Level >= 5}}, nil
 }
 
-// removable returns an error if the removal of the node would cost service now.
+// checkRemovable returns an error if removing the node now would interrupt service.
 func (lc *Controller) checkRemovable(n fsm.Node) error {
-	// The voters are removed one by one, and each set on the way needs its majority. So there must be one without this
-	// node, and one without this node and those that were removed before it.
+	// Voters are removed one at a time, and every intermediate set needs a majority. Check for one
+	// without this node, and for one without this node and those removed before it.
 	if err := cmp.Or(
 		lc.checkQuorumWithout(n, func(id fsm.InstanceID) bool { return id == n.ID }),
 		lc.checkQuorumWithout(n, func(id fsm.InstanceID) bool { return id == n.ID || lc.IsRemoved(id) }),
@@ -120,7 +126,8 @@ func (lc *Controller) checkRemovable(n fsm.Node) error {
 	return nil
 }
 
-// enoughWithout returns an error if this node does not hear a majority of the voters that are left.
+// checkQuorumWithout returns an error unless a majority of the voters that are not excluded is
+// reachable from this node.
 func (lc *Controller) checkQuorumWithout(n fsm.Node, excluded func(fsm.InstanceID) bool) error {
 	alive := 0
 	var unreachable []string
@@ -142,8 +149,9 @@ func (lc *Controller) checkQuorumWithout(n fsm.Node, excluded func(fsm.InstanceI
 	return nil
 }
 
-// Apply checks a new version of a part of the document against the cluster, and returns the command that puts it in. Seen is the revision
-// for which it was made, and zero means the present one. Other parts may have changed since.
+// Apply validates a new version of one part of the cluster configuration and returns the command
+// that installs it. baseRevision is the revision on which the change is based; zero means the
+// current one. Other parts may have changed since that revision.
 func (lc *Controller) Apply(doc fsm.Document, baseRevision uint64, by string) (none fsm.Command, _ error) {
 	if !lc.State.Formed() {
 		return none, fsm.ErrNotFormed
@@ -153,7 +161,7 @@ func (lc *Controller) Apply(doc fsm.Document, baseRevision uint64, by string) (n
 		baseRevision = current.Revision
 	}
 	if last := lc.State.Changed(doc.Part); baseRevision < last || baseRevision > current.Revision {
-		r, _ := lc.State.Revision(last) // it may be forgotten
+		r, _ := lc.State.Revision(last) // the revision may have been pruned
 		return none, fmt.Errorf("the document is at revision %d%s, and this change was made for revision %d: see what changed with `quorate diff`, and apply again: %w",
 			last, humanize.Prefixed(", applied by ", r.By), baseRevision, fsm.ErrStale)
 	}
@@ -162,14 +170,17 @@ func (lc *Controller) Apply(doc fsm.Document, baseRevision uint64, by string) (n
 		return none, err
 	}
 	for _, c := range doc.Checks {
-		if c.HTTP != nil && c.HTTP.OwnHost() && lc.State.Level < 5 { // earlier versions would ask the loopback address
+		// Earlier versions would send the request to the loopback address.
+		if c.HTTP != nil && c.HTTP.OwnHost() && lc.State.Level < 5 {
 			return none, fmt.Errorf("checks.%s: a URL without a host takes level 5, and the cluster goes by level %d: install this version on every node first",
 				c.Name, lc.State.Level)
 		}
 	}
 	doc.Revision = 0
-	doc.MaxHold = max(doc.MaxHold, current.MaxHold) // MaxHold is never lowered, and a file that has only groups does not name one
-	// A node of an older version would stop at what it does not know, even if the others refuse it.
+	// MaxHold is never lowered, and a file that contains only groups does not set it.
+	doc.MaxHold = max(doc.MaxHold, current.MaxHold)
+	// Validate before proposing: a node of an older version would halt on an unknown feature even
+	// if the other nodes reject the command.
 	if err := lc.State.Check(doc); err != nil {
 		return none, err
 	}
@@ -177,7 +188,7 @@ func (lc *Controller) Apply(doc fsm.Document, baseRevision uint64, by string) (n
 	return c, lc.checkSingleOwner(c)
 }
 
-// Explain says why a group is where it is, and what would move it.
+// Explain reports why a group is on its current owner, and which changes would move it.
 func (lc *Controller) Explain(group string) (fsm.Explanation, error) {
 	if !lc.State.Formed() {
 		return fsm.Explanation{}, fsm.ErrNotFormed
@@ -198,8 +209,9 @@ func (lc *Controller) Explain(group string) (fsm.Explanation, error) {
 	return e, err
 }
 
-// cause tells people why a node cannot hold a group now. About this node it says everything. About another one it says
-// what that node's renewals tell, and where to read the rest.
+// ineligibleReason returns a human-readable reason why a node cannot hold a group now. For this
+// node the reason is complete. For a peer it is limited to the content of its renewals, plus a hint
+// where to find the details.
 func (lc *Controller) ineligibleReason(id fsm.InstanceID, group fsm.Group) string {
 	if id == lc.Self.ID {
 		return lc.Local.IneligibleReason(group.Name)
@@ -207,5 +219,5 @@ func (lc *Controller) ineligibleReason(id fsm.InstanceID, group fsm.Group) strin
 	if u := lc.LastReport(id, group.Name).Unfit; u != 0 {
 		return core.DescribeIneligible(u, group) + "; `quorate status` there says more"
 	}
-	return "" // it has not judged itself by the present document yet
+	return "" // the node has not evaluated the current configuration yet
 }

@@ -67,8 +67,8 @@ func TestRemoveCommand(t *testing.T) {
 	_, err = c.Core.Remove(core.Removal{Node: "n2"})
 	refused(t, "one of the two that live", err, "1 of the 2 voters that are left are heard, and 2 are needed (not heard: n3)", "--force")
 
-	// The dead node still has its vote. If n2 were removed as well, there would be only one of two voters left that is
-	// heard.
+	// The dead node still has its vote. If n2 were removed as well, there would be only one of two
+	// voters left that is heard.
 	c.RemoveNode(c.Nodes[2])
 	_, err = c.Core.Remove(core.Removal{Node: "n2"})
 	refused(t, "before the dead one's vote is gone", err, "not heard: n3")
@@ -85,7 +85,8 @@ func TestRemoveCommand(t *testing.T) {
 	refused(t, "the last voter", err, "last voter", "not even --force")
 }
 
-// A removal that is not finished yet must count too, because each set of voters on the way needs its majority.
+// An unfinished removal must be taken into account, because every intermediate voter set needs a
+// majority.
 func TestRemoveTwoOfFive(t *testing.T) {
 	c := coretest.NewCluster(t, 5, 0)
 	c.Dead[c.Nodes[3].ID], c.Dead[c.Nodes[4].ID] = true, true
@@ -128,7 +129,8 @@ func TestApplyCommand(t *testing.T) {
 	refused(t, "what older nodes do not know", err, "level 4", "install this version on every node first")
 }
 
-// TestApplyParts: who changes a part needs to have seen only that, and older nodes must understand it.
+// A change to one part conflicts only with other changes to that part, and older nodes must be able
+// to understand it.
 func TestApplyParts(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	part := func(name, address string) fsm.Document {
@@ -168,7 +170,7 @@ func TestExplainCommand(t *testing.T) {
 	refused(t, "an unknown group", err, `no group "mail"`)
 }
 
-// Before there is a cluster, every order must be refused with that reason.
+// Before the cluster is formed, every command must be rejected for that reason.
 func TestCommandsWithoutCluster(t *testing.T) {
 	unformed := coretest.NewSingleNode(t, 0).Core
 	for what, order := range map[string]func(*node.Clustered) error{
@@ -183,8 +185,8 @@ func TestCommandsWithoutCluster(t *testing.T) {
 	}
 }
 
-// If a node is not heard and may still hold an address, a document that promises a single owner for that address must
-// be refused.
+// A configuration that guarantees a single owner for a VIP must be rejected while an unreachable
+// node may still hold that VIP.
 func TestApplyWithUnconfirmedHolder(t *testing.T) {
 	for _, level := range []uint8{1, 4} {
 		c := coretest.NewCluster(t, 3, 0)
@@ -213,8 +215,8 @@ func TestApplyWithUnconfirmedHolder(t *testing.T) {
 	}
 }
 
-// Nobody waits for a node that was removed. So a node that is not heard, and may hold an address on, is removed only when
-// somebody says that its host is off.
+// The cluster does not wait for a removed node. An unreachable node that may hold a VIP unconfirmed
+// is therefore removed only if the operator asserts that its host is off.
 func TestRemoveUnconfirmedHolder(t *testing.T) {
 	for _, level := range []uint8{1, 4} {
 		for _, moved := range []bool{false, true} {
@@ -256,7 +258,8 @@ func TestRemoveUnconfirmedHolder(t *testing.T) {
 	}
 }
 
-// A node that died a moment ago still counts as heard. An order that is given then must wait until that is clear.
+// A node that has just died still counts as reachable. A command issued then must wait until the
+// state of the node is clear.
 func TestCommandsWaitForOverdueRenewal(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
@@ -281,8 +284,8 @@ func TestCommandsWaitForOverdueRenewal(t *testing.T) {
 	}
 }
 
-// A node that has just started says for a moment that it has no device for a group. A move to it waits until it has looked, or until it is clear
-// that it lacks one.
+// A node that has just started briefly reports that it has no interface for a group. A move to it
+// waits until the node has resolved its interfaces, or until it clearly lacks one.
 func TestMoveWaitsForStart(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 1)
 	c.Run(time.Second)

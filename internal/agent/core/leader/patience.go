@@ -8,13 +8,14 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A fitnessKey is a node and a group that it may hold.
+// An eligibilityKey identifies a node and a group that the node might hold.
 type eligibilityKey struct {
 	node  fsm.InstanceID
 	group string
 }
 
-// patient returns the groups that move to a better node only when that has been fit for some time.
+// delayedPreemptGroups returns the groups with a preempt delay, which move to a better node only
+// after that node has been eligible for some time.
 func (lc *Controller) delayedPreemptGroups() iter.Seq[*fsm.Group] {
 	return func(yield func(*fsm.Group) bool) {
 		for i := range lc.State.Document.Groups {
@@ -27,8 +28,8 @@ func (lc *Controller) delayedPreemptGroups() iter.Seq[*fsm.Group] {
 
 func hasPreemptDelay(g fsm.Group) bool { return g.Preempt.Yes && g.Preempt.Delay > 0 }
 
-// DocumentChanged starts to count the time for groups that have begun to wait for a better node, and notes whether
-// there are new checks.
+// OnDocumentChanged handles a new cluster configuration. It starts the eligibility timers of groups
+// that have gained a preempt delay, and records whether health checks were added.
 func (lc *Controller) OnDocumentChanged(prev fsm.Document) {
 	lc.documentIndex, lc.DocumentAppliedAt = lc.State.Index, lc.Now
 	for g := range lc.delayedPreemptGroups() {
@@ -43,18 +44,21 @@ func (lc *Controller) OnDocumentChanged(prev fsm.Document) {
 	})
 }
 
-// WatchFitness notes at each tick which nodes are not fit for which groups. A node that hears no majority does not
-// judge, because to it all others seem to be lost.
+// TrackEligibility records on each tick which nodes are ineligible for which groups. A node without
+// a quorum skips this, because all other nodes look lost to it.
 func (lc *Controller) TrackEligibility() {
 	if !slices.ContainsFunc(lc.State.Document.Groups, hasPreemptDelay) || !lc.CanDetectFailures(lc.Now) {
 		return
 	}
 	v := lc.View()
 	if lc.isDocumentRecent() {
-		v = lc.reportedView() // a node that has an earlier document for a moment is not unfit because of that
+		// Being briefly on the previous configuration does not make a node ineligible.
+		v = lc.reportedView()
 	}
 	if lc.areChecksPending() {
-		clearCheckResults(&v) // the nodes get the first result of a check at different times, and that must not look like a recovery
+		// Nodes get the first result of a health check at different times, which must not look like
+		// a recovery.
+		clearCheckResults(&v)
 	}
 	for g := range lc.delayedPreemptGroups() {
 		for id := range lc.State.Nodes {
@@ -71,22 +75,23 @@ func (lc *Controller) TrackEligibility() {
 	}
 }
 
-// NoteBroken notes that a node is not fit for any group, or was not a moment ago.
+// MarkIneligible restarts the eligibility timers of a node for all groups.
 func (lc *Controller) MarkIneligible(id fsm.InstanceID) {
 	for g := range lc.delayedPreemptGroups() {
 		lc.lastIneligible[eligibilityKey{id, g.Name}] = lc.Now
 	}
 }
 
-// fitFor adds to a node's view how long it has been fit for each patient group. That is never longer than this process
-// has been running.
+// addEligibleDurations adds to a node's view how long the node has been eligible for each group
+// with a preempt delay. The duration never exceeds the uptime of this process.
 func (lc *Controller) addEligibleDurations(id fsm.InstanceID, n *fsm.NodeView) {
 	for g := range lc.delayedPreemptGroups() {
 		setLazy(&n.FitFor, g.Name, lc.Since(max(lc.StartedAt, lc.lastIneligible[eligibilityKey{id, g.Name}])))
 	}
 }
 
-// HeardOfGroup notes at once that a node says it is unfit for a group, because that can be over by the next tick.
+// OnGroupReport immediately records a node's report that it is ineligible for a group, because the
+// condition may be over by the next tick.
 func (lc *Controller) OnGroupReport(from fsm.InstanceID, s election.GroupState) {
 	if s.Unfit != 0 && !(s.Unfit == election.UnfitCheck && lc.areChecksPending()) {
 		lc.lastIneligible[eligibilityKey{from, s.Group}] = lc.Now

@@ -9,7 +9,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// Every node must know for how long each node has been fit without a break, for the groups where that counts.
+// Every node must know how long each node has been continuously eligible for the groups with a
+// preempt delay.
 func TestEligibleDuration(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()

@@ -11,15 +11,15 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// phases has the durations that are to be reported to the history.
+// pendingTimings holds the failover timings that have not been recorded in the event history yet.
 type pendingTimings struct {
-	proposed   map[string]proposal // by group, what this leader has proposed
-	fsm.Report                     // what the next reports will have
-	dueAt      election.Instant    // when the next report may be proposed
+	proposed   map[string]proposal // this leader's proposals, by group
+	fsm.Report                     // content of the next reports
+	dueAt      election.Instant    // earliest time to propose the next report
 	inFlight   bool
 }
 
-// A proposal is an assignment on its way into the log.
+// A proposal is an assignment that was proposed but not yet applied.
 type proposal struct {
 	baseEpoch uint64
 	to        fsm.InstanceID
@@ -28,17 +28,19 @@ type proposal struct {
 }
 
 const (
-	// reportAfter is the time between the first result and its report. Many groups may move at once. Then all their
-	// results go into one entry, which comes after everything for which they wait.
+	// reportDelay is the time between the first timing and its report. When many groups move at
+	// once, their timings then share one log entry, which follows all the entries that the groups
+	// are waiting for.
 	reportDelay = time.Second
-	// reportMost is the most that one report has of each kind.
+	// maxReportItems limits the items of each kind in one report.
 	maxReportItems = 128
 )
 
-// Measured adds to the next report that groups of this host are open, or why they have left it.
+// AddTimings adds to the next report the groups that this host has opened, and the reasons why
+// others failed here.
 func (lc *Controller) AddTimings(r fsm.Report) {
 	if lc.State.Level < 6 {
-		r.Failed = nil // some node could not read that
+		r.Failed = nil // older nodes cannot decode this field
 	}
 	if len(r.Opened)+len(r.Reopened)+len(r.Failed) > 0 {
 		lc.scheduleReport()
@@ -47,15 +49,16 @@ func (lc *Controller) AddTimings(r fsm.Report) {
 	}
 }
 
-// beginReport sets the time of the next report. It is a little later, so that the results of many groups go into one.
+// scheduleReport sets the time of the next report if none is pending. The delay lets the timings of
+// many groups share one report.
 func (lc *Controller) scheduleReport() {
 	if p := &lc.timings; p.isEmpty() {
 		p.dueAt = lc.Now.Add(reportDelay)
 	}
 }
 
-// timeChange adds to a change of owner how long it took to decide on it, and remembers when it was proposed. If the old
-// owner goes on serving until then, there is nothing to add.
+// recordDecisionTimes adds to an assignment how long detection and election took, and remembers
+// when it was proposed. No times are added if the previous owner keeps serving until the move.
 func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 	lc.timings.proposed[a.Group] = proposal{baseEpoch: a.Seen, to: a.Owner, reason: a.Reason, at: lc.Now}
 	prev, o := lc.State.Assignments[a.Group], lc.openings[a.Group]
@@ -66,7 +69,7 @@ func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 	switch a.Reason {
 	case fsm.ReasonLost:
 		from, detected = lc.lossTimes(prev.Owner, o)
-	case fsm.ReasonNoLAN: // its clients have had no answer at least since then
+	case fsm.ReasonNoLAN: // clients have had no service for at least this long
 		from = max(o.openedAt, lc.Now.Add(-hello.LostAfter))
 	case fsm.ReasonUnfit, fsm.ReasonNotOpen, fsm.ReasonGone:
 		from = max(from, lc.releasedAt(a.Group, prev.Owner, o))
@@ -76,9 +79,10 @@ func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 	a.Detected, a.Elected = max(0, detected.Sub(from)), max(0, lc.Since(detected))
 }
 
-// lostFrom returns when a lost owner was last known to hold its group, and when it could be judged lost. A silent owner
-// can be judged lost after a lease of silence, even if this node became the leader only later. An owner that is heard,
-// and says that it hears no majority, held the group at least until it last said so.
+// lossTimes returns when a lost owner was last known to hold its group, and when its loss became
+// detectable. An unreachable owner is detectably lost after one lease without datagrams, even if
+// this node became leader only later. A reachable owner that reports having no quorum held the
+// group at least until it last reported holding it.
 func (lc *Controller) lossTimes(owner fsm.InstanceID, o *openProgress) (from, detected election.Instant) {
 	since, _ := lc.Detector.Lost(lc.Now, owner, lc.VoterLog.Last)
 	lastSeen, lease := lc.Detector.LastHeard(lc.Now, owner, lc.VoterLog.Last), lc.Detector.LeaseOf(owner)
@@ -89,21 +93,23 @@ func (lc *Controller) lossTimes(owner fsm.InstanceID, o *openProgress) (from, de
 	return o.since, since
 }
 
-// letGoAt returns when the owner of a group let go of it, as it says itself. It is zero if the owner has not said so,
-// or never had the group open.
+// releasedAt returns when the owner released a group, according to its own report. It is zero if
+// the owner has not reported a release, or never had the group open.
 func (lc *Controller) releasedAt(group string, owner fsm.InstanceID, o *openProgress) election.Instant {
 	s := lc.LastReport(owner, group)
 	switch since := s.ReceivedAt.Add(-s.Since); {
 	case o.openedAt == 0, s.Phase != election.PhaseIdle:
 		return 0
-	case since < o.since: // that is before it was last heard to be open, so the owner is letting go of it only now
+	case since < o.since:
+		// This predates the last report of the group as open, so the owner is releasing it only
+		// now.
 		return s.ReceivedAt
 	default:
 		return since
 	}
 }
 
-// MeasureProposals notes how long the proposals of this leader took to be committed.
+// MeasureProposals records how long this leader's assignments took to commit.
 func (lc *Controller) MeasureProposals() {
 	waiting := lc.timings.proposed
 	if len(waiting) == 0 {
@@ -123,7 +129,8 @@ func (lc *Controller) MeasureProposals() {
 	}
 }
 
-// Report proposes to put the results into the history. Nothing else needs them, so they can wait.
+// ProposeReport proposes the pending timings for the event history once they are due. Nothing else
+// depends on them, so they can wait.
 func (lc *Controller) ProposeReport() {
 	p := &lc.timings
 	if p.inFlight || lc.Now < p.dueAt || lc.Leader.ID.IsZero() || lc.Stopping || p.isEmpty() {
@@ -135,7 +142,7 @@ func (lc *Controller) ProposeReport() {
 	}}})
 }
 
-// reported takes the result of a report. One that failed is proposed again.
+// onReportProposed handles the result of a report proposal, and schedules a retry if it failed.
 func (lc *Controller) onReportProposed(r *fsm.Report, err error) {
 	p := &lc.timings
 	p.inFlight = false
@@ -152,5 +159,5 @@ func (p *pendingTimings) isEmpty() bool {
 	return len(p.Opened)+len(p.Reopened)+len(p.Committed)+len(p.Failed) == 0
 }
 
-// part returns as much of a list as one report may have.
+// reportChunk returns a copy of the leading items that fit into one report.
 func reportChunk[T any](all []T) []T { return slices.Clone(all[:min(len(all), maxReportItems)]) }

@@ -10,7 +10,8 @@ import (
 
 const maxReportItems = 128
 
-// A leader must report how long its own proposals took, in few entries even if there were many.
+// A leader must report how long its proposals took, in few log entries even if there were many
+// proposals.
 func TestReportsAreBatched(t *testing.T) {
 	s := coretest.NewFollowerOwner(t, func(*coretest.SingleNode) {})
 	for i := range 2*maxReportItems + 1 {

@@ -11,9 +11,10 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// As long as a node speaks about an earlier document, its checks and weights cannot be compared with those of others.
-// Otherwise a group would go to the node that speaks about the better document. Moves that are necessary must be made
-// all the same, and after three leases the leader must not wait for anybody.
+// While a node reports on an earlier configuration, its health checks and weights must not be
+// compared with those of other nodes. Otherwise a group would move to the node with the more
+// favorable configuration. Urgent moves must still be made, and the leader must stop waiting after
+// three leases.
 func TestPlacementWaitsForConfigSync(t *testing.T) {
 	setup := func() *coretest.Cluster {
 		c := coretest.NewCluster(t, 3, 0)

@@ -6,12 +6,14 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// View returns what this node knows about the others, for fsm.Place.
+// View returns this node's knowledge of all nodes, as input for fsm.Place.
 func (lc *Controller) View() fsm.View {
 	v := lc.reportedView()
 	for id, n := range v.Nodes {
 		if id != lc.Self.ID && n.Alive && lc.Peer(id).Applied < lc.documentIndex {
-			for _, g := range lc.State.Document.Groups { // it cannot have said yet for which it is fit, so it keeps its own and gets no others
+			// The peer cannot have reported its eligibility yet, so it keeps its groups and gets no
+			// others.
+			for _, g := range lc.State.Document.Groups {
 				if lc.GroupOwner(g.Name) != id {
 					setLazy(&n.Unfit, g.Name, true)
 				}
@@ -23,7 +25,8 @@ func (lc *Controller) View() fsm.View {
 	return v
 }
 
-// said returns what the nodes say about themselves, each by the document that it knows.
+// reportedView returns the nodes' own reports, each based on the configuration that the node has
+// applied.
 func (lc *Controller) reportedView() fsm.View {
 	v := fsm.View{Leader: lc.Leader.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
 	for id := range lc.State.Nodes {
@@ -32,8 +35,8 @@ func (lc *Controller) reportedView() fsm.View {
 	return v
 }
 
-// judgeOpenings adds to the view which nodes lately failed to open a group, and which owners should have opened theirs
-// by now.
+// addOpeningStatus adds to the view the nodes that recently failed to open a group, and the owners
+// that are overdue.
 func (lc *Controller) addOpeningStatus(v fsm.View) {
 	toOpen := estimateOpenTimes(lc)
 	for name, o := range lc.openings {
@@ -51,15 +54,16 @@ func (lc *Controller) addOpeningStatus(v fsm.View) {
 	}
 }
 
-// CanServe reports whether the cluster could serve any of its groups if no other host had the addresses. What this node cannot know
-// yet does not speak against it.
+// CanServe reports whether the cluster could serve at least one group if no other host had its
+// VIPs. Facts that this node cannot know yet are assumed to be favorable.
 func (lc *Controller) CanServe() bool {
 	informed := lc.readySince != 0 && lc.Since(lc.readySince) > core.StartupGrace
 	for id := range lc.State.Nodes {
 		v := fsm.View{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: !informed || lc.IsAlive(id)}}}
 		for i := range lc.State.Document.Groups {
 			g := &lc.State.Document.Groups[i]
-			keeps := lc.GroupOwner(g.Name) == id && v.Nodes[id].Alive // a drained node does, until there is another one
+			// A drained node keeps its groups until another node can take them.
+			keeps := lc.GroupOwner(g.Name) == id && v.Nodes[id].Alive
 			u := lc.LastReport(id, g.Name).Unfit
 			if (keeps || fsm.Fit(lc.State, v, g, id)) && !(informed && (u == election.UnfitNoDevice || u == election.UnfitNoCarrier)) {
 				return true
@@ -81,7 +85,9 @@ func (lc *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 		n.Stopping = p.Health.Stopping
 		for name, g := range p.Groups {
 			if a := lc.State.Assignments[name]; g.Unfit == election.UnfitNoLAN && a.Owner == id && p.Applied < a.Epoch {
-				g.Unfit = 0 // a person may want the group there all the same, so only what the node says as the owner counts
+				// An operator may have moved the group there anyway, so only a report made as the
+				// owner counts.
+				g.Unfit = 0
 			}
 			addGroupReport(&n, g.GroupState)
 		}
@@ -90,7 +96,7 @@ func (lc *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 	return n
 }
 
-// note adds to the view what a node says about itself and a group.
+// addGroupReport adds a node's report about one group to the node's view.
 func addGroupReport(n *fsm.NodeView, s election.GroupState) {
 	switch s.Unfit {
 	case 0:
@@ -106,7 +112,7 @@ func addGroupReport(n *fsm.NodeView, s election.GroupState) {
 	}
 }
 
-// put sets a value, and makes the map if there is none yet. Mostly there is nothing to put in.
+// setLazy sets a map entry, allocating the map on first use. Most of these maps stay empty.
 func setLazy[V any](m *map[string]V, key string, v V) {
 	if *m == nil {
 		*m = map[string]V{}
@@ -114,14 +120,14 @@ func setLazy[V any](m *map[string]V, key string, v V) {
 	(*m)[key] = v
 }
 
-// A settlement is a state and a view for which fsm.Place had no move to propose.
+// A noopPlacement is a state and a view for which fsm.Place proposed no moves.
 type noopPlacement struct {
-	state *fsm.State // a state is never changed
+	state *fsm.State // states are immutable, so the pointer identifies one
 	view  fsm.View
 }
 
-// place returns the moves that fsm.Place proposes. If that had none the last time, and neither the state nor the view
-// has changed since then, place does not ask again.
+// place returns the moves that fsm.Place proposes. It skips the call if the state and the view
+// equal those of the last call that proposed no moves.
 func (lc *Controller) place(v fsm.View) []fsm.Assign {
 	if lc.lastNoop.state == lc.State && lc.lastNoop.view.Equal(v) {
 		return nil

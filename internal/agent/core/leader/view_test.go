@@ -8,7 +8,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// After fsm.Place had no moves, it must not be called again until the state or the view changes.
+// After fsm.Place proposed no moves, it must not be called again until the state or the view
+// changes.
 func TestNoopPlacementIsCached(t *testing.T) {
 	a, b := fsm.InstanceID{1}, fsm.InstanceID{2}
 	state := func(drained bool) *fsm.State {

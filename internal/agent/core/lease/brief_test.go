@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// A yes to all groups of an earlier list must not count for the groups that the node asks for now.
+// A confirmation of all groups in an earlier list must not count for the groups that the node
+// requests now.
 func TestConfirmationOfOldListIsIgnored(t *testing.T) {
 	p := coretest.NewPair(t, 0)
 	p.Apply(fsm.Command{Raise: &fsm.Raise{Level: 1}})

@@ -8,25 +8,26 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A node that stops is done as soon as it has sent its releases. It does not stay for a lease to repeat them. The nodes
-// that have heard them repeat them instead, in the same words, so that a voter which knows a release already ignores
-// another copy of it.
+// A stopping node exits shortly after sending its releases, rather than staying for a full lease to
+// repeat them. The nodes that received the releases repeat them verbatim on its behalf, so a voter
+// that already knows a release ignores the copy.
 
 const (
-	// FarewellTime is how long a stopping node repeats its last releases itself, and FarewellEvery how often, because a
-	// single datagram is often lost.
+	// FinalReleaseDuration is how long a stopping node repeats its final releases itself, and
+	// FinalReleaseInterval is the time between repetitions. A single datagram is often lost.
 	FinalReleaseDuration = 150 * time.Millisecond
 	FinalReleaseInterval = 50 * time.Millisecond
 )
 
-// A farewell is what a stopping node has released, and until when this node repeats it.
+// A finalRelease holds the groups that a stopping peer has released, and the time until which this
+// node repeats the release.
 type finalRelease struct {
 	boot   election.BootID
 	groups []election.GroupRelease
 	until  election.Instant
 }
 
-// HeardFarewell remembers the release of a node that is stopping.
+// RecordFinalRelease stores a release for repetition if its sender is stopping.
 func (m *Manager) RecordFinalRelease(r election.Release) {
 	if !m.Peer(r.From).Health.Stopping {
 		return
@@ -44,21 +45,22 @@ func (m *Manager) RecordFinalRelease(r election.Release) {
 		case f.groups[i].At < g.At:
 			f.groups[i] = g
 		default:
-			continue // a copy, perhaps from another node; if it counted, copies would go round for ever
+			continue // Ignore duplicates, or nodes would repeat each other's copies forever.
 		}
 		f.until = m.Now.Add(m.Lease)
 	}
 }
 
-// passOn repeats the releases of nodes that are stopping. This comes before this node asks for anything itself, so that
-// a voter which missed a release does not delay the next owner.
+// repeatFinalReleases resends the releases of stopping peers. It runs before this node's own
+// renewal, so that a voter that missed a release does not delay the next owner.
 func (m *Manager) repeatFinalReleases() {
 	for _, n := range m.Nodes() {
 		f := m.finalReleases[n.ID]
 		if f == nil || m.Now >= f.until {
 			continue
 		}
-		if p := m.Peer(n.ID); !p.Health.Stopping || p.Stamp.Boot != f.boot { // the node is back, and speaks for itself
+		// The peer has restarted and sends its own datagrams again.
+		if p := m.Peer(n.ID); !p.Health.Stopping || p.Stamp.Boot != f.boot {
 			delete(m.finalReleases, n.ID)
 			continue
 		}

@@ -5,16 +5,18 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Anybody on the LAN can record a datagram and send it again, without being able to read it. So only datagrams that
-// were not heard before count as a sign of life.
+// Any host on the LAN can capture and replay a datagram without being able to decrypt it. Only
+// datagrams that were not seen before therefore count as a sign of life.
 
-// A life is one node during one boot of its host. The stamps of its renewals only grow.
+// An incarnation is one node during one boot of its host. The stamps of its renewals strictly
+// increase.
 type incarnation struct {
 	node fsm.InstanceID
 	boot election.BootID
 }
 
-// NewRenewal reports whether a renewal has a later stamp than all others that were heard from that boot of the node.
+// AcceptRenewal reports whether a renewal is newer than all others from the same incarnation and,
+// if so, records its stamp.
 func (m *Manager) AcceptRenewal(r election.Renewal) bool {
 	key := incarnation{r.From, r.Stamp.Boot}
 	if last, known := m.peerStamps[key]; known && r.Stamp.At <= last {
@@ -24,11 +26,11 @@ func (m *Manager) AcceptRenewal(r election.Renewal) bool {
 	return true
 }
 
-// Words returns how many things this node keeps that others have said.
+// PeerStateLen returns the number of items that this node stores on behalf of other nodes.
 func (m *Manager) PeerStateLen() int {
 	n := m.Voter.Words() + len(m.peerStamps)
 	for _, p := range m.Peers {
-		n += 10 + p.Len() // what is kept of each node besides
+		n += 10 + p.Len() // 10 accounts for the fixed fields of a peer
 	}
 	return n
 }

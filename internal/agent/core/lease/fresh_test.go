@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// A datagram that somebody has recorded and sends again must not count as a sign of life. If it is from before a
-// reboot, the voter must not think that there are two machines.
+// A replayed datagram must not count as a sign of life. If it predates a reboot, the voter must not
+// conclude that there are two machines.
 func TestReplayedDatagramsAreIgnored(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())
@@ -53,10 +53,12 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 	t.Error("the node is not answered")
 }
 
-// cloneTime is longer than the time for which a voter refuses a node that it has heard from two boots.
+// cloneTime is longer than the time for which a voter refuses a node that it has heard from two
+// boots.
 const cloneTime = 11 * time.Second
 
-// A node without a vote must have the others' hold on its disk already. When it gets a vote, they need it at once.
+// A nonvoter must already have the other nodes' lease bound on disk, because they need its vote as
+// soon as it is promoted.
 func TestLeaseBoundIsWrittenBeforePromotion(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Step(VotersChanged{Log: election.VoterLog{Last: election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{s.Other.ID}}, LastCommitted: true}})

@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// After an uptime of a year the other nodes once could not read a node's datagrams, because durations were counted from
-// the zero instant and became too long for the decoder.
+// A node's datagrams must remain decodable after years of uptime. Durations counted from the zero
+// instant would be too long for the decoder.
 func TestUptimeOfYears(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	s := coretest.NewSingleNode(t, 2*year)
@@ -31,8 +31,8 @@ func TestUptimeOfYears(t *testing.T) {
 	s.NextRenewal(2 * year) // what matters is that it can be decoded
 }
 
-// Two machines run with copies of one data directory. Until the voter hears the first of them again, and so finds out
-// what it is, the note of that one must block the other.
+// Two machines run with copies of one data directory. Until the voter receives from the first again
+// and detects the copy, the lease record of the first must block the second.
 func TestCopiedDataDirIsBlocked(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())

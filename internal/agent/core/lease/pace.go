@@ -6,34 +6,35 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// An askPace limits the questions that come between the regular renewals. Each question makes every voter answer for
-// every group. If hundreds of groups open or move at the same time, every node would ask hundreds of times a second,
-// and no node would find the time to listen.
+// A renewalLimiter rate-limits the extra renewals between the periodic ones. Each renewal makes
+// every voter reply for every group. Without a limit, when hundreds of groups open or move at once,
+// every node would send hundreds of renewals a second and have no time left to receive.
 type renewalLimiter struct {
-	repaidAt election.Instant // when the extra questions so far will be made up for
-	gap      time.Duration    // the time between two questions after there were many
+	repaidAt election.Instant // when the cost of the renewals so far is paid off
+	gap      time.Duration    // interval between renewals once the burst is used up
 }
 
 const (
-	// askBurst is how many questions may follow each other at once after a quiet time. One change of owner takes two.
+	// renewalBurst is the number of renewals that may be sent back to back after an idle period. A
+	// change of owner takes two.
 	renewalBurst = 4
-	// askCost is the time that each group in a question counts for.
+	// costPerGroup is the time charged for each group in a renewal.
 	costPerGroup = 200 * time.Microsecond
 )
 
-// asked notes that a question for so many groups was sent.
+// recordSend charges the limiter for a renewal with the given number of groups.
 func (p *renewalLimiter) recordSend(now election.Instant, groups int, renew time.Duration) {
 	p.gap = min(time.Duration(groups)*costPerGroup, renew/2)
 	p.repaidAt = max(p.repaidAt, now).Add(p.gap)
 }
 
-// next returns when another question may be sent.
+// nextAllowed returns the earliest time for another extra renewal.
 func (p *renewalLimiter) nextAllowed() election.Instant {
 	return p.repaidAt.Add(-(renewalBurst - 1) * p.gap)
 }
 
-// AskAt returns when the question that AskNow wants may be sent. Two questions never have the same stamp. A regular
-// renewal does not have to wait for anything else.
+// NextRenewalAt returns when the pending renewal may be sent. Two renewals never have the same
+// stamp. The periodic renewal is exempt from the rate limit.
 func (m *Manager) NextRenewalAt() election.Instant {
 	if m.renewDue {
 		return m.lastStamp + 1

@@ -12,8 +12,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// Two members that do not hear each other any more speak to their far witness in the same moment, after a pause. What it says then must
-// name both. Otherwise the one that leads takes the other one for lost, and takes its groups.
+// Two members lose contact with each other, and both contact their shared witness at the same
+// moment after a pause. The witness must report both as reachable. Otherwise the leader considers
+// the other member lost and takes its groups.
 func TestWitnessReportsBothMembers(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Self.Role = fsm.Witness

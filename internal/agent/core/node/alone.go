@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/internal/agent/core/lanreach"
 )
 
-// An Alone decides for a node with election: vrrp. It is used in the same way as a Clustered, but gets no events of a
-// cluster. It belongs to one goroutine.
+// Standalone is the state machine of a node with election: vrrp. It is used like Clustered, but
+// receives no cluster events. It is not safe for concurrent use.
 type Standalone struct {
 	*core.NodeState
 	groups   *groups.Groups
@@ -19,13 +19,13 @@ type Standalone struct {
 	nextTick election.Instant
 }
 
-// aloneTick is how often the groups are checked without any event.
+// standaloneTickInterval is the interval at which the groups are checked in the absence of events.
 const standaloneTickInterval = time.Second
 
-// aloneID is the owner of all groups, because there is only one node.
+// standaloneID is the ID of the only node, which owns every group.
 var standaloneID = fsm.InstanceID{1}
 
-// NewAlone returns the core of a process that starts at cfg.Started.
+// NewStandalone returns the state machine of a process that started at cfg.StartedAt.
 func NewStandalone(cfg core.StandaloneConfig) *Standalone {
 	s := core.NewNodeState(core.Config{
 		Self:      fsm.Node{ID: standaloneID, Name: cfg.Node, Role: fsm.Member},
@@ -41,7 +41,7 @@ func NewStandalone(cfg core.StandaloneConfig) *Standalone {
 	return &Standalone{NodeState: s, groups: groups.New(s, nopCluster{}, nopCluster{}, lanreach.New(s, nopCluster{})), nextTick: cfg.StartedAt}
 }
 
-// nobody stands in for the voters and the leader, which a node without a cluster has not got.
+// nopCluster replaces the voters and the leader, which a standalone node does not have.
 type nopCluster struct{}
 
 func (nopCluster) Release([]election.GroupRelease) {}
@@ -49,7 +49,7 @@ func (nopCluster) InvalidateRequests()             {}
 func (nopCluster) Decide()                         {}
 func (nopCluster) OnGroupOpened(string, uint64)    {}
 
-// Step takes one event at the given time, and returns the effects in the order in which they must be carried out.
+// Step processes one event at the given time and returns the effects in execution order.
 func (s *Standalone) Step(now election.Instant, ev core.Event) []core.Effect {
 	s.BeginStep(now)
 	if !s.started {
@@ -74,16 +74,16 @@ func (s *Standalone) Step(now election.Instant, ev core.Event) []core.Effect {
 		s.Emit(core.Done{})
 	}
 	s.groups.EmitTransitions()
-	s.groups.NextGroupWakeup() // as Clustered.Step does
+	s.groups.NextGroupWakeup() // caches the next wakeup, as in Clustered.Step
 	return s.Effects
 }
 
-// Wake returns when Step has to be called next if no event comes before.
+// NextWakeup returns when Step must be called next if no event arrives first.
 func (s *Standalone) NextWakeup() election.Instant {
 	return core.Earliest(s.nextTick, s.groups.NextGroupWakeup())
 }
 
-// Abandon lets go of everything at once: see [Clustered.Abandon].
+// Abandon immediately releases every group. See [Clustered.Abandon].
 func (s *Standalone) Abandon(now election.Instant) []core.Effect {
 	s.BeginStep(now)
 	s.StartReleasingAll()
@@ -91,7 +91,7 @@ func (s *Standalone) Abandon(now election.Instant) []core.Effect {
 	return s.Effects
 }
 
-// Status describes the node at the given time.
+// Status returns the status of the node at the given time.
 func (s *Standalone) Status(now election.Instant) core.Status {
 	status := s.groups.Status(now)
 	status.Election, status.Fence, status.Ready = core.ElectionVRRP, "none", s.groups.PreviousRun.Done

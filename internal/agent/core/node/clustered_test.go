@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// A node that holds nothing must send its renewal when it hears the one of its leader, and not by a timer of its own.
-// It must answer only nodes that ask for something.
+// A node that holds no group must send its renewal when the leader's arrives, not on its own timer.
+// It must reply only to nodes that request a lease.
 func TestRenewalAlignsWithLeader(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())

@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// A long renewal may count only when all its parts have come. With half of the parts, a group whose part is missing
-// would seem to be well.
+// A multipart renewal counts only once all of its parts have arrived. Otherwise a group whose part
+// is missing would look healthy.
 func TestPartialRenewalIsIgnored(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
@@ -42,8 +42,9 @@ func TestPartialRenewalIsIgnored(t *testing.T) {
 	}
 }
 
-// Release 1c6c6ae numbers the parts of a renewal modulo 256. Some parts then look like the whole, and must not be kept as the list that the digest
-// names: a later yes to that list would be a yes to groups that this voter does not know of.
+// Release 1c6c6ae numbers the parts of a renewal modulo 256, so a subset of the parts can look
+// complete. The subset must not be cached under the list's digest: a later confirmation of that
+// list would cover groups that this voter does not know.
 func TestWronglyNumberedParts(t *testing.T) {
 	r := election.Renewal{Stamp: election.Stamp{Boot: election.BootID{2}, At: 5}, Parts: 1,
 		Groups: []election.GroupState{{Group: "api", Phase: election.PhaseOpen}, {Group: "web", Phase: election.PhaseOpen}}}
@@ -60,8 +61,8 @@ func TestWronglyNumberedParts(t *testing.T) {
 	}
 }
 
-// If an owner is stopping, the group must be moved at once and not only at the next tick, because the owner waits for
-// that.
+// The group of a stopping owner must move immediately, not on the next tick, because the owner is
+// waiting for the move.
 func TestStoppingOwnerIsReplacedAtOnce(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossRelease)
 	p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Other.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})

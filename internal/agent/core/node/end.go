@@ -10,21 +10,23 @@ import (
 	"github.com/quorate/quorate/internal/agent/core/lease"
 )
 
-// An ending says how far a clean end of the process has come. The node says that it stops, lets the leader name other
-// owners, lets its groups go as that happens, hands over the leadership, tells the others once more, and ends.
+// A shutdownState tracks a graceful shutdown. The node announces that it is stopping, waits for the
+// leader to reassign its groups, releases each as that happens, hands over the leadership, repeats
+// its releases, and exits.
 type shutdownState struct {
 	startedAt  election.Instant
-	idleAt     election.Instant // when the node let go of its last group; zero if it still has one
-	repeatAt   election.Instant // when the releases are due to be repeated
-	servedAt   election.Instant // when all groups were last seen to have another owner that is alive
+	idleAt     election.Instant // when the last group was released; zero until then
+	repeatAt   election.Instant // when the releases are repeated next
+	servedAt   election.Instant // when every group last had another owner that was alive
 	handedOver bool
 	done       bool
 }
 
 const (
-	// stopPatience is how long a stopping node goes on serving while it waits for other owners to be named.
+	// reassignTimeout is how long a stopping node keeps serving while it waits for its groups to be
+	// reassigned.
 	reassignTimeout = 2 * time.Second
-	// handOver is how long a stopping leader waits for its successor.
+	// handOverTimeout is how long a stopping leader waits for its successor.
 	handOverTimeout = 300 * time.Millisecond
 )
 
@@ -39,7 +41,7 @@ func (c *Clustered) beginShutdown() {
 	c.Decide()
 }
 
-// stopStep takes the next step of a clean end when it is due.
+// advanceShutdown performs the next step of a graceful shutdown if it is due.
 func (c *Clustered) advanceShutdown() {
 	s := &c.shutdown
 	if !c.Stopping || s.done {
@@ -76,8 +78,9 @@ func (c *Clustered) advanceShutdown() {
 	c.Emit(core.Done{})
 }
 
-// hurry ends the open connections for which a stopping node waits, if a group has had no other owner for a while. A node that stops
-// takes no group, so it may be that nobody answers until it is back.
+// abortRelaysIfUnserved stops waiting for relayed connections once a group has lacked another live
+// owner for a while. A stopping node accepts no groups, so the group might otherwise stay down
+// until this node is back.
 func (c *Clustered) abortRelaysIfUnserved() {
 	if !slices.ContainsFunc(c.State.Document.Groups, func(g fsm.Group) bool {
 		owner := c.GroupOwner(g.Name)
@@ -92,20 +95,22 @@ func (c *Clustered) abortRelaysIfUnserved() {
 	}
 }
 
-// someoneElse reports whether another node would get any of this node's groups.
+// hasTakeoverCandidate reports whether placement would move at least one of this node's groups.
 func (c *Clustered) hasTakeoverCandidate() bool {
 	return c.HasQuorum() && slices.ContainsFunc(fsm.Place(c.State, c.View()), func(a fsm.Assign) bool {
 		return c.GroupOwner(a.Group) == c.Self.ID
 	})
 }
 
-// allLetGo reports whether this node holds no group any more, and is not the named owner of one.
+// hasReleasedAll reports whether this node holds no group and is no longer waiting for one to be
+// reassigned.
 func (c *Clustered) hasReleasedAll() bool {
 	return (c.ReleasingAll || !c.OwnsAnyGroup(c.Self.ID)) && c.groups.AllGroupsIdle()
 }
 
-// lingerUntil returns when the node may end. By then the nodes that can hear it know the releases, and repeat them (see
-// farewell.go). A leader also gives its successor a moment.
+// lingerUntil returns when the process may exit. By then the reachable nodes have received the
+// releases and repeat them on its behalf (see lease/finalrelease.go). A leader also allows time for
+// its successor to take over.
 func (c *Clustered) lingerUntil() election.Instant {
 	until := c.shutdown.idleAt
 	if c.Leader.Self && c.shutdown.handedOver && len(c.VoterLog.Last.Voters) > 1 {
@@ -114,7 +119,7 @@ func (c *Clustered) lingerUntil() election.Instant {
 	return max(until, c.groups.RepeatReleasesUntil(c.shutdown.startedAt, lease.FinalReleaseDuration))
 }
 
-// endDue returns when the next step of the end is due, or zero if none is.
+// nextShutdownStep returns when the next step of the shutdown is due, or zero if none is scheduled.
 func (c *Clustered) nextShutdownStep() election.Instant {
 	switch s := &c.shutdown; {
 	case !c.Stopping || s.done:
@@ -127,9 +132,9 @@ func (c *Clustered) nextShutdownStep() election.Instant {
 	return 0
 }
 
-// Abandon lets go of everything at once, because a part of the process has failed and the process ends. It shuts the
-// fence and begins to remove the addresses, and waits for nobody. It does not tell the other nodes, so they wait until
-// the lease is over.
+// Abandon immediately releases every group, because a component has failed and the process is
+// exiting. It closes the fence and starts removing the addresses without waiting. The other nodes
+// are not notified, and so wait for the lease to expire.
 func (c *Clustered) Abandon(now election.Instant) []core.Effect {
 	c.BeginStep(now)
 	c.StartReleasingAll()

@@ -8,11 +8,11 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// stopPatience is how long a stopping node waits for the others.
+// reassignTimeout is how long a stopping node waits for the others.
 const reassignTimeout = 2 * time.Second
 
-// A stopping node must wait until its group has another owner, if any node would take it. That depends on the
-// document's placement and on what the others say about themselves.
+// A stopping node must wait until its group is reassigned if any node would take it. That depends
+// on the configured placement and on the reports of the other nodes.
 func TestStopWaitsForTakeoverCandidate(t *testing.T) {
 	for name, tt := range map[string]struct {
 		do    func(c *coretest.Cluster)

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// Status tells what people need to know of a node and the document.
+// Status reports the state of the nodes and of the cluster configuration.
 func TestStatusOfNodes(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Drain(1)
@@ -18,7 +18,7 @@ func TestStatusOfNodes(t *testing.T) {
 	}
 }
 
-// A group without an owner is new for some seconds, and then nobody serves it.
+// A group without an owner is shown as new for a few seconds, and then as not served.
 func TestNewGroup(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())

@@ -13,8 +13,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// A voter that others hear may hear nobody itself, or may have no room on its disk. It says both in its renewals, and the others must not count on
-// it, nor have a group moved there. A voter that has just started says the same, and that is no news.
+// A reachable voter may be unable to receive, or may have a full disk. It reports both in its
+// renewals, and the other nodes must neither rely on it nor move a group to it. A voter that has
+// just started sends the same report, which is not a problem.
 func TestUnableVoterIsReported(t *testing.T) {
 	for name, say := range map[string]func(n fsm.Node, r *election.Renewal){
 		"deaf":            func(n fsm.Node, r *election.Renewal) { r.Hears = []election.Hearsay{{Node: n.ID}} },
@@ -46,8 +47,8 @@ func TestUnableVoterIsReported(t *testing.T) {
 	}
 }
 
-// A node that could not write is started again when there is room. Its voter waits a while, as after each start, and that says nothing
-// about the disk.
+// A node with a full disk is restarted after space was freed. Its voter waits a while, as after
+// every start, and this must not be reported as a disk failure.
 func TestAbleAfterRestart(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
@@ -78,7 +79,8 @@ func TestOwnDiskFailure(t *testing.T) {
 	}
 }
 
-// The others do not hear this node, because what it sends goes elsewhere. Its own status must not say that all is well.
+// The other nodes receive nothing from this node, because its datagrams are misrouted. Its own
+// status must report a problem.
 func TestStatusReportsLostOutboundTraffic(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// newGate returns the gate of a virtual router that replaces the one in before. If a router outside outranked that one, the new
-// gate listens before it allows anything.
+// newGate returns the gate for virtual router s, which replaces prev. If an external router
+// outranked prev, the new gate listens for adverts before it allows the group to open.
 func (v View) newGate(s, prev *VRouter) (*vrrpcompat.Gate, error) {
 	cfg := vrrpcompat.GateConfig{Virtual: s.VirtualRouter.Virtual, Priority: vrrpcompat.Priority(v.Def.VRRP.Priority), Outranked: vrrpcompat.PolicyYield}
 	if v.Def.VRRP.Outranked == fsm.OutrankedHold {
@@ -26,8 +26,8 @@ func (v View) newGate(s, prev *VRouter) (*vrrpcompat.Gate, error) {
 	return vrrpcompat.NewGate(v.Now, cfg)
 }
 
-// gateSaid tells people what a gate found. Forbid has what follows from it for the group, and the next renewal tells the other
-// nodes.
+// logGateEffect logs a gate's finding. BlockReason applies the finding to the group, and the next
+// renewal reports it to the other nodes.
 func (v View) logGateEffect(s *VRouter, e vrrpcompat.Effect) {
 	switch e := e.(type) {
 	case vrrpcompat.Yield:
@@ -49,7 +49,8 @@ func (v View) logGateEffect(s *VRouter, e vrrpcompat.Effect) {
 	v.RenewSoon()
 }
 
-// Tell passes an event to all gates, such as whether this node sends the group's adverts.
+// NotifyGates passes an event to every gate, for example whether this node sends the group's
+// adverts.
 func (v View) NotifyGates(ev vrrpcompat.Event) {
 	for _, s := range v.Routers {
 		if s.Gate != nil {
@@ -58,25 +59,26 @@ func (v View) NotifyGates(ev vrrpcompat.Event) {
 	}
 }
 
-// An owner that has no address of its own on a virtual router's device cannot send adverts there. A backup outside hears nobody
-// and takes over, and then two hosts answer. So the group goes to a node that can send adverts (HandsOn). If no node can, the
-// owner keeps the group, because there may be no router outside at all. But then it gives way to any router outside that is heard
-// to be Active, because that one cannot hear this node (unheard).
+// An owner without an address of its own on a virtual router's interface cannot send adverts there.
+// An external backup would then take over, and two hosts would serve the VIPs. The group therefore
+// moves to a node that can send adverts (see ShouldHandOff). If no node can, the owner keeps the
+// group, because there may be no external router at all. It then yields to any Active external
+// router, because that router cannot receive its adverts (see cannotSendTo).
 
-// unheard reports whether another router cannot hear this one, although this one hears it. Then the other router stays Active,
-// and has the better claim whatever its priority is.
+// cannotSendTo reports whether this node cannot send adverts to a router that it receives adverts
+// from. That router stays Active, and so outranks this node regardless of its priority.
 func (v View) cannotSendTo(s *VRouter, from netip.Addr) bool {
-	to := s.Peers[0] // the group
+	to := s.Peers[0] // the zero address if adverts are multicast
 	if to.IsValid() {
 		to = from.WithZone("")
 	}
 	return v.Ports.lacksSource(v.Now, s, to)
 }
 
-// MuteProblem tells people for which virtual routers no advert can be sent to anybody. It is empty if there are none, or if that
-// does not matter.
+// NoSourceProblem describes the virtual routers that cannot send adverts to any peer. It returns ""
+// if there are none or if that is irrelevant for the group.
 func (v View) NoSourceProblem() string {
-	if v.Unfenced || v.Def.VRRP.ID == 0 { // a Router that can send nothing is in Initialize
+	if v.Unfenced || v.Def.VRRP.ID == 0 { // a Router that cannot send is in state Initialize
 		return ""
 	}
 	var where []string
@@ -92,7 +94,8 @@ func (v View) NoSourceProblem() string {
 		"and routers outside would take over", strings.Join(where, " and "))
 }
 
-// TellMute tells people once when a group's adverts cannot be sent, and once when they can be sent again.
+// LogNoSourceChange logs once when the group's adverts can no longer be sent, and once when they
+// can be sent again.
 func (v View) LogNoSourceChange() {
 	problem := v.NoSourceProblem()
 	if problem == v.loggedNoSource {
@@ -108,12 +111,13 @@ func (v View) LogNoSourceChange() {
 	v.RenewSoon()
 }
 
-// HandsOn reports whether another node should have the group because this one cannot send adverts. The others are told so like a
-// failing check (election.UnfitCheck), and the owner goes on serving until another node is named.
+// ShouldHandOff reports whether the group should be on another node because this node cannot send
+// adverts. The condition is reported like a failing health check (election.UnfitCheck), and the
+// owner keeps serving until the group is reassigned.
 //
-// An owner says so only as long as another node could take the group. If all nodes said so, a group with when_all_fail: release
-// would be released, although there may be no router outside that needs the adverts. For the same reason any node may get a group
-// that has no owner.
+// An owner reports it only while another node could take the group. If every node reported it, a
+// group with when_all_fail: release would be released, although there may be no external router
+// that needs the adverts. For the same reason any node may get a group that has no owner.
 func (v View) ShouldHandOff() bool {
 	if v.NoSourceProblem() == "" {
 		return false

@@ -11,37 +11,41 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// Ports are the devices of this host, and from which address adverts leave by them.
+// Ports tracks the state of this host's interfaces and the source addresses of adverts on them.
 type Ports struct {
-	down map[string]bool   // by device: it cannot carry anything; absent if nothing is known
-	mac  map[string]string // by device; absent if it has no hardware address
+	down map[string]bool   // by interface: down or without carrier; absent if unknown
+	mac  map[string]string // by interface; absent if it has no MAC address
 
 	sources       map[advertPath]netip.Addr       // absent if no advert can be sent
-	noSourceSince map[advertPath]election.Instant // since when it is known that none can be sent
-	hadNoSource   bool                            // what AnyMute found last
-	// insiders are where the adverts of the cluster's other nodes come from. Those are no claims of strangers.
+	noSourceSince map[advertPath]election.Instant // since when no advert can be sent
+	// noSourceSince was not empty at the last CheckMissingSources.
+	hadNoSource bool
+	// clusterSources are the advert source addresses of the other nodes of the cluster. Their
+	// adverts do not count as external claims.
 	clusterSources []netip.Addr
 }
 
-// A route names where adverts go: from a device, in a family, to a unicast peer. The zero address stands for the multicast group.
+// An advertPath identifies a destination of adverts: an interface, an address family and a unicast
+// peer. The zero peer stands for the multicast group.
 type advertPath struct {
 	link   string
 	family vrrpcompat.Family
 	peer   netip.Addr
 }
 
-// NewPorts returns the devices of a host about which nothing is known yet.
+// NewPorts returns a Ports that knows no interfaces yet.
 func NewPorts() *Ports {
 	return &Ports{down: map[string]bool{}, mac: map[string]string{}, sources: map[advertPath]netip.Addr{}, noSourceSince: map[advertPath]election.Instant{}}
 }
 
-// Down reports whether a device cannot carry anything, as far as that is known.
+// IsDown reports whether an interface is down or has no carrier, and whether its state is known.
 func (p *Ports) IsDown(link string) (down, known bool) {
 	down, known = p.down[link]
 	return down, known
 }
 
-// Take takes news of a device. It returns its former hardware address if it has another one now.
+// UpdateLink records the state of an interface. It returns the previous MAC address if the address
+// has changed.
 func (p *Ports) UpdateLink(ev core.LinkChanged) (oldMAC string) {
 	p.down[ev.Name] = !ev.OK
 	if ev.OK && ev.MAC != "" {
@@ -54,13 +58,14 @@ func (p *Ports) UpdateLink(ev core.LinkChanged) (oldMAC string) {
 	return oldMAC
 }
 
-// Forget is for a device that is gone.
+// DeleteLink drops the state of a deleted interface.
 func (p *Ports) DeleteLink(link string) {
 	delete(p.down, link)
 	delete(p.mac, link)
 }
 
-// SourceChanged notes from which address adverts are sent now. Without an address none can be sent.
+// UpdateSource records the current source address of the adverts on one path. Without a source
+// address no adverts can be sent.
 func (p *Ports) UpdateSource(now election.Instant, ev core.SourceChanged) {
 	path := advertPath{ev.Link, ev.Family, ev.Peer}
 	if from := ev.Addr.WithZone(""); from.IsValid() {
@@ -74,31 +79,34 @@ func (p *Ports) UpdateSource(now election.Instant, ev core.SourceChanged) {
 	}
 }
 
-// NameInsiders notes from where the other nodes send adverts, and reports whether that has changed.
+// UpdateClusterSources records the advert source addresses of the other nodes, and reports whether
+// they have changed.
 func (p *Ports) UpdateClusterSources(sources []netip.Addr) (changed bool) {
 	changed, p.clusterSources = !slices.Equal(sources, p.clusterSources), sources
 	return changed
 }
 
-// AnyMute reports whether adverts cannot be sent from somewhere, or could not when it was called last.
+// CheckMissingSources reports whether any path lacks a source address now, or did at the previous
+// call.
 func (p *Ports) CheckMissingSources() bool {
 	was := p.hadNoSource
 	p.hadNoSource = len(p.noSourceSince) > 0
 	return was || p.hadNoSource
 }
 
-// OwnSources returns the source addresses of this node's adverts, sorted.
+// AdvertSources returns the source addresses of this node's adverts, sorted.
 func (p *Ports) AdvertSources() []netip.Addr {
 	return slices.Compact(slices.SortedFunc(maps.Values(p.sources), netip.Addr.Compare))
 }
 
-// muteAfter is how long adverts must have been impossible before anything follows from that. While the virtual routers are made
-// anew, it is not known for a moment whether they are. And if an address goes and comes back, the sender (vrrpcompat/wire) goes
-// on with it.
+// noSourceGrace is how long a source address must be missing before that has consequences. While
+// the virtual routers are being recreated, the source is briefly unknown. And if an address
+// disappears and returns, the sender (vrrpcompat/wire) continues to use it.
 const noSourceGrace = 200 * time.Millisecond
 
-// muted reports whether adverts to the peer have been impossible for long enough. The zero address stands for the multicast
-// group. A device without a carrier does not count, because nothing at all leaves there.
+// lacksSource reports whether adverts to the peer have had no source address for noSourceGrace. The
+// zero peer stands for the multicast group. An interface without carrier does not count, because it
+// cannot send anything at all.
 func (p *Ports) lacksSource(now election.Instant, s *VRouter, peer netip.Addr) bool {
 	since, known := p.noSourceSince[advertPath{s.Link, s.Family, peer}]
 	return known && now.Sub(max(since, s.CreatedAt)) >= noSourceGrace && !p.down[s.Link]

@@ -9,9 +9,10 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// With election: vrrp a group moves as one: it is held only while all its Routers are Active (RFC 9568, section 6.4). A Router
-// whose time has come before the others' is Active for itself and says nothing. When one of them falls back, the others are
-// stopped with priority 0, so that whoever won that one takes them too, and begin again as Backup.
+// With election: vrrp a group moves as a unit: it is held only while all of its Routers are Active
+// (RFC 9568, section 6.4). A Router whose timer fires before the others is Active internally but
+// sends nothing. When one Router falls back to Backup, the others are stopped with priority 0, so
+// that the winner takes them over too, and restart as Backup.
 
 func (v View) newRouter(s *VRouter) (*vrrpcompat.Router, error) {
 	return vrrpcompat.NewRouter(vrrpcompat.RouterConfig{
@@ -20,7 +21,7 @@ func (v View) newRouter(s *VRouter) (*vrrpcompat.Router, error) {
 	})
 }
 
-// Call starts or stops the Routers, as this host can hold the group or not.
+// SetRunning starts or stops the Routers, according to whether this host can hold the group.
 func (v View) SetRunning(running bool) {
 	if v.running == running {
 		return
@@ -37,7 +38,8 @@ func (v View) SetRunning(running bool) {
 	}
 }
 
-// notActive returns the state of the first Router that is not Active, or an empty text if all are.
+// inactiveState returns the state of the first Router that is not Active, or "" if all are Active
+// and no tie backoff is in effect.
 func (v View) inactiveState() string {
 	for _, s := range v.Routers {
 		if state := s.Router.State(); state != vrrpcompat.Active {
@@ -50,12 +52,14 @@ func (v View) inactiveState() string {
 	return ""
 }
 
-// contend tells a Router that another one has sent an advert.
+// deliverToRouter passes another router's advert to the Router at index i.
 func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
 	s := v.Routers[i]
 	was := s.Router.State()
 	if was == vrrpcompat.Active && !v.Open && !v.Def.Preempt.Yes && s.Router.Priority() != vrrpcompat.Owner {
-		v.restart(s) // it waits for the others of its group and is not heard yet, so it must not preempt a router that is
+		// This Router is waiting for the rest of its group and has not advertised yet, so it must
+		// not preempt a router that has.
+		v.restart(s)
 	}
 	v.deliver(s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.LocalAddrFor(ev.From)})
 	if v.Open && was == vrrpcompat.Active && s.Router.State() == vrrpcompat.Backup && ev.Advert.Priority == s.Router.Priority() {
@@ -63,9 +67,10 @@ func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
 	}
 }
 
-// restAfterTie returns until when a group rests after one of its virtual routers has lost with equal priorities. The higher
-// address wins then, and each family has its own addresses. If two hosts each lose in one family, both fall back, and would come
-// again at the same instant for ever. So the host that loses in a later virtual router of the group waits for longer.
+// tieBackoffEnd returns until when a group backs off after its virtual router at index i has lost a
+// priority tie. The higher address wins a tie, and each address family has its own addresses. If
+// two hosts each lose in one family, both fall back, and would retry simultaneously forever. The
+// host that loses in a later virtual router of the group therefore waits longer.
 func (s *VRouter) tieBackoffEnd(now election.Instant, i int) election.Instant {
 	if i == 0 {
 		return 0
@@ -73,7 +78,7 @@ func (s *VRouter) tieBackoffEnd(now election.Instant, i int) election.Instant {
 	return now.Add(s.Version.DownInterval(s.Router.Priority(), s.Interval) + time.Duration(i)*s.Interval.Duration())
 }
 
-// restart makes the Router Backup again, so that it listens anew.
+// restart returns the Router to Backup, so that it listens for adverts again.
 func (v View) restart(s *VRouter) {
 	v.deliver(s, vrrpcompat.Shutdown{})
 	if v.running {
@@ -81,7 +86,8 @@ func (v View) restart(s *VRouter) {
 	}
 }
 
-// Rejoin makes all Routers of a group Backup when the group is let go.
+// RestartActive returns the group's Active Routers to Backup. It is called when the group is
+// released.
 func (v View) RestartActive() {
 	for _, s := range v.Routers {
 		if s.Router != nil && s.Router.State() == vrrpcompat.Active {
@@ -90,11 +96,12 @@ func (v View) RestartActive() {
 	}
 }
 
-// probeTime is how long before the Routers become Active the LAN is asked whether another host has the addresses. The answer is
-// there by then.
+// probeLeadTime is how long before the Routers become Active the address conflict probe starts, so
+// that its result arrives in time.
 const probeLeadTime = 500 * time.Millisecond
 
-// AskAt returns when to ask the LAN while the Routers still wait. It is zero if there is nothing to wait for.
+// ProbeAt returns when to start the address conflict probe while the Routers are waiting. It
+// returns zero if a Router is missing or in state Initialize.
 func (r *Set) ProbeAt(now election.Instant) election.Instant {
 	at := now
 	for _, s := range r.Routers {

@@ -17,9 +17,9 @@ import (
 
 var lan6 = netip.MustParsePrefix("fd00::200/64")
 
-// This test covers both versions and both address families. A router that is alone must take the group exactly after
-// the down interval, and a probe of the LAN must not delay that. When a router is stopped, the other must take over
-// within the skew time, and when it dies, within the down interval.
+// For both VRRP versions and address families, a lone router must take the group exactly after the
+// down interval, with no delay from the probe. The other router must take over within the skew time
+// after a stop, and within the down interval after a crash.
 func TestRouterFailover(t *testing.T) {
 	const (
 		skewA3, skewB3 = 106 * time.Second / 256, 156 * time.Second / 256
@@ -74,8 +74,8 @@ func TestRouterFailover(t *testing.T) {
 	}
 }
 
-// A Group moves as a whole. If a router loses its source address in one family, it must give both families away, and
-// send priority 0 for the one in which it still can. Later it must take both again.
+// A group moves as a unit. If a router loses its source address in one family, it must give up both
+// families, and send priority 0 in the one where it still can. It must later take both again.
 func TestFamiliesMoveTogether(t *testing.T) {
 	l := coretest.NewLAN(t)
 	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr, lan6)
@@ -101,7 +101,8 @@ func TestFamiliesMoveTogether(t *testing.T) {
 	l.MustBeOnlyActive(a)
 }
 
-// If a router outside is better in one family only, the group must stay Backup in both.
+// If an external router has a higher priority in only one family, the group must stay Backup in
+// both.
 func TestOneFamilyOutranked(t *testing.T) {
 	l := coretest.NewLAN(t)
 	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr, lan6)
@@ -120,8 +121,8 @@ func TestOneFamilyOutranked(t *testing.T) {
 	l.MustBeOnlyActive(a)
 }
 
-// Without preempt, a router may be waiting for the other families of its group when a worse one appears. It must leave
-// that one alone.
+// Without preempt, a router that is waiting for the other families of its group must not displace a
+// lower-priority router that appears.
 func TestWaitingRouterDoesNotPreempt(t *testing.T) {
 	l := coretest.NewLAN(t)
 	a := l.Add("a", fsm.VRRP{Priority: 150}, fsm.Preempt{}, 1, 1, coretest.Addr, lan6)
@@ -142,8 +143,9 @@ func TestWaitingRouterDoesNotPreempt(t *testing.T) {
 	l.MustBeOnlyActive(a)
 }
 
-// With equal priorities the higher address must win. Each of two routers may have the higher one in one family. If both
-// start at the same instant, they must not give way to each other for ever.
+// With equal priorities the higher address must win, and each of two routers may have the higher
+// address in one family. If both start at the same instant, they must not yield to each other
+// forever.
 func TestTie(t *testing.T) {
 	for _, ends := range [][4]byte{{2, 2, 1, 1}, {2, 1, 1, 2}, {1, 2, 2, 1}} {
 		l := coretest.NewLAN(t)
@@ -158,7 +160,8 @@ func TestTie(t *testing.T) {
 	}
 }
 
-// If a device has no carrier, the other router must take over, and this one must not try to send anything.
+// If an interface loses carrier, the other router must take over, and this one must not try to
+// send.
 func TestRouterWithoutCarrier(t *testing.T) {
 	l := coretest.NewLAN(t)
 	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
@@ -182,7 +185,7 @@ func TestRouterWithoutCarrier(t *testing.T) {
 	l.MustBeOnlyActive(a)
 }
 
-// After a release by hand a router must send priority 0 and stay away for a while.
+// After a manual release, a router must send priority 0 and stay out of the election for a while.
 func TestRouterManualRelease(t *testing.T) {
 	l := coretest.NewLAN(t)
 	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
@@ -196,7 +199,7 @@ func TestRouterManualRelease(t *testing.T) {
 	l.MustBeOnlyActive(a)
 }
 
-// The lifetimes of the addresses must be renewed regularly, so that only those of a dead process run out.
+// Address lifetimes must be refreshed regularly, so that they expire only when the process is dead.
 func TestRouterRefreshes(t *testing.T) {
 	l := coretest.NewLAN(t)
 	a := l.Add("a", fsm.VRRP{Priority: 255}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
@@ -209,7 +212,8 @@ func TestRouterRefreshes(t *testing.T) {
 	}
 }
 
-// If a host that is no router has the address, that is a conflict. If it sends adverts, it is none.
+// A host that uses the VIP without sending adverts is an address conflict. A host that sends
+// adverts is not.
 func TestRouterProbesLAN(t *testing.T) {
 	l := coretest.NewLAN(t)
 	other := &coretest.Router{LAN: l, Bound: map[netip.Addr]bool{coretest.Addr.Addr(): true}, Core: node.NewStandalone(StandaloneConfig{}), Stopped: true}
@@ -227,7 +231,7 @@ func TestRouterProbesLAN(t *testing.T) {
 	}
 }
 
-// If a process stood still until the kernel removed its addresses, it must begin anew.
+// A process that stalled until the kernel removed its addresses must restart as Backup.
 func TestRouterAfterAPause(t *testing.T) {
 	l := coretest.NewLAN(t)
 	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
@@ -259,9 +263,9 @@ func TestRouterStatus(t *testing.T) {
 	}
 }
 
-// The same applies to a router with election: vrrp. Peers with global addresses must compare themselves with this
-// router's global address, which is lower than theirs. They must not compare themselves with its link-local address,
-// which is always higher.
+// With election: vrrp, a unicast tie is also decided by the source address used for that peer.
+// Peers with global addresses must be compared with this router's global address, which is lower
+// than theirs, and not with its link-local address, which is always higher.
 func TestUnicastTieStandalone(t *testing.T) {
 	theirs, elsewhere := netip.MustParseAddr("2001:db8::104"), netip.MustParseAddr("2001:db8:1::104")
 	for _, tt := range []struct {

@@ -14,51 +14,55 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A Set has all virtual routers of a group on this host. In a cluster each has a Gate, which can only narrow what the lease
-// allows. With election: vrrp each has a Router.
+// A Set holds the virtual routers of one group on this host. In a cluster each has a Gate, which
+// can restrict the lease but never extend it. With election: vrrp each has a Router.
 type Set struct {
 	Routers  []*VRouter
-	Err      string           // why there are none, for people
-	Cause    vrrpcompat.Cause // why a Router changed last
-	builtFor fsm.Group        // the definition of the group for which they were made
+	Err      string           // human-readable reason why there are no virtual routers
+	Cause    vrrpcompat.Cause // cause of the last state change of a Router
+	builtFor fsm.Group        // group definition from which they were built
 	running  bool             // the Routers are started
-	// Until ListenUntil this node listens for a router outside that is Active already. It is zero if nothing can be heard. After
-	// a tie the group does not come back before RestUntil.
+	// Until ListenUntil this node listens for an external router that is already Active. It is zero
+	// while no adverts can be received. After losing a tie, the group stays Backup until
+	// BackoffUntil.
 	ListenUntil, BackoffUntil election.Instant
-	loggedNoSource            string // what people were told about adverts that cannot be sent
+	loggedNoSource            string // last message logged by LogNoSourceChange
 }
 
-// A View is a Set with what its virtual routers decide by.
+// A View combines a Set with the node and group state that its virtual routers depend on.
 type View struct {
 	*Set
 	*core.NodeState
-	Ports        *Ports
-	Def          *fsm.Group
-	Priority     vrrpcompat.Priority // what the group's adverts say
-	Open, Active bool                // Open: the group's fence may be open. Active: its addresses are on the host too
+	Ports    *Ports
+	Def      *fsm.Group
+	Priority vrrpcompat.Priority // priority in the group's adverts
+	// Open: the fence may be open. Active: the addresses are installed too.
+	Open, Active bool
 	Group
 }
 
-// Say adds a line about the group to the log.
+// Log emits a log message tagged with the group's name.
 func (v View) Log(l core.LogLevel, msg string, args ...any) {
 	v.NodeState.Log(l, msg, append([]any{"group", v.Def.Name}, args...)...)
 }
 
-// A Group has what virtual routers ask of their group.
+// Group is the interface through which virtual routers act on their group. MarkDirty makes the
+// current step re-evaluate the group.
 type Group interface {
 	MarkDirty()
-	// TickAt says when Tick has to be called. Zero means never.
+	// ScheduleTick sets when Tick must be called. Zero means never.
 	ScheduleTick(at election.Instant)
-	// Repeat announces the addresses once more. Answer sends their adverts at once. Resign makes the group advertise them with
-	// priority 0 when they are gone.
+	// Reannounce repeats the ARP and NA announcements of addrs. AdvertiseNow sends their adverts
+	// immediately. Resign schedules a priority 0 advert for after their removal.
 	Reannounce(at []vipctl.Address)
 	AdvertiseNow(at []vipctl.Address)
 	Resign(at []vipctl.Address)
-	// Competes says that a router outside advertises these addresses.
+	// OnExternalAdvert reports that an external router advertises addrs.
 	OnExternalAdvert(at []vipctl.Address)
 }
 
-// Take makes the virtual routers for a group whose addresses are on these devices. It keeps those that have not changed.
+// Configure builds the virtual routers for a group with the given addresses. Unchanged virtual
+// routers keep their state.
 func (v View) Configure(addrs []vipctl.Address) {
 	old, prevDef := v.Routers, v.builtFor
 	v.Routers, v.builtFor, v.Err = nil, *v.Def, ""
@@ -89,7 +93,8 @@ func (v View) Configure(addrs []vipctl.Address) {
 	v.MarkDirty()
 }
 
-// begin gives a new virtual router its Gate or Router, and tells that what this node is doing.
+// initRouter creates the Gate or Router of a new virtual router and passes it the current state of
+// this node.
 func (v View) initRouter(s, prev *VRouter) (err error) {
 	if !v.Unfenced {
 		if s.Gate, err = v.newGate(s, prev); err == nil {
@@ -107,8 +112,9 @@ func (v View) initRouter(s, prev *VRouter) (err error) {
 	return err
 }
 
-// Adapt tells the virtual routers from which addresses they can send adverts now, and Routers their present priority. A Backup adapts its
-// timer to that, and an Active Router states it in its next advert.
+// Refresh passes the current source addresses to the virtual routers, and the current priority to
+// the Routers. A Backup adjusts its timer to the priority, and an Active Router sends it in its
+// next advert.
 func (v View) Refresh() {
 	for _, s := range v.Routers {
 		v.syncSources(s)
@@ -124,7 +130,7 @@ func (v View) syncSources(s *VRouter) {
 		}
 		path := advertPath{s.Link, s.Family, peer}
 		if _, noSource := v.Ports.noSourceSince[path]; noSource {
-			v.startListening() // a host that cannot send adverts there still hears them
+			v.startListening() // a host that cannot send adverts can still receive them
 		}
 		if a, ok := v.Ports.sources[path]; ok {
 			source[peer] = a
@@ -142,14 +148,15 @@ func (v View) syncSources(s *VRouter) {
 	v.deliver(s, vrrpcompat.LinkUp{Source: s.PrimarySource()})
 }
 
-// listen begins to listen for a router outside that is Active already. Before that, nothing could be heard.
+// startListening starts the period of listening for an external router that is already Active. No
+// adverts could be received before this call.
 func (v View) startListening() {
 	if v.ListenUntil == 0 {
 		v.ListenUntil = v.Now.Add(ListenDuration(v.Def.VRRP.Interval))
 	}
 }
 
-// Heard takes an advert of another router.
+// HandleAdvert processes an advert from another router.
 func (v View) HandleAdvert(ev core.AdvertReceived) {
 	for i, s := range v.Routers {
 		if s.Link != ev.Link || s.Family != vrrpcompat.FamilyOf(ev.From) || s.Refuse(ev.Advert, ev.From, s.LocalAddrFor(ev.From)) != nil {
@@ -167,7 +174,7 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 	}
 }
 
-// Tick gives every Gate and Router its time.
+// Tick runs the timers of every Gate and Router that is due.
 func (v View) Tick() {
 	for _, s := range v.Routers {
 		if v.IsDue(s.NextWakeup()) {
@@ -176,7 +183,8 @@ func (v View) Tick() {
 	}
 }
 
-// wake returns when the next Tick is due for one of them, or zero if none is.
+// nextWakeup returns the earliest time at which a virtual router needs a Tick, or zero if none
+// does.
 func (r *Set) nextWakeup() (at election.Instant) {
 	for _, s := range r.Routers {
 		at = core.Earliest(at, s.NextWakeup())
@@ -191,7 +199,7 @@ func (v View) syncPriority(s *VRouter) {
 	}
 }
 
-// play tells the virtual router what happened, and does what follows.
+// deliver passes an event to a virtual router and applies the resulting effects.
 func (v View) deliver(s *VRouter, ev vrrpcompat.Event) {
 	for _, e := range s.Step(v.Now, ev) {
 		v.applyEffect(s, ev, e)
@@ -199,18 +207,18 @@ func (v View) deliver(s *VRouter, ev vrrpcompat.Event) {
 	v.ScheduleTick(v.nextWakeup())
 }
 
-// carryOut does what a Gate or Router says. It ignores Bind and Unbind, because the group decides about these by all of its
-// virtual routers.
+// applyEffect applies an effect of a Gate or Router. It ignores Bind and Unbind, because the group
+// decides on its addresses from the state of all of its virtual routers.
 func (v View) applyEffect(s *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effect) {
 	switch e := e.(type) {
 	case vrrpcompat.Send:
 		_, isReply := cause.(vrrpcompat.Received)
 		switch {
 		case e.Priority == vrrpcompat.Release:
-			if v.Open { // else nothing was claimed
+			if v.Open { // otherwise nothing was claimed
 				v.Resign(s.Addrs)
 			}
-		case isReply && v.Active: // the group itself sends the regular adverts
+		case isReply && v.Active: // the group sends the periodic adverts itself
 			v.AdvertiseNow(s.Addrs)
 		}
 	case vrrpcompat.Announce:
@@ -230,15 +238,16 @@ func (v View) applyEffect(s *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effec
 	}
 }
 
-// Forbid returns the reason why the routers that are heard do not let this node hold the group, or an empty text if they do. free
-// means that no other host has the addresses.
+// BlockReason returns why VRRP prevents this node from holding the group, or "" if it does not.
+// free means that no other host has the VIPs.
 func (v View) BlockReason(free bool) string {
 	switch {
 	case len(v.Routers) == 0 && v.Def.VRRP.ID != 0:
 		return core.ReasonNoRouter
 	case v.Unfenced:
 		return v.inactiveState()
-	case v.Def.VRRP.ID == 0: // the group had virtual routers before, which go when its devices are found
+	case v.Def.VRRP.ID == 0:
+		// Leftover virtual routers are dropped once the interfaces are resolved.
 		return ""
 	case !free && v.Now < v.ListenUntil: // no node of the cluster was seen to hold the group
 		return "listening"
@@ -248,8 +257,9 @@ func (v View) BlockReason(free bool) string {
 	return ""
 }
 
-// Unasked returns the addresses for which the LAN has to be asked whether another host has them. It leaves out those that a
-// router outside advertises, because VRRP's rules decide about them. Then it also leaves out those that adverts never list.
+// AddrsToProbe returns the addresses that need an address conflict probe. It omits those that an
+// external router advertises, because the VRRP rules apply to them. In that case it also omits the
+// addresses that are configured as unadvertised.
 func (r *Set) AddrsToProbe(def *fsm.Group, addrs []vipctl.Address) []vipctl.Address {
 	var advertised []vipctl.Address
 	for _, s := range r.Routers {
@@ -263,7 +273,7 @@ func (r *Set) AddrsToProbe(def *fsm.Group, addrs []vipctl.Address) []vipctl.Addr
 	return slices.DeleteFunc(slicesx.Difference(addrs, advertised), func(p vipctl.Address) bool { return def.Specs[p.Prefix.Addr()].Unadvertised })
 }
 
-// Outranked returns the strongest router outside that has a better claim than the cluster.
+// Outranked returns the highest-priority external router that outranks the cluster.
 func (r *Set) Outranked() (strongest vrrpcompat.Rival, found bool) {
 	for _, s := range r.Routers {
 		if s.Gate == nil {
@@ -276,7 +286,7 @@ func (r *Set) Outranked() (strongest vrrpcompat.Rival, found bool) {
 	return strongest, found
 }
 
-// OutrankedProblem tells people about that router. It is empty if there is none.
+// OutrankedProblem describes the router that Outranked returns, or returns "" if there is none.
 func (r *Set) OutrankedProblem(policy fsm.Outranked) string {
 	rival, ok := r.Outranked()
 	switch {

@@ -1,5 +1,6 @@
-// Package vrouter is about the virtual routers of a group on one host. It decides what follows from the routers that are heard,
-// to whom this host sends adverts, and from which address.
+// Package vrouter manages the VRRP virtual routers of a group on one host. It decides whether the
+// adverts of other routers allow this host to hold the group, and tracks the destinations and
+// source addresses of this host's adverts.
 package vrouter
 
 import (
@@ -12,24 +13,26 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A VRouter is one virtual router of a group on this host, together with the part that judges other routers: a Gate in a cluster,
-// or a Router with election: vrrp. A group is held only if all of its virtual routers allow it. Everything else that they want,
-// such as adverts and addresses, the group does for all of them together.
+// A VRouter is one virtual router of a group on this host, with the state machine that evaluates
+// other routers: a Gate in a cluster, or a Router with election: vrrp. A group is held only if all
+// of its virtual routers allow it. The group sends adverts and installs addresses for all of them
+// together.
 type VRouter struct {
 	core.VirtualRouter
 	CreatedAt election.Instant
-	Addrs     []vipctl.Address          // the addresses of this virtual router
-	Gate      *vrrpcompat.Gate          // in a cluster
-	Router    *vrrpcompat.Router        // with election: vrrp
-	Peers     []netip.Addr              // the hosts that get its adverts; the zero address stands for the multicast group
-	Source    map[netip.Addr]netip.Addr // by peer, the source address of its adverts; empty if it can send none
-	// Heard is true if a router outside the cluster was heard to answer for the addresses. If that one also answers a probe of
-	// the LAN, this is no address conflict.
+	Addrs     []vipctl.Address   // VIPs of this virtual router
+	Gate      *vrrpcompat.Gate   // set in a cluster
+	Router    *vrrpcompat.Router // set with election: vrrp
+	// Advert destinations; the zero address is the multicast group.
+	Peers  []netip.Addr
+	Source map[netip.Addr]netip.Addr // advert source address by peer; empty if none can be sent
+	// ExternalSeen is true if an external router has advertised these VIPs. A reply from that
+	// router to a probe is then not an address conflict.
 	ExternalSeen     bool
-	ConflictingOwner netip.Addr // a router that claims to own the addresses (priority 255), as this one does
+	ConflictingOwner netip.Addr // another router that also claims priority 255
 }
 
-// Step takes an event, and returns what follows for this virtual router.
+// Step passes an event to the Gate or Router and returns its effects.
 func (s *VRouter) Step(now election.Instant, ev vrrpcompat.Event) []vrrpcompat.Effect {
 	if s.Router != nil {
 		return s.Router.Step(now, ev)
@@ -37,7 +40,7 @@ func (s *VRouter) Step(now election.Instant, ev vrrpcompat.Event) []vrrpcompat.E
 	return s.Gate.Step(now, ev)
 }
 
-// Wake returns when the next Tick is due, or zero if none is.
+// NextWakeup returns when the next Tick is due, or zero if none is.
 func (s *VRouter) NextWakeup() (at election.Instant) {
 	var ok bool
 	if s.Router != nil {
@@ -51,17 +54,17 @@ func (s *VRouter) NextWakeup() (at election.Instant) {
 	return at
 }
 
-// longestListen is the longest time for which a group that no node of the cluster has held is put off.
+// maxListenTime limits the delay before opening a group that no node of the cluster has held.
 const maxListenTime = 3 * time.Second
 
-// ListenFor returns how long to listen before a node takes an address that this cluster may never have held. If a router is
-// already Active for it, one of its adverts comes in that time.
+// ListenDuration returns how long a node listens before it takes a VIP that this cluster may never
+// have held. If another router is already Active, one of its adverts arrives in that time.
 func ListenDuration(interval time.Duration) time.Duration {
 	return min(interval+interval/10, maxListenTime)
 }
 
-// Shown returns the source address that a status names for this virtual router. It is the one for the first peer that can be
-// reached, or the zero address if there is none.
+// PrimarySource returns the source address shown in the status: that for the first peer that has
+// one, or the zero address if there is none.
 func (s *VRouter) PrimarySource() netip.Addr {
 	for _, peer := range s.Peers {
 		if a := s.Source[peer]; a.IsValid() {
@@ -71,9 +74,10 @@ func (s *VRouter) PrimarySource() netip.Addr {
 	return netip.Addr{}
 }
 
-// Self returns the address by which the sender of an advert knows this router. It decides between two routers of equal priority,
-// and also shows that an advert is our own one which came back. If this router cannot send adverts to a peer, that peer does not
-// know of it. Then Self returns an address that is lower than any other, so that the peer wins (vrrpcompat.Received).
+// LocalAddrFor returns the address by which the sender of an advert knows this router. The address
+// breaks priority ties, and identifies this router's own adverts when they loop back. A peer to
+// which no adverts can be sent does not know this router. For such a peer LocalAddrFor returns the
+// lowest possible address, so that the peer wins (see vrrpcompat.Received).
 func (s *VRouter) LocalAddrFor(from netip.Addr) netip.Addr {
 	from = from.WithZone("")
 	for _, a := range s.Source {
@@ -92,8 +96,8 @@ func (s *VRouter) LocalAddrFor(from netip.Addr) netip.Addr {
 	return netip.IPv6Unspecified()
 }
 
-// Status describes the virtual router. A Router that waits for the others of its group is shown as Backup, because that is what
-// other hosts see.
+// Status returns the status of the virtual router. A Router that is waiting for the rest of its
+// group is shown as Backup, because that is how other hosts see it.
 func (s *VRouter) Status(held bool, priority uint8) core.RouterStatus {
 	out := core.RouterStatus{Link: s.Link, Family: s.Family.String(), VRID: uint8(s.VRID), State: vrrpcompat.Backup.String(), Priority: priority}
 	if a := s.PrimarySource(); a.IsValid() {

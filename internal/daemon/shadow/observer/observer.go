@@ -1,5 +1,6 @@
-// Package observer is the part of a shadow node that watches. It replaces everything that would act on the host and the LAN, and
-// compares what the node would do with what really happens.
+// Package observer connects a node in shadow mode to a shadow.Ledger. It replaces the components
+// that would act on the host and the LAN with ones that do nothing, and compares the node's
+// decisions with the adverts and addresses that it observes.
 package observer
 
 import (
@@ -21,29 +22,31 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// CompareEvery is the time between two comparisons.
+// CompareInterval is the time between two calls of Observer.Compare.
 const CompareInterval = time.Second
 
-// An Observer compares where another node would act. Its methods may be called from any goroutine.
+// An Observer records a shadow node's decisions instead of carrying them out, and compares them
+// with the actual state. Its methods are safe for concurrent use.
 type Observer struct {
 	n          *admin.Node
-	standalone bool // the node is a router of its own
+	standalone bool // the node is a plain VRRP router (election: vrrp)
 	startedAt  time.Time
 
-	mu         sync.Mutex // protects the fields below
+	mu         sync.Mutex // guards the fields below
 	ledger     *shadow.Ledger
-	nodes      map[netip.Addr]string // by the source address of their adverts
+	nodes      map[netip.Addr]string // node names by the source address of their adverts
 	linkByAddr map[netip.Prefix]string
 }
 
-// New returns the observer of a node. Only the configuration of the node must exist yet.
+// New returns the Observer for n. Only n.Config needs to be set at this point.
 func New(n *admin.Node) *Observer {
 	o := &Observer{n: n, standalone: n.Config.Election == config.ElectVRRP, startedAt: time.Now(), nodes: map[netip.Addr]string{}, linkByAddr: map[netip.Prefix]string{}}
 	o.ledger = shadow.New(o.startedAt, n.Config.Node, o.standalone, func(a netip.Addr) string { return o.nodes[a.WithZone("")] })
 	return o
 }
 
-// Gone records that another program has removed an address from a device of this host.
+// OnAddressRemoved records that another program has removed an address from an interface of this
+// host.
 func (o *Observer) OnAddressRemoved(link string, addr netip.Addr) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -54,7 +57,8 @@ func (o *Observer) OnAddressRemoved(link string, addr netip.Addr) {
 	}
 }
 
-// belongs reports whether an address on a device is one of the group's. A link-local address on another device is another one.
+// belongsToGroup reports whether addr on the given interface is one of the group's VIPs. A
+// link-local address matches only on its configured interface.
 func belongsToGroup(g fsm.Group, link string, addr netip.Addr) bool {
 	if device := g.DeviceOf(addr); fsm.OneLink(addr) && device != "" && device != link {
 		return false
@@ -62,11 +66,11 @@ func belongsToGroup(g fsm.Group, link string, addr netip.Addr) bool {
 	return slices.Contains(g.Addrs(), addr)
 }
 
-// Look compares once, and logs what is new.
+// Compare compares the actual and the predicted owner of each group once, and logs any changes.
 func (o *Observer) Compare(ctx context.Context) {
 	st, err := o.n.Agent.Status(ctx)
 	if err != nil {
-		return // the node has ended
+		return // the agent has stopped
 	}
 	doc := o.n.Document()
 	ours := slicesx.Set(doc.Addrs())
@@ -96,7 +100,7 @@ func (o *Observer) Compare(ctx context.Context) {
 	}
 }
 
-// learn records the addresses from which the nodes send their adverts. l.mu must be locked.
+// recordSources records the addresses from which the nodes send their adverts. o.mu must be held.
 func (o *Observer) recordSources(members []core.MemberStatus) {
 	for _, m := range members {
 		if addrPort, err := netip.ParseAddrPort(m.Address); err == nil {
@@ -110,7 +114,7 @@ func (o *Observer) recordSources(members []core.MemberStatus) {
 	}
 }
 
-// say logs a change. l.mu must be locked.
+// logVerdict logs a changed verdict or owner. o.mu must be held.
 func (o *Observer) logVerdict(s shadow.GroupReport) {
 	level, text := slog.LevelInfo, "quorate would have it where it is"
 	switch s.Verdict {
@@ -129,14 +133,14 @@ func (o *Observer) logVerdict(s shadow.GroupReport) {
 	o.n.Log.Log(context.Background(), level, text, "group", s.Group, "really", s.ActualOwner, "quorate", predicted)
 }
 
-// Overheard records an advert, even one that quorate would refuse.
+// OnAdvert records a received advert, even one that quorate would reject.
 func (o *Observer) OnAdvert(group string, from netip.Addr, a vrrpcompat.Advert) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.ledger.RecordAdvert(time.Now(), group, shadow.Advert{From: from.WithZone(""), Priority: uint8(a.Priority), Interval: a.Interval.Duration()})
 }
 
-// Transition logs what the node would do.
+// Transition logs that the node would have taken over or released a group.
 func (o *Observer) Transition(t core.Transition) {
 	o.mu.Lock()
 	var addrs []string
@@ -153,7 +157,7 @@ func (o *Observer) Transition(t core.Transition) {
 	}
 }
 
-// placed records where the addresses would be.
+// recordLinks records the interfaces on which the addresses would be installed.
 func (o *Observer) recordLinks(addrs []vipctl.Address) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -162,7 +166,7 @@ func (o *Observer) recordLinks(addrs []vipctl.Address) {
 	}
 }
 
-// Describe adds to a status who really has the groups.
+// AnnotateStatus marks s as the status of a shadow node and adds the actual owner of each group.
 func (o *Observer) AnnotateStatus(s *core.Status) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -172,7 +176,7 @@ func (o *Observer) AnnotateStatus(s *core.Status) {
 	}
 }
 
-// Report returns what was seen so far.
+// Report returns the observations so far.
 func (o *Observer) Report() shadow.Report {
 	o.mu.Lock()
 	defer o.mu.Unlock()

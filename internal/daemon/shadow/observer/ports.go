@@ -12,28 +12,30 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// Host is what the agent has in the place of a host.
+// Host returns an agent.Host that changes nothing, and uses d to look up interfaces.
 func (o *Observer) Host(d linkResolver) agent.Host { return noopHost{linkResolver: d, observer: o} }
 
-// Speaker is what the agent has in the place of a speaker.
+// Speaker returns an agent.VRRPSpeaker that receives adverts and sends none.
 func (o *Observer) Speaker() agent.VRRPSpeaker { return listenOnlySpeaker{o.n.Speaker} }
 
-// devices are what a shadow asks of the host: it changes nothing.
+// A linkResolver provides the read-only host operations that a shadow node needs.
 type linkResolver interface {
 	LinkFor(addr netip.Addr, now string) (string, error)
 	LinkByName(name string, addr netip.Addr) (string, error)
 	NetworksChanged() bool
 }
 
-// An idleHost does nothing, and everything has succeeded. It asks the LAN nothing either: what
-// runs there now would answer, and would be gone.
+// A noopHost is an agent.Host whose operations do nothing and always succeed. It sends no conflict
+// probes either, because the current failover software would reply to them although it would be
+// gone in a real deployment.
 type noopHost struct {
 	noopBase
 	linkResolver
 	observer interface{ recordLinks(at []vipctl.Address) }
 }
 
-// An idle is a level below the devices, so that their answers count.
+// noopBase embeds agent.Nop one level deeper, so that the methods of linkResolver take precedence
+// in noopHost.
 type noopBase struct{ agent.Nop }
 
 func (h noopHost) Install(res core.Resources, _ time.Duration) error {
@@ -41,14 +43,14 @@ func (h noopHost) Install(res core.Resources, _ time.Duration) error {
 	return nil
 }
 
-// Look finds everything as it should be, and whether the host has other networks than before.
+// Reconcile reports that all resources are in place, and whether the host's networks have changed.
 func (h noopHost) Reconcile(held []core.Desired, vips []netip.Addr, valid func(election.Instant) time.Duration) core.ReconcileResult {
 	out := h.Nop.Reconcile(held, vips, valid)
 	out.NetworksChanged = h.NetworksChanged()
 	return out
 }
 
-// A silentSpeaker hears adverts and sends none.
+// A listenOnlySpeaker receives adverts but never sends any.
 type listenOnlySpeaker struct{ *vrrpspeaker.Speaker }
 
 func (listenOnlySpeaker) Advertise(string, fsm.VRRP, []netip.Addr) error { return nil }

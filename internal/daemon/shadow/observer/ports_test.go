@@ -20,7 +20,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// What a shadow asks of the host are three questions, so nothing that it holds can reach it.
+// A shadow node has access to only three read-only host methods, so its decisions cannot affect the
+// host.
 func TestShadowHostIsReadOnly(t *testing.T) {
 	var names []string
 	for m := range reflect.TypeFor[linkResolver]().Methods() {
@@ -76,7 +77,8 @@ func (f *fakeDevices) Transition(t core.Transition) {
 	f.transitions = append(f.transitions, t.Group+" "+string(t.To))
 }
 
-// TestShadowOnlyLogsDecisions has a router of its own take a group, follow its network to another device, and end: it says so, and that is all.
+// TestShadowOnlyLogsDecisions has a router of its own take a group, follow its network to another
+// device, and end: it says so, and that is all.
 func TestShadowOnlyLogsDecisions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		vip := netip.MustParsePrefix("10.0.0.200/24")

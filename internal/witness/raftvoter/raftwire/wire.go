@@ -1,4 +1,5 @@
-// Package raftwire has the requests of Raft as hashicorp/raft's network transport sends them, and bounds what they take.
+// Package raftwire implements the server side of the wire protocol of hashicorp/raft's network
+// transport, with limits on the memory that a request can consume.
 package raftwire
 
 import (
@@ -12,33 +13,39 @@ import (
 )
 
 const (
-	// MostSnapshot bounds a snapshot, in bytes. It may have the 32 largest documents in its history.
+	// MaxSnapshotSize is the maximum size of a snapshot, in bytes. It allows for a history of 32
+	// configurations of the maximum size.
 	MaxSnapshotSize = 64 << 20
-	// MostRequest bounds a request. A leader sends a megabyte of entries, or a single larger one. One of version 1c6c6ae sends the next 64.
+	// MaxRequestSize is the maximum size of a request, in bytes. A leader sends up to a megabyte of
+	// entries, or a single larger entry. A leader of release 1c6c6ae sends the next 64 entries
+	// regardless of their size.
 	MaxRequestSize = 32 << 20
-	// mostEntries bounds the entries in one request. The library sends 64.
+	// maxEntries is the maximum number of entries in one request. hashicorp/raft sends at most 64.
 	maxEntries = 1024
 )
 
-// A Stream is the follower's side of a connection of the library's network transport.
+// A Stream is the follower's end of a hashicorp/raft network transport connection.
 type Stream struct {
-	limit *io.LimitedReader // of what may come until the request has ended
+	limit *io.LimitedReader // limits the remaining bytes of the current request
 	in    *bufio.Reader
 	out   *bufio.Writer
 	dec   *codec.Decoder
 	enc   *codec.Encoder
 }
 
-// New returns the stream of a connection.
+// New returns a Stream that reads requests from conn and writes responses to it.
 func New(conn io.ReadWriter) *Stream {
 	limit := &io.LimitedReader{R: conn}
-	in, out := bufio.NewReaderSize(limit, 1<<10), bufio.NewWriterSize(conn, 1<<9) // most connections are only kept ready
+	// Small buffers, because most connections sit idle in a pool.
+	in, out := bufio.NewReaderSize(limit, 1<<10), bufio.NewWriterSize(conn, 1<<9)
 	handle := new(codec.MsgpackHandle)
-	handle.MaxInitLen = 1 << 20 // the library copies the data of an entry anew each time that so many bytes of it have come
+	// The msgpack decoder copies an entry's data again after each chunk of this size.
+	handle.MaxInitLen = 1 << 20
 	return &Stream{limit, in, out, codec.NewDecoder(in, handle), codec.NewEncoder(out, handle)}
 }
 
-// Next waits for a request, and for the snapshot that may follow it.
+// Next blocks until it has read the next request, and the snapshot data that follows an
+// InstallSnapshotRequest.
 func (s *Stream) Next() (request any, snapshot []byte, err error) {
 	s.limit.N = MaxRequestSize
 	kind, err := s.in.ReadByte()
@@ -71,11 +78,12 @@ func (s *Stream) Next() (request any, snapshot []byte, err error) {
 	return request, snapshot, err
 }
 
-// entries reads a raft.AppendEntriesRequest. It first counts the entries: an empty one takes a byte in the request, and a hundred in memory.
+// readAppendEntries decodes a raft.AppendEntriesRequest. It counts the entries before decoding
+// them, because an empty entry takes one byte on the wire but about a hundred in memory.
 func (s *Stream) readAppendEntries() (*raft.AppendEntriesRequest, error) {
 	var a struct {
 		raft.AppendEntriesRequest
-		Entries codec.Raw // in place of those of the request
+		Entries codec.Raw // shadows the embedded field to defer decoding
 	}
 	if err := s.dec.Decode(&a); err != nil {
 		if s.limit.N <= 0 {
@@ -94,7 +102,8 @@ func (s *Stream) readAppendEntries() (*raft.AppendEntriesRequest, error) {
 	return out, codec.NewDecoderBytes(a.Entries, &codec.MsgpackHandle{}).Decode(&out.Entries)
 }
 
-// Answer sends the answer to the last request: an error as text, and the response.
+// Respond sends the reply to the last request: the text of rpcErr, if any, followed by the
+// response.
 func (s *Stream) Respond(response any, rpcErr error) error {
 	text := ""
 	if rpcErr != nil {

@@ -32,7 +32,7 @@ func request(t testing.TB, kind byte, what any) []byte {
 
 var header = raft.RPCHeader{ProtocolVersion: 3, ID: []byte("id"), Addr: []byte("10.0.0.1:7950")}
 
-// TestRequests reads each request as the library's transport writes it.
+// TestRequests decodes each kind of request as hashicorp/raft's transport encodes it.
 func TestRequests(t *testing.T) {
 	entry := &raft.Log{Index: 4, Term: 2, Type: raft.LogCommand, Data: []byte("x"), AppendedAt: time.Unix(7, 0).UTC()}
 	all := []struct {
