@@ -15,18 +15,18 @@ import (
 // core.ProblemChanged, which the core tells to both. Errors of the core are compared with the
 // status by coretest.ErrorsMissingFromStatus, in every test that steps a node.
 var told = map[string]string{
-	"internal/api/http.go: metrics, health and the reading API are not served; it is tried again": "Web.Problems",
-	"internal/daemon/host.go: the fence stays on this host: not every address could be removed":   "the process ends; quorate leftovers",
-	"internal/daemon/host.go: host.StandingText(s)":                                               "the process ends; quorate leftovers",
-	"internal/daemon/reload.go: the configuration file has an error, and changes nothing":         "a problem until the file is read again",
-	"internal/daemon/reload.go: the configuration file cannot be taken over, and changes nothing": "a problem until the file is read again",
-	"internal/host/others.go: p": "Others.Problems",
-	"internal/cluster/ports.go: two nodes claim one identity: one of them is misconfigured or a copy":                           "Member.clashes",
-	"internal/cluster/rival.go: this node's cluster stands back for another, and it cannot be read for which":                   "the state superseded",
-	"internal/cluster/seek.go: this node was removed from the cluster; stop it, and remove its data_dir if it is to join again": "the state removed",
-	"internal/witness/server/site.go: a cluster is not served: the witness begins anew there if it has to, when a host calls":   "quorate witness list",
-	"internal/witness/server/server.go: this witness may soon be no help to its clusters":                                       "quorate witness list, and quorate status on the hosts",
-	"internal/witness/server/site.go: the witness cannot deal with what a cluster says":                                         "quorate witness list",
+	"internal/api/http.go: metrics, health and the reading API are not served; it is tried again":                                     "Web.Problems",
+	"internal/daemon/host.go: the fence stays on this host: not every address could be removed":                                       "the process ends; quorate leftovers",
+	"internal/daemon/host.go: host.StandingText(s)":                                                                                   "the process ends; quorate leftovers",
+	"internal/daemon/reload.go: the configuration file has an error, and changes nothing":                                             "a problem until the file is read again",
+	"internal/daemon/reload.go: the configuration file cannot be taken over, and changes nothing":                                     "a problem until the file is read again",
+	"internal/host/otherclusters.go: p":                                                                                               "Others.Problems",
+	"internal/cluster/adapters.go: two nodes claim one identity: one of them is misconfigured or a copy":                              "Member.clashes",
+	"internal/cluster/supersede.go: this node's cluster stands back for another, and it cannot be read for which":                     "the state superseded",
+	"internal/cluster/membership.go: this node was removed from the cluster; stop it, and remove its data_dir if it is to join again": "the state removed",
+	"internal/witness/server/tenant.go: a cluster is not served: the witness begins anew there if it has to, when a host calls":       "quorate witness list",
+	"internal/witness/server/server.go: this witness may soon be no help to its clusters":                                             "quorate witness list, and quorate status on the hosts",
+	"internal/witness/server/tenant.go: the witness cannot deal with what a cluster says":                                             "quorate witness list",
 }
 
 // TestErrorsAreInTheStatus fails for an error that is logged but not reported in the status.
