@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -78,9 +78,9 @@ func TestFindDepartedMembers(t *testing.T) {
 		nodes [3]*corev1.Node // n1 and n2 run, and n3 does not
 		want  int
 	}{{[3]*corev1.Node{here, here, here}, 0}, {[3]*corev1.Node{here, here, none}, 1}, {[3]*corev1.Node{here, none, none}, 0}, {[3]*corev1.Node{none, none, none}, 0}, {[3]*corev1.Node{here, here, nil}, 0}} {
-		st, nodes := core.Status{}, map[string]*corev1.Node{}
+		st, nodes := nodestatus.Status{}, map[string]*corev1.Node{}
 		for i, n := range tt.nodes {
-			m := core.MemberStatus{Name: fmt.Sprint("n", i+1), Alive: i < 2}
+			m := nodestatus.MemberStatus{Name: fmt.Sprint("n", i+1), Alive: i < 2}
 			st.Members = append(st.Members, m)
 			if n != nil { // a witness is none of Kubernetes' nodes
 				nodes[m.Name] = n

@@ -23,7 +23,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -190,7 +190,7 @@ func (s *kubeAPI) metalLBPools(ctx context.Context, nodes map[string]*corev1.Nod
 
 // nodesByMemberName returns the Kubernetes node of each member, keyed by quorate member name. A
 // member that is unknown to Kubernetes maps to an empty Node.
-func (s *kubeAPI) nodesByMemberName(st core.Status) map[string]*corev1.Node {
+func (s *kubeAPI) nodesByMemberName(st nodestatus.Status) map[string]*corev1.Node {
 	all := listCached[corev1.Node](s.nodes)
 	out := map[string]*corev1.Node{}
 	for _, m := range st.Members {
@@ -206,7 +206,7 @@ func (s *kubeAPI) nodesByMemberName(st core.Status) map[string]*corev1.Node {
 	return out
 }
 
-func memberMatchesNode(m core.MemberStatus, n *corev1.Node) bool {
+func memberMatchesNode(m nodestatus.MemberStatus, n *corev1.Node) bool {
 	addr, _ := netip.ParseAddrPort(m.Address)
 	return n.Name == m.Name || slices.ContainsFunc(n.Status.Addresses, func(a corev1.NodeAddress) bool { return a.Address == addr.Addr().String() })
 }

@@ -15,8 +15,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 const maxPeers = 7 // the limit on peers in a configuration file
@@ -24,7 +24,7 @@ const maxPeers = 7 // the limit on peers in a configuration file
 // findDepartedMembers returns the node addresses of all members, and the members that are both
 // unreachable and unknown to Kubernetes. If a running member is unknown to Kubernetes, matching by
 // name or address may not work in this cluster at all, so no member is reported as departed.
-func findDepartedMembers(st core.Status, nodes map[string]*corev1.Node) (addrs []string, gone []core.MemberStatus) {
+func findDepartedMembers(st nodestatus.Status, nodes map[string]*corev1.Node) (addrs []string, gone []nodestatus.MemberStatus) {
 	unmatchedAlive := false
 	for _, m := range st.Members {
 		if n := nodes[m.Name]; n != nil {
@@ -43,12 +43,12 @@ func findDepartedMembers(st core.Status, nodes map[string]*corev1.Node) (addrs [
 // syncMembers publishes the members' node addresses for joining nodes, and removes departed members
 // from the cluster. The daemon refuses a removal that would leave the remaining nodes without a
 // quorum.
-func (c *controller) syncMembers(ctx context.Context, st core.Status) error {
+func (c *controller) syncMembers(ctx context.Context, st nodestatus.Status) error {
 	if !c.syncNodes {
 		return nil
 	}
 	addrs, gone := findDepartedMembers(st, c.nodesByMemberName(st))
-	gone = slices.DeleteFunc(gone, func(m core.MemberStatus) bool { return c.refusals[m.Instance].reason != "" })
+	gone = slices.DeleteFunc(gone, func(m nodestatus.MemberStatus) bool { return c.refusals[m.Instance].reason != "" })
 	if text := strings.Join(addrs, ","); text != c.publishedPeers {
 		if err := c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap", "quorate-members", jsonObject{}, "data", jsonObject{"peers": text}); err != nil {
 			return err

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -160,7 +160,7 @@ func TestAdminCommands(t *testing.T) {
 		"snapshot-other":   {args: []string{"snapshot", "restore", "DIR/f.yaml"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := &fakeAgent{state: formed(), Admin: &tc.admin, move: func(s *core.Status, _, _ string) error {
+			f := &fakeAgent{state: formed(), Admin: &tc.admin, move: func(s *nodestatus.Status, _, _ string) error {
 				s.VIPs[0].Epoch++
 				return nil
 			}}

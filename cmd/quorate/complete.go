@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/termui"
 )
@@ -65,11 +65,11 @@ func completeExplainTopics(ctx context.Context, client *api.Client) ([]string, e
 }
 
 var (
-	completeNodes        = memberCompleter(func(core.MemberStatus) bool { return true })
-	completeDrainedNodes = memberCompleter(func(m core.MemberStatus) bool { return m.Drained })
+	completeNodes        = memberCompleter(func(nodestatus.MemberStatus) bool { return true })
+	completeDrainedNodes = memberCompleter(func(m nodestatus.MemberStatus) bool { return m.Drained })
 )
 
-func memberCompleter(match func(core.MemberStatus) bool) completer {
+func memberCompleter(match func(nodestatus.MemberStatus) bool) completer {
 	return func(ctx context.Context, client *api.Client) (out []string, err error) {
 		s, err := client.Status(ctx)
 		for _, m := range s.Members {

@@ -7,12 +7,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/election/durable"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/bugreport"
 	"github.com/quorate/quorate/internal/cli/statustext"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/termui"
 )
@@ -38,7 +38,7 @@ func newDebugCommand() *cobra.Command {
 			client := api.NewClient(socket, version)
 			defer client.Close()
 			r := bugreport.Gather(cmd.Context(), bugreport.Source{Client: client, Socket: socket, ConfigFile: file, Version: version,
-				RenderStatus: func(p *termui.Page, st core.Status) { statustext.WriteStatus(p, st, diagnose.Findings(st)) }})
+				RenderStatus: func(p *termui.Page, st nodestatus.Status) { statustext.WriteStatus(p, st, diagnose.Findings(st)) }})
 			name, summaryOut, err := cmp.Or(output, r.FileName()), cmd.OutOrStdout(), error(nil)
 			if output == "-" {
 				name, summaryOut, err = "the archive", cmd.ErrOrStderr(), writeOutput(cmd.OutOrStdout(), string(r.Archive))

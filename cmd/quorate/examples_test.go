@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
@@ -201,10 +201,10 @@ func (r *exampleRun) rename(from, to string) {
 // serve has a cluster of three answer on the default socket, which does as it is told.
 func (r *exampleRun) serve() {
 	a := &adminCommand{applied: changed, explain: webExplained}
-	f := &fakeAgent{state: formed(), Admin: a, move: func(s *core.Status, _, node string) error {
+	f := &fakeAgent{state: formed(), Admin: a, move: func(s *nodestatus.Status, _, node string) error {
 		s.VIPs[0].Owner, s.VIPs[0].Epoch, s.VIPs[0].State, s.VIPs[0].Open = node, 18, "backup", true
 		return nil
-	}, release: func(s *core.Status) {
+	}, release: func(s *nodestatus.Status) {
 		for i := range s.VIPs {
 			s.VIPs[i].Held = false
 		}

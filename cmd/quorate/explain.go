@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/cli/timingtext"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/termui"
 )
@@ -50,7 +50,7 @@ func requestExplanation(ctx context.Context, client *api.Client, args []string) 
 	if err != nil {
 		return nil, err
 	}
-	if st.Election == core.ElectionVRRP {
+	if st.Election == nodestatus.ElectionVRRP {
 		return nil, errors.New("election: vrrp has no lease to explain; quorate vrrp shows the intervals of the adverts")
 	}
 	state, err := client.State(ctx)

@@ -17,12 +17,12 @@ import (
 
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/cli/setup"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/termui"
@@ -286,7 +286,7 @@ func newServeJoinTokenCommand() *cobra.Command {
 func queryClusterInfo(ctx context.Context, cfg *config.Config) (c setup.ClusterInfo) {
 	client := api.NewClient(cfg.Socket, version)
 	defer client.Close()
-	if st, err := client.Status(ctx); err == nil && st.State != core.NodeRemoved {
+	if st, err := client.Status(ctx); err == nil && st.State != nodestatus.NodeRemoved {
 		for _, m := range st.Members {
 			if addr, err := netip.ParseAddrPort(m.Address); err == nil && m.Alive {
 				c.Reachable = append(c.Reachable, addr)
@@ -311,7 +311,7 @@ func checkCanLeave(ctx context.Context, cfg *config.Config) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("what cluster this node is in is not known; stop the daemon first: %w", err)
-	case st.State != core.NodeRemoved && slices.ContainsFunc(st.Members, func(m core.MemberStatus) bool { return m.Address != cfg.Address.String() }):
+	case st.State != nodestatus.NodeRemoved && slices.ContainsFunc(st.Members, func(m nodestatus.MemberStatus) bool { return m.Address != cfg.Address.String() }):
 		return fmt.Errorf("%s is in cluster %s with others. To take it out, run `quorate remove %[1]s` on one of them first; "+
 			"to give up the whole cluster, stop quorate on all nodes first", cfg.Node, cfg.Cluster)
 	}

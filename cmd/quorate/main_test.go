@@ -20,10 +20,10 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/host"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -84,19 +84,19 @@ func goldenText(t *testing.T, name, got string) {
 type fakeAgent struct {
 	api.Admin
 	mu      sync.Mutex
-	state   core.Status
-	move    func(s *core.Status, group, node string) error // may change the state
-	release func(s *core.Status)
+	state   nodestatus.Status
+	move    func(s *nodestatus.Status, group, node string) error // may change the state
+	release func(s *nodestatus.Status)
 	vrrp    api.VRRP
 	report  doctor.Report // of the doctor; zero: nothing is wrong
 	try     func(api.TryRequest) (api.TryReport, error)
-	next    []func(s *core.Status)                     // changes of the state, one before each later status
-	over    func()                                     // ends the command once it has seen what they led to; nil: it ends by itself
-	looks   int                                        // at that
-	live    func(context.Context) (core.Status, error) // of a real node, in place of the state
+	next    []func(s *nodestatus.Status)                     // changes of the state, one before each later status
+	over    func()                                           // ends the command once it has seen what they led to; nil: it ends by itself
+	looks   int                                              // at that
+	live    func(context.Context) (nodestatus.Status, error) // of a real node, in place of the state
 }
 
-func (f *fakeAgent) Status(ctx context.Context) (core.Status, error) {
+func (f *fakeAgent) Status(ctx context.Context) (nodestatus.Status, error) {
 	if f.live != nil {
 		return f.live(ctx)
 	}
@@ -109,7 +109,7 @@ func (f *fakeAgent) Status(ctx context.Context) (core.Status, error) {
 		f.over()
 	}
 	s := f.state // the answer is written while others change the state: it shares nothing with it
-	s.Members, s.VIPs = slices.Clone(s.Members), append([]core.VIPStatus{}, s.VIPs...)
+	s.Members, s.VIPs = slices.Clone(s.Members), append([]nodestatus.VIPStatus{}, s.VIPs...)
 	return s, nil
 }
 
@@ -179,20 +179,20 @@ const (
 )
 
 // formed is a healthy cluster of three as n1 sees it, which owns web.
-func formed() core.Status {
-	return core.Status{
+func formed() nodestatus.Status {
+	return nodestatus.Status{
 		Cluster: "prod", ClusterID: "fedcba9876543210fedcba9876543210", Node: "n1", Instance: instance1, Leader: "n2",
 		Quorum: true, Ready: true, Fence: "bpf", LeaseMS: 250, RenewMS: 83.333, State: "running", FormatVersion: 1, Election: "raft", SingleOwner: true,
-		Members: []core.MemberStatus{
+		Members: []nodestatus.MemberStatus{
 			{Name: "n1", Instance: instance1, Address: "10.0.0.1:7950", Role: "member", Voter: true, Alive: true, Ready: true, Version: "1.4.0", MaxFormatVersion: 1},
 			{Name: "n2", Instance: instance2, Address: "10.0.0.2:7950", Role: "member", Voter: true, Alive: true, Ready: true, Version: "1.4.0", MaxFormatVersion: 1},
 			{Name: "n3", Instance: instance3, Address: "10.0.0.3:7950", Role: "witness", Voter: true, Alive: true, Ready: true, Version: "1.4.0", MaxFormatVersion: 1},
 		},
-		VIPs: []core.VIPStatus{
+		VIPs: []nodestatus.VIPStatus{
 			{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, Owner: "n1", Epoch: 17, Reason: "first", Since: time.Date(2026, 11, 22, 21, 54, 40, 0, time.Local),
-				State: "active", Open: true, Held: true, LeaseRemainingMS: 231.402, VRRP: &core.VRRPStatus{ID: 51, State: "Active", Priority: 254}},
+				State: "active", Open: true, Held: true, LeaseRemainingMS: 231.402, VRRP: &nodestatus.VRRPStatus{ID: 51, State: "Active", Priority: 254}},
 			{Name: "database", Addresses: []string{"10.0.0.201/24"}, Owner: "n2", Epoch: 4, Reason: "move",
-				State: "backup", Open: true, VRRP: &core.VRRPStatus{ID: 52, State: "Backup", Priority: 254}},
+				State: "backup", Open: true, VRRP: &nodestatus.VRRPStatus{ID: 52, State: "Backup", Priority: 254}},
 			{Name: "mail", Addresses: []string{"10.0.0.202/24"}, Owner: "n2", Epoch: 5, Reason: "first", State: "backup", Open: true},
 		},
 	}

@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/statustext"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
@@ -20,16 +20,16 @@ func newMembersCommand() *cobra.Command {
 		Short:   "List the nodes of the cluster",
 		Example: "  quorate members\n  quorate members --json | jq -r '.[] | select(.alive | not) | .name'",
 		Args:    noArgs,
-	}, daemonCommand[core.Status]{
+	}, daemonCommand[nodestatus.Status]{
 		request:   ignoreArgs((*api.Client).Status),
 		render:    renderMembers,
-		jsonValue: func(s core.Status) any { return s.Members },
+		jsonValue: func(s nodestatus.Status) any { return s.Members },
 	})
 }
 
-func renderMembers(p *termui.Page, st core.Status) {
+func renderMembers(p *termui.Page, st nodestatus.Status) {
 	switch {
-	case st.Election == core.ElectionVRRP:
+	case st.Election == nodestatus.ElectionVRRP:
 		p.Line("election: vrrp: there is no cluster, and so no members; quorate vrrp shows whom this node hears")
 		return
 	case len(st.Members) == 0:
@@ -58,7 +58,7 @@ func renderMembers(p *termui.Page, st core.Status) {
 
 // versionSummary describes the software versions that the nodes run and the cluster format version
 // that they have agreed on.
-func versionSummary(st core.Status) string {
+func versionSummary(st nodestatus.Status) string {
 	highest := st.FormatVersion
 	for _, m := range st.Members {
 		highest = max(highest, m.MaxFormatVersion)

@@ -14,11 +14,11 @@ import (
 
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host/guard"
 	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/termui"
 )
@@ -140,7 +140,7 @@ func requestRelease(ctx context.Context, client *api.Client) (releaseReport, err
 	ctx, cancel := context.WithTimeoutCause(ctx, releaseTimeout, errTimeout)
 	defer cancel()
 	var held []string
-	err = pollStatus(ctx, client, func(s core.Status) (bool, error) {
+	err = pollStatus(ctx, client, func(s nodestatus.Status) (bool, error) {
 		held = held[:0]
 		for _, v := range s.VIPs {
 			if v.Held {

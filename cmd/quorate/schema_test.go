@@ -21,12 +21,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/daemon/shadow"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/witness/server"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -47,7 +47,7 @@ var outputs = map[string]any{
 	"history REVISION": api.Revision{},
 	"keys":             []api.NodeKeys{},
 	"keys rotate":      api.KeyRotated{},
-	"members":          []core.MemberStatus{},
+	"members":          []nodestatus.MemberStatus{},
 	"move":             moveReport{},
 	"release":          releaseReport{},
 	"remove":           api.Removed{},

@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/daemon"
 	"github.com/quorate/quorate/internal/daemon/logging"
 	"github.com/quorate/quorate/internal/daemon/shadow"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/termui"
@@ -92,7 +92,7 @@ var shadowNextSteps = formatNextSteps("next, if quorate would have had the group
 // renderShadowReport renders the summary of a shadow run.
 func renderShadowReport(p *termui.Page, r shadow.Report) {
 	mode := "cluster " + r.Cluster
-	if r.Election == core.ElectionVRRP {
+	if r.Election == nodestatus.ElectionVRRP {
 		mode = "a VRRP router of its own"
 	}
 	p.Line("shadow of %s, %s: from %s for %s", r.Node, mode, r.From.Format(time.DateTime),
@@ -155,7 +155,7 @@ func shadowTimeline(r shadow.Report, g shadow.GroupReport) []string {
 // shadowOwnerName returns the display name of the owner that quorate would have chosen. An empty
 // node means no owner, or another router with election: vrrp.
 func shadowOwnerName(r shadow.Report, node string) string {
-	if node == "" && r.Election == core.ElectionVRRP {
+	if node == "" && r.Election == nodestatus.ElectionVRRP {
 		return "another router"
 	}
 	return cmp.Or(node, "nobody")

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/daemon/shadow"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
@@ -27,8 +27,8 @@ func TestShadowText(t *testing.T) {
 	r := shadow.Report{Node: "n3", Cluster: "prod-shadow", Election: "raft", From: at(0), Until: at(15.1), Groups: []shadow.GroupReport{web}}
 	own := shadow.GroupReport{Group: "web", Addresses: web.Addresses, ActualOwner: "10.0.0.1 (priority 150)", Verdict: "agreed", AgreedMS: 9000,
 		Changes: []shadow.Change{{At: at(1), To: "10.0.0.1 (priority 150)"}}}
-	router := shadow.Report{Node: "n2", Election: core.ElectionVRRP, From: at(0), Until: at(10), Groups: []shadow.GroupReport{own}}
-	empty := shadow.Report{Node: "n2", Election: core.ElectionVRRP, From: at(0), Until: at(1)}
+	router := shadow.Report{Node: "n2", Election: nodestatus.ElectionVRRP, From: at(0), Until: at(10), Groups: []shadow.GroupReport{own}}
+	empty := shadow.Report{Node: "n2", Election: nodestatus.ElectionVRRP, From: at(0), Until: at(1)}
 	text := func(r shadow.Report) string {
 		return renderPage(termui.Screen{}, func(p *termui.Page) { renderShadowReport(p, r) })
 	}

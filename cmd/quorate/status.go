@@ -9,12 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/staletext"
 	"github.com/quorate/quorate/internal/cli/statustext"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/internal/util/termui"
 )
@@ -33,7 +33,7 @@ type statusReport struct {
 	Error string `json:"error,omitempty"`
 	// The state of this host, as determined without the daemon.
 	Host *stale.Report `json:"host,omitempty"`
-	*core.Status
+	*nodestatus.Status
 }
 
 func newStatusCommand() *cobra.Command {
@@ -78,7 +78,7 @@ func newStatusCommand() *cobra.Command {
 			if wait > 0 && r.Wait != "" {
 				return fmt.Errorf("stop no other node yet: %s", r.Wait)
 			}
-			return errReportedIf(r.Host != nil || r.Election != core.ElectionVRRP && r.State != core.NodeRemoved && !r.Quorum)
+			return errReportedIf(r.Host != nil || r.Election != nodestatus.ElectionVRRP && r.State != nodestatus.NodeRemoved && !r.Quorum)
 		},
 	})
 }

@@ -6,18 +6,18 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 func TestStatus(t *testing.T) {
-	for name, change := range map[string]func(*core.Status){
-		"status":      func(*core.Status) {},
-		"status-solo": func(s *core.Status) { s.VIPs, s.Members = []core.VIPStatus{}, s.Members[:1] },
-		"status-forming": func(s *core.Status) {
-			*s = core.Status{Cluster: "prod", Node: "n1", Instance: instance1, Fence: "bpf", LeaseMS: 250, State: "pledging",
-				Problems: []string{"10.0.0.3:7950 does not answer: all of peers must be reached once"}, VIPs: []core.VIPStatus{}, Members: []core.MemberStatus{}}
+	for name, change := range map[string]func(*nodestatus.Status){
+		"status":      func(*nodestatus.Status) {},
+		"status-solo": func(s *nodestatus.Status) { s.VIPs, s.Members = []nodestatus.VIPStatus{}, s.Members[:1] },
+		"status-forming": func(s *nodestatus.Status) {
+			*s = nodestatus.Status{Cluster: "prod", Node: "n1", Instance: instance1, Fence: "bpf", LeaseMS: 250, State: "pledging",
+				Problems: []string{"10.0.0.3:7950 does not answer: all of peers must be reached once"}, VIPs: []nodestatus.VIPStatus{}, Members: []nodestatus.MemberStatus{}}
 		},
-		"status-alone": func(s *core.Status) {
+		"status-alone": func(s *nodestatus.Status) {
 			s.Quorum, s.Leader = false, ""
 			s.Members[1].Alive, s.Members[2].Alive = false, false
 			for i := range s.VIPs {
@@ -28,36 +28,36 @@ func TestStatus(t *testing.T) {
 				}
 			}
 		},
-		"status-vrrp": func(s *core.Status) {
-			*s = core.Status{Node: "n1", Election: "vrrp", State: "running", Members: []core.MemberStatus{}, VIPs: []core.VIPStatus{
-				{Name: "web", Addresses: []string{"10.0.0.200/24"}, State: "active", Held: true, VRRP: &core.VRRPStatus{ID: 51, State: "Active", Priority: 150}},
-				{Name: "database", Addresses: []string{"10.0.0.201/24"}, State: "backup", VRRP: &core.VRRPStatus{ID: 52, State: "Backup", Priority: 100}},
-				{Name: "mail", Addresses: []string{"10.0.0.202/24"}, State: "fault", Problem: "no carrier", VRRP: &core.VRRPStatus{ID: 53, State: "Backup", Priority: 100,
-					Routers: []core.RouterStatus{{Link: "eth1", Family: "ipv4", VRID: 53, State: "Initialize", Priority: 100}}}},
+		"status-vrrp": func(s *nodestatus.Status) {
+			*s = nodestatus.Status{Node: "n1", Election: "vrrp", State: "running", Members: []nodestatus.MemberStatus{}, VIPs: []nodestatus.VIPStatus{
+				{Name: "web", Addresses: []string{"10.0.0.200/24"}, State: "active", Held: true, VRRP: &nodestatus.VRRPStatus{ID: 51, State: "Active", Priority: 150}},
+				{Name: "database", Addresses: []string{"10.0.0.201/24"}, State: "backup", VRRP: &nodestatus.VRRPStatus{ID: 52, State: "Backup", Priority: 100}},
+				{Name: "mail", Addresses: []string{"10.0.0.202/24"}, State: "fault", Problem: "no carrier", VRRP: &nodestatus.VRRPStatus{ID: 53, State: "Backup", Priority: 100,
+					Routers: []nodestatus.RouterStatus{{Link: "eth1", Family: "ipv4", VRID: 53, State: "Initialize", Priority: 100}}}},
 			}}
 		},
-		"status-yielded": func(s *core.Status) {
-			for i, state := range []core.GroupState{"yielded", "backup"} {
+		"status-yielded": func(s *nodestatus.Status) {
+			for i, state := range []nodestatus.GroupState{"yielded", "backup"} {
 				v := &s.VIPs[i]
 				v.State, v.Open, v.LeaseRemainingMS = state, false, 0
 				v.Problem = "router 10.0.0.8 (priority 255) has the better claim"
-				v.VRRP = &core.VRRPStatus{ID: uint8(51 + i), State: "Backup", Priority: 254, Routers: []core.RouterStatus{
-					{Link: "eth0", Family: "ipv4", State: "Backup", Priority: 254, Outranked: &core.RivalStatus{From: "10.0.0.8", Priority: 255}}}}
+				v.VRRP = &nodestatus.VRRPStatus{ID: uint8(51 + i), State: "Backup", Priority: 254, Routers: []nodestatus.RouterStatus{
+					{Link: "eth0", Family: "ipv4", State: "Backup", Priority: 254, Outranked: &nodestatus.RivalStatus{From: "10.0.0.8", Priority: 255}}}}
 			}
 		},
-		"status-claimed": func(s *core.Status) {
-			s.VIPs[0].Claims = []core.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:09", Count: 7, LastAgoMS: 1200},
+		"status-claimed": func(s *nodestatus.Status) {
+			s.VIPs[0].Claims = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:09", Count: 7, LastAgoMS: 1200},
 				{Address: "2001:db8::200", MAC: "02:00:00:00:00:09", Count: 1, LastAgoMS: 3_600_000}}
 		},
-		"status-shadow": func(s *core.Status) {
+		"status-shadow": func(s *nodestatus.Status) {
 			s.Cluster, s.Shadow, s.VIPs[0].ActualHolder = "prod-shadow", true, "n2 (10.0.0.2, priority 100)"
 		},
-		"status-problems": func(s *core.Status) {
+		"status-problems": func(s *nodestatus.Status) {
 			s.Ready, s.Leader, s.State = false, "", "stopping"
 			s.Problems = []string{"the clock is being slewed by 83000 ppm, the lease allows ±4000"}
-			s.VIPs[0] = core.VIPStatus{Name: "web", Addresses: []string{"10.0.0.200/24"}, Owner: "n1", Epoch: 17, State: "fault",
+			s.VIPs[0] = nodestatus.VIPStatus{Name: "web", Addresses: []string{"10.0.0.200/24"}, Owner: "n1", Epoch: 17, State: "fault",
 				Problem: "10.0.0.200 is on another host already, 02:00:00:00:00:09"}
-			s.VIPs[1] = core.VIPStatus{Name: "database", Addresses: []string{"10.0.0.201/24"}, State: "unowned"}
+			s.VIPs[1] = nodestatus.VIPStatus{Name: "database", Addresses: []string{"10.0.0.201/24"}, State: "unowned"}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -65,7 +65,7 @@ func TestStatus(t *testing.T) {
 			change(&f.state)
 			dir, socket := startDaemon(t, f)
 			golden(t, name, dir, "status", "--socket", socket)
-			if f.state.Election == core.ElectionVRRP {
+			if f.state.Election == nodestatus.ElectionVRRP {
 				golden(t, name+"-json", dir, "status", "--json", "--socket", socket)
 			}
 		})
@@ -83,15 +83,15 @@ func TestMembers(t *testing.T) {
 	dir, socket := startDaemon(t, f)
 	golden(t, "members", dir, "members", "--socket", socket)
 	f.state.Leader = "n1"
-	f.state.Members[2] = core.MemberStatus{Name: "n3", Instance: instance3, Address: "10.0.0.3:7950", Role: "member", Drained: true}
+	f.state.Members[2] = nodestatus.MemberStatus{Name: "n3", Instance: instance3, Address: "10.0.0.3:7950", Role: "member", Drained: true}
 	golden(t, "members-lost", dir, "members", "--socket", socket)
 	f.state.Members[2].Version, f.state.FormatVersion = "1.3.2", 0
 	f.state.Members[2].Alive = true
 	golden(t, "members-upgrade", dir, "members", "--socket", socket)
 	golden(t, "status-upgrade", dir, "status", "--socket", socket)
-	f.state = core.Status{Node: "n1"}
+	f.state = nodestatus.Status{Node: "n1"}
 	golden(t, "members-forming", dir, "members", "--socket", socket)
-	f.state = core.Status{Node: "n1", Election: "vrrp"}
+	f.state = nodestatus.Status{Node: "n1", Election: "vrrp"}
 	golden(t, "members-vrrp", dir, "members", "--socket", socket)
 }
 
@@ -109,9 +109,9 @@ func TestFenceAttached(t *testing.T) {
 // TestStatusWidths checks that no line is wider than the terminal, and that wrapping loses no
 // information.
 func TestStatusWidths(t *testing.T) {
-	for name, change := range map[string]func(*core.Status){
-		"ok": func(*core.Status) {},
-		"lost": func(s *core.Status) {
+	for name, change := range map[string]func(*nodestatus.Status){
+		"ok": func(*nodestatus.Status) {},
+		"lost": func(s *nodestatus.Status) {
 			s.Members[2].Alive, s.Members[2].Ready = false, false
 			s.VIPs[1].Open = false
 		},

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/cli/timingtext"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/termui"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -47,7 +47,7 @@ func TestExplainTimingQueriesDaemon(t *testing.T) {
 	if code != exitOK || !strings.Contains(stdout, "max-hold") || !strings.Contains(stdout, "5 s") {
 		t.Errorf("exit %d, %s%s", code, stdout, stderr)
 	}
-	f.state.Election = core.ElectionVRRP
+	f.state.Election = nodestatus.ElectionVRRP
 	if code, _, stderr := quorate(t, "explain", "timing", "--socket", socket); code != exitFailed || !strings.Contains(stderr, "no lease to explain") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}

@@ -8,8 +8,8 @@ import (
 	tea "charm.land/bubbletea/v2"
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
@@ -68,7 +68,7 @@ type watchSource interface {
 
 // A statusMsg is the result of fetchStatus, as an eventsMsg is the result of fetchEvents.
 type statusMsg struct {
-	status          core.Status
+	status          nodestatus.Status
 	versionMismatch string // empty unless the daemon's version differs in a way that matters
 	err             error
 }

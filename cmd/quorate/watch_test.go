@@ -10,8 +10,8 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
@@ -205,7 +205,7 @@ func TestProgressBar(t *testing.T) {
 
 // TestWatchWithoutTerminal checks that watch refuses to write to a pipe.
 func TestWatchWithoutTerminal(t *testing.T) {
-	_, socket := startDaemon(t, &fakeAgent{state: core.Status{}})
+	_, socket := startDaemon(t, &fakeAgent{state: nodestatus.Status{}})
 	if code, _, stderr := quorate(t, "watch", "--socket", socket); code != exitFailed || !strings.Contains(stderr, "needs a terminal") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}

@@ -8,11 +8,11 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/eventtext"
 	"github.com/quorate/quorate/internal/cli/statustext"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/termui"
 )
@@ -28,7 +28,7 @@ type watchModel struct {
 	height int
 	scroll int // number of lines scrolled off the top
 
-	status          core.Status
+	status          nodestatus.Status
 	hasStatus       bool // whether a status has been received
 	statusErr       error
 	versionMismatch string
@@ -168,7 +168,7 @@ func (w watchModel) groupRows() termui.Table {
 	rows := termui.NewTable("GROUP", "OWNER", "STATE", "LEASE")
 	for _, v := range w.status.VIPs {
 		lease := termui.Cell{Text: "-"}
-		if v.State == core.GroupActive && w.status.LeaseMS > 0 && w.statusErr == nil {
+		if v.State == nodestatus.GroupActive && w.status.LeaseMS > 0 && w.statusErr == nil {
 			left, whole := v.LeaseRemainingMS, w.status.LeaseMS
 			lease = statustext.LeaseStyle(left, whole).Cell(fmt.Sprintf("%s %3.0f ms", progressBar(left/whole, w.barWidth()), left))
 		}

@@ -13,9 +13,9 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -220,15 +220,15 @@ func TestDescribePriorityChanges(t *testing.T) {
 	doc := func(priority string) fsm.Document {
 		return parsed(t, "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51, priority: "+priority+"}}}")
 	}
-	heard := core.Status{VIPs: []core.VIPStatus{{Name: "web", VRRP: &core.VRRPStatus{Routers: []core.RouterStatus{{Outranked: &core.RivalStatus{From: "10.0.0.8", Priority: 150}}}}}}}
+	heard := nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Name: "web", VRRP: &nodestatus.VRRPStatus{Routers: []nodestatus.RouterStatus{{Outranked: &nodestatus.RivalStatus{From: "10.0.0.8", Priority: 150}}}}}}}
 	for _, tc := range []struct {
 		from, to string
-		st       core.Status
+		st       nodestatus.Status
 		want     string
 	}{
 		{"100", "200", heard, "takes its addresses from 10.0.0.8, a router outside it with priority 150"},
 		{"100", "120", heard, "priority 120 in place of 100"},
-		{"200", "100", core.Status{}, "a router outside the cluster with a priority above 100 takes its addresses over"},
+		{"200", "100", nodestatus.Status{}, "a router outside the cluster with a priority above 100 takes its addresses over"},
 		{"100", "100", heard, ""},
 	} {
 		got := strings.Join(describePriorityChanges(doc(tc.from), doc(tc.to), tc.st), "\n")

@@ -11,9 +11,9 @@ import (
 	"github.com/aymanbagabas/go-udiff"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
@@ -83,7 +83,7 @@ func describeEffects(a, b fsm.Document) []string {
 }
 
 // removedActiveVIPs returns the VIPs of a that are currently served and are missing from b.
-func removedActiveVIPs(a, b fsm.Document, st core.Status) []string {
+func removedActiveVIPs(a, b fsm.Document, st nodestatus.Status) []string {
 	var active []netip.Addr
 	for _, g := range a.Groups {
 		if api.FindGroup(st, g.Name).Open {
@@ -96,7 +96,7 @@ func removedActiveVIPs(a, b fsm.Document, st core.Status) []string {
 // describePriorityChanges returns one line for each group whose VRRP priority changes. The line
 // notes whether a router outside the cluster would gain or lose the VIPs, based on the adverts that
 // this node receives.
-func describePriorityChanges(a, b fsm.Document, st core.Status) (out []string) {
+func describePriorityChanges(a, b fsm.Document, st nodestatus.Status) (out []string) {
 	for _, g := range b.Groups {
 		old, existed := a.Group(g.Name)
 		if !existed || old.VRRP.ID == 0 || g.VRRP.ID == 0 || old.VRRP.Priority == g.VRRP.Priority {
@@ -116,7 +116,7 @@ func describePriorityChanges(a, b fsm.Document, st core.Status) (out []string) {
 
 // outrankingRouter returns the router outside the cluster that currently holds a group's VIPs, or
 // nil if this node sees none.
-func outrankingRouter(st core.Status, group string) *core.RivalStatus {
+func outrankingRouter(st nodestatus.Status, group string) *nodestatus.RivalStatus {
 	v := api.FindGroup(st, group)
 	if v.VRRP == nil {
 		return nil

@@ -10,17 +10,17 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/announce/bgp"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // TestRecentClaims: what was claimed before the survey began is no claim of now.
 func TestRecentClaims(t *testing.T) {
-	st := core.Status{VIPs: []core.VIPStatus{{Name: "web", Claims: []core.ClaimStatus{
+	st := nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Name: "web", Claims: []nodestatus.ClaimStatus{
 		{Address: "10.0.0.200", MAC: "02:00:00:00:00:01", LastAgoMS: 100}, {Address: "10.0.0.201", MAC: "02:00:00:00:00:02", LastAgoMS: 5000}}}}}
 	if got := recentClaims(st, time.Second); !slices.Equal(got, []doctor.Claim{{Address: "10.0.0.200", MAC: "02:00:00:00:00:01"}}) {
 		t.Errorf("claims of the last second: %+v", got)
@@ -30,7 +30,7 @@ func TestRecentClaims(t *testing.T) {
 // TestRoutes exercises probeRoutes, in which several goroutines write the result for each route.
 func TestRoutes(t *testing.T) {
 	n := &Node{Config: &config.Config{Address: netip.MustParseAddrPort("127.0.0.1:7950")}, BGPSpeaker: bgp.New(bgp.Config{})}
-	st := core.Status{Node: "n1", VIPs: []core.VIPStatus{
+	st := nodestatus.Status{Node: "n1", VIPs: []nodestatus.VIPStatus{
 		{Name: "web", Announce: "bgp", Owner: "n2", Addresses: []string{"192.0.2.1/32", "192.0.2.2/32"}},
 		{Name: "here", Announce: "bgp", Owner: "n1", Addresses: []string{"192.0.2.3/32"}}, {Name: "lan", Owner: "n2", Addresses: []string{"192.0.2.4/24"}}}}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -82,7 +82,7 @@ func FuzzFacts(f *testing.F) {
 			return
 		}
 		first := doctor.Facts{Name: "n1", Instance: "1", Interfaces: reply.Facts.Interfaces, Paths: []doctor.PathStats{{To: reply.Facts.Instance}}}
-		r := diagnose.Examine(doctor.ProbeResult{Node: "n1", Daemon: true, Status: &core.Status{}, Answers: []doctor.Reply{
+		r := diagnose.Examine(doctor.ProbeResult{Node: "n1", Daemon: true, Status: &nodestatus.Status{}, Answers: []doctor.Reply{
 			{Name: "n1", Instance: "1", Facts: &first}, {Name: "n2", Instance: reply.Facts.Instance, Facts: reply.Facts}}})
 		for _, found := range r.Findings {
 			if found.ID == "" || found.Severity == 0 || found.Severity > doctor.OK && found.Message == "" && found.ID != "problem" {

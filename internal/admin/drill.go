@@ -13,11 +13,11 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/doctor/drill"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/syncx"
@@ -33,7 +33,7 @@ const (
 // A drillRun is the state of one failover drill, on the node that coordinates it.
 type drillRun struct {
 	*Drills
-	st        core.Status // status before the fault
+	st        nodestatus.Status // status before the fault
 	report    api.TryReport
 	epoch     uint64
 	vmac      bool
@@ -45,7 +45,7 @@ type drillRun struct {
 
 // A probeNode is a node that probes the VIP with ARP or neighbour solicitations during a drill.
 type probeNode struct {
-	core.MemberStatus
+	nodestatus.MemberStatus
 	reply drillReply
 	err   error
 }
@@ -85,7 +85,7 @@ func (n *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none
 }
 
 // callMember sends a drill request to m, or handles it locally if m is this node.
-func (t *drillRun) callMember(ctx context.Context, m core.MemberStatus, q drillRequest) (drillReply, error) {
+func (t *drillRun) callMember(ctx context.Context, m nodestatus.MemberStatus, q drillRequest) (drillReply, error) {
 	if m.Name == t.st.Node {
 		return t.handleRequest(ctx, q)
 	}
@@ -151,7 +151,7 @@ func checkDuration(p api.TryPlan) []string {
 }
 
 // healthObjections returns the reasons why the current state of the cluster makes a drill unsafe.
-func healthObjections(st core.Status, v core.VIPStatus, kill bool) (out []string) {
+func healthObjections(st nodestatus.Status, v nodestatus.VIPStatus, kill bool) (out []string) {
 	members, without := slices.Clone(st.Members), ""
 	for i := range members {
 		if kill && members[i].Name == v.Owner {
@@ -343,9 +343,9 @@ func (t *drillRun) finishReport(ctx context.Context) {
 }
 
 // originalOwner returns the node that owned the group before the fault, if its daemon is reachable.
-func (t *drillRun) originalOwner(ctx context.Context) (m core.MemberStatus, reachable bool) {
+func (t *drillRun) originalOwner(ctx context.Context) (m nodestatus.MemberStatus, reachable bool) {
 	st, _ := t.Agent.Status(ctx) // on error, st has no members
-	return slicesx.Find(st.Members, func(m core.MemberStatus) bool { return m.Name == t.report.Owner && m.Alive })
+	return slicesx.Find(st.Members, func(m nodestatus.MemberStatus) bool { return m.Name == t.report.Owner && m.Alive })
 }
 
 // waitForOwnerEvent returns the group's first owner change since the fault, or nil. It waits up to

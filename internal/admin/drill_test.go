@@ -7,36 +7,38 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/doctor/drill"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // three is a healthy cluster of three, and its group on n1.
-func three() (core.Status, core.VIPStatus) {
-	st := core.Status{Node: "n2", Quorum: true}
+func three() (nodestatus.Status, nodestatus.VIPStatus) {
+	st := nodestatus.Status{Node: "n2", Quorum: true}
 	for _, name := range []string{"n1", "n2", "n3"} {
-		st.Members = append(st.Members, core.MemberStatus{Name: name, Role: "member", Voter: true, Alive: true, Ready: true})
+		st.Members = append(st.Members, nodestatus.MemberStatus{Name: name, Role: "member", Voter: true, Alive: true, Ready: true})
 	}
-	return st, core.VIPStatus{Name: "web", Owner: "n1", State: "backup", Open: true}
+	return st, nodestatus.VIPStatus{Name: "web", Owner: "n1", State: "backup", Open: true}
 }
 
 func TestHealthObjections(t *testing.T) {
 	for name, tc := range map[string]struct {
-		change func(*core.Status, *core.VIPStatus)
+		change func(*nodestatus.Status, *nodestatus.VIPStatus)
 		kill   bool
 		want   []string // a part of each
 	}{
-		"all is well":          {func(*core.Status, *core.VIPStatus) {}, true, nil},
-		"one is lost":          {func(st *core.Status, _ *core.VIPStatus) { st.Members[2].Alive = false }, true, []string{"without n1 the voters that are left"}},
-		"one is not ready":     {func(st *core.Status, _ *core.VIPStatus) { st.Members[2].Ready = false }, true, []string{"without n1 the voters"}},
-		"one is lost, a move":  {func(st *core.Status, _ *core.VIPStatus) { st.Members[2].Alive = false }, false, nil},
-		"two are lost, a move": {func(st *core.Status, _ *core.VIPStatus) { st.Members[2].Alive, st.Members[1].Alive = false, false }, false, []string{"the voters that are left"}},
-		"one has no vote":      {func(st *core.Status, _ *core.VIPStatus) { st.Members[2].Voter = false }, true, []string{"without n1 the voters"}},
-		"no quorum":            {func(st *core.Status, _ *core.VIPStatus) { st.Quorum = false }, false, []string{"hears no majority"}},
-		"not open":             {func(_ *core.Status, v *core.VIPStatus) { v.Open = false }, false, []string{"does not answer for it now"}},
-		"open here":            {func(_ *core.Status, v *core.VIPStatus) { v.Open, v.State = false, "active" }, false, nil},
-		"held without proof":   {func(_ *core.Status, v *core.VIPStatus) { v.Unconfirmed = true }, true, []string{"on_quorum_loss: hold"}},
+		"all is well":         {func(*nodestatus.Status, *nodestatus.VIPStatus) {}, true, nil},
+		"one is lost":         {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false }, true, []string{"without n1 the voters that are left"}},
+		"one is not ready":    {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Ready = false }, true, []string{"without n1 the voters"}},
+		"one is lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false }, false, nil},
+		"two are lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) {
+			st.Members[2].Alive, st.Members[1].Alive = false, false
+		}, false, []string{"the voters that are left"}},
+		"one has no vote":    {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Voter = false }, true, []string{"without n1 the voters"}},
+		"no quorum":          {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Quorum = false }, false, []string{"hears no majority"}},
+		"not open":           {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open = false }, false, []string{"does not answer for it now"}},
+		"open here":          {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open, v.State = false, "active" }, false, nil},
+		"held without proof": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Unconfirmed = true }, true, []string{"on_quorum_loss: hold"}},
 	} {
 		st, v := three()
 		tc.change(&st, &v)

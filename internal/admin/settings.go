@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/collect"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
@@ -23,18 +23,18 @@ type SettingsCache struct {
 	mu       sync.Mutex
 	cachedAt time.Time
 	revision uint64
-	problems []core.SettingStatus
+	problems []nodestatus.SettingStatus
 }
 
 // findBlockingSettings returns the host settings that would keep clients from reaching the VIPs in
 // doc.
-func findBlockingSettings(doc fsm.Document, k *kernel.Kernel) []core.SettingStatus {
+func findBlockingSettings(doc fsm.Document, k *kernel.Kernel) []nodestatus.SettingStatus {
 	return diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(collect.InterfaceUses(doc, collect.NewInterfaceResolver(k)), nil)})
 }
 
 // Get returns the blocking host settings for n's current cluster configuration. It returns nil on a
 // witness and with election: vrrp.
-func (s *SettingsCache) Get(n *Node) []core.SettingStatus {
+func (s *SettingsCache) Get(n *Node) []nodestatus.SettingStatus {
 	if n.Config.Role == fsm.Witness || n.Config.Election == config.ElectVRRP {
 		return nil
 	}

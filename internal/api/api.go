@@ -1,7 +1,7 @@
 // Package api implements the daemon's local HTTP/JSON API: the server, which listens on a Unix
 // socket, and its client. WebServer serves a read-only subset over TCP.
 //
-//	GET  /v1/status        core.Status
+//	GET  /v1/status        nodestatus.Status
 //	GET  /v1/vrrp          VRRP: the adverts that this node sends and receives
 //	POST /v1/move          MoveRequest → Moved, once the move is committed
 //	POST /v1/release       → Released: the groups that this node will release

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -17,7 +17,7 @@ import (
 // A fakeAgent answers with what it is given.
 type fakeAgent struct {
 	Admin
-	status func(context.Context) (core.Status, error)
+	status func(context.Context) (nodestatus.Status, error)
 	move   func(group, node string) error
 	doctor func(DoctorRequest) (doctor.Report, error)
 	try    func(TryRequest) (TryReport, error)
@@ -26,7 +26,7 @@ type fakeAgent struct {
 	released int
 }
 
-func (f *fakeAgent) Status(ctx context.Context) (core.Status, error) { return f.status(ctx) }
+func (f *fakeAgent) Status(ctx context.Context) (nodestatus.Status, error) { return f.status(ctx) }
 
 // VRRP fails as the status does.
 func (f *fakeAgent) VRRP(ctx context.Context) (VRRP, error) {
@@ -51,22 +51,22 @@ func (f *fakeAgent) Release() {
 }
 
 // healthy is a node of a formed cluster that owns web.
-func healthy() core.Status {
-	return core.Status{
+func healthy() nodestatus.Status {
+	return nodestatus.Status{
 		Cluster: "prod", ClusterID: "c1", Node: "n1", Instance: "i1", Leader: "n1", Quorum: true, Ready: true,
-		Fence: "bpf", LeaseMS: 250, RenewMS: 83.333, State: "running", Members: []core.MemberStatus{},
-		VIPs: []core.VIPStatus{{Name: "web", Addresses: []string{"10.0.0.200/24"}, Owner: "n1", Epoch: 7, State: "active", Open: true}},
+		Fence: "bpf", LeaseMS: 250, RenewMS: 83.333, State: "running", Members: []nodestatus.MemberStatus{},
+		VIPs: []nodestatus.VIPStatus{{Name: "web", Addresses: []string{"10.0.0.200/24"}, Owner: "n1", Epoch: 7, State: "active", Open: true}},
 	}
 }
 
-func answers(st core.Status) func(context.Context) (core.Status, error) {
-	return func(context.Context) (core.Status, error) { return st, nil }
+func answers(st nodestatus.Status) func(context.Context) (nodestatus.Status, error) {
+	return func(context.Context) (nodestatus.Status, error) { return st, nil }
 }
 
 // frozen is a loop that does not answer.
-func frozen(ctx context.Context) (core.Status, error) {
+func frozen(ctx context.Context) (nodestatus.Status, error) {
 	<-ctx.Done()
-	return core.Status{}, ctx.Err()
+	return nodestatus.Status{}, ctx.Err()
 }
 
 func options() Options { return Options{Version: "1.2.3", Log: slog.New(slog.DiscardHandler)} }

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
@@ -88,8 +88,8 @@ func (c *Client) VersionMismatch() string {
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Status returns the node's status.
-func (c *Client) Status(ctx context.Context) (core.Status, error) {
-	return doRequest[core.Status](ctx, c, routeStatus, nil)
+func (c *Client) Status(ctx context.Context) (nodestatus.Status, error) {
+	return doRequest[nodestatus.Status](ctx, c, routeStatus, nil)
 }
 
 // VRRP returns the node's virtual routers and the VRRP neighbours that it has seen.

@@ -15,12 +15,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func TestClient(t *testing.T) {
-	agent := moving(0, core.VIPStatus{Name: "web", Owner: "n2", Epoch: 9})
+	agent := moving(0, nodestatus.VIPStatus{Name: "web", Owner: "n2", Epoch: 9})
 	c := client(t, serve(t, agent))
 	st, err := c.Status(t.Context())
 	if d := cmp.Diff(healthy(), st); d != "" || err != nil {

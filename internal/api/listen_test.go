@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -157,7 +157,7 @@ func TestListenPermission(t *testing.T) {
 func TestRunStops(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	asked := make(chan bool)
-	agent := &fakeAgent{status: func(ctx context.Context) (st core.Status, err error) {
+	agent := &fakeAgent{status: func(ctx context.Context) (st nodestatus.Status, err error) {
 		close(asked)
 		<-ctx.Done() // a loop that has stopped
 		return st, ctx.Err()

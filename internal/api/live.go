@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
@@ -38,7 +38,7 @@ type LiveStatus struct {
 	Basis   string         `json:"basis"`
 	// Most severe first; the first one is also in Summary.
 	Findings        []diagnose.Finding `json:"findings"`
-	Status          core.Status        `json:"status"`
+	Status          nodestatus.Status  `json:"status"`
 	ExternalRouters []VRRPNeighbour    `json:"outside"` // VRRP routers outside this cluster
 }
 
@@ -115,7 +115,7 @@ func (v *viewer) sendUpdate(ctx context.Context) error {
 }
 
 // buildStatus returns the `status` message for st, including its findings and summary.
-func (v *viewer) buildStatus(ctx context.Context, st core.Status) LiveStatus {
+func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStatus {
 	found := diagnose.Findings(st)
 	for i := range found {
 		found[i].Advice = humanize.AdaptAdvice(found[i].Advice)

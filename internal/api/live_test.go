@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -66,7 +66,7 @@ func (o *liveAgent) Events(after uint64) (Events, error) {
 // change immediately.
 func TestLive(t *testing.T) {
 	agent := &liveAgent{}
-	agent.status = func(context.Context) (core.Status, error) {
+	agent.status = func(context.Context) (nodestatus.Status, error) {
 		st := healthy()
 		st.VIPs[0].LeaseRemainingMS = 231.4
 		if agent.owner.Load() {
@@ -85,7 +85,7 @@ func TestLive(t *testing.T) {
 	}
 	var now struct {
 		Verdict, What string
-		Status        core.Status
+		Status        nodestatus.Status
 	}
 	w.next("status", &now)
 	if now.Verdict != "ok" || now.What == "" || now.Status.VIPs[0].Owner != "n1" {

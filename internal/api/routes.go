@@ -16,8 +16,8 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -172,7 +172,7 @@ func queryWithTimeout[T any](ctx context.Context, query func(context.Context) (T
 }
 
 // agentStatus returns the node's status for use in handling r.
-func (h *handler) agentStatus(r *http.Request) (core.Status, error) {
+func (h *handler) agentStatus(r *http.Request) (nodestatus.Status, error) {
 	return queryWithTimeout(r.Context(), h.agent.Status)
 }
 
@@ -243,7 +243,7 @@ func (h *handler) handleRelease(r *http.Request, _ struct{}) (any, error) {
 	}
 	out := Released{Groups: []string{}}
 	for _, v := range st.VIPs {
-		if v.Owner == st.Node || v.State == core.GroupActive {
+		if v.Owner == st.Node || v.State == nodestatus.GroupActive {
 			out.Groups = append(out.Groups, v.Name)
 		}
 	}
@@ -253,11 +253,11 @@ func (h *handler) handleRelease(r *http.Request, _ struct{}) (any, error) {
 }
 
 // FindGroup returns the status of the named group, or the zero value if there is no such group.
-func FindGroup(st core.Status, group string) core.VIPStatus {
+func FindGroup(st nodestatus.Status, group string) nodestatus.VIPStatus {
 	for _, v := range st.VIPs {
 		if v.Name == group {
 			return v
 		}
 	}
-	return core.VIPStatus{}
+	return nodestatus.VIPStatus{}
 }

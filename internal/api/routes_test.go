@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -79,7 +79,7 @@ func TestRoutes(t *testing.T) {
 // what others own.
 func TestReleaseListsOwnedGroups(t *testing.T) {
 	st := healthy()
-	st.VIPs = append(st.VIPs, core.VIPStatus{Name: "db", Owner: "n2", State: "backup"}, core.VIPStatus{Name: "mail", Owner: "n1", State: "waiting"})
+	st.VIPs = append(st.VIPs, nodestatus.VIPStatus{Name: "db", Owner: "n2", State: "backup"}, nodestatus.VIPStatus{Name: "mail", Owner: "n1", State: "waiting"})
 	if _, body := ask(t, &fakeAgent{status: answers(st)}, "POST", routeRelease.path, ""); body != `{"groups":["web","mail"]}` {
 		t.Error(body)
 	}
@@ -115,12 +115,14 @@ func TestFrozenLoop(t *testing.T) {
 
 func TestReady(t *testing.T) {
 	for name, tc := range map[string]struct {
-		change func(*core.Status)
+		change func(*nodestatus.Status)
 		want   string
 	}{
-		"not formed":  {func(s *core.Status) { s.ClusterID, s.State = "", "forming" }, "the cluster is not formed yet (state forming)"},
-		"voter waits": {func(s *core.Status) { s.Ready = false }, "does not confirm leases yet"},
-		"no vote":     {func(s *core.Status) { s.Members = []core.MemberStatus{{Name: s.Node, Alive: true, Ready: true}} }, "no vote yet"},
+		"not formed":  {func(s *nodestatus.Status) { s.ClusterID, s.State = "", "forming" }, "the cluster is not formed yet (state forming)"},
+		"voter waits": {func(s *nodestatus.Status) { s.Ready = false }, "does not confirm leases yet"},
+		"no vote": {func(s *nodestatus.Status) {
+			s.Members = []nodestatus.MemberStatus{{Name: s.Node, Alive: true, Ready: true}}
+		}, "no vote yet"},
 	} {
 		st := healthy()
 		tc.change(&st)
@@ -128,7 +130,7 @@ func TestReady(t *testing.T) {
 			t.Errorf("%s: %d %s", name, got, body)
 		}
 	}
-	st := core.Status{Node: "n1", Election: "vrrp", State: "running"}
+	st := nodestatus.Status{Node: "n1", Election: "vrrp", State: "running"}
 	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 || !strings.Contains(body, "an earlier life") {
 		t.Errorf("without a cluster, not swept: %d %s", got, body)
 	}
@@ -136,18 +138,20 @@ func TestReady(t *testing.T) {
 	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 200 || body != `{"ready":true}` {
 		t.Errorf("without a cluster: %d %s", got, body)
 	}
-	failing := func(context.Context) (core.Status, error) { return core.Status{}, errors.New("the agent has stopped") }
+	failing := func(context.Context) (nodestatus.Status, error) {
+		return nodestatus.Status{}, errors.New("the agent has stopped")
+	}
 	if got, body := ask(t, &fakeAgent{status: failing}, "GET", routeReady.path, ""); got != 503 || body != `{"error":"the agent has stopped"}` {
 		t.Errorf("stopped: %d %s", got, body)
 	}
 }
 
 // A moving agent has applied a move after some looks at it.
-func moving(looks int, after core.VIPStatus) *fakeAgent {
+func moving(looks int, after nodestatus.VIPStatus) *fakeAgent {
 	asked, seen := false, 0
 	return &fakeAgent{
 		move: func(string, string) error { asked = true; return nil },
-		status: func(context.Context) (core.Status, error) {
+		status: func(context.Context) (nodestatus.Status, error) {
 			st := healthy()
 			if asked {
 				if seen++; seen > looks {
@@ -162,7 +166,7 @@ func moving(looks int, after core.VIPStatus) *fakeAgent {
 const moveBody = `{"group":"web","node":"n2"}`
 
 func TestMove(t *testing.T) {
-	moved := core.VIPStatus{Name: "web", Owner: "n2", Epoch: 9}
+	moved := nodestatus.VIPStatus{Name: "web", Owner: "n2", Epoch: 9}
 	for _, looks := range []int{0, 1, 50} { // the leader may be elsewhere
 		synctest.Test(t, func(t *testing.T) {
 			got, body := ask(t, moving(looks, moved), "POST", routeMove.path, moveBody)
@@ -172,7 +176,7 @@ func TestMove(t *testing.T) {
 		})
 	}
 	synctest.Test(t, func(t *testing.T) {
-		overtaken := core.VIPStatus{Name: "web", Owner: "n3", Epoch: 10, Reason: "not-open"}
+		overtaken := nodestatus.VIPStatus{Name: "web", Owner: "n3", Epoch: 10, Reason: "not-open"}
 		got, body := ask(t, moving(0, overtaken), "POST", routeMove.path, moveBody)
 		if got != 409 || !strings.Contains(body, "its owner is n3 since epoch 10 (not-open)") {
 			t.Errorf("overtaken: %d %s", got, body)

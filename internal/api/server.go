@@ -13,14 +13,14 @@ import (
 	"golang.org/x/net/netutil"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // An Agent is the node as seen by the API server. It must be safe for concurrent use.
 type Agent interface {
 	// Status returns the node's current status. It fails if ctx is done first.
-	Status(ctx context.Context) (core.Status, error)
+	Status(ctx context.Context) (nodestatus.Status, error)
 	// VRRP returns the node's virtual routers and VRRP neighbours. It fails if ctx is done first.
 	VRRP(ctx context.Context) (VRRP, error)
 	// Move assigns a group to a node and returns once the assignment is committed.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/subprocess"
 )
 
@@ -21,7 +21,7 @@ const statusCacheTTL = 100 * time.Millisecond
 type throttledAgent struct {
 	Agent
 	sem      *semaphore.Weighted // held during a query; guards the fields below
-	status   core.Status         // cached status; must not be modified
+	status   nodestatus.Status   // cached status; must not be modified
 	cachedAt time.Time           // zero if nothing is cached
 }
 
@@ -30,8 +30,8 @@ func newThrottledAgent(agent Agent) *throttledAgent {
 }
 
 // Status returns the agent's status, which can be up to statusCacheTTL old.
-func (a *throttledAgent) Status(ctx context.Context) (core.Status, error) {
-	return serializeQuery(ctx, a, func(ctx context.Context) (core.Status, error) {
+func (a *throttledAgent) Status(ctx context.Context) (nodestatus.Status, error) {
+	return serializeQuery(ctx, a, func(ctx context.Context) (nodestatus.Status, error) {
 		if time.Since(a.cachedAt) < statusCacheTTL {
 			return a.status, nil
 		}
@@ -67,9 +67,9 @@ func serializeQuery[T any](ctx context.Context, a *throttledAgent, query func(co
 type redactingAgent struct{ Agent }
 
 // Status returns the agent's status without health check output.
-func (a redactingAgent) Status(ctx context.Context) (core.Status, error) {
+func (a redactingAgent) Status(ctx context.Context) (nodestatus.Status, error) {
 	st, err := a.Agent.Status(ctx)
-	st.VIPs = append([]core.VIPStatus{}, st.VIPs...)
+	st.VIPs = append([]nodestatus.VIPStatus{}, st.VIPs...)
 	for i := range st.VIPs {
 		v := &st.VIPs[i]
 		reasons := redactOutput(v.FailingReasons)

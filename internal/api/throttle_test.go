@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // TestThrottledAgentLimitsQueries checks that the agent loop receives few queries, one at a time,
@@ -17,7 +17,7 @@ import (
 func TestThrottledAgentLimitsQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked, at atomic.Int32
-		agent := newThrottledAgent(&fakeAgent{status: func(context.Context) (core.Status, error) {
+		agent := newThrottledAgent(&fakeAgent{status: func(context.Context) (nodestatus.Status, error) {
 			if at.Add(1) > 1 {
 				t.Error("two questions at a time")
 			}
@@ -49,10 +49,10 @@ func TestThrottledAgentLimitsQueries(t *testing.T) {
 func TestThrottledAgentDoesNotCacheErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hangs := true
-		agent := newThrottledAgent(&fakeAgent{status: func(ctx context.Context) (core.Status, error) {
+		agent := newThrottledAgent(&fakeAgent{status: func(ctx context.Context) (nodestatus.Status, error) {
 			if hangs {
 				<-ctx.Done()
-				return core.Status{}, ctx.Err()
+				return nodestatus.Status{}, ctx.Err()
 			}
 			return healthy(), nil
 		}})

@@ -12,8 +12,8 @@ import (
 
 	"github.com/quorate/quorate/election/durable"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // An addressBook is the path of a file, next to the key file, that lists the addresses of the
@@ -102,7 +102,7 @@ func (n *Member) updateAddressBook() {
 
 // describeAddressBook adds a problem to s if the address book is not writable and `peers` names no
 // other node. After losing its data_dir, such a node could not find its cluster.
-func (n *Member) describeAddressBook(s *core.Status) {
+func (n *Member) describeAddressBook(s *nodestatus.Status) {
 	if !n.bookUnwritable.Load() {
 		return
 	}

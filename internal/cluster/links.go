@@ -10,16 +10,16 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // linkStatuses returns the result of the latest connection attempt to each peer that has been
 // dialed.
-func (n *Member) linkStatuses() []core.LinkStatus {
+func (n *Member) linkStatuses() []nodestatus.LinkStatus {
 	dialResults := n.link.Ways()
 	others := n.peerAddresses()
 	slices.SortFunc(others, netip.AddrPort.Compare)
-	var out []core.LinkStatus
+	var out []nodestatus.LinkStatus
 	for _, addr := range slices.Compact(others) {
 		if err, dialed := dialResults[addr]; dialed && addr != n.self.Address {
 			out = append(out, newLinkStatus(addr, err))
@@ -39,22 +39,22 @@ func (n *Member) replacementInstance(address string, id fsm.InstanceID) string {
 	return ""
 }
 
-func newLinkStatus(addr netip.AddrPort, err error) core.LinkStatus {
-	l := core.LinkStatus{Address: addr.String(), State: core.LinkOK}
+func newLinkStatus(addr netip.AddrPort, err error) nodestatus.LinkStatus {
+	l := nodestatus.LinkStatus{Address: addr.String(), State: nodestatus.LinkOK}
 	var refused *peerlink.Refused
 	var network *net.OpError
 	switch {
 	case err == nil:
 		return l
 	case errors.As(err, &refused):
-		l.State, l.Cluster, l.Detail = core.LinkState(refused.Reason.String()), refused.Cluster, refused.Detail
+		l.State, l.Cluster, l.Detail = nodestatus.LinkState(refused.Reason.String()), refused.Cluster, refused.Detail
 		return l
 	case errors.Is(err, syscall.ECONNREFUSED):
-		l.State = core.LinkClosed
+		l.State = nodestatus.LinkClosed
 	case errors.Is(err, context.DeadlineExceeded) && !errors.As(err, &network):
-		l.State = core.LinkHung
+		l.State = nodestatus.LinkHung
 	default:
-		l.State = core.LinkNoReply
+		l.State = nodestatus.LinkNoReply
 	}
 	l.Detail = err.Error()
 	return l

@@ -12,8 +12,8 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/loglimit"
 )
 
@@ -212,7 +212,7 @@ func (s *Secrets) claimRotation(step peerlink.Rekeying) bool {
 }
 
 // Describe adds the certificate's expiry time and any key or certificate problems to st.
-func (s *Secrets) Describe(st *core.Status, now time.Time) {
+func (s *Secrets) Describe(st *nodestatus.Status, now time.Time) {
 	if s == nil { // there are no secrets with election: vrrp
 		return
 	}

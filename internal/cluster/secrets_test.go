@@ -16,8 +16,8 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -86,7 +86,7 @@ func TestSecretsReload(t *testing.T) {
 		}
 	}
 	problems := func() string {
-		var st core.Status
+		var st nodestatus.Status
 		s.Describe(&st, time.Now())
 		return strings.Join(st.Problems, "\n")
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -201,9 +202,9 @@ func sortedAddresses(nodes []fsm.Node) (out []netip.AddrPort) {
 	return out
 }
 
-func (n duplicateDetector) describe(s *core.Status) {
-	if winner := n.supersededBy.Load(); winner != nil && s.State == core.NodeSuperseded {
-		s.Formation = &core.FormationStatus{Step: s.State, Reason: n.reason(*winner), Hint: n.remedy(*winner)}
+func (n duplicateDetector) describe(s *nodestatus.Status) {
+	if winner := n.supersededBy.Load(); winner != nil && s.State == nodestatus.NodeSuperseded {
+		s.Formation = &nodestatus.FormationStatus{Step: s.State, Reason: n.reason(*winner), Hint: n.remedy(*winner)}
 		s.Problems = append(s.Problems, s.Formation.Reason+"; "+s.Formation.Hint)
 	}
 }

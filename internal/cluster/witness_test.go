@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/witness"
 )
 
@@ -124,7 +124,7 @@ func TestWitnessHasProblem(t *testing.T) {
 	at := netip.MustParseAddrPort("198.51.100.7:7950")
 	for _, problem := range []string{"", "its disk is nearly full"} {
 		b := witnessClient{Member: &Member{cfg: &config.Config{Witness: witness.Token{Addr: at}}}, info: witness.RegisterResponse{Instance: fsm.InstanceID{1}, Problem: problem}}
-		s := core.Status{ClusterID: "01"}
+		s := nodestatus.Status{ClusterID: "01"}
 		b.describe(&s)
 		if s.Witness != at.String() || len(s.Problems) > 0 != (problem != "") || problem != "" && !strings.Contains(s.Problems[0], problem) {
 			t.Errorf("%q: the status has %q and names witness %s", problem, s.Problems, s.Witness)

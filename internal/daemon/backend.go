@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/metrics"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/clock"
 )
 
@@ -31,7 +32,7 @@ func (n *node) backend() apiBackend {
 }
 
 // Status returns the agent's status, extended with information from the other components.
-func (b apiBackend) Status(ctx context.Context) (core.Status, error) {
+func (b apiBackend) Status(ctx context.Context) (nodestatus.Status, error) {
 	n := b.n
 	s, err := n.Agent.Status(ctx)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/metrics"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // The metrics receive every transition if the configuration file has an address for them.
@@ -19,8 +20,8 @@ func TestTransitionListeners(t *testing.T) {
 	n := newNode(Options{Config: &config.Config{Node: "n1", Cluster: "prod"}, Log: log})
 	transitionListeners{n}.Transition(core.Transition{Group: "web", To: "active", Reason: "first"})
 	n.metrics = metrics.New(metrics.Source{
-		Status: func(context.Context) (core.Status, error) {
-			return core.Status{VIPs: []core.VIPStatus{{Name: "web"}}}, nil
+		Status: func(context.Context) (nodestatus.Status, error) {
+			return nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Name: "web"}}}, nil
 		},
 		Adverts: metrics.NewAdverts(),
 	})

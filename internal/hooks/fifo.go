@@ -7,10 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // keepalivedStates maps group states to keepalived's names for them.
-var keepalivedStates = map[core.GroupState]string{core.GroupActive: "MASTER", core.GroupBackup: "BACKUP", core.GroupFault: "FAULT"}
+var keepalivedStates = map[nodestatus.GroupState]string{nodestatus.GroupActive: "MASTER", nodestatus.GroupBackup: "BACKUP", nodestatus.GroupFault: "FAULT"}
 
 // formatFIFOLine formats a transition like keepalived's notify_fifo (keepalived.conf(5)). The group
 // appears as a VRRP instance.

@@ -12,11 +12,12 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func TestFormatFIFOLine(t *testing.T) {
-	for state, want := range map[core.GroupState]string{
+	for state, want := range map[nodestatus.GroupState]string{
 		active: "INSTANCE \"web\" MASTER 150\n", backup: "INSTANCE \"web\" BACKUP 150\n", fault: "INSTANCE \"web\" FAULT 150\n",
 	} {
 		if got := formatFIFOLine(core.Transition{Group: "web", To: state}, 150); got != want {

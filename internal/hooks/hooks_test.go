@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
@@ -74,9 +75,9 @@ func group(name string, h fsm.Hooks) fsm.Group {
 	return fsm.Group{Name: name, Hooks: h}
 }
 
-const active, backup, fault = core.GroupActive, core.GroupBackup, core.GroupFault
+const active, backup, fault = nodestatus.GroupActive, nodestatus.GroupBackup, nodestatus.GroupFault
 
-func to(group string, from, state core.GroupState) core.Transition {
+func to(group string, from, state nodestatus.GroupState) core.Transition {
 	return core.Transition{Group: group, From: from, To: state, Epoch: 7, Reason: "owner-lost", Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24"), netip.MustParsePrefix("2001:db8::1/64")}}
 }
 
@@ -109,7 +110,7 @@ func TestOrder(t *testing.T) {
 	own := fsm.Hooks{Active: rec.argv(`sleep 0.05; echo own $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Fault: rec.say("fault")}
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", own)}, Hooks: fsm.Hooks{
 		Active: rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Backup: rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Timeout: 20 * time.Second}})
-	for _, s := range [][2]core.GroupState{{"", backup}, {backup, active}, {active, active}, {active, fault}, {fault, backup}} {
+	for _, s := range [][2]nodestatus.GroupState{{"", backup}, {backup, active}, {active, active}, {active, fault}, {fault, backup}} {
 		r.Transition(to("web", s[0], s[1]))
 	}
 	want := []string{"all -backup", "own backup-active", "all backup-active", "own active-active", "all active-active", "fault web active-fault", "all fault-backup"}
@@ -240,7 +241,7 @@ func TestManyGroups(t *testing.T) {
 
 func TestFullQueueKeepsFirstAndLast(t *testing.T) {
 	var q queue
-	states := []core.GroupState{active, backup}
+	states := []nodestatus.GroupState{active, backup}
 	for i := range maxWaiting {
 		if n := q.push(job{transition: core.Transition{To: states[i%2], From: states[(i+1)%2], Epoch: uint64(i)}}); n != 0 {
 			t.Fatalf("job %d: %d left out", i, n)

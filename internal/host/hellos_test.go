@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/hello"
 )
@@ -133,13 +134,13 @@ func TestUnansweredVIPIsReported(t *testing.T) {
 	g := &fakeGreeter{there: true}
 	f := &fakeLAN{greeter: g}
 	greeting(t, f, func(l *LAN, _ func() []hello.State) {
-		st := core.Status{Node: "n1", Members: []core.MemberStatus{{Name: "n1", Instance: fmt.Sprintf("%08d%024d", 1, 0)}, {Name: "n2", Instance: fmt.Sprintf("%08d%024d", 2, 0)}},
-			VIPs: []core.VIPStatus{{Name: "web", Owner: "n2", Epoch: 5, Open: true, Addresses: []string{"10.0.0.200/24"}}}}
+		st := nodestatus.Status{Node: "n1", Members: []nodestatus.MemberStatus{{Name: "n1", Instance: fmt.Sprintf("%08d%024d", 1, 0)}, {Name: "n2", Instance: fmt.Sprintf("%08d%024d", 2, 0)}},
+			VIPs: []nodestatus.VIPStatus{{Name: "web", Owner: "n2", Epoch: 5, Open: true, Addresses: []string{"10.0.0.200/24"}}}}
 		var mu sync.Mutex
 		ctx, stop := context.WithCancel(context.Background()) // the outer test's is of another bubble
 		ended := make(chan error)
 		go func() {
-			ended <- l.ProbeRemoteVIPs(func(context.Context) (core.Status, error) { mu.Lock(); defer mu.Unlock(); return st, nil })(ctx)
+			ended <- l.ProbeRemoteVIPs(func(context.Context) (nodestatus.Status, error) { mu.Lock(); defer mu.Unlock(); return st, nil })(ctx)
 		}()
 		wants := func(when string, after time.Duration, want ...string) {
 			t.Helper()

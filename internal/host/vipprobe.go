@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl/hello"
 )
@@ -38,7 +38,7 @@ type probeTarget struct {
 
 // ProbeRemoteVIPs returns a task that periodically probes the VIPs served by other nodes, until its
 // context is cancelled.
-func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (core.Status, error)) func(context.Context) error {
+func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (nodestatus.Status, error)) func(context.Context) error {
 	return func(ctx context.Context) error {
 		failures := map[probeTarget]int{} // consecutive failed probes
 		for round, pause := 0, vipProbeInterval; syncx.Sleep(ctx, pause); round++ {
@@ -56,7 +56,7 @@ func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (core.Status, error))
 
 // probeVIPs runs one round of probes and returns the number of consecutive failures for each VIP
 // that did not reply. Those VIPs are probed again in every round.
-func (h *helloRunner) probeVIPs(ctx context.Context, st core.Status, prevFailures map[probeTarget]int, round int) map[probeTarget]int {
+func (h *helloRunner) probeVIPs(ctx context.Context, st nodestatus.Status, prevFailures map[probeTarget]int, round int) map[probeTarget]int {
 	var targets []probeTarget
 	tags, failures := helloTagsByNode(st), map[probeTarget]int{}
 	for _, v := range st.VIPs {
@@ -107,7 +107,7 @@ func (h *helloRunner) linkSharedWithOwner(target probeTarget) string {
 	return ""
 }
 
-func helloTagsByNode(st core.Status) map[string]hello.Tag {
+func helloTagsByNode(st nodestatus.Status) map[string]hello.Tag {
 	out := map[string]hello.Tag{}
 	for _, m := range st.Members {
 		if id, err := fsm.ParseInstanceID(m.Instance); err == nil {
@@ -118,7 +118,7 @@ func helloTagsByNode(st core.Status) map[string]hello.Tag {
 }
 
 // AnnotateStatus adds to each group in st the nodes whose probes of its VIPs go unanswered.
-func (l *LAN) AnnotateStatus(st *core.Status) {
+func (l *LAN) AnnotateStatus(st *nodestatus.Status) {
 	if l == nil {
 		return
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // Adverts counts VRRP adverts.
@@ -52,7 +52,7 @@ func counterDelta(prev, current uint64) uint64 {
 
 // countDrops accumulates the fence's per-address drop counts into per-group totals. The totals are
 // stored here because a counter must not decrease when a VIP leaves its group.
-func (m *Metrics) countDrops(st core.Status) {
+func (m *Metrics) countDrops(st nodestatus.Status) {
 	for _, v := range st.VIPs {
 		for _, a := range v.Addresses {
 			addr, _, _ := strings.Cut(a, "/")
@@ -74,7 +74,7 @@ const (
 // countClaims accumulates the ARP and NA claims of other hosts on this node's VIPs. The counts in
 // the status reset each time a group becomes active. If several hosts claimed a VIP since the last
 // scrape, all their claims are attributed to the most recent one.
-func (m *Metrics) countClaims(st core.Status) {
+func (m *Metrics) countClaims(st nodestatus.Status) {
 	last := map[[2]string]uint64{}
 	for _, v := range st.VIPs {
 		known := m.countsFor(v.Name).macs

@@ -4,8 +4,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate/quorate/election/raftnode"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // descriptions lists the metric families whose values are computed on each scrape.
@@ -62,7 +62,7 @@ func (w writer) latency(d *prometheus.Desc, l raftnode.Latency) {
 	w <- prometheus.MustNewConstHistogram(d, l.Count, l.Sum.Seconds(), classes)
 }
 
-func (m *Metrics) collectNode(out writer, st core.Status) {
+func (m *Metrics) collectNode(out writer, st nodestatus.Status) {
 	out.gauge(ready, boolToFloat(diagnose.NotReadyReason(st) == ""))
 	kinds := map[[2]string]float64{}
 	for _, f := range diagnose.Findings(st) {
@@ -72,7 +72,7 @@ func (m *Metrics) collectNode(out writer, st core.Status) {
 		out.gauge(findings, n, kind[:]...)
 	}
 	out.gauge(problems, float64(len(st.Problems)))
-	if st.Election == core.ElectionVRRP { // the remaining metrics apply only to a cluster
+	if st.Election == nodestatus.ElectionVRRP { // the remaining metrics apply only to a cluster
 		return
 	}
 	out.gauge(quorum, boolToFloat(st.Quorum))

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // A Source provides the data for the metrics. Its functions are called by only one scrape at a
@@ -26,7 +27,7 @@ import (
 type Source struct {
 	Version string
 	// Status returns the node's status. It fails if ctx is done first.
-	Status  func(ctx context.Context) (core.Status, error)
+	Status  func(ctx context.Context) (nodestatus.Status, error)
 	Adverts Adverts
 	// Raft and State are nil if there is no cluster. State returns the last applied state.
 	Raft  func() raftnode.Stats
@@ -122,7 +123,7 @@ func (m *Metrics) Gather() ([]*dto.MetricFamily, error) {
 
 // Transition counts t if the group became active or stopped being active on this node.
 func (m *Metrics) Transition(t core.Transition) {
-	if (t.From == core.GroupActive) == (t.To == core.GroupActive) {
+	if (t.From == nodestatus.GroupActive) == (t.To == nodestatus.GroupActive) {
 		return
 	}
 	m.transitions.WithLabelValues(t.Group, cmp.Or(t.Reason, "unknown")).Inc()
@@ -154,7 +155,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	if err == nil {
 		m.pruneGroups(st)
 		m.countClaims(st)
-		if st.Election != core.ElectionVRRP {
+		if st.Election != nodestatus.ElectionVRRP {
 			m.countDrops(st)
 		}
 		m.collectNode(out, st)
@@ -170,7 +171,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 }
 
 // pruneGroups deletes the counts of groups that no longer exist.
-func (m *Metrics) pruneGroups(st core.Status) {
+func (m *Metrics) pruneGroups(st nodestatus.Status) {
 	exists := make(map[string]bool, len(st.VIPs))
 	for _, v := range st.VIPs {
 		exists[v.Name] = true

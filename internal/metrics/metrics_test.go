@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -25,7 +26,7 @@ var self = fsm.InstanceID{1}
 
 // A fake is a node that can be looked at.
 type fake struct {
-	status core.Status
+	status nodestatus.Status
 	err    error
 	state  *fsm.State
 	asked  int
@@ -39,14 +40,14 @@ func newFake() *fake {
 				Phases: fsm.Phases{Detected: 250 * ms, Elected: 30 * ms, Committed: 8 * ms, Waited: 20 * ms, Bound: 6 * ms, Announced: 4 * ms}},
 			{Index: 32, Kind: fsm.EventOwner, Group: "db", From: self, To: fsm.InstanceID{2}, Reason: fsm.ReasonMove, Opened: true, Updated: 36},
 		}},
-		status: core.Status{
+		status: nodestatus.Status{
 			Node: "n1", ClusterID: "fedc", Quorum: true, Ready: true, LeaseMS: 250, Revision: 3, Election: "raft", Problems: []string{"the disk is full"},
-			Members: []core.MemberStatus{{Name: "n1", Voter: true, Alive: true}, {Name: "n2"}},
-			Around: core.Around{FenceDrops: map[string]uint64{"10.0.0.200": 3, "2001:db8::200": 4, "10.0.0.201": 9},
+			Members: []nodestatus.MemberStatus{{Name: "n1", Voter: true, Alive: true}, {Name: "n2"}},
+			Around: nodestatus.Around{FenceDrops: map[string]uint64{"10.0.0.200": 3, "2001:db8::200": 4, "10.0.0.201": 9},
 				Refused: map[string]uint64{"other-cluster": 2}, Foreign: map[string]uint64{"undecryptable": 5}},
-			VIPs: []core.VIPStatus{
+			VIPs: []nodestatus.VIPStatus{
 				{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, State: "active", LeaseRemainingMS: 231.5, Unconfirmed: true,
-					Problem: "somebody claims it", Claims: []core.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:99", Count: 2}}},
+					Problem: "somebody claims it", Claims: []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:99", Count: 2}}},
 				{Name: "db", Addresses: []string{"10.0.0.201/24"}, State: "backup"},
 			},
 		},
@@ -63,7 +64,7 @@ func (f *fake) metrics() *Metrics {
 	}
 	return New(Source{
 		Version: "1.2.3",
-		Status:  func(context.Context) (core.Status, error) { f.asked++; return f.status, f.err },
+		Status:  func(context.Context) (nodestatus.Status, error) { f.asked++; return f.status, f.err },
 		Adverts: adverts,
 		Raft: func() raftnode.Stats {
 			s := raftnode.Stats{State: "leader", Term: 4, LastIndex: 41, CommitIndex: 40, Applied: 40}
@@ -151,7 +152,7 @@ func TestCountersOnlyGrow(t *testing.T) {
 		&fsm.Event{Index: 43, Updated: 44, Kind: fsm.EventOwner, Group: "web", From: fsm.InstanceID{2}, To: self, Reason: fsm.ReasonMove, Opened: true,
 			Phases: fsm.Phases{Waited: 5 * ms}})
 	f.state = &again
-	f.status.VIPs[0].Claims = []core.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:98", Count: 1}}
+	f.status.VIPs[0].Claims = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:98", Count: 1}}
 	scrape(t, m) // with the series of the other hardware address for the first time
 	text := scrape(t, m)
 	want(t, text,
@@ -172,7 +173,7 @@ func TestCountersOnlyGrow(t *testing.T) {
 func TestClaimsAreBounded(t *testing.T) {
 	m := newFake().metrics()
 	for i := range 1000 {
-		m.countClaims(core.Status{VIPs: []core.VIPStatus{{Name: "web", Claims: []core.ClaimStatus{
+		m.countClaims(nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Name: "web", Claims: []nodestatus.ClaimStatus{
 			{Address: "10.0.0.200", MAC: fmt.Sprintf("02:00:00:00:%02x:%02x", i/256, i%256), Count: i + 1}}}}})
 	}
 	if labels, others := testutil.CollectAndCount(m.claims), testutil.ToFloat64(m.claims.WithLabelValues("web", otherMAC)); labels != maxMACs+1 || others != 1000-maxMACs {
@@ -196,8 +197,8 @@ func TestScrapeWithHungLoop(t *testing.T) {
 // are omitted instead of being exported as zero.
 func TestStandaloneVRRPMetrics(t *testing.T) {
 	f := newFake()
-	f.status.Election = core.ElectionVRRP
-	m := New(Source{Status: func(context.Context) (core.Status, error) { return f.status, nil }, Adverts: NewAdverts()})
+	f.status.Election = nodestatus.ElectionVRRP
+	m := New(Source{Status: func(context.Context) (nodestatus.Status, error) { return f.status, nil }, Adverts: NewAdverts()})
 	text := scrape(t, m)
 	want(t, text, `quorate_vip_active{vip="web"} 1`, `quorate_ready 1`)
 	for _, name := range []string{"quorate_quorum", "quorate_raft", "quorate_lease", "quorate_fence", "quorate_member_alive"} {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -262,20 +263,20 @@ func inputSeries(scraped string) string {
 // counted once, and fire QuorateProblem with the current rules and with those of earlier releases.
 func TestDerivedProblemsAlert(t *testing.T) {
 	files := append(must.Get(filepath.Glob("../../tests/compat/testdata/*/written/rules.yaml"))(t), rulesFile)
-	for id, change := range map[string]func(*core.Status){
-		"standby": func(s *core.Status) { s.VIPs[0].NoStandby = true },
-		"arp-ignore": func(s *core.Status) {
-			s.Settings = []core.SettingStatus{{ID: "arp-ignore", Description: "arp_ignore is 8"}}
+	for id, change := range map[string]func(*nodestatus.Status){
+		"standby": func(s *nodestatus.Status) { s.VIPs[0].NoStandby = true },
+		"arp-ignore": func(s *nodestatus.Status) {
+			s.Settings = []nodestatus.SettingStatus{{ID: "arp-ignore", Description: "arp_ignore is 8"}}
 		},
 	} {
 		t.Run(id, func(t *testing.T) {
 			f := newFake()
-			f.status = core.Status{
-				Node: "n1", ClusterID: "fedc", Leader: "n1", State: core.NodeRunning, Election: core.ElectionRaft, Quorum: true, Ready: true,
-				VIPs: []core.VIPStatus{{Name: "web", Owner: "n1", State: core.GroupActive, Open: true}},
+			f.status = nodestatus.Status{
+				Node: "n1", ClusterID: "fedc", Leader: "n1", State: nodestatus.NodeRunning, Election: nodestatus.ElectionRaft, Quorum: true, Ready: true,
+				VIPs: []nodestatus.VIPStatus{{Name: "web", Owner: "n1", State: nodestatus.GroupActive, Open: true}},
 			}
 			for _, name := range []string{"n1", "n2", "n3"} {
-				f.status.Members = append(f.status.Members, core.MemberStatus{Name: name, Voter: true, Alive: true, Ready: true})
+				f.status.Members = append(f.status.Members, nodestatus.MemberStatus{Name: name, Voter: true, Alive: true, Ready: true})
 			}
 			change(&f.status)
 			f.status.Problems = diagnose.DerivedProblems(f.status) // as the daemon does

@@ -17,7 +17,7 @@ import (
 var told = map[string]string{
 	"internal/api/http.go: metrics, health and the reading API are not served; it is tried again":                                     "Web.Problems",
 	"internal/daemon/host.go: the fence stays on this host: not every address could be removed":                                       "the process ends; quorate leftovers",
-	"internal/daemon/host.go: host.StandingText(s)":                                                                                   "the process ends; quorate leftovers",
+	"internal/daemon/host.go: host.ManualVIPMessage(s)":                                                                               "the process ends; quorate leftovers",
 	"internal/daemon/reload.go: the configuration file has an error, and changes nothing":                                             "a problem until the file is read again",
 	"internal/daemon/reload.go: the configuration file cannot be taken over, and changes nothing":                                     "a problem until the file is read again",
 	"internal/host/otherclusters.go: p":                                                                                               "Others.Problems",

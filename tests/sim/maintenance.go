@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // serviceCheck is the name of the only health check in maintenance runs.
@@ -124,7 +125,7 @@ func (w *World) removedVoter(l *host) *host {
 type hookChecker struct {
 	w    *World
 	i    int
-	last map[string]core.GroupState // last reported state by group name
+	last map[string]nodestatus.GroupState // last reported state by group name
 }
 
 // Transition checks that e starts from the last reported state of its group and ends in a valid

@@ -9,8 +9,8 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/vipctl/vmac"
 	"github.com/quorate/quorate/vrrpcompat"
@@ -18,7 +18,7 @@ import (
 
 // View returns the VRRP status for the API: the local virtual routers with their state from groups,
 // the neighbours, and the packet counters.
-func (s *Speaker) View(now election.Instant, groups ...core.VIPStatus) api.VRRP {
+func (s *Speaker) View(now election.Instant, groups ...nodestatus.VIPStatus) api.VRRP {
 	overruns := s.transport.Overruns()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +76,7 @@ func (s *Speaker) viewRouter(key routerKey, r *virtualRouter) api.VRRPRouter {
 }
 
 // fillState copies the agent's state of a virtual router from groups into r.
-func fillState(r *api.VRRPRouter, groups []core.VIPStatus) {
+func fillState(r *api.VRRPRouter, groups []nodestatus.VIPStatus) {
 	// Default for a router that the agent does not know yet.
 	r.State = vrrpcompat.Initialize.String()
 	for _, g := range groups {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // TestFillState checks that each virtual router shows the agent's state and any rival, and
@@ -16,10 +16,10 @@ func TestFillState(t *testing.T) {
 		{Group: "web", Device: "eth0", Family: "ipv4"}, {Group: "web", Device: "eth0", Family: "ipv6"},
 		{Group: "web", Device: "eth1", Family: "ipv4"}, {Group: "db", Device: "eth0", Family: "ipv4"},
 	}
-	groups := []core.VIPStatus{
-		{Name: "web", VRRP: &core.VRRPStatus{State: "Active", Routers: []core.RouterStatus{
-			{Link: "eth0", Family: "ipv4", State: "Active", Outranked: &core.RivalStatus{From: "10.0.0.9", Priority: 255}, Alarm: true},
-			{Link: "eth0", Family: "ipv6", State: "Backup", Outranked: &core.RivalStatus{From: "fe80::9", Priority: 254}},
+	groups := []nodestatus.VIPStatus{
+		{Name: "web", VRRP: &nodestatus.VRRPStatus{State: "Active", Routers: []nodestatus.RouterStatus{
+			{Link: "eth0", Family: "ipv4", State: "Active", Outranked: &nodestatus.RivalStatus{From: "10.0.0.9", Priority: 255}, Alarm: true},
+			{Link: "eth0", Family: "ipv6", State: "Backup", Outranked: &nodestatus.RivalStatus{From: "fe80::9", Priority: 254}},
 		}}},
 		{Name: "db"},
 	}

@@ -19,9 +19,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/redact"
 	"github.com/quorate/quorate/internal/util/termui"
@@ -38,7 +38,7 @@ type Source struct {
 	ConfigFile string // path of the configuration file
 	Version    string // the version of this program
 	// RenderStatus renders a node's status as human-readable text.
-	RenderStatus func(*termui.Page, core.Status)
+	RenderStatus func(*termui.Page, nodestatus.Status)
 }
 
 // MissingFiles lists files that are absent from the archive or incomplete for the same reason.

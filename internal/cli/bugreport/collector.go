@@ -9,13 +9,13 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/admin"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/doctortext"
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/redact"
 	"github.com/quorate/quorate/internal/util/termui"
 )
@@ -28,7 +28,7 @@ type collector struct {
 	config         *config.Config
 	redactedConfig config.Config // config with its secrets redacted
 	configErr      error
-	status         core.Status
+	status         nodestatus.Status
 	statusErr      error
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/termui"
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/tests/testutil/background"
@@ -116,8 +117,8 @@ type told struct {
 	state *fsm.State
 }
 
-func (d told) Status(context.Context) (core.Status, error) {
-	return core.Status{Node: "n1", Cluster: "prod", State: "running", Problems: []string{"check page: " + d.state.Document.Checks[0].HTTP.URL}}, nil
+func (d told) Status(context.Context) (nodestatus.Status, error) {
+	return nodestatus.Status{Node: "n1", Cluster: "prod", State: "running", Problems: []string{"check page: " + d.state.Document.Checks[0].HTTP.URL}}, nil
 }
 func (told) VRRP(context.Context) (api.VRRP, error) { return api.VRRP{Node: "n1"}, nil }
 func (d told) Snapshot(context.Context) (api.Snapshot, error) {
@@ -192,7 +193,7 @@ func TestNoSecrets(t *testing.T) {
 	defer client.Close()
 
 	r := Gather(t.Context(), Source{Client: client, Socket: cfg.Socket, ConfigFile: file, Version: "1",
-		RenderStatus: func(p *termui.Page, st core.Status) { fmt.Fprintln(p, st.Problems) }})
+		RenderStatus: func(p *termui.Page, st nodestatus.Status) { fmt.Fprintln(p, st.Problems) }})
 	files := open(t, r.Archive)
 	for _, name := range []string{"README.txt", "status.txt", "status.json", "nodes.json", "config.yaml", "document.yaml", "state.json", "events.txt", "stacks.txt", "host.txt"} {
 		if len(files[name]) == 0 {

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/termui"
 	"github.com/quorate/quorate/vrrpcompat"
@@ -17,7 +17,7 @@ import (
 
 // WriteStatus renders the full status: the headline, the groups, the nodes and any further
 // findings.
-func WriteStatus(p *termui.Page, st core.Status, findings []diagnose.Finding) {
+func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Finding) {
 	if st.Shadow {
 		p.Line("SHADOW: this node only looks on; what it says of owners is what would be, and REALLY is what is")
 	}
@@ -41,7 +41,7 @@ func WriteStatus(p *termui.Page, st core.Status, findings []diagnose.Finding) {
 }
 
 // WriteHeadline renders the overall verdict and its basis, followed by a blank line.
-func WriteHeadline(p *termui.Page, st core.Status, findings []diagnose.Finding) {
+func WriteHeadline(p *termui.Page, st nodestatus.Status, findings []diagnose.Finding) {
 	v := diagnose.Summarize(st, findings)
 	WriteFinding(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.Message, v.Advice)
 	p.Line("%s", v.Basis)
@@ -64,26 +64,26 @@ func WriteFinding(p *termui.Page, g diagnose.Grade, line, hint string) {
 	}
 }
 
-func groupRows(st core.Status) termui.Table {
+func groupRows(st nodestatus.Status) termui.Table {
 	rows := baseGroupRows(st)
-	if slices.ContainsFunc(st.VIPs, func(v core.VIPStatus) bool { return v.Part != "" }) {
-		addColumn(rows, st, "PART", func(v core.VIPStatus) string { return cmp.Or(v.Part, "-") })
+	if slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.Part != "" }) {
+		addColumn(rows, st, "PART", func(v nodestatus.VIPStatus) string { return cmp.Or(v.Part, "-") })
 	}
 	if st.Shadow {
-		addColumn(rows, st, "REALLY", func(v core.VIPStatus) string { return cmp.Or(v.ActualHolder, "nobody") })
+		addColumn(rows, st, "REALLY", func(v nodestatus.VIPStatus) string { return cmp.Or(v.ActualHolder, "nobody") })
 	}
 	return rows
 }
 
-func addColumn(rows termui.Table, st core.Status, name string, text func(core.VIPStatus) string) {
+func addColumn(rows termui.Table, st nodestatus.Status, name string, text func(nodestatus.VIPStatus) string) {
 	rows[0] = append(rows[0], termui.Cell{Text: name})
 	for i, v := range st.VIPs {
 		rows[i+1] = append(rows[i+1], termui.Cell{Text: text(v)})
 	}
 }
 
-func baseGroupRows(st core.Status) termui.Table {
-	if st.Election == core.ElectionVRRP {
+func baseGroupRows(st nodestatus.Status) termui.Table {
+	if st.Election == nodestatus.ElectionVRRP {
 		rows := termui.NewTable("GROUP", "STATE", "ADDRESSES", "VRRP")
 		for _, v := range st.VIPs {
 			rows.Add(v.Name, StateCell(st, v), humanize.Join(v.Addresses), vrrpCell(st, v))
@@ -93,7 +93,7 @@ func baseGroupRows(st core.Status) termui.Table {
 	rows := termui.NewTable("GROUP", "OWNER", "STATE", "LEASE", "SINCE", "WHY", "ADDRESSES", "VRRP")
 	for _, v := range st.VIPs {
 		lease := termui.Cell{Text: "-"}
-		if v.State == core.GroupActive {
+		if v.State == nodestatus.GroupActive {
 			lease = LeaseStyle(v.LeaseRemainingMS, st.LeaseMS).Cell(humanize.FixedMillis(v.LeaseRemainingMS))
 		}
 		rows.Add(v.Name, cmp.Or(v.Owner, "none"), StateCell(st, v), lease, termui.FormatTime(v.Since), cmp.Or(v.Reason, "-"),
@@ -116,16 +116,16 @@ func LeaseStyle(remaining, lease float64) termui.Style {
 
 // StateCell returns the table cell for a group's state on this node. The cell also shows if the
 // group is not served anywhere, is held unconfirmed, or has relayed connections.
-func StateCell(st core.Status, v core.VIPStatus) termui.Cell {
+func StateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
 	c := termui.Cell{Text: string(v.State)}
 	switch {
 	case v.Unconfirmed:
 		c = termui.Bad.Cell(c.Text + ", WITHOUT PROOF")
-	case v.State == core.GroupActive:
+	case v.State == nodestatus.GroupActive:
 		c.Style = termui.Good
-	case v.State == core.GroupFault || v.State == core.GroupUnowned:
+	case v.State == nodestatus.GroupFault || v.State == nodestatus.GroupUnowned:
 		c.Style = termui.Bad
-	case st.Election == core.ElectionVRRP:
+	case st.Election == nodestatus.ElectionVRRP:
 	case diagnose.IsOutranked(v):
 		c.Style = termui.Warn
 	case !v.Open && !v.Moving:
@@ -137,7 +137,7 @@ func StateCell(st core.Status, v core.VIPStatus) termui.Cell {
 	return c
 }
 
-func nodeRows(st core.Status) termui.Table {
+func nodeRows(st nodestatus.Status) termui.Table {
 	rows := termui.NewTable("NODE", "ROLE", "HEARD", "READY", "ADDRESS", "")
 	for _, m := range st.Members {
 		role := m.Role
@@ -149,7 +149,7 @@ func nodeRows(st core.Status) termui.Table {
 	return rows
 }
 
-func vrrpCell(st core.Status, v core.VIPStatus) string {
+func vrrpCell(st nodestatus.Status, v nodestatus.VIPStatus) string {
 	if v.Announce != "" {
 		return v.Announce + ", no conflict check"
 	}
@@ -161,7 +161,7 @@ func vrrpCell(st core.Status, v core.VIPStatus) string {
 		text += " (master)"
 	}
 	// In a cluster the priority matters only to the owner, and `quorate vrrp` shows it.
-	if st.Election == core.ElectionVRRP {
+	if st.Election == nodestatus.ElectionVRRP {
 		text += fmt.Sprintf(" priority %d", v.VRRP.Priority)
 	}
 	return text
@@ -169,8 +169,8 @@ func vrrpCell(st core.Status, v core.VIPStatus) string {
 
 // vrrpState returns one state for all of a group's virtual routers, since the group moves as a
 // unit.
-func vrrpState(v *core.VRRPStatus) string {
-	started := func(r core.RouterStatus) bool { return r.State != vrrpcompat.Initialize.String() }
+func vrrpState(v *nodestatus.VRRPStatus) string {
+	started := func(r nodestatus.RouterStatus) bool { return r.State != vrrpcompat.Initialize.String() }
 	if len(v.Routers) > 0 && !slices.ContainsFunc(v.Routers, started) {
 		return "Initialize"
 	}
@@ -179,7 +179,7 @@ func vrrpState(v *core.VRRPStatus) string {
 
 // MemberLabels returns the labels that apply to a member, such as "leader" or "drained", as one
 // string.
-func MemberLabels(s core.Status, m core.MemberStatus) string {
+func MemberLabels(s nodestatus.Status, m nodestatus.MemberStatus) string {
 	var notes []string
 	if m.Name == s.Leader {
 		notes = append(notes, "leader")

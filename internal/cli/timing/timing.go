@@ -11,9 +11,9 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
@@ -81,13 +81,13 @@ type Lease struct {
 }
 
 // NewReport returns the timing report for a node with status st and cluster configuration doc.
-func NewReport(st core.Status, doc fsm.Document) *Report {
+func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	lease, renew := humanize.FromMillis(st.LeaseMS), humanize.FromMillis(st.RenewMS)
 	grace := election.GraceBPF
 	switch {
 	case st.GraceMS > 0:
 		grace = humanize.FromMillis(st.GraceMS)
-	case st.Fence == core.FenceLifetime: // older daemons do not report the grace period
+	case st.Fence == nodestatus.FenceLifetime: // older daemons do not report the grace period
 		grace = election.GraceLifetime
 	}
 	worst := config.WorstFailover(lease, grace)

@@ -19,8 +19,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/vipctl/fence"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
@@ -53,7 +53,7 @@ func Gather(ctx context.Context, opt Options) doctor.Host {
 	if opt.DataDir != "" {
 		wg.Go(func() { h.Disk = measureDisk(ctx, opt.DataDir) })
 	}
-	if opt.Fence == core.FenceBPF {
+	if opt.Fence == nodestatus.FenceBPF {
 		checkFenceSupport(&h.Fence)
 	}
 	wg.Wait()

@@ -6,13 +6,13 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // mismatchTexts holds the message and advice for each link state in which two nodes reject each
 // other. %[1]s is the node that differs, and %[2]s is the node that it differs from.
-var mismatchTexts = map[core.LinkState]struct{ what, do string }{
+var mismatchTexts = map[nodestatus.LinkState]struct{ what, do string }{
 	"other-key": {"%[1]s has another cluster key than %[2]s",
 		"copy the key_file of %[2]s to %[1]s, then restart quorate on %[1]s"},
 	"other-cluster": {"%[1]s has another `cluster` name than %[2]s",
@@ -29,15 +29,15 @@ var mismatchTexts = map[core.LinkState]struct{ what, do string }{
 // resolves by itself. It returns the finding and the addresses of those peers, which are nil if
 // there is no mismatch. If several peers mismatch and none is healthy, this node is assumed to be
 // the misconfigured one. In a formed cluster, only unreachable members are considered.
-func findMismatch(s core.Status) (f Finding, addrs []string) {
-	state, healthy := core.LinkState(""), 0
+func findMismatch(s nodestatus.Status) (f Finding, addrs []string) {
+	state, healthy := nodestatus.LinkState(""), 0
 	var names, clusters []string
 	for _, l := range s.Links {
-		m, member := slicesx.Find(s.Members, func(m core.MemberStatus) bool { return m.Address == l.Address })
+		m, member := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return m.Address == l.Address })
 		_, refused := mismatchTexts[l.State]
 		switch {
 		case s.ClusterID != "" && !member:
-		case m.Alive || l.State == core.LinkOK:
+		case m.Alive || l.State == nodestatus.LinkOK:
 			healthy++
 		case refused && (state == "" || state == l.State):
 			state, addrs = l.State, append(addrs, l.Address)
@@ -71,7 +71,7 @@ func findMismatch(s core.Status) (f Finding, addrs []string) {
 	return f, addrs
 }
 
-func memberLabel(m core.MemberStatus, address string) string {
+func memberLabel(m nodestatus.MemberStatus, address string) string {
 	if m.Name == "" {
 		return address
 	}
@@ -79,13 +79,13 @@ func memberLabel(m core.MemberStatus, address string) string {
 }
 
 // unformedFinding explains why the node is not part of a cluster yet.
-func unformedFinding(s core.Status) Finding {
+func unformedFinding(s nodestatus.Status) Finding {
 	f := s.Formation
 	switch {
 	case f == nil:
 		return newFinding("quorum", Outage, fmt.Sprintf("the cluster is not formed yet (%s)", s.State),
 			"start quorate on every node of peers; all of them must be reached once")
-	case f.Step == core.FormationPhase(election.StepJoin):
+	case f.Step == nodestatus.FormationPhase(election.StepJoin):
 		return newFinding("joining", Warning, "this node is joining its cluster: "+f.Reason, "wait until quorate members says READY yes")
 	}
 	return newFinding("quorum", Outage, "this node has no cluster: "+f.Reason, f.Hint)
@@ -93,7 +93,7 @@ func unformedFinding(s core.Status) Finding {
 
 // addressGoneFinding reports that the node address is no longer configured on the host, so the
 // other nodes cannot reach this one.
-func addressGoneFinding(s core.Status) Finding {
+func addressGoneFinding(s nodestatus.Status) Finding {
 	f := newFinding("address-gone", Warning, "this node's own address is gone: "+s.NodeAddressMissing,
 		"give the address back to its device; if the host has another one for good, write that one as address: in this node's file and restart the daemon")
 	if !s.Quorum {
@@ -104,7 +104,7 @@ func addressGoneFinding(s core.Status) Finding {
 
 // noQuorumFinding reports the loss of quorum. It names the unreachable voters and suggests what to
 // check first.
-func noQuorumFinding(s core.Status) Finding {
+func noQuorumFinding(s nodestatus.Status) Finding {
 	var unreachable, stopped []string
 	others := 0
 	for _, m := range s.Members {
@@ -116,13 +116,13 @@ func noQuorumFinding(s core.Status) Finding {
 			continue
 		}
 		unreachable = append(unreachable, m.Name)
-		if linkStateTo(s, m.Address) == core.LinkClosed {
+		if linkStateTo(s, m.Address) == nodestatus.LinkClosed {
 			stopped = append(stopped, m.Name)
 		}
 	}
 	f := newFinding("quorum", Outage, "no quorum: this node is not in touch with a majority, so no VIP can be held or moved from here",
 		"start the nodes that are not heard, or mend the network to them; if a majority is lost for good: quorate recover --help")
-	if slices.ContainsFunc(s.VIPs, func(v core.VIPStatus) bool { return v.Unconfirmed }) {
+	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
 		f.Grade = Unsafe // sort the cause before the findings that follow from it
 	}
 	if unreachable == nil {
@@ -132,7 +132,7 @@ func noQuorumFinding(s core.Status) Finding {
 	if f.Grade == Unsafe {
 		f.Message = fmt.Sprintf("no quorum: %s not heard, and may answer for what is held here without proof", joinWithVerb(unreachable))
 	}
-	switch responds := func(l core.LinkStatus) bool { return l.State != core.LinkNoReply }; {
+	switch responds := func(l nodestatus.LinkStatus) bool { return l.State != nodestatus.LinkNoReply }; {
 	case stopped != nil:
 		f.Advice = "start quorate on " + strings.Join(stopped, " and ")
 	case len(unreachable) == others && len(s.Links) > 0 && !slices.ContainsFunc(s.Links, responds):
@@ -149,7 +149,7 @@ func joinWithVerb(names []string) string {
 }
 
 // linkStateTo returns the state of the link to address, or "" if the status lists no such link.
-func linkStateTo(s core.Status, address string) core.LinkState {
+func linkStateTo(s nodestatus.Status, address string) nodestatus.LinkState {
 	for _, l := range s.Links {
 		if l.Address == address {
 			return l.State
@@ -160,7 +160,7 @@ func linkStateTo(s core.Status, address string) core.LinkState {
 
 // unreachableFinding reports an unreachable member, with the cause if it is known. It recommends
 // removing the member only if the member cannot come back.
-func unreachableFinding(s core.Status, m core.MemberStatus) Finding {
+func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding {
 	name, service, lostAdvice := memberLabel(m, m.Address), "quorate", "quorate remove "+m.Name
 	if m.Address == s.Witness {
 		service, lostAdvice = "quorate-witness", "docs/witness.md, Another witness"
@@ -179,13 +179,13 @@ func unreachableFinding(s core.Status, m core.MemberStatus) Finding {
 	case m.FailureReason != "":
 		f.Message = "quorate does not start on node " + name + ": " + m.FailureReason
 		f.Advice = "correct that there; the fence keeps that host silent meanwhile"
-	case link == core.LinkClosed:
+	case link == nodestatus.LinkClosed:
 		f.Message += ": quorate does not run there"
 		f.Advice = fmt.Sprintf("systemctl start %s there; journalctl -u %[1]s says why it ended", service)
-	case link == core.LinkHung:
+	case link == nodestatus.LinkHung:
 		f.Message += ": its host answers, and quorate there does not"
 		f.Advice = fmt.Sprintf("systemctl restart %s there; journalctl -u %[1]s says what it did last", service)
-	case link == core.LinkNoReply:
+	case link == nodestatus.LinkNoReply:
 		f.Message += ", nor does its host answer"
 	}
 	return f

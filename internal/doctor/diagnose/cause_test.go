@@ -5,23 +5,23 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // TestRootCauseComesFirst: the first finding is the cause, and its advice never makes things worse:
 // a node is removed only where it cannot come back.
 func TestRootCauseComesFirst(t *testing.T) {
-	link := func(n string, state core.LinkState) core.LinkStatus {
-		return core.LinkStatus{Address: "10.0.0." + n + ":7950", State: state}
+	link := func(n string, state nodestatus.LinkState) nodestatus.LinkStatus {
+		return nodestatus.LinkStatus{Address: "10.0.0." + n + ":7950", State: state}
 	}
 	// alone has no cluster, and these links to the other peers.
-	alone := func(step core.NodePhase, reason, do string, links ...core.LinkStatus) core.Status {
-		return core.Status{Cluster: "prod", Node: "n1", Election: "raft", State: step,
+	alone := func(step nodestatus.NodePhase, reason, do string, links ...nodestatus.LinkStatus) nodestatus.Status {
+		return nodestatus.Status{Cluster: "prod", Node: "n1", Election: "raft", State: step,
 			Problems: []string{string(step) + ": " + reason + "; " + do},
-			Around:   core.Around{Links: links, Formation: &core.FormationStatus{Step: step, Reason: reason, Hint: do}}}
+			Around:   nodestatus.Around{Links: links, Formation: &nodestatus.FormationStatus{Step: step, Reason: reason, Hint: do}}}
 	}
 	// formed is a cluster of three, of which these are silent.
-	formed := func(quorum bool, silent string, links ...core.LinkStatus) core.Status {
+	formed := func(quorum bool, silent string, links ...nodestatus.LinkStatus) nodestatus.Status {
 		s := healthyStatus()
 		s.VIPs, s.Quorum, s.Links, s.Instance = nil, quorum, links, "1"
 		for i := range s.Members {
@@ -31,50 +31,50 @@ func TestRootCauseComesFirst(t *testing.T) {
 		}
 		return s
 	}
-	other := func(l core.LinkStatus) core.LinkStatus { l.Cluster = "test"; return l }
-	with := func(s core.Status, change func(*core.Status)) core.Status { change(&s); return s }
+	other := func(l nodestatus.LinkStatus) nodestatus.LinkStatus { l.Cluster = "test"; return l }
+	with := func(s nodestatus.Status, change func(*nodestatus.Status)) nodestatus.Status { change(&s); return s }
 	const waits = "10.0.0.3:7950 (no answer) must answer once before a cluster is formed"
 	for name, tc := range map[string]struct {
-		s        core.Status
+		s        nodestatus.Status
 		grade    Grade
 		what, do string
 		not      string // in no advice at all
 	}{
 		"waits for a peer": {alone("waiting", waits, "start quorate there", link("2", "well"), link("3", "silent")), Outage, "this node has no cluster: " + waits, "start quorate there", ""},
-		"an older daemon":  {core.Status{State: "waiting"}, Outage, "the cluster is not formed yet (waiting)", "start quorate on every node of peers", ""},
+		"an older daemon":  {nodestatus.Status{State: "waiting"}, Outage, "the cluster is not formed yet (waiting)", "start quorate on every node of peers", ""},
 		"joins":            {alone("joining", "asking 10.0.0.2:7950 to be added to the cluster", ""), Warning, "this node is joining its cluster", "wait", "remove"},
 		"removed":          {alone("removed", "this node was removed from the cluster", "stop it"), Warning, "this node was removed", "stop it", "quorate remove"},
-		"removed, and others serve": {with(formed(false, "n2 n3"), func(s *core.Status) {
-			s.State, s.Formation = core.NodeRemoved, &core.FormationStatus{Reason: "this node was removed from the cluster", Hint: "stop it"}
-			s.VIPs = []core.VIPStatus{{Name: "web", Owner: "n2"}}
+		"removed, and others serve": {with(formed(false, "n2 n3"), func(s *nodestatus.Status) {
+			s.State, s.Formation = nodestatus.NodeRemoved, &nodestatus.FormationStatus{Reason: "this node was removed from the cluster", Hint: "stop it"}
+			s.VIPs = []nodestatus.VIPStatus{{Name: "web", Owner: "n2"}}
 		}), Warning, "this node was removed", "stop it", "quorate"},
 		"another key here":           {alone("waiting", waits, "", link("2", "other-key"), link("3", "other-key")), Outage, "this node has another cluster key than 10.0.0.2:7950", "copy the key_file of 10.0.0.2:7950 to this node", ""},
 		"another key there":          {alone("waiting", waits, "", link("2", "well"), link("3", "other-key")), Outage, "10.0.0.3:7950 has another cluster key than this node", "copy the key_file of this node to 10.0.0.3:7950", ""},
 		"another key, here or there": {alone("waiting", waits, "", link("2", "closed"), link("3", "other-key")), Outage, "10.0.0.3:7950 has another cluster key than this node", "if it is this node's that is wrong", ""},
 		"another name here":          {alone("waiting", waits, "", other(link("2", "other-cluster")), other(link("3", "other-cluster"))), Outage, `here it is "prod", and there "test"`, "on this node", ""},
-		"another authority": {with(alone("waiting", waits, "", link("2", "well"), link("3", "other-key")), func(s *core.Status) { s.CertificateExpiry = time.Unix(1, 0) }),
+		"another authority": {with(alone("waiting", waits, "", link("2", "well"), link("3", "other-key")), func(s *nodestatus.Status) { s.CertificateExpiry = time.Unix(1, 0) }),
 			Outage, "10.0.0.3:7950 has a certificate of another authority than this node", "`tls`", "key_file"},
 		"a member with another key":    {formed(true, "n3", link("2", "well"), link("3", "other-key")), Warning, "n3 (10.0.0.3:7950) has another cluster key than this node", "copy", "remove"},
 		"a stranger beside a cluster":  {formed(true, "", link("9", "other-key")), Healthy, "", "", ""},
 		"a member that is heard again": {formed(true, "", link("3", "other-key")), Healthy, "", "", ""},
-		"a member with a new disk":     {with(formed(true, "n3"), func(s *core.Status) { s.Members[2].ReplacedBy = "33" }), Warning, "node n3 (10.0.0.3:7950) came back with a new data_dir", "quorate remove n3", ""},
-		"a new member":                 {with(formed(true, "n3"), func(s *core.Status) { s.Members[2].Voter, s.Members[2].Version = false, "1" }), Warning, "node n3 (10.0.0.3:7950) is joining", "wait", "remove"},
+		"a member with a new disk":     {with(formed(true, "n3"), func(s *nodestatus.Status) { s.Members[2].ReplacedBy = "33" }), Warning, "node n3 (10.0.0.3:7950) came back with a new data_dir", "quorate remove n3", ""},
+		"a new member":                 {with(formed(true, "n3"), func(s *nodestatus.Status) { s.Members[2].Voter, s.Members[2].Version = false, "1" }), Warning, "node n3 (10.0.0.3:7950) is joining", "wait", "remove"},
 		"a daemon is stopped":          {formed(true, "n3", link("3", "closed")), Warning, "node n3 (10.0.0.3:7950) is not heard: quorate does not run there", "systemctl start quorate there", "remove"},
-		"a witness is stopped": {with(formed(true, "n3", link("3", "closed")), func(s *core.Status) { s.Witness = "10.0.0.3:7950" }),
+		"a witness is stopped": {with(formed(true, "n3", link("3", "closed")), func(s *nodestatus.Status) { s.Witness = "10.0.0.3:7950" }),
 			Warning, "node n3 (10.0.0.3:7950) is not heard: quorate does not run there", "start quorate-witness there", "remove"},
-		"a witness is gone": {with(formed(true, "n3"), func(s *core.Status) { s.Witness = "10.0.0.3:7950" }),
+		"a witness is gone": {with(formed(true, "n3"), func(s *nodestatus.Status) { s.Witness = "10.0.0.3:7950" }),
 			Warning, "node n3 (10.0.0.3:7950) is not heard", "Another witness", "remove"},
-		"a daemon does not start": {with(formed(true, "n3", link("3", "closed")), func(s *core.Status) { s.Members[2].FailureReason = "the disk is full" }),
+		"a daemon does not start": {with(formed(true, "n3", link("3", "closed")), func(s *nodestatus.Status) { s.Members[2].FailureReason = "the disk is full" }),
 			Warning, "quorate does not start on node n3 (10.0.0.3:7950): the disk is full", "correct that there", "remove"},
 		"a daemon is frozen":      {formed(true, "n3", link("3", "hangs")), Warning, "node n3 (10.0.0.3:7950) is not heard: its host answers", "systemctl restart quorate there", "remove"},
 		"a host is gone":          {formed(true, "n3", link("3", "silent")), Warning, "node n3 (10.0.0.3:7950) is not heard, nor does its host answer", "look at its host", ""},
 		"two daemons are stopped": {formed(false, "n2 n3", link("2", "closed"), link("3", "closed")), Outage, "no quorum: n2 and n3 are not heard", "start quorate on n2 and n3", "recover"},
 		"cut off":                 {formed(false, "n2 n3", link("2", "silent"), link("3", "silent")), Outage, "no quorum: n2 and n3 are not heard", "look at its own cable", ""},
-		"without its own address": {with(formed(false, "n2 n3", link("2", "silent"), link("3", "silent")), func(s *core.Status) { s.NodeAddressMissing = "address: 10.0.0.1 is no address of this host" }),
+		"without its own address": {with(formed(false, "n2 n3", link("2", "silent"), link("3", "silent")), func(s *nodestatus.Status) { s.NodeAddressMissing = "address: 10.0.0.1 is no address of this host" }),
 			Outage, "own address is gone: address: 10.0.0.1 is no address", "give the address back", "cable"},
 		"cut off by its key": {formed(false, "n2 n3", link("2", "other-key"), link("3", "other-key")), Outage, "this node has another cluster key than n2 (10.0.0.2:7950)", "copy", "remove"},
-		"an address of another host": {with(formed(true, ""), func(s *core.Status) {
-			s.VIPs = []core.VIPStatus{{Name: "web", Owner: "n1", State: "fault", Problem: "10.0.0.200 is at 02::9", Conflict: &core.TakenStatus{Address: "10.0.0.200", MAC: "02::9"}}}
+		"an address of another host": {with(formed(true, ""), func(s *nodestatus.Status) {
+			s.VIPs = []nodestatus.VIPStatus{{Name: "web", Owner: "n1", State: "fault", Problem: "10.0.0.200 is at 02::9", Conflict: &nodestatus.TakenStatus{Address: "10.0.0.200", MAC: "02::9"}}}
 		}), Outage, "web: another host, 02::9, has 10.0.0.200", "take 10.0.0.200 off that host", "explain"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -7,16 +7,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // healthyStatus is a cluster of three whose groups are served.
-func healthyStatus() core.Status {
-	return core.Status{
+func healthyStatus() nodestatus.Status {
+	return nodestatus.Status{
 		Cluster: "prod", ClusterID: "fedc", Node: "n1", Leader: "n2", Quorum: true, Ready: true, Fence: "bpf", LeaseMS: 250, State: "running", Election: "raft",
-		Members: []core.MemberStatus{{Name: "n1", Voter: true, Alive: true, Ready: true}, {Name: "n2", Voter: true, Alive: true, Ready: true}, {Name: "n3", Voter: true, Alive: true, Ready: true}},
-		VIPs: []core.VIPStatus{
+		Members: []nodestatus.MemberStatus{{Name: "n1", Voter: true, Alive: true, Ready: true}, {Name: "n2", Voter: true, Alive: true, Ready: true}, {Name: "n3", Voter: true, Alive: true, Ready: true}},
+		VIPs: []nodestatus.VIPStatus{
 			{Name: "web", Owner: "n1", State: "active", Open: true, LeaseRemainingMS: 231.4},
 			{Name: "database", Owner: "n2", State: "backup", Open: true},
 		},
@@ -26,57 +26,59 @@ func healthyStatus() core.Status {
 // TestMostSevereFirst: what a person has to do first is said first.
 func TestMostSevereFirst(t *testing.T) {
 	for name, tc := range map[string]struct {
-		change func(*core.Status)
+		change func(*nodestatus.Status)
 		want   Grade
 		what   string
 		basis  string
 	}{
-		"well":             {func(*core.Status) {}, Healthy, "one owner at most", "3 of 3 voters heard, can lose 1; fence bpf; lease 250 ms, 231 ms left at least"},
-		"a node is silent": {func(s *core.Status) { s.Members[2].Alive = false }, Warning, "node n3", "2 of 3 voters heard, can lose none"},
-		"a check fails on a backup": {func(s *core.Status) {
+		"well":             {func(*nodestatus.Status) {}, Healthy, "one owner at most", "3 of 3 voters heard, can lose 1; fence bpf; lease 250 ms, 231 ms left at least"},
+		"a node is silent": {func(s *nodestatus.Status) { s.Members[2].Alive = false }, Warning, "node n3", "2 of 3 voters heard, can lose none"},
+		"a check fails on a backup": {func(s *nodestatus.Status) {
 			s.Members[2].Ineligible = map[string][]string{"check-failed": {"a", "b", "c", "d"}}
 		}, Warning, "node n3 could not take over a, b, c, d: check-failed", "3 of 3"},
-		"a group gets its first owner": {func(s *core.Status) { s.VIPs[0] = core.VIPStatus{Name: "web", State: core.GroupUnowned, New: true} }, Warning,
+		"a group gets its first owner": {func(s *nodestatus.Status) {
+			s.VIPs[0] = nodestatus.VIPStatus{Name: "web", State: nodestatus.GroupUnowned, New: true}
+		}, Warning,
 			"web: it is new", "3 of 3"},
-		"a group has just moved": {func(s *core.Status) { s.VIPs[1].Open, s.VIPs[1].Moving = false, true }, Healthy, "all groups served", "3 of 3"},
-		"the leader is silent":   {func(s *core.Status) { s.Leader, s.Members[1].Alive = "", false }, Warning, "node n2", "2 of 3"},
-		"the owner cannot do its part": {func(s *core.Status) { s.Members[1].UnableReason, s.VIPs[1].Open = "its disk is full", false }, Outage,
+		"a group has just moved": {func(s *nodestatus.Status) { s.VIPs[1].Open, s.VIPs[1].Moving = false, true }, Healthy, "all groups served", "3 of 3"},
+		"the leader is silent":   {func(s *nodestatus.Status) { s.Leader, s.Members[1].Alive = "", false }, Warning, "node n2", "2 of 3"},
+		"the owner cannot do its part": {func(s *nodestatus.Status) { s.Members[1].UnableReason, s.VIPs[1].Open = "its disk is full", false }, Outage,
 			"node n2 is heard and cannot do its part: its disk is full (and 1 more", "3 of 3"},
-		"held without proof": {func(s *core.Status) {
+		"held without proof": {func(s *nodestatus.Status) {
 			s.Instance, s.Quorum, s.VIPs[0].Unconfirmed, s.VIPs[0].Problem = "1", false, true, "held without proof"
 			s.Members[1].Alive, s.Members[2].Alive = false, false
 		}, Unsafe, "no quorum: n2 and n3 are not heard, and may answer", "1 of 3"},
-		"a group is not served, and a node is silent": {func(s *core.Status) { s.Members[1].Alive, s.VIPs[1].Open = false, false }, Outage,
+		"a group is not served, and a node is silent": {func(s *nodestatus.Status) { s.Members[1].Alive, s.VIPs[1].Open = false, false }, Outage,
 			"node n2 () is not heard (and 1 more, below)", "2 of 3"},
-		"this node has just started": {func(s *core.Status) { s.Ready, s.Leader, s.Members[1].Alive = false, "", false }, Warning,
+		"this node has just started": {func(s *nodestatus.Status) { s.Ready, s.Leader, s.Members[1].Alive = false, "", false }, Warning,
 			"this node does not confirm leases yet", "2 of 3"},
-		"two answer, and a group is not served": {func(s *core.Status) {
-			s.VIPs[0].Claims, s.VIPs[1].Open = []core.ClaimStatus{{Address: "10.0.0.200", MAC: "02::9", Count: 1, LastAgoMS: maxClaimAgeMS - 1}}, false
+		"two answer, and a group is not served": {func(s *nodestatus.Status) {
+			s.VIPs[0].Claims, s.VIPs[1].Open = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02::9", Count: 1, LastAgoMS: maxClaimAgeMS - 1}}, false
 		}, Unsafe, "web: another host", "3 of 3"},
-		"two answered long ago": {func(s *core.Status) { s.VIPs[0].Claims = []core.ClaimStatus{{LastAgoMS: maxClaimAgeMS}} }, Healthy, "all groups served", "3 of 3"},
-		"one voter is cut off by TCP": {func(s *core.Status) {
+		"two answered long ago": {func(s *nodestatus.Status) { s.VIPs[0].Claims = []nodestatus.ClaimStatus{{LastAgoMS: maxClaimAgeMS}} }, Healthy, "all groups served", "3 of 3"},
+		"one voter is cut off by TCP": {func(s *nodestatus.Status) {
 			s.Members[0].UnreachableVoters, s.Members[1].UnreachableVoters, s.Members[2].UnreachableVoters = []string{"n3"}, []string{"n3"}, []string{"n1", "n2"}
 		}, Warning, "cannot connect by TCP: n1 → n3, n2 → n3, n3 → n1, n3 → n2; if a voter fails", "3 of 3 voters heard, can lose none"},
-		"an address by hand elsewhere": {func(s *core.Status) {
+		"an address by hand elsewhere": {func(s *nodestatus.Status) {
 			s.VIPs[1].ManuallyAddedOn, s.VIPs[1].Addresses = []string{"n3"}, []string{"10.0.0.201/24"}
 		}, Warning,
 			"database: an address of it (10.0.0.201/24) stands on the host of n3 too", "3 of 3"},
-		"a setting keeps clients from an answer": {func(s *core.Status) {
-			s.VIPs[0].Addresses, s.Settings = []string{"10.0.0.200/24"}, []core.SettingStatus{{ID: "arp-ignore", Addresses: []string{"10.0.0.200"}, Description: "arp_ignore is 8"}}
+		"a setting keeps clients from an answer": {func(s *nodestatus.Status) {
+			s.VIPs[0].Addresses, s.Settings = []string{"10.0.0.200/24"}, []nodestatus.SettingStatus{{ID: "arp-ignore", Addresses: []string{"10.0.0.200"}, Description: "arp_ignore is 8"}}
 		}, Outage, "web: clients get no answer: arp_ignore is 8", "3 of 3"},
-		"only the next failover is at risk": {func(s *core.Status) {
+		"only the next failover is at risk": {func(s *nodestatus.Status) {
 			f := &doctor.Facts{Interfaces: []doctor.Interface{{Name: "ib0", Index: 2, Up: true, Carrier: true, MAC: strings.Repeat("80:", 19) + "01", VIPs: []string{"10.0.0.200"}}}}
 			s.VIPs[0].Addresses, s.Settings = []string{"10.0.0.200/24"}, BlockingSettings(f)
 		}, Warning, "ib0 is no Ethernet device", "3 of 3"},
-		"two nodes are left": {func(s *core.Status) { s.Members = s.Members[:2] }, Warning, "the cluster has two nodes", "2 of 2 voters heard, can lose none"},
-		"a witness is still to come": {func(s *core.Status) { s.Members, s.Witness = s.Members[:2], "198.51.100.7:7950" }, Warning,
+		"two nodes are left": {func(s *nodestatus.Status) { s.Members = s.Members[:2] }, Warning, "the cluster has two nodes", "2 of 2 voters heard, can lose none"},
+		"a witness is still to come": {func(s *nodestatus.Status) { s.Members, s.Witness = s.Members[:2], "198.51.100.7:7950" }, Warning,
 			"the witness at 198.51.100.7:7950 has no vote yet", "2 of 2 voters heard, can lose none"},
-		"the third has no vote yet": {func(s *core.Status) { s.Members[2].Voter = false }, Warning, "node n3 has no vote yet", "2 of 2 voters heard, can lose none"},
-		"no majority":               {func(s *core.Status) { s.Quorum = false }, Outage, "no quorum", "3 of 3"},
-		"not formed":                {func(s *core.Status) { *s = core.Status{Node: "n1", State: "pledging"} }, Outage, "not formed yet (pledging)", "no cluster, seen from n1: no voters known"},
-		"removed":                   {func(s *core.Status) { *s = core.Status{State: "removed", Problems: []string{"stop it"}} }, Warning, "stop it", "no cluster"},
-		"a router of its own":       {func(s *core.Status) { *s = core.Status{Node: "n1", Election: core.ElectionVRRP} }, Healthy, "state by VRRP", "cannot promise a single owner"},
-		"a shadow":                  {func(s *core.Status) { s.Shadow = true }, Healthy, "every group would be served", "3 of 3"},
+		"the third has no vote yet": {func(s *nodestatus.Status) { s.Members[2].Voter = false }, Warning, "node n3 has no vote yet", "2 of 2 voters heard, can lose none"},
+		"no majority":               {func(s *nodestatus.Status) { s.Quorum = false }, Outage, "no quorum", "3 of 3"},
+		"not formed":                {func(s *nodestatus.Status) { *s = nodestatus.Status{Node: "n1", State: "pledging"} }, Outage, "not formed yet (pledging)", "no cluster, seen from n1: no voters known"},
+		"removed":                   {func(s *nodestatus.Status) { *s = nodestatus.Status{State: "removed", Problems: []string{"stop it"}} }, Warning, "stop it", "no cluster"},
+		"a router of its own":       {func(s *nodestatus.Status) { *s = nodestatus.Status{Node: "n1", Election: nodestatus.ElectionVRRP} }, Healthy, "state by VRRP", "cannot promise a single owner"},
+		"a shadow":                  {func(s *nodestatus.Status) { s.Shadow = true }, Healthy, "every group would be served", "3 of 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := healthyStatus()
@@ -91,7 +93,7 @@ func TestMostSevereFirst(t *testing.T) {
 
 // TestRemovedNode: a node that was removed says so, and nothing else.
 func TestRemovedNode(t *testing.T) {
-	s := core.Status{Node: "n3", State: "removed", Election: "raft", Problems: []string{"this node was removed from the cluster: stop it"}}
+	s := nodestatus.Status{Node: "n3", State: "removed", Election: "raft", Problems: []string{"this node was removed from the cluster: stop it"}}
 	if got := Findings(s); len(got) != 1 {
 		t.Errorf("findings %v, want the one", got)
 	}
@@ -102,9 +104,9 @@ func TestRemovedNode(t *testing.T) {
 func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 	s := healthyStatus()
 	for i := range 998 {
-		s.VIPs = append(s.VIPs, core.VIPStatus{Name: fmt.Sprintf("g%d", i), State: core.GroupUnowned})
+		s.VIPs = append(s.VIPs, nodestatus.VIPStatus{Name: fmt.Sprintf("g%d", i), State: nodestatus.GroupUnowned})
 	}
-	s.VIPs[0].State, s.VIPs[0].Epoch, s.VIPs[0].Owner = core.GroupUnowned, 7, "" // it had an owner
+	s.VIPs[0].State, s.VIPs[0].Epoch, s.VIPs[0].Owner = nodestatus.GroupUnowned, 7, "" // it had an owner
 	want := []Finding{
 		{ID: "group", Grade: Outage, Group: "web", Message: "web: no node owns it", Advice: "quorate explain web"},
 		{ID: "group", Grade: Outage, Message: "998 of 1000 groups, such as g0: no node owns it yet", Advice: batchedAssignmentAdvice},

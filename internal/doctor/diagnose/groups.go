@@ -3,7 +3,7 @@ package diagnose
 import (
 	"fmt"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // maxUnmergedFindings is the number of groups with an identical finding that are still listed
@@ -16,7 +16,7 @@ const batchedAssignmentAdvice = "wait and look again: hundreds of new groups get
 
 // allGroupFindings returns the findings of all groups, each prefixed with the group's name. A
 // finding that many groups share is merged into one.
-func allGroupFindings(s core.Status) (out []Finding) {
+func allGroupFindings(s nodestatus.Status) (out []Finding) {
 	type kind struct {
 		id    string
 		grade Grade

@@ -4,14 +4,14 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
 // hostFindings returns findings for members that are down, impaired or unable to take over. They
 // sort before the findings that they cause. Members whose addresses are in explained already have a
 // finding and are skipped, as is the local node, whose problems are reported in detail elsewhere.
-func hostFindings(s core.Status, explained []string) (out findingList) {
+func hostFindings(s nodestatus.Status, explained []string) (out findingList) {
 	for _, m := range s.Members {
 		switch {
 		case m.Name == s.Node && m.Alive, slices.Contains(explained, m.Address):
@@ -33,8 +33,8 @@ func hostFindings(s core.Status, explained []string) (out findingList) {
 
 // escalateIfOutage raises a finding about m to at least Outage if m owns a group that is not being
 // served, so that the cause sorts before its effect.
-func escalateIfOutage(s core.Status, m core.MemberStatus, f Finding) Finding {
-	if slices.ContainsFunc(s.VIPs, func(v core.VIPStatus) bool { return v.Owner == m.Name && !v.IsServed() }) {
+func escalateIfOutage(s nodestatus.Status, m nodestatus.MemberStatus, f Finding) Finding {
+	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Owner == m.Name && !v.IsServed() }) {
 		f.Grade = max(f.Grade, Outage)
 	}
 	return f

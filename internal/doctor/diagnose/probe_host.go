@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
@@ -100,7 +100,7 @@ func (e hostEvaluator) checkFence() {
 	switch {
 	case n.Mode == "":
 		return
-	case n.Mode == core.FenceLifetime:
+	case n.Mode == nodestatus.FenceLifetime:
 		e.addHostFinding(Warning, "fence", "fence: lifetime: whole seconds, and a process frozen at the wrong moment can show two owners")
 		return
 	case n.Problem != "":
@@ -184,7 +184,7 @@ func (e hostEvaluator) checkBGPSessions() {
 
 // BlockingSettings returns the host settings that keep clients from reaching the VIPs on interfaces
 // that are otherwise healthy.
-func BlockingSettings(f *doctor.Facts) []core.SettingStatus {
+func BlockingSettings(f *doctor.Facts) []nodestatus.SettingStatus {
 	e := hostEvaluator{evaluator: &evaluator{}, Facts: f}
 	for _, d := range f.Interfaces {
 		e.forInterface(d.Name).checkInterface(d)
@@ -197,7 +197,7 @@ func BlockingSettings(f *doctor.Facts) []core.SettingStatus {
 // location after a failover.
 func (e hostEvaluator) addBlockingSetting(id string, addresses []string, format string, args ...any) {
 	e.addHostFinding(Broken, id, format, args...)
-	e.settings = append(e.settings, core.SettingStatus{ID: id, Addresses: addresses, Description: fmt.Sprintf(format, args...), Hint: catalog[id].advice})
+	e.settings = append(e.settings, nodestatus.SettingStatus{ID: id, Addresses: addresses, Description: fmt.Sprintf(format, args...), Hint: catalog[id].advice})
 }
 
 // checkInterface checks the state, queues and sysctls of a VIP interface.

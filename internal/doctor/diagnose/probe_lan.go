@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vrrpcompat"
@@ -71,7 +71,7 @@ func isVirtualMAC(mac string) bool {
 // group: either the router is Active and no node serves the group, or a node serves it and the
 // router is a Backup.
 func (e *evaluator) migrationPeer(group string) *doctor.ForeignRouter {
-	held := e.in.Status == nil || slices.ContainsFunc(e.in.Status.VIPs, func(v core.VIPStatus) bool {
+	held := e.in.Status == nil || slices.ContainsFunc(e.in.Status.VIPs, func(v nodestatus.VIPStatus) bool {
 		return v.Name == group && v.IsServed()
 	})
 	for _, f := range e.facts {
@@ -87,7 +87,7 @@ func (e *evaluator) migrationPeer(group string) *doctor.ForeignRouter {
 // isMigrationPeerClaim reports whether the claim comes from an Active router that migrationPeer
 // returns.
 func (e *evaluator) isMigrationPeerClaim(c doctor.Claim) bool {
-	return e.in.Status != nil && slices.ContainsFunc(e.in.Status.VIPs, func(v core.VIPStatus) bool {
+	return e.in.Status != nil && slices.ContainsFunc(e.in.Status.VIPs, func(v nodestatus.VIPStatus) bool {
 		r := e.migrationPeer(v.Name)
 		return r != nil && r.Active && r.MAC == c.MAC && slices.Contains(r.Addresses, c.Address)
 	})

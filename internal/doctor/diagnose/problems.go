@@ -3,7 +3,7 @@ package diagnose
 import (
 	"slices"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
@@ -13,7 +13,7 @@ const noStandbyReasons = "each is drained, not heard, a witness, of priority 0, 
 // DerivedProblems returns the entries of Status.Problems that repeat other fields of the status:
 // one for each host setting that blocks clients, and one for all groups without a standby. The
 // daemon appends them because scripts read .problems and alert rules read quorate_problems.
-func DerivedProblems(s core.Status) []string {
+func DerivedProblems(s nodestatus.Status) []string {
 	var problems []string
 	for _, setting := range s.Settings {
 		problems = append(problems, setting.Description+": "+setting.Hint)
@@ -32,11 +32,11 @@ func DerivedProblems(s core.Status) []string {
 
 // PrimaryProblems returns Status.Problems without the DerivedProblems. Those have findings with
 // their own ids, and would otherwise be reported a second time under the id "problem".
-func PrimaryProblems(s core.Status) []string {
+func PrimaryProblems(s nodestatus.Status) []string {
 	derived := DerivedProblems(s)
 	return slices.DeleteFunc(slices.Clone(s.Problems), func(p string) bool { return slices.Contains(derived, p) })
 }
 
 // lacksStandby reports whether no other node could take over the group. A node without quorum
 // cannot tell, because the nodes that it cannot reach may be healthy.
-func lacksStandby(s core.Status, v core.VIPStatus) bool { return v.NoStandby && s.Quorum }
+func lacksStandby(s nodestatus.Status, v nodestatus.VIPStatus) bool { return v.NoStandby && s.Quorum }

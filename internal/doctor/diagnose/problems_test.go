@@ -6,23 +6,23 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // TestDerivedProblems checks which conditions are listed in Status.Problems, and that listing them
 // there does not add a second finding.
 func TestDerivedProblems(t *testing.T) {
-	arpIgnore := core.SettingStatus{ID: "arp-ignore", Description: "arp_ignore is 8", Hint: "set it to 0"}
+	arpIgnore := nodestatus.SettingStatus{ID: "arp-ignore", Description: "arp_ignore is 8", Hint: "set it to 0"}
 	for name, tc := range map[string]struct {
-		change func(*core.Status)
+		change func(*nodestatus.Status)
 		want   []string // prefixes
 	}{
-		"healthy":    {func(*core.Status) {}, nil},
-		"no standby": {func(s *core.Status) { s.VIPs[1].NoStandby = true }, []string{"no other node may take database, should"}},
-		"no standby for two groups": {func(s *core.Status) { s.VIPs[0].NoStandby, s.VIPs[1].NoStandby = true, true },
+		"healthy":    {func(*nodestatus.Status) {}, nil},
+		"no standby": {func(s *nodestatus.Status) { s.VIPs[1].NoStandby = true }, []string{"no other node may take database, should"}},
+		"no standby for two groups": {func(s *nodestatus.Status) { s.VIPs[0].NoStandby, s.VIPs[1].NoStandby = true, true },
 			[]string{"no other node may take web, database, should"}},
-		"no quorum":    {func(s *core.Status) { s.VIPs[0].NoStandby, s.Quorum = true, false }, nil},
-		"host setting": {func(s *core.Status) { s.Settings = []core.SettingStatus{arpIgnore} }, []string{"arp_ignore is 8: set it to 0"}},
+		"no quorum":    {func(s *nodestatus.Status) { s.VIPs[0].NoStandby, s.Quorum = true, false }, nil},
+		"host setting": {func(s *nodestatus.Status) { s.Settings = []nodestatus.SettingStatus{arpIgnore} }, []string{"arp_ignore is 8: set it to 0"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := healthyStatus()

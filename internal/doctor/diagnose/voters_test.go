@@ -6,15 +6,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // voters makes a cluster in which all hear each other, and which cannot connect where pairs say so,
 // as "1>2".
-func voters(n int, pairs ...string) []core.MemberStatus {
-	all := make([]core.MemberStatus, n)
+func voters(n int, pairs ...string) []nodestatus.MemberStatus {
+	all := make([]nodestatus.MemberStatus, n)
 	for i := range all {
-		all[i] = core.MemberStatus{Name: fmt.Sprint(i + 1), Voter: true, Alive: true, Ready: true}
+		all[i] = nodestatus.MemberStatus{Name: fmt.Sprint(i + 1), Voter: true, Alive: true, Ready: true}
 	}
 	for _, p := range pairs {
 		from, to, _ := strings.Cut(p, ">")
@@ -28,7 +28,7 @@ func voters(n int, pairs ...string) []core.MemberStatus {
 }
 
 // with has the third one be a witness, and those of these numbers lack something that was decided.
-func with(members []core.MemberStatus, behind ...int) []core.MemberStatus {
+func with(members []nodestatus.MemberStatus, behind ...int) []nodestatus.MemberStatus {
 	members[2].Role = "witness"
 	for _, n := range behind {
 		members[n-1].Lagging = true
@@ -38,7 +38,7 @@ func with(members []core.MemberStatus, behind ...int) []core.MemberStatus {
 
 func TestFaultTolerance(t *testing.T) {
 	for _, tc := range []struct {
-		members []core.MemberStatus
+		members []nodestatus.MemberStatus
 		want    int
 	}{
 		{voters(1), 0},
@@ -66,7 +66,7 @@ func TestFaultTolerance(t *testing.T) {
 
 // TestUnableVoter checks that a voter that is reachable but cannot work counts as failed.
 func TestUnableVoter(t *testing.T) {
-	s := core.Status{Node: "1", Members: voters(3)}
+	s := nodestatus.Status{Node: "1", Members: voters(3)}
 	s.Members[1].UnableReason = "it hears nobody"
 	if got := FaultTolerance(s.Members); got != 0 {
 		t.Errorf("%d of three may fail, want none", got)
@@ -89,27 +89,27 @@ func TestUnableVoter(t *testing.T) {
 func TestWaitReason(t *testing.T) {
 	for name, tc := range map[string]struct {
 		voters int
-		change func(*core.Status)
+		change func(*nodestatus.Status)
 		want   string // part of the answer; empty: yes
 	}{
-		"well":                       {3, func(*core.Status) {}, ""},
-		"one node":                   {1, func(*core.Status) {}, ""},
-		"two nodes":                  {2, func(*core.Status) {}, ""},
-		"two nodes, one silent":      {2, func(s *core.Status) { s.Members[1].Alive = false }, "not heard"},
-		"this node has started":      {3, func(s *core.Status) { s.Ready, s.Members[0].Ready = false, false }, "this node does not confirm leases yet"},
-		"another node has started":   {3, func(s *core.Status) { s.Members[2].Ready = false }, "the vote of 3"},
-		"another one is behind":      {3, func(s *core.Status) { s.Members[2].Lagging = true }, "3 does not have everything"},
-		"one host and two witnesses": {3, func(s *core.Status) { s.Members[1].Role, s.Members[2].Role = "witness", "witness" }, ""},
-		"another has no vote yet":    {3, func(s *core.Status) { s.Members[2].Voter = false }, "the vote of 3"},
-		"another cannot do its part": {5, func(s *core.Status) { s.Members[2].UnableReason = "its disk is full" }, "the vote of 3"},
-		"one of three is silent":     {3, func(s *core.Status) { s.Members[2].Alive = false }, "not heard"},
-		"one of five is silent":      {5, func(s *core.Status) { s.Members[2].Alive = false }, ""},
-		"an eighth node has no vote": {8, func(s *core.Status) { s.Members[7].Voter = false }, ""},
-		"the witness is to come":     {2, func(s *core.Status) { s.Witness = "198.51.100.7:7950" }, "witness"},
-		"no cluster":                 {3, func(s *core.Status) { s.ClusterID = "" }, "not formed"},
-		"routers":                    {0, func(s *core.Status) { s.Election = core.ElectionVRRP }, ""},
+		"well":                       {3, func(*nodestatus.Status) {}, ""},
+		"one node":                   {1, func(*nodestatus.Status) {}, ""},
+		"two nodes":                  {2, func(*nodestatus.Status) {}, ""},
+		"two nodes, one silent":      {2, func(s *nodestatus.Status) { s.Members[1].Alive = false }, "not heard"},
+		"this node has started":      {3, func(s *nodestatus.Status) { s.Ready, s.Members[0].Ready = false, false }, "this node does not confirm leases yet"},
+		"another node has started":   {3, func(s *nodestatus.Status) { s.Members[2].Ready = false }, "the vote of 3"},
+		"another one is behind":      {3, func(s *nodestatus.Status) { s.Members[2].Lagging = true }, "3 does not have everything"},
+		"one host and two witnesses": {3, func(s *nodestatus.Status) { s.Members[1].Role, s.Members[2].Role = "witness", "witness" }, ""},
+		"another has no vote yet":    {3, func(s *nodestatus.Status) { s.Members[2].Voter = false }, "the vote of 3"},
+		"another cannot do its part": {5, func(s *nodestatus.Status) { s.Members[2].UnableReason = "its disk is full" }, "the vote of 3"},
+		"one of three is silent":     {3, func(s *nodestatus.Status) { s.Members[2].Alive = false }, "not heard"},
+		"one of five is silent":      {5, func(s *nodestatus.Status) { s.Members[2].Alive = false }, ""},
+		"an eighth node has no vote": {8, func(s *nodestatus.Status) { s.Members[7].Voter = false }, ""},
+		"the witness is to come":     {2, func(s *nodestatus.Status) { s.Witness = "198.51.100.7:7950" }, "witness"},
+		"no cluster":                 {3, func(s *nodestatus.Status) { s.ClusterID = "" }, "not formed"},
+		"routers":                    {0, func(s *nodestatus.Status) { s.Election = nodestatus.ElectionVRRP }, ""},
 	} {
-		s := core.Status{ClusterID: "fedc", Node: "1", Ready: true, Members: voters(tc.voters)}
+		s := nodestatus.Status{ClusterID: "fedc", Node: "1", Ready: true, Members: voters(tc.voters)}
 		tc.change(&s)
 		if got := WaitReason(s); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
@@ -118,7 +118,7 @@ func TestWaitReason(t *testing.T) {
 }
 
 // survives tries every loss of k nodes: some node that is left must reach a majority.
-func survives(members []core.MemberStatus, k int) bool {
+func survives(members []nodestatus.MemberStatus, k int) bool {
 	majority := len(members)/2 + 1
 	for lost := range 1 << len(members) {
 		gone := map[string]bool{}

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -26,12 +26,12 @@ var pictures = flag.String("pictures", "", "a directory for pictures of what the
 type node struct {
 	api.Agent
 	mu     sync.Mutex
-	status core.Status
+	status nodestatus.Status
 	events []api.Event
 	err    error
 }
 
-func (n *node) Status(context.Context) (core.Status, error) {
+func (n *node) Status(context.Context) (nodestatus.Status, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	st := n.status // the answer is written while the test changes the node: it shares nothing with it
@@ -74,12 +74,12 @@ const hostile = `<img src=x onerror=document.title='broken'>`
 func well(now time.Time) *node {
 	at := func(ago time.Duration) time.Time { return now.Add(-ago) }
 	return &node{
-		status: core.Status{
+		status: nodestatus.Status{
 			Cluster: "prod", ClusterID: "fedc", Node: "n1", Leader: "n2", Quorum: true, Ready: true, Fence: "bpf", LeaseMS: 250, State: "running", Election: "raft",
-			Members: []core.MemberStatus{
+			Members: []nodestatus.MemberStatus{
 				{Name: "n1", Address: "10.0.0.1:7950", Role: "full", Voter: true, Alive: true, Ready: true}, {Name: "n2", Address: "10.0.0.2:7950", Role: "full", Voter: true, Alive: true, Ready: true},
 				{Name: "n3", Address: "10.0.0.3:7950", Role: "full", Voter: true, Alive: true, Ready: true}},
-			VIPs: []core.VIPStatus{
+			VIPs: []nodestatus.VIPStatus{
 				{Name: "database", Addresses: []string{"10.0.0.201/24"}, Owner: "n2", Epoch: 12, State: "backup", Open: true, LeaseRecordMS: 221, Reason: "drain", Since: at(31 * time.Minute)},
 				{Name: hostile, Addresses: []string{"10.0.0.202/24"}, Owner: "n3", Epoch: 4, State: "backup", Open: true, LeaseRecordMS: 199, Reason: "first", Since: at(50 * time.Minute)},
 				{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, Owner: "n1", Epoch: 20, State: "active", Open: true, LeaseRemainingMS: 231.4, Reason: "owner-lost", Since: at(12 * time.Minute)},

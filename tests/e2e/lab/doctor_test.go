@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/vrrpcompat"
 )
@@ -216,9 +216,9 @@ func testDoctor(t *testing.T, spoilt eventually.RetryFunc) {
 	}
 	must(t, c.WaitHealthy(t.Context(), eventually.Slack))
 	until(t, "every node could take over again", eventually.Slack, func() bool {
-		var s core.Status
+		var s nodestatus.Status
 		must(t, GetJSON(t.Context(), c.owner.Socket, "/v1/status", &s))
-		return !slices.ContainsFunc(s.Members, func(m core.MemberStatus) bool { return len(m.Ineligible) > 0 })
+		return !slices.ContainsFunc(s.Members, func(m nodestatus.MemberStatus) bool { return len(m.Ineligible) > 0 })
 	})
 	c.nothing(t)
 	onlyOwnerHolds(t, c.Cluster)

@@ -17,8 +17,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
@@ -233,7 +233,7 @@ func (s sabotage) silent(t *testing.T, c *Cluster, n *Node, since Instant, when 
 // complaints is what a node's status has to say.
 func complaints(t *testing.T, n *Node) (all []string) {
 	t.Helper()
-	var s core.Status
+	var s nodestatus.Status
 	until(t, n.Name+" answers", eventually.Slack, func() bool { return GetJSON(t.Context(), n.Socket, "/v1/status", &s) == nil })
 	for _, f := range diagnose.Findings(s) {
 		if f.Grade > diagnose.Healthy {

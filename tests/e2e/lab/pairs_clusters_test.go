@@ -15,8 +15,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
@@ -289,7 +289,7 @@ func (c *trial) settle(t *testing.T) {
 // costs a process each time.
 func (c *trial) settled(ctx context.Context) error {
 	for _, n := range c.nodes {
-		var s core.Status
+		var s nodestatus.Status
 		if err := GetJSON(ctx, n.Socket, "/v1/status", &s); err != nil {
 			return err
 		}

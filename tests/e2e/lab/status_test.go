@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
@@ -29,7 +29,7 @@ func (c *Cluster) watchStatus(t *testing.T) (end func() []glance) {
 		var seen []glance
 		for Sleep(ctx, 200*time.Millisecond) == nil {
 			for _, n := range c.Nodes {
-				var s core.Status
+				var s nodestatus.Status
 				from := Now()
 				if GetJSON(ctx, n.Socket, "/v1/status", &s) == nil {
 					agree(t, s)
@@ -45,7 +45,7 @@ func (c *Cluster) watchStatus(t *testing.T) (end func() []glance) {
 
 // agree demands that all who judge a status say the same of it: the status itself, the doctor, and
 // the answer to whether the next node may be stopped.
-func agree(t *testing.T, s core.Status) {
+func agree(t *testing.T, s nodestatus.Status) {
 	found := diagnose.Findings(s)
 	worst, report := diagnose.WorstGrade(found), diagnose.Examine(doctor.ProbeResult{Node: s.Node, Daemon: true, Status: &s})
 	for _, f := range found {
@@ -66,7 +66,7 @@ func agree(t *testing.T, s core.Status) {
 
 // behind reports whether a node still lacks something that was decided. After each decision that is
 // so for a moment, and nothing is wrong then.
-func behind(m core.MemberStatus) bool { return m.Lagging }
+func behind(m nodestatus.MemberStatus) bool { return m.Lagging }
 
 // wantNoFalseOK demands that no status was OK while a client had got no answer for longer than two
 // leases and a second. An OK is not false if the client has its answer within a second: an owner is
@@ -98,7 +98,7 @@ func TestVoterWithoutTCP(t *testing.T) {
 	c := formedCluster(t, ClusterOptions{})
 	owner := need(c.Owner(t.Context()))(t)
 	summary := func() diagnose.Summary {
-		var s core.Status
+		var s nodestatus.Status
 		must(t, GetJSON(t.Context(), owner.Socket, "/v1/status", &s))
 		return diagnose.Summarize(s, diagnose.Findings(s))
 	}

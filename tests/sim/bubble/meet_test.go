@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // silentBound is for how long nobody may serve while two clusters meet.
@@ -258,7 +258,7 @@ func (m *meeting) oneStays() (two, none time.Duration) {
 		if !h.life.over() && h.formed() && h.cluster() != stays {
 			m.await(h.name()+" to stand back", gossipBound, func() bool {
 				s := h.status().State
-				return s == core.NodeSuperseded || s == core.NodeRemoved
+				return s == nodestatus.NodeSuperseded || s == nodestatus.NodeRemoved
 			})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // rivalBound is within how long after two clusters of one name can speak to each other only one
@@ -27,7 +28,7 @@ func (h *host) loseDisk() {
 func (h *host) formed() bool { return h.life.part.Raft().State().Formed() }
 
 // status is what a person is told on the host.
-func (h *host) status() core.Status {
+func (h *host) status() nodestatus.Status {
 	s, err := h.life.part.Agent().Status(h.c.t.Context())
 	if err != nil {
 		h.c.fail("status of %s: %v", h.name(), err)
@@ -176,7 +177,7 @@ func TestAbsentNodeLearnsClusterResumed(t *testing.T) {
 		young.life.kill(true)
 		c.run(10 * time.Second) // until nobody speaks of it
 		away.start()
-		c.await("it to go on", gossipBound, func() bool { return away.status().State == core.NodeRunning })
+		c.await("it to go on", gossipBound, func() bool { return away.status().State == nodestatus.NodeRunning })
 	})
 }
 

@@ -7,12 +7,13 @@ import (
 
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // ErrorsMissingFromStatus describes each error that the effects log but the status does not report.
 // An error needs an operator's attention, and operators check the status first. If an error names a
 // group, any finding about that group is accepted.
-func ErrorsMissingFromStatus(effects []core.Effect, status func() core.Status) (out []string) {
+func ErrorsMissingFromStatus(effects []core.Effect, status func() nodestatus.Status) (out []string) {
 	for _, l := range Effects[core.Log](effects) {
 		if l.Level != core.Error {
 			continue
@@ -23,7 +24,7 @@ func ErrorsMissingFromStatus(effects []core.Effect, status func() core.Status) (
 		}
 		s := status()
 		// The daemon adds the advice for these states.
-		if s.State == core.NodeRemoved || s.State == core.NodeSuperseded {
+		if s.State == nodestatus.NodeRemoved || s.State == nodestatus.NodeSuperseded {
 			continue
 		}
 		s.Starting = false // findings are otherwise withheld for two seconds

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/testbin"
 )
@@ -70,10 +70,10 @@ func (c *Cluster) SetNotReady(node string) {
 }
 
 // Status returns the status as seen by node n1.
-func (c *Cluster) Status(context.Context) (core.Status, error) {
+func (c *Cluster) Status(context.Context) (nodestatus.Status, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := core.Status{
+	s := nodestatus.Status{
 		Cluster: "prod", ClusterID: "fedcba9876543210fedcba9876543210", Node: "n1", Instance: "01", Leader: "n1", Quorum: true, Ready: true,
 		Fence: "bpf", LeaseMS: 600, RenewMS: 200, State: "running", FormatVersion: 1, Election: "raft", SingleOwner: true,
 	}
@@ -81,11 +81,11 @@ func (c *Cluster) Status(context.Context) (core.Status, error) {
 		c.notReady["n2"] = true
 	}
 	for i, name := range []string{"n1", "n2", "n3"} {
-		s.Members = append(s.Members, core.MemberStatus{Name: name, Instance: fmt.Sprintf("%032d", i+1), Address: fmt.Sprintf("10.0.0.%d:7950", i+1),
+		s.Members = append(s.Members, nodestatus.MemberStatus{Name: name, Instance: fmt.Sprintf("%032d", i+1), Address: fmt.Sprintf("10.0.0.%d:7950", i+1),
 			Role: "member", Voter: true, Alive: true, Ready: !c.notReady[name], Drained: c.drained[name], Version: "1.0.0", MaxFormatVersion: 1})
 	}
 	for _, group := range c.groups() {
-		s.VIPs = append(s.VIPs, core.VIPStatus{Name: group, Addresses: []string{"10.0.0.200/24"}, Owner: c.owners[group], Epoch: 5 + c.moves, State: "backup", Open: true})
+		s.VIPs = append(s.VIPs, nodestatus.VIPStatus{Name: group, Addresses: []string{"10.0.0.200/24"}, Owner: c.owners[group], Epoch: 5 + c.moves, State: "backup", Open: true})
 	}
 	return s, nil
 }

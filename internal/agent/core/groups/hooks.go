@@ -4,6 +4,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // EmitTransitions emits a core.Transition for each group whose state differs from the one last
@@ -20,7 +21,7 @@ func (h *Groups) EmitTransitions() {
 	h.forEachMatching(wasAdvanced, func(g *group) {
 		g.advanced = false
 		g.invalidateChunk()
-		if g.phase == active && g.notified.state == core.GroupActive && !g.notified.rerun { // the common case
+		if g.phase == active && g.notified.state == nodestatus.GroupActive && !g.notified.rerun { // the common case
 			return
 		}
 		to, reason := g.hookState()
@@ -35,27 +36,27 @@ func (h *Groups) EmitTransitions() {
 
 // hookState returns the group's state as reported to hooks, and the reason for it. The state is
 // empty while it is not yet known.
-func (g *groupView) hookState() (state core.GroupState, reason string) {
+func (g *groupView) hookState() (state nodestatus.GroupState, reason string) {
 	u, health := g.ineligibleReason(), g.healthStatus()
 	switch {
 	case g.phase == active:
-		return core.GroupActive, g.assignmentReason()
+		return nodestatus.GroupActive, g.assignmentReason()
 	case g.notified.state == "" && (!g.groups.PreviousRun.Done || !g.resolved.known && g.resolved.err == "" || len(health.pending) > 0):
 		return "", "" // the process has only just started
 	case g.deleted:
-		return core.GroupBackup, core.ReasonDeleted
+		return nodestatus.GroupBackup, nodestatus.ReasonDeleted
 	case g.conflict.ongoing:
-		return core.GroupFault, election.UnfitConflict.String()
+		return nodestatus.GroupFault, election.UnfitConflict.String()
 	case u != 0 && u != election.UnfitReleased:
-		return core.GroupFault, u.String()
+		return nodestatus.GroupFault, u.String()
 	case g.vrrp.Err != "":
-		return core.GroupFault, core.ReasonNoRouter
+		return nodestatus.GroupFault, nodestatus.ReasonNoRouter
 	case len(health.failing) > 0:
-		return core.GroupFault, election.UnfitCheck.String()
+		return nodestatus.GroupFault, election.UnfitCheck.String()
 	case g.notified.closeReason != "":
-		return core.GroupBackup, g.notified.closeReason
+		return nodestatus.GroupBackup, g.notified.closeReason
 	}
-	return core.GroupBackup, g.assignmentReason()
+	return nodestatus.GroupBackup, g.assignmentReason()
 }
 
 // assignmentReason returns why the group is on its current owner, or "" if it has never had one.

@@ -3,15 +3,16 @@ package groups
 import (
 	"net/netip"
 
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // A notifiedState records the group state last reported to the hooks and the log, to avoid
 // duplicate notifications.
 type notifiedState struct {
-	state       core.GroupState // the state last reported to hooks; empty if none
-	rerun       bool            // the hooks must run again for the same state
-	closeReason string          // why this host closed the group; empty if it has reopened since
+	state       nodestatus.GroupState // the state last reported to hooks; empty if none
+	rerun       bool                  // the hooks must run again for the same state
+	// Why this host closed the group; empty if it has reopened since.
+	closeReason string
 }
 
 // A conflict records that a probe found another host using one of the group's addresses.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -48,7 +48,7 @@ func (g *group) probeWhileBackup() {
 
 // adjustStandaloneStatus removes from v the information that exists only in a cluster, such as an
 // assigned owner, and substitutes the VRRP state.
-func (g *groupView) adjustStandaloneStatus(v *core.VIPStatus) {
+func (g *groupView) adjustStandaloneStatus(v *nodestatus.VIPStatus) {
 	v.Owner, v.LeaseRemainingMS = "", 0
 	if g.phase == active {
 		v.Owner = g.Self.Name
@@ -56,8 +56,8 @@ func (g *groupView) adjustStandaloneStatus(v *core.VIPStatus) {
 	if g.vrrp.Cause != 0 {
 		v.Reason = g.vrrp.Cause.String()
 	}
-	if v.State == core.GroupWaiting && g.vrrpBlockReason() == strings.ToLower(vrrpcompat.Backup.String()) {
-		v.State = core.GroupBackup
+	if v.State == nodestatus.GroupWaiting && g.vrrpBlockReason() == strings.ToLower(vrrpcompat.Backup.String()) {
+		v.State = nodestatus.GroupBackup
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/agent/core/groups"
 	"github.com/quorate/quorate/internal/agent/core/lanreach"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // Standalone is the state machine of a node with election: vrrp. It is used like Clustered, but
@@ -92,8 +93,8 @@ func (s *Standalone) Abandon(now election.Instant) []core.Effect {
 }
 
 // Status returns the status of the node at the given time.
-func (s *Standalone) Status(now election.Instant) core.Status {
+func (s *Standalone) Status(now election.Instant) nodestatus.Status {
 	status := s.groups.Status(now)
-	status.Election, status.Fence, status.Ready = core.ElectionVRRP, "none", s.groups.PreviousRun.Done
+	status.Election, status.Fence, status.Ready = nodestatus.ElectionVRRP, "none", s.groups.PreviousRun.Done
 	return status
 }

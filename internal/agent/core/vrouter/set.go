@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vrrpcompat"
@@ -243,7 +244,7 @@ func (v View) applyEffect(s *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effec
 func (v View) BlockReason(free bool) string {
 	switch {
 	case len(v.Routers) == 0 && v.Def.VRRP.ID != 0:
-		return core.ReasonNoRouter
+		return nodestatus.ReasonNoRouter
 	case v.Unfenced:
 		return v.inactiveState()
 	case v.Def.VRRP.ID == 0:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vrrpcompat"
 )
@@ -98,8 +99,8 @@ func (s *VRouter) LocalAddrFor(from netip.Addr) netip.Addr {
 
 // Status returns the status of the virtual router. A Router that is waiting for the rest of its
 // group is shown as Backup, because that is how other hosts see it.
-func (s *VRouter) Status(held bool, priority uint8) core.RouterStatus {
-	out := core.RouterStatus{Link: s.Link, Family: s.Family.String(), VRID: uint8(s.VRID), State: vrrpcompat.Backup.String(), Priority: priority}
+func (s *VRouter) Status(held bool, priority uint8) nodestatus.RouterStatus {
+	out := nodestatus.RouterStatus{Link: s.Link, Family: s.Family.String(), VRID: uint8(s.VRID), State: vrrpcompat.Backup.String(), Priority: priority}
 	if a := s.PrimarySource(); a.IsValid() {
 		out.Source = a.String()
 	}
@@ -111,7 +112,7 @@ func (s *VRouter) Status(held bool, priority uint8) core.RouterStatus {
 	}
 	if s.Gate != nil {
 		if r, ok := s.Gate.Outranked(); ok {
-			out.Outranked = &core.RivalStatus{From: r.From.String(), Priority: uint8(r.Priority)}
+			out.Outranked = &nodestatus.RivalStatus{From: r.From.String(), Priority: uint8(r.Priority)}
 			out.Alarm = held
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/daemon/shadow"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vrrpcompat"
@@ -101,7 +102,7 @@ func (o *Observer) Compare(ctx context.Context) {
 }
 
 // recordSources records the addresses from which the nodes send their adverts. o.mu must be held.
-func (o *Observer) recordSources(members []core.MemberStatus) {
+func (o *Observer) recordSources(members []nodestatus.MemberStatus) {
 	for _, m := range members {
 		if addrPort, err := netip.ParseAddrPort(m.Address); err == nil {
 			o.nodes[addrPort.Addr().Unmap().WithZone("")] = m.Name
@@ -150,9 +151,9 @@ func (o *Observer) Transition(t core.Transition) {
 	o.mu.Unlock()
 	switch {
 	case t.To == t.From:
-	case t.To == core.GroupActive:
+	case t.To == nodestatus.GroupActive:
 		o.n.Log.Info("would take the group", "group", t.Group, "addresses", addrs, "reason", t.Reason)
-	case t.From == core.GroupActive:
+	case t.From == nodestatus.GroupActive:
 		o.n.Log.Info("would let the group go", "group", t.Group, "addresses", addrs, "reason", t.Reason, "to", t.To)
 	}
 }
@@ -167,7 +168,7 @@ func (o *Observer) recordLinks(addrs []vipctl.Address) {
 }
 
 // AnnotateStatus marks s as the status of a shadow node and adds the actual owner of each group.
-func (o *Observer) AnnotateStatus(s *core.Status) {
+func (o *Observer) AnnotateStatus(s *nodestatus.Status) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.Shadow = true

@@ -1,4 +1,4 @@
-package core
+package nodestatus
 
 import "github.com/quorate/quorate/election"
 
