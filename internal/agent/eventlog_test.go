@@ -56,7 +56,7 @@ func TestEventLogIsBounded(t *testing.T) {
 		r.add(1, core.TimerFired{}, nil)
 	}
 	text := string(r.dump())
-	if most := 100*avgEntryBytes + len(legend); len(text) > most || !strings.Contains(text, " more\n") || !strings.Contains(text, "Woke") {
+	if most := 100*avgEntryBytes + len(legend); len(text) > most || !strings.Contains(text, " more\n") || !strings.Contains(text, "TimerFired") {
 		t.Errorf("%d bytes are kept, at most %d are right:\n%.3000s", len(text), most, text)
 	}
 }
@@ -74,6 +74,6 @@ func TestEventLogIsBriefWhenIdle(t *testing.T) {
 	}
 	step(time.Minute, core.SetFence{Group: "web", Until: 1}, true, " Datagram Renewal From="+fsm.InstanceID{}.Short()+"\n    -> SetFence\n")
 	step(0, core.SetFence{Group: "web"}, false, "Applied=7}\n    -> SetFence Group=web Until=0\n")
-	step(idleAfter, core.RaftContact{ReceivedAgo: 1}, false, "Heard=1ns\n")
+	step(idleAfter, core.RaftContact{ReceivedAgo: 1}, false, "ReceivedAgo=1ns\n")
 	step(1, core.Advertise{VRRP: fsm.VRRP{Interval: time.Second}}, true, "")
 }

@@ -90,7 +90,7 @@ func TestDocumentedDefaults(t *testing.T) {
 	must.Do(t, err)
 	same := append([]cmp.Option{cmp.FilterPath(func(p cmp.Path) bool {
 		n := p.Last().String()
-		return n == ".src" || n == ".where" || n == ".file"
+		return n == ".src" || n == ".byPath" || n == ".file"
 	}, cmp.Ignore())}, sameDocument[1:]...)
 	tried := 0
 	for i, l := range lines {

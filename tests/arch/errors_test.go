@@ -15,13 +15,13 @@ import (
 // core.ProblemChanged, which the core tells to both. Errors of the core are compared with the
 // status by coretest.ErrorsMissingFromStatus, in every test that steps a node.
 var told = map[string]string{
-	"internal/api/http.go: metrics, health and the reading API are not served; it is tried again":                                     "Web.Problems",
+	"internal/api/http.go: metrics, health and the reading API are not served; it is tried again":                                     "WebServer.Problems",
 	"internal/daemon/host.go: the fence stays on this host: not every address could be removed":                                       "the process ends; quorate leftovers",
 	"internal/daemon/host.go: host.ManualVIPMessage(s)":                                                                               "the process ends; quorate leftovers",
 	"internal/daemon/reload.go: the configuration file has an error, and changes nothing":                                             "a problem until the file is read again",
 	"internal/daemon/reload.go: the configuration file cannot be taken over, and changes nothing":                                     "a problem until the file is read again",
-	"internal/host/otherclusters.go: p":                                                                                               "Others.Problems",
-	"internal/cluster/adapters.go: two nodes claim one identity: one of them is misconfigured or a copy":                              "Member.clashes",
+	"internal/host/otherclusters.go: p":                                                                                               "OtherClusters.Problems",
+	"internal/cluster/adapters.go: two nodes claim one identity: one of them is misconfigured or a copy":                              "Member.describeClashes",
 	"internal/cluster/supersede.go: this node's cluster stands back for another, and it cannot be read for which":                     "the state superseded",
 	"internal/cluster/membership.go: this node was removed from the cluster; stop it, and remove its data_dir if it is to join again": "the state removed",
 	"internal/witness/server/tenant.go: a cluster is not served: the witness begins anew there if it has to, when a host calls":       "quorate witness list",
@@ -42,7 +42,7 @@ func TestErrorsAreInTheStatus(t *testing.T) {
 			if is && !strings.HasPrefix(s.pkg, "internal/agent/core") {
 				key := s.file + ": " + text
 				if seen[key] = true; told[key] == "" {
-					t.Errorf("%s: this error is only in the log: use core.Troubled, or say in `told` where the status has it", key)
+					t.Errorf("%s: this error is only in the log: use core.ProblemChanged, or say in `told` where the status has it", key)
 				}
 			}
 			return true
@@ -72,7 +72,7 @@ func loggedError(s sourceFile, n ast.Node) (text string, is bool) {
 	first := call.Args[0]
 	switch to := strings.ToLower(path.Ext("." + written(method.X))); {
 	case method.Sel.Name == "Error" && to == ".log":
-	case method.Sel.Name == "Say" && written(first) == "core.Error" && len(call.Args) > 1:
+	case method.Sel.Name == "Log" && written(first) == "core.Error" && len(call.Args) > 1:
 		first = call.Args[1]
 	default:
 		return "", false

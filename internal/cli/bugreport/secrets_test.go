@@ -210,7 +210,7 @@ func TestNoSecrets(t *testing.T) {
 			}
 		}
 	}
-	if text := string(files["events.txt"]); !strings.Contains(text, " AdvertHeard Group=web ") || !strings.Contains(text, " Checked Check=page ") {
+	if text := string(files["events.txt"]); !strings.Contains(text, " AdvertReceived Group=web ") || !strings.Contains(text, " CheckResult Check=page ") {
 		t.Errorf("the last events are missing:\n%s", text)
 	}
 }

@@ -27,7 +27,7 @@ func TestShadowHostIsReadOnly(t *testing.T) {
 	for m := range reflect.TypeFor[linkResolver]().Methods() {
 		names = append(names, m.Name)
 	}
-	if want := []string{"LinkCalled", "LinkFor", "Rebuilt"}; !slices.Equal(names, want) {
+	if want := []string{"LinkByName", "LinkFor", "NetworksChanged"}; !slices.Equal(names, want) {
 		t.Errorf("a shadow may ask the host for %v, want %v", names, want)
 	}
 	if err := (listenOnlySpeaker{&vrrpspeaker.Speaker{}}).Advertise("eth0", fsm.VRRP{ID: 51}, nil); err != nil { // it has no socket to send by
