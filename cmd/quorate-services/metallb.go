@@ -131,7 +131,10 @@ func (a *l2Advertisement) applyToPools(specs []addressPool, pools []*pool, nodes
 	}
 	allPools := len(a.Spec.IPAddressPools)+len(sels[0]) == 0
 	for i, p := range specs {
-		if p.Namespace == a.Namespace && (allPools || slices.Contains(a.Spec.IPAddressPools, p.Name) || sels[0].match(p.Labels, false)) {
+		if p.Namespace != a.Namespace {
+			continue
+		}
+		if allPools || slices.Contains(a.Spec.IPAddressPools, p.Name) || sels[0].match(p.Labels, false) {
 			pools[i].scopes = append(pools[i].scopes, scope)
 		}
 	}
