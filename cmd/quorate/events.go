@@ -89,7 +89,9 @@ func (q eventsQuery) run(cmd *cobra.Command, client *api.Client) error {
 // filter returns the events that match --group and --since.
 func (q eventsQuery) filter(all []api.Event, now time.Time) []api.Event {
 	return slices.DeleteFunc(slices.Clone(all), func(e api.Event) bool {
-		return q.group != "" && e.Group != q.group || q.since > 0 && now.Sub(e.At) > q.since
+		otherGroup := q.group != "" && e.Group != q.group
+		tooOld := q.since > 0 && now.Sub(e.At) > q.since
+		return otherGroup || tooOld
 	})
 }
 
@@ -145,7 +147,8 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 			batch, f.After = got.Events, got.Index
 			continue
 		}
-		if batch = f.Process(got, time.Now()); f.After < got.Index {
+		batch = f.Process(got, time.Now())
+		if f.After < got.Index {
 			syncx.Sleep(ctx, heldEventPollInterval)
 		}
 	}

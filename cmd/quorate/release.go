@@ -82,7 +82,9 @@ func newReleaseCommand() *cobra.Command {
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		file := cmd.Flag("config").Value.String()
 		cfg, err := config.Load(file)
-		if l, _ := guard.NewStore(file, cfg).Read(); file != "" && !l.IsEmpty() && (err != nil || !mayExist(cfg.DataDir)) {
+		l, _ := guard.NewStore(file, cfg).Read()
+		hasBlocklist := file != "" && !l.IsEmpty()
+		if hasBlocklist && (err != nil || !mayExist(cfg.DataDir)) {
 			return releaseBlocklist(cmd, l, unguard)
 		}
 		return runRequest(cmd, args)

@@ -53,8 +53,13 @@ func newStatusCommand() *cobra.Command {
 	return bindDaemonCommand(c, daemonCommand[statusReport]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
 			st, err := client.Status(ctx)
-			for deadline := time.Now().Add(wait); (err != nil || diagnose.WaitReason(st) != "") && time.Now().Before(deadline) && ctx.Err() == nil; st, err = client.Status(ctx) {
+			deadline := time.Now().Add(wait)
+			for err != nil || diagnose.WaitReason(st) != "" {
+				if !time.Now().Before(deadline) || ctx.Err() != nil {
+					break
+				}
 				syncx.Sleep(ctx, time.Second)
+				st, err = client.Status(ctx)
 			}
 			all := diagnose.Findings(st)
 			return statusReport{Verdict: diagnose.WorstGrade(all), Findings: append([]diagnose.Finding{}, all...), Wait: diagnose.WaitReason(st), Status: &st}, err
@@ -78,7 +83,11 @@ func newStatusCommand() *cobra.Command {
 			if wait > 0 && r.Wait != "" {
 				return fmt.Errorf("stop no other node yet: %s", r.Wait)
 			}
-			return errReportedIf(r.Host != nil || r.Election != nodestatus.ElectionVRRP && r.State != nodestatus.NodeRemoved && !r.Quorum)
+			if r.Host != nil { // the daemon did not answer, so there is no status
+				return errReported
+			}
+			needsQuorum := r.Election != nodestatus.ElectionVRRP && r.State != nodestatus.NodeRemoved
+			return errReportedIf(needsQuorum && !r.Quorum)
 		},
 	})
 }
