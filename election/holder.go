@@ -88,7 +88,13 @@ func (h *Holder) Confirm(receipt Instant, a Answer, g GroupAnswer) bool {
 // replaces reports whether c makes o, an earlier confirmation from the same voter, redundant. If o
 // allows an earlier start, it remains relevant until the start of c is reached too.
 func (c confirmation) replaces(o confirmation, now Instant) bool {
-	return o.deadline <= c.deadline && (c.start <= o.start || c.start <= now && c.log.Equal(o.log))
+	if c.deadline < o.deadline {
+		return false
+	}
+	if c.start <= o.start {
+		return true
+	}
+	return c.start <= now && c.log.Equal(o.log)
 }
 
 // newConfirmation returns the period that one reply grants. Start and deadline must both come from
@@ -104,8 +110,10 @@ func (h *Holder) newConfirmation(receipt Instant, a Answer, g GroupAnswer) confi
 }
 
 func (h *Holder) isValidAnswer(receipt Instant, sent Stamp, g GroupAnswer) bool {
-	return g.Verdict == Confirmed && h.epoch != 0 && h.isCurrentEpoch(g.Epoch) &&
-		h.isCurrentBoot(sent) && isSentBeforeReceipt(sent, receipt) && h.isSentAfterCutoff(sent)
+	if g.Verdict != Confirmed || h.epoch == 0 || !h.isCurrentEpoch(g.Epoch) {
+		return false
+	}
+	return h.isCurrentBoot(sent) && isSentBeforeReceipt(sent, receipt) && h.isSentAfterCutoff(sent)
 }
 
 // isCurrentEpoch reports whether a reply is for the current epoch. Confirming an earlier epoch

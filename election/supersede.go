@@ -43,7 +43,8 @@ func Judge(self Hello, replies []Hello) (turns uint, winner *Hello) {
 	superseded, mutual, yielding := turns%2 == 1, false, false
 	for i := range replies {
 		h := &replies[i]
-		if h.Cluster != self.Cluster || !h.HasState || h.ClusterID.IsZero() || h.ClusterID == self.ClusterID {
+		formed := h.HasState && !h.ClusterID.IsZero()
+		if h.Cluster != self.Cluster || !formed || h.ClusterID == self.ClusterID {
 			continue
 		}
 		loses := h.isLeader() && mustYield(self.ClusterID, h.ClusterID, all)
@@ -120,7 +121,10 @@ func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 // leader did not reply.
 func representativeHello(cluster fsm.ClusterID, replies []Hello) (best Hello) {
 	for _, h := range replies {
-		if h.ClusterID == cluster && (best.ClusterID.IsZero() || h.isLeader() && !best.isLeader()) {
+		if h.ClusterID != cluster {
+			continue
+		}
+		if best.ClusterID.IsZero() || (h.isLeader() && !best.isLeader()) {
 			best = h
 		}
 	}

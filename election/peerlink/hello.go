@@ -81,7 +81,8 @@ func readFrame(r io.Reader) (f helloFrame, err error) {
 		return f, fmt.Errorf("read the hello: %w", err)
 	}
 	name := bytes.TrimRight(f.Name[:], "\x00")
-	if f.Magic != frameMagic || f.Version == frameVersion && (len(name) == 0 || len(name) != int(f.Length) || f.Instance.IsZero()) {
+	hasIdentity := len(name) > 0 && len(name) == int(f.Length) && !f.Instance.IsZero()
+	if f.Magic != frameMagic || (f.Version == frameVersion && !hasIdentity) {
 		return f, &Refused{Reason: BadHello, Detail: "what it sent is not the hello of a node"}
 	}
 	return f, nil

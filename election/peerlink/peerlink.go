@@ -198,7 +198,8 @@ func (l *Link) handleConn(ctx context.Context, conn net.Conn) {
 	if ReasonOf(err) == 0 && errors.Is(err, context.DeadlineExceeded) {
 		err = &Refused{Reason: TooSlow, Detail: fmt.Sprintf("its handshake was not done after %s", handshakeTimeout)}
 	}
-	if err = l.refusals.recordError(handshakeError(err, peer, l.conns.credentials().authoritySetting)); ReasonOf(err) == 0 {
+	err = l.refusals.recordError(handshakeError(err, peer, l.conns.credentials().authoritySetting))
+	if ReasonOf(err) == 0 {
 		l.cfg.Log.Debug("handshake with a peer failed", "peer", peer, "error", err)
 	}
 }
@@ -238,7 +239,10 @@ func (c *trackedConn) handshake(ctx context.Context, secure *tls.Conn, hello fun
 	if err == nil {
 		err = hello(secure.ConnectionState())
 	}
-	if !stop() && err == nil || ctx.Err() != nil && ReasonOf(err) == 0 {
+	closed := !stop()
+	closedAfterSuccess := closed && err == nil
+	canceled := ctx.Err() != nil && ReasonOf(err) == 0
+	if closedAfterSuccess || canceled {
 		err = ctx.Err()
 	}
 	if err != nil {

@@ -30,7 +30,10 @@ const (
 // own connection.
 func (n *Node) broadcastCommit(index, term uint64) {
 	for _, s := range n.servers() {
-		if s.ID != n.id && n.notifier(s.ID).setCommit(index, term) {
+		if s.ID == n.id {
+			continue
+		}
+		if mustStart := n.notifier(s.ID).setCommit(index, term); mustStart {
 			go n.runNotifier(s.ID)
 		}
 	}

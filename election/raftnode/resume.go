@@ -20,7 +20,8 @@ func (s *stores) wasLeader(self raft.ServerAddress) bool {
 		return false
 	}
 	candidate, err := s.stable.Get([]byte(keyLastVoteCand))
-	return err == nil && raft.ServerAddress(candidate) == self && term == s.stable.term && term == s.atStart.LastTerm
+	votedForSelf := err == nil && raft.ServerAddress(candidate) == self
+	return votedForSelf && term == s.stable.term && term == s.atStart.LastTerm
 }
 
 // resume starts an election immediately on a node that was the leader when its previous run ended.
