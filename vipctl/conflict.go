@@ -38,9 +38,13 @@ func ParseConflict(frame []byte) (addr netip.Addr, mac net.HardwareAddr, ok bool
 // address if b is neither.
 func parseARP(b []byte) (none netip.Addr, _ net.HardwareAddr) {
 	var p arp.Packet
-	if p.UnmarshalBinary(b) != nil || p.HardwareType != 1 || p.HardwareAddrLength != macLen ||
-		p.ProtocolType != uint16(ethernet.EtherTypeIPv4) || p.IPLength != 4 ||
-		p.Operation != arp.OperationRequest && p.Operation != arp.OperationReply {
+	if err := p.UnmarshalBinary(b); err != nil {
+		return none, nil
+	}
+	isEthernet := p.HardwareType == 1 && p.HardwareAddrLength == macLen
+	isIPv4 := p.ProtocolType == uint16(ethernet.EtherTypeIPv4) && p.IPLength == 4
+	isRequestOrReply := p.Operation == arp.OperationRequest || p.Operation == arp.OperationReply
+	if !isEthernet || !isIPv4 || !isRequestOrReply {
 		return none, nil
 	}
 	return p.SenderIP, p.SenderHardwareAddr
@@ -65,7 +69,10 @@ func parseNA(b []byte, source net.HardwareAddr) (none netip.Addr, _ net.Hardware
 	}
 	m, err := ndp.ParseMessage(msg)
 	na, isNA := m.(*ndp.NeighborAdvertisement)
-	if err != nil || !isNA || b[24] == 0xff && na.Solicited {
+	if err != nil || !isNA {
+		return none, nil
+	}
+	if toMulticast := b[24] == 0xff; toMulticast && na.Solicited {
 		return none, nil
 	}
 	mac := slices.Clone(source)

@@ -42,8 +42,13 @@ type Neighbour struct {
 // age.
 func (n Neighbour) isValid() bool {
 	a := n.Addr
-	return a.IsValid() && a.Zone() == "" && !a.Is4In6() && !a.IsUnspecified() && !a.IsMulticast() && !a.IsLoopback() &&
-		n.MAC.isUnicast() && n.Age >= 0
+	if !a.IsValid() || a.Zone() != "" || a.Is4In6() {
+		return false
+	}
+	if a.IsUnspecified() || a.IsMulticast() || a.IsLoopback() {
+		return false
+	}
+	return n.MAC.isUnicast() && n.Age >= 0
 }
 
 const (

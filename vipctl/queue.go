@@ -162,7 +162,8 @@ func parentIndexes(queues []Queue) []int {
 		if !ok {
 			idx, ok = disciplines[parentHandle&major]
 		}
-		if !ok || idx == i || q.Parent == RootQueue && !q.Class {
+		isRootQdisc := q.Parent == RootQueue && !q.Class
+		if !ok || idx == i || isRootQdisc {
 			idx = -1
 		}
 		out[i] = idx

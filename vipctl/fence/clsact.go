@@ -71,8 +71,11 @@ func isNoClsactErr(err error) bool {
 func chainZeroFilters(all []netlink.Filter) (list []attachedProgram) {
 	for _, f := range all {
 		b, ok := f.(*netlink.BpfFilter)
-		if !ok || b.Handle == 0 || b.Chain != nil && *b.Chain != 0 {
+		if !ok || b.Handle == 0 {
 			continue // the kernel also lists an entry without a handle for the preference itself
+		}
+		if b.Chain != nil && *b.Chain != 0 {
+			continue
 		}
 		list = append(list, attachedProgram{ebpf.ProgramID(b.Id), b.Handle})
 	}

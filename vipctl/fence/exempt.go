@@ -66,7 +66,10 @@ func hasAddress(index int) bool {
 		err := c.Ask(list, time.Time{}, func(entry []byte) {
 			for kind, value := range rtnetlink.Attributes(entry[unix.SizeofIfAddrmsg:]) {
 				a, ok := netip.AddrFromSlice(value)
-				found = found || ok && kind == unix.IFA_ADDRESS && !(a.Is6() && a.IsLinkLocalUnicast())
+				linkLocal := a.Is6() && a.IsLinkLocalUnicast()
+				if ok && kind == unix.IFA_ADDRESS && !linkLocal {
+					found = true
+				}
 			}
 		})
 		// An interrupted dump means that other interfaces changed; it is complete for this one.

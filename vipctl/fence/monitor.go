@@ -122,7 +122,8 @@ func (mon *monitor) handleMessage(m syscall.NetlinkMessage) error {
 // handleLinkChange handles a new or changed interface.
 func (mon *monitor) handleLinkChange(d device) {
 	s, known := mon.devices[d.index]
-	if known && s.err == nil && s.master == d.master && s.up == d.up {
+	unchanged := known && s.master == d.master && s.up == d.up
+	if unchanged && s.err == nil {
 		s.device = d // the name may have changed
 		mon.devices[d.index] = s
 		return

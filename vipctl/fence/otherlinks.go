@@ -39,7 +39,8 @@ func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 		times, exists := have[key]
 		// Other entries stay unchanged: the BPF program records the last hello in them.
 		if !exists || hostOnly != (times.Since == 0) {
-			if times.Since = 0; !hostOnly {
+			times.Since = 0
+			if !hostOnly {
 				times.Since = uint64(clock.Read().Boot)
 			}
 		}

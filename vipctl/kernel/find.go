@@ -89,7 +89,10 @@ func (v *View) foreignAddrs(match func(address) bool) (addrs []netip.Addr) {
 // Others returns the matching addresses among those of Foreign, together with their interfaces.
 func (v *View) Others(match func(netip.Addr) bool) ([]Found, error) {
 	return v.find(func(a address) bool {
-		return a.index != loopbackIndex && match(a.addr()) && !v.isOurs(a) && !v.isOnOtherLink(a)
+		if a.index == loopbackIndex || !match(a.addr()) {
+			return false
+		}
+		return !v.isOurs(a) && !v.isOnOtherLink(a)
 	})
 }
 

@@ -338,8 +338,14 @@ func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErr
 		}
 		gone := true
 		for _, i := range v.positions(a.Prefix.Addr()) {
-			switch have := v.addresses[i]; {
-			case a.Link != "" && have.index != index && fsm.OneLink(a.Prefix.Addr()) && v.k.added[identityKey(have.index, a.Prefix.Addr())].link != a.Link:
+			have := v.addresses[i]
+			// A link-local address on another interface is a different address, unless it was
+			// added there under the requested interface name.
+			elsewhere := a.Link != "" && have.index != index && fsm.OneLink(a.Prefix.Addr())
+			if elsewhere && v.k.added[identityKey(have.index, a.Prefix.Addr())].link != a.Link {
+				continue
+			}
+			switch {
 			case v.isOurs(have):
 				ours, gone = append(ours, have), false
 			case have.index == index:

@@ -51,7 +51,11 @@ func (v *View) LinkFor(addr netip.Addr, current string) (string, error) {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
 	for _, l := range links {
-		if l.Name == current && v.hasHostNetwork(l.Index, addr) && !(l.Master != 0 && v.hasHostNetwork(l.Master, addr)) {
+		if l.Name != current || !v.hasHostNetwork(l.Index, addr) {
+			continue
+		}
+		masterHasNetwork := l.Master != 0 && v.hasHostNetwork(l.Master, addr)
+		if !masterHasNetwork {
 			return current, nil
 		}
 	}

@@ -39,8 +39,10 @@ func Release() string {
 // added each address (IFA_PROTO).
 func MarksAddresses() bool {
 	var major, minor int
-	_, err := fmt.Sscanf(Release(), "%d.%d", &major, &minor)
-	return err == nil && (major > 5 || major == 5 && minor >= 18)
+	if _, err := fmt.Sscanf(Release(), "%d.%d", &major, &minor); err != nil {
+		return false
+	}
+	return major > 5 || (major == 5 && minor >= 18)
 }
 
 // isOurs reports whether a is managed by this daemon. A managed address has a short lifetime and,
@@ -57,7 +59,8 @@ func (v *View) isOurs(a address) bool {
 
 // isMarked reports whether a appears to have been added by a quorate daemon, this one or another.
 func (v *View) isMarked(a address) bool {
-	return !a.permanent && a.lifetime <= maxLifetime && (a.protocol == Protocol || !v.hasMarks)
+	shortLived := !a.permanent && a.lifetime <= maxLifetime
+	return shortLived && (a.protocol == Protocol || !v.hasMarks)
 }
 
 // isHeldByOtherDaemon reports whether another cluster's daemon holds addr. Each daemon registers an
@@ -75,6 +78,11 @@ func (v *View) isHeldByOtherDaemon(addr netip.Addr) bool {
 // isVIP reports whether a is a VIP rather than one of the host's own addresses. The caller must
 // hold k.configMu.
 func (v *View) isVIP(a address) bool {
-	_, added := v.k.added[identityKey(a.index, a.addr())]
-	return added || a.protocol == Protocol && v.isMarked(a) || v.k.isVIP != nil && v.k.isVIP(a.addr())
+	if _, added := v.k.added[identityKey(a.index, a.addr())]; added {
+		return true
+	}
+	if a.protocol == Protocol && v.isMarked(a) {
+		return true
+	}
+	return v.k.isVIP != nil && v.k.isVIP(a.addr())
 }

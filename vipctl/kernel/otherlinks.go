@@ -35,9 +35,12 @@ func (v *View) isOnOtherLink(a address) bool {
 		return false
 	}
 	places, _ := v.Elsewhere() // on error, the address counts on every interface
-	_, ok := places[vipctl.Place{Index: a.index}]
-	v.foundOnOtherLink = v.foundOnOtherLink || ok
-	return ok && (v.k.helloSeen == nil || !v.k.helloSeen(a.index) || v.isHeldByOtherDaemon(a.addr()))
+	if _, ok := places[vipctl.Place{Index: a.index}]; !ok {
+		return false
+	}
+	v.foundOnOtherLink = true
+	helloSeen := v.k.helloSeen != nil && v.k.helloSeen(a.index)
+	return !helloSeen || v.isHeldByOtherDaemon(a.addr())
 }
 
 // OnOtherLinks reports whether Foreign has found one of the cluster's link-local addresses on a

@@ -48,7 +48,8 @@ func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
 	var out []Outlet
 	for _, l := range list {
 		a := l.Attrs()
-		if a.RawFlags&unix.IFF_LOOPBACK != 0 || hostOnly[a.Index] && !lan[a.Index] && !slices.Contains(names, a.Name) {
+		staysOnHost := hostOnly[a.Index] && !lan[a.Index] && !slices.Contains(names, a.Name)
+		if a.RawFlags&unix.IFF_LOOPBACK != 0 || staysOnHost {
 			continue
 		}
 		private := k.isEnabled("ipv4", a.Name, "proxy_arp_pvlan")

@@ -136,7 +136,8 @@ func (k *Kernel) PutRules(rules []fsm.Rule) error {
 		}
 		for _, want := range v.missingRules(r) {
 			err := k.nl.RuleAdd(want.toNetlink())
-			if isFamilyUnsupported(err) && want.family == unix.AF_INET6 && !r.From.IsValid() && !r.To.IsValid() {
+			anyFamily := !r.From.IsValid() && !r.To.IsValid()
+			if isFamilyUnsupported(err) && want.family == unix.AF_INET6 && anyFamily {
 				continue // the host has no IPv6, and the rule does not need it
 			}
 			// EAGAIN is a timeout, so the rule may have been added.

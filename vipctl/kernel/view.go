@@ -113,7 +113,8 @@ func (v *View) lookupLink(name string) (*linkState, error) {
 		if (a.index == l.Index || below) && !v.isVIP(a) {
 			d.networks = append(d.networks, a)
 		}
-		if l.Master != 0 && a.index == l.Master && !a.addr().IsLinkLocalUnicast() && !v.isVIP(a) {
+		onMaster := l.Master != 0 && a.index == l.Master && !a.addr().IsLinkLocalUnicast()
+		if onMaster && !v.isVIP(a) {
 			d.masterNetworks = append(d.masterNetworks, a)
 		}
 	}
@@ -144,9 +145,14 @@ func anyNetworkContains(networks []address, a vipctl.Address) bool {
 // bridge. An address without a prefix route stops matching when the host loses its own address in
 // that network, and the route with it.
 func (v *View) matchesSpec(have address, a vipctl.Address, d *linkState) bool {
-	if have.prefix != a.Prefix || d.misordered[a.Prefix.Addr()] || a.Prefix.Addr().Is4() &&
-		(have.scope != kernelScope(a.Spec.Scope) || a.Spec.Label != "" && have.label != a.Spec.Label) {
+	if have.prefix != a.Prefix || d.misordered[a.Prefix.Addr()] {
 		return false
+	}
+	if a.Prefix.Addr().Is4() {
+		wrongLabel := a.Spec.Label != "" && have.label != a.Spec.Label
+		if have.scope != kernelScope(a.Spec.Scope) || wrongLabel {
+			return false
+		}
 	}
 	if have.flags&unix.IFA_F_NOPREFIXROUTE == 0 {
 		return !a.Spec.NoPrefixRoute && (a.Prefix.IsSingleIP() || !anyNetworkContains(d.masterNetworks, a))

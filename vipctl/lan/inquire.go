@@ -49,7 +49,11 @@ func (lans LANs) Inquire(ctx context.Context, link string, addr netip.Addr, inte
 	g, groupCtx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		return conn.Hear(groupCtx, func(at time.Time, frame []byte) error {
-			if claimed, mac, ok := vipctl.ParseConflict(frame); ok && claimed == p.addrs[0] && (claimed.Is6() || isProbeReply(frame, l.MAC)) {
+			claimed, mac, ok := vipctl.ParseConflict(frame)
+			if !ok || claimed != p.addrs[0] {
+				return nil
+			}
+			if claimed.Is6() || isProbeReply(frame, l.MAC) {
 				onReply(at, mac)
 			}
 			return nil
@@ -77,5 +81,10 @@ func (lans LANs) Inquire(ctx context.Context, link string, addr netip.Addr, inte
 // mac whose target protocol address is 0.0.0.0, the sender address of a probe.
 func isProbeReply(frame []byte, mac net.HardwareAddr) bool {
 	const operation, target = 14 + 6, 14 + 24
-	return len(frame) >= target+4 && bytes.Equal(frame[:6], mac) && frame[operation+1] == 2 && [4]byte(frame[target:]) == [4]byte{}
+	if len(frame) < target+4 {
+		return false
+	}
+	isReply := frame[operation+1] == 2
+	targetUnspecified := [4]byte(frame[target:]) == [4]byte{}
+	return bytes.Equal(frame[:6], mac) && isReply && targetUnspecified
 }

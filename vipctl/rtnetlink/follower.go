@@ -109,7 +109,8 @@ func (f Follower) runOnce(ctx context.Context) (synced bool, err error) {
 			if err := f.In(f.Look); err != nil {
 				return synced, err
 			}
-			if synced = true; f.Every > 0 {
+			synced = true
+			if f.Every > 0 {
 				next = time.Now().Add(syncx.AlignedDelay(f.Every))
 			}
 		}

@@ -46,8 +46,8 @@ func (m message) err() error {
 		return nil
 	}
 	errno := unix.Errno(-code)
-	if m.kind == unix.NLMSG_ERROR && m.flags&unix.NLM_F_ACK_TLVS != 0 && m.flags&unix.NLM_F_CAPPED != 0 &&
-		len(m.data) > sizeofNlMsgerr {
+	const cappedWithAttrs = unix.NLM_F_ACK_TLVS | unix.NLM_F_CAPPED
+	if m.kind == unix.NLMSG_ERROR && m.flags&cappedWithAttrs == cappedWithAttrs && len(m.data) > sizeofNlMsgerr {
 		for kind, value := range Attributes(m.data[sizeofNlMsgerr:]) {
 			if kind == nlmsgerrAttrMsg {
 				return fmt.Errorf("%w (%s)", errno, unix.ByteSliceToString(value))

@@ -140,7 +140,11 @@ func Connections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int)
 			if !wanted[vip] {
 				vip = f.reply.dst
 			}
-			if peer, ok := f.natPeer(wanted); ok && !wanted[peer] && isExternal(peer) && isEstablished(entry) {
+			peer, ok := f.natPeer(wanted)
+			if !ok || wanted[peer] {
+				return
+			}
+			if isExternal(peer) && isEstablished(entry) {
 				fn(vip, peer)
 			}
 		})
