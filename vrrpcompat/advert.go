@@ -122,7 +122,15 @@ func (v Version) String() string {
 }
 
 // supports reports whether the version is defined for the address family.
-func (v Version) supports(f Family) bool { return v == V3 && f != 0 || v == V2 && f == IPv4 }
+func (v Version) supports(f Family) bool {
+	switch v {
+	case V2:
+		return f == IPv4
+	case V3:
+		return f != 0
+	}
+	return false
+}
 
 // trailerLen returns the number of bytes that follow the last address.
 func (v Version) trailerLen() int {

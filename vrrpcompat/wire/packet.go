@@ -152,9 +152,13 @@ func (p *Packet) parseIPv4(b []byte, length int) Reason {
 		return ReasonIPHeader
 	}
 	header, total := int(b[0]&0x0f)*4, int(binary.BigEndian.Uint16(b[2:]))
-	if b[0]>>4 != 4 || header < ipv4HeaderLen || total < header || total > length || len(b) < header ||
-		// Packet sockets receive packets before the kernel verifies this checksum.
-		checksum.Sum(0).Add(b[:header]).Checksum() != 0 {
+	headerFits := header >= ipv4HeaderLen && header <= len(b)
+	totalFits := total >= header && total <= length
+	if b[0]>>4 != 4 || !headerFits || !totalFits {
+		return ReasonIPHeader
+	}
+	// Packet sockets receive packets before the kernel verifies this checksum.
+	if checksum.Sum(0).Add(b[:header]).Checksum() != 0 {
 		return ReasonIPHeader
 	}
 	p.Source, p.Destination = netip.AddrFrom4([4]byte(b[12:])), netip.AddrFrom4([4]byte(b[16:]))

@@ -268,12 +268,14 @@ func (t *Transport) watchKernel(ctx context.Context) error {
 // isRelevant reports whether a netlink message requires a reconciliation. Messages about VIPs do
 // not; they arrive constantly, because the VIPs' lifetimes are refreshed.
 func (t *Transport) isRelevant(m syscall.NetlinkMessage) bool {
-	if m.Header.Type != unix.RTM_NEWADDR && m.Header.Type != unix.RTM_DELADDR || len(m.Data) < unix.SizeofIfAddrmsg {
+	isAddrChange := m.Header.Type == unix.RTM_NEWADDR || m.Header.Type == unix.RTM_DELADDR
+	if !isAddrChange || len(m.Data) < unix.SizeofIfAddrmsg {
 		return true
 	}
 	for kind, value := range rtnetlink.Attributes(m.Data[unix.SizeofIfAddrmsg:]) {
 		addr, ok := netip.AddrFromSlice(value)
-		if ok && (kind == unix.IFA_LOCAL || kind == unix.IFA_ADDRESS) && t.opts.IsVirtual(addr) {
+		isAddrAttr := kind == unix.IFA_LOCAL || kind == unix.IFA_ADDRESS
+		if ok && isAddrAttr && t.opts.IsVirtual(addr) {
 			return false
 		}
 	}
