@@ -95,7 +95,8 @@ func (n *Member) updateAddressBook() {
 	// A shared witness cannot help to find the other nodes.
 	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == n.witness.addr() })
 	err := n.book.save(addrs, n.cfg.Cluster, n.secrets.Keys()[0].Fingerprint())
-	if !n.bookUnwritable.Swap(err != nil) && err != nil {
+	wasUnwritable := n.bookUnwritable.Swap(err != nil)
+	if err != nil && !wasUnwritable {
 		n.log.Info("cannot write down where the cluster's nodes are; `peers` in the configuration has to do", "error", err)
 	}
 }

@@ -95,7 +95,10 @@ func (p *connPool) watch(id fsm.InstanceID, conn *pooledConn) {
 
 // detach interrupts the blocked read and reports whether the connection is still usable.
 func (c *pooledConn) detach() bool {
-	if c.SetReadDeadline(time.Now()) != nil || !errors.Is(<-c.readErr, os.ErrDeadlineExceeded) {
+	if err := c.SetReadDeadline(time.Now()); err != nil {
+		return false
+	}
+	if err := <-c.readErr; !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
 	return c.SetReadDeadline(time.Time{}) == nil

@@ -9,7 +9,9 @@ func (n *Member) logOwnerChange(a raftnode.Applied) {
 		return
 	}
 	for _, e := range a.State.Events {
-		if e.Updated != a.State.Index || e.To != n.self.ID || e.From == e.To || !e.Opened || e.Phases.Committed == 0 {
+		movedHere := e.To == n.self.ID && e.From != e.To
+		finished := e.Opened && e.Phases.Committed != 0
+		if e.Updated != a.State.Index || !movedHere || !finished {
 			continue
 		}
 		args := []any{"group", e.Group, "epoch", e.Index, "from", a.State.NameOf(e.From), "to", a.State.NameOf(e.To),

@@ -146,5 +146,6 @@ func (n *Member) isBenignNameClash(c gossip.Change) bool {
 	st := n.raft.State()
 	_, member := st.Retired[c.Member.Instance]
 	_, other := st.Retired[c.Other.Instance]
-	return c.Kind == gossip.NameClash && (!st.Formed() || member || other)
+	eitherRetired := member || other
+	return c.Kind == gossip.NameClash && (!st.Formed() || eitherRetired)
 }

@@ -56,7 +56,11 @@ func (n *Member) probeVoters(ctx context.Context) {
 		to := map[fsm.InstanceID]netip.AddrPort{}
 		for _, id := range log.Voters {
 			_, isSharedWitness := n.witness.witnessMeta(id)
-			if node, known := nodes[id]; known && (alive[id] || isSharedWitness && n.voterConns.pool.count(id) == 0) {
+			node, known := nodes[id]
+			if !known {
+				continue
+			}
+			if alive[id] || (isSharedWitness && n.voterConns.pool.count(id) == 0) {
 				to[id] = node.Address
 			}
 		}

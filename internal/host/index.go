@@ -21,8 +21,11 @@ type GroupIndex struct {
 // than one.
 func (x *GroupIndex) GroupsWith(d fsm.Document, a netip.Addr) (groups []*fsm.Group) {
 	first := x.ByAddress(d)[a]
+	if first == nil {
+		return nil
+	}
 	for i := range d.Groups {
-		if g := &d.Groups[i]; first != nil && (g == first || fsm.OneLink(a) && slices.Contains(g.Addrs(), a)) {
+		if g := &d.Groups[i]; g == first || (fsm.OneLink(a) && slices.Contains(g.Addrs(), a)) {
 			groups = append(groups, g)
 		}
 	}

@@ -187,7 +187,8 @@ func (r *ConnRelay) unpark(addrs []netip.Addr) error {
 		if a.Is4() {
 			err = errors.Join(err, ignoreNotFound(r.k.Netlink().AddrDel(r.link, &netlink.Addr{IPNet: singleHostNet(a)})))
 		}
-		if errs = append(errs, err); err == nil {
+		errs = append(errs, err)
+		if err == nil {
 			delete(r.parked, a)
 		}
 	}
@@ -242,7 +243,8 @@ func (r *ConnRelay) countConnections(addrs []netip.Addr) (total int, err error) 
 			return 0, fmt.Errorf("all are reset, because this host does not reach %s by the device of %s, and so cannot answer it through the owner", peer, a)
 		}
 		n, known := r.counts[a]
-		if total += n; !known {
+		total += n
+		if !known {
 			total++
 		}
 	}
@@ -256,7 +258,8 @@ func (r *ConnRelay) refreshCounts() error {
 	r.counts, r.unroutablePeers = map[netip.Addr]int{}, map[netip.Addr]netip.Addr{}
 	devices, seen := map[string]int{}, map[[2]netip.Addr]bool{}
 	for a, name := range parked {
-		if r.counts[a] = 0; devices[name] == 0 {
+		r.counts[a] = 0
+		if devices[name] == 0 {
 			l, _ := r.k.Link(name) // if the interface is gone, no client is routable through it
 			devices[name] = l.Index
 		}

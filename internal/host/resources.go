@@ -98,7 +98,9 @@ func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(un
 	// Installed by this daemon, but not held or on the wrong interface.
 	orphans, err := v.Strays(vips, all)
 	out.Orphans, out.Err = slices.DeleteFunc(toAddresses(orphans), h.macs.managesLinkLocal), err
-	out.NetworksChanged = err == nil && h.updateNetworks(v)
+	if err == nil {
+		out.NetworksChanged = h.updateNetworks(v)
+	}
 	return out
 }
 

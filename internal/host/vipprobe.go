@@ -46,7 +46,8 @@ func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (nodestatus.Status, e
 			if h := l.hellos.Load(); err == nil && h != nil {
 				failures = h.probeVIPs(ctx, st, failures, round)
 			}
-			if pause = syncx.AlignedDelay(vipProbeInterval); len(failures) > 0 {
+			pause = syncx.AlignedDelay(vipProbeInterval)
+			if len(failures) > 0 {
 				pause = vipReprobeInterval
 			}
 		}
@@ -60,8 +61,11 @@ func (h *helloRunner) probeVIPs(ctx context.Context, st nodestatus.Status, prevF
 	var targets []probeTarget
 	tags, failures := helloTagsByNode(st), map[probeTarget]int{}
 	for _, v := range st.VIPs {
+		if v.Owner == st.Node || !v.Open || v.Announce != "" {
+			continue
+		}
 		for _, text := range v.Addresses {
-			if p, err := netip.ParsePrefix(text); err == nil && v.Owner != st.Node && v.Open && v.Announce == "" {
+			if p, err := netip.ParsePrefix(text); err == nil {
 				targets = append(targets, probeTarget{p.Addr(), v.Epoch, tags[v.Owner]})
 			}
 		}

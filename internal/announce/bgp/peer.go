@@ -46,7 +46,8 @@ func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 	params, _, ok := cutLengthPrefixed(rest, size)
 	for ok && len(params) > 0 {
 		kind, value := params[0], []byte(nil)
-		if value, params, ok = cutLengthPrefixed(params[1:], size); ok && kind == bgp.BGP_OPT_CAPABILITY {
+		value, params, ok = cutLengthPrefixed(params[1:], size)
+		if ok && kind == bgp.BGP_OPT_CAPABILITY {
 			ok = p.parseCapabilities(value, fam)
 		}
 	}

@@ -53,7 +53,10 @@ func (l *advertLimiter) allow(now election.Instant, from netip.Addr, a vrrpcompa
 	key := senderKey{from.WithZone(""), a.Version}
 	sender := l.senders[key]
 	if sender == nil {
-		if !l.newSenders.take(now, maxNewSendersPerSecond, time.Second/maxNewSendersPerSecond) || !l.makeRoom(now) {
+		if !l.newSenders.take(now, maxNewSendersPerSecond, time.Second/maxNewSendersPerSecond) {
+			return false
+		}
+		if !l.makeRoom(now) {
 			return false
 		}
 		l.senders[key] = &senderState{priority: a.Priority, interval: a.Interval, lastForwarded: now, lastSeen: now, adverts: 1, bucket: tokenBucket{tokens: maxBurst - 1, refilledAt: now}}
@@ -61,7 +64,10 @@ func (l *advertLimiter) allow(now election.Instant, from netip.Addr, a vrrpcompa
 	}
 	sender.lastSeen, sender.adverts = now, 2
 	same := sender.priority == a.Priority && sender.interval == a.Interval
-	if same && now.Sub(sender.lastForwarded) < step || !sender.bucket.take(now, maxBurst, step) {
+	if same && now.Sub(sender.lastForwarded) < step {
+		return false
+	}
+	if !sender.bucket.take(now, maxBurst, step) {
 		return false
 	}
 	sender.priority, sender.interval, sender.lastForwarded = a.Priority, a.Interval, now

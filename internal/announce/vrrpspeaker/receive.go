@@ -171,7 +171,8 @@ func (s *Speaker) countResult(res packetResult) {
 // other nodes are ignored, because those nodes learn their variant in the same way. The caller must
 // hold s.mu.
 func (s *Speaker) learnChecksum(r *virtualRouter, res *packetResult) {
-	if r.vrrp.Checksum != fsm.ChecksumAuto || res.advert.Version != vrrpcompat.V3 || res.key.family != vrrpcompat.IPv4 || s.clusterSources[res.from] {
+	isV3OverIPv4 := res.advert.Version == vrrpcompat.V3 && res.key.family == vrrpcompat.IPv4
+	if r.vrrp.Checksum != fsm.ChecksumAuto || !isV3OverIPv4 || s.clusterSources[res.from] {
 		return
 	}
 	if m := r.mirror(res.from); m != nil {

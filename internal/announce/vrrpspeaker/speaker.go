@@ -148,7 +148,9 @@ func (s *Speaker) WatchAdverts(g fsm.Group, addrs []vipctl.Address) error {
 	if err != nil {
 		return err
 	}
-	if text, advice := config.CheckAdvertInterval(g.VRRP, s.cfg.MaxFailoverTime); len(routers) > 0 && s.cfg.MaxFailoverTime > 0 && text != "" && s.logLimit.Allow("outrun "+g.Name) {
+	text, advice := config.CheckAdvertInterval(g.VRRP, s.cfg.MaxFailoverTime)
+	needsWarning := len(routers) > 0 && s.cfg.MaxFailoverTime > 0 && text != ""
+	if needsWarning && s.logLimit.Allow("outrun "+g.Name) {
 		s.log.Warn(text, "group", g.Name, "advice", advice)
 	}
 	listen, unlisten := s.replaceRouters(g, routers)
