@@ -99,7 +99,8 @@ func removedActiveVIPs(a, b fsm.Document, st nodestatus.Status) []string {
 func describePriorityChanges(a, b fsm.Document, st nodestatus.Status) (out []string) {
 	for _, g := range b.Groups {
 		old, existed := a.Group(g.Name)
-		if !existed || old.VRRP.ID == 0 || g.VRRP.ID == 0 || old.VRRP.Priority == g.VRRP.Priority {
+		bothUseVRRP := existed && old.VRRP.ID != 0 && g.VRRP.ID != 0
+		if !bothUseVRRP || old.VRRP.Priority == g.VRRP.Priority {
 			continue
 		}
 		text := fmt.Sprintf("%s: its adverts have priority %d in place of %d", g.Name, g.VRRP.Priority, old.VRRP.Priority)

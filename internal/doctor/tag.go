@@ -192,7 +192,8 @@ func IsTestAddress(a netip.Addr) bool {
 		return slices.Contains(testNets[:], [3]byte(b[:3])) && b[3] >= firstTestHost && b[3] < firstTestHost+MaxNodes
 	}
 	b := a.As16()
-	return b[0] == 0x3f && b[1] == 0xff && b[2] == 0 && b[3] == 0 && b[12] == 0 && b[13] == 0 && b[14] == 0
+	// Bytes 4 to 11 hold the nonce, and byte 15 identifies the node.
+	return [4]byte(b[:4]) == [4]byte{0x3f, 0xff, 0, 0} && [3]byte(b[12:15]) == [3]byte{}
 }
 
 // Validate returns an error if a request received from another node is invalid.

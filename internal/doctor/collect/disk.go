@@ -52,7 +52,8 @@ func measureDisk(ctx context.Context, dir string) doctor.Disk {
 	if err != nil {
 		d.Problem = err.Error()
 	}
-	if d.Writes = len(latencies); d.Writes > 0 {
+	d.Writes = len(latencies)
+	if d.Writes > 0 {
 		slices.Sort(latencies)
 		d.MedianMS, d.MaxMS = election.Millis(latencies[len(latencies)/2]), election.Millis(latencies[len(latencies)-1])
 	}

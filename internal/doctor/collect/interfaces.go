@@ -104,7 +104,9 @@ func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []s
 		onSubnet := slices.ContainsFunc(all, func(n netlink.Addr) bool { return n.LinkIndex == l.Attrs().Index && n.Contains(ip) })
 		// Skip the VIP if its clients come through other routes, or are in a subnet that the VIP
 		// itself will add.
-		if !a.Is4() || isOffSubnet && len(routes) > 0 || !isOffSubnet && !onSubnet {
+		usesOtherRoutes := isOffSubnet && len(routes) > 0
+		addsOwnSubnet := !isOffSubnet && !onSubnet
+		if !a.Is4() || usesOtherRoutes || addsOwnSubnet {
 			continue
 		}
 		// Three nearby source addresses are tried, because one of them may belong to this host.
@@ -125,7 +127,9 @@ func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []s
 // currently send and receive Ethernet frames.
 func usableEthernetMAC(d doctor.Interface) (mac net.HardwareAddr, ok bool) {
 	mac, err := net.ParseMAC(d.MAC)
-	return mac, err == nil && len(mac) == 6 && mac.String() != "00:00:00:00:00:00" && d.Index != 0 && d.Up && d.Carrier && !d.NoARP
+	isEthernet := err == nil && len(mac) == 6 && mac.String() != "00:00:00:00:00:00"
+	isRunning := d.Index != 0 && d.Up && d.Carrier
+	return mac, isEthernet && isRunning && !d.NoARP
 }
 
 // RouteMTU returns the kernel's path MTU for the given destination in bytes, or 0 if it is unknown.

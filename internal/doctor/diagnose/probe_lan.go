@@ -34,7 +34,10 @@ func (e *evaluator) checkLAN() {
 		}
 		host := hostEvaluator{evaluator: e, Facts: f}
 		for _, c := range f.Claims {
-			if key := (foreign{c.Address, c.MAC}); !own[c.MAC] && !isVirtualMAC(c.MAC) && !seen[key] && !e.isMigrationPeerClaim(c) {
+			if own[c.MAC] || isVirtualMAC(c.MAC) {
+				continue
+			}
+			if key := (foreign{c.Address, c.MAC}); !seen[key] && !e.isMigrationPeerClaim(c) {
 				seen[key] = true
 				host.forInterface(c.Interface).reportClaim(c)
 			}

@@ -139,11 +139,16 @@ func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats
 func (e *evaluator) checkSharedLANs(from, to *doctor.Facts) {
 	for _, out := range from.Interfaces {
 		for _, in := range to.Interfaces {
-			if out.Index != 0 && in.Index != 0 && out.Up && in.Up && out.Carrier && in.Carrier && out.SharesLAN(in) {
+			if isRunning(out) && isRunning(in) && out.SharesLAN(in) {
 				e.checkSharedLAN(from, to, out, in)
 			}
 		}
 	}
+}
+
+// isRunning reports whether the interface exists, is up and has a carrier.
+func isRunning(d doctor.Interface) bool {
+	return d.Index != 0 && d.Up && d.Carrier
 }
 
 func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interface) {
