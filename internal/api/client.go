@@ -243,7 +243,9 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 		err = &Error{Code: resp.StatusCode, Text: p.Error}
 	}
 	mismatch := ""
-	if v := resp.Header.Get(VersionHeader); v != "" && v != c.version && (err != nil || detail != "") {
+	v := resp.Header.Get(VersionHeader)
+	otherVersion := v != "" && v != c.version
+	if otherVersion && (err != nil || detail != "") {
 		mismatch = fmt.Sprintf("the daemon is of version %s and this command of %s%s: restart the daemon with the installed one (systemctl restart quorate)",
 			v, c.version, detail)
 	}
@@ -255,14 +257,18 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 // encoding but are absent from body.
 func missingFields(body []byte, out any) []string {
 	t := reflect.TypeOf(out).Elem()
+	if t.Kind() != reflect.Struct {
+		return nil
+	}
 	var present map[string]json.RawMessage
-	if t.Kind() != reflect.Struct || json.Unmarshal(body, &present) != nil {
+	if err := json.Unmarshal(body, &present); err != nil {
 		return nil
 	}
 	var missing []string
 	for _, f := range reflect.VisibleFields(t) {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if _, ok := present[name]; !ok && name != "" && name != "-" && !strings.Contains(options, "omit") {
+		required := name != "" && name != "-" && !strings.Contains(options, "omit")
+		if _, ok := present[name]; required && !ok {
 			missing = append(missing, name)
 		}
 	}

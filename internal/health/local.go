@@ -115,7 +115,10 @@ func isLiveProcessNamed(dir, name string) bool {
 		return false
 	}
 	argv := strings.SplitN(string(command), "\x00", 3)
-	return filepath.Base(argv[0]) == name || truncated && len(argv) > 1 && filepath.Base(argv[1]) == name
+	if filepath.Base(argv[0]) == name {
+		return true
+	}
+	return truncated && len(argv) > 1 && filepath.Base(argv[1]) == name
 }
 
 // fileProbe returns a probe that passes if a regular file is readable and its first maxReadBytes

@@ -39,7 +39,7 @@ func httpProbe(c fsm.HTTPCheck) (probe, error) {
 		return nil, err
 	}
 	target, err := url.Parse(c.URL)
-	if err != nil || target.Host == "" || target.Scheme != "http" && target.Scheme != "https" {
+	if err != nil || !isHTTPURL(target) {
 		return nil, fmt.Errorf("url %q: want http://host/path or https://host/path", c.URL)
 	}
 	return func(ctx context.Context) error {
@@ -65,6 +65,11 @@ func httpProbe(c fsm.HTTPCheck) (probe, error) {
 		defer response.Body.Close()
 		return checkResponse(ctx, c, match, response)
 	}, nil
+}
+
+// isHTTPURL reports whether u is an http or https URL with a host.
+func isHTTPURL(u *url.URL) bool {
+	return u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
 }
 
 // checkResponse returns an error unless the response has the expected status code and body.

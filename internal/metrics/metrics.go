@@ -192,13 +192,20 @@ func (m *Metrics) observeOwnerChanges() {
 	st := m.source.State()
 	phase := func(name string, took time.Duration) { m.failover.WithLabelValues(name).Observe(took.Seconds()) }
 	for _, e := range st.EventsAfter(m.countedIndex) {
-		if e.Kind == fsm.EventReopened && e.To == m.source.Self && e.Before > 0 && e.Index > m.countedIndex {
-			m.outage.Observe(e.Before.Seconds())
-		}
-		if e.Kind != fsm.EventOwner || !e.Opened || e.To != m.source.Self || e.Index <= max(m.countsFor(e.Group).lastCounted, m.source.StartIndex) {
+		if e.To != m.source.Self {
 			continue
 		}
-		m.countsFor(e.Group).lastCounted = e.Index
+		if e.Kind == fsm.EventReopened && e.Before > 0 && e.Index > m.countedIndex {
+			m.outage.Observe(e.Before.Seconds())
+		}
+		if e.Kind != fsm.EventOwner || !e.Opened {
+			continue
+		}
+		counts := m.countsFor(e.Group)
+		if e.Index <= max(counts.lastCounted, m.source.StartIndex) {
+			continue
+		}
+		counts.lastCounted = e.Index
 		p := e.Phases
 		if p.Detected+p.Elected > 0 {
 			phase("detect", p.Detected)

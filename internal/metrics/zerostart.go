@@ -13,7 +13,9 @@ import (
 func (m *Metrics) zeroNewSeries(all []*dto.MetricFamily) {
 	seen := make(map[string]bool, len(m.knownSeries))
 	for _, f := range all {
-		if kind := f.GetType(); kind != dto.MetricType_COUNTER && kind != dto.MetricType_HISTOGRAM || !strings.HasPrefix(f.GetName(), "quorate_") {
+		kind := f.GetType()
+		cumulative := kind == dto.MetricType_COUNTER || kind == dto.MetricType_HISTOGRAM
+		if !cumulative || !strings.HasPrefix(f.GetName(), "quorate_") {
 			continue
 		}
 		for _, s := range f.Metric {

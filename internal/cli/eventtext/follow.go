@@ -19,7 +19,11 @@ func IsSameEvent(a, b api.Event) bool {
 
 // isComplete reports whether an event is final, that is, no further details will be added to it.
 func isComplete(e api.Event) bool {
-	return e.Kind != fsm.EventOwner.String() || e.To == "" || e.From == e.To || e.Phases != nil && e.Phases.WaitedMS != nil
+	hasNewOwner := e.Kind == fsm.EventOwner.String() && e.To != "" && e.From != e.To
+	if !hasNewOwner {
+		return true
+	}
+	return e.Phases != nil && e.Phases.WaitedMS != nil
 }
 
 // A Follower selects the events to display while the history is being followed live. It briefly

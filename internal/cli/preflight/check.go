@@ -116,7 +116,10 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 	}
 	for _, l := range links {
 		for _, a := range l.Addresses {
-			if addr := a.Prefix.Addr(); a.Permanent && !l.Loopback && slices.Contains(keepalivedAddrs, addr) && serves(l, addr) {
+			if !a.Permanent || l.Loopback {
+				continue
+			}
+			if addr := a.Prefix.Addr(); slices.Contains(keepalivedAddrs, addr) && serves(l, addr) {
 				held = append(held, addr)
 				r.warnf("keepalived holds %s on %s of this host, and quorate does not start beside it. When its turn comes "+
 					"(docs/migrate.md): systemctl disable --now keepalived && systemctl enable --now quorate", a.Prefix, l.Name)

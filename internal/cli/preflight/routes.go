@@ -61,8 +61,12 @@ func isManagedProtocol(protocol int) bool {
 // connected routes.
 func listHostRoutes(wanted map[netip.Prefix]bool) (out []netlink.Route, err error) {
 	err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE, func(r netlink.Route) bool {
-		direct := r.Gw == nil && r.Via == nil && len(r.MultiPath) == 0 && r.Type == unix.RTN_UNICAST
-		if r.Table != unix.RT_TABLE_LOCAL && !isManagedProtocol(int(r.Protocol)) && (direct || wanted[destinationPrefix(r.Dst, r.Family)]) {
+		if r.Table == unix.RT_TABLE_LOCAL || isManagedProtocol(int(r.Protocol)) {
+			return true
+		}
+		hasGateway := r.Gw != nil || r.Via != nil || len(r.MultiPath) > 0
+		direct := !hasGateway && r.Type == unix.RTN_UNICAST
+		if direct || wanted[destinationPrefix(r.Dst, r.Family)] {
 			out = append(out, r)
 		}
 		return true

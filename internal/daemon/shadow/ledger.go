@@ -99,7 +99,11 @@ type sender struct {
 // competesWith reports whether s and o are different senders that can be active for the same
 // virtual router. Each address family has its own virtual router.
 func (s *sender) competesWith(o *sender) bool {
-	return s != o && (!s.From.IsValid() || !o.From.IsValid() || s.From.Is4() == o.From.Is4())
+	if s == o {
+		return false
+	}
+	familiesKnown := s.From.IsValid() && o.From.IsValid()
+	return !familiesKnown || s.From.Is4() == o.From.Is4()
 }
 
 // wasReplacedBy reports whether o has taken over from s, which has sent no advert since.
@@ -251,10 +255,19 @@ func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, ac
 		return VerdictUnknown, actual, since
 	case len(nodes) == 0:
 		return VerdictNobody, actual, since
-	case overlap.Hosts == nil && len(nodes) == 1 && (nodes[0] == def.PredictedOwner || l.standalone && def.PredictedOwner == "" && nodes[0] != l.node):
+	case overlap.Hosts == nil && len(nodes) == 1 && l.matchesPrediction(nodes[0], def):
 		return VerdictAgreed, actual, since
 	}
 	return VerdictDiffers, actual, since
+}
+
+// matchesPrediction reports whether node is the predicted owner of the group. In standalone mode an
+// empty prediction matches every node except this one.
+func (l *Ledger) matchesPrediction(node string, def Group) bool {
+	if node == def.PredictedOwner {
+		return true
+	}
+	return l.standalone && def.PredictedOwner == "" && node != l.node
 }
 
 func later(a, b time.Time) time.Time {

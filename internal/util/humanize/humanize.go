@@ -13,7 +13,11 @@ import (
 // IsAlnumOr reports whether r is an ASCII letter, an ASCII digit, or one of the characters in
 // extra.
 func IsAlnumOr(r rune, extra string) bool {
-	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(extra, r)
+	switch {
+	case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9':
+		return true
+	}
+	return strings.ContainsRune(extra, r)
 }
 
 // FromMillis converts milliseconds to a time.Duration.

@@ -176,5 +176,7 @@ func (r *Redactor) Scrub(text []byte) []byte {
 func looksLikeSecret(s string) bool {
 	digits := strings.ContainsAny(s, "0123456789")
 	letters := strings.ContainsFunc(s, func(r rune) bool { return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' })
-	return len(s) >= 6 && digits && letters || len(s) >= 16 && !strings.HasPrefix(s, "/")
+	likePassword := len(s) >= 6 && digits && letters
+	likeToken := len(s) >= 16 && !strings.HasPrefix(s, "/")
+	return likePassword || likeToken
 }

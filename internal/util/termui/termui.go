@@ -67,7 +67,8 @@ func NewScreen(w io.Writer, mode ColorMode) Screen {
 	}
 	// NO_COLOR applies if it is set and not empty; see https://no-color.org.
 	plain := os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb"
-	s.Color = mode == ColorAlways || mode != ColorNever && terminal && !plain
+	autoColor := mode != ColorNever && terminal && !plain
+	s.Color = mode == ColorAlways || autoColor
 	return s
 }
 

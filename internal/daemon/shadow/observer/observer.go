@@ -94,7 +94,11 @@ func (o *Observer) Compare(ctx context.Context) {
 				snapshot.LocalInterfaces = append(snapshot.LocalInterfaces, f.Link)
 			}
 		}
-		snapshot.Decided = !o.standalone && v.Epoch != 0 || o.standalone && time.Since(o.startedAt) > snapshot.MaxSilence()+CompareInterval
+		if o.standalone {
+			snapshot.Decided = time.Since(o.startedAt) > snapshot.MaxSilence()+CompareInterval
+		} else {
+			snapshot.Decided = v.Epoch != 0
+		}
 		if report, changed := o.ledger.Compare(time.Now(), snapshot); changed {
 			o.logVerdict(report)
 		}
