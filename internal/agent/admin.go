@@ -20,26 +20,26 @@ func (a *Agent) Move(ctx context.Context, group, node string) error {
 	if a.cluster == nil {
 		return errMoveUnsupported
 	}
-	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Move(group, node) })
+	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Move(group, node) })
 }
 
 // Drain prevents a node from owning groups, or allows it again if drained is false. It returns once
 // the change is committed. The node's groups move as soon as other nodes can take them; use Status
 // to follow the progress.
 func (a *Agent) Drain(ctx context.Context, node string, drained bool, by string) error {
-	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Drain(node, drained, by) })
+	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Drain(node, drained, by) })
 }
 
 // Remove permanently removes a node from the cluster and returns once the removal is committed. The
 // node loses its vote a little later, after all leases that began earlier have expired.
 func (a *Agent) Remove(ctx context.Context, r core.Removal) error {
-	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Remove(r) })
+	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Remove(r) })
 }
 
 // PlanApply validates a cluster configuration against this node's view of the cluster. It returns
 // the command to pass to Commit once all nodes accept the change. See leader.Controller.Apply.
 func (a *Agent) PlanApply(ctx context.Context, doc fsm.Document, baseRevision uint64, by string) (fsm.Command, error) {
-	return validateWhenReady(ctx, a, func() (fsm.Command, error) { return a.cluster.Apply(doc, baseRevision, by) })
+	return validateWhenReady(ctx, a, func() (fsm.Command, error) { return a.cluster.Controller.Apply(doc, baseRevision, by) })
 }
 
 // Commit timestamps cmd, proposes it to Raft and waits until it is committed.
@@ -50,7 +50,7 @@ func (a *Agent) Commit(ctx context.Context, cmd fsm.Command) error {
 
 // Explain reports why a group is placed on its current owner.
 func (a *Agent) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
-	return queryCluster(ctx, a, func() (fsm.Explanation, error) { return a.cluster.Explain(group) })
+	return queryCluster(ctx, a, func() (fsm.Explanation, error) { return a.cluster.Controller.Explain(group) })
 }
 
 // runCommand runs validate in the event loop and commits the resulting command.
@@ -72,7 +72,7 @@ func validateWhenReady(ctx context.Context, a *Agent, validate func() (fsm.Comma
 	for {
 		cmd, err := queryCluster(ctx, a, func() (fsm.Command, error) {
 			cmd, err := validate()
-			if !a.cluster.CanDecide(issuedAt, err) {
+			if !a.cluster.Controller.CanDecide(issuedAt, err) {
 				err = errUndecided
 			}
 			return cmd, err

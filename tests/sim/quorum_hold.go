@@ -36,7 +36,7 @@ func (w *World) canHoldAlongside(a int, h, other *host) bool {
 // recordDeadlineBasis records the conditions under which h is changing the deadline of VIP a.
 func (w *World) recordDeadlineBasis(h *host, a int) {
 	h.basis[a] = deadlineBasis{}
-	for _, g := range h.agent.Core().State.Document.Groups {
+	for _, g := range h.agent.Core().Shared.State.Document.Groups {
 		if g.OnQuorumLoss != fsm.QuorumLossHold || !slices.Contains(g.Addrs(), Addresses[a].Addr()) {
 			continue
 		}

@@ -45,7 +45,7 @@ func (u *upgrade) apply() {
 	if u.state(l).Document.Groups[0].OnQuorumLoss != fsm.QuorumLossHold {
 		doc.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
 	}
-	cmd, err := l.agent.Core().Apply(doc, 0, "root")
+	cmd, err := l.agent.Core().Controller.Apply(doc, 0, "root")
 	if err != nil {
 		u.refused++
 		return

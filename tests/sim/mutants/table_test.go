@@ -85,13 +85,13 @@ var mutants = []mutant{
 	{rule: "this-life", body: `return &Holder{boot: boot, notBefore: -1 << 62, answers: map[fsm.InstanceID][]confirmation{}}`, behind: "release-voids", script: "late answer to an earlier life"},
 	{rule: "epoch-forgets", body: `h.epoch = epoch`, test: "./election TestNewEpochForgetsAnswers"},
 	{rule: "own-vote", body: `
-		a, need := m.Voter.Renewal(m.VoterInput(), r)
+		a, need := m.shared.Voter.Renewal(m.VoterInput(), r)
 		m.PersistLeaseBound(need)
 		for i := range a.Groups {
 			a.Groups[i].Blocked = 0
 		}
 		m.Holder.HandleReply(a)`},
-	{rule: "shut-when-named-away", body: `return g.State.Assignments[g.def.Name].Owner == g.Self.ID || g.isOpen()`, test: "./internal/agent/core/groups TestReassignmentReleasesGroup"},
+	{rule: "shut-when-named-away", body: `return g.shared.State.Assignments[g.def.Name].Owner == g.shared.Self.ID || g.isOpen()`, test: "./internal/agent/core/groups TestReassignmentReleasesGroup"},
 	{rule: "shut-when-stale", body: `return false`, test: "./internal/agent/core/groups TestStaleReplyReleasesGroup"},
 	{rule: "hold-asked", body: `return true`},
 	{rule: "witness-remembers", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
@@ -115,7 +115,7 @@ var mutants = []mutant{
 
 	// The release.
 	{rule: "release-order", body: `return boot == released.Boot`},
-	{rule: "release-stamp", body: `return l.Now`},
+	{rule: "release-stamp", body: `return l.shared.Now`},
 	{rule: "release-forgets", body: `h.voidBefore(at)`},
 	{rule: "release-voids", body: ``, script: "late answer after a release"},
 
@@ -136,7 +136,7 @@ var mutants = []mutant{
 	{rule: "address-free", body: `return false`},
 	{rule: "own-replies", body: `return 1`},
 	{rule: "fence-first", body: `
-		g.Emit(
+		g.shared.Emit(
 			g.ensureRequest(addrs, gen),
 			core.SetFence{Group: g.def.Name, Addrs: core.PlainAddrs(addrs), Until: g.deadline},
 		)`},
@@ -145,7 +145,7 @@ var mutants = []mutant{
 	{rule: "shut-first", body: ``},
 	{rule: "gone-first", body: `return true`},
 	{rule: "drained-first", body: `return gone`},
-	{rule: "queue-stated", body: `return h.Grace`, test: queuedRuns},
+	{rule: "queue-stated", body: `return h.shared.Grace`, test: queuedRuns},
 	{rule: "queue-outlasts", body: `return q.current[link]`, test: "./tests/sim TestStories/moved-from-a-shortened-queue"},
 	{rule: "queue-of-routes", body: `return g.maxLinkQueueDelay(addrLists)`, test: "./internal/agent/core/groups TestRoutedGroupCountsAllQueues"},
 	{rule: "queue-lengthened", body: `return false`, test: queuedRuns},

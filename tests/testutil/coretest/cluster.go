@@ -80,12 +80,12 @@ func (c *Cluster) SetVoters(nodes ...fsm.Node) {
 	for _, n := range nodes {
 		set.Voters = append(set.Voters, n.ID)
 	}
-	c.Step(core.VotersChanged{Log: election.VoterLog{Last: set, Previous: c.Core.VoterLog.Last, LastCommitted: true}})
+	c.Step(core.VotersChanged{Log: election.VoterLog{Last: set, Previous: c.Core.Shared.VoterLog.Last, LastCommitted: true}})
 }
 
 // Voters returns the current voters.
 func (c *Cluster) Voters() []fsm.Node {
-	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n fsm.Node) bool { return !c.Core.VoterLog.Last.Has(n.ID) })
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n fsm.Node) bool { return !c.Core.Shared.VoterLog.Last.Has(n.ID) })
 }
 
 // Run advances time by d. Meanwhile the peers send healthy renewals, and Raft applies membership
@@ -111,7 +111,7 @@ func (c *Cluster) Run(d time.Duration) []string {
 				c.SetVoters(append(c.Voters(), e.Node)...)
 				c.Step(core.ServersChanged{Request: e})
 			case core.RemoveServer:
-				calls = append(calls, "remove "+c.Core.NodeName(e.ID))
+				calls = append(calls, "remove "+c.Core.Shared.NodeName(e.ID))
 				c.SetVoters(slices.DeleteFunc(c.Voters(), func(n fsm.Node) bool { return n.ID == e.ID })...)
 				c.Step(core.ServersChanged{Request: e})
 			case core.RequestCampaign:
@@ -131,10 +131,10 @@ func (c *Cluster) replyToRenewal(e core.Send) {
 		return
 	}
 	for _, n := range c.Nodes[1:] {
-		if c.Dead[n.ID] || !c.Core.VoterLog.Last.Has(n.ID) {
+		if c.Dead[n.ID] || !c.Core.Shared.VoterLog.Last.Has(n.ID) {
 			continue
 		}
-		a := election.Answer{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Echo: r.Stamp, Lease: r.Lease, Log: c.Core.VoterLog}
+		a := election.Answer{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Echo: r.Stamp, Lease: r.Lease, Log: c.Core.Shared.VoterLog}
 		for _, g := range r.Groups {
 			if g.Asks() {
 				a.Groups = append(a.Groups, election.GroupAnswer{Group: g.Group, Epoch: g.Epoch, Verdict: c.Verdict, Blocked: max(0, c.BlockedUntil.Sub(c.Now))})
@@ -227,7 +227,7 @@ func (c *Cluster) RunAndCommit(d time.Duration) []string {
 			if a := e.Command.Assign; a.Seen == c.State.Assignments[a.Group].Epoch {
 				c.Apply(e.Command)
 				c.Step(core.Proposed{Command: e.Command})
-				assigned = append(assigned, c.Core.NodeName(a.Owner)+" "+a.Reason.String())
+				assigned = append(assigned, c.Core.Shared.NodeName(a.Owner)+" "+a.Reason.String())
 			}
 		}
 	}

@@ -236,7 +236,7 @@ func (l *LAN) Elapsed() time.Duration { return l.Now.Sub(lanStart) }
 // AddWithCheck starts a router whose group has a health check named "c" with the given weight.
 func (l *LAN) AddWithCheck(name string, priority uint8, weight int) *Router {
 	h := l.Add(name, fsm.VRRP{Priority: priority}, PreemptEnabled, 1, 1, Addr)
-	doc := h.Core.State.Document
+	doc := h.Core.Shared.State.Document
 	doc.Checks = []fsm.Check{{Name: "c", File: &fsm.FileCheck{Path: "/x"}, Weight: weight, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1}}
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Checks = []string{"c"}

@@ -91,12 +91,12 @@ func (a *Gratuitous) announce(v View, m Trigger) {
 		// Installing a thousand addresses takes about 10 ms, and so does announcing them. Do both
 		// in parallel, since clients get no reply until the addresses are installed anyway.
 		if !a.opened && len(v.Bound) > vipctl.AnnounceChunk && !v.Def.VMAC {
-			v.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: v.Bound, Until: v.Cutoff})
+			v.Shared.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: v.Bound, Until: v.Cutoff})
 			a.announcedEarly = true
 		}
 		a.opened = true
 	case OnActivated:
-		*a = Gratuitous{since: v.Now, opened: true, announcedEarly: a.announcedEarly}
+		*a = Gratuitous{since: v.Shared.Now, opened: true, announcedEarly: a.announcedEarly}
 	case OnFenceClosed, OnRemoved: // only OnRemoved occurs if the fence could not be closed
 		a.opened, a.announcedEarly = false, false
 	case OnTick:
@@ -149,8 +149,8 @@ func roundSchedule(n, repeat int, refresh time.Duration) (at, duration time.Dura
 // overlap.
 func (a *Gratuitous) runSchedule(v View) {
 	r, repeat, refresh := &a.scheduled, max(v.Def.Announce.Repeat, 1), v.Def.Announce.Refresh
-	if at, duration, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 && v.Now >= a.since.Add(at) {
-		r.remaining, r.unicastNext, r.startedAt, r.duration = v.FilterPresent(v.Bound), r.count == 0, v.Now, duration
+	if at, duration, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 && v.Shared.Now >= a.since.Add(at) {
+		r.remaining, r.unicastNext, r.startedAt, r.duration = v.FilterPresent(v.Bound), r.count == 0, v.Shared.Now, duration
 		if r.count > 0 {
 			r.remaining = r.shuffled(r.remaining)
 		}
@@ -158,7 +158,7 @@ func (a *Gratuitous) runSchedule(v View) {
 	}
 	a.sendChunk(v, r)
 	if at, _, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 {
-		v.WakeAt(core.IfFuture(v.Now, a.since.Add(at)))
+		v.WakeAt(core.IfFuture(v.Shared.Now, a.since.Add(at)))
 	}
 }
 
@@ -185,39 +185,39 @@ func (r *roundState) sendTime(at vipctl.Address, duration time.Duration) electio
 // Pacer.
 func (a *Gratuitous) sendChunk(v View, r *roundState) {
 	r.remaining = v.FilterPresent(r.remaining)
-	if len(r.remaining) == 0 || v.Now >= v.Cutoff {
+	if len(r.remaining) == 0 || v.Shared.Now >= v.Cutoff {
 		r.slot = 0
 		return
 	}
-	if first := r.sendTime(r.remaining[0], r.duration); first > v.Now {
+	if first := r.sendTime(r.remaining[0], r.duration); first > v.Shared.Now {
 		v.WakeAt(first)
 		return
 	}
 	if r.slot == 0 { // reserve a slot behind all earlier announcements
-		r.slot = v.Pacer.reserveBroadcast(v.Now, min(len(r.remaining), vipctl.AnnounceChunk))
+		r.slot = v.Pacer.reserveBroadcast(v.Shared.Now, min(len(r.remaining), vipctl.AnnounceChunk))
 	}
-	if r == &a.scheduled && !r.sentAny && !a.announcedEarly && (r.slot > v.Now || len(r.remaining) > vipctl.AnnounceChunk) {
-		v.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: r.remaining, Until: v.Cutoff})
+	if r == &a.scheduled && !r.sentAny && !a.announcedEarly && (r.slot > v.Shared.Now || len(r.remaining) > vipctl.AnnounceChunk) {
+		v.Shared.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: r.remaining, Until: v.Cutoff})
 		r.sentAny = true
 	}
-	if r.slot > v.Now {
+	if r.slot > v.Shared.Now {
 		v.WakeAt(r.slot)
 		return
 	}
 	r.slot = 0
 	var chunk, rest []vipctl.Address
 	for _, p := range r.remaining {
-		if len(chunk) < vipctl.AnnounceChunk && p.Link == r.remaining[0].Link && !r.sendTime(p, r.duration).After(v.Now) {
+		if len(chunk) < vipctl.AnnounceChunk && p.Link == r.remaining[0].Link && !r.sendTime(p, r.duration).After(v.Shared.Now) {
 			chunk = append(chunk, p)
 		} else {
 			rest = append(rest, p)
 		}
 	}
 	r.remaining = rest
-	v.Emit(core.Announce{Group: v.Def.Name, Addrs: chunk, Until: v.Cutoff, First: r == &a.scheduled && !r.sentAny})
+	v.Shared.Emit(core.Announce{Group: v.Def.Name, Addrs: chunk, Until: v.Cutoff, First: r == &a.scheduled && !r.sentAny})
 	r.sentAny = true
 	if len(rest) > 0 {
-		v.WakeAt(max(v.Now.Add(time.Duration(len(chunk))*addressInterval), r.sendTime(rest[0], r.duration)))
+		v.WakeAt(max(v.Shared.Now.Add(time.Duration(len(chunk))*addressInterval), r.sendTime(rest[0], r.duration)))
 	} else if r.unicastNext {
 		r.unicastNext = false
 		a.unicast.addrs = v.FilterPresent(v.Bound)
@@ -227,24 +227,24 @@ func (a *Gratuitous) sendChunk(v View, r *roundState) {
 // sendUnicast sends the next chunk of unicast announcements to the group's known neighbours.
 func (a *Gratuitous) sendUnicast(v View) {
 	u := &a.unicast
-	if u.inFlight || len(u.addrs) == 0 && u.gen == 0 || v.Now >= v.Cutoff {
+	if u.inFlight || len(u.addrs) == 0 && u.gen == 0 || v.Shared.Now >= v.Cutoff {
 		return
 	}
 	if u.slot == 0 {
-		u.slot = v.Pacer.reserveUnicast(max(v.Now, u.notBefore))
+		u.slot = v.Pacer.reserveUnicast(max(v.Shared.Now, u.notBefore))
 	}
-	if u.slot > v.Now {
+	if u.slot > v.Shared.Now {
 		v.WakeAt(u.slot)
 		return
 	}
 	u.slot = 0
 	e := core.AnnounceUnicast{Group: v.Def.Name, Gen: u.gen, Until: v.Cutoff}
 	if u.gen == 0 {
-		u.gen = v.NextGen()
+		u.gen = v.Shared.NextGen()
 		e.Gen, e.Addrs, u.addrs = u.gen, v.FilterPresent(u.addrs), nil
 	}
 	u.inFlight = true
-	v.Emit(e)
+	v.Shared.Emit(e)
 }
 
 // OnUnicastAnnounced records that a chunk was sent or expired. It returns false if the result

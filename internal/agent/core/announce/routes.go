@@ -55,15 +55,15 @@ func (r *Routes) announce(v View, m Trigger) {
 // returns to its maximum length, so that the next owner can use a shorter one.
 func (r *Routes) update(v View, addrs []vipctl.Address, first bool) {
 	if r.announced == nil {
-		r.since = v.Now
+		r.since = v.Shared.Now
 	}
-	retention := max(fsm.RouteTime, v.RouteRetention+time.Second)
-	if key := (pathKey{v.State.Assignments[v.Def.Name].Epoch, retention}); key != r.shortKey {
-		r.shortKey, r.shortPathLength = key, v.State.PathLength(v.Def.Name, retention)
+	retention := max(fsm.RouteTime, v.Shared.RouteRetention+time.Second)
+	if key := (pathKey{v.Shared.State.Assignments[v.Def.Name].Epoch, retention}); key != r.shortKey {
+		r.shortKey, r.shortPathLength = key, v.Shared.State.PathLength(v.Def.Name, retention)
 	}
 	pathLength := r.shortPathLength
 	if steadyAt := r.since.Add(retention); pathLength < fsm.LongestPath && len(addrs) > 0 {
-		if v.Now < steadyAt {
+		if v.Shared.Now < steadyAt {
 			v.WakeAt(steadyAt)
 		} else {
 			pathLength = fsm.LongestPath
@@ -75,6 +75,6 @@ func (r *Routes) update(v View, addrs []vipctl.Address, first bool) {
 	if slices.Equal(addrs, r.announced) && pathLength == r.pathLength && !first {
 		return
 	}
-	v.Emit(core.AnnounceRoutes{Group: v.Def.Name, Addrs: addrs, PathLength: pathLength, First: first})
+	v.Shared.Emit(core.AnnounceRoutes{Group: v.Def.Name, Addrs: addrs, PathLength: pathLength, First: first})
 	r.announced, r.pathLength = slices.Clone(addrs), pathLength
 }

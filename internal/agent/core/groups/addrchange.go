@@ -83,7 +83,7 @@ func (g *groupView) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bo
 	if _, outranked := g.vrrp.Outranked(); outranked {
 		return false
 	}
-	return !core.OtherNodeOwnsAny(g.State, g.Self.ID, removed)
+	return !core.OtherNodeOwnsAny(g.shared.State, g.shared.Self.ID, removed)
 }
 
 // removeAddresses closes the fence for addresses that leave an open group, and removes them. It
@@ -95,7 +95,7 @@ func (g *group) removeAddresses(addrs []vipctl.Address) {
 		return
 	}
 	addrs = slices.Concat(g.leaving.Addrs, addrs)
-	g.leaving = removal{Resources: core.Resources{Addrs: addrs}, gen: g.NextGen(), resetConns: !g.def.KeepConnections && !g.LifetimeFence}
+	g.leaving = removal{Resources: core.Resources{Addrs: addrs}, gen: g.shared.NextGen(), resetConns: !g.def.KeepConnections && !g.shared.LifetimeFence}
 	g.announcers.LAN.RetainAddrs(g.bound)
 	g.closeFence(addrs)
 	g.watchQueuesFlush(&g.leaving)
@@ -117,7 +117,7 @@ func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 	j := &g.joining
 	for _, s := range g.vrrp.Routers {
 		if !slices.ContainsFunc(oldRouters, func(b *vrouter.VRouter) bool { return b.Link == s.Link && b.Family == s.Family }) {
-			j.listenUntil = g.Now.Add(vrouter.ListenDuration(g.def.VRRP.Interval))
+			j.listenUntil = g.shared.Now.Add(vrouter.ListenDuration(g.def.VRRP.Interval))
 		}
 	}
 	// An address may now resolve to another interface.
@@ -141,9 +141,9 @@ func (g *group) advanceJoining() {
 	if d, ok := g.lease.allowedDeadline(); !ok || !g.canJoin(d) || g.lease.anyHeldElsewhere(j.addrs) || g.isAddressInUse() {
 		return
 	}
-	j.gen = g.NextGen()
+	j.gen = g.shared.NextGen()
 	if toProbe := g.addrsToProbe(j.addrs); !j.conflictFree && len(toProbe) > 0 {
-		g.Emit(core.Probe{Group: g.name, Gen: j.gen, Addrs: toProbe})
+		g.shared.Emit(core.Probe{Group: g.name, Gen: j.gen, Addrs: toProbe})
 		return
 	}
 	g.bound = slices.Concat(g.bound, j.addrs)
@@ -168,7 +168,7 @@ func (g *group) onJoinProbeResult(ev core.Probed) {
 	switch {
 	case ev.Err != nil:
 		g.LogForGroup(core.Error, "cannot ask the LAN whether the address is free", "error", ev.Err)
-		j.notBefore = g.Now.Add(kernelErrorBackoff)
+		j.notBefore = g.shared.Now.Add(kernelErrorBackoff)
 	case ev.MAC != "" && !slices.Contains(core.PlainAddrs(g.addrsToProbe(j.addrs)), ev.Addr):
 		// A VRRP router has since been seen advertising the address.
 	case ev.MAC != "":
@@ -188,7 +188,7 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 		return
 	}
 	g.LogForGroup(core.Info, "addresses joined the group", "epoch", g.epoch, "addresses", core.PlainAddrs(g.joining.addrs))
-	g.announcers.LAN.AddAddrs(g.Now, g.joining.addrs)
+	g.announcers.LAN.AddAddrs(g.shared.Now, g.joining.addrs)
 	g.conflict = conflict{}
 	g.joining.setAddrs(nil)
 	if g.resolved.known {
@@ -202,7 +202,7 @@ func (g *groupView) openDuration() time.Duration {
 	if !g.resolved.known || len(g.joining.addrs) > 0 {
 		return 0
 	}
-	return max(g.Since(g.since), time.Microsecond)
+	return max(g.shared.Since(g.since), time.Microsecond)
 }
 
 // updateDefinition applies a definition that leaves the addresses and interfaces unchanged. It

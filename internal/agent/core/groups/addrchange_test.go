@@ -254,7 +254,7 @@ func TestReleaseWaitsForQueuesToFlush(t *testing.T) {
 		"the fence was shut": {want: 0}, "the lifetime is the fence": {lifetime: true, want: election.GraceBPF}, "it could not be shut": {fails: true, want: election.GraceBPF},
 	} {
 		s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
-		s.Core.LifetimeFence = tt.lifetime
+		s.Core.Shared.LifetimeFence = tt.lifetime
 		before := len(s.Emitted)
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 		if tt.fails {

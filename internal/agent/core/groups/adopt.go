@@ -15,8 +15,8 @@ func (h *Groups) onCleanupDone() {
 		if leftovers := inherited[g.name]; len(leftovers) > 0 {
 			g.adopt(leftovers)
 		} else {
-			g.enterPhase(closing, h.Now)
-			g.removal = removal{goneAt: h.Now}
+			g.enterPhase(closing, h.shared.Now)
+			g.removal = removal{goneAt: h.shared.Now}
 		}
 	}
 }
@@ -33,15 +33,15 @@ func (g *group) adopt(leftovers []core.InheritedAddr) {
 	g.markInstalling(addrs)
 	g.groups.groupTable.byAddr = nil
 	g.inherited = true
-	g.reconcile.nextRefreshAt = g.Now.Add(refreshInterval)
+	g.reconcile.nextRefreshAt = g.shared.Now.Add(refreshInterval)
 	g.resolved.conflictFree = true
 	if !g.resolved.known || !core.InheritedInPlace(g.resolved.addrs, leftovers) {
 		g.closeGroup("device-changed")
 		return
 	}
 	g.bound = g.resolved.addrs
-	g.RenewSoon()
+	g.shared.RenewSoon()
 	g.LogForGroup(core.Info, "the addresses are kept that an earlier life of the daemon held", "epoch", g.epoch,
-		"addresses", core.PlainAddrs(g.bound), "left", g.deadline.Sub(g.Now))
+		"addresses", core.PlainAddrs(g.bound), "left", g.deadline.Sub(g.shared.Now))
 	g.refresh()
 }

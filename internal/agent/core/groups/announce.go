@@ -13,6 +13,6 @@ func (g *groupView) announceView() announce.View {
 	advert := g.def.VRRP
 	advert.Priority = uint8(g.advertPriority())
 	return announce.View{
-		NodeState: g.NodeState, Pacer: &g.groups.pace, Def: g.def, Advert: advert, Bound: g.bound, Cutoff: core.SendCutoff(g.deadline), Group: g,
+		Shared: g.shared, Pacer: &g.groups.pace, Def: g.def, Advert: advert, Bound: g.bound, Cutoff: core.SendCutoff(g.deadline), Group: g,
 	}
 }

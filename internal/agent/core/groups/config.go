@@ -12,12 +12,12 @@ func (h *Groups) MarkAllGroupsDirty() {
 // OnConfigChanged creates, updates and marks as deleted the groups according to a new cluster
 // configuration.
 func (h *Groups) OnConfigChanged() {
-	configured := h.GroupNames()
+	configured := h.shared.GroupNames()
 	for name, g := range h.byName {
 		g.deleted = !configured[name]
 		g.MarkDirty()
 	}
-	for _, def := range h.State.Document.Groups {
+	for _, def := range h.shared.State.Document.Groups {
 		g := h.byName[def.Name]
 		switch {
 		case g == nil:
@@ -31,7 +31,7 @@ func (h *Groups) OnConfigChanged() {
 		}
 	}
 	h.groupTable.byAddr = nil
-	h.healthChecks.setDefinitions(h.State.Document.Checks)
+	h.healthChecks.setDefinitions(h.shared.State.Document.Checks)
 	h.updateRouters()
 }
 

@@ -49,7 +49,7 @@ type healthSummary struct {
 // healthStatus evaluates the group's health checks and tracked interfaces. The result is empty on a
 // witness, which holds no groups and runs no checks.
 func (g *groupView) healthStatus() (out healthSummary) {
-	if g.Self.Role == fsm.Witness {
+	if g.shared.Self.Role == fsm.Witness {
 		return out
 	}
 	for _, name := range g.def.Checks {

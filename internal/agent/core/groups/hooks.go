@@ -15,7 +15,7 @@ func (h *Groups) EmitTransitions() {
 		return
 	}
 	h.AnyGroupAdvanced = false
-	if h.Self.Role == fsm.Witness { // a witness never holds a group
+	if h.shared.Self.Role == fsm.Witness { // a witness never holds a group
 		return
 	}
 	h.forEachMatching(wasAdvanced, func(g *group) {
@@ -29,7 +29,7 @@ func (h *Groups) EmitTransitions() {
 			return
 		}
 		epoch := g.assignment().Epoch
-		h.Emit(core.Transition{Group: g.name, To: to, From: g.notified.state, Epoch: epoch, Reason: reason, Addresses: g.def.Addresses})
+		h.shared.Emit(core.Transition{Group: g.name, To: to, From: g.notified.state, Epoch: epoch, Reason: reason, Addresses: g.def.Addresses})
 		g.notified.state, g.notified.rerun = to, false
 	})
 }
@@ -78,7 +78,7 @@ type quorumTracker struct{ everReached, lost bool }
 // WatchQuorum reruns the hooks of all groups when this node regains a quorum. Actions that the
 // hooks took during the partition may have had no effect, or taken effect too late.
 func (h *Groups) WatchQuorum() {
-	reachable := h.HasQuorum()
+	reachable := h.shared.HasQuorum()
 	if reachable && h.quorum.lost {
 		h.rerunHooks(func(*group) bool { return true })
 	}
@@ -89,7 +89,7 @@ func (h *Groups) WatchQuorum() {
 // had not announced a shutdown, the hooks of the active groups run again, because the peer may
 // meanwhile have changed external state such as cloud routes.
 func (h *Groups) OnPeerReturned(from fsm.InstanceID) {
-	if p := h.Peers[from]; p != nil && !p.Health.Stopping && h.IsUnreachable(h.Now, from) {
+	if p := h.shared.Peers[from]; p != nil && !p.Health.Stopping && h.shared.IsUnreachable(h.shared.Now, from) {
 		h.rerunHooks(func(g *group) bool { return g.phase == active })
 	}
 }

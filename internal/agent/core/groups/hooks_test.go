@@ -74,7 +74,7 @@ func TestTransitionsComeLast(t *testing.T) {
 // A witness holds no groups, so it must emit no transitions.
 func TestWitnessHasNoTransitions(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
-	s.Core.Self.Role = fsm.Witness
+	s.Core.Shared.Self.Role = fsm.Witness
 	s.Form(coretest.Document())
 	s.WantTransitions("on a witness", func() { s.Advance(time.Second); s.Step(LinkChanged{Name: "eth0"}) })
 }

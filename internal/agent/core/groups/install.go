@@ -49,7 +49,7 @@ type installState struct {
 
 // markInstalling records that the whole group is being installed, under a new generation.
 func (g *group) markInstalling(addrs []vipctl.Address) {
-	g.gen, g.bound, g.routesAndRules = g.NextGen(), addrs, routesAndRulesFor(g.def, g.resolved.addrs)
+	g.gen, g.bound, g.routesAndRules = g.shared.NextGen(), addrs, routesAndRulesFor(g.def, g.resolved.addrs)
 }
 
 // ensureRequest returns the effect that installs the given addresses together with the group's

@@ -21,7 +21,7 @@ func (h *Groups) onLinkChange(ev core.LinkChanged) {
 	wasDown, known := h.IsDown(ev.Name)
 	oldMAC := h.Ports.UpdateLink(ev)
 	if oldMAC != "" && inUse { // neighbours do not notice a new MAC address on their own
-		h.Log(core.Warn, "a device has another hardware address; what is held there is announced again", "link", ev.Name, "was", oldMAC, "is", ev.MAC)
+		h.shared.Log(core.Warn, "a device has another hardware address; what is held there is announced again", "link", ev.Name, "was", oldMAC, "is", ev.MAC)
 		h.reannounce(ev.Name)
 	}
 	if ev.Deleted && !inUse {
@@ -33,7 +33,7 @@ func (h *Groups) onLinkChange(ev core.LinkChanged) {
 	if !inUse {
 		// Container interfaces can appear and disappear by the hundred. A new interface may be the
 		// one that an unresolved group needs, but one retry in the near future covers them all.
-		h.nextResolveAt = min(h.nextResolveAt, h.Now)
+		h.nextResolveAt = min(h.nextResolveAt, h.shared.Now)
 		return
 	}
 	h.updateRouters()
@@ -82,10 +82,10 @@ func (h *Groups) isLinkAwaited(link string) bool {
 
 // retryResolveIfDue periodically repeats the interface lookup for unresolved groups.
 func (h *Groups) retryResolveIfDue() {
-	if h.Now < h.nextResolveAt {
+	if h.shared.Now < h.nextResolveAt {
 		return
 	}
-	h.nextResolveAt = h.Now.Add(resolveInterval)
+	h.nextResolveAt = h.shared.Now.Add(resolveInterval)
 	for _, g := range h.all() {
 		if !g.resolved.known {
 			g.resolveLinks()
@@ -95,13 +95,13 @@ func (h *Groups) retryResolveIfDue() {
 
 // resolveLinks requests a lookup of the interfaces on which the group's addresses belong.
 func (g *group) resolveLinks() {
-	g.resolved.gen = g.NextGen()
+	g.resolved.gen = g.shared.NextGen()
 	req := core.ResolveLinks{Group: *g.def, Gen: g.resolved.gen}
 	// Open but unresolved: the configuration changed and the remaining addresses are still served.
 	if g.resolved.known || g.isOpen() {
 		req.Current = g.resolved.addrs
 	}
-	g.Emit(req)
+	g.shared.Emit(req)
 }
 
 // onResolved handles the result of a core.ResolveLinks. It closes an open group whose addresses now
@@ -114,7 +114,7 @@ func (h *Groups) onResolved(ev core.LinksResolved) {
 	g.MarkDirty()
 	if ev.Err != nil {
 		// A witness needs no interface.
-		if h.Self.Role != fsm.Witness && (g.resolved.known || g.resolved.err != ev.Err.Error()) {
+		if h.shared.Self.Role != fsm.Witness && (g.resolved.known || g.resolved.err != ev.Err.Error()) {
 			g.LogForGroup(core.Warn, "no device for the group on this host", "error", ev.Err)
 		}
 		g.resolved.known, g.resolved.pending, g.resolved.err = false, false, ev.Err.Error()

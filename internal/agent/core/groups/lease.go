@@ -47,14 +47,14 @@ const standaloneLifetime = 10 * time.Second
 // allowedDeadline returns until when the group may be held, and whether it may be held now. Its
 // counterpart earliestStart returns from when the group may be held.
 func (l *groupLease) allowedDeadline() (until election.Instant, ok bool) {
-	if l.Unfenced {
-		return (l.Now - l.Now%election.Instant(time.Second)).Add(standaloneLifetime), true
+	if l.shared.Unfenced {
+		return (l.shared.Now - l.shared.Now%election.Instant(time.Second)).Add(standaloneLifetime), true
 	}
-	return l.replies.Deadline(l.Now, l.VoterLog)
+	return l.replies.Deadline(l.shared.Now, l.shared.VoterLog)
 }
 
 func (l *groupLease) earliestStart() (from election.Instant, ok bool) {
-	return l.replies.NextStart(l.Now, l.VoterLog)
+	return l.replies.NextStart(l.shared.Now, l.shared.VoterLog)
 }
 
 // updateEpoch records the applied epoch and reports whether it has changed. The current deadline
@@ -73,12 +73,12 @@ func (l *groupLease) updateEpoch(epoch uint64) bool {
 // extended. reconfirmed reports that a majority has confirmed a group that was held unconfirmed
 // until now.
 func (l *groupLease) extend() (moved, reconfirmed bool) {
-	if l.Now >= l.deadline {
+	if l.shared.Now >= l.deadline {
 		return false, false
 	}
 	var d election.Instant
 	// Otherwise no reply could move the deadline.
-	ok := l.Unfenced || l.replies.Latest().After(l.deadline)
+	ok := l.shared.Unfenced || l.replies.Latest().After(l.deadline)
 	if ok {
 		d, ok = l.allowedDeadline()
 	}
@@ -87,7 +87,7 @@ func (l *groupLease) extend() (moved, reconfirmed bool) {
 		l.markConfirmed()
 		reconfirmed = l.clearUnconfirmed("a majority confirms the group again that was held without proof")
 	case l.canExtendUnconfirmed():
-		d = l.Now.Add(l.Lease)
+		d = l.shared.Now.Add(l.shared.Lease)
 		l.groups.lastUnconfirmedDeadline = max(l.groups.lastUnconfirmedDeadline, d)
 		l.markUnconfirmed()
 	default:
@@ -104,16 +104,16 @@ func (l *groupLease) extend() (moved, reconfirmed bool) {
 // out an expired deadline.
 func (l *groupLease) canExtendUnconfirmed() bool {
 	switch {
-	case !holdsOnQuorumLoss(l.def), !nodeMayHoldUnconfirmed(l.NodeState), l.phase != active:
+	case !holdsOnQuorumLoss(l.def), !nodeMayHoldUnconfirmed(l.shared), l.phase != active:
 		return false
 	case l.confirmedEpoch != l.epoch, l.isStale(): // a newer epoch exists than the confirmed one
 		return false
-	case l.Now < l.unconfirmedExtensionAt():
+	case l.shared.Now < l.unconfirmedExtensionAt():
 		return false
-	case l.unconfirmedSince == 0 && l.Since(l.groups.lastLateTickAt) < l.Lease:
+	case l.unconfirmedSince == 0 && l.shared.Since(l.groups.lastLateTickAt) < l.shared.Lease:
 		return false
 	}
-	return !l.HasFreshQuorum()
+	return !l.shared.HasFreshQuorum()
 }
 
 // holdsOnQuorumLoss reports whether the group is configured with on_quorum_loss: hold. By default a
@@ -134,23 +134,23 @@ func nodeMayHoldUnconfirmed(s *core.NodeState) bool { return !s.IsSelfRemoved() 
 // Later ones need not wait that long.
 func (l *groupLease) unconfirmedExtensionAt() election.Instant {
 	if l.unconfirmedSince != 0 {
-		return l.deadline.Add(l.RenewInterval/2 - l.Lease)
+		return l.deadline.Add(l.shared.RenewInterval/2 - l.shared.Lease)
 	}
-	return l.deadline.Add(-l.RenewInterval / 2)
+	return l.deadline.Add(-l.shared.RenewInterval / 2)
 }
 
 // markUnconfirmed records that the group is held unconfirmed. It logs an error the first time and
 // then once per unconfirmedLogInterval.
 func (l *groupLease) markUnconfirmed() {
 	if l.unconfirmedSince == 0 {
-		l.unconfirmedSince = l.Now
-	} else if l.Since(l.unconfirmedLoggedAt) < unconfirmedLogInterval {
+		l.unconfirmedSince = l.shared.Now
+	} else if l.shared.Since(l.unconfirmedLoggedAt) < unconfirmedLogInterval {
 		return
 	}
-	l.unconfirmedLoggedAt = l.Now
+	l.unconfirmedLoggedAt = l.shared.Now
 	l.LogForGroup(core.Error, "no majority of voters is heard, and the group is held WITHOUT PROOF (on_quorum_loss: hold): "+
 		"on the other side of a cut another node may answer for the same addresses", "epoch", l.epoch,
-		"addresses", l.def.Addresses, "for", l.Since(l.unconfirmedSince))
+		"addresses", l.def.Addresses, "for", l.shared.Since(l.unconfirmedSince))
 }
 
 // clearUnconfirmed records that the group is no longer held unconfirmed, and logs msg. It does
@@ -159,7 +159,7 @@ func (l *groupLease) clearUnconfirmed(msg string) bool {
 	if l.unconfirmedSince == 0 {
 		return false
 	}
-	l.LogForGroup(core.Warn, msg, "epoch", l.epoch, "for", l.Since(l.unconfirmedSince))
+	l.LogForGroup(core.Warn, msg, "epoch", l.epoch, "for", l.shared.Since(l.unconfirmedSince))
 	l.unconfirmedSince, l.unconfirmedLoggedAt = 0, 0
 	return true
 }
@@ -168,7 +168,7 @@ func (l *groupLease) clearUnconfirmed(msg string) bool {
 func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 	switch ga.Verdict {
 	case election.Confirmed:
-		l.replies.Confirm(l.Now, a, ga)
+		l.replies.Confirm(l.shared.Now, a, ga)
 	case election.Stale:
 		l.onStaleReply(a, ga)
 	case election.Renewed: // a confirmed group is held until this node applies the new epoch
@@ -187,15 +187,15 @@ func (l *groupLease) isReplyRelevant(a election.Answer, ga election.GroupAnswer)
 	if ga.Verdict != election.Confirmed || l.phase != active || l.confirmedEpoch != l.epoch || l.unconfirmedSince != 0 {
 		return true
 	}
-	singleVoter := len(l.VoterLog.Last.Voters) == 1
-	return a.Echo.At.Add(a.Lease).After(l.deadline) && (singleVoter || a.From != l.Self.ID)
+	singleVoter := len(l.shared.VoterLog.Last.Voters) == 1
+	return a.Echo.At.Add(a.Lease).After(l.deadline) && (singleVoter || a.From != l.shared.Self.ID)
 }
 
 // onStaleReply handles a reply from a voter that has applied a newer epoch than the requested one.
 // The group has been reassigned, so the epoch is marked stale and this node releases the group.
 func (l *groupLease) onStaleReply(a election.Answer, ga election.GroupAnswer) {
-	if ga.Epoch == l.epoch && a.Echo.Boot == l.Boot && l.markStale() {
-		l.LogForGroup(core.Info, "a voter knows a newer owner", "epoch", l.epoch, "voter", l.NodeName(a.From))
+	if ga.Epoch == l.epoch && a.Echo.Boot == l.shared.Boot && l.markStale() {
+		l.LogForGroup(core.Info, "a voter knows a newer owner", "epoch", l.epoch, "voter", l.shared.NodeName(a.From))
 	}
 }
 
@@ -210,24 +210,24 @@ type refusal struct {
 // onRefusal records a voter's refusal and logs it once per epoch.
 func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 	if l.refusal.loggedEpoch == l.epoch {
-		l.refusal.lastSeenAt = l.Now
+		l.refusal.lastSeenAt = l.shared.Now
 		return
 	}
-	msg := fmt.Sprintf("voter %s refuses this node's lease: with its grace it is longer than the %v that the cluster allows", l.NodeName(a.From), l.State.Document.MaxHold)
+	msg := fmt.Sprintf("voter %s refuses this node's lease: with its grace it is longer than the %v that the cluster allows", l.shared.NodeName(a.From), l.shared.State.Document.MaxHold)
 	if ga.Verdict == election.Cloned {
 		msg = fmt.Sprintf("voter %s hears this instance id from two machines: one data_dir was copied to another host; "+
-			"stop one of them and give it an empty data_dir", l.NodeName(a.From))
+			"stop one of them and give it an empty data_dir", l.shared.NodeName(a.From))
 	}
-	l.refusal = refusal{msg, l.Now, l.epoch}
+	l.refusal = refusal{msg, l.shared.Now, l.epoch}
 	l.LogForGroup(core.Error, msg)
 }
 
 // release makes the group idle and queues a release for the voters. The fence must be closed and
 // the group's resources must be gone from the host.
 func (l *groupLease) release() {
-	l.enterPhase(idle, l.Now)
+	l.enterPhase(idle, l.shared.Now)
 	l.deadline = 0
-	l.releasedAt, l.repeatUntil = l.Now, max(l.Now, l.groups.PreviousRun.InheritedUntil()).Add(l.Lease)
+	l.releasedAt, l.repeatUntil = l.shared.Now, max(l.shared.Now, l.groups.PreviousRun.InheritedUntil()).Add(l.shared.Lease)
 	l.invalidateReplies()
 	l.groups.pendingReleases = append(l.groups.pendingReleases, l)
 }
@@ -236,7 +236,7 @@ func (l *groupLease) release() {
 // yet to arrive.
 func (l *groupLease) invalidateReplies() {
 	l.groups.voters.InvalidateRequests()
-	l.replies.Released(l.Now)
+	l.replies.Released(l.shared.Now)
 }
 
 // releaseStamp returns the instant at which the group was released. Every retransmission of the
@@ -250,7 +250,7 @@ func (l *groupLease) releaseStamp() election.Instant { return l.releasedAt }
 func (l *groupLease) updateHeldElsewhere() bool {
 	prevCount := len(l.heldElsewhere)
 	l.heldElsewhere = nil
-	for _, h := range l.State.Awaited(l.def, l.Self.ID) {
+	for _, h := range l.shared.State.Awaited(l.def, l.shared.Self.ID) {
 		l.heldElsewhere = append(l.heldElsewhere, h.Addresses...)
 	}
 	return len(l.heldElsewhere) != prevCount
@@ -279,7 +279,7 @@ func (l *groupLease) setQueueDelay(wait vipctl.Wait) (moved bool) {
 //quorate:rule queue-lengthened
 func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {
 	l.invalidateReplies()
-	l.RenewSoon()
+	l.shared.RenewSoon()
 	l.MarkDirty()
 	if l.isOpen() {
 		l.deadline = l.deadline.Add(-by)
@@ -291,5 +291,5 @@ func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {
 // wait. Voters confirm no lease bound above the configured maximum, so this node cannot hold a
 // group on such an interface.
 func (l *groupLease) isQueueDelayTooLong() bool {
-	return l.queueDelay.For > election.GraceBPF && l.Lease+l.groups.graceFor(l.queueDelay.For) > l.State.Document.MaxHold
+	return l.queueDelay.For > election.GraceBPF && l.shared.Lease+l.groups.graceFor(l.queueDelay.For) > l.shared.State.Document.MaxHold
 }

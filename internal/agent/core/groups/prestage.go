@@ -33,7 +33,7 @@ type prestageState struct {
 func (g *group) maybePrestage() {
 	start, known := g.lease.earliestStart()
 	g.WakeAt(start)
-	margin := election.NoteOutlasts(g.Lease, g.Grace)
+	margin := election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
 	from := start.Add(-margin)
 	ownerLost := g.assignment().Reason == fsm.ReasonLost && g.prestagedEpoch != g.epoch && g.confirmedEpoch != g.epoch
 	if g.prestaged.gen != 0 || g.isAddressInUse() || !g.canPrestage() || !known && !ownerLost || known && g.wakeIfFuture(from) {
@@ -41,7 +41,7 @@ func (g *group) maybePrestage() {
 	}
 	// The group has no deadline, so this closes the fence first.
 	g.install()
-	until := g.Now.Add(margin + g.RenewInterval) // leaves time to repeat a lost renewal
+	until := g.shared.Now.Add(margin + g.shared.RenewInterval) // leaves time to repeat a lost renewal
 	g.prestaged, g.prestagedEpoch = prestageState{gen: g.gen, until: until}, g.epoch
 	g.WakeAt(until)
 }
@@ -51,7 +51,7 @@ func (g *group) maybePrestage() {
 // on_quorum_loss: hold, the previous owner may keep serving after its lease. With a virtual MAC
 // address, the VMAC interface may only be up on the host that serves the group.
 func (g *groupView) canPrestage() bool {
-	return g.IsFenced() && !g.def.VMAC && !holdsOnQuorumLoss(g.def) && g.vrrpBlockReason() == "" && !g.needsProbe()
+	return g.shared.IsFenced() && !g.def.VMAC && !holdsOnQuorumLoss(g.def) && g.vrrpBlockReason() == "" && !g.needsProbe()
 }
 
 // shouldStayPrestaged reports whether the group is still expected to open soon with exactly the
@@ -59,8 +59,8 @@ func (g *groupView) canPrestage() bool {
 func (g *group) shouldStayPrestaged() bool {
 	g.wakeIfFuture(g.prestaged.until)
 	start, known := g.lease.earliestStart()
-	soon := g.Now < g.prestaged.until || known && start.Sub(g.Now) <= election.NoteOutlasts(g.Lease, g.Grace)
-	return soon && g.fault.until <= g.Now && g.resolved.known && g.canPrestage() &&
+	soon := g.shared.Now < g.prestaged.until || known && start.Sub(g.shared.Now) <= election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
+	return soon && g.fault.until <= g.shared.Now && g.resolved.known && g.canPrestage() &&
 		slices.Equal(g.bound, g.resolved.addrs) && slices.Equal(g.routesAndRules, routesAndRulesFor(g.def, g.resolved.addrs))
 }
 
@@ -76,9 +76,9 @@ func (g *group) cancelPrestage() {
 // here, and nil otherwise. It also returns nil once the group has waited for a whole lease: the
 // previous owner then appears to be still serving, and clients should be routed there.
 func (g *groupView) UpcomingAddrs() []vipctl.Address {
-	until := g.since.Add(g.Lease)
+	until := g.since.Add(g.shared.Lease)
 	_, wants := g.shouldHold()
-	if g.phase != waiting || !wants || g.Now >= until || g.fault.until > g.Now || !g.resolved.known || g.isAddressInUse() || !g.canPrestage() {
+	if g.phase != waiting || !wants || g.shared.Now >= until || g.fault.until > g.shared.Now || !g.resolved.known || g.isAddressInUse() || !g.canPrestage() {
 		return nil
 	}
 	g.WakeAt(until)

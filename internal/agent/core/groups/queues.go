@@ -24,20 +24,20 @@ func (h *Groups) UpdateQueueDelays() {
 	for _, g := range h.all() {
 		prev, wait := g.lease.queueDelay, g.maxQueueDelay(g.resolved.addrs, g.bound, g.leaving.Addrs)
 		// Otherwise this step closes the group.
-		if g.lease.setQueueDelay(wait) && g.deadline > h.Now {
+		if g.lease.setQueueDelay(wait) && g.deadline > h.shared.Now {
 			g.writeDeadline(g.bound)
 		}
 		h.hasSlowQueue = h.hasSlowQueue || wait.For > 0
 		if wait != prev && g.lease.isQueueDelayTooLong() {
 			g.LogForGroup(core.Error, "a queue of this host holds frames back for longer than the cluster lets a lease be; the group is not held here",
-				"device", wait.Device, "queue", wait.Kind, "for", wait.For, "bound", h.State.Document.MaxHold-h.Lease)
+				"device", wait.Device, "queue", wait.Kind, "for", wait.For, "bound", h.shared.State.Document.MaxHold-h.shared.Lease)
 			h.onEligibilityChanged()
 		} else if wait.For < prev.For {
 			g.MarkDirty()
 		}
 	}
 	if after := h.GracePeriod(); after != before {
-		h.Log(core.Info, "frames can wait for another time in queues below the fence; who takes over from this node waits for them", "grace", after, "was", before)
+		h.shared.Log(core.Info, "frames can wait for another time in queues below the fence; who takes over from this node waits for them", "grace", after, "was", before)
 	}
 }
 
@@ -49,7 +49,7 @@ func (h *Groups) UpdateQueueDelays() {
 //quorate:rule queue-of-routes
 func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.Wait {
 	if g.def.Routed() || g.phase == closing && g.removal.routed {
-		return g.groups.queues.MaxDelay(g.Now)
+		return g.groups.queues.MaxDelay(g.shared.Now)
 	}
 	return g.maxLinkQueueDelay(addrLists)
 }
@@ -58,7 +58,7 @@ func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.Wait {
 func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.Wait) {
 	for _, addrs := range addrLists {
 		for _, p := range addrs {
-			if w := g.groups.queues.Delay(g.Now, p.Link); w.For > longest.For {
+			if w := g.groups.queues.Delay(g.shared.Now, p.Link); w.For > longest.For {
 				longest = w
 			}
 		}
@@ -79,7 +79,7 @@ func (g *group) watchQueuesFlush(r *removal) {
 			links = g.groups.queues.Links()
 		}
 		slices.Sort(links)
-		g.Emit(core.DrainQueues{Group: g.name, Gen: r.gen, Links: slices.Compact(links), Timeout: wait})
+		g.shared.Emit(core.DrainQueues{Group: g.name, Gen: r.gen, Links: slices.Compact(links), Timeout: wait})
 	}
 }
 
@@ -92,7 +92,7 @@ func (h *Groups) onQueuesFlushed(ev core.QueuesDrained) {
 	}
 	for _, r := range []*removal{&g.removal, &g.leaving} {
 		if r.gen == ev.Gen {
-			r.drainedAt = h.Now
+			r.drainedAt = h.shared.Now
 			g.MarkDirty()
 		}
 	}

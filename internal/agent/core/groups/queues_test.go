@@ -31,7 +31,7 @@ func TestQueueDelayExceedsLeaseBound(t *testing.T) {
 		t.Errorf("the status names as the problem: %q", problem)
 	}
 	grace := func() float64 { return s.Core.Status(s.Now).GraceMS }
-	if got := grace(); got != election.Millis(s.Core.Grace) {
+	if got := grace(); got != election.Millis(s.Core.Shared.Grace) {
 		t.Errorf("a grace of %v ms is stated, want that of other devices", got)
 	}
 	queued(20 * time.Millisecond)

@@ -66,19 +66,19 @@ type reconcilePass struct {
 // reconcileIfDue starts one reconciliation for all groups if one is due and none is running. With
 // the BPF fence, where address lifetimes are only a backup, the pass also refreshes them.
 func (h *Groups) reconcileIfDue() {
-	if !h.isCleanupDone() || h.reconciliation.activeGens != nil || h.Now < h.reconciliation.dueAt {
+	if !h.isCleanupDone() || h.reconciliation.activeGens != nil || h.shared.Now < h.reconciliation.dueAt {
 		return
 	}
-	h.reconciliation = reconcilePass{dueAt: h.Now.Add(reconcileInterval), activeGens: map[string]uint64{}}
-	e := core.Reconcile{VIPs: h.State.Document.Addrs()}
+	h.reconciliation = reconcilePass{dueAt: h.shared.Now.Add(reconcileInterval), activeGens: map[string]uint64{}}
+	e := core.Reconcile{VIPs: h.shared.State.Document.Addrs()}
 	for _, g := range h.all() {
 		if g.phase == active {
 			h.reconciliation.activeGens[g.name] = g.gen
-			renew := !h.LifetimeFence && g.reconcile.startRefreshIfDue(h.Now)
+			renew := !h.shared.LifetimeFence && g.reconcile.startRefreshIfDue(h.shared.Now)
 			e.Want = append(e.Want, core.Desired{Ensure: g.ensureRequest(g.FilterPresent(g.bound), g.gen), RefreshLifetime: renew})
 		}
 	}
-	h.Emit(e)
+	h.shared.Emit(e)
 }
 
 // onReconcileResult handles the result of a reconciliation: the differences that the host worker
@@ -87,7 +87,7 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 	activeGens := h.reconciliation.activeGens
 	h.reconciliation.activeGens = nil
 	if ev.Err != nil {
-		h.Log(core.Warn, "cannot see what is on this host", "error", ev.Err)
+		h.shared.Log(core.Warn, "cannot see what is on this host", "error", ev.Err)
 		for _, g := range h.all() {
 			if g.phase == active {
 				g.onRefreshResult(core.EnsureResult{Err: ev.Err})
@@ -107,7 +107,7 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 			}
 		}
 	}
-	if !h.Unfenced && h.VIPBlocklist.Update(ev.Foreign, ev.Loopback, ev.ManualVIPs) {
+	if !h.shared.Unfenced && h.VIPBlocklist.Update(ev.Foreign, ev.Loopback, ev.ManualVIPs) {
 		h.onEligibilityChanged()
 	}
 	for _, group := range ev.Groups {
@@ -149,7 +149,7 @@ func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 func (g *group) onRefreshResult(ev core.EnsureResult) {
 	g.obsoleteRoutesAndRules = slicesx.Difference(g.obsoleteRoutesAndRules, ev.Removed.RoutesAndRules)
 	switch {
-	case !g.reconcile.recordResult(g.Now, ev):
+	case !g.reconcile.recordResult(g.shared.Now, ev):
 		g.LogForGroup(core.Error, "the kernel does not keep the address", "error", ev.Err)
 		g.markIneligible(election.UnfitKernel, ev.Err, kernelErrorBackoff)
 		g.closeGroup(election.UnfitKernel.String())
@@ -180,7 +180,7 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 			// The kernel may also remove it from the correct interface.
 			req := g.ensureRequest(g.bound, g.gen)
 			req.Remove.Addrs = []vipctl.Address{p}
-			h.Emit(req)
+			h.shared.Emit(req)
 			return
 		case !slices.Contains(g.def.Addrs(), addr), g.phase == binding, g.phase == closing, h.isAddressManaged(p):
 			continue
@@ -189,7 +189,7 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 		// The address has not joined the group yet; its entry stays closed until then.
 		if g.phase == active {
 			g.closeFence([]vipctl.Address{p})
-			h.Emit(core.Ensure{Group: g.name, Remove: core.Resources{Addrs: []vipctl.Address{p}}})
+			h.shared.Emit(core.Ensure{Group: g.name, Remove: core.Resources{Addrs: []vipctl.Address{p}}})
 		} else {
 			g.purge([]vipctl.Address{p})
 		}
@@ -223,7 +223,7 @@ func (g *group) purge(addrs []vipctl.Address) {
 func (g *group) refresh() {
 	req := g.ensureRequest(g.bound, g.gen)
 	req.Remove.RoutesAndRules = g.obsoleteRoutesAndRules
-	g.Emit(req)
+	g.shared.Emit(req)
 }
 
 // onAddressGone starts a reconciliation immediately if an address of an active group was removed

@@ -43,7 +43,7 @@ type previousOwner struct {
 // relay packets to a previous owner that may still have established connections.
 func (g *groupView) shouldRelayForPreviousOwner() bool {
 	prev := &g.prevOwner
-	return g.def.KeepFor > 0 && g.CanRelay && g.IsFenced() && !prev.id.IsZero() && prev.id != g.Self.ID && g.Since(prev.since) < g.def.KeepFor
+	return g.def.KeepFor > 0 && g.shared.CanRelay && g.shared.IsFenced() && !prev.id.IsZero() && prev.id != g.shared.Self.ID && g.shared.Since(prev.since) < g.def.KeepFor
 }
 
 // tryKeepConnections handles a planned move of a group with keep_connections: it arranges for the
@@ -52,12 +52,12 @@ func (g *groupView) shouldRelayForPreviousOwner() bool {
 // owner can relay packets, that both nodes reach each other on the group's LAN, and that the fence
 // hides the connections from all other hosts.
 func (g *group) tryKeepConnections(reason string) bool {
-	if g.def.KeepFor == 0 || g.prevOwner.id != g.Self.ID {
+	if g.def.KeepFor == 0 || g.prevOwner.id != g.shared.Self.ID {
 		return false
 	}
 	next := g.assignment().Owner
 	obstacle := ""
-	switch p := g.Peer(next); {
+	switch p := g.shared.Peer(next); {
 	case g.canSendWithoutLease():
 		obstacle = "this host may speak for the group without owning it (speaks_for), so the LAN would hear two owners"
 	case len(g.leaving.Addrs) > 0:
@@ -70,10 +70,10 @@ func (g *group) tryKeepConnections(reason string) bool {
 		obstacle = "the two are not heard on the same LAN"
 	}
 	if obstacle != "" {
-		g.LogForGroup(core.Warn, "open connections are reset, although the group has keep_connections", "next", g.NodeName(next), "reason", obstacle)
+		g.LogForGroup(core.Warn, "open connections are reset, although the group has keep_connections", "next", g.shared.NodeName(next), "reason", obstacle)
 		return false
 	}
-	g.relay = relayState{addrs: g.bound, until: g.Now.Add(g.def.KeepFor), nextPollAt: g.Now.Add(firstRelayPollDelay), connCount: 1}
+	g.relay = relayState{addrs: g.bound, until: g.shared.Now.Add(g.def.KeepFor), nextPollAt: g.shared.Now.Add(firstRelayPollDelay), connCount: 1}
 	g.LogForGroup(core.Info, "open connections go on here behind the next owner", "for", g.def.KeepFor)
 	g.closeGroup(reason)
 	return true
@@ -84,7 +84,7 @@ func (g *group) tryKeepConnections(reason string) bool {
 //
 //quorate:rule kept-silent
 func (g *groupView) canSendWithoutLease() bool {
-	return slices.Contains(slices.Concat(g.SpeaksFor, g.groups.VIPBlocklist.RealServerGroups()), g.def.Name)
+	return slices.Contains(slices.Concat(g.shared.SpeaksFor, g.groups.VIPBlocklist.RealServerGroups()), g.def.Name)
 }
 
 // advanceRelay polls the relayed connections when a poll is due. It stops the relay when
@@ -96,13 +96,13 @@ func (g *group) advanceRelay() {
 		return
 	}
 	if !g.shouldContinueRelay() {
-		relay.stopGen = g.NextGen()
-		g.Emit(core.StopRelay{Group: g.name, Gen: relay.stopGen, Addrs: relay.addrs})
+		relay.stopGen = g.shared.NextGen()
+		g.shared.Emit(core.StopRelay{Group: g.name, Gen: relay.stopGen, Addrs: relay.addrs})
 		return
 	}
-	if g.Now >= relay.nextPollAt {
-		g.Emit(core.PollRelay{Group: g.name, Addrs: relay.addrs})
-		relay.nextPollAt = g.Now.Add(min(relayPollInterval, max(firstRelayPollDelay, 2*g.Since(g.since))))
+	if g.shared.Now >= relay.nextPollAt {
+		g.shared.Emit(core.PollRelay{Group: g.name, Addrs: relay.addrs})
+		relay.nextPollAt = g.shared.Now.Add(min(relayPollInterval, max(firstRelayPollDelay, 2*g.shared.Since(g.since))))
 	}
 	g.WakeAt(min(relay.nextPollAt, relay.until))
 }
@@ -113,8 +113,8 @@ func (g *groupView) shouldContinueRelay() bool {
 	if _, removed := core.PartitionAddrs(relay.addrs, *g.def); len(removed) > 0 {
 		return false
 	}
-	return relay.connCount > 0 && g.Now < relay.until && g.def.KeepFor > 0 && !g.deleted && (g.prevOwner.id == g.Self.ID || g.isOwner()) &&
-		!g.groups.SkipConnectionWait && !g.groups.isFenceMissing() && g.groups.manualReleaseUntil <= g.Now
+	return relay.connCount > 0 && g.shared.Now < relay.until && g.def.KeepFor > 0 && !g.deleted && (g.prevOwner.id == g.shared.Self.ID || g.isOwner()) &&
+		!g.groups.SkipConnectionWait && !g.groups.isFenceMissing() && g.groups.manualReleaseUntil <= g.shared.Now
 }
 
 // onRelayStopped handles the result of a core.StopRelay. On success it clears the relay state, and
@@ -124,13 +124,13 @@ func (h *Groups) onRelayStopped(ev core.RelayStopped) {
 	if g == nil || g.relay.stopGen != ev.Gen {
 		return
 	}
-	h.SetProblem("connections of "+ev.Group+" that went on here cannot be ended, and the fence stays until they are", ev.Err)
+	h.shared.SetProblem("connections of "+ev.Group+" that went on here cannot be ended, and the fence stays until they are", ev.Err)
 	if ev.Err == nil {
 		g.LogForGroup(core.Info, "no connection of the group goes on here any more")
 		g.relay = relayState{}
 		g.MarkDirty()
 		return
 	}
-	g.relay.stopGen, g.relay.until = 0, h.Now
-	g.WakeAt(h.Now.Add(removeRetryInterval))
+	g.relay.stopGen, g.relay.until = 0, h.shared.Now
+	g.WakeAt(h.shared.Now.Add(removeRetryInterval))
 }

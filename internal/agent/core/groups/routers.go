@@ -21,7 +21,7 @@ func (g *group) routerView() vrouter.View {
 
 // readOnlyRouterView is like routerView, but only for queries that change nothing.
 func (g *groupView) readOnlyRouterView() vrouter.View {
-	return vrouter.View{Set: &g.vrrp, NodeState: g.NodeState, Ports: g.groups.Ports, Def: g.def, Priority: g.advertPriority(), Open: g.isOpen(), Active: g.phase == active}
+	return vrouter.View{Set: &g.vrrp, Shared: g.shared, Ports: g.groups.Ports, Def: g.def, Priority: g.advertPriority(), Open: g.isOpen(), Active: g.phase == active}
 }
 
 func (g *group) AdvertiseNow(addrs []vipctl.Address) {
@@ -84,9 +84,9 @@ func (h *Groups) updateRouters() {
 // onAdvertSourceChanged handles a change of the source address of this host's adverts, including
 // the loss of any usable source.
 func (h *Groups) onAdvertSourceChanged(ev core.SourceChanged) {
-	h.Ports.UpdateSource(h.Now, ev)
+	h.Ports.UpdateSource(h.shared.Now, ev)
 	h.updateRouters()
-	h.RenewSoon() // peers must recognise these adverts as this node's
+	h.shared.RenewSoon() // peers must recognise these adverts as this node's
 }
 
 // RefreshClusterAdvertSources tells the VRRP speaker and the virtual routers which adverts come
@@ -96,19 +96,19 @@ func (h *Groups) onAdvertSourceChanged(ev core.SourceChanged) {
 // router, so nothing opens until its next renewal arrives.
 func (h *Groups) RefreshClusterAdvertSources() {
 	var sources []netip.Addr
-	for _, n := range h.Nodes() {
-		if n.ID == h.Self.ID {
+	for _, n := range h.shared.Nodes() {
+		if n.ID == h.shared.Self.ID {
 			continue
 		}
 		sources = append(sources, n.Address.Addr().Unmap().WithZone(""))
-		sources = append(sources, h.Peer(n.ID).Sources...)
+		sources = append(sources, h.shared.Peer(n.ID).Sources...)
 	}
 	slices.SortFunc(sources, netip.Addr.Compare)
 	sources = slices.Compact(sources)
 	if !h.Ports.UpdateClusterSources(sources) {
 		return
 	}
-	h.Emit(core.SetClusterSources{Sources: sources})
+	h.shared.Emit(core.SetClusterSources{Sources: sources})
 	for _, g := range h.all() {
 		g.routerView().NotifyGates(vrrpcompat.Insiders{From: sources})
 	}

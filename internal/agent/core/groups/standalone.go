@@ -19,7 +19,7 @@ import (
 // allows 1 to 254 and reserves 255 for the address owner, whose priority is never adjusted.
 func (g *groupView) advertPriority() vrrpcompat.Priority {
 	p := vrrpcompat.Priority(g.def.VRRP.Priority)
-	if !g.Unfenced || p == vrrpcompat.Owner {
+	if !g.shared.Unfenced || p == vrrpcompat.Owner {
 		return p
 	}
 	return vrrpcompat.Priority(min(max(int(p)+g.healthStatus().priorityAdjustment, 1), int(vrrpcompat.Owner)-1))
@@ -28,7 +28,7 @@ func (g *groupView) advertPriority() vrrpcompat.Priority {
 // prepareFinalAdverts decides which adverts to send after the group has closed. It must be called
 // while the group is still open.
 func (g *group) prepareFinalAdverts() {
-	if g.Unfenced {
+	if g.shared.Unfenced {
 		g.routerView().RestartActive()
 	} else if g.def.VRRP.ID != 0 && g.vrrpBlockReason() == "" && g.isLastHolder() {
 		g.announcers.Adverts.Resign(g.bound)
@@ -38,10 +38,10 @@ func (g *group) prepareFinalAdverts() {
 // probeWhileBackup starts the conflict probe in standalone mode while the virtual routers are still
 // waiting to become active.
 func (g *group) probeWhileBackup() {
-	if !g.Unfenced || !g.needsProbe() {
+	if !g.shared.Unfenced || !g.needsProbe() {
 		return
 	}
-	if at := g.vrrp.ProbeAt(g.Now); !g.wakeIfFuture(at) && at != 0 {
+	if at := g.vrrp.ProbeAt(g.shared.Now); !g.wakeIfFuture(at) && at != 0 {
 		g.startProbe()
 	}
 }
@@ -51,7 +51,7 @@ func (g *group) probeWhileBackup() {
 func (g *groupView) adjustStandaloneStatus(v *nodestatus.VIPStatus) {
 	v.Owner, v.LeaseRemainingMS = "", 0
 	if g.phase == active {
-		v.Owner = g.Self.Name
+		v.Owner = g.shared.Self.Name
 	}
 	if g.vrrp.Cause != 0 {
 		v.Reason = g.vrrp.Cause.String()
@@ -73,13 +73,13 @@ func (g *groupView) isLastHolder() bool {
 	}
 	a := g.assignment()
 	unassigned := a.Epoch != 0 && a.Owner.IsZero()
-	return unassigned || g.isOwner() && !g.isStale() && g.HasNoOtherCandidate(g.name)
+	return unassigned || g.isOwner() && !g.isStale() && g.shared.HasNoOtherCandidate(g.name)
 }
 
 // hasSuccessorGroup reports whether a configured group uses one of this deleted group's addresses
 // or its virtual router ID.
 func (g *groupView) hasSuccessorGroup() bool {
-	return slices.ContainsFunc(g.State.Document.Groups, func(o fsm.Group) bool {
+	return slices.ContainsFunc(g.shared.State.Document.Groups, func(o fsm.Group) bool {
 		return o.VRRP.ID == g.def.VRRP.ID ||
 			slices.ContainsFunc(o.Addrs(), func(a netip.Addr) bool { return slices.Contains(g.def.Addrs(), a) })
 	})

@@ -73,8 +73,8 @@ const reasonDaemonRestarted = "daemon-restarted"
 // that was running when the group was assigned reports the first opening.
 func (m *failoverTimings) update(g *group) {
 	if m.epoch != g.epoch {
-		beforeStart := g.epoch <= g.LogAtStart.LastCommand
-		*m = failoverTimings{epoch: g.epoch, ownedHere: g.isOwner(), assignedAt: g.Now, held: g.isOpen()}
+		beforeStart := g.epoch <= g.shared.LogAtStart.LastCommand
+		*m = failoverTimings{epoch: g.epoch, ownedHere: g.isOwner(), assignedAt: g.shared.Now, held: g.isOpen()}
 		// Held: reassigned to the same node without a gap.
 		m.firstOpenPending = m.ownedHere && !m.held && !beforeStart
 		if beforeStart {
@@ -85,17 +85,17 @@ func (m *failoverTimings) update(g *group) {
 	case !m.ownedHere:
 	case !g.isOpen():
 		if m.held {
-			m.held, m.closedAt, m.closeReason = false, min(g.Now, m.deadline), g.notified.closeReason
+			m.held, m.closedAt, m.closeReason = false, min(g.shared.Now, m.deadline), g.notified.closeReason
 		}
 		m.leaseGrantedAt, m.installedAt = 0, 0 // the group must be opened again
 	case m.held:
 		m.deadline = g.deadline
 	case g.phase == binding && m.leaseGrantedAt == 0 && !g.inherited:
-		m.leaseGrantedAt = g.Now
+		m.leaseGrantedAt = g.shared.Now
 	case g.phase == active:
 		m.held, m.deadline = true, g.deadline
 		if m.leaseGrantedAt != 0 { // zero if the group was inherited
-			m.installedAt = g.Now
+			m.installedAt = g.shared.Now
 		}
 	}
 }
@@ -110,12 +110,12 @@ func (h *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
 	m := &g.timings
 	if m.firstOpenPending {
 		r.Opened = []fsm.Opened{{
-			Group: ev.Group, Epoch: m.epoch, Waited: m.leaseGrantedAt.Sub(m.assignedAt), Bound: m.installedAt.Sub(m.leaseGrantedAt), Announced: h.Since(m.installedAt),
+			Group: ev.Group, Epoch: m.epoch, Waited: m.leaseGrantedAt.Sub(m.assignedAt), Bound: m.installedAt.Sub(m.leaseGrantedAt), Announced: h.shared.Since(m.installedAt),
 		}}
 	} else {
 		reopened := fsm.Reopened{Group: ev.Group, Epoch: m.epoch, Why: m.closeReason}
 		if m.closedAt != 0 {
-			reopened.Dark = h.Since(m.closedAt)
+			reopened.Dark = h.shared.Since(m.closedAt)
 		}
 		r.Reopened = []fsm.Reopened{reopened}
 	}

@@ -54,7 +54,7 @@ func TestOwnerReportsTimings(t *testing.T) {
 // because it would measure its own startup. It reports that the group reopened after an
 // interruption of unknown length.
 func TestReportAfterARestart(t *testing.T) {
-	s := coretest.NewFollowerOwner(t, func(s *coretest.SingleNode) { s.Core.LogAtStart = election.LogAtStart{LastCommand: 2} })
+	s := coretest.NewFollowerOwner(t, func(s *coretest.SingleNode) { s.Core.Shared.LogAtStart = election.LogAtStart{LastCommand: 2} })
 	got := coretest.Reports(s.EffectsDuring(func() { s.Step(Announced{Group: "web"}); s.Advance(2 * coretest.ReportDelay) }))
 	if len(got) != 1 || len(got[0].Opened) != 0 || len(got[0].Reopened) != 1 || got[0].Reopened[0].Dark != 0 || got[0].Reopened[0].Why != "daemon-restarted" {
 		t.Fatalf("it reports %+v", got)

@@ -24,7 +24,7 @@ import (
 // VIPs for just as long. The new process adopts them as an open group with the deadline that is in
 // the kernel. From then on only replies to its own renewals can extend the deadline.
 type Cleanup struct {
-	*core.NodeState
+	shared    *core.NodeState
 	blocklist *Blocklist
 	queues    *QueueDelays
 
@@ -46,7 +46,7 @@ type Cleanup struct {
 
 // NewCleanup returns a Cleanup that has not loaded the inherited addresses yet. See Init.
 func NewCleanup(s *core.NodeState, g *Blocklist, q *QueueDelays) *Cleanup {
-	return &Cleanup{NodeState: s, blocklist: g, queues: q}
+	return &Cleanup{shared: s, blocklist: g, queues: q}
 }
 
 // hasQueueDelay reports whether the previous run left a VIP open on an interface whose queues delay
@@ -56,9 +56,9 @@ func NewCleanup(s *core.NodeState, g *Blocklist, q *QueueDelays) *Cleanup {
 func (c *Cleanup) hasQueueDelay() bool {
 	return slices.ContainsFunc(c.open, func(l core.InheritedAddr) bool {
 		if l.Addr.Prefix.IsSingleIP() { // A routed VIP can use any interface.
-			return c.queues.MaxDelay(c.Now).For > election.GraceBPF
+			return c.queues.MaxDelay(c.shared.Now).For > election.GraceBPF
 		}
-		return c.queues.Delay(c.Now, l.Addr.Link).For > election.GraceBPF
+		return c.queues.Delay(c.shared.Now, l.Addr.Link).For > election.GraceBPF
 	})
 }
 
@@ -67,7 +67,7 @@ func (c *Cleanup) hasQueueDelay() bool {
 // the previous run.
 //
 //quorate:rule inherit-by-log
-func (c *Cleanup) startedWithEmptyLog() bool { return c.LogAtStart.LastCommand == 0 }
+func (c *Cleanup) startedWithEmptyLog() bool { return c.shared.LogAtStart.LastCommand == 0 }
 
 // DropIfIneligible immediately closes and removes the inherited VIPs if this host may not hold any.
 // That is the case if the log was empty, if an interface lacks the fence, if the cluster is
@@ -78,11 +78,11 @@ func (c *Cleanup) startedWithEmptyLog() bool { return c.LogAtStart.LastCommand =
 //
 //quorate:rule inherit-when-fit
 func (c *Cleanup) DropIfIneligible() {
-	all := c.startedWithEmptyLog() || c.FenceAttachErr != nil || c.SupersededErr != nil || c.hasQueueDelay()
+	all := c.startedWithEmptyLog() || c.shared.FenceAttachErr != nil || c.shared.SupersededErr != nil || c.hasQueueDelay()
 	if c.Done || len(c.open) == 0 || !all && c.revision != 0 {
 		return
 	}
-	if c.closeAllExcept(func(l core.InheritedAddr) bool { return !all && l.Until.After(c.Now) }) {
+	if c.closeAllExcept(func(l core.InheritedAddr) bool { return !all && l.Until.After(c.shared.Now) }) {
 		c.startRemoval()
 	}
 }
@@ -90,10 +90,10 @@ func (c *Cleanup) DropIfIneligible() {
 // startRemoval removes everything that is not adopted, superseding any removal in flight. Addresses
 // are removed from whichever interface the previous run installed them on.
 func (c *Cleanup) startRemoval() {
-	c.gen, c.RetryAt = c.NextGen(), 0
+	c.gen, c.RetryAt = c.shared.NextGen(), 0
 	var e core.Ensure
 	if c.revision != 0 {
-		c.revision = c.State.Document.Revision
+		c.revision = c.shared.State.Document.Revision
 		e.Remove = c.planRemoval()
 	}
 	for _, a := range c.closed {
@@ -101,7 +101,7 @@ func (c *Cleanup) startRemoval() {
 	}
 	slices.SortFunc(e.Remove.Addrs, func(a, b vipctl.Address) int { return a.Prefix.Addr().Compare(b.Prefix.Addr()) })
 	e.Gen, e.Remove.Addrs = c.gen, slices.Compact(e.Remove.Addrs)
-	c.Emit(e)
+	c.shared.Emit(e)
 }
 
 func onAnyLink(a netip.Addr) vipctl.Address {
@@ -120,13 +120,13 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 		return false
 	}
 	c.gen = 0
-	c.SetProblem("cannot remove what an earlier life of the daemon left, and nothing is held before that is done", ev.Err)
+	c.shared.SetProblem("cannot remove what an earlier life of the daemon left, and nothing is held before that is done", ev.Err)
 	if !ev.RemovalConfirmed() {
-		c.RetryAt = c.Now.Add(cleanupRetryInterval)
+		c.RetryAt = c.shared.Now.Add(cleanupRetryInterval)
 		return false
 	}
 	if len(c.closed) > 0 {
-		c.Log(core.Warn, "removed what an earlier life of the daemon left", "addresses", c.closed)
+		c.shared.Log(core.Warn, "removed what an earlier life of the daemon left", "addresses", c.closed)
 		c.blocklist.DeleteFenceEntries("", c.closed)
 		c.closed = nil
 	}
@@ -144,13 +144,13 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 // on their own, but the addresses must still be removed.
 func (c *Cleanup) OnFenceFailed() {
 	if c.gen != 0 {
-		c.gen, c.RetryAt = 0, c.Now
+		c.gen, c.RetryAt = 0, c.shared.Now
 	}
 }
 
 // Init loads the inherited addresses that the process found at startup.
 func (c *Cleanup) Init() {
-	c.open = c.InheritedAddrs
+	c.open = c.shared.InheritedAddrs
 	if c.startedWithEmptyLog() {
 		c.DropIfIneligible()
 	}
@@ -170,7 +170,7 @@ func (c *Cleanup) closeAllExcept(keep func(core.InheritedAddr) bool) bool {
 	}
 	if len(closed) > 0 {
 		c.open, c.closed = kept, append(c.closed, closed...)
-		c.Emit(core.SetFence{Addrs: closed, Until: 0})
+		c.shared.Emit(core.SetFence{Addrs: closed, Until: 0})
 	}
 	return len(closed) > 0
 }
@@ -181,7 +181,7 @@ func (c *Cleanup) closeAllExcept(keep func(core.InheritedAddr) bool) bool {
 func (c *Cleanup) planRemoval() (remove core.Resources) {
 	c.toAdopt = map[string][]core.InheritedAddr{}
 	var kept core.Resources
-	for _, def := range c.State.Document.Groups {
+	for _, def := range c.shared.State.Document.Groups {
 		if inherited := c.adoptableAddrs(def); len(inherited) > 0 {
 			c.toAdopt[def.Name] = inherited
 			addGroupResources(&kept, &def)
@@ -189,10 +189,10 @@ func (c *Cleanup) planRemoval() (remove core.Resources) {
 	}
 	stay := slicesx.Set(core.PlainAddrs(kept.Addrs))
 	c.closeAllExcept(func(l core.InheritedAddr) bool { return stay[l.Addr.Prefix.Addr()] })
-	for _, def := range c.State.Document.Groups {
+	for _, def := range c.shared.State.Document.Groups {
 		addGroupResources(&remove, &def)
 	}
-	for _, r := range c.State.Revisions {
+	for _, r := range c.shared.State.Revisions {
 		for _, def := range r.Document.Groups {
 			addGroupResources(&remove, &def)
 		}
@@ -215,7 +215,7 @@ func (c *Cleanup) adoptableAddrs(def fsm.Group) (out []core.InheritedAddr) {
 	for _, want := range def.Addresses {
 		zoned := core.AddressOnLink(def, "", want).OnLink()
 		l, found := slicesx.Find(c.open, func(l core.InheritedAddr) bool {
-			return l.Addr.Prefix == want && l.Addr.OnLink() == zoned && l.Until > c.Now
+			return l.Addr.Prefix == want && l.Addr.OnLink() == zoned && l.Until > c.shared.Now
 		})
 		if !found || def.VMAC {
 			return nil
@@ -241,7 +241,7 @@ func (c *Cleanup) InheritedUntil() election.Instant {
 // under this process's own lease.
 //
 //quorate:rule release-outlives
-func (c *Cleanup) MayRelease() bool { return !c.Now.Before(c.InheritedUntil()) }
+func (c *Cleanup) MayRelease() bool { return !c.shared.Now.Before(c.InheritedUntil()) }
 
 // ForgetRemoved stops tracking the adopted VIPs among addrs, whose removal has been confirmed.
 func (c *Cleanup) ForgetRemoved(addrs []vipctl.Address) {
@@ -251,8 +251,8 @@ func (c *Cleanup) ForgetRemoved(addrs []vipctl.Address) {
 // Start begins the full cleanup, once, as soon as the configuration is known and the log is
 // replayed. This process may hold groups after the cleanup has finished.
 func (c *Cleanup) Start() {
-	if !c.Done && c.revision == 0 && c.State.Document.Revision != 0 && c.isLogReplayed() {
-		c.revision = c.State.Document.Revision
+	if !c.Done && c.revision == 0 && c.shared.State.Document.Revision != 0 && c.isLogReplayed() {
+		c.revision = c.shared.State.Document.Revision
 		c.startRemoval()
 	}
 }
@@ -262,14 +262,14 @@ func (c *Cleanup) Start() {
 // unknown, and its release would come too early.
 //
 //quorate:rule sweep-replayed
-func (c *Cleanup) isLogReplayed() bool { return c.Voter.Caught() }
+func (c *Cleanup) isLogReplayed() bool { return c.shared.Voter.Caught() }
 
 // isRevisionCurrent reports whether the configuration is unchanged since the removal began.
 // Otherwise the removal must be repeated, because the previous run may have held a VIP that only
 // the newer revision contains.
 //
 //quorate:rule sweep-all
-func (c *Cleanup) isRevisionCurrent() bool { return c.revision == c.State.Document.Revision }
+func (c *Cleanup) isRevisionCurrent() bool { return c.revision == c.shared.State.Document.Revision }
 
 // Finish completes the cleanup and returns the adopted VIPs by group. The host has no other stale
 // state.
@@ -280,7 +280,7 @@ func (c *Cleanup) Finish() map[string][]core.InheritedAddr {
 		c.adopted = append(c.adopted, toAdopt[group]...)
 	}
 	c.Done, c.open, c.toAdopt = true, nil, nil
-	c.drainedAt = c.Now.Add(min(c.queues.MaxDelay(c.Now).For, c.State.Document.MaxHold))
+	c.drainedAt = c.shared.Now.Add(min(c.queues.MaxDelay(c.shared.Now).For, c.shared.State.Document.MaxHold))
 	return toAdopt
 }
 
@@ -292,7 +292,7 @@ func (c *Cleanup) MayInherit(def fsm.Group) bool {
 
 // RetryIfDue retries a failed removal once RetryAt is reached.
 func (c *Cleanup) RetryIfDue() {
-	if c.IsDue(c.RetryAt) {
+	if c.shared.IsDue(c.RetryAt) {
 		c.startRemoval()
 	}
 }

@@ -205,7 +205,7 @@ func TestCleanupFollowsConfig(t *testing.T) {
 // applied. The cleanup must also cover the VIPs of earlier configuration revisions.
 func TestCleanupWaitsForLogReplay(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
-	s.Core.Voter = election.NewVoter(s.Self.ID, 0, 0, election.LogAtStart{LastCommand: 2, LastTerm: 1})
+	s.Core.Shared.Voter = election.NewVoter(s.Self.ID, 0, 0, election.LogAtStart{LastCommand: 2, LastTerm: 1})
 	s.Form(coretest.Document())
 	if got := coretest.StartupCleanups(s.Emitted); len(got) != 0 {
 		t.Fatalf("swept %v, and the log has more", got)

@@ -57,7 +57,7 @@ func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 	changed = !slices.Equal(addrs, b.realServerAddrs)
 	b.realServerAddrs = addrs
 	if groups := b.RealServerGroups(); changed && len(groups) > 0 {
-		b.Log(core.Info, "this host serves as addresses that stand on its loopback device, as a real server behind a load balancer, "+
+		b.shared.Log(core.Info, "this host serves as addresses that stand on its loopback device, as a real server behind a load balancer, "+
 			"also without owning them. Write speaks_for with these groups into its file once it will not go back to a version that refuses the key",
 			"groups", groups, "addresses", addrs)
 	}
@@ -67,7 +67,7 @@ func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 // RealServerGroups returns the groups for which this host acts as a real server although they are
 // not listed in speaks_for.
 func (b *Blocklist) RealServerGroups() (groups []string) {
-	for _, def := range b.State.Document.Groups {
+	for _, def := range b.shared.State.Document.Groups {
 		if slices.ContainsFunc(def.Addrs(), func(a netip.Addr) bool { return slices.Contains(b.realServerAddrs, a) }) {
 			groups = append(groups, def.Name)
 		}
@@ -78,7 +78,7 @@ func (b *Blocklist) RealServerGroups() (groups []string) {
 // loopbackProblems returns a message for each VIP on the loopback interface that is blocked or
 // misconfigured, naming the setting to change.
 func (b *Blocklist) loopbackProblems() (out []string) {
-	for _, def := range b.State.Document.Groups {
+	for _, def := range b.shared.State.Document.Groups {
 		for _, a := range def.Addrs() {
 			switch _, taken := b.manual[a]; {
 			case taken: // reported by manualVIPMessage

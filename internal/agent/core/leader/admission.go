@@ -34,7 +34,7 @@ const (
 
 // An admission estimates how many groups the nodes can open at once.
 type admission struct {
-	*core.NodeState
+	shared   *core.NodeState
 	window   int
 	lastTick election.Instant
 	// backoff is how long new groups wait after a node was late, and backoffUntil is the end of
@@ -57,12 +57,12 @@ type admission struct {
 }
 
 func newAdmission(s *core.NodeState) admission {
-	return admission{NodeState: s, window: initialWindow, admitInterval: maxBackoff, lastTick: s.StartedAt, responsiveSince: s.StartedAt, lastOpened: map[fsm.InstanceID]election.Instant{}}
+	return admission{shared: s, window: initialWindow, admitInterval: maxBackoff, lastTick: s.StartedAt, responsiveSince: s.StartedAt, lastOpened: map[fsm.InstanceID]election.Instant{}}
 }
 
 // recordOpened records that a node has opened a group, and grows the window by one.
 func (a *admission) recordOpened(id fsm.InstanceID) {
-	a.lastOpened[id], a.window, a.progressed = a.Now, min(a.window+1, maxWindow), true
+	a.lastOpened[id], a.window, a.progressed = a.shared.Now, min(a.window+1, maxWindow), true
 }
 
 // Tick adjusts the window and the backoff to the load of the nodes. It is called once per renewal
@@ -70,33 +70,33 @@ func (a *admission) recordOpened(id fsm.InstanceID) {
 func (a *admission) Tick() {
 	switch {
 	case a.isOverloaded():
-		a.window, a.backoff = max(a.window/2, minWindow), min(max(2*a.backoff, a.Lease), maxBackoff)
-		a.backoffUntil = a.Now.Add(a.backoff)
-	case a.Since(a.backoffUntil) > 2*a.backoff:
-		a.backoff, a.backoffUntil, a.admitInterval = a.backoff/2, a.Now, maxBackoff
+		a.window, a.backoff = max(a.window/2, minWindow), min(max(2*a.backoff, a.shared.Lease), maxBackoff)
+		a.backoffUntil = a.shared.Now.Add(a.backoff)
+	case a.shared.Since(a.backoffUntil) > 2*a.backoff:
+		a.backoff, a.backoffUntil, a.admitInterval = a.backoff/2, a.shared.Now, maxBackoff
 	}
-	a.lastTick = a.Now
+	a.lastTick = a.shared.Now
 }
 
 // isOverloaded reports whether this node's own tick is late, or a renewal of a live node is
 // overdue. A live node from which nothing arrives at all does not count: that indicates a network
 // partition, which may last.
 func (a *admission) isOverloaded() bool {
-	return a.Since(a.lastTick) > a.RenewInterval*5/4 || a.AnyOtherNode(func(n fsm.Node) bool {
-		gap, lease := a.Detector.QuietFor(a.Now, n.ID), a.Detector.LeaseOf(n.ID)
-		return gap >= lease*2/3 && gap < 2*lease && a.IsAlive(n.ID)
+	return a.shared.Since(a.lastTick) > a.shared.RenewInterval*5/4 || a.shared.AnyOtherNode(func(n fsm.Node) bool {
+		gap, lease := a.shared.Detector.QuietFor(a.shared.Now, n.ID), a.shared.Detector.LeaseOf(n.ID)
+		return gap >= lease*2/3 && gap < 2*lease && a.shared.IsAlive(n.ID)
 	})
 }
 
 // isBackingOff reports whether new groups must wait.
 func (a *admission) isBackingOff() bool {
-	return a.Now < a.backoffUntil && a.Since(a.lastAdmitted) < a.admitInterval
+	return a.shared.Now < a.backoffUntil && a.shared.Since(a.lastAdmitted) < a.admitInterval
 }
 
 // recordAdmitted records that new groups were assigned.
 func (a *admission) recordAdmitted() {
-	a.lastAdmitted = a.Now
-	if a.Now < a.backoffUntil {
+	a.lastAdmitted = a.shared.Now
+	if a.shared.Now < a.backoffUntil {
 		a.admitInterval = min(2*a.admitInterval, maxAdmitInterval)
 	}
 }
@@ -104,7 +104,7 @@ func (a *admission) recordAdmitted() {
 // AdmitWaiting runs placement again if groups are waiting for admission and others have opened in
 // the meantime.
 func (lc *Controller) AdmitWaiting() {
-	if lc.Leader.Self && lc.Admission.hasWaiting && lc.Admission.progressed {
+	if lc.shared.Leader.Self && lc.Admission.hasWaiting && lc.Admission.progressed {
 		lc.Decide()
 	}
 }
@@ -123,7 +123,7 @@ func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 			inFlight++
 		}
 	}
-	for name, a := range lc.State.Assignments {
+	for name, a := range lc.shared.State.Assignments {
 		if !moved[name] && !a.Owner.IsZero() && lc.isOpening(name) {
 			inFlight++
 		}
@@ -155,19 +155,19 @@ func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 // open it.
 func (lc *Controller) isOpening(group string) bool {
 	o, timeout := lc.openings[group], openingTimeout
-	if lc.State.Assignments[group].Reason != fsm.ReasonFirst {
-		timeout = lc.Lease
+	if lc.shared.State.Assignments[group].Reason != fsm.ReasonFirst {
+		timeout = lc.shared.Lease
 	}
-	return lc.isAssignInFlight(group) || o != nil && o.openedAt == 0 && len(o.failed) == 0 && lc.Since(o.since) < timeout && !lc.isBlockedByHolder(group)
+	return lc.isAssignInFlight(group) || o != nil && o.openedAt == 0 && len(o.failed) == 0 && lc.shared.Since(o.since) < timeout && !lc.isBlockedByHolder(group)
 }
 
 // estimateOpenTimes returns, for each node, the time needed to probe and install the addresses that
 // it has yet to open. The time is significant only with about a thousand addresses.
 func estimateOpenTimes(lc *Controller) map[fsm.InstanceID]time.Duration {
 	out := map[fsm.InstanceID]time.Duration{}
-	for _, def := range lc.State.Document.Groups {
+	for _, def := range lc.shared.State.Document.Groups {
 		if o := lc.openings[def.Name]; o != nil && o.openedAt == 0 {
-			out[lc.GroupOwner(def.Name)] += time.Duration(len(def.Addresses)) * time.Millisecond
+			out[lc.shared.GroupOwner(def.Name)] += time.Duration(len(def.Addresses)) * time.Millisecond
 		}
 	}
 	return out

@@ -19,23 +19,23 @@ func (lc *Controller) isConfigPending() bool {
 // isPeerAhead reports whether a peer has applied entries that the leader has not, which may include
 // a new configuration.
 func (lc *Controller) isPeerAhead() bool {
-	if !lc.anyPeerApplied(func(applied uint64) bool { return applied > lc.State.Index }) {
+	if !lc.anyPeerApplied(func(applied uint64) bool { return applied > lc.shared.State.Index }) {
 		lc.peerAheadSince = 0
 		return false
 	}
 	if lc.peerAheadSince == 0 {
-		lc.peerAheadSince = lc.Now
+		lc.peerAheadSince = lc.shared.Now
 	}
-	return lc.Since(lc.peerAheadSince) < configSyncLeases*lc.Lease
+	return lc.shared.Since(lc.peerAheadSince) < configSyncLeases*lc.shared.Lease
 }
 
 // anyPeerApplied reports whether match is true for the applied index of any other live node.
 func (lc *Controller) anyPeerApplied(match func(applied uint64) bool) bool {
-	return lc.AnyOtherNode(func(n fsm.Node) bool { return match(lc.Peer(n.ID).Applied) && lc.IsAlive(n.ID) })
+	return lc.shared.AnyOtherNode(func(n fsm.Node) bool { return match(lc.shared.Peer(n.ID).Applied) && lc.shared.IsAlive(n.ID) })
 }
 
 func (lc *Controller) isDocumentRecent() bool {
-	return lc.Since(lc.DocumentAppliedAt) < configSyncLeases*lc.Lease
+	return lc.shared.Since(lc.DocumentAppliedAt) < configSyncLeases*lc.shared.Lease
 }
 
 // areChecksPending reports whether some nodes may still lack the first result of a new health

@@ -27,7 +27,7 @@ func TestPeerConditionIsReported(t *testing.T) {
 	} {
 		tt.said.Group, tt.said.Phase = "web", election.PhaseIdle
 		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{tt.said}})
-		v := s.Core.View().Nodes[s.Other.ID]
+		v := s.Core.Controller.View().Nodes[s.Other.ID]
 		if v.Unfit["web"] != tt.unfit || v.Failing["web"] != tt.failing || v.Adjust["web"] != int(tt.said.Adjust) {
 			t.Errorf("of %+v it sees %+v", tt.said, v)
 		}
@@ -82,16 +82,16 @@ func TestRefusedMoves(t *testing.T) {
 		if want != "web: check-failed" && want != "web: kernel-refused" {
 			c.Run(2 * coretest.Lease)
 		}
-		if _, err := c.Core.Move("web", "n2"); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := c.Core.Controller.Move("web", "n2"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("move: %v, want that %q", err, want)
 		}
 	}
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
-	if _, err := c.Core.Move("api", "n2"); err == nil {
+	if _, err := c.Core.Controller.Move("api", "n2"); err == nil {
 		t.Error("a group that is not there is moved")
 	}
-	cmd, err := c.Core.Move("web", "n2")
+	cmd, err := c.Core.Controller.Move("web", "n2")
 	if err != nil || cmd.Assign == nil || cmd.Assign.Owner != c.Nodes[1].ID {
 		t.Errorf("move: %+v, %v", cmd, err)
 	}
@@ -138,7 +138,7 @@ func TestFailuresAreRemembered(t *testing.T) {
 				t.Fatalf("n2 is named again after %v, and then after %v", first, second)
 			}
 			c.Run(coretest.Lease)
-			failed := func() int { return c.Core.View().Nodes[c.Nodes[1].ID].Failed["web"] }
+			failed := func() int { return c.Core.Controller.View().Nodes[c.Nodes[1].ID].Failed["web"] }
 			if failed() != 3 {
 				t.Fatalf("with the group open elsewhere: %d failures", failed())
 			}

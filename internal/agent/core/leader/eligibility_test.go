@@ -22,7 +22,7 @@ func TestEligibleDuration(t *testing.T) {
 			s.Advance(20 * time.Millisecond)
 		}
 	}
-	fitFor := func() time.Duration { return s.Core.View().Nodes[s.Other.ID].FitFor["web"] }
+	fitFor := func() time.Duration { return s.Core.Controller.View().Nodes[s.Other.ID].FitFor["web"] }
 	tell(time.Second, election.Renewal{})
 	if d := fitFor(); d < 500*time.Millisecond || d > 1100*time.Millisecond {
 		t.Fatalf("fit for %v by who has listened for a second", d)
@@ -42,7 +42,7 @@ func TestEligibleDuration(t *testing.T) {
 	if d := fitFor(); d < 900*time.Millisecond || d > 1200*time.Millisecond {
 		t.Fatalf("fit for %v, a second after it was drained", d)
 	}
-	if got := s.Core.View().Nodes[s.Self.ID].FitFor["web"]; got < 4*time.Second {
+	if got := s.Core.Controller.View().Nodes[s.Self.ID].FitFor["web"]; got < 4*time.Second {
 		t.Fatalf("this node has been fit for %v", got)
 	}
 }

@@ -40,7 +40,7 @@ func TestRemovedVoterGetsRenewals(t *testing.T) {
 			return slices.Contains(e.To, c.Nodes[1].Address)
 		})
 	}
-	if !asked() || !c.Core.IsAlive(c.Nodes[1].ID) {
+	if !asked() || !c.Core.Shared.IsAlive(c.Nodes[1].ID) {
 		t.Fatal("the removed voter is not asked, or not heard")
 	}
 	c.Run(2 * spaced)
@@ -121,7 +121,7 @@ func TestNodesBeyondMaxVoters(t *testing.T) {
 	c.Lagging = map[fsm.InstanceID]bool{}
 	c.RemoveNode(c.Nodes[7])
 	c.WantRaftCalls("so is one without a vote", c.Run(time.Second), "remove n8")
-	if v := c.Core.VoterLog.Last.Voters; len(v) != election.MaxVoters {
+	if v := c.Core.Shared.VoterLog.Last.Voters; len(v) != election.MaxVoters {
 		t.Fatalf("%d voters, want %d", len(v), election.MaxVoters)
 	}
 }
@@ -194,7 +194,7 @@ func TestNodeAddressMismatch(t *testing.T) {
 func TestNodeCorrectsOwnName(t *testing.T) {
 	for _, named := range []bool{false, true} {
 		c := coretest.NewCluster(t, 3, 0)
-		c.Core.SharedWitness = named
+		c.Core.Shared.SharedWitness = named
 		other := c.Self
 		other.Name = "witness-2"
 		c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: other}})
@@ -210,17 +210,17 @@ func TestNodeCorrectsOwnName(t *testing.T) {
 func TestRemovedInstanceCannotJoin(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.RemoveNode(c.Nodes[2])
-	err := c.Core.Members.CheckJoin(c.Nodes[2])
+	err := c.Core.Controller.Members.CheckJoin(c.Nodes[2])
 	if !errors.Is(err, fsm.ErrRetired) || !strings.Contains(err.Error(), "remove its data_dir") {
 		t.Fatalf("the removed instance: %v", err)
 	}
 	fresh := c.Nodes[2]
 	fresh.ID = fsm.InstanceID{77}
-	if err := c.Core.Members.CheckJoin(fresh); err != nil {
+	if err := c.Core.Controller.Members.CheckJoin(fresh); err != nil {
 		t.Fatalf("a fresh instance of that name: %v", err)
 	}
 	fresh.Name = c.Nodes[1].Name
-	if err := c.Core.Members.CheckJoin(fresh); !errors.Is(err, fsm.ErrNameTaken) {
+	if err := c.Core.Controller.Members.CheckJoin(fresh); !errors.Is(err, fsm.ErrNameTaken) {
 		t.Fatalf("another name's: %v", err)
 	}
 }
@@ -276,15 +276,15 @@ func TestChangeWaitsForTheCommit(t *testing.T) {
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Lead: &fsm.Lead{Node: s.Self.ID}})
 	s.AdvanceWithoutInstall(election.Spacing(5 * time.Second))
-	if !s.Core.Members.MayChangeVoters() {
+	if !s.Core.Controller.Members.MayChangeVoters() {
 		t.Fatal("a change is not allowed after the whole spacing")
 	}
-	next := s.Core.VoterLog
+	next := s.Core.Shared.VoterLog
 	next.Previous, next.LastCommitted = next.Last, false
 	next.Last.Index++
 	s.Step(VotersChanged{Log: next})
 	s.AdvanceWithoutInstall(time.Second)
-	if s.Core.Members.MayChangeVoters() {
+	if s.Core.Controller.Members.MayChangeVoters() {
 		t.Fatal("a change is allowed on top of one that is not committed")
 	}
 }
@@ -307,11 +307,11 @@ func TestCanServe(t *testing.T) {
 	} {
 		c := coretest.NewCluster(t, 3, 0)
 		tt.prepare(c)
-		if got := c.Core.CanServe(); got != tt.atOnce {
+		if got := c.Core.Controller.CanServe(); got != tt.atOnce {
 			t.Errorf("%s: at once %v", name, got)
 		}
 		c.Run(5 * time.Second)
-		if got := c.Core.CanServe(); got != tt.later {
+		if got := c.Core.Controller.CanServe(); got != tt.later {
 			t.Errorf("%s: later %v", name, got)
 		}
 	}

@@ -39,7 +39,7 @@ const (
 // AddTimings adds to the next report the groups that this host has opened, and the reasons why
 // others failed here.
 func (lc *Controller) AddTimings(r fsm.Report) {
-	if lc.State.Level < 6 {
+	if lc.shared.State.Level < 6 {
 		r.Failed = nil // older nodes cannot decode this field
 	}
 	if len(r.Opened)+len(r.Reopened)+len(r.Failed) > 0 {
@@ -53,30 +53,30 @@ func (lc *Controller) AddTimings(r fsm.Report) {
 // many groups share one report.
 func (lc *Controller) scheduleReport() {
 	if p := &lc.timings; p.isEmpty() {
-		p.dueAt = lc.Now.Add(reportDelay)
+		p.dueAt = lc.shared.Now.Add(reportDelay)
 	}
 }
 
 // recordDecisionTimes adds to an assignment how long detection and election took, and remembers
 // when it was proposed. No times are added if the previous owner keeps serving until the move.
 func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
-	lc.timings.proposed[a.Group] = proposal{baseEpoch: a.Seen, to: a.Owner, reason: a.Reason, at: lc.Now}
-	prev, o := lc.State.Assignments[a.Group], lc.openings[a.Group]
+	lc.timings.proposed[a.Group] = proposal{baseEpoch: a.Seen, to: a.Owner, reason: a.Reason, at: lc.shared.Now}
+	prev, o := lc.shared.State.Assignments[a.Group], lc.openings[a.Group]
 	if prev.Owner.IsZero() || o == nil || o.epoch != prev.Epoch {
 		return
 	}
-	from, detected := o.since, lc.Now
+	from, detected := o.since, lc.shared.Now
 	switch a.Reason {
 	case fsm.ReasonLost:
 		from, detected = lc.lossTimes(prev.Owner, o)
 	case fsm.ReasonNoLAN: // clients have had no service for at least this long
-		from = max(o.openedAt, lc.Now.Add(-hello.LostAfter))
+		from = max(o.openedAt, lc.shared.Now.Add(-hello.LostAfter))
 	case fsm.ReasonUnfit, fsm.ReasonNotOpen, fsm.ReasonGone:
 		from = max(from, lc.releasedAt(a.Group, prev.Owner, o))
 	default:
 		return
 	}
-	a.Detected, a.Elected = max(0, detected.Sub(from)), max(0, lc.Since(detected))
+	a.Detected, a.Elected = max(0, detected.Sub(from)), max(0, lc.shared.Since(detected))
 }
 
 // lossTimes returns when a lost owner was last known to hold its group, and when its loss became
@@ -84,10 +84,10 @@ func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 // this node became leader only later. A reachable owner that reports having no quorum held the
 // group at least until it last reported holding it.
 func (lc *Controller) lossTimes(owner fsm.InstanceID, o *openProgress) (from, detected election.Instant) {
-	since, _ := lc.Detector.Lost(lc.Now, owner, lc.VoterLog.Last)
-	lastSeen, lease := lc.Detector.LastHeard(lc.Now, owner, lc.VoterLog.Last), lc.Detector.LeaseOf(owner)
+	since, _ := lc.shared.Detector.Lost(lc.shared.Now, owner, lc.shared.VoterLog.Last)
+	lastSeen, lease := lc.shared.Detector.LastHeard(lc.shared.Now, owner, lc.shared.VoterLog.Last), lc.shared.Detector.LeaseOf(owner)
 	from = max(o.since, lastSeen)
-	if lc.Since(from) >= lease {
+	if lc.shared.Since(from) >= lease {
 		return from, min(since, from.Add(lease))
 	}
 	return o.since, since
@@ -117,14 +117,14 @@ func (lc *Controller) MeasureProposals() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(waiting)) {
 		p := waiting[name]
-		a := lc.State.Assignments[name]
-		if a.Epoch == p.baseEpoch && lc.Leader.Self {
+		a := lc.shared.State.Assignments[name]
+		if a.Epoch == p.baseEpoch && lc.shared.Leader.Self {
 			continue
 		}
 		delete(waiting, name)
 		if a.Owner == p.to && a.Reason == p.reason && !a.Owner.IsZero() {
 			lc.scheduleReport()
-			lc.timings.Committed = append(lc.timings.Committed, fsm.Committed{Group: name, Epoch: a.Epoch, Took: lc.Since(p.at)})
+			lc.timings.Committed = append(lc.timings.Committed, fsm.Committed{Group: name, Epoch: a.Epoch, Took: lc.shared.Since(p.at)})
 		}
 	}
 }
@@ -133,11 +133,11 @@ func (lc *Controller) MeasureProposals() {
 // depends on them, so they can wait.
 func (lc *Controller) ProposeReport() {
 	p := &lc.timings
-	if p.inFlight || lc.Now < p.dueAt || lc.Leader.ID.IsZero() || lc.Stopping || p.isEmpty() {
+	if p.inFlight || lc.shared.Now < p.dueAt || lc.shared.Leader.ID.IsZero() || lc.shared.Stopping || p.isEmpty() {
 		return
 	}
 	p.inFlight = true
-	lc.Emit(core.Propose{Command: fsm.Command{Report: &fsm.Report{
+	lc.shared.Emit(core.Propose{Command: fsm.Command{Report: &fsm.Report{
 		Opened: reportChunk(p.Opened), Reopened: reportChunk(p.Reopened), Committed: reportChunk(p.Committed), Failed: reportChunk(p.Failed),
 	}}})
 }
@@ -147,10 +147,10 @@ func (lc *Controller) onReportProposed(r *fsm.Report, err error) {
 	p := &lc.timings
 	p.inFlight = false
 	if err != nil {
-		p.dueAt = lc.Now.Add(reportDelay)
+		p.dueAt = lc.shared.Now.Add(reportDelay)
 		return
 	}
-	p.dueAt = lc.Now
+	p.dueAt = lc.shared.Now
 	p.Opened, p.Committed = p.Opened[len(r.Opened):], p.Committed[len(r.Committed):]
 	p.Reopened, p.Failed = p.Reopened[len(r.Reopened):], p.Failed[len(r.Failed):]
 }

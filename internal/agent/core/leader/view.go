@@ -10,11 +10,11 @@ import (
 func (lc *Controller) View() fsm.View {
 	v := lc.reportedView()
 	for id, n := range v.Nodes {
-		if id != lc.Self.ID && n.Alive && lc.Peer(id).Applied < lc.documentIndex {
+		if id != lc.shared.Self.ID && n.Alive && lc.shared.Peer(id).Applied < lc.documentIndex {
 			// The peer cannot have reported its eligibility yet, so it keeps its groups and gets no
 			// others.
-			for _, g := range lc.State.Document.Groups {
-				if lc.GroupOwner(g.Name) != id {
+			for _, g := range lc.shared.State.Document.Groups {
+				if lc.shared.GroupOwner(g.Name) != id {
 					setLazy(&n.Unfit, g.Name, true)
 				}
 			}
@@ -28,8 +28,8 @@ func (lc *Controller) View() fsm.View {
 // reportedView returns the nodes' own reports, each based on the configuration that the node has
 // applied.
 func (lc *Controller) reportedView() fsm.View {
-	v := fsm.View{Leader: lc.Leader.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
-	for id := range lc.State.Nodes {
+	v := fsm.View{Leader: lc.shared.Leader.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
+	for id := range lc.shared.State.Nodes {
 		v.Nodes[id] = lc.nodeView(id)
 	}
 	return v
@@ -41,12 +41,12 @@ func (lc *Controller) addOpeningStatus(v fsm.View) {
 	toOpen := estimateOpenTimes(lc)
 	for name, o := range lc.openings {
 		for id, f := range o.failed {
-			if n, known := v.Nodes[id]; known && f.isBackingOff(lc.Now) {
+			if n, known := v.Nodes[id]; known && f.isBackingOff(lc.shared.Now) {
 				setLazy(&n.Failed, name, f.count)
 				v.Nodes[id] = n
 			}
 		}
-		a := lc.State.Assignments[name]
+		a := lc.shared.State.Assignments[name]
 		if n, known := v.Nodes[a.Owner]; known && a.Epoch == o.epoch && lc.isOverdue(name, a.Owner, o, toOpen[a.Owner]) {
 			setLazy(&n.Overdue, name, true)
 			v.Nodes[a.Owner] = n
@@ -57,15 +57,15 @@ func (lc *Controller) addOpeningStatus(v fsm.View) {
 // CanServe reports whether the cluster could serve at least one group if no other host had its
 // VIPs. Facts that this node cannot know yet are assumed to be favorable.
 func (lc *Controller) CanServe() bool {
-	informed := lc.readySince != 0 && lc.Since(lc.readySince) > core.StartupGrace
-	for id := range lc.State.Nodes {
-		v := fsm.View{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: !informed || lc.IsAlive(id)}}}
-		for i := range lc.State.Document.Groups {
-			g := &lc.State.Document.Groups[i]
+	informed := lc.readySince != 0 && lc.shared.Since(lc.readySince) > core.StartupGrace
+	for id := range lc.shared.State.Nodes {
+		v := fsm.View{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: !informed || lc.shared.IsAlive(id)}}}
+		for i := range lc.shared.State.Document.Groups {
+			g := &lc.shared.State.Document.Groups[i]
 			// A drained node keeps its groups until another node can take them.
-			keeps := lc.GroupOwner(g.Name) == id && v.Nodes[id].Alive
+			keeps := lc.shared.GroupOwner(g.Name) == id && v.Nodes[id].Alive
 			u := lc.LastReport(id, g.Name).Unfit
-			if (keeps || fsm.Fit(lc.State, v, g, id)) && !(informed && (u == election.UnfitNoDevice || u == election.UnfitNoCarrier)) {
+			if (keeps || fsm.Fit(lc.shared.State, v, g, id)) && !(informed && (u == election.UnfitNoDevice || u == election.UnfitNoCarrier)) {
 				return true
 			}
 		}
@@ -74,17 +74,17 @@ func (lc *Controller) CanServe() bool {
 }
 
 func (lc *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
-	n := fsm.NodeView{Alive: lc.IsAlive(id)}
-	if id == lc.Self.ID {
-		n.Stopping = lc.Stopping
-		for _, g := range lc.State.Document.Groups {
+	n := fsm.NodeView{Alive: lc.shared.IsAlive(id)}
+	if id == lc.shared.Self.ID {
+		n.Stopping = lc.shared.Stopping
+		for _, g := range lc.shared.State.Document.Groups {
 			addGroupReport(&n, lc.Local.GroupReport(g.Name))
 		}
 	} else {
-		p := lc.Peer(id)
+		p := lc.shared.Peer(id)
 		n.Stopping = p.Health.Stopping
 		for name, g := range p.Groups {
-			if a := lc.State.Assignments[name]; g.Unfit == election.UnfitNoLAN && a.Owner == id && p.Applied < a.Epoch {
+			if a := lc.shared.State.Assignments[name]; g.Unfit == election.UnfitNoLAN && a.Owner == id && p.Applied < a.Epoch {
 				// An operator may have moved the group there anyway, so only a report made as the
 				// owner counts.
 				g.Unfit = 0
@@ -129,12 +129,12 @@ type noopPlacement struct {
 // place returns the moves that fsm.Place proposes. It skips the call if the state and the view
 // equal those of the last call that proposed no moves.
 func (lc *Controller) place(v fsm.View) []fsm.Assign {
-	if lc.lastNoop.state == lc.State && lc.lastNoop.view.Equal(v) {
+	if lc.lastNoop.state == lc.shared.State && lc.lastNoop.view.Equal(v) {
 		return nil
 	}
-	moves := fsm.Place(lc.State, v)
+	moves := fsm.Place(lc.shared.State, v)
 	if len(moves) == 0 {
-		lc.lastNoop = noopPlacement{lc.State, v}
+		lc.lastNoop = noopPlacement{lc.shared.State, v}
 	}
 	return moves
 }

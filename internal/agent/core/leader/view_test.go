@@ -38,7 +38,7 @@ func TestNoopPlacementIsCached(t *testing.T) {
 		{"it is drained", state(true), view(true), 1},
 	} {
 		if step.state != nil {
-			d.State = step.state
+			d.shared.State = step.state
 		}
 		if got := d.place(step.view); len(got) != step.moves {
 			t.Errorf("%s: %d moves, want %d", step.what, len(got), step.moves)

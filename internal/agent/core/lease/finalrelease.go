@@ -29,7 +29,7 @@ type finalRelease struct {
 
 // RecordFinalRelease stores a release for repetition if its sender is stopping.
 func (m *Manager) RecordFinalRelease(r election.Release) {
-	if !m.Peer(r.From).Health.Stopping {
+	if !m.shared.Peer(r.From).Health.Stopping {
 		return
 	}
 	f := m.finalReleases[r.From]
@@ -47,24 +47,24 @@ func (m *Manager) RecordFinalRelease(r election.Release) {
 		default:
 			continue // Ignore duplicates, or nodes would repeat each other's copies forever.
 		}
-		f.until = m.Now.Add(m.Lease)
+		f.until = m.shared.Now.Add(m.shared.Lease)
 	}
 }
 
 // repeatFinalReleases resends the releases of stopping peers. It runs before this node's own
 // renewal, so that a voter that missed a release does not delay the next owner.
 func (m *Manager) repeatFinalReleases() {
-	for _, n := range m.Nodes() {
+	for _, n := range m.shared.Nodes() {
 		f := m.finalReleases[n.ID]
-		if f == nil || m.Now >= f.until {
+		if f == nil || m.shared.Now >= f.until {
 			continue
 		}
 		// The peer has restarted and sends its own datagrams again.
-		if p := m.Peer(n.ID); !p.Health.Stopping || p.Stamp.Boot != f.boot {
+		if p := m.shared.Peer(n.ID); !p.Health.Stopping || p.Stamp.Boot != f.boot {
 			delete(m.finalReleases, n.ID)
 			continue
 		}
-		r := election.Release{Sender: election.Sender{Cluster: m.State.Cluster, From: n.ID}, Boot: f.boot, Groups: f.groups}
-		m.Emit(core.Send{To: m.PeerAddrs(), Datagrams: election.AppendRelease(nil, r)})
+		r := election.Release{Sender: election.Sender{Cluster: m.shared.State.Cluster, From: n.ID}, Boot: f.boot, Groups: f.groups}
+		m.shared.Emit(core.Send{To: m.shared.PeerAddrs(), Datagrams: election.AppendRelease(nil, r)})
 	}
 }

@@ -28,8 +28,8 @@ func (m *Manager) AcceptRenewal(r election.Renewal) bool {
 
 // PeerStateLen returns the number of items that this node stores on behalf of other nodes.
 func (m *Manager) PeerStateLen() int {
-	n := m.Voter.Words() + len(m.peerStamps)
-	for _, p := range m.Peers {
+	n := m.shared.Voter.Words() + len(m.peerStamps)
+	for _, p := range m.shared.Peers {
 		n += 10 + p.Len() // 10 accounts for the fixed fields of a peer
 	}
 	return n

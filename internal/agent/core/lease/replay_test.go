@@ -16,9 +16,9 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
-	epoch := s.Core.State.Assignments["web"].Epoch
+	epoch := s.Core.Shared.State.Assignments["web"].Epoch
 	asks := func(boot byte, at time.Duration) election.Renewal {
-		return election.Renewal{Sender: election.Sender{Cluster: s.Core.State.Cluster, From: s.Other.ID}, Parts: 1, Lease: coretest.Lease, Applied: s.Core.State.Index,
+		return election.Renewal{Sender: election.Sender{Cluster: s.Core.Shared.State.Cluster, From: s.Other.ID}, Parts: 1, Lease: coretest.Lease, Applied: s.Core.Shared.State.Index,
 			Stamp:  election.Stamp{Boot: election.BootID{boot}, At: election.Instant(at)},
 			Groups: []election.GroupState{{Group: "web", Epoch: epoch, Phase: election.PhaseWaiting}}}
 	}
@@ -36,7 +36,7 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 		s.Step(Datagram{Message: after})
 		s.Step(Datagram{Message: asks(3, 20*time.Second)})
 	}
-	if !s.Core.Detector.Silent(s.Now, s.Other.ID) {
+	if !s.Core.Shared.Detector.Silent(s.Now, s.Other.ID) {
 		t.Error("a dead node lives by what it said long ago")
 	}
 	did := s.EffectsDuring(func() { s.Step(Datagram{Message: asks(3, 30*time.Second)}) })

@@ -22,9 +22,9 @@ func TestPartialRenewalIsIgnored(t *testing.T) {
 			Part: part, Parts: 2, Groups: []election.GroupState{{Group: group, Phase: election.PhaseIdle, Unfit: election.UnfitKernel}},
 		}})
 	}
-	seen := func() map[string]bool { return s.Core.View().Nodes[s.Other.ID].Unfit }
+	seen := func() map[string]bool { return s.Core.Controller.View().Nodes[s.Other.ID].Unfit }
 	part(1, 0, "api")
-	if v := s.Core.View().Nodes[s.Other.ID]; v.Alive || len(v.Unfit) != 0 {
+	if v := s.Core.Controller.View().Nodes[s.Other.ID]; v.Alive || len(v.Unfit) != 0 {
 		t.Fatalf("by half of its first renewal the other is %+v", v)
 	}
 	part(1, 0, "api") // once more

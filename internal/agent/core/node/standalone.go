@@ -14,7 +14,7 @@ import (
 // Standalone is the state machine of a node with election: vrrp. It is used like Clustered, but
 // receives no cluster events. It is not safe for concurrent use.
 type Standalone struct {
-	*core.NodeState
+	Shared   *core.NodeState
 	groups   *groups.Groups
 	started  bool
 	nextTick election.Instant
@@ -39,7 +39,7 @@ func NewStandalone(cfg core.StandaloneConfig) *Standalone {
 		owned[g.Name] = fsm.Assignment{Owner: standaloneID}
 	}
 	s.SetState(&fsm.State{Document: doc, Assignments: owned})
-	return &Standalone{NodeState: s, groups: groups.New(s, nopCluster{}, nopCluster{}, lanreach.New(s, nopCluster{})), nextTick: cfg.StartedAt}
+	return &Standalone{Shared: s, groups: groups.New(s, nopCluster{}, nopCluster{}, lanreach.New(s, nopCluster{})), nextTick: cfg.StartedAt}
 }
 
 // nopCluster replaces the voters and the leader, which a standalone node does not have.
@@ -52,31 +52,31 @@ func (nopCluster) OnGroupOpened(string, uint64)    {}
 
 // Step processes one event at the given time and returns the effects in execution order.
 func (s *Standalone) Step(now election.Instant, ev core.Event) []core.Effect {
-	s.BeginStep(now)
+	s.Shared.BeginStep(now)
 	if !s.started {
 		s.started = true
 		s.groups.OnConfigChanged()
 		s.groups.OnAssignmentsApplied()
 	}
-	if _, stop := ev.(core.Stop); stop && !s.Stopping {
-		s.StartReleasingAll()
+	if _, stop := ev.(core.Stop); stop && !s.Shared.Stopping {
+		s.Shared.StartReleasingAll()
 		s.groups.MarkAllGroupsDirty()
 	} else {
 		s.groups.Handle(ev)
 	}
-	if s.Now >= s.nextTick {
+	if s.Shared.Now >= s.nextTick {
 		s.groups.Tick(s.nextTick)
-		s.nextTick = s.Now.Add(standaloneTickInterval)
+		s.nextTick = s.Shared.Now.Add(standaloneTickInterval)
 		s.groups.ReconcileHost()
 	}
 	s.groups.AdvanceDue()
 	s.groups.AdvanceDirty()
-	if s.Stopping && s.groups.AllGroupsIdle() {
-		s.Emit(core.Done{})
+	if s.Shared.Stopping && s.groups.AllGroupsIdle() {
+		s.Shared.Emit(core.Done{})
 	}
 	s.groups.EmitTransitions()
 	s.groups.NextGroupWakeup() // caches the next wakeup, as in Clustered.Step
-	return s.Effects
+	return s.Shared.Effects
 }
 
 // NextWakeup returns when Step must be called next if no event arrives first.
@@ -86,10 +86,10 @@ func (s *Standalone) NextWakeup() election.Instant {
 
 // Abandon immediately releases every group. See [Clustered.Abandon].
 func (s *Standalone) Abandon(now election.Instant) []core.Effect {
-	s.BeginStep(now)
-	s.StartReleasingAll()
+	s.Shared.BeginStep(now)
+	s.Shared.StartReleasingAll()
 	s.groups.CloseAllNow(true)
-	return s.Effects
+	return s.Shared.Effects
 }
 
 // Status returns the status of the node at the given time.

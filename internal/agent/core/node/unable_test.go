@@ -31,11 +31,11 @@ func TestUnableVoterIsReported(t *testing.T) {
 			}
 		}
 		c.Run(coretest.RenewInterval)
-		if why := c.Core.UnableReason(c.Now, sick.ID); why != "" && name == "without a disk" {
+		if why := c.Core.Shared.UnableReason(c.Now, sick.ID); why != "" && name == "without a disk" {
 			t.Errorf("%s, at once: %q", name, why)
 		}
 		c.Run(4 * coretest.Lease)
-		_, err := c.Core.Move("web", sick.Name)
+		_, err := c.Core.Controller.Move("web", sick.Name)
 		for _, m := range c.Core.Status(c.Now).Members {
 			if bad := m.Name == sick.Name && name != "as it should be"; bad != (m.UnableReason != "") || bad == m.Ready {
 				t.Errorf("%s: %s is ready: %v, unable: %q", name, m.Name, m.Ready, m.UnableReason)
@@ -60,12 +60,12 @@ func TestAbleAfterRestart(t *testing.T) {
 		}
 	}
 	c.Run(4 * coretest.Lease)
-	if c.Core.UnableReason(c.Now, sick.ID) == "" {
+	if c.Core.Shared.UnableReason(c.Now, sick.ID) == "" {
 		t.Fatal("a node that writes nothing seems to be well")
 	}
 	applied = 0
 	c.Run(coretest.RenewInterval)
-	if why := c.Core.UnableReason(c.Now, sick.ID); why != "" {
+	if why := c.Core.Shared.UnableReason(c.Now, sick.ID); why != "" {
 		t.Errorf("just after its restart: %s", why)
 	}
 }

@@ -23,7 +23,7 @@ func (v View) newGate(s, prev *VRouter) (*vrrpcompat.Gate, error) {
 			cfg.Listen = ListenDuration(v.Def.VRRP.Interval)
 		}
 	}
-	return vrrpcompat.NewGate(v.Now, cfg)
+	return vrrpcompat.NewGate(v.Shared.Now, cfg)
 }
 
 // logGateEffect logs a gate's finding. BlockReason applies the finding to the group, and the next
@@ -46,7 +46,7 @@ func (v View) logGateEffect(s *VRouter, e vrrpcompat.Effect) {
 		return
 	}
 	v.MarkDirty()
-	v.RenewSoon()
+	v.Shared.RenewSoon()
 }
 
 // NotifyGates passes an event to every gate, for example whether this node sends the group's
@@ -72,18 +72,18 @@ func (v View) cannotSendTo(s *VRouter, from netip.Addr) bool {
 	if to.IsValid() {
 		to = from.WithZone("")
 	}
-	return v.Ports.lacksSource(v.Now, s, to)
+	return v.Ports.lacksSource(v.Shared.Now, s, to)
 }
 
 // NoSourceProblem describes the virtual routers that cannot send adverts to any peer. It returns ""
 // if there are none or if that is irrelevant for the group.
 func (v View) NoSourceProblem() string {
-	if v.Unfenced || v.Def.VRRP.ID == 0 { // a Router that cannot send is in state Initialize
+	if v.Shared.Unfenced || v.Def.VRRP.ID == 0 { // a Router that cannot send is in state Initialize
 		return ""
 	}
 	var where []string
 	for _, s := range v.Routers {
-		if !slices.ContainsFunc(s.Peers, func(peer netip.Addr) bool { return !v.Ports.lacksSource(v.Now, s, peer) }) {
+		if !slices.ContainsFunc(s.Peers, func(peer netip.Addr) bool { return !v.Ports.lacksSource(v.Shared.Now, s, peer) }) {
 			where = append(where, fmt.Sprintf("%s on %s", s.Family, s.Link))
 		}
 	}
@@ -108,7 +108,7 @@ func (v View) LogNoSourceChange() {
 	}
 	v.loggedNoSource = problem
 	v.MarkDirty()
-	v.RenewSoon()
+	v.Shared.RenewSoon()
 }
 
 // ShouldHandOff reports whether the group should be on another node because this node cannot send
@@ -122,11 +122,11 @@ func (v View) ShouldHandOff() bool {
 	if v.NoSourceProblem() == "" {
 		return false
 	}
-	switch owner := v.GroupOwner(v.Def.Name); {
+	switch owner := v.Shared.GroupOwner(v.Def.Name); {
 	case owner.IsZero():
 		return false
-	case owner != v.Self.ID:
+	case owner != v.Shared.Self.ID:
 		return true
 	}
-	return v.AnyOtherNode(func(n fsm.Node) bool { return v.CanTakeOver(*v.Def, n) })
+	return v.Shared.AnyOtherNode(func(n fsm.Node) bool { return v.Shared.CanTakeOver(*v.Def, n) })
 }

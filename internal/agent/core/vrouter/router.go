@@ -46,7 +46,7 @@ func (v View) inactiveState() string {
 			return strings.ToLower(state.String())
 		}
 	}
-	if v.Now < v.BackoffUntil {
+	if v.Shared.Now < v.BackoffUntil {
 		return "backup"
 	}
 	return ""
@@ -63,7 +63,7 @@ func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
 	}
 	v.deliver(s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.LocalAddrFor(ev.From)})
 	if v.Open && was == vrrpcompat.Active && s.Router.State() == vrrpcompat.Backup && ev.Advert.Priority == s.Router.Priority() {
-		v.BackoffUntil = s.tieBackoffEnd(v.Now, i)
+		v.BackoffUntil = s.tieBackoffEnd(v.Shared.Now, i)
 	}
 }
 

@@ -33,7 +33,7 @@ type Set struct {
 // A View combines a Set with the node and group state that its virtual routers depend on.
 type View struct {
 	*Set
-	*core.NodeState
+	Shared   *core.NodeState
 	Ports    *Ports
 	Def      *fsm.Group
 	Priority vrrpcompat.Priority // priority in the group's adverts
@@ -44,7 +44,7 @@ type View struct {
 
 // Log emits a log message tagged with the group's name.
 func (v View) Log(l core.LogLevel, msg string, args ...any) {
-	v.NodeState.Log(l, msg, append([]any{"group", v.Def.Name}, args...)...)
+	v.Shared.Log(l, msg, append([]any{"group", v.Def.Name}, args...)...)
 }
 
 // Group is the interface through which virtual routers act on their group. MarkDirty makes the
@@ -76,7 +76,7 @@ func (v View) Configure(addrs []vipctl.Address) {
 			v.Routers = append(v.Routers, prev)
 			continue
 		}
-		s := &VRouter{VirtualRouter: vr, CreatedAt: v.Now, Addrs: core.RouterAddrs(addrs, vr), Peers: core.AdvertPeers(v.Def.VRRP, vr.Family)}
+		s := &VRouter{VirtualRouter: vr, CreatedAt: v.Shared.Now, Addrs: core.RouterAddrs(addrs, vr), Peers: core.AdvertPeers(v.Def.VRRP, vr.Family)}
 		if prev != nil {
 			s.ExternalSeen = prev.ExternalSeen
 		}
@@ -97,10 +97,10 @@ func (v View) Configure(addrs []vipctl.Address) {
 // initRouter creates the Gate or Router of a new virtual router and passes it the current state of
 // this node.
 func (v View) initRouter(s, prev *VRouter) (err error) {
-	if !v.Unfenced {
+	if !v.Shared.Unfenced {
 		if s.Gate, err = v.newGate(s, prev); err == nil {
-			s.Step(v.Now, vrrpcompat.Insiders{From: v.Ports.clusterSources})
-			s.Step(v.Now, vrrpcompat.Speaking{Yes: v.Active})
+			s.Step(v.Shared.Now, vrrpcompat.Insiders{From: v.Ports.clusterSources})
+			s.Step(v.Shared.Now, vrrpcompat.Speaking{Yes: v.Active})
 		}
 		return err
 	}
@@ -153,7 +153,7 @@ func (v View) syncSources(s *VRouter) {
 // adverts could be received before this call.
 func (v View) startListening() {
 	if v.ListenUntil == 0 {
-		v.ListenUntil = v.Now.Add(ListenDuration(v.Def.VRRP.Interval))
+		v.ListenUntil = v.Shared.Now.Add(ListenDuration(v.Def.VRRP.Interval))
 	}
 }
 
@@ -178,7 +178,7 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 // Tick runs the timers of every Gate and Router that is due.
 func (v View) Tick() {
 	for _, s := range v.Routers {
-		if v.IsDue(s.NextWakeup()) {
+		if v.Shared.IsDue(s.NextWakeup()) {
 			v.deliver(s, vrrpcompat.Tick{})
 		}
 	}
@@ -202,7 +202,7 @@ func (v View) syncPriority(s *VRouter) {
 
 // deliver passes an event to a virtual router and applies the resulting effects.
 func (v View) deliver(s *VRouter, ev vrrpcompat.Event) {
-	for _, e := range s.Step(v.Now, ev) {
+	for _, e := range s.Step(v.Shared.Now, ev) {
 		v.applyEffect(s, ev, e)
 	}
 	v.ScheduleTick(v.nextWakeup())
@@ -245,12 +245,12 @@ func (v View) BlockReason(free bool) string {
 	switch {
 	case len(v.Routers) == 0 && v.Def.VRRP.ID != 0:
 		return nodestatus.ReasonNoRouter
-	case v.Unfenced:
+	case v.Shared.Unfenced:
 		return v.inactiveState()
 	case v.Def.VRRP.ID == 0:
 		// Leftover virtual routers are dropped once the interfaces are resolved.
 		return ""
-	case !free && v.Now < v.ListenUntil: // no node of the cluster was seen to hold the group
+	case !free && v.Shared.Now < v.ListenUntil: // no node of the cluster was seen to hold the group
 		return "listening"
 	case slices.ContainsFunc(v.Routers, func(s *VRouter) bool { return !s.Gate.Allows() }):
 		return "outranked"
