@@ -69,7 +69,7 @@ func (g *group) changeAddresses(def fsm.Group) {
 // canChangeInPlace reports whether the remaining addresses can be served during the change to def.
 // That is possible only if nothing but the addresses changes. In all other cases the whole group is
 // closed.
-func (g *groupView) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
+func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 	switch {
 	case g.phase != active, !g.resolved.known && !g.resolved.pending, g.lease.unconfirmedSince != 0, !g.isOwner():
 		return false
@@ -156,7 +156,7 @@ func (g *group) advanceJoining() {
 // the addresses that the group had then.
 //
 //quorate:rule join-by-answers
-func (g *groupView) canJoin(allowed election.Instant) bool { return allowed == g.deadline }
+func (g *group) canJoin(allowed election.Instant) bool { return allowed == g.deadline }
 
 // onJoinProbeResult handles the result of a conflict probe for joining addresses. If another host
 // uses one of them, none of them joins and the probe is repeated later. The group keeps serving its
@@ -198,7 +198,7 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 
 // openDuration returns how long the group has been open, for use in renewals. It returns zero while
 // some addresses have yet to join, so that peers do not assume those to be free of conflicts.
-func (g *groupView) openDuration() time.Duration {
+func (g *group) openDuration() time.Duration {
 	if !g.resolved.known || len(g.joining.addrs) > 0 {
 		return 0
 	}

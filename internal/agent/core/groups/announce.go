@@ -9,7 +9,7 @@ import (
 func (g *group) announce(m announce.Trigger) { g.announcers.Announce(g.announceView(), m) }
 
 // announceView returns the group's state in the form that the announcers need.
-func (g *groupView) announceView() announce.View {
+func (g *group) announceView() announce.View {
 	advert := g.def.VRRP
 	advert.Priority = uint8(g.advertPriority())
 	return announce.View{

@@ -48,7 +48,7 @@ type healthSummary struct {
 
 // healthStatus evaluates the group's health checks and tracked interfaces. The result is empty on a
 // witness, which holds no groups and runs no checks.
-func (g *groupView) healthStatus() (out healthSummary) {
+func (g *group) healthStatus() (out healthSummary) {
 	if g.shared.Self.Role == fsm.Witness {
 		return out
 	}

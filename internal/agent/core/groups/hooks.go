@@ -36,7 +36,7 @@ func (h *Groups) EmitTransitions() {
 
 // hookState returns the group's state as reported to hooks, and the reason for it. The state is
 // empty while it is not yet known.
-func (g *groupView) hookState() (state nodestatus.GroupState, reason string) {
+func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 	u, health := g.ineligibleReason(), g.healthStatus()
 	switch {
 	case g.phase == active:
@@ -60,7 +60,7 @@ func (g *groupView) hookState() (state nodestatus.GroupState, reason string) {
 }
 
 // assignmentReason returns why the group is on its current owner, or "" if it has never had one.
-func (g *groupView) assignmentReason() string {
+func (g *group) assignmentReason() string {
 	a := g.assignment()
 	switch {
 	case g.vrrp.Cause != 0:

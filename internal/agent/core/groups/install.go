@@ -54,17 +54,17 @@ func (g *group) markInstalling(addrs []vipctl.Address) {
 
 // ensureRequest returns the effect that installs the given addresses together with the group's
 // routes and rules.
-func (g *groupView) ensureRequest(addrs []vipctl.Address, gen uint64) core.Ensure {
+func (g *group) ensureRequest(addrs []vipctl.Address, gen uint64) core.Ensure {
 	return core.Ensure{Group: g.name, Gen: gen, Resources: core.Resources{Addrs: addrs, RoutesAndRules: g.routesAndRules}, Until: g.deadline, RelayFor: g.def.KeepFor}
 }
 
 // FilterPresent filters addrs down to those that are installed for the group, and are neither still
 // joining nor leaving.
-func (p *installState) FilterPresent(addrs []vipctl.Address) []vipctl.Address {
-	if len(p.joining.addrs) == 0 && len(addrs) > 0 && len(addrs) == len(p.bound) && &addrs[0] == &p.bound[0] {
+func (g *group) FilterPresent(addrs []vipctl.Address) []vipctl.Address {
+	if len(g.joining.addrs) == 0 && len(addrs) > 0 && len(addrs) == len(g.bound) && &addrs[0] == &g.bound[0] {
 		return addrs
 	}
-	return slicesx.Difference(addrs, slices.Concat(slicesx.Difference(addrs, p.bound), p.joining.addrs))
+	return slicesx.Difference(addrs, slices.Concat(slicesx.Difference(addrs, g.bound), g.joining.addrs))
 }
 
 // routesAndRulesFor returns the group's routes and rules that can be installed along with addrs. A
@@ -92,12 +92,12 @@ func (g *group) syncRoutesAndRules(addrs []vipctl.Address) bool {
 
 // excludeUsedByOthers returns items without the routes and rules that another open or prestaged
 // group now uses. A configuration change can move them from one group to another.
-func (g *groupView) excludeUsedByOthers(items []core.RouteOrRule) []core.RouteOrRule {
+func (g *group) excludeUsedByOthers(items []core.RouteOrRule) []core.RouteOrRule {
 	if len(items) == 0 {
 		return nil
 	}
 	for _, o := range g.groups.byName {
-		if &o.groupView != g && (o.isOpen() || o.prestaged.gen != 0) {
+		if o != g && (o.isOpen() || o.prestaged.gen != 0) {
 			items = slicesx.Difference(items, core.RoutesAndRules(o.def))
 		}
 	}

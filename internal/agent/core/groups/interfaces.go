@@ -57,7 +57,7 @@ func (h *Groups) isLinkInUse(link string) bool {
 
 // usesLink reports whether the group's addresses resolve to the interface, are configured for it,
 // or the group tracks it. The configured name may differ from the kernel's name for the interface.
-func (g *groupView) usesLink(link string) bool {
+func (g *group) usesLink(link string) bool {
 	return slices.ContainsFunc(g.resolved.addrs, func(p vipctl.Address) bool { return p.Link == link }) ||
 		g.configuresLink(link) ||
 		slices.ContainsFunc(g.def.TrackInterfaces, func(t fsm.Track) bool { return t.Interface == link })
@@ -65,7 +65,7 @@ func (g *groupView) usesLink(link string) bool {
 
 // configuresLink reports whether the cluster configuration names the interface for one of the
 // group's addresses.
-func (g *groupView) configuresLink(link string) bool {
+func (g *group) configuresLink(link string) bool {
 	return slices.ContainsFunc(g.def.Addresses, func(p netip.Prefix) bool { return g.def.DeviceOf(p.Addr()) == link })
 }
 

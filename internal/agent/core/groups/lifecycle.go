@@ -102,20 +102,17 @@ func (s *lifecycle) markStale() (changed bool) {
 //quorate:rule shut-when-stale
 func (s *lifecycle) isStale() bool { return s.staleEpoch != 0 && s.staleEpoch == s.epoch }
 
-// MarkDirty marks the group dirty, so that it is advanced before the current step ends.
-func (s *lifecycle) MarkDirty() {
+func (s *lifecycle) markDirty() {
 	s.dirty = true
 	s.invalidateChunk()
 }
 
-// WakeAt schedules the group to be advanced no later than at. A zero instant has no effect.
-func (s *lifecycle) WakeAt(at election.Instant) {
+func (s *lifecycle) wakeAt(at election.Instant) {
 	s.dueAt = core.Earliest(s.dueAt, at)
 	s.invalidateChunk()
 }
 
-// ScheduleTick sets when the group's virtual routers are next due.
-func (s *lifecycle) ScheduleTick(at election.Instant) {
+func (s *lifecycle) scheduleRouterTick(at election.Instant) {
 	s.routerDueAt = at
 	s.invalidateChunk()
 }

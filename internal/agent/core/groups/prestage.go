@@ -50,7 +50,7 @@ func (g *group) maybePrestage() {
 // closed fence is enough to keep the host from serving it. Two kinds of group are excluded. With
 // on_quorum_loss: hold, the previous owner may keep serving after its lease. With a virtual MAC
 // address, the VMAC interface may only be up on the host that serves the group.
-func (g *groupView) canPrestage() bool {
+func (g *group) canPrestage() bool {
 	return g.shared.IsFenced() && !g.def.VMAC && !holdsOnQuorumLoss(g.def) && g.vrrpBlockReason() == "" && !g.needsProbe()
 }
 
@@ -75,7 +75,7 @@ func (g *group) cancelPrestage() {
 // UpcomingAddrs returns the group's addresses if only the previous owner keeps it from opening
 // here, and nil otherwise. It also returns nil once the group has waited for a whole lease: the
 // previous owner then appears to be still serving, and clients should be routed there.
-func (g *groupView) UpcomingAddrs() []vipctl.Address {
+func (g *group) UpcomingAddrs() []vipctl.Address {
 	until := g.since.Add(g.shared.Lease)
 	_, wants := g.shouldHold()
 	if g.phase != waiting || !wants || g.shared.Now >= until || g.fault.until > g.shared.Now || !g.resolved.known || g.isAddressInUse() || !g.canPrestage() {

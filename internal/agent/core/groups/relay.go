@@ -41,7 +41,7 @@ type previousOwner struct {
 
 // shouldRelayForPreviousOwner reports whether this host, which is about to open the group, must
 // relay packets to a previous owner that may still have established connections.
-func (g *groupView) shouldRelayForPreviousOwner() bool {
+func (g *group) shouldRelayForPreviousOwner() bool {
 	prev := &g.prevOwner
 	return g.def.KeepFor > 0 && g.shared.CanRelay && g.shared.IsFenced() && !prev.id.IsZero() && prev.id != g.shared.Self.ID && g.shared.Since(prev.since) < g.def.KeepFor
 }
@@ -83,7 +83,7 @@ func (g *group) tryKeepConnections(reason string) bool {
 // owning them. Other hosts would then receive the packets of relayed connections.
 //
 //quorate:rule kept-silent
-func (g *groupView) canSendWithoutLease() bool {
+func (g *group) canSendWithoutLease() bool {
 	return slices.Contains(slices.Concat(g.shared.SpeaksFor, g.groups.VIPBlocklist.RealServerGroups()), g.def.Name)
 }
 
@@ -107,7 +107,7 @@ func (g *group) advanceRelay() {
 	g.WakeAt(min(relay.nextPollAt, relay.until))
 }
 
-func (g *groupView) shouldContinueRelay() bool {
+func (g *group) shouldContinueRelay() bool {
 	relay := &g.relay
 	// Another group may take over the addresses, even on this host.
 	if _, removed := core.PartitionAddrs(relay.addrs, *g.def); len(removed) > 0 {

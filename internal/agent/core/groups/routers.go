@@ -20,7 +20,7 @@ func (g *group) routerView() vrouter.View {
 }
 
 // readOnlyRouterView is like routerView, but only for queries that change nothing.
-func (g *groupView) readOnlyRouterView() vrouter.View {
+func (g *group) readOnlyRouterView() vrouter.View {
 	return vrouter.View{Set: &g.vrrp, Shared: g.shared, Ports: g.groups.Ports, Def: g.def, Priority: g.advertPriority(), Open: g.isOpen(), Active: g.phase == active}
 }
 
@@ -51,12 +51,12 @@ func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
 
 // vrrpBlockReason returns why other VRRP routers prevent this node from holding the group, or "" if
 // they do not. VRRP can only restrict what the lease allows.
-func (g *groupView) vrrpBlockReason() string {
+func (g *group) vrrpBlockReason() string {
 	return g.readOnlyRouterView().BlockReason(g.resolved.conflictFree)
 }
 
 // addrsToProbe returns those of the addresses that need a conflict probe.
-func (g *groupView) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
+func (g *group) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
 	if g.def.Routed() {
 		return nil // a group announced by BGP has no LAN to probe
 	}
@@ -66,7 +66,7 @@ func (g *groupView) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
 // hasYielded reports whether this node has the lease and only VRRP routers outside the cluster keep
 // it from opening the group. The renewal reports this so that the leader does not reassign the
 // group. Another owner would yield too, or might not receive the adverts that this node receives.
-func (g *groupView) hasYielded() bool {
+func (g *group) hasYielded() bool {
 	if g.phase != waiting || g.vrrpBlockReason() == "" {
 		return false
 	}

@@ -17,7 +17,7 @@ import (
 // advertPriority returns the priority for the group's adverts: the configured one, adjusted in
 // standalone mode by the weights of health checks and tracked interfaces. RFC 9568, section 6.1,
 // allows 1 to 254 and reserves 255 for the address owner, whose priority is never adjusted.
-func (g *groupView) advertPriority() vrrpcompat.Priority {
+func (g *group) advertPriority() vrrpcompat.Priority {
 	p := vrrpcompat.Priority(g.def.VRRP.Priority)
 	if !g.shared.Unfenced || p == vrrpcompat.Owner {
 		return p
@@ -48,7 +48,7 @@ func (g *group) probeWhileBackup() {
 
 // adjustStandaloneStatus removes from v the information that exists only in a cluster, such as an
 // assigned owner, and substitutes the VRRP state.
-func (g *groupView) adjustStandaloneStatus(v *nodestatus.VIPStatus) {
+func (g *group) adjustStandaloneStatus(v *nodestatus.VIPStatus) {
 	v.Owner, v.LeaseRemainingMS = "", 0
 	if g.phase == active {
 		v.Owner = g.shared.Self.Name
@@ -64,7 +64,7 @@ func (g *groupView) adjustStandaloneStatus(v *nodestatus.VIPStatus) {
 // isLastHolder reports whether the cluster as a whole is giving up the group, because no other node
 // can hold it. Only then may outside routers be told to take over immediately. During a planned
 // move they would take the group from the next owner.
-func (g *groupView) isLastHolder() bool {
+func (g *group) isLastHolder() bool {
 	if _, wants := g.shouldHold(); wants {
 		return false // the group is closed only temporarily
 	}
@@ -78,7 +78,7 @@ func (g *groupView) isLastHolder() bool {
 
 // hasSuccessorGroup reports whether a configured group uses one of this deleted group's addresses
 // or its virtual router ID.
-func (g *groupView) hasSuccessorGroup() bool {
+func (g *group) hasSuccessorGroup() bool {
 	return slices.ContainsFunc(g.shared.State.Document.Groups, func(o fsm.Group) bool {
 		return o.VRRP.ID == g.def.VRRP.ID ||
 			slices.ContainsFunc(o.Addrs(), func(a netip.Addr) bool { return slices.Contains(g.def.Addrs(), a) })

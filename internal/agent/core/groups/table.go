@@ -38,7 +38,7 @@ func (r *groupTable) remove(g *group) { delete(r.byName, g.name); r.sorted = nil
 // all returns the groups sorted by name, and rebuilds the chunks if necessary.
 func (r *groupTable) all() []*group {
 	if r.sorted == nil {
-		r.sorted = slices.SortedFunc(maps.Values(r.byName), func(a, chunk *group) int { return cmp.Compare(a.def.Name, chunk.def.Name) })
+		r.sorted = slices.SortedFunc(maps.Values(r.byName), func(a, b *group) int { return cmp.Compare(a.def.Name, b.def.Name) })
 		r.chunks = nil
 		for groups := range slices.Chunk(r.sorted, groupsPerChunk) {
 			chunk := &groupChunk{groups: groups}
@@ -99,9 +99,8 @@ func (r *groupTable) nextWakeup(now election.Instant) (at election.Instant) {
 	return at
 }
 
-// AllGroupsIdle reports whether no group is being opened, served or removed on this host, and no
-// connections are being relayed.
-func (r *groupTable) AllGroupsIdle() bool {
+// allIdle reports whether no group is present on this host.
+func (r *groupTable) allIdle() bool {
 	r.all()
 	return !slices.ContainsFunc(r.chunks, func(b *groupChunk) bool { return b.summary().isPresent() })
 }

@@ -49,7 +49,7 @@ func (h *Groups) UpdateTimings() (r fsm.Report) {
 // failedChecks returns the names of the health checks that caused the group to leave this node, or
 // "" if it left for another reason. It strips the checks' output, which only users of this node may
 // see.
-func (g *groupView) failedChecks() string {
+func (g *group) failedChecks() string {
 	health := g.healthStatus()
 	names := health.failing
 	switch g.assignment().Reason {
