@@ -91,7 +91,7 @@ var mutants = []mutant{
 			a.Groups[i].Blocked = 0
 		}
 		m.Holder.HandleReply(a)`},
-	{rule: "shut-when-named-away", body: `return g.shared.State.Assignments[g.def.Name].Owner == g.shared.Self.ID || g.isOpen()`, test: "./internal/agent/core/groups TestReassignmentReleasesGroup"},
+	{rule: "shut-when-named-away", body: `return g.shared.State.Assignments[g.def.Name].Owner == g.shared.Self.ID || g.lifecycle.isOpen()`, test: "./internal/agent/core/groups TestReassignmentReleasesGroup"},
 	{rule: "shut-when-stale", body: `return false`, test: "./internal/agent/core/groups TestStaleReplyReleasesGroup"},
 	{rule: "hold-asked", body: `return true`},
 	{rule: "witness-remembers", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
@@ -138,7 +138,7 @@ var mutants = []mutant{
 	{rule: "fence-first", body: `
 		g.shared.Emit(
 			g.ensureRequest(addrs, gen),
-			core.SetFence{Group: g.def.Name, Addrs: core.PlainAddrs(addrs), Until: g.deadline},
+			core.SetFence{Group: g.def.Name, Addrs: core.PlainAddrs(addrs), Until: g.lifecycle.deadline},
 		)`},
 	{rule: "no-fence-no-address", body: `return false`},
 	{rule: "fence-everywhere", body: `return false`},

@@ -41,12 +41,12 @@ func (j *joinState) setAddrs(addrs []vipctl.Address) {
 // remaining addresses are served throughout. Otherwise the whole group is closed, and the new
 // addresses are probed before it reopens.
 func (g *group) changeAddresses(def fsm.Group) {
-	stay, removed := core.PartitionAddrs(g.bound, def)
-	settingsChanged := len(slicesx.Difference(stay, g.bound)) > 0
+	stay, removed := core.PartitionAddrs(g.installed.bound, def)
+	settingsChanged := len(slicesx.Difference(stay, g.installed.bound)) > 0
 	if g.canChangeInPlace(def, removed) {
-		g.bound = stay
-		coming, _ := core.PartitionAddrs(g.joining.addrs, def)
-		g.joining.setAddrs(coming)
+		g.installed.bound = stay
+		coming, _ := core.PartitionAddrs(g.installed.joining.addrs, def)
+		g.installed.joining.setAddrs(coming)
 		g.resolved.addrs = stay
 		g.removeAddresses(removed)
 	} else {
@@ -54,13 +54,13 @@ func (g *group) changeAddresses(def fsm.Group) {
 		g.resolved.conflictFree = false
 		g.vrrp.Routers, g.vrrp.ListenUntil = nil, 0
 		g.ScheduleTick(0)
-		if g.phase == probing { // the probe in flight is for the old addresses
-			g.setPhase(waiting)
+		if g.lifecycle.phase == probing { // the probe in flight is for the old addresses
+			g.lifecycle.setPhase(waiting)
 		}
 	}
 	g.resolved.known, g.resolved.pending = false, g.resolved.pending || g.resolved.known
 	*g.def = def
-	if g.isOpen() && (g.syncRoutesAndRules(g.bound) || settingsChanged) {
+	if g.lifecycle.isOpen() && (g.syncRoutesAndRules(g.installed.bound) || settingsChanged) {
 		g.refresh()
 	}
 	g.resolveLinks()
@@ -71,12 +71,12 @@ func (g *group) changeAddresses(def fsm.Group) {
 // closed.
 func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 	switch {
-	case g.phase != active, !g.resolved.known && !g.resolved.pending, g.lease.unconfirmedSince != 0, !g.isOwner():
+	case g.lifecycle.phase != active, !g.resolved.known && !g.resolved.pending, g.lease.unconfirmedSince != 0, !g.isOwner():
 		return false
 	case g.def.Interface != def.Interface, g.def.Routed() != def.Routed(), g.def.VMAC != def.VMAC, g.def.Preempt != def.Preempt, !core.SameVRRP(g.def.VRRP, def.VRRP):
 		return false
 	}
-	if serve, _ := core.PartitionAddrs(g.FilterPresent(g.bound), def); len(serve) == 0 {
+	if serve, _ := core.PartitionAddrs(g.FilterPresent(g.installed.bound), def); len(serve) == 0 {
 		return false
 	}
 	// The VRRP gates are recreated and must listen first.
@@ -90,23 +90,23 @@ func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 // sends no release, which would also cancel the lease records of the remaining addresses. The
 // records of the removed ones expire within a lease.
 func (g *group) removeAddresses(addrs []vipctl.Address) {
-	g.LogForGroup(core.Info, "the addresses of the group change, those that stay are held on", "stay", g.bound, "go", addrs)
+	g.LogForGroup(core.Info, "the addresses of the group change, those that stay are held on", "stay", g.installed.bound, "go", addrs)
 	if len(addrs) == 0 {
 		return
 	}
-	addrs = slices.Concat(g.leaving.Addrs, addrs)
-	g.leaving = removal{Resources: core.Resources{Addrs: addrs}, gen: g.shared.NextGen(), resetConns: !g.def.KeepConnections && !g.shared.LifetimeFence}
-	g.announcers.LAN.RetainAddrs(g.bound)
+	addrs = slices.Concat(g.installed.leaving.Addrs, addrs)
+	g.installed.leaving = removal{Resources: core.Resources{Addrs: addrs}, gen: g.shared.NextGen(), resetConns: !g.def.KeepConnections && !g.shared.LifetimeFence}
+	g.announcers.LAN.RetainAddrs(g.installed.bound)
 	g.closeFence(addrs)
-	g.watchQueuesFlush(&g.leaving)
-	g.requestRemoval(&g.leaving)
+	g.watchQueuesFlush(&g.installed.leaving)
+	g.requestRemoval(&g.installed.leaving)
 }
 
 // advanceLeaving advances the removal of addresses that have left the group, and clears it once it
 // is complete.
 func (g *group) advanceLeaving() {
-	if len(g.leaving.Addrs) > 0 && g.advanceRemoval(&g.leaving) {
-		g.leaving = removal{}
+	if len(g.installed.leaving.Addrs) > 0 && g.advanceRemoval(&g.installed.leaving) {
+		g.installed.leaving = removal{}
 		g.groups.MarkAllGroupsDirty()
 	}
 }
@@ -114,7 +114,7 @@ func (g *group) advanceLeaving() {
 // planJoin determines which addresses an open group still lacks, once their interfaces are known.
 // If they need a new virtual router, the node first listens for other routers on that interface.
 func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
-	j := &g.joining
+	j := &g.installed.joining
 	for _, s := range g.vrrp.Routers {
 		if !slices.ContainsFunc(oldRouters, func(b *vrouter.VRouter) bool { return b.Link == s.Link && b.Family == s.Family }) {
 			j.listenUntil = g.shared.Now.Add(vrouter.ListenDuration(g.def.VRRP.Interval))
@@ -122,10 +122,10 @@ func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 	}
 	// An address may now resolve to another interface.
 	j.setAddrs(slicesx.Difference(j.addrs, slicesx.Difference(j.addrs, g.resolved.addrs)))
-	missing := slicesx.Difference(g.resolved.addrs, g.bound)
+	missing := slicesx.Difference(g.resolved.addrs, g.installed.bound)
 	switch {
 	case len(missing) == 0:
-		g.bound = g.resolved.addrs // adopt the order of the configuration
+		g.installed.bound = g.resolved.addrs // adopt the order of the configuration
 	case j.gen == 0 && !j.conflictFree && !slices.Equal(missing, j.addrs):
 		*j = joinState{addrs: missing, listenUntil: j.listenUntil}
 	}
@@ -134,7 +134,7 @@ func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 // advanceJoining probes and then installs the addresses that were added to the group. It requires
 // replies for the current epoch, and gives the new addresses the same deadline as the others.
 func (g *group) advanceJoining() {
-	j := &g.joining
+	j := &g.installed.joining
 	if len(j.addrs) == 0 || j.gen != 0 || g.wakeIfFuture(max(j.notBefore, j.listenUntil)) {
 		return
 	}
@@ -146,8 +146,8 @@ func (g *group) advanceJoining() {
 		g.shared.Emit(core.Probe{Group: g.name, Gen: j.gen, Addrs: toProbe})
 		return
 	}
-	g.bound = slices.Concat(g.bound, j.addrs)
-	g.syncRoutesAndRules(g.bound)
+	g.installed.bound = slices.Concat(g.installed.bound, j.addrs)
+	g.syncRoutesAndRules(g.installed.bound)
 	g.writeFenceThenInstall(j.addrs, j.gen)
 }
 
@@ -156,14 +156,14 @@ func (g *group) advanceJoining() {
 // the addresses that the group had then.
 //
 //quorate:rule join-by-answers
-func (g *group) canJoin(allowed election.Instant) bool { return allowed == g.deadline }
+func (g *group) canJoin(allowed election.Instant) bool { return allowed == g.lifecycle.deadline }
 
 // onJoinProbeResult handles the result of a conflict probe for joining addresses. If another host
 // uses one of them, none of them joins and the probe is repeated later. The group keeps serving its
 // other addresses.
 func (g *group) onJoinProbeResult(ev core.Probed) {
 	g.MarkDirty()
-	j := &g.joining
+	j := &g.installed.joining
 	j.gen, j.conflictFree = 0, false
 	switch {
 	case ev.Err != nil:
@@ -187,10 +187,10 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 		g.onInstallError(ev.Err)
 		return
 	}
-	g.LogForGroup(core.Info, "addresses joined the group", "epoch", g.epoch, "addresses", core.PlainAddrs(g.joining.addrs))
-	g.announcers.LAN.AddAddrs(g.shared.Now, g.joining.addrs)
+	g.LogForGroup(core.Info, "addresses joined the group", "epoch", g.lifecycle.epoch, "addresses", core.PlainAddrs(g.installed.joining.addrs))
+	g.announcers.LAN.AddAddrs(g.shared.Now, g.installed.joining.addrs)
 	g.conflict = conflict{}
-	g.joining.setAddrs(nil)
+	g.installed.joining.setAddrs(nil)
 	if g.resolved.known {
 		g.planJoin(g.vrrp.Routers)
 	}
@@ -199,10 +199,10 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 // openDuration returns how long the group has been open, for use in renewals. It returns zero while
 // some addresses have yet to join, so that peers do not assume those to be free of conflicts.
 func (g *group) openDuration() time.Duration {
-	if !g.resolved.known || len(g.joining.addrs) > 0 {
+	if !g.resolved.known || len(g.installed.joining.addrs) > 0 {
 		return 0
 	}
-	return max(g.shared.Since(g.since), time.Microsecond)
+	return max(g.shared.Since(g.lifecycle.since), time.Microsecond)
 }
 
 // updateDefinition applies a definition that leaves the addresses and interfaces unchanged. It
@@ -210,7 +210,7 @@ func (g *group) openDuration() time.Duration {
 func (g *group) updateDefinition(def fsm.Group) {
 	same := core.SameVRRP(g.def.VRRP, def.VRRP) && g.def.Preempt == def.Preempt && slices.Equal(g.def.Advertised(), def.Advertised())
 	*g.def = def
-	if g.isOpen() && g.syncRoutesAndRules(slicesx.Difference(g.bound, g.joining.addrs)) {
+	if g.lifecycle.isOpen() && g.syncRoutesAndRules(slicesx.Difference(g.installed.bound, g.installed.joining.addrs)) {
 		g.refresh()
 	}
 	if same {

@@ -15,8 +15,8 @@ func (r *groupTable) groupsWithAddr(addr netip.Addr) []*group {
 		r.byAddr = map[netip.Addr][]*group{}
 		for _, g := range r.all() {
 			r.indexAddrs(g, g.def.OnLinks())
-			r.indexAddrs(g, core.ZonedAddrs(g.bound))
-			r.indexAddrs(g, core.ZonedAddrs(g.leaving.Addrs))
+			r.indexAddrs(g, core.ZonedAddrs(g.installed.bound))
+			r.indexAddrs(g, core.ZonedAddrs(g.installed.leaving.Addrs))
 		}
 	}
 	return r.byAddr[addr]

@@ -10,13 +10,13 @@ import (
 // other groups enter the closing phase, so that the voters receive a release for them.
 func (h *Groups) onCleanupDone() {
 	inherited := h.PreviousRun.Finish()
-	for _, g := range h.all() {
+	for _, g := range h.table.all() {
 		g.MarkDirty()
 		if leftovers := inherited[g.name]; len(leftovers) > 0 {
 			g.adopt(leftovers)
 		} else {
-			g.enterPhase(closing, h.shared.Now)
-			g.removal = removal{goneAt: h.shared.Now}
+			g.lifecycle.enterPhase(closing, h.shared.Now)
+			g.installed.removal = removal{goneAt: h.shared.Now}
 		}
 	}
 }
@@ -25,23 +25,23 @@ func (h *Groups) onCleanupDone() {
 // stay open, for example because it has another owner or belongs on another interface, it is closed
 // like any other open group.
 func (g *group) adopt(leftovers []core.InheritedAddr) {
-	g.openUntil(core.InheritedDeadline(leftovers))
+	g.lifecycle.openUntil(core.InheritedDeadline(leftovers))
 	var addrs []vipctl.Address
 	for _, l := range leftovers {
 		addrs = append(addrs, l.Addr)
 	}
 	g.markInstalling(addrs)
-	g.groups.groupTable.byAddr = nil
-	g.inherited = true
+	g.groups.table.byAddr = nil
+	g.installed.inherited = true
 	g.reconcile.nextRefreshAt = g.shared.Now.Add(refreshInterval)
 	g.resolved.conflictFree = true
 	if !g.resolved.known || !core.InheritedInPlace(g.resolved.addrs, leftovers) {
 		g.closeGroup("device-changed")
 		return
 	}
-	g.bound = g.resolved.addrs
+	g.installed.bound = g.resolved.addrs
 	g.shared.RenewSoon()
-	g.LogForGroup(core.Info, "the addresses are kept that an earlier life of the daemon held", "epoch", g.epoch,
-		"addresses", core.PlainAddrs(g.bound), "left", g.deadline.Sub(g.shared.Now))
+	g.LogForGroup(core.Info, "the addresses are kept that an earlier life of the daemon held", "epoch", g.lifecycle.epoch,
+		"addresses", core.PlainAddrs(g.installed.bound), "left", g.lifecycle.deadline.Sub(g.shared.Now))
 	g.refresh()
 }

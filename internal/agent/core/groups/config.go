@@ -4,7 +4,7 @@ import "github.com/quorate/quorate/fsm"
 
 // MarkAllGroupsDirty schedules every group to be advanced before the current step ends.
 func (h *Groups) MarkAllGroupsDirty() {
-	for _, g := range h.all() {
+	for _, g := range h.table.all() {
 		g.MarkDirty()
 	}
 }
@@ -13,16 +13,16 @@ func (h *Groups) MarkAllGroupsDirty() {
 // configuration.
 func (h *Groups) OnConfigChanged() {
 	configured := h.shared.GroupNames()
-	for name, g := range h.byName {
-		g.deleted = !configured[name]
+	for name, g := range h.table.byName {
+		g.lifecycle.deleted = !configured[name]
 		g.MarkDirty()
 	}
 	for _, def := range h.shared.State.Document.Groups {
-		g := h.byName[def.Name]
+		g := h.table.byName[def.Name]
 		switch {
 		case g == nil:
 			g = h.newGroup(def)
-			h.groupTable.add(g)
+			h.table.add(g)
 			g.resolveLinks()
 		case !fsm.SameReach(*g.def, def):
 			g.changeAddresses(def)
@@ -30,7 +30,7 @@ func (h *Groups) OnConfigChanged() {
 			g.updateDefinition(def)
 		}
 	}
-	h.groupTable.byAddr = nil
+	h.table.byAddr = nil
 	h.healthChecks.setDefinitions(h.shared.State.Document.Checks)
 	h.updateRouters()
 }
@@ -39,7 +39,7 @@ func (h *Groups) OnConfigChanged() {
 // epoch from the applied state.
 func (h *Groups) OnAssignmentsApplied() {
 	h.PreviousRun.Start()
-	for _, g := range h.all() {
+	for _, g := range h.table.all() {
 		g.applyAssignment()
 	}
 }

@@ -60,11 +60,11 @@ func (g *group) healthStatus() (out healthSummary) {
 		case w == 0:
 			out.pending = append(out.pending, "check "+name+" has no result yet")
 		default: // a new check must not move a group, so it counts as passing on the serving node
-			out.add(w, g.isOpen() || g.mayInherit(), "check "+name, "")
+			out.add(w, g.lifecycle.isOpen() || g.mayInherit(), "check "+name, "")
 		}
 	}
 	for _, t := range g.def.TrackInterfaces {
-		down, known := g.groups.IsDown(t.Interface)
+		down, known := g.groups.ports.IsDown(t.Interface)
 		out.add(t.Weight, known && !down || !known && g.mayInherit(), "interface "+t.Interface, "it is missing or down")
 	}
 	out.priorityAdjustment = min(max(out.priorityAdjustment, -maxPriorityAdjustment), maxPriorityAdjustment)

@@ -18,10 +18,10 @@ func (h *Groups) EmitTransitions() {
 	if h.shared.Self.Role == fsm.Witness { // a witness never holds a group
 		return
 	}
-	h.forEachMatching(wasAdvanced, func(g *group) {
-		g.advanced = false
-		g.invalidateChunk()
-		if g.phase == active && g.notified.state == nodestatus.GroupActive && !g.notified.rerun { // the common case
+	h.table.forEachMatching(wasAdvanced, func(g *group) {
+		g.lifecycle.advanced = false
+		g.lifecycle.invalidateChunk()
+		if g.lifecycle.phase == active && g.notified.state == nodestatus.GroupActive && !g.notified.rerun { // the common case
 			return
 		}
 		to, reason := g.hookState()
@@ -39,11 +39,11 @@ func (h *Groups) EmitTransitions() {
 func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 	u, health := g.ineligibleReason(), g.healthStatus()
 	switch {
-	case g.phase == active:
+	case g.lifecycle.phase == active:
 		return nodestatus.GroupActive, g.assignmentReason()
 	case g.notified.state == "" && (!g.groups.PreviousRun.Done || !g.resolved.known && g.resolved.err == "" || len(health.pending) > 0):
 		return "", "" // the process has only just started
-	case g.deleted:
+	case g.lifecycle.deleted:
 		return nodestatus.GroupBackup, nodestatus.ReasonDeleted
 	case g.conflict.ongoing:
 		return nodestatus.GroupFault, election.UnfitConflict.String()
@@ -90,14 +90,14 @@ func (h *Groups) WatchQuorum() {
 // meanwhile have changed external state such as cloud routes.
 func (h *Groups) OnPeerReturned(from fsm.InstanceID) {
 	if p := h.shared.Peers[from]; p != nil && !p.Health.Stopping && h.shared.IsUnreachable(h.shared.Now, from) {
-		h.rerunHooks(func(g *group) bool { return g.phase == active })
+		h.rerunHooks(func(g *group) bool { return g.lifecycle.phase == active })
 	}
 }
 
 // rerunHooks schedules the hooks of the matching groups to run again, and reannounces all VIPs held
 // on this host.
 func (h *Groups) rerunHooks(match func(*group) bool) {
-	for _, g := range h.byName {
+	for _, g := range h.table.byName {
 		if match(g) {
 			g.notified.requestRerun()
 			g.MarkDirty()

@@ -49,22 +49,22 @@ type installState struct {
 
 // markInstalling records that the whole group is being installed, under a new generation.
 func (g *group) markInstalling(addrs []vipctl.Address) {
-	g.gen, g.bound, g.routesAndRules = g.shared.NextGen(), addrs, routesAndRulesFor(g.def, g.resolved.addrs)
+	g.installed.gen, g.installed.bound, g.installed.routesAndRules = g.shared.NextGen(), addrs, routesAndRulesFor(g.def, g.resolved.addrs)
 }
 
 // ensureRequest returns the effect that installs the given addresses together with the group's
 // routes and rules.
 func (g *group) ensureRequest(addrs []vipctl.Address, gen uint64) core.Ensure {
-	return core.Ensure{Group: g.name, Gen: gen, Resources: core.Resources{Addrs: addrs, RoutesAndRules: g.routesAndRules}, Until: g.deadline, RelayFor: g.def.KeepFor}
+	return core.Ensure{Group: g.name, Gen: gen, Resources: core.Resources{Addrs: addrs, RoutesAndRules: g.installed.routesAndRules}, Until: g.lifecycle.deadline, RelayFor: g.def.KeepFor}
 }
 
 // FilterPresent filters addrs down to those that are installed for the group, and are neither still
 // joining nor leaving.
 func (g *group) FilterPresent(addrs []vipctl.Address) []vipctl.Address {
-	if len(g.joining.addrs) == 0 && len(addrs) > 0 && len(addrs) == len(g.bound) && &addrs[0] == &g.bound[0] {
+	if len(g.installed.joining.addrs) == 0 && len(addrs) > 0 && len(addrs) == len(g.installed.bound) && &addrs[0] == &g.installed.bound[0] {
 		return addrs
 	}
-	return slicesx.Difference(addrs, slices.Concat(slicesx.Difference(addrs, g.bound), g.joining.addrs))
+	return slicesx.Difference(addrs, slices.Concat(slicesx.Difference(addrs, g.installed.bound), g.installed.joining.addrs))
 }
 
 // routesAndRulesFor returns the group's routes and rules that can be installed along with addrs. A
@@ -81,12 +81,12 @@ func routesAndRulesFor(def *fsm.Group, addrs []vipctl.Address) []core.RouteOrRul
 // whether they have changed, in which case the caller must apply them to the host.
 func (g *group) syncRoutesAndRules(addrs []vipctl.Address) bool {
 	want := routesAndRulesFor(g.def, addrs)
-	if slices.Equal(g.routesAndRules, want) {
+	if slices.Equal(g.installed.routesAndRules, want) {
 		return false
 	}
 	// Removed by the next refresh.
-	obsolete := g.excludeUsedByOthers(slicesx.Difference(g.routesAndRules, want))
-	g.obsoleteRoutesAndRules, g.routesAndRules = slicesx.Difference(slices.Concat(g.obsoleteRoutesAndRules, obsolete), want), want
+	obsolete := g.excludeUsedByOthers(slicesx.Difference(g.installed.routesAndRules, want))
+	g.installed.obsoleteRoutesAndRules, g.installed.routesAndRules = slicesx.Difference(slices.Concat(g.installed.obsoleteRoutesAndRules, obsolete), want), want
 	return true
 }
 
@@ -96,8 +96,8 @@ func (g *group) excludeUsedByOthers(items []core.RouteOrRule) []core.RouteOrRule
 	if len(items) == 0 {
 		return nil
 	}
-	for _, o := range g.groups.byName {
-		if o != g && (o.isOpen() || o.prestaged.gen != 0) {
+	for _, o := range g.groups.table.byName {
+		if o != g && (o.lifecycle.isOpen() || o.installed.prestaged.gen != 0) {
 			items = slicesx.Difference(items, core.RoutesAndRules(o.def))
 		}
 	}

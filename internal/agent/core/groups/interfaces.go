@@ -18,14 +18,14 @@ const resolveInterval = 5 * time.Second
 // released immediately, because waiting for the lease to expire would only delay the failover.
 func (h *Groups) onLinkChange(ev core.LinkChanged) {
 	inUse := h.isLinkInUse(ev.Name)
-	wasDown, known := h.IsDown(ev.Name)
-	oldMAC := h.Ports.UpdateLink(ev)
+	wasDown, known := h.ports.IsDown(ev.Name)
+	oldMAC := h.ports.UpdateLink(ev)
 	if oldMAC != "" && inUse { // neighbours do not notice a new MAC address on their own
 		h.shared.Log(core.Warn, "a device has another hardware address; what is held there is announced again", "link", ev.Name, "was", oldMAC, "is", ev.MAC)
 		h.reannounce(ev.Name)
 	}
 	if ev.Deleted && !inUse {
-		h.Ports.DeleteLink(ev.Name)
+		h.ports.DeleteLink(ev.Name)
 	}
 	if known && wasDown == !ev.OK && !h.isLinkAwaited(ev.Name) {
 		return
@@ -37,7 +37,7 @@ func (h *Groups) onLinkChange(ev core.LinkChanged) {
 		return
 	}
 	h.updateRouters()
-	for _, g := range h.all() {
+	for _, g := range h.table.all() {
 		if !g.resolved.known || g.usesLink(ev.Name) {
 			g.resolveLinks()
 		}
@@ -47,7 +47,7 @@ func (h *Groups) onLinkChange(ev core.LinkChanged) {
 
 // isLinkInUse reports whether any group uses the interface.
 func (h *Groups) isLinkInUse(link string) bool {
-	for _, g := range h.byName {
+	for _, g := range h.table.byName {
 		if g.usesLink(link) {
 			return true
 		}
@@ -72,7 +72,7 @@ func (g *group) configuresLink(link string) bool {
 // isLinkAwaited reports whether an unresolved group is configured for the interface. An event for
 // such an interface means that it is new or has got its name back.
 func (h *Groups) isLinkAwaited(link string) bool {
-	for _, g := range h.byName {
+	for _, g := range h.table.byName {
 		if !g.resolved.known && g.configuresLink(link) {
 			return true
 		}
@@ -86,7 +86,7 @@ func (h *Groups) retryResolveIfDue() {
 		return
 	}
 	h.nextResolveAt = h.shared.Now.Add(resolveInterval)
-	for _, g := range h.all() {
+	for _, g := range h.table.all() {
 		if !g.resolved.known {
 			g.resolveLinks()
 		}
@@ -98,7 +98,7 @@ func (g *group) resolveLinks() {
 	g.resolved.gen = g.shared.NextGen()
 	req := core.ResolveLinks{Group: *g.def, Gen: g.resolved.gen}
 	// Open but unresolved: the configuration changed and the remaining addresses are still served.
-	if g.resolved.known || g.isOpen() {
+	if g.resolved.known || g.lifecycle.isOpen() {
 		req.Current = g.resolved.addrs
 	}
 	g.shared.Emit(req)
@@ -107,7 +107,7 @@ func (g *group) resolveLinks() {
 // onResolved handles the result of a core.ResolveLinks. It closes an open group whose addresses now
 // belong on another interface.
 func (h *Groups) onResolved(ev core.LinksResolved) {
-	g := h.byName[ev.Group]
+	g := h.table.byName[ev.Group]
 	if g == nil || ev.Gen != g.resolved.gen {
 		return // the result is for an older version of the group
 	}
@@ -120,7 +120,7 @@ func (h *Groups) onResolved(ev core.LinksResolved) {
 		g.resolved.known, g.resolved.pending, g.resolved.err = false, false, ev.Err.Error()
 		return
 	}
-	if g.isOpen() && len(slicesx.Difference(g.bound, ev.Addrs)) > 0 {
+	if g.lifecycle.isOpen() && len(slicesx.Difference(g.installed.bound, ev.Addrs)) > 0 {
 		g.closeGroup("device-changed")
 		// The new interface may lead to another LAN, where the address may be in use.
 		g.resolved.conflictFree = false
@@ -131,7 +131,7 @@ func (h *Groups) onResolved(ev core.LinksResolved) {
 	}
 	oldRouters := g.vrrp.Routers
 	g.routerView().Configure(g.resolved.addrs)
-	if g.isOpen() {
+	if g.lifecycle.isOpen() {
 		g.planJoin(oldRouters)
 	}
 }

@@ -60,10 +60,10 @@ func (l *groupLease) earliestStart() (from election.Instant, ok bool) {
 // updateEpoch records the applied epoch and reports whether it has changed. The current deadline
 // remains valid, but only replies for the new epoch can extend it.
 func (l *groupLease) updateEpoch(epoch uint64) bool {
-	if l.epoch == epoch {
+	if l.lifecycle.epoch == epoch {
 		return false
 	}
-	l.epoch = epoch
+	l.lifecycle.epoch = epoch
 	l.replies.SetEpoch(epoch)
 	return true
 }
@@ -73,18 +73,18 @@ func (l *groupLease) updateEpoch(epoch uint64) bool {
 // extended. reconfirmed reports that a majority has confirmed a group that was held unconfirmed
 // until now.
 func (l *groupLease) extend() (moved, reconfirmed bool) {
-	if l.shared.Now >= l.deadline {
+	if l.shared.Now >= l.lifecycle.deadline {
 		return false, false
 	}
 	var d election.Instant
 	// Otherwise no reply could move the deadline.
-	ok := l.shared.Unfenced || l.replies.Latest().After(l.deadline)
+	ok := l.shared.Unfenced || l.replies.Latest().After(l.lifecycle.deadline)
 	if ok {
 		d, ok = l.allowedDeadline()
 	}
 	switch {
-	case ok && d > l.deadline:
-		l.markConfirmed()
+	case ok && d > l.lifecycle.deadline:
+		l.lifecycle.markConfirmed()
 		reconfirmed = l.clearUnconfirmed("a majority confirms the group again that was held without proof")
 	case l.canExtendUnconfirmed():
 		d = l.shared.Now.Add(l.shared.Lease)
@@ -93,7 +93,7 @@ func (l *groupLease) extend() (moved, reconfirmed bool) {
 	default:
 		return false, false
 	}
-	l.deadline = d
+	l.lifecycle.deadline = d
 	return true, reconfirmed
 }
 
@@ -104,9 +104,9 @@ func (l *groupLease) extend() (moved, reconfirmed bool) {
 // out an expired deadline.
 func (l *groupLease) canExtendUnconfirmed() bool {
 	switch {
-	case !holdsOnQuorumLoss(l.def), !nodeMayHoldUnconfirmed(l.shared), l.phase != active:
+	case !holdsOnQuorumLoss(l.def), !nodeMayHoldUnconfirmed(l.shared), l.lifecycle.phase != active:
 		return false
-	case l.confirmedEpoch != l.epoch, l.isStale(): // a newer epoch exists than the confirmed one
+	case l.lifecycle.confirmedEpoch != l.lifecycle.epoch, l.lifecycle.isStale(): // a newer epoch exists than the confirmed one
 		return false
 	case l.shared.Now < l.unconfirmedExtensionAt():
 		return false
@@ -134,9 +134,9 @@ func nodeMayHoldUnconfirmed(s *core.NodeState) bool { return !s.IsSelfRemoved() 
 // Later ones need not wait that long.
 func (l *groupLease) unconfirmedExtensionAt() election.Instant {
 	if l.unconfirmedSince != 0 {
-		return l.deadline.Add(l.shared.RenewInterval/2 - l.shared.Lease)
+		return l.lifecycle.deadline.Add(l.shared.RenewInterval/2 - l.shared.Lease)
 	}
-	return l.deadline.Add(-l.shared.RenewInterval / 2)
+	return l.lifecycle.deadline.Add(-l.shared.RenewInterval / 2)
 }
 
 // markUnconfirmed records that the group is held unconfirmed. It logs an error the first time and
@@ -149,7 +149,7 @@ func (l *groupLease) markUnconfirmed() {
 	}
 	l.unconfirmedLoggedAt = l.shared.Now
 	l.LogForGroup(core.Error, "no majority of voters is heard, and the group is held WITHOUT PROOF (on_quorum_loss: hold): "+
-		"on the other side of a cut another node may answer for the same addresses", "epoch", l.epoch,
+		"on the other side of a cut another node may answer for the same addresses", "epoch", l.lifecycle.epoch,
 		"addresses", l.def.Addresses, "for", l.shared.Since(l.unconfirmedSince))
 }
 
@@ -159,7 +159,7 @@ func (l *groupLease) clearUnconfirmed(msg string) bool {
 	if l.unconfirmedSince == 0 {
 		return false
 	}
-	l.LogForGroup(core.Warn, msg, "epoch", l.epoch, "for", l.shared.Since(l.unconfirmedSince))
+	l.LogForGroup(core.Warn, msg, "epoch", l.lifecycle.epoch, "for", l.shared.Since(l.unconfirmedSince))
 	l.unconfirmedSince, l.unconfirmedLoggedAt = 0, 0
 	return true
 }
@@ -184,18 +184,18 @@ func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 // active group only repeat what other voters replied to the same renewal, and cannot move the
 // deadline. With hundreds of groups, hundreds of these arrive per second.
 func (l *groupLease) isReplyRelevant(a election.Answer, ga election.GroupAnswer) bool {
-	if ga.Verdict != election.Confirmed || l.phase != active || l.confirmedEpoch != l.epoch || l.unconfirmedSince != 0 {
+	if ga.Verdict != election.Confirmed || l.lifecycle.phase != active || l.lifecycle.confirmedEpoch != l.lifecycle.epoch || l.unconfirmedSince != 0 {
 		return true
 	}
 	singleVoter := len(l.shared.VoterLog.Last.Voters) == 1
-	return a.Echo.At.Add(a.Lease).After(l.deadline) && (singleVoter || a.From != l.shared.Self.ID)
+	return a.Echo.At.Add(a.Lease).After(l.lifecycle.deadline) && (singleVoter || a.From != l.shared.Self.ID)
 }
 
 // onStaleReply handles a reply from a voter that has applied a newer epoch than the requested one.
 // The group has been reassigned, so the epoch is marked stale and this node releases the group.
 func (l *groupLease) onStaleReply(a election.Answer, ga election.GroupAnswer) {
-	if ga.Epoch == l.epoch && a.Echo.Boot == l.shared.Boot && l.markStale() {
-		l.LogForGroup(core.Info, "a voter knows a newer owner", "epoch", l.epoch, "voter", l.shared.NodeName(a.From))
+	if ga.Epoch == l.lifecycle.epoch && a.Echo.Boot == l.shared.Boot && l.lifecycle.markStale() {
+		l.LogForGroup(core.Info, "a voter knows a newer owner", "epoch", l.lifecycle.epoch, "voter", l.shared.NodeName(a.From))
 	}
 }
 
@@ -209,7 +209,7 @@ type refusal struct {
 
 // onRefusal records a voter's refusal and logs it once per epoch.
 func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
-	if l.refusal.loggedEpoch == l.epoch {
+	if l.refusal.loggedEpoch == l.lifecycle.epoch {
 		l.refusal.lastSeenAt = l.shared.Now
 		return
 	}
@@ -218,15 +218,15 @@ func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 		msg = fmt.Sprintf("voter %s hears this instance id from two machines: one data_dir was copied to another host; "+
 			"stop one of them and give it an empty data_dir", l.shared.NodeName(a.From))
 	}
-	l.refusal = refusal{msg, l.shared.Now, l.epoch}
+	l.refusal = refusal{msg, l.shared.Now, l.lifecycle.epoch}
 	l.LogForGroup(core.Error, msg)
 }
 
 // release makes the group idle and queues a release for the voters. The fence must be closed and
 // the group's resources must be gone from the host.
 func (l *groupLease) release() {
-	l.enterPhase(idle, l.shared.Now)
-	l.deadline = 0
+	l.lifecycle.enterPhase(idle, l.shared.Now)
+	l.lifecycle.deadline = 0
 	l.releasedAt, l.repeatUntil = l.shared.Now, max(l.shared.Now, l.groups.PreviousRun.InheritedUntil()).Add(l.shared.Lease)
 	l.invalidateReplies()
 	l.groups.pendingReleases = append(l.groups.pendingReleases, l)
@@ -281,10 +281,10 @@ func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {
 	l.invalidateReplies()
 	l.shared.RenewSoon()
 	l.MarkDirty()
-	if l.isOpen() {
-		l.deadline = l.deadline.Add(-by)
+	if l.lifecycle.isOpen() {
+		l.lifecycle.deadline = l.lifecycle.deadline.Add(-by)
 	}
-	return l.isOpen()
+	return l.lifecycle.isOpen()
 }
 
 // isQueueDelayTooLong reports whether a transmit queue delays frames for longer than the voters can

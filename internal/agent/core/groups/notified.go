@@ -9,8 +9,8 @@ import (
 // A notifiedState records the group state last reported to the hooks and the log, to avoid
 // duplicate notifications.
 type notifiedState struct {
-	state       nodestatus.GroupState // the state last reported to hooks; empty if none
-	rerun       bool                  // the hooks must run again for the same state
+	state nodestatus.GroupState // the state last reported to hooks; empty if none
+	rerun bool                  // the hooks must run again for the same state
 	// Why this host closed the group; empty if it has reopened since.
 	closeReason string
 }

@@ -35,14 +35,14 @@ func (g *group) maybePrestage() {
 	g.WakeAt(start)
 	margin := election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
 	from := start.Add(-margin)
-	ownerLost := g.assignment().Reason == fsm.ReasonLost && g.prestagedEpoch != g.epoch && g.confirmedEpoch != g.epoch
-	if g.prestaged.gen != 0 || g.isAddressInUse() || !g.canPrestage() || !known && !ownerLost || known && g.wakeIfFuture(from) {
+	ownerLost := g.assignment().Reason == fsm.ReasonLost && g.installed.prestagedEpoch != g.lifecycle.epoch && g.lifecycle.confirmedEpoch != g.lifecycle.epoch
+	if g.installed.prestaged.gen != 0 || g.isAddressInUse() || !g.canPrestage() || !known && !ownerLost || known && g.wakeIfFuture(from) {
 		return
 	}
 	// The group has no deadline, so this closes the fence first.
 	g.install()
 	until := g.shared.Now.Add(margin + g.shared.RenewInterval) // leaves time to repeat a lost renewal
-	g.prestaged, g.prestagedEpoch = prestageState{gen: g.gen, until: until}, g.epoch
+	g.installed.prestaged, g.installed.prestagedEpoch = prestageState{gen: g.installed.gen, until: until}, g.lifecycle.epoch
 	g.WakeAt(until)
 }
 
@@ -57,18 +57,18 @@ func (g *group) canPrestage() bool {
 // shouldStayPrestaged reports whether the group is still expected to open soon with exactly the
 // prestaged resources. It also schedules a wake-up for the end of the prestaging period.
 func (g *group) shouldStayPrestaged() bool {
-	g.wakeIfFuture(g.prestaged.until)
+	g.wakeIfFuture(g.installed.prestaged.until)
 	start, known := g.lease.earliestStart()
-	soon := g.shared.Now < g.prestaged.until || known && start.Sub(g.shared.Now) <= election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
+	soon := g.shared.Now < g.installed.prestaged.until || known && start.Sub(g.shared.Now) <= election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
 	return soon && g.fault.until <= g.shared.Now && g.resolved.known && g.canPrestage() &&
-		slices.Equal(g.bound, g.resolved.addrs) && slices.Equal(g.routesAndRules, routesAndRulesFor(g.def, g.resolved.addrs))
+		slices.Equal(g.installed.bound, g.resolved.addrs) && slices.Equal(g.installed.routesAndRules, routesAndRulesFor(g.def, g.resolved.addrs))
 }
 
 // cancelPrestage removes the group's prestaged resources, if there are any.
 func (g *group) cancelPrestage() {
-	if g.prestaged.gen != 0 {
-		g.LogForGroup(core.Debug, "the group is not opened after all, and is taken off this host", "epoch", g.epoch)
-		g.purge(g.bound)
+	if g.installed.prestaged.gen != 0 {
+		g.LogForGroup(core.Debug, "the group is not opened after all, and is taken off this host", "epoch", g.lifecycle.epoch)
+		g.purge(g.installed.bound)
 	}
 }
 
@@ -76,9 +76,9 @@ func (g *group) cancelPrestage() {
 // here, and nil otherwise. It also returns nil once the group has waited for a whole lease: the
 // previous owner then appears to be still serving, and clients should be routed there.
 func (g *group) UpcomingAddrs() []vipctl.Address {
-	until := g.since.Add(g.shared.Lease)
+	until := g.lifecycle.since.Add(g.shared.Lease)
 	_, wants := g.shouldHold()
-	if g.phase != waiting || !wants || g.shared.Now >= until || g.fault.until > g.shared.Now || !g.resolved.known || g.isAddressInUse() || !g.canPrestage() {
+	if g.lifecycle.phase != waiting || !wants || g.shared.Now >= until || g.fault.until > g.shared.Now || !g.resolved.known || g.isAddressInUse() || !g.canPrestage() {
 		return nil
 	}
 	g.WakeAt(until)

@@ -21,11 +21,11 @@ func (h *Groups) UpdateQueueDelays() {
 	}
 	h.hasSlowQueue = false
 	before := h.GracePeriod()
-	for _, g := range h.all() {
-		prev, wait := g.lease.queueDelay, g.maxQueueDelay(g.resolved.addrs, g.bound, g.leaving.Addrs)
+	for _, g := range h.table.all() {
+		prev, wait := g.lease.queueDelay, g.maxQueueDelay(g.resolved.addrs, g.installed.bound, g.installed.leaving.Addrs)
 		// Otherwise this step closes the group.
-		if g.lease.setQueueDelay(wait) && g.deadline > h.shared.Now {
-			g.writeDeadline(g.bound)
+		if g.lease.setQueueDelay(wait) && g.lifecycle.deadline > h.shared.Now {
+			g.writeDeadline(g.installed.bound)
 		}
 		h.hasSlowQueue = h.hasSlowQueue || wait.For > 0
 		if wait != prev && g.lease.isQueueDelayTooLong() {
@@ -48,7 +48,7 @@ func (h *Groups) UpdateQueueDelays() {
 //
 //quorate:rule queue-of-routes
 func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.Wait {
-	if g.def.Routed() || g.phase == closing && g.removal.routed {
+	if g.def.Routed() || g.lifecycle.phase == closing && g.installed.removal.routed {
 		return g.groups.queues.MaxDelay(g.shared.Now)
 	}
 	return g.maxLinkQueueDelay(addrLists)
@@ -86,11 +86,11 @@ func (g *group) watchQueuesFlush(r *removal) {
 // onQueuesFlushed records that the queues have sent all frames that they held when the fence
 // closed.
 func (h *Groups) onQueuesFlushed(ev core.QueuesDrained) {
-	g := h.byName[ev.Group]
+	g := h.table.byName[ev.Group]
 	if g == nil {
 		return
 	}
-	for _, r := range []*removal{&g.removal, &g.leaving} {
+	for _, r := range []*removal{&g.installed.removal, &g.installed.leaving} {
 		if r.gen == ev.Gen {
 			r.drainedAt = h.shared.Now
 			g.MarkDirty()

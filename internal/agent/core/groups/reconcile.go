@@ -71,11 +71,11 @@ func (h *Groups) reconcileIfDue() {
 	}
 	h.reconciliation = reconcilePass{dueAt: h.shared.Now.Add(reconcileInterval), activeGens: map[string]uint64{}}
 	e := core.Reconcile{VIPs: h.shared.State.Document.Addrs()}
-	for _, g := range h.all() {
-		if g.phase == active {
-			h.reconciliation.activeGens[g.name] = g.gen
+	for _, g := range h.table.all() {
+		if g.lifecycle.phase == active {
+			h.reconciliation.activeGens[g.name] = g.installed.gen
 			renew := !h.shared.LifetimeFence && g.reconcile.startRefreshIfDue(h.shared.Now)
-			e.Want = append(e.Want, core.Desired{Ensure: g.ensureRequest(g.FilterPresent(g.bound), g.gen), RefreshLifetime: renew})
+			e.Want = append(e.Want, core.Desired{Ensure: g.ensureRequest(g.FilterPresent(g.installed.bound), g.installed.gen), RefreshLifetime: renew})
 		}
 	}
 	h.shared.Emit(e)
@@ -88,20 +88,20 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 	h.reconciliation.activeGens = nil
 	if ev.Err != nil {
 		h.shared.Log(core.Warn, "cannot see what is on this host", "error", ev.Err)
-		for _, g := range h.all() {
-			if g.phase == active {
+		for _, g := range h.table.all() {
+			if g.lifecycle.phase == active {
 				g.onRefreshResult(core.EnsureResult{Err: ev.Err})
 			}
 		}
 		return
 	}
 	if ev.NetworksChanged {
-		for _, g := range h.all() {
+		for _, g := range h.table.all() {
 			g.resolveLinks()
 		}
 	}
 	for i, p := range ev.ManualVIPs { // the configuration may use another name for the interface
-		for _, g := range h.all() {
+		for _, g := range h.table.all() {
 			if idx := slices.IndexFunc(g.resolved.addrs, p.Is); idx >= 0 {
 				ev.ManualVIPs[i].Spec = g.resolved.addrs[idx].Spec
 			}
@@ -122,23 +122,23 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 // onEnsureResult dispatches the result of a core.Ensure, which installs or removes resources, to
 // the operation that requested it.
 func (h *Groups) onEnsureResult(ev core.EnsureResult) {
-	g := h.byName[ev.Group]
+	g := h.table.byName[ev.Group]
 	switch {
 	case ev.Group == "":
 		if h.PreviousRun.OnEnsureResult(ev) {
 			h.onCleanupDone()
 		}
 	case g == nil, ev.Gen == 0: // no operation waits for it; the next reconciliation verifies it
-	case g.isOpen() && ev.Gen == g.leaving.gen:
-		g.onRemovalResult(&g.leaving, ev)
-	case g.phase == closing && ev.Gen == g.removal.gen:
-		g.onRemovalResult(&g.removal, ev)
-	case g.phase == active && ev.Gen == g.joining.gen:
+	case g.lifecycle.isOpen() && ev.Gen == g.installed.leaving.gen:
+		g.onRemovalResult(&g.installed.leaving, ev)
+	case g.lifecycle.phase == closing && ev.Gen == g.installed.removal.gen:
+		g.onRemovalResult(&g.installed.removal, ev)
+	case g.lifecycle.phase == active && ev.Gen == g.installed.joining.gen:
 		g.onJoinResult(ev)
-	case ev.Gen != g.gen: // the group was closed since; its removal is queued behind this request
-	case g.phase == active:
+	case ev.Gen != g.installed.gen: // the group was closed since; its removal is queued behind this request
+	case g.lifecycle.phase == active:
 		g.onRefreshResult(ev)
-	case g.phase == binding, g.prestaged.gen != 0:
+	case g.lifecycle.phase == binding, g.installed.prestaged.gen != 0:
 		g.onInstallResult(ev)
 	}
 }
@@ -147,7 +147,7 @@ func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 // fails to keep the addresses installed, the group is released: this node cannot serve clients even
 // with a valid lease, and another node may be able to.
 func (g *group) onRefreshResult(ev core.EnsureResult) {
-	g.obsoleteRoutesAndRules = slicesx.Difference(g.obsoleteRoutesAndRules, ev.Removed.RoutesAndRules)
+	g.installed.obsoleteRoutesAndRules = slicesx.Difference(g.installed.obsoleteRoutesAndRules, ev.Removed.RoutesAndRules)
 	switch {
 	case !g.reconcile.recordResult(g.shared.Now, ev):
 		g.LogForGroup(core.Error, "the kernel does not keep the address", "error", ev.Err)
@@ -173,21 +173,21 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 	if fsm.OneLink(addr) && h.isAddressManaged(p) {
 		return // a group has opened since; others use the same address on other links
 	}
-	for _, g := range h.all() {
+	for _, g := range h.table.all() {
 		switch {
-		case g.phase == active && activeGens[g.name] == g.gen && slices.ContainsFunc(g.bound, func(b vipctl.Address) bool { return b.Prefix.Addr() == addr && b.Link != p.Link }):
+		case g.lifecycle.phase == active && activeGens[g.name] == g.installed.gen && slices.ContainsFunc(g.installed.bound, func(b vipctl.Address) bool { return b.Prefix.Addr() == addr && b.Link != p.Link }):
 			g.LogForGroup(core.Warn, "an address that is held stands on a second device, and is taken off there", "address", p.Prefix, "link", p.Link)
 			// The kernel may also remove it from the correct interface.
-			req := g.ensureRequest(g.bound, g.gen)
+			req := g.ensureRequest(g.installed.bound, g.installed.gen)
 			req.Remove.Addrs = []vipctl.Address{p}
 			h.shared.Emit(req)
 			return
-		case !slices.Contains(g.def.Addrs(), addr), g.phase == binding, g.phase == closing, h.isAddressManaged(p):
+		case !slices.Contains(g.def.Addrs(), addr), g.lifecycle.phase == binding, g.lifecycle.phase == closing, h.isAddressManaged(p):
 			continue
 		}
 		g.LogForGroup(core.Warn, "an address that this host does not hold was there, and is taken off", "address", p.Prefix, "link", p.Link)
 		// The address has not joined the group yet; its entry stays closed until then.
-		if g.phase == active {
+		if g.lifecycle.phase == active {
 			g.closeFence([]vipctl.Address{p})
 			h.shared.Emit(core.Ensure{Group: g.name, Remove: core.Resources{Addrs: []vipctl.Address{p}}})
 		} else {
@@ -201,8 +201,8 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 // it.
 func (h *Groups) isAddressManaged(addr vipctl.Address) bool {
 	matches := func(p vipctl.Address) bool { return p.Is(addr) }
-	for _, o := range h.byName {
-		if slices.ContainsFunc(o.bound, matches) || slices.ContainsFunc(o.leaving.Addrs, matches) || o.phase == closing && slices.ContainsFunc(o.removal.Addrs, matches) {
+	for _, o := range h.table.byName {
+		if slices.ContainsFunc(o.installed.bound, matches) || slices.ContainsFunc(o.installed.leaving.Addrs, matches) || o.lifecycle.phase == closing && slices.ContainsFunc(o.installed.removal.Addrs, matches) {
 			return true
 		}
 	}
@@ -211,30 +211,30 @@ func (h *Groups) isAddressManaged(addr vipctl.Address) bool {
 
 // purge closes the fence for addresses of a group that this node does not hold, and removes them.
 func (g *group) purge(addrs []vipctl.Address) {
-	g.bound = addrs
+	g.installed.bound = addrs
 	g.beginRemoval()
 	g.MarkDirty()
-	g.closeFence(g.bound)
-	g.requestRemoval(&g.removal)
+	g.closeFence(g.installed.bound)
+	g.requestRemoval(&g.installed.removal)
 }
 
 // refresh reinstalls the group's current resources with new address lifetimes, and removes its
 // obsolete routes and rules.
 func (g *group) refresh() {
-	req := g.ensureRequest(g.bound, g.gen)
-	req.Remove.RoutesAndRules = g.obsoleteRoutesAndRules
+	req := g.ensureRequest(g.installed.bound, g.installed.gen)
+	req.Remove.RoutesAndRules = g.installed.obsoleteRoutesAndRules
 	g.shared.Emit(req)
 }
 
 // onAddressGone starts a reconciliation immediately if an address of an active group was removed
 // from the host.
 func (h *Groups) onAddressGone(ev core.AddressRemoved) {
-	groups := h.all()
+	groups := h.table.all()
 	if !fsm.OneLink(ev.Addr) {
-		groups = h.groupTable.groupsWithAddr(ev.Addr)
+		groups = h.table.groupsWithAddr(ev.Addr)
 	}
 	for _, g := range groups {
-		if g.phase == active && slices.Contains(core.PlainAddrs(g.FilterPresent(g.bound)), ev.Addr) {
+		if g.lifecycle.phase == active && slices.Contains(core.PlainAddrs(g.FilterPresent(g.installed.bound)), ev.Addr) {
 			h.reconciliation.dueAt = 0
 			h.reconcileIfDue()
 			return

@@ -60,7 +60,7 @@ func (g *group) tryKeepConnections(reason string) bool {
 	switch p := g.shared.Peer(next); {
 	case g.canSendWithoutLease():
 		obstacle = "this host may speak for the group without owning it (speaks_for), so the LAN would hear two owners"
-	case len(g.leaving.Addrs) > 0:
+	case len(g.installed.leaving.Addrs) > 0:
 		// Addresses that are leaving the group share the removal request, so their connections
 		// would be kept too.
 		obstacle = "the document has just taken addresses out of the group"
@@ -73,7 +73,7 @@ func (g *group) tryKeepConnections(reason string) bool {
 		g.LogForGroup(core.Warn, "open connections are reset, although the group has keep_connections", "next", g.shared.NodeName(next), "reason", obstacle)
 		return false
 	}
-	g.relay = relayState{addrs: g.bound, until: g.shared.Now.Add(g.def.KeepFor), nextPollAt: g.shared.Now.Add(firstRelayPollDelay), connCount: 1}
+	g.lifecycle.relay = relayState{addrs: g.installed.bound, until: g.shared.Now.Add(g.def.KeepFor), nextPollAt: g.shared.Now.Add(firstRelayPollDelay), connCount: 1}
 	g.LogForGroup(core.Info, "open connections go on here behind the next owner", "for", g.def.KeepFor)
 	g.closeGroup(reason)
 	return true
@@ -90,9 +90,9 @@ func (g *group) canSendWithoutLease() bool {
 // advanceRelay polls the relayed connections when a poll is due. It stops the relay when
 // keep_connections has expired or the owner would no longer relay packets to this host.
 func (g *group) advanceRelay() {
-	relay := &g.relay
+	relay := &g.lifecycle.relay
 	// The relay is left alone while the group is leaving or returning.
-	if len(relay.addrs) == 0 || relay.stopGen != 0 || g.phase == closing || g.phase == binding || g.prestaged.gen != 0 {
+	if len(relay.addrs) == 0 || relay.stopGen != 0 || g.lifecycle.phase == closing || g.lifecycle.phase == binding || g.installed.prestaged.gen != 0 {
 		return
 	}
 	if !g.shouldContinueRelay() {
@@ -102,35 +102,35 @@ func (g *group) advanceRelay() {
 	}
 	if g.shared.Now >= relay.nextPollAt {
 		g.shared.Emit(core.PollRelay{Group: g.name, Addrs: relay.addrs})
-		relay.nextPollAt = g.shared.Now.Add(min(relayPollInterval, max(firstRelayPollDelay, 2*g.shared.Since(g.since))))
+		relay.nextPollAt = g.shared.Now.Add(min(relayPollInterval, max(firstRelayPollDelay, 2*g.shared.Since(g.lifecycle.since))))
 	}
 	g.WakeAt(min(relay.nextPollAt, relay.until))
 }
 
 func (g *group) shouldContinueRelay() bool {
-	relay := &g.relay
+	relay := &g.lifecycle.relay
 	// Another group may take over the addresses, even on this host.
 	if _, removed := core.PartitionAddrs(relay.addrs, *g.def); len(removed) > 0 {
 		return false
 	}
-	return relay.connCount > 0 && g.shared.Now < relay.until && g.def.KeepFor > 0 && !g.deleted && (g.prevOwner.id == g.shared.Self.ID || g.isOwner()) &&
+	return relay.connCount > 0 && g.shared.Now < relay.until && g.def.KeepFor > 0 && !g.lifecycle.deleted && (g.prevOwner.id == g.shared.Self.ID || g.isOwner()) &&
 		!g.groups.SkipConnectionWait && !g.groups.isFenceMissing() && g.groups.manualReleaseUntil <= g.shared.Now
 }
 
 // onRelayStopped handles the result of a core.StopRelay. On success it clears the relay state, and
 // on failure it schedules a retry.
 func (h *Groups) onRelayStopped(ev core.RelayStopped) {
-	g := h.byName[ev.Group]
-	if g == nil || g.relay.stopGen != ev.Gen {
+	g := h.table.byName[ev.Group]
+	if g == nil || g.lifecycle.relay.stopGen != ev.Gen {
 		return
 	}
 	h.shared.SetProblem("connections of "+ev.Group+" that went on here cannot be ended, and the fence stays until they are", ev.Err)
 	if ev.Err == nil {
 		g.LogForGroup(core.Info, "no connection of the group goes on here any more")
-		g.relay = relayState{}
+		g.lifecycle.relay = relayState{}
 		g.MarkDirty()
 		return
 	}
-	g.relay.stopGen, g.relay.until = 0, h.shared.Now
+	g.lifecycle.relay.stopGen, g.lifecycle.relay.until = 0, h.shared.Now
 	g.WakeAt(h.shared.Now.Add(removeRetryInterval))
 }

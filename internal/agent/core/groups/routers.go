@@ -21,7 +21,7 @@ func (g *group) routerView() vrouter.View {
 
 // readOnlyRouterView is like routerView, but only for queries that change nothing.
 func (g *group) readOnlyRouterView() vrouter.View {
-	return vrouter.View{Set: &g.vrrp, Shared: g.shared, Ports: g.groups.Ports, Def: g.def, Priority: g.advertPriority(), Open: g.isOpen(), Active: g.phase == active}
+	return vrouter.View{Set: &g.vrrp, Shared: g.shared, Ports: g.groups.ports, Def: g.def, Priority: g.advertPriority(), Open: g.lifecycle.isOpen(), Active: g.lifecycle.phase == active}
 }
 
 func (g *group) AdvertiseNow(addrs []vipctl.Address) {
@@ -32,7 +32,7 @@ func (g *group) Resign(addrs []vipctl.Address) { g.announcers.Adverts.Resign(add
 // Reannounce announces addresses of an active group again, outside the regular schedule, because a
 // neighbour may have forgotten them or learned another host's MAC address.
 func (g *group) Reannounce(addrs []vipctl.Address) {
-	if g.phase == active {
+	if g.lifecycle.phase == active {
 		g.announcers.LAN.Repeat(g.FilterPresent(addrs))
 		g.MarkDirty()
 	}
@@ -67,7 +67,7 @@ func (g *group) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
 // it from opening the group. The renewal reports this so that the leader does not reassign the
 // group. Another owner would yield too, or might not receive the adverts that this node receives.
 func (g *group) hasYielded() bool {
-	if g.phase != waiting || g.vrrpBlockReason() == "" {
+	if g.lifecycle.phase != waiting || g.vrrpBlockReason() == "" {
 		return false
 	}
 	_, ok := g.lease.allowedDeadline()
@@ -76,7 +76,7 @@ func (g *group) hasYielded() bool {
 
 // updateRouters re-evaluates for all virtual routers which adverts they can send.
 func (h *Groups) updateRouters() {
-	for _, g := range h.all() {
+	for _, g := range h.table.all() {
 		g.routerView().Refresh()
 	}
 }
@@ -84,7 +84,7 @@ func (h *Groups) updateRouters() {
 // onAdvertSourceChanged handles a change of the source address of this host's adverts, including
 // the loss of any usable source.
 func (h *Groups) onAdvertSourceChanged(ev core.SourceChanged) {
-	h.Ports.UpdateSource(h.shared.Now, ev)
+	h.ports.UpdateSource(h.shared.Now, ev)
 	h.updateRouters()
 	h.shared.RenewSoon() // peers must recognise these adverts as this node's
 }
@@ -105,11 +105,11 @@ func (h *Groups) RefreshClusterAdvertSources() {
 	}
 	slices.SortFunc(sources, netip.Addr.Compare)
 	sources = slices.Compact(sources)
-	if !h.Ports.UpdateClusterSources(sources) {
+	if !h.ports.UpdateClusterSources(sources) {
 		return
 	}
 	h.shared.Emit(core.SetClusterSources{Sources: sources})
-	for _, g := range h.all() {
+	for _, g := range h.table.all() {
 		g.routerView().NotifyGates(vrrpcompat.Insiders{From: sources})
 	}
 }

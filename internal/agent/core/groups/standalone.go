@@ -31,7 +31,7 @@ func (g *group) prepareFinalAdverts() {
 	if g.shared.Unfenced {
 		g.routerView().RestartActive()
 	} else if g.def.VRRP.ID != 0 && g.vrrpBlockReason() == "" && g.isLastHolder() {
-		g.announcers.Adverts.Resign(g.bound)
+		g.announcers.Adverts.Resign(g.installed.bound)
 	}
 }
 
@@ -50,7 +50,7 @@ func (g *group) probeWhileBackup() {
 // assigned owner, and substitutes the VRRP state.
 func (g *group) adjustStandaloneStatus(v *nodestatus.VIPStatus) {
 	v.Owner, v.LeaseRemainingMS = "", 0
-	if g.phase == active {
+	if g.lifecycle.phase == active {
 		v.Owner = g.shared.Self.Name
 	}
 	if g.vrrp.Cause != 0 {
@@ -68,12 +68,12 @@ func (g *group) isLastHolder() bool {
 	if _, wants := g.shouldHold(); wants {
 		return false // the group is closed only temporarily
 	}
-	if g.deleted {
+	if g.lifecycle.deleted {
 		return !g.hasSuccessorGroup()
 	}
 	a := g.assignment()
 	unassigned := a.Epoch != 0 && a.Owner.IsZero()
-	return unassigned || g.isOwner() && !g.isStale() && g.shared.HasNoOtherCandidate(g.name)
+	return unassigned || g.isOwner() && !g.lifecycle.isStale() && g.shared.HasNoOtherCandidate(g.name)
 }
 
 // hasSuccessorGroup reports whether a configured group uses one of this deleted group's addresses

@@ -43,7 +43,7 @@ func (r *groupTable) all() []*group {
 		for groups := range slices.Chunk(r.sorted, groupsPerChunk) {
 			chunk := &groupChunk{groups: groups}
 			for _, g := range groups {
-				g.chunk = chunk
+				g.lifecycle.chunk = chunk
 			}
 			r.chunks = append(r.chunks, chunk)
 		}
@@ -57,9 +57,9 @@ func (c *groupChunk) summary() *lifecycle {
 	if !c.cacheValid {
 		c.cached, c.cacheValid = lifecycle{phase: idle}, true
 		for _, g := range c.groups {
-			c.cached.dirty, c.cached.advanced = c.cached.dirty || g.dirty, c.cached.advanced || g.advanced
-			c.cached.dueAt, c.cached.routerDueAt = core.Earliest(c.cached.dueAt, g.dueAt), core.Earliest(c.cached.routerDueAt, g.routerDueAt)
-			if g.isPresent() {
+			c.cached.dirty, c.cached.advanced = c.cached.dirty || g.lifecycle.dirty, c.cached.advanced || g.lifecycle.advanced
+			c.cached.dueAt, c.cached.routerDueAt = core.Earliest(c.cached.dueAt, g.lifecycle.dueAt), core.Earliest(c.cached.routerDueAt, g.lifecycle.routerDueAt)
+			if g.lifecycle.isPresent() {
 				c.cached.phase = active
 			}
 		}

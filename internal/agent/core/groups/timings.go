@@ -32,14 +32,14 @@ type failoverTimings struct {
 // for the event history that lists the groups which left this node because of failing health
 // checks.
 func (h *Groups) UpdateTimings() (r fsm.Report) {
-	h.forEachMatching(wasAdvanced, func(g *group) {
+	h.table.forEachMatching(wasAdvanced, func(g *group) {
 		m := &g.timings
 		if m.ownedHere && !g.isOwner() {
 			if failed := g.failedChecks(); failed != "" {
-				r.Failed = append(r.Failed, fsm.Failed{Group: g.name, Epoch: g.epoch, Why: failed})
+				r.Failed = append(r.Failed, fsm.Failed{Group: g.name, Epoch: g.lifecycle.epoch, Why: failed})
 			}
 		}
-		if m.epoch != g.epoch || m.ownedHere {
+		if m.epoch != g.lifecycle.epoch || m.ownedHere {
 			m.update(g)
 		}
 	})
@@ -72,9 +72,9 @@ const reasonDaemonRestarted = "daemon-restarted"
 // update records when the group first reached each phase and when it was closed. Only the process
 // that was running when the group was assigned reports the first opening.
 func (m *failoverTimings) update(g *group) {
-	if m.epoch != g.epoch {
-		beforeStart := g.epoch <= g.shared.LogAtStart.LastCommand
-		*m = failoverTimings{epoch: g.epoch, ownedHere: g.isOwner(), assignedAt: g.shared.Now, held: g.isOpen()}
+	if m.epoch != g.lifecycle.epoch {
+		beforeStart := g.lifecycle.epoch <= g.shared.LogAtStart.LastCommand
+		*m = failoverTimings{epoch: g.lifecycle.epoch, ownedHere: g.isOwner(), assignedAt: g.shared.Now, held: g.lifecycle.isOpen()}
 		// Held: reassigned to the same node without a gap.
 		m.firstOpenPending = m.ownedHere && !m.held && !beforeStart
 		if beforeStart {
@@ -83,17 +83,17 @@ func (m *failoverTimings) update(g *group) {
 	}
 	switch {
 	case !m.ownedHere:
-	case !g.isOpen():
+	case !g.lifecycle.isOpen():
 		if m.held {
 			m.held, m.closedAt, m.closeReason = false, min(g.shared.Now, m.deadline), g.notified.closeReason
 		}
 		m.leaseGrantedAt, m.installedAt = 0, 0 // the group must be opened again
 	case m.held:
-		m.deadline = g.deadline
-	case g.phase == binding && m.leaseGrantedAt == 0 && !g.inherited:
+		m.deadline = g.lifecycle.deadline
+	case g.lifecycle.phase == binding && m.leaseGrantedAt == 0 && !g.installed.inherited:
 		m.leaseGrantedAt = g.shared.Now
-	case g.phase == active:
-		m.held, m.deadline = true, g.deadline
+	case g.lifecycle.phase == active:
+		m.held, m.deadline = true, g.lifecycle.deadline
 		if m.leaseGrantedAt != 0 { // zero if the group was inherited
 			m.installedAt = g.shared.Now
 		}
@@ -103,8 +103,8 @@ func (m *failoverTimings) update(g *group) {
 // OnFirstAnnouncement is called when a group has been announced for the first time after opening.
 // It returns the timings as a report for the event history.
 func (h *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
-	g := h.byName[ev.Group]
-	if g == nil || !g.timings.held || g.timings.installedAt == 0 || g.timings.epoch != g.epoch {
+	g := h.table.byName[ev.Group]
+	if g == nil || !g.timings.held || g.timings.installedAt == 0 || g.timings.epoch != g.lifecycle.epoch {
 		return r
 	}
 	m := &g.timings
