@@ -85,8 +85,8 @@ var mutants = []mutant{
 	{rule: "this-life", body: `return &Holder{boot: boot, notBefore: -1 << 62, answers: map[fsm.InstanceID][]confirmation{}}`, behind: "release-voids", script: "late answer to an earlier life"},
 	{rule: "epoch-forgets", body: `h.epoch = epoch`, test: "./election TestNewEpochForgetsAnswers"},
 	{rule: "own-vote", body: `
-		a, need := m.shared.Voter.Renewal(m.VoterInput(), r)
-		m.PersistLeaseBound(need)
+		a, need := m.shared.Voter.Renewal(m.voterInput(), r)
+		m.persistLeaseBound(need)
 		for i := range a.Groups {
 			a.Groups[i].Blocked = 0
 		}

@@ -52,7 +52,8 @@ func TestPrestageAfterLostOwner(t *testing.T) {
 		t.Fatalf("it waits for an answer: %+v", p.Emitted)
 	}
 	p.MustNotAnnounce()
-	p.NoReplies, p.Core.Shared.RenewPending = false, true
+	p.NoReplies = false
+	p.Core.Shared.RenewSoon()
 	p.Run(p.BlockedUntil.Sub(p.Now) - 20*time.Millisecond)
 	if len(coretest.Removals(p.Emitted)) != 1 || len(coretest.Installs(p.Emitted)) != 1 {
 		t.Fatalf("the notes run on, and it does %+v", p.Emitted)

@@ -27,8 +27,8 @@ type finalRelease struct {
 	until  election.Instant
 }
 
-// RecordFinalRelease stores a release for repetition if its sender is stopping.
-func (m *Manager) RecordFinalRelease(r election.Release) {
+// recordFinalRelease stores a release for repetition if its sender is stopping.
+func (m *Manager) recordFinalRelease(r election.Release) {
 	if !m.shared.Peer(r.From).Health.Stopping {
 		return
 	}
