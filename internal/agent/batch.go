@@ -43,8 +43,10 @@ func (a *Agent) submitHost(job func()) {
 // submitHostOp queues an operation for the host worker. Consecutive operations that install
 // resources share a batch, and so do consecutive operations that only remove them.
 func (a *Agent) submitHostOp(op hostOp) {
-	if a.hostBatchRemoves == op.isRemoveOnly() && a.hostBatch.add(op) {
-		return
+	if a.hostBatchRemoves == op.isRemoveOnly() {
+		if added := a.hostBatch.add(op); added {
+			return
+		}
 	}
 	b := &batch[hostOp]{jobs: []hostOp{op}}
 	a.submitHost(func() { a.runHostOps(b.start()) })

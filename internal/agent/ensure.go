@@ -102,8 +102,12 @@ func (a *Agent) ensure(op hostOp) (res core.EnsureResult) {
 	if a.cfg.Standalone != nil && op.ResetConns && len(op.Remove.Addrs) > 0 {
 		a.resetConns(op.Group, core.ZonedAddrs(op.Remove.Addrs))
 	}
-	if op.RelayFor > 0 && op.isRemoveOnly() && len(op.Remove.Addrs) > 0 && a.warnIfRelayFailed(op.Group, a.cfg.Relay.RetainConns(op.Remove.Addrs, op.RelayFor)) {
-		a.resetConns(op.Group, core.ZonedAddrs(op.Remove.Addrs))
+	if op.RelayFor > 0 && op.isRemoveOnly() && len(op.Remove.Addrs) > 0 {
+		err := a.cfg.Relay.RetainConns(op.Remove.Addrs, op.RelayFor)
+		a.warnIfRelayFailed(op.Group, err)
+		if err != nil {
+			a.resetConns(op.Group, core.ZonedAddrs(op.Remove.Addrs))
+		}
 	}
 	if !op.Remove.IsEmpty() {
 		res.Err = a.cfg.Host.Remove(op.Remove)
@@ -118,12 +122,11 @@ func (a *Agent) ensure(op hostOp) (res core.EnsureResult) {
 	return res
 }
 
-// warnIfRelayFailed logs a warning and returns true if err is not nil.
-func (a *Agent) warnIfRelayFailed(group string, err error) bool {
+// warnIfRelayFailed logs a warning if err is not nil.
+func (a *Agent) warnIfRelayFailed(group string, err error) {
 	if err != nil {
 		a.warn("keep "+group, "open connections do not go on as keep_connections says", "group", group, "error", err)
 	}
-	return err != nil
 }
 
 // postEnsureResult reports the result of an operation to the core. For the removal of a group,

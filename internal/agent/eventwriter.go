@@ -89,7 +89,11 @@ func (w *eventWriter) add(parts ...string) {
 func (w *eventWriter) writeLine(prefix string, x any) {
 	v := reflect.ValueOf(x)
 	w.add(prefix, v.Type().Name())
-	if !w.brief || !w.writeBrief(x) {
+	written := false
+	if w.brief {
+		written = w.writeBrief(x)
+	}
+	if !written {
 		w.writeFields(v, true)
 	}
 	w.add("\n")

@@ -60,8 +60,11 @@ func (g *group) changeAddresses(def fsm.Group) {
 	}
 	g.resolved.known, g.resolved.pending = false, g.resolved.pending || g.resolved.known
 	*g.def = def
-	if g.lifecycle.isOpen() && (g.syncRoutesAndRules(g.installed.bound) || settingsChanged) {
-		g.refresh()
+	if g.lifecycle.isOpen() {
+		routesChanged := g.syncRoutesAndRules(g.installed.bound)
+		if routesChanged || settingsChanged {
+			g.refresh()
+		}
 	}
 	g.resolveLinks()
 }
@@ -105,7 +108,10 @@ func (g *group) removeAddresses(addrs []vipctl.Address) {
 // advanceLeaving advances the removal of addresses that have left the group, and clears it once it
 // is complete.
 func (g *group) advanceLeaving() {
-	if len(g.installed.leaving.Addrs) > 0 && g.advanceRemoval(&g.installed.leaving) {
+	if len(g.installed.leaving.Addrs) == 0 {
+		return
+	}
+	if done := g.advanceRemoval(&g.installed.leaving); done {
 		g.installed.leaving = removal{}
 		g.groups.MarkAllGroupsDirty()
 	}
@@ -135,10 +141,18 @@ func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 // replies for the current epoch, and gives the new addresses the same deadline as the others.
 func (g *group) advanceJoining() {
 	j := &g.installed.joining
-	if len(j.addrs) == 0 || j.gen != 0 || g.wakeIfFuture(max(j.notBefore, j.listenUntil)) {
+	if len(j.addrs) == 0 || j.gen != 0 {
 		return
 	}
-	if d, ok := g.lease.allowedDeadline(); !ok || !g.canJoin(d) || g.lease.anyHeldElsewhere(j.addrs) || g.isAddressInUse() {
+	from := max(j.notBefore, j.listenUntil)
+	g.wakeIfFuture(from)
+	if g.shared.Now < from {
+		return
+	}
+	if deadline, ok := g.lease.allowedDeadline(); !ok || !g.canJoin(deadline) {
+		return
+	}
+	if g.lease.anyHeldElsewhere(j.addrs) || g.isAddressInUse() {
 		return
 	}
 	j.gen = g.shared.NextGen()
@@ -210,8 +224,11 @@ func (g *group) openDuration() time.Duration {
 func (g *group) updateDefinition(def fsm.Group) {
 	same := core.SameVRRP(g.def.VRRP, def.VRRP) && g.def.Preempt == def.Preempt && slices.Equal(g.def.Advertised(), def.Advertised())
 	*g.def = def
-	if g.lifecycle.isOpen() && g.syncRoutesAndRules(slicesx.Difference(g.installed.bound, g.installed.joining.addrs)) {
-		g.refresh()
+	if g.lifecycle.isOpen() {
+		joined := slicesx.Difference(g.installed.bound, g.installed.joining.addrs)
+		if changed := g.syncRoutesAndRules(joined); changed {
+			g.refresh()
+		}
 	}
 	if same {
 		return

@@ -194,7 +194,10 @@ func (l *groupLease) isReplyRelevant(a election.Answer, ga election.GroupAnswer)
 // onStaleReply handles a reply from a voter that has applied a newer epoch than the requested one.
 // The group has been reassigned, so the epoch is marked stale and this node releases the group.
 func (l *groupLease) onStaleReply(a election.Answer, ga election.GroupAnswer) {
-	if ga.Epoch == l.lifecycle.epoch && a.Echo.Boot == l.shared.Boot && l.lifecycle.markStale() {
+	if ga.Epoch != l.lifecycle.epoch || a.Echo.Boot != l.shared.Boot {
+		return
+	}
+	if changed := l.lifecycle.markStale(); changed {
 		l.LogForGroup(core.Info, "a voter knows a newer owner", "epoch", l.lifecycle.epoch, "voter", l.shared.NodeName(a.From))
 	}
 }

@@ -36,8 +36,17 @@ func (g *group) maybePrestage() {
 	margin := election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
 	from := start.Add(-margin)
 	ownerLost := g.assignment().Reason == fsm.ReasonLost && g.installed.prestagedEpoch != g.lifecycle.epoch && g.lifecycle.confirmedEpoch != g.lifecycle.epoch
-	if g.installed.prestaged.gen != 0 || g.isAddressInUse() || !g.canPrestage() || !known && !ownerLost || known && g.wakeIfFuture(from) {
+	if g.installed.prestaged.gen != 0 || g.isAddressInUse() || !g.canPrestage() {
 		return
+	}
+	if !known && !ownerLost {
+		return
+	}
+	if known {
+		g.wakeIfFuture(from)
+		if g.shared.Now < from {
+			return
+		}
 	}
 	// The group has no deadline, so this closes the fence first.
 	g.install()
@@ -55,9 +64,8 @@ func (g *group) canPrestage() bool {
 }
 
 // shouldStayPrestaged reports whether the group is still expected to open soon with exactly the
-// prestaged resources. It also schedules a wake-up for the end of the prestaging period.
+// prestaged resources.
 func (g *group) shouldStayPrestaged() bool {
-	g.wakeIfFuture(g.installed.prestaged.until)
 	start, known := g.lease.earliestStart()
 	soon := g.shared.Now < g.installed.prestaged.until || known && start.Sub(g.shared.Now) <= election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
 	return soon && g.fault.until <= g.shared.Now && g.resolved.known && g.canPrestage() &&

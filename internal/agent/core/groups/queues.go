@@ -23,8 +23,9 @@ func (h *Groups) UpdateQueueDelays() {
 	before := h.GracePeriod()
 	for _, g := range h.table.all() {
 		prev, wait := g.lease.queueDelay, g.maxQueueDelay(g.resolved.addrs, g.installed.bound, g.installed.leaving.Addrs)
-		// Otherwise this step closes the group.
-		if g.lease.setQueueDelay(wait) && g.lifecycle.deadline > h.shared.Now {
+		moved := g.lease.setQueueDelay(wait)
+		// If the deadline has passed, this step closes the group.
+		if moved && g.lifecycle.deadline > h.shared.Now {
 			g.writeDeadline(g.installed.bound)
 		}
 		h.hasSlowQueue = h.hasSlowQueue || wait.For > 0

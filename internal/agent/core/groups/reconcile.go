@@ -107,8 +107,10 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 			}
 		}
 	}
-	if !h.shared.Unfenced && h.VIPBlocklist.Update(ev.Foreign, ev.Loopback, ev.ManualVIPs) {
-		h.onEligibilityChanged()
+	if !h.shared.Unfenced {
+		if changed := h.VIPBlocklist.Update(ev.Foreign, ev.Loopback, ev.ManualVIPs); changed {
+			h.onEligibilityChanged()
+		}
 	}
 	for _, group := range ev.Groups {
 		h.onEnsureResult(group)
@@ -125,7 +127,7 @@ func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 	g := h.table.byName[ev.Group]
 	switch {
 	case ev.Group == "":
-		if h.PreviousRun.OnEnsureResult(ev) {
+		if done := h.PreviousRun.OnEnsureResult(ev); done {
 			h.onCleanupDone()
 		}
 	case g == nil, ev.Gen == 0: // no operation waits for it; the next reconciliation verifies it
@@ -148,8 +150,9 @@ func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 // with a valid lease, and another node may be able to.
 func (g *group) onRefreshResult(ev core.EnsureResult) {
 	g.installed.obsoleteRoutesAndRules = slicesx.Difference(g.installed.obsoleteRoutesAndRules, ev.Removed.RoutesAndRules)
+	canServe := g.reconcile.recordResult(g.shared.Now, ev)
 	switch {
-	case !g.reconcile.recordResult(g.shared.Now, ev):
+	case !canServe:
 		g.LogForGroup(core.Error, "the kernel does not keep the address", "error", ev.Err)
 		g.markIneligible(election.UnfitKernel, ev.Err, kernelErrorBackoff)
 		g.closeGroup(election.UnfitKernel.String())

@@ -105,7 +105,7 @@ func (h *Groups) RefreshClusterAdvertSources() {
 	}
 	slices.SortFunc(sources, netip.Addr.Compare)
 	sources = slices.Compact(sources)
-	if !h.ports.UpdateClusterSources(sources) {
+	if changed := h.ports.UpdateClusterSources(sources); !changed {
 		return
 	}
 	h.shared.Emit(core.SetClusterSources{Sources: sources})

@@ -41,7 +41,9 @@ func (g *group) probeWhileBackup() {
 	if !g.shared.Unfenced || !g.needsProbe() {
 		return
 	}
-	if at := g.vrrp.ProbeAt(g.shared.Now); !g.wakeIfFuture(at) && at != 0 {
+	at := g.vrrp.ProbeAt(g.shared.Now)
+	g.wakeIfFuture(at)
+	if g.shared.IsDue(at) {
 		g.startProbe()
 	}
 }

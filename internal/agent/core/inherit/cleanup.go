@@ -82,7 +82,8 @@ func (c *Cleanup) DropIfIneligible() {
 	if c.Done || len(c.open) == 0 || !all && c.revision != 0 {
 		return
 	}
-	if c.closeAllExcept(func(l core.InheritedAddr) bool { return !all && l.Until.After(c.shared.Now) }) {
+	keep := func(l core.InheritedAddr) bool { return !all && l.Until.After(c.shared.Now) }
+	if closedAny := c.closeAllExcept(keep); closedAny {
 		c.startRemoval()
 	}
 }
