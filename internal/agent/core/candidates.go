@@ -19,8 +19,10 @@ func (s *NodeState) HasNoOtherCandidate(group string) bool {
 // adverts reports this only if a better node exists.
 func (s *NodeState) CanTakeOver(g fsm.Group, n fsm.Node) bool {
 	priority, configured := g.Priority[n.Name]
+	allowed := n.Role == fsm.Member && !s.State.Drained[n.ID] && (!configured || priority > 0)
 	p := s.Peer(n.ID)
-	return n.Role == fsm.Member && !s.State.Drained[n.ID] && (!configured || priority > 0) &&
-		p.Applied >= s.State.Assignments[g.Name].Epoch &&
-		!p.Health.Stopping && s.ReceivesFrom(n.ID) && p.Groups[g.Name].Unfit == 0
+	if !allowed || p.Applied < s.State.Assignments[g.Name].Epoch {
+		return false
+	}
+	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && p.Groups[g.Name].Unfit == 0
 }

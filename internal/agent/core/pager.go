@@ -33,7 +33,11 @@ func MergePage[T cmp.Ordered](known, page []T, pageSize int) []T {
 	first, last := page[0], page[len(page)-1]
 	out := slices.Clone(page)
 	for _, v := range known {
-		if within := first <= v && v <= last || first > last && (first <= v || v <= last); !within {
+		within := first <= v && v <= last
+		if first > last { // the page wraps around the end of the list
+			within = first <= v || v <= last
+		}
+		if !within {
 			out = append(out, v)
 		}
 	}

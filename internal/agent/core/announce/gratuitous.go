@@ -196,7 +196,9 @@ func (a *Gratuitous) sendChunk(v View, r *roundState) {
 	if r.slot == 0 { // reserve a slot behind all earlier announcements
 		r.slot = v.Pacer.reserveBroadcast(v.Shared.Now, min(len(r.remaining), vipctl.AnnounceChunk))
 	}
-	if r == &a.scheduled && !r.sentAny && !a.announcedEarly && (r.slot > v.Shared.Now || len(r.remaining) > vipctl.AnnounceChunk) {
+	unannounced := r == &a.scheduled && !r.sentAny && !a.announcedEarly
+	delayed := r.slot > v.Shared.Now || len(r.remaining) > vipctl.AnnounceChunk
+	if unannounced && delayed {
 		v.Shared.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: r.remaining, Until: v.Cutoff})
 		r.sentAny = true
 	}
@@ -227,7 +229,8 @@ func (a *Gratuitous) sendChunk(v View, r *roundState) {
 // sendUnicast sends the next chunk of unicast announcements to the group's known neighbours.
 func (a *Gratuitous) sendUnicast(v View) {
 	u := &a.unicast
-	if u.inFlight || len(u.addrs) == 0 && u.gen == 0 || v.Shared.Now >= v.Cutoff {
+	finished := len(u.addrs) == 0 && u.gen == 0
+	if u.inFlight || finished || v.Shared.Now >= v.Cutoff {
 		return
 	}
 	if u.slot == 0 {

@@ -164,7 +164,8 @@ func TestAddressJoinsAnOpenGroup(t *testing.T) {
 	if r := s.NextGroupState(); r.Phase != election.PhaseOpen || r.Since != 0 {
 		t.Fatalf("it says %+v, and has not all addresses yet", r)
 	}
-	all = append(all, coretest.Effects[ResolveLinks](s.Emitted)...) // it looks again if no answer came
+	// It looks again if no answer came.
+	all = append(all, coretest.Effects[ResolveLinks](s.Emitted)...)
 	s.Emitted, s.EffectCursor = nil, 0
 	s.Step(coretest.ResolvedOn("eth0", all[len(all)-1]))
 	s.Advance(time.Second)

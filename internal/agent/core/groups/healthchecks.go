@@ -65,7 +65,11 @@ func (g *group) healthStatus() (out healthSummary) {
 	}
 	for _, t := range g.def.TrackInterfaces {
 		down, known := g.groups.ports.IsDown(t.Interface)
-		out.add(t.Weight, known && !down || !known && g.mayInherit(), "interface "+t.Interface, "it is missing or down")
+		up := !down
+		if !known {
+			up = g.mayInherit()
+		}
+		out.add(t.Weight, up, "interface "+t.Interface, "it is missing or down")
 	}
 	out.priorityAdjustment = min(max(out.priorityAdjustment, -maxPriorityAdjustment), maxPriorityAdjustment)
 	return out

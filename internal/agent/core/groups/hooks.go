@@ -38,10 +38,12 @@ func (h *Groups) EmitTransitions() {
 // empty while it is not yet known.
 func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 	u, health := g.ineligibleReason(), g.healthStatus()
+	resolving := !g.resolved.known && g.resolved.err == ""
+	starting := !g.groups.PreviousRun.Done || resolving || len(health.pending) > 0
 	switch {
 	case g.lifecycle.phase == active:
 		return nodestatus.GroupActive, g.assignmentReason()
-	case g.notified.state == "" && (!g.groups.PreviousRun.Done || !g.resolved.known && g.resolved.err == "" || len(health.pending) > 0):
+	case g.notified.state == "" && starting:
 		return "", "" // the process has only just started
 	case g.lifecycle.deleted:
 		return nodestatus.GroupBackup, nodestatus.ReasonDeleted

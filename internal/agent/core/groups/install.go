@@ -61,10 +61,12 @@ func (g *group) ensureRequest(addrs []vipctl.Address, gen uint64) core.Ensure {
 // FilterPresent filters addrs down to those that are installed for the group, and are neither still
 // joining nor leaving.
 func (g *group) FilterPresent(addrs []vipctl.Address) []vipctl.Address {
-	if len(g.installed.joining.addrs) == 0 && len(addrs) > 0 && len(addrs) == len(g.installed.bound) && &addrs[0] == &g.installed.bound[0] {
+	bound, joining := g.installed.bound, g.installed.joining.addrs
+	sameSlice := len(addrs) > 0 && len(addrs) == len(bound) && &addrs[0] == &bound[0]
+	if sameSlice && len(joining) == 0 {
 		return addrs
 	}
-	return slicesx.Difference(addrs, slices.Concat(slicesx.Difference(addrs, g.installed.bound), g.installed.joining.addrs))
+	return slicesx.Difference(addrs, slices.Concat(slicesx.Difference(addrs, bound), joining))
 }
 
 // routesAndRulesFor returns the group's routes and rules that can be installed along with addrs. A

@@ -106,7 +106,8 @@ func (l *groupLease) canExtendUnconfirmed() bool {
 	switch {
 	case !holdsOnQuorumLoss(l.def), !nodeMayHoldUnconfirmed(l.shared), l.lifecycle.phase != active:
 		return false
-	case l.lifecycle.confirmedEpoch != l.lifecycle.epoch, l.lifecycle.isStale(): // a newer epoch exists than the confirmed one
+	case l.lifecycle.confirmedEpoch != l.lifecycle.epoch, l.lifecycle.isStale():
+		// A newer epoch exists than the confirmed one.
 		return false
 	case l.shared.Now < l.unconfirmedExtensionAt():
 		return false
@@ -184,7 +185,8 @@ func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 // active group only repeat what other voters replied to the same renewal, and cannot move the
 // deadline. With hundreds of groups, hundreds of these arrive per second.
 func (l *groupLease) isReplyRelevant(a election.Answer, ga election.GroupAnswer) bool {
-	if ga.Verdict != election.Confirmed || l.lifecycle.phase != active || l.lifecycle.confirmedEpoch != l.lifecycle.epoch || l.unconfirmedSince != 0 {
+	confirmed := l.lifecycle.confirmedEpoch == l.lifecycle.epoch && l.unconfirmedSince == 0
+	if ga.Verdict != election.Confirmed || l.lifecycle.phase != active || !confirmed {
 		return true
 	}
 	singleVoter := len(l.shared.VoterLog.Last.Voters) == 1

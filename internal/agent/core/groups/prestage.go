@@ -50,7 +50,8 @@ func (g *group) maybePrestage() {
 	}
 	// The group has no deadline, so this closes the fence first.
 	g.install()
-	until := g.shared.Now.Add(margin + g.shared.RenewInterval) // leaves time to repeat a lost renewal
+	// Leaves time to repeat a lost renewal.
+	until := g.shared.Now.Add(margin + g.shared.RenewInterval)
 	g.installed.prestaged, g.installed.prestagedEpoch = prestageState{gen: g.installed.gen, until: until}, g.lifecycle.epoch
 	g.WakeAt(until)
 }
@@ -68,8 +69,14 @@ func (g *group) canPrestage() bool {
 func (g *group) shouldStayPrestaged() bool {
 	start, known := g.lease.earliestStart()
 	soon := g.shared.Now < g.installed.prestaged.until || known && start.Sub(g.shared.Now) <= election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
-	return soon && g.fault.until <= g.shared.Now && g.resolved.known && g.canPrestage() &&
-		slices.Equal(g.installed.bound, g.resolved.addrs) && slices.Equal(g.installed.routesAndRules, routesAndRulesFor(g.def, g.resolved.addrs))
+	if !soon || g.shared.Now < g.fault.until {
+		return false
+	}
+	if !g.resolved.known || !g.canPrestage() {
+		return false
+	}
+	return slices.Equal(g.installed.bound, g.resolved.addrs) &&
+		slices.Equal(g.installed.routesAndRules, routesAndRulesFor(g.def, g.resolved.addrs))
 }
 
 // cancelPrestage removes the group's prestaged resources, if there are any.
@@ -86,7 +93,10 @@ func (g *group) cancelPrestage() {
 func (g *group) UpcomingAddrs() []vipctl.Address {
 	until := g.lifecycle.since.Add(g.shared.Lease)
 	_, wants := g.shouldHold()
-	if g.lifecycle.phase != waiting || !wants || g.shared.Now >= until || g.fault.until > g.shared.Now || !g.resolved.known || g.isAddressInUse() || !g.canPrestage() {
+	if g.lifecycle.phase != waiting || !wants || g.shared.Now >= until {
+		return nil
+	}
+	if g.shared.Now < g.fault.until || !g.resolved.known || g.isAddressInUse() || !g.canPrestage() {
 		return nil
 	}
 	g.WakeAt(until)

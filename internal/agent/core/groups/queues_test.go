@@ -76,7 +76,8 @@ func TestRoutedGroupCountsAllQueues(t *testing.T) {
 // When a group changes from BGP to LAN announcements, its earlier frames may still be queued on any
 // interface.
 func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
-	for _, device := range []string{"eth0", "eth1"} { // of the group on the LAN; first it stays where it is
+	// Of the group on the LAN; first it stays where it is.
+	for _, device := range []string{"eth0", "eth1"} {
 		s := coretest.NewSingleNode(t, time.Hour)
 		doc := coretest.BGPDocument()
 		doc.Groups[0].Interface = "eth0"

@@ -137,7 +137,8 @@ func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 		g.onRemovalResult(&g.installed.removal, ev)
 	case g.lifecycle.phase == active && ev.Gen == g.installed.joining.gen:
 		g.onJoinResult(ev)
-	case ev.Gen != g.installed.gen: // the group was closed since; its removal is queued behind this request
+	case ev.Gen != g.installed.gen:
+		// The group was closed since; its removal is queued behind this request.
 	case g.lifecycle.phase == active:
 		g.onRefreshResult(ev)
 	case g.lifecycle.phase == binding, g.installed.prestaged.gen != 0:
@@ -205,7 +206,10 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 func (h *Groups) isAddressManaged(addr vipctl.Address) bool {
 	matches := func(p vipctl.Address) bool { return p.Is(addr) }
 	for _, o := range h.table.byName {
-		if slices.ContainsFunc(o.installed.bound, matches) || slices.ContainsFunc(o.installed.leaving.Addrs, matches) || o.lifecycle.phase == closing && slices.ContainsFunc(o.installed.removal.Addrs, matches) {
+		if slices.ContainsFunc(o.installed.bound, matches) || slices.ContainsFunc(o.installed.leaving.Addrs, matches) {
+			return true
+		}
+		if o.lifecycle.phase == closing && slices.ContainsFunc(o.installed.removal.Addrs, matches) {
 			return true
 		}
 	}

@@ -42,8 +42,11 @@ type previousOwner struct {
 // shouldRelayForPreviousOwner reports whether this host, which is about to open the group, must
 // relay packets to a previous owner that may still have established connections.
 func (g *group) shouldRelayForPreviousOwner() bool {
+	if g.def.KeepFor <= 0 || !g.shared.CanRelay || !g.shared.IsFenced() {
+		return false
+	}
 	prev := &g.prevOwner
-	return g.def.KeepFor > 0 && g.shared.CanRelay && g.shared.IsFenced() && !prev.id.IsZero() && prev.id != g.shared.Self.ID && g.shared.Since(prev.since) < g.def.KeepFor
+	return !prev.id.IsZero() && prev.id != g.shared.Self.ID && g.shared.Since(prev.since) < g.def.KeepFor
 }
 
 // tryKeepConnections handles a planned move of a group with keep_connections: it arranges for the
@@ -91,8 +94,11 @@ func (g *group) canSendWithoutLease() bool {
 // keep_connections has expired or the owner would no longer relay packets to this host.
 func (g *group) advanceRelay() {
 	relay := &g.lifecycle.relay
+	if len(relay.addrs) == 0 || relay.stopGen != 0 {
+		return
+	}
 	// The relay is left alone while the group is leaving or returning.
-	if len(relay.addrs) == 0 || relay.stopGen != 0 || g.lifecycle.phase == closing || g.lifecycle.phase == binding || g.installed.prestaged.gen != 0 {
+	if g.lifecycle.phase == closing || g.lifecycle.phase == binding || g.installed.prestaged.gen != 0 {
 		return
 	}
 	if !g.shouldContinueRelay() {
@@ -113,8 +119,16 @@ func (g *group) shouldContinueRelay() bool {
 	if _, removed := core.PartitionAddrs(relay.addrs, *g.def); len(removed) > 0 {
 		return false
 	}
-	return relay.connCount > 0 && g.shared.Now < relay.until && g.def.KeepFor > 0 && !g.lifecycle.deleted && (g.prevOwner.id == g.shared.Self.ID || g.isOwner()) &&
-		!g.groups.SkipConnectionWait && !g.groups.isFenceMissing() && g.groups.manualReleaseUntil <= g.shared.Now
+	if relay.connCount <= 0 || g.shared.Now >= relay.until {
+		return false
+	}
+	if g.def.KeepFor <= 0 || g.lifecycle.deleted {
+		return false
+	}
+	if g.prevOwner.id != g.shared.Self.ID && !g.isOwner() {
+		return false // the owner relays packets only to its predecessor
+	}
+	return !g.groups.SkipConnectionWait && !g.groups.isFenceMissing() && g.groups.manualReleaseUntil <= g.shared.Now
 }
 
 // onRelayStopped handles the result of a core.StopRelay. On success it clears the relay state, and

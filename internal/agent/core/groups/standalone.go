@@ -74,8 +74,10 @@ func (g *group) isLastHolder() bool {
 		return !g.hasSuccessorGroup()
 	}
 	a := g.assignment()
-	unassigned := a.Epoch != 0 && a.Owner.IsZero()
-	return unassigned || g.isOwner() && !g.lifecycle.isStale() && g.shared.HasNoOtherCandidate(g.name)
+	if unassigned := a.Epoch != 0 && a.Owner.IsZero(); unassigned {
+		return true
+	}
+	return g.isOwner() && !g.lifecycle.isStale() && g.shared.HasNoOtherCandidate(g.name)
 }
 
 // hasSuccessorGroup reports whether a configured group uses one of this deleted group's addresses

@@ -79,8 +79,11 @@ func (c *Cleanup) startedWithEmptyLog() bool { return c.shared.LogAtStart.LastCo
 //quorate:rule inherit-when-fit
 func (c *Cleanup) DropIfIneligible() {
 	all := c.startedWithEmptyLog() || c.shared.FenceAttachErr != nil || c.shared.SupersededErr != nil || c.hasQueueDelay()
-	if c.Done || len(c.open) == 0 || !all && c.revision != 0 {
+	if c.Done || len(c.open) == 0 {
 		return
+	}
+	if !all && c.revision != 0 {
+		return // the full cleanup has started
 	}
 	keep := func(l core.InheritedAddr) bool { return !all && l.Until.After(c.shared.Now) }
 	if closedAny := c.closeAllExcept(keep); closedAny {

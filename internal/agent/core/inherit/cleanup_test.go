@@ -123,7 +123,8 @@ func TestLateRemovalResultIsIgnored(t *testing.T) {
 // the previous run's lease. The delayed release carries the time at which the group was actually
 // released.
 func TestReleaseWaitsForInheritedLease(t *testing.T) {
-	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.ThirdAddr) // nothing of web is on the host, so it has nothing to let go
+	// Nothing of web is on the host, so it has nothing to let go.
+	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.ThirdAddr)
 	r.FinishStartup("eth0")
 	let := r.Now
 	for r.Now.Before(r.Inherited[0].Until) {

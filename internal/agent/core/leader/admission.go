@@ -158,7 +158,11 @@ func (lc *Controller) isOpening(group string) bool {
 	if lc.shared.State.Assignments[group].Reason != fsm.ReasonFirst {
 		timeout = lc.shared.Lease
 	}
-	return lc.isAssignInFlight(group) || o != nil && o.openedAt == 0 && len(o.failed) == 0 && lc.shared.Since(o.since) < timeout && !lc.isBlockedByHolder(group)
+	if lc.isAssignInFlight(group) {
+		return true
+	}
+	firstAttempt := o != nil && o.openedAt == 0 && len(o.failed) == 0
+	return firstAttempt && lc.shared.Since(o.since) < timeout && !lc.isBlockedByHolder(group)
 }
 
 // estimateOpenTimes returns, for each node, the time needed to probe and install the addresses that

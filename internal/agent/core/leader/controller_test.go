@@ -110,7 +110,8 @@ func TestFailuresAreRemembered(t *testing.T) {
 			doc.Groups[0].Priority = map[string]uint8{"n1": 150, "n2": 200, "n3": 100}
 			c.ReplaceConfig(doc)
 			c.Run(time.Second)
-			fail := func() (after time.Duration) { // waits until the node is named again, and makes it fail again
+			// Waits until the node is named again, and makes it fail again.
+			fail := func() (after time.Duration) {
 				t.Helper()
 				from := c.Now
 				for len(c.RunAndCommit(20*time.Millisecond)) == 0 {
@@ -142,7 +143,8 @@ func TestFailuresAreRemembered(t *testing.T) {
 			if failed() != 3 {
 				t.Fatalf("with the group open elsewhere: %d failures", failed())
 			}
-			holdsFor := func(d time.Duration) { // names the node again, which then holds the group for so long and fails
+			// Names the node again, which then holds the group for so long and fails.
+			holdsFor := func(d time.Duration) {
 				for c.State.Assignments["web"].Owner != c.Nodes[1].ID {
 					c.RunAndCommit(20 * time.Millisecond)
 				}

@@ -65,7 +65,8 @@ func (lc *Controller) CanServe() bool {
 			// A drained node keeps its groups until another node can take them.
 			keeps := lc.shared.GroupOwner(g.Name) == id && v.Nodes[id].Alive
 			u := lc.LastReport(id, g.Name).Unfit
-			if (keeps || fsm.Fit(lc.shared.State, v, g, id)) && !(informed && (u == election.UnfitNoDevice || u == election.UnfitNoCarrier)) {
+			noLink := informed && (u == election.UnfitNoDevice || u == election.UnfitNoCarrier)
+			if (keeps || fsm.Fit(lc.shared.State, v, g, id)) && !noLink {
 				return true
 			}
 		}

@@ -62,7 +62,8 @@ func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
 		v.restart(s)
 	}
 	v.deliver(s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.LocalAddrFor(ev.From)})
-	if v.Open && was == vrrpcompat.Active && s.Router.State() == vrrpcompat.Backup && ev.Advert.Priority == s.Router.Priority() {
+	steppedDown := was == vrrpcompat.Active && s.Router.State() == vrrpcompat.Backup
+	if v.Open && steppedDown && ev.Advert.Priority == s.Router.Priority() {
 		v.BackoffUntil = s.tieBackoffEnd(v.Shared.Now, i)
 	}
 }

@@ -69,9 +69,10 @@ func (v View) Configure(addrs []vipctl.Address) {
 	v.Routers, v.builtFor, v.Err = nil, *v.Def, ""
 	addrs = core.AdvertisedAddrs(*v.Def, addrs)
 	virtuals, err := core.VirtualRouters(v.Def.VRRP, addrs)
+	sameSettings := core.SameVRRP(prevDef.VRRP, v.Def.VRRP) && prevDef.Preempt == v.Def.Preempt
 	for _, vr := range virtuals {
 		prev, _ := slicesx.Find(old, func(s *VRouter) bool { return s.Link == vr.Link && s.Family == vr.Family })
-		if prev != nil && slices.Equal(prev.Addresses, vr.Addresses) && core.SameVRRP(prevDef.VRRP, v.Def.VRRP) && prevDef.Preempt == v.Def.Preempt {
+		if prev != nil && slices.Equal(prev.Addresses, vr.Addresses) && sameSettings {
 			prev.Addrs = core.RouterAddrs(addrs, vr)
 			v.Routers = append(v.Routers, prev)
 			continue
