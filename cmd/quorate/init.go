@@ -23,6 +23,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/token/jointoken"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/termui"
@@ -192,7 +193,7 @@ func (o *initOptions) joinCluster(cmd *cobra.Command) error {
 			return err
 		}
 	}
-	token, err := setup.ParseJoinToken(text)
+	token, err := jointoken.Parse(text)
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ func TestWitnessClusters(t *testing.T) {
 	w, end := runWitness(t, dir, at)
 	defer end()
 	keys := peerlink.Keys{peerlink.NewKey()}
-	must.Get(w.Token().Register(t.Context(), peerlink.HostNetwork(at.Addr()), witness.RegisterRequest{Cluster: fsm.ClusterID{1}, Name: "shop", Keys: string(keys.Text())}))(t)
+	must.Get(witness.Register(t.Context(), peerlink.HostNetwork(at.Addr()), w.Token(), witness.RegisterRequest{Cluster: fsm.ClusterID{1}, Name: "shop", Keys: string(keys.Text())}))(t)
 	golden(t, "witness-list", dir, "witness", "list", "--dir", dir)
 	golden(t, "witness-list-json", dir, "witness", "list", "--json", "--dir", dir)
 	golden(t, "witness-forget-json", dir, "witness", "forget", "--json", "--dir", dir, damaged)

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/token/witnesstoken"
 	"github.com/quorate/quorate/internal/witness"
 )
 
@@ -66,11 +67,11 @@ func TestWitnessIsAhead(t *testing.T) {
 // TestWitnessLimitsFormatVersion checks that a new cluster does not adopt a format version that its
 // older witness lacks, since the witness could then never join.
 func TestWitnessLimitsFormatVersion(t *testing.T) {
-	line := witness.Token{Addr: netip.MustParseAddrPort("10.0.0.9:7950")}
+	line := witnesstoken.Token{Addr: netip.MustParseAddrPort("10.0.0.9:7950")}
 	errSilent := errors.New("silent")
 	known := witness.RegisterResponse{Instance: fsm.InstanceID{1}, Level: fsm.Level - 1}
 	for what, tt := range map[string]struct {
-		line  witness.Token
+		line  witnesstoken.Token
 		is    witness.RegisterResponse
 		wrong error
 		want  uint8
@@ -123,7 +124,7 @@ func TestWitnessGroupReportsAreIgnored(t *testing.T) {
 func TestWitnessHasProblem(t *testing.T) {
 	at := netip.MustParseAddrPort("198.51.100.7:7950")
 	for _, problem := range []string{"", "its disk is nearly full"} {
-		b := witnessClient{Member: &Member{cfg: &config.Config{Witness: witness.Token{Addr: at}}}, info: witness.RegisterResponse{Instance: fsm.InstanceID{1}, Problem: problem}}
+		b := witnessClient{Member: &Member{cfg: &config.Config{Witness: witnesstoken.Token{Addr: at}}}, info: witness.RegisterResponse{Instance: fsm.InstanceID{1}, Problem: problem}}
 		s := nodestatus.Status{ClusterID: "01"}
 		b.describe(&s)
 		if s.Witness != at.String() || len(s.Problems) > 0 != (problem != "") || problem != "" && !strings.Contains(s.Problems[0], problem) {
@@ -135,7 +136,7 @@ func TestWitnessHasProblem(t *testing.T) {
 // TestIsSharedWitness checks that the shared witness is recognized by its address, even before any
 // contact with it.
 func TestIsSharedWitness(t *testing.T) {
-	n := &Member{cfg: &config.Config{Witness: witness.Token{Addr: netip.MustParseAddrPort("198.51.100.7:7950")}}}
+	n := &Member{cfg: &config.Config{Witness: witnesstoken.Token{Addr: netip.MustParseAddrPort("198.51.100.7:7950")}}}
 	n.witness.Member = n
 	if !n.IsSharedWitness("198.51.100.7:7950") || n.IsSharedWitness("10.0.0.1:7950") {
 		t.Error("the witness counts as a node with a host, or a node as the witness")

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/daemon/shadow"
 	"github.com/quorate/quorate/internal/daemon/shadow/observer"
 	"github.com/quorate/quorate/internal/host"
-	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/internal/token/witnesstoken"
 )
 
 const (
@@ -59,7 +59,7 @@ func ShadowConfig(base *config.Config) *config.Config {
 	}
 	c.DataDir = filepath.Join(c.DataDir, "shadow")
 	// A shared witness would keep the shadow cluster even after it is gone.
-	c.Witness = witness.Token{}
+	c.Witness = witnesstoken.Token{}
 	return &c
 }
 

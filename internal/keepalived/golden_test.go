@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/internal/token/witnesstoken"
 	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
@@ -61,7 +61,7 @@ func optionsOf(t *testing.T, file string, text []byte) Options {
 		case "lenient":
 			opt.Lenient = true
 		case "witness":
-			line, err := witness.ParseToken(value)
+			line, err := witnesstoken.Parse(value)
 			if err != nil {
 				t.Fatalf("%s: %v", file, err)
 			}

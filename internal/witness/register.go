@@ -1,3 +1,10 @@
+// Package witness defines the protocol between the nodes of a cluster and a shared witness, which
+// is one process that votes in many clusters.
+//
+// A witnesstoken.Token lets a cluster locate and authenticate the witness. The nodes use it to send
+// a RegisterRequest, which establishes the keys and the witness's identity in that cluster. A
+// connection preface and a packet label carry the cluster ID, so that all clusters can share one
+// port. The witness itself is implemented in package server.
 package witness
 
 import (
@@ -13,6 +20,7 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/token/witnesstoken"
 )
 
 const (
@@ -27,9 +35,9 @@ const (
 // A RegisterRequest registers a cluster with a shared witness. Nodes repeat it periodically so that
 // the witness learns of changes.
 type RegisterRequest struct {
-	Ticket  Ticket        `json:"ticket"`
-	Cluster fsm.ClusterID `json:"cluster"`
-	Name    string        `json:"name"`
+	Ticket  witnesstoken.Ticket `json:"ticket"`
+	Cluster fsm.ClusterID       `json:"cluster"`
+	Name    string              `json:"name"`
 	// Keys is the text form of the keys that the nodes share with the witness
 	// (peerlink.Keys.ForWitness). PreviousKeys holds the keys that the witness last accepted, which
 	// prove that this is the same cluster.
@@ -62,8 +70,8 @@ type RegisterResponse struct {
 
 // MeasureRTT returns the round-trip time to the witness. It changes no state on the witness, and
 // can be used before the cluster exists.
-func (t Token) MeasureRTT(ctx context.Context, network peerlink.Network) (time.Duration, error) {
-	conn, rtt, err := t.dial(ctx, network)
+func MeasureRTT(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (time.Duration, error) {
+	conn, rtt, err := dial(ctx, network, t)
 	if err != nil {
 		return 0, err
 	}
@@ -73,7 +81,7 @@ func (t Token) MeasureRTT(ctx context.Context, network peerlink.Network) (time.D
 
 // dial opens a TLS connection for a registration and verifies that the server's key matches the
 // token. It also returns the round-trip time, measured as the duration of the TCP connect.
-func (t Token) dial(ctx context.Context, network peerlink.Network) (*tls.Conn, time.Duration, error) {
+func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (*tls.Conn, time.Duration, error) {
 	start := time.Now()
 	conn, err := WithPreface(fsm.ClusterID{}, network).Dial(ctx, t.Addr)
 	rtt := time.Since(start)
@@ -82,7 +90,7 @@ func (t Token) dial(ctx context.Context, network peerlink.Network) (*tls.Conn, t
 	}
 	// Cannot fail without a private key.
 	tlsConfig, _ := peerlink.BareTLS(nil, func(key ed25519.PublicKey) error {
-		if keyID(key) != t.id {
+		if !t.MatchesKey(key) {
 			return errors.New("who answers there is not the witness of this line: another one has its address, or it has a new key; " +
 				"copy the line that `quorate witness` prints there now into `witness:` on every node")
 		}
@@ -97,16 +105,16 @@ func (t Token) dial(ctx context.Context, network peerlink.Network) (*tls.Conn, t
 }
 
 // Register registers a cluster with the witness and returns the witness's identity in that cluster.
-func (t Token) Register(ctx context.Context, network peerlink.Network, req RegisterRequest) (RegisterResponse, error) {
+func Register(ctx context.Context, network peerlink.Network, t witnesstoken.Token, req RegisterRequest) (RegisterResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	conn, rtt, err := t.dial(ctx, network)
+	conn, rtt, err := dial(ctx, network, t)
 	if err != nil {
 		return RegisterResponse{}, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	req.Ticket = t.ticket
+	req.Ticket = t.Ticket()
 	var resp RegisterResponse
 	if err := errors.Join(json.NewEncoder(conn).Encode(req), json.NewDecoder(io.LimitReader(conn, maxMessageSize)).Decode(&resp)); err != nil {
 		return resp, fmt.Errorf("speak with the witness at %s: %w", t.Addr, err)

@@ -65,6 +65,38 @@ func TestTable(t *testing.T) {
 	}
 }
 
+// TestConfigDoesNotImportWitness checks that reading a configuration does not depend on the witness
+// protocol, directly or indirectly. The layers alone would allow that import.
+func TestConfigDoesNotImportWitness(t *testing.T) {
+	imports := map[string][]string{}
+	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+		if s.isTest() {
+			continue
+		}
+		for _, imp := range s.ast.Imports {
+			if rel, ok := strings.CutPrefix(strings.Trim(imp.Path.Value, `"`), module+"/"); ok {
+				imports[s.pkg] = append(imports[s.pkg], rel)
+			}
+		}
+	}
+	visited := map[string]bool{}
+	var visit func(pkg, chain string)
+	visit = func(pkg, chain string) {
+		if visited[pkg] {
+			return
+		}
+		visited[pkg] = true
+		if strings.HasPrefix(pkg+"/", "internal/witness/") {
+			t.Errorf("forbidden import chain: %s", chain)
+			return
+		}
+		for _, next := range imports[pkg] {
+			visit(next, chain+" -> "+next)
+		}
+	}
+	visit("internal/config", "internal/config")
+}
+
 // small is a table for made-up sources.
 var small = []packageSpec{
 	{path: "base", layer: layerBase, pure: true},

@@ -29,8 +29,8 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/token/witnesstoken"
 	"github.com/quorate/quorate/internal/util/termui"
-	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/vrrpcompat"
@@ -83,7 +83,7 @@ func (p *planter) plant(v reflect.Value) {
 				*at = append(*at, p.next(), "--token="+p.next())
 			case *[8]byte:
 				copy(at[:], p.next())
-			case *witness.Token:
+			case *witnesstoken.Token:
 				_, token, _ := strings.Cut(at.String(), "/")
 				p.secrets = append(p.secrets, token)
 			default:

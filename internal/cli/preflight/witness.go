@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/witness"
 )
 
 // A witnessPlan describes the network latency to the configured shared witness.
@@ -44,7 +45,7 @@ func (r *Report) checkWitness(ctx context.Context, cfg *config.Config) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
-	rtt, err := cfg.Witness.MeasureRTT(ctx, peerlink.HostNetwork(cfg.Address.Addr()))
+	rtt, err := witness.MeasureRTT(ctx, peerlink.HostNetwork(cfg.Address.Addr()), cfg.Witness)
 	if err != nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("the way to the witness was not measured: %v", err))
 		return

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/token/jointoken"
 )
 
 // A JoinRequest describes the joining host to the join server.
@@ -28,8 +29,8 @@ type JoinRequest struct {
 
 // Join fetches this node's configuration and the cluster key from the node that issued token, and
 // calls store to save them. It then acknowledges the files to the issuing node.
-func Join(ctx context.Context, token JoinToken, req JoinRequest, store func(Files) error) error {
-	tlsCfg, err := token.tlsConfig(clientSide, serverSide)
+func Join(ctx context.Context, token jointoken.Token, req JoinRequest, store func(Files) error) error {
+	tlsCfg, err := joinTLSConfig(token.ClientKey(), token.ServerKey())
 	if err != nil {
 		return err
 	}
@@ -37,7 +38,7 @@ func Join(ctx context.Context, token JoinToken, req JoinRequest, store func(File
 	defer cancel()
 	conn, err := (&tls.Dialer{Config: tlsCfg}).DialContext(ctx, "tcp", token.Addr.String())
 	if err != nil {
-		return fmt.Errorf("join by the invitation: %w", token.explainDialError(err, time.Now()))
+		return fmt.Errorf("join by the invitation: %w", explainDialError(token, err, time.Now()))
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
@@ -79,7 +80,7 @@ func parseJoinResponse(resp joinResponse) (Files, error) {
 
 // explainDialError turns a failure to connect to the join server into an error that gives the
 // likely cause and a fix.
-func (t JoinToken) explainDialError(err error, now time.Time) error {
+func explainDialError(t jointoken.Token, err error, now time.Time) error {
 	const newTokenHint = "run `quorate init --invite` on that node, and paste the new line here"
 	var timeout net.Error
 	switch {

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/token/jointoken"
 	"github.com/quorate/quorate/internal/util/connlimit"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -63,7 +64,7 @@ func (c ClusterInfo) MissingPeers(cfg *config.Config) []netip.AddrPort {
 // A JoinServer hands out the cluster key and a configuration to the hosts that present one join
 // token.
 type JoinServer struct {
-	Token      JoinToken
+	Token      jointoken.Token
 	ConfigFile string // the configuration file of the issuing node
 	Log        *slog.Logger
 	// Queries the daemon for the given configuration; the result is empty if no daemon runs.
@@ -83,7 +84,7 @@ func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 	if err != nil {
 		return err
 	}
-	tlsCfg, err := s.Token.tlsConfig(serverSide, clientSide)
+	tlsCfg, err := joinTLSConfig(s.Token.ServerKey(), s.Token.ClientKey())
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,8 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/internal/token/jointoken"
+	"github.com/quorate/quorate/internal/token/witnesstoken"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/ports"
 )
@@ -125,7 +126,7 @@ func TestGuessNodeAddress(t *testing.T) {
 // for again at once, and that all questions must be answered.
 func TestPrompt(t *testing.T) {
 	host := HostNetwork{here, rankLocalAddrs(here, "eth1"), func(netip.Addr) netip.Addr { return netip.MustParseAddr("10.0.0.9") }}
-	line := witness.NewToken(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32), witness.Ticket{}).String()
+	line := witnesstoken.New(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32), witnesstoken.Ticket{}).String()
 	for name, tc := range map[string]struct{ typed, want, says string }{
 		"three": {"\nalpha\n\n10.0.0.8, 10.0.0.10\n\n10.0.0.200\n", `{"prod" "alpha" "10.0.0.9" ["10.0.0.8" "10.0.0.10"] ["10.0.0.200"] "" ""}`,
 			"The address of this node (by which the others reach it; or 203.0.113.7 on eth1; or fd00::9 on eth0) [10.0.0.9]: "},
@@ -173,7 +174,7 @@ func TestWrite(t *testing.T) {
 }
 
 // invited serves an invitation to a cluster on loopback until the test ends.
-func invited(t *testing.T, valid time.Duration, says ClusterInfo) (v JoinToken, served chan error) {
+func invited(t *testing.T, valid time.Duration, says ClusterInfo) (v jointoken.Token, served chan error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "quorate.yaml")
 	key := filepath.Join(filepath.Dir(path), "cluster.key")
@@ -191,7 +192,7 @@ func invited(t *testing.T, valid time.Duration, says ClusterInfo) (v JoinToken, 
 		t.Fatal(err)
 	}
 	l := must.Get(net.Listen("tcp", fmt.Sprint("127.0.0.1:", ports.Reserve(t))))(t)
-	v = NewJoinToken(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(valid))
+	v = jointoken.New(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(valid))
 	served = make(chan error, 1)
 	ask := func(context.Context, *config.Config) ClusterInfo { return says }
 	ctx, cancel := context.WithCancel(t.Context())
@@ -212,7 +213,7 @@ func joiner(name, address string) JoinRequest {
 // stops after the last node.
 func TestJoin(t *testing.T) {
 	v, served := invited(t, time.Hour, ClusterInfo{})
-	read, err := ParseJoinToken("quorate init --join '" + v.String() + "'\n")
+	read, err := jointoken.Parse("quorate init --join '" + v.String() + "'\n")
 	if err != nil || read != v {
 		t.Fatalf("%v, %v; want %v", read, err, v)
 	}
@@ -280,7 +281,7 @@ func TestJoinWithWrongSecret(t *testing.T) {
 		conn.Close()
 	}
 	for range maxAuthFailures {
-		err := Join(t.Context(), NewJoinToken(v.Addr, v.Expires), joiner("n2", "127.0.0.2"), func(Files) error { return nil })
+		err := Join(t.Context(), jointoken.New(v.Addr, v.Expires), joiner("n2", "127.0.0.2"), func(Files) error { return nil })
 		if err == nil || !strings.Contains(err.Error(), "does not know it") && !strings.Contains(err.Error(), "nobody serves it") {
 			t.Errorf("with another secret: %v", err)
 		}
@@ -313,79 +314,4 @@ func TestExpiredJoinToken(t *testing.T) {
 	if err := Join(t.Context(), v, joiner("n2", "127.0.0.2"), nil); err == nil || !strings.Contains(err.Error(), "it was for use until") {
 		t.Error(err)
 	}
-}
-
-// TestParseJoinToken checks that the error says what is wrong with the line: it is empty, cut off
-// or changed.
-func TestParseJoinToken(t *testing.T) {
-	v := NewJoinToken(netip.MustParseAddrPort("[fd00::1]:7952"), time.Unix(1_800_000_000, 0))
-	s := v.String()
-	other := "A"
-	if strings.HasSuffix(s, other) {
-		other = "B"
-	}
-	for text, want := range map[string]string{
-		"":                                  "is empty",
-		"10.0.0.1":                          "has no ADDRESS:PORT/TOKEN in it",
-		"10.0.0.1:7952":                     "has no ADDRESS:PORT/TOKEN in it",
-		s[:len(s)-5]:                        "is cut off: its token has 27 of 32 letters",
-		s[:len(s)-1] + other:                "was changed on its way",
-		strings.Replace(s, "::1", "::2", 1): "was changed on its way",
-	} {
-		if _, err := ParseJoinToken(text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want %q", text, err, want)
-		}
-	}
-}
-
-// TestJoinTokenWithAnyExpiry makes invitations whose end cannot be written without a hyphen or an
-// underscore. They must work, and have only few of these letters.
-func TestJoinTokenWithAnyExpiry(t *testing.T) {
-	at := netip.MustParseAddrPort("10.0.0.1:7952")
-	for _, until := range []int64{1_800_000_000, 0x6b3ffbff, 0x6b7effff, 0x6bffffff, 1<<32 - 1} {
-		v := NewJoinToken(at, time.Unix(until, 0))
-		odd := strings.Count(v.encodePayload(), "-") + strings.Count(v.encodePayload(), "_")
-		if got, err := ParseJoinToken(v.String()); err != nil || got != v || odd > 5 {
-			t.Errorf("until %d: %s, %d hyphens and underscores: %v", until, v, odd, err)
-		}
-	}
-}
-
-// TestPastedJoinToken checks that a line can still be read after what chats, mails and terminals do
-// to it. This must also work for a line of an earlier version, which may have many hyphens and
-// underscores.
-func TestPastedJoinToken(t *testing.T) {
-	until := time.Unix(1_800_000_000, 0)
-	old := JoinToken{Addr: netip.MustParseAddrPort("10.0.0.1:7952"), Expires: until, secret: [16]byte{0xfb, 0xff, 0xbe, 1, 2, 3}}
-	if !strings.Contains(old.String(), "-_") {
-		t.Fatalf("%s has no hyphen", old)
-	}
-	for _, v := range []JoinToken{old, NewJoinToken(old.Addr, until), NewJoinToken(netip.MustParseAddrPort("[fd00::1]:7952"), until)} {
-		s := v.String()
-		middle := len(s) - 10
-		for _, text := range []string{
-			s, "quorate init --join " + s, "  quorate init --join " + s + "\n\n", "'" + s + "'", "“" + s + "”", "`" + s + "`", "```\n" + s + "\n```", s + ".", s + ",", "(" + s + ")",
-			"http://" + s, "https://" + s, "<http://" + s + "|" + s + ">", "[" + s + "](http://" + s + ")", s + "\nSent from my phone", "run this on n2: " + s + " by 14:15",
-			s[:middle] + " " + s[middle:], s[:middle] + "\r\n" + s[middle:], s[:middle] + "\n> " + s[middle:], s[:5] + "\n" + s[5:], s[:middle] + "=\n" + s[middle:], s[:middle] + "\u200b" + s[middle:],
-			"\ufeff" + s, strings.ReplaceAll(s, "-", "–"), strings.ReplaceAll(s, "-", "\u2011"), strings.Replace(s, "/", " / ", 1), s + "xy",
-		} {
-			if got, err := ParseJoinToken(text); err != nil || got != v {
-				t.Errorf("%q: error %v", text, err)
-			}
-		}
-	}
-}
-
-func FuzzParseJoinToken(f *testing.F) {
-	f.Add(NewJoinToken(netip.MustParseAddrPort("10.0.0.1:7952"), time.Unix(1_800_000_000, 0)).String())
-	f.Add("[::1%eth0]:1/" + strings.Repeat("A", payloadChars))
-	f.Fuzz(func(t *testing.T, text string) {
-		v, err := ParseJoinToken(text)
-		if err != nil {
-			return
-		}
-		if again, err := ParseJoinToken(v.String()); err != nil || again != v {
-			t.Errorf("%q is read as %v, and that as %v, %v", text, v, again, err)
-		}
-	})
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/token/jointoken"
 )
 
 const (
@@ -122,7 +123,7 @@ const ServeCommand = "serve-invitation"
 
 // IssueJoinToken creates a join token for the cluster configured in file, and starts a background
 // process that serves the token for up to ttl. Any previous token is revoked.
-func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (JoinToken, error) {
+func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (jointoken.Token, error) {
 	revokeJoinToken(cfg)
 	addr := netip.AddrPortFrom(cfg.Address.Addr(), cfg.Address.Port()+joinPortOffset)
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(addr))
@@ -131,15 +132,15 @@ func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (JoinTok
 		l, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(addr.Addr(), 0)))
 	}
 	if err != nil {
-		return JoinToken{}, fmt.Errorf("serve an invitation: %w", err)
+		return jointoken.Token{}, fmt.Errorf("serve an invitation: %w", err)
 	}
 	defer l.Close()
 	socket, err := l.File()
 	if err != nil {
-		return JoinToken{}, fmt.Errorf("serve an invitation: %w", err)
+		return jointoken.Token{}, fmt.Errorf("serve an invitation: %w", err)
 	}
 	defer socket.Close()
-	token := NewJoinToken(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(ttl))
+	token := jointoken.New(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(ttl))
 	cmd, err := detachedCommand(ServeCommand, file)
 	if err != nil {
 		return token, err
@@ -176,7 +177,7 @@ func writePID(cfg *config.Config, file string, pid int) error {
 // ServeJoinToken runs the join server in the process that IssueJoinToken started. text is the join
 // token, and queryCluster is used as JoinServer.QueryCluster. The server logs to syslog.
 func ServeJoinToken(ctx context.Context, file, text string, queryCluster func(context.Context, *config.Config) ClusterInfo) error {
-	token, err := ParseJoinToken(text)
+	token, err := jointoken.Parse(text)
 	if err != nil {
 		return err
 	}

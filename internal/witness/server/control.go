@@ -16,7 +16,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/internal/token/witnesstoken"
 )
 
 // fileControl is the name of the Unix socket through which local commands reach the running
@@ -36,9 +36,9 @@ func Forget(ctx context.Context, dir, nameOrID string, force bool) (Cluster, err
 
 // RenewToken makes the witness that is running in dir issue a new token, and returns it. Clusters
 // that are already registered can keep using their old token.
-func RenewToken(ctx context.Context, dir string) (witness.Token, error) {
+func RenewToken(ctx context.Context, dir string) (witnesstoken.Token, error) {
 	if _, err := controlRequest[struct{}](ctx, dir, http.MethodPost, "/v1/line"); err != nil {
-		return witness.Token{}, err
+		return witnesstoken.Token{}, err
 	}
 	return ReadToken(dir)
 }

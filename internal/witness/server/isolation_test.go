@@ -21,6 +21,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/token/witnesstoken"
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/internal/witness/raftvoter"
 	"github.com/quorate/quorate/internal/witness/raftvoter/raftwire"
@@ -37,11 +38,11 @@ type hostileCluster struct {
 	term uint64
 }
 
-func newHostileCluster(t testing.TB, line witness.Token, i int) *hostileCluster {
+func newHostileCluster(t testing.TB, line witnesstoken.Token, i int) *hostileCluster {
 	t.Helper()
 	v := &hostileCluster{id: fsm.ClusterID{0x66, 0x66, byte(i)}, self: fsm.InstanceID{9}, to: line.Addr}
 	key := peerlink.Keys{peerlink.NewKey()}
-	a := must.Get(line.Register(t.Context(), peerlink.HostNetwork(loopback), witness.RegisterRequest{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())}))(t)
+	a := must.Get(witness.Register(t.Context(), peerlink.HostNetwork(loopback), line, witness.RegisterRequest{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())}))(t)
 	v.is = a.Instance
 	creds, err := key.Credentials(v.self)
 	if err == nil {
@@ -150,7 +151,7 @@ func TestVillains(t *testing.T) {
 	if len(f) != 3 {
 		t.Skip("nobody asks for it")
 	}
-	line, err := witness.ParseToken(f[0])
+	line, err := witnesstoken.Parse(f[0])
 	victim, wrong := fsm.ParseInstanceID(f[1])
 	d, other := time.ParseDuration(f[2])
 	if err != nil || wrong != nil || other != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/token/witnesstoken"
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/ports"
@@ -43,7 +44,7 @@ func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, en
 // A cluster is a cluster that a test introduces to the witness.
 type fakeCluster struct {
 	t    *testing.T
-	line witness.Token
+	line witnesstoken.Token
 	id   fsm.ClusterID
 }
 
@@ -51,7 +52,7 @@ type fakeCluster struct {
 func (c *fakeCluster) says(i witness.RegisterRequest, keys ...peerlink.Key) (fsm.InstanceID, string) {
 	c.t.Helper()
 	i.Cluster, i.Name, i.Keys = c.id, "shop", string(peerlink.Keys(keys).Text())
-	a, err := c.line.Register(c.t.Context(), peerlink.HostNetwork(loopback), i)
+	a, err := witness.Register(c.t.Context(), peerlink.HostNetwork(loopback), c.line, i)
 	if err != nil {
 		return a.Instance, err.Error()
 	}

@@ -1,11 +1,7 @@
-// Package witness defines the protocol between the nodes of a cluster and a shared witness, which
-// is one process that votes in many clusters.
-//
-// A Token lets a cluster locate and authenticate the witness. The nodes use it to send a
-// RegisterRequest, which establishes the keys and the witness's identity in that cluster. A
-// connection preface and a packet label carry the cluster ID, so that all clusters can share one
-// port. The witness itself is implemented in package server.
-package witness
+// Package witnesstoken encodes and parses the token that `quorate witness` prints, with which a
+// cluster locates and authenticates a shared witness. It does no networking: package witness
+// implements the protocol that uses the token.
+package witnesstoken
 
 import (
 	"bytes"
@@ -44,8 +40,8 @@ const (
 // programs and manual copying tend to alter.
 var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// NewToken returns the token for the witness with the given address, public key and ticket.
-func NewToken(addr netip.AddrPort, key ed25519.PublicKey, ticket Ticket) Token {
+// New returns the token for the witness with the given address, public key and ticket.
+func New(addr netip.AddrPort, key ed25519.PublicKey, ticket Ticket) Token {
 	return Token{Addr: addr, id: keyID(key), ticket: ticket}
 }
 
@@ -70,6 +66,12 @@ func (t Token) Equal(o Token) bool { return t == o }
 // ID returns a unique identifier of the witness. It is not secret.
 func (t Token) ID() string { return hex.EncodeToString(t.id[:]) }
 
+// Ticket returns the secret that the witness requires to register a cluster.
+func (t Token) Ticket() Ticket { return t.ticket }
+
+// MatchesKey reports whether key is the public key of the witness that issued the token.
+func (t Token) MatchesKey(key ed25519.PublicKey) bool { return keyID(key) == t.id }
+
 // String returns the token as ADDRESS:PORT/BASE32, or "" for the zero Token.
 func (t Token) String() string {
 	if t.IsZero() {
@@ -79,9 +81,9 @@ func (t Token) String() string {
 	return t.Addr.String() + "/" + tokenEncoding.EncodeToString(tokentext.AppendChecksum(t.Addr, b))
 }
 
-// ParseToken extracts a token, in the format of String, from text that a user pasted. The text can
+// Parse extracts a token, in the format of String, from text that a user pasted. The text can
 // contain other characters around the token.
-func ParseToken(text string) (Token, error) {
+func Parse(text string) (Token, error) {
 	t, err := tokentext.Parse(text, encodedTokenLength, decodeToken)
 	if err != nil {
 		return t, fmt.Errorf("it %w: copy the whole line that `quorate witness` has printed", err)

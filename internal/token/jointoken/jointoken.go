@@ -1,4 +1,7 @@
-package setup
+// Package jointoken encodes and parses the join token that `quorate init` prints, and derives the
+// TLS keys of a join connection from it. It does no networking: package setup implements the join
+// server and its client.
+package jointoken
 
 import (
 	"bytes"
@@ -6,41 +9,38 @@ import (
 	"crypto/hkdf"
 	"crypto/rand"
 	"crypto/sha256"
-	"crypto/tls"
 	"encoding/base64"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/internal/token/tokentext"
 )
 
-// A JoinToken lets other hosts fetch the cluster key and their configuration from the node that
+// A Token lets other hosts fetch the cluster key and their configuration from the node that
 // issued it, until it expires. Its text form is a single line that the user pastes on those hosts.
 //
 // Anyone who knows the token's secret can fetch the key. Both sides derive their TLS keys from the
 // secret, so the handshake proves to each side that the other knows it. An attacker without the
 // secret therefore cannot impersonate the issuing node.
-type JoinToken struct {
+type Token struct {
 	Addr    netip.AddrPort // the address of the issuing node's join server
 	Expires time.Time      // truncated to whole seconds
 	// Long enough to resist guessing, even offline from a recorded connection.
 	secret [16]byte
 }
 
-// NewJoinToken returns a join token with a new random secret.
+// New returns a join token with a new random secret.
 //
 // Some chat and mail programs mangle hyphens and underscores, so it tries up to 100 secrets to find
 // a payload without them. That is impossible when the encoded expiry time itself contains one. In
 // that case it returns the token with the fewest.
-func NewJoinToken(addr netip.AddrPort, expires time.Time) (best JoinToken) {
+func New(addr netip.AddrPort, expires time.Time) (best Token) {
 	fewest := payloadChars + 1
 	for i := 0; i < 100 && fewest > 0; i++ {
-		t := JoinToken{Addr: addr, Expires: expires.Truncate(time.Second)}
+		t := Token{Addr: addr, Expires: expires.Truncate(time.Second)}
 		rand.Read(t.secret[:]) // never fails: crypto/rand crashes the program instead
 		text := t.encodePayload()
 		if punctuation := strings.Count(text, "-") + strings.Count(text, "_"); punctuation < fewest {
@@ -58,16 +58,16 @@ const (
 )
 
 // String returns the text that the user pastes on a joining node. It contains the secret.
-func (t JoinToken) String() string { return t.Addr.String() + "/" + t.encodePayload() }
+func (t Token) String() string { return t.Addr.String() + "/" + t.encodePayload() }
 
-func (t JoinToken) encodePayload() string {
+func (t Token) encodePayload() string {
 	b := binary.BigEndian.AppendUint32(t.secret[:], uint32(t.Expires.Unix()))
 	return base64.RawURLEncoding.EncodeToString(tokentext.AppendChecksum(t.Addr, b))
 }
 
-// ParseJoinToken extracts a join token from text that a user pasted. Its errors never contain the
+// Parse extracts a join token from text that a user pasted. Its errors never contain the
 // secret.
-func ParseJoinToken(text string) (JoinToken, error) {
+func Parse(text string) (Token, error) {
 	t, err := tokentext.Parse(text, payloadChars, decodePayload)
 	if err != nil {
 		return t, fmt.Errorf("the invitation %w: copy the whole line that `quorate init` has printed on the first node", err)
@@ -76,7 +76,7 @@ func ParseJoinToken(text string) (JoinToken, error) {
 }
 
 // decodePayload decodes a token's payload and verifies that its checksum matches addr.
-func decodePayload(addr netip.AddrPort, payload string) (t JoinToken, ok bool) {
+func decodePayload(addr netip.AddrPort, payload string) (t Token, ok bool) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(payload)
 	if err != nil || len(b) != payloadBytes || !bytes.Equal(b, tokentext.AppendChecksum(addr, b[:20])) {
 		return t, false
@@ -95,26 +95,17 @@ const (
 	clientSide side = "quorate invitation: the node that joins"
 )
 
-func (t JoinToken) deriveKey(s side) ed25519.PrivateKey {
+// ServerKey returns the TLS key of the node that issued the token.
+func (t Token) ServerKey() ed25519.PrivateKey { return t.deriveKey(serverSide) }
+
+// ClientKey returns the TLS key of a joining node.
+func (t Token) ClientKey() ed25519.PrivateKey { return t.deriveKey(clientSide) }
+
+func (t Token) deriveKey(s side) ed25519.PrivateKey {
 	seed, err := hkdf.Key(sha256.New, t.secret[:], nil, string(s), ed25519.SeedSize)
 	if err != nil {
 		// Fails only for key lengths above 8160 bytes.
-		panic(fmt.Sprintf("setup: derive a key: %v", err))
+		panic(fmt.Sprintf("jointoken: derive a key: %v", err))
 	}
 	return ed25519.NewKeyFromSeed(seed)
-}
-
-// errWrongSecret means that the remote side does not know the join token's secret.
-var errWrongSecret = errors.New("it does not know the invitation's secret")
-
-// tlsConfig returns the TLS configuration for the local side. It accepts only a peer with the key
-// derived for the remote side.
-func (t JoinToken) tlsConfig(local, remote side) (*tls.Config, error) {
-	want := t.deriveKey(remote).Public().(ed25519.PublicKey)
-	return peerlink.BareTLS(t.deriveKey(local), func(key ed25519.PublicKey) error {
-		if !want.Equal(key) {
-			return errWrongSecret
-		}
-		return nil
-	})
 }

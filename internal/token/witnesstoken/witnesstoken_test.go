@@ -1,13 +1,10 @@
-package witness
+package witnesstoken
 
 import (
-	"bytes"
 	"crypto/ed25519"
 	"net/netip"
 	"strings"
 	"testing"
-
-	"github.com/quorate/quorate/fsm"
 )
 
 func testToken(t testing.TB) Token {
@@ -15,7 +12,7 @@ func testToken(t testing.TB) Token {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return NewToken(netip.MustParseAddrPort("198.51.100.7:7950"), key, NewTicket())
+	return New(netip.MustParseAddrPort("198.51.100.7:7950"), key, NewTicket())
 }
 
 func TestToken(t *testing.T) {
@@ -23,7 +20,7 @@ func TestToken(t *testing.T) {
 	text := l.String()
 	for _, pasted := range []string{text, " " + text + "\r\n", `"` + text + `"`, "“" + text + "”", "`" + text + "`.", "http://" + text, "\ufeff" + text,
 		"quorate init --witness " + text, text[:30] + "\n  " + text[30:], text[:18] + strings.ToUpper(text[18:]), text + "a"} {
-		if got, err := ParseToken(pasted); err != nil || got != l {
+		if got, err := Parse(pasted); err != nil || got != l {
 			t.Errorf("%q: %v, %v", pasted, got, err)
 		}
 	}
@@ -37,7 +34,7 @@ func TestToken(t *testing.T) {
 		"cut off":       {text[:len(text)-1], "cut off: its token has 51 of 52"},
 		"other address": {strings.Replace(text, "198", "199", 1), "checksum"},
 	} {
-		if _, err := ParseToken(tt.text); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := Parse(tt.text); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", what, err, tt.want)
 		}
 	}
@@ -46,46 +43,16 @@ func TestToken(t *testing.T) {
 	}
 }
 
-func FuzzParseToken(f *testing.F) {
+func FuzzParse(f *testing.F) {
 	f.Add(testToken(f).String())
 	f.Add("10.0.0.1:7950/")
 	f.Fuzz(func(t *testing.T, text string) {
-		l, err := ParseToken(text)
+		l, err := Parse(text)
 		if err != nil {
 			return
 		}
-		if again, err := ParseToken(l.String()); err != nil || again != l {
+		if again, err := Parse(l.String()); err != nil || again != l {
 			t.Errorf("%q was read as %v, and that as %v, %v", text, l, again, err)
-		}
-	})
-}
-
-func TestPreface(t *testing.T) {
-	id := fsm.ClusterID{1, 2, 15: 9}
-	if got, err := ReadPreface(bytes.NewReader(appendPreface(nil, id))); err != nil || got != id {
-		t.Errorf("%v, %v", got, err)
-	}
-	for what, b := range map[string][]byte{
-		"nothing": nil, "too little": appendPreface(nil, id)[:23], "TLS": bytes.Repeat([]byte{22, 3, 1}, 10),
-		"a later version": append([]byte("QRTW\x02"), make([]byte, 19)...),
-	} {
-		if got, err := ReadPreface(bytes.NewReader(b)); err == nil {
-			t.Errorf("%s: %v", what, got)
-		}
-	}
-}
-
-func FuzzPacketCluster(f *testing.F) {
-	id := fsm.ClusterID{1, 2, 15: 9}
-	packet := append([]byte{244, byte(len(Label(id)))}, Label(id)+"sealed"...)
-	if got := PacketCluster(packet); got != id {
-		f.Fatalf("%v, want %v", got, id)
-	}
-	f.Add(packet)
-	f.Add([]byte{244, 200, 1})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if got := PacketCluster(b); !got.IsZero() && !bytes.Contains(bytes.ToLower(b), []byte(Label(got))) {
-			t.Errorf("%x is of %v", b, got)
 		}
 	})
 }

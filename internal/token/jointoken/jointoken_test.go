@@ -1,0 +1,83 @@
+package jointoken
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestParse checks that the error says what is wrong with the line: it is empty, cut off
+// or changed.
+func TestParse(t *testing.T) {
+	v := New(netip.MustParseAddrPort("[fd00::1]:7952"), time.Unix(1_800_000_000, 0))
+	s := v.String()
+	other := "A"
+	if strings.HasSuffix(s, other) {
+		other = "B"
+	}
+	for text, want := range map[string]string{
+		"":                                  "is empty",
+		"10.0.0.1":                          "has no ADDRESS:PORT/TOKEN in it",
+		"10.0.0.1:7952":                     "has no ADDRESS:PORT/TOKEN in it",
+		s[:len(s)-5]:                        "is cut off: its token has 27 of 32 letters",
+		s[:len(s)-1] + other:                "was changed on its way",
+		strings.Replace(s, "::1", "::2", 1): "was changed on its way",
+	} {
+		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", text, err, want)
+		}
+	}
+}
+
+// TestTokenWithAnyExpiry makes invitations whose end cannot be written without a hyphen or an
+// underscore. They must work, and have only few of these letters.
+func TestTokenWithAnyExpiry(t *testing.T) {
+	at := netip.MustParseAddrPort("10.0.0.1:7952")
+	for _, until := range []int64{1_800_000_000, 0x6b3ffbff, 0x6b7effff, 0x6bffffff, 1<<32 - 1} {
+		v := New(at, time.Unix(until, 0))
+		odd := strings.Count(v.encodePayload(), "-") + strings.Count(v.encodePayload(), "_")
+		if got, err := Parse(v.String()); err != nil || got != v || odd > 5 {
+			t.Errorf("until %d: %s, %d hyphens and underscores: %v", until, v, odd, err)
+		}
+	}
+}
+
+// TestPastedToken checks that a line can still be read after what chats, mails and terminals do
+// to it. This must also work for a line of an earlier version, which may have many hyphens and
+// underscores.
+func TestPastedToken(t *testing.T) {
+	until := time.Unix(1_800_000_000, 0)
+	old := Token{Addr: netip.MustParseAddrPort("10.0.0.1:7952"), Expires: until, secret: [16]byte{0xfb, 0xff, 0xbe, 1, 2, 3}}
+	if !strings.Contains(old.String(), "-_") {
+		t.Fatalf("%s has no hyphen", old)
+	}
+	for _, v := range []Token{old, New(old.Addr, until), New(netip.MustParseAddrPort("[fd00::1]:7952"), until)} {
+		s := v.String()
+		middle := len(s) - 10
+		for _, text := range []string{
+			s, "quorate init --join " + s, "  quorate init --join " + s + "\n\n", "'" + s + "'", "“" + s + "”", "`" + s + "`", "```\n" + s + "\n```", s + ".", s + ",", "(" + s + ")",
+			"http://" + s, "https://" + s, "<http://" + s + "|" + s + ">", "[" + s + "](http://" + s + ")", s + "\nSent from my phone", "run this on n2: " + s + " by 14:15",
+			s[:middle] + " " + s[middle:], s[:middle] + "\r\n" + s[middle:], s[:middle] + "\n> " + s[middle:], s[:5] + "\n" + s[5:], s[:middle] + "=\n" + s[middle:], s[:middle] + "\u200b" + s[middle:],
+			"\ufeff" + s, strings.ReplaceAll(s, "-", "–"), strings.ReplaceAll(s, "-", "\u2011"), strings.Replace(s, "/", " / ", 1), s + "xy",
+		} {
+			if got, err := Parse(text); err != nil || got != v {
+				t.Errorf("%q: error %v", text, err)
+			}
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add(New(netip.MustParseAddrPort("10.0.0.1:7952"), time.Unix(1_800_000_000, 0)).String())
+	f.Add("[::1%eth0]:1/" + strings.Repeat("A", payloadChars))
+	f.Fuzz(func(t *testing.T, text string) {
+		v, err := Parse(text)
+		if err != nil {
+			return
+		}
+		if again, err := Parse(v.String()); err != nil || again != v {
+			t.Errorf("%q is read as %v, and that as %v, %v", text, v, again, err)
+		}
+	})
+}
