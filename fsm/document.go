@@ -44,6 +44,15 @@ func (d Document) Check() error {
 // hosts and versions.
 func (d Document) Problems() []Problem {
 	var problems []Problem
+	for _, p := range d.CodedProblems() {
+		problems = append(problems, p.Problem)
+	}
+	return problems
+}
+
+// CodedProblems is like Problems, and also returns the code of each problem.
+func (d Document) CodedProblems() []CodedProblem {
+	var problems []CodedProblem
 	root := section{problems: &problems}
 	if d.MaxHold <= 0 {
 		root.addProblem("lease", d.MaxHold, "the bound on leases must be more than 0")
@@ -85,7 +94,7 @@ func (s section) checkRefs(key string, names []string, indexes map[string]int, n
 		if _, ok := indexes[name]; !ok {
 			item.addProblem("", name, "no %s of this name in the file", noun)
 		}
-		item.checkUnique(seen, name, noun+" written twice")
+		item.checkUnique(ProblemDuplicate, seen, name, noun+" written twice")
 	}
 }
 
@@ -111,13 +120,13 @@ func (s *State) CheckNodes(d Document) error {
 // groups, which this group must not repeat.
 func (g Group) validate(s section, seen seenPaths) {
 	if len(g.Addresses) == 0 {
-		s.addProblem("addresses", "", "must name at least one address")
+		s.addCodedProblem(ProblemNoAddresses, "addresses", "", "must name at least one address")
 	}
 	for i, a := range g.OnLinks() {
-		s.item("addresses", i).child("address").checkUnique(seen, a, "address written twice")
+		s.item("addresses", i).child("address").checkUnique(ProblemDuplicate, seen, a, "address written twice")
 	}
 	if g.VMAC && g.VRRP.ID == 0 {
-		s.addProblem("vmac", true, "a virtual MAC address is made of the VRRP id (RFC 9568, section 7.3), and the group has none")
+		s.addCodedProblem(ProblemVMACWithoutVRRP, "vmac", true, "a virtual MAC address is made of the VRRP id (RFC 9568, section 7.3), and the group has none")
 	}
 	if g.Routed() {
 		g.validateRouted(s)
@@ -142,7 +151,7 @@ func (g Group) validate(s section, seen seenPaths) {
 		item := s.item("track_interfaces", i)
 		item.checkInterfaceName("name", t.Interface)
 		checkRange(item, "weight", t.Weight, -maxScore, maxScore)
-		item.child("name").checkUnique(tracked, t.Interface, "device written twice")
+		item.child("name").checkUnique(ProblemDuplicate, tracked, t.Interface, "device written twice")
 	}
 	g.validateNetwork(s, seen)
 	g.Hooks.validate(s.child("hooks"))
@@ -170,11 +179,11 @@ func (g Group) validateKeepFor(s section) {
 // validateRouted rejects the settings that a group announced by BGP cannot use.
 func (g Group) validateRouted(s section) {
 	if g.VRRP.ID != 0 {
-		s.addProblem("vrrp", g.VRRP.ID, "VRRP is for routers on one LAN, and the group is announced by bgp")
+		s.addCodedProblem(ProblemBGPWithVRRP, "vrrp", g.VRRP.ID, "VRRP is for routers on one LAN, and the group is announced by bgp")
 	}
 	for i, p := range g.Addresses {
 		if p.Bits() != p.Addr().BitLen() {
-			s.item("addresses", i).child("address").addProblem("", p.String(), "must be a single address, /%d, since it is a route of its own", p.Addr().BitLen())
+			s.item("addresses", i).child("address").addCodedProblem(ProblemBGPPrefixLength, "", p.String(), "must be a single address, /%d, since it is a route of its own", p.Addr().BitLen())
 		}
 	}
 }
@@ -197,18 +206,18 @@ func (d Document) validateAffinity(top section, indexes map[string]int) {
 		if linkLocal[i] == linkLocal[roots[i]] {
 			format = linkLocalMismatchFormat
 		}
-		s.checkGroupRefs("apart", g, g.Apart, indexes, "a group cannot be apart from itself")
-		s.checkGroupRefs("together", g, g.Together, indexes, "a group is together with itself anyway")
+		s.checkGroupRefs("apart", g, g.Apart, indexes, ProblemApartFromSelf, "a group cannot be apart from itself")
+		s.checkGroupRefs("together", g, g.Together, indexes, ProblemTogetherWithSelf, "a group is together with itself anyway")
 		for j, name := range g.Apart {
 			if k, ok := indexes[name]; ok && k != i && roots[k] == roots[i] {
-				s.item("apart", j).addProblem("", name, "is to be together with %s as well, directly or by way of other groups", g.Name)
+				s.item("apart", j).addCodedProblem(ProblemApartAndTogether, "", name, "is to be together with %s as well, directly or by way of other groups", g.Name)
 			}
 		}
 		if g.placement() != first.placement() {
-			s.addProblem("placement", g.placement(), format, first.Name, first.placement())
+			s.addCodedProblem(ProblemPolicyMismatch, "placement", g.placement(), format, first.Name, first.placement())
 		}
 		if g.Preempt != first.Preempt {
-			s.addProblem("preempt", g.Preempt.configValue(), format, first.Name, first.Preempt.configValue())
+			s.addCodedProblem(ProblemPolicyMismatch, "preempt", g.Preempt.configValue(), format, first.Name, first.Preempt.configValue())
 		}
 	}
 }
@@ -219,12 +228,12 @@ const (
 )
 
 // checkGroupRefs validates the apart or together list of g, which must not contain g itself.
-func (s section) checkGroupRefs(key string, g Group, names []string, indexes map[string]int, selfRefMsg string) {
+func (s section) checkGroupRefs(key string, g Group, names []string, indexes map[string]int, selfRefCode ProblemCode, selfRefMsg string) {
 	if len(names) > maxAffinityGroups {
 		s.addProblem(key, len(names), "must be at most %d groups", maxAffinityGroups)
 	}
 	if i := slices.Index(names, g.Name); i >= 0 {
-		s.item(key, i).addProblem("", g.Name, "%s", selfRefMsg)
+		s.item(key, i).addCodedProblem(selfRefCode, "", g.Name, "%s", selfRefMsg)
 	}
 	s.checkRefs(key, names, indexes, "group")
 }

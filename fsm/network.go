@@ -123,7 +123,7 @@ func (g Group) validateNetwork(s section, seen seenPaths) {
 		advertised[a.Is4()] = true
 	}
 	if i := slices.IndexFunc(addrs, func(a netip.Addr) bool { return !advertised[a.Is4()] }); g.VRRP.ID != 0 && i >= 0 {
-		s.item("addresses", i).addProblem("advertise", false, "would leave adverts without an address in its family, and they need one")
+		s.item("addresses", i).addCodedProblem(ProblemNoAdvertisedAddress, "advertise", false, "would leave adverts without an address in its family, and they need one")
 	}
 	checkRange(s, "routes", len(g.Routes), 0, maxRoutesOrRules)
 	checkRange(s, "rules", len(g.Rules), 0, maxRoutesOrRules)
@@ -133,12 +133,12 @@ func (g Group) validateNetwork(s section, seen seenPaths) {
 		// The kernel identifies a route by these fields. If two groups shared them, releasing one
 		// group would delete the other's route.
 		key := Route{To: r.To, Table: cmp.Or(r.Table, tableMain), Metric: r.Metric}
-		item.child("to").checkUnique(seen, key, "the same network in the same table with the same metric is written twice")
+		item.child("to").checkUnique(ProblemDuplicateRoute, seen, key, "the same network in the same table with the same metric is written twice")
 	}
 	for i, r := range g.Rules {
 		item := s.item("rules", i)
 		r.validate(item)
-		item.checkUnique(seen, r, "rule written twice")
+		item.checkUnique(ProblemDuplicate, seen, r, "rule written twice")
 	}
 }
 
@@ -148,16 +148,16 @@ func (spec AddressSpec) validate(s section, a netip.Addr) {
 	}
 	checkEnum(s, "scope", spec.Scope, 0, ScopeHost)
 	if !a.Is4() && spec.Scope > ScopeGlobal {
-		s.addProblem("scope", spec.Scope, "is for IPv4: the kernel gives an IPv6 address the scope that its number says")
+		s.addCodedProblem(ProblemIPv4Only, "scope", spec.Scope, "is for IPv4: the kernel gives an IPv6 address the scope that its number says")
 	}
 	if spec.Label == "" {
 		return
 	}
 	if !a.Is4() {
-		s.addProblem("label", spec.Label, "is for IPv4: the kernel keeps no label of an IPv6 address")
+		s.addCodedProblem(ProblemIPv4Only, "label", spec.Label, "is for IPv4: the kernel keeps no label of an IPv6 address")
 	}
 	if device, text, has := strings.Cut(spec.Label, ":"); len(spec.Label) > maxInterfaceNameLen || !isInterfaceName(device) || has && !isInterfaceName(text) {
-		s.addProblem("label", spec.Label, "must be DEVICE or DEVICE:TEXT, at most %d bytes", maxInterfaceNameLen)
+		s.addCodedProblem(ProblemInvalidLabel, "label", spec.Label, "must be DEVICE or DEVICE:TEXT, at most %d bytes", maxInterfaceNameLen)
 	}
 }
 
@@ -172,22 +172,22 @@ func (r Route) validate(s section, addrs []netip.Addr) {
 	}
 	switch {
 	case !r.Via.IsValid() && r.Interface == "":
-		s.addProblem("via", "", "required")
+		s.addCodedProblem(ProblemNoNextHop, "via", "", "required")
 	case slices.Contains(addrs, r.Via):
-		s.addProblem("via", r.Via, "is an address of the group itself: a host is no next hop of its own")
+		s.addCodedProblem(ProblemNextHopIsVIP, "via", r.Via, "is an address of the group itself: a host is no next hop of its own")
 	case r.OnLink && !r.Via.IsValid():
-		s.addProblem("onlink", true, "is about the next hop, and the route has none")
+		s.addCodedProblem(ProblemOnLinkWithoutNextHop, "onlink", true, "is about the next hop, and the route has none")
 	case r.OnLink && r.Interface == "":
-		s.addProblem("onlink", true, "needs interface: no network says on which device the next hop is")
+		s.addCodedProblem(ProblemOnLinkWithoutInterface, "onlink", true, "needs interface: no network says on which device the next hop is")
 	case r.Via.IsValid() && !sameFamily(r.Via):
-		s.addProblem("via", r.Via, "is of another family than %s", r.To)
+		s.addCodedProblem(ProblemRouteFamilyMismatch, "via", r.Via, "is of another family than %s", r.To)
 	}
 	switch {
 	case !r.Source.IsValid():
 	case !slices.Contains(addrs, r.Source):
 		s.addProblem("source", r.Source, "must be an address of the group, which is there whenever the route is")
 	case !sameFamily(r.Source):
-		s.addProblem("source", r.Source, "is of another family than %s", r.To)
+		s.addCodedProblem(ProblemRouteFamilyMismatch, "source", r.Source, "is of another family than %s", r.To)
 	}
 	if r.Table == tableLocal {
 		s.addProblem("table", r.Table, "is the kernel's own")
@@ -201,10 +201,10 @@ func (r Rule) validate(s section) {
 		}
 	}
 	if r.From.IsValid() && r.To.IsValid() && r.From.Addr().Is4() != r.To.Addr().Is4() {
-		s.addProblem("to", r.To, "is of another family than from, %s: nothing matches both", r.From)
+		s.addCodedProblem(ProblemRuleFamilyMismatch, "to", r.To, "is of another family than from, %s: nothing matches both", r.From)
 	}
 	if !r.From.IsValid() && !r.To.IsValid() && r.Interface == "" && r.Mark == 0 {
-		s.addProblem("", r, "selects nothing, and would send all traffic of the host to the table")
+		s.addCodedProblem(ProblemRuleWithoutSelector, "", r, "selects nothing, and would send all traffic of the host to the table")
 	}
 	if r.Interface != "" {
 		s.checkInterfaceName("interface", r.Interface)

@@ -17,11 +17,11 @@ func (c Check) validate(s section) {
 	for i, k := range kinds {
 		k.validate(s.child(k.key))
 		if i > 0 {
-			s.addProblem(k.key, "", "is tested beside %s, and a check tests one thing", kinds[0].key)
+			s.addCodedProblem(ProblemCheckMultipleTypes, k.key, "", "is tested beside %s, and a check tests one thing", kinds[0].key)
 		}
 	}
 	if len(kinds) == 0 {
-		s.addProblem("", "", "tests nothing")
+		s.addCodedProblem(ProblemCheckWithoutType, "", "", "tests nothing")
 	}
 }
 
@@ -49,11 +49,11 @@ func (h HTTPCheck) validate(s section) {
 	}
 	switch {
 	case h.CA != "" && !secure:
-		s.addProblem("ca", h.CA, "is for https, and the URL is http")
+		s.addCodedProblem(ProblemCAWithoutTLS, "ca", h.CA, "is for https, and the URL is http")
 	case h.Insecure && !secure:
-		s.addProblem("insecure", true, "is for https, and the URL is http: there is no certificate")
+		s.addCodedProblem(ProblemInsecureWithoutTLS, "insecure", true, "is for https, and the URL is http: there is no certificate")
 	case h.CA != "" && h.Insecure:
-		s.addProblem("insecure", true, "contradicts ca, by which the certificate is verified")
+		s.addCodedProblem(ProblemInsecureWithCA, "insecure", true, "contradicts ca, by which the certificate is verified")
 	}
 }
 
@@ -89,7 +89,7 @@ func checkEnum[T ~uint8](s section, key string, v, lo, hi T) {
 // valid.
 func (s section) checkText(key, text, forbidden string) {
 	if len(text) > maxTextLen {
-		s.addProblem(key, text, "must have at most %d bytes", maxTextLen)
+		s.addCodedProblem(ProblemTooLong, key, text, "must have at most %d bytes", maxTextLen)
 	}
 	if strings.ContainsAny(text, forbidden) {
 		s.addProblem(key, text, "must have none of %q in it", forbidden)

@@ -91,10 +91,10 @@ func (v VRRP) validate(s section, addrs []netip.Addr) {
 	checkEnum(s, "checksum", v.Checksum, ChecksumAuto, ChecksumPlain)
 	checkEnum(s, "outranked", v.Outranked, OutrankedYield, OutrankedHold)
 	if len(v.Password) > MaxVRRPPassword {
-		s.addProblem("password", "", "must have at most %d bytes", MaxVRRPPassword)
+		s.addCodedProblem(ProblemTooLong, "password", "", "must have at most %d bytes", MaxVRRPPassword)
 	}
 	if v.Password != "" && v.Version != 2 && !v.AlsoV2 {
-		s.addProblem("password", "", "version 3 has no authentication (RFC 9568, section 9)")
+		s.addCodedProblem(ProblemVRRPv3WithPassword, "password", "", "version 3 has no authentication (RFC 9568, section 9)")
 	}
 	v.validateInterval(s)
 	v.validateFamilies(s, addrs)
@@ -106,7 +106,7 @@ func (v VRRP) validateInterval(s section) {
 		lo, hi, steps = time.Second, maxVRRPIntervalV2, "seconds with version 2"
 	}
 	if v.Interval < lo || v.Interval > hi || v.Interval%lo != 0 {
-		s.addProblem("interval", v.Interval, "must be %s to %s in whole %s", lo, hi, steps)
+		s.addCodedProblem(ProblemVRRPInterval, "interval", v.Interval, "must be %s to %s in whole %s", lo, hi, steps)
 	}
 }
 
@@ -121,18 +121,18 @@ func (v VRRP) validateFamilies(s section, addrs []netip.Addr) {
 			item.addProblem("address", p.Addr, "must be the address of one router")
 		}
 		if p.MinTTL == 0 || p.MinTTL > p.MaxTTL {
-			item.addProblem("min_ttl", p.MinTTL, "must be at most max_ttl, which is %d", p.MaxTTL)
+			item.addCodedProblem(ProblemTTLRange, "min_ttl", p.MinTTL, "must be at most max_ttl, which is %d", p.MaxTTL)
 		}
-		item.child("address").checkUnique(seen, p.Addr, "peer written twice")
+		item.child("address").checkUnique(ProblemDuplicate, seen, p.Addr, "peer written twice")
 		peers[p.Addr.Is4()] = true
 	}
 	for _, a := range addrs {
 		if !a.Is4() && v.Version == 2 {
-			s.addProblem("version", v.Version, "version 2 knows no IPv6 addresses, and the group has some")
+			s.addCodedProblem(ProblemVRRPv2WithIPv6, "version", v.Version, "version 2 knows no IPv6 addresses, and the group has some")
 			return
 		}
 		if len(v.Unicast) > 0 && !peers[a.Is4()] {
-			s.addProblem("unicast", "", "names no peer of the family of %s, an address of the group: nobody would hear its adverts", a)
+			s.addCodedProblem(ProblemNoPeerForFamily, "unicast", "", "names no peer of the family of %s, an address of the group: nobody would hear its adverts", a)
 			return
 		}
 	}

@@ -111,11 +111,7 @@ func TestGolden(t *testing.T) {
 			data.Compare(t, data.Archive(f), name+".txt", []byte(got), *update)
 		})
 	}
-	for _, a := range ruleHints {
-		if !strings.Contains(all.String(), a.match) {
-			t.Errorf("package fsm says %q of none of the files, so this advice is for another wording, or untested", a.match)
-		}
-	}
+	checkRuleHints(t, all.String())
 }
 
 // checkErrors checks what must be true for every error of Parse. It must join *Errors about that

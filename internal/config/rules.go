@@ -6,68 +6,68 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
 // A ruleHint supplies the hint for one of the rules between keys by which every node validates a
-// cluster configuration (see fsm.Problem). The hints for single values are in the key table.
+// cluster configuration (see fsm.ProblemCode). The hints for single values are in the key table.
 type ruleHint struct {
-	match string // substring of the rule's message
 	// dependsOn lists, separated by spaces, the other keys that the rule reads in the same or an
 	// enclosing section. If one of them is invalid, the violation is not reported.
 	dependsOn string
 	hint      string
 }
 
-var ruleHints = []ruleHint{
-	{"tests nothing", strings.Join(checkKeys.requireAny, " "), "write one of " + humanize.Join(checkKeys.requireAny)},
-	{"a check tests one thing", "", "make a check of each; a group may name several, and all must pass"},
-	{"the URL is http: there is no", "url", "remove the key"},
-	{"is for https, and the URL is http", "url", "write https:// in the URL, or remove the key"},
-	{"contradicts ca", "", "keep one of the two"},
-	{"must name at least one address", "", "write [10.0.0.200/24], or remove the group"},
-	{"a virtual MAC address is made", "vrrp", "write vrrp: {id: …}, or leave vmac out"},
-	{"version 2 knows no IPv6", "", "write 3, or both for version 2 beside it in IPv4, or make a group for each family"},
-	{"version 3 has no authentication", "version", "leave the key out, or write version: 2 or both"},
-	{"in whole", "version", "write 1s, or leave the key out"},
-	{"must be at most max_ttl", "max_ttl", "write both 255 for routers on the same link only"},
-	{"nobody would hear its adverts", "", "add the address of a peer in that family, or make a group for each family"},
-	{"would leave adverts without an address", "addresses",
+var ruleHints = map[fsm.ProblemCode]ruleHint{
+	fsm.ProblemCheckWithoutType:   {strings.Join(checkKeys.requireAny, " "), "write one of " + humanize.Join(checkKeys.requireAny)},
+	fsm.ProblemCheckMultipleTypes: {"", "make a check of each; a group may name several, and all must pass"},
+	fsm.ProblemInsecureWithoutTLS: {"url", "remove the key"},
+	fsm.ProblemCAWithoutTLS:       {"url", "write https:// in the URL, or remove the key"},
+	fsm.ProblemInsecureWithCA:     {"", "keep one of the two"},
+	fsm.ProblemNoAddresses:        {"", "write [10.0.0.200/24], or remove the group"},
+	fsm.ProblemVMACWithoutVRRP:    {"vrrp", "write vrrp: {id: …}, or leave vmac out"},
+	fsm.ProblemVRRPv2WithIPv6:     {"", "write 3, or both for version 2 beside it in IPv4, or make a group for each family"},
+	fsm.ProblemVRRPv3WithPassword: {"version", "leave the key out, or write version: 2 or both"},
+	fsm.ProblemVRRPInterval:       {"version", "write 1s, or leave the key out"},
+	fsm.ProblemTTLRange:           {"max_ttl", "write both 255 for routers on the same link only"},
+	fsm.ProblemNoPeerForFamily:    {"", "add the address of a peer in that family, or make a group for each family"},
+	fsm.ProblemNoAdvertisedAddress: {"addresses",
 		"remove the key from one of them, or put these into a group of their own without vrrp, together with this one"},
-	{"is for IPv4", "address", "remove the key"},
-	{"the same network in the same table", "to via interface source table metric onlink", "keep one of the two, or give one another metric"},
-	{"is an address of the group itself", "", "write the router's address"},
-	{"required", "interface", "write via: with the next hop, or interface: for a network on the link itself"},
-	{"is about the next hop", "via", "remove the key, or write via:"},
-	{"needs interface", "interface", "write interface: beside it"},
-	{"nothing matches both", "from", "write both of one family"},
-	{"is of another family", "to", "write an address of the same family, or another route"},
-	{"selects nothing", "from to interface mark", "write from: with an address of the group, or to:, interface: or mark:"},
-	{"must be a single address", "announce", "write it so, or leave out announce: bgp"},
-	{"VRRP is for routers on one LAN", "announce", "remove one of the two"},
-	{"must be DEVICE or DEVICE:TEXT", "", "write one such as eth0:web"},
-	{"must have at most", "", "write a shorter one"},
-	{"a group cannot be apart", "", "write the names of other groups"},
-	{"a group is together", "", "write the names of other groups"},
-	{"is to be together", "", "remove one of the two"},
-	{"move as one", "", "write the same in both"},
-	{"written twice", "", "keep one of the two"},
+	fsm.ProblemIPv4Only:               {"address", "remove the key"},
+	fsm.ProblemDuplicateRoute:         {"to via interface source table metric onlink", "keep one of the two, or give one another metric"},
+	fsm.ProblemNextHopIsVIP:           {"", "write the router's address"},
+	fsm.ProblemNoNextHop:              {"interface", "write via: with the next hop, or interface: for a network on the link itself"},
+	fsm.ProblemOnLinkWithoutNextHop:   {"via", "remove the key, or write via:"},
+	fsm.ProblemOnLinkWithoutInterface: {"interface", "write interface: beside it"},
+	fsm.ProblemRuleFamilyMismatch:     {"from", "write both of one family"},
+	fsm.ProblemRouteFamilyMismatch:    {"to", "write an address of the same family, or another route"},
+	fsm.ProblemRuleWithoutSelector:    {"from to interface mark", "write from: with an address of the group, or to:, interface: or mark:"},
+	fsm.ProblemBGPPrefixLength:        {"announce", "write it so, or leave out announce: bgp"},
+	fsm.ProblemBGPWithVRRP:            {"announce", "remove one of the two"},
+	fsm.ProblemInvalidLabel:           {"", "write one such as eth0:web"},
+	fsm.ProblemTooLong:                {"", "write a shorter one"},
+	fsm.ProblemApartFromSelf:          {"", "write the names of other groups"},
+	fsm.ProblemTogetherWithSelf:       {"", "write the names of other groups"},
+	fsm.ProblemApartAndTogether:       {"", "remove one of the two"},
+	fsm.ProblemPolicyMismatch:         {"", "write the same in both"},
+	fsm.ProblemDuplicate:              {"", "keep one of the two"},
 }
 
-// checkDocumentRules reports the violations that fsm.Document.Problems finds, with file positions
-// and hints. It skips those that follow from an error that was already reported.
+// checkDocumentRules reports the violations that fsm.Document.CodedProblems finds, with file
+// positions and hints. It skips those that follow from an error that was already reported.
 func (c *checker) checkDocumentRules() {
-	for _, p := range c.cfg.Document.Problems() {
-		a, _ := slicesx.Find(ruleHints, func(a ruleHint) bool { return strings.Contains(p.Text, a.match) })
-		if c.election == ElectVRRP && a.match == "move as one" {
+	for _, p := range c.cfg.Document.CodedProblems() {
+		rule := ruleHints[p.Code]
+		if c.election == ElectVRRP && p.Code == fsm.ProblemPolicyMismatch {
 			// With election: vrrp each group elects independently, and addresses are only compared
 			// per link.
 			continue
 		}
 		v, parent := c.lookup(p.Path)
-		if parent.state == stateInvalid || v.hasError() || c.hasInvalidKey(p.Path, a.dependsOn) {
+		if parent.state == stateInvalid || v.hasError() || c.hasInvalidKey(p.Path, rule.dependsOn) {
 			continue
 		}
 		if p.First != "" {
@@ -75,9 +75,9 @@ func (c *checker) checkDocumentRules() {
 			p.Text += ", " + describeFirstUse(first)
 		}
 		if v.isAbsent() {
-			c.Add(parent.pos, v.path, p.Text, p.Value, a.hint)
+			c.Add(parent.pos, v.path, p.Text, p.Value, rule.hint)
 		} else {
-			c.reject(v, p.Text, cmp.Or(a.hint, c.referenceHint(v)))
+			c.reject(v, p.Text, cmp.Or(rule.hint, c.referenceHint(v)))
 		}
 	}
 }
