@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/rpclimit"
 )
 
 // Proposed is the result of a command that the leader has committed and applied.
@@ -103,9 +104,8 @@ type (
 	}
 )
 
-// maxBodySize is the size limit for requests and replies, in bytes. A cluster configuration with a
-// thousand groups takes about 300 KiB.
-const maxBodySize = 1 << 20
+// maxBodySize is the size limit for requests and replies, in bytes.
+const maxBodySize = rpclimit.MaxBodySize
 
 // RPC paths. Each includes the protocol version.
 const (
