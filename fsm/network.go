@@ -156,7 +156,9 @@ func (spec AddressSpec) validate(s section, a netip.Addr) {
 	if !a.Is4() {
 		s.addCodedProblem(ProblemIPv4Only, "label", spec.Label, "is for IPv4: the kernel keeps no label of an IPv6 address")
 	}
-	if device, text, has := strings.Cut(spec.Label, ":"); len(spec.Label) > maxInterfaceNameLen || !isInterfaceName(device) || has && !isInterfaceName(text) {
+	device, suffix, hasSuffix := strings.Cut(spec.Label, ":")
+	badSuffix := hasSuffix && !isInterfaceName(suffix)
+	if len(spec.Label) > maxInterfaceNameLen || !isInterfaceName(device) || badSuffix {
 		s.addCodedProblem(ProblemInvalidLabel, "label", spec.Label, "must be DEVICE or DEVICE:TEXT, at most %d bytes", maxInterfaceNameLen)
 	}
 }

@@ -33,7 +33,8 @@ func (h HTTPCheck) OwnHost() bool {
 
 func (h HTTPCheck) validate(s section) {
 	secure := strings.HasPrefix(h.URL, "https://")
-	if rest, ok := strings.CutPrefix(h.URL, "http://"); !secure && !ok || rest == "" || h.URL == "https://" {
+	hasScheme := secure || strings.HasPrefix(h.URL, "http://")
+	if !hasScheme || h.URL == "http://" || h.URL == "https://" {
 		s.addProblem("url", h.URL, "must begin with http:// or https://, and name a host")
 	}
 	s.checkWord("url", h.URL)
