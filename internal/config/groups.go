@@ -103,7 +103,9 @@ func (c *checker) checkPlacement(group *value, g *fsm.Group) {
 			c.warn(v, "this node is called "+c.cfg.Node+", so this is not its priority", "write "+c.cfg.Node)
 		}
 	}
-	if p := group.child("preempt"); p.isValid() && g.Preempt.Yes && g.Placement == fsm.PlacementLeader && group.child("placement").state != stateInvalid {
+	p := group.child("preempt")
+	preempts := p.isValid() && g.Preempt.Yes
+	if preempts && g.Placement == fsm.PlacementLeader && group.child("placement").state != stateInvalid {
 		c.reject(p, "with placement: leader no node is better than another, and each election of a leader would "+
 			"move the group for nothing", "remove the key, or write placement: priority and which node is better, "+
 			"such as priority: {n1: 150, n2: 100}, or placement: spread")

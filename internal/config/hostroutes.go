@@ -108,7 +108,9 @@ func (h *hostChecker) checkRoutesAndRules(g fsm.Group) {
 // checkRoute verifies that the kernel would accept r: it must not duplicate one of the host's
 // routes, and its next hop must be directly reachable.
 func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
-	haveRoutes, direct, device := false, r.OnLink || !r.Via.IsValid() || r.Via.IsLinkLocalUnicast(), RouteInterface(g, r, h.links)
+	haveRoutes := false
+	direct := r.OnLink || !r.Via.IsValid() || r.Via.IsLinkLocalUnicast()
+	device := RouteInterface(g, r, h.links)
 	for _, l := range h.links {
 		for _, own := range l.Routes {
 			haveRoutes = true
@@ -117,13 +119,20 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 					"write another metric or table, or remove the route from the host's own settings")
 				return
 			}
-			direct = direct || l.hasName(device) && !own.Via.IsValid() && own.To.Contains(r.Via)
+			if !direct && l.hasName(device) {
+				direct = !own.Via.IsValid() && own.To.Contains(r.Via)
+			}
 		}
 	}
 	// A VIP adds a route to its subnet, unless the host already has an address there.
 	for _, p := range g.Addresses {
-		direct = direct || p.Contains(r.Via) && VIPInterface(g, p.Addr(), h.links) == device && len(InterfacesFor(p.Addr(), h.links)) == 0 &&
-			!g.Specs[p.Addr()].NoPrefixRoute
+		if direct {
+			break
+		}
+		if p.Contains(r.Via) && VIPInterface(g, p.Addr(), h.links) == device {
+			hostInSubnet := len(InterfacesFor(p.Addr(), h.links)) > 0
+			direct = !hostInSubnet && !g.Specs[p.Addr()].NoPrefixRoute
+		}
 	}
 	if haveRoutes && !direct {
 		h.add(routePath(g.Name, r), "has a next hop that is in no network which this host has on "+device, r.Via.String(),

@@ -279,7 +279,9 @@ func (k *key) validate(v any) (_ any, problem, hint string) {
 		}
 		return v, k.boundsError(v), k.boundsHint()
 	case time.Duration:
-		if !k.customBounds && !(k.allowZero && v == 0) && (v < k.minDuration || k.maxDuration != 0 && v > k.maxDuration) {
+		allowedZero := k.allowZero && v == 0
+		outOfRange := v < k.minDuration || k.maxDuration != 0 && v > k.maxDuration
+		if !k.customBounds && !allowedZero && outOfRange {
 			return v, "must be " + strings.Replace(k.describeConstraints(), ";", ",", 1), k.boundsHint()
 		}
 	case fsm.Preempt:

@@ -19,7 +19,10 @@ import (
 // interpret normalizes a scalar and returns the canonical node and its parsed value. It returns nil
 // if the scalar has no valid, unambiguous interpretation.
 func (k *key) interpret(n *yaml.Node) (canonical *yaml.Node, parsed any) {
-	if !isNonNullScalar(n) || k.kind == kindSecret || n.ShortTag() == "!!bool" && k.form != formCommand {
+	if !isNonNullScalar(n) || k.kind == kindSecret {
+		return nil, nil
+	}
+	if n.ShortTag() == "!!bool" && k.form != formCommand {
 		return nil, nil
 	}
 	text := strings.TrimSpace(n.Value)
@@ -205,8 +208,10 @@ func (s *section) parseIPSyntax(n *yaml.Node) *yaml.Node {
 
 // recordNormalized records for Config.Taken that n was interpreted as canonical.
 func (r *reader) recordNormalized(n, canonical *yaml.Node, v *value) {
-	if canonical.Kind == yaml.ScalarNode && canonical.Value == n.Value || canonical.Kind == yaml.SequenceNode && len(canonical.Content) == 1 {
-		return // only the quoting differs, or a single value became a list
+	onlyQuotingDiffers := canonical.Kind == yaml.ScalarNode && canonical.Value == n.Value
+	wrappedInList := canonical.Kind == yaml.SequenceNode && len(canonical.Content) == 1
+	if onlyQuotingDiffers || wrappedInList {
+		return
 	}
 	r.normalized = append(r.normalized, r.Error(yamlfile.NodePos(n), v.path, fmt.Sprintf("%s is taken as %s", yamlfile.Printable(n.Value), yamlfile.FormatInline(canonical)), "", "").Error())
 }

@@ -96,7 +96,9 @@ func (t *translation) peersFromGroup(g *group) (out []Peer) {
 		var own []netip.Addr
 		listed := slicesx.Set(slicesx.Map(in.Unicast, func(p fsm.Peer) netip.Addr { return p.Addr }))
 		for _, p := range g.VRRP.Unicast {
-			if p.Addr == in.source || !in.source.IsValid() && !listed[p.Addr] && p.Addr.Is6() == in.isIPv6() {
+			// Without a source address, the node's own is one that it does not list as a peer.
+			inferred := !in.source.IsValid() && !listed[p.Addr] && p.Addr.Is6() == in.isIPv6()
+			if p.Addr == in.source || inferred {
 				own = append(own, p.Addr)
 			}
 		}

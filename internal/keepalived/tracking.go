@@ -72,7 +72,7 @@ func (t *translation) addTracking(m *mergedInstance, g *group) {
 					g.Checks = append(g.Checks, c.Name)
 					hasUnweighted = hasUnweighted || c.Weight == 0
 				}
-			case u.name == in.iface && (g.Interface == "" || g.Interface == in.iface) || u.name == g.Interface:
+			case u.name == in.iface && g.Interface == "", u.name == g.Interface:
 				// The group's own interface is always tracked.
 			case m.isRenamedInterface(in, u):
 				t.report(u.stmt, Lost, msgNeedsInterface)

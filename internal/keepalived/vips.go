@@ -87,8 +87,11 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 			arg = line.next()
 		}
 		_, err := netip.ParseAddr(arg)
-		broadcast := name != "brd" && name != "broadcast" || err == nil || arg == "+" || arg == "-"
-		if o.TakesArg && arg == "" || !broadcast || name == "label" && len(arg) > values.MaxInterfaceNameLen {
+		isBroadcastArg := err == nil || arg == "+" || arg == "-"
+		missingArg := o.TakesArg && arg == ""
+		badBroadcast := (name == "brd" || name == "broadcast") && !isBroadcastArg
+		labelTooLong := name == "label" && len(arg) > values.MaxInterfaceNameLen
+		if missingArg || badBroadcast || labelTooLong {
 			in.addFinding(v.stmt.pos, Trap, strings.TrimSpace(name+" "+arg), "not what may stand here, so "+msgAddressDropped)
 		}
 		scope, ok := scopes[arg]

@@ -36,7 +36,8 @@ func editDistance(a, b string) int {
 				change++
 			}
 			row[j] = min(prev[j]+1, row[j-1]+1, change)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
+			transposed := i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1]
+			if transposed {
 				row[j] = min(row[j], older[j-2]+1)
 			}
 		}

@@ -40,7 +40,9 @@ func NormalizeDuration(s string) string {
 func SuggestDurations(s string, minDuration, maxDuration time.Duration) (suggestions []string) {
 	number := strings.ReplaceAll(s, ",", ".")
 	for _, unit := range []string{"", "s", "ms"} {
-		if d, err := time.ParseDuration(number + unit); err == nil && d >= minDuration && (d <= maxDuration || maxDuration == 0) && d > 0 {
+		d, err := time.ParseDuration(number + unit)
+		inRange := d >= minDuration && (d <= maxDuration || maxDuration == 0)
+		if err == nil && inRange && d > 0 {
 			suggestions = append(suggestions, number+unit)
 		}
 	}

@@ -359,8 +359,9 @@ func CheckLabel(s, device string) (text, hint string) {
 	named, rest, has := strings.Cut(s, ":")
 	invalid := strings.ContainsFunc(rest, func(r rune) bool { return r <= ' ' || r > '~' || r == '/' })
 	hint = "write one such as " + cmp.Or(device, "eth0") + ":web"
+	emptySuffix := has && rest == ""
 	switch {
-	case len(s) > MaxInterfaceNameLen || !IsInterfaceName(named) || has && rest == "" || invalid:
+	case len(s) > MaxInterfaceNameLen || !IsInterfaceName(named) || emptySuffix || invalid:
 		return fmt.Sprintf("must be DEVICE or DEVICE:TEXT, at most %d bytes", MaxInterfaceNameLen), hint
 	case device != "" && named != device:
 		return "must begin with the device of the address, " + device, hint

@@ -118,7 +118,8 @@ func (e *Error) markLen(rest []rune) int {
 	}
 	for i, r := range rest {
 		last := i+1 == len(rest)
-		if strings.ContainsRune(" \t,[]{}", r) || r == ':' && (last || rest[i+1] == ' ') {
+		endsKey := r == ':' && (last || rest[i+1] == ' ')
+		if strings.ContainsRune(" \t,[]{}", r) || endsKey {
 			return max(i, 1)
 		}
 	}

@@ -25,7 +25,9 @@ func toKeyboardChars(s string) string {
 		}
 		return r
 	}, s))
-	if last := len(plain) - 1; plain != s && last > 0 && strings.ContainsRune(`"'`, rune(plain[0])) && plain[0] == plain[last] {
+	last := len(plain) - 1
+	quoted := last > 0 && strings.ContainsRune(`"'`, rune(plain[0])) && plain[0] == plain[last]
+	if plain != s && quoted {
 		return plain[1:last]
 	}
 	return plain

@@ -169,7 +169,10 @@ func describe(n *yaml.Node) string {
 // FixUnquotedIPv6 turns an unquoted address such as [fd00::1]:7950, which YAML parses as a mapping
 // with a list as its key, back into a string. It returns other nodes unchanged.
 func FixUnquotedIPv6(n *yaml.Node) *yaml.Node {
-	if n.Kind != yaml.MappingNode || len(n.Content) != 2 || n.Content[0].Kind != yaml.SequenceNode || len(n.Content[0].Content) != 1 || n.Content[1].Kind != yaml.ScalarNode {
+	if n.Kind != yaml.MappingNode || len(n.Content) != 2 {
+		return n
+	}
+	if key, value := n.Content[0], n.Content[1]; key.Kind != yaml.SequenceNode || len(key.Content) != 1 || value.Kind != yaml.ScalarNode {
 		return n
 	}
 	return StringAt(n, "["+n.Content[0].Content[0].Value+"]:"+n.Content[1].Value)
@@ -202,7 +205,10 @@ func FormatInline(n *yaml.Node) string {
 // SplitCommandLine splits a command written as one string into a list of words. It returns nil if n
 // is not a string, is blank, or contains shell metacharacters.
 func SplitCommandLine(n *yaml.Node) *yaml.Node {
-	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!str" || strings.TrimSpace(n.Value) == "" || strings.ContainsAny(n.Value, "'\"\\$&|;<>()*?[]{}~#!`\n") {
+	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!str" {
+		return nil
+	}
+	if strings.TrimSpace(n.Value) == "" || strings.ContainsAny(n.Value, "'\"\\$&|;<>()*?[]{}~#!`\n") {
 		return nil
 	}
 	out := &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Column: n.Column}

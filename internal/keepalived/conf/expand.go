@@ -249,7 +249,8 @@ func parseSequence(name string, args []string, base int) loop {
 	} else if start > end {
 		step = -1
 	}
-	if step == 0 || end > start && step < 0 || end < start && step > 0 {
+	wrongDirection := end > start && step < 0 || end < start && step > 0
+	if step == 0 || wrongDirection {
 		return loop{}
 	}
 	return loop{[]string{name}, (end-start)/step + 1, func(round int64) []string {
