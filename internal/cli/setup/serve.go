@@ -146,8 +146,12 @@ func (s *JoinServer) handleConn(ctx context.Context, conn *tls.Conn, err error) 
 		s.Log.Warn("an invited node was refused", "caller", from, "node", req.Node, "error", err)
 		resp = joinResponse{Error: err.Error()}
 	}
+	writeErr := json.NewEncoder(conn).Encode(resp)
+	if writeErr != nil || err != nil {
+		return nil // the node may retry
+	}
 	var ack joinAck
-	if werr := json.NewEncoder(conn).Encode(resp); werr != nil || err != nil || dec.Decode(&ack) != nil || !ack.Stored {
+	if err := dec.Decode(&ack); err != nil || !ack.Stored {
 		return nil // the node may retry
 	}
 	s.Log.Info("a node has joined", "node", req.Node, "address", addr)
