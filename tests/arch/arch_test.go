@@ -22,7 +22,7 @@ func TestLayers(t *testing.T) {
 		t.Fatalf("go.mod is not that of %s", module)
 	}
 	for f := layerCommand; f >= layerBase; f-- {
-		t.Logf("floor %s", f)
+		t.Logf("layer %s", f)
 		for _, p := range table {
 			if p.layer == f {
 				mark := ""
@@ -44,15 +44,15 @@ func TestTable(t *testing.T) {
 	seen := map[string]bool{}
 	for _, p := range table {
 		if seen[p.path] || p.purpose == "" || p.layer < layerBase || p.layer > layerTests {
-			t.Errorf("%+v: written twice, or without purpose or floor", p)
+			t.Errorf("%+v: written twice, or without purpose or layer", p)
 		}
 		seen[p.path] = true
 		if (p.layer <= layerPure) != p.pure && p.layer != layerInternal {
-			t.Errorf("%s: pure is %v on floor %s", p.path, p.pure, p.layer)
+			t.Errorf("%s: pure is %v in layer %s", p.path, p.pure, p.layer)
 		}
 		for target, why := range p.externalImports {
 			if why == "" || !p.pure || p.layer == layerBase {
-				t.Errorf("%s: %s needs a reason, is for pure packages only, and the truth has none", p.path, target)
+				t.Errorf("%s: %s needs a reason, is for pure packages only, and the base layer has none", p.path, target)
 			}
 		}
 	}
@@ -134,15 +134,15 @@ func TestEachRuleIsEnforced(t *testing.T) {
 	}{
 		{"nothing", "think/a.go", "package think\n", ""},
 		{"down", "think/a.go", "package think\n" + imp("base"), ""},
-		{"up", "base/a.go", "package base\n" + imp("think"), "base (floor truth) imports think (floor pure): imports go down only"},
+		{"up", "base/a.go", "package base\n" + imp("think"), "base (layer base) imports think (layer pure): imports go down only"},
 		{"up to the edge", "think/a.go", "package think\n" + imp("think/do"), "imports go down only"},
-		{"up from cmd to tests", "cmd/a.go", "package main\n" + imp("tests/e2e/lab"), "cmd (floor command) imports tests/e2e/lab (floor tests)"},
+		{"up from cmd to tests", "cmd/a.go", "package main\n" + imp("tests/e2e/lab"), "cmd (layer command) imports tests/e2e/lab (layer tests)"},
 		{"tests of anything", "think/a_test.go", "package think\n" + imp("tests/e2e/lab") + imp("cmd"), ""},
 		{"tests among themselves", "tests/tools/run/a.go", "package run\n" + imp("tests/e2e/lab"), ""},
-		{"one floor", "think/a.go", "package think\n" + imp("think2"), "think and think2 are both on floor pure"},
-		{"one floor, named edge", "in/a.go", "package in\n" + imp("in/core"), ""},
-		{"one floor, named edge backwards", "in/core/a.go", "package core\n" + imp("in"), "both on floor internal"},
-		{"one floor, helper", "think/do/a.go", "package do\n" + imp("think/help"), ""},
+		{"one layer", "think/a.go", "package think\n" + imp("think2"), "think and think2 are both in layer pure"},
+		{"one layer, named edge", "in/a.go", "package in\n" + imp("in/core"), ""},
+		{"one layer, named edge backwards", "in/core/a.go", "package core\n" + imp("in"), "both in layer internal"},
+		{"one layer, helper", "think/do/a.go", "package do\n" + imp("think/help"), ""},
 		{"pure in the inside uses what acts", "in/core/a.go", "package core\n" + imp("think/do"), "pure package in/core imports think/do, which acts"},
 		{"new folder", "new/a.go", "// Package new is new.\npackage new\n", "new: not in the table"},
 		{"new folder of tests only", "new/a_test.go", "package new\n", ""},

@@ -104,7 +104,7 @@ func check(module string, tab []packageSpec, sources []sourceFile) []string {
 func (c *checker) checkPackages(tab []packageSpec, inTree, documented map[string]bool) {
 	for pkg := range inTree {
 		if _, ok := c.specs[pkg]; !ok {
-			c.addf("%s: not in the table: decide its floor and add a line to tests/arch/table.go", pkg)
+			c.addf("%s: not in the table: decide its layer and add a line to tests/arch/table.go", pkg)
 		}
 		if !documented[pkg] {
 			c.addf("%s: no package comment: begin one of its files with // Package NAME and a sentence of purpose", pkg)
@@ -163,9 +163,9 @@ func (c *checker) checkImports(s sourceFile, from packageSpec) {
 		switch {
 		case !ok: // reported once, by checkPackages
 		case to.layer > from.layer:
-			c.reportAt(s, imp.Pos(), "%s (floor %s) imports %s (floor %s): imports go down only", from.path, from.layer, rel, to.layer)
+			c.reportAt(s, imp.Pos(), "%s (layer %s) imports %s (layer %s): imports go down only", from.path, from.layer, rel, to.layer)
 		case to.layer == from.layer && from.layer != layerTests && !slices.Contains(from.peerImports, rel):
-			c.reportAt(s, imp.Pos(), "%s and %s are both on floor %s: packages of one floor do not import each other; declare the interface that is needed", from.path, rel, to.layer)
+			c.reportAt(s, imp.Pos(), "%s and %s are both in layer %s: packages of one layer do not import each other; declare the interface that is needed", from.path, rel, to.layer)
 		case from.pure && !to.pure:
 			c.reportAt(s, imp.Pos(), "pure package %s imports %s, which acts", from.path, rel)
 		}

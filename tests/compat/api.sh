@@ -22,8 +22,9 @@ fi
 tar -C "$tmp" -xzf "$kept"
 # Level rises with the formats. Who has the method Rekey goes on; it is asked for apart, for programs of 8e083f1.
 meant='^- Level: value changed|^- Handlers\.Rekey: removed'
-# These types moved to another package, and left their names as aliases.
-moved="s#$module/[a-z/]+\.(Instant|Address)\>#\1#g; /changed from (.*) to \1\$/d"
+# Instant and Address moved to another package and left aliases behind. Boottime is declared in an
+# internal package, so no outside program can name its import path.
+moved="s#$module/[a-z/]+\.(Instant|Address|Boottime)\>#\1#g; /changed from (.*) to \1\$/d"
 failed=0
 for file in "$tmp"/api/*; do
 	package=$module/$(basename "$file" | tr _ /)
