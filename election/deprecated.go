@@ -4,7 +4,8 @@ import "github.com/quorate/quorate/fsm"
 
 // This file keeps the API of release 8e083f1 for programs that were written against it.
 
-// Epoch returns the epoch for which the holder accepts replies.
+// Epoch returns the epoch (the Raft log index of an owner assignment) for which the holder accepts
+// replies.
 //
 // Deprecated: remember the value that was passed to SetEpoch.
 func (h *Holder) Epoch() uint64 { return h.epoch }
@@ -22,8 +23,9 @@ func (h *Hearing) CampaignAt(now Instant, leader fsm.InstanceID, voters VoterSet
 	return h.CampaignTurn(now, leader, voters, nil, last)
 }
 
-// StandsBackFor returns the leader of the cluster that supersedes the cluster of self, or nil if
-// there is none.
+// StandsBackFor checks replies for a rival cluster with the same name and key, to which the cluster
+// of self must give up its VIPs. It returns the Hello of that cluster's leader, or nil if there is
+// none.
 //
 // Deprecated: use Judge.
 func StandsBackFor(self Hello, replies []Hello) *Hello {

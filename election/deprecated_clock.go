@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// This file supports programs that measure leases with CLOCK_BOOTTIME, whose rate time services
-// adjust. Such a program must neither hold nor confirm a lease while the rate deviates by more than
-// the lease protocol tolerates. Quorate itself uses a clock that is never adjusted, and needs none
-// of this.
+// This file supports programs that measure leases with CLOCK_BOOTTIME, a clock whose rate is
+// adjusted by time services such as NTP. Such a program must neither hold nor confirm a lease while
+// the rate deviates by more than the lease protocol tolerates. Quorate itself uses a clock that is
+// never adjusted, and needs none of this.
 
 // MaxClockDeviation is the maximum deviation of a host's clock from its nominal rate, in parts per
 // million, at which the host may take part in the lease protocol. Two hosts at opposite limits
@@ -104,7 +104,7 @@ func (r ClockReading) Correction() int64 {
 	offset := max(r.Offset, -r.Offset)
 	switch {
 	case !r.isPlausible():
-		return 0 // Deviation reports an implausible reading
+		return 0 // the Deviation method handles implausible readings
 	case r.Pulse:
 		return offset
 	}
@@ -126,8 +126,8 @@ func (r ClockReading) Deviation() int64 {
 	return max((max(s, -s)+max(r.Correction(), r.Lately)+999)/1000, r.Ran) // rounded up
 }
 
-// CheckClock returns an error if the clock's rate deviates by more than the lease protocol
-// tolerates. By default chrony slews a large offset at up to 8.3 %, eight times ρ, and
+// CheckClock returns an error if the clock's rate deviates by more than the 1 % (ρ) that the lease
+// protocol tolerates. By default chrony slews a large offset at up to 8.3 %, eight times ρ, and
 // systemd-timesyncd at up to 5 % (lease.md, V11).
 //
 // Deprecated: see MaxClockDeviation.
@@ -186,7 +186,8 @@ type Corrections struct {
 const maxCorrectionTail = 1100 * time.Millisecond
 
 // Lately records a correction and returns the largest one that may still be in progress. The
-// previous reading is treated as current, because it may have been valid until now.
+// correction passed to the previous call counts too, however old it is, because it may have been in
+// force until now.
 func (c *Corrections) Lately(now Instant, correction int64) int64 {
 	if elapsed := now.Sub(c.windowStart); elapsed >= maxCorrectionTail {
 		c.previous = c.current
@@ -200,8 +201,9 @@ func (c *Corrections) Lately(now Instant, correction int64) int64 {
 	return max(c.current, c.previous)
 }
 
-// ClockMended tells the voter that its clock was being slewed until now. Lease records from that
-// period may have expired too early, so the voter waits as it does after a restart.
+// ClockMended tells the voter that its clock was being slewed until now. Its records of the leases
+// that it confirmed may have expired too early, so it waits before confirming again, as it does
+// after a restart.
 //
 // Deprecated: see MaxClockDeviation.
 func (v *Voter) ClockMended(now Instant) {

@@ -34,7 +34,8 @@ func (r Renewal) Digest() (d Digest) {
 	return Digest(sum[:])
 }
 
-// Brief returns a copy of r without its groups, for a voter that has cached the list.
+// Brief returns a copy of r that carries only the digest of its groups, for a voter that has cached
+// the list of groups.
 func (r Renewal) Brief() Renewal {
 	r.Groups = nil
 	return r
@@ -50,8 +51,8 @@ type List struct {
 	groups []GroupState
 }
 
-// Add appends the groups from one part of a full (not brief) renewal. A part of a different renewal
-// resets the list first.
+// Add appends the groups from one datagram of a renewal that lists its groups in full, not just by
+// digest. A datagram of a different renewal resets the list first.
 func (l *List) Add(r Renewal) {
 	if l.stamp != r.Stamp.At || l.digest != r.List {
 		*l = List{digest: r.List, stamp: r.Stamp.At}
@@ -64,8 +65,8 @@ func (l *List) Add(r Renewal) {
 // Is reports whether d is nonzero and is the digest of the list.
 func (l *List) Is(d Digest) bool { return l.digest == d && d != Digest{} }
 
-// Spell expands a brief renewal by filling in its groups from the list. It returns false if the
-// renewal refers to a different list.
+// Spell fills in the groups of a digest-only renewal from the cached list. It returns false if the
+// digest is that of a different list.
 func (l *List) Spell(r Renewal) (Renewal, bool) {
 	if !l.matches(r) {
 		return r, false
@@ -79,8 +80,8 @@ func (l *List) Spell(r Renewal) (Renewal, bool) {
 	return r, true
 }
 
-// matches reports whether a brief renewal refers to this list. With the wrong list, a voter would
-// confirm groups that were never requested.
+// matches reports whether a digest-only renewal refers to this list. With the wrong list, a voter
+// would confirm groups that were never requested.
 //
 //quorate:rule same-list
 func (l *List) matches(r Renewal) bool { return l.Is(r.List) }
@@ -88,12 +89,12 @@ func (l *List) matches(r Renewal) bool { return l.Is(r.List) }
 // Known is the part of an Answer that refers to the renewal's list of groups.
 type Known struct {
 	List Digest // the digest of the list that the voter has cached; zero if none
-	All  bool   // every requested group in the list is confirmed, and none is blocked
+	All  bool   // all requested groups are confirmed, and none must wait for another node's lease
 }
 
-// About returns a with Known filled in for renewal r. cached says whether the voter has cached the
-// renewal's list. If it has, and confirms every group without blocking, Known.All replaces the
-// per-group replies.
+// About returns a copy of the answer with its Known field filled in for renewal r. cached says
+// whether the voter has cached the renewal's list of groups. If it has, and it confirms every group
+// with no wait for another node's lease, Known.All replaces the per-group replies.
 func (a Answer) About(r Renewal, cached bool) Answer {
 	if !cached {
 		return a

@@ -8,8 +8,8 @@ import (
 )
 
 // maxConfirmations limits how many confirmations a Holder stores per voter. A new confirmation
-// normally replaces the older ones, but several can matter while the voter reports that other lease
-// records block the group.
+// normally replaces the older ones. Several are kept while the voter tells the holder to wait for
+// another node's lease to expire, because an older one may become usable sooner.
 const maxConfirmations = 8
 
 // A Holder is the owner's side of the lease protocol for one group. It collects the voters' replies
@@ -28,7 +28,7 @@ type Holder struct {
 
 // A confirmation is one voter's positive reply to one renewal datagram.
 type confirmation struct {
-	start    Instant // earliest time of use: receipt of the reply + the blocked duration
+	start    Instant // earliest time of use: receipt of the reply + the wait in GroupAnswer.Blocked
 	deadline Instant // send time of the renewal + the lease that it requested
 	log      VoterLog
 }
@@ -41,9 +41,9 @@ func NewHolder(boot BootID, started Instant) *Holder {
 	return &Holder{boot: boot, notBefore: started, answers: map[fsm.InstanceID][]confirmation{}}
 }
 
-// SetEpoch makes the holder accept replies for the given epoch only. If the epoch changes, the
-// stored replies are discarded. A deadline that was already written to the fence may still run to
-// its end.
+// SetEpoch makes the holder accept replies only for the given epoch (the Raft log index of an owner
+// assignment). If the epoch changes, the stored replies are discarded. A deadline that was already
+// written to the kernel's packet filter (the fence) is allowed to run to its end.
 //
 //quorate:rule epoch-forgets
 func (h *Holder) SetEpoch(epoch uint64) {
@@ -68,10 +68,15 @@ func (h *Holder) Released(at Instant) {
 func (h *Holder) voidBefore(at Instant) { h.notBefore = max(h.notBefore, at) }
 
 // Confirm records one voter's reply for the group, received at the given time, and reports whether
-// it was accepted. A reply is rejected if it is not a confirmation, is for another boot or epoch,
-// echoes a stamp from the future, or replies to a renewal sent before the process started or last
-// released the group. Late and duplicate replies are harmless, and never shorten the lease that a
-// newer reply has granted.
+// it was accepted. A reply is rejected if it:
+//
+//   - is not a confirmation
+//   - is for another boot of this host, or for another owner assignment (epoch)
+//   - echoes a timestamp from the future
+//   - answers a renewal sent before the process started or last released the group
+//
+// Late and duplicate replies are harmless, and never shorten the lease that a newer reply has
+// granted.
 func (h *Holder) Confirm(receipt Instant, a Answer, g GroupAnswer) bool {
 	if !h.isValidAnswer(receipt, a.Echo, g) {
 		return false
@@ -86,7 +91,7 @@ func (h *Holder) Confirm(receipt Instant, a Answer, g GroupAnswer) bool {
 }
 
 // replaces reports whether c makes o, an earlier confirmation from the same voter, redundant. If o
-// allows an earlier start, it remains relevant until the start of c is reached too.
+// becomes usable before c does, o is still needed until c is usable too.
 func (c confirmation) replaces(o confirmation, now Instant) bool {
 	if c.deadline < o.deadline {
 		return false
@@ -116,8 +121,8 @@ func (h *Holder) isValidAnswer(receipt Instant, sent Stamp, g GroupAnswer) bool 
 	return h.isCurrentBoot(sent) && isSentBeforeReceipt(sent, receipt) && h.isSentAfterCutoff(sent)
 }
 
-// isCurrentEpoch reports whether a reply is for the current epoch. Confirming an earlier epoch
-// implies nothing about this one.
+// isCurrentEpoch reports whether a reply is for the current owner assignment (epoch). Confirming an
+// earlier assignment implies nothing about this one.
 //
 //quorate:rule answer-epoch
 func (h *Holder) isCurrentEpoch(epoch uint64) bool { return epoch == h.epoch }
@@ -147,29 +152,30 @@ func (h *Holder) isSentAfterCutoff(sent Stamp) bool { return sent.At > h.notBefo
 //quorate:rule let-go-from-sending
 func deadlineBase(sent, receipt Instant) Instant { return min(sent, receipt) }
 
-// startBase returns the time from which the holder measures the blocked duration: the later of
-// sending the renewal and receiving the reply. The voter measured from sending its reply, which is
-// earlier.
+// startBase returns the time from which the holder counts its wait for other nodes' leases
+// (GroupAnswer.Blocked): the later of sending the renewal and receiving the reply. The voter
+// counted from sending its reply, which is earlier.
 //
 //quorate:rule claim-from-receipt
 func startBase(sent, receipt Instant) Instant { return max(sent, receipt) }
 
-// leaseDeadline returns when the holder must have stopped serving. It uses the lease stated in the
-// renewal, because the voter's lease record is based on that value. The configured lease may have
-// changed since.
+// leaseDeadline returns when the holder must have stopped serving. It uses the lease duration
+// stated in the renewal, because that is the duration that the voter recorded. The configured lease
+// may have changed since.
 //
 //quorate:rule stated-lease
 func leaseDeadline(from Instant, stated time.Duration) Instant { return from.Add(stated) }
 
-// earliestStart returns when a reply allows the holder to start serving, which is when the last
-// lease record of any other instance has expired.
+// earliestStart returns when a reply allows the holder to start serving: when every lease that the
+// voter has confirmed to another instance has expired.
 //
 //quorate:rule start-after-blocked
 func earliestStart(from Instant, blocked time.Duration) Instant { return from.Add(blocked) }
 
-// Deadline returns the latest time until which the replies allow the node to hold the group at now,
-// and whether that time is after now. own describes the voter sets in the node's own Raft log.
-// Lease records of other instances block every renewal, even if the group is already being served.
+// Deadline returns until when the node is allowed to hold the group, based on the replies that are
+// usable at now, and whether that time is after now. own describes the voter sets in the node's own
+// Raft log. A reply that tells the node to wait for another instance's lease is not usable before
+// that wait is over, even if the node is already serving the group.
 //
 //quorate:rule anew
 func (h *Holder) Deadline(now Instant, own VoterLog) (Instant, bool) {
@@ -201,8 +207,8 @@ func (h *Holder) NextStart(now Instant, own VoterLog) (Instant, bool) {
 	return 0, false
 }
 
-// deadlineAt returns the deadline that the replies that are unexpired at now will allow at the time
-// at.
+// deadlineAt returns the lease deadline that will apply at time at, using only the replies that
+// have not expired by now.
 func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 	var (
 		logBuf   [MaxVoters + 1]VoterLog // one extra for the node's own log
@@ -237,9 +243,9 @@ func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 	return deadline, ok
 }
 
-// isExpired reports whether the confirmed lease has ended. Neither the vote nor the voter sets of
-// an expired confirmation count. Otherwise a voter set that was rolled back would be required
-// forever.
+// isExpired reports whether the confirmed lease has ended. An expired confirmation does not count
+// towards a majority, and the voter sets that it reported are ignored. Otherwise the holder would
+// forever need a majority of a voter set that Raft has since rolled back.
 //
 //quorate:rule unexpired
 func (c confirmation) isExpired(now Instant) bool { return c.deadline <= now }
@@ -268,8 +274,8 @@ func majorityDeadline(set VoterSet, grants []leaseGrant) (Instant, bool) {
 	return commonDeadline(deadlines, need), true
 }
 
-// commonDeadline returns the latest deadline that each of need voters allows. One voter's later
-// deadline cannot stand in for the others.
+// commonDeadline returns the latest deadline that at least need voters all allow. One voter's later
+// deadline cannot make up for another's earlier one.
 //
 //quorate:rule every-member
 func commonDeadline(ascending []Instant, need int) Instant { return ascending[len(ascending)-need] }

@@ -11,8 +11,8 @@ import (
 // sender's reachability report, so the report must fit into one datagram.
 const MaxNodes = 128
 
-// maxOthers is the maximum length of Others.Nodes. The shorter of the two possible lists never has
-// more than half of all nodes.
+// maxOthers is the maximum length of Others.Nodes. That field lists the reachable or the
+// unreachable nodes, whichever are fewer, so it never has more than half of all nodes.
 const maxOthers = MaxNodes / 2
 
 // Others reports which nodes the sender receives from, apart from those in Renewal.Hears. It lists

@@ -8,17 +8,18 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// Two clusters with the same name and key must not both stay active, so one supersedes the other.
-// Each node decides from the current replies of the nodes of both clusters, obtained over
-// authenticated connections, so replayed or cached data has no effect. Both sides see the same
-// replies and reach the same result without using a clock.
+// Two clusters with the same name and key must not both stay active, so one supersedes the other,
+// which then steps down. Each node decides which cluster wins from the current replies of the nodes
+// of both clusters, obtained over authenticated connections, so replayed or cached data has no
+// effect. Both sides see the same replies and reach the same result without using a clock.
 
 // A Stance is the information that a node reports to resolve a conflict with another cluster that
 // has the same name and key.
 type Stance struct {
 	Serves bool // the node's cluster is able to serve a group
-	// Turns is a generation counter: how many times the node's cluster has been superseded or has
-	// resumed, as far as the node knows. The cluster is superseded while Turns is odd.
+	// Turns is a generation counter: how many times the node's cluster has been superseded (has
+	// stepped down in favour of another cluster) or has resumed, as far as the node knows. The
+	// cluster is superseded while Turns is odd.
 	Turns uint
 }
 
@@ -30,13 +31,13 @@ type Stance struct {
 func (h Hello) isLeader() bool { return h.Leader == h.Node.Address }
 
 // Judge resolves a conflict between clusters that have the same name and key. It returns the new
-// value of Stance.Turns for the cluster of self. If another cluster supersedes that cluster, Judge
-// also returns the other cluster's leader. replies holds the current replies from the nodes of all
-// these clusters. self.Stance must be set.
+// value of Stance.Turns for the cluster of self. If that cluster is superseded, meaning that it
+// must step down in favour of another, Judge also returns the other cluster's leader. replies holds
+// the current replies from the nodes of all these clusters. self.Stance must be set.
 //
-// Two clusters can each become superseded by the other if they decided on different replies. The
-// cluster that would win the comparison then resumes. A third cluster that is also superseded
-// implies nothing about the active one.
+// Two clusters can each step down in favour of the other if they decided on different replies. The
+// one that wins according to mustYield then resumes. A cluster does not resume merely because it
+// finds a third cluster that has also stepped down, since the winner may still be active.
 func Judge(self Hello, replies []Hello) (turns uint, winner *Hello) {
 	all := append([]Hello{self}, replies...)
 	turns = maxTurns(self.ClusterID, all)
@@ -63,8 +64,8 @@ func Judge(self Hello, replies []Hello) (turns uint, winner *Hello) {
 	return turns, nil
 }
 
-// supersedes reports whether the given cluster is superseded by the cluster of h. A superseded node
-// lists the nodes of the winning cluster as its peers.
+// supersedes reports whether the given cluster has stepped down in favour of the cluster of h. A
+// node that has stepped down lists the nodes of the winning cluster as its peers.
 func (h Hello) supersedes(cluster fsm.ClusterID, replies []Hello) bool {
 	return slices.ContainsFunc(replies, func(o Hello) bool {
 		return o.ClusterID == cluster && o.StandsBack && slices.Contains(o.Peers, h.Node.Address)
@@ -82,8 +83,8 @@ func maxTurns(cluster fsm.ClusterID, replies []Hello) (turns uint) {
 	return turns
 }
 
-// isSuperseded reports whether the node's cluster is superseded. As long as it is not, the cluster
-// that lost to it stays superseded.
+// isSuperseded reports whether the cluster of h has stepped down in favour of another cluster.
+// Unless it has, a cluster that lost to it does not resume.
 //
 //quorate:rule back-for-good
 func (h Hello) isSuperseded(all []Hello) bool {
@@ -96,18 +97,19 @@ func (h Hello) isSuperseded(all []Hello) bool {
 //quorate:rule one-yields
 func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	a, b := representativeHello(own, replies), representativeHello(other, replies)
-	// A release that does not report whether its cluster can serve does not compare that either.
+	// Older releases neither report nor compare Stance.Serves. If either cluster has such a node,
+	// skip that comparison so that both sides reach the same result.
 	legacy := slices.ContainsFunc(replies, func(h Hello) bool { return h.Stance == nil && (h.ClusterID == own || h.ClusterID == other) })
 	if !legacy && a.Stance.Serves != b.Stance.Serves {
 		return b.Stance.Serves
 	}
-	// A node that has moved from one cluster to the other with the same data directory was moved by
-	// `quorate recover`.
+	// Only `quorate recover` moves a node to another cluster with the same data directory. The
+	// cluster that the node moved to wins.
 	if movedToOther, movedToOwn := hasMovedMember(other, a, replies), hasMovedMember(own, b, replies); movedToOther != movedToOwn {
 		return movedToOther
 	}
 	// Two instances cannot run at one address. A cluster that has a node at an address that the
-	// other cluster used is the newer one.
+	// other cluster used is therefore the newer one, and yields.
 	if later, earlier := hasReplacedMember(own, b, replies), hasReplacedMember(other, a, replies); later != earlier {
 		return later
 	}
@@ -117,7 +119,7 @@ func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	return bytes.Compare(own[:], other[:]) > 0
 }
 
-// representativeHello returns the Hello of the cluster's leader, or of any of its nodes if the
+// representativeHello returns the reply of the cluster's leader, or of any of its nodes if the
 // leader did not reply.
 func representativeHello(cluster fsm.ClusterID, replies []Hello) (best Hello) {
 	for _, h := range replies {
@@ -131,9 +133,10 @@ func representativeHello(cluster fsm.ClusterID, replies []Hello) (best Hello) {
 	return best
 }
 
-// hasMovedMember reports whether cluster now contains an instance that from lists as a member of a
-// different cluster. If that instance did not reply, the evidence is a node that cluster has
-// removed but that from still lists as a member.
+// hasMovedMember reports whether a node has moved into the given cluster from the cluster of from:
+// a node that from lists as a member has replied as a node of the given cluster. In case the moved
+// node did not reply, it also counts as evidence if the given cluster has removed a node that from
+// still lists as a member.
 func hasMovedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	removed := representativeHello(cluster, replies).Removed
 	return slices.ContainsFunc(from.Members, func(n fsm.Node) bool {
@@ -142,8 +145,9 @@ func hasMovedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	})
 }
 
-// hasReplacedMember reports whether a node of cluster has the address of a current or removed
-// member of from that is no longer running.
+// hasReplacedMember reports whether a node of the given cluster has taken over the address of a
+// node that is no longer running, and that from lists as a current or removed member of its own
+// cluster.
 func hasReplacedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	isAlive := func(id fsm.InstanceID) bool {
 		return slices.ContainsFunc(replies, func(h Hello) bool { return h.Node.ID == id })

@@ -51,10 +51,10 @@ type VoterLog struct {
 	LastCommitted  bool
 }
 
-// Required returns the voter sets in each of which a holder needs a majority. logs holds the
-// holder's own log and the logs from all unexpired replies. newest is the newest set in any of
-// them, and is zero if no voters are known. previous is the set before it, and is zero (not
-// required) if any log shows that newest is committed.
+// Required returns the voter sets whose majorities a lease holder needs. logs describes the
+// holder's own Raft log and the logs reported in all unexpired replies from voters. newest is the
+// newest set in any of them, and is zero if no voters are known. previous is the set before it, and
+// is zero (not required) if any log shows that newest is committed.
 func Required(logs []VoterLog) (newest, previous VoterSet) {
 	for _, l := range logs {
 		if l.Last.isNewerThan(newest) {

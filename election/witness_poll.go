@@ -7,34 +7,37 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A shared witness states a long lease, and the nodes rarely contact it while they can reach each
-// other. As soon as another node becomes unreachable, a node polls the witness with every renewal,
-// and the witness replies immediately. This file applies that behaviour to failure detection.
-// Otherwise the witness's long lease would hide for several seconds that a node has stopped
-// receiving.
+// A shared witness (one process that votes in many clusters) uses a long lease, and the nodes
+// rarely contact it while they can reach each other. As soon as another node becomes unreachable, a
+// node polls the witness: it sends it every renewal, and the witness replies immediately. This file
+// makes failure detection expect those prompt replies. Otherwise the witness's long lease would
+// hide for several seconds that a node has stopped receiving.
 
-// ReportedByWitness marks the last report of a node as coming from a witness that reports promptly
-// only when polled. Call it after Reported.
+// ReportedByWitness records that the last reachability report of the given node came from a
+// witness, which reports promptly only while it is being polled. Call it after Reported.
 func (h *Hearing) ReportedByWitness(from fsm.InstanceID) {
 	r := h.reports[from]
 	r.polled = true
 	h.reports[from] = r
 }
 
-// PollAfter returns how long another node must be silent before this node polls the witness. When
-// the link between two hosts fails, the leader's first poll must be reported to the other host
-// before that host campaigns, so the delay is only slightly longer than a renewal interval.
+// PollAfter returns how long another node must be silent before this node starts polling the
+// witness. The delay is only slightly longer than a renewal interval: when the link between the
+// leader and another host fails, that host must learn from the witness that the leader is still
+// polling, before it starts an election.
 func (h *Hearing) PollAfter() time.Duration { return h.renew * 5 / 4 }
 
-// Isolated reports whether this node has been listening for a lease and receives from no majority
-// of the voters. The other nodes conclude the same from this node's renewals, and consider it lost.
+// Isolated reports whether this node has been listening for at least one lease period and does not
+// receive from a majority of the voters. The other nodes conclude the same from this node's
+// renewals, and consider it lost.
 func (h *Hearing) Isolated(now Instant, voters VoterSet) bool {
 	receives := func(v fsm.InstanceID) bool { return h.receivesFrom(now, h.self, v, h.maxSilence(v)) }
 	return h.MayJudge(now) && !voters.IsZero() && !voters.Most(receives)
 }
 
-// maxSilence returns how long a voter may be silent towards a node that needs it for a majority.
-// Such a node is polling the witness, so the witness's own long lease does not apply.
+// maxSilence returns how long a voter can be silent before it counts as unreachable for a node that
+// needs it for a majority. Such a node is polling the witness, so for a witness the result is this
+// node's lease, not the witness's own long one.
 func (h *Hearing) maxSilence(voter fsm.InstanceID) time.Duration {
 	if h.reports[voter].polled {
 		return h.lease
@@ -42,9 +45,9 @@ func (h *Hearing) maxSilence(voter fsm.InstanceID) time.Duration {
 	return h.LeaseOf(voter)
 }
 
-// pollDeadline returns when the silence of a voter next matters for polling: for a host, when this
-// node has to start polling the witness, and for the witness, when this node becomes isolated. It
-// returns zero if there is no such instant.
+// pollDeadline returns the time at which a voter's continued silence takes effect. For an ordinary
+// voter, that is when this node must start polling the witness. For the witness, it is when this
+// node loses contact with a majority. It returns zero if there is no such time.
 func (h *Hearing) pollDeadline(now Instant, voter fsm.InstanceID, voters VoterSet) Instant {
 	isPolled := func(v fsm.InstanceID) bool { return h.reports[v].polled }
 	switch {
@@ -64,10 +67,10 @@ func (h *Hearing) hasQuorumWithoutWitness(now Instant, voters VoterSet) bool {
 	return voters.Most(func(v fsm.InstanceID) bool { return !h.reports[v].polled && !h.Silent(now, v) })
 }
 
-// reportIsOutdated reports whether a witness's last report carries no information about the voters
-// that are now silent, because it is not a reply to the polling that their silence triggered. To a
-// node that has stopped receiving, such a report would seem to confirm that the other nodes are
-// down.
+// reportIsOutdated reports whether the witness's last reachability report is too old to say
+// anything about the voters that are now silent. That is the case unless it is a reply to the
+// polling that their silence triggered. A node that has itself stopped receiving would otherwise
+// take such a report as confirmation that the other nodes are down.
 func (h *Hearing) reportIsOutdated(now Instant, witness fsm.InstanceID, voters VoterSet) bool {
 	r := h.reports[witness]
 	if !r.polled {

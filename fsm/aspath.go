@@ -61,7 +61,8 @@ func (s *State) nextRank(group string, now time.Time) uint8 {
 		return 0
 	}
 	last := LongestPath
-	// An owner returns to LongestPath after RouteTime on its own clock.
+	// The previous owner reverts to LongestPath after RouteTime, measured on its own clock, so its
+	// shorter path matters only if it was assigned recently.
 	if e, known := s.Change(group, prev.Epoch); known && now.Sub(e.At) < 2*RouteTime {
 		last = prev.PathLength()
 	}

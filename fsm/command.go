@@ -18,8 +18,9 @@ type Command struct {
 	Retire  *Retire  `json:",omitempty"`
 	Lead    *Lead    `json:",omitempty"`
 	Report  *Report  `json:",omitempty"`
-	Raise   *Raise   `json:",omitempty"` // a node stops if it does not support the new level
-	LetGo   *LetGo   `json:",omitempty"` // requires level 4
+	// A node stops if it does not support the new format version.
+	Raise *Raise `json:",omitempty"`
+	LetGo *LetGo `json:",omitempty"` // requires format version 4 (see Level)
 	// Proposer's wall clock, used for the history and for Assignment.Rank.
 	At time.Time `json:",omitzero"`
 }
@@ -34,12 +35,12 @@ type Form struct {
 }
 
 // Assign sets the owner of a group. It is a compare-and-swap that takes effect only if the group's
-// epoch still equals Seen. A decision based on stale state therefore changes nothing, and a new
-// leader can act immediately.
+// epoch (the log index of its current assignment) still equals Seen. A decision based on stale
+// state therefore changes nothing, and a new leader can act immediately.
 type Assign struct {
 	Group  string
 	Owner  InstanceID // zero for no owner, which requires ReasonAllFail
-	Seen   uint64     // epoch on which the proposer based the decision; 0 if the group had none
+	Seen   uint64     // the Assignment.Epoch that the proposer saw; 0 if the group had none
 	Reason Reason
 	// Detected and Elected record how long the decision took, for the history. See Phases.
 	Detected time.Duration `json:",omitempty"`
@@ -73,10 +74,11 @@ type Drain struct {
 type Retire struct {
 	Node InstanceID
 	By   string // requester; see Replace.By
-	// Running means that the node's host may still be powered on. The command is then rejected if,
-	// at the time it is applied, the node may be holding a VIP unconfirmed (QuorumLossHold),
-	// because the cluster does not wait for a removed node to release its VIPs. The field requires
-	// level 5; at lower levels only the proposer makes this check.
+	// If Running is set, the node's host might still be powered on. The command is then rejected
+	// if, at the time it is applied, the node might be serving a VIP without a confirmed lease
+	// (QuorumLossHold), because the cluster does not wait for a removed node to release its VIPs.
+	// The field requires format version 5 (see Level); below that, only the proposer makes this
+	// check.
 	Running bool `json:",omitempty"`
 }
 

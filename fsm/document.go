@@ -238,10 +238,10 @@ func (s section) checkGroupRefs(key string, g Group, names []string, indexes map
 	s.checkRefs(key, names, indexes, "group")
 }
 
-// Heads returns, for each group, the index of the first group in the set that must share a node
-// with it. The sets are the transitive closure of Group.Together, ignoring unknown names. Groups
-// that share a link-local address are always in the same set. An unconstrained group maps to its
-// own index.
+// Heads partitions the groups into sets that must share a node, and returns, for each group, the
+// index of the first group in its set. The sets are the transitive closure of Group.Together,
+// ignoring unknown names. Groups that share a link-local address are always in the same set. An
+// unconstrained group maps to its own index.
 func (d Document) Heads() []int { return d.findRoots(true) }
 
 // linkLocalRoots is like Heads, but joins only groups that have the same link-local address on

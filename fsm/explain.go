@@ -51,7 +51,7 @@ func Explain(s *State, v View, group string) (Explanation, error) {
 		e.Reason = a.Reason.String()
 	}
 	p := newPlan(s, v)
-	var u *unit                      // the unit that contains the group
+	var u *unit                      // the set of groups that are placed together with this one
 	for unitIndex := range p.units { // start from the current placement, before any planned move
 		cur := &p.units[unitIndex]
 		if cur.node = p.currentNode(cur); cur.node != noNode {
@@ -63,7 +63,8 @@ func Explain(s *State, v View, group string) (Explanation, error) {
 		}
 	}
 	together := slices.Clone(u.members)
-	for _, sibling := range u.siblings { // these units are currently placed separately
+	// Groups that should be together with u, but are currently placed separately.
+	for _, sibling := range u.siblings {
 		together = append(together, p.units[sibling].members...)
 	}
 	slices.Sort(together)
@@ -208,8 +209,8 @@ func (p *plan) describePolicy(u *unit, g *Group) []string {
 	return []string{text}
 }
 
-// describeConflicts lists the units that share a node with u although they should be apart from it,
-// and where the planned moves send each of them.
+// describeConflicts lists the units (sets of groups placed as a whole) that share a node with u
+// although they should be apart from it, and where the planned moves send each of them.
 func (p *plan) describeConflicts(u *unit, plan []Assign) (out []string) {
 	for _, i := range u.apart {
 		r := &p.units[i]

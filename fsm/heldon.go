@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-// A HeldOn lists VIPs that a node may still be holding unconfirmed (QuorumLossHold). The node has
-// lost them, through a change of owner or of the configuration, but may not know that yet. Until it
-// does, no other node brings up these VIPs for a group that guarantees a single owner. See
-// State.Awaited.
+// A HeldOn lists VIPs that a node might still be serving without a confirmed lease
+// (QuorumLossHold). A change of owner or of the configuration has taken them from the node, but the
+// node might not know that yet. Until it does, no other node brings up these VIPs for a group that
+// guarantees a single owner. See State.Awaited.
 type HeldOn struct {
 	Node InstanceID
 	// Before is the index of the log entry that took the VIPs from the node. Once the node has
@@ -19,8 +19,8 @@ type HeldOn struct {
 	Addresses []netip.Addr
 }
 
-// LetGo records that a node has applied the log up to Index and holds no VIP unconfirmed. It clears
-// the node's HeldOn entries up to that index.
+// LetGo records that a node has applied the log up to Index and serves no VIP without a confirmed
+// lease. It clears the node's HeldOn entries up to that index.
 type LetGo struct {
 	Node  InstanceID
 	Index uint64
@@ -55,9 +55,9 @@ func (s *State) trackOwnerChange(index uint64, group string, to InstanceID) {
 	}
 }
 
-// trackDocumentChange records the VIPs that owners may still hold unconfirmed under the previous
-// configuration but not under the new one. It returns an error if that grows the list beyond
-// maxHeldOn.
+// trackDocumentChange records the VIPs that the previous configuration allowed their owners to keep
+// without a confirmed lease (QuorumLossHold), and that the new one does not. It returns an error if
+// that grows State.HeldOn beyond maxHeldOn.
 func (s *State) trackDocumentChange(index uint64, prev Document, owners map[string]Assignment) error {
 	before := len(s.HeldOn)
 	for _, g := range prev.Groups {
@@ -77,8 +77,9 @@ func (s *State) trackDocumentChange(index uint64, prev Document, owners map[stri
 	return nil
 }
 
-// initHeldOn seeds State.HeldOn when the level is raised to one that supports it. Earlier changes
-// were not tracked, so any member may still hold any VIP of a QuorumLossHold group.
+// initHeldOn seeds State.HeldOn when the cluster's format version is raised to one that supports
+// the field. Earlier changes were not tracked, so any member might still hold any VIP of a
+// QuorumLossHold group.
 func (s *State) initHeldOn(index uint64) {
 	var addrs []netip.Addr
 	for _, g := range s.Document.Groups {
@@ -93,8 +94,8 @@ func (s *State) initHeldOn(index uint64) {
 	}
 }
 
-// mayHoldUnconfirmed reports whether a node may be holding a VIP unconfirmed, or would do so as
-// soon as it is partitioned.
+// mayHoldUnconfirmed reports whether a node might be serving a VIP without a confirmed lease
+// (QuorumLossHold), or would do so as soon as it is partitioned.
 //
 //quorate:rule removed-by-state
 func (s *State) mayHoldUnconfirmed(id InstanceID) bool {
@@ -123,9 +124,9 @@ func (s *State) AwaitedWhy(g *Group) string {
 		"start %[1]s or mend its network, or stop its host for good and `quorate remove %[1]s --stopped`", displayName(s, holders[0].Node), holders[0].Addresses[0])
 }
 
-// Awaited returns the other nodes that may still hold VIPs of g unconfirmed, with the VIPs
-// concerned. The given node must not bring the group up until the result is empty. The result is
-// always empty for a group with QuorumLossHold, which tolerates a second owner.
+// Awaited returns the other nodes that might still serve VIPs of g without a confirmed lease, with
+// the VIPs concerned. The given node must not bring the group up until the result is empty. The
+// result is always empty for a group with QuorumLossHold, which tolerates a second owner.
 //
 //quorate:rule held-on-awaited
 func (s *State) Awaited(g *Group, node InstanceID) (holders []HeldOn) {

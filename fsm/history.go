@@ -19,7 +19,7 @@ type EventKind uint8
 const (
 	_             EventKind = iota
 	EventFormed             // the cluster was formed
-	EventOwner              // a group got a new owner, or a new epoch with the same owner
+	EventOwner              // a group got a new owner, or was assigned to the same owner again
 	EventDocument           // the cluster configuration changed
 	EventDrain              // a node was drained
 	EventUndrain            // a node was undrained
@@ -50,19 +50,20 @@ type Event struct {
 	Revision uint64 `json:",omitzero"`
 	Term     uint64 `json:",omitzero"`
 
-	// The remaining fields are set for EventOwner, whose Index is the new epoch. EventReopened uses
-	// some of them.
+	// The remaining fields are set for EventOwner, whose Index is the Epoch of the new assignment.
+	// EventReopened uses some of them.
 	Group    string     `json:",omitzero"`
 	From, To InstanceID `json:",omitzero"` // zero for no owner
 	Reason   Reason     `json:",omitzero"`
 	Phases   Phases     `json:",omitzero"`
 	// The new owner has reported that it holds and has announced the group.
 	Opened bool `json:",omitzero"`
-	// Before is how long the group had already been down when the phases began, because earlier
-	// assignees did not bring it up or because all nodes failed its health checks. For
-	// EventReopened it is the whole outage. It is zero if unknown.
+	// Before is how long the group had already been down before the time that Phases covers,
+	// because earlier assignees did not bring it up or because all nodes failed its health checks.
+	// For EventReopened it is the whole outage. It is zero if unknown.
 	Before time.Duration `json:",omitzero"`
-	// Why the group was released (EventReopened), or which health checks failed on From.
+	// For EventReopened, why the group was released. For EventOwner, which health checks failed on
+	// the previous owner.
 	Why string `json:",omitzero"`
 }
 
@@ -114,13 +115,14 @@ type Report struct {
 	Opened    []Opened    `json:",omitempty"` // reported by the owner
 	Reopened  []Reopened  `json:",omitempty"` // reported by the owner
 	Committed []Committed `json:",omitempty"` // reported by the leader that proposed the change
-	Failed    []Failed    `json:",omitempty"` // reported by the previous owner; requires level 6
+	// Reported by the previous owner; requires format version 6 (see Level).
+	Failed []Failed `json:",omitempty"`
 }
 
 // Failed records which health checks failed on the previous owner and caused a group to move.
 type Failed struct {
 	Group string
-	Epoch uint64 // the new epoch
+	Epoch uint64 // the Epoch of the new owner's assignment
 	Why   string
 }
 
@@ -131,8 +133,8 @@ type Opened struct {
 	Waited, Bound, Announced time.Duration // see Phases
 }
 
-// Reopened records that an owner released its group and later resumed serving it in the same epoch.
-// It creates an EventReopened if that epoch is still current.
+// Reopened records that an owner released its group and later resumed serving it under the same
+// assignment. It creates an EventReopened if that assignment is still current.
 type Reopened struct {
 	Group string
 	Epoch uint64
@@ -158,7 +160,8 @@ func (s *State) appendEvent(e Event) {
 	s.Events = append(slices.Clone(s.Events[max(0, len(s.Events)+1-HistoryLength):]), &e)
 }
 
-// Change returns the event that started the given epoch of a group, if it is still in the history.
+// Change returns the event for the group's assignment with the given epoch (its log index), if that
+// event is still in the history.
 func (s *State) Change(group string, epoch uint64) (*Event, bool) {
 	if i := s.findOwnerEvent(group, epoch); i >= 0 {
 		return s.Events[i], true
@@ -166,8 +169,8 @@ func (s *State) Change(group string, epoch uint64) (*Event, bool) {
 	return nil, false
 }
 
-// findOwnerEvent returns the position in s.Events of the event that started the given epoch of a
-// group, or -1.
+// findOwnerEvent returns the position in s.Events of the event for the group's assignment with the
+// given epoch (its log index), or -1.
 func (s *State) findOwnerEvent(group string, epoch uint64) int {
 	i, _ := slices.BinarySearchFunc(s.Events, epoch, func(e *Event, index uint64) int { return cmp.Compare(e.Index, index) })
 	for ; i < len(s.Events) && s.Events[i].Index == epoch; i++ {
@@ -204,7 +207,7 @@ func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
 	return 0
 }
 
-// applyReport applies a Report. Only the first report of each measurement for an epoch counts.
+// applyReport applies a Report. Only the first report of each measurement for an assignment counts.
 func (s *State) applyReport(index uint64, c Command) {
 	r := c.Report
 	s.Events = slices.Clone(s.Events)

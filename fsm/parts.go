@@ -8,11 +8,13 @@ import (
 	"unicode"
 )
 
-// minPartRevisions is a named part's share of the revision history. Revisions beyond this share are
+// minPartRevisions is how many revisions in the history are reserved for each named part (a
+// separately maintained section of the configuration). A part's revisions beyond this number are
 // evicted first.
 const minPartRevisions = 4
 
-// Only returns the configuration reduced to one part. The global hooks belong to the unnamed part.
+// Only returns the configuration reduced to one part (a separately maintained section; see
+// Document). The global hooks belong to the unnamed part.
 func (d Document) Only(part string) Document {
 	d = d.filterParts(func(p string) bool { return p == part })
 	d.Part = part
@@ -71,8 +73,8 @@ func (d Document) Parts() []string {
 	return slices.DeleteFunc(parts, func(name string) bool { return name == "" })
 }
 
-// checkParts validates part names, and rejects named parts below level 5, where some nodes may not
-// support them.
+// checkParts validates the names of the configuration's parts. It rejects named parts below format
+// version 5, where some nodes might not support them.
 func (s *State) checkParts(d Document) error {
 	for _, part := range append(d.Parts(), d.Part) {
 		switch {

@@ -16,7 +16,8 @@ const DefaultNodePriority = 100
 type Preempt struct {
 	Yes bool
 	// Delay is how long the better node must have been eligible. With election: vrrp it is counted
-	// from the first advert of the lower-priority router. It ranges from 0 to 1 h and requires Yes.
+	// from the first advert of the lower-priority router. It ranges from 0 to 1 h, and can be set
+	// only if the field Yes is true.
 	Delay time.Duration
 }
 
@@ -34,7 +35,8 @@ type QuorumLoss uint8
 const (
 	_                 QuorumLoss = iota
 	QuorumLossRelease            // release the VIPs when the lease expires; at most one node serves
-	// Keep the VIPs unconfirmed; the other side of a partition may elect a second owner.
+	// Keep the VIPs without a confirmed lease; the other side of a partition may elect a second
+	// owner.
 	QuorumLossHold
 )
 

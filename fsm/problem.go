@@ -69,7 +69,7 @@ const (
 	ProblemApartFromSelf          // a group lists itself in apart
 	ProblemTogetherWithSelf       // a group lists itself in together
 	ProblemApartAndTogether       // two groups are both apart and together
-	ProblemPolicyMismatch         // linked groups differ in placement or preempt
+	ProblemPolicyMismatch         // groups that must be together differ in placement or preempt
 	ProblemDuplicate              // any other value that must be unique is repeated
 )
 

@@ -36,7 +36,7 @@ type State struct {
 	Revisions   []Revision
 	Assignments map[string]Assignment // keyed by group name; absent if the group never had an owner
 	Events      []*Event              // the history, oldest first; at most HistoryLength
-	HeldOn      []HeldOn              `json:",omitempty"` // requires level 4
+	HeldOn      []HeldOn              `json:",omitempty"` // requires format version 4 (see Level)
 }
 
 // A Revision is a current or past version of the cluster configuration.
@@ -202,10 +202,10 @@ func (s *State) setOwner(index uint64, a Assign, c Command) {
 	s.Events = s.Events[max(0, len(s.Events)-HistoryLength):]
 }
 
-// applyReplace installs a new configuration. A group whose VIPs or interface changed gets a new
-// epoch with the same owner, so that voters can distinguish the new VIPs from those they confirmed
-// earlier (lease.md, V7). A deleted group loses its assignment, but the voters' lease records for
-// it run until they expire.
+// applyReplace installs a new configuration. A group whose VIPs or interface changed is assigned to
+// the same owner again, with a new epoch, so that voters can distinguish the new VIPs from those
+// they confirmed earlier (lease.md, V7). A deleted group loses its assignment, but the voters
+// honour its confirmed leases until they expire.
 //
 // Leases granted under the old MaxHold also remain valid, and MaxHold determines the minimum time
 // between changes to the voter set. MaxHold therefore never decreases.
@@ -252,8 +252,8 @@ func (s *State) recordRevision(c Command, by string) {
 }
 
 // SameReach reports whether two versions of a group serve the same VIPs on the same interfaces with
-// the same settings. If they do not, the group needs a new epoch. Routes and rules are ignored,
-// because they follow the VIPs and no other node depends on them.
+// the same settings. If they do not, the group must be assigned again, with a new Assignment.Epoch.
+// Routes and rules are ignored, because they follow the VIPs and no other node depends on them.
 //
 //quorate:rule reach-is-epoch
 func SameReach(a, b Group) bool {
@@ -299,7 +299,7 @@ func (s *State) applyRetire(r Retire) error {
 	if !ok {
 		return fmt.Errorf("remove node %s: %w", id.Short(), ErrUnknown)
 	}
-	if len(s.Nodes) == 1 { // two nodes may remove each other concurrently
+	if len(s.Nodes) == 1 { // can happen if the last two nodes remove each other concurrently
 		return fmt.Errorf("remove node %q: it is the last one by now: %w", n.Name, ErrStale)
 	}
 	if r.Running && s.mayHoldUnconfirmed(id) {

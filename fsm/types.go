@@ -99,7 +99,7 @@ func ParseInstanceID(s string) (id InstanceID, _ error) {
 
 // A ClusterID is a random identifier that is generated when a cluster is formed. Every lease
 // datagram carries it, because a cluster that is formed again under the same name restarts its
-// epochs at one and must not accept the old cluster's datagrams.
+// epochs (the log indexes of assignments) at one and must not accept the old cluster's datagrams.
 type ClusterID = InstanceID
 
 // A Role determines whether a node can own groups.
@@ -129,7 +129,8 @@ type Node struct {
 type Document struct {
 	// Revision numbers the configurations, starting at 1. Zero means that there is none yet.
 	Revision uint64
-	Part     string `json:",omitempty"` // the part that this revision changed; requires level 5
+	// The named part that this revision changed; requires format version 5 (see Level).
+	Part string `json:",omitempty"`
 	// MaxHold is the maximum lease bound (lease plus grace period) that a voter confirms for any
 	// node, so that one misconfigured node cannot block a group for long. A new revision cannot
 	// lower it.
@@ -160,7 +161,8 @@ func (d Document) Addrs() (out []netip.Addr) {
 // A Group is a named set of VIPs that move together. It is configured under the vips key.
 type Group struct {
 	Name string
-	// Configuration part that contains the group; requires level 5.
+	// Named part of the configuration that contains the group (see Document). It requires format
+	// version 5 (see Level).
 	Part string `json:",omitempty"`
 	// At least one VIP; groups may share only link-local addresses, on different interfaces.
 	Addresses []netip.Prefix
@@ -196,7 +198,7 @@ type Group struct {
 	// KeepFor is the configuration key keep_connections. It is how long established TCP connections
 	// continue on the previous owner after a planned move, relayed by the new owner. Zero disables
 	// relaying. It cannot be combined with KeepConnections.
-	KeepFor time.Duration `json:",omitempty"` // requires level 6
+	KeepFor time.Duration `json:",omitempty"` // requires format version 6 (see Level)
 
 	Checks          []string   `json:",omitempty"` // names of entries in Document.Checks
 	TrackInterfaces []Track    `json:",omitempty"`

@@ -25,7 +25,8 @@ func (c Check) validate(s section) {
 	}
 }
 
-// OwnHost reports whether the URL has a port but no host. Such a URL refers to the node address.
+// OwnHost reports whether the URL has a port but no host. Each node then sends the request to its
+// own node address.
 func (h HTTPCheck) OwnHost() bool {
 	_, rest, _ := strings.Cut(h.URL, "://")
 	return strings.HasPrefix(rest, ":")

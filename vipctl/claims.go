@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// At most maxClaimsPerWindow claims per address are reported in each claimWindow, so that
-	// 10,000 forged claims per second cause only ten events per second.
+	// At most maxClaimsPerWindow claims (ARP or Neighbor Advertisements from another host for a
+	// VIP) are reported per address in each claimWindow. 10,000 forged claims per second thus cause
+	// only ten events per second.
 	claimWindow        = time.Second
 	maxClaimsPerWindow = 10
 )

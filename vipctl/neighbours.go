@@ -91,9 +91,9 @@ type Telling struct {
 	To   Neighbour
 }
 
-// Tellings plans at most limit unicast announcements of addrs to the neighbors in to. Each neighbor
-// gets all addresses of its own family before the next neighbor gets any. If to is sorted as by
-// Newest, the limit therefore cuts off the least recently seen neighbors.
+// Tellings plans at most limit unicast announcements of addrs to the given neighbors. Each neighbor
+// gets all addresses of its own family before the next neighbor gets any. If the neighbors are
+// sorted newest first (see Newest), the limit therefore cuts off the least recently seen ones.
 func Tellings(addrs []netip.Addr, to []Neighbour, limit int) []Telling {
 	var out []Telling
 	for _, n := range to {

@@ -7,9 +7,9 @@ import (
 )
 
 // A Queue is a queueing discipline (qdisc) of an interface, or a class of one, with the settings
-// that bound how long a frame waits in it. This matters because the fence runs before all queues: a
-// frame that passes the fence just before a deadline leaves the host only when the queues release
-// it.
+// that bound how long a frame waits in it. The wait matters because the fence (the BPF packet
+// filter that enforces leases) runs before all queues: a frame that passes it just before the lease
+// expires can still be queued, and leave the host afterwards.
 type Queue struct {
 	Kind   string // the name used by tc(8), such as "tbf"
 	Class  bool   // true for a class, false for the qdisc itself
@@ -39,8 +39,9 @@ type QueueState struct {
 // Empty reports whether the queue has no backlog.
 func (s QueueState) Empty() bool { return s.Waiting == 0 && s.Frames == 0 }
 
-// Passed reports whether the queue has sent at least as many bytes since the earlier sample as its
-// backlog was then. If the queue preserves frame order, that backlog has left.
+// Passed reports whether the bytes sent since the earlier sample amount to at least that sample's
+// backlog. If so, and the queue preserves frame order, every frame that was waiting then has been
+// sent.
 func (s QueueState) Passed(earlier QueueState) bool {
 	return s.Sent >= earlier.Sent && s.Sent-earlier.Sent >= earlier.Waiting
 }

@@ -29,8 +29,9 @@ const (
 )
 
 // Schedule returns an announcement schedule whose offsets count from the moment the host becomes
-// the active owner. It starts with repeat announcements at 0, 0.1, 1.2, 2.4, 3.6 s and so on. After
-// the last of these, one follows every refresh for as long as the VIP is held.
+// the active owner. repeat is the number of initial announcements, which are sent at 0, 0.1, 1.2,
+// 2.4, 3.6 s and so on. refresh is the interval of the periodic announcements that follow them for
+// as long as the VIP is held.
 //
 // A repeat below 1 is treated as 1, because neighbors would not find an owner that never announces.
 // A refresh of 0 or less disables the periodic announcements.

@@ -70,9 +70,9 @@ func verifyChecksum(b []byte, v Version, m *Meta) (Checksum, error) {
 	return 0, checksumError(b, pseudo)
 }
 
-// checksumError returns the Reject for a message whose covered words add up to sum. In one's
-// complement arithmetic, adding ^got cancels the received checksum, which leaves the sum that the
-// sender should have computed.
+// checksumError returns the Reject for a checksum mismatch. sum is the one's complement sum of the
+// covered bytes, including the received checksum. Adding the complement of the received checksum
+// cancels it, which leaves the sum that the sender should have computed.
 func checksumError(b []byte, sum checksum.Sum) error {
 	got := binary.BigEndian.Uint16(b[6:])
 	return newReject(b, ReasonChecksum, int(got), int((sum + checksum.Sum(^got)).Checksum()))

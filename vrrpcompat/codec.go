@@ -28,8 +28,8 @@ func (h Hops) contains(limit int) bool {
 
 // Decode parses one advert from b, which must be the complete payload of one IP packet, trimmed to
 // the length in the IP header. Trailing bytes, including Ethernet padding, are an error. The
-// virtual addresses are appended to into[:0], so Decode does not allocate if into has enough
-// capacity. The result may alias into, but never b.
+// virtual addresses are appended to into[:0], so Decode does not allocate if that slice has enough
+// capacity. The result can share memory with that slice, but never with b.
 //
 // A non-nil error is always a *Reject (RFC 9568, section 7.1; RFC 3768, section 7.1), and the
 // advert is then zero. Reserved bits are ignored, as is the authentication data if the type is

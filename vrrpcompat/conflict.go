@@ -14,7 +14,7 @@ import (
 // Replies are rate-limited, so that an incoming flood does not cause an outgoing one.
 type conflictState struct {
 	active      bool
-	endsAt      election.Instant // end of the conflict, unless another losing advert arrives
+	endsAt      election.Instant // end of the conflict, unless an outranked router advertises again
 	replied     bool
 	nextReplyAt election.Instant // earliest time of the next reply; valid if replied is set
 }
@@ -32,9 +32,10 @@ func (c *conflictState) allowReply(now election.Instant, own Centis) bool {
 	return true
 }
 
-// onLosingAdvert records an advert from an outranked router whose interval is theirs, and returns
-// the effects for a local router with priority p and interval own. A router that receives the reply
-// stops advertising, so the conflict is over once its next advert is half an interval late.
+// onLosingAdvert records an advert from a router that the local one outranks, and returns the
+// actions to take. p is the local priority; own and theirs are the local and the sender's
+// advertisement intervals. A router that receives the local router's reply stops advertising, so
+// the conflict is over once its next advert is half an interval late.
 func (c *conflictState) onLosingAdvert(now election.Instant, p Priority, own, theirs Centis) (out []Effect) {
 	if c.allowReply(now, own) {
 		out = append(out, Send{p})
@@ -77,8 +78,8 @@ func earliest(a election.Instant, haveA bool, b election.Instant, haveB bool) (e
 	return b, haveB
 }
 
-// nextTick returns the next deadline of a periodic timer that was due at due. It keeps the original
-// phase, unless the caller woke so late that the next deadline has also passed.
+// nextTick returns the next deadline of a periodic timer, given its previous deadline, due. It
+// keeps the original phase, unless the caller woke so late that the next deadline has also passed.
 func nextTick(due, now election.Instant, interval time.Duration) election.Instant {
 	if next := due.Add(interval); next > now {
 		return next

@@ -62,7 +62,7 @@ type Difference struct {
 	// Here and There are the values on this node and on the neighbour. They never contain a
 	// password.
 	Here, There string
-	// Breaks means that the mismatch makes one router reject the other's adverts, so that both
+	// Breaks is true if the mismatch makes one router reject the other's adverts, so that both
 	// become Active.
 	Breaks bool
 	// Advice describes the consequence and how to fix it.

@@ -77,11 +77,13 @@ type (
 	// Received delivers an advert that Decode accepted and that arrived on the virtual router's
 	// interface and family. Its address slice is not retained.
 	//
-	// Self is the source address of local adverts to From, which breaks a tie between equal
-	// priorities. If Self is the zero address, the source from LinkUp is used. If it is unspecified
-	// (0.0.0.0 or ::), this host cannot send adverts to From, and From wins the tie. Unheard
-	// applies only to a Gate: it means that local adverts do not reach From, which therefore stays
-	// Active regardless of priority.
+	// From is the sender. Self is the source address of the adverts that this host sends to it, and
+	// breaks a tie between equal priorities. If Self is the zero netip.Addr, the source from LinkUp
+	// is used. If Self is 0.0.0.0 or ::, this host cannot send adverts to the sender, which then
+	// wins the tie.
+	//
+	// Unheard applies only to a Gate. If it is set, this host's adverts do not reach the sender,
+	// which therefore stays Active regardless of priority.
 	Received struct {
 		From    netip.Addr
 		Advert  Advert
@@ -154,7 +156,8 @@ type (
 	// Yield asks the caller to stop serving the VIPs immediately, because an external router
 	// outranks this node.
 	Yield struct{ To Rival }
-	// Resume reports that the Gate allows this node to serve the VIPs, again or for the first time.
+	// Resume reports that no router outside the cluster prevents this node from serving the VIPs. A
+	// Gate returns it whenever it starts to allow serving, including the first time.
 	Resume struct{}
 	// Alarm reports that an external router outranks this node, which keeps the VIPs because of
 	// PolicyHold. Both routers are then serving them. Alarm is returned once each time this
@@ -176,8 +179,8 @@ func (Changed) effect()       {}
 func (Refused) effect()       {}
 func (OwnerConflict) effect() {}
 
-// localAddr returns the local address that breaks a priority tie with the sender: Self if it is
-// set, and otherwise linkUp.
+// localAddr returns the local address that breaks a priority tie with the sender: ev.Self if it is
+// set, and otherwise linkUp, the source address from the last LinkUp event.
 func (ev *Received) localAddr(linkUp netip.Addr) netip.Addr {
 	if ev.Self.IsValid() {
 		return ev.Self.WithZone("")

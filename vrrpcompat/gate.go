@@ -32,9 +32,10 @@ type GateConfig struct {
 	Priority Priority
 	// Outranked is the reaction to an external router that outranks this node.
 	Outranked Policy
-	// Listen is how long a new Gate forbids serving, so that it can detect a router that is already
-	// Active before this node competes with it. One advert interval is enough unless an advert is
-	// lost. With zero, both may serve the VIPs until that router's next advert.
+	// Listen is how long a new Gate only listens for adverts before it allows this node to serve
+	// the VIPs, so that it can detect a router that is already Active. One advert interval is
+	// enough unless an advert is lost. With zero, both this node and that router might serve the
+	// VIPs until that router's next advert.
 	Listen time.Duration
 }
 
@@ -69,8 +70,9 @@ type Gate struct {
 	advertising    bool
 	listening      bool
 	listenUntil    election.Instant // end of the initial listening period
-	rivals         []rivalState     // current claims, at most maxRivals
-	conflict       conflictState
+	// External routers that currently outrank this node; at most maxRivals.
+	rivals   []rivalState
+	conflict conflictState
 }
 
 // A Rival is a router outside the cluster that outranks this node.
@@ -80,18 +82,20 @@ type Rival struct {
 	Interval Centis
 }
 
-// A rivalState tracks the claim of one Rival.
+// A rivalState tracks one external router's claim to the VIPs, which is in force while that
+// router's adverts outrank this node.
 type rivalState struct {
 	Rival
 	version   Version
 	firstSeen election.Instant // arrival of the first advert
 	lastSeen  election.Instant // arrival of the latest advert
-	expiresAt election.Instant // end of the claim
-	extended  bool             // the claim was already extended once after a process pause
+	expiresAt election.Instant // when the router stops counting as outranking this node
+	// expiresAt was already postponed once because this process was paused.
+	extended bool
 }
 
-// maxRivals limits the number of claims that a Gate tracks. More rivals than this indicate forged
-// adverts; the Gate then keeps the claims that expire last.
+// maxRivals limits how many external routers that outrank this node a Gate tracks. A larger number
+// indicates forged adverts; the Gate then keeps the entries that expire last.
 const maxRivals = 8
 
 // NewGate returns a Gate that knows of no external routers yet. If cfg is invalid, the error names
@@ -164,8 +168,9 @@ func (g *Gate) Step(now election.Instant, ev Event) []Effect {
 	return nil
 }
 
-// setClusterSources stores the source addresses of the cluster's other nodes and drops any claims
-// from them. Adverts of a node that has just joined may arrive before its address is known.
+// setClusterSources stores the source addresses of the cluster's other nodes, and removes those
+// addresses from the list of external routers. A node that has just joined can be on that list,
+// because its adverts may arrive before its address is known.
 func (g *Gate) setClusterSources(from []netip.Addr) []Effect {
 	g.clusterSources = g.clusterSources[:0]
 	for _, a := range from {
@@ -189,13 +194,14 @@ func (g *Gate) onAdvert(now election.Instant, ev Received) []Effect {
 		return g.onRelease(now, from)
 	case ev.Unheard, claim{a.Priority, from}.outranks(claim{g.cfg.Priority, self}):
 		return g.applyChange(func() { g.recordClaim(now, from, a) })
-	case g.advertising: // an outranked router is advertising while this node is Active
+	case g.advertising: // this node is Active and outranks the sender
 		return g.conflict.onLosingAdvert(now, g.cfg.Priority, g.cfg.Virtual.Interval, a.Interval)
 	}
 	return nil
 }
 
-// recordClaim starts or extends the claim of the router at from.
+// recordClaim records that the external router with the address from outranks this node, and starts
+// or restarts the timer after which that record expires.
 func (g *Gate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
 	i := slices.IndexFunc(g.rivals, func(r rivalState) bool { return r.From == from })
 	if i < 0 {
@@ -204,7 +210,7 @@ func (g *Gate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
 	}
 	r := &g.rivals[i]
 	if a.Version == V2 && r.version == V3 && now.Sub(r.lastSeen) < 2*r.Interval.Duration() {
-		return // version 2 copy of a version 3 advert (RFC 9568, section 8.4.2)
+		return // ignore the version 2 copy of a version 3 advert (RFC 9568, section 8.4.2)
 	}
 	*r = rivalState{
 		Rival: Rival{from, a.Priority, a.Interval}, version: a.Version, firstSeen: r.firstSeen,
@@ -212,8 +218,8 @@ func (g *Gate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
 	}
 }
 
-// allocRival returns the index in g.rivals for a new claim. If the table is full, it reuses the
-// entry that expires first.
+// allocRival returns the index in g.rivals at which to record another router that outranks this
+// node. If the table is full, it reuses the entry that expires first.
 func (g *Gate) allocRival() int {
 	if len(g.rivals) < maxRivals {
 		g.rivals = append(g.rivals, rivalState{})
@@ -259,15 +265,15 @@ func (g *Gate) onTick(now election.Instant) []Effect {
 	return out
 }
 
-// expiredDuringPause reports whether a claim expired while this process was paused and could not
-// receive adverts. The Gate then extends the claim by one interval and the Skew_Time, but only
-// once.
+// expiredDuringPause reports whether the entry for an external router expired more than one of its
+// intervals ago. That means that this process was paused and could not receive its adverts. The
+// Gate then extends the entry by one interval and the Skew_Time, but only once.
 func expiredDuringPause(r rivalState, now election.Instant) bool {
 	return !r.extended && now.Sub(r.expiresAt) > r.Interval.Duration()
 }
 
-// applyChange calls change and returns the effects of any resulting change to the Gate's verdict or
-// alarm state.
+// applyChange calls change and returns the Effect values that result: Yield or Resume if the result
+// of Allows changed, and Alarm or AlarmOver if the alarm state changed.
 func (g *Gate) applyChange(change func()) []Effect {
 	allowed, outranked := g.Allows(), len(g.rivals) > 0
 	change()
@@ -278,7 +284,8 @@ func (g *Gate) applyChange(change func()) []Effect {
 		} else {
 			out = append(out, AlarmOver{})
 			if g.advertising {
-				// Hosts and switches may still point to the other router.
+				// Announce the VIPs, because hosts and switches may still send their traffic to the
+				// external router.
 				out = append(out, Announce{})
 			}
 		}

@@ -47,8 +47,9 @@ type Router struct {
 	source   netip.Addr // zero if adverts cannot be sent
 	state    State
 
-	// In Backup, the down timer expires at timerStart plus the duration selected by wait. The
-	// deadline is computed on demand, so that a priority change takes effect immediately.
+	// In the Backup state, the down timer expires at timerStart plus the duration that the wait
+	// field selects. The deadline is computed on demand, so that a priority change takes effect
+	// immediately.
 	timerStart election.Instant
 	wait       waitKind
 	active     activeRouter
@@ -65,9 +66,10 @@ type Router struct {
 type activeRouter struct {
 	version  Version
 	interval Centis
-	// Version 2 adverts from v3From are ignored as copies of its version 3 adverts until v3Until,
-	// two intervals after the last of those. If the version 3 adverts stop, the version 2 ones thus
-	// count again before the down timer expires.
+	// v3From is the Active router that last sent a version 3 advert, and v3Until is two intervals
+	// after that advert. Until then, version 2 adverts from the same sender are ignored as copies.
+	// If the version 3 adverts stop, the version 2 ones thus count again before the down timer
+	// expires.
 	v3From  netip.Addr
 	v3Until election.Instant
 }
@@ -267,7 +269,7 @@ func (r *Router) onAdvert(now election.Instant, ev Received) []Effect {
 		return []Effect{Refused{from, reject}}
 	}
 	if a.Version == V2 && from == r.active.v3From && now < r.active.v3Until {
-		return nil // version 2 copy of a version 3 advert (RFC 9568, section 8.4.2)
+		return nil // ignore the version 2 copy of a version 3 advert (RFC 9568, section 8.4.2)
 	}
 	var out []Effect
 	if a.Priority == Owner && r.cfg.Priority == Owner {

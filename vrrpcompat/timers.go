@@ -40,16 +40,16 @@ func (v Version) EarliestClaim(p Priority, active Centis) time.Duration {
 	return v.DownInterval(p, active) - active.Duration()
 }
 
-// Outruns reports whether an external backup with priority p may take over the VIPs before a
-// failover within the cluster, which takes at most worst, has finished. A takeover at exactly that
-// instant counts.
+// Outruns reports whether an external backup with priority p could take over the VIPs before a
+// failover within the cluster has finished. worst is the maximum duration of that failover. A
+// takeover at the very instant that it finishes also counts.
 func (v Version) Outruns(p Priority, active Centis, worst time.Duration) bool {
 	return v.EarliestClaim(p, active) <= worst
 }
 
 // ShortestInterval returns the minimum advertisement interval at which no external backup takes
-// over during a failover that lasts worst. It returns false if even the version's maximum interval
-// is too short.
+// over during a failover within the cluster. worst is the maximum duration of that failover.
+// ShortestInterval returns false if even the version's maximum interval is too short.
 func (v Version) ShortestInterval(p Priority, worst time.Duration) (Centis, bool) {
 	step, longest := Centis(1), MaxCentis
 	if v == V2 {

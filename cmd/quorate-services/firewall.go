@@ -17,7 +17,7 @@ import (
 func rejectHostPorts(addrs []netip.Addr) error {
 	c := &nftables.Conn{}
 	t := &nftables.Table{Name: "quorate-services", Family: nftables.TableFamilyINet}
-	c.AddTable(t) // deleting a table that does not exist would fail
+	c.AddTable(t) // add the table first, because deleting one that does not exist would fail
 	c.DelTable(t)
 	if len(addrs) == 0 {
 		return c.Flush()
@@ -40,7 +40,8 @@ func rejectHostPorts(addrs []netip.Addr) error {
 			}
 		}
 		err := c.AddSet(f.set, nil)
-		// Netlink limits both the size of a message and the replies to a batch of messages.
+		// Add the addresses in chunks: netlink limits both the size of a message and the replies to
+		// a batch of messages.
 		for chunk := range slices.Chunk(all, 500) {
 			err = errors.Join(err, c.SetAddElements(f.set, chunk))
 		}

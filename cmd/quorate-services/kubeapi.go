@@ -79,7 +79,7 @@ func (s *kubeAPI) refreshMetalLB(ctx context.Context) (refreshed bool, err error
 	defer cancel()
 	next := map[string][]unstructured.Unstructured{}
 	for _, plural := range metalLBResources {
-		// Resource version 0 is cheap for the API server.
+		// Resource version 0 lets the API server answer from its cache, which is cheap.
 		list, err := s.dynamic.Resource(metalLBGroupVersion.WithResource(plural)).List(ctx, metav1.ListOptions{ResourceVersion: "0"})
 		if err == nil {
 			// Non-nil even if empty, to show that the resource is defined.

@@ -21,9 +21,10 @@ import (
 
 const maxPeers = 7 // the limit on peers in a configuration file
 
-// findDepartedMembers returns the node addresses of all members, and the members that are both
-// unreachable and unknown to Kubernetes. If a running member is unknown to Kubernetes, matching by
-// name or address may not work in this cluster at all, so no member is reported as departed.
+// findDepartedMembers returns the node addresses of all members, and the departed members: those
+// that are both unreachable and unknown to Kubernetes. It reports none as departed if a running
+// member is unknown to Kubernetes, because that suggests that members cannot be matched to
+// Kubernetes nodes by name or address in this cluster.
 func findDepartedMembers(st nodestatus.Status, nodes map[string]*corev1.Node) (addrs []string, gone []nodestatus.MemberStatus) {
 	unmatchedAlive := false
 	for _, m := range st.Members {

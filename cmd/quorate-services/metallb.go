@@ -120,7 +120,8 @@ func (a *l2Advertisement) applyToPools(specs []addressPool, pools []*pool, nodes
 		return err
 	}
 	scope := &announceScope{interfaces: a.Spec.Interfaces, services: sels[2]}
-	// With several interfaces, each node prefers the one in the VIP's subnet, if there is one.
+	// Unless exactly one interface is listed, add the empty name, which stands for the interface in
+	// the VIP's subnet. Each node prefers that interface if it has one.
 	if len(scope.interfaces) != 1 {
 		scope.interfaces = append(scope.interfaces, "")
 	}

@@ -98,7 +98,8 @@ func (q eventsQuery) filter(all []api.Event, now time.Time) []api.Event {
 const (
 	// reconnectInterval is the delay between retries while the daemon does not respond.
 	reconnectInterval = time.Second
-	// heldEventPollInterval is the delay between requests while an incomplete event is held back.
+	// heldEventPollInterval is the delay between requests while the output waits for an event that
+	// still lacks the new owner's report.
 	heldEventPollInterval = 500 * time.Millisecond
 )
 
@@ -143,7 +144,7 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 		}
 		disconnected = false
 		got.Events = q.filter(got.Events, time.Now())
-		if q.asJSON { // JSON consumers get every version of an event immediately
+		if q.asJSON { // JSON output prints an event at once, and again whenever it is updated
 			batch, f.After = got.Events, got.Index
 			continue
 		}

@@ -37,7 +37,7 @@ func newGuardCommand() *cobra.Command {
 			cfg, _ := config.Load(file)
 			// An error means that systemd is not listening.
 			ready := func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) }
-			// Also on failure, so that dependent units do not wait.
+			// Report readiness to systemd even on failure, so that dependent units do not wait.
 			defer ready()
 			l, err := guard.Load(file, cfg)
 			if err != nil {

@@ -34,7 +34,7 @@ type initOptions struct {
 	setup.Answers
 	file      string
 	joinToken string
-	witness   string // a witness token, or with --join "yes" to make this node a witness
+	witness   string // a witness token; with --join, the value "yes" makes this node a witness
 	invite    bool
 	undo      bool
 	tokenTTL  time.Duration
@@ -64,7 +64,8 @@ func newInitCommand() *cobra.Command {
 			"  quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 --witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq\n" +
 			"  quorate init --join 10.0.0.1:7952/H5xPpN5l9MTV4yCFGXzFcWlHRqKTrHpV --witness",
 		Args: func(cmd *cobra.Command, args []string) error {
-			// A token that contains spaces arrives as several arguments.
+			// Allow positional arguments here, because the shell splits a token that contains
+			// spaces into several.
 			if o.joinToken != "" || o.witness == witnessFlagNoValue {
 				return nil
 			}

@@ -47,8 +47,9 @@ func renderMembers(p *termui.Page, st nodestatus.Status) {
 		rows.Add(m.Name, m.Address, m.Role, termui.YesNo(m.Voter).Text, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(st, m)), applied, instance,
 			statustext.MemberLabels(st, m))
 	}
-	// The version summary is placed on the header line if it fits, which it always does in a pipe.
-	// Scripts written for earlier releases treat every later line as a node.
+	// Keep the version summary on the header line, because scripts written for earlier releases
+	// treat every later line as a node. It moves below the table only on a terminal that is too
+	// narrow, never in a pipe.
 	if head, _, _ := strings.Cut(termui.Screen{}.FormatTable(rows), "\n"); p.Width > 0 && len(head) > p.Width {
 		rows[0][len(rows[0])-1] = termui.Cell{}
 		defer p.Line("%s", versionSummary(st))

@@ -48,7 +48,8 @@ func newReleaseCommand() *cobra.Command {
 			"no second host answers, and the command fails and says what to do.",
 		Example: "  quorate release\n  quorate release --config /etc/quorate/quorate.yaml",
 		Args:    noArgs,
-		// Default to the configuration file, which is needed if the daemon is dead.
+		// Use the default configuration file if neither --socket nor --config is given. The file is
+		// needed to clean up after a dead daemon.
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("socket") || cmd.Flags().Changed("config") {
 				return nil
@@ -97,9 +98,9 @@ func mayExist(dir string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// releaseBlocklist removes the fence on a host whose configuration file is invalid or whose
-// data_dir is gone. The fence on such a host still enforces the persisted blocklist, and the
-// operator needs a way to remove it.
+// releaseBlocklist removes the fence (the BPF packet filter that enforces leases) on a host whose
+// configuration file is invalid or whose data_dir is gone. On such a host the fence still blocks
+// the VIPs in l, a list saved on disk, and the operator needs a way to remove it.
 func releaseBlocklist(cmd *cobra.Command, l guard.Blocklist, unguard bool) error {
 	g := fsm.Group{Name: "guarded"}
 	for _, a := range slices.Concat(l.Addresses, l.SpeaksFor) {

@@ -47,7 +47,8 @@ func newShadowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		// Hide the VIPs that the current failover software has configured.
+		// List the host's interfaces without the VIPs, which the failover software currently in use
+		// may have configured on them.
 		links := func(fsm.Document) ([]config.Link, error) {
 			hostLinks, err := preflight.Links(fsm.Document{})
 			vips := cfg.Document.Addrs()
@@ -89,7 +90,8 @@ var shadowNextSteps = formatNextSteps("next, if quorate would have had the group
 	"with vrrp.priority below keepalived's, so that nothing moves (docs/migrate.md, step 3)",
 	"systemctl disable --now keepalived && systemctl enable --now quorate", "quorate status", "quorate vrrp")
 
-// renderShadowReport renders the summary of a shadow run.
+// renderShadowReport renders the summary of `quorate shadow`, which shows what quorate would have
+// done without letting it serve any VIP.
 func renderShadowReport(p *termui.Page, r shadow.Report) {
 	mode := "cluster " + r.Cluster
 	if r.Election == nodestatus.ElectionVRRP {
@@ -153,7 +155,8 @@ func shadowTimeline(r shadow.Report, g shadow.GroupReport) []string {
 }
 
 // shadowOwnerName returns the display name of the owner that quorate would have chosen. An empty
-// node means no owner, or another router with election: vrrp.
+// node means that there is no owner or, under the setting `election: vrrp`, that another router is
+// the owner.
 func shadowOwnerName(r shadow.Report, node string) string {
 	if node == "" && r.Election == nodestatus.ElectionVRRP {
 		return "another router"

@@ -74,8 +74,8 @@ func newLink(cfg Config) *Link {
 // NewCaller returns a Client for a process that does not listen for connections.
 func NewCaller(cfg Config) *Client { return newLink(cfg).client }
 
-// Failed tells a node why another node's daemon is not running. Nodes of older versions reply with
-// a *RemoteError.
+// Failed tells the node at to why a daemon is not running, as described by f. Nodes of older
+// versions reply with a *RemoteError.
 func (c *Client) Failed(ctx context.Context, to Peer, f Failure) error {
 	return c.call(ctx, to, pathFailed, helloTimeout, f, &struct{}{})
 }
@@ -91,8 +91,8 @@ func (c *Client) Hello(ctx context.Context, to Peer) (election.Hello, error) {
 	return callTyped[election.Hello](ctx, c, to, pathHello, helloTimeout, struct{}{})
 }
 
-// Pledge asks a node for a bootstrap promise. A nil result means that the node has agreed and has
-// written the promise to disk.
+// Pledge asks a node to promise that it will join the new cluster described by p and no other. A
+// nil result means that the node has agreed and has written the promise to disk.
 func (c *Client) Pledge(ctx context.Context, to Peer, p election.Pledge) error {
 	return c.call(ctx, to, pathPledge, pledgeTimeout, p, &struct{}{})
 }
@@ -120,8 +120,8 @@ func (c *Client) Validate(ctx context.Context, to Peer, d fsm.Document) (Validat
 	return callTyped[Validation](ctx, c, to, pathValidate, validateTimeout, d)
 }
 
-// Doctor asks a node to take part in a doctor probe, and returns the node's result when the probe
-// is over. Nodes of older versions that lack this call reply with a *RemoteError.
+// Doctor asks a node to take part in a `quorate doctor` test, and returns the node's result when
+// the test is over. Nodes of older versions that lack this call reply with a *RemoteError.
 func (c *Client) Doctor(ctx context.Context, to Peer, request json.RawMessage) (json.RawMessage, error) {
 	return callTyped[json.RawMessage](ctx, c, to, pathDoctor, doctorTimeout, request)
 }
@@ -161,7 +161,8 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 		return fmt.Errorf("call %s of node %s: %w", path, to.Address, err)
 	}
 	id := c.link.cfg.Identity()
-	// Omit the ID, so that a separately formed cluster of the same name replies too.
+	// Omit the cluster ID, so that a node of a separately formed cluster with the same name replies
+	// instead of refusing the call.
 	if path == pathHello {
 		id.ClusterID = fsm.ClusterID{}
 	}

@@ -104,7 +104,8 @@ func (ks Keys) Credentials(id fsm.InstanceID) (c Credentials, err error) {
 	roots := x509.NewCertPool()
 	var ca *x509.Certificate
 	var caKey ed25519.PrivateKey
-	for _, k := range slices.Backward(ks) { // ends with the first key, which signs
+	// Backwards, so that ca ends up as the first key's, which signs.
+	for _, k := range slices.Backward(ks) {
 		if ca, caKey, err = k.deriveCA(); err != nil {
 			return c, fmt.Errorf("make the certificate authority: %w", err)
 		}

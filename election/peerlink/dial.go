@@ -10,9 +10,9 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// DialRaft opens a Raft stream to the node at an address and exchanges hello frames with it. If
-// expect is not zero, DialRaft fails unless the node is that instance. It times out after two
-// seconds.
+// DialRaft opens a Raft stream to the node at an address, and exchanges identities (hello frames)
+// with it. If expect is not zero, DialRaft fails unless the node is that instance. It times out
+// after two seconds.
 func (l *Link) DialRaft(ctx context.Context, to netip.AddrPort, expect fsm.InstanceID) (net.Conn, error) {
 	checkMemory := func(Memory) error { return nil }
 	if l.cfg.Recall != nil {
@@ -33,8 +33,9 @@ func (l *Link) DialGossip(ctx context.Context, to netip.AddrPort) (net.Conn, err
 	return l.dial(ctx, to, ProtocolGossip, nil)
 }
 
-// dial connects, performs the TLS handshake, and calls hello if it is not nil. It counts refusals
-// and logs them with a rate limit, so the caller need not log a *Refused.
+// dial connects and performs the TLS handshake. If hello is not nil, dial then calls it to exchange
+// identities with the peer. It counts refusals and logs them with a rate limit, so the caller need
+// not log a *Refused.
 func (l *Link) dial(ctx context.Context, to netip.AddrPort, protocol string, hello func(*tls.Conn) error) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()

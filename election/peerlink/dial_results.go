@@ -16,8 +16,8 @@ type dialResults struct {
 }
 
 // record stores the outcome of a connection; a nil err means success. identityChecked says whether
-// the peer has also verified this node's identity. A success without that check does not show that
-// the cluster name and instance are right, so it does not clear an earlier refusal of them.
+// the peer has also verified this node's cluster name and instance ID. A success without that check
+// does not clear an earlier refusal that was about the name or the ID.
 func (d *dialResults) record(to netip.AddrPort, err error, identityChecked bool) {
 	if errors.Is(err, context.Canceled) {
 		return // the caller cancelled, which says nothing about the address

@@ -22,8 +22,8 @@ type Identity struct {
 
 // A helloFrame identifies the sender of a Raft stream. Each side sends one before any Raft traffic.
 // An address may have passed to another machine, or a machine may have lost its disk but kept its
-// name, and Raft must not count the vote of such a node as that of the node it knows (lease.md,
-// section 3, wording 11).
+// name. Raft must not count such a node's vote as that of the original member (lease.md, section 3,
+// wording 11).
 //
 // The fields are sent in the order of declaration. All versions of the frame have the same size and
 // start with the same three fields.
@@ -36,9 +36,9 @@ type helloFrame struct {
 	Name      [MaxClusterName]byte // the cluster name, padded with zeros
 	ClusterID fsm.ClusterID        // zero before the cluster is formed
 	Instance  fsm.InstanceID       // the sender's instance ID
-	// Expects depends on the direction. From the dialling side it is the instance expected at the
-	// address, or zero for any. From the accepting side it is the encoded Memory, which earlier
-	// versions leave zero.
+	// Expects has two meanings. The dialling side sends the instance that it expects at the
+	// address, or zero for any. The accepting side sends its Raft term and last log index as an
+	// encoded Memory; earlier versions send zero.
 	Expects fsm.InstanceID
 }
 
@@ -67,7 +67,7 @@ var frameMagic = [4]byte([]byte("QRTE"))
 
 const frameVersion = 1
 
-// writeFrame sends a hello frame.
+// writeFrame sends this node's identity as a helloFrame.
 func (id Identity) writeFrame(w io.Writer, verdict Reason, expects fsm.InstanceID) error {
 	f := helloFrame{Magic: frameMagic, Version: frameVersion, Verdict: verdict, Length: byte(len(id.Cluster)), ClusterID: id.ClusterID, Instance: id.Instance, Expects: expects}
 	copy(f.Name[:], id.Cluster)
@@ -116,8 +116,8 @@ func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *Ref
 	return checkIdentity(local, Identity{string(f.Name[:f.Length]), f.ClusterID, f.Instance}, wanted, found)
 }
 
-// acceptHello performs the hello exchange on the accepting side: it reads a frame, checks it, and
-// replies.
+// acceptHello exchanges identities on the accepting side of a Raft stream: it reads the peer's
+// helloFrame, checks it, and replies with its own.
 func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, hasCert bool, admit func(fsm.InstanceID) bool, memory Memory) error {
 	f, err := readFrame(conn)
 	if err != nil {
@@ -132,15 +132,15 @@ func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, h
 			"this node gave its word to a cluster that instance %s is not of", f.Instance.Short())}
 	}
 	if refusal != nil {
-		// The peer is refused whether or not this arrives.
+		// A write error is ignored: the peer is refused whether or not it learns the reason.
 		_ = local.writeFrame(conn, refusal.Reason, memory.encode())
 		return refusal
 	}
 	return local.writeFrame(conn, 0, memory.encode())
 }
 
-// dialHello performs the hello exchange on the dialling side: it sends a frame, and reads and
-// checks the reply. It returns the peer's Memory.
+// dialHello exchanges identities on the dialling side of a Raft stream: it sends a helloFrame, then
+// reads and checks the reply. It returns the Raft term and last log index that the peer reported.
 func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.InstanceID, hasCert bool) (Memory, error) {
 	if err := local.writeFrame(conn, 0, expects); err != nil {
 		return Memory{}, fmt.Errorf("say hello: %w", err)

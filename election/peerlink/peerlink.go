@@ -35,8 +35,8 @@ const (
 )
 
 const (
-	// handshakeTimeout limits the TLS handshake and the hello exchange together, on both sides. A
-	// fully loaded node needs on the order of ten milliseconds.
+	// handshakeTimeout limits the TLS handshake and the identity exchange that follows it, together
+	// and on both sides. A fully loaded node needs on the order of ten milliseconds.
 	handshakeTimeout = 2 * time.Second
 	// deadPeerTimeout is how long the kernel waits for an unresponsive peer before it drops the
 	// connection.
@@ -59,18 +59,17 @@ type Config struct {
 	// Identity returns this node's identity. It is called for every connection, from any goroutine.
 	// The cluster ID may be zero at first and set later.
 	Identity func() Identity
-	// Admit reports whether to accept a Raft stream from an instance whose hello frame has passed
-	// all other checks. It is called from any goroutine. If Admit is nil, all instances are
-	// admitted.
+	// Admit reports whether to accept a Raft stream from an instance whose identity has passed all
+	// other checks. It is called from any goroutine. If Admit is nil, all instances are admitted.
 	Admit func(fsm.InstanceID) bool
 	// Memory returns the high-water mark of this node's Raft state, which is sent to nodes that
 	// open a Raft stream. If Memory is nil, zeros are sent.
 	Memory func() Memory
-	// Recall detects a rollback of a peer's disk. It is called before the peer is dialled for Raft,
-	// and returns a function that checks the Memory in the peer's reply. That function must return
-	// an error if the peer had reported a greater Memory before the dial began. Values reported
-	// during the dial may legitimately be newer than the reply. If Recall is nil, the check is
-	// skipped.
+	// Recall is used to detect that a peer's disk was restored from an earlier copy. It is called
+	// before the peer is dialled for Raft, and returns a function that checks the Raft term and log
+	// index (Memory) in the peer's reply. That function must return an error if the peer had
+	// reported higher values before the dial began. It must ignore values reported during the dial,
+	// which can legitimately be newer than the reply. If Recall is nil, the check is skipped.
 	Recall func(fsm.InstanceID) func(Memory) error
 	// UserAgent identifies the program to other nodes, for example "quorate/1.0.0". If it is empty,
 	// the default of net/http is sent.
@@ -136,7 +135,7 @@ func (l *Link) Address() netip.AddrPort {
 	return l.tcp.Addr().(*net.TCPAddr).AddrPort()
 }
 
-// Raft returns a listener for incoming Raft streams that have completed the hello exchange. Once it
+// Raft returns a listener for incoming Raft streams whose peer's identity has been checked. Once it
 // is closed, further streams are refused.
 func (l *Link) Raft() net.Listener { return l.raft }
 
@@ -204,7 +203,8 @@ func (l *Link) handleConn(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// handshake performs the TLS handshake on an accepted connection and, for Raft, the hello exchange.
+// handshake performs the TLS handshake on an accepted connection and, for a Raft stream, exchanges
+// identities with the peer.
 func (l *Link) handshake(ctx context.Context, conn net.Conn) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
@@ -227,8 +227,8 @@ func (l *Link) handshake(ctx context.Context, conn net.Conn) (*tls.Conn, error) 
 	})
 }
 
-// handshake performs the TLS handshake, registers the connection, and calls hello. On error it
-// closes the connection; any TLS alert has been sent by then.
+// handshake performs the TLS handshake, registers the connection, and calls hello to exchange
+// identities. On error it closes the connection; any TLS alert has been sent by then.
 func (c *trackedConn) handshake(ctx context.Context, secure *tls.Conn, hello func(tls.ConnectionState) error) error {
 	stop := context.AfterFunc(ctx, func() { c.Conn.Close() })
 	defer stop()

@@ -47,8 +47,8 @@ type Handlers interface {
 type Operator interface {
 	// Validate checks a proposed cluster configuration against this node's interfaces and files.
 	Validate(ctx context.Context, from fsm.InstanceID, d fsm.Document) (Validation, error)
-	// Doctor makes this node take part in a doctor probe, and returns its findings. The request and
-	// the reply are opaque to this package.
+	// Doctor makes this node take part in a `quorate doctor` test, and returns its findings. The
+	// request and the reply are opaque to this package.
 	Doctor(ctx context.Context, from fsm.InstanceID, question json.RawMessage) (json.RawMessage, error)
 	// Try makes this node perform its part of a fault drill. The request and the reply are opaque
 	// to this package.

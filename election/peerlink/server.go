@@ -112,7 +112,8 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxBodySize)
-		// A custom handler can reply without reading a large body from an untrusted caller.
+		// If h is an http.Handler, it serves the request itself. That lets it reply without reading
+		// a large body from an untrusted caller.
 		if custom, ok := h.(http.Handler); ok {
 			custom.ServeHTTP(w, r)
 			return
@@ -121,8 +122,7 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 	})
 }
 
-// checkRequest checks the caller's identity in the same way as the hello frame of a Raft stream is
-// checked.
+// checkRequest checks the caller's identity, by the same rules as for an incoming Raft stream.
 func (l *Link) checkRequest(r *http.Request) *Refused {
 	remote, expect, err := parseIdentityHeaders(r.Header)
 	if err != nil {

@@ -8,9 +8,10 @@ import (
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
-// A majority often stores an entry before a particular follower does, so a rejected commit
-// notification is retried quickly at first. If the follower's disk turns out to be slow, or the
-// follower does not reply, the interval grows to retryInterval.
+// An entry is often committed before a particular follower has stored it, and that follower then
+// rejects the commit notification. The notification is therefore retried quickly at first. If the
+// follower's disk turns out to be slow, or the follower does not reply, the interval grows to
+// retryInterval.
 const (
 	notifyFastAttempts = 60
 	notifyFastInterval = 5 * time.Millisecond
@@ -133,7 +134,8 @@ func (n *Node) runNotifier(id raft.ServerID) {
 			to, known = n.serverAddress(id) // the address can change between attempts
 			done      = !known || !n.trans.isLeaderInTerm(term)
 		)
-		// A witness may still be waiting for the entry itself.
+		// Do not notify a witness while log entries sent to it are unacknowledged: it may not have
+		// the committed entry yet.
 		if !done && (!n.isWitness(id) || n.peer(id).inflightFor() == 0) {
 			r, err = n.sendCommit(id, to, index, term)
 			done = err == nil && (r.Success || r.Term > term)
@@ -146,7 +148,8 @@ func (n *Node) runNotifier(id raft.ServerID) {
 			continue
 		}
 		pause := notifyFastInterval
-		// Pooled connections to the follower's previous run fail first.
+		// After a follower restarts, up to maxPool attempts fail on stale pooled connections, so
+		// those errors do not slow down the retries.
 		if err != nil && attempt > maxPool || attempt >= notifyFastAttempts {
 			pause = retryInterval
 		}

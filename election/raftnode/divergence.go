@@ -41,7 +41,7 @@ func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 				e.Index, own.Term, n.trans.DecodePeer(a.Addr), e.Term, n.stores.path)
 		}
 		if !same {
-			return nil // hashicorp/raft truncates the uncommitted entries
+			return nil // an uncommitted entry from another term, which hashicorp/raft will truncate
 		}
 	}
 	return nil

@@ -218,8 +218,9 @@ func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, expected ele
 }
 
 // changeMembership performs a configuration change and immediately notifies the followers that it
-// is committed. Until some node knows that, a lease also needs a majority of the previous voter set
-// (lease.md, V5), which could lack the leader's vote if the leader failed first.
+// is committed. Until some node knows of the commit, a lease also needs a majority of the previous
+// voter set (lease.md, V5). If the leader failed before telling the followers, that majority might
+// be unreachable without the leader's vote.
 func (n *Node) changeMembership(ctx context.Context, op string, call func() raft.IndexFuture) error {
 	term := n.openedTerm.Load()
 	err := runWithContext(ctx, func() error {

@@ -48,7 +48,8 @@ func (v *voterTracker) onStored(entries []*raft.Log) {
 // onDeleted records that entries were removed from the log.
 func (v *voterTracker) onDeleted(first, last uint64) {
 	v.update(func(t *election.VoterTrail) bool {
-		if last > v.snapshotIndex { // a truncation; compacted configurations stay in effect
+		// The log's tail was truncated; compaction, by contrast, keeps configurations in effect.
+		if last > v.snapshotIndex {
 			v.configs = slices.DeleteFunc(v.configs, func(i uint64) bool { return i >= first && i <= last })
 		}
 		return t.Deleted(first, last)
@@ -70,7 +71,8 @@ func (v *voterTracker) onSnapshot(meta raft.SnapshotMeta) {
 	})
 }
 
-// update modifies the trail with v.mu held, and calls onChange if the view has changed.
+// update applies change to the VoterTrail with v.mu held, and calls onChange if the resulting
+// VoterLog has changed.
 func (v *voterTracker) update(change func(*election.VoterTrail) bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -79,7 +81,7 @@ func (v *voterTracker) update(change func(*election.VoterTrail) bool) {
 	}
 }
 
-// attach sets the callback for changes and immediately calls it with the current view.
+// attach sets the callback for changes and immediately calls it with the current VoterLog.
 func (v *voterTracker) attach(onChange func(election.VoterLog)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -36,7 +36,8 @@ func Diff(a, b fsm.Document) string {
 // renderSections renders each section of d as a separate configuration file, keyed by the section's
 // path.
 func renderSections(d fsm.Document) map[string]string {
-	// MaxHold has no configuration key. It is the longest lease bound of all files applied so far.
+	// MaxHold has no configuration key. It is the longest lease plus grace period of all
+	// configuration files applied so far.
 	out := map[string]string{"lease": fmt.Sprintf("# the longest lease with the fence's grace that any node may have: %s\n", d.MaxHold)}
 	for _, g := range d.Groups {
 		out["vips."+g.Name] = string(config.RenderDocument(fsm.Document{Groups: []fsm.Group{g}}))

@@ -24,10 +24,11 @@ import (
 )
 
 const (
-	maxProbes          = 3               // maximum number of nodes that probe the VIP
-	peerQueryTimeout   = time.Second     // time limit for a simple request to another node
-	probeStartTimeout  = 3 * time.Second // time limit for the probes to receive steady replies
-	phaseReportTimeout = 2 * time.Second // time limit for the new owner to report its phases
+	maxProbes         = 3               // maximum number of nodes that probe the VIP
+	peerQueryTimeout  = time.Second     // time limit for a simple request to another node
+	probeStartTimeout = 3 * time.Second // time limit for the probes to receive steady replies
+	// Time limit for the new owner to report its failover timings (fsm.Phases).
+	phaseReportTimeout = 2 * time.Second
 )
 
 // A drillRun is the state of one failover drill, on the node that coordinates it.
@@ -349,7 +350,7 @@ func (t *drillRun) originalOwner(ctx context.Context) (m nodestatus.MemberStatus
 }
 
 // waitForOwnerEvent returns the group's first owner change since the fault, or nil. It waits up to
-// phaseReportTimeout for the event to include all phases.
+// phaseReportTimeout for the event to include the timings of all failover phases.
 func (t *drillRun) waitForOwnerEvent(ctx context.Context) (event *api.Event) {
 	ctx, cancel := context.WithTimeout(ctx, phaseReportTimeout)
 	defer cancel()
@@ -369,8 +370,8 @@ func (t *drillRun) waitForOwnerEvent(ctx context.Context) (event *api.Event) {
 	return event
 }
 
-// evaluateDrill returns the reasons why a drill failed, if any. The before argument is the group's
-// epoch before the fault.
+// evaluateDrill returns the reasons why a drill failed, if any. The before argument is the epoch
+// (log index) of the group's assignment before the fault.
 func evaluateDrill(r api.TryReport, before uint64) (failures []string) {
 	add := func(format string, args ...any) { failures = append(failures, fmt.Sprintf(format, args...)) }
 	switch {

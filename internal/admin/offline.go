@@ -38,8 +38,8 @@ func DiagnoseHost(ctx context.Context, cfg *config.Config, version string, reaso
 	}), nil
 }
 
-// hostFacts returns the facts that are available without a cluster, and the options for collecting
-// the remaining host facts.
+// hostFacts returns the doctor's information about this host that is available without a cluster,
+// and the options for collecting the rest.
 func hostFacts(cfg *config.Config, doc fsm.Document, version string, k *kernel.Kernel) (*doctor.Facts, collect.Options) {
 	f := &doctor.Facts{Name: cfg.Node, Version: version, Role: fsm.Member.String()}
 	var opts collect.Options

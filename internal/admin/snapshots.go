@@ -20,10 +20,11 @@ func (n Commands) Snapshot(context.Context) (none api.Snapshot, err error) {
 	return api.TakeSnapshot(st, n.Config.Node, time.Now())
 }
 
-// sanitizeSnapshotDocument returns the configuration outside named parts, after rendering it as a
-// file and parsing it again. A user who may restore a snapshot may also have edited it, so a
-// snapshot must not be able to express more than a configuration file can. The lease bound does not
-// come from the file and is left unchanged.
+// sanitizeSnapshotDocument renders the unnamed part of a snapshot's configuration as a
+// configuration file, parses that file, and returns the result. A user who is allowed to restore a
+// snapshot could also have edited it, so a snapshot must not be able to express more than a
+// configuration file can. MaxHold (the limit on lease plus grace period) does not come from the
+// file and is left unchanged.
 func sanitizeSnapshotDocument(doc fsm.Document) (fsm.Document, error) {
 	out, err := config.ParseDocument("the snapshot's document", config.RenderDocument(doc.Only("")))
 	if err != nil {

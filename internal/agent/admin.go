@@ -15,7 +15,8 @@ var errMoveUnsupported = errors.New("election: vrrp has no moves: each router de
 	"that holds the group has another take it, and the file's vrrp.priority and preempt say which one; with election: raft groups can be moved")
 
 // Move makes a node the owner of a group and returns once the assignment is committed. The node
-// opens the group only after the previous owner has released it; use Status to follow the progress.
+// starts serving the group only after the previous owner has released it; use Status to follow the
+// progress.
 func (a *Agent) Move(ctx context.Context, group, node string) error {
 	if a.cluster == nil {
 		return errMoveUnsupported
@@ -62,7 +63,8 @@ func (a *Agent) runCommand(ctx context.Context, validate func() (fsm.Command, er
 	return a.Commit(ctx, cmd)
 }
 
-// errUndecided replaces the result of a validation that ran on incomplete information.
+// errUndecided is returned instead of a validation's result if this node did not yet know enough
+// about the cluster for that result to be reliable.
 var errUndecided = errors.New("this node does not know enough yet")
 
 // validateWhenReady runs validate in the event loop, retrying until this node has enough
@@ -97,7 +99,7 @@ func queryCluster[T any](ctx context.Context, a *Agent, f func() (T, error)) (ze
 		err error
 	}
 	got, err := query(ctx, a, func() outcome {
-		// Advance the core's clock, so that f does not see the time of the last event.
+		// Advance the core's clock, so that f sees the current time and not that of the last event.
 		a.step(a.eventTime(), core.TimerFired{})
 		out, err := f()
 		return outcome{out, err}

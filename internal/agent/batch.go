@@ -34,7 +34,8 @@ func (b *batch[E]) start() []E {
 	return b.jobs
 }
 
-// submitHost queues a job for the host worker, behind all earlier jobs, and ends the current batch.
+// submitHost queues a job, behind all earlier jobs, for the host worker (the goroutine that
+// configures the kernel). Later operations start a new batch.
 func (a *Agent) submitHost(job func()) {
 	a.hostBatch = nil
 	a.cfg.Executor.SubmitHost(job)

@@ -15,9 +15,9 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// lifetime returns the address lifetime to give to the kernel. With a BPF fence it is
-// backstopLifetime. Otherwise it is a whole number of seconds that expires before the deadline even
-// on a slowed clock, or zero if too little time is left.
+// lifetime returns the address lifetime to give to the kernel. If the BPF fence enforces the lease,
+// it is the constant backstopLifetime. Otherwise it is a whole number of seconds that expires
+// before the lease deadline even if the clock is being slewed, or zero if too little time is left.
 func (a *Agent) lifetime(until election.Instant) time.Duration {
 	if !a.cfg.Core.LifetimeFence {
 		return backstopLifetime
@@ -25,8 +25,9 @@ func (a *Agent) lifetime(until election.Instant) time.Duration {
 	return clock.ShortenForSlew(until.Sub(a.cfg.Now())).Truncate(time.Second)
 }
 
-// install adds the resources to the host. With fence: lifetime it recomputes the lifetime for each
-// address, because the kernel counts from the moment at which it processes that address.
+// install adds addresses, routes and rules to the host. If address lifetimes enforce the lease
+// ("fence: lifetime"), it recomputes the lifetime for each address, because the kernel counts from
+// the moment at which it processes that address.
 func (a *Agent) install(r core.Resources, until election.Instant) error {
 	if r.IsEmpty() {
 		return nil
@@ -54,7 +55,8 @@ func (a *Agent) install(r core.Resources, until election.Instant) error {
 	return nil
 }
 
-// A hostOp is a core.Ensure plus a clock reading taken after the preceding fence writes.
+// A hostOp is a request to add or remove addresses, routes and rules (core.Ensure), plus a time by
+// which all earlier updates of the BPF fence were complete.
 type hostOp struct {
 	core.Ensure
 	fenceWrittenAt election.Instant
@@ -77,9 +79,11 @@ func (a *Agent) runHostOps(ops []hostOp) {
 			merged.Addrs, merged.Remove.Addrs = append(merged.Addrs, op.Addrs...), append(merged.Remove.Addrs, op.Remove.Addrs...)
 		}
 	}
-	separately := a.cfg.Core.LifetimeFence // each lifetime has its own deadline
+	// Do not merge: each group's address lifetime depends on its own lease deadline.
+	separately := a.cfg.Core.LifetimeFence
 	if ops[0].isRemoveOnly() {
-		separately = a.cfg.Standalone != nil // each group's connections are reset first
+		// Do not merge: a standalone node resets each group's connections before the removal.
+		separately = a.cfg.Standalone != nil
 	}
 	mergedOK := len(ops) > 1 && !separately && a.ensure(hostOp{Ensure: merged}).Err == nil
 	for _, op := range ops {
@@ -89,8 +93,8 @@ func (a *Agent) runHostOps(ops []hostOp) {
 			a.postEnsureResult(op, a.ensure(op))
 		}
 	}
-	// Prepare can be slow, so it runs last: the core announces the groups only after it receives
-	// their results.
+	// Setting up the connection relay (keep_connections) can be slow, so it runs last. Otherwise it
+	// would delay the results above, which the core needs before it announces the VIPs.
 	if op, relays := slicesx.Find(ops, func(op hostOp) bool { return op.RelayFor > 0 && len(op.Addrs) > 0 }); relays && a.cfg.Relay != nil {
 		a.warnIfRelayFailed(op.Group, a.cfg.Relay.Prepare())
 	}
@@ -98,7 +102,8 @@ func (a *Agent) runHostOps(ops []hostOp) {
 
 // ensure removes the unwanted resources of an operation and then installs the wanted ones.
 func (a *Agent) ensure(op hostOp) (res core.EnsureResult) {
-	// In a cluster the reset happens later, with the fence closed.
+	// A standalone node resets TCP connections before it removes the addresses. A cluster node does
+	// so in postEnsureResult, while the fence blocks the VIPs.
 	if a.cfg.Standalone != nil && op.ResetConns && len(op.Remove.Addrs) > 0 {
 		a.resetConns(op.Group, core.ZonedAddrs(op.Remove.Addrs))
 	}
@@ -129,9 +134,10 @@ func (a *Agent) warnIfRelayFailed(group string, err error) {
 	}
 }
 
-// postEnsureResult reports the result of an operation to the core. For the removal of a group,
-// whose fence is already closed, the report waits until the queued announcements have been sent or
-// dropped. A frame sent after the report could arrive after the next owner's announcements.
+// postEnsureResult reports the result of an operation to the core. If the operation removed a
+// group, whose VIPs the fence already blocks, the report is delayed until the queued announcements
+// have been sent or dropped. Otherwise one of them could arrive after the next owner's
+// announcements.
 func (a *Agent) postEnsureResult(op hostOp, res core.EnsureResult) {
 	res.Group, res.Gen, res.FenceClosedAt = op.Group, op.Gen, op.fenceWrittenAt
 	if op.ResetConns && res.Err == nil {

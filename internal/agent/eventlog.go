@@ -25,16 +25,18 @@ const idleAfter = 2 * time.Second
 
 const timeFormat = "2006-01-02 15:04:05.000000 "
 
-// An eventLog keeps the most recent events and the effects of each. Entries are formatted
-// immediately rather than on demand, because the core may later modify the data that an event or
-// effect refers to, and retaining old cluster states would take too much memory.
+// An eventLog keeps the core's most recent events and the effects (actions) that each produced.
+// Entries are formatted immediately rather than on demand, because the core may later modify the
+// data that an event or effect refers to, and retaining old cluster states would take too much
+// memory.
 //
 // Lease datagrams arrive many times a second. Routine events are therefore confined to half of the
 // capacity, so that they cannot evict notable ones.
 type eventLog struct {
 	maxEntries int
 	wallTime   func() time.Time
-	// lifetimeFence is set with fence: lifetime, where every renewal causes a host operation.
+	// lifetimeFence is true if address lifetimes enforce the lease ("fence: lifetime"). Every
+	// renewal then updates the host's addresses.
 	lifetimeFence bool
 	lastNotable   election.Instant // time of the last event that was not routine
 	idle          bool             // lastNotable is more than idleAfter ago

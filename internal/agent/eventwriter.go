@@ -29,8 +29,8 @@ type eventWriter struct {
 	limit int // length of text at which output is truncated
 	now   election.Instant
 	state *fsm.State // used to look up node names
-	// brief prints only the names of renewals, replies and their effects. Printing their fields
-	// would add 10% to the cost of an idle node.
+	// If brief is set, lease renewals, their replies and the resulting effects are printed by name
+	// only. Printing their fields would add 10% to the cost of an idle node.
 	brief bool
 }
 
@@ -124,7 +124,7 @@ func (w *eventWriter) writeApplied(s *fsm.State) {
 	w.state = s
 	w.add("Applied Index=", strconv.FormatUint(s.Index, 10), " Revision=", strconv.FormatUint(s.Document.Revision, 10), "\n")
 	if prev == nil {
-		return // the history of the first state predates this process
+		return // this is the first state since startup, so its history events are not new
 	}
 	for _, e := range s.Events {
 		if max(e.Index, e.Updated) > prev.Index && len(w.text) < w.limit {
@@ -138,7 +138,7 @@ type fieldInfo struct {
 	index            int
 	name             string
 	embedded         bool // the fields of the embedded struct are inlined
-	secret, showZero bool // showZero: at the top level, the zero value is printed too
+	secret, showZero bool // if showZero is set, a top-level field is printed even if it is zero
 }
 
 // fieldCache maps each type to its exported fields, because looking them up by reflection is slower
@@ -200,7 +200,7 @@ func (w *eventWriter) writeValue(v reflect.Value) {
 			w.add(fmt.Sprintf("%+.6fs", x.Sub(w.now).Seconds()))
 		}
 	case election.Stamp:
-		w.add(x.At.String()) // on the sender's clock
+		w.add(x.At.String()) // the timestamp is relative to the sender's clock
 	case core.LogLevel:
 		w.add(slogLevels[x].String())
 	case fsm.InstanceID:

@@ -5,10 +5,10 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// RunOnce runs one iteration of the event loop. It processes the mailboxes or, if timerFired is
-// set, the urgent events and due timers. It returns the time of the next iteration if no event is
-// posted first. RunOnce is for callers that drive the agent without Run, and must not be called
-// concurrently.
+// RunOnce runs one iteration of the event loop. If timerFired is set, it processes the urgent
+// events and the due timers; otherwise it processes all queued events. It returns when the next
+// iteration is due if no event is posted first. RunOnce is for callers that drive the agent without
+// Run, and must not be called concurrently.
 func (a *Agent) RunOnce(timerFired bool) (wake election.Instant) {
 	if timerFired {
 		a.runTimers()
@@ -28,7 +28,7 @@ func (a *Agent) finishIteration() election.Instant {
 // appears unreachable only because its datagram is still in the mailbox.
 func (a *Agent) runTimers() {
 	a.handleUrgent()
-	// Otherwise the timer fired early.
+	// The timer can fire early, so check that the wakeup is really due.
 	if now := a.cfg.Now(); !a.done && now >= a.core.NextWakeup() {
 		a.step(now, core.TimerFired{})
 	}
@@ -84,8 +84,8 @@ func (a *Agent) handleItem(item any) {
 	}
 }
 
-// eventTime returns the timestamp for an event. It must be called after the event is dequeued,
-// because an earlier clock reading would make a voter's lease record too short.
+// eventTime returns the timestamp for an event. It must be called after the event is dequeued: with
+// an earlier clock reading, a voter would consider a lease that it confirms to expire too soon.
 //
 //quorate:rule clock-read-after
 func (a *Agent) eventTime() election.Instant { return a.cfg.Now() }

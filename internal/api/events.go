@@ -26,12 +26,15 @@ type Events struct {
 }
 
 // An Event is one entry in the cluster's history. Fields that do not apply to its kind are omitted.
-// A client that follows the history receives an owner event twice, with the same group and index:
-// once immediately, and again when the new owner has reported all phases.
+// A client that follows the history receives each owner change twice, with the same group and
+// index: once immediately, and again when the new owner has reported the duration of each failover
+// phase.
 type Event struct {
-	// The Raft log index; for an owner change this is also the new epoch.
+	// The Raft log index. For an owner change it is also the group's new epoch, the number that
+	// identifies the assignment.
 	Index uint64 `json:"index"`
-	// the log index of the latest report that added details, such as the phases
+	// the log index of the latest update to this event, such as the addition of the failover phase
+	// durations
 	Updated uint64    `json:"updated,omitempty"`
 	At      time.Time `json:"at"` // the wall-clock time on the node that proposed the change
 	// the kind of event: owner, document, drain, undrain, joined, changed, removed, leader, formed
@@ -60,10 +63,11 @@ type Event struct {
 type Phases struct {
 	// The time from the last contact with the previous owner until it was declared lost.
 	DetectedMS float64 `json:"detected_ms"`
-	// the time from then until a new owner was assigned, including any leader election
+	// the time from declaring the previous owner lost until a new owner was assigned, including any
+	// leader election
 	ElectedMS float64 `json:"elected_ms"`
-	// the time from then until a majority confirmed that all other leases had expired; like the
-	// next two fields, absent until the new owner has reported
+	// the time from the assignment until a majority confirmed that all other leases had expired;
+	// like the next two fields, absent until the new owner has reported
 	WaitedMS *float64 `json:"waited_ms,omitempty"`
 	// The time taken to add the VIPs to the host.
 	BoundMS *float64 `json:"bound_ms,omitempty"`

@@ -18,8 +18,8 @@ const (
 	// liveInterval is the time between updates to a viewer. It is short enough to show leases
 	// counting down.
 	liveInterval = 200 * time.Millisecond
-	// liveStatusInterval is the maximum time between full status messages. In between, a viewer
-	// receives only lease updates unless there are new events.
+	// liveStatusInterval is the maximum time between full status messages on /v1/live. In between,
+	// a client receives only lease updates unless there are new events.
 	liveStatusInterval = time.Second
 	// liveWriteTimeout is the time limit for writing one message to a viewer.
 	liveWriteTimeout = 10 * time.Second
@@ -141,7 +141,8 @@ func (v *viewer) sendEvents() error {
 		v.lastEventsError, v.index = err.Error(), 0
 		return v.send("events", errorResponse{v.lastEventsError})
 	}
-	if e.Index < v.index { // the viewer's index belongs to a different cluster
+	// The client is ahead of the log, so its index must come from a different cluster.
+	if e.Index < v.index {
 		v.index = 0
 		return v.sendEvents()
 	}

@@ -58,7 +58,8 @@ func (h *handler) mux() http.Handler {
 	mux.HandleFunc("/", notFound)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(VersionHeader, h.opts.Version)
-		if r.URL.Path != path.Clean(r.URL.Path) { // ServeMux would redirect this path
+		// Respond with 404 to an unclean path, which ServeMux would redirect.
+		if r.URL.Path != path.Clean(r.URL.Path) {
 			notFound(w, r)
 			return
 		}

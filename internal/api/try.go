@@ -18,8 +18,9 @@ const (
 	DefaultTryDuration = 10 * time.Second
 )
 
-// tryOverhead is the time allowed for a drill in addition to the observation. It covers querying
-// the other nodes beforehand, and waiting for the complete event afterwards.
+// tryOverhead is the time allowed for a failover drill in addition to observing the VIP. It covers
+// querying the other nodes beforehand, and waiting afterwards for the failover's timings to appear
+// in the history.
 const tryOverhead = 8 * time.Second
 
 // A TryRequest is the body of POST /v1/try, which runs a failover drill. The response is a
@@ -30,7 +31,8 @@ type TryRequest struct {
 	// node To, or to the next candidate if To is empty.
 	Kill bool   `json:"kill,omitempty"`
 	To   string `json:"to,omitempty"`
-	// The group's epoch in the plan that the user confirmed; 0 means the current one.
+	// The group's epoch (the log index of its owner assignment) in the plan that the user
+	// confirmed; 0 means the current one.
 	ExpectedEpoch uint64 `json:"seen,omitempty"`
 	// The maximum observation time; 0 means DefaultTryDuration.
 	DurationMS int64 `json:"for_ms,omitempty"`
@@ -81,8 +83,8 @@ type TryPlan struct {
 	Objections []string `json:"against,omitempty"`
 }
 
-// A TryReport is the result of a failover drill. For a dry run, only the plan and the epoch are
-// set.
+// A TryReport is the result of a failover drill. For a dry run, only the plan and the Epoch field
+// are set.
 type TryReport struct {
 	TryPlan
 	// True if the impact of the fault stayed within the configured limits.
@@ -93,7 +95,7 @@ type TryReport struct {
 	Probe string `json:"probe,omitempty"`
 	drill.Analysis
 	NewOwner string `json:"new_owner,omitempty"` // the owner after the fault
-	// The log index of the entry that assigned that owner.
+	// The log index of the entry that assigned the group to its owner.
 	Epoch uint64 `json:"epoch"`
 	// True if the killed daemon restarted before another node took over.
 	OwnerRecovered bool `json:"kept,omitempty"`

@@ -12,7 +12,7 @@ import (
 const Root = "root"
 
 // IsPrivileged reports whether username is root or the daemon's own user. Other users with access
-// to the socket must not be able to gain their privileges.
+// to the socket must not be able to gain the privileges of these two.
 func IsPrivileged(username string) bool {
 	if username == Root {
 		return true

@@ -80,8 +80,9 @@ func (b addressBook) save(nodes []netip.AddrPort, cluster, key string) error {
 	return durable.Replace(string(b), append(text, '\n'), 0o600)
 }
 
-// updateAddressBook saves the current node addresses. If this cluster is superseded, it saves those
-// of the winning cluster instead, because no node should rejoin a superseded cluster.
+// updateAddressBook saves the current node addresses. If this cluster has yielded to a duplicate
+// with the same name and key, it saves the duplicate's addresses instead, because no node should
+// rejoin the cluster that yielded.
 func (n *Member) updateAddressBook() {
 	st := n.raft.State()
 	_, isMember := st.Nodes[n.self.ID]
@@ -90,7 +91,7 @@ func (n *Member) updateAddressBook() {
 		addrs, isMember = sortedAddresses(s.Nodes), len(s.Nodes) > 0
 	}
 	if !isMember {
-		return // not a member yet or any more; keep the old entry, which leads to the cluster
+		return // not a member; keep the saved addresses so that the node can still find the cluster
 	}
 	// A shared witness cannot help to find the other nodes.
 	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == n.witness.addr() })

@@ -22,7 +22,8 @@ const (
 // A foreignPeerSet holds the addresses of nodes that use this cluster's name and key but are not in
 // the same cluster as this node.
 type foreignPeerSet struct {
-	leaderSeen syncx.Signal // signalled by a renewal from a possible leader of another cluster
+	// Signalled when a lease renewal arrives from a node that may lead another cluster.
+	leaderSeen syncx.Signal
 	mu         sync.Mutex
 	addrs      []netip.AddrPort
 }

@@ -2,8 +2,9 @@ package cluster
 
 import "github.com/quorate/quorate/election/raftnode"
 
-// logOwnerChange logs each move of a group to this node once its event is complete, which takes a
-// report from both the leader and the new owner.
+// logOwnerChange logs each move of a group to this node. It waits until the move's entry in the
+// replicated event history is complete, which takes a report from both the leader and the new
+// owner.
 func (n *Member) logOwnerChange(a raftnode.Applied) {
 	if a.Command.Report == nil || a.State.Index <= n.raft.AtStart().LastCommand {
 		return

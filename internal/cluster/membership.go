@@ -81,9 +81,9 @@ func forEachPeer(all []netip.AddrPort, own netip.AddrPort, fn func(netip.AddrPor
 	wg.Wait()
 }
 
-// wasDroppedByRecovery reports whether the node at addr belongs to a cluster that was recovered
-// from this node's cluster without this node. A recovered cluster has a new ID, so it rejects this
-// node's join requests.
+// wasDroppedByRecovery reports whether `quorate recover` rebuilt this node's cluster without this
+// node, judging by the reply of the node at addr. The rebuilt cluster has a new ID, so it rejects
+// this node's join requests.
 func (n *Member) wasDroppedByRecovery(ctx context.Context, addr netip.AddrPort) bool {
 	h, err := bootstrapClient{n}.Hello(ctx, addr)
 	return err == nil && slices.ContainsFunc(h.Removed, func(m fsm.Node) bool { return m.ID == n.self.ID })
@@ -139,9 +139,10 @@ func (n *Member) handleJoin(ctx context.Context, node fsm.Node) error {
 	return n.agent.Join(ctx, node)
 }
 
-// isBenignNameClash reports whether c is a name clash that should be ignored, because one of the
-// two nodes has been removed and only lingers in gossip. A node that has not joined yet cannot know
-// this, so it ignores all name clashes; a real one makes its join request fail.
+// isBenignNameClash reports whether c is a clash of two node names that should be ignored, because
+// one of the nodes has been removed and only lingers in gossip. A node that has not joined yet does
+// not know which nodes were removed, so it ignores all name clashes; a real clash makes its join
+// request fail.
 func (n *Member) isBenignNameClash(c gossip.Change) bool {
 	st := n.raft.State()
 	_, member := st.Retired[c.Member.Instance]

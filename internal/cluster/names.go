@@ -39,8 +39,8 @@ func (n *Member) describeClashes() (out []string) {
 // node, and for each name in speaksFor (this node's `speaks_for`) that matches no group. This
 // cannot be checked when a file is loaded, because nodes can join later and hosts can be renamed.
 //
-// A removed node is reported only if its priority is 0, because its host may have rejoined under a
-// different name and would no longer be excluded.
+// The name of a removed node is reported only if its priority is 0. That priority bars a node from
+// owning the group, and it would no longer apply if the host has rejoined under a different name.
 func describeUnknownNames(st *fsm.State, speaksFor []string) (out []string) {
 	for _, name := range speaksFor {
 		if _, ok := st.Document.Group(name); !ok && st.Document.Revision > 0 {

@@ -21,17 +21,18 @@ import (
 const (
 	// duplicateCheckInterval is the minimum time between checks for a duplicate cluster.
 	duplicateCheckInterval = 250 * time.Millisecond
-	// duplicateQueryTimeout is the time limit for one round of Hello calls during a check.
+	// duplicateQueryTimeout is the time limit for one round of Hello RPCs, which ask other nodes to
+	// describe themselves, during a check for a duplicate cluster.
 	duplicateQueryTimeout = 500 * time.Millisecond
 )
 
 // A duplicateDetector detects other clusters with the same name and key as this one, and decides
-// whether one of them supersedes this cluster.
+// whether this cluster is superseded: whether it must yield to one of them and stop holding VIPs.
 type duplicateDetector struct{ *Member }
 
-// watch checks whether this cluster is superseded each time it is triggered, until ctx is done.
-// Datagrams and gossip only trigger a check and are not used as evidence, because they could be
-// replayed.
+// watch waits for triggers until ctx is done, and on each one checks whether this cluster must
+// yield to a duplicate with the same name and key. Datagrams and gossip only trigger a check and
+// are not used as evidence, because they could be replayed.
 func (n duplicateDetector) watch(ctx context.Context) error {
 	for {
 		select {
@@ -52,9 +53,10 @@ func (n duplicateDetector) watch(ctx context.Context) error {
 	}
 }
 
-// triggerIfNeeded triggers a check if gossip shows members of another cluster, which may not know
-// this node's address and so would not send it renewals. It also triggers one while this node is
-// superseded, because the rest of its cluster may have resumed.
+// triggerIfNeeded triggers a check for a duplicate cluster in two cases. One is that gossip shows
+// members of another cluster: they might not know this node's address, so no lease renewal from
+// them would trigger the check. The other is that this node has yielded to a duplicate, because the
+// rest of its cluster may have resumed service since.
 func (n duplicateDetector) triggerIfNeeded() {
 	if st := n.raft.State(); st.Formed() && (n.supersededBy.Load() != nil || len(n.otherClusterAddrs(st.Cluster)) > 0) {
 		n.foreignPeers.leaderSeen.Notify()
@@ -99,15 +101,16 @@ func (n duplicateDetector) evaluate(ctx context.Context) {
 	case winner != nil && !superseded:
 		n.setSuperseded(&raftnode.Superior{Cluster: winner.ClusterID, Nodes: winner.Members, Leader: winner.Node})
 	case winner == nil && turns%2 == 1:
-		return // there is no other cluster to defer to
+		// An odd count means that this cluster has yielded, but no cluster to yield to was found.
+		return
 	case winner == nil && superseded:
 		n.setSuperseded(nil)
 	}
 	n.supersedeCount.Store(uint64(turns))
 }
 
-// collectHellos calls Hello concurrently on addrs and returns the replies. It skips this node and
-// the nodes whose replies are already in asked.
+// collectHellos concurrently asks the nodes at addrs to describe themselves (the Hello RPC) and
+// returns the replies. It skips this node and the nodes whose replies are already in asked.
 func (n duplicateDetector) collectHellos(ctx context.Context, addrs []netip.AddrPort, asked []election.Hello) (out []election.Hello) {
 	ctx, cancel := context.WithTimeout(ctx, duplicateQueryTimeout)
 	defer cancel()
@@ -127,8 +130,9 @@ func (n duplicateDetector) collectHellos(ctx context.Context, addrs []netip.Addr
 	return out
 }
 
-// localHello returns this node's reply to a Hello call. A superseded node lists the nodes of the
-// winning cluster, so that the rest of its own cluster can find them.
+// localHello returns this node's description of itself, the reply to a Hello RPC. A node that has
+// yielded to a duplicate cluster lists that cluster's nodes, so that the rest of its own cluster
+// can find them.
 func (n *Member) localHello(ctx context.Context) (election.Hello, error) {
 	h := n.bootstrapper.Hello()
 	if s := n.supersededBy.Load(); s != nil {
@@ -142,10 +146,12 @@ func (n *Member) localHello(ctx context.Context) (election.Hello, error) {
 	return h, err
 }
 
-// restoreSuperseded restores the superseded state that a previous run saved.
+// restoreSuperseded makes this node yield to a duplicate cluster again if the previous run saved
+// that it had done so.
 func (n duplicateDetector) restoreSuperseded() {
 	s, err := n.dir.Superior()
-	// The file exists only on a superseded node, so it counts even if it is unreadable.
+	// The file exists only if this node has yielded to a duplicate cluster, so keep yielding even
+	// if it is unreadable.
 	if err != nil {
 		n.log.Error("this node's cluster stands back for another, and it cannot be read for which", "error", err)
 		s = &raftnode.Superior{}
@@ -156,8 +162,9 @@ func (n duplicateDetector) restoreSuperseded() {
 	}
 }
 
-// setSuperseded marks this cluster as superseded by s, and saves that across restarts. A superseded
-// node holds no VIPs and confirms no leases. A nil s clears the state.
+// setSuperseded makes this node yield to s, a duplicate cluster with the same name and key, and
+// saves that across restarts. The node then holds no VIPs and confirms no leases. A nil s clears
+// the state.
 func (n duplicateDetector) setSuperseded(s *raftnode.Superior) {
 	n.supersededBy.Store(s)
 	var cause error
@@ -167,7 +174,8 @@ func (n duplicateDetector) setSuperseded(s *raftnode.Superior) {
 		write = func() error { return n.dir.SetSuperior(*s) }
 	}
 	n.agent.Post(core.Superseded{Err: cause})
-	// The metadata now names the winning cluster, which prompts the other nodes to check too.
+	// The gossip metadata names the cluster that this node has yielded to, which prompts the other
+	// nodes to check for a duplicate too.
 	n.publishMeta("that this cluster stands back")
 	if err := write(); err != nil {
 		n.log.Warn("cannot write down whether this cluster stands back: after a restart it is found out anew", "error", err)
@@ -179,7 +187,8 @@ func (n duplicateDetector) reason(s raftnode.Superior) string {
 		cmp.Or(s.Leader.Name, "a node that is not known"), s.Leader.Address)
 }
 
-// remedy returns the steps that an operator must take for this node to join the winning cluster.
+// remedy returns the steps that an operator must take for this node to join s, the duplicate
+// cluster that it has yielded to.
 func (n duplicateDetector) remedy(s raftnode.Superior) string {
 	var steps []string
 	for _, m := range s.Nodes {

@@ -34,7 +34,7 @@ type voterConnState struct {
 	unreachable atomic.Pointer[string] // published as gossip.Meta.Unreached
 	tick        int                    // used only by probeVoters
 	pool        connPool
-	applied     syncx.Signal // signalled whenever a new state is applied
+	applied     syncx.Signal // signalled whenever Raft applies a new state
 }
 
 // probeVoters checks whether this node could request votes from the other voters, and publishes the
@@ -97,9 +97,9 @@ func (n *Member) findUnreachable(ctx context.Context, to map[fsm.InstanceID]neti
 	return failed
 }
 
-// maintainWitnessConns keeps the connection pool of each witness full until ctx is done, dialing
-// one connection at a time. The pool is empty after startup and is depleted by an election. Both
-// are followed by a newly applied state, which triggers a refill.
+// maintainWitnessConns keeps the pool of pre-dialed connections to each witness full until ctx is
+// done, dialing one connection at a time. The pool is empty after startup, and an election uses it
+// up. In both cases Raft then applies a new state, which triggers a refill.
 func (n *Member) maintainWitnessConns(ctx context.Context) error {
 	for {
 		select {

@@ -37,7 +37,7 @@ func (c *checker) checkDocumentOnly() {
 		return
 	}
 	c.checkTiming()
-	c.cfg.Lease = 0 // the lease is node-local
+	c.cfg.Lease = 0 // each node sets its own lease, so it is not part of the cluster configuration
 	for _, p := range SizeProblems(&c.cfg.Document) {
 		c.reject(c.root.child(p.Path), p.Text, p.Hint)
 	}
@@ -45,9 +45,9 @@ func (c *checker) checkDocumentOnly() {
 }
 
 // Size limits of a cluster. With more groups, exchanging the group lists between nodes would take
-// so long that leases could expire. The address limit is the capacity of one host's fence, because
-// the last surviving node holds every VIP. A node that has a larger configuration from an earlier
-// version keeps running with it.
+// so long that leases could expire. The address limit is the capacity of one host's fence (the BPF
+// packet filter that enforces leases), because the last surviving node holds every VIP. A node that
+// has a larger configuration from an earlier version keeps running with it.
 const (
 	MaxGroups    = 2000
 	maxAddresses = 4096
@@ -67,8 +67,8 @@ func SizeProblems(doc *fsm.Document) (out []Problem) {
 	return out
 }
 
-// countVirtualMACs returns the number of distinct virtual router MAC addresses in doc. They also
-// take up entries in the fence.
+// countVirtualMACs returns the number of distinct virtual router MAC addresses in doc. Like VIPs,
+// they take up entries in the BPF packet filter that enforces leases.
 func countVirtualMACs(doc *fsm.Document) int {
 	all := map[string]bool{}
 	for _, g := range doc.Groups {
@@ -100,10 +100,10 @@ func (c *Config) ErrorFor(p Problem) *Error {
 }
 
 // ParseDocument parses the cluster configuration from a complete configuration file, or from a file
-// that contains only vips, checks and hooks. It also validates lease and fence, because they
-// determine the cluster's maximum lease bound, and ignores the other node-local keys. It does not
-// verify that the advert interval leaves enough time for a failover: that depends on each node's
-// lease and is left to CheckDocument.
+// that contains only vips, checks and hooks. It also validates the lease and fence keys, because
+// they determine MaxHold, the cluster's cap on a node's lease plus grace period. It ignores the
+// other node-local keys. It does not verify that the advert interval leaves enough time for a
+// failover: that depends on each node's lease and is left to CheckDocument.
 //
 // The name is used only in messages. The returned error wraps one *Error per problem. The revision
 // of the result is zero.
@@ -113,8 +113,8 @@ func ParseDocument(name string, b []byte) (fsm.Document, error) {
 }
 
 // ParsePart is like ParseDocumentWithPositions, but assigns the parsed groups and health checks to
-// the named part of the cluster configuration (see fsm.Document.With). A named part must not have
-// top-level hooks.
+// part, a named subset of the cluster configuration that can be replaced on its own (see
+// fsm.Document.With). A named part must not have top-level hooks.
 func ParsePart(part, name string, b []byte) (doc fsm.Document, locate func(problem string) string, err error) {
 	if text, hint := values.CheckName(part); part != "" && text != "" {
 		return doc, nil, fmt.Errorf("part %q: the name of a part %s: %s", part, text, hint)

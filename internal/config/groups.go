@@ -131,7 +131,8 @@ func (c *checker) resolveDependentKeys() {
 		}
 		if v := group.child("vrrp"); v.isValid() {
 			c.checkVRRPPriority(v, &g.VRRP)
-			g.VRRP.ID = max(g.VRRP.ID, 1) // validate the other keys even if the ID is invalid
+			// Replace a missing or invalid ID with 1, so that the other keys are still validated.
+			g.VRRP.ID = max(g.VRRP.ID, 1)
 		}
 		for j, item := range group.child("routes").items {
 			c.resolveRoute(item, &g.Routes[j])

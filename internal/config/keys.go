@@ -68,7 +68,8 @@ type key struct {
 
 	hint         string // hint for a value that is out of range or should be a list
 	requiredHint string // hint for a missing key; empty if the key is optional
-	// Why election: vrrp rejects the key, optionally followed by "; " and a hint; empty if allowed.
+	// clusterOnly is the reason why the key is not allowed with `election: vrrp`, optionally
+	// followed by "; " and a hint. It is empty if the key is allowed.
 	clusterOnly string
 
 	aliases      []string // names in other programs, which users may write by mistake
@@ -91,8 +92,8 @@ type section struct {
 	// keys and values.
 	example string
 	keys    []key
-	// foreignKeyHints maps keywords of other programs that have no directly equivalent key to a
-	// hint.
+	// foreignKeyHints holds hints, by keyword, for keywords of other programs that have no directly
+	// equivalent key here.
 	foreignKeyHints map[string]string
 }
 
@@ -185,7 +186,8 @@ func (k *key) get(section reflect.Value) reflect.Value {
 		return reflect.ValueOf(k.accessor.get(section.Interface()))
 	}
 	v := k.fieldValue(section)
-	if len(k.choices) > 0 { // the type of the choices formats the value as in the file
+	// Convert to the type of the choices, whose String method gives the spelling used in the file.
+	if len(k.choices) > 0 {
 		return v.Convert(reflect.TypeOf(k.choices[0]))
 	}
 	return v

@@ -63,7 +63,8 @@ func (k *key) explainPasteError(n *yaml.Node) (text, hint string) {
 	case canonical != nil:
 		return text, "write " + yamlfile.Literal(canonical.Value)
 	case k.kind == kindSecret && problem != "":
-		return "", "" // the secret would be invalid even without the artifact
+		// Removing the paste artifact would not make the secret valid, so do not blame it.
+		return "", ""
 	}
 	return text, yamlfile.HintRetype
 }
@@ -149,8 +150,9 @@ func pasteWarnings(c Config) (out []Problem) {
 	return out
 }
 
-// splitList returns the elements of a list that was written as a single element, or as one string
-// separated by commas, semicolons or spaces. It returns nil if n is neither.
+// splitList returns the elements of a list that the user did not write as a YAML sequence, but as a
+// lone element or as one string separated by commas, semicolons or spaces. It returns nil if n is
+// neither.
 func (k *key) splitList(n *yaml.Node) []*yaml.Node {
 	switch {
 	case n.Kind == yaml.MappingNode && len(n.Content) > 0 && k.nested != nil && k.nested.find(n.Content[0].Value) != nil:

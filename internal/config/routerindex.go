@@ -11,10 +11,12 @@ import (
 // family, without comparing every pair of addresses. Two groups are known to share a link if they
 // name the same interface, or if neither names an interface and their networks overlap.
 type RouterIndex struct {
-	names       []string
-	byInterface map[interfaceKey]int // all three maps hold the first matching index in names
+	names []string
+	// In all three maps, the value is the index in names of the first matching group.
+	byInterface map[interfaceKey]int
 
-	// Two networks overlap only if one contains the other.
+	// Two networks overlap only if one contains the other, so the maps below find overlaps by
+	// looking up enclosing networks.
 	known      map[netip.Prefix]bool // the networks that can be looked up
 	byNetwork  map[networkKey]int    // groups with exactly this network
 	bySupernet map[networkKey]int    // groups with a network inside this one

@@ -12,8 +12,9 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A ruleHint supplies the hint for one of the rules between keys by which every node validates a
-// cluster configuration (see fsm.ProblemCode). The hints for single values are in the key table.
+// A ruleHint holds the hint shown when a cluster configuration violates a rule that involves
+// several keys. Every node enforces these rules (see fsm.ProblemCode). The hints for single values
+// are in the key table.
 type ruleHint struct {
 	// dependsOn lists, separated by spaces, the other keys that the rule reads in the same or an
 	// enclosing section. If one of them is invalid, the violation is not reported.
@@ -62,8 +63,8 @@ func (c *checker) checkDocumentRules() {
 	for _, p := range c.cfg.Document.CodedProblems() {
 		rule := ruleHints[p.Code]
 		if c.election == ElectVRRP && p.Code == fsm.ProblemPolicyMismatch {
-			// With election: vrrp each group elects independently, and addresses are only compared
-			// per link.
+			// Linked groups need not agree on placement and preempt with `election: vrrp`, where
+			// each group elects independently and addresses are only compared per link.
 			continue
 		}
 		v, parent := c.lookup(p.Path)

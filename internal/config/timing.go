@@ -10,21 +10,22 @@ import (
 )
 
 // failoverMargin is the time allowed for a failover after the previous owner's lease has expired.
-// It covers one failed round of campaigns (50 ms per voter, plus one lease until the next round),
-// an election, two commits on a busy disk, and the new owner's announcement.
+// It covers one failed round of attempts to become Raft leader (50 ms per voter, plus one lease
+// until the next round), an election, two commits on a busy disk, and the new owner's announcement.
 //
-// If all campaigns fail, Raft's own timers start an election after a second or more
+// If all those attempts fail, Raft's own timers start an election after a second or more
 // (raftnode.Timeout). The advert interval is not required to cover that case.
 const failoverMargin = 600 * time.Millisecond
 
 // WorstFailover returns the maximum time from the loss of an owner to the first VRRP advert of its
-// successor: the time until the voters' records of the old lease expire, plus failoverMargin.
+// successor: the time until the voters consider the old owner's lease expired, plus failoverMargin.
 func WorstFailover(lease, grace time.Duration) time.Duration {
 	return election.WithDrift(lease+grace) + failoverMargin
 }
 
-// Grace returns the grace period of the node's fence, which is how long after the lease deadline
-// traffic may still pass. The node sends it to the voters along with its lease duration.
+// Grace returns the node's grace period: how long traffic for a VIP might still pass after the
+// lease has expired, which depends on the fence key. The node sends it to the voters along with its
+// lease duration.
 func (c *Config) Grace() time.Duration {
 	if c.Fence == Lifetime {
 		return election.GraceLifetime

@@ -70,15 +70,15 @@ func (b apiBackend) Status(ctx context.Context) (nodestatus.Status, error) {
 	if n.shadow != nil {
 		n.shadow.AnnotateStatus(&s)
 	}
-	// This must come last: readers derive the same entries from the final status to filter them
-	// out.
+	// This must come last. Readers of the status filter these entries out by calling
+	// DerivedProblems on the final status, so both calls must give the same result.
 	s.Problems = append(s.Problems, diagnose.DerivedProblems(s)...)
 	return s, nil
 }
 
 // nodeAddressProblem returns the error that a startup would report if the node address is missing
-// from this host. It returns "" if the address is present, which the last reconciliation usually
-// shows without a kernel query.
+// from this host, or "" if the address is present. It usually needs no kernel query, because the
+// last reconciliation of the host's addresses has already seen the address.
 func (n *node) nodeAddressProblem() string {
 	if n.isStandalone() || n.host.RecentlyHadAddress(n.Config.Address.Addr().WithZone("")) {
 		return ""

@@ -37,16 +37,17 @@ func newNotifier(send func(string)) *notifier {
 
 const (
 	watchdogMessage = "WATCHDOG=1"
-	// finalStopMessage is sent when the agent's loop has exited. The loop's last keepalive re-armed
-	// the watchdog although the daemon was already stopping, and hooks may take longer than the
-	// unit's WatchdogSec, so the message extends the watchdog timeout. TimeoutStopSec still bounds
-	// the shutdown.
+	// finalStopMessage is sent when the agent's loop has exited. It extends the systemd watchdog
+	// timeout, because the hooks that run during shutdown may take longer than the unit's
+	// WatchdogSec. The watchdog is still active at that point, because the loop's last keepalive
+	// re-armed it after the shutdown began. TimeoutStopSec still bounds the shutdown.
 	finalStopMessage = "STOPPING=1\nWATCHDOG_USEC=60000000"
 )
 
 // stoppingMessage returns the notification that the daemon is shutting down. With keep_connections
-// it also extends the stop timeout, because the daemon waits for relayed connections to end and
-// TimeoutStopSec would kill it first. A second signal still stops the daemon immediately.
+// it also extends the stop timeout: the daemon waits for its existing client connections, which the
+// new owner forwards to it, to end, and TimeoutStopSec would kill it first. A second signal still
+// stops the daemon immediately.
 func stoppingMessage(doc fsm.Document) string {
 	var maxKeep time.Duration
 	for _, g := range doc.Groups {

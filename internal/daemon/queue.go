@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
-// A queueMonitor reports to the agent how long frames can wait in the transmit queues below the
-// fence.
+// A queueMonitor reports to the agent how long frames can wait in transmit queues after they have
+// passed the BPF packet filter that enforces leases.
 type queueMonitor struct {
 	n *node
 	// queuesChanged is signalled when a queueing discipline changes, and linksChanged when an
@@ -56,7 +56,8 @@ func (m *queueMonitor) run(ctx context.Context) error {
 // watchQueues subscribes to changes of queueing disciplines, and resubscribes after an error, until
 // ctx is cancelled.
 func (m *queueMonitor) watchQueues(ctx context.Context) error {
-	// No other node waits for a standalone router's queues.
+	// A standalone VRRP router needs no subscription, because no other node delays a takeover until
+	// its transmit queues have drained.
 	for !m.n.isStandalone() && ctx.Err() == nil {
 		err := traffic.FollowQueues(ctx, m.n.Kernel, m.queuesChanged.Notify)
 		if ctx.Err() != nil {

@@ -32,7 +32,8 @@ func Shadow(ctx context.Context, opt Options) (shadow.Report, error) {
 	opt.Config = ShadowConfig(opt.Config)
 	opt.Log = opt.Log.With("shadow", true)
 	n := newNode(opt)
-	n.Shadow, n.shadow = true, observer.New(n.Node) // the observer replaces the host
+	// The observer records actions instead of changing the host.
+	n.Shadow, n.shadow = true, observer.New(n.Node)
 	err := n.open()
 	if err == nil {
 		err = n.run(ctx)
@@ -70,10 +71,10 @@ func (n *node) openObserver() (err error) {
 	cfg := n.speakerConfig()
 	cfg.OnAdvert = n.shadow.OnAdvert
 	if !n.isStandalone() {
-		// A shadow cluster must determine which node would own the groups if the current failover
-		// software were stopped everywhere, so that software's adverts must not affect its
-		// decisions. A standalone router, however, knows its peers only through adverts. There the
-		// adverts stand in for the quorate daemons that would replace their senders.
+		// Drop received adverts, except on a standalone router. A shadow cluster predicts which
+		// node would own each group if the current failover software were stopped everywhere, so it
+		// must ignore that software's adverts. A standalone router, however, knows its peers only
+		// through adverts, so it treats them as if quorate daemons had sent them.
 		cfg.Post = func(ev core.Event) {
 			if _, advert := ev.(core.AdvertReceived); !advert {
 				n.post(ev)

@@ -13,14 +13,17 @@ import (
 // watchKernel posts interface changes and address removals to the agent. It does no slow work, so
 // that a loss of carrier on a group's interface is not delayed by events for container interfaces.
 func (n *node) watchKernel(ctx context.Context) error {
-	altNames := map[int][]string{} // by interface index; the configuration may use these names
+	// Alternative interface names by index; the configuration can refer to them.
+	altNames := map[int][]string{}
 	return n.Kernel.Watch(ctx, func(l kernel.LinkChange) {
-		// A VMAC interface is up only while it is needed.
+		// Ignore the link state of virtual MAC interfaces, which are down whenever they are not
+		// needed.
 		if _, above := n.macs.ParentInterface(l.Name); !above {
 			ev := core.LinkChanged{Name: l.Name, OK: l.Up && l.Carrier && !l.Gone, Deleted: l.Gone, MAC: l.MAC.String()}
 			n.post(ev)
 			for _, name := range altNames[l.Index] {
-				if !slices.Contains(l.AltNames, name) { // the name may move to another interface
+				// Report a dropped name as deleted; another interface may take it.
+				if !slices.Contains(l.AltNames, name) {
 					n.post(core.LinkChanged{Name: name, Deleted: true})
 				}
 			}
@@ -46,12 +49,13 @@ func (n *node) watchKernel(ctx context.Context) error {
 	})
 }
 
-// fenceCheckInterval is how often to verify that the fence is still attached to every interface.
-// The kernel reports other changes, but not the removal of a program attached with tcx.
+// fenceCheckInterval is how often to verify that the fence's BPF programs are still attached to
+// every interface. The kernel reports other changes, but not the removal of a program attached with
+// tcx.
 const fenceCheckInterval = 5 * time.Second
 
-// keepFenceAttached keeps the fence attached to every interface until ctx is cancelled. No other
-// work waits for its goroutine.
+// keepFenceAttached keeps the fence's BPF programs attached to every interface until ctx is
+// cancelled. No other work waits for its goroutine.
 func (n *node) keepFenceAttached(ctx context.Context) error {
 	if n.fence == nil {
 		return nil
@@ -59,10 +63,10 @@ func (n *node) keepFenceAttached(ctx context.Context) error {
 	return n.fence.Keep(ctx, fenceCheckInterval, n.onFenceAttachResult)
 }
 
-// onFenceAttachResult logs the result of attaching the fence and reports errors to the agent. An
-// interface without the fence could serve a VIP after its lease has expired, so an error stops this
-// node from holding any group. Attaching to new interfaces, which is frequent with containers, is
-// only logged at debug level.
+// onFenceAttachResult logs the result of attaching the fence's BPF programs and reports errors to
+// the agent. An interface without them could serve a VIP after its lease has expired, so an error
+// stops this node from holding any group. Attaching to new interfaces, which is frequent with
+// containers, is only logged at debug level.
 func (n *node) onFenceAttachResult(result fence.News) {
 	kind := n.fence.Kind().String()
 	if len(result.Attached) > 0 {
@@ -78,8 +82,8 @@ func (n *node) onFenceAttachResult(result fence.News) {
 	n.attachErr = result.Err
 }
 
-// attachFence attaches the fence to the named interface and returns once that is done. It does
-// nothing without a BPF fence.
+// attachFence attaches the fence's BPF programs to the named interface and returns once that is
+// done. It does nothing if the node does not use them.
 func (n *node) attachFence(name string) error {
 	if n.fence == nil {
 		return nil

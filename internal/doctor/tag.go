@@ -42,8 +42,9 @@ type Tag struct {
 	Nonce uint64         // identifies the probe
 	From  fsm.InstanceID // the sending node
 	Index uint32         // index of the sending interface; 0 if not tied to an interface
-	// Asked is the sender's clock reading when it sent a Ping, in nanoseconds. The Pong echoes
-	// Asked and adds the responder's clock reading in Read and its wall-clock time in Wall.
+	// These times are in nanoseconds. Asked is the sender's clock reading when it sent a Ping, and
+	// the Pong echoes it. In a Pong, the Read field holds the responder's clock reading and Wall
+	// its wall-clock time.
 	Asked, Read, Wall int64
 }
 

@@ -23,8 +23,8 @@ const hangGracePeriod = 200 * time.Millisecond
 // maxReasonLen is the maximum length of a failure reason, in runes.
 const maxReasonLen = 300
 
-// A monitor runs one check periodically. The fields after running belong to the monitor's goroutine
-// until that goroutine has exited.
+// A monitor runs one check periodically. The fields declared below the running field may be used
+// only by the monitor's goroutine until that goroutine has exited.
 type monitor struct {
 	c       *Checker
 	spec    spec

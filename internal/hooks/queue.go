@@ -29,7 +29,8 @@ func (q *queue) push(j job) (skipped int) {
 			skipped += 1 + w.skipped
 		}
 		j.skipped = skipped
-		j.transition.From = first.transition.To // the last state that the hooks will have seen
+		// Hooks never see the dropped transitions, so continue from the job that was kept.
+		j.transition.From = first.transition.To
 		q.waiting = []job{first}
 	}
 	q.waiting = append(q.waiting, j)

@@ -14,7 +14,8 @@ import (
 
 const (
 	// claimWatchDebounce is how long to wait after the held addresses change before reopening the
-	// sockets. Groups often open and close in batches.
+	// sockets that watch for other hosts claiming them. A node often starts or stops serving many
+	// groups at once.
 	claimWatchDebounce = 20 * time.Millisecond
 	// claimWatchRetryInterval is the delay before a failed watch is retried.
 	claimWatchRetryInterval = time.Second

@@ -18,9 +18,10 @@ import (
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
-// FindInheritable returns the addresses of the previous run that this process may keep. Each was
-// installed by quorate, is on exactly one interface and still has an open fence entry. Addresses on
-// VMAC interfaces are excluded, because those interfaces are recreated.
+// FindInheritable returns the addresses left by the daemon's previous run that this process is
+// allowed to keep. Each was installed by quorate, is on exactly one interface and still has an
+// unexpired entry in the fence (the BPF packet filter that enforces leases). Addresses on VMAC
+// interfaces are excluded, because those interfaces are recreated.
 func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]core.InheritedAddr, error) {
 	entries, err := f.Entries()
 	if err != nil {
@@ -53,13 +54,13 @@ func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]cor
 }
 
 // RemoveStaleState removes the stale state of the previous run, except for the addresses in kept,
-// and returns the removed addresses. It closes the fence entries, removes their addresses and those
-// in extra, removes the VMAC and relay interfaces with the given tag, and finally deletes the
-// entries.
+// and returns the removed addresses. It first expires the entries of the fence (the BPF packet
+// filter that enforces leases). It then removes their addresses and those in extra, removes the
+// VMAC and connection relay interfaces with the given tag, and finally deletes the entries.
 //
 // The caller must have exclusive use of the fence. An address that quorate did not install, such as
 // one without a lifetime, stays on the host. The fence then blocks it like any VIP that is not
-// leased here, so the egress interfaces must be set beforehand.
+// leased here, so the caller must have called SetEgressInterfaces beforehand.
 func RemoveStaleState(f *fence.Fence, k *kernel.Kernel, tag string, kept []core.InheritedAddr, extra ...netip.Addr) ([]kernel.Found, error) {
 	entries, err := f.Entries()
 	if err != nil {
@@ -86,18 +87,21 @@ func RemoveStaleState(f *fence.Fence, k *kernel.Kernel, tag string, kept []core.
 type TeardownResult struct {
 	Removed         []kernel.Found // quorate's addresses that were removed
 	HadFenceEntries bool           // the fence had entries
-	// VIPs added by an operator or another program, for which the fence stays.
+	// VIPs added by an operator or another program. The fence's BPF programs stay attached to block
+	// them.
 	ManualVIPs []kernel.Found
-	// Why connections of removed VIPs may survive (docs/safety.md, section 3).
+	// The error from resetting the connections of the removed VIPs. If it is not nil, some
+	// connections may survive (docs/safety.md, section 3).
 	ConnResetErr error
 }
 
 // Teardown removes everything that a stopped daemon had on this host: its addresses and those in
-// extra, the connections that would keep sending from them, and finally the fence.
+// extra, the connections that would keep sending from them, and finally the fence (the BPF packet
+// filter that enforces leases).
 //
 // It leaves addresses that quorate did not install. If one of them is a VIP of the cluster, the
 // fence stays to keep the host from serving it, unless unguard is true. After an error the fence
-// also stays, and is closed.
+// also stays, and blocks the VIPs.
 func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, unguard bool, extra ...netip.Addr) (res TeardownResult, err error) {
 	blocked, err := f.Guarded()
 	if err != nil {
@@ -116,7 +120,8 @@ func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, un
 	for _, s := range res.ManualVIPs {
 		manual, names = append(manual, s.Prefix.Addr()), append(names, s.Link)
 	}
-	if len(manual) > 0 { // the fence must know through which interfaces the host would serve them
+	// To block manually added VIPs, the fence needs the interfaces that would serve them.
+	if len(manual) > 0 {
 		if err := SetEgressInterfaces(f, k, append(doc.Addrs(), manual...), names); err != nil {
 			return res, err
 		}
@@ -132,12 +137,13 @@ func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, un
 	if err := f.Guard(manual); err != nil {
 		return res, err
 	}
-	_ = f.GuardNewDevices() // the daemon and quorate doctor report a kernel without support
+	// Fails if the kernel lacks support, which the daemon and quorate doctor report.
+	_ = f.GuardNewDevices()
 	return res, nil
 }
 
-// ManualVIPMessage returns a message that explains that the fence stays because of the manually
-// added VIP s, and how to resolve that.
+// ManualVIPMessage returns a message about s, a manually added VIP. It explains that the fence
+// stays in place to block that VIP, and how to resolve that.
 func ManualVIPMessage(s kernel.Found) string {
 	return fmt.Sprintf("%s stands on %s, put there by somebody else, and another node may have it: the fence stays, and keeps this host from "+
 		"answering for it. Remove it (ip address del %[1]s dev %[2]s, and from this host's own network settings), and run quorate release. "+

@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A GroupIndex finds the groups of a cluster configuration by address, in the form that
-// fsm.Group.OnLinks returns. Configurations are immutable, so the index is built once for each. It
-// is safe for concurrent use, and the zero value is ready to use.
+// A GroupIndex finds the groups of a cluster configuration by address. An IPv6 link-local address
+// has its interface name as the zone, as in fsm.Group.OnLinks. Configurations are immutable, so the
+// index is built once for each. It is safe for concurrent use, and the zero value is ready to use.
 type GroupIndex struct {
 	mu     sync.Mutex
 	groups []fsm.Group // the groups from which byAddr was built

@@ -51,8 +51,9 @@ func guardSocketName(cluster string) string { return "@quorate-guard-" + FenceTa
 // guardUnlockTimeout is how long a guard process may take to release the lock.
 const guardUnlockTimeout = 5 * time.Second
 
-// requestGuardUnlock asks a guard process to release the lock, and waits up to guardUnlockTimeout
-// for it to do so. It reports whether a guard process was listening.
+// requestGuardUnlock asks a guard process, which maintains the fence while no daemon runs, to
+// release the fence lock. It waits up to guardUnlockTimeout for that, and reports whether a guard
+// process was listening.
 func requestGuardUnlock(cluster string) bool {
 	conn, err := net.DialTimeout("unix", guardSocketName(cluster), guardUnlockTimeout)
 	if err != nil {

@@ -43,11 +43,13 @@ type OtherClusters struct {
 	tag       string
 	log       *slog.Logger
 	checkedAt election.Instant // when the other clusters were last checked
-	// The blocklists of running daemons at the last check.
-	blocked       []netip.Addr
-	markerSockets map[netip.Addr]net.PacketConn // by VIP, the socket opened by publishMarkers
+	// The addresses that the fences of other running daemons blocked at the last check.
+	blocked []netip.Addr
+	// By VIP, the socket whose name tells other daemons that this cluster configures it too.
+	markerSockets map[netip.Addr]net.PacketConn
 	problems      atomic.Pointer[[]string]
-	// Addresses that only other running daemons had at the last check.
+	// Addresses that had an entry in another running daemon's fence, but none in this daemon's, at
+	// the last check.
 	busy atomic.Pointer[map[netip.Addr]bool]
 }
 
@@ -94,8 +96,8 @@ func (o *OtherClusters) heldAddrs() map[netip.Addr]bool {
 func belongsToOtherDaemon(alive bool, until, now clock.Boottime) bool { return alive || now < until }
 
 // WrapFence returns a fence that refuses to write an entry for an address that another cluster's
-// daemon has on this host. Such an entry would stop that daemon from serving the address. Without
-// an entry, the agent does not install it.
+// daemon has on this host. Such an entry would stop that daemon from serving the address. The agent
+// does not install an address whose entry could not be written.
 func (o *OtherClusters) WrapFence(f agent.Fence) agent.Fence { return conflictCheckingFence{f, o} }
 
 type conflictCheckingFence struct {
@@ -142,8 +144,8 @@ func (o *OtherClusters) discover() (others []fence.Other, n liveDaemons, err err
 	return others, n, err
 }
 
-// refresh checks the other clusters if a check is due, and returns the addresses on their
-// blocklists that are not among vips. own is this cluster's fence, or nil if it has none.
+// refresh checks the other clusters if a check is due, and returns the addresses that their fences
+// block, except for those in vips. The own argument is this cluster's fence, or nil if it has none.
 func (o *OtherClusters) refresh(vips []netip.Addr, own *fence.Fence) []netip.Addr {
 	if o == nil {
 		return nil
@@ -222,7 +224,7 @@ func DuplicateVIPMessage(a netip.Addr) string {
 // daemon's lease has expired and this cluster's own fence blocks them. If that leaves the other
 // fence empty, it is detached.
 func (o *OtherClusters) reclaimFromDeadDaemon(other fence.Other, vips []netip.Addr, own *fence.Fence) error {
-	guarded := vips // without a BPF fence, address lifetimes protect all VIPs
+	guarded := vips // without a BPF fence, address lifetimes enforce the leases of all VIPs
 	if own != nil {
 		var err error
 		if guarded, err = own.Guarded(); err != nil {
@@ -249,8 +251,9 @@ func (o *OtherClusters) reclaimFromDeadDaemon(other fence.Other, vips []netip.Ad
 	})
 }
 
-// removeFromFence removes the matching addresses from the entries and the blocklist of the fence
-// with the given tag. It detaches the fence if nothing remains.
+// removeFromFence makes the fence with the given tag forget the matching addresses: it removes
+// their lease entries and stops blocking them. If no address remains, it detaches the fence's BPF
+// programs.
 func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 	f, err := fence.Open(fence.Options{Tag: tag})
 	if err != nil {
@@ -270,7 +273,8 @@ func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 	if len(guarded) == 0 && len(toDelete) == len(entries) {
 		return f.Detach()
 	}
-	// Delete adds them to the blocklist, which Guard then replaces.
+	// Delete moves the addresses to the fence's list of blocked addresses. Guard then replaces that
+	// list with one that omits them.
 	if err := f.Delete(toDelete); err != nil {
 		return err
 	}
@@ -284,8 +288,8 @@ func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 // Daemons publish their state to each other through the names of Unix sockets in the abstract
 // namespace. That needs no files, and the kernel removes the sockets when a daemon dies.
 const (
-	fenceLockPrefix = "@quorate-fence-" // followed by the tag; see LockFence
-	// Followed by the tag, a hyphen and a VIP; see publishMarkers.
+	fenceLockPrefix = "@quorate-fence-" // followed by the cluster's FenceTag; see LockFence
+	// Followed by the cluster's FenceTag, a hyphen and a VIP; see publishMarkers.
 	vipMarkerPrefix = "@quorate-names-"
 )
 
@@ -296,7 +300,8 @@ type liveDaemons struct {
 	configured map[netip.Addr]bool
 }
 
-// scanSockets finds the running daemons and their VIP markers from the names of their sockets.
+// scanSockets reads the names of the abstract Unix sockets to find the running daemons, and the
+// VIPs that they have marked as configured in more than one cluster.
 func (o *OtherClusters) scanSockets() (n liveDaemons, err error) {
 	n = liveDaemons{map[string]bool{}, map[netip.Addr]bool{}}
 	f, err := os.Open("/proc/thread-self/net/unix")
@@ -321,8 +326,9 @@ func (o *OtherClusters) scanSockets() (n liveDaemons, err error) {
 	return n, lines.Err()
 }
 
-// publishMarkers keeps one marker socket open for each address in wanted that is also a VIP of this
-// cluster, so that the other daemons can detect the duplicate.
+// publishMarkers keeps an abstract Unix socket open for each address in wanted that is also a VIP
+// of this cluster. The socket's name contains the VIP, so that the other daemons can detect that
+// two clusters configure it.
 func (o *OtherClusters) publishMarkers(vips []netip.Addr, wanted map[netip.Addr]bool) error {
 	for a, s := range o.markerSockets {
 		if !wanted[a] || !slices.Contains(vips, a) {

@@ -39,18 +39,20 @@ type ConnRelay struct {
 	fence *fence.Fence
 	k     *kernel.Kernel
 	name  string // name of the veth interface
-	table int    // routing table ID, derived from the tag because a host can run several clusters
+	table int    // routing table ID, derived from FenceTag because a host can run several clusters
 
 	mu            sync.Mutex // guards the fields below
 	peerNamespace *netns.Handle
-	link          netlink.Link          // nil until the veth interface is created
-	parked        map[netip.Addr]string // maps each parked VIP to its original interface
-	rules         map[relayRuleKey]bool // the installed routing rules
-	pendingReset  []netip.Addr          // VIPs whose connections await a reset
+	link          netlink.Link // nil until the veth interface is created
+	// Maps each VIP that was moved to the veth interface to its original interface.
+	parked       map[netip.Addr]string
+	rules        map[relayRuleKey]bool // the installed routing rules
+	pendingReset []netip.Addr          // VIPs whose connections await a reset
 
 	countMu sync.Mutex // guards the fields below; also held while connections are reset
 	counts  map[netip.Addr]int
-	// By VIP, a client that is routed through another interface.
+	// For each VIP, a client whose connection cannot be relayed because this host does not reach it
+	// through the VIP's original interface.
 	unroutablePeers map[netip.Addr]netip.Addr
 	nextCountAt     time.Time // when the cached counts expire
 }
@@ -67,8 +69,8 @@ func NewConnRelay(f *fence.Fence, k *kernel.Kernel, tag string) *ConnRelay {
 	return &ConnRelay{fence: f, k: k, name: relayLinkName(tag), table: 0x71<<24 | int(id), parked: map[netip.Addr]string{}, rules: map[relayRuleKey]bool{}}
 }
 
-// RelayToPrevious makes this host, the new owner, relay the packets of the previous owner's
-// connections.
+// RelayToPrevious makes this host, the new owner, forward to the previous owner the packets of
+// connections that are still established there.
 func (r *ConnRelay) RelayToPrevious(addrs []vipctl.Address) error {
 	return forEachLink(groupByLink(addrs), r.fence.Share)
 }
@@ -82,12 +84,13 @@ func groupByLink(addrs []vipctl.Address) map[string][]netip.Addr {
 	return out
 }
 
-// Reclaim is called when the addresses have been installed on their regular interfaces. It unparks
-// any that were parked.
+// Reclaim is called when the addresses have been installed on their regular interfaces. It removes
+// from the relay's veth interface any that were kept there for old connections.
 func (r *ConnRelay) Reclaim(addrs []vipctl.Address) error { return r.unpark(r.filterParked(addrs)) }
 
-// RetainConns parks addresses that are about to be removed from their interfaces, so that their
-// connections continue for at most the given duration. On error it unparks them again.
+// RetainConns moves addresses that are about to be removed from their interfaces to the relay's
+// veth interface, so that their connections continue for at most the given duration. On error it
+// removes them from the veth interface again.
 func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) error {
 	err := r.Prepare()
 	for _, a := range vips {
@@ -96,7 +99,8 @@ func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) e
 		}
 	}
 	if err == nil {
-		// Leave time for the final resets.
+		// Extend the deadline so that the connections that remain after duration can still be
+		// reset.
 		until := clock.Read().Boot + clock.Boottime(duration+fence.Greeted)
 		err = forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error { return r.fence.KeepBehind(link, addrs, until) })
 	}
@@ -157,11 +161,13 @@ func (r *ConnRelay) park(vip vipctl.Address) error {
 	if err := rt.AddrReplace(r.link, &netlink.Addr{IPNet: singleHostNet(a), Scope: unix.RT_SCOPE_HOST, Label: r.name + kernel.Kept}); err != nil {
 		return err
 	}
-	// Local programs would otherwise use this route.
+	// Delete the route that the kernel added to its local table, or local programs would connect to
+	// this host instead of the new owner.
 	return ignoreNotFound(rt.RouteDel(r.localRoute(a, unix.RT_TABLE_LOCAL)))
 }
 
-// filterParked returns those of the VIPs that are parked.
+// filterParked returns those of the VIPs that are parked, that is, kept on the relay's veth
+// interface for old connections.
 func (r *ConnRelay) filterParked(vips []vipctl.Address) (addrs []netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -181,7 +187,7 @@ func (r *ConnRelay) unpark(addrs []netip.Addr) error {
 	var errs []error
 	for _, a := range addrs {
 		if r.parked[a] == "" {
-			continue // another caller has already unparked it
+			continue // another caller has already removed it from the veth interface
 		}
 		err := errors.Join(r.fence.EndBehind(a), ignoreNotFound(r.k.Netlink().RouteDel(r.localRoute(a, r.table))))
 		if a.Is4() {
@@ -207,13 +213,15 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
-// PollRelay sends a keepalive that tells the owner that this host still has connections for the
-// addresses, and returns their number.
+// PollRelay sends a keepalive that tells the new owner that this host still has connections for the
+// addresses, and returns the number of those connections.
 func (r *ConnRelay) PollRelay(addrs []vipctl.Address) (remaining int, err error) {
-	// The fence turns this announcement into a keepalive.
+	// Announce the VIPs. The fence's BPF program turns each announcement into a keepalive for the
+	// new owner.
 	err = forEachLink(groupByLink(addrs), lan.Of(r.k).FirstWord)
 	remaining, countErr := r.countConnections(r.filterParked(addrs))
-	// The fence drops the keepalive until it has seen the new owner.
+	// ENOBUFS is expected: the fence's BPF program drops the keepalive until it has seen the new
+	// owner.
 	if errors.Is(err, unix.ENOBUFS) {
 		err = nil
 	}
@@ -221,9 +229,11 @@ func (r *ConnRelay) PollRelay(addrs []vipctl.Address) (remaining int, err error)
 }
 
 // countConnections returns the number of connections of the addresses. It counts those of all
-// groups at once, and caches the result for longer if counting is slow. If one connection cannot be
-// relayed, it returns zero and an error so that all are reset, because the owner resets none while
-// it receives keepalives.
+// groups at once, and caches the result for longer if counting is slow.
+//
+// If the new owner cannot relay the packets of one connection, countConnections returns zero and an
+// error, so that this host resets all connections. The new owner would not reset that one
+// connection, because it resets none while it receives keepalives from this host.
 func (r *ConnRelay) countConnections(addrs []netip.Addr) (total int, err error) {
 	if len(addrs) == 0 {
 		return 0, nil
@@ -280,11 +290,11 @@ func (r *ConnRelay) refreshCounts() error {
 	})
 }
 
-// StopRelay resets the remaining connections of the addresses and removes their relay. If some
-// cannot be reset, for example on a firewall that tracks a million connections, the owner resets
-// them once this host stops responding for them.
+// StopRelay resets the connections that remain on this host for the addresses, and stops relaying
+// their packets through the new owner. If some cannot be reset, for example on a firewall that
+// tracks a million connections, the new owner resets them once this host stops responding for them.
 //
-// After a node is drained, Forsake is called for hundreds of groups concurrently. The caller that
+// After a node is drained, StopRelay is called for hundreds of groups concurrently. The caller that
 // gets the lock does the work of all waiting callers in one batch.
 func (r *ConnRelay) StopRelay(vips []vipctl.Address) error {
 	addrs := r.filterParked(vips)
@@ -332,9 +342,9 @@ func (r *ConnRelay) deleteRules() error {
 
 func relayLinkName(tag string) string { return "qk" + tag }
 
-// removeStaleRelayLink removes the relay's veth interface of a dead process. The kernel removes it
-// too, but that can take a while. Until then the host still has the parked addresses, and only the
-// fence blocks their traffic.
+// removeStaleRelayLink removes the veth interface on which a dead process kept VIPs for old
+// connections. The kernel removes it too, but that can take a while. Until then the host still has
+// those VIPs, and only the fence blocks their traffic.
 func removeStaleRelayLink(k *kernel.Kernel, tag string) error {
 	link, err := k.Link(relayLinkName(tag))
 	if err == nil {
@@ -343,6 +353,7 @@ func removeStaleRelayLink(k *kernel.Kernel, tag string) error {
 	if err != nil && !errors.Is(err, kernel.ErrNoLink) {
 		return err
 	}
-	_ = NewConnRelay(nil, k, tag).deleteRules() // harmless if this fails, as their table is empty
+	// Leftover rules are harmless, as their routing table is empty.
+	_ = NewConnRelay(nil, k, tag).deleteRules()
 	return nil
 }

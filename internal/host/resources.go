@@ -95,7 +95,8 @@ func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(un
 	if out.ManualVIPs, err = findManualVIPs(v, all, vips); err != nil {
 		return core.ReconcileResult{Err: err}
 	}
-	// Installed by this daemon, but not held or on the wrong interface.
+	// Orphans are addresses that this daemon installed, but that it no longer holds or that are on
+	// the wrong interface.
 	orphans, err := v.Strays(vips, all)
 	out.Orphans, out.Err = slices.DeleteFunc(toAddresses(orphans), h.macs.managesLinkLocal), err
 	if err == nil {
@@ -108,7 +109,7 @@ func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(un
 // and whether the host exposes them to neighbours through ARP.
 func InspectLoopback(k *kernel.Kernel, v *kernel.View) (lo core.Loopback, err error) {
 	lo.Addrs = v.OnLoopback()
-	if len(lo.Addrs) > 0 { // most hosts have none
+	if len(lo.Addrs) > 0 { // most hosts have no such addresses, so the check is usually skipped
 		lo.RepliesToARP, lo.UsedAsARPSender, err = k.LoopbackOnLAN()
 	}
 	return lo, err
@@ -238,8 +239,9 @@ func (f fenceAdapter) Set(addrs []netip.Addr, until election.Instant) error {
 	return applyWithFallback(addrs, func(a []netip.Addr) error { return f.fence.SetUntil(a, clock.Read().FenceDeadline(until)) })
 }
 
-// SetBlocklist first replaces the blocklist with addrs, and then lets this host act as a real
-// server for the addresses in serves.
+// SetBlocklist first makes addrs the set of addresses that this host must not use without a lease.
+// It then allows this host to send from the addresses in serves, as a real server behind a load
+// balancer does.
 func (f fenceAdapter) SetBlocklist(addrs, serves []netip.Addr) error {
 	if err := f.fence.Guard(addrs); err != nil {
 		return err

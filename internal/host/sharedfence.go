@@ -12,15 +12,17 @@ import (
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
-// A sharedFence wraps an agent.Fence and manages the fence entries that several VIPs share:
+// A sharedFence wraps an agent.Fence, which stores a lease deadline per address, and manages the
+// entries that several VIPs share:
 //
 //   - A link-local address has one entry, regardless of how many links it is used on. The same node
 //     owns it on all of them.
-//   - A group's virtual MAC address is fenced together with the group's VIPs. Groups on different
-//     links may share one, because it is derived from the virtual router ID.
+//   - A group's virtual MAC address has an entry that follows the deadlines of the group's VIPs.
+//     Groups on different links can have the same virtual MAC address, because it is derived from
+//     the virtual router ID.
 //
-// A shared entry is open until the latest deadline of the VIPs that use it. Like every agent.Fence,
-// a sharedFence may only be used by the agent's goroutine.
+// A shared entry allows traffic until the latest deadline of the VIPs that use it. Like every
+// agent.Fence, a sharedFence may only be used by the agent's goroutine.
 type sharedFence struct {
 	agent.Fence
 	doc   func() fsm.Document
@@ -88,7 +90,7 @@ func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.
 		entries = append(entries, fence.OfMAC(virtualMAC(g, addr).MAC()))
 	}
 	if len(entries) == 0 {
-		return nil // not cached, as a later configuration may add some
+		return nil // not cached, as a later configuration may give addr shared entries
 	}
 	f.entriesByAddr[addr] = entries
 	for _, entry := range entries {

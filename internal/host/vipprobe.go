@@ -13,8 +13,9 @@ import (
 )
 
 // Standby nodes probe a group's VIPs on the LAN as a client would, and report the unanswered ones
-// to each other in their hellos. A result is meaningful only if the probing node and the owner
-// reach each other on that LAN. It is purely diagnostic and never affects ownership.
+// to each other in their hellos (periodic broadcasts on the LAN). A result is meaningful only if
+// the probing node and the owner reach each other on that LAN. It is purely diagnostic and never
+// affects ownership.
 
 const (
 	// vipProbeInterval is the time between two rounds of probes. vipReprobeInterval applies instead
@@ -28,8 +29,8 @@ const (
 	unansweredThreshold = 3
 )
 
-// A probeTarget is a VIP in one epoch of its group. A change of owner yields a new target, which
-// resets the failure count.
+// A probeTarget is a VIP together with the current owner assignment (epoch) of its group. A change
+// of owner yields a new target, which resets the failure count.
 type probeTarget struct {
 	addr  netip.Addr
 	epoch uint64
@@ -98,8 +99,8 @@ func (p *helloPort) carriesVIP(a netip.Addr) bool {
 	return slices.ContainsFunc(p.Networks, func(n netip.Prefix) bool { return n.Addr() == a })
 }
 
-// linkSharedWithOwner returns the target's interface if this host and the owner exchange hellos on
-// it, and "" otherwise.
+// linkSharedWithOwner returns the interface of the target's VIP if this host and the VIP's owner
+// receive each other's hello broadcasts on it, and "" otherwise.
 func (h *helloRunner) linkSharedWithOwner(target probeTarget) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -32,7 +32,7 @@ type instance struct {
 	tracks         []trackRef
 	hooks          []notifyCommand
 
-	// The following fields are derived from tracks by indexTracks.
+	// indexTracks computes tracked and weighted from the tracks field.
 	tracked  map[trackerKey]bool
 	weighted bool // at least one entry has a nonzero weight
 

@@ -12,7 +12,8 @@ const (
 	maxTokens   = 1_000_000 // words and braces per node
 	maxFindings = 200_000
 	// maxCopiedBytes limits the total size of tracking settings that are written once but copied
-	// many times, such as those of a sync group. Their number is the product of two list lengths.
+	// many times. For example, each tracking entry of a sync group is copied to each member, so the
+	// total grows with the product of the two counts.
 	maxCopiedBytes = 8 << 20
 	// entrySize is added to the length of each copied entry, so that short ones count too.
 	entrySize = 32

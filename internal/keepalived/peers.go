@@ -96,7 +96,8 @@ func (t *translation) peersFromGroup(g *group) (out []Peer) {
 		var own []netip.Addr
 		listed := slicesx.Set(slicesx.Map(in.Unicast, func(p fsm.Peer) netip.Addr { return p.Addr }))
 		for _, p := range g.VRRP.Unicast {
-			// Without a source address, the node's own is one that it does not list as a peer.
+			// If the instance sets no source address, infer it: the node's own address is the one
+			// that it does not list as a peer.
 			inferred := !in.source.IsValid() && !listed[p.Addr] && p.Addr.Is6() == in.isIPv6()
 			if p.Addr == in.source || inferred {
 				own = append(own, p.Addr)

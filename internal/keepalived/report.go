@@ -87,7 +87,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 		return cmp.Or(slices.Index(classOrder, a.Class)-slices.Index(classOrder, b.Class), cmp.Compare(a.File, b.File), a.Line-b.Line,
 			cmp.Compare(a.Subject+a.Text, b.Subject+b.Text))
 	})
-	locations := map[Finding][]string{} // keys have a zero position
+	locations := map[Finding][]string{} // keyed by the finding with its file position cleared
 	var unique []Finding
 	for _, f := range slices.Compact(all) {
 		loc := f.filePos.String()

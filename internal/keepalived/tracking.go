@@ -112,7 +112,8 @@ func (m *mergedInstance) tracksExtraInterface(a, b *instance) bool {
 	return extra
 }
 
-// indexTracks sets the fields that are derived from tracks, which must be complete.
+// indexTracks computes in.tracked and in.weighted. It must be called after all entries have been
+// added to in.tracks.
 func (in *instance) indexTracks() {
 	in.tracked = slicesx.Set(slicesx.Map(in.tracks, func(u trackRef) trackerKey { return u.trackerKey }))
 	in.weighted = slices.ContainsFunc(in.tracks, func(u trackRef) bool { return u.hasWeight && u.weight != 0 })

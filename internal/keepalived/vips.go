@@ -112,7 +112,8 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 			if arg != in.iface && !in.isVMACInterface(arg) {
 				v.spec.Interface = arg
 			}
-		case v.Addr().Is6(): // IPv6 addresses have no label, and the address determines the scope
+		case v.Addr().Is6():
+			// Ignore label and scope: an IPv6 address has no label, and its scope is implicit.
 		case name == "label":
 			v.spec.Label = arg
 		case name == "scope" && ok:

@@ -187,7 +187,8 @@ func (m *Metrics) pruneGroups(st nodestatus.Status) {
 }
 
 // observeOwnerChanges records the phase durations and outage of each new owner change that moved a
-// group to this node, exactly once. It also records the outage of a group that this node reopened.
+// group to this node, exactly once. It also records the outage when this node resumes serving a
+// group after an interruption, without a change of owner.
 func (m *Metrics) observeOwnerChanges() {
 	st := m.source.State()
 	phase := func(name string, took time.Duration) { m.failover.WithLabelValues(name).Observe(took.Seconds()) }

@@ -88,7 +88,7 @@ func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (
 	if err != nil {
 		return nil, 0, fmt.Errorf("reach the witness at %s: %w", t.Addr, err)
 	}
-	// Cannot fail without a private key.
+	// BareTLS can fail only when it is given a private key, and none is passed here.
 	tlsConfig, _ := peerlink.BareTLS(nil, func(key ed25519.PublicKey) error {
 		if !t.MatchesKey(key) {
 			return errors.New("who answers there is not the witness of this line: another one has its address, or it has a new key; " +

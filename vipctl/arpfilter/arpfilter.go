@@ -1,5 +1,6 @@
 // Package arpfilter blocks ARP for the cluster's virtual IP addresses (VIPs) on interfaces that do
-// not have the fence. The filter lives in the kernel and keeps working without a running process.
+// not have the fence, the BPF packet filter that enforces leases. The ARP filter lives in the
+// kernel and keeps working without a running process.
 //
 // Linux replies to ARP for any of its IPv4 addresses on every interface. An interface created while
 // the daemon is running briefly has no fence, and one created after the daemon has died never gets
@@ -44,7 +45,8 @@ type keySet map[[4]byte]bool
 // A tableContent holds the elements of the table's two sets.
 type tableContent struct{ addresses, devices keySet }
 
-// New returns the Filter for the fence with the given tag. It does not change the kernel.
+// New returns the Filter for the daemon identified by tag (see fence.Options.Tag). It does not
+// change the kernel.
 func New(tag string) *Filter {
 	t := &nftables.Table{Name: "quorate-" + tag, Family: nftables.TableFamilyARP}
 	return &Filter{
@@ -115,7 +117,7 @@ func newTableContent(addrs []netip.Addr, devices []int) tableContent {
 // replaceTable atomically replaces the whole table.
 func (f *Filter) replaceTable(want tableContent) error {
 	c := &nftables.Conn{}
-	c.AddTable(f.table) // ensure that the deletion succeeds
+	c.AddTable(f.table) // deleting a missing table would fail, so create it first
 	c.DelTable(f.table)
 	c.AddTable(f.table)
 	if err := errors.Join(c.AddSet(f.addresses, nil), c.AddSet(f.devices, nil),
@@ -145,7 +147,7 @@ func isUnavailable(err error) bool {
 }
 
 // addChain adds a chain that drops ARP packets which have one of the VIPs at offset and pass
-// through an interface without the fence.
+// through an interface that the BPF fence is not attached to.
 func (f *Filter) addChain(c *nftables.Conn, name string, hook nftables.ChainHook, device expr.MetaKey, offset uint32) {
 	chain := c.AddChain(&nftables.Chain{Table: f.table, Name: name, Type: nftables.ChainTypeFilter,
 		Hooknum: nftables.ChainHookRef(hook), Priority: nftables.ChainPriorityFilter})

@@ -10,29 +10,29 @@ import (
 	"github.com/quorate/quorate/vipctl/arpfilter"
 )
 
-// An arpGuard maintains the nftables filter that blocks ARP for blocklisted VIPs on interfaces
-// without the fence: those that have just been created, and those created after this process has
-// died.
+// An arpGuard maintains the nftables filter that blocks ARP for the VIPs passed to Guard on
+// interfaces without the fence's BPF programs: those that have just been created, and those created
+// after this process has died.
 type arpGuard struct {
-	// Blocklist is the list from the last Guard call, possibly of a previous run. It is atomic
-	// because Guard must not block on Fence.mu.
+	// blocklist holds the VIPs from the last Guard call, which may have been made by a previous run
+	// of the daemon. It is atomic because Guard must not block on Fence.mu.
 	blocklist atomic.Pointer[[]netip.Addr]
 
 	// Fence.mu guards the fields below.
 	filter  *arpfilter.Filter
-	applied *[]netip.Addr // the blocklist last written to the filter
+	applied *[]netip.Addr // the list of VIPs last written to the filter
 	covered map[int]bool  // indexes of the interfaces that have the fence
 	dirty   bool          // the filter must be written again
 	err     error         // error of the last write, or nil
 }
 
-// GuardNewDevices makes the kernel drop ARP for blocklisted VIPs on every interface that does not
-// have the fence, even after this process has died. Cover and Keep do this too after attaching the
-// fence to an interface. Call GuardNewDevices soon after Guard, from a goroutine that is allowed to
-// block on the kernel.
+// GuardNewDevices makes the kernel drop ARP for the VIPs passed to Guard on every interface that
+// lacks the fence's BPF programs, even after this process has died. Cover and Keep do this too
+// after attaching the programs to an interface. Call GuardNewDevices soon after Guard, from a
+// goroutine that is allowed to block on the kernel.
 //
-// If it returns an error, an interface may reply to ARP for the VIPs until the fence is attached to
-// it.
+// If it returns an error, an interface might reply to ARP for the VIPs until the programs are
+// attached to it.
 func (f *Fence) GuardNewDevices() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -42,7 +42,8 @@ func (f *Fence) GuardNewDevices() error {
 	return f.ns.Do(f.arpGuard.apply)
 }
 
-// reset starts over with the given blocklist and no covered interfaces.
+// reset starts over with the given VIPs to block, and with no interface recorded as having the
+// fence's BPF programs.
 func (g *arpGuard) reset(tag string, blocklist []netip.Addr) {
 	g.blocklist.Store(&blocklist)
 	g.filter, g.covered, g.dirty = arpfilter.New(tag), map[int]bool{}, true

@@ -56,19 +56,20 @@ func (f *Fence) Guard(addrs []netip.Addr) error {
 	return errors.Join(errs...)
 }
 
-// Values of the blocklist, the map "ours" in fence.bpf.c. ownerUnknown means that the real owner
-// has not been seen on any interface yet. realServerBit marks a VIP for which this host is a real
-// server.
+// Values in the blocklist (see Guard), which is the map "ours" in fence.bpf.c. ownerUnknown means
+// that the VIP's owner has not been seen on any interface yet. realServerBit marks a VIP for which
+// this host is a real server, that is, a load balancer backend that replies from the VIP.
 const (
 	ownerUnknown  uint32 = 1
 	realServerBit uint32 = 1 << 24
 )
 
-// Serve marks this host as a real server, as behind a load balancer, for those of addrs that are on
-// the blocklist, and clears the mark on all other addresses. A real server may send IP packets from
-// the VIP, but no frames that could make a neighbor mistake it for the owner. Addresses that Guard
-// or Delete add to the blocklist later start without the mark. Serve must be called from the
-// goroutine that owns the deadlines; see Fence.
+// Serve marks this host as a real server (a load balancer backend that replies from the VIP) for
+// those of addrs that are on the blocklist (see Guard). It clears the mark on all other addresses.
+// A real server is allowed to send IP packets from the VIP, but no frames that could make a
+// neighbor mistake it for the owner. Addresses that Guard or Delete add to the blocklist later
+// start without the mark. Serve must be called from the goroutine that owns the deadlines; see
+// Fence.
 func (f *Fence) Serve(addrs []netip.Addr) error {
 	have, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
@@ -114,12 +115,12 @@ type Outlet struct {
 	Index int
 	MAC   net.HardwareAddr // empty if the interface has no MAC address
 	// Proxies is true if the interface does proxy ARP or proxy Neighbor Discovery for other hosts.
-	// The fence allows that for a blocklisted VIP whose owner was last seen on an interface that is
-	// not an outlet.
+	// The fence then allows proxy replies for a VIP that another host owns, provided that the owner
+	// was last seen on an interface that is not an Outlet.
 	Proxies bool
 	// Private is true if the interface proxies for hosts on its own LAN that are isolated from each
-	// other (private VLAN). The fence allows that for a blocklisted VIP whose owner was last seen
-	// on this interface.
+	// other (private VLAN). The fence then allows proxy replies for a VIP that another host owns,
+	// provided that the owner was last seen on this interface.
 	Private bool
 }
 
@@ -135,9 +136,10 @@ const (
 	pvlanFlag
 )
 
-// addVirtualMACOutlet registers an interface as an outlet if it has a virtual router MAC address.
-// This must happen before the interface can send anything: the fence would mistake packets routed
-// through an unregistered interface for bridged frames, and SetOutlets runs only seconds later.
+// addVirtualMACOutlet registers an interface as an Outlet (an interface toward the LAN) if it has a
+// virtual router MAC address. This must happen before the interface can send anything: the fence
+// would mistake packets routed through an unregistered interface for bridged frames, and SetOutlets
+// runs only seconds later.
 func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 	if !OfMAC(mac).IsValid() {
 		return nil
@@ -148,7 +150,8 @@ func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 	return nil
 }
 
-// SetOutlets sets the interfaces on which the blocklist is enforced.
+// SetOutlets sets the interfaces that lead to the LAN. Only on these does the fence block frames
+// from the VIPs passed to Guard.
 func (f *Fence) SetOutlets(list []Outlet) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -29,9 +29,9 @@ func (f *Fence) isExempt(d device) bool {
 }
 
 // isGuestOnly reports whether an interface leads to a local container or VM, has no address, and is
-// not used by any group. If such an interface has the ingress qdisc, fencing ingress alone is
-// enough: the host replies to no requests there, and traffic that it originates there never leaves
-// the machine.
+// not used by any group. If the ingress qdisc on such an interface prevents attaching the egress
+// program, the ingress program alone is enough: the host replies to no requests there, and traffic
+// that it originates there never leaves the machine.
 //
 // This does not hold for a NIC, even one without a group. A server that sends from a VIP keeps
 // doing so after the lease expires, and its clients may be behind any NIC.

@@ -76,9 +76,9 @@ func (e *existingFence) addMap(tag string, id ebpf.MapID) error {
 	return errors.Join(err, m.Close())
 }
 
-// mergeMaps returns the maps to adopt. There can be two deadline maps if an earlier process exited
-// partway. They are merged using the earlier deadline of each address, so that merging never opens
-// the fence.
+// mergeMaps returns the BPF maps of a previous run for this process to reuse. There can be two
+// deadline maps if an earlier process exited partway. They are merged using the earlier deadline of
+// each address, so that merging never unblocks an address.
 func (e *existingFence) mergeMaps() (have mapSet, err error) {
 	for k, all := range e.maps {
 		if len(all) > 0 {

@@ -20,7 +20,8 @@ struct part {
 	u32 dev;    // index of the VIP's interface
 	u8 mac[6];  // the other host's MAC address; zero until learned
 	u16 behind; // nonzero if this host is the previous owner
-	u32 since;  // the owner ignores flow records older than this MOMENT
+	// The owner ignores entries in the map "flows" older than this time, in MOMENT units.
+	u32 since;
 };
 
 // Maps a VIP to its struct part. User space creates the entries. The program fills in the other
@@ -47,8 +48,8 @@ struct flow {
 #define MOMENT(now) ((u32)((now) >> 28 & 0x3fffffff))
 #define NOTE(whose, now) (MOMENT(now) << 2 | (whose))
 
-// Maps a connection to a NOTE: which host it belongs to, and when the owner learned that. Evicted
-// entries are learned again.
+// Maps a connection to a NOTE: whether it belongs to this host or to the VIP's previous owner, and
+// when this host learned that. Evicted entries are learned again.
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, 16384);
@@ -60,8 +61,9 @@ struct {
 // as lost.
 #define GREETED 4000000000ULL
 
-// part_of returns the relay entry of a, but only on the VIP's own interface, because the same frame
-// also passes through lower and upper interfaces.
+// part_of returns this host's state for relaying the connections of the VIP a. It returns 0 on any
+// interface but the VIP's own, because the same frame also passes through lower and upper
+// interfaces.
 INLINE struct part *part_of(struct __sk_buff *skb, const struct addr *a)
 {
 	struct part *p = map_lookup(&parts, a);
@@ -163,8 +165,9 @@ INLINE u32 whose(const struct part *p, const struct flow *f)
 
 INLINE int heard_of(const struct part *p) { return *(u32 *)p->mac | *(u16 *)(p->mac + 4); }
 
-// wrap runs on the previous owner. It turns the frame into a parcel for the owner, provided that
-// the owner's MAC address is known, and returns nonzero on success.
+// wrap runs on the previous owner. It turns the frame into a parcel: it sets the EtherType to
+// ETH_PARCEL and the destination to the current owner's MAC address, which must be known. It
+// returns nonzero on success.
 INLINE int wrap(struct __sk_buff *skb, const struct addr *a)
 {
 	struct part *p = part_of(skb, a);
@@ -175,8 +178,9 @@ INLINE int wrap(struct __sk_buff *skb, const struct addr *a)
 	return !store_bytes(skb, 0, p->mac, 6, 0) && !store_bytes(skb, 12, &type, 2, 0);
 }
 
-// parcel runs on the previous owner and wraps an IP packet sent from the VIP. SYN packets are not
-// wrapped, so new connections get no reply from this host and go to the owner.
+// parcel runs on the previous owner and redirects an IP packet sent from the VIP to the current
+// owner; see wrap(). SYN packets are excluded, so new connections get no reply from this host and
+// go to the owner.
 INLINE int parcel(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off)
 {
 	struct flow f = {};
@@ -185,8 +189,8 @@ INLINE int parcel(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 of
 	return off == 14 && flags != UNREAD && (flags == NO_TCP || !(flags & TCP_SYN)) && wrap(skb, a);
 }
 
-// unpack runs on the owner. It turns a parcel back into an IP packet and reinjects it on ingress,
-// from where relay() sends it on.
+// unpack runs on the owner. It turns an ETH_PARCEL frame from the previous owner back into an IP
+// packet and reinjects it on ingress, from where relay() sends it on.
 INLINE int unpack(struct __sk_buff *skb, u32 off)
 {
 	u64 *deadline, now = ktime_get_boot_ns();
@@ -218,9 +222,10 @@ INLINE int unpack(struct __sk_buff *skb, u32 off)
 	of = whose(p, &f);
 	if (now >= p->until || flags < 0 || of == OURS)
 		return DROP;
-	// A bare RST means that the previous owner does not know the connection. If no packet of the
-	// connection was relayed, a late packet reached the previous owner directly. Drop the RST: the
-	// connection may belong to this host, which held the VIP earlier.
+	// A RST without other flags means that the previous owner does not know the connection. If no
+	// packet of that connection has been relayed, the RST answers a late packet that reached the
+	// previous owner directly. Drop it, because the connection could belong to this host, from an
+	// earlier time when it held the VIP.
 	if (!of && flags == TCP_RST)
 		return DROP;
 	if (!of)
@@ -230,10 +235,13 @@ INLINE int unpack(struct __sk_buff *skb, u32 off)
 	return redirect(skb->ifindex, BPF_F_INGRESS);
 }
 
-// A packet from unpack() has this host's MAC address as both source and destination, which is how
-// relay() recognizes it. It leaves with its own stamp, RELAYED. The packet may have to wait for
-// neighbor resolution, and with the stamp of forwarded traffic it could still leave after another
-// host has taken over the VIP.
+// RELAYED is the skb->hash value with which relay() marks the packets that it sends on for the
+// previous owner. It differs from stamp(), the mark of forwarded traffic, which passes even without
+// a lease. With that mark, a packet that waits for neighbor resolution could still leave after
+// another host has taken over the VIP.
+//
+// relay() recognizes a packet from unpack() because it has this host's MAC address as both source
+// and destination.
 #define RELAYED(a) (stamp(a) ^ 1)
 
 INLINE int relay(struct __sk_buff *skb, const struct addr *a)

@@ -18,8 +18,9 @@ import (
 
 // News describes a change in which interfaces have the fence. Keep reports it.
 type News struct {
-	// Attached lists the interfaces to which the fence was just attached. Again is the subset that
-	// had the fence before, until it was detached or another program was inserted ahead of it.
+	// Attached lists the interfaces to which the fence's BPF programs were just attached. Again
+	// lists those among them that needed reattaching, because the programs had been detached or
+	// another program had been inserted ahead of them.
 	Attached, Again []string
 	// Err names each existing interface that could carry traffic but to which the fence could not
 	// be attached. It is nil if there is none.
@@ -128,8 +129,8 @@ func (mon *monitor) handleLinkChange(d device) {
 		mon.devices[d.index] = s
 		return
 	}
-	// With clsact, skip a new container or VM interface that is still down. It is about to come up,
-	// and may become a bridge port and thus exempt.
+	// With clsact, skip a new container or VM interface that is still down. It is about to come up
+	// and may become a bridge port, which needs no fence; see isExempt.
 	if !known && d.guest && !d.up && mon.f.Kind() == Clsact {
 		return
 	}

@@ -17,17 +17,18 @@ type (
 	helloTimes struct{ Since, Greeted uint64 }
 )
 
-// helloTimeout is how long, in nanoseconds, an interface must receive no hello before it is treated
-// as being on another link (QUIET in fence.bpf.c).
+// helloTimeout is how long, in nanoseconds, an interface must receive none of the nodes' periodic
+// hello broadcasts before it counts as not connected to the cluster's LANs (QUIET in fence.bpf.c).
 const helloTimeout = uint64(10 * time.Second)
 
 // SetElsewhere sets the interfaces and VLANs that, as far as this host knows, are not connected to
 // any LAN of the cluster. On those, an IPv6 link-local address equal to one of the cluster's VIPs
 // is a different address (RFC 4291, section 2.5.6), and the fence ignores it.
 //
-// Two interfaces can be connected to the same LAN without the host knowing. A place therefore takes
-// effect only after no hello from any cluster's node has arrived on it for ten seconds. A value of
-// true means that the place leads to no other host, and it takes effect immediately.
+// Two interfaces can be connected to the same LAN without the host knowing. An entry therefore
+// takes effect only after its interface or VLAN has gone ten seconds without a hello, the frame
+// that the nodes of every cluster broadcast periodically. An entry with the value true leads to no
+// other host, and takes effect immediately.
 func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	have, err := readSmallMap[placeKey, helloTimes](f.maps[otherLinksMap])
 	if err != nil {
@@ -37,7 +38,9 @@ func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	for p, hostOnly := range places {
 		key := placeKey{uint32(p.Index), uint32(p.VLAN)}
 		times, exists := have[key]
-		// Other entries stay unchanged: the BPF program records the last hello in them.
+		// Reset the start time only if the entry is new or hostOnly has changed. Other entries stay
+		// unchanged, because the BPF program stores the arrival time of the last hello frame in
+		// them.
 		if !exists || hostOnly != (times.Since == 0) {
 			times.Since = 0
 			if !hostOnly {
@@ -49,9 +52,9 @@ func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	return syncMap(f.maps[otherLinksMap], have, wanted)
 }
 
-// Greeted reports whether a hello was received in the last ten seconds on an interface passed to
-// SetElsewhere, which shows that it is connected to a LAN of the cluster after all. device is the
-// interface index. Greeted returns true if the map cannot be read.
+// Greeted reports whether an interface passed to SetElsewhere has received a node's periodic hello
+// broadcast in the last ten seconds. That shows that it is connected to a LAN of the cluster after
+// all. device is the interface index. Greeted returns true if the map cannot be read.
 func (f *Fence) Greeted(device int) bool {
 	var c helloTimes
 	err := f.maps[otherLinksMap].Lookup(placeKey{Dev: uint32(device)}, &c)

@@ -44,11 +44,11 @@ var haveRedirectNeigh = sync.OnceValue(func() bool {
 	return features.HaveProgramHelper(ebpf.SchedCLS, asm.FnRedirectNeigh) == nil
 })
 
-// Share makes this host, the new owner of addrs on the interface link, relay the previous owner's
-// open connections. Packets are relayed once the previous owner sends keepalives, and only while
-// the fence is open. Share takes effect with the next SetUntil and lasts until Delete. CoverDevice
-// must have been called for link. Share must be called from the goroutine that owns the deadlines;
-// see Fence.
+// Share makes this host, the new owner of addrs on the interface named link, relay the previous
+// owner's open connections. Packets are relayed once the previous owner sends keepalives, and only
+// before the deadline of addrs. Share takes effect with the next SetUntil and lasts until Delete.
+// CoverDevice must have been called for link. Share must be called from the goroutine that owns the
+// deadlines; see Fence.
 func (f *Fence) Share(link string, addrs []netip.Addr) error {
 	now := clock.Read().Boot
 	if err := f.putRelayEntries(link, addrs, relayEntry{Until: uint64(now) + uint64(Greeted), Since: coarseTime(now)}); err != nil {
@@ -60,7 +60,8 @@ func (f *Fence) Share(link string, addrs []netip.Addr) error {
 	return nil
 }
 
-// stopRelay undoes Share. It keeps entries that KeepBehind has written since.
+// stopRelay undoes Share, so that this host stops relaying the previous owner's connections. It
+// keeps entries that KeepBehind has written since, in which this host is itself the previous owner.
 func (f *Fence) stopRelay(keys []addrKey) error {
 	for _, k := range keys {
 		if !f.relayed[k] {
@@ -98,7 +99,8 @@ func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, p relayEntry) e
 	return nil
 }
 
-// EndBehind undoes KeepBehind for addr. It keeps an entry that Share has written since.
+// EndBehind undoes KeepBehind for addr, so that this host stops sending through the new owner. It
+// keeps an entry that Share has written since, in which this host is the owner again.
 func (f *Fence) EndBehind(addr netip.Addr) error { return f.deleteRelayEntry(addr.As16(), 1) }
 
 // deleteRelayEntry deletes the relay entry for k if this host's role in it matches behind: 1 for
@@ -133,7 +135,8 @@ func (f *Fence) restoreRelays() error {
 	return err
 }
 
-// relayBit is the flag SHARED in fence.bpf.c.
+// relayBit is the flag SHARED in fence.bpf.c. Set in a VIP's deadline, it means that the previous
+// owner may still have open connections.
 const relayBit = 1
 
 // splitRelayed splits addrs into those without and those with connections relayed to a previous

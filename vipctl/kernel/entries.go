@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A routeOrRule is a route or rule marked with Protocol.
+// A routeOrRule is a kernel route or policy routing rule that quorate added, as shown by its
+// protocol number (see Protocol).
 type routeOrRule interface {
 	fmt.Stringer
 	delete(*Kernel) error

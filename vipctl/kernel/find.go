@@ -50,10 +50,10 @@ func AnswersForLoopback() bool {
 	return value != "1" && value != "2"
 }
 
-// LoopbackOnLAN reports how neighbors can learn the IPv4 addresses of the loopback interface.
-// answers is true if this host replies to ARP requests for them (see AnswersForLoopback). asks is
-// true if its own ARP requests may use one as the sender address, which by default happens when a
-// packet from that address triggers the request.
+// LoopbackOnLAN reports how neighbors can learn the IPv4 addresses of the loopback interface. The
+// result answers is true if this host replies to ARP requests for them (see AnswersForLoopback).
+// The result asks is true if the host's own ARP requests can carry one of them as the sender
+// address, which by default happens when a packet from that address triggers the request.
 func (k *Kernel) LoopbackOnLAN() (answers, asks bool, err error) {
 	err = k.ns.Do(func() error {
 		value, _ := readSetting(sysctlPath("ipv4", "all", "arp_announce"))
@@ -86,7 +86,8 @@ func (v *View) foreignAddrs(match func(address) bool) (addrs []netip.Addr) {
 	return addrs
 }
 
-// Others returns the matching addresses among those of Foreign, together with their interfaces.
+// Others returns those of the host's unmanaged addresses (see View.Foreign) for which match returns
+// true, together with their interfaces.
 func (v *View) Others(match func(netip.Addr) bool) ([]Found, error) {
 	return v.find(func(a address) bool {
 		if a.index == loopbackIndex || !match(a.addr()) {
@@ -132,8 +133,8 @@ func (v *View) find(match func(address) bool) (found []Found, err error) {
 	return found, nil
 }
 
-// Strays returns the managed addresses (see Leftovers) among candidates that should not be there,
-// because want does not list them or lists them on a different interface.
+// Strays returns the addresses among candidates that this daemon manages (see Leftovers) but that
+// should not be on the host: want either omits them or lists them on a different interface.
 func (v *View) Strays(candidates []netip.Addr, want []vipctl.Address) ([]Found, error) {
 	expected, err := v.addrKeys(want)
 	if err != nil {

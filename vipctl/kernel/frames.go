@@ -55,8 +55,9 @@ func (f Frames) Send(frames [][]byte) error {
 	if err != nil {
 		return fmt.Errorf("send: %w", err)
 	}
-	// Send all frames within one raw.Write. The deadline is then checked only when the interface
-	// blocks, so a process that had to wait for a CPU still sends its frames.
+	// Send all frames within one raw.Write, which checks the deadline between frames only if the
+	// socket would block. A process that misses the deadline merely because it was not scheduled
+	// therefore still sends its frames.
 	dropped, started := 0, false
 	var writeErr error
 	waitErr := raw.Write(func(fd uintptr) (done bool) {
@@ -82,7 +83,8 @@ func (f Frames) Send(frames [][]byte) error {
 	case writeErr != nil:
 		return fmt.Errorf("send: %w", writeErr)
 	case errors.Is(waitErr, os.ErrDeadlineExceeded) && !started:
-		// The process waited for a CPU past the deadline before the first frame, so retry.
+		// The deadline passed before the first write was attempted, because the process was not
+		// scheduled in time. Retry with a new deadline.
 		return f.Send(frames)
 	case errors.Is(waitErr, os.ErrDeadlineExceeded):
 		return fmt.Errorf("send: the device has taken nothing for %s: %w", sendTimeout, waitErr)

@@ -17,8 +17,8 @@ import (
 // the primary, so nothing is reported then.
 func (v *View) findMisordered(index int) map[netip.Addr]bool {
 	type row struct {
-		ours []netip.Addr // the leading VIPs of the network
-		over bool         // an address that is not a VIP has followed
+		ours []netip.Addr // VIPs that precede every other address of the network
+		over bool         // set once the scan reaches a non-VIP address of the network
 	}
 	rows := map[netip.Prefix]*row{}
 	out := map[netip.Addr]bool{}

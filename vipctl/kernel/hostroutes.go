@@ -20,7 +20,7 @@ import (
 // A hostRoute is an IPv4 route of another program, as reported by the kernel.
 type hostRoute struct {
 	message []byte // struct rtmsg and its attributes
-	hops    int    // 1 if it has a gateway, and so depends on another route
+	hops    int    // sort key: 0 for a direct route, 1 if it needs a route to its gateway
 	lostAt  time.Time
 }
 
@@ -65,8 +65,8 @@ func (k *Kernel) saveHostRoutes(devices []int) {
 	}
 }
 
-// parseHostRoute parses a route. ok is true if the route belongs to another program and may go
-// through the given interface.
+// parseHostRoute parses one entry of a route dump. ok is true if the route belongs to another
+// program and either uses the given interface or is a multipath route, which might use it.
 func parseHostRoute(entry []byte, device int) (r hostRoute, ok bool) {
 	if len(entry) < unix.SizeofRtMsg || entry[0] != unix.AF_INET {
 		return r, false

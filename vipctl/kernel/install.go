@@ -141,8 +141,8 @@ func (p *addPlan) explainError(a vipctl.Address, err error) error {
 	return fmt.Errorf("add %s to %s: %w", a.Prefix, a.Link, err)
 }
 
-// splitGroupHint is the advice for a host without IPv6. It is needed because a host holds either
-// all addresses of a group or none.
+// splitGroupHint is appended to the error for adding an IPv6 address on a host without IPv6. It
+// suggests a separate group because a host holds either all addresses of a group or none.
 const splitGroupHint = "or give the IPv6 addresses a group of their own, so that IPv4 at least is served"
 
 // hasScopeConflict reports whether another IPv4 address in the same network on the interface has a
@@ -224,7 +224,7 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 		}
 	}
 	ipv4 := a.Prefix.Addr().Is4() && !a.Prefix.IsSingleIP()
-	if old != nil { // a renewal must not change routes
+	if old != nil { // renew with the existing noprefixroute flag, so routes do not change
 		want.flags |= old.flags & unix.IFA_F_NOPREFIXROUTE
 		want.appendAdd(&p.renewBatch, unix.NLM_F_REPLACE)
 		p.renewed = append(p.renewed, a)
@@ -339,8 +339,9 @@ func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErr
 		gone := true
 		for _, i := range v.positions(a.Prefix.Addr()) {
 			have := v.addresses[i]
-			// A link-local address on another interface is a different address, unless it was
-			// added there under the requested interface name.
+			// The same link-local address on another interface is a different address, so skip it.
+			// The exception is one that this Kernel added there while that interface was named
+			// a.Link.
 			elsewhere := a.Link != "" && have.index != index && fsm.OneLink(a.Prefix.Addr())
 			if elsewhere && v.k.added[identityKey(have.index, a.Prefix.Addr())].link != a.Link {
 				continue

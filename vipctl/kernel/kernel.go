@@ -41,8 +41,8 @@ type Kernel struct {
 
 	// configMu serializes changes to addresses, routes and rules, and guards added and lostRoutes.
 	configMu sync.Mutex
-	// Added holds the addresses that this Kernel has added, by identityKey. They are never treated
-	// as the host's own.
+	// added holds the addresses that this Kernel has added, keyed by identityKey. They are never
+	// treated as the host's own.
 	added      map[addrKey]addedAddr
 	lostRoutes []hostRoute // routes deleted with the last address of their interface
 
@@ -81,11 +81,11 @@ func Open() (*Kernel, error) {
 	return k, nil
 }
 
-// HeldByOthers sets a callback that returns the addresses held by other daemons that use the same
-// mark in this network namespace. Those addresses are not managed by this Kernel, and are neither
-// adopted nor removed. The callback runs after the host's addresses have been listed, and only if
-// one of them looks managed but was not added by this Kernel. Call HeldByOthers before using the
-// Kernel.
+// HeldByOthers sets a callback that returns the addresses held by other quorate daemons in this
+// network namespace, which mark their addresses with the same Protocol. This Kernel neither adopts
+// nor removes those addresses. The callback runs after the host's addresses have been listed, and
+// only if one of them appears to be quorate's but was not added by this Kernel. Call HeldByOthers
+// before using the Kernel.
 func (k *Kernel) HeldByOthers(addrs func() map[netip.Addr]bool) { k.otherDaemonAddrs = addrs }
 
 // Virtual sets a callback that reports whether an address is a VIP, regardless of which program

@@ -19,9 +19,9 @@ import (
 // in one network namespace share the mark; see Kernel.HeldByOthers.
 const Protocol = rtnetlink.Mark
 
-// supportsMarks reports whether the kernel records which program added an address (IFA_PROTO). It
-// does if its version is recent enough, or if any address in all has a protocol, as loopback
-// addresses do.
+// supportsMarks reports whether the kernel records which program added an address (IFA_PROTO). That
+// is the case if the kernel version is recent enough, or if any of the given addresses has that
+// attribute, as loopback addresses do on such kernels.
 func (k *Kernel) supportsMarks(all []address) bool {
 	return k.versionHasMarks || slices.ContainsFunc(all, func(a address) bool { return a.protocol != 0 })
 }

@@ -11,13 +11,15 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// LinkLocalOn sets the callbacks that scope the cluster's IPv6 link-local VIPs to their links. On
-// any other link the same address is not a VIP (see fsm.OneLink). Without LinkLocalOn, every
-// address counts on every interface. Call it before using the Kernel.
+// LinkLocalOn sets the callbacks that tell the Kernel which links the cluster's IPv6 link-local
+// VIPs belong to. On any other link the same address is not a VIP (see fsm.OneLink). Without
+// LinkLocalOn, an address is treated as the same address on every interface. Call it before using
+// the Kernel.
 //
 // linksByAddr returns the link-local VIPs, each with the names of its interfaces. helloSeen reports
-// whether a hello was received on an interface, which shows that it is connected to a LAN of the
-// cluster regardless of the host's topology. helloSeen may be nil.
+// whether an interface has received a hello, the frame that cluster nodes broadcast every second.
+// That shows that the interface is connected to a LAN of the cluster, regardless of the host's
+// topology. helloSeen may be nil.
 func (k *Kernel) LinkLocalOn(linksByAddr func() map[netip.Addr][]string, helloSeen func(device int) bool) {
 	k.linkLocal, k.helloSeen = linksByAddr, helloSeen
 }
@@ -34,7 +36,7 @@ func (v *View) isOnOtherLink(a address) bool {
 	if _, ok := v.linkLocal[a.addr()]; !ok {
 		return false
 	}
-	places, _ := v.Elsewhere() // on error, the address counts on every interface
+	places, _ := v.Elsewhere() // on error, assume that a is on the VIP's link
 	if _, ok := places[vipctl.Place{Index: a.index}]; !ok {
 		return false
 	}
@@ -43,13 +45,13 @@ func (v *View) isOnOtherLink(a address) bool {
 	return !helloSeen || v.isHeldByOtherDaemon(a.addr())
 }
 
-// OnOtherLinks reports whether Foreign has found one of the cluster's link-local addresses on a
-// different link.
+// OnOtherLinks reports whether View.Foreign has come across an address that equals one of the
+// cluster's link-local VIPs but is on a different link than that VIP.
 func (v *View) OnOtherLinks() bool { return v.foundOnOtherLink }
 
 // Elsewhere returns the interfaces and VLANs that, as far as this host knows, share no link with
-// the interfaces given to LinkLocalOn. The value is true for an interface that leads to no other
-// host. The result is empty if the cluster has no link-local VIP.
+// any interface that has a link-local VIP (see LinkLocalOn). The map value is true for an interface
+// that leads to no other host. The result is empty if the cluster has no link-local VIP.
 func (v *View) Elsewhere() (map[vipctl.Place]bool, error) {
 	if v.otherLinks != nil || v.k.linkLocal == nil {
 		return v.otherLinks, nil

@@ -19,10 +19,10 @@ type Outlet struct {
 	Private bool // also proxies for isolated hosts on its own LAN (private VLAN)
 }
 
-// Outlets returns the interfaces through which this host reaches other hosts: those with an address
-// in the network of one of the vips, those listed in names, and all others that are not purely
-// host-local. Host-local interfaces are omitted because a host may reply to its own containers from
-// a VIP, since no other host sees that traffic.
+// Outlets returns the interfaces through which this host reaches other hosts. It omits interfaces
+// that stay within the host, such as those to local containers, unless they are listed in names or
+// have an address in the network of one of the vips. The host is allowed to reply to its own
+// containers from a VIP, because no other host sees that traffic.
 func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
 	list, err := rtnetlink.Dump("devices", k.nl.LinkList)
 	if err != nil {
@@ -74,8 +74,9 @@ func (k *Kernel) hasProxySysctl(link string) bool {
 		k.isEnabled("ipv6", "all", "proxy_ndp") || k.isEnabled("ipv6", link, "proxy_ndp")
 }
 
-// isEnabled reports whether a sysctl is set to 1. An unreadable sysctl counts as disabled, which is
-// the safe choice: the fence then blocks proxy replies like the host's own.
+// isEnabled reports whether a sysctl is set to 1. An unreadable sysctl counts as disabled. That is
+// the safe choice for the proxy ARP and NDP sysctls: the fence (the BPF packet filter that enforces
+// leases) then blocks proxy replies just as it blocks the host's own replies.
 func (k *Kernel) isEnabled(version, device, name string) bool {
 	value, err := k.Setting(version, device, name)
 	return err == nil && value == "1"

@@ -131,7 +131,7 @@ func (k *Kernel) PutRules(rules []fsm.Rule) error {
 	v := &View{k: k, rules: have}
 	var added []rule
 	for _, r := range rules {
-		if r.Table == 0 { // the kernel would pick any empty table
+		if r.Table == 0 { // given table 0, the kernel would pick an arbitrary empty table
 			return errors.Join(fmt.Errorf("put the %s: it has no table", kernelRules(r)[0]), deleteEntries(k, added))
 		}
 		for _, want := range v.missingRules(r) {

@@ -82,16 +82,17 @@ func (v *View) loadRoutesAndRules() (err error) {
 // A linkState describes an interface that has VIPs or is about to get some.
 type linkState struct {
 	LinkInfo
-	// networks holds the host's own addresses that show whether it already has a route to a
-	// network. These are the addresses of the interface and, for a virtual MAC interface, those of
-	// its parent. The parent's link-local addresses are omitted, because their route applies to
-	// that interface only.
+	// networks holds the host's own addresses on the interface and, for a virtual MAC interface, on
+	// its parent. They show to which networks the host already has a route. The parent's link-local
+	// addresses are omitted, because their route applies only to the parent.
 	networks []address
-	// masterNetworks is the same for the bridge that the interface belongs to. Frames that bypass
-	// the bridge get no replies.
+	// masterNetworks holds the host's own addresses on the bridge that the interface is a port of.
+	// Routes to their networks must use the bridge, because frames sent directly through the port
+	// get no replies.
 	masterNetworks []address
 	ipv4Networks   map[netip.Prefix]bool // networks in which the interface has any IPv4 address
-	misordered     map[netip.Addr]bool   // VIPs that must be moved behind the host's own address
+	// VIPs to re-add so that the host's own address becomes primary.
+	misordered map[netip.Addr]bool
 }
 
 // lookupLink returns the state of the named interface, cached per View. The caller must hold
@@ -137,13 +138,14 @@ func anyNetworkContains(networks []address, a vipctl.Address) bool {
 	return slices.ContainsFunc(networks, func(n address) bool { return subnets.Covers(n.prefix, a.Prefix.Addr()) })
 }
 
-// matchesSpec reports whether the existing address have has the settings that a requires. The scope
-// is not compared for IPv6, where the address determines it.
+// matchesSpec reports whether have, an existing address, has the settings that a requires. The
+// scope is not compared for IPv6, where the address determines it.
 //
-// An address that was added with a prefix route keeps it when the host gains another route to the
-// network, unless the address precedes the host's own address or the host's address is on the
-// bridge. An address without a prefix route stops matching when the host loses its own address in
-// that network, and the route with it.
+// An address that was added with a prefix route still matches after the host gains its own address
+// and route in that network. There are two exceptions: the address precedes the host's own address
+// on the interface, or the host's address is on the bridge that the interface is a port of. An
+// address without a prefix route stops matching when the host loses its own address in that
+// network, and the route with it.
 func (v *View) matchesSpec(have address, a vipctl.Address, d *linkState) bool {
 	if have.prefix != a.Prefix || d.misordered[a.Prefix.Addr()] {
 		return false

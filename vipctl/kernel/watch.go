@@ -104,8 +104,9 @@ func (w *watcher) resync() error {
 	return nil
 }
 
-// trackOwnAddrs adds the addresses that this Kernel has added to w.addrs. Notifications about them
-// are filtered out (see rtnetlink.WithoutOurs).
+// trackOwnAddrs copies the addresses that this Kernel has added into w.addrs. The watcher would
+// otherwise miss them, because its socket filter drops the notifications that they were added (see
+// rtnetlink.WithoutOurs).
 func (w *watcher) trackOwnAddrs() {
 	w.k.configMu.Lock()
 	defer w.k.configMu.Unlock()
@@ -127,7 +128,7 @@ func (w *watcher) handleMessage(m syscall.NetlinkMessage) error {
 // handleLinkMessage handles a notification with a struct ifinfomsg (rtnetlink(7)).
 func (w *watcher) handleLinkMessage(m syscall.NetlinkMessage) error {
 	if len(m.Data) < unix.SizeofIfInfomsg || m.Data[0] != unix.AF_UNSPEC {
-		return nil // a bridge's notification about a port; a removed port still exists
+		return nil // ignore bridge port messages: leaving a bridge does not delete an interface
 	}
 	l, err := netlink.LinkDeserialize(nil, m.Data)
 	if err != nil {

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// At most claimBurst claims are read from each socket per claimBurstInterval. The kernel drops
-	// and counts the rest, so a flood costs only a few hundred reads per second.
+	// At most claimBurst claims (ARP packets or Neighbor Advertisements for a watched address) are
+	// read from each socket per claimBurstInterval. The kernel drops and counts the rest, so a
+	// flood costs only a few hundred reads per second.
 	claimBurst         = 64
 	claimBurstInterval = 100 * time.Millisecond
 	// ownMACsTTL is how long the list of this host's MAC addresses is cached.
@@ -28,8 +29,8 @@ const (
 type Claim struct {
 	Addr netip.Addr
 	MAC  net.HardwareAddr
-	// Dropped is the number of claims, to any watched address, that were lost since the previous
-	// Claim because they arrived too fast.
+	// Dropped is the number of packets claiming any watched address that were lost since the
+	// previous Claim because they arrived too fast.
 	Dropped int
 }
 

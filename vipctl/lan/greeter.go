@@ -17,7 +17,8 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// A Greeter sends and receives hellos (see package hello) on one interface. Its socket is not
+// A Greeter sends and receives hellos on one interface. Hellos are the frames that nodes broadcast
+// every second to check that they can reach the LAN (see package hello). The socket is not
 // registered with Go's network poller, so incoming frames do not wake the process. The caller polls
 // for them with Heard.
 type Greeter struct {
@@ -26,8 +27,8 @@ type Greeter struct {
 	frame  []byte
 }
 
-// Limits for receiving hellos. Heard reads at most maxHellosPerRead frames per call. If
-// floodThreshold or more were queued, the socket buffer was nearly full and others may have been
+// Limits for receiving hello frames. Greeter.Heard reads at most maxHellosPerRead frames per call.
+// If floodThreshold or more were queued, the socket buffer was nearly full and others may have been
 // lost.
 const (
 	maxHellosPerRead = 512
@@ -37,8 +38,9 @@ const (
 
 const ethernetHeaderLen = 14
 
-// Greeter opens a Greeter for the hellos of one cluster on an interface. The error wraps
-// errors.ErrUnsupported if the interface has no Ethernet address, as with loopback.
+// Greeter opens a Greeter, which exchanges one cluster's LAN reachability broadcasts (hellos) on an
+// interface. The error wraps errors.ErrUnsupported if the interface has no Ethernet address, as
+// with loopback.
 func (lans LANs) Greeter(link string, cluster hello.Tag) (*Greeter, error) {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
@@ -70,9 +72,9 @@ func (g *Greeter) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
 	return nil
 }
 
-// helloFilter returns a socket filter that accepts only the broadcast hellos of one cluster.
-// Unicast frames are rejected, so that a flood that hits only this host and not the other nodes
-// does no harm.
+// helloFilter returns a socket filter that accepts only the hellos (LAN reachability broadcasts) of
+// one cluster. It rejects unicast frames, so that a flood addressed to this host alone cannot crowd
+// out its hellos while the other nodes still receive theirs.
 func helloFilter(cluster hello.Tag) []bpf.Instruction {
 	const broadcast = 1 // PACKET_BROADCAST
 	first, mask, second := hello.Head(cluster)
@@ -92,8 +94,8 @@ func dropUnless(value uint32, load ...bpf.Instruction) []bpf.Instruction {
 	return append(load, bpf.JumpIf{Cond: bpf.JumpEqual, Val: value, SkipTrue: 1}, bpf.RetConstant{Val: 0})
 }
 
-// Say broadcasts a hello. A frame dropped by a full queue is not an error, because the next hello
-// follows within a second.
+// Say broadcasts a hello, the periodic frame with which nodes check that they can reach the LAN. A
+// frame dropped by a full queue is not an error, because the next hello follows within a second.
 func (g *Greeter) Say(h hello.Hello) error {
 	f := ethernet.Frame{Destination: ethernet.Broadcast, Source: g.mac, EtherType: hello.EtherType, Payload: h.Append(nil)}
 	b, err := f.MarshalBinary()
@@ -106,9 +108,9 @@ func (g *Greeter) Say(h hello.Hello) error {
 	return nil
 }
 
-// Heard calls handle for each hello received since the previous call, with the time since its
-// arrival. It does not block. overflow is true if so many frames were queued that others may have
-// been lost.
+// Heard calls handle for each hello (a node's LAN reachability broadcast) received since the
+// previous call, with the time since its arrival. It does not block. overflow is true if so many
+// frames were queued that others may have been lost.
 func (g *Greeter) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow bool, err error) {
 	control := make([]byte, 64)
 	for i := range maxHellosPerRead {

@@ -31,15 +31,15 @@ const (
 var errAddressInUse = errors.New("an address is taken")
 
 // Probe checks whether another host on the interface's LAN uses one of addrs. It sends ARP probes
-// or Neighbor Solicitations, which do not change any neighbor's cache. It probes all addresses
-// together in count rounds (at least one), and listens for gap between rounds and for wait after
-// the last.
+// or Neighbor Solicitations, which do not change any neighbor's cache. Each round probes all
+// addresses. count is the number of rounds (at least one), gap is the time to listen between
+// rounds, and wait is the time to listen after the last.
 //
 // Probe returns the first address claimed by a MAC address that does not belong to this host. On an
 // interface without an Ethernet address it sends nothing and reports no conflict.
 //
-// If the fence is closed for an address, its probe is dropped on egress. Probe then returns an
-// error rather than reporting the address as free.
+// If the fence (the BPF packet filter that enforces leases) blocks an address, its probe is dropped
+// on egress. Probe then returns an error rather than reporting the address as free.
 func (lans LANs) Probe(ctx context.Context, link string, addrs []netip.Addr, count int, gap, wait time.Duration) (
 	addr netip.Addr, mac net.HardwareAddr, found bool, err error) {
 	l, err := lans.kernel.Link(link)
@@ -143,7 +143,8 @@ func (p *probe) buildFrames() ([][]byte, error) {
 	return out, nil
 }
 
-// listen opens a socket that receives claims to the probed addresses.
+// listen opens a socket that receives the ARP packets or Neighbor Advertisements in which a host
+// claims one of the probed addresses.
 func (p *probe) listen() (kernel.Frames, error) {
 	conn, err := p.lans.listenClaims(p.link, p.addrs)
 	if err != nil || p.addrs[0].Is4() {
@@ -156,8 +157,8 @@ func (p *probe) listen() (kernel.Frames, error) {
 	return conn, nil
 }
 
-// listenClaims opens a socket that receives only claims to addrs, which must all be of one address
-// family.
+// listenClaims opens a socket that receives only the ARP packets or Neighbor Advertisements that
+// claim one of addrs. The addresses must all be of one family.
 func (lans LANs) listenClaims(l kernel.LinkInfo, addrs []netip.Addr) (kernel.Frames, error) {
 	protocol := unix.ETH_P_IPV6
 	if addrs[0].Is4() {
@@ -181,10 +182,10 @@ const (
 // net.core.optmem_max); on older kernels only about 600 do.
 const maxFilteredAddrs = 2000
 
-// claimFilter returns a socket filter that accepts claims to addrs, comparing only their last four
-// bytes, so that other traffic on a busy LAN does not wake the process. With more than limit
-// addresses, it accepts the whole range from the lowest to the highest, and the reader must filter
-// the rest.
+// claimFilter returns a socket filter that accepts ARP packets or Neighbor Advertisements that
+// claim one of addrs, so that other traffic on a busy LAN does not wake the process. It compares
+// only the last four bytes of an address. With more than limit addresses, it accepts the whole
+// range from the lowest to the highest, and the reader must filter the rest.
 func claimFilter(addrs []netip.Addr, limit int) []bpf.Instruction {
 	const outgoing = 4 // PACKET_OUTGOING
 	accept, drop := bpf.RetConstant{Val: 2048}, bpf.RetConstant{Val: 0}

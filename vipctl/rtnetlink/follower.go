@@ -103,7 +103,8 @@ func (f Follower) runOnce(ctx context.Context) (synced bool, err error) {
 	}
 	defer s.file.Close()
 	defer context.AfterFunc(ctx, func() { s.file.Close() })()
-	// Resynchronize after subscribing, so that every change is seen by one or the other.
+	// Resynchronize only after subscribing, so that every change shows up either in the
+	// resynchronization or in a notification.
 	for next := (time.Time{}); ; { // zero means no periodic resync
 		if !synced || f.Every > 0 && !time.Now().Before(next) {
 			if err := f.In(f.Look); err != nil {

@@ -93,11 +93,13 @@ func (f flow) isStale(isLocal map[netip.Addr]bool, isExternal func(netip.Addr) b
 	local, moved := isLocal[f.orig.dst]
 	published := f.reply.src != f.orig.dst
 	switch {
-	case moved && local: // the address was on another host until now
+	case moved && local: // the flow's destination has just moved to this host
 		return !published && !isExternal(f.orig.src)
 	case moved && published:
 		return !isExternal(f.reply.src)
-	case moved: // A flow with source NAT already goes to another host.
+	case moved:
+		// The flow's destination has left this host. Keep flows with source NAT, which already go
+		// to another host.
 		return f.reply.dst == f.orig.src && !isExternal(f.orig.src)
 	}
 	local, moved = isLocal[f.reply.dst]
@@ -125,7 +127,8 @@ func Connections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int)
 					hostLocal = append(hostLocal, id)
 				}
 			}
-			// Any sockets that survive are reset later with the others.
+			// Ignore errors: sockets that survive are reset later, along with the VIP's other
+			// connections.
 			_, _ = destroySockets(c, tcpConnections, family, hostLocal, deadline)
 			err = errors.Join(err, listErr)
 		}
@@ -214,7 +217,8 @@ func deleteFlows(c *rtnetlink.Conn, match func(flow) bool, deadline time.Time) (
 		for kind, value := range rtnetlink.Attributes(entry[nl.SizeofNfgenmsg:]) {
 			switch kind {
 			case nl.CTA_TUPLE_ORIG, nl.CTA_ZONE, nl.CTA_ID:
-				// The ID protects a newer connection with the same ports.
+				// Include the entry's ID, so that a newer connection with the same ports is not
+				// deleted by mistake.
 				b.Attr(kind, value)
 			}
 		}

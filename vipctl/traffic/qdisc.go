@@ -82,7 +82,8 @@ func parseQdiscLimits(q *vipctl.Queue, b []byte) {
 	for kind, value := range rtnetlink.Attributes(b) {
 		limit := uint32At(value, 0)
 		switch (qdiscOption{q.Kind, kind}) {
-		case qdiscOption{"tbf", 1}: // rate, peak rate, limit
+		case qdiscOption{"tbf", 1}:
+			// TCA_TBF_PARMS, which starts with the rate, peak rate and byte limit.
 			q.Rate, q.Bytes = max(q.Rate, uint32At(value, rateOffset)), uint32At(value, 2*sizeofRate)
 		case qdiscOption{"tbf", 4}:
 			q.Rate = parseUint64(value)
@@ -119,7 +120,8 @@ func parseClassLimits(q *vipctl.Queue, b []byte) {
 			guaranteed = max(guaranteed, uint32At(value, rateOffset))
 		case qdiscOption{"htb", 6}:
 			guaranteed = parseUint64(value)
-		case qdiscOption{"hfsc", 1}: // the final slope of the service curve
+		case qdiscOption{"hfsc", 1}:
+			// Real-time service curve; its final slope (m2) is the guaranteed rate.
 			guaranteed = uint32At(value, 8)
 		case qdiscOption{"hfsc", 2}, qdiscOption{"hfsc", 3}:
 			if r := uint32At(value, 8); r > 0 && (shared == 0 || r < shared) {
@@ -148,7 +150,8 @@ func parseNetemLimits(q *vipctl.Queue, b []byte) {
 			jitter = parseUint64(value)
 		}
 	}
-	// The delay distribution tables of netem extend to four times the jitter.
+	// The longest delay is the base delay plus four times the jitter, which is as far as netem's
+	// delay distribution tables extend. Each of the two values is capped at maxDelay.
 	const maxDelay = uint64(time.Hour)
 	q.Delay = time.Duration(min(delay, maxDelay) + 4*min(jitter, maxDelay))
 }
@@ -157,7 +160,7 @@ func parseNetemLimits(q *vipctl.Queue, b []byte) {
 // default in the same way as cake. The memory limit is an upper bound on the queued bytes, because
 // a frame uses more memory than its length.
 func parseCakeLimits(q *vipctl.Queue, b []byte) {
-	const minMemory, defaultRTT = 4 << 20, 100_000 // bytes; µs
+	const minMemory, defaultRTT = 4 << 20, 100_000 // in bytes and microseconds, respectively
 	roundTrip := uint64(defaultRTT)
 	for kind, value := range rtnetlink.Attributes(b) {
 		switch kind {

@@ -127,7 +127,7 @@ func Drain(ctx context.Context, k *kernel.Kernel, links []string) error {
 	if err != nil {
 		return err
 	}
-	var levels [][]int // frames pass from each level to the next
+	var levels [][]int // interface indexes by depth in the interface stack, top first
 	for i, d := range devices {
 		if !slices.Contains(links, d.Name) {
 			continue

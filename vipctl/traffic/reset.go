@@ -28,8 +28,8 @@ type socketKind struct {
 	kconfig  string // kernel option needed to list these sockets
 }
 
-// tcpConnections selects the TCP sockets that have a peer waiting for this host. Listening sockets
-// are excluded, because the service is needed again when the VIP returns.
+// tcpConnections selects the TCP sockets whose peer would be left waiting if this host went silent.
+// Listening sockets are excluded, because the service is needed again when the VIP returns.
 var tcpConnections = socketKind{unix.IPPROTO_TCP, resetStates, "TCP", "CONFIG_INET_TCP_DIAG"}
 
 const resetStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_SYN_SENT | 1<<unix.BPF_TCP_SYN_RECV |
@@ -38,8 +38,9 @@ const resetStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_SYN_SENT | 1<<
 
 // ResetConnections resets every TCP connection whose local address is one of addrs, including IPv4
 // connections on IPv6 sockets, and returns their number. Local programs see ECONNABORTED. The peer
-// is sent an RST, which requires that the address is still on this host and its fence is open.
-// Connections established during the call may be missed.
+// is sent an RST, provided that the address is still on this host and the fence (the BPF packet
+// filter that enforces leases) still lets its packets out. Connections established during the call
+// may be missed.
 //
 // ResetConnections takes at most half a second, and returns an error if that was not enough. The
 // error wraps errors.ErrUnsupported if the kernel lacks support (CONFIG_INET_DIAG_DESTROY, Linux
@@ -85,7 +86,8 @@ func resolveZones(k *kernel.Kernel, addrs []netip.Addr) (map[netip.Addr][]int, e
 			}
 		}
 		plain := a.WithZone("")
-		// An empty list would match any interface.
+		// Add a placeholder in case no interface matches the zone, because an empty list would
+		// match every interface.
 		linksByAddr[plain] = append(linksByAddr[plain], noDevice)
 		for index, l := range links {
 			if l.Name == a.Zone() || slices.Contains(l.AltNames, a.Zone()) || links[l.VirtualOn].Name == a.Zone() {

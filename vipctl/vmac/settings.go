@@ -128,7 +128,7 @@ func (ds *Devices) configureParent(parent string) error {
 	if err != nil {
 		return err
 	}
-	if ignore != "2" && ignore != arpIgnoreAll { // these values are already stricter
+	if ignore != "2" && ignore != arpIgnoreAll { // 2 and 8 are already stricter than 1
 		err = ds.setSysctl("ipv4", parent, "arp_ignore", arpIgnoreOthers)
 	}
 	return errors.Join(err, ds.setSysctl("ipv4", parent, "arp_announce", arpAnnounceOwn))
@@ -158,7 +158,8 @@ func (ds *Devices) disableIPv6(device string) error {
 }
 
 func (ds *Devices) configureIPv6(device, forwarding string) error {
-	// IPv4 is active on the interface too, and would reply to ARP for the parent's addresses.
+	// Disable ARP replies: IPv4 is active even on an IPv6 virtual router's interface, which would
+	// otherwise reply for the parent's addresses.
 	return errors.Join(ds.setSysctl("ipv4", device, "arp_ignore", arpIgnoreAll), ds.setSysctls("ipv6", device, [][2]string{
 		// Do not derive a link-local address from the MAC address, because it would be the same on
 		// every node of the virtual router. This must come first, because the kernel generates the

@@ -14,9 +14,9 @@ import (
 // time is limited because another host may later be given the address.
 const lostAddrGrace = 10 * time.Second
 
-// retainLostAddrs returns an interface's current addresses followed by those from before that it
-// lost less than lostAddrGrace ago. Each lost address is stamped with the time at which its loss
-// was noticed.
+// retainLostAddrs returns an interface's current addresses, followed by the addresses of its
+// previous list (before) that it lost less than lostAddrGrace ago. Each lost address is stamped
+// with the time at which its loss was noticed.
 func retainLostAddrs(before, current []hostAddr, at time.Time, isVirtual isVirtualFunc) []hostAddr {
 	out := current
 	for i, a := range before {
@@ -26,7 +26,8 @@ func retainLostAddrs(before, current []hostAddr, at time.Time, isVirtual isVirtu
 		case !lost:
 			a.lostAt = at
 			if a.flags&unix.IFA_F_SECONDARY != 0 && a.prefix.Addr().Is4() && primaryIsVirtual(before[:i], a.prefix, isVirtual) {
-				// The host's own address, secondary only because a VIP was primary.
+				// This is the host's own address, and was secondary only because a VIP was primary.
+				// Clear the flag so that it remains usable as a source.
 				a.flags &^= unix.IFA_F_SECONDARY
 			}
 		}
@@ -36,8 +37,8 @@ func retainLostAddrs(before, current []hostAddr, at time.Time, isVirtual isVirtu
 }
 
 // isPresentAfterDAD reports whether a is among the current addresses and duplicate address
-// detection has finished for it. If detection failed, the address belongs to another host and must
-// not be retained either.
+// detection has finished for it, successfully or not. A failure counts because the address then
+// belongs to another host, and must not be kept in use as a recently lost address.
 func isPresentAfterDAD(a hostAddr, current []hostAddr) bool {
 	return slices.ContainsFunc(current, func(n hostAddr) bool {
 		return n.prefix.Addr() == a.prefix.Addr() && !n.isTentative()

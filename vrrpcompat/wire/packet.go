@@ -42,9 +42,9 @@ func (p *Packet) VRID() vrrpcompat.VRID {
 	return vrrpcompat.VRID(p.Payload[1])
 }
 
-// A Reason is a cause for ignoring a packet that lies outside the VRRP message itself. Its String
-// method returns a stable kebab-case name that is used as a metric label. Zero means that the
-// packet is acceptable.
+// A Reason is a cause for ignoring a packet that is found without decoding the VRRP message, such
+// as a bad IP header. Its String method returns a stable kebab-case name that is used as a metric
+// label. Zero means that the packet is acceptable.
 type Reason uint8
 
 const (

@@ -256,7 +256,8 @@ func (t *Transport) watchKernel(ctx context.Context) error {
 			t.notifySources(reported)
 		case <-changed:
 			if t.reconcile() != nil {
-				// Retry; a persistent error also stops the follower, which makes the same call.
+				// Retry. This cannot loop forever: the rtnetlink.Follower also calls reconcile, and
+				// stops with an error if the failure persists.
 				changed.Notify()
 			}
 			t.notifySources(reported)
@@ -289,7 +290,8 @@ type route struct {
 	peer netip.Addr
 }
 
-// routes returns the routes whose source addresses are reported.
+// routes returns the advert destinations for which Options.SourceChanged is called: the multicast
+// group and the unicast peers of each requested listener.
 func (t *Transport) routes() []route {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -315,7 +317,8 @@ func (t *Transport) notifySources(reported map[route]netip.Addr) {
 			continue
 		}
 		delete(reported, r)
-		// The route is no longer tracked; retract its source, which another host may get later.
+		// This destination is no longer tracked. Report a zero source for it, because its last
+		// source address may later be given to another host.
 		if last.IsValid() {
 			t.opts.SourceChanged(r.device, r.family, r.peer, netip.Addr{})
 		}

@@ -219,7 +219,8 @@ func configureSocket(fd int, key senderKey) error {
 		unix.IP_MTU_DISCOVER: unix.IP_PMTUDISC_INTERFACE, unix.IP_MULTICAST_TTL: vrrpcompat.HopLimit, unix.IP_TTL: int(key.hops),
 		unix.IP_MULTICAST_LOOP: 0, unix.IP_TOS: internetControl,
 	}
-	if key.family == vrrpcompat.IPv6 { // a link-local address is local only on its own interface
+	// IPV6_FREEBIND permits another interface's link-local source.
+	if key.family == vrrpcompat.IPv6 {
 		level, nonLocalOption, options = unix.SOL_IPV6, unix.IPV6_FREEBIND, map[int]int{
 			unix.IPV6_MTU_DISCOVER: unix.IPV6_PMTUDISC_INTERFACE, unix.IPV6_MULTICAST_HOPS: vrrpcompat.HopLimit, unix.IPV6_UNICAST_HOPS: int(key.hops),
 			unix.IPV6_MULTICAST_LOOP: 0, unix.IPV6_TCLASS: internetControl,
@@ -252,7 +253,7 @@ func (s *sender) send(b []byte, source, to netip.Addr) error {
 	err := s.raw.Write(func(fd uintptr) bool {
 		for {
 			if _, inner = unix.SendmsgN(int(fd), b, oob, dst, unix.MSG_DONTWAIT); inner != unix.EINTR {
-				return true // also on EAGAIN, since a delayed advert is useless
+				return true // do not retry even on EAGAIN, since a delayed advert is useless
 			}
 		}
 	})

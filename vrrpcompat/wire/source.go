@@ -131,7 +131,8 @@ func chooseSource(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isV
 	return netip.Addr{}, strings.Join(skipped, ", ") + "; adverts need " + need
 }
 
-// primaryIsVirtual reports whether the first address in before that is in the subnet of p is a VIP.
+// primaryIsVirtual reports whether the primary address of p's subnet is a VIP. The primary is the
+// first of the given addresses that lies in that subnet.
 func primaryIsVirtual(before []hostAddr, p netip.Prefix, isVirtual isVirtualFunc) bool {
 	for _, a := range before {
 		if a.prefix.Masked() == p.Masked() {
@@ -153,7 +154,7 @@ func unusableReason(addr netip.Addr, flags int, family vrrpcompat.Family, to net
 		return "is deprecated"
 	}
 	if family == vrrpcompat.IPv4 {
-		// The same bit means "temporary" for IPv6.
+		// Check this for IPv4 only: for IPv6, the bit of IFA_F_SECONDARY means IFA_F_TEMPORARY.
 		if flags&unix.IFA_F_SECONDARY != 0 {
 			return unusableSecondary
 		}

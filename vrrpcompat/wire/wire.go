@@ -43,10 +43,11 @@ type Options struct {
 	// a VIP.
 	IsVirtual func(netip.Addr) bool
 
-	// SourceChanged, if not nil, is called with the source address of adverts to each destination
-	// on an interface that the Transport listens on, initially and after every change. peer is the
-	// zero address for the multicast group, or one of the addresses passed to Follow. A zero source
-	// means that no address is usable, or that the destination is no longer tracked.
+	// SourceChanged, if not nil, reports the source address that adverts to a destination use. It
+	// is called initially and after every change, for each destination on the interfaces that the
+	// Transport listens on. peer is the zero address for the multicast group, or one of the
+	// addresses passed to Follow. A zero source means that no address is usable, or that the
+	// destination is no longer tracked.
 	SourceChanged func(device string, family vrrpcompat.Family, peer, source netip.Addr)
 
 	// In runs a function on a thread in the desired network namespace. If In is nil, the process's
@@ -145,9 +146,9 @@ func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 	return t.listenErrs[key]
 }
 
-// Follow sets the unicast peers whose source addresses Options.SourceChanged reports, in addition
-// to that of the multicast group, while the Transport listens on the interface and family. It
-// replaces the previous peers and does not block.
+// Follow sets the unicast peers for which Options.SourceChanged reports the local source address,
+// as it always does for the multicast group. Reports are made only while the Transport listens on
+// the interface and family. Follow replaces the previous peers and does not block.
 func (t *Transport) Follow(device string, family vrrpcompat.Family, peers []netip.Addr) {
 	t.mu.Lock()
 	t.peers[portKey{device, family}] = slices.Clone(peers)

@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// LoopbackDevice is the interface that carries the VIPs of a routed group, unless the cluster
-// configuration names another.
+// LoopbackDevice is the interface that carries the VIPs of a group announced by BGP, unless the
+// cluster configuration names another.
 const LoopbackDevice = "lo"
 
 // Without returns the resources that are in r but not in o.
@@ -95,8 +95,9 @@ func PartitionAddrs(addrs []vipctl.Address, def fsm.Group) (kept, removed []vipc
 }
 
 // OtherNodeOwnsAny reports whether a group that is assigned to another node contains one of addrs.
-// That group would have to wait until the voters' records of this node's lease expire. Only a
-// release ends a lease record earlier, and a release always covers a whole group.
+// That group would have to wait for as long as the voters remember this node's lease on the
+// address. Only a release message makes them forget a lease early, and it always covers a whole
+// group.
 func OtherNodeOwnsAny(st *fsm.State, self fsm.InstanceID, addrs []vipctl.Address) bool {
 	return slices.ContainsFunc(st.Document.Groups, func(o fsm.Group) bool {
 		owner := st.Assignments[o.Name].Owner
@@ -104,9 +105,9 @@ func OtherNodeOwnsAny(st *fsm.State, self fsm.InstanceID, addrs []vipctl.Address
 	})
 }
 
-// SendCutoff returns the instant, shortly before the deadline, after which this node sends nothing
-// more for a group. The margin keeps a frame that is queued below the fence from leaving after the
-// first frames of the next owner.
+// SendCutoff returns the instant, shortly before the lease deadline, after which this node sends
+// nothing more for a group. The margin keeps a frame that is still in a transmit queue from leaving
+// after the first frames of the next owner.
 //
 //quorate:rule announce-guard
 func SendCutoff(deadline election.Instant) election.Instant {

@@ -8,15 +8,16 @@ import "github.com/quorate/quorate/fsm"
 func (s *NodeState) HasNoOtherCandidate(group string) bool {
 	return !s.AnyOtherNode(func(n fsm.Node) bool {
 		p := s.Peer(n.ID)
-		// Stopping counts even for an unreachable node, because its first renewal after a restart
-		// clears the flag.
+		// The Stopping flag is trusted even if the node is now unreachable, because the node's
+		// first renewal after a restart would clear it.
 		return n.Role == fsm.Member && !p.Health.Stopping && (!s.ReceivesFrom(n.ID) || p.Groups[group].Unfit.MayServe())
 	})
 }
 
-// CanTakeOver reports whether node n is known to be able to take the group. Reports from before the
-// current assignment are ignored: n may have been the owner then, and an owner that cannot send
-// adverts reports this only if a better node exists.
+// CanTakeOver reports whether node n is known to be able to take the group. It ignores reports that
+// n made before applying the current assignment. Such a report may hide a problem: n may have been
+// the owner then, and an owner admits that it cannot send VRRP adverts only if a better node
+// exists.
 func (s *NodeState) CanTakeOver(g fsm.Group, n fsm.Node) bool {
 	priority, configured := g.Priority[n.Name]
 	allowed := n.Role == fsm.Member && !s.State.Drained[n.ID] && (!configured || priority > 0)

@@ -13,34 +13,40 @@ import (
 type Config struct {
 	Self fsm.Node
 	Boot election.BootID
-	// SharedWitness is true on a shared witness. Its name and address in each cluster are set by
-	// the nodes of that cluster.
+	// SharedWitness is true on a witness that serves several clusters. Its name and address in each
+	// cluster are set by the nodes of that cluster.
 	SharedWitness bool
 	StartedAt     election.Instant // start time of the process
 	Lease         time.Duration
 	RenewInterval time.Duration
-	// Grace is the grace period of this node's fence. A transmit queue that delays frames for
-	// longer extends it; see QueueDelaysChanged.
+	// Grace is how long after a lease deadline this node's last frame can still leave the host. A
+	// transmit queue that delays frames for longer extends it; see QueueDelaysChanged.
 	Grace time.Duration
-	// LifetimeFence is true if address lifetimes are this node's only fence. Each lifetime must
-	// then track the deadline exactly. Otherwise lifetimes are only a second line of defence.
+	// LifetimeFence is true if lease expiry is enforced only by the kernel's address lifetimes,
+	// without the BPF packet filter. Each lifetime must then track the lease deadline exactly.
+	// Otherwise lifetimes are only a second line of defence.
 	LifetimeFence bool
 	// Unfenced is true if there is no cluster, so that only the process itself stops the host from
 	// serving a VIP.
 	Unfenced bool
-	// CanRelay is true if this host can relay connections to the previous owner of a group.
-	CanRelay      bool
-	MaxLeaseBound time.Duration // longest lease bound that a previous run confirmed
+	// CanRelay is true if this host can forward the packets of established connections to the
+	// previous owner of a group.
+	CanRelay bool
+	// Longest lease plus grace period that a previous run confirmed as a voter.
+	MaxLeaseBound time.Duration
 	LogAtStart    election.LogAtStart
-	// InheritedAddrs are the VIPs that a previous run left open. There are none with LifetimeFence.
+	// InheritedAddrs are the VIPs that the host still serves under the lease of a previous run of
+	// the daemon. There are none with LifetimeFence.
 	InheritedAddrs []InheritedAddr
-	// InitialBlocklist is the blocklist that the previous run left in the fence. SpeaksFor lists
-	// the groups whose VIPs this host may send from without owning them.
+	// InitialBlocklist lists the addresses that the previous run blocked this host from sending
+	// from. SpeaksFor lists the groups whose VIPs this host is allowed to send from without owning
+	// them.
 	InitialBlocklist []netip.Addr
 	SpeaksFor        []string
 }
 
-// ErrNoCluster is returned with election: vrrp for requests that require a cluster.
+// ErrNoCluster is returned for requests that require a cluster if the node runs standalone
+// ("election: vrrp").
 var ErrNoCluster = errors.New("election: vrrp has no cluster: this node does what its file says, and nothing is replicated; " +
 	"change the file and restart it, or use election: raft")
 

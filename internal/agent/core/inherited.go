@@ -9,16 +9,17 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// An InheritedAddr is a VIP that a previous run of the daemon left on this host, and whose fence
-// entry is still open.
+// An InheritedAddr is a VIP that a previous run of the daemon left on this host, and whose lease
+// deadline in the BPF packet filter has not yet passed.
 type InheritedAddr struct {
-	Addr     vipctl.Address // address and interface, without a Spec
-	Until    election.Instant
-	ClosedBy election.Instant // when the fence entry has expired, even on a slowed clock
+	Addr  vipctl.Address // address and interface only; Addr.Spec is unset
+	Until election.Instant
+	// When the packet filter is certain to block the VIP, even if its clock runs slow.
+	ClosedBy election.Instant
 }
 
-// failoverMargin is a safety margin before the deadlines of the previous run. Until the margin
-// begins, no other node campaigns because of the missing renewals.
+// failoverMargin is how much of the previous run's lease must remain for a restart to go unnoticed.
+// With less left, other nodes might start a Raft election because of the missing renewals.
 const failoverMargin = 150*time.Millisecond + election.CampaignEarly
 
 // RestartUnnoticed reports whether the other nodes still consider the previous run alive, because
@@ -27,9 +28,9 @@ func RestartUnnoticed(inherited []InheritedAddr, now election.Instant) bool {
 	return slices.ContainsFunc(inherited, func(l InheritedAddr) bool { return l.Until.Sub(now) >= failoverMargin })
 }
 
-// InheritedInPlace reports whether every address in addrs was inherited on the interface where it
-// belongs. An address on another interface would not be found during removal, and an address that
-// is not on the host has no fence entry.
+// InheritedInPlace reports whether the previous run left every address in addrs on the interface
+// where it belongs. Otherwise the group cannot be kept: an address on another interface would not
+// be found during removal, and an address that is not on the host has no packet filter entry.
 //
 //quorate:rule inherit-in-place
 func InheritedInPlace(addrs []vipctl.Address, left []InheritedAddr) bool {
@@ -38,8 +39,8 @@ func InheritedInPlace(addrs []vipctl.Address, left []InheritedAddr) bool {
 	})
 }
 
-// InheritedDeadline returns the earliest deadline that the kernel has for the inherited addresses
-// of a group. Only replies from the voters can extend it.
+// InheritedDeadline returns the earliest lease deadline that the previous run left in the kernel
+// for the addresses of a group. Only replies from the voters can extend it.
 //
 //quorate:rule inherited-deadline
 func InheritedDeadline(left []InheritedAddr) election.Instant {

@@ -28,7 +28,7 @@ func (p *Pager[T]) Next(all []T, pageSize int, compare func(a, b T) int) []T {
 // MergePage returns the receiver's copy of a sorted list after another page has arrived. See Pager.
 func MergePage[T cmp.Ordered](known, page []T, pageSize int) []T {
 	if len(page) < pageSize {
-		return slices.Sorted(slices.Values(page)) // release 1c6c6ae sends the list unsorted
+		return slices.Sorted(slices.Values(page)) // quorate version 1c6c6ae sends the list unsorted
 	}
 	first, last := page[0], page[len(page)-1]
 	out := slices.Clone(page)

@@ -111,7 +111,7 @@ func lookupNeighbor(neighbor netip.Addr) (link int, mac net.HardwareAddr, err er
 	}
 	for _, r := range routes {
 		if r.Type != unix.RTN_UNICAST {
-			continue // a local address, from which an echo would always come back
+			continue // skip a local route: an echo to this host itself would always come back
 		}
 		known, err := netlink.NeighList(r.LinkIndex, netlink.FAMILY_ALL)
 		if err != nil {

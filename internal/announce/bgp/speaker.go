@@ -37,11 +37,11 @@ const (
 	// endOfRIBDelay is how long a newly started daemon has to announce its routes again before it
 	// sends End-of-RIB, which makes neighbors drop the remaining stale ones.
 	endOfRIBDelay = 5 * time.Second
-	// withdrawDelay is how long a route stays announced after this host has released its VIPs. FRR
-	// waits 50 ms after a change and then processes all updates received so far. If the previous
-	// owner's leaf router received the withdrawal immediately, it would run just before the new
-	// owner's route had crossed the fabric, and then wait another 50 ms. The delay does not attract
-	// traffic for longer, because the new owner's AS path is shorter.
+	// withdrawDelay is how long a route stays announced after this host has released its VIPs. It
+	// speeds up convergence with FRR, which waits 50 ms after a change and then processes all
+	// updates received so far. An immediate withdrawal would start that timer on this host's leaf
+	// router too early: the new owner's route would just miss the batch and wait another 50 ms. The
+	// delay does not attract traffic for longer, because the new owner's AS path is shorter.
 	withdrawDelay = 30 * time.Millisecond
 	// minRetryInterval and maxRetryInterval bound the exponential backoff between connection
 	// attempts.

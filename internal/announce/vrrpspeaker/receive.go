@@ -17,7 +17,8 @@ import (
 // resultAccepted is the result label of a valid advert.
 const resultAccepted = "accepted"
 
-// A resultCounter counts the packets with one result, and keeps the latest one if it was refused.
+// A resultCounter counts the received packets that had the same result (accepted, or one reason for
+// refusal). For a refusal it also keeps the latest packet.
 type resultCounter struct {
 	count uint64
 	last  packetResult
@@ -46,7 +47,7 @@ type packetResult struct {
 // family. To keep up with floods, it never blocks and rate-limits its logging.
 func (s *Speaker) handlePacket(p *wire.Packet) {
 	if doctor.IsProtocolTest(p.Payload) {
-		return // a doctor probe, which does not come from a router
+		return // a test packet from `quorate doctor`, not an advert from a router
 	}
 	res := s.processPacket(p)
 	if s.cfg.OnAdvert != nil && res.matchedGroup != "" && res.advert.VRID != 0 {
@@ -167,9 +168,9 @@ func (s *Speaker) countResult(res packetResult) {
 	c.last.mac, c.last.advert = mac, vrrpcompat.Advert{}
 }
 
-// learnChecksum records the checksum variant of an external router. Adverts from the cluster's
-// other nodes are ignored, because those nodes learn their variant in the same way. The caller must
-// hold s.mu.
+// learnChecksum records which variant of the VRRP checksum an external router uses. Adverts from
+// the cluster's other nodes are ignored, because those nodes only copy the variant from external
+// routers too. The caller must hold s.mu.
 func (s *Speaker) learnChecksum(r *virtualRouter, res *packetResult) {
 	isV3OverIPv4 := res.advert.Version == vrrpcompat.V3 && res.key.family == vrrpcompat.IPv4
 	if r.vrrp.Checksum != fsm.ChecksumAuto || !isV3OverIPv4 || s.clusterSources[res.from] {

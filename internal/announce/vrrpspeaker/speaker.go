@@ -101,8 +101,8 @@ type virtualRouter struct {
 	limiter advertLimiter
 }
 
-// New returns a Speaker, which receives nothing until Serve and Run are called. The caller must
-// call Close.
+// New returns a Speaker, which receives nothing until WatchAdverts and Run are called. The caller
+// must call Close.
 func New(cfg Config) (*Speaker, error) {
 	s := &Speaker{
 		cfg: cfg, log: cfg.Log, adverts: metrics.NewAdverts(), routers: map[routerKey]*virtualRouter{}, sources: map[route]netip.Addr{},
@@ -140,9 +140,9 @@ func (s *Speaker) Adverts() metrics.Adverts { return s.adverts }
 // Close closes the sockets.
 func (s *Speaker) Close() error { return s.transport.Close() }
 
-// WatchAdverts starts listening for the virtual routers of a group, replacing its previous ones. An
-// empty address list removes the group. If the Speaker cannot listen on an interface at present,
-// Serve returns an error and the Speaker retries in the background.
+// WatchAdverts starts listening for the adverts of a group's virtual routers, replacing the group's
+// previous ones. An empty address list removes the group. If the Speaker cannot listen on an
+// interface at present, WatchAdverts returns an error and the Speaker retries in the background.
 func (s *Speaker) WatchAdverts(g fsm.Group, addrs []vipctl.Address) error {
 	routers, err := core.VirtualRouters(g.VRRP, core.AdvertisedAddrs(g, addrs))
 	if err != nil {

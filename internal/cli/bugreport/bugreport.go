@@ -41,7 +41,8 @@ type Source struct {
 	RenderStatus func(*termui.Page, nodestatus.Status)
 }
 
-// MissingFiles lists files that are absent from the archive or incomplete for the same reason.
+// MissingFiles lists files that are absent from the archive or incomplete, and the reason that they
+// share.
 type MissingFiles struct {
 	Files  []string
 	Reason string

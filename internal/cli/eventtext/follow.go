@@ -36,10 +36,10 @@ type Follower struct {
 	heldSince time.Time // when that event was first received
 }
 
-// Process takes the next response from the daemon and returns the events to display. An incomplete
-// event and all later events are held back, and After is rewound so that they are requested again.
-// After holdBackTimeout the event is displayed as it is, and it is displayed a second time when the
-// new owner's report arrives.
+// Process takes the next response from the daemon and returns the events to display. An owner
+// change that still lacks its failover timings is held back along with all later events, and After
+// is rewound so that they are requested again. After holdBackTimeout the event is displayed as it
+// is, and it is displayed a second time when the timings arrive.
 func (f *Follower) Process(resp api.Events, now time.Time) []api.Event {
 	unseen := slices.DeleteFunc(resp.Events, func(e api.Event) bool { return e.Index <= f.After && e.Updated <= f.lastIndex })
 	f.After, f.lastIndex = resp.Index, resp.Index

@@ -30,10 +30,10 @@ import (
 type Report struct {
 	// Whether the daemon would start on this host and serve everything in the file.
 	OK bool `json:"ok"`
-	// whether the file itself is valid but this machine is not one of its nodes; in that case ok is
+	// true if the file itself is valid but this machine is not one of its nodes; in that case ok is
 	// false
 	Valid bool `json:"valid,omitempty"`
-	// Whether the daemon would start, leaving out the items that the errors refer to.
+	// Whether the daemon would start, even if it had to skip the items that have errors.
 	Starts bool   `json:"starts"`
 	File   string `json:"file"` // the file that was checked
 	// The checks that were skipped and why, and how ambiguous values were interpreted.
@@ -129,9 +129,10 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 	return config.WithoutAddresses(links, func(a config.LinkAddress) bool { return slices.Contains(held, a.Prefix.Addr()) })
 }
 
-// checkFence records in the plan how the fence would be attached on this host. It warns if
-// attaching would fail, or if one of this cluster's VIPs is on the blocklist of another cluster's
-// fence. It does nothing if the current user lacks the privileges to find out.
+// checkFence records in the plan how the fence (the BPF packet filter that enforces leases) would
+// be attached on this host. It warns if attaching would fail, or if another cluster's fence on this
+// host blocks one of this cluster's VIPs. It does nothing if the current user lacks the privileges
+// to find out.
 func (r *Report) checkFence(cfg *config.Config) {
 	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF {
 		return

@@ -35,7 +35,8 @@ func Load(file string) (*config.Config, error) {
 // selectStartupCheck returns the validation that the host must pass for the daemon to start. The
 // choice depends on whether this host has been a member before.
 func selectStartupCheck(file string, cfg *config.Config) func(*config.Config, []config.Link) error {
-	// An error is reported later, when the fence is opened.
+	// A saved list of VIPs to block shows that this host has been a member. An error in loading it
+	// is reported later, when the daemon sets up the BPF fence.
 	if l, _ := guard.Load(file, cfg); !l.IsEmpty() {
 		return config.CheckMember
 	}

@@ -34,9 +34,10 @@ type clusterPlan struct {
 	Address netip.AddrPort `json:"address"`
 	Peers   []string       `json:"peers"`    // the host and port of each node in the cluster
 	DataDir string         `json:"data_dir"` // the directory in which the node stores its Raft log
-	Fence   string         `json:"fence"`    // bpf or lifetime
-	// how the fence is attached to interfaces: tcx or clsact; absent if that could not be
-	// determined
+	// How the kernel enforces leases: bpf (a packet filter) or lifetime (address lifetimes).
+	Fence string `json:"fence"`
+	// how the fence's BPF programs are attached to interfaces: tcx or clsact; absent if that could
+	// not be determined
 	FenceAttached string  `json:"fence_attached,omitempty"`
 	LeaseMS       float64 `json:"lease_ms"` // the lease duration
 	RenewMS       float64 `json:"renew_ms"` // the time between lease renewals
@@ -56,8 +57,8 @@ type groupPlan struct {
 	Placement string `json:"placement,omitempty"`
 	// the health checks that determine a node's eligibility and priority for the group
 	Checks []string `json:"checks,omitempty"`
-	// the first of the groups that this group moves together with; absent if this group is the
-	// first or moves on its own
+	// for groups that move together, the name of the first one; absent if this group is the first
+	// or moves on its own
 	MovesWith string `json:"moves_with,omitempty"`
 	// The priority of each node that the file names; absent with election: vrrp.
 	Priority map[string]uint8 `json:"priority,omitempty"`
@@ -125,8 +126,8 @@ type vrrpPlan struct {
 	// The unicast peers; empty if advertisements are multicast.
 	Unicast []string `json:"unicast"`
 	VMAC    bool     `json:"vmac"` // whether the VIPs use a virtual MAC address
-	// the reaction to an external router with a better claim: yield or hold; absent with election:
-	// vrrp
+	// the reaction to an external VRRP router that wins the election: yield (give up the VIPs) or
+	// hold (keep serving them); absent with election: vrrp
 	Outranked string `json:"outranked,omitempty"`
 	// When this router preempts a lower-priority router; only with election: vrrp.
 	Preempt *preemptPlan `json:"preempt,omitempty"`

@@ -33,8 +33,9 @@ func newWitnessPlan(cfg *config.Config) *witnessPlan {
 	return &witnessPlan{Address: cfg.Witness.Addr, MaxLatencyMS: math.Floor(election.Millis(cfg.Lease)*10/doctor.MinOneWayTripsPerLease) / 10}
 }
 
-// measureTimeout limits how long the check waits for the witness. TCP retransmits a lost packet
-// only after a second, so a retransmission delay cannot be mistaken for high latency.
+// measureTimeout limits how long the check waits for the witness. It is no longer than TCP's
+// initial retransmission timeout, so a lost packet causes a timeout instead of being mistaken for
+// high latency.
 const measureTimeout = time.Second
 
 // checkWitness measures the latency to the witness once, and warns if the lease is too short for

@@ -77,8 +77,8 @@ func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 // isPair reports whether there is exactly one other node.
 func (a *Answers) isPair() bool { return len(a.Peers) == 1 && a.Peers[0] != NoneAnswer }
 
-// validate returns the validation errors for the answers that correspond to flags. Answers that
-// have not been given yet are replaced with placeholders.
+// validate validates the answers and returns only the errors that concern the given command line
+// flags. Answers that have not been given yet are replaced with placeholders.
 func (a *Answers) validate(links []config.Link, flags ...string) error {
 	t := *a
 	if len(t.VIPs) == 0 {

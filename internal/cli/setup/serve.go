@@ -207,7 +207,8 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 	}
 	if doc := s.QueryCluster(ctx, cfg).Document; doc != nil {
 		cfg.Document = *doc
-		// The group may have been deleted since the file was written.
+		// Drop the groups in SpeaksFor that were deleted from the cluster since the file was
+		// written.
 		cfg.SpeaksFor = slices.DeleteFunc(cfg.SpeaksFor, func(group string) bool {
 			_, exists := doc.Group(group)
 			return !exists

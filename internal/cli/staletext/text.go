@@ -11,8 +11,9 @@ import (
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// addressRow returns the table row for a stale address: its interface, its fence state, when it
-// expires, and when this host will be able to reach the VIP's new owner.
+// addressRow returns the table row for an address that the daemon left behind: its interface,
+// whether the BPF fence blocks it, when it expires, and when this host will be able to reach the
+// VIP's new owner.
 func addressRow(a stale.Address) []termui.Cell {
 	fenceCell := termui.Good.Cell(a.Fence)
 	switch {

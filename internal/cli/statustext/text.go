@@ -40,7 +40,8 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 	}
 }
 
-// WriteHeadline renders the overall verdict and its basis, followed by a blank line.
+// WriteHeadline renders the overall health verdict and a line that says what it is based on,
+// followed by a blank line.
 func WriteHeadline(p *termui.Page, st nodestatus.Status, findings []diagnose.Finding) {
 	v := diagnose.Summarize(st, findings)
 	WriteFinding(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.Message, v.Advice)
@@ -115,7 +116,8 @@ func LeaseStyle(remaining, lease float64) termui.Style {
 }
 
 // StateCell returns the table cell for a group's state on this node. The cell also shows if the
-// group is not served anywhere, is held unconfirmed, or has relayed connections.
+// group is not served anywhere, is held without a quorum, or has TCP connections that remain on
+// this node after a move and that the new owner relays here.
 func StateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
 	c := termui.Cell{Text: string(v.State)}
 	switch {

@@ -22,8 +22,9 @@ import (
 
 // A Report describes a node's timeouts and the consequences of its lease duration.
 type Report struct {
-	Node   string `json:"node"`   // the node that the report applies to
-	Fence  string `json:"fence"`  // bpf or lifetime
+	Node string `json:"node"` // the node that the report applies to
+	// How the kernel enforces leases: bpf (a packet filter) or lifetime (address lifetimes).
+	Fence  string `json:"fence"`
 	Voters int    `json:"voters"` // the number of voters
 	// the maximum time from the loss of an owner to the next owner's first advertisement
 	WorstFailoverMS float64   `json:"worst_failover_ms"`
@@ -156,8 +157,8 @@ func groupTiming(g fsm.Group, worst time.Duration) Group {
 	return t
 }
 
-// candidateLeases holds the lease durations to compare, keyed by whether the fence mode is
-// lifetime. Each one is valid in a configuration file.
+// candidateLeases holds the lease durations to compare. The key is true if address lifetimes
+// enforce the lease ("fence: lifetime"). Each duration is valid in a configuration file.
 var candidateLeases = map[bool][]time.Duration{
 	false: {50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond, time.Second,
 		3 * time.Second},

@@ -72,8 +72,8 @@ func pasteArtifactIndex(s string) int {
 }
 
 // FindPasteArtifactInText is like FindPasteArtifact for free-form text, which may contain
-// typographic characters on purpose. It ignores those that are not at the start and that stand for
-// exactly one other character.
+// typographic characters on purpose. It ignores such characters if s does not start with one and
+// each has a single-character ASCII equivalent.
 func FindPasteArtifactInText(s string) (problem, cleaned string) {
 	first, _ := utf8.DecodeRuneInString(s)
 	problem, cleaned = FindPasteArtifact(s)

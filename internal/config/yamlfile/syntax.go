@@ -14,9 +14,9 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// A syntaxHelp replaces a YAML parser error that contains match with a simpler text and a hint.
-// useContextPos is set for mistakes that the parser detects late; these are reported where the
-// construct began.
+// A syntaxHelp gives a simpler text and a hint for the YAML parser errors whose message contains
+// the string match. useContextPos is set for mistakes that the parser detects late; these are
+// reported where the construct began.
 type syntaxHelp struct {
 	match, text, hint string
 	useContextPos     bool
@@ -65,7 +65,7 @@ func (r *Report) addSyntaxError(err error) {
 		return
 	}
 	pos := Pos{le.Mark.Line, le.Mark.Column}
-	// The previous line may continue on this one.
+	// Include the previous line in the search: a mistake there may only be detected on this line.
 	from := min(cmp.Or(le.ContextMark.Line, pos.Line), pos.Line-1)
 	if strings.Contains(le.Message, "<document start>") {
 		from = 1 // the parser read everything before this point as one scalar
@@ -100,7 +100,7 @@ func (r *Report) addSyntaxError(err error) {
 	if strings.HasPrefix(strings.TrimSpace(r.src.line(pos.Line)), "```") {
 		text, hint = "the mark of a block of code in Markdown", "remove this line, and the one that ends the block"
 	}
-	// The previous line may continue on this one.
+	// Check the previous line too: a mistake there may only be detected on this line.
 	for _, lineNum := range []int{pos.Line, pos.Line - 1} {
 		line, _, _ := strings.Cut(r.src.line(lineNum), " #")
 		if problem, cleaned := FindPasteArtifact(line); problem != "" {

@@ -89,8 +89,8 @@ type groupRecord struct {
 	timeByVerdict map[string]time.Duration // total time spent under each verdict
 }
 
-// A sender is a router that claims to be active. This host counts as a sender with the zero address
-// while it has any of the group's addresses.
+// A sender is a VRRP router that claims to be active. While this host has any of the group's
+// addresses, it is also recorded as a sender, with the zero netip.Addr as its address.
 type sender struct {
 	Advert
 	first, last time.Time // when the current series of adverts began, and the latest advert
@@ -171,7 +171,8 @@ func (l *Ledger) Compare(now time.Time, def Group) (r GroupReport, changed bool)
 	g := l.record(def.Name)
 	g.Addresses, g.Priority = def.Addresses, def.Priority
 	if len(def.LocalInterfaces) > 0 {
-		// Much longer than the time between two comparisons.
+		// Record this host as a sender. The interval is much longer than the time between two
+		// comparisons, so the entry does not expire in between.
 		g.updateSender(now, Advert{Interval: time.Minute})
 	} else {
 		l.RecordAddressRemoved(def.Name)
@@ -210,8 +211,9 @@ func (g *groupRecord) accumulateTime(now time.Time) {
 	g.comparedAt = now
 }
 
-// evaluate determines which hosts hold the group and whether that matches the prediction. since is
-// when a holder took the group if that happened after the last comparison, and now otherwise.
+// evaluate determines which hosts hold the group and whether that matches the predicted owner. If a
+// host took the group after the last comparison, since is the time at which it did so. Otherwise
+// since equals now.
 func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, actual string, since time.Time) {
 	maps.DeleteFunc(g.senders, func(_ netip.Addr, s *sender) bool { return now.Sub(s.last) > 4*s.Interval })
 	all := slices.SortedFunc(maps.Values(g.senders), func(a, b *sender) int { return a.From.Compare(b.From) })
@@ -235,7 +237,8 @@ func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, ac
 			overlap.Hosts = append(overlap.Hosts, text)
 			overlap.At, overlap.Until = later(overlap.At, s.first), later(overlap.Until, s.last)
 		}
-		// Probably one router with an address in each family.
+		// Merge consecutive senders with the same priority: they are probably one router with an
+		// address in each family.
 		if last := len(texts) - 1; last >= 0 && strings.HasSuffix(texts[last], suffix) {
 			texts[last] = strings.TrimSuffix(texts[last], suffix) + " and " + text
 		} else if !slices.Contains(nodes, node) || node == "" {

@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	diskWrites      = 9
-	diskTestTimeout = 1200 * time.Millisecond // no write starts in the second half of this time
-	diskBlockSize   = 4 << 10                 // in bytes; a Raft commit writes a few such blocks
+	diskWrites = 9
+	// Time limit of the test; writes are started only in its first half.
+	diskTestTimeout = 1200 * time.Millisecond
+	diskBlockSize   = 4 << 10 // in bytes; a Raft commit writes a few such blocks
 	diskFile        = "doctor.tmp"
 )
 

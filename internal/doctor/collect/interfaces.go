@@ -51,7 +51,8 @@ func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.Wait) []doc
 			d.Up, d.Carrier, d.NoARP = a.RawFlags&unix.IFF_UP != 0, a.RawFlags&unix.IFF_LOWER_UP != 0, a.RawFlags&unix.IFF_NOARP != 0
 			d.Sysctls = effectiveSysctls(u.Interface)
 			d.OffSubnet = offSubnetVIPs(u, l)
-			// A virtual MAC interface has its own rp_filter setting.
+			// Check only strict rp_filter. Skip virtual MAC interfaces, which have their own
+			// setting.
 			if d.Sysctls["rp_filter"] == 1 && !u.VMAC {
 				d.RPFiltered = rpFilteredVIPs(u, l, d.OffSubnet)
 			}
@@ -73,7 +74,7 @@ func offSubnetVIPs(u InterfaceUse, l netlink.Link) (out []string) {
 	}
 	networks, err := netlink.AddrList(l, netlink.FAMILY_V4)
 	if err != nil {
-		return nil // unknown
+		return nil // the host's subnets are unknown, so report nothing
 	}
 	networks = slices.DeleteFunc(networks, func(n netlink.Addr) bool { ones, bits := n.Mask.Size(); return ones == bits })
 	for _, a := range u.Slash32 {
@@ -91,7 +92,7 @@ func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []s
 	all, err := netlink.AddrList(nil, netlink.FAMILY_V4)
 	routes, rerr := netlink.RouteList(l, netlink.FAMILY_V4)
 	if err != nil || rerr != nil {
-		return nil // unknown
+		return nil // the addresses or routes are unknown, so report nothing
 	}
 	for _, a := range u.VIPs {
 		ip, to := net.IP(a.AsSlice()), net.IPv4bcast
@@ -109,7 +110,8 @@ func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []s
 		if !a.Is4() || usesOtherRoutes || addsOwnSubnet {
 			continue
 		}
-		// Three nearby source addresses are tried, because one of them may belong to this host.
+		// Simulate clients at three addresses near the VIP, because a single one might belong to
+		// this host.
 		drops := func(bit byte) bool {
 			from := slices.Clone(ip)
 			from[3] ^= bit

@@ -68,8 +68,8 @@ func (s *interfaceProbe) neighborEntry(p testNeighbor) *netlink.Neigh {
 	return &netlink.Neigh{LinkIndex: s.iface.Index, Family: p.family, State: unix.NUD_STALE, IP: p.addr.AsSlice(), HardwareAddr: doctor.PlaceholderMAC()}
 }
 
-// isSubnetInUse reports whether this host has an address in the documentation network that contains
-// addr.
+// isSubnetInUse reports whether this host has an address in the same network as the test address
+// addr. Test addresses come from the ranges reserved for documentation.
 func isSubnetInUse(addr netip.Addr, family int) (bool, error) {
 	bits := 24
 	if addr.Is6() {

@@ -70,7 +70,8 @@ func (s Probe) selfIndex() int {
 	return slices.IndexFunc(s.Request.Nodes, func(p doctor.Peer) bool { return p.Instance == s.Self.String() })
 }
 
-// maxRecords limits the number of distinct packet counters, and of claims, that a probe stores.
+// maxRecords limits how many distinct packet counters a probe stores, and how many claims (records
+// of a MAC address that answered for a VIP).
 const maxRecords = 4096
 
 // A recorder collects the results of a probe from several goroutines.
@@ -78,7 +79,8 @@ type recorder struct {
 	mu sync.Mutex
 	// Received and Claims are filled in from the maps at the end.
 	Results
-	packetCounts map[doctor.PacketCount]int // Count is zero in the keys
+	// Counts by packet; the Count field of each key is left zero.
+	packetCounts map[doctor.PacketCount]int
 	claims       map[doctor.Claim]bool
 }
 

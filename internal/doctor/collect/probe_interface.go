@@ -161,7 +161,7 @@ func (s *interfaceProbe) sendRounds(ctx context.Context, conn kernel.Frames) {
 
 func (s *interfaceProbe) sendFrame(conn kernel.Frames, frame []byte) {
 	err := conn.Send([][]byte{frame})
-	// ENOBUFS means that a queue is full or that the local fence dropped the frame.
+	// ENOBUFS means that a queue is full or that quorate's own BPF packet filter dropped the frame.
 	if err != nil && !errors.Is(err, unix.ENOBUFS) && !errors.Is(err, os.ErrDeadlineExceeded) {
 		s.skipf("lan", "a frame cannot be sent: %v", err)
 	}

@@ -52,7 +52,7 @@ func findMismatch(s nodestatus.Status) (f Finding, addrs []string) {
 	case healthy > 0:
 	case len(names) > 1:
 		differs, from = from, names[0]
-	default: // either node may be wrong, and only a third node could tell
+	default: // one peer disagrees with this node, and only a third node could tell which is wrong
 		caveat = "; if it is this node's that is wrong, the other way round"
 	}
 	text := mismatchTexts[state]
@@ -123,7 +123,9 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	f := newFinding("quorum", Outage, "no quorum: this node is not in touch with a majority, so no VIP can be held or moved from here",
 		"start the nodes that are not heard, or mend the network to them; if a majority is lost for good: quorate recover --help")
 	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
-		f.Grade = Unsafe // sort the cause before the findings that follow from it
+		// As severe as the findings for groups held without quorum, so that this cause sorts before
+		// them.
+		f.Grade = Unsafe
 	}
 	if unreachable == nil {
 		return f

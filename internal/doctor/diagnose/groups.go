@@ -38,8 +38,8 @@ func allGroupFindings(s nodestatus.Status) (out []Finding) {
 		case n == 0: // already merged into an earlier finding
 			continue
 		case n > maxUnmergedFindings, n > 1 && f.ID == "standby":
-			// A missing standby is caused by missing nodes, not by the group, so it is always
-			// merged.
+			// When groups have no standby node, the cause is missing nodes rather than any one
+			// group, so "standby" findings are merged even if there are only a few.
 			f.groups, groupsByKind[k] = groupsByKind[k], nil
 			f.Message = fmt.Sprintf("%d of %d groups, such as %s: %s", n, len(s.VIPs), group, f.Message)
 			if k.what == noOwnerYet {

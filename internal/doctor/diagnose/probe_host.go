@@ -18,10 +18,12 @@ const (
 	brokenDiskMS = 500
 )
 
-// filterBytesPerAddr is the socket memory that the kernel needs for each address in a filter.
+// filterBytesPerAddr is the socket memory that the kernel needs per VIP for the socket filter that
+// detects other hosts claiming a VIP. It counts against net.core.optmem_max.
 const filterBytesPerAddr = 32
 
-// allowedQueueDelayMS is the queueing delay that the voters always allow for (election.GraceBPF).
+// allowedQueueDelayMS is how long a frame may wait in a transmit queue after its sender's lease has
+// ended. The voters always allow for this much delay (election.GraceBPF).
 const allowedQueueDelayMS = 5
 
 // holdTimeMS is the BGP hold time that a node proposes (internal/announce/bgp). The negotiated
@@ -53,7 +55,7 @@ func (e hostEvaluator) checkHost() {
 	e.checkBGPSessions()
 	h := e.Host
 	for _, p := range e.Problems {
-		// Otherwise the status already reports the problem.
+		// Skip the coordinating node, whose problems are already reported from its status.
 		if e.in.Status == nil || e.Name != e.in.Node {
 			e.addHostFinding(Warning, "problem", "%s", p)
 		}
@@ -161,7 +163,8 @@ func (e hostEvaluator) checkRoutes() {
 		if r.ASPathLen > 0 {
 			e.countCheck("path")
 		}
-		// Each router along the path should have added its own AS.
+		// The owner announces an AS path of length fsm.LongestPath, and each router on the way
+		// should add its own AS. A path that is no longer than that has been shortened.
 		if r.ASPathLen > 0 && r.ASPathLen <= fsm.LongestPath {
 			e.addHostFinding(Warning, "path", "the path to %s of group %q has a length of %d, and its owner announces one of %d",
 				r.Address, r.Group, r.ASPathLen, fsm.LongestPath)
@@ -193,8 +196,8 @@ func BlockingSettings(f *doctor.Facts) []nodestatus.SettingStatus {
 }
 
 // addBlockingSetting records a host setting that keeps clients from reaching the given addresses,
-// and adds a finding for it. An empty list means that clients would not learn the VIPs' new
-// location after a failover.
+// and adds a finding for it. If addresses is empty, the setting instead keeps clients from learning
+// the VIPs' new location after a failover.
 func (e hostEvaluator) addBlockingSetting(id string, addresses []string, format string, args ...any) {
 	e.addHostFinding(Broken, id, format, args...)
 	e.settings = append(e.settings, nodestatus.SettingStatus{ID: id, Addresses: addresses, Description: fmt.Sprintf(format, args...), Hint: catalog[id].advice})

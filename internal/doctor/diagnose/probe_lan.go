@@ -87,8 +87,8 @@ func (e *evaluator) migrationPeer(group string) *doctor.ForeignRouter {
 	return nil
 }
 
-// isMigrationPeerClaim reports whether the claim comes from an Active router that migrationPeer
-// returns.
+// isMigrationPeerClaim reports whether the claim to a VIP comes from an Active VRRP router that
+// shares the group with the cluster, as during a migration from keepalived (see migrationPeer).
 func (e *evaluator) isMigrationPeerClaim(c doctor.Claim) bool {
 	return e.in.Status != nil && slices.ContainsFunc(e.in.Status.VIPs, func(v nodestatus.VIPStatus) bool {
 		r := e.migrationPeer(v.Name)

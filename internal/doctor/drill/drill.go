@@ -154,9 +154,9 @@ type replyRun struct {
 }
 
 // twoOwnerDuration returns how long two hosts certainly held the VIP at the same time. Each reply
-// that arrived while another host held the VIP adds up to one RequestInterval. Because any reply
-// may be delayed, the other host's run must have started at least MaxReplyDelay before the reply
-// and continued for at least MaxReplyDelay after it.
+// from one host that arrived while another host was replying continuously (a replyRun) contributes
+// at most one RequestInterval. Because any reply may be delayed, that run must have started at
+// least MaxReplyDelay before the reply and continued for at least MaxReplyDelay after it.
 func (r Record) twoOwnerDuration() (sum time.Duration) {
 	runs, until := r.replyRuns(), time.Duration(0)
 	for _, a := range r.Replies {

@@ -30,7 +30,8 @@ func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	if err != nil {
 		return err
 	}
-	// Includes addresses in SpeaksFor for which this host would answer ARP.
+	// Block every listed VIP that an operator or another program has added to this host. That
+	// includes those in SpeaksFor, because the host would answer ARP for them.
 	for _, s := range manual {
 		addrs, devices = append(addrs, s.Prefix.Addr()), append(devices, s.Link)
 	}
@@ -47,7 +48,8 @@ func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	if err := l.allowRealServer(f, k); err != nil {
 		return err
 	}
-	_ = f.GuardNewDevices() // the daemon and quorate doctor report a kernel without support
+	// Fails if the kernel lacks support, which the daemon and quorate doctor report.
+	_ = f.GuardNewDevices()
 	return nil
 }
 
@@ -72,7 +74,8 @@ type offlineFence struct {
 	attachErr error // names the interfaces to which the fence could not be attached
 }
 
-// openOfflineFence attaches the fence to every interface and enforces l.
+// openOfflineFence attaches the fence's BPF programs to every interface and makes them block the
+// addresses in l.
 func openOfflineFence(l Blocklist) (p *offlineFence, err error) {
 	p = &offlineFence{}
 	defer func() {
@@ -101,9 +104,9 @@ func (f *offlineFence) close() (err error) {
 	return err
 }
 
-// EnforceOnce attaches the fence and enforces l on a host whose daemon is not running, and reports
-// whether that was necessary. It does nothing if l is empty or another process holds the fence
-// lock.
+// EnforceOnce attaches the fence's BPF programs and blocks the addresses in l on a host whose
+// daemon is not running. It reports whether it tried to do so. It does nothing if l is empty or
+// another process holds the fence lock.
 func EnforceOnce(l Blocklist) (attempted bool, err error) {
 	if l.IsEmpty() {
 		return false, nil
@@ -128,7 +131,8 @@ func EnforceOnce(l Blocklist) (attempted bool, err error) {
 func handleOpenError(l Blocklist, err error) error {
 	switch {
 	case errors.Is(err, ebpf.ErrMapIncompatible):
-		return nil // the fence of another version is attached and still protects the host
+		// The BPF programs of another quorate version are attached and still block the VIPs.
+		return nil
 	case errors.Is(err, fence.ErrUnavailable) && blockARP(l) == nil:
 		return errors.New("without the fence this host is kept from answering ARP for the cluster's addresses, and from nothing else")
 	}
@@ -145,10 +149,10 @@ func blockARP(l Blocklist) error {
 // kernel.
 const recheckInterval = 5 * time.Second
 
-// EnforceUntilDaemonStarts enforces l from boot until the daemon starts. Unlike EnforceOnce, it
-// also covers interfaces and addresses that appear in the meantime. It calls ready once all
-// existing ones are covered. It returns when the daemon requests the fence lock or ctx is
-// cancelled, and leaves the fence attached.
+// EnforceUntilDaemonStarts blocks the addresses in l from boot until the daemon starts. Unlike
+// EnforceOnce, it also covers interfaces and addresses that appear in the meantime. It calls ready
+// once all existing ones are covered. It returns when the daemon requests the fence lock or ctx is
+// cancelled, and leaves the fence's BPF programs attached.
 func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) error {
 	if l.IsEmpty() {
 		return nil

@@ -41,9 +41,10 @@ type Address struct {
 	Address string `json:"address"`
 	// The interface that has the VIP; absent if it is not installed.
 	Interface string `json:"device,omitempty"`
-	// State of the fence entry: open, shut (closed) or none.
+	// State of the VIP's entry in the fence (the BPF packet filter that enforces leases): open
+	// (traffic is allowed), shut (blocked) or none.
 	Fence   string  `json:"fence"`
-	FenceMS float64 `json:"fence_ms,omitempty"` // time until the fence closes
+	FenceMS float64 `json:"fence_ms,omitempty"` // time until the fence starts blocking the VIP
 	// time until the kernel removes the address; absent if it never expires
 	ExpiresMS float64 `json:"expires_ms,omitempty"`
 	// true if another program or the host's network configuration added the address, not quorate
@@ -67,7 +68,8 @@ func Inspect(file, socket string) Report {
 	cfg, err := config.Load(file)
 	if err != nil {
 		unknown("the configuration", err)
-		// Otherwise the file is missing or unreadable.
+		// An invalid configuration prevents startup. Any other error means that the file is missing
+		// or unreadable.
 		if all, ok := errors.AsType[config.Errors](err); ok {
 			report.StartError = all[0].Error()
 		}

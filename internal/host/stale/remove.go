@@ -41,8 +41,9 @@ func Remove(cfg *config.Config, unguard bool, warn func(error)) ([]string, error
 // data_dir cannot be read. cfg then contains the settings that are known from other sources. Only
 // the fence lock ensures that no daemon is running.
 //
-// It closes the fence first and then removes the addresses. A fence entry is deleted only once its
-// address is confirmed gone. Addresses without a lifetime belong to the host and are not removed.
+// It first makes the fence block the addresses and then removes them. A fence entry is deleted only
+// once its address is confirmed gone. Addresses without a lifetime belong to the host and are not
+// removed.
 func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (removed []string, err error) {
 	k, err := kernel.Open()
 	if err != nil {

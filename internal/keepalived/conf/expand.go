@@ -116,7 +116,8 @@ func (r *reader) substitute(text string, pos Pos, vars map[string]string, depth 
 func (r *reader) reportUndefined(pos Pos, use string, quoted bool) {
 	switch {
 	case quoted: // may be a shell variable
-	case strings.HasPrefix(use, "${"): // the brace would open a block
+	case strings.HasPrefix(use, "${"):
+		// Keepalived would parse the unexpanded "{" as the start of a block.
 		r.reportPlaceholder(pos, use, ", or define it above: $NAME=VALUE")
 	default:
 		r.addWarning(pos, use, "not defined before this line, so it stays as it is written")

@@ -34,12 +34,14 @@ const (
 // Keyword describes one of keepalived's keywords. If neither Translated nor Class is set, quorate
 // does not need the keyword.
 type Keyword struct {
-	Shape          Shape
-	Translated     bool     // the importer interprets the keyword
-	Class          Class    // class of the finding that the keyword produces
-	Text           string   // text of that finding
-	StandaloneLoss string   // why the keyword is lost, if that happens only with election: vrrp
-	HarmlessValues string   // space-separated arguments with which nothing is lost
+	Shape      Shape
+	Translated bool   // the importer interprets the keyword
+	Class      Class  // class of the finding that the keyword produces
+	Text       string // text of that finding
+	// Text of the Lost finding for a keyword that is lost only with election: vrrp.
+	StandaloneLoss string
+	// Space-separated argument values for which omitting the keyword loses nothing.
+	HarmlessValues string
 	Sub            Keywords // keywords in the block of a Section
 	TakesArg       bool     // for an address option, whether an argument follows
 }

@@ -16,7 +16,8 @@ const (
 var (
 	multicast = Keyword{Shape: Value, Class: Lost, HarmlessValues: "224.0.0.18 ff02::12",
 		Text: "adverts go to the standard's group, 224.0.0.18 or ff02::12; choose: that in the outside routers too, or vrrp.unicast"}
-	// A cluster detects a failed owner by its lease, so this matters only with election: vrrp.
+	// downTimer sets how many adverts a Backup may miss before it takes over. A cluster detects a
+	// failed owner by its lease instead, so the setting matters only with election: vrrp.
 	downTimer = Keyword{Shape: Value, HarmlessValues: "3",
 		StandaloneLoss: "always 3, as RFC 9568 has it (6.1): with another number there the two sides wait for different times"}
 )
@@ -60,7 +61,7 @@ var Global = build(rootAndGlobalRows, []row{
 	{"shutdown_script shutdown_script_timeout", reportedValue(Lost, stopText)},
 	{"vrrp_startup_delay vrrp_delay_after_boot", Keyword{Shape: Value, StandaloneLoss: "a router waits for its down time after its start, and no longer"}},
 	{"max_auto_priority min_auto_priority_delay", Keyword{Shape: Value, StandaloneLoss: lateText}},
-	// Keepalived sends no mail without one of these.
+	// keepalived sends mail only if one of these keywords is set, so they are the ones to report.
 	{"smtp_alert smtp_alert_vrrp", reportedValue(Lost, mailText)},
 	{"notification_email", Keyword{Shape: Opaque}},
 	{"enable_snmp_vrrp enable_snmp_keepalived enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 enable_traps snmp_socket",

@@ -27,7 +27,8 @@ func Parse(line string) (c Command, ok bool) {
 		return c, false
 	}
 	c.Text, c.Trailing = all[1], all[2:]
-	// Double the backslashes so that they survive this second split.
+	// c.Text came from splitting the line and is now split again into arguments. Double its
+	// backslashes so that they are not interpreted as escapes a second time.
 	c.Argv, closed = split(strings.ReplaceAll(c.Text, `\`, `\\`))
 	return c, closed && len(c.Argv) > 0
 }

@@ -29,8 +29,8 @@ func AppendChecksum(addr netip.AddrPort, token []byte) []byte {
 // markup. It passes each candidate, truncated to tokenLen characters, to decode, which must verify
 // the checksum and report whether the candidate is valid.
 //
-// The error message is a predicate, such as "is empty", to which the caller adds a subject. It
-// never contains the token, which may be secret.
+// The error message is the end of a sentence, such as "is empty", and the caller prepends the
+// subject. It never contains the token, which may be secret.
 func Parse[T any](text string, tokenLen int, decode func(at netip.AddrPort, token string) (T, bool)) (line T, err error) {
 	text = strings.Map(func(r rune) rune {
 		switch {

@@ -31,7 +31,8 @@ type Token struct {
 type Ticket [12]byte
 
 const (
-	// Bytes: the ID, the ticket, and a checksum over both and the address.
+	// tokenSize is the size in bytes of the witness's ID, the ticket, and a checksum that covers
+	// both of them and the address.
 	tokenSize          = 16 + 12 + 4
 	encodedTokenLength = 52 // length of tokenSize bytes in unpadded base32
 )

@@ -18,7 +18,8 @@ import (
 // does not count.
 func Now() election.Instant { return Read().Now }
 
-// Read reads the lease clock and the fence's clock.
+// Read reads the lease clock (see Now) and CLOCK_BOOTTIME, which the BPF fence uses to enforce
+// leases.
 func Read() Reading {
 	boot, monotonic, raw := readClock(unix.CLOCK_BOOTTIME), readClock(unix.CLOCK_MONOTONIC), readClock(unix.CLOCK_MONOTONIC_RAW)
 	return Reading{Boot: Boottime(boot), Now: election.Instant(raw + suspended.observe(boot-monotonic))}
@@ -42,9 +43,10 @@ type suspendTracker struct{ atomic.Int64 }
 
 var suspended = newSuspendTracker()
 
-// newSuspendTracker samples the clocks until one sample takes less than a millisecond, which is the
-// first unless the process was descheduled. With a larger error, this process could produce
-// timestamps older than the last ones of the previous run.
+// newSuspendTracker returns a tracker whose estimate is accurate to a millisecond: it samples the
+// clocks until one sample takes less than that. The first sample normally does, unless the process
+// is descheduled. With a larger error, this process could produce timestamps older than the last
+// ones from before the daemon restarted.
 func newSuspendTracker() *suspendTracker {
 	s := &suspendTracker{}
 	s.Store(math.MinInt64)

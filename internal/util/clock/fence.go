@@ -6,13 +6,14 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// A Boottime is a reading of CLOCK_BOOTTIME. The fence uses that clock because, as of Linux 6.18,
-// BPF programs have no clock that is free from slewing. A Boottime cannot be compared with an
-// election.Instant; use a Reading to convert between them.
+// A Boottime is a reading of CLOCK_BOOTTIME. The fence (the BPF packet filter that enforces leases)
+// uses that clock because, as of Linux 6.18, BPF programs have no clock that is free from slewing.
+// A Boottime cannot be compared with an election.Instant; use a Reading to convert between them.
 type Boottime int64
 
-// A Reading holds the values of both clocks at one instant. Boot is read first, so if the process
-// is descheduled between the reads, a converted deadline is too early rather than too late.
+// A Reading holds the values of CLOCK_BOOTTIME (Boot) and the lease clock (Now) at one instant.
+// Boot is read first, so if the process is descheduled between the reads, a deadline converted to
+// CLOCK_BOOTTIME is too early rather than too late.
 type Reading struct {
 	Boot Boottime
 	Now  election.Instant
@@ -20,8 +21,8 @@ type Reading struct {
 
 // maxSlewPercent is the most by which a time service is assumed to slow CLOCK_BOOTTIME. chrony
 // slews by up to 8.3% by default and 10% at most, and systemd-timesyncd by 5%. The kernel can be
-// told to slew by 12.5% for one second. docs/safety.md excludes that case, because allowing for it
-// would close the fence of every killed owner earlier by another 3% of the lease.
+// told to slew by 12.5% for one second, but docs/safety.md excludes that case. Allowing for it
+// would make the BPF fence block the VIPs of every killed owner earlier still, by 3% of the lease.
 const maxSlewPercent = 10
 
 // ShortenForSlew shortens d so that a timer set to the result expires within d, even if its clock
@@ -33,9 +34,9 @@ func ShortenForSlew(d time.Duration) time.Duration {
 	return d - (max(d, 0)*maxSlewPercent+99)/100
 }
 
-// FenceDeadline converts a lease deadline to the fence's clock. The fence closes no later than
-// deadline, however its clock is slewed from now on. A zero deadline converts to zero, which keeps
-// the fence closed.
+// FenceDeadline converts a lease deadline to CLOCK_BOOTTIME, the clock of the BPF fence. The fence
+// starts to block the VIP no later than deadline, regardless of how that clock is slewed from now
+// on. A zero deadline converts to zero, which keeps the VIP blocked.
 func (r Reading) FenceDeadline(deadline election.Instant) Boottime {
 	if deadline == 0 {
 		return 0
@@ -43,10 +44,10 @@ func (r Reading) FenceDeadline(deadline election.Instant) Boottime {
 	return max(r.Boot+Boottime(ShortenForSlew(deadline.Sub(r.Now))), 1)
 }
 
-// Inherit converts the deadline of a fence entry that a previous run left open to the lease clock.
-// The VIP may be held without a renewal until holdUntil, which is no later than the previous run's
-// lease deadline. By closedBy the fence has closed on its own, even if its clock is slowed by
-// maxSlewPercent.
+// Inherit converts an unexpired deadline, which a previous run of the daemon left in the BPF fence,
+// to two times on the lease clock. This node is allowed to hold the VIP without a renewal until
+// holdUntil, which is no later than the previous run's lease deadline. By closedBy the fence blocks
+// the VIP on its own, even if its clock is slowed by maxSlewPercent.
 func (r Reading) Inherit(fenceDeadline Boottime) (holdUntil, closedBy election.Instant) {
 	left := time.Duration(fenceDeadline - r.Boot)
 	holdUntil = r.Now.Add(left)

@@ -46,9 +46,9 @@ func HostInternal(list []netlink.Link) map[int]bool {
 	return inside
 }
 
-// OtherLinks returns, as map keys, the interfaces and VLANs that share no link with the named
-// interfaces. On those, an address equal to one of the cluster's link-local VIPs is a different
-// address.
+// OtherLinks returns, as map keys, the interfaces and VLANs that share no layer 2 link with the
+// named interfaces. Link-local addresses are scoped to a link, so an address on one of them is
+// never a VIP of the cluster, even if it has the same value.
 //
 // A value is true if the interface is a bridge or bridge port that is known not to lead to other
 // hosts. All values are false while a named interface is missing, because any interface could turn
@@ -75,7 +75,8 @@ func OtherLinks(list []netlink.Link, names []string) map[vipctl.Place]bool {
 		if own[sets.find(a.Index)] {
 			continue
 		}
-		// The peer of a standalone veth may be on any LAN.
+		// Only bridges and their ports can be known to stay inside the host. The peer of a
+		// standalone veth could be on any LAN.
 		bridge := l.Type() == "bridge" || a.MasterIndex != 0
 		out[vipctl.Place{Index: a.Index}] = inside[a.Index] && bridge && len(missing) == 0
 		vlan, is := l.(*netlink.Vlan)

@@ -29,8 +29,8 @@ type Redactor struct {
 	placeholders map[string]string
 }
 
-// Placeholder returns the placeholder for the secret s and registers s with Scrub. A placeholder is
-// short enough to be a valid VRRP password.
+// Placeholder returns the placeholder for the secret s, and remembers s so that Scrub can replace
+// it in text. A placeholder is short enough to be a valid VRRP password.
 func (r *Redactor) Placeholder(s string) string {
 	if s == "" {
 		return ""
@@ -58,7 +58,7 @@ func (r *Redactor) redactField(f reflect.StructField, v reflect.Value) reflect.V
 	case tag == "all" && v.Kind() == reflect.String:
 		out.SetString(r.Placeholder(v.String()))
 	case tag == "all" && v.Kind() == reflect.Array && v.Type().Elem().Kind() == reflect.Uint8:
-		// A string padded with zero bytes.
+		// The byte array holds a string that is padded with zero bytes.
 		text := make([]byte, v.Len())
 		reflect.Copy(reflect.ValueOf(text), v)
 		reflect.Copy(out, reflect.ValueOf([]byte(r.Placeholder(strings.TrimRight(string(text), "\x00")))))
@@ -71,7 +71,7 @@ func (r *Redactor) redactField(f reflect.StructField, v reflect.Value) reflect.V
 		}
 		out.Set(reflect.ValueOf(words))
 	default: // replace the value with its zero value
-		// Register the text form with Scrub.
+		// Remember the value's text form, so that Scrub can replace it in text.
 		if text, ok := v.Interface().(encoding.TextMarshaler); ok {
 			b, _ := text.MarshalText()
 			r.Placeholder(string(b))
@@ -80,8 +80,8 @@ func (r *Redactor) redactField(f reflect.StructField, v reflect.Value) reflect.V
 	return out
 }
 
-// redactURL replaces everything in a URL except the scheme and host. It also registers the
-// individual parts with Scrub.
+// redactURL replaces everything in a URL except the scheme and host. It also remembers the
+// individual parts, so that Scrub can replace them in text.
 func (r *Redactor) redactURL(text string) string {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" {

@@ -9,8 +9,8 @@ import (
 )
 
 // Covers reports whether addr is in the subnet of own, which is one of the host's addresses with
-// its prefix length. An address does not cover itself, because in that case the subnet exists only
-// through that address.
+// its prefix length. It returns false if own is addr itself, because then the subnet is on the
+// interface only as a result of adding addr.
 func Covers(own netip.Prefix, addr netip.Addr) bool { return own.Addr() != addr && own.Contains(addr) }
 
 // LongestMatch returns the interfaces with the most specific subnet that covers addr. The result

@@ -35,8 +35,8 @@ type Job struct {
 	User  string   // user name or ID to run as; empty for the daemon's user
 	Env   []string // KEY=value pairs added to the daemon's environment (see FilterEnv)
 	Stdin []byte   // nil for no input
-	// KillOrphans kills any processes that remain in the program's process group after it has
-	// exited.
+	// If KillOrphans is set, Run kills any processes that remain in the program's process group
+	// after the program has exited.
 	KillOrphans bool
 }
 

@@ -131,8 +131,8 @@ type packet struct {
 	returnTo returnPath
 }
 
-// A tenantPort is one cluster's view of the shared port. It is the tenant's only access to the
-// network.
+// A tenantPort is one cluster's view of the shared port. It is the only network access of the
+// tenant, the witness's node in that cluster.
 type tenantPort struct {
 	mux         *portMux
 	cluster     fsm.ClusterID
@@ -140,10 +140,10 @@ type tenantPort struct {
 	conns       *connlimit.Queue
 	packets     chan *packet // closed by Close; sending and closing are guarded by mux.mu
 
-	// Return path of the packet read last; used only by the reading goroutine.
+	// How to reply to the packet read last; used only by the reading goroutine.
 	lastPath returnPath
 	mu       sync.Mutex
-	// Return path of each node's latest packet, by node address.
+	// How to reply to each node, taken from its latest packet and keyed by node address.
 	returnPaths map[netip.AddrPort]returnPath
 }
 
@@ -190,8 +190,8 @@ func (tp *tenantPort) ReadFromUDPAddrPort(b []byte) (int, netip.AddrPort, error)
 	return copy(b, p.b), p.returnTo.to, nil
 }
 
-// Learn records that the packet read last came from the node whose own address is from. NAT may
-// have rewritten the packet's source address, and replies must go to the rewritten one.
+// Learn records that the packet read last was sent by the node with the address from. NAT may have
+// rewritten the packet's source address, and replies to that node must go to the rewritten one.
 func (tp *tenantPort) Learn(from netip.AddrPort) {
 	tp.mu.Lock()
 	defer tp.mu.Unlock()

@@ -30,7 +30,8 @@ var (
 	errFileQuota   = errors.New("it had more connections to this witness than any other cluster, and the process may not open enough for all")
 )
 
-// A quota shares a limited resource, either bytes of memory or file descriptors, among the tenants.
+// A quota shares a limited resource, either bytes of memory or file descriptors, among the tenants
+// (one per cluster served).
 type quota struct {
 	limit    int
 	evictErr error // the cause with which an evicted tenant is stopped
@@ -93,14 +94,16 @@ func (c countedConn) Close() error {
 // throttles large requests. Call finishRequest after each request.
 type meteredConn struct {
 	net.Conn
-	tenant         *tenant
-	bytesRead      int
-	large          bool          // the request is large and holds the tenant's largeSlot
+	tenant    *tenant
+	bytesRead int
+	// The request exceeds largeRequestThreshold and holds the semaphore tenant.largeSlot.
+	large          bool
 	handleDuration time.Duration // the time spent handling the request
 }
 
-// finishRequest releases the memory charged for the current request. After a large request, it
-// frees the tenant's largeSlot once the throttling delay has passed.
+// finishRequest releases the memory charged for the current request. After a large request, it lets
+// the cluster send the next large one (by freeing tenant.largeSlot) once the throttling delay has
+// passed.
 func (m *meteredConn) finishRequest() {
 	if m.large {
 		time.AfterFunc(m.handleDuration+time.Second*time.Duration(m.bytesRead)/largeRequestRate, func() { <-m.tenant.largeSlot })
@@ -110,8 +113,8 @@ func (m *meteredConn) finishRequest() {
 	m.bytesRead, m.large, m.handleDuration = 0, false, 0
 }
 
-// Read reads from the connection. Once the request exceeds largeRequestThreshold, Read first waits
-// for the tenant's largeSlot.
+// Read reads from the connection. Once the request exceeds largeRequestThreshold, Read first
+// acquires tenant.largeSlot, which limits each cluster to one large request at a time.
 func (m *meteredConn) Read(p []byte) (n int, err error) {
 	if m.bytesRead > largeRequestThreshold && !m.large {
 		select {

@@ -21,8 +21,9 @@ const (
 	addressInterval = 200 * time.Microsecond
 	// unicastInterval is the time between two chunks of unicast announcements, across all groups.
 	unicastInterval = 3200 * time.Microsecond
-	// slowRoundDuration is the time over which a slow round is spread. Some switches pass only 50
-	// or even 15 ARP frames a second per port, and drop the rest.
+	// slowRoundDuration is the time over which a slow round of announcements is spread. Slow rounds
+	// exist because some switches pass only 50 or even 15 ARP frames a second per port, and drop
+	// the rest.
 	slowRoundDuration = 20 * time.Second
 )
 
@@ -57,8 +58,8 @@ type Gratuitous struct {
 	since          election.Instant // when the schedule started
 	extra          roundState       // repetitions outside the schedule
 	unicast        unicastState
-	opened         bool // the fence has opened
-	announcedEarly bool // a core.AnnounceOnce was sent when the fence opened
+	opened         bool // the fence (lease packet filter) passes the VIPs
+	announcedEarly bool // a core.AnnounceOnce was sent as soon as the fence passed the VIPs
 }
 
 // A roundState tracks the progress of announcing a list of addresses in rounds.
@@ -75,8 +76,8 @@ type roundState struct {
 // A unicastState tracks the unicast announcements to known neighbours, which are sent once each
 // time addresses are added.
 type unicastState struct {
-	addrs     []vipctl.Address // addresses for the next series
-	gen       uint64           // Gen of the series in progress, or zero
+	addrs     []vipctl.Address // addresses for the next series of unicast announcements
+	gen       uint64           // generation number of the series in progress, or zero
 	notBefore election.Instant // earliest time of the next chunk
 	slot      election.Instant // reserved time of the next chunk; zero if none is reserved
 	inFlight  bool             // a chunk is being sent
@@ -97,7 +98,7 @@ func (a *Gratuitous) announce(v View, m Trigger) {
 		a.opened = true
 	case OnActivated:
 		*a = Gratuitous{since: v.Shared.Now, opened: true, announcedEarly: a.announcedEarly}
-	case OnFenceClosed, OnRemoved: // only OnRemoved occurs if the fence could not be closed
+	case OnFenceClosed, OnRemoved: // OnFenceClosed is skipped if blocking the VIPs failed
 		a.opened, a.announcedEarly = false, false
 	case OnTick:
 		a.runSchedule(v)
@@ -130,10 +131,10 @@ func (a *Gratuitous) Repeat(addrs []vipctl.Address) {
 	a.extra.remaining = append(slices.Clip(queued), slicesx.Difference(addrs, queued)...)
 }
 
-// roundSchedule returns the start of round n relative to the takeover, and the time over which it
-// is spread. The configured repeat rounds are sent at full speed. If a switch drops part of them,
-// some hosts keep the previous owner's MAC address, so a slow round follows, and all later rounds
-// are slow too.
+// roundSchedule returns the start of announcement round n relative to the takeover, and the time
+// over which the round is spread. The first rounds, repeat in number, are sent at full speed. If a
+// switch drops some of their frames, some hosts keep the previous owner's MAC address, so a slow
+// round follows, and all later rounds are slow too.
 func roundSchedule(n, repeat int, refresh time.Duration) (at, duration time.Duration, ok bool) {
 	if n >= repeat {
 		n, duration = n-1, slowRoundDuration

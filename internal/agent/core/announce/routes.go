@@ -50,9 +50,10 @@ func (r *Routes) announce(v View, m Trigger) {
 	}
 }
 
-// update announces addrs if the routes have changed. first forces an announcement and marks it as
-// the first since the group opened. Once the routes of previous owners have expired, the AS path
-// returns to its maximum length, so that the next owner can use a shorter one.
+// update announces addrs if the routes have changed. If first is set, it announces them regardless,
+// marked as the first announcement since this node began serving the group. Once the routes of
+// previous owners have expired, the AS path returns to its maximum length, so that the next owner
+// can use a shorter one.
 func (r *Routes) update(v View, addrs []vipctl.Address, first bool) {
 	if r.announced == nil {
 		r.since = v.Shared.Now

@@ -12,22 +12,25 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// This file adds and removes addresses of an open group without interrupting the others. The fence
-// entries of the remaining addresses keep their deadline, and are extended when replies for the new
-// epoch arrive. Removed addresses are closed immediately, and added ones are opened only by replies
-// for the new epoch.
+// This file adds and removes addresses of a group that this node is serving, without interrupting
+// the others. Such a change gives the group a new epoch (assignment version). The remaining
+// addresses keep their lease deadline, which is extended when the voters confirm the new epoch.
+// Removed addresses are blocked immediately, and added ones are served only after that
+// confirmation.
 
 // A change may arrive before the previous one has completed. Addresses that are still being removed
 // are then merged into the new removal. Addresses that are already joining finish first, and newly
 // added ones follow.
 
-// A joinState tracks the next batch of addresses to be added to an open group.
+// A joinState tracks the next batch of addresses to be added to a group that this node is already
+// serving.
 type joinState struct {
 	addrs        []vipctl.Address // empty if none are joining
 	gen          uint64           // generation of the core.Probe or core.Ensure in flight, or zero
 	conflictFree bool             // a probe found no other host using the addresses
 	notBefore    election.Instant // earliest time of the next attempt
-	listenUntil  election.Instant // until when new virtual routers only listen
+	// Until then, new virtual routers only listen for other routers' adverts.
+	listenUntil election.Instant
 }
 
 // setAddrs replaces the joining addresses. If none remain, it resets all state except listenUntil.
@@ -37,9 +40,9 @@ func (j *joinState) setAddrs(addrs []vipctl.Address) {
 	}
 }
 
-// changeAddresses applies a definition with different addresses or interfaces. If possible, the
-// remaining addresses are served throughout. Otherwise the whole group is closed, and the new
-// addresses are probed before it reopens.
+// changeAddresses applies a group definition with different addresses or interfaces. If possible,
+// the remaining addresses are served throughout. Otherwise this node stops serving the whole group,
+// and probes the new addresses for conflicts before it resumes.
 func (g *group) changeAddresses(def fsm.Group) {
 	stay, removed := core.PartitionAddrs(g.installed.bound, def)
 	settingsChanged := len(slicesx.Difference(stay, g.installed.bound)) > 0
@@ -70,8 +73,8 @@ func (g *group) changeAddresses(def fsm.Group) {
 }
 
 // canChangeInPlace reports whether the remaining addresses can be served during the change to def.
-// That is possible only if nothing but the addresses changes. In all other cases the whole group is
-// closed.
+// That is possible only if nothing but the addresses changes. In all other cases service of the
+// whole group is interrupted.
 func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 	switch {
 	case g.lifecycle.phase != active, !g.resolved.known && !g.resolved.pending, g.lease.unconfirmedSince != 0, !g.isOwner():
@@ -82,16 +85,17 @@ func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 	if serve, _ := core.PartitionAddrs(g.FilterPresent(g.installed.bound), def); len(serve) == 0 {
 		return false
 	}
-	// The VRRP gates are recreated and must listen first.
+	// An external router has a higher priority. The change recreates the state that tracks such
+	// routers (vrrpcompat.Gate), so this node must listen for adverts first.
 	if _, outranked := g.vrrp.Outranked(); outranked {
 		return false
 	}
 	return !core.OtherNodeOwnsAny(g.shared.State, g.shared.Self.ID, removed)
 }
 
-// removeAddresses closes the fence for addresses that leave an open group, and removes them. It
-// sends no release, which would also cancel the lease records of the remaining addresses. The
-// records of the removed ones expire within a lease.
+// removeAddresses blocks and removes addresses that leave a group while this node serves it. It
+// sends the voters no release, which would also cancel the lease on the remaining addresses. The
+// lease on the removed ones expires by itself within one lease duration.
 func (g *group) removeAddresses(addrs []vipctl.Address) {
 	g.LogForGroup(core.Info, "the addresses of the group change, those that stay are held on", "stay", g.installed.bound, "go", addrs)
 	if len(addrs) == 0 {
@@ -117,8 +121,9 @@ func (g *group) advanceLeaving() {
 	}
 }
 
-// planJoin determines which addresses an open group still lacks, once their interfaces are known.
-// If they need a new virtual router, the node first listens for other routers on that interface.
+// planJoin determines which addresses still have to be added to a group that this node serves, once
+// their interfaces are known. If they need a new virtual router, the node first listens for other
+// routers on that interface.
 func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 	j := &g.installed.joining
 	for _, s := range g.vrrp.Routers {
@@ -137,8 +142,9 @@ func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 	}
 }
 
-// advanceJoining probes and then installs the addresses that were added to the group. It requires
-// replies for the current epoch, and gives the new addresses the same deadline as the others.
+// advanceJoining probes and then installs the addresses that were added to the group. It waits
+// until the voters have confirmed the lease for the changed group, and gives the new addresses the
+// same deadline as the others.
 func (g *group) advanceJoining() {
 	j := &g.installed.joining
 	if len(j.addrs) == 0 || j.gen != 0 {
@@ -210,8 +216,9 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 	}
 }
 
-// openDuration returns how long the group has been open, for use in renewals. It returns zero while
-// some addresses have yet to join, so that peers do not assume those to be free of conflicts.
+// openDuration returns how long this node has been serving the group, for use in renewals. It
+// returns zero while some addresses have yet to be added, so that peers do not assume those to be
+// free of conflicts.
 func (g *group) openDuration() time.Duration {
 	if !g.resolved.known || len(g.installed.joining.addrs) > 0 {
 		return 0

@@ -6,8 +6,9 @@ import (
 )
 
 // onCleanupDone is called when the startup cleanup has removed all stale state of the previous run,
-// except for the addresses that groups inherit. Groups with inherited addresses are adopted. All
-// other groups enter the closing phase, so that the voters receive a release for them.
+// except for addresses that are still served under that run's lease. This process takes over the
+// groups of those addresses. All other groups enter the closing phase, so that the voters receive a
+// release for them.
 func (h *Groups) onCleanupDone() {
 	inherited := h.PreviousRun.Finish()
 	for _, g := range h.table.all() {
@@ -21,9 +22,9 @@ func (h *Groups) onCleanupDone() {
 	}
 }
 
-// adopt opens the group with the addresses inherited from the previous run. If the group may not
-// stay open, for example because it has another owner or belongs on another interface, it is closed
-// like any other open group.
+// adopt continues to serve the group with the addresses that the previous run left on the host. If
+// that is not allowed, for example because the group has another owner or belongs on another
+// interface, the group is released in the usual way.
 func (g *group) adopt(leftovers []core.InheritedAddr) {
 	g.lifecycle.openUntil(core.InheritedDeadline(leftovers))
 	var addrs []vipctl.Address

@@ -9,8 +9,8 @@ func (h *Groups) MarkAllGroupsDirty() {
 	}
 }
 
-// OnConfigChanged creates, updates and marks as deleted the groups according to a new cluster
-// configuration.
+// OnConfigChanged applies a new cluster configuration: it creates new groups, updates existing ones
+// and marks removed ones as deleted.
 func (h *Groups) OnConfigChanged() {
 	configured := h.shared.GroupNames()
 	for name, g := range h.table.byName {
@@ -36,7 +36,7 @@ func (h *Groups) OnConfigChanged() {
 }
 
 // OnAssignmentsApplied starts the startup cleanup if it is due, and updates each group's owner and
-// epoch from the applied state.
+// epoch (assignment version) from the replicated state.
 func (h *Groups) OnAssignmentsApplied() {
 	h.PreviousRun.Start()
 	for _, g := range h.table.all() {

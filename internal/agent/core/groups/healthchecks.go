@@ -38,7 +38,7 @@ type healthSummary struct {
 	// with such a failure keeps serving until the leader assigns the group to another node.
 	failing []string
 	// pending describes the health checks of weight zero that have no result yet. They do not make
-	// a node lose a group that is already open.
+	// a node lose a group that it already serves.
 	pending []string
 	// weightedFailing describes the failing health checks and tracked interfaces with a nonzero
 	// weight. They only affect the priority.

@@ -17,7 +17,7 @@ type linkResolution struct {
 	// the lack of an interface does not make this host ineligible.
 	pending bool
 	gen     uint64 // generation of the last core.ResolveLinks; results of older ones are ignored
-	// Human-readable reason why no interface was found, or none would be after a restart.
+	// Why the interface lookup failed, even if the VIP stayed on its current interface.
 	err string
 	// conflictFree is true if no foreign host uses the addresses, either because a node of the
 	// cluster was seen to hold them or because a probe found no conflict. A takeover can then skip
@@ -40,11 +40,12 @@ type installState struct {
 	gen       uint64
 	inherited bool // the resources were installed by the previous run
 
-	prestaged      prestageState // used in the waiting phase
-	prestagedEpoch uint64        // the last epoch in which the group was prestaged
-	joining        joinState     // active phase: addresses being added to the group
-	leaving        removal       // active phase: addresses being removed from the group
-	removal        removal       // closing phase: all of the group's resources
+	prestaged prestageState // waiting phase: resources installed in advance of a takeover
+	// The last assignment for which resources were installed in advance.
+	prestagedEpoch uint64
+	joining        joinState // active phase: addresses being added to the group
+	leaving        removal   // active phase: addresses being removed from the group
+	removal        removal   // closing phase: all of the group's resources
 }
 
 // markInstalling records that the whole group is being installed, under a new generation.
@@ -86,14 +87,15 @@ func (g *group) syncRoutesAndRules(addrs []vipctl.Address) bool {
 	if slices.Equal(g.installed.routesAndRules, want) {
 		return false
 	}
-	// Removed by the next refresh.
+	// Routes and rules that are no longer wanted are removed by the next call to refresh.
 	obsolete := g.excludeUsedByOthers(slicesx.Difference(g.installed.routesAndRules, want))
 	g.installed.obsoleteRoutesAndRules, g.installed.routesAndRules = slicesx.Difference(slices.Concat(g.installed.obsoleteRoutesAndRules, obsolete), want), want
 	return true
 }
 
-// excludeUsedByOthers returns items without the routes and rules that another open or prestaged
-// group now uses. A configuration change can move them from one group to another.
+// excludeUsedByOthers returns items without the routes and rules that are now used by another group
+// which this host serves or has installed in advance. A configuration change can move them from one
+// group to another.
 func (g *group) excludeUsedByOthers(items []core.RouteOrRule) []core.RouteOrRule {
 	if len(items) == 0 {
 		return nil

@@ -11,7 +11,8 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// resolveInterval is the time between two attempts to find the interface of an unresolved group.
+// resolveInterval is the time between two interface lookups for a group whose interface has not
+// been found.
 const resolveInterval = 5 * time.Second
 
 // onLinkChange handles a change of a network interface. Groups on an interface that is down are
@@ -31,8 +32,8 @@ func (h *Groups) onLinkChange(ev core.LinkChanged) {
 		return
 	}
 	if !inUse {
-		// Container interfaces can appear and disappear by the hundred. A new interface may be the
-		// one that an unresolved group needs, but one retry in the near future covers them all.
+		// A new interface may be one that a group is still missing. Container interfaces can appear
+		// and disappear by the hundred, so schedule a single lookup soon rather than one per event.
 		h.nextResolveAt = min(h.nextResolveAt, h.shared.Now)
 		return
 	}
@@ -69,8 +70,8 @@ func (g *group) configuresLink(link string) bool {
 	return slices.ContainsFunc(g.def.Addresses, func(p netip.Prefix) bool { return g.def.DeviceOf(p.Addr()) == link })
 }
 
-// isLinkAwaited reports whether an unresolved group is configured for the interface. An event for
-// such an interface means that it is new or has got its name back.
+// isLinkAwaited reports whether the interface is configured for a group whose interfaces have not
+// been found yet. An event for such an interface means that it is new or was renamed back.
 func (h *Groups) isLinkAwaited(link string) bool {
 	for _, g := range h.table.byName {
 		if !g.resolved.known && g.configuresLink(link) {
@@ -80,7 +81,8 @@ func (h *Groups) isLinkAwaited(link string) bool {
 	return false
 }
 
-// retryResolveIfDue periodically repeats the interface lookup for unresolved groups.
+// retryResolveIfDue periodically repeats the lookup for groups whose interfaces have not been
+// found.
 func (h *Groups) retryResolveIfDue() {
 	if h.shared.Now < h.nextResolveAt {
 		return
@@ -97,7 +99,8 @@ func (h *Groups) retryResolveIfDue() {
 func (g *group) resolveLinks() {
 	g.resolved.gen = g.shared.NextGen()
 	req := core.ResolveLinks{Group: *g.def, Gen: g.resolved.gen}
-	// Open but unresolved: the configuration changed and the remaining addresses are still served.
+	// Pass on the current interfaces. That includes a group whose remaining addresses are still
+	// served while the lookup for a changed configuration is pending.
 	if g.resolved.known || g.lifecycle.isOpen() {
 		req.Current = g.resolved.addrs
 	}

@@ -17,26 +17,27 @@ import (
 type groupLease struct {
 	groupEnv
 	replies *election.Holder // the voters' replies
-	// heldElsewhere lists the addresses that another node may still hold unconfirmed. See
-	// fsm.State.Awaited.
+	// heldElsewhere lists the addresses that another node might still serve without a quorum
+	// (on_quorum_loss: hold). See fsm.State.Awaited.
 	heldElsewhere []netip.Addr
 	// queueDelay is how long the group's frames can wait in transmit queues after passing the
-	// fence, if that is longer than usual. The voters add this time to their lease records.
+	// packet filter, if that is longer than usual. The voters make the next owner wait for this
+	// time too.
 	queueDelay vipctl.Wait
 
-	// unconfirmedSince is when the group began to be held without a majority's confirmation, or
-	// zero if it is confirmed. This happens only with on_quorum_loss: hold, which prefers
-	// availability to a single owner while no quorum is reachable. A node may keep such a group
-	// open once it has been confirmed, but never opens a group unconfirmed.
+	// unconfirmedSince is when this node began to hold the group without a majority confirming its
+	// lease, or zero if the lease is confirmed. This happens only with on_quorum_loss: hold, which
+	// prefers availability to a single owner while no quorum is reachable. A node can continue
+	// serving in this way, but never starts serving a group without confirmation.
 	unconfirmedSince    election.Instant
-	unconfirmedLoggedAt election.Instant // when the unconfirmed state was last logged
+	unconfirmedLoggedAt election.Instant // when holding without a quorum was last logged
 
 	releasedAt  election.Instant // when the group was released; zero if there is no release to send
 	repeatUntil election.Instant // until when the release is retransmitted
 	refusal     refusal
 }
 
-// unconfirmedLogInterval is how often the log reports that a group is held unconfirmed.
+// unconfirmedLogInterval is how often the log reports that a group is held without a quorum.
 const unconfirmedLogInterval = 10 * time.Second
 
 // standaloneLifetime is how long the addresses outlive the process in standalone mode (election:
@@ -57,8 +58,9 @@ func (l *groupLease) earliestStart() (from election.Instant, ok bool) {
 	return l.replies.NextStart(l.shared.Now, l.shared.VoterLog)
 }
 
-// updateEpoch records the applied epoch and reports whether it has changed. The current deadline
-// remains valid, but only replies for the new epoch can extend it.
+// updateEpoch records the group's epoch (assignment version) and reports whether it has changed.
+// The current lease deadline remains valid, but only the voters' replies for the new epoch can
+// extend it.
 func (l *groupLease) updateEpoch(epoch uint64) bool {
 	if l.lifecycle.epoch == epoch {
 		return false
@@ -68,16 +70,16 @@ func (l *groupLease) updateEpoch(epoch uint64) bool {
 	return true
 }
 
-// extend moves the deadline of an open group as far as the voters' replies allow. Without enough
-// replies, the deadline moves only if canExtendUnconfirmed permits it. An expired deadline is never
-// extended. reconfirmed reports that a majority has confirmed a group that was held unconfirmed
-// until now.
+// extend moves the lease deadline of a served group as far as the voters' replies allow. Without
+// enough replies, the deadline moves only if canExtendUnconfirmed permits it. An expired deadline
+// is never extended. The result reconfirmed is true if a majority has confirmed a group that was
+// held without a quorum until now.
 func (l *groupLease) extend() (moved, reconfirmed bool) {
 	if l.shared.Now >= l.lifecycle.deadline {
 		return false, false
 	}
 	var d election.Instant
-	// Otherwise no reply could move the deadline.
+	// Skip the computation unless some reply reaches beyond the current deadline.
 	ok := l.shared.Unfenced || l.replies.Latest().After(l.lifecycle.deadline)
 	if ok {
 		d, ok = l.allowedDeadline()
@@ -97,17 +99,17 @@ func (l *groupLease) extend() (moved, reconfirmed bool) {
 	return true, reconfirmed
 }
 
-// canExtendUnconfirmed reports whether the deadline of an active group may be extended now without
-// confirmation. That requires on_quorum_loss: hold, a deadline that is close, too few reachable
-// voters for a quorum, and no sign of a newer epoch. A process that was recently delayed does not
-// start to hold unconfirmed, because replies may be waiting unread. The caller has already ruled
-// out an expired deadline.
+// canExtendUnconfirmed reports whether the lease deadline of an active group may be extended now
+// without the voters' confirmation. That requires on_quorum_loss: hold, an imminent deadline, too
+// few reachable voters for a quorum, and no sign of a newer assignment. A process that recently
+// stalled does not start such extensions, because replies might be waiting unread. The caller has
+// already ruled out an expired deadline.
 func (l *groupLease) canExtendUnconfirmed() bool {
 	switch {
 	case !holdsOnQuorumLoss(l.def), !nodeMayHoldUnconfirmed(l.shared), l.lifecycle.phase != active:
 		return false
 	case l.lifecycle.confirmedEpoch != l.lifecycle.epoch, l.lifecycle.isStale():
-		// A newer epoch exists than the confirmed one.
+		// The group has a newer assignment than the one that the voters last confirmed.
 		return false
 	case l.shared.Now < l.unconfirmedExtensionAt():
 		return false
@@ -123,9 +125,9 @@ func (l *groupLease) canExtendUnconfirmed() bool {
 //quorate:rule hold-asked
 func holdsOnQuorumLoss(def *fsm.Group) bool { return def.OnQuorumLoss == fsm.QuorumLossHold }
 
-// nodeMayHoldUnconfirmed reports whether this node may hold any group unconfirmed. A node that was
-// removed from the cluster may not, because the other nodes no longer wait for it. See
-// fsm.State.HeldOn.
+// nodeMayHoldUnconfirmed reports whether this node is allowed to hold any group without a quorum. A
+// node that was removed from the cluster is not, because the other nodes no longer wait for it to
+// release its VIPs. See fsm.State.HeldOn.
 //
 //quorate:rule removed-holds-by-proof
 func nodeMayHoldUnconfirmed(s *core.NodeState) bool { return !s.IsSelfRemoved() }
@@ -140,8 +142,8 @@ func (l *groupLease) unconfirmedExtensionAt() election.Instant {
 	return l.lifecycle.deadline.Add(-l.shared.RenewInterval / 2)
 }
 
-// markUnconfirmed records that the group is held unconfirmed. It logs an error the first time and
-// then once per unconfirmedLogInterval.
+// markUnconfirmed records that the group is held without a majority confirming its lease. It logs
+// an error the first time and then once per unconfirmedLogInterval.
 func (l *groupLease) markUnconfirmed() {
 	if l.unconfirmedSince == 0 {
 		l.unconfirmedSince = l.shared.Now
@@ -154,8 +156,8 @@ func (l *groupLease) markUnconfirmed() {
 		"addresses", l.def.Addresses, "for", l.shared.Since(l.unconfirmedSince))
 }
 
-// clearUnconfirmed records that the group is no longer held unconfirmed, and logs msg. It does
-// nothing and returns false if the group was not held unconfirmed.
+// clearUnconfirmed records that the group is no longer held without a quorum, and logs msg. It does
+// nothing and returns false if the group was not being held that way.
 func (l *groupLease) clearUnconfirmed(msg string) bool {
 	if l.unconfirmedSince == 0 {
 		return false
@@ -172,7 +174,8 @@ func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 		l.replies.Confirm(l.shared.Now, a, ga)
 	case election.Stale:
 		l.onStaleReply(a, ga)
-	case election.Renewed: // a confirmed group is held until this node applies the new epoch
+	case election.Renewed:
+		// A newer assignment exists, but a confirmed lease is kept until this node applies it.
 		if l.unconfirmedSince != 0 {
 			l.onStaleReply(a, ga)
 		}
@@ -193,8 +196,8 @@ func (l *groupLease) isReplyRelevant(a election.Answer, ga election.GroupAnswer)
 	return a.Echo.At.Add(a.Lease).After(l.lifecycle.deadline) && (singleVoter || a.From != l.shared.Self.ID)
 }
 
-// onStaleReply handles a reply from a voter that has applied a newer epoch than the requested one.
-// The group has been reassigned, so the epoch is marked stale and this node releases the group.
+// onStaleReply handles a reply from a voter that knows a newer assignment of the group than this
+// node does. It marks this node's assignment as stale, which makes the node release the group.
 func (l *groupLease) onStaleReply(a election.Answer, ga election.GroupAnswer) {
 	if ga.Epoch != l.lifecycle.epoch || a.Echo.Boot != l.shared.Boot {
 		return
@@ -209,10 +212,10 @@ func (l *groupLease) onStaleReply(a election.Answer, ga election.GroupAnswer) {
 type refusal struct {
 	message     string
 	lastSeenAt  election.Instant // when a voter last refused
-	loggedEpoch uint64           // the epoch in which the refusal was logged
+	loggedEpoch uint64           // the assignment for which the refusal was logged
 }
 
-// onRefusal records a voter's refusal and logs it once per epoch.
+// onRefusal records that a voter has refused the lease, and logs that once per assignment.
 func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 	if l.refusal.loggedEpoch == l.lifecycle.epoch {
 		l.refusal.lastSeenAt = l.shared.Now
@@ -250,8 +253,8 @@ func (l *groupLease) invalidateReplies() {
 //quorate:rule release-stamp
 func (l *groupLease) releaseStamp() election.Instant { return l.releasedAt }
 
-// updateHeldElsewhere reads from the applied state which of the group's addresses another node may
-// still hold unconfirmed. It reports whether their number has changed.
+// updateHeldElsewhere reads from the replicated state which of the group's addresses another node
+// might still serve without a quorum. It reports whether their number has changed.
 func (l *groupLease) updateHeldElsewhere() bool {
 	prevCount := len(l.heldElsewhere)
 	l.heldElsewhere = nil
@@ -261,7 +264,8 @@ func (l *groupLease) updateHeldElsewhere() bool {
 	return len(l.heldElsewhere) != prevCount
 }
 
-// anyHeldElsewhere reports whether another node may still hold one of the addresses unconfirmed.
+// anyHeldElsewhere reports whether another node might still serve one of the addresses without a
+// quorum (on_quorum_loss: hold).
 func (l *groupLease) anyHeldElsewhere(addrs []vipctl.Address) bool {
 	return slices.ContainsFunc(addrs, func(p vipctl.Address) bool { return slices.Contains(l.heldElsewhere, p.Prefix.Addr()) })
 }
@@ -277,9 +281,9 @@ func (l *groupLease) setQueueDelay(wait vipctl.Wait) (moved bool) {
 	return l.onQueueDelayIncreased(wait.For - prev)
 }
 
-// onQueueDelayIncreased invalidates all earlier replies. Their renewals stated a shorter grace
-// period, so the voters' lease records expire too early. The deadline of an open group is shortened
-// by the difference.
+// onQueueDelayIncreased invalidates all earlier replies from the voters. Those answered renewals
+// that stated a shorter grace period, so the voters would admit the next owner while this node's
+// frames are still queued. If the group is being served, its deadline is shortened by the increase.
 //
 //quorate:rule queue-lengthened
 func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {
@@ -293,8 +297,8 @@ func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {
 }
 
 // isQueueDelayTooLong reports whether a transmit queue delays frames for longer than the voters can
-// wait. Voters confirm no lease bound above the configured maximum, so this node cannot hold a
-// group on such an interface.
+// wait. Voters refuse a lease that, with this delay added, exceeds the configured maximum, so this
+// node cannot hold a group on such an interface.
 func (l *groupLease) isQueueDelayTooLong() bool {
 	return l.queueDelay.For > election.GraceBPF && l.shared.Lease+l.groups.graceFor(l.queueDelay.For) > l.shared.State.Document.MaxHold
 }

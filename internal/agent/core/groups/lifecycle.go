@@ -15,11 +15,11 @@ type phase uint8
 const (
 	_       phase = iota
 	idle          // this node does not own the group, or cannot hold it
-	waiting       // this node owns it and requests the lease; it may be prestaged
+	waiting       // this node owns it and requests the lease; addresses may be installed in advance
 	probing       // this node has the lease and probes the LAN for conflicts
-	binding       // the fence is open and the addresses are being installed
+	binding       // the VIPs' traffic is allowed, and the addresses are being installed
 	active        // the group is served
-	closing       // the fence is closed and the addresses are being, or were just, removed
+	closing       // the VIPs are blocked, and the addresses are being, or were just, removed
 )
 
 // A lifecycle holds a group's phase, deadline, epochs and scheduling state. It is a separate type
@@ -28,28 +28,31 @@ type lifecycle struct {
 	phase phase
 	// since is when the group entered the idle, waiting, active or closing phase.
 	since election.Instant
-	// deadline is the deadline last written to the fence. It is zero unless the group is open.
+	// deadline is the lease deadline last written to the fence (the BPF packet filter). It is zero
+	// unless the phase is binding or active.
 	deadline election.Instant
 	// deadlineWrittenAt is when the deadline was last written, or zero if the previous run wrote
 	// it.
 	deadlineWrittenAt election.Instant
-	// epoch is the group's latest epoch that this node has applied.
+	// epoch is the Raft log index of the group's latest assignment that this node has applied.
 	epoch uint64
-	// confirmedEpoch is the latest epoch for which a majority allowed the group to be open. It lags
-	// behind epoch until replies for the new epoch arrive.
+	// confirmedEpoch is the latest epoch (assignment version) for which a majority confirmed this
+	// node's lease. It lags behind the epoch field until replies for the new epoch arrive.
 	confirmedEpoch uint64
-	// staleEpoch is the latest epoch that a voter rejected as stale. A newer epoch then exists that
-	// this node has not applied yet, and the node stops requesting the stale one.
+	// staleEpoch is the latest epoch (assignment version) that a voter rejected as stale. A newer
+	// assignment then exists that this node has not applied yet, and the node stops requesting a
+	// lease for the stale one.
 	staleEpoch uint64
 
-	relay       relayState       // connections that continue here, relayed by the new owner
+	// Connections that continue here after a move, forwarded by the new owner.
+	relay       relayState
 	deleted     bool             // the group is no longer in the configuration
 	dirty       bool             // the group must be advanced before the step ends
 	advanced    bool             // advanced in this step, so hooks and timings may need an update
 	dueAt       election.Instant // when to advance the group next; zero if only on an event
 	routerDueAt election.Instant // when one of its virtual routers is due; zero if none is
 
-	chunk *groupChunk // the chunk that summarises this group; nil until the table assigns one
+	chunk *groupChunk // the groupTable chunk that contains this group; nil until assigned
 }
 
 // invalidateChunk discards the cached summary of the group's chunk.
@@ -59,14 +62,15 @@ func (s *lifecycle) invalidateChunk() {
 	}
 }
 
-// isPresent reports whether anything of the group is on this host. That includes relayed
-// connections: only the fence hides them from other hosts, and the fence is removed when the
-// process exits with no group present.
+// isPresent reports whether anything of the group is on this host. That includes connections that
+// continue here after the group has moved away. Only the BPF packet filter hides those from other
+// hosts, and the filter is removed when the process exits with no group present.
 //
 //quorate:rule kept-gone-first
 func (s *lifecycle) isPresent() bool { return s.phase != idle || len(s.relay.addrs) > 0 }
 
-// isOpen reports whether the group's fence may be open.
+// isOpen reports whether the fence (the BPF packet filter that enforces leases) might be passing
+// the group's traffic.
 func (s *lifecycle) isOpen() bool { return s.phase == binding || s.phase == active }
 
 // enterPhase switches to phase p and records the time. setPhase, by contrast, keeps the time, for
@@ -87,17 +91,17 @@ func (s *lifecycle) openUntil(deadline election.Instant) {
 	s.setPhase(binding)
 }
 
-// markConfirmed records that a majority has confirmed the current epoch.
+// markConfirmed records that a majority has confirmed the lease for the group's current assignment.
 func (s *lifecycle) markConfirmed() { s.confirmedEpoch = s.epoch }
 
-// markStale records that a voter has rejected the current epoch as stale. It returns false if that
-// was already known.
+// markStale records that a voter has rejected the group's current assignment as outdated. It
+// returns false if that was already known.
 func (s *lifecycle) markStale() (changed bool) {
 	changed, s.staleEpoch = s.staleEpoch != s.epoch, s.epoch
 	return changed
 }
 
-// isStale reports whether a voter knows a newer epoch than this node has applied.
+// isStale reports whether a voter knows a newer assignment of the group than this node has applied.
 //
 //quorate:rule shut-when-stale
 func (s *lifecycle) isStale() bool { return s.staleEpoch != 0 && s.staleEpoch == s.epoch }

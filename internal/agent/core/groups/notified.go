@@ -11,7 +11,7 @@ import (
 type notifiedState struct {
 	state nodestatus.GroupState // the state last reported to hooks; empty if none
 	rerun bool                  // the hooks must run again for the same state
-	// Why this host closed the group; empty if it has reopened since.
+	// Why this host stopped serving the group; empty if it has resumed since.
 	closeReason string
 }
 
@@ -20,7 +20,7 @@ type conflict struct {
 	ongoing     bool // as far as is known, the other host still uses the address
 	addr        netip.Addr
 	mac         string
-	loggedEpoch uint64 // the epoch in which the conflict was logged
+	loggedEpoch uint64 // the assignment for which the conflict was logged
 }
 
 func (c *conflict) String() string { return c.addr.String() + " is at " + c.mac }

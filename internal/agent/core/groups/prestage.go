@@ -9,27 +9,30 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A prestageState describes a group whose addresses are installed while it still waits for the
-// voters' lease records of the previous owner to expire. The fence is closed, so the host does not
-// serve the addresses yet. When the records expire, a single fence write opens the whole group,
-// even if it has a thousand addresses.
+// A prestageState describes a group that is prestaged: its addresses are installed in advance,
+// while the voters still make this node wait out the previous owner's lease and grace period. The
+// fence (the BPF packet filter) blocks the addresses meanwhile. When the wait ends, a single fence
+// write unblocks the whole group, even if it has a thousand addresses.
 //
 // While the addresses are installed, packets that this host sends to them are delivered locally. A
 // group is therefore prestaged only after the previous owner's lease has expired, when no node can
 // be serving it. See election.NoteOutlasts.
 type prestageState struct {
-	gen       uint64           // generation of the core.Ensure; zero if the group is not prestaged
-	installed bool             // the installation has completed
-	until     election.Instant // when to remove the group unless it is open or about to open
+	// Generation of the core.Ensure; zero if nothing is installed in advance.
+	gen       uint64
+	installed bool // the installation has completed
+	// When to remove the addresses again, unless the takeover is done or imminent.
+	until election.Instant
 }
 
-// maybePrestage installs the group behind the closed fence if the voters' replies show that it is
-// about to open. If the previous owner was lost, maybePrestage does not wait for replies, because
-// the leader has already waited for that owner's lease to expire.
+// maybePrestage installs the group's addresses in advance, with their traffic blocked, if the
+// voters' replies show that this node's lease is about to start. If the previous owner was lost,
+// maybePrestage does not wait for replies, because the leader has already waited for that owner's
+// lease to expire.
 //
-// Prestaging without replies happens only once per epoch, because the voters may have a longer
-// lease record. It is also skipped if the group was already open here in this epoch, because a new
-// owner may then be about to start.
+// Installing without replies happens only once per assignment, because the voters might have
+// recorded a longer lease. It is also skipped if this node has already served the group under this
+// assignment, because a new owner might then be about to start.
 func (g *group) maybePrestage() {
 	start, known := g.lease.earliestStart()
 	g.WakeAt(start)
@@ -48,24 +51,25 @@ func (g *group) maybePrestage() {
 			return
 		}
 	}
-	// The group has no deadline, so this closes the fence first.
+	// The group has no lease deadline yet, so install blocks the addresses before adding them.
 	g.install()
-	// Leaves time to repeat a lost renewal.
+	// The extra RenewInterval leaves time to repeat a lost renewal.
 	until := g.shared.Now.Add(margin + g.shared.RenewInterval)
 	g.installed.prestaged, g.installed.prestagedEpoch = prestageState{gen: g.installed.gen, until: until}, g.lifecycle.epoch
 	g.WakeAt(until)
 }
 
-// canPrestage reports whether lease records are the only obstacle to opening the group, and a
-// closed fence is enough to keep the host from serving it. Two kinds of group are excluded. With
-// on_quorum_loss: hold, the previous owner may keep serving after its lease. With a virtual MAC
-// address, the VMAC interface may only be up on the host that serves the group.
+// canPrestage reports whether the group's addresses can be installed in advance of a takeover. The
+// previous owner's lease must be the only obstacle to serving the group, and the packet filter must
+// be enough to keep the host from serving it early. Two kinds of group are excluded. With
+// on_quorum_loss: hold, the previous owner might keep serving after its lease. With a virtual MAC
+// address, the VMAC interface must be up only on the host that serves the group.
 func (g *group) canPrestage() bool {
 	return g.shared.IsFenced() && !g.def.VMAC && !holdsOnQuorumLoss(g.def) && g.vrrpBlockReason() == "" && !g.needsProbe()
 }
 
-// shouldStayPrestaged reports whether the group is still expected to open soon with exactly the
-// prestaged resources.
+// shouldStayPrestaged reports whether this node still expects to serve the group soon, with exactly
+// the resources that it installed in advance.
 func (g *group) shouldStayPrestaged() bool {
 	start, known := g.lease.earliestStart()
 	soon := g.shared.Now < g.installed.prestaged.until || known && start.Sub(g.shared.Now) <= election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
@@ -79,7 +83,7 @@ func (g *group) shouldStayPrestaged() bool {
 		slices.Equal(g.installed.routesAndRules, routesAndRulesFor(g.def, g.resolved.addrs))
 }
 
-// cancelPrestage removes the group's prestaged resources, if there are any.
+// cancelPrestage removes any resources that were installed in advance of a takeover.
 func (g *group) cancelPrestage() {
 	if g.installed.prestaged.gen != 0 {
 		g.LogForGroup(core.Debug, "the group is not opened after all, and is taken off this host", "epoch", g.lifecycle.epoch)

@@ -8,9 +8,10 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// This file accounts for the transmit queues below the fence. A frame that passes the fence just
-// before the deadline or a planned close leaves the host only when its queue sends it, and the
-// voters must wait for that time too.
+// This file accounts for the transmit queues that frames enter after the fence (the BPF packet
+// filter that enforces leases). A frame that passes the fence just before the lease deadline or a
+// planned release leaves the host only when its queue sends it, and the voters must wait for that
+// time too.
 
 // UpdateQueueDelays recomputes how long each group's frames can wait in transmit queues. It runs
 // first in each step, because the configuration, an interface or a queueing discipline may have
@@ -24,7 +25,8 @@ func (h *Groups) UpdateQueueDelays() {
 	for _, g := range h.table.all() {
 		prev, wait := g.lease.queueDelay, g.maxQueueDelay(g.resolved.addrs, g.installed.bound, g.installed.leaving.Addrs)
 		moved := g.lease.setQueueDelay(wait)
-		// If the deadline has passed, this step closes the group.
+		// If the shortened deadline has already passed, skip the write: this step releases the
+		// group.
 		if moved && g.lifecycle.deadline > h.shared.Now {
 			g.writeDeadline(g.installed.bound)
 		}
@@ -67,9 +69,9 @@ func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.
 	return longest
 }
 
-// watchQueuesFlush asks the host to report when the queues have sent all frames that passed the
-// fence before it closed. It does nothing if the queues empty as fast as the interface accepts
-// frames.
+// watchQueuesFlush asks the host to report when the transmit queues have sent all frames from
+// before the addresses were blocked. It does nothing if the queues empty as fast as the interface
+// accepts frames.
 func (g *group) watchQueuesFlush(r *removal) {
 	if wait := g.lease.queueDelay.For; wait > election.GraceBPF {
 		var links []string
@@ -84,8 +86,8 @@ func (g *group) watchQueuesFlush(r *removal) {
 	}
 }
 
-// onQueuesFlushed records that the queues have sent all frames that they held when the fence
-// closed.
+// onQueuesFlushed records that the transmit queues have sent all frames that they held when the
+// addresses were blocked.
 func (h *Groups) onQueuesFlushed(ev core.QueuesDrained) {
 	g := h.table.byName[ev.Group]
 	if g == nil {

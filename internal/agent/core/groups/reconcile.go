@@ -130,7 +130,8 @@ func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 		if done := h.PreviousRun.OnEnsureResult(ev); done {
 			h.onCleanupDone()
 		}
-	case g == nil, ev.Gen == 0: // no operation waits for it; the next reconciliation verifies it
+	case g == nil, ev.Gen == 0:
+		// Nothing waits for this result; the next reconciliation checks the host.
 	case g.lifecycle.isOpen() && ev.Gen == g.installed.leaving.gen:
 		g.onRemovalResult(&g.installed.leaving, ev)
 	case g.lifecycle.phase == closing && ev.Gen == g.installed.removal.gen:
@@ -138,7 +139,8 @@ func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 	case g.lifecycle.phase == active && ev.Gen == g.installed.joining.gen:
 		g.onJoinResult(ev)
 	case ev.Gen != g.installed.gen:
-		// The group was closed since; its removal is queued behind this request.
+		// Outdated result: the group was released after this request, and its removal is already
+		// queued.
 	case g.lifecycle.phase == active:
 		g.onRefreshResult(ev)
 	case g.lifecycle.phase == binding, g.installed.prestaged.gen != 0:
@@ -175,13 +177,14 @@ func (g *group) onRefreshResult(ev core.EnsureResult) {
 func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 	addr := p.Prefix.Addr()
 	if fsm.OneLink(addr) && h.isAddressManaged(p) {
-		return // a group has opened since; others use the same address on other links
+		return // a group now uses this link-local VIP here; other groups may have it on other links
 	}
 	for _, g := range h.table.all() {
 		switch {
 		case g.lifecycle.phase == active && activeGens[g.name] == g.installed.gen && slices.ContainsFunc(g.installed.bound, func(b vipctl.Address) bool { return b.Prefix.Addr() == addr && b.Link != p.Link }):
 			g.LogForGroup(core.Warn, "an address that is held stands on a second device, and is taken off there", "address", p.Prefix, "link", p.Link)
-			// The kernel may also remove it from the correct interface.
+			// Removing the duplicate may also remove the address from the correct interface, so
+			// reinstall the group in the same request.
 			req := g.ensureRequest(g.installed.bound, g.installed.gen)
 			req.Remove.Addrs = []vipctl.Address{p}
 			h.shared.Emit(req)
@@ -190,7 +193,8 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 			continue
 		}
 		g.LogForGroup(core.Warn, "an address that this host does not hold was there, and is taken off", "address", p.Prefix, "link", p.Link)
-		// The address has not joined the group yet; its entry stays closed until then.
+		// In an active group, this is an address that has yet to be added. It stays blocked until
+		// then.
 		if g.lifecycle.phase == active {
 			g.closeFence([]vipctl.Address{p})
 			h.shared.Emit(core.Ensure{Group: g.name, Remove: core.Resources{Addrs: []vipctl.Address{p}}})

@@ -15,7 +15,7 @@ import (
 // owner, which relays the packets, so to all other hosts it looks like any standby. The fence
 // enforces that restriction and must stay in place until the relay is confirmed to be removed.
 type relayState struct {
-	addrs      []vipctl.Address // empty if no connections are relayed
+	addrs      []vipctl.Address // empty if no connections remain here from an earlier ownership
 	until      election.Instant // when the remaining connections are reset
 	nextPollAt election.Instant // when to count connections and send the next keepalive
 	connCount  int              // number of connections at the last poll
@@ -23,11 +23,13 @@ type relayState struct {
 }
 
 const (
-	// relayPollInterval is the maximum time between two polls of the relay. Each poll sends a
-	// keepalive to the owner, so the interval must be well below fence.Greeted.
+	// relayPollInterval is the maximum time between two counts of the connections that remain here
+	// after a move. Each count also sends a keepalive to the new owner, which forwards their
+	// packets, so the interval must be well below the keepalive timeout, fence.Greeted.
 	relayPollInterval = time.Second
-	// firstRelayPollDelay is short because the new owner cannot relay any packets until it has
-	// received the first keepalive.
+	// firstRelayPollDelay is the delay before the first keepalive to the group's new owner. It is
+	// short because that owner cannot forward packets of established connections to this host until
+	// the keepalive arrives.
 	firstRelayPollDelay = 20 * time.Millisecond
 )
 
@@ -64,8 +66,8 @@ func (g *group) tryKeepConnections(reason string) bool {
 	case g.canSendWithoutLease():
 		obstacle = "this host may speak for the group without owning it (speaks_for), so the LAN would hear two owners"
 	case len(g.installed.leaving.Addrs) > 0:
-		// Addresses that are leaving the group share the removal request, so their connections
-		// would be kept too.
+		// Do not keep connections now: addresses that are being deleted from the group share the
+		// removal request, so their connections would be kept too.
 		obstacle = "the document has just taken addresses out of the group"
 	case !p.Health.Relays:
 		obstacle = "it cannot pass on what belongs to them: that takes Linux 5.10 and fence: bpf"
@@ -82,22 +84,24 @@ func (g *group) tryKeepConnections(reason string) bool {
 	return true
 }
 
-// canSendWithoutLease reports whether the fence lets this host send from the group's VIPs without
-// owning them. Other hosts would then receive the packets of relayed connections.
+// canSendWithoutLease reports whether the packet filter lets this host send from the group's VIPs
+// without owning them. If so, connections cannot be kept after a move, because their packets would
+// reach other hosts directly instead of through the new owner.
 //
 //quorate:rule kept-silent
 func (g *group) canSendWithoutLease() bool {
 	return slices.Contains(slices.Concat(g.shared.SpeaksFor, g.groups.VIPBlocklist.RealServerGroups()), g.def.Name)
 }
 
-// advanceRelay polls the relayed connections when a poll is due. It stops the relay when
-// keep_connections has expired or the owner would no longer relay packets to this host.
+// advanceRelay polls, when due, the connections that remain on this host after the group has moved
+// away. It terminates them when the keep_connections period has expired or the owner would no
+// longer forward packets to this host.
 func (g *group) advanceRelay() {
 	relay := &g.lifecycle.relay
 	if len(relay.addrs) == 0 || relay.stopGen != 0 {
 		return
 	}
-	// The relay is left alone while the group is leaving or returning.
+	// Leave the remaining connections alone while the group is moving off this host or back to it.
 	if g.lifecycle.phase == closing || g.lifecycle.phase == binding || g.installed.prestaged.gen != 0 {
 		return
 	}
@@ -115,7 +119,8 @@ func (g *group) advanceRelay() {
 
 func (g *group) shouldContinueRelay() bool {
 	relay := &g.lifecycle.relay
-	// Another group may take over the addresses, even on this host.
+	// Stop if addresses were deleted from the group: another group could take them over, even on
+	// this host.
 	if _, removed := core.PartitionAddrs(relay.addrs, *g.def); len(removed) > 0 {
 		return false
 	}

@@ -50,7 +50,7 @@ func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
 }
 
 // vrrpBlockReason returns why other VRRP routers prevent this node from holding the group, or "" if
-// they do not. VRRP can only restrict what the lease allows.
+// they do not. VRRP can stop a node from using its lease, but cannot replace the lease.
 func (g *group) vrrpBlockReason() string {
 	return g.readOnlyRouterView().BlockReason(g.resolved.conflictFree)
 }
@@ -91,9 +91,9 @@ func (h *Groups) onAdvertSourceChanged(ev core.SourceChanged) {
 
 // RefreshClusterAdvertSources tells the VRRP speaker and the virtual routers which adverts come
 // from the cluster itself. Their sources are the peers' node addresses and the advert source
-// addresses that the peers report. An unreachable node stays on the list, because its last adverts
-// must not count as a foreign router's either. A node that is not yet listed counts as a foreign
-// router, so nothing opens until its next renewal arrives.
+// addresses that the peers report. An unreachable node stays on the list, so that its last adverts
+// are not mistaken for an external router's. A node that is not yet listed counts as an external
+// router, which can keep this node from serving a group until that node's next renewal arrives.
 func (h *Groups) RefreshClusterAdvertSources() {
 	var sources []netip.Addr
 	for _, n := range h.shared.Nodes() {

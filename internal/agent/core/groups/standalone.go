@@ -25,8 +25,8 @@ func (g *group) advertPriority() vrrpcompat.Priority {
 	return vrrpcompat.Priority(min(max(int(p)+g.healthStatus().priorityAdjustment, 1), int(vrrpcompat.Owner)-1))
 }
 
-// prepareFinalAdverts decides which adverts to send after the group has closed. It must be called
-// while the group is still open.
+// prepareFinalAdverts decides which VRRP adverts to send after this node stops serving the group.
+// It must be called while the group is still being served.
 func (g *group) prepareFinalAdverts() {
 	if g.shared.Unfenced {
 		g.routerView().RestartActive()
@@ -64,8 +64,8 @@ func (g *group) adjustStandaloneStatus(v *nodestatus.VIPStatus) {
 }
 
 // isLastHolder reports whether the cluster as a whole is giving up the group, because no other node
-// can hold it. Only then may outside routers be told to take over immediately. During a planned
-// move they would take the group from the next owner.
+// can hold it. Only in that case should external VRRP routers be told to take over immediately;
+// during a planned move they would take the group from the next owner.
 func (g *group) isLastHolder() bool {
 	if _, wants := g.shouldHold(); wants {
 		return false // the group is closed only temporarily

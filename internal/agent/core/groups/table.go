@@ -15,7 +15,7 @@ import (
 type groupTable struct {
 	byName map[string]*group
 	sorted []*group      // nil if it must be rebuilt
-	chunks []*groupChunk // partitions sorted, in the same order
+	chunks []*groupChunk // the groups in sorted, split into consecutive runs
 	// byAddr maps an address to the groups that may have it on this host. It is nil if it must be
 	// rebuilt.
 	byAddr map[netip.Addr][]*group
@@ -92,7 +92,7 @@ func (r *groupTable) nextWakeup(now election.Instant) (at election.Instant) {
 	for _, chunk := range r.chunks {
 		s := chunk.summary()
 		at = core.Earliest(at, s.dueAt, s.routerDueAt)
-		if s.dirty { // another group marked it dirty after it was advanced
+		if s.dirty { // a group was marked dirty again after it had been advanced
 			at = core.Earliest(at, now)
 		}
 	}

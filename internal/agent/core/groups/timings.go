@@ -8,20 +8,20 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A failoverTimings records when this node passed each stage in one epoch of a group. The event
-// history uses it to show how long each stage of a failover took. It only observes the group and
-// influences no decision.
+// A failoverTimings records when this node passed each stage of taking over a group, for one
+// assignment (epoch). The event history uses it to show how long each stage of a failover took. It
+// only observes the group and influences no decision.
 type failoverTimings struct {
 	epoch            uint64
-	ownedHere        bool // the epoch names this node as the owner
-	firstOpenPending bool // the first opening in this epoch has yet to be reported
+	ownedHere        bool // the assignment names this node as the owner
+	firstOpenPending bool // the first takeover under this assignment has yet to be reported
 
-	assignedAt election.Instant // when the epoch was applied
-	// When the lease allowed opening; zero if not yet, or if there is nothing to report.
+	assignedAt election.Instant // when the assignment was applied
+	// When the lease allowed serving; zero if not yet, or if there is nothing to report.
 	leaseGrantedAt election.Instant
 	installedAt    election.Instant // when the addresses were installed; zero until then
 
-	held     bool             // the group was held in this epoch at the last update
+	held     bool             // the group was held under this assignment at the last update
 	deadline election.Instant // the group's deadline at the last update
 	// When the group was closed; zero if this process has not closed it.
 	closedAt    election.Instant
@@ -69,13 +69,14 @@ func (g *group) failedChecks() string {
 // before this process started.
 const reasonDaemonRestarted = "daemon-restarted"
 
-// update records when the group first reached each phase and when it was closed. Only the process
-// that was running when the group was assigned reports the first opening.
+// update records when the group first reached each phase and when this node stopped serving it. The
+// initial takeover is reported only by the process that was running when the group was assigned.
 func (m *failoverTimings) update(g *group) {
 	if m.epoch != g.lifecycle.epoch {
 		beforeStart := g.lifecycle.epoch <= g.shared.LogAtStart.LastCommand
 		*m = failoverTimings{epoch: g.lifecycle.epoch, ownedHere: g.isOwner(), assignedAt: g.shared.Now, held: g.lifecycle.isOpen()}
-		// Held: reassigned to the same node without a gap.
+		// If the group is already held, it was reassigned to this node without interruption, and
+		// there is no takeover to report.
 		m.firstOpenPending = m.ownedHere && !m.held && !beforeStart
 		if beforeStart {
 			m.closeReason = reasonDaemonRestarted
@@ -94,7 +95,7 @@ func (m *failoverTimings) update(g *group) {
 		m.leaseGrantedAt = g.shared.Now
 	case g.lifecycle.phase == active:
 		m.held, m.deadline = true, g.lifecycle.deadline
-		if m.leaseGrantedAt != 0 { // zero if the group was inherited
+		if m.leaseGrantedAt != 0 { // zero if the previous run of the daemon obtained the lease
 			m.installedAt = g.shared.Now
 		}
 	}

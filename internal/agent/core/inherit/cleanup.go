@@ -19,24 +19,26 @@ import (
 
 // A Cleanup adopts or removes, at startup, the VIPs that a previous run left on the host.
 //
-// The previous run leaves fence entries that are still open, and the voters' lease records last at
-// least as long. Leaving the entries open is therefore safe: the previous run could have held the
-// VIPs for just as long. The new process adopts them as an open group with the deadline that is in
-// the kernel. From then on only replies to its own renewals can extend the deadline.
+// The previous run leaves unexpired lease deadlines in the fence (the BPF packet filter), and the
+// voters admit no other owner for at least as long. Continuing to serve those VIPs is therefore
+// safe: the previous run could have held them for just as long. The new process adopts them with
+// the deadline that is in the kernel. From then on only replies to its own renewals can extend the
+// deadline.
 type Cleanup struct {
 	shared    *core.NodeState
 	blocklist *Blocklist
 	queues    *QueueDelays
 
 	Done bool   // the host has no stale state except the adopted VIPs
-	gen  uint64 // Gen of the removal in flight; zero if there is none
-	// Revision is the configuration revision whose VIPs are being removed, or 0 if only those in
-	// closed are.
+	gen  uint64 // generation number of the removal in flight; zero if there is none
+	// revision is the configuration revision whose VIPs are being removed. It is 0 while only the
+	// addresses in the closed field are being removed.
 	revision uint64
 	RetryAt  election.Instant // when a failed removal is retried
 
-	open []core.InheritedAddr // inherited VIPs whose fence entries are still open
-	// VIPs whose fence entries are closed, and deleted after removal.
+	open []core.InheritedAddr // VIPs of the previous run that the packet filter still passes
+	// VIPs that are now blocked. Their packet filter entries are deleted once the addresses are
+	// gone.
 	closed  []netip.Addr
 	toAdopt map[string][]core.InheritedAddr // by group, the VIPs that the current removal spares
 	adopted []core.InheritedAddr            // adopted VIPs of all groups
@@ -44,37 +46,42 @@ type Cleanup struct {
 	drainedAt election.Instant
 }
 
-// NewCleanup returns a Cleanup that has not loaded the inherited addresses yet. See Init.
+// NewCleanup returns a Cleanup that has not yet loaded the addresses left by the previous run. See
+// Init.
 func NewCleanup(s *core.NodeState, g *Blocklist, q *QueueDelays) *Cleanup {
 	return &Cleanup{shared: s, blocklist: g, queues: q}
 }
 
-// hasQueueDelay reports whether the previous run left a VIP open on an interface whose queues delay
-// frames. That run may have reported a shorter delay to the voters.
+// hasQueueDelay reports whether the previous run left a VIP in service on an interface whose
+// transmit queues delay frames. Such a VIP is unsafe to keep, because that run might have reported
+// a shorter delay to the voters.
 //
 //quorate:rule queue-keeps-nothing
 func (c *Cleanup) hasQueueDelay() bool {
 	return slices.ContainsFunc(c.open, func(l core.InheritedAddr) bool {
-		if l.Addr.Prefix.IsSingleIP() { // A routed VIP can use any interface.
+		// A host prefix may be a VIP announced by BGP, whose traffic can leave through any
+		// interface.
+		if l.Addr.Prefix.IsSingleIP() {
 			return c.queues.MaxDelay(c.shared.Now).For > election.GraceBPF
 		}
 		return c.queues.Delay(c.shared.Now, l.Addr.Link).For > election.GraceBPF
 	})
 }
 
-// startedWithEmptyLog reports whether the Raft log was empty at startup. Nothing is adopted in that
-// case: this may be a different cluster with the same name, whose voters have no lease records for
-// the previous run.
+// startedWithEmptyLog reports whether the Raft log was empty at startup. No VIPs of the previous
+// run are kept in that case: this might be a different cluster with the same name, whose voters
+// know nothing of that run's leases.
 //
 //quorate:rule inherit-by-log
 func (c *Cleanup) startedWithEmptyLog() bool { return c.shared.LogAtStart.LastCommand == 0 }
 
-// DropIfIneligible immediately closes and removes the inherited VIPs if this host may not hold any.
-// That is the case if the log was empty, if an interface lacks the fence, if the cluster is
-// superseded, or if a queue below the fence may delay frames.
+// DropIfIneligible immediately blocks and removes the VIPs left by the previous run if this host is
+// not allowed to keep them. That is the case if the Raft log was empty, if an interface lacks the
+// BPF packet filter, if the cluster has stepped down in favor of another, or if a transmit queue
+// can delay frames.
 //
-// It also removes inherited VIPs that expire before their group is known. The full cleanup may
-// never run if the rest of the cluster no longer knows this node.
+// It also removes such VIPs if their lease expires before their group is known. The full cleanup
+// (see Start) might never run if the rest of the cluster no longer knows this node.
 //
 //quorate:rule inherit-when-fit
 func (c *Cleanup) DropIfIneligible() {
@@ -144,15 +151,15 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 	return true
 }
 
-// OnFenceFailed retries the removal after a failed fence write. The inherited fence entries expire
-// on their own, but the addresses must still be removed.
+// OnFenceFailed retries the removal after a failed write to the packet filter. The previous run's
+// lease deadlines expire on their own, but the addresses must still be removed.
 func (c *Cleanup) OnFenceFailed() {
 	if c.gen != 0 {
 		c.gen, c.RetryAt = 0, c.shared.Now
 	}
 }
 
-// Init loads the inherited addresses that the process found at startup.
+// Init loads the VIPs of the previous run that the process found at startup.
 func (c *Cleanup) Init() {
 	c.open = c.shared.InheritedAddrs
 	if c.startedWithEmptyLog() {
@@ -160,8 +167,8 @@ func (c *Cleanup) Init() {
 	}
 }
 
-// closeAllExcept closes the fence for every inherited VIP that keep rejects, and reports whether
-// there was any.
+// closeAllExcept blocks every VIP of the previous run for which keep returns false, and reports
+// whether there was any.
 func (c *Cleanup) closeAllExcept(keep func(core.InheritedAddr) bool) bool {
 	var kept []core.InheritedAddr
 	var closed []netip.Addr
@@ -179,9 +186,10 @@ func (c *Cleanup) closeAllExcept(keep func(core.InheritedAddr) bool) bool {
 	return len(closed) > 0
 }
 
-// planRemoval selects the groups that adopt their inherited VIPs and closes the fence for all
-// others. It returns the resources of every retained configuration revision except those of the
-// adopting groups, because the previous run may not have known the latest revision.
+// planRemoval selects the groups that keep the VIPs left by the previous run, blocks all other such
+// VIPs, and returns the resources to remove. These are the resources of every retained
+// configuration revision, because the previous run might not have known the latest one, minus those
+// of the selected groups.
 func (c *Cleanup) planRemoval() (remove core.Resources) {
 	c.toAdopt = map[string][]core.InheritedAddr{}
 	var kept core.Resources
@@ -212,9 +220,9 @@ func addGroupResources(to *core.Resources, def *fsm.Group) {
 	to.RoutesAndRules = append(to.RoutesAndRules, slicesx.Difference(core.RoutesAndRules(def), to.RoutesAndRules)...)
 }
 
-// adoptableAddrs returns the inherited addresses of a group if all of its VIPs are present and
-// open, and nil otherwise. It also returns nil for a group with a virtual MAC address, because its
-// interface is recreated.
+// adoptableAddrs returns the addresses of a group that the previous run left, if all of the group's
+// VIPs are present with an unexpired lease, and nil otherwise. It also returns nil for a group with
+// a virtual MAC address, because its interface is recreated.
 func (c *Cleanup) adoptableAddrs(def fsm.Group) (out []core.InheritedAddr) {
 	for _, want := range def.Addresses {
 		zoned := core.AddressOnLink(def, "", want).OnLink()
@@ -239,10 +247,11 @@ func (c *Cleanup) InheritedUntil() election.Instant {
 	return until
 }
 
-// MayRelease reports whether this process may send releases. A release ends all of the voters'
-// lease records for a group, and the previous run may have held a VIP in that group that now
-// belongs to another. Releases therefore wait until every adopted VIP is removed or is open only
-// under this process's own lease.
+// MayRelease reports whether this process is allowed to send releases. A release makes the voters
+// forget this node's lease on every address that it held in a group. That could include a VIP that
+// the previous run held in that group and that is now served as part of another. Releases therefore
+// wait until every VIP kept from the previous run is removed or is served only under this process's
+// own lease.
 //
 //quorate:rule release-outlives
 func (c *Cleanup) MayRelease() bool { return !c.shared.Now.Before(c.InheritedUntil()) }
@@ -279,7 +288,7 @@ func (c *Cleanup) isRevisionCurrent() bool { return c.revision == c.shared.State
 // state.
 func (c *Cleanup) Finish() map[string][]core.InheritedAddr {
 	toAdopt := c.toAdopt
-	// Sort so that a replay yields the same state.
+	// Sort so that the result is deterministic.
 	for _, group := range slices.Sorted(maps.Keys(toAdopt)) {
 		c.adopted = append(c.adopted, toAdopt[group]...)
 	}
@@ -288,8 +297,9 @@ func (c *Cleanup) Finish() map[string][]core.InheritedAddr {
 	return toAdopt
 }
 
-// MayInherit reports whether a group may turn out to be open already. Until that is known, its
-// health check results and interface states are unknown too, and must not cause a move.
+// MayInherit reports whether the host might still be serving the group under the previous run's
+// lease. Until the startup cleanup settles that, the group's health check results and interface
+// states are unknown too, and must not cause a move.
 func (c *Cleanup) MayInherit(def fsm.Group) bool {
 	return !c.Done && slices.ContainsFunc(c.open, func(l core.InheritedAddr) bool { return slices.Contains(def.Addrs(), l.Addr.Prefix.Addr()) })
 }

@@ -56,13 +56,13 @@ func (q *QueueDelays) Set(now election.Instant, delays map[string]vipctl.Wait) {
 // IsEmpty reports whether no queue currently delays frames.
 func (q *QueueDelays) IsEmpty() bool { return len(q.current) == 0 }
 
-// DrainedAt returns when the last frames that passed the fence before it closed have left the host.
-// Until then the next owner must wait, as it does after a deadline.
+// DrainedAt returns when the last frames sent before a group's VIPs were blocked have left the
+// host. Until then the next owner must wait, as it does after a lease deadline.
 //
-// The result is election.GraceBPF after the queues were seen to be drained (seen), or the
-// worst-case delay after the fence closed, whichever comes first, but never before the addresses
-// were removed (gone). If the closing time is unknown, frames may have passed until the addresses
-// were removed.
+// The result is the earlier of two times: election.GraceBPF after the queues were seen to be
+// drained (seen), and the worst-case delay (longest) after the VIPs were blocked (shut). It is
+// never before the addresses were removed (gone). If shut is unknown, frames are assumed to have
+// been sent until gone.
 //
 //quorate:rule drained-first
 func DrainedAt(gone, shut, seen election.Instant, longest time.Duration) election.Instant {

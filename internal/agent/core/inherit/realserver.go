@@ -11,10 +11,10 @@ import (
 
 // A real server behind a load balancer has a VIP on its loopback interface, and replies from that
 // VIP to the packets that the balancer forwards. Its configuration file declares this with
-// speaks_for. Releases that predate the key allow such a host to send, but reject a file that
-// contains the key. A host that is being upgraded thus cannot have the key yet, and a host that is
-// downgraded cannot keep it. If the host's settings are unambiguous, it therefore keeps serving
-// without the key.
+// speaks_for. Versions of quorate that predate speaks_for allow such a host to send, but reject a
+// file that contains the setting. A host that is being upgraded thus cannot have the setting yet,
+// and a host that is downgraded cannot keep it. A host that is unambiguously set up as a real
+// server therefore keeps serving without speaks_for.
 
 // IsRealServerSetup reports whether a VIP on the loopback interface is a deliberate real server
 // setup. An operator who adds the VIP there and disables ARP replies for it wants a real server,
@@ -24,9 +24,10 @@ import (
 //quorate:rule serve-on-purpose
 func IsRealServerSetup(a netip.Addr, lo core.Loopback) bool { return a.Is6() || !lo.RepliesToARP }
 
-// routedOnLoopback returns the VIPs of routed groups that are on the loopback interface. They are
-// indistinguishable from an owner's: the host replies to any client that has a route to it. They
-// therefore never count as a real server setup.
+// routedOnLoopback returns the VIPs of BGP-announced groups that other software has added to the
+// loopback interface. Such an address behaves exactly as on the group's owner: the host replies to
+// any client that has a route to it. It is therefore never accepted as the setup of a load balancer
+// backend.
 //
 //quorate:rule led-by-routes
 func routedOnLoopback(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
@@ -64,8 +65,8 @@ func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 	return changed
 }
 
-// RealServerGroups returns the groups for which this host acts as a real server although they are
-// not listed in speaks_for.
+// RealServerGroups returns the groups for which this host acts as a real server (a backend behind a
+// load balancer) although its speaks_for setting does not list them.
 func (b *Blocklist) RealServerGroups() (groups []string) {
 	for _, def := range b.shared.State.Document.Groups {
 		if slices.ContainsFunc(def.Addrs(), func(a netip.Addr) bool { return slices.Contains(b.realServerAddrs, a) }) {

@@ -9,25 +9,27 @@ import (
 )
 
 // Hundreds of groups can need an owner at once, after a configuration change or the failure of a
-// node. Opening them all together would delay the renewals of the active groups. A host that is
-// already busy would then lose those as well, and they would have to be opened elsewhere.
-// Assignments are therefore limited by a window.
+// node. Bringing them all up together would delay the lease renewals of the active groups. A host
+// that is already busy would then lose those as well, and they would have to be brought up
+// elsewhere. A window therefore limits how many groups are being brought up at a time.
 
 const (
-	// The window is the number of new groups that may be opening at once. It grows by one for each
-	// group that opens, and is halved on each tick while a node is late with its renewals.
+	// The window is the number of new groups that nodes are allowed to bring up at once. It grows
+	// by one for each group that comes up, and is halved on each tick while a node is late with its
+	// renewals.
 	initialWindow = 32
 	minWindow     = 4
 	maxWindow     = 128
-	// failoverWindowFactor multiplies the window for groups that had an owner before, because their
-	// clients are waiting.
+	// failoverWindowFactor multiplies the limit on groups being brought up at once. It applies to
+	// groups that had an owner before, because their clients are waiting.
 	failoverWindowFactor = 8
-	// openingTimeout is how long a new group occupies the window. After that it may never open, and
-	// must not block others. A group that had an owner before occupies the window for only one
-	// lease.
+	// openingTimeout is how long a new group counts against the limit on groups being brought up at
+	// once. A group that takes longer might never come up, and must not block others. A group that
+	// had an owner before counts for only one lease duration.
 	openingTimeout = 2 * time.Second
-	// maxBackoff is the longest time that new groups wait after a node was late. maxAdmitInterval
-	// is the longest time between two admissions while nodes keep being late.
+	// maxBackoff is the longest time that new groups wait for an owner after a node was late with
+	// its renewals. maxAdmitInterval is the longest time between two assignments of new groups
+	// while nodes keep being late.
 	maxBackoff       = 2 * time.Second
 	maxAdmitInterval = 8 * time.Second
 )
@@ -37,9 +39,9 @@ type admission struct {
 	shared   *core.NodeState
 	window   int
 	lastTick election.Instant
-	// backoff is how long new groups wait after a node was late, and backoffUntil is the end of
-	// that wait. Shrinking the window is not enough, because every open group adds to the permanent
-	// load of every node.
+	// backoff is how long new groups wait for an owner after a node was late with its renewals, and
+	// backoffUntil is the end of that wait. Bringing up fewer groups at once is not enough, because
+	// every served group adds to the permanent load of every node.
 	backoff      time.Duration
 	backoffUntil election.Instant
 	// lastAdmitted is when a new group was last assigned. Nodes may be late indefinitely, because
@@ -48,7 +50,7 @@ type admission struct {
 	lastAdmitted  election.Instant
 	admitInterval time.Duration
 	hasWaiting    bool // a group is waiting for admission
-	progressed    bool // a group has opened since the last placement
+	progressed    bool // a group has come up since owners were last assigned
 	// lastOpened holds the time at which each node last opened a group.
 	lastOpened map[fsm.InstanceID]election.Instant
 	// responsiveSince is the time since which this node has been responsive enough to detect the
@@ -101,16 +103,16 @@ func (a *admission) recordAdmitted() {
 	}
 }
 
-// AdmitWaiting runs placement again if groups are waiting for admission and others have opened in
-// the meantime.
+// AdmitWaiting assigns owners again if the concurrency limit has held back some groups and others
+// have come up in the meantime.
 func (lc *Controller) AdmitWaiting() {
 	if lc.shared.Leader.Self && lc.Admission.hasWaiting && lc.Admission.progressed {
 		lc.Decide()
 	}
 }
 
-// admit returns the moves that fit into the window. Placement proposes the others again after some
-// groups have opened.
+// admit returns the moves that fit within the limit on groups being brought up at once. The others
+// are proposed again after some groups have come up.
 func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 	lc.Admission.hasWaiting, lc.Admission.progressed = false, false
 	if len(moves) == 0 {

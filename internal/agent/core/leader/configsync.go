@@ -5,8 +5,8 @@ import "github.com/quorate/quorate/fsm"
 // This file decides how far the leader can trust the reports of other nodes shortly after a
 // configuration change.
 
-// configSyncLeases is the number of leases for which the leader waits until all live nodes report
-// on the same configuration as its own.
+// configSyncLeases is the maximum time, in lease durations, that the leader waits for all live
+// nodes to have the same configuration as its own.
 const configSyncLeases = 3
 
 // isConfigPending reports whether a node still reports on an earlier configuration. Health checks

@@ -28,16 +28,16 @@ type proposal struct {
 }
 
 const (
-	// reportDelay is the time between the first timing and its report. When many groups move at
-	// once, their timings then share one log entry, which follows all the entries that the groups
-	// are waiting for.
+	// reportDelay is how long failover timings are collected before they are proposed for the event
+	// history. When many groups move at once, their timings then share one log entry, which comes
+	// after the assignments and so does not delay them.
 	reportDelay = time.Second
 	// maxReportItems limits the items of each kind in one report.
 	maxReportItems = 128
 )
 
-// AddTimings adds to the next report the groups that this host has opened, and the reasons why
-// others failed here.
+// AddTimings adds to the next event history report the groups that this host has begun serving, and
+// the failed health checks that made other groups leave it.
 func (lc *Controller) AddTimings(r fsm.Report) {
 	if lc.shared.State.Level < 6 {
 		r.Failed = nil // older nodes cannot decode this field
@@ -69,7 +69,8 @@ func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 	switch a.Reason {
 	case fsm.ReasonLost:
 		from, detected = lc.lossTimes(prev.Owner, o)
-	case fsm.ReasonNoLAN: // clients have had no service for at least this long
+	case fsm.ReasonNoLAN:
+		// The owner lost the LAN, so clients have had no service for at least hello.LostAfter.
 		from = max(o.openedAt, lc.shared.Now.Add(-hello.LostAfter))
 	case fsm.ReasonUnfit, fsm.ReasonNotOpen, fsm.ReasonGone:
 		from = max(from, lc.releasedAt(a.Group, prev.Owner, o))
@@ -101,8 +102,8 @@ func (lc *Controller) releasedAt(group string, owner fsm.InstanceID, o *openProg
 	case o.openedAt == 0, s.Phase != election.PhaseIdle:
 		return 0
 	case since < o.since:
-		// This predates the last report of the group as open, so the owner is releasing it only
-		// now.
+		// The reported time is before the group was last seen being served, so the owner is
+		// releasing it only now.
 		return s.ReceivedAt
 	default:
 		return since

@@ -11,8 +11,8 @@ func (lc *Controller) View() fsm.View {
 	v := lc.reportedView()
 	for id, n := range v.Nodes {
 		if id != lc.shared.Self.ID && n.Alive && lc.shared.Peer(id).Applied < lc.documentIndex {
-			// The peer cannot have reported its eligibility yet, so it keeps its groups and gets no
-			// others.
+			// The peer has not applied the current configuration, so its eligibility is unknown. It
+			// keeps its groups and gets no others.
 			for _, g := range lc.shared.State.Document.Groups {
 				if lc.shared.GroupOwner(g.Name) != id {
 					setLazy(&n.Unfit, g.Name, true)
@@ -86,8 +86,8 @@ func (lc *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 		n.Stopping = p.Health.Stopping
 		for name, g := range p.Groups {
 			if a := lc.shared.State.Assignments[name]; g.Unfit == election.UnfitNoLAN && a.Owner == id && p.Applied < a.Epoch {
-				// An operator may have moved the group there anyway, so only a report made as the
-				// owner counts.
+				// Ignore a "LAN unreachable" report from before the node became the owner: an
+				// operator might have moved the group there despite it.
 				g.Unfit = 0
 			}
 			addGroupReport(&n, g.GroupState)

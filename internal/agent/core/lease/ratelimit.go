@@ -10,7 +10,7 @@ import (
 // every voter reply for every group. Without a limit, when hundreds of groups open or move at once,
 // every node would send hundreds of renewals a second and have no time left to receive.
 type renewalLimiter struct {
-	repaidAt election.Instant // when the cost of the renewals so far is paid off
+	repaidAt election.Instant // when the full burst of renewals is available again
 	gap      time.Duration    // interval between renewals once the burst is used up
 }
 

@@ -50,7 +50,8 @@ func (nopCluster) InvalidateRequests()             {}
 func (nopCluster) Decide()                         {}
 func (nopCluster) OnGroupOpened(string, uint64)    {}
 
-// Step processes one event at the given time and returns the effects in execution order.
+// Step processes one event at the given time and returns the effects: the actions that the caller
+// must execute, in order.
 func (s *Standalone) Step(now election.Instant, ev core.Event) []core.Effect {
 	s.Shared.BeginStep(now)
 	if !s.started {

@@ -11,8 +11,9 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// newGate returns the gate for virtual router s, which replaces prev. If an external router
-// outranked prev, the new gate listens for adverts before it allows the group to open.
+// newGate returns the gate for virtual router s, which replaces prev. A gate decides whether VRRP
+// routers outside the cluster allow this node to serve the group. If such a router outranked prev,
+// the new gate listens for adverts before it allows that.
 func (v View) newGate(s, prev *VRouter) (*vrrpcompat.Gate, error) {
 	cfg := vrrpcompat.GateConfig{Virtual: s.VirtualRouter.Virtual, Priority: vrrpcompat.Priority(v.Def.VRRP.Priority), Outranked: vrrpcompat.PolicyYield}
 	if v.Def.VRRP.Outranked == fsm.OutrankedHold {
@@ -26,8 +27,8 @@ func (v View) newGate(s, prev *VRouter) (*vrrpcompat.Gate, error) {
 	return vrrpcompat.NewGate(v.Shared.Now, cfg)
 }
 
-// logGateEffect logs a gate's finding. BlockReason applies the finding to the group, and the next
-// renewal reports it to the other nodes.
+// logGateEffect logs that an external VRRP router has begun or ceased to outrank this node. The
+// group acts on the change through BlockReason, and the next renewal reports it to the other nodes.
 func (v View) logGateEffect(s *VRouter, e vrrpcompat.Effect) {
 	switch e := e.(type) {
 	case vrrpcompat.Yield:
@@ -49,8 +50,8 @@ func (v View) logGateEffect(s *VRouter, e vrrpcompat.Effect) {
 	v.Shared.RenewSoon()
 }
 
-// NotifyGates passes an event to every gate, for example whether this node sends the group's
-// adverts.
+// NotifyGates passes an event, such as that this node has started sending the group's adverts, to
+// the vrrpcompat.Gate of each virtual router.
 func (v View) NotifyGates(ev vrrpcompat.Event) {
 	for _, s := range v.Routers {
 		if s.Gate != nil {
@@ -78,7 +79,8 @@ func (v View) cannotSendTo(s *VRouter, from netip.Addr) bool {
 // NoSourceProblem describes the virtual routers that cannot send adverts to any peer. It returns ""
 // if there are none or if that is irrelevant for the group.
 func (v View) NoSourceProblem() string {
-	if v.Shared.Unfenced || v.Def.VRRP.ID == 0 { // a Router that cannot send is in state Initialize
+	// With election: vrrp (Unfenced), a Router that cannot send shows this by its state Initialize.
+	if v.Shared.Unfenced || v.Def.VRRP.ID == 0 {
 		return ""
 	}
 	var where []string
@@ -115,9 +117,10 @@ func (v View) LogNoSourceChange() {
 // adverts. The condition is reported like a failing health check (election.UnfitCheck), and the
 // owner keeps serving until the group is reassigned.
 //
-// An owner reports it only while another node could take the group. If every node reported it, a
-// group with when_all_fail: release would be released, although there may be no external router
-// that needs the adverts. For the same reason any node may get a group that has no owner.
+// An owner reports the condition only while another node could take the group. If every node
+// reported it, a group configured with "when_all_fail: release" would go down, although there may
+// be no external router that needs the adverts. For the same reason, no node reports it while the
+// group has no owner.
 func (v View) ShouldHandOff() bool {
 	if v.NoSourceProblem() == "" {
 		return false

@@ -20,8 +20,8 @@ type Ports struct {
 	noSourceSince map[advertPath]election.Instant // since when no advert can be sent
 	// noSourceSince was not empty at the last CheckMissingSources.
 	hadNoSource bool
-	// clusterSources are the advert source addresses of the other nodes of the cluster. Their
-	// adverts do not count as external claims.
+	// clusterSources are the advert source addresses of the other nodes of the cluster. Adverts
+	// from these addresses are not treated as coming from a competing external router.
 	clusterSources []netip.Addr
 }
 
@@ -99,9 +99,10 @@ func (p *Ports) AdvertSources() []netip.Addr {
 	return slices.Compact(slices.SortedFunc(maps.Values(p.sources), netip.Addr.Compare))
 }
 
-// noSourceGrace is how long a source address must be missing before that has consequences. While
-// the virtual routers are being recreated, the source is briefly unknown. And if an address
-// disappears and returns, the sender (vrrpcompat/wire) continues to use it.
+// noSourceGrace is how long an advert source address must be missing before this node counts as
+// unable to send adverts. Short gaps are harmless: the source is briefly unknown while the virtual
+// routers are being recreated, and the sender (vrrpcompat/wire) continues to use an address that
+// disappears and returns.
 const noSourceGrace = 200 * time.Millisecond
 
 // lacksSource reports whether adverts to the peer have had no source address for noSourceGrace. The

@@ -57,8 +57,9 @@ func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
 	s := v.Routers[i]
 	was := s.Router.State()
 	if was == vrrpcompat.Active && !v.Open && !v.Def.Preempt.Yes && s.Router.Priority() != vrrpcompat.Owner {
-		// This Router is waiting for the rest of its group and has not advertised yet, so it must
-		// not preempt a router that has.
+		// This Router is Active only internally: it sends no adverts until the group's other
+		// Routers are Active too. It must therefore not preempt a router that is already
+		// advertising.
 		v.restart(s)
 	}
 	v.deliver(s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.LocalAddrFor(ev.From)})
@@ -68,10 +69,10 @@ func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
 	}
 }
 
-// tieBackoffEnd returns until when a group backs off after its virtual router at index i has lost a
-// priority tie. The higher address wins a tie, and each address family has its own addresses. If
-// two hosts each lose in one family, both fall back, and would retry simultaneously forever. The
-// host that loses in a later virtual router of the group therefore waits longer.
+// tieBackoffEnd returns the end of a group's backoff after its virtual router at index i has lost a
+// priority tie. The higher address wins a tie, so one host can win in IPv4 and the other in IPv6.
+// Both would then fall back to Backup and retry simultaneously forever. To break the symmetry, the
+// backoff grows with i.
 func (s *VRouter) tieBackoffEnd(now election.Instant, i int) election.Instant {
 	if i == 0 {
 		return 0

@@ -16,16 +16,17 @@ import (
 )
 
 // A Set holds the virtual routers of one group on this host. In a cluster each has a Gate, which
-// can restrict the lease but never extend it. With election: vrrp each has a Router.
+// can forbid serving the group in favor of an external VRRP router, but never allows serving
+// without a lease. With election: vrrp each has a Router, the standard VRRP state machine.
 type Set struct {
 	Routers  []*VRouter
 	Err      string           // human-readable reason why there are no virtual routers
 	Cause    vrrpcompat.Cause // cause of the last state change of a Router
-	builtFor fsm.Group        // group definition from which they were built
+	builtFor fsm.Group        // group definition from which Routers was built
 	running  bool             // the Routers are started
-	// Until ListenUntil this node listens for an external router that is already Active. It is zero
-	// while no adverts can be received. After losing a tie, the group stays Backup until
-	// BackoffUntil.
+	// ListenUntil ends the period in which this node listens for an external router that is already
+	// Active; it is zero while no adverts can be received. BackoffUntil ends the period in which
+	// the group stays Backup after losing a priority tie.
 	ListenUntil, BackoffUntil election.Instant
 	loggedNoSource            string // last message logged by LogNoSourceChange
 }
@@ -37,7 +38,8 @@ type View struct {
 	Ports    *Ports
 	Def      *fsm.Group
 	Priority vrrpcompat.Priority // priority in the group's adverts
-	// Open: the fence may be open. Active: the addresses are installed too.
+	// Open is true if the fence (the packet filter that enforces leases) might be passing the
+	// group's traffic. Active is true if the addresses are installed too.
 	Open, Active bool
 	Group
 }
@@ -53,12 +55,13 @@ type Group interface {
 	MarkDirty()
 	// ScheduleTick sets when Tick must be called. Zero means never.
 	ScheduleTick(at election.Instant)
-	// Reannounce repeats the ARP and NA announcements of addrs. AdvertiseNow sends their adverts
-	// immediately. Resign schedules a priority 0 advert for after their removal.
+	// Reannounce repeats the gratuitous ARP and neighbor advertisements for the given addresses.
+	// AdvertiseNow sends their VRRP adverts immediately. Resign schedules a priority 0 advert, to
+	// be sent once the addresses have been removed.
 	Reannounce(at []vipctl.Address)
 	AdvertiseNow(at []vipctl.Address)
 	Resign(at []vipctl.Address)
-	// OnExternalAdvert reports that an external router advertises addrs.
+	// OnExternalAdvert notifies the group that an external router advertises the given addresses.
 	OnExternalAdvert(at []vipctl.Address)
 }
 
@@ -209,18 +212,20 @@ func (v View) deliver(s *VRouter, ev vrrpcompat.Event) {
 	v.ScheduleTick(v.nextWakeup())
 }
 
-// applyEffect applies an effect of a Gate or Router. It ignores Bind and Unbind, because the group
-// decides on its addresses from the state of all of its virtual routers.
+// applyEffect carries out an action that a Gate or Router has requested. It ignores Bind and
+// Unbind, because the group adds and removes its addresses based on the state of all of its virtual
+// routers.
 func (v View) applyEffect(s *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effect) {
 	switch e := e.(type) {
 	case vrrpcompat.Send:
 		_, isReply := cause.(vrrpcompat.Received)
 		switch {
 		case e.Priority == vrrpcompat.Release:
-			if v.Open { // otherwise nothing was claimed
+			if v.Open { // resign only if this host has claimed the VIPs
 				v.Resign(s.Addrs)
 			}
-		case isReply && v.Active: // the group sends the periodic adverts itself
+		case isReply && v.Active:
+			// Send only replies here; the group sends the periodic adverts itself.
 			v.AdvertiseNow(s.Addrs)
 		}
 	case vrrpcompat.Announce:
@@ -240,8 +245,8 @@ func (v View) applyEffect(s *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effec
 	}
 }
 
-// BlockReason returns why VRRP prevents this node from holding the group, or "" if it does not.
-// free means that no other host has the VIPs.
+// BlockReason returns why VRRP prevents this node from holding the group, or "" if it does not. The
+// argument free is true if it is already known that no other host uses the VIPs.
 func (v View) BlockReason(free bool) string {
 	switch {
 	case len(v.Routers) == 0 && v.Def.VRRP.ID != 0:
@@ -249,9 +254,11 @@ func (v View) BlockReason(free bool) string {
 	case v.Shared.Unfenced:
 		return v.inactiveState()
 	case v.Def.VRRP.ID == 0:
-		// Leftover virtual routers are dropped once the interfaces are resolved.
+		// The group no longer uses VRRP. Any leftover virtual routers are dropped once its
+		// interfaces are resolved.
 		return ""
-	case !free && v.Shared.Now < v.ListenUntil: // no node of the cluster was seen to hold the group
+	case !free && v.Shared.Now < v.ListenUntil:
+		// An external router may hold the VIPs, since no cluster node was seen to hold them.
 		return "listening"
 	case slices.ContainsFunc(v.Routers, func(s *VRouter) bool { return !s.Gate.Allows() }):
 		return "outranked"
@@ -260,8 +267,8 @@ func (v View) BlockReason(free bool) string {
 }
 
 // AddrsToProbe returns the addresses that need an address conflict probe. It omits those that an
-// external router advertises, because the VRRP rules apply to them. In that case it also omits the
-// addresses that are configured as unadvertised.
+// external router advertises, because VRRP decides who holds them. If there are any such addresses,
+// it also omits those that the configuration excludes from adverts.
 func (r *Set) AddrsToProbe(def *fsm.Group, addrs []vipctl.Address) []vipctl.Address {
 	var advertised []vipctl.Address
 	for _, s := range r.Routers {

@@ -55,7 +55,8 @@ func (s *VRouter) NextWakeup() (at election.Instant) {
 	return at
 }
 
-// maxListenTime limits the delay before opening a group that no node of the cluster has held.
+// maxListenTime limits how long a node listens for external routers before it serves a group that
+// no node of the cluster has held.
 const maxListenTime = 3 * time.Second
 
 // ListenDuration returns how long a node listens before it takes a VIP that this cluster may never
@@ -75,10 +76,10 @@ func (s *VRouter) PrimarySource() netip.Addr {
 	return netip.Addr{}
 }
 
-// LocalAddrFor returns the address by which the sender of an advert knows this router. The address
-// breaks priority ties, and identifies this router's own adverts when they loop back. A peer to
-// which no adverts can be sent does not know this router. For such a peer LocalAddrFor returns the
-// lowest possible address, so that the peer wins (see vrrpcompat.Received).
+// LocalAddrFor returns this router's address as seen by the sender of an advert. The address is
+// used to break priority ties, and to recognize this router's own adverts when they loop back. If
+// this router cannot send adverts to that sender, LocalAddrFor returns the lowest possible address,
+// so that the sender wins a tie (see vrrpcompat.Received).
 func (s *VRouter) LocalAddrFor(from netip.Addr) netip.Addr {
 	from = from.WithZone("")
 	for _, a := range s.Source {

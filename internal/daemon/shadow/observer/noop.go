@@ -25,9 +25,9 @@ type linkResolver interface {
 	NetworksChanged() bool
 }
 
-// A noopHost is an agent.Host whose operations do nothing and always succeed. It sends no conflict
-// probes either, because the current failover software would reply to them although it would be
-// gone in a real deployment.
+// A noopHost is an agent.Host whose operations do nothing and always succeed. It does not probe for
+// duplicate addresses either: the current failover software would reply, whereas in a real
+// deployment that software would be gone.
 type noopHost struct {
 	noopBase
 	linkResolver

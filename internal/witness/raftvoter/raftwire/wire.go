@@ -39,7 +39,8 @@ func New(conn io.ReadWriter) *Stream {
 	// Small buffers, because most connections sit idle in a pool.
 	in, out := bufio.NewReaderSize(limit, 1<<10), bufio.NewWriterSize(conn, 1<<9)
 	handle := new(codec.MsgpackHandle)
-	// The msgpack decoder copies an entry's data again after each chunk of this size.
+	// Use large chunks: the msgpack decoder grows its buffer in steps of this size, and copies an
+	// entry's data again at each step.
 	handle.MaxInitLen = 1 << 20
 	return &Stream{limit, in, out, codec.NewDecoder(in, handle), codec.NewEncoder(out, handle)}
 }
