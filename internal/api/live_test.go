@@ -51,7 +51,7 @@ func (w watcher) next(kind string, into any) {
 	w.t.Fatalf("no %s came: %v", kind, w.lines.Err())
 }
 
-// An liveAgent agent has a history, and its status changes while it is looked at.
+// A liveAgent has a history, and its status changes while it is looked at.
 type liveAgent struct {
 	fakeAgent
 	owner, down atomic.Bool
