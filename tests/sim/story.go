@@ -124,8 +124,12 @@ type argError struct{ error }
 // callWithArgs calls do with words as its arguments, and converts an argError panic into an error.
 func (s *Story) callWithArgs(do func(storyArgs), words []string) (err error) {
 	defer func() {
-		if bad, ok := recover().(argError); ok {
-			err = bad
+		switch r := recover().(type) {
+		case nil:
+		case argError:
+			err = r
+		default:
+			panic(r)
 		}
 	}()
 	do(storyArgs{s.World, words})
