@@ -182,3 +182,61 @@ func TestBlockedConnectionsAreReported(t *testing.T) {
 		})
 	}
 }
+
+// TestDeafOwnerOutOfLeadersReach checks that an owner that stops receiving is replaced even if its
+// packets reach only the third node. The leader then depends on that node's report.
+func TestDeafOwnerOutOfLeadersReach(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *testCluster) {
+		old := c.owner()
+		leader := c.otherHost(old)
+		c.prepare(leader)
+		c.dropInbound(old)
+		c.net.cut(old.addr.Addr(), leader.addr.Addr(), true)
+		c.await("another owner", takeoverBound, func() bool {
+			k := c.judge.server(vips[0])
+			return k != nil && k != old.kernel
+		})
+	})
+}
+
+// TestWitnessNodeWithLongLease checks that a witness node whose lease merely happens to be long is
+// not mistaken for a shared witness, which replies when polled. An owner that depends on the
+// witness node's vote must keep the VIP.
+func TestWitnessNodeWithLongLease(t *testing.T) {
+	for _, long := range []time.Duration{1800 * time.Millisecond, 1900 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3, 1)
+			c.lease, c.hosts[2].role, c.hosts[2].lease = lease, fsm.Witness, long
+			c.form()
+			owner := c.owner()
+			leader := c.otherHost(owner)
+			c.prepare(leader)
+			c.net.cut(leader.addr.Addr(), owner.addr.Addr(), true)
+			if gap := c.gap(10 * time.Second); gap > 5*time.Millisecond || c.owner() != owner {
+				c.fail("witness lease %v: the VIP was down for %v, and %s holds it", long, gap, c.owner().name())
+			}
+			c.finish()
+		})
+	}
+}
+
+// TestSoleHostKeepsPollingWitness checks that a host whose only other voter is the shared witness
+// polls the witness even while it requests no lease. The host would otherwise consider itself
+// isolated between two of the witness's own renewals.
+func TestSoleHostKeepsPollingWitness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, 1)
+		host, witness := c.hosts[0], c.hosts[1]
+		witness.role, witness.seldom = fsm.Witness, true
+		c.form()
+		c.run(5 * time.Second)
+		host.life.part.Agent().Release() // the host is ineligible for 10 s
+		c.run(2 * time.Second)
+		before := c.net.datagramsTo(witness.addr)
+		c.run(60 * renew)
+		if sent := c.net.datagramsTo(witness.addr) - before; sent < 55 {
+			c.fail("%d datagrams went to the witness in 60 renewal intervals", sent)
+		}
+		c.finish()
+	})
+}
