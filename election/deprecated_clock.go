@@ -29,9 +29,11 @@ type ClockReading struct {
 	Constant  int64 // timex.constant: a larger value corrects less of the offset per second
 	// The clock follows a PPS signal, which corrects the whole offset within a second.
 	Pulse bool
-	// Lately is the largest Correction of the last second, as returned by Corrections.Lately.
+	// Lately is the largest correction to the clock's rate during the last second, as returned by
+	// Corrections.Lately.
 	Lately int64
-	// Ran is the rate deviation measured since the previous reading, as returned by RanOff.
+	// Ran is how far the clock's rate has deviated since the previous reading, as measured by
+	// RanOff.
 	Ran int64
 }
 
@@ -66,8 +68,8 @@ func RanOff(from, to Clocks) int64 {
 
 const nominalTick = 10_000 // microseconds
 
-// Limits for a plausible reading. Except for the time constant, they are twice the kernel's own
-// limits.
+// Limits for a plausible reading of the kernel's clock adjustments. Except for maxTimeConstant,
+// they are twice the kernel's own limits.
 const (
 	maxFrequency     = 1_000 << 16
 	maxTickDeviation = 2_000
@@ -176,18 +178,20 @@ func (r ClockReading) Lasts() (d time.Duration, ends bool) {
 //
 // Deprecated: see MaxClockDeviation.
 type Corrections struct {
-	windowStart       Instant
-	current, previous int64 // the largest correction in this window and in the one before
+	windowStart Instant
+	// The largest clock offset correction in the current time window and in the one before.
+	current, previous int64
 	last              int64
 }
 
-// maxCorrectionTail is how long a correction can continue after its offset was replaced: one
-// second, plus a margin because the kernel's tick may end it late.
+// maxCorrectionTail is how long the kernel can keep slewing the clock for an offset after a time
+// service has replaced that offset: one second, plus a margin because the kernel's tick may end the
+// correction late.
 const maxCorrectionTail = 1100 * time.Millisecond
 
-// Lately records a correction and returns the largest one that may still be in progress. The
-// correction passed to the previous call counts too, however old it is, because it may have been in
-// force until now.
+// Lately records the kernel's current clock rate correction, and returns the largest recent one
+// that might still be in progress. The correction passed to the previous call counts too, however
+// old it is, because it might have been in force until now.
 func (c *Corrections) Lately(now Instant, correction int64) int64 {
 	if elapsed := now.Sub(c.windowStart); elapsed >= maxCorrectionTail {
 		c.previous = c.current

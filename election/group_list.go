@@ -92,9 +92,10 @@ type Known struct {
 	All  bool   // all requested groups are confirmed, and none must wait for another node's lease
 }
 
-// About returns a copy of the answer with its Known field filled in for renewal r. cached says
-// whether the voter has cached the renewal's list of groups. If it has, and it confirms every group
-// with no wait for another node's lease, Known.All replaces the per-group replies.
+// About returns a copy of the answer to renewal r with its Known field filled in. cached says
+// whether the voter has cached the renewal's list of groups. If so, and if the answer confirms
+// every group without making the sender wait for another node's lease, the single flag Known.All
+// replaces the per-group replies.
 func (a Answer) About(r Renewal, cached bool) Answer {
 	if !cached {
 		return a

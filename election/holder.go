@@ -23,13 +23,17 @@ type Holder struct {
 	notBefore Instant // when the process started or last released the group
 	epoch     uint64
 	answers   map[fsm.InstanceID][]confirmation
-	latest    Instant // the latest deadline of any reply, including discarded ones
+	// The latest lease deadline that any voter's reply has allowed, including replies since
+	// discarded.
+	latest Instant
 }
 
 // A confirmation is one voter's positive reply to one renewal datagram.
 type confirmation struct {
-	start    Instant // earliest time of use: receipt of the reply + the wait in GroupAnswer.Blocked
-	deadline Instant // send time of the renewal + the lease that it requested
+	// Valid from: receipt of the reply + the wait for other nodes' leases (GroupAnswer.Blocked).
+	start Instant
+	// When the lease ends: the renewal's send time plus the duration that it requested.
+	deadline Instant
 	log      VoterLog
 }
 
@@ -90,8 +94,9 @@ func (h *Holder) Confirm(receipt Instant, a Answer, g GroupAnswer) bool {
 	return true
 }
 
-// replaces reports whether c makes o, an earlier confirmation from the same voter, redundant. If o
-// becomes usable before c does, o is still needed until c is usable too.
+// replaces reports whether the lease confirmation c makes o, an earlier one from the same voter,
+// redundant. If the period that o grants starts earlier, o is still needed until the period of c
+// has started too.
 func (c confirmation) replaces(o confirmation, now Instant) bool {
 	if c.deadline < o.deadline {
 		return false
@@ -102,8 +107,8 @@ func (c confirmation) replaces(o confirmation, now Instant) bool {
 	return c.start <= now && c.log.Equal(o.log)
 }
 
-// newConfirmation returns the period that one reply grants. Start and deadline must both come from
-// this reply, never from two different replies of the same voter.
+// newConfirmation returns the lease period that one reply from a voter grants. Start and deadline
+// must both come from this reply, never from two different replies of the same voter.
 //
 //quorate:rule one-answer
 func (h *Holder) newConfirmation(receipt Instant, a Answer, g GroupAnswer) confirmation {
@@ -146,8 +151,8 @@ func isSentBeforeReceipt(sent Stamp, receipt Instant) bool { return sent.At <= r
 func (h *Holder) isSentAfterCutoff(sent Stamp) bool { return sent.At > h.notBefore }
 
 // deadlineBase returns the time from which the holder measures its lease: the earlier of sending
-// the renewal and receiving the reply. Every voter measures from the arrival of the renewal, which
-// is later.
+// the renewal and receiving the reply. That is safe because every voter measures from a later time,
+// the arrival of the renewal.
 //
 //quorate:rule let-go-from-sending
 func deadlineBase(sent, receipt Instant) Instant { return min(sent, receipt) }
@@ -207,8 +212,8 @@ func (h *Holder) NextStart(now Instant, own VoterLog) (Instant, bool) {
 	return 0, false
 }
 
-// deadlineAt returns the lease deadline that will apply at time at, using only the replies that
-// have not expired by now.
+// deadlineAt returns the lease deadline as it will stand at the instant at, counting only the
+// voters' replies that are still unexpired at now.
 func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 	var (
 		logBuf   [MaxVoters + 1]VoterLog // one extra for the node's own log
@@ -243,9 +248,10 @@ func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 	return deadline, ok
 }
 
-// isExpired reports whether the confirmed lease has ended. An expired confirmation does not count
-// towards a majority, and the voter sets that it reported are ignored. Otherwise the holder would
-// forever need a majority of a voter set that Raft has since rolled back.
+// isExpired reports whether the lease that a voter confirmed has ended. An expired confirmation
+// does not count towards a majority, and the voter sets (Raft configurations) reported with it are
+// ignored. Otherwise the lease holder would forever need a majority of a voter set that Raft has
+// since rolled back.
 //
 //quorate:rule unexpired
 func (c confirmation) isExpired(now Instant) bool { return c.deadline <= now }

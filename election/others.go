@@ -15,15 +15,16 @@ const MaxNodes = 128
 // unreachable nodes, whichever are fewer, so it never has more than half of all nodes.
 const maxOthers = MaxNodes / 2
 
-// Others reports which nodes the sender receives from, apart from those in Renewal.Hears. It lists
-// either the reachable or the unreachable nodes, whichever are fewer.
+// Others reports which nodes the sender of a renewal can receive from, for the nodes that
+// Renewal.Hears does not cover. It lists either the reachable or the unreachable nodes, whichever
+// are fewer.
 type Others struct {
 	Say   Saying
 	Nodes []uint32 // the first four bytes of each node's instance ID
 }
 
-// A Saying specifies how to interpret Others.Nodes. Zero means that the sender reports nothing
-// about other nodes.
+// A Saying specifies whether Others.Nodes lists the nodes that the sender can reach or those that
+// it cannot. Zero means that the sender reports nothing about other nodes.
 type Saying uint8
 
 const (
@@ -50,7 +51,8 @@ func (h *Hearing) Tells(now Instant, voters VoterSet, nodes []fsm.Node) (hears [
 		if at, ok := h.lastRenewal[id]; ok {
 			hears = append(hears, Hearsay{Node: id, Ago: now.Sub(at)})
 		} else if id != h.self {
-			// No renewal has arrived, so there is no age to report.
+			// No renewal has ever arrived from this voter, so list it as unreachable instead of
+			// reporting the age of its last renewal.
 			unreachable = append(unreachable, idPrefix(id))
 		}
 	}
@@ -69,7 +71,8 @@ func (h *Hearing) Tells(now Instant, voters VoterSet, nodes []fsm.Node) (hears [
 	return hears, Others{HearsOnly, reachable}
 }
 
-// ReportedOthers records the Others field of a node's renewal. Call it after Reported.
+// ReportedOthers records the Others field of a node's renewal, which says which nodes it receives
+// from apart from those in Renewal.Hears. Call it after Reported.
 func (h *Hearing) ReportedOthers(from fsm.InstanceID, o Others) {
 	r := h.reports[from]
 	r.others = o

@@ -30,10 +30,11 @@ type Stance struct {
 //quorate:rule only-for-a-majority
 func (h Hello) isLeader() bool { return h.Leader == h.Node.Address }
 
-// Judge resolves a conflict between clusters that have the same name and key. It returns the new
-// value of Stance.Turns for the cluster of self. If that cluster is superseded, meaning that it
-// must step down in favour of another, Judge also returns the other cluster's leader. replies holds
-// the current replies from the nodes of all these clusters. self.Stance must be set.
+// Judge resolves a conflict between clusters that have the same name and key, all but one of which
+// must step down. replies holds the current replies from the nodes of all these clusters.
+// self.Stance must be set. Judge returns the new Stance.Turns for the cluster of self, which counts
+// how often that cluster has stepped down or resumed. If it must step down, Judge also returns the
+// leader of the winning cluster.
 //
 // Two clusters can each step down in favour of the other if they decided on different replies. The
 // one that wins according to mustYield then resumes. A cluster does not resume merely because it
@@ -72,8 +73,9 @@ func (h Hello) supersedes(cluster fsm.ClusterID, replies []Hello) bool {
 	})
 }
 
-// maxTurns returns the highest Stance.Turns that any node of the cluster has reported. The
-// cluster's other nodes adopt that value.
+// maxTurns returns how many times the cluster has stepped down in favour of a duplicate cluster or
+// resumed afterwards. That is the highest Stance.Turns in its nodes' replies, which its other nodes
+// adopt.
 func maxTurns(cluster fsm.ClusterID, replies []Hello) (turns uint) {
 	for _, h := range replies {
 		if h.ClusterID == cluster && h.Stance != nil {
@@ -83,22 +85,24 @@ func maxTurns(cluster fsm.ClusterID, replies []Hello) (turns uint) {
 	return turns
 }
 
-// isSuperseded reports whether the cluster of h has stepped down in favour of another cluster.
-// Unless it has, a cluster that lost to it does not resume.
+// isSuperseded reports whether the cluster of the node that sent h has stepped down in favour of
+// another with the same name and key. A cluster that stepped down resumes only if the winning
+// cluster has stepped down too.
 //
 //quorate:rule back-for-good
 func (h Hello) isSuperseded(all []Hello) bool {
 	return h.Stance == nil && h.StandsBack || maxTurns(h.ClusterID, all)%2 == 1
 }
 
-// mustYield reports whether cluster own must give way to cluster other. For any two clusters,
-// exactly one must.
+// mustYield reports which of two clusters with the same name and key must step down: true for own,
+// false for other. For any two clusters, exactly one must.
 //
 //quorate:rule one-yields
 func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	a, b := representativeHello(own, replies), representativeHello(other, replies)
-	// Older releases neither report nor compare Stance.Serves. If either cluster has such a node,
-	// skip that comparison so that both sides reach the same result.
+	// Older releases neither report nor compare whether a cluster is able to serve a group
+	// (Stance.Serves). If either cluster has a node of such a release, skip that comparison so that
+	// both clusters pick the same winner.
 	legacy := slices.ContainsFunc(replies, func(h Hello) bool { return h.Stance == nil && (h.ClusterID == own || h.ClusterID == other) })
 	if !legacy && a.Stance.Serves != b.Stance.Serves {
 		return b.Stance.Serves
@@ -108,8 +112,9 @@ func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	if movedToOther, movedToOwn := hasMovedMember(other, a, replies), hasMovedMember(own, b, replies); movedToOther != movedToOwn {
 		return movedToOther
 	}
-	// Two instances cannot run at one address. A cluster that has a node at an address that the
-	// other cluster used is therefore the newer one, and yields.
+	// Two node instances cannot run at one address at the same time. If one cluster has a node at
+	// an address that the other cluster used, it must therefore be the newer cluster, and it steps
+	// down.
 	if later, earlier := hasReplacedMember(own, b, replies), hasReplacedMember(other, a, replies); later != earlier {
 		return later
 	}
@@ -133,10 +138,10 @@ func representativeHello(cluster fsm.ClusterID, replies []Hello) (best Hello) {
 	return best
 }
 
-// hasMovedMember reports whether a node has moved into the given cluster from the cluster of from:
-// a node that from lists as a member has replied as a node of the given cluster. In case the moved
-// node did not reply, it also counts as evidence if the given cluster has removed a node that from
-// still lists as a member.
+// hasMovedMember reports whether a node has moved to the given cluster from another one, whose
+// members are listed in from.Members. That is the case if one of those members has replied as a
+// node of the given cluster. Because the moved node might not have replied, it is also enough that
+// the given cluster has removed one of those members.
 func hasMovedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	removed := representativeHello(cluster, replies).Removed
 	return slices.ContainsFunc(from.Members, func(n fsm.Node) bool {
@@ -145,9 +150,9 @@ func hasMovedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	})
 }
 
-// hasReplacedMember reports whether a node of the given cluster has taken over the address of a
-// node that is no longer running, and that from lists as a current or removed member of its own
-// cluster.
+// hasReplacedMember reports whether a node of the given cluster now uses the address of a dead node
+// of another cluster, the one that the sender of from belongs to. The dead node must be listed in
+// from as a current or removed cluster member.
 func hasReplacedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	isAlive := func(id fsm.InstanceID) bool {
 		return slices.ContainsFunc(replies, func(h Hello) bool { return h.Node.ID == id })

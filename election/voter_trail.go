@@ -26,7 +26,8 @@ func (t *VoterTrail) Stored(first uint64, sets ...VoterSet) bool {
 	return t.updateView()
 }
 
-// appendSet adds s unless its entry is already known or changed only non-voters.
+// appendSet records the voter set s, unless its Raft log entry is already known or it has the same
+// voters as the previous set.
 func (t *VoterTrail) appendSet(s VoterSet) {
 	if n := len(t.sets); n > 0 && (t.sets[n-1].Index >= s.Index || slices.Equal(t.sets[n-1].Voters, s.Voters)) {
 		return
@@ -34,9 +35,9 @@ func (t *VoterTrail) appendSet(s VoterSet) {
 	t.sets = append(t.sets, s)
 }
 
-// Deleted records that the entries from first to last were removed from the log. Committed sets
-// remain in effect, because their removal is compaction. Uncommitted sets were truncated in favour
-// of another leader's log, and are dropped.
+// Deleted records that the entries from first to last were removed from the Raft log. Committed
+// voter sets in that range remain in effect, because they were only compacted into a snapshot.
+// Uncommitted ones were truncated in favour of another leader's log, and are dropped.
 func (t *VoterTrail) Deleted(first, last uint64) bool {
 	t.dropUncommitted(first, last)
 	return t.updateView()
@@ -76,8 +77,9 @@ func (t *VoterTrail) Snapshot(term, index uint64, set VoterSet) bool {
 	if after < 0 {
 		after = len(t.sets)
 	}
-	// A set after the snapshot's index but with an earlier term is on a branch of the log that
-	// diverged before the end of the snapshot. It can never be committed.
+	// Drop any voter set that follows the snapshot's index but has an earlier term than the
+	// snapshot. It is on a branch of the log that diverged before the end of the snapshot, so it
+	// can never be committed.
 	later := slices.DeleteFunc(slices.Clone(t.sets[after:]), func(s VoterSet) bool { return s.Term < term })
 	before := t.sets[:after]
 	if n := len(before); !set.IsZero() && (n == 0 || !slices.Equal(before[n-1].Voters, set.Voters)) {
@@ -92,8 +94,8 @@ func (t *VoterTrail) Snapshot(term, index uint64, set VoterSet) bool {
 // slices.
 func (t *VoterTrail) View() VoterLog { return t.view }
 
-// updateView drops the sets that no rule needs any more, recomputes the view, and reports whether
-// it has changed.
+// updateView drops the old voter sets that the lease rules no longer need, recomputes the summary
+// that View returns, and reports whether that summary has changed.
 func (t *VoterTrail) updateView() bool {
 	for len(t.sets) > 2 && t.sets[1].Index <= t.committed && t.sets[2].Index <= t.committed {
 		t.sets = slices.Clone(t.sets[1:])

@@ -13,8 +13,8 @@ import (
 // makes failure detection expect those prompt replies. Otherwise the witness's long lease would
 // hide for several seconds that a node has stopped receiving.
 
-// ReportedByWitness records that the last reachability report of the given node came from a
-// witness, which reports promptly only while it is being polled. Call it after Reported.
+// ReportedByWitness records that the given node, whose reachability report was just passed to
+// Reported, is a witness. A witness sends timely reports only while it is being polled.
 func (h *Hearing) ReportedByWitness(from fsm.InstanceID) {
 	r := h.reports[from]
 	r.polled = true
@@ -61,16 +61,16 @@ func (h *Hearing) pollDeadline(now Instant, voter fsm.InstanceID, voters VoterSe
 	return h.lastRenewal[voter].Add(h.maxSilence(voter))
 }
 
-// hasQuorumWithoutWitness reports whether this node receives from a majority of the voters without
-// counting any polled witness.
+// hasQuorumWithoutWitness reports whether this node receives messages from a majority of the
+// voters, not counting a shared witness.
 func (h *Hearing) hasQuorumWithoutWitness(now Instant, voters VoterSet) bool {
 	return voters.Most(func(v fsm.InstanceID) bool { return !h.reports[v].polled && !h.Silent(now, v) })
 }
 
 // reportIsOutdated reports whether the witness's last reachability report is too old to say
-// anything about the voters that are now silent. That is the case unless it is a reply to the
-// polling that their silence triggered. A node that has itself stopped receiving would otherwise
-// take such a report as confirmation that the other nodes are down.
+// anything about the voters that are now silent. This node starts polling the witness when a voter
+// falls silent, and only a reply to those polls is recent enough. Otherwise a node that has itself
+// stopped receiving would take an old report as confirmation that the other nodes are down.
 func (h *Hearing) reportIsOutdated(now Instant, witness fsm.InstanceID, voters VoterSet) bool {
 	r := h.reports[witness]
 	if !r.polled {

@@ -51,9 +51,10 @@ func (s *State) PathLength(group string, retention time.Duration) int {
 	return max(1, min(length, shortest))
 }
 
-// nextRank returns the Assignment.Rank for the next owner of a BGP group: one pathStep below the AS
-// path length that routers may still have from the previous owner. This allows for four lost owners
-// in quick succession. It returns 0 for other groups and for the first owner.
+// nextRank returns the Assignment.Rank, which sets the AS path length, for the next owner of a
+// group announced by BGP. The new path is pathStep shorter than the one that routers may still have
+// from the previous owner, so that they prefer it. There is room for four lost owners in quick
+// succession. nextRank returns 0 for other groups and for the first owner.
 func (s *State) nextRank(group string, now time.Time) uint8 {
 	g, _ := s.Document.Group(group)
 	prev, ok := s.Assignments[group]
@@ -61,8 +62,9 @@ func (s *State) nextRank(group string, now time.Time) uint8 {
 		return 0
 	}
 	last := LongestPath
-	// The previous owner reverts to LongestPath after RouteTime, measured on its own clock, so its
-	// shorter path matters only if it was assigned recently.
+	// An owner announces a shortened AS path only for RouteTime, measured on its own clock, and
+	// then reverts to LongestPath. The previous owner's shorter path therefore matters only if it
+	// got the group recently.
 	if e, known := s.Change(group, prev.Epoch); known && now.Sub(e.At) < 2*RouteTime {
 		last = prev.PathLength()
 	}

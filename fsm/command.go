@@ -18,7 +18,7 @@ type Command struct {
 	Retire  *Retire  `json:",omitempty"`
 	Lead    *Lead    `json:",omitempty"`
 	Report  *Report  `json:",omitempty"`
-	// A node stops if it does not support the new format version.
+	// Raises the cluster's format version. A node that does not support the new version stops.
 	Raise *Raise `json:",omitempty"`
 	LetGo *LetGo `json:",omitempty"` // requires format version 4 (see Level)
 	// Proposer's wall clock, used for the history and for Assignment.Rank.
@@ -38,9 +38,10 @@ type Form struct {
 // epoch (the log index of its current assignment) still equals Seen. A decision based on stale
 // state therefore changes nothing, and a new leader can act immediately.
 type Assign struct {
-	Group  string
-	Owner  InstanceID // zero for no owner, which requires ReasonAllFail
-	Seen   uint64     // the Assignment.Epoch that the proposer saw; 0 if the group had none
+	Group string
+	// The new owner; zero leaves the group without one, which is valid only with ReasonAllFail.
+	Owner  InstanceID
+	Seen   uint64 // the Assignment.Epoch that the proposer saw; 0 if the group had none
 	Reason Reason
 	// Detected and Elected record how long the decision took, for the history. See Phases.
 	Detected time.Duration `json:",omitempty"`

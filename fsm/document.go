@@ -244,10 +244,13 @@ func (s section) checkGroupRefs(key string, g Group, names []string, indexes map
 // unconstrained group maps to its own index.
 func (d Document) Heads() []int { return d.findRoots(true) }
 
-// linkLocalRoots is like Heads, but joins only groups that have the same link-local address on
-// different links. One node must own all such groups. Voters compare addresses without their links,
-// because two hosts may use different interface names for the same LAN. If two nodes owned such
-// groups, each would wait for the other to release the address.
+// linkLocalRoots partitions the groups into sets and returns the index of the first group in each
+// group's set. Unlike Heads, it joins only groups that have the same link-local address on
+// different links.
+//
+// One node must own all such groups. Voters compare addresses without their links, because two
+// hosts may use different interface names for the same LAN. If two nodes owned such groups, each
+// would wait for the other to release the address.
 //
 //quorate:rule one-node-on-all-links
 func (d Document) linkLocalRoots() []int { return d.findRoots(false) }

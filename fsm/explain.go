@@ -63,7 +63,7 @@ func Explain(s *State, v View, group string) (Explanation, error) {
 		}
 	}
 	together := slices.Clone(u.members)
-	// Groups that should be together with u, but are currently placed separately.
+	// Add the groups that should share a node with those in u, but are currently placed separately.
 	for _, sibling := range u.siblings {
 		together = append(together, p.units[sibling].members...)
 	}

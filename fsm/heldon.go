@@ -20,15 +20,17 @@ type HeldOn struct {
 }
 
 // LetGo records that a node has applied the log up to Index and serves no VIP without a confirmed
-// lease. It clears the node's HeldOn entries up to that index.
+// lease. It clears the node's entries up to that index in State.HeldOn, the list of VIPs that
+// former owners might still serve.
 type LetGo struct {
 	Node  InstanceID
 	Index uint64
 }
 
-// maxHeldOn limits the length of State.HeldOn. A configuration change that would grow the list
-// beyond it is rejected. A change of owner is never rejected, because such changes add at most one
-// entry per node and configured group.
+// maxHeldOn limits the length of State.HeldOn, the list of VIPs that former owners might still be
+// serving without a lease. A configuration change that would grow the list beyond it is rejected. A
+// change of owner is never rejected, because such changes add at most one entry per node and
+// configured group.
 const maxHeldOn = 4096
 
 // addHeldOn records that a node may still hold the VIPs that it has just lost. Removed nodes are
@@ -77,9 +79,9 @@ func (s *State) trackDocumentChange(index uint64, prev Document, owners map[stri
 	return nil
 }
 
-// initHeldOn seeds State.HeldOn when the cluster's format version is raised to one that supports
-// the field. Earlier changes were not tracked, so any member might still hold any VIP of a
-// QuorumLossHold group.
+// initHeldOn seeds State.HeldOn, the VIPs that former owners might still serve without a quorum,
+// when the cluster's format version is raised to one that supports the field. Earlier changes of
+// owner were not tracked, so any cluster member might still hold any VIP of a QuorumLossHold group.
 func (s *State) initHeldOn(index uint64) {
 	var addrs []netip.Addr
 	for _, g := range s.Document.Groups {

@@ -38,8 +38,9 @@ func (k EventKind) String() string {
 // An Event is one entry of the cluster's history. Kind determines which fields are set. An Event is
 // immutable once it is part of a State; a Report replaces it with an updated copy.
 type Event struct {
-	Index   uint64 // log index; one configuration change can cause several events
-	Updated uint64 `json:",omitzero"` // log index of the last Report on this event, or zero
+	Index uint64 // log index; one configuration change can cause several events
+	// Log index of the last Report command that updated this event, or zero.
+	Updated uint64 `json:",omitzero"`
 	// Proposer's wall clock; also used to compute outages and AS path lengths.
 	At   time.Time `json:",omitzero"`
 	Kind EventKind // type of the event
@@ -50,8 +51,8 @@ type Event struct {
 	Revision uint64 `json:",omitzero"`
 	Term     uint64 `json:",omitzero"`
 
-	// The remaining fields are set for EventOwner, whose Index is the Epoch of the new assignment.
-	// EventReopened uses some of them.
+	// The remaining fields are set for a change of owner (EventOwner), whose Index also identifies
+	// the new assignment (Assignment.Epoch). EventReopened uses some of them.
 	Group    string     `json:",omitzero"`
 	From, To InstanceID `json:",omitzero"` // zero for no owner
 	Reason   Reason     `json:",omitzero"`
@@ -62,8 +63,8 @@ type Event struct {
 	// because earlier assignees did not bring it up or because all nodes failed its health checks.
 	// For EventReopened it is the whole outage. It is zero if unknown.
 	Before time.Duration `json:",omitzero"`
-	// For EventReopened, why the group was released. For EventOwner, which health checks failed on
-	// the previous owner.
+	// For EventReopened (an owner resumed serving its group), why it had stopped. For EventOwner
+	// (the owner changed), which health checks failed on the previous owner.
 	Why string `json:",omitzero"`
 }
 
@@ -72,12 +73,16 @@ type Event struct {
 type Phases struct {
 	// From the last time the old owner was known to hold the group until it was declared lost.
 	Detected time.Duration `json:",omitzero"`
-	// Until a new owner was proposed, including any leader election.
+	// From when the old owner was declared lost until a new owner was proposed, including any
+	// leader election.
 	Elected   time.Duration `json:",omitzero"`
 	Committed time.Duration `json:",omitzero"` // until the assignment was committed
-	Waited    time.Duration `json:",omitzero"` // until the new owner was allowed to hold the group
-	Bound     time.Duration `json:",omitzero"` // until the VIPs were on the new owner's interfaces
-	// Until the first announcement was passed to the kernel.
+	// From the commit of the assignment until the new owner was allowed to hold the group.
+	Waited time.Duration `json:",omitzero"`
+	// Time spent adding the VIPs to the new owner's interfaces.
+	Bound time.Duration `json:",omitzero"`
+	// Duration of the failover phase that ends when the new owner passes its first announcement to
+	// the kernel.
 	Announced time.Duration `json:",omitzero"`
 }
 
@@ -112,9 +117,10 @@ func (r Reason) UntilTold() bool {
 // Report adds measurements to the history that only the nodes involved can make. It changes nothing
 // else, and ignores events that are no longer in the history.
 type Report struct {
-	Opened    []Opened    `json:",omitempty"` // reported by the owner
-	Reopened  []Reopened  `json:",omitempty"` // reported by the owner
-	Committed []Committed `json:",omitempty"` // reported by the leader that proposed the change
+	Opened   []Opened   `json:",omitempty"` // reported by the owner
+	Reopened []Reopened `json:",omitempty"` // reported by the owner
+	// Reported by the leader that proposed the change of owner.
+	Committed []Committed `json:",omitempty"`
 	// Reported by the previous owner; requires format version 6 (see Level).
 	Failed []Failed `json:",omitempty"`
 }
@@ -122,7 +128,7 @@ type Report struct {
 // Failed records which health checks failed on the previous owner and caused a group to move.
 type Failed struct {
 	Group string
-	Epoch uint64 // the Epoch of the new owner's assignment
+	Epoch uint64 // log index of the entry that assigned the new owner
 	Why   string
 }
 

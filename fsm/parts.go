@@ -67,7 +67,8 @@ func (d Document) With(next Document) (Document, error) {
 	return next, nil
 }
 
-// Parts returns the sorted names of the configuration's named parts.
+// Parts returns the sorted names of the configuration's parts, the named subsets that can be
+// replaced on their own.
 func (d Document) Parts() []string {
 	parts := slices.Compact(slices.Sorted(maps.Values(d.partsByKey())))
 	return slices.DeleteFunc(parts, func(name string) bool { return name == "" })

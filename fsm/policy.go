@@ -15,9 +15,9 @@ const DefaultNodePriority = 100
 // PlacementSpread, where a lower load is better. It also applies with election: vrrp.
 type Preempt struct {
 	Yes bool
-	// Delay is how long the better node must have been eligible. With election: vrrp it is counted
-	// from the first advert of the lower-priority router. It ranges from 0 to 1 h, and can be set
-	// only if the field Yes is true.
+	// Delay is how long a better node must have been eligible before the group moves to it. With
+	// election: vrrp it is counted from the first advert of the lower-priority router. It ranges
+	// from 0 to 1 h, and can be set only if preemption is enabled (the field Yes).
 	Delay time.Duration
 }
 

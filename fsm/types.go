@@ -129,7 +129,8 @@ type Node struct {
 type Document struct {
 	// Revision numbers the configurations, starting at 1. Zero means that there is none yet.
 	Revision uint64
-	// The named part that this revision changed; requires format version 5 (see Level).
+	// Part names the separately maintained part of the configuration that this revision changed. It
+	// requires cluster format version 5 (see Level).
 	Part string `json:",omitempty"`
 	// MaxHold is the maximum lease bound (lease plus grace period) that a voter confirms for any
 	// node, so that one misconfigured node cannot block a group for long. A new revision cannot
@@ -161,8 +162,8 @@ func (d Document) Addrs() (out []netip.Addr) {
 // A Group is a named set of VIPs that move together. It is configured under the vips key.
 type Group struct {
 	Name string
-	// Named part of the configuration that contains the group (see Document). It requires format
-	// version 5 (see Level).
+	// Named part of the configuration that contains the group; parts are replaced independently of
+	// each other (see Document). It requires format version 5 (see Level).
 	Part string `json:",omitempty"`
 	// At least one VIP; groups may share only link-local addresses, on different interfaces.
 	Addresses []netip.Prefix
@@ -253,9 +254,10 @@ func (p Placement) String() string { return enum.Name(p, "placement", "leader", 
 
 // Announce configures how, and how often, an owner announces the VIPs.
 type Announce struct {
-	By      AnnounceBy    `json:",omitempty"`
-	Repeat  int           // number of announcements after a takeover, 1 to 100
-	Refresh time.Duration // interval between later announcements; zero disables them
+	By     AnnounceBy `json:",omitempty"`
+	Repeat int        // number of announcements after a takeover, 1 to 100
+	// Interval between periodic announcements after the initial ones; zero disables them.
+	Refresh time.Duration
 }
 
 // AnnounceBy selects the protocol with which an owner announces the VIPs.
@@ -280,8 +282,9 @@ type Assignment struct {
 	// VIPs under the same owner. It is unique within the cluster and only increases.
 	Epoch  uint64
 	Reason Reason
-	// Rank is the number of times the owner of a BGP group puts its AS into the AS path until the
-	// routes of earlier owners have expired. Zero means LongestPath. See Assignment.PathLength.
+	// Rank is how many times the owner of a BGP group repeats its AS number in the AS path. It
+	// applies until the routes of earlier owners have expired. Zero means LongestPath. See
+	// Assignment.PathLength.
 	Rank uint8 `json:",omitempty"`
 }
 
@@ -298,12 +301,12 @@ const (
 	ReasonShutdown        // the owner is shutting down
 	// The group's VIPs or interfaces changed, or the owner's priority became 0.
 	ReasonDocument
-	ReasonGone     // the owner is no longer a member
+	ReasonGone     // the owner is no longer a cluster member
 	ReasonCheck    // the owner fails one of the group's health checks
 	ReasonDrain    // the owner is drained
 	ReasonPreempt  // a better node preempted the owner
 	ReasonApart    // the group shared a node with one that it should be apart from
-	ReasonTogether // the group follows one that it must be together with
+	ReasonTogether // the group follows another group that must be on the same node
 	ReasonAllFail  // no node passes the health checks, so the group has no owner
 	ReasonRestore  // a node passes the group's health checks again
 	ReasonNoLAN    // the owner cannot reach the group's LAN

@@ -70,9 +70,11 @@ func (c Checksum) String() string { return enum.Name(c, "checksum", "auto", "pse
 type Outranked uint8
 
 const (
-	_              Outranked = iota
-	OutrankedYield           // stay Backup until that router is gone
-	OutrankedHold            // keep the VIPs and raise an alarm, although both routers serve them
+	_ Outranked = iota
+	// Give up the VIPs until the external VRRP router that won the election is gone.
+	OutrankedYield
+	// Keep the VIPs and raise an alarm, although the outranking external router serves them too.
+	OutrankedHold
 )
 
 // String returns the policy as written in a configuration file.

@@ -27,8 +27,9 @@ type claimCounter struct {
 	unreported  int              // claims since the last report
 }
 
-// Heard records n claims to addr and returns whether the caller should report them now. If so,
-// count is the number of claims since the last report, including these n.
+// Heard records n frames in which another host claimed addr, and returns whether the caller should
+// report them now. If so, count is the number of such claims since the last report, including these
+// n.
 func (c *Claims) Heard(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
 	if c.counters == nil {
 		c.counters = map[netip.Addr]*claimCounter{}

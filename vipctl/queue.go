@@ -60,7 +60,7 @@ var fifoKinds = []string{"tbf", "bfifo", "pfifo", "codel", "pie", "red"}
 type Wait struct {
 	For    time.Duration
 	Device string
-	Kind   string // kind of the queue that contributes most
+	Kind   string // kind of the qdisc that contributes most to the wait
 }
 
 // LongestWait returns the maximum time that a frame can wait in the queues of one interface,

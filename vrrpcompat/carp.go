@@ -7,8 +7,8 @@ package vrrpcompat
 type CARP struct {
 	// VHID is the virtual host ID. It maps to the same virtual MAC address as an equal VRID.
 	VHID VRID
-	// The advert interval is AdvBase seconds plus AdvSkew/256 seconds. Demote is the sender's
-	// demotion counter, which counts its other faults.
+	// The advert interval is AdvBase seconds plus AdvSkew/256 seconds. Demote is the sender's CARP
+	// demotion counter, which counts faults elsewhere on that host.
 	AdvBase, AdvSkew, Demote uint8
 }
 

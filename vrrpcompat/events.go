@@ -121,7 +121,8 @@ func (Tick) event()        {}
 // An Effect is an action that the caller of Step must perform. Effects must be performed in order.
 type Effect interface{ effect() }
 
-// Effects returned by a Router. A Gate also returns Send, Announce and Refused.
+// The actions that a Router asks its caller to perform. Of these, a Gate uses Send, Announce and
+// Refused too.
 type (
 	// Send asks the caller to send an advert with this priority in each configured version (see
 	// Virtual.Adverts).

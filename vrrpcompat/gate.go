@@ -16,9 +16,10 @@ type Policy uint8
 
 const (
 	_ Policy = iota
-	// PolicyYield makes the node stay Backup until that router is gone.
+	// PolicyYield makes the node stay Backup until the external router that outranks it is gone.
 	PolicyYield
-	// PolicyHold makes the node keep the VIPs and raise an alarm.
+	// PolicyHold makes the node keep the VIPs and raise an alarm when an external router outranks
+	// it.
 	PolicyHold
 )
 
@@ -115,7 +116,8 @@ func NewGate(now election.Instant, cfg GateConfig) (*Gate, error) {
 	return &Gate{cfg: cfg, listening: cfg.Listen > 0, listenUntil: now.Add(cfg.Listen)}, nil
 }
 
-// Allows reports whether this node may serve the VIPs, as far as external routers are concerned.
+// Allows reports whether this node is allowed to serve the VIPs, as far as VRRP routers outside the
+// cluster are concerned.
 func (g *Gate) Allows() bool {
 	return !g.listening && (g.cfg.Outranked == PolicyHold || len(g.rivals) == 0)
 }
@@ -272,8 +274,9 @@ func expiredDuringPause(r rivalState, now election.Instant) bool {
 	return !r.extended && now.Sub(r.expiresAt) > r.Interval.Duration()
 }
 
-// applyChange calls change and returns the Effect values that result: Yield or Resume if the result
-// of Allows changed, and Alarm or AlarmOver if the alarm state changed.
+// applyChange calls change and returns the actions that the caller must take as a result: Yield or
+// Resume if this node has lost or gained permission to serve the VIPs (see Allows), and Alarm or
+// AlarmOver if the alarm state changed.
 func (g *Gate) applyChange(change func()) []Effect {
 	allowed, outranked := g.Allows(), len(g.rivals) > 0
 	change()

@@ -33,12 +33,13 @@ type Lesson uint8
 
 const (
 	_ Lesson = iota
-	// LessonKnown means that the variant is already in use.
+	// LessonKnown means that the Mirror already uses the other router's checksum variant.
 	LessonKnown
-	// LessonLearned means that the Mirror has switched to the variant.
+	// LessonLearned means that the Mirror has switched to the checksum variant that the other
+	// router uses.
 	LessonLearned
-	// LessonConflict means that another router recently used a different variant, which stays in
-	// use. No variant suits both routers.
+	// LessonConflict means that another router recently used a different checksum variant, which
+	// this node keeps using. No variant suits both routers.
 	LessonConflict
 )
 
@@ -48,8 +49,8 @@ func (l Lesson) String() string { return enum.Name(l, "lesson", "known", "learne
 // Form returns the checksum variant to send.
 func (m *Mirror) Form() Checksum { return cmp.Or(m.form, PseudoHeader) }
 
-// Teacher returns the router from which the variant was learned, or false if none has been learned
-// yet.
+// Teacher returns the router from whose adverts the VRRP checksum variant was learned, or false if
+// none has been learned yet.
 func (m *Mirror) Teacher() (netip.Addr, bool) { return m.from, m.form != 0 }
 
 // Learn records the checksum variant that Decode found in an advert. Call it only for adverts that

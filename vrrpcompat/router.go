@@ -78,10 +78,11 @@ type activeRouter struct {
 type waitKind uint8
 
 const (
-	_         waitKind = iota
-	downWait           // the Active_Down_Interval
-	skewWait           // the Skew_Time, after an advert with priority 0
-	pauseWait          // one interval plus the Skew_Time, after a late Tick
+	_        waitKind = iota
+	downWait          // the Active_Down_Interval
+	skewWait          // the Skew_Time, after an advert with priority 0
+	// One advert interval plus the Skew_Time, after this process was paused (a late Tick).
+	pauseWait
 )
 
 // A claim holds the values that decide an election between two routers.

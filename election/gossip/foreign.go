@@ -21,7 +21,8 @@ const (
 	ForeignCluster               // a different cluster name
 	ForeignKey                   // the same cluster name, but a different key
 	ForeignFormat                // not gossip, or gossip of an unknown version
-	ForeignKind                  // sent by a node, but of a kind that only later versions know
+	// Sent by a quorate node, but with a message type that only later versions know.
+	ForeignKind
 )
 
 var foreignNames = [...]string{"", "other-cluster", "other-key", "format", "kind"}
@@ -75,7 +76,8 @@ var noisyPrefixes = []string{
 }
 
 // emptyStreamMessage is the line that memberlist logs for a connection that closed before sending
-// any data, for example after a timeout. A node that sends any data always sends a label.
+// any data, for example after a timeout. The empty label in the line identifies that case, because
+// a node always starts its data with a label.
 const emptyStreamMessage = `discarding stream with unacceptable label ""`
 
 // Write logs one line. memberlist only provides hints, so its lines are never logged above the

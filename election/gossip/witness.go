@@ -53,13 +53,16 @@ func (g *Gossip) SetWitness(w Witness) error {
 // witness's label, in which case the caller must not process it further.
 func (g *Gossip) handleWitnessPacket(packet []byte) bool {
 	w := g.witness.Load()
-	if g.cfg.Alone { // this process is the witness, so the witness label marks its ordinary packets
+	// This process is itself the witness, so packets with the witness label need no special
+	// handling.
+	if g.cfg.Alone {
 		return false
 	}
 	if w == nil { // the packet may come from a witness that this process does not know yet
 		label, _ := LabelOf(packet)
 		own := g.table.cluster()
-		if own.IsZero() { // a witness's label is the cluster ID; until that is known, match any ID
+		// A witness's packets are labelled with the cluster ID; until that is known, match any ID.
+		if own.IsZero() {
 			_, err := fsm.ParseInstanceID(label)
 			return err == nil
 		}

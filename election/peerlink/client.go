@@ -74,8 +74,8 @@ func newLink(cfg Config) *Link {
 // NewCaller returns a Client for a process that does not listen for connections.
 func NewCaller(cfg Config) *Client { return newLink(cfg).client }
 
-// Failed tells the node at to why a daemon is not running, as described by f. Nodes of older
-// versions reply with a *RemoteError.
+// Failed sends the peer a report, f, of why a node's daemon is not running. Peers of older versions
+// reply with a *RemoteError.
 func (c *Client) Failed(ctx context.Context, to Peer, f Failure) error {
 	return c.call(ctx, to, pathFailed, helloTimeout, f, &struct{}{})
 }

@@ -104,7 +104,8 @@ func (ks Keys) Credentials(id fsm.InstanceID) (c Credentials, err error) {
 	roots := x509.NewCertPool()
 	var ca *x509.Certificate
 	var caKey ed25519.PrivateKey
-	// Backwards, so that ca ends up as the first key's, which signs.
+	// Iterate backwards, so that ca ends up as the authority of the first key, which is the one
+	// used for signing.
 	for _, k := range slices.Backward(ks) {
 		if ca, caKey, err = k.deriveCA(); err != nil {
 			return c, fmt.Errorf("make the certificate authority: %w", err)
@@ -211,8 +212,8 @@ func (t TLSFiles) Credentials() (none Credentials, err error) {
 		return none, fmt.Errorf("tls.cert %s with tls.key %s: %w", t.Cert, t.Key, err)
 	}
 	c := Credentials{leaf: leaf, roots: roots, authoritySetting: "tls.ca", certFile: t.Cert, checksum: sha256.Sum256(slices.Concat(caText, certText, keyText))}
-	// A wrong clock or an expired certificate does not make the files invalid. InTime reports those
-	// problems.
+	// Validate at a time when the certificate is valid, so that a wrong clock or an expired
+	// certificate does not make the files invalid. The InTime method reports those problems.
 	at := timeWithinValidity(leaf.Leaf)
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if err := c.verifyChain(leaf.Leaf, leaf.Certificate[1:], use, at); err != nil {

@@ -50,7 +50,8 @@ type Memory struct {
 	Index uint64 // the index of the last entry in the node's log
 }
 
-// Lacks reports whether m is behind an earlier Memory of the same node, which indicates a rollback.
+// Lacks reports whether m has a lower Raft term or log index than before, an earlier report from
+// the same node. That indicates that the node's disk was rolled back.
 func (m Memory) Lacks(before Memory) bool { return m.Term < before.Term || m.Index < before.Index }
 
 func (m Memory) encode() (b fsm.InstanceID) {
@@ -74,8 +75,8 @@ func (id Identity) writeFrame(w io.Writer, verdict Reason, expects fsm.InstanceI
 	return binary.Write(w, binary.BigEndian, f)
 }
 
-// readFrame reads a hello frame. In a frame of another version, only Version and Verdict are
-// meaningful.
+// readFrame reads the handshake frame with which a node identifies itself. In a frame of another
+// protocol version, only Version and Verdict are meaningful.
 func readFrame(r io.Reader) (f helloFrame, err error) {
 	if err := binary.Read(r, binary.BigEndian, &f); err != nil {
 		return f, fmt.Errorf("read the hello: %w", err)
@@ -107,7 +108,8 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 	return nil
 }
 
-// checkFrame applies checkIdentity to a hello frame. It refuses a frame of another version.
+// checkFrame applies checkIdentity to the frame in which a peer identifies itself at the start of a
+// Raft stream. It refuses a frame of another protocol version.
 func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *Refused {
 	if f.Version != frameVersion {
 		return &Refused{Reason: OtherVersion, Detail: fmt.Sprintf(
@@ -149,8 +151,8 @@ func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.Instan
 	if err != nil {
 		return Memory{}, err
 	}
-	// The local check comes first. It gives a better explanation, and it applies even if the peer
-	// accepts the connection.
+	// Check the peer's identity here before looking at whether the peer refused the connection.
+	// This node's own check gives a better explanation, and it applies even if the peer accepts.
 	if refusal := checkFrame(local, f, expects, f.Instance); refusal != nil {
 		return Memory{}, refusal
 	}

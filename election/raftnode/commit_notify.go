@@ -56,7 +56,8 @@ func (n *Node) resendCommit(id raft.ServerID, term uint64) {
 func (n *Node) announceRestart() {
 	for _, s := range n.servers() {
 		if s.ID != n.id {
-			// Best effort: an unreachable leader sends heartbeats later.
+			// Errors are ignored: a leader that misses this restart notice still sends its next
+			// heartbeat.
 			go func() { _, _ = n.sendCommit(s.ID, s.Address, 0, 0) }()
 		}
 	}
@@ -134,8 +135,8 @@ func (n *Node) runNotifier(id raft.ServerID) {
 			to, known = n.serverAddress(id) // the address can change between attempts
 			done      = !known || !n.trans.isLeaderInTerm(term)
 		)
-		// Do not notify a witness while log entries sent to it are unacknowledged: it may not have
-		// the committed entry yet.
+		// Do not send the new commit index to a witness that has unacknowledged log entries in
+		// flight: it might not have received the entry at that index yet.
 		if !done && (!n.isWitness(id) || n.peer(id).inflightFor() == 0) {
 			r, err = n.sendCommit(id, to, index, term)
 			done = err == nil && (r.Success || r.Term > term)
@@ -148,8 +149,8 @@ func (n *Node) runNotifier(id raft.ServerID) {
 			continue
 		}
 		pause := notifyFastInterval
-		// After a follower restarts, up to maxPool attempts fail on stale pooled connections, so
-		// those errors do not slow down the retries.
+		// After a follower restarts, up to maxPool attempts fail on stale pooled connections.
+		// Errors therefore lengthen the pause between retries only after that many attempts.
 		if err != nil && attempt > maxPool || attempt >= notifyFastAttempts {
 			pause = retryInterval
 		}

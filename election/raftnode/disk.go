@@ -69,7 +69,7 @@ func (w *diskMonitor) track(write func() error, record func(error, time.Duration
 	return err
 }
 
-// recordFailure records the error of a write that was not timed.
+// recordFailure records the error of a disk write whose duration was not measured.
 func (w *diskMonitor) recordFailure(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,12 +103,14 @@ func (w *diskMonitor) updateHealthLocked() {
 const (
 	probeInterval      = 5 * time.Second
 	probeRetryInterval = 500 * time.Millisecond // the delay after a failed probe
-	fileProbe          = "room"                 // the temporary file that a probe writes
-	probeSize          = 256 << 10              // bytes; more than the log file grows in one step
+	// The temporary file used to test whether the disk is writable.
+	fileProbe = "room"
+	// Bytes; exceeds any single growth of the Raft log file.
+	probeSize = 256 << 10
 )
 
-// probeData is the data that a probe writes. It is never modified, so it occupies no physical
-// memory.
+// probeData is the data that a disk write test uses. It is never modified, so it occupies no
+// physical memory.
 var probeData [probeSize]byte
 
 // runProbes probes the disk periodically until ctx is done. A hung disk can block it forever, so

@@ -16,7 +16,7 @@ var LatencyBounds = [...]time.Duration{
 type Latency struct {
 	Count uint64
 	Sum   time.Duration
-	// Cumulative counts of the durations up to each of LatencyBounds.
+	// Classes[i] is the number of durations that were at most LatencyBounds[i].
 	Classes [len(LatencyBounds)]uint64
 }
 

@@ -69,8 +69,8 @@ func (n *Node) currentLeader(r *raft.Raft) LeaderInfo {
 	}
 }
 
-// proposeLead proposes the Lead command, which opens a term that this node leads. Propose rejects
-// all other commands until it is queued.
+// proposeLead proposes the Lead command, the first command of each term that this node leads.
+// Propose rejects all other commands until it is queued.
 func (n *Node) proposeLead(r *raft.Raft, term uint64) {
 	data, err := fsm.Command{Lead: &fsm.Lead{Node: n.cfg.Self.ID}, At: time.Now()}.Encode()
 	if err != nil {
@@ -86,7 +86,8 @@ func (n *Node) proposeLead(r *raft.Raft, term uint64) {
 		if err == nil {
 			n.broadcastCommit(future.Index(), term)
 		} else if n.openedTerm.CompareAndSwap(term, 0) {
-			n.leaderChanged.Notify() // watchLeader retries if this node still leads
+			// Makes watchLeader retry the failed proposal if this node still leads.
+			n.leaderChanged.Notify()
 		}
 	}()
 }

@@ -24,9 +24,9 @@ func (s *stores) wasLeader(self raft.ServerAddress) bool {
 	return votedForSelf && term == s.stable.term && term == s.atStart.LastTerm
 }
 
-// resume starts an election immediately on a node that was the leader when its previous run ended.
-// The cluster has no leader at that point, so no node can tell which log entries are committed, and
-// the other nodes' timeouts take up to a second.
+// resume starts an election immediately on a node that was the leader before it restarted.
+// Otherwise the cluster would have no leader until another node times out, which takes up to a
+// second, and until then no node could tell which log entries are committed.
 func (n *Node) resume(ctx context.Context) {
 	if err := n.Campaign(ctx); err != nil && ctx.Err() == nil {
 		n.cfg.Log.Warn("cannot campaign for the place that this node had as the leader", "error", err)

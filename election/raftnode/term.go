@@ -23,11 +23,12 @@ func (n *Node) reportHigherTerm(term uint64) {
 	n.termRaised.Notify()
 }
 
-// adoptTerms raises this node's term to the highest reported one, until ctx is done.
+// adoptTerms raises this node's Raft term to the highest one that it has seen in a reply while it
+// was the leader (see reportHigherTerm). It runs until ctx is done.
 //
-// hashicorp/raft has no call for that, so adoptTerms delivers a vote request with that term for a
-// candidate with an empty log. Raft adopts the term and refuses the vote, because the log of a node
-// that has been a leader is not empty.
+// hashicorp/raft has no call to set the term, so adoptTerms delivers a vote request with that term
+// for a candidate with an empty log. Raft adopts the term and refuses the vote, because the log of
+// a node that has been a leader is not empty.
 func (n *Node) adoptTerms(ctx context.Context, r *raft.Raft, requests serialTransport) {
 	for {
 		select {

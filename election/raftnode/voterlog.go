@@ -48,7 +48,8 @@ func (v *voterTracker) onStored(entries []*raft.Log) {
 // onDeleted records that entries were removed from the log.
 func (v *voterTracker) onDeleted(first, last uint64) {
 	v.update(func(t *election.VoterTrail) bool {
-		// The log's tail was truncated; compaction, by contrast, keeps configurations in effect.
+		// Forget the deleted configurations only if the log's tail was truncated. Those compacted
+		// into a snapshot remain in effect.
 		if last > v.snapshotIndex {
 			v.configs = slices.DeleteFunc(v.configs, func(i uint64) bool { return i >= first && i <= last })
 		}

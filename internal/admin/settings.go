@@ -32,8 +32,8 @@ func findBlockingSettings(doc fsm.Document, k *kernel.Kernel) []nodestatus.Setti
 	return diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(collect.InterfaceUses(doc, collect.NewInterfaceResolver(k)), nil)})
 }
 
-// Get returns the blocking host settings for n's current cluster configuration. It returns nil on a
-// witness and with election: vrrp.
+// Get returns the settings of this host that would keep clients from reaching the VIPs in n's
+// current cluster configuration. It returns nil on a witness and with "election: vrrp".
 func (s *SettingsCache) Get(n *Node) []nodestatus.SettingStatus {
 	if n.Config.Role == fsm.Witness || n.Config.Election == config.ElectVRRP {
 		return nil

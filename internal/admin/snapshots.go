@@ -20,11 +20,11 @@ func (n Commands) Snapshot(context.Context) (none api.Snapshot, err error) {
 	return api.TakeSnapshot(st, n.Config.Node, time.Now())
 }
 
-// sanitizeSnapshotDocument renders the unnamed part of a snapshot's configuration as a
+// sanitizeSnapshotDocument renders a snapshot's main configuration (without its named parts) as a
 // configuration file, parses that file, and returns the result. A user who is allowed to restore a
 // snapshot could also have edited it, so a snapshot must not be able to express more than a
-// configuration file can. MaxHold (the limit on lease plus grace period) does not come from the
-// file and is left unchanged.
+// configuration file can. MaxHold (the limit on a lease including its grace period) does not come
+// from the file and is left unchanged.
 func sanitizeSnapshotDocument(doc fsm.Document) (fsm.Document, error) {
 	out, err := config.ParseDocument("the snapshot's document", config.RenderDocument(doc.Only("")))
 	if err != nil {

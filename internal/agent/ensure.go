@@ -56,7 +56,7 @@ func (a *Agent) install(r core.Resources, until election.Instant) error {
 }
 
 // A hostOp is a request to add or remove addresses, routes and rules (core.Ensure), plus a time by
-// which all earlier updates of the BPF fence were complete.
+// which all earlier updates of the BPF packet filter were complete.
 type hostOp struct {
 	core.Ensure
 	fenceWrittenAt election.Instant
@@ -102,8 +102,8 @@ func (a *Agent) runHostOps(ops []hostOp) {
 
 // ensure removes the unwanted resources of an operation and then installs the wanted ones.
 func (a *Agent) ensure(op hostOp) (res core.EnsureResult) {
-	// A standalone node resets TCP connections before it removes the addresses. A cluster node does
-	// so in postEnsureResult, while the fence blocks the VIPs.
+	// A standalone node resets TCP connections before it removes the addresses. A cluster node
+	// resets them in postEnsureResult instead, while its BPF packet filter blocks the VIPs.
 	if a.cfg.Standalone != nil && op.ResetConns && len(op.Remove.Addrs) > 0 {
 		a.resetConns(op.Group, core.ZonedAddrs(op.Remove.Addrs))
 	}
@@ -134,10 +134,10 @@ func (a *Agent) warnIfRelayFailed(group string, err error) {
 	}
 }
 
-// postEnsureResult reports the result of an operation to the core. If the operation removed a
-// group, whose VIPs the fence already blocks, the report is delayed until the queued announcements
-// have been sent or dropped. Otherwise one of them could arrive after the next owner's
-// announcements.
+// postEnsureResult reports the result of a host operation to the core. If the operation removed a
+// group's VIPs, which the BPF packet filter already blocks, the report is delayed until this node's
+// queued announcements have been sent or dropped. Otherwise one of them could arrive after the next
+// owner's announcements.
 func (a *Agent) postEnsureResult(op hostOp, res core.EnsureResult) {
 	res.Group, res.Gen, res.FenceClosedAt = op.Group, op.Gen, op.fenceWrittenAt
 	if op.ResetConns && res.Err == nil {
@@ -170,7 +170,8 @@ func (a *Agent) rerouteLocalClients(addrs []netip.Addr) {
 	})
 }
 
-// postAfterLANFlush posts ev once every job now queued for the LAN worker has been sent or dropped.
+// postAfterLANFlush posts ev to the event loop once all announcements that are now queued for the
+// LAN have been sent or dropped.
 //
 //quorate:rule last-word-first
 func (a *Agent) postAfterLANFlush(ev core.Event) { a.cfg.Executor.SubmitLAN(func() { a.Post(ev) }) }

@@ -59,8 +59,8 @@ type logEntry struct {
 	text      string
 }
 
-// add records an event and its effects. ev is nil for a call of Abandon. Only the event loop calls
-// add.
+// add records an event and the actions (effects) that it caused. ev is nil if they came from
+// Abandon, the emergency release of all groups. Only the event loop calls add.
 func (l *eventLog) add(now election.Instant, ev core.Event, effects []core.Effect) {
 	if l.maxEntries == 0 {
 		return
@@ -129,7 +129,9 @@ func (l *eventLog) dump() []byte {
 		b.WriteString(time.UnixMicro(e.unixMicro).UTC().Format(timeFormat) + e.text)
 	}
 	var redactor redact.Redactor
-	if state != nil { // an error may contain the URL of a health check
+	// Collect the configuration's secrets to redact them, because a logged error might contain the
+	// URL of a health check.
+	if state != nil {
 		redact.Copy(&redactor, state.Revisions)
 		redact.Copy(&redactor, state.Document)
 	}

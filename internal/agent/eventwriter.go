@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// maxTextLen limits the text of an event and, separately, that of its effects. It keeps
-	// formatting cheap for the loop even in a step with hundreds of effects.
+	// maxTextLen limits the logged text of an event and, separately, that of the actions that it
+	// caused. It keeps formatting cheap for the event loop even if one event causes hundreds of
+	// actions.
 	maxTextLen = 2000
 	// maxListItems limits the number of list elements that are printed.
 	maxListItems = 12
@@ -69,8 +70,8 @@ func (w *eventWriter) writeStep(ev core.Event, effects []core.Effect) {
 	}
 }
 
-// truncateIfFull reports whether the limit is reached and, if so, writes the number of omitted
-// lines.
+// truncateIfFull reports whether the text has reached its size limit and, if so, appends the number
+// of omitted lines.
 func (w *eventWriter) truncateIfFull(prefix string, omitted int) bool {
 	if len(w.text) < w.limit {
 		return false
@@ -99,8 +100,8 @@ func (w *eventWriter) writeLine(prefix string, x any) {
 	w.add("\n")
 }
 
-// writeBrief reports whether x is part of lease renewal and needs no fields. For a datagram it
-// writes the kind and the sender.
+// writeBrief reports whether x belongs to routine lease renewal, in which case its fields are not
+// printed. For a datagram it writes just the message type and the sender.
 func (w *eventWriter) writeBrief(x any) bool {
 	switch x := x.(type) {
 	case core.Send, core.RaftContact, core.SetFence:

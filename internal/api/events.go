@@ -45,7 +45,7 @@ type Event struct {
 	Revision uint64 `json:"revision,omitempty"` // the configuration revision that was applied
 	Term     uint64 `json:"term,omitempty"`     // the term of the new leader
 
-	Group string `json:"group,omitempty"` // the group that changed owner or was reopened
+	Group string `json:"group,omitempty"` // the group whose owner changed, or resumed serving it
 	From  string `json:"from,omitempty"`  // the previous owner; absent if there was none
 	To    string `json:"to,omitempty"`    // the new owner; absent if there is none
 	// Why the owner changed; docs/observability.md lists the reasons.

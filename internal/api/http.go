@@ -30,9 +30,10 @@ const httpRetryInterval = 5 * time.Second
 // time. A failure to listen, for example because the interface is missing, must not stop the node
 // from serving its groups, so the WebServer reports it and retries.
 type WebServer struct {
-	listen      func(address string) (*Server, error)
-	log         *slog.Logger
-	pendingAddr string                 // address to retry while current is nil; empty if none
+	listen func(address string) (*Server, error)
+	log    *slog.Logger
+	// Listen address to retry while the server is not listening; empty if none.
+	pendingAddr string
 	current     *Server                // nil if not listening
 	next        chan *Server           // delivers the replacement for current; nil stops serving
 	lastError   atomic.Pointer[string] // why the address is not served; nil if there is no error

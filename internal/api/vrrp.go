@@ -28,7 +28,7 @@ type VRRPRouter struct {
 	IntervalMS float64  `json:"interval_ms"` // the advertisement interval
 	Addresses  []string `json:"addresses"`   // the addresses in its adverts
 	Password   bool     `json:"password"`    // true if its version 2 adverts carry a password
-	// the source address of its adverts; empty if it currently cannot send any
+	// the source address of this virtual router's adverts; empty if it currently cannot send any
 	Source    string `json:"source"`
 	Listening bool   `json:"listening"` // true if it can receive adverts
 	// The destinations of its adverts: the multicast group, or each unicast peer.
@@ -46,7 +46,8 @@ type VRRPDestination struct {
 	Checksum string `json:"checksum"`
 	// True if the variant is detected from the other router (checksum: auto).
 	Mirrored bool `json:"mirrored"`
-	// The router from which the variant was detected; absent if none has been seen yet.
+	// The router from whose adverts the checksum variant was detected; absent if none has been seen
+	// yet.
 	LearnedFrom string `json:"of,omitempty"`
 }
 
@@ -54,7 +55,8 @@ type VRRPDestination struct {
 type VRRPRival struct {
 	Address  string `json:"address"`  // the source address of its adverts
 	Priority uint8  `json:"priority"` // the priority that it advertises
-	// True if this node keeps serving the VIPs regardless (outranked: hold).
+	// True if this node keeps serving the VIPs although the other router outranks it (outranked:
+	// hold).
 	Held bool `json:"held"`
 }
 
@@ -88,7 +90,7 @@ type VRRPNeighbour struct {
 	LastAgoMS float64 `json:"last_ago_ms"`
 	// The number of its packets that could be parsed.
 	Adverts uint64 `json:"adverts"`
-	// The number of its packets that were rejected.
+	// The number of packets from this router that were rejected.
 	Refused     uint64             `json:"refused"`
 	LastRefusal *VRRPRefusalReason `json:"last_refusal,omitempty"` // the most recent rejection
 	// Settings that do not match a group of this cluster.
@@ -119,7 +121,7 @@ type VRRPDifference struct {
 type VRRPRefusal struct {
 	Reason string `json:"reason"` // a stable identifier, such as checksum
 	Count  uint64 `json:"count"`  // the number of packets rejected for this reason
-	// The interface on which the last such packet arrived; the fields below also describe that
+	// The interface on which the last rejected packet arrived; the fields below also describe that
 	// packet.
 	Device  string  `json:"device"`
 	VRID    uint8   `json:"vrid"`          // the virtual router id in the last packet

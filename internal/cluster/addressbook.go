@@ -52,8 +52,8 @@ func (b addressBook) read() (map[string]bookEntry, error) {
 	return entries, nil
 }
 
-// lookup returns the saved node addresses of a cluster, provided that the entry's fingerprint is
-// among keys.
+// lookup returns the saved node addresses of a cluster, provided that they were saved under one of
+// the cluster key fingerprints in keys.
 func (b addressBook) lookup(cluster string, keys []string) ([]netip.AddrPort, error) {
 	entries, err := b.read()
 	e := entries[cluster]
@@ -91,9 +91,12 @@ func (n *Member) updateAddressBook() {
 		addrs, isMember = sortedAddresses(s.Nodes), len(s.Nodes) > 0
 	}
 	if !isMember {
-		return // not a member; keep the saved addresses so that the node can still find the cluster
+		// This node is not a cluster member; keep the saved addresses so that it can still find the
+		// cluster.
+		return
 	}
-	// A shared witness cannot help to find the other nodes.
+	// Leave out a witness that is shared between clusters, because it cannot help to find the other
+	// nodes.
 	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == n.witness.addr() })
 	err := n.book.save(addrs, n.cfg.Cluster, n.secrets.Keys()[0].Fingerprint())
 	wasUnwritable := n.bookUnwritable.Swap(err != nil)

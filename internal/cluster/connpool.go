@@ -31,7 +31,7 @@ const connsPerWitness = 3
 type pooledConn struct {
 	net.Conn
 	addr          netip.AddrPort
-	readErr       chan error  // receives the result of the blocked read
+	readErr       chan error  // result of the background read that detects a closed connection
 	stopAutoClose func() bool // keeps the context from closing the connection
 }
 
@@ -57,7 +57,8 @@ func (p *connPool) put(ctx context.Context, id fsm.InstanceID, addr netip.AddrPo
 		all = all[1:]
 	}
 	p.conns[id] = all
-	// Start only after adding it, because watch removes an already closed connection at once.
+	// Start watching only after the connection is in the pool, because watch removes it at once if
+	// it is already closed.
 	go p.watch(id, next)
 }
 

@@ -68,8 +68,9 @@ func (n *Member) knownNodes() []netip.AddrPort {
 	return out
 }
 
-// loadAddressBook adds the addresses in the address book to the foreign peers, so that a node
-// without Raft state contacts its previous cluster.
+// loadAddressBook adds the node addresses that an earlier run saved on disk to n.foreignPeers, the
+// nodes to contact outside this node's cluster. A node that has lost its Raft state thus finds its
+// previous cluster.
 func (n *Member) loadAddressBook() {
 	if n.raft.HasState() {
 		return

@@ -38,7 +38,8 @@ type Secrets struct {
 
 	fileMu sync.Mutex // held during file I/O, which can be slow
 
-	mu               sync.Mutex // held briefly; the fields below are written with both locks held
+	// Guards the fields below and is held only briefly; writers must also hold fileMu.
+	mu               sync.Mutex
 	keys             peerlink.Keys
 	fromRotation     bool // the keys were set by a key rotation, not read from the file
 	creds            peerlink.Credentials

@@ -101,7 +101,8 @@ func (n duplicateDetector) evaluate(ctx context.Context) {
 	case winner != nil && !superseded:
 		n.setSuperseded(&raftnode.Superior{Cluster: winner.ClusterID, Nodes: winner.Members, Leader: winner.Node})
 	case winner == nil && turns%2 == 1:
-		// An odd count means that this cluster has yielded, but no cluster to yield to was found.
+		// An odd value of turns means that this cluster has stepped down in favour of a duplicate
+		// (same name and key). No such cluster was found this time, so change nothing.
 		return
 	case winner == nil && superseded:
 		n.setSuperseded(nil)
@@ -146,8 +147,8 @@ func (n *Member) localHello(ctx context.Context) (election.Hello, error) {
 	return h, err
 }
 
-// restoreSuperseded makes this node yield to a duplicate cluster again if the previous run saved
-// that it had done so.
+// restoreSuperseded restores, after a restart, the saved decision that this node has stepped down
+// in favor of another cluster with the same name and key.
 func (n duplicateDetector) restoreSuperseded() {
 	s, err := n.dir.Superior()
 	// The file exists only if this node has yielded to a duplicate cluster, so keep yielding even

@@ -99,7 +99,7 @@ func (n *Member) findUnreachable(ctx context.Context, to map[fsm.InstanceID]neti
 
 // maintainWitnessConns keeps the pool of pre-dialed connections to each witness full until ctx is
 // done, dialing one connection at a time. The pool is empty after startup, and an election uses it
-// up. In both cases Raft then applies a new state, which triggers a refill.
+// up. Raft applies log entries right after both, so that is used as the signal to refill it.
 func (n *Member) maintainWitnessConns(ctx context.Context) error {
 	for {
 		select {

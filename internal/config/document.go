@@ -101,9 +101,10 @@ func (c *Config) ErrorFor(p Problem) *Error {
 
 // ParseDocument parses the cluster configuration from a complete configuration file, or from a file
 // that contains only vips, checks and hooks. It also validates the lease and fence keys, because
-// they determine MaxHold, the cluster's cap on a node's lease plus grace period. It ignores the
-// other node-local keys. It does not verify that the advert interval leaves enough time for a
-// failover: that depends on each node's lease and is left to CheckDocument.
+// they determine MaxHold, the cluster's cap on a node's lease plus its grace period for frames
+// still in transit. It ignores the other node-local keys. It does not verify that the advert
+// interval leaves enough time for a failover: that depends on each node's lease and is left to
+// CheckDocument.
 //
 // The name is used only in messages. The returned error wraps one *Error per problem. The revision
 // of the result is zero.

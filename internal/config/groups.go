@@ -64,8 +64,8 @@ func vipPath(group string, p netip.Prefix) string {
 	return fmt.Sprintf("vips.%s.addresses[%s]", group, p.Addr())
 }
 
-// routePath is like vipPath for a route. So are rulePath and trackPath for rules and tracked
-// interfaces.
+// routePath returns the key path under which a route's position in the file is indexed, as vipPath
+// does for a VIP. rulePath and trackPath do the same for rules and tracked interfaces.
 func routePath(group string, r fsm.Route) string {
 	return fmt.Sprintf("vips.%s.routes[%s]", group, fsm.Route{To: r.To, Table: r.Table, Metric: r.Metric})
 }

@@ -38,9 +38,10 @@ const (
 type key struct {
 	name string
 	// Name of the struct field if it differs from the key; dots select nested fields.
-	field     string
-	accessor  *accessor // replaces field if the struct represents the value differently
-	kind      *kind     // type of each value; nil if only the nested section is allowed
+	field string
+	// Used instead of field if the struct stores the value in a different form than the file.
+	accessor  *accessor
+	kind      *kind // type of each value; nil if only the nested section is allowed
 	form      valueForm
 	entryNoun string // noun for the entries of a formMap, such as "group"
 	// nested is a section that may be given in place of each value. A plain value is then shorthand
@@ -48,7 +49,8 @@ type key struct {
 	nested         *section
 	alwaysDefaults bool // apply the nested keys' defaults even if the section is omitted
 
-	// Values of a kindEnum key; the default is def, or else the first.
+	// Allowed values of an enum key. The default is the def field if set, and otherwise the first
+	// value.
 	choices            []fmt.Stringer
 	minValue, maxValue int64 // inclusive range of a number
 	// Inclusive range of a duration; a zero maxDuration means no upper limit.

@@ -63,7 +63,8 @@ func (k *key) explainPasteError(n *yaml.Node) (text, hint string) {
 	case canonical != nil:
 		return text, "write " + yamlfile.Literal(canonical.Value)
 	case k.kind == kindSecret && problem != "":
-		// Removing the paste artifact would not make the secret valid, so do not blame it.
+		// The secret would be invalid even without the characters introduced by copy and paste, so
+		// do not report them as the cause.
 		return "", ""
 	}
 	return text, yamlfile.HintRetype
@@ -208,7 +209,8 @@ func (s *section) parseIPSyntax(n *yaml.Node) *yaml.Node {
 	return out
 }
 
-// recordNormalized records for Config.Taken that n was interpreted as canonical.
+// recordNormalized adds a note to Config.Taken, telling the user that the value n in the file was
+// interpreted as the value canonical.
 func (r *reader) recordNormalized(n, canonical *yaml.Node, v *value) {
 	onlyQuotingDiffers := canonical.Kind == yaml.ScalarNode && canonical.Value == n.Value
 	wrappedInList := canonical.Kind == yaml.SequenceNode && len(canonical.Content) == 1

@@ -26,7 +26,8 @@ func limitProblems(cfg *Config) []Problem {
 	if problems := SizeProblems(&cfg.Document); len(problems) > 0 {
 		return problems
 	}
-	if len(cfg.Peers) == 1 { // a single node never sends its configuration
+	// A single node has no peers to send the configuration to, so any encoded size is fine.
+	if len(cfg.Peers) == 1 {
 		return nil
 	}
 	encoded, err := json.Marshal(cfg.Document)

@@ -17,9 +17,11 @@ type RouterIndex struct {
 
 	// Two networks overlap only if one contains the other, so the maps below find overlaps by
 	// looking up enclosing networks.
-	known      map[netip.Prefix]bool // the networks that can be looked up
-	byNetwork  map[networkKey]int    // groups with exactly this network
-	bySupernet map[networkKey]int    // groups with a network inside this one
+	// The networks of all configured VIPs; lookups consider only these.
+	known     map[netip.Prefix]bool
+	byNetwork map[networkKey]int // groups with exactly this network
+	// By network, the first group that has a subnet of that network.
+	bySupernet map[networkKey]int
 }
 
 type interfaceKey struct {
@@ -70,7 +72,8 @@ func (x *RouterIndex) Add(g fsm.Group) {
 	}
 }
 
-// Find returns the name of the first added group that uses id on a link of g.
+// Find returns the name of the earliest group in the index that uses the VRRP ID id on a link that
+// g also uses.
 func (x *RouterIndex) Find(id uint8, g fsm.Group) (name string, found bool) {
 	first := len(x.names)
 	for _, p := range g.Addresses {

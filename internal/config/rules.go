@@ -63,8 +63,9 @@ func (c *checker) checkDocumentRules() {
 	for _, p := range c.cfg.Document.CodedProblems() {
 		rule := ruleHints[p.Code]
 		if c.election == ElectVRRP && p.Code == fsm.ProblemPolicyMismatch {
-			// Linked groups need not agree on placement and preempt with `election: vrrp`, where
-			// each group elects independently and addresses are only compared per link.
+			// With `election: vrrp`, groups that must be together need not agree on placement and
+			// preempt. In that mode each group holds its own election, and addresses are only
+			// compared per link.
 			continue
 		}
 		v, parent := c.lookup(p.Path)
@@ -91,7 +92,7 @@ func (c *checker) lookup(path string) (v, parent *value) {
 	case ok:
 		return v, parent
 	case parent.shorthandFor != nil && parent.shorthandFor.keys[0].name == key:
-		// The section is written in shorthand form.
+		// The section is written as a plain value, which is shorthand for its first key.
 		return parent, parent
 	}
 	return parent.child(key), parent

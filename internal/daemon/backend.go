@@ -70,8 +70,9 @@ func (b apiBackend) Status(ctx context.Context) (nodestatus.Status, error) {
 	if n.shadow != nil {
 		n.shadow.AnnotateStatus(&s)
 	}
-	// This must come last. Readers of the status filter these entries out by calling
-	// DerivedProblems on the final status, so both calls must give the same result.
+	// Append these problems, which only repeat other status fields, last. Readers filter them out
+	// again by calling DerivedProblems on the final status, so their call must give the same result
+	// as this one.
 	s.Problems = append(s.Problems, diagnose.DerivedProblems(s)...)
 	return s, nil
 }

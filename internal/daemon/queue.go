@@ -33,9 +33,10 @@ func (m *queueMonitor) measure() {
 	m.hasSlowQueue = len(waits) > 0
 }
 
-// run measures whenever a queueing discipline changes. While a queue delays frames, it also
-// measures periodically and after each interface change: another interface may have been stacked on
-// the slow one, or the queue may hold more frames than its new limit allows.
+// run measures the delay of the transmit queues whenever a queueing discipline changes. While a
+// queue delays frames, it also measures periodically and after each interface change: another
+// interface may have been stacked on the slow one, or the queue may hold more frames than its new
+// limit allows.
 func (m *queueMonitor) run(ctx context.Context) error {
 	for {
 		select {
@@ -56,8 +57,8 @@ func (m *queueMonitor) run(ctx context.Context) error {
 // watchQueues subscribes to changes of queueing disciplines, and resubscribes after an error, until
 // ctx is cancelled.
 func (m *queueMonitor) watchQueues(ctx context.Context) error {
-	// A standalone VRRP router needs no subscription, because no other node delays a takeover until
-	// its transmit queues have drained.
+	// A standalone VRRP router need not watch its transmit queues, because other routers do not
+	// wait for them to drain before taking over.
 	for !m.n.isStandalone() && ctx.Err() == nil {
 		err := traffic.FollowQueues(ctx, m.n.Kernel, m.queuesChanged.Notify)
 		if ctx.Err() != nil {

@@ -59,7 +59,8 @@ func ShadowConfig(base *config.Config) *config.Config {
 		c.Cluster = base.Cluster[:maxClusterNameLen-len(tail)] + tail
 	}
 	c.DataDir = filepath.Join(c.DataDir, "shadow")
-	// A shared witness would keep the shadow cluster even after it is gone.
+	// Use no shared witness: it would keep the registration of this temporary, observe-only cluster
+	// after the cluster is gone.
 	c.Witness = witnesstoken.Token{}
 	return &c
 }

@@ -22,7 +22,8 @@ func (n *node) watchKernel(ctx context.Context) error {
 			ev := core.LinkChanged{Name: l.Name, OK: l.Up && l.Carrier && !l.Gone, Deleted: l.Gone, MAC: l.MAC.String()}
 			n.post(ev)
 			for _, name := range altNames[l.Index] {
-				// Report a dropped name as deleted; another interface may take it.
+				// If the interface has lost an alternative name, report that name as deleted;
+				// another interface may take it.
 				if !slices.Contains(l.AltNames, name) {
 					n.post(core.LinkChanged{Name: name, Deleted: true})
 				}
@@ -38,7 +39,9 @@ func (n *node) watchKernel(ctx context.Context) error {
 		}
 		n.queueMonitor.linksChanged.Notify()
 	}, func(a kernel.AddressGone) {
-		if n.shadow != nil { // the address belongs to the failover software being shadowed
+		// In shadow mode quorate only observes, so the address belongs to the other failover
+		// software.
+		if n.shadow != nil {
 			n.shadow.OnAddressRemoved(a.Link, a.Addr)
 			return
 		}

@@ -101,8 +101,8 @@ func IsProtocolTest(payload []byte) bool {
 	return ok && bytes.HasPrefix(rest, tagMagic)
 }
 
-// Frame returns an Ethernet broadcast frame that carries the tag. srcMAC must be six bytes long.
-// The frame is padded to length bytes, including the Ethernet header.
+// Frame returns an Ethernet broadcast frame that carries t, the identifier of a test packet. srcMAC
+// must be six bytes long. The frame is padded to length bytes, including the Ethernet header.
 func (t Tag) Frame(srcMAC []byte, length int) []byte {
 	b := append(bytes.Repeat([]byte{0xff}, 6), srcMAC...)
 	b = binary.BigEndian.AppendUint16(b, EtherType)
@@ -112,9 +112,9 @@ func (t Tag) Frame(srcMAC []byte, length int) []byte {
 
 const etherHeaderLen = 14
 
-// ParseFrame extracts the tag from an Ethernet frame. The frame must either be of type EtherType,
-// or contain a UDP or protocol 112 packet addressed to a VRRP multicast group. ParseFrame returns
-// false if the frame has no tag.
+// ParseFrame extracts the Tag that identifies a test packet from an Ethernet frame. The frame must
+// either be of type EtherType, or contain a UDP or VRRP (protocol 112) packet addressed to a VRRP
+// multicast group. ParseFrame returns false if the frame has no Tag.
 func ParseFrame(b []byte) (t Tag, ok bool) {
 	if len(b) < etherHeaderLen {
 		return t, false
@@ -160,8 +160,9 @@ func parsePayload(protocol byte, b []byte, udp, vrrp Kind) (t Tag, ok bool) {
 	return t, false
 }
 
-// ForgedMAC returns the source MAC address of a node's Forged frames. The address is locally
-// administered, so it cannot collide with one assigned by a vendor.
+// ForgedMAC returns the source MAC address for the test frames that a node deliberately sends from
+// an address other than its interface's. The address is locally administered, so it cannot collide
+// with one assigned by a vendor.
 func ForgedMAC(id fsm.InstanceID) []byte { return []byte{0x02, 'q', 'D', id[0], id[1], id[2]} }
 
 // PlaceholderMAC returns the initial MAC address of the neighbour entry for a test address. The

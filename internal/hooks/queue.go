@@ -29,7 +29,8 @@ func (q *queue) push(j job) (skipped int) {
 			skipped += 1 + w.skipped
 		}
 		j.skipped = skipped
-		// Hooks never see the dropped transitions, so continue from the job that was kept.
+		// Hooks never see the dropped transitions, so make the new transition start in the state in
+		// which the last remaining one ends.
 		j.transition.From = first.transition.To
 		q.waiting = []job{first}
 	}

@@ -30,7 +30,7 @@ type claimWatchers struct {
 	wg     sync.WaitGroup
 }
 
-// A claimWatch is the running watch on one interface.
+// A claimWatch is the running watch, on one interface, for other hosts that claim this host's VIPs.
 type claimWatch struct {
 	addrs []netip.Addr
 	stop  context.CancelFunc

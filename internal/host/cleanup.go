@@ -120,7 +120,8 @@ func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, un
 	for _, s := range res.ManualVIPs {
 		manual, names = append(manual, s.Prefix.Addr()), append(names, s.Link)
 	}
-	// To block manually added VIPs, the fence needs the interfaces that would serve them.
+	// To block manually added VIPs, the BPF packet filter must know through which interfaces their
+	// traffic would leave the host.
 	if len(manual) > 0 {
 		if err := SetEgressInterfaces(f, k, append(doc.Addrs(), manual...), names); err != nil {
 			return res, err
@@ -142,8 +143,8 @@ func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, un
 	return res, nil
 }
 
-// ManualVIPMessage returns a message about s, a manually added VIP. It explains that the fence
-// stays in place to block that VIP, and how to resolve that.
+// ManualVIPMessage returns a message about s, a manually added VIP. It explains that the BPF packet
+// filter stays in place to block that VIP, and how to resolve that.
 func ManualVIPMessage(s kernel.Found) string {
 	return fmt.Sprintf("%s stands on %s, put there by somebody else, and another node may have it: the fence stays, and keeps this host from "+
 		"answering for it. Remove it (ip address del %[1]s dev %[2]s, and from this host's own network settings), and run quorate release. "+
@@ -151,8 +152,8 @@ func ManualVIPMessage(s kernel.Found) string {
 }
 
 // EndConnections ends the connections that would keep sending from one of the cluster's VIPs once
-// the fence is gone (see traffic.EndConnections). Call it while the fence is still attached,
-// because the kernel sends frames when a connection ends and the fence must drop them.
+// the BPF packet filter is detached (see traffic.EndConnections). Call it while the filter is still
+// attached, because the kernel sends frames when a connection ends and the filter must drop them.
 //
 // It skips groups that are configured not to reset connections. It also skips addresses that remain
 // on the host after quorate's own were removed. Those belong to another program that has taken
@@ -184,8 +185,8 @@ func EndConnections(f *fence.Fence, k *kernel.Kernel, doc fsm.Document) error {
 	return err
 }
 
-// FenceTag returns a short hash of the cluster name, which distinguishes the cluster's fence from
-// those of other daemons on the host.
+// FenceTag returns a short hash of the cluster name, which distinguishes the cluster's BPF packet
+// filter (the fence) from those of other daemons on the host.
 func FenceTag(cluster string) string {
 	sum := sha256.Sum256([]byte(cluster))
 	return hex.EncodeToString(sum[:3])

@@ -37,7 +37,7 @@ func LockFence(cluster string) (unlock func(), err error) {
 	return func() { _ = l.Close() }, nil
 }
 
-// ErrFenceLocked means that another process holds the fence lock.
+// ErrFenceLocked means that another process holds the lock on this cluster's BPF packet filter.
 var ErrFenceLocked = errors.New("another quorate process")
 
 func listenFenceLock(cluster string) (net.Listener, error) {
@@ -48,12 +48,13 @@ func listenFenceLock(cluster string) (net.Listener, error) {
 // request to unlock.
 func guardSocketName(cluster string) string { return "@quorate-guard-" + FenceTag(cluster) }
 
-// guardUnlockTimeout is how long a guard process may take to release the lock.
+// guardUnlockTimeout is how long a starting daemon waits for the guard process, which blocks the
+// VIPs while no daemon runs, to release its lock on the packet filter.
 const guardUnlockTimeout = 5 * time.Second
 
-// requestGuardUnlock asks a guard process, which maintains the fence while no daemon runs, to
-// release the fence lock. It waits up to guardUnlockTimeout for that, and reports whether a guard
-// process was listening.
+// requestGuardUnlock asks a guard process, which maintains the BPF packet filter while no daemon
+// runs, to release its lock on that filter. It waits up to guardUnlockTimeout for that, and reports
+// whether a guard process was listening.
 func requestGuardUnlock(cluster string) bool {
 	conn, err := net.DialTimeout("unix", guardSocketName(cluster), guardUnlockTimeout)
 	if err != nil {
@@ -62,14 +63,15 @@ func requestGuardUnlock(cluster string) bool {
 	defer conn.Close()
 	// Fails only on a closed connection, where Read fails too.
 	_ = conn.SetReadDeadline(time.Now().Add(guardUnlockTimeout))
-	// The guard sends nothing and closes the connection after unlocking.
+	// The guard process that holds the lock sends no data. It closes the connection once it has
+	// released the lock.
 	_, _ = conn.Read(make([]byte, 1))
 	return true
 }
 
 // LockUntilRequested acquires the same lock as LockFence, for a guard process that maintains the
-// fence while no daemon runs. When another process requests the lock, the returned channel is
-// closed, and that process waits for unlock to be called.
+// BPF packet filter while no daemon runs. When another process requests the lock, the returned
+// channel is closed, and that process waits for unlock to be called.
 func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(), err error) {
 	lockListener, err := listenFenceLock(cluster)
 	if errors.Is(err, syscall.EADDRINUSE) {

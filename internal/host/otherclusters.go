@@ -25,7 +25,8 @@ import (
 )
 
 // OtherClusters coordinates with the daemons of other clusters in this network namespace, so that
-// each address belongs to one cluster:
+// each address belongs to one cluster. Each daemon has its own fence, a BPF packet filter that
+// blocks the VIPs for which it has no lease.
 //
 //   - An address that another daemon has on this host remains that daemon's. This daemon neither
 //     takes it over nor removes it.
@@ -36,20 +37,22 @@ import (
 //   - If both clusters configure the same address, both fences block it, so that two hosts never
 //     serve it. Both daemons report the problem in their status.
 //
-// Only the agent's host worker may call its methods, except for Problems and the fence that
-// WrapFence returns.
+// Only the agent's goroutine that changes the host (the host worker) is allowed to call its
+// methods, except for Problems and the fence that WrapFence returns.
 type OtherClusters struct {
 	kernel    *kernel.Kernel
 	tag       string
 	log       *slog.Logger
 	checkedAt election.Instant // when the other clusters were last checked
-	// The addresses that the fences of other running daemons blocked at the last check.
+	// The addresses that other clusters' running daemons were blocking on this host at the last
+	// check.
 	blocked []netip.Addr
-	// By VIP, the socket whose name tells other daemons that this cluster configures it too.
+	// One socket per VIP. Its name tells other clusters' daemons on this host that this cluster
+	// configures the VIP.
 	markerSockets map[netip.Addr]net.PacketConn
 	problems      atomic.Pointer[[]string]
-	// Addresses that had an entry in another running daemon's fence, but none in this daemon's, at
-	// the last check.
+	// Addresses that, at the last check, were in the BPF packet filter of another running daemon
+	// but not in this daemon's.
 	busy atomic.Pointer[map[netip.Addr]bool]
 }
 
@@ -89,15 +92,16 @@ func (o *OtherClusters) heldAddrs() map[netip.Addr]bool {
 	return held
 }
 
-// belongsToOtherDaemon reports whether an address with an entry in another daemon's fence still
-// belongs to that daemon: the daemon is running, or the entry's deadline has not passed.
+// belongsToOtherDaemon reports whether an address listed in another daemon's BPF packet filter
+// still belongs to that daemon: the daemon is running, or its lease deadline for the address has
+// not passed.
 //
 //quorate:rule others-keep-theirs
 func belongsToOtherDaemon(alive bool, until, now clock.Boottime) bool { return alive || now < until }
 
-// WrapFence returns a fence that refuses to write an entry for an address that another cluster's
-// daemon has on this host. Such an entry would stop that daemon from serving the address. The agent
-// does not install an address whose entry could not be written.
+// WrapFence wraps the packet filter f so that it refuses to store a lease deadline for an address
+// that another cluster's daemon has on this host. Such a deadline would stop that daemon from
+// serving the address. The agent does not install an address whose deadline could not be stored.
 func (o *OtherClusters) WrapFence(f agent.Fence) agent.Fence { return conflictCheckingFence{f, o} }
 
 type conflictCheckingFence struct {
@@ -105,7 +109,8 @@ type conflictCheckingFence struct {
 	others *OtherClusters
 }
 
-// Set writes the deadlines. If another daemon has any of the addresses, it fails and writes none.
+// Set writes the lease deadline of the addresses to the packet filter. If another cluster's daemon
+// on this host has any of them, it fails and writes nothing.
 func (s conflictCheckingFence) Set(addrs []netip.Addr, until election.Instant) error {
 	if a, ok := s.others.findConflict(addrs); ok {
 		return fmt.Errorf("the daemon of another cluster on this host has %s: take it out of the document of one of the two", a)
@@ -113,9 +118,9 @@ func (s conflictCheckingFence) Set(addrs []netip.Addr, until election.Instant) e
 	return s.Fence.Set(addrs, until)
 }
 
-// findConflict returns one of addrs that another daemon has, if there is one. It verifies a match
-// from the last check against the current state, because the other daemon may have released the
-// address since.
+// findConflict returns one of addrs that another quorate daemon on this host holds, if there is
+// one. It searches the cached result of the last check and then verifies a match, because the other
+// daemon may have released the address since.
 func (o *OtherClusters) findConflict(addrs []netip.Addr) (taken netip.Addr, ok bool) {
 	busy := o.busy.Load()
 	if busy == nil || len(*busy) == 0 {
@@ -128,8 +133,9 @@ func (o *OtherClusters) findConflict(addrs []netip.Addr) (taken netip.Addr, ok b
 	return addrs[i], true
 }
 
-// discover returns the fences of other clusters and what is known about their daemons. It finds
-// none if this process may not use BPF.
+// discover returns the fences (the BPF packet filters that enforce leases) of other clusters on
+// this host, and what is known about their daemons. It finds none if this process lacks permission
+// to use BPF.
 func (o *OtherClusters) discover() (others []fence.Other, n liveDaemons, err error) {
 	err = o.kernel.In(func() error {
 		if others, err = fence.Others(o.tag); errors.Is(err, fence.ErrUnavailable) {
@@ -144,8 +150,9 @@ func (o *OtherClusters) discover() (others []fence.Other, n liveDaemons, err err
 	return others, n, err
 }
 
-// refresh checks the other clusters if a check is due, and returns the addresses that their fences
-// block, except for those in vips. The own argument is this cluster's fence, or nil if it has none.
+// refresh checks the other clusters on this host if a check is due, and returns the addresses that
+// their BPF packet filters block, except for those in vips. The own argument is this cluster's
+// filter, or nil if it has none.
 func (o *OtherClusters) refresh(vips []netip.Addr, own *fence.Fence) []netip.Addr {
 	if o == nil {
 		return nil
@@ -159,8 +166,9 @@ func (o *OtherClusters) refresh(vips []netip.Addr, own *fence.Fence) []netip.Add
 	return slicesx.Difference(o.blocked, vips)
 }
 
-// resolveOverlaps removes this cluster's VIPs from the fences of dead daemons, and reports the VIPs
-// that running daemons have configured too.
+// resolveOverlaps handles VIPs of this cluster that other quorate daemons on this host also know.
+// It removes them from the BPF packet filters that dead daemons left behind, and reports those that
+// running daemons have configured too.
 func (o *OtherClusters) resolveOverlaps(vips []netip.Addr, own *fence.Fence) error {
 	others, daemons, err := o.discover()
 	if err != nil {
@@ -220,9 +228,10 @@ func DuplicateVIPMessage(a netip.Addr) string {
 	return text
 }
 
-// reclaimFromDeadDaemon removes this cluster's VIPs from the fence of a dead daemon, once that
-// daemon's lease has expired and this cluster's own fence blocks them. If that leaves the other
-// fence empty, it is detached.
+// reclaimFromDeadDaemon removes this cluster's VIPs from the fence (BPF packet filter) that another
+// cluster's dead daemon has left on this host. A VIP is removed only once that daemon's lease has
+// expired and this cluster's own fence blocks it. If that leaves the other fence empty, its
+// programs are detached.
 func (o *OtherClusters) reclaimFromDeadDaemon(other fence.Other, vips []netip.Addr, own *fence.Fence) error {
 	guarded := vips // without a BPF fence, address lifetimes enforce the leases of all VIPs
 	if own != nil {
@@ -251,9 +260,9 @@ func (o *OtherClusters) reclaimFromDeadDaemon(other fence.Other, vips []netip.Ad
 	})
 }
 
-// removeFromFence makes the fence with the given tag forget the matching addresses: it removes
-// their lease entries and stops blocking them. If no address remains, it detaches the fence's BPF
-// programs.
+// removeFromFence makes the BPF packet filter with the given cluster tag forget the matching
+// addresses: it removes their lease entries and stops blocking them. If no address remains, it
+// detaches the filter's programs.
 func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 	f, err := fence.Open(fence.Options{Tag: tag})
 	if err != nil {
@@ -273,8 +282,9 @@ func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 	if len(guarded) == 0 && len(toDelete) == len(entries) {
 		return f.Detach()
 	}
-	// Delete moves the addresses to the fence's list of blocked addresses. Guard then replaces that
-	// list with one that omits them.
+	// Unblocking takes two steps. Delete removes the addresses' lease deadlines, which puts them on
+	// the packet filter's list of blocked addresses. Guard then replaces that list with one that
+	// omits them.
 	if err := f.Delete(toDelete); err != nil {
 		return err
 	}
@@ -288,8 +298,10 @@ func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 // Daemons publish their state to each other through the names of Unix sockets in the abstract
 // namespace. That needs no files, and the kernel removes the sockets when a daemon dies.
 const (
-	fenceLockPrefix = "@quorate-fence-" // followed by the cluster's FenceTag; see LockFence
-	// Followed by the cluster's FenceTag, a hyphen and a VIP; see publishMarkers.
+	// Socket name prefix, followed by the cluster tag; see LockFence.
+	fenceLockPrefix = "@quorate-fence-"
+	// Prefix of the names with which a daemon tells other clusters' daemons on this host about its
+	// VIPs. It is followed by the cluster's FenceTag, a hyphen and a VIP; see publishMarkers.
 	vipMarkerPrefix = "@quorate-names-"
 )
 

@@ -44,15 +44,16 @@ type ConnRelay struct {
 	mu            sync.Mutex // guards the fields below
 	peerNamespace *netns.Handle
 	link          netlink.Link // nil until the veth interface is created
-	// Maps each VIP that was moved to the veth interface to its original interface.
+	// Maps each VIP that was moved to the veth interface, to keep its connections alive after a
+	// handover, to its original interface.
 	parked       map[netip.Addr]string
 	rules        map[relayRuleKey]bool // the installed routing rules
 	pendingReset []netip.Addr          // VIPs whose connections await a reset
 
 	countMu sync.Mutex // guards the fields below; also held while connections are reset
 	counts  map[netip.Addr]int
-	// For each VIP, a client whose connection cannot be relayed because this host does not reach it
-	// through the VIP's original interface.
+	// For each VIP, a client whose connection cannot be relayed through the VIP's new owner,
+	// because this host does not reach that client through the VIP's original interface.
 	unroutablePeers map[netip.Addr]netip.Addr
 	nextCountAt     time.Time // when the cached counts expire
 }
@@ -84,8 +85,9 @@ func groupByLink(addrs []vipctl.Address) map[string][]netip.Addr {
 	return out
 }
 
-// Reclaim is called when the addresses have been installed on their regular interfaces. It removes
-// from the relay's veth interface any that were kept there for old connections.
+// Reclaim is called when the addresses have been installed on their regular interfaces. If any of
+// them had been moved to a veth interface to keep old connections alive, Reclaim removes them from
+// there.
 func (r *ConnRelay) Reclaim(addrs []vipctl.Address) error { return r.unpark(r.filterParked(addrs)) }
 
 // RetainConns moves addresses that are about to be removed from their interfaces to the relay's
@@ -99,8 +101,8 @@ func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) e
 		}
 	}
 	if err == nil {
-		// Extend the deadline so that the connections that remain after duration can still be
-		// reset.
+		// Let the packet filter forward this host's connections a little longer than duration, so
+		// that those still open at the end can be reset.
 		until := clock.Read().Boot + clock.Boottime(duration+fence.Greeted)
 		err = forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error { return r.fence.KeepBehind(link, addrs, until) })
 	}
@@ -110,7 +112,8 @@ func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) e
 	return err
 }
 
-// Prepare creates the veth interface if it does not exist yet.
+// Prepare creates the veth interface that holds VIPs whose connections stay on this host after a
+// handover, unless it already exists.
 func (r *ConnRelay) Prepare() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -138,16 +141,17 @@ func singleHostNet(a netip.Addr) *net.IPNet {
 	return &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(a.BitLen(), a.BitLen())}
 }
 
-// park moves a VIP to the veth interface. Packets that arrive on the VIP's original interface are
-// looked up in the relay's routing table, which takes precedence over all tables except the
-// kernel's local table.
+// park moves a VIP to the veth interface that keeps its connections alive after a handover. Packets
+// that arrive on the VIP's original interface are then looked up in a dedicated routing table,
+// which takes precedence over all tables except the kernel's local table.
 func (r *ConnRelay) park(vip vipctl.Address) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a, rt := vip.Prefix.Addr(), r.k.Netlink()
 	r.parked[a] = vip.Link
 	if key := (relayRuleKey{vip.Link, nl.GetIPFamily(a.AsSlice())}); !r.rules[key] {
-		// An explicit priority would change the default priority of later rules.
+		// Let the kernel choose the rule's priority. An explicit one would change the default
+		// priority of rules that are added later.
 		rule := netlink.NewRule()
 		rule.Family, rule.IifName, rule.Table = key.family, key.link, r.table
 		if err := rt.RuleAdd(rule); err != nil && !errors.Is(err, unix.EEXIST) {
@@ -179,8 +183,9 @@ func (r *ConnRelay) filterParked(vips []vipctl.Address) (addrs []netip.Addr) {
 	return addrs
 }
 
-// unpark removes the addresses from the veth interface and ends their relay in the fence. It
-// deletes the routing rules when no parked address remains.
+// unpark removes the addresses from the veth interface that kept their connections alive after a
+// handover, and stops the BPF packet filter from sending their packets through the new owner. It
+// deletes the routing rules once the interface has no VIPs left.
 func (r *ConnRelay) unpark(addrs []netip.Addr) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -216,12 +221,12 @@ func ignoreNotFound(err error) error {
 // PollRelay sends a keepalive that tells the new owner that this host still has connections for the
 // addresses, and returns the number of those connections.
 func (r *ConnRelay) PollRelay(addrs []vipctl.Address) (remaining int, err error) {
-	// Announce the VIPs. The fence's BPF program turns each announcement into a keepalive for the
-	// new owner.
+	// Send the usual address announcements for the VIPs. On this host, the previous owner, the BPF
+	// packet filter turns each one into a keepalive for the new owner.
 	err = forEachLink(groupByLink(addrs), lan.Of(r.k).FirstWord)
 	remaining, countErr := r.countConnections(r.filterParked(addrs))
-	// ENOBUFS is expected: the fence's BPF program drops the keepalive until it has seen the new
-	// owner.
+	// ENOBUFS is expected: the BPF packet filter drops the keepalive until it has seen the VIP's
+	// new owner.
 	if errors.Is(err, unix.ENOBUFS) {
 		err = nil
 	}
@@ -244,7 +249,7 @@ func (r *ConnRelay) countConnections(addrs []netip.Addr) (total int, err error) 
 		err = r.refreshCounts()
 		r.nextCountAt = time.Now().Add(max(time.Second/2, 20*time.Since(began)))
 		if err != nil {
-			r.counts = nil // unknown until the next count, so assume that some remain
+			r.counts = nil // counting failed, so assume that some connections remain
 			return 1, err
 		}
 	}
@@ -309,14 +314,14 @@ func (r *ConnRelay) StopRelay(vips []vipctl.Address) error {
 	r.mu.Unlock()
 	if egress, err := r.fence.Outlets(); err == nil && len(batch) > 0 {
 		_, _ = traffic.EndConnections(r.k, batch, egress)
-		_ = r.unpark(batch) // each caller retries below and receives its own error
+		_ = r.unpark(batch) // ignore the error: each caller retries below for its own addresses
 		_ = traffic.Follow(r.k, batch, egress)
 	}
 	return r.unpark(addrs)
 }
 
-// Close removes the veth interface and the routing rules. The fence must not be removed until Close
-// has succeeded.
+// Close removes the relay's veth interface and routing rules. The BPF packet filter that enforces
+// leases must not be removed until Close has succeeded.
 func (r *ConnRelay) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -344,7 +349,7 @@ func relayLinkName(tag string) string { return "qk" + tag }
 
 // removeStaleRelayLink removes the veth interface on which a dead process kept VIPs for old
 // connections. The kernel removes it too, but that can take a while. Until then the host still has
-// those VIPs, and only the fence blocks their traffic.
+// those VIPs, and only the BPF packet filter blocks their traffic.
 func removeStaleRelayLink(k *kernel.Kernel, tag string) error {
 	link, err := k.Link(relayLinkName(tag))
 	if err == nil {

@@ -109,7 +109,8 @@ func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(un
 // and whether the host exposes them to neighbours through ARP.
 func InspectLoopback(k *kernel.Kernel, v *kernel.View) (lo core.Loopback, err error) {
 	lo.Addrs = v.OnLoopback()
-	if len(lo.Addrs) > 0 { // most hosts have no such addresses, so the check is usually skipped
+	// Most hosts have no extra loopback addresses, so the ARP check is usually skipped.
+	if len(lo.Addrs) > 0 {
 		lo.RepliesToARP, lo.UsedAsARPSender, err = k.LoopbackOnLAN()
 	}
 	return lo, err
@@ -233,8 +234,8 @@ func (h Host) AnnounceUnicast(link string, addrs []netip.Addr) (next func() (mor
 // that it cannot write, fenceAdapter continues with the others.
 type fenceAdapter struct{ fence *fence.Fence }
 
-// Set converts the deadline to the fence's clock and writes it for as many of the addresses as
-// possible.
+// Set converts the lease deadline to the clock that the BPF packet filter uses, and writes it to
+// the filter for as many of the addresses as possible.
 func (f fenceAdapter) Set(addrs []netip.Addr, until election.Instant) error {
 	return applyWithFallback(addrs, func(a []netip.Addr) error { return f.fence.SetUntil(a, clock.Read().FenceDeadline(until)) })
 }

@@ -27,9 +27,11 @@ type sharedFence struct {
 	agent.Fence
 	doc   func() fsm.Document
 	index GroupIndex
-	// The shared entries that each VIP uses.
+	// For each VIP, the packet filter entries that it can share with other VIPs: those of a
+	// link-local address or a virtual MAC address.
 	entriesByAddr map[netip.Addr][]netip.Addr
-	// For each shared entry, the deadline of each VIP that uses it.
+	// For each packet filter entry that several VIPs share, the lease deadline of each of those
+	// VIPs.
 	deadlinesByEntry map[netip.Addr]map[netip.Addr]election.Instant
 }
 
@@ -37,14 +39,16 @@ func newSharedFence(f agent.Fence, doc func() fsm.Document) *sharedFence {
 	return &sharedFence{Fence: f, doc: doc, entriesByAddr: map[netip.Addr][]netip.Addr{}, deadlinesByEntry: map[netip.Addr]map[netip.Addr]election.Instant{}}
 }
 
-// Set writes the deadline for the addresses and updates their shared entries.
+// Set writes the lease deadline for the addresses, and updates the entries that they share with
+// other VIPs (link-local and virtual MAC addresses).
 func (f *sharedFence) Set(addrs []netip.Addr, until election.Instant) error {
 	groups := f.index.ByAddress(f.doc())
 	return errors.Join(f.Fence.Set(withoutLinkLocal(addrs), until), f.updateShared(addrs, groups, func(addr, entry netip.Addr) { f.deadlinesByEntry[entry][addr] = until }))
 }
 
-// updateShared calls change for each address and each of its shared entries. It then rewrites those
-// entries, and deletes the ones that are no longer used.
+// updateShared updates the packet filter entries that addrs share with other VIPs. It calls change
+// for each address and each shared entry that it uses. It then rewrites those entries, and deletes
+// the ones that are no longer used.
 func (f *sharedFence) updateShared(addrs []netip.Addr, groups map[netip.Addr]*fsm.Group, change func(addr, entry netip.Addr)) error {
 	var shared []netip.Addr
 	for _, addr := range addrs {
@@ -68,8 +72,8 @@ func (f *sharedFence) updateShared(addrs []netip.Addr, groups map[netip.Addr]*fs
 	return errors.Join(errs...)
 }
 
-// withoutLinkLocal returns the addresses that are not link-local and therefore have a fence entry
-// of their own.
+// withoutLinkLocal returns the addresses that are not link-local. Only those have an entry of their
+// own in the BPF packet filter.
 func withoutLinkLocal(addrs []netip.Addr) []netip.Addr {
 	if !slices.ContainsFunc(addrs, fsm.OneLink) {
 		return addrs
@@ -77,8 +81,9 @@ func withoutLinkLocal(addrs []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(addrs), fsm.OneLink)
 }
 
-// sharedEntries returns the shared entries that addr uses. It derives them from groups on first use
-// and caches them.
+// sharedEntries returns the packet filter entries that addr can share with other VIPs: those for a
+// link-local address and for a virtual MAC address. It derives them from groups on first use and
+// caches them.
 func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.Group) (entries []netip.Addr) {
 	if entries, known := f.entriesByAddr[addr]; known {
 		return entries
@@ -90,7 +95,9 @@ func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.
 		entries = append(entries, fence.OfMAC(virtualMAC(g, addr).MAC()))
 	}
 	if len(entries) == 0 {
-		return nil // not cached, as a later configuration may give addr shared entries
+		// Not cached: a later configuration might make addr share a packet filter entry with other
+		// VIPs.
+		return nil
 	}
 	f.entriesByAddr[addr] = entries
 	for _, entry := range entries {

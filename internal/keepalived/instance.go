@@ -15,7 +15,7 @@ import (
 
 // An instance is a vrrp_instance block of one node, with keepalived's defaults applied.
 type instance struct {
-	fsm.VRRP // an ID or a peer's TTL limit of 0 means that the file does not set it
+	fsm.VRRP // the VRRP ID and each peer's TTL limits are 0 if the file does not set them
 	*node
 	name      string
 	stmt      *statement
@@ -34,7 +34,7 @@ type instance struct {
 
 	// indexTracks computes tracked and weighted from the tracks field.
 	tracked  map[trackerKey]bool
-	weighted bool // at least one entry has a nonzero weight
+	weighted bool // at least one of the instance's tracking entries has a nonzero weight
 
 	group *group // group created from the instance, if any
 }

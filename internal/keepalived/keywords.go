@@ -12,8 +12,9 @@ import (
 )
 
 // filterStatements checks the statements of a block against the grammar and returns those that need
-// translating. It reports unknown and malformed statements, and those whose outcome the grammar
-// already defines. The scope describes the block in messages.
+// translating. The others go into the import report: unknown and malformed statements, and those
+// for which the grammar already says how they are handled. The scope describes the block in
+// messages.
 func (n *node) filterStatements(known grammar.Keywords, scope string, all []*statement) []*statement {
 	var out []*statement
 	for _, s := range all {

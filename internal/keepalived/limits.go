@@ -15,7 +15,8 @@ const (
 	// many times. For example, each tracking entry of a sync group is copied to each member, so the
 	// total grows with the product of the two counts.
 	maxCopiedBytes = 8 << 20
-	// entrySize is added to the length of each copied entry, so that short ones count too.
+	// entrySize is the overhead in bytes that each copied tracking entry counts toward
+	// maxCopiedBytes in addition to its length, so that short entries count too.
 	entrySize = 32
 	// maxValues limits the number of keys and values in the output, because the YAML encoder needs
 	// about 1 kB for each. No configuration file within the size limit has that many.

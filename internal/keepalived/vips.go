@@ -107,8 +107,8 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 			if reason := joinHint(values.CheckInterface(arg)); reason != "" {
 				return reason
 			}
-			// Leave the instance's own interface unnamed, because its name may differ between
-			// nodes.
+			// Record the VIP's interface only if it differs from the vrrp_instance's own, whose
+			// name may vary between nodes.
 			if arg != in.iface && !in.isVMACInterface(arg) {
 				v.spec.Interface = arg
 			}

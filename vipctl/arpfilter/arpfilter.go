@@ -26,8 +26,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Filter manages the nftables table of one fence. Its methods operate in the calling thread's
-// network namespace. It is not safe for concurrent use.
+// A Filter manages the nftables table that filters ARP for one cluster's VIPs. Its methods operate
+// in the calling thread's network namespace. It is not safe for concurrent use.
 type Filter struct {
 	table     *nftables.Table
 	addresses *nftables.Set

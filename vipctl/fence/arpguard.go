@@ -14,22 +14,24 @@ import (
 // interfaces without the fence's BPF programs: those that have just been created, and those created
 // after this process has died.
 type arpGuard struct {
-	// blocklist holds the VIPs from the last Guard call, which may have been made by a previous run
-	// of the daemon. It is atomic because Guard must not block on Fence.mu.
+	// blocklist holds the VIPs that this host must not use without a lease. They come from the last
+	// call to Fence.Guard, possibly by a previous run of the daemon. It is atomic because Guard
+	// must not block on Fence.mu.
 	blocklist atomic.Pointer[[]netip.Addr]
 
 	// Fence.mu guards the fields below.
 	filter  *arpfilter.Filter
 	applied *[]netip.Addr // the list of VIPs last written to the filter
-	covered map[int]bool  // indexes of the interfaces that have the fence
-	dirty   bool          // the filter must be written again
-	err     error         // error of the last write, or nil
+	// Indexes of the interfaces to which the fence's BPF programs are attached.
+	covered map[int]bool
+	dirty   bool  // the filter must be written again
+	err     error // error of the last write, or nil
 }
 
-// GuardNewDevices makes the kernel drop ARP for the VIPs passed to Guard on every interface that
-// lacks the fence's BPF programs, even after this process has died. Cover and Keep do this too
-// after attaching the programs to an interface. Call GuardNewDevices soon after Guard, from a
-// goroutine that is allowed to block on the kernel.
+// GuardNewDevices makes the kernel drop ARP for the VIPs on every interface that lacks the fence's
+// BPF programs, even after this process has died. The VIPs are those last passed to the Guard
+// method. The Cover and Keep methods do the same after attaching the programs to an interface. Call
+// GuardNewDevices soon after Guard, from a goroutine that is allowed to block on the kernel.
 //
 // If it returns an error, an interface might reply to ARP for the VIPs until the programs are
 // attached to it.
@@ -68,7 +70,7 @@ func (g *arpGuard) verify() error {
 	return g.apply()
 }
 
-// setCovered records whether the fence is attached to an interface.
+// setCovered records whether the fence's BPF programs are attached to an interface.
 func (g *arpGuard) setCovered(device int, isCovered bool) {
 	if g.covered[device] == isCovered {
 		return
@@ -81,8 +83,8 @@ func (g *arpGuard) setCovered(device int, isCovered bool) {
 	}
 }
 
-// markUncovered records that an interface is gone or down. Its index may be reused by another
-// interface.
+// markUncovered stops counting an interface that is gone or down as protected by the BPF programs,
+// because a new interface might reuse its index.
 func (f *Fence) markUncovered(device int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -13,10 +13,10 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// Guard sets the blocklist: the VIPs from which nothing on this host may send unless SetUntil has
-// given them a future deadline. This applies to sockets, NAT connections and manually configured
-// addresses, but only to frames that leave through one of the Outlets. The list replaces the
-// previous one, even if a previous run wrote that.
+// Guard sets the list of VIPs that nothing on this host is allowed to send from, unless SetUntil
+// has given them a future deadline. This applies to sockets, NAT connections and manually
+// configured addresses, but only to frames that leave through one of the egress interfaces (see
+// Outlets). The list replaces the previous one, even if a previous run wrote that.
 //
 // If an address cannot be added, the error names it. Earlier addresses were added, and none was
 // removed. Guard must be called from the goroutine that owns the deadlines; see Fence.
@@ -65,11 +65,11 @@ const (
 )
 
 // Serve marks this host as a real server (a load balancer backend that replies from the VIP) for
-// those of addrs that are on the blocklist (see Guard). It clears the mark on all other addresses.
-// A real server is allowed to send IP packets from the VIP, but no frames that could make a
-// neighbor mistake it for the owner. Addresses that Guard or Delete add to the blocklist later
-// start without the mark. Serve must be called from the goroutine that owns the deadlines; see
-// Fence.
+// those of addrs that it is otherwise blocked from sending from (see Guard). It clears the mark on
+// all other addresses. A real server is allowed to send IP packets from the VIP, but no frames that
+// could make a neighbor mistake it for the owner. Addresses that Guard or Delete block later start
+// without the mark. Serve must be called from the one goroutine that writes the lease deadlines;
+// see Fence.
 func (f *Fence) Serve(addrs []netip.Addr) error {
 	have, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
@@ -101,7 +101,8 @@ func (f *Fence) addToBlocklist(keys []addrKey) error {
 	return nil
 }
 
-// Guarded returns the blocklist (see Guard), sorted. It may have been written by a previous run.
+// Guarded returns the sorted list of VIPs that this host must not send from without a lease (see
+// Guard). A previous run of the daemon may have written the list.
 func (f *Fence) Guarded() ([]netip.Addr, error) {
 	guarded, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
@@ -124,7 +125,8 @@ type Outlet struct {
 	Private bool
 }
 
-// An outletValue mirrors struct outlet in fence.bpf.c.
+// An outletValue holds the settings of one egress interface. It mirrors struct outlet in
+// fence.bpf.c.
 type outletValue struct {
 	MAC     [6]byte
 	Proxies uint8 // proxyFlag and pvlanFlag
@@ -136,10 +138,10 @@ const (
 	pvlanFlag
 )
 
-// addVirtualMACOutlet registers an interface as an Outlet (an interface toward the LAN) if it has a
-// virtual router MAC address. This must happen before the interface can send anything: the fence
-// would mistake packets routed through an unregistered interface for bridged frames, and SetOutlets
-// runs only seconds later.
+// addVirtualMACOutlet tells the BPF packet filter that an interface leads to the LAN, if the
+// interface has a virtual router MAC address. This must happen before the interface can send
+// anything, or the filter would mistake packets routed through it for bridged frames. SetOutlets
+// does the same, but only seconds later.
 func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 	if !OfMAC(mac).IsValid() {
 		return nil
@@ -150,8 +152,8 @@ func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 	return nil
 }
 
-// SetOutlets sets the interfaces that lead to the LAN. Only on these does the fence block frames
-// from the VIPs passed to Guard.
+// SetOutlets sets the interfaces that lead to the LAN. The VIPs passed to Guard, which this host
+// must not send from without a lease, are blocked only on these interfaces.
 func (f *Fence) SetOutlets(list []Outlet) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -174,9 +176,9 @@ func (f *Fence) SetOutlets(list []Outlet) error {
 	return syncMap(f.maps[outletsMap], have, wanted)
 }
 
-// Outlets returns a function that reports whether an interface index was in the last SetOutlets
-// call, possibly of a previous run. If there are no outlets, the function returns true for every
-// interface.
+// Outlets returns a function that reports whether an interface leads to other hosts, according to
+// the last SetOutlets call, possibly by a previous run of the daemon. If no interfaces were set,
+// the function returns true for every interface.
 func (f *Fence) Outlets() (func(device int) bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

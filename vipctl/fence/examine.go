@@ -7,8 +7,8 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Examine returns how the fence would be attached in the calling thread's network namespace,
-// without changing anything. The error names each interface to which the fence could not be
+// Examine returns how the fence's BPF programs would be attached in the calling thread's network
+// namespace, without changing anything. The error names each interface to which they could not be
 // attached. The Kind is zero if this process is not permitted to query the kernel.
 func Examine() (Kind, error) { return examine(0) }
 
@@ -24,7 +24,7 @@ func examine(want Kind) (Kind, error) {
 }
 
 // checkIngressQdiscs returns an error naming each interface whose ingress qdisc prevents attaching
-// the fence.
+// the fence's BPF programs.
 func (f *Fence) checkIngressQdiscs() error {
 	if f.Kind() != Clsact {
 		return nil

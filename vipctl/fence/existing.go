@@ -14,16 +14,16 @@ import (
 // stale state of a dead daemon has not been cleaned up.
 const Leftover = 15 * time.Second
 
-// An existingFence is the kernel state found for one tag, whether it belongs to a running daemon or
-// was left by a previous run.
+// An existingFence describes the BPF programs and maps found in the kernel for one cluster tag,
+// whether they belong to a running daemon or were left by a previous run.
 type existingFence struct {
 	devices []device // interfaces that have its programs attached
 	maps    [numMapKinds][]*ebpf.Map
 	seen    map[ebpf.MapID]bool
 }
 
-// findExisting finds the programs with this fence's tag on the given interfaces, and opens their
-// maps. The caller must close the result.
+// findExisting finds this cluster's BPF programs that are already attached to the given interfaces,
+// and opens their maps. The caller must close the result.
 func (f *Fence) findExisting(devices []device) (*existingFence, error) {
 	existing := &existingFence{seen: map[ebpf.MapID]bool{}}
 	for _, d := range devices {

@@ -16,16 +16,19 @@
 
 // This host's role in relaying the connections of one VIP.
 struct part {
-	u64 until;  // after this time, the owner stops relaying and the previous owner stops sending
+	// When relaying of the previous owner's connections ends, on both the old and the new owner.
+	u64 until;
 	u32 dev;    // index of the VIP's interface
 	u8 mac[6];  // the other host's MAC address; zero until learned
 	u16 behind; // nonzero if this host is the previous owner
-	// The owner ignores entries in the map "flows" older than this time, in MOMENT units.
+	// The VIP's owner ignores connections in the map "flows" whose timestamp is before this time.
+	// The unit is about a quarter of a second; see MOMENT.
 	u32 since;
 };
 
-// Maps a VIP to its struct part. User space creates the entries. The program fills in the other
-// host's MAC address and, on the owner, extends the expiry on each keepalive.
+// Maps a VIP to this host's role in relaying connections between the VIP's new and previous owners.
+// User space creates the entries. The BPF program fills in the other host's MAC address and, on the
+// new owner, extends the expiry on each keepalive from the previous one.
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 4096);
@@ -40,11 +43,12 @@ struct flow {
 	u16 port, service;
 };
 
-#define OURS 1   // the connection was opened to this host
+#define OURS 1   // the connection belongs to this host, the VIP's current owner
 #define THEIRS 2 // the connection belongs to the previous owner
 
 // MOMENT converts CLOCK_BOOTTIME, which keeps running during suspend, to units of about a quarter
-// of a second. NOTE packs a MOMENT with OURS or THEIRS.
+// of a second. NOTE packs such a time into 32 bits together with the host that a connection belongs
+// to (OURS or THEIRS).
 #define MOMENT(now) ((u32)((now) >> 28 & 0x3fffffff))
 #define NOTE(whose, now) (MOMENT(now) << 2 | (whose))
 
@@ -154,8 +158,9 @@ INLINE int connection(struct __sk_buff *skb, u16 proto, u32 off, int from_vip, s
 
 INLINE int same(const u16 *a, const u16 *b) { return a[0] == b[0] && a[1] == b[1] && a[2] == b[2]; }
 
-// whose returns OURS or THEIRS for a connection, or 0 if that is unknown. Records from before the
-// current relay began are ignored, because clients reuse their ports.
+// whose returns OURS if a connection was opened to this host, THEIRS if it belongs to the VIP's
+// previous owner, or 0 if that is unknown. It ignores records from before the current period of
+// relaying for that owner began, because clients reuse their ports.
 INLINE u32 whose(const struct part *p, const struct flow *f)
 {
 	u32 *note = map_lookup(&flows, f);
@@ -189,8 +194,9 @@ INLINE int parcel(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 of
 	return off == 14 && flags != UNREAD && (flags == NO_TCP || !(flags & TCP_SYN)) && wrap(skb, a);
 }
 
-// unpack runs on the owner. It turns an ETH_PARCEL frame from the previous owner back into an IP
-// packet and reinjects it on ingress, from where relay() sends it on.
+// unpack runs on a VIP's current owner. It turns a frame that the previous owner has encapsulated
+// (EtherType ETH_PARCEL) back into an IP packet, and reinjects it on ingress, where relay()
+// forwards it.
 INLINE int unpack(struct __sk_buff *skb, u32 off)
 {
 	u64 *deadline, now = ktime_get_boot_ns();
@@ -235,13 +241,13 @@ INLINE int unpack(struct __sk_buff *skb, u32 off)
 	return redirect(skb->ifindex, BPF_F_INGRESS);
 }
 
-// RELAYED is the skb->hash value with which relay() marks the packets that it sends on for the
-// previous owner. It differs from stamp(), the mark of forwarded traffic, which passes even without
-// a lease. With that mark, a packet that waits for neighbor resolution could still leave after
-// another host has taken over the VIP.
+// RELAYED is the skb->hash value with which relay() marks the packets that it sends out on behalf
+// of a VIP's previous owner. It must differ from stamp(), which marks ordinary forwarded traffic
+// and lets it pass even without a lease. Otherwise a packet that waits for neighbor resolution
+// could still leave after another host has taken over the VIP.
 //
-// relay() recognizes a packet from unpack() because it has this host's MAC address as both source
-// and destination.
+// The previous owner's packets reach relay() from unpack(), and are recognized by having this
+// host's MAC address as both source and destination.
 #define RELAYED(a) (stamp(a) ^ 1)
 
 INLINE int relay(struct __sk_buff *skb, const struct addr *a)
@@ -309,7 +315,8 @@ INLINE int pass_on(struct __sk_buff *skb, u16 proto, u32 off)
 			map_update(&flows, &f, &ours, 0);
 		return 0;
 	}
-	// Look up the flow first, because almost no packet belongs to a relayed connection.
+	// Look up the flow first, because almost no packet belongs to a connection that remains on a
+	// VIP's previous owner.
 	note = map_lookup(&flows, &f);
 	if (!note || (*note & 3) == OURS)
 		return 0;
@@ -317,7 +324,7 @@ INLINE int pass_on(struct __sk_buff *skb, u16 proto, u32 off)
 	if (!p || p->behind || (*note >> 2) < p->since || ktime_get_boot_ns() >= p->until || load_bytes(skb, 0, mac, 12))
 		return 0;
 	if (same(mac + 3, (u16 *)p->mac))
-		return 0; // the previous owner routed the packet back
+		return 0; // the VIP's previous owner routed the packet back, so do not send it there again
 	if (!heard_of(p) || store_bytes(skb, 6, mac, 6, 0) || store_bytes(skb, 0, p->mac, 6, 0))
 		return DROP;
 	return redirect(skb->ifindex, 0);

@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// News describes a change in which interfaces have the fence. Keep reports it.
+// News describes a change in the set of interfaces to which the fence's BPF programs are attached.
+// The Keep method reports such changes.
 type News struct {
 	// Attached lists the interfaces to which the fence's BPF programs were just attached. Again
 	// lists those among them that needed reattaching, because the programs had been detached or
@@ -59,7 +60,7 @@ type monitor struct {
 type deviceStatus struct {
 	device
 	state attachState
-	err   error // why the fence is not attached, or nil
+	err   error // why the BPF programs are not attached to the interface, or nil
 }
 
 func (mon *monitor) resync() error {
@@ -129,8 +130,9 @@ func (mon *monitor) handleLinkChange(d device) {
 		mon.devices[d.index] = s
 		return
 	}
-	// With clsact, skip a new container or VM interface that is still down. It is about to come up
-	// and may become a bridge port, which needs no fence; see isExempt.
+	// If the BPF programs are attached through the clsact qdisc, skip a new container or VM
+	// interface that is still down. It is about to come up and might become a bridge port, which
+	// does not need the programs; see isExempt.
 	if !known && d.guest && !d.up && mon.f.Kind() == Clsact {
 		return
 	}
@@ -144,12 +146,13 @@ func (mon *monitor) reconcileAndNotify(d device) {
 	mon.notifyIfChanged(n, changed)
 }
 
-// reconcile attaches the fence to one interface if needed, adds the result to n, and reports
-// whether there is a change to report.
+// reconcile attaches the fence's BPF programs to one interface if needed, adds the result to n, and
+// reports whether anything changed.
 func (mon *monitor) reconcile(d device, n *News) (changed bool) {
 	prev, known := mon.devices[d.index]
 	s, attached, err := mon.f.attachUnlessInactive(d)
-	if s == stateInactive { // the kernel sends a notification when it comes up
+	// Forget an interface that is down; the kernel sends a notification when it comes up.
+	if s == stateInactive {
 		return mon.forget(d.index)
 	}
 	mon.devices[d.index] = deviceStatus{d, s, err}

@@ -38,9 +38,9 @@ func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	for p, hostOnly := range places {
 		key := placeKey{uint32(p.Index), uint32(p.VLAN)}
 		times, exists := have[key]
-		// Reset the start time only if the entry is new or hostOnly has changed. Other entries stay
-		// unchanged, because the BPF program stores the arrival time of the last hello frame in
-		// them.
+		// Restart the wait for other nodes' hello broadcasts only if the entry is new or hostOnly
+		// (the link leads to no other host) has changed. Leave other entries as they are, because
+		// the BPF program stores the arrival time of the last hello in them.
 		if !exists || hostOnly != (times.Since == 0) {
 			times.Since = 0
 			if !hostOnly {
@@ -52,9 +52,10 @@ func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	return syncMap(f.maps[otherLinksMap], have, wanted)
 }
 
-// Greeted reports whether an interface passed to SetElsewhere has received a node's periodic hello
-// broadcast in the last ten seconds. That shows that it is connected to a LAN of the cluster after
-// all. device is the interface index. Greeted returns true if the map cannot be read.
+// Greeted reports whether an interface that was believed not to be on any of the cluster's LANs
+// (see SetElsewhere) has received a node's periodic broadcast in the last ten seconds. If so, it is
+// on such a LAN after all. device is the interface index. Greeted returns true if the BPF map
+// cannot be read.
 func (f *Fence) Greeted(device int) bool {
 	var c helloTimes
 	err := f.maps[otherLinksMap].Lookup(placeKey{Dev: uint32(device)}, &c)

@@ -44,11 +44,11 @@ var haveRedirectNeigh = sync.OnceValue(func() bool {
 	return features.HaveProgramHelper(ebpf.SchedCLS, asm.FnRedirectNeigh) == nil
 })
 
-// Share makes this host, the new owner of addrs on the interface named link, relay the previous
-// owner's open connections. Packets are relayed once the previous owner sends keepalives, and only
-// before the deadline of addrs. Share takes effect with the next SetUntil and lasts until Delete.
-// CoverDevice must have been called for link. Share must be called from the goroutine that owns the
-// deadlines; see Fence.
+// Share makes this host, the new owner of addrs on the interface named link, relay the packets of
+// connections that are still open on the previous owner. Relaying starts once the previous owner
+// sends keepalives, and happens only before the lease deadline of addrs. Share takes effect with
+// the next SetUntil and lasts until Delete. CoverDevice must have been called for link. Share must
+// be called from the same goroutine as SetUntil; see Fence.
 func (f *Fence) Share(link string, addrs []netip.Addr) error {
 	now := clock.Read().Boot
 	if err := f.putRelayEntries(link, addrs, relayEntry{Until: uint64(now) + uint64(Greeted), Since: coarseTime(now)}); err != nil {
@@ -60,8 +60,9 @@ func (f *Fence) Share(link string, addrs []netip.Addr) error {
 	return nil
 }
 
-// stopRelay undoes Share, so that this host stops relaying the previous owner's connections. It
-// keeps entries that KeepBehind has written since, in which this host is itself the previous owner.
+// stopRelay undoes Share, so that this host stops relaying the previous owner's connections. If a
+// VIP has since moved on and this host is now its previous owner, the entry that KeepBehind wrote
+// for it is kept.
 func (f *Fence) stopRelay(keys []addrKey) error {
 	for _, k := range keys {
 		if !f.relayed[k] {
@@ -99,12 +100,14 @@ func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, p relayEntry) e
 	return nil
 }
 
-// EndBehind undoes KeepBehind for addr, so that this host stops sending through the new owner. It
-// keeps an entry that Share has written since, in which this host is the owner again.
+// EndBehind undoes KeepBehind for addr: this host, the VIP's previous owner, stops sending the
+// packets of its old connections through the new owner. If this host has since become the owner
+// again and called Share, the map entry is left unchanged.
 func (f *Fence) EndBehind(addr netip.Addr) error { return f.deleteRelayEntry(addr.As16(), 1) }
 
-// deleteRelayEntry deletes the relay entry for k if this host's role in it matches behind: 1 for
-// the previous owner, 0 for the owner.
+// deleteRelayEntry deletes the BPF map entry for forwarding the established connections of the VIP
+// k from its new owner to its previous one. It does so only if the entry gives this host the role
+// in behind: 1 for the previous owner, 0 for the new owner.
 func (f *Fence) deleteRelayEntry(k addrKey, behind uint16) error {
 	var p relayEntry
 	err := f.maps[relaysMap].Lookup(k, &p)
@@ -135,8 +138,8 @@ func (f *Fence) restoreRelays() error {
 	return err
 }
 
-// relayBit is the flag SHARED in fence.bpf.c. Set in a VIP's deadline, it means that the previous
-// owner may still have open connections.
+// relayBit mirrors the flag SHARED in fence.bpf.c. It is set in a VIP's lease deadline if the VIP's
+// previous owner might still have open connections.
 const relayBit = 1
 
 // splitRelayed splits addrs into those without and those with connections relayed to a previous

@@ -31,16 +31,17 @@ const (
 	tagLen    = 4
 )
 
-// MaxHears is the maximum number of nodes in the Hears list of a frame.
+// MaxHears is the maximum number of nodes that a frame can list as recently received from
+// (Hello.Hears).
 const MaxHears = 64
 
-// MaxSilent is the maximum number of addresses in the Silent list of a frame.
+// MaxSilent is the maximum number of unreachable VIPs that one frame can report (Hello.Silent).
 const MaxSilent = 8
 
 // A Tag identifies a cluster or node by the first four bytes of its random ID.
 type Tag uint32
 
-// TagOf returns the tag of a cluster or node ID.
+// TagOf returns the short form of a cluster or node ID: its first four bytes.
 func TagOf(id [16]byte) Tag { return Tag(binary.BigEndian.Uint32(id[:])) }
 
 // A Hello is the presence message that a node broadcasts on a LAN. Hears lists the nodes from which
@@ -73,8 +74,9 @@ func (h Hello) Append(b []byte) []byte {
 	return b
 }
 
-// Head returns the big-endian 32-bit words at offsets 0 and 4 of every hello payload of a cluster,
-// for use in a socket filter. Only the bits of first that are set in mask are significant.
+// Head returns the bytes that start the payload of every hello frame of a cluster, for use in a
+// socket filter. The results first and second are the big-endian 32-bit words at offsets 0 and 4.
+// In first, only the bits set in mask are significant.
 func Head(cluster Tag) (first, mask, second uint32) {
 	return uint32(magic[0])<<24 | uint32(magic[1])<<16 | version<<8, 0xffffff00, uint32(cluster)
 }

@@ -17,8 +17,9 @@ import (
 // the primary, so nothing is reported then.
 func (v *View) findMisordered(index int) map[netip.Addr]bool {
 	type row struct {
-		ours []netip.Addr // VIPs that precede every other address of the network
-		over bool         // set once the scan reaches a non-VIP address of the network
+		// VIPs that the kernel lists before the first non-VIP address of the network.
+		ours []netip.Addr
+		over bool // set once the scan reaches a non-VIP address of the network
 	}
 	rows := map[netip.Prefix]*row{}
 	out := map[netip.Addr]bool{}

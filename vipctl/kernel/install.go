@@ -324,8 +324,9 @@ func (k *Kernel) RemoveLeftovers(addrs []netip.Addr) (removed []Found, err error
 	}), err
 }
 
-// findRemovable returns the managed entries that exist for addrs, and an error for each unmanaged
-// entry on the requested interface. It also forgets the addresses that are gone.
+// findRemovable looks up addrs in the kernel and returns those that quorate manages. It also
+// returns an error for each address that is on the requested interface but is not managed by
+// quorate, and drops its records of addresses that no longer exist.
 func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErrs []error, err error) {
 	indices := map[string]int{}
 	for _, a := range addrs {
@@ -334,7 +335,8 @@ func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErr
 			if index, err = v.k.linkIndex(a.Link); err != nil && !errors.Is(err, ErrNoLink) {
 				return nil, nil, err
 			}
-			indices[a.Link] = index // 0, which matches no address, if the interface is missing
+			// If the interface is missing, index is 0, which matches no address.
+			indices[a.Link] = index
 		}
 		gone := true
 		for _, i := range v.positions(a.Prefix.Addr()) {

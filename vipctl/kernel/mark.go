@@ -63,8 +63,9 @@ func (v *View) isMarked(a address) bool {
 	return shortLived && (a.protocol == Protocol || !v.hasMarks)
 }
 
-// isHeldByOtherDaemon reports whether another cluster's daemon holds addr. Each daemon registers an
-// address before adding it, so the registration exists before this View can have seen the address.
+// isHeldByOtherDaemon reports whether another cluster's daemon on this host holds addr. Each daemon
+// registers an address before adding it to an interface, so any such address that this View has
+// seen is already registered.
 func (v *View) isHeldByOtherDaemon(addr netip.Addr) bool {
 	if v.otherDaemonAddrs == nil {
 		v.otherDaemonAddrs = map[netip.Addr]bool{}

@@ -36,7 +36,8 @@ func (v *View) isOnOtherLink(a address) bool {
 	if _, ok := v.linkLocal[a.addr()]; !ok {
 		return false
 	}
-	places, _ := v.Elsewhere() // on error, assume that a is on the VIP's link
+	// On error, assume that the address is on the same link as the link-local VIP.
+	places, _ := v.Elsewhere()
 	if _, ok := places[vipctl.Place{Index: a.index}]; !ok {
 		return false
 	}

@@ -16,7 +16,8 @@ import (
 type Outlet struct {
 	LinkInfo
 	Proxies bool // does proxy ARP or proxy Neighbor Discovery
-	Private bool // also proxies for isolated hosts on its own LAN (private VLAN)
+	// Does proxy ARP even between isolated hosts on the interface's own LAN (private VLAN).
+	Private bool
 }
 
 // Outlets returns the interfaces through which this host reaches other hosts. It omits interfaces

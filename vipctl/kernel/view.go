@@ -91,7 +91,8 @@ type linkState struct {
 	// get no replies.
 	masterNetworks []address
 	ipv4Networks   map[netip.Prefix]bool // networks in which the interface has any IPv4 address
-	// VIPs to re-add so that the host's own address becomes primary.
+	// VIPs to remove and add again, so that the host's own address becomes the primary one of its
+	// subnet.
 	misordered map[netip.Addr]bool
 }
 

@@ -35,7 +35,7 @@ func newLinkChange(l LinkInfo) LinkChange {
 // An AddressGone reports that an address was removed from an interface, by any program or because
 // its lifetime expired. The address may already have been added again.
 type AddressGone struct {
-	Link string // empty if the interface was deleted first
+	Link string // the interface name; empty if the interface had already been deleted
 	Addr netip.Addr
 }
 
@@ -76,7 +76,8 @@ func (w *watcher) resync() error {
 	if err != nil {
 		return err
 	}
-	// Do this before the dump, or an address added after the dump would be reported as gone.
+	// Record the addresses that this process added before dumping the kernel's list. In the
+	// opposite order, an address added in between would be reported as gone.
 	w.trackOwnAddrs()
 	addrs, err := w.k.addresses()
 	if err != nil {

@@ -98,8 +98,8 @@ func (f flow) isStale(isLocal map[netip.Addr]bool, isExternal func(netip.Addr) b
 	case moved && published:
 		return !isExternal(f.reply.src)
 	case moved:
-		// The flow's destination has left this host. Keep flows with source NAT, which already go
-		// to another host.
+		// The flow's destination VIP has moved to another host. Flows with source NAT are not
+		// stale, because they already go to another host.
 		return f.reply.dst == f.orig.src && !isExternal(f.orig.src)
 	}
 	local, moved = isLocal[f.reply.dst]

@@ -218,9 +218,9 @@ func destroySockets(c *rtnetlink.Conn, kind socketKind, family byte, found []soc
 	return n, nil
 }
 
-// maxFilterNetworks is the maximum number of networks per address family that the kernel compares
-// each socket with. More addresses are covered by wider networks, and listSockets discards the
-// extra matches.
+// maxFilterNetworks is the maximum number of networks per address family in the kernel filter that
+// selects sockets. If there are more addresses than that, they are merged into wider networks, and
+// listSockets discards the extra matches.
 const maxFilterNetworks = 16
 
 // coveringNetworks returns at most limit networks that together contain all of addrs, which must be

@@ -128,7 +128,8 @@ func (ds *Devices) configureParent(parent string) error {
 	if err != nil {
 		return err
 	}
-	if ignore != "2" && ignore != arpIgnoreAll { // 2 and 8 are already stricter than 1
+	// arp_ignore values 2 and 8 are already stricter than 1, the value set here.
+	if ignore != "2" && ignore != arpIgnoreAll {
 		err = ds.setSysctl("ipv4", parent, "arp_ignore", arpIgnoreOthers)
 	}
 	return errors.Join(err, ds.setSysctl("ipv4", parent, "arp_announce", arpAnnounceOwn))
@@ -140,8 +141,8 @@ func (ds *Devices) configureIPv4(device, forwarding string) error {
 		{"arp_ignore", arpIgnoreOthers},
 		{"arp_announce", arpAnnounceOwn},
 		{"arp_filter", "0"},
-		// Outgoing packets leave through the parent, so strict reverse path filtering would drop
-		// all incoming ones.
+		// Packets arrive on this interface, but replies leave through its parent, so strict reverse
+		// path filtering would drop them all.
 		{"rp_filter", "2"},
 		// Forward packets sent to the virtual MAC address if the parent forwards.
 		{"forwarding", forwarding},

@@ -188,8 +188,8 @@ func (t *Transport) reconcileListener(key portKey, old *listener, host *hostStat
 	if old.state == link && !membershipLost {
 		return
 	}
-	// Rejoin the group. After a loss of carrier, the interface may be connected to a different
-	// switch, which must learn of the membership.
+	// Rejoin the VRRP multicast group. After a loss of carrier, the interface may be connected to a
+	// different switch, which must learn of the membership.
 	old.state = link
 	if !link.up {
 		return

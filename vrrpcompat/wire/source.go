@@ -101,7 +101,9 @@ func chooseSource(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isV
 			continue
 		}
 		if unusable == unusableSecondary && primaryIsVirtual(addrs[:i], a.prefix, isVirtual) {
-			unusable = "" // the host's own address was added again after a VIP had become primary
+			// This is the host's own address; it is secondary only because it was added again after
+			// a VIP had become primary.
+			unusable = ""
 		}
 		if unusable == "" && isVirtual(addr) {
 			unusable = "is a virtual address"

@@ -15,9 +15,9 @@ func (s *NodeState) HasNoOtherCandidate(group string) bool {
 }
 
 // CanTakeOver reports whether node n is known to be able to take the group. It ignores reports that
-// n made before applying the current assignment. Such a report may hide a problem: n may have been
-// the owner then, and an owner admits that it cannot send VRRP adverts only if a better node
-// exists.
+// n made before it applied the group's current assignment, because n may have been the owner then.
+// An owner's report can hide a problem: it mentions that the owner cannot send VRRP adverts only if
+// a better node exists.
 func (s *NodeState) CanTakeOver(g fsm.Group, n fsm.Node) bool {
 	priority, configured := g.Priority[n.Name]
 	allowed := n.Role == fsm.Member && !s.State.Drained[n.ID] && (!configured || priority > 0)

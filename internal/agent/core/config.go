@@ -32,11 +32,13 @@ type Config struct {
 	// CanRelay is true if this host can forward the packets of established connections to the
 	// previous owner of a group.
 	CanRelay bool
-	// Longest lease plus grace period that a previous run confirmed as a voter.
+	// The longest lease, including its grace period for frames in transit, that this node confirmed
+	// as a voter before the daemon restarted.
 	MaxLeaseBound time.Duration
 	LogAtStart    election.LogAtStart
 	// InheritedAddrs are the VIPs that the host still serves under the lease of a previous run of
-	// the daemon. There are none with LifetimeFence.
+	// the daemon. There are none if address lifetimes enforce the leases instead of BPF
+	// (LifetimeFence).
 	InheritedAddrs []InheritedAddr
 	// InitialBlocklist lists the addresses that the previous run blocked this host from sending
 	// from. SpeaksFor lists the groups whose VIPs this host is allowed to send from without owning
@@ -55,6 +57,7 @@ var ErrNoCluster = errors.New("election: vrrp has no cluster: this node does wha
 type StandaloneConfig struct {
 	Node      string
 	StartedAt election.Instant // start time of the process
-	// Document contains this node's priority in each group. Its MaxHold is unused.
+	// Document is the configuration of the groups, including this node's priority in each. Its
+	// MaxHold field, the limit on lease durations, is unused.
 	Document fsm.Document
 }

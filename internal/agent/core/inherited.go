@@ -18,19 +18,22 @@ type InheritedAddr struct {
 	ClosedBy election.Instant
 }
 
-// failoverMargin is how much of the previous run's lease must remain for a restart to go unnoticed.
-// With less left, other nodes might start a Raft election because of the missing renewals.
+// failoverMargin is how much of the lease must remain after a daemon restart for the other nodes
+// not to notice the restart. With less left, they might start a Raft election because of the
+// missing renewals.
 const failoverMargin = 150*time.Millisecond + election.CampaignEarly
 
-// RestartUnnoticed reports whether the other nodes still consider the previous run alive, because
-// its last lease has enough time left. They do not start a failover before that lease ends.
+// RestartUnnoticed reports whether the daemon restarted so quickly that the other nodes still
+// consider it alive. That is so if the last lease of its previous run has enough time left, because
+// they do not start a failover before that lease ends.
 func RestartUnnoticed(inherited []InheritedAddr, now election.Instant) bool {
 	return slices.ContainsFunc(inherited, func(l InheritedAddr) bool { return l.Until.Sub(now) >= failoverMargin })
 }
 
-// InheritedInPlace reports whether the previous run left every address in addrs on the interface
-// where it belongs. Otherwise the group cannot be kept: an address on another interface would not
-// be found during removal, and an address that is not on the host has no packet filter entry.
+// InheritedInPlace reports whether the daemon's previous run left every address in addrs on the
+// interface where it belongs. Only then can this process keep serving the group without
+// interruption: an address on another interface would not be found during removal, and an address
+// that is not on the host has no packet filter entry.
 //
 //quorate:rule inherit-in-place
 func InheritedInPlace(addrs []vipctl.Address, left []InheritedAddr) bool {

@@ -25,7 +25,8 @@ func (p *Pager[T]) Next(all []T, pageSize int, compare func(a, b T) int) []T {
 	return page
 }
 
-// MergePage returns the receiver's copy of a sorted list after another page has arrived. See Pager.
+// MergePage merges a received page (a consecutive part of a sorted list) into known, the receiver's
+// copy of that list, and returns the updated copy. See Pager.
 func MergePage[T cmp.Ordered](known, page []T, pageSize int) []T {
 	if len(page) < pageSize {
 		return slices.Sorted(slices.Values(page)) // quorate version 1c6c6ae sends the list unsorted

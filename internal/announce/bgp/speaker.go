@@ -232,12 +232,15 @@ type session struct {
 	refreshRequested syncx.Signal // signals that a ROUTE-REFRESH should be sent
 	dropped          syncx.Signal // signals that the session ended without a NOTIFICATION
 
-	mu              sync.Mutex
-	state           State
-	peer            peerInfo   // parameters of the latest session
-	local           netip.Addr // local address of the latest session
-	upUntil         time.Time  // until then, the neighbor counts as up even without a session
-	forwardingUntil time.Time  // until then, the neighbor counts as forwarding without a session
+	mu    sync.Mutex
+	state State
+	peer  peerInfo   // parameters of the latest session
+	local netip.Addr // local address of the latest session
+	// After its BGP session drops, the neighbor still counts as up until this time.
+	upUntil time.Time
+	// Until then, a returned BFD echo counts as proof that the neighbor forwards even without a
+	// session.
+	forwardingUntil time.Time
 }
 
 func (n *session) currentState() State {

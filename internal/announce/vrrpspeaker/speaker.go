@@ -236,7 +236,8 @@ func unicastPeers(v fsm.VRRP, family vrrpcompat.Family) []wire.Peer {
 }
 
 // SetClusterSources sets the source addresses from which the cluster's other nodes send adverts,
-// replacing the previous list. Checksum detection ignores these addresses.
+// replacing the previous list. Adverts from these addresses are ignored when detecting which VRRP
+// checksum variant other routers use.
 func (s *Speaker) SetClusterSources(from []netip.Addr) {
 	set := make(map[netip.Addr]bool, len(from))
 	for _, a := range from {

@@ -31,7 +31,7 @@ func isComplete(e api.Event) bool {
 type Follower struct {
 	After uint64 // the next request should ask for the events after this index
 
-	lastIndex uint64    // the index up to which the last response was complete
+	lastIndex uint64    // the log index that the daemon's last response covered
 	heldIndex uint64    // the index of the event that was last held back
 	heldSince time.Time // when that event was first received
 }

@@ -148,11 +148,14 @@ func (r *Report) checkFence(cfg *config.Config) {
 	if err != nil {
 		r.warnf("fence: the node would hold nothing: %v", err)
 	}
-	others, _ := fence.Others(host.FenceTag(cfg.Cluster)) // on error there is nothing to warn about
+	// If other clusters' packet filters cannot be read, skip the duplicate VIP warning below.
+	others, _ := fence.Others(host.FenceTag(cfg.Cluster))
 	for _, a := range cfg.Document.Addrs() {
 		if slices.ContainsFunc(others, func(o fence.Other) bool { return slices.Contains(o.Guarded, a) }) {
 			r.warnf("%s", host.DuplicateVIPMessage(a))
-			return // one warning is enough; after a cluster rename every VIP would match
+			// One warning is enough; after a cluster rename, every VIP would be reported as a
+			// duplicate.
+			return
 		}
 	}
 }

@@ -56,7 +56,7 @@ type ClusterInfo struct {
 }
 
 // MissingPeers returns the peers that still have to join: the other nodes in cfg that are not
-// running members.
+// running cluster members.
 func (c ClusterInfo) MissingPeers(cfg *config.Config) []netip.AddrPort {
 	return slicesx.Difference(OtherPeers(cfg), c.Reachable)
 }
@@ -207,8 +207,8 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 	}
 	if doc := s.QueryCluster(ctx, cfg).Document; doc != nil {
 		cfg.Document = *doc
-		// Drop the groups in SpeaksFor that were deleted from the cluster since the file was
-		// written.
+		// SpeaksFor lists groups by name. Drop those that were deleted from the cluster since the
+		// configuration file was written.
 		cfg.SpeaksFor = slices.DeleteFunc(cfg.SpeaksFor, func(group string) bool {
 			_, exists := doc.Group(group)
 			return !exists

@@ -98,7 +98,8 @@ func startDetached(ctx context.Context, file string, cfg *config.Config) (string
 }
 
 func lastLine(path string) string {
-	// A read error can be ignored, because the caller's message points the user to the file.
+	// A read error can be ignored, because the caller's message tells the user where to find the
+	// file.
 	text, _ := os.ReadFile(path)
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	return lines[len(lines)-1]

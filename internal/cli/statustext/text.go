@@ -35,7 +35,7 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 		return
 	}
 	p.Heading("besides")
-	for _, f := range findings[1:] { // the first finding is in the headline
+	for _, f := range findings[1:] { // skip the first finding, which the headline already shows
 		WriteFinding(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, f.Message), f.Advice)
 	}
 }
@@ -162,7 +162,8 @@ func vrrpCell(st nodestatus.Status, v nodestatus.VIPStatus) string {
 	if v.VRRP.State == vrrpcompat.Active.String() {
 		text += " (master)"
 	}
-	// In a cluster the priority matters only to the owner, and `quorate vrrp` shows it.
+	// Show the priority only with plain VRRP election. In a Raft cluster it matters only to the
+	// owner, and `quorate vrrp` shows it.
 	if st.Election == nodestatus.ElectionVRRP {
 		text += fmt.Sprintf(" priority %d", v.VRRP.Priority)
 	}

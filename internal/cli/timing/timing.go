@@ -88,7 +88,8 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	switch {
 	case st.GraceMS > 0:
 		grace = humanize.FromMillis(st.GraceMS)
-	case st.Fence == nodestatus.FenceLifetime: // older daemons do not report the grace period
+	case st.Fence == nodestatus.FenceLifetime:
+		// Older daemons do not report the lease's grace period, so use the default for this mode.
 		grace = election.GraceLifetime
 	}
 	worst := config.WorstFailover(lease, grace)
@@ -122,8 +123,8 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	return r
 }
 
-// safetyArgument summarizes the argument of docs/safety.md in five sentences, using this cluster's
-// values.
+// safetyArgument explains in five sentences why a VIP never has two owners, using this cluster's
+// values. It summarizes docs/safety.md.
 func safetyArgument(voters int, lease, grace, recordLifetime, restartWait time.Duration) []string {
 	exact := func(d time.Duration) string { return humanize.PreciseDuration(election.Millis(d)) }
 	return []string{

@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// maxListEntries limits the length of each list in a report, because a shadow node may run for
-// weeks.
+// maxListEntries limits the length of each list in a report, because a node can run in shadow
+// (observe-only) mode for weeks.
 const maxListEntries = 500
 
 // maxSenders limits the number of advert senders tracked for one group, because any host on the LAN
@@ -106,7 +106,8 @@ func (s *sender) competesWith(o *sender) bool {
 	return !familiesKnown || s.From.Is4() == o.From.Is4()
 }
 
-// wasReplacedBy reports whether o has taken over from s, which has sent no advert since.
+// wasReplacedBy reports whether the VRRP router o has taken over from s, and s has sent no advert
+// since then.
 func (s *sender) wasReplacedBy(o *sender) bool {
 	return s.competesWith(o) && (o.first.After(s.last) || o.last.Sub(s.last) > s.Interval*3/2)
 }
@@ -171,8 +172,9 @@ func (l *Ledger) Compare(now time.Time, def Group) (r GroupReport, changed bool)
 	g := l.record(def.Name)
 	g.Addresses, g.Priority = def.Addresses, def.Priority
 	if len(def.LocalInterfaces) > 0 {
-		// Record this host as a sender. The interval is much longer than the time between two
-		// comparisons, so the entry does not expire in between.
+		// This host has the group's VIPs, so record it as if it had sent an advert. The interval is
+		// much longer than the time between two calls to Compare, so the entry does not expire in
+		// between.
 		g.updateSender(now, Advert{Interval: time.Minute})
 	} else {
 		l.RecordAddressRemoved(def.Name)
@@ -199,8 +201,9 @@ func (g *groupRecord) isMismatch() bool {
 	return g.Verdict == VerdictDiffers || g.Verdict == VerdictNobody
 }
 
-// accumulateTime adds the time since the last comparison to the total for that comparison's
-// verdict, and extends the current Difference.
+// accumulateTime adds the time since the predicted and actual owners were last compared to the
+// total for the verdict found then. If that was a mismatch, it also extends the current Difference
+// up to now.
 func (g *groupRecord) accumulateTime(now time.Time) {
 	if !g.comparedAt.IsZero() {
 		g.timeByVerdict[g.Verdict] += now.Sub(g.comparedAt)
@@ -264,8 +267,9 @@ func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, ac
 	return VerdictDiffers, actual, since
 }
 
-// matchesPrediction reports whether node is the predicted owner of the group. In standalone mode an
-// empty prediction matches every node except this one.
+// matchesPrediction reports whether node is the owner that quorate would have chosen for the group.
+// In standalone mode an empty prediction means "another router", and so matches every node except
+// this one.
 func (l *Ledger) matchesPrediction(node string, def Group) bool {
 	if node == def.PredictedOwner {
 		return true

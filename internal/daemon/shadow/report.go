@@ -2,7 +2,8 @@ package shadow
 
 import "time"
 
-// A Report contains the observations of a shadow node over its whole run.
+// A Report contains everything that a node observed in shadow mode, a dry run in which quorate
+// makes its decisions but serves no VIP.
 type Report struct {
 	Node     string        `json:"node"`              // the name of this node
 	Cluster  string        `json:"cluster,omitempty"` // the name of the shadow cluster
@@ -12,23 +13,25 @@ type Report struct {
 	Groups   []GroupReport `json:"groups"`            // the observations for each group
 }
 
-// A GroupReport contains the observations for one group. Time that is not counted as agreed,
-// differed or nobody passed before a verdict was possible.
+// A GroupReport compares the actual owner of one group with the owner that quorate would have
+// chosen. AgreedMS, DifferedMS and NobodyMS exclude the time during which no verdict was possible
+// yet.
 type GroupReport struct {
 	Group     string   `json:"group"`     // the name of the group
 	Addresses []string `json:"addresses"` // the VIPs, with their prefix lengths
 	// The host that held the group at the end; empty if none was seen.
 	ActualOwner string `json:"really"`
-	// the node that would have held the group at the end; empty if none or, with election: vrrp,
-	// another router
+	// The node that quorate would have chosen to hold the group at the end of the run. It is empty
+	// if there is none or if, with election: vrrp, another router would have won.
 	PredictedOwner string `json:"would"`
 	// the final verdict: agreed, differs, nobody (no holder was seen) or open (not known yet)
 	Verdict string `json:"verdict"`
 	// How long the group was on the node that quorate would have chosen.
-	AgreedMS   float64 `json:"agreed_ms"`
-	DifferedMS float64 `json:"differed_ms"` // how long the group was on another host
-	NobodyMS   float64 `json:"nobody_ms"`   // how long no host was seen to hold the group
-	Priority   uint8   `json:"priority"`    // the priority that quorate's adverts would have
+	AgreedMS float64 `json:"agreed_ms"`
+	// How long the group was on a host that quorate would not have chosen.
+	DifferedMS float64 `json:"differed_ms"`
+	NobodyMS   float64 `json:"nobody_ms"` // how long no host was seen to hold the group
+	Priority   uint8   `json:"priority"`  // the priority that quorate's adverts would have
 	// The routers that advertised the group, highest priority first.
 	Routers []Router `json:"heard"`
 	// The periods in which the group was not on the node that quorate would have chosen.

@@ -28,7 +28,9 @@ import (
 // Options describes which host facilities the node uses.
 type Options struct {
 	DataDir string // empty if the node stores nothing
-	Fence   string // bpf or lifetime; empty if there is no fence
+	// How leases are enforced: bpf (a packet filter) or lifetime (address lifetimes); empty for
+	// neither.
+	Fence string
 }
 
 // Gather collects the facts about this host. It takes at most a second on a healthy host, and does

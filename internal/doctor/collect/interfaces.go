@@ -110,8 +110,8 @@ func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []s
 		if !a.Is4() || usesOtherRoutes || addsOwnSubnet {
 			continue
 		}
-		// Simulate clients at three addresses near the VIP, because a single one might belong to
-		// this host.
+		// Test whether the kernel would drop packets from clients near the VIP. Try three client
+		// addresses, because a single one might belong to this host.
 		drops := func(bit byte) bool {
 			from := slices.Clone(ip)
 			from[3] ^= bit

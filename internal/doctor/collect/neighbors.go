@@ -80,8 +80,8 @@ func isSubnetInUse(addr netip.Addr, family int) (bool, error) {
 	return slices.ContainsFunc(list, func(own netlink.Addr) bool { return network.Contains(rtnetlink.PrefixOf(own.IPNet).Addr()) }), err
 }
 
-// collectTestNeighbors records whether the announcements updated the test entries, and then removes
-// the entries.
+// collectTestNeighbors records whether the other nodes' ARP and NA announcements updated the
+// neighbour entries that were created for the test, and then removes those entries.
 func (s *interfaceProbe) collectTestNeighbors(neighbors []testNeighbor) {
 	for _, p := range neighbors {
 		list, err := netlink.NeighList(s.iface.Index, p.family)

@@ -123,8 +123,8 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	f := newFinding("quorum", Outage, "no quorum: this node is not in touch with a majority, so no VIP can be held or moved from here",
 		"start the nodes that are not heard, or mend the network to them; if a majority is lost for good: quorate recover --help")
 	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
-		// As severe as the findings for groups held without quorum, so that this cause sorts before
-		// them.
+		// A group that is held without a quorum has an Unsafe finding. Give the loss of quorum the
+		// same grade, so that the cause sorts before its symptoms.
 		f.Grade = Unsafe
 	}
 	if unreachable == nil {

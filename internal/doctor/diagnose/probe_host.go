@@ -22,8 +22,8 @@ const (
 // detects other hosts claiming a VIP. It counts against net.core.optmem_max.
 const filterBytesPerAddr = 32
 
-// allowedQueueDelayMS is how long a frame may wait in a transmit queue after its sender's lease has
-// ended. The voters always allow for this much delay (election.GraceBPF).
+// allowedQueueDelayMS is how long a frame can safely wait in a transmit queue after its sender's
+// lease has ended. The voters always allow for this much delay (election.GraceBPF).
 const allowedQueueDelayMS = 5
 
 // holdTimeMS is the BGP hold time that a node proposes (internal/announce/bgp). The negotiated
@@ -164,7 +164,8 @@ func (e hostEvaluator) checkRoutes() {
 			e.countCheck("path")
 		}
 		// The owner announces an AS path of length fsm.LongestPath, and each router on the way
-		// should add its own AS. A path that is no longer than that has been shortened.
+		// should add its own AS. The path seen here should therefore be longer, unless something
+		// has shortened it.
 		if r.ASPathLen > 0 && r.ASPathLen <= fsm.LongestPath {
 			e.addHostFinding(Warning, "path", "the path to %s of group %q has a length of %d, and its owner announces one of %d",
 				r.Address, r.Group, r.ASPathLen, fsm.LongestPath)

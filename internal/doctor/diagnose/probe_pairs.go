@@ -27,8 +27,8 @@ func (e *evaluator) checkPairs() {
 			}
 		}
 		for _, p := range from.Paths {
-			// Check TCP to a node that did not reply to the probe only if some node can reach it.
-			// If none can, the node-silent finding is sufficient.
+			// If the target node returned no probe results, check TCP to it only if some node can
+			// reach it. If none can, the "node-silent" finding is sufficient.
 			if e.byID[p.To] == nil && e.isReachedByAny(p.To) {
 				e.checkTCP(from, e.nodeName(p.To), p)
 			}

@@ -17,9 +17,9 @@ import (
 const (
 	// RequestInterval is the interval between an observer's requests.
 	RequestInterval = 5 * time.Millisecond
-	// MaxReplyDelay is the longest expected delay of a reply, measured by its kernel timestamp. A
-	// reply does not identify its request, so a shorter overlap between two hosts cannot be told
-	// from one late reply and is not counted.
+	// MaxReplyDelay is the longest expected delay of a reply, measured by its kernel timestamp. If
+	// two hosts appear to serve the VIP together for less than this, the overlap is not counted:
+	// replies do not identify their requests, so it could be just one late reply.
 	MaxReplyDelay = 20 * time.Millisecond
 	// maxRunGap is the longest gap between two replies of the same replyRun.
 	maxRunGap = 3 * RequestInterval
@@ -153,10 +153,10 @@ type replyRun struct {
 	from, to time.Duration
 }
 
-// twoOwnerDuration returns how long two hosts certainly held the VIP at the same time. Each reply
-// from one host that arrived while another host was replying continuously (a replyRun) contributes
-// at most one RequestInterval. Because any reply may be delayed, that run must have started at
-// least MaxReplyDelay before the reply and continued for at least MaxReplyDelay after it.
+// twoOwnerDuration returns how long two hosts certainly held the VIP at the same time. It counts up
+// to one RequestInterval for each reply that one host sent during an unbroken series of replies (a
+// replyRun) from another host. Because any reply can be delayed, the series must extend at least
+// MaxReplyDelay before and after that reply.
 func (r Record) twoOwnerDuration() (sum time.Duration) {
 	runs, until := r.replyRuns(), time.Duration(0)
 	for _, a := range r.Replies {

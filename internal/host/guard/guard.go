@@ -22,16 +22,17 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// Enforce makes the fence drop traffic that this host sends from the blocklisted addresses.
-// Addresses that the fence already blocks stay blocked, and existing deadlines are not changed.
+// Enforce makes the BPF packet filter f drop traffic that this host sends from the VIPs in l.
+// Addresses that f already blocks stay blocked, and existing lease deadlines are not changed.
 func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	addrs, devices := slices.Clone(l.Addresses), slices.Clone(l.Interfaces)
 	manual, err := k.Foreign(func(a netip.Addr) bool { return slices.Contains(l.Addresses, a) || slices.Contains(l.SpeaksFor, a) })
 	if err != nil {
 		return err
 	}
-	// Block every listed VIP that an operator or another program has added to this host. That
-	// includes those in SpeaksFor, because the host would answer ARP for them.
+	// Block every VIP in l that an operator or another program has added to this host. That
+	// includes the VIPs that the host is otherwise allowed to send from without a lease
+	// (SpeaksFor), because it would now answer ARP for them.
 	for _, s := range manual {
 		addrs, devices = append(addrs, s.Prefix.Addr()), append(devices, s.Link)
 	}
@@ -53,8 +54,8 @@ func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	return nil
 }
 
-// allowRealServer lets a real server behind a load balancer send from the blocklisted addresses on
-// its loopback interface.
+// allowRealServer lets a backend (real server) behind a load balancer send from the VIPs on its
+// loopback interface, which l would otherwise block.
 func (l Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
 	v, err := k.Look()
 	if err != nil {
@@ -67,11 +68,12 @@ func (l Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
 	return f.Serve(slices.DeleteFunc(lo.Addrs, func(a netip.Addr) bool { return !slices.Contains(l.Addresses, a) || !inherit.IsRealServerSetup(a, lo) }))
 }
 
-// An offlineFence is the fence of a host whose daemon is not running.
+// An offlineFence is the BPF packet filter that blocks the VIPs on a host whose daemon is not
+// running.
 type offlineFence struct {
 	fence     *fence.Fence
 	kernel    *kernel.Kernel
-	attachErr error // names the interfaces to which the fence could not be attached
+	attachErr error // names the interfaces to which the BPF packet filter could not be attached
 }
 
 // openOfflineFence attaches the fence's BPF programs to every interface and makes them block the
@@ -104,9 +106,9 @@ func (f *offlineFence) close() (err error) {
 	return err
 }
 
-// EnforceOnce attaches the fence's BPF programs and blocks the addresses in l on a host whose
-// daemon is not running. It reports whether it tried to do so. It does nothing if l is empty or
-// another process holds the fence lock.
+// EnforceOnce attaches the BPF packet filter that enforces leases and makes it block the addresses
+// in l, on a host whose daemon is not running. It reports whether it tried to do so. It does
+// nothing if l is empty or another process holds the filter's lock.
 func EnforceOnce(l Blocklist) (attempted bool, err error) {
 	if l.IsEmpty() {
 		return false, nil
@@ -126,8 +128,9 @@ func EnforceOnce(l Blocklist) (attempted bool, err error) {
 	return true, errors.Join(p.attachErr, p.close())
 }
 
-// handleOpenError handles a failure to open the fence, and falls back to an ARP filter if BPF is
-// unavailable. The returned error describes which protection the host lacks.
+// handleOpenError handles a failure to set up the BPF packet filter that enforces leases, and falls
+// back to an ARP filter if BPF is unavailable. The returned error describes which protection the
+// host lacks.
 func handleOpenError(l Blocklist, err error) error {
 	switch {
 	case errors.Is(err, ebpf.ErrMapIncompatible):
@@ -184,7 +187,7 @@ func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) er
 				return nil
 			case <-ctx.Done():
 				return nil
-			case <-changed: // the fence must learn of each new egress interface
+			case <-changed: // the packet filter must learn of each new egress interface
 				// Fails if an interface has just vanished, which triggers another pass.
 				_ = l.Enforce(p.fence, p.kernel)
 			}

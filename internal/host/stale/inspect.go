@@ -26,7 +26,7 @@ type Report struct {
 	Cluster string `json:"cluster,omitempty"` // the cluster name in the configuration file
 	// The API socket on which the daemon does not respond.
 	Socket string `json:"socket,omitempty"`
-	// The VIPs that are on this host or in its fence.
+	// The VIPs that are on this host's interfaces or listed in its BPF packet filter.
 	Addresses []Address `json:"addresses"`
 	Unknown   []string  `json:"unknown"` // what could not be inspected, and why
 	// The error with which the daemon last exited, if known.
@@ -35,7 +35,8 @@ type Report struct {
 	StartError string `json:"wrong,omitempty"`
 }
 
-// An Address is a VIP that is on this host or in its fence while the daemon is not running.
+// An Address is a VIP that, while the daemon is not running, is still installed on this host or
+// listed in the BPF packet filter that enforces leases.
 type Address struct {
 	// The VIP, with its prefix length if it is installed.
 	Address string `json:"address"`
@@ -43,18 +44,20 @@ type Address struct {
 	Interface string `json:"device,omitempty"`
 	// State of the VIP's entry in the fence (the BPF packet filter that enforces leases): open
 	// (traffic is allowed), shut (blocked) or none.
-	Fence   string  `json:"fence"`
-	FenceMS float64 `json:"fence_ms,omitempty"` // time until the fence starts blocking the VIP
+	Fence string `json:"fence"`
+	// Time until the BPF packet filter starts blocking the VIP.
+	FenceMS float64 `json:"fence_ms,omitempty"`
 	// time until the kernel removes the address; absent if it never expires
 	ExpiresMS float64 `json:"expires_ms,omitempty"`
 	// true if another program or the host's network configuration added the address, not quorate
 	Foreign bool `json:"foreign,omitempty"`
-	// time until this host can reach the VIP at its new owner; absent if it can now; -1 if only
-	// after quorate release
+	// time until this host can reach the VIP at its new owner; absent if it already can; -1 if that
+	// requires running `quorate release`
 	ReachedMS float64 `json:"reached_ms,omitempty"`
 }
 
-// vmacEntryPrefix is the prefix of the fence entries for virtual MAC addresses. See fence.OfMAC.
+// vmacEntryPrefix is the prefix of the pseudo-addresses that stand for virtual MAC addresses in the
+// BPF packet filter. See fence.OfMAC.
 var vmacEntryPrefix = netip.MustParsePrefix("100::/64")
 
 // Inspect reports the stale state on this host without changing it. If socket is not empty and
@@ -99,8 +102,9 @@ func Inspect(file, socket string) Report {
 	return report
 }
 
-// findVIPs returns the installed addresses that are in the configuration or have a fence entry.
-// ours lists those that the daemon installed, and foreign all others.
+// findVIPs returns the installed addresses that are in the configuration or in entries, the lease
+// deadlines of the BPF packet filter. The result ours lists those that the daemon installed, and
+// foreign all others.
 func findVIPs(cfg *config.Config, entries map[netip.Addr]election.Instant) (ours, foreign []kernel.Found, err error) {
 	k, err := kernel.Open()
 	if err != nil {
@@ -129,7 +133,8 @@ func buildAddressList(ours, foreign []kernel.Found, entries map[netip.Addr]elect
 				l.Fence, l.FenceMS = "open", election.Millis(remaining)
 			}
 		}
-		// This host reaches the new owner once its own copy of the VIP is gone.
+		// This host can connect to the VIP on its new owner only after the local copy of the
+		// address has expired.
 		l.ReachedMS = l.ExpiresMS
 		if l.Interface != "" && l.ExpiresMS == 0 {
 			l.ReachedMS = -1

@@ -18,8 +18,8 @@ import (
 
 // Remove removes the stale state of a dead daemon from this host, and returns a description of each
 // removed item. It holds the lock on data_dir so that no daemon can start meanwhile, and fails with
-// raftnode.ErrLocked if one is running. With election: vrrp there is no data_dir, and only the
-// fence lock is taken.
+// raftnode.ErrLocked if one is running. With election: vrrp there is no data_dir, and it takes only
+// the lock on the fence (the BPF packet filter that enforces leases).
 //
 // The fence stays if an operator or another program has added a VIP to this host, unless unguard is
 // set. warn receives errors that do not prevent the removal of the fence.
@@ -37,13 +37,14 @@ func Remove(cfg *config.Config, unguard bool, warn func(error)) ([]string, error
 	return RemoveWithoutDataDir(cfg, unguard, warn)
 }
 
-// RemoveWithoutDataDir is like Remove, but also works for a member whose configuration file or
-// data_dir cannot be read. cfg then contains the settings that are known from other sources. Only
-// the fence lock ensures that no daemon is running.
+// RemoveWithoutDataDir is like Remove, but also works for a cluster member whose configuration file
+// or data_dir cannot be read. cfg then contains the settings that are known from other sources. To
+// ensure that no daemon is running, it relies only on the lock for the BPF packet filter
+// (host.LockFence).
 //
-// It first makes the fence block the addresses and then removes them. A fence entry is deleted only
-// once its address is confirmed gone. Addresses without a lifetime belong to the host and are not
-// removed.
+// It first blocks the addresses in that filter and then removes them. A filter entry is deleted
+// only once its address is confirmed gone. Addresses without a lifetime belong to the host and are
+// not removed.
 func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (removed []string, err error) {
 	k, err := kernel.Open()
 	if err != nil {
@@ -62,14 +63,16 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 	ours, tag := cfg.Document.Addrs(), host.FenceTag(cfg.Cluster)
 	var f *fence.Fence
 	var fenceErr error
-	if cfg.Election != config.ElectVRRP { // plain VRRP has no lease and no fence
+	// Plain VRRP has no leases, and no packet filter to enforce them.
+	if cfg.Election != config.ElectVRRP {
 		f, fenceErr = fence.Open(fence.Options{Tag: tag})
 	}
 	if errors.Is(fenceErr, fence.ErrUnavailable) && cfg.Fence == config.Lifetime {
 		fenceErr = nil // the BPF fence was never used on this host
 	}
 	if f == nil {
-		// The addresses must be removed even without a fence, because no daemon renews their lease.
+		// Remove the addresses even if there is no BPF packet filter, because no daemon renews
+		// their lease.
 		found, err := k.RemoveLeftovers(ours)
 		return describe(found), errors.Join(err, host.RemoveStaleInterfaces(k, tag), arpfilter.New(tag).Remove(), fenceErr)
 	}

@@ -67,7 +67,7 @@ type reader struct {
 	out             []Line
 	diags           []Diagnostic
 	includeStack    []string // paths of the files being read; each includes the next
-	displayStack    []string // names of the same files in messages
+	displayStack    []string // the files of includeStack, as named in messages
 	configIDUsed    bool     // a condition mentions configID
 	stopped         bool     // a limit was exceeded, so nothing more is read
 	hasPlaceholders bool     // the input contains unexpanded template placeholders

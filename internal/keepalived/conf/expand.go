@@ -159,7 +159,8 @@ func (r *reader) lookup(name string, pos Pos, vars map[string]string, depth int)
 // loopLine matches a line that starts with ~SEQ(…) or ~LST(…).
 var loopLine = regexp.MustCompile(`^~(SEQx?|LST)\(([^)]*)\)(.*)$`)
 
-// A loop is a parsed ~SEQ or ~LST. The zero value represents an invalid loop.
+// A loop is a parsed ~SEQ or ~LST, keepalived's directives for repeating a line. The zero value
+// represents an invalid loop.
 type loop struct {
 	names      []string
 	iterations int64

@@ -10,15 +10,16 @@ import (
 // huge one, and the daemon reads the configuration of any process named keepalived. All limits are
 // listed in docs/migrate.md.
 const (
-	maxFile            = 4 << 20      // bytes per file
-	maxInput           = 16 << 20     // bytes in all files, counting each inclusion
-	maxLookups         = 100_000      // paths and directory entries examined for includes
-	maxAlternatives    = 1000         // patterns from the brace expansion of one include
-	maxDepth           = 32           // nesting of includes, and of definitions and loops
-	maxExpandedLineLen = 64 << 10     // bytes per line after expansion
-	maxLines           = 200_000      // lines after expansion
-	maxSteps           = 4 * maxLines // lines and variables processed, even without output
-	maxExpanded        = 32 << 20     // bytes processed, including intermediate results
+	maxFile            = 4 << 20  // bytes per file
+	maxInput           = 16 << 20 // bytes in all files, counting each inclusion
+	maxLookups         = 100_000  // paths and directory entries examined for includes
+	maxAlternatives    = 1000     // patterns from the brace expansion of one include
+	maxDepth           = 32       // nesting of includes, and of definitions and loops
+	maxExpandedLineLen = 64 << 10 // bytes per line after expansion
+	maxLines           = 200_000  // lines after expansion
+	// Lines and variables processed, including those that produce no output.
+	maxSteps    = 4 * maxLines
+	maxExpanded = 32 << 20 // bytes processed, including intermediate results
 )
 
 // A limit holds the error text and hint for exceeding one of the limits above.

@@ -13,9 +13,10 @@ type Class string
 
 // The classes of findings.
 const (
-	Changed  Class = "changed"          // behaves slightly differently or is configured elsewhere
-	LVS      Class = "LVS"              // load balancer setting, which is omitted
-	Lost     Class = "lost"             // had an effect but is not in the output
+	Changed Class = "changed" // behaves slightly differently or is configured elsewhere
+	LVS     Class = "LVS"     // load balancer setting, which is omitted
+	// Has an effect in keepalived, but is missing from the generated configuration.
+	Lost     Class = "lost"
 	Trap     Class = "trap"             // has a surprising effect in keepalived
 	Decision Class = "needs a decision" // the user must choose
 )
@@ -38,9 +39,11 @@ type Keyword struct {
 	Translated bool   // the importer interprets the keyword
 	Class      Class  // class of the finding that the keyword produces
 	Text       string // text of that finding
-	// Text of the Lost finding for a keyword that is lost only with election: vrrp.
+	// Text of the finding (class Lost) for a keyword that cannot be translated for election: vrrp,
+	// but can otherwise.
 	StandaloneLoss string
-	// Space-separated argument values for which omitting the keyword loses nothing.
+	// Space-separated argument values with which the import can drop the keyword without changing
+	// behaviour.
 	HarmlessValues string
 	Sub            Keywords // keywords in the block of a Section
 	TakesArg       bool     // for an address option, whether an argument follows

@@ -61,7 +61,8 @@ var Global = build(rootAndGlobalRows, []row{
 	{"shutdown_script shutdown_script_timeout", reportedValue(Lost, stopText)},
 	{"vrrp_startup_delay vrrp_delay_after_boot", Keyword{Shape: Value, StandaloneLoss: "a router waits for its down time after its start, and no longer"}},
 	{"max_auto_priority min_auto_priority_delay", Keyword{Shape: Value, StandaloneLoss: lateText}},
-	// keepalived sends mail only if one of these keywords is set, so they are the ones to report.
+	// keepalived sends mail only if one of these keywords is set, so the loss of mail alerts is
+	// reported for them and not for the other mail settings.
 	{"smtp_alert smtp_alert_vrrp", reportedValue(Lost, mailText)},
 	{"notification_email", Keyword{Shape: Opaque}},
 	{"enable_snmp_vrrp enable_snmp_keepalived enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 enable_traps snmp_socket",

@@ -33,7 +33,8 @@ func Parse(line string) (c Command, ok bool) {
 	return c, closed && len(c.Argv) > 0
 }
 
-// WithTrailingArgs returns the command with the Trailing words appended as arguments.
+// WithTrailingArgs returns the command with the words that followed its closing quote (c.Trailing)
+// appended as arguments.
 func (c Command) WithTrailingArgs() Command {
 	for _, w := range c.Trailing {
 		if !shellOperator.MatchString(w) {

@@ -44,7 +44,7 @@ func Parse[T any](text string, tokenLen int, decode func(at netip.AddrPort, toke
 	if text == "" {
 		return line, errors.New("is empty")
 	}
-	maxFound := -1 // length of the longest candidate found after an address
+	maxFound := -1 // length of the longest invalid token found after ADDRESS:PORT/
 	for i, r := range text {
 		if r != '/' {
 			continue

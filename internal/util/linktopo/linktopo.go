@@ -31,7 +31,8 @@ func HostInternal(list []netlink.Link) map[int]bool {
 		bridged := kind[a.MasterIndex] == "bridge" || kind[a.MasterIndex] == "openvswitch"
 		switch l.Type() {
 		case "veth", "dummy", "ifb", "nlmon", "tuntap", "tun", "netkit":
-			// An IP tunnel, such as a VPN, leads to other hosts.
+			// These virtual interfaces stay inside the host, except for a point-to-point tunnel
+			// such as a VPN, which leads to other hosts.
 			inside[a.Index] = a.RawFlags&unix.IFF_POINTOPOINT == 0
 		default:
 			inside[a.Index] = bridged
@@ -124,7 +125,8 @@ func groupByLink(list []netlink.Link) linkSets {
 	return sets
 }
 
-// find returns the interface that represents the link of the given interface.
+// find returns the union-find representative of the interfaces that are on the same link as the
+// given one.
 func (s linkSets) find(index int) int {
 	for s[index] != index {
 		s[index] = s[s[index]]
@@ -133,7 +135,8 @@ func (s linkSets) find(index int) int {
 	return index
 }
 
-// union merges the links of interfaces a and b. It does nothing if b is unknown.
+// union records that interfaces a and b are on the same layer 2 link. It does nothing if b is
+// unknown.
 func (s linkSets) union(a, b int) {
 	if _, ok := s[b]; ok {
 		s[s.find(a)] = s.find(b)

@@ -20,7 +20,7 @@ const (
 	LegacyHeartbeatInterval = 2 * time.Second
 
 	// LeaderContactWindow is how long after the last Raft message a follower still regards its
-	// leader as connected. It covers the longest pause of any release, plus half as much for
-	// delays.
+	// leader as connected. It is the longest pause between heartbeats in any quorate release, plus
+	// 50% for delays.
 	LeaderContactWindow = max(MaxHeartbeatInterval, LegacyHeartbeatInterval) * 3 / 2
 )

@@ -53,8 +53,8 @@ var ErrKilled = errors.New("killed")
 func Run(ctx context.Context, j Job) (output string, err error) {
 	var thread sync.WaitGroup
 	thread.Go(func() {
-		// The thread stays locked and exits with the goroutine, because its priority cannot be
-		// raised again.
+		// The thread's priority is lowered for the child process and cannot be raised again. It is
+		// therefore never unlocked, so that it exits with the goroutine.
 		runtime.LockOSThread()
 		resetThreadPriority()
 		output, err = run(ctx, j)

@@ -24,9 +24,10 @@ const (
 	// prefaceTimeout is the time limit for a client to send the preface that identifies its
 	// cluster.
 	prefaceTimeout = 2 * time.Second
-	// maxPreauthConns is the maximum number of connections that are waiting for a preface or
-	// registering, if the file descriptor limit allows that many. One source address can use half
-	// of them, because hundreds of hosts behind the same NAT may start at the same time.
+	// maxPreauthConns is the maximum number of connections that have yet to send the preface that
+	// identifies their cluster, or are still registering. A low file descriptor limit reduces it.
+	// One source address can use half of them, because hundreds of hosts behind the same NAT may
+	// start at the same time.
 	maxPreauthConns = 1024
 	// packetQueueLength is the capacity of each cluster's receive queue. Further packets are
 	// dropped, as with a full socket buffer. A node that owns 2,000 groups sends 170 packets at

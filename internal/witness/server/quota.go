@@ -34,20 +34,21 @@ var (
 // (one per cluster served).
 type quota struct {
 	limit    int
-	evictErr error // the cause with which an evicted tenant is stopped
+	evictErr error // the error with which service to a cluster is stopped when it uses too much
 
 	mu    sync.Mutex
 	total int
 	usage map[*tenant]int
 }
 
-// add adjusts a tenant's usage by n. While the total exceeds the limit, it stops the tenant with
-// the highest usage. A tenant that uses less than an equal share is therefore never affected by
-// others.
+// add adjusts the usage of a tenant (one of the clusters that this witness serves) by n. While the
+// total exceeds the limit, it stops the tenant with the highest usage. A tenant that uses less than
+// an equal share is therefore never affected by others.
 func (q *quota) add(t *tenant, n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if t.ctx.Err() != nil { // a stopped tenant is no longer counted; see releaseAll
+	// A cluster that is no longer served does not count toward the quota; see releaseAll.
+	if t.ctx.Err() != nil {
 		return
 	}
 	q.total += n

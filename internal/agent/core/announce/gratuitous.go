@@ -42,8 +42,8 @@ func (p *Pacer) reserveBroadcast(now election.Instant, addresses int) (from elec
 	return from
 }
 
-// reserveUnicast reserves the next free time slot for a unicast chunk, no earlier than after, and
-// returns its start.
+// reserveUnicast reserves a time slot for one batch of unicast announcements. It returns the start
+// of the first free slot that is not earlier than after.
 func (p *Pacer) reserveUnicast(after election.Instant) (from election.Instant) {
 	from = max(p.nextUnicast, after)
 	p.nextUnicast = from.Add(unicastInterval)
@@ -54,23 +54,25 @@ func (p *Pacer) reserveUnicast(after election.Instant) (from election.Instant) {
 // broadcasts on a schedule and, after the first round, unicasts to each neighbour that is known to
 // have exchanged traffic with the group.
 type Gratuitous struct {
-	scheduled      roundState
-	since          election.Instant // when the schedule started
-	extra          roundState       // repetitions outside the schedule
-	unicast        unicastState
-	opened         bool // the fence (lease packet filter) passes the VIPs
-	announcedEarly bool // a core.AnnounceOnce was sent as soon as the fence passed the VIPs
+	scheduled roundState
+	since     election.Instant // when the schedule started
+	extra     roundState       // repetitions outside the schedule
+	unicast   unicastState
+	opened    bool // the BPF packet filter that enforces leases lets the VIPs' traffic through
+	// A core.AnnounceOnce was sent as soon as the packet filter unblocked the VIPs.
+	announcedEarly bool
 }
 
 // A roundState tracks the progress of announcing a list of addresses in rounds.
 type roundState struct {
-	remaining   []vipctl.Address // addresses left in this round, in sending order
-	count       int              // number of rounds started
-	startedAt   election.Instant // start of this round
-	duration    time.Duration    // time over which this round is spread; zero for full speed
-	sentAny     bool             // at least one announcement was sent
-	slot        election.Instant // reserved time of the next chunk; zero if none is reserved
-	unicastNext bool             // unicast announcements follow this round
+	remaining []vipctl.Address // addresses left in this round, in sending order
+	count     int              // number of rounds started
+	startedAt election.Instant // start of this round
+	duration  time.Duration    // time over which this round is spread; zero for full speed
+	sentAny   bool             // at least one announcement was sent
+	// Send time reserved for the next batch of announcements; zero if none.
+	slot        election.Instant
+	unicastNext bool // unicast announcements follow this round
 }
 
 // A unicastState tracks the unicast announcements to known neighbours, which are sent once each
@@ -79,8 +81,9 @@ type unicastState struct {
 	addrs     []vipctl.Address // addresses for the next series of unicast announcements
 	gen       uint64           // generation number of the series in progress, or zero
 	notBefore election.Instant // earliest time of the next chunk
-	slot      election.Instant // reserved time of the next chunk; zero if none is reserved
-	inFlight  bool             // a chunk is being sent
+	// Send time reserved for the next batch of announcements; zero if none.
+	slot     election.Instant
+	inFlight bool // a chunk is being sent
 }
 
 func (a *Gratuitous) announce(v View, m Trigger) {
@@ -98,7 +101,8 @@ func (a *Gratuitous) announce(v View, m Trigger) {
 		a.opened = true
 	case OnActivated:
 		*a = Gratuitous{since: v.Shared.Now, opened: true, announcedEarly: a.announcedEarly}
-	case OnFenceClosed, OnRemoved: // OnFenceClosed is skipped if blocking the VIPs failed
+	case OnFenceClosed, OnRemoved:
+		// OnRemoved is needed too, because OnFenceClosed is not sent if blocking the VIPs failed.
 		a.opened, a.announcedEarly = false, false
 	case OnTick:
 		a.runSchedule(v)
@@ -117,8 +121,8 @@ func (a *Gratuitous) AddAddrs(now election.Instant, addrs []vipctl.Address) {
 // CompletedAt returns when the last of the group's addresses was added.
 func (a *Gratuitous) CompletedAt() election.Instant { return a.since }
 
-// RetainAddrs is called when addresses leave the group. If a unicast series is in progress, it
-// restarts with the remaining addresses.
+// RetainAddrs is called when addresses leave the group. If unicast announcements to neighbours are
+// in progress, they restart with the remaining addresses.
 func (a *Gratuitous) RetainAddrs(remaining []vipctl.Address) {
 	if a.unicast.gen != 0 {
 		a.unicast = unicastState{addrs: remaining}
@@ -182,8 +186,8 @@ func (r *roundState) sendTime(at vipctl.Address, duration time.Duration) electio
 	return r.startedAt.Add(duration * time.Duration(h.Sum32()>>8) >> 24)
 }
 
-// sendChunk sends the next chunk of a round once its time slot has come. All groups share one
-// Pacer.
+// sendChunk sends the next batch of a round of gratuitous ARP or NA announcements once its reserved
+// time has come. All groups reserve their times from one rate limiter, the Pacer.
 func (a *Gratuitous) sendChunk(v View, r *roundState) {
 	r.remaining = v.FilterPresent(r.remaining)
 	if len(r.remaining) == 0 || v.Shared.Now >= v.Cutoff {
@@ -194,7 +198,7 @@ func (a *Gratuitous) sendChunk(v View, r *roundState) {
 		v.WakeAt(first)
 		return
 	}
-	if r.slot == 0 { // reserve a slot behind all earlier announcements
+	if r.slot == 0 { // reserve a time to send under the rate limit, after all earlier announcements
 		r.slot = v.Pacer.reserveBroadcast(v.Shared.Now, min(len(r.remaining), vipctl.AnnounceChunk))
 	}
 	unannounced := r == &a.scheduled && !r.sentAny && !a.announcedEarly
@@ -251,8 +255,8 @@ func (a *Gratuitous) sendUnicast(v View) {
 	v.Shared.Emit(e)
 }
 
-// OnUnicastAnnounced records that a chunk was sent or expired. It returns false if the result
-// belongs to an earlier series.
+// OnUnicastAnnounced records that a batch of unicast announcements was sent or has expired. It
+// returns false if the result is stale because it belongs to an earlier series of batches.
 func (a *Gratuitous) OnUnicastAnnounced(now election.Instant, ev core.UnicastAnnounced) bool {
 	u := &a.unicast
 	if u.gen != ev.Gen {

@@ -11,7 +11,7 @@ import (
 )
 
 // Routes announces a group to the BGP routers of a fabric. Routes need no deadline: if one leads to
-// a node whose lease has expired, the fence drops the traffic.
+// a node whose lease has expired, that node's packet filter drops the traffic.
 //
 // Routes propagate slowly; each FRR router adds 50 ms. The next owner therefore announces the group
 // while the previous owner still holds it. Both routes then exist, and that of the next owner has
@@ -23,7 +23,7 @@ type Routes struct {
 	open       bool
 
 	shortKey        pathKey
-	shortPathLength int // AS path length until the routes of previous owners have expired
+	shortPathLength int // AS path length to announce until previous owners' routes have expired
 }
 
 // A pathKey holds the inputs from which shortPathLength was computed.

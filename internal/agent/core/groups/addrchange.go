@@ -18,22 +18,25 @@ import (
 // Removed addresses are blocked immediately, and added ones are served only after that
 // confirmation.
 
-// A change may arrive before the previous one has completed. Addresses that are still being removed
-// are then merged into the new removal. Addresses that are already joining finish first, and newly
-// added ones follow.
+// A group's addresses can change again before the previous change has completed. Addresses that are
+// still being removed are then merged into the new removal. Addresses that are already being added
+// are finished first, and the new ones follow.
 
 // A joinState tracks the next batch of addresses to be added to a group that this node is already
 // serving.
 type joinState struct {
-	addrs        []vipctl.Address // empty if none are joining
-	gen          uint64           // generation of the core.Probe or core.Ensure in flight, or zero
+	addrs []vipctl.Address // empty if none are joining
+	// Number that matches the pending core.Probe or core.Ensure request to its result; zero if none
+	// is pending.
+	gen          uint64
 	conflictFree bool             // a probe found no other host using the addresses
 	notBefore    election.Instant // earliest time of the next attempt
-	// Until then, new virtual routers only listen for other routers' adverts.
+	// Until this time, newly added virtual routers only listen for other routers' adverts.
 	listenUntil election.Instant
 }
 
-// setAddrs replaces the joining addresses. If none remain, it resets all state except listenUntil.
+// setAddrs replaces the list of addresses that are waiting to be added to a group that this node
+// already serves. If the list is empty, it resets all state except listenUntil.
 func (j *joinState) setAddrs(addrs []vipctl.Address) {
 	if j.addrs = addrs; len(addrs) == 0 {
 		*j = joinState{listenUntil: j.listenUntil}
@@ -57,7 +60,8 @@ func (g *group) changeAddresses(def fsm.Group) {
 		g.resolved.conflictFree = false
 		g.vrrp.Routers, g.vrrp.ListenUntil = nil, 0
 		g.ScheduleTick(0)
-		if g.lifecycle.phase == probing { // the probe in flight is for the old addresses
+		// The running conflict probe checks the group's old addresses, not the new ones.
+		if g.lifecycle.phase == probing {
 			g.lifecycle.setPhase(waiting)
 		}
 	}
@@ -85,8 +89,9 @@ func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 	if serve, _ := core.PartitionAddrs(g.FilterPresent(g.installed.bound), def); len(serve) == 0 {
 		return false
 	}
-	// An external router has a higher priority. The change recreates the state that tracks such
-	// routers (vrrpcompat.Gate), so this node must listen for adverts first.
+	// A VRRP router outside the cluster has a higher priority. The address change resets what this
+	// node knows about such routers (vrrpcompat.Gate), so it must stop serving the group and listen
+	// for adverts first.
 	if _, outranked := g.vrrp.Outranked(); outranked {
 		return false
 	}
@@ -131,7 +136,8 @@ func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 			j.listenUntil = g.shared.Now.Add(vrouter.ListenDuration(g.def.VRRP.Interval))
 		}
 	}
-	// An address may now resolve to another interface.
+	// Drop pending addresses that are outdated, for example because they now belong on another
+	// interface.
 	j.setAddrs(slicesx.Difference(j.addrs, slicesx.Difference(j.addrs, g.resolved.addrs)))
 	missing := slicesx.Difference(g.resolved.addrs, g.installed.bound)
 	switch {
@@ -171,16 +177,17 @@ func (g *group) advanceJoining() {
 	g.writeFenceThenInstall(j.addrs, j.gen)
 }
 
-// canJoin reports whether the voters' replies allow exactly the group's current deadline. A
-// deadline inherited from the previous run may be later, and the voters have recorded it only for
-// the addresses that the group had then.
+// canJoin reports whether new addresses can be added to a group that this node is serving. They get
+// the group's current lease deadline, so it must equal allowed, the deadline that the voters'
+// replies support. A deadline left by the daemon's previous run can be later, and the voters have
+// recorded it only for the addresses that the group had then.
 //
 //quorate:rule join-by-answers
 func (g *group) canJoin(allowed election.Instant) bool { return allowed == g.lifecycle.deadline }
 
-// onJoinProbeResult handles the result of a conflict probe for joining addresses. If another host
-// uses one of them, none of them joins and the probe is repeated later. The group keeps serving its
-// other addresses.
+// onJoinProbeResult handles the result of a conflict probe for addresses that are being added to a
+// group that this node serves. If another host uses one of them, none is added and the probe is
+// repeated later. The group's other addresses are still served.
 func (g *group) onJoinProbeResult(ev core.Probed) {
 	g.MarkDirty()
 	j := &g.installed.joining
@@ -190,7 +197,8 @@ func (g *group) onJoinProbeResult(ev core.Probed) {
 		g.LogForGroup(core.Error, "cannot ask the LAN whether the address is free", "error", ev.Err)
 		j.notBefore = g.shared.Now.Add(kernelErrorBackoff)
 	case ev.MAC != "" && !slices.Contains(core.PlainAddrs(g.addrsToProbe(j.addrs)), ev.Addr):
-		// A VRRP router has since been seen advertising the address.
+		// Ignore the conflict: since the probe began, a VRRP router has been seen advertising the
+		// address, which explains the reply.
 	case ev.MAC != "":
 		j.notBefore = g.recordConflict(ev, "it does not join the group")
 	default:
@@ -199,8 +207,9 @@ func (g *group) onJoinProbeResult(ev core.Probed) {
 	}
 }
 
-// onJoinResult handles the result of installing the joining addresses. If the kernel rejected one
-// of them, the whole group is closed, as after a failed initial installation.
+// onJoinResult handles the result of installing addresses that were added to a group while this
+// node serves it. If the kernel rejected one of them, the node stops serving the whole group, as
+// after a failed initial installation.
 func (g *group) onJoinResult(ev core.EnsureResult) {
 	g.MarkDirty()
 	if ev.Err != nil {

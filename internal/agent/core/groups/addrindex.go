@@ -7,9 +7,9 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// groupsWithAddr returns the groups that may have addr on this host, because it is configured for
-// them or they installed it earlier. The index avoids quadratic work when a thousand groups open at
-// once.
+// groupsWithAddr returns the groups that might have addr on this host, because it is configured for
+// them or they installed it earlier. It uses an index to avoid quadratic work when this node starts
+// serving a thousand groups at once.
 func (r *groupTable) groupsWithAddr(addr netip.Addr) []*group {
 	if r.byAddr == nil {
 		r.byAddr = map[netip.Addr][]*group{}

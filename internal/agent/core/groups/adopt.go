@@ -5,10 +5,10 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// onCleanupDone is called when the startup cleanup has removed all stale state of the previous run,
-// except for addresses that are still served under that run's lease. This process takes over the
-// groups of those addresses. All other groups enter the closing phase, so that the voters receive a
-// release for them.
+// onCleanupDone is called when the startup cleanup has removed everything that the daemon's
+// previous run left, except for addresses that are still served under that run's lease. This
+// process takes over the groups of those addresses. It shuts down all other groups as if it had
+// been serving them, so that the voters receive a release for them.
 func (h *Groups) onCleanupDone() {
 	inherited := h.PreviousRun.Finish()
 	for _, g := range h.table.all() {

@@ -2,7 +2,8 @@ package groups
 
 import "github.com/quorate/quorate/fsm"
 
-// MarkAllGroupsDirty schedules every group to be advanced before the current step ends.
+// MarkAllGroupsDirty schedules every group's state machine to run before the processing of the
+// current event ends.
 func (h *Groups) MarkAllGroupsDirty() {
 	for _, g := range h.table.all() {
 		g.MarkDirty()
@@ -35,8 +36,8 @@ func (h *Groups) OnConfigChanged() {
 	h.updateRouters()
 }
 
-// OnAssignmentsApplied starts the startup cleanup if it is due, and updates each group's owner and
-// epoch (assignment version) from the replicated state.
+// OnAssignmentsApplied starts removing what the daemon's previous run left on the host, if that is
+// due. It also updates each group's owner and epoch (assignment version) from the replicated state.
 func (h *Groups) OnAssignmentsApplied() {
 	h.PreviousRun.Start()
 	for _, g := range h.table.all() {

@@ -59,7 +59,9 @@ func (g *group) healthStatus() (out healthSummary) {
 			out.add(w, r.Pass, "check "+name, r.Reason)
 		case w == 0:
 			out.pending = append(out.pending, "check "+name+" has no result yet")
-		default: // a new check must not move a group, so it counts as passing on the serving node
+		default:
+			// No result yet: count as passing on the serving node, so that a new check does not
+			// move the group.
 			out.add(w, g.lifecycle.isOpen() || g.mayInherit(), "check "+name, "")
 		}
 	}

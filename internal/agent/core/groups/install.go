@@ -16,7 +16,7 @@ type linkResolution struct {
 	// pending is true while the lookup for a changed configuration is outstanding. During that time
 	// the lack of an interface does not make this host ineligible.
 	pending bool
-	gen     uint64 // generation of the last core.ResolveLinks; results of older ones are ignored
+	gen     uint64 // ID of the latest core.ResolveLinks request; older results are ignored
 	// Why the interface lookup failed, even if the VIP stayed on its current interface.
 	err string
 	// conflictFree is true if no foreign host uses the addresses, either because a node of the
@@ -28,39 +28,44 @@ type linkResolution struct {
 // An installState lists the resources that a group has, or may have, installed on this host. All of
 // them must be removed before the group is released.
 type installState struct {
-	// bound lists the addresses with the interfaces on which they were installed, even if they have
-	// since resolved to other interfaces. It includes joining addresses as soon as their
-	// installation is requested.
+	// bound lists the addresses with the interfaces on which they were installed, even if a later
+	// lookup has chosen other interfaces for them. Addresses that are being added to the group are
+	// listed as soon as their installation is requested.
 	bound          []vipctl.Address
 	routesAndRules []core.RouteOrRule // installed along with the addresses
 	// obsoleteRoutesAndRules lists routes and rules that the group no longer needs and that have
 	// yet to be removed.
 	obsoleteRoutesAndRules []core.RouteOrRule
-	// Generation of the last core.Ensure or core.Probe for the whole group.
+	// Sequence number of the last install (core.Ensure) or conflict probe (core.Probe) request for
+	// the whole group, used to recognize its result.
 	gen       uint64
 	inherited bool // the resources were installed by the previous run
 
-	prestaged prestageState // waiting phase: resources installed in advance of a takeover
-	// The last assignment for which resources were installed in advance.
+	// Resources installed in advance of a takeover, while waiting for the lease.
+	prestaged prestageState
+	// The Raft log index of the last owner assignment for which this host installed the group's
+	// resources ahead of the takeover.
 	prestagedEpoch uint64
 	joining        joinState // active phase: addresses being added to the group
 	leaving        removal   // active phase: addresses being removed from the group
-	removal        removal   // closing phase: all of the group's resources
+	// The removal of all of the group's resources, after this node has stopped serving it.
+	removal removal
 }
 
-// markInstalling records that the whole group is being installed, under a new generation.
+// markInstalling records that the group's addresses, routes and rules are being installed. It gives
+// the request a new generation number, so that results of earlier requests are ignored.
 func (g *group) markInstalling(addrs []vipctl.Address) {
 	g.installed.gen, g.installed.bound, g.installed.routesAndRules = g.shared.NextGen(), addrs, routesAndRulesFor(g.def, g.resolved.addrs)
 }
 
-// ensureRequest returns the effect that installs the given addresses together with the group's
-// routes and rules.
+// ensureRequest returns a request to install the given addresses together with the group's routes
+// and rules.
 func (g *group) ensureRequest(addrs []vipctl.Address, gen uint64) core.Ensure {
 	return core.Ensure{Group: g.name, Gen: gen, Resources: core.Resources{Addrs: addrs, RoutesAndRules: g.installed.routesAndRules}, Until: g.lifecycle.deadline, RelayFor: g.def.KeepFor}
 }
 
-// FilterPresent filters addrs down to those that are installed for the group, and are neither still
-// joining nor leaving.
+// FilterPresent returns those of addrs that are installed for the group, excluding any that are
+// still being added or are being removed.
 func (g *group) FilterPresent(addrs []vipctl.Address) []vipctl.Address {
 	bound, joining := g.installed.bound, g.installed.joining.addrs
 	sameSlice := len(addrs) > 0 && len(addrs) == len(bound) && &addrs[0] == &bound[0]
@@ -80,8 +85,9 @@ func routesAndRulesFor(def *fsm.Group, addrs []vipctl.Address) []core.RouteOrRul
 	})
 }
 
-// syncRoutesAndRules updates an open group's routes and rules from its definition. It reports
-// whether they have changed, in which case the caller must apply them to the host.
+// syncRoutesAndRules updates the routes and rules of a group that this node is serving, to match
+// the group's configuration. It reports whether they have changed, in which case the caller must
+// apply them to the host.
 func (g *group) syncRoutesAndRules(addrs []vipctl.Address) bool {
 	want := routesAndRulesFor(g.def, addrs)
 	if slices.Equal(g.installed.routesAndRules, want) {

@@ -99,16 +99,17 @@ func (h *Groups) retryResolveIfDue() {
 func (g *group) resolveLinks() {
 	g.resolved.gen = g.shared.NextGen()
 	req := core.ResolveLinks{Group: *g.def, Gen: g.resolved.gen}
-	// Pass on the current interfaces. That includes a group whose remaining addresses are still
-	// served while the lookup for a changed configuration is pending.
+	// Tell the lookup which interfaces the addresses are on now. Do so also if the configuration
+	// has changed and its lookup is pending, as long as this node still serves the remaining
+	// addresses.
 	if g.resolved.known || g.lifecycle.isOpen() {
 		req.Current = g.resolved.addrs
 	}
 	g.shared.Emit(req)
 }
 
-// onResolved handles the result of a core.ResolveLinks. It closes an open group whose addresses now
-// belong on another interface.
+// onResolved handles the result of an interface lookup (core.ResolveLinks). If this node is serving
+// the group and its addresses now belong on another interface, it stops serving the group.
 func (h *Groups) onResolved(ev core.LinksResolved) {
 	g := h.table.byName[ev.Group]
 	if g == nil || ev.Gen != g.resolved.gen {

@@ -42,11 +42,11 @@ const unconfirmedLogInterval = 10 * time.Second
 
 // standaloneLifetime is how long the addresses outlive the process in standalone mode (election:
 // vrrp). The deadline advances every second, so it expires only if the process stalls for this
-// long. The group is then closed and starts over.
+// long. The node then stops serving the group's VIPs and starts over.
 const standaloneLifetime = 10 * time.Second
 
-// allowedDeadline returns until when the group may be held, and whether it may be held now. Its
-// counterpart earliestStart returns from when the group may be held.
+// allowedDeadline returns the time until which this node is allowed to hold the group, and whether
+// it is allowed to now. Its counterpart earliestStart returns the time from which it is allowed to.
 func (l *groupLease) allowedDeadline() (until election.Instant, ok bool) {
 	if l.shared.Unfenced {
 		return (l.shared.Now - l.shared.Now%election.Instant(time.Second)).Add(standaloneLifetime), true
@@ -79,7 +79,7 @@ func (l *groupLease) extend() (moved, reconfirmed bool) {
 		return false, false
 	}
 	var d election.Instant
-	// Skip the computation unless some reply reaches beyond the current deadline.
+	// Compute a new lease deadline only if some voter's reply allows a later one than the current.
 	ok := l.shared.Unfenced || l.replies.Latest().After(l.lifecycle.deadline)
 	if ok {
 		d, ok = l.allowedDeadline()
@@ -109,7 +109,8 @@ func (l *groupLease) canExtendUnconfirmed() bool {
 	case !holdsOnQuorumLoss(l.def), !nodeMayHoldUnconfirmed(l.shared), l.lifecycle.phase != active:
 		return false
 	case l.lifecycle.confirmedEpoch != l.lifecycle.epoch, l.lifecycle.isStale():
-		// The group has a newer assignment than the one that the voters last confirmed.
+		// Do not extend the lease without a quorum: the group has a newer owner assignment than the
+		// one that the voters last confirmed.
 		return false
 	case l.shared.Now < l.unconfirmedExtensionAt():
 		return false
@@ -132,9 +133,10 @@ func holdsOnQuorumLoss(def *fsm.Group) bool { return def.OnQuorumLoss == fsm.Quo
 //quorate:rule removed-holds-by-proof
 func nodeMayHoldUnconfirmed(s *core.NodeState) bool { return !s.IsSelfRemoved() }
 
-// unconfirmedExtensionAt returns the earliest instant at which the deadline may be extended without
-// confirmation. The first extension waits until two consecutive renewals have gone unanswered.
-// Later ones need not wait that long.
+// unconfirmedExtensionAt returns the earliest instant at which this node is allowed to extend its
+// own lease deadline without confirmation by a majority (on_quorum_loss: hold). The first such
+// extension waits until two consecutive renewals have gone unanswered. Later ones need not wait
+// that long.
 func (l *groupLease) unconfirmedExtensionAt() election.Instant {
 	if l.unconfirmedSince != 0 {
 		return l.lifecycle.deadline.Add(l.shared.RenewInterval/2 - l.shared.Lease)
@@ -175,7 +177,8 @@ func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 	case election.Stale:
 		l.onStaleReply(a, ga)
 	case election.Renewed:
-		// A newer assignment exists, but a confirmed lease is kept until this node applies it.
+		// The voter has applied a newer assignment of the group, again to this node. If the lease
+		// is still confirmed, keep it until this node applies that assignment too.
 		if l.unconfirmedSince != 0 {
 			l.onStaleReply(a, ga)
 		}
@@ -184,9 +187,10 @@ func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 	}
 }
 
-// isReplyRelevant reports whether a reply requires the group to be advanced. Most replies for an
-// active group only repeat what other voters replied to the same renewal, and cannot move the
-// deadline. With hundreds of groups, hundreds of these arrive per second.
+// isReplyRelevant reports whether a voter's reply requires the group's state machine to run. Most
+// replies for a group that is being served only repeat what other voters replied to the same
+// renewal, and cannot extend the lease deadline. With hundreds of groups, hundreds of these arrive
+// per second.
 func (l *groupLease) isReplyRelevant(a election.Answer, ga election.GroupAnswer) bool {
 	confirmed := l.lifecycle.confirmedEpoch == l.lifecycle.epoch && l.unconfirmedSince == 0
 	if ga.Verdict != election.Confirmed || l.lifecycle.phase != active || !confirmed {
@@ -230,8 +234,9 @@ func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 	l.LogForGroup(core.Error, msg)
 }
 
-// release makes the group idle and queues a release for the voters. The fence must be closed and
-// the group's resources must be gone from the host.
+// release makes the group idle and queues a message that tells the voters that the lease is given
+// up. The group's VIPs must already be blocked, and its addresses, routes and rules must be gone
+// from the host.
 func (l *groupLease) release() {
 	l.lifecycle.enterPhase(idle, l.shared.Now)
 	l.lifecycle.deadline = 0
@@ -271,7 +276,8 @@ func (l *groupLease) anyHeldElsewhere(addrs []vipctl.Address) bool {
 }
 
 // setQueueDelay records how long the group's frames can currently wait in transmit queues. It
-// reports whether that has moved the deadline of an open group.
+// reports whether a longer delay has shortened the lease deadline of a group that this node is
+// serving.
 func (l *groupLease) setQueueDelay(wait vipctl.Wait) (moved bool) {
 	prev := max(l.queueDelay.For, election.GraceBPF)
 	l.queueDelay = wait
@@ -281,9 +287,11 @@ func (l *groupLease) setQueueDelay(wait vipctl.Wait) (moved bool) {
 	return l.onQueueDelayIncreased(wait.For - prev)
 }
 
-// onQueueDelayIncreased invalidates all earlier replies from the voters. Those answered renewals
-// that stated a shorter grace period, so the voters would admit the next owner while this node's
-// frames are still queued. If the group is being served, its deadline is shortened by the increase.
+// onQueueDelayIncreased handles an increase in the time that frames can spend in this host's
+// transmit queues. It invalidates all earlier replies from the voters, because the renewals that
+// they answered stated a shorter grace period: the voters would admit the next owner while this
+// node's frames are still queued. If this node is serving the group, its lease deadline is
+// shortened by the increase.
 //
 //quorate:rule queue-lengthened
 func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {

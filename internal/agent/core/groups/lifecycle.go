@@ -15,15 +15,16 @@ type phase uint8
 const (
 	_       phase = iota
 	idle          // this node does not own the group, or cannot hold it
-	waiting       // this node owns it and requests the lease; addresses may be installed in advance
+	waiting       // this node owns the group and awaits the lease; VIPs can be installed in advance
 	probing       // this node has the lease and probes the LAN for conflicts
 	binding       // the VIPs' traffic is allowed, and the addresses are being installed
 	active        // the group is served
 	closing       // the VIPs are blocked, and the addresses are being, or were just, removed
 )
 
-// A lifecycle holds a group's phase, deadline, epochs and scheduling state. It is a separate type
-// because every step scans this part of every group.
+// A lifecycle holds a group's phase, lease deadline, assignment versions (epochs) and scheduling
+// state. It is a separate type because every step of the node's state machine scans these fields of
+// every group.
 type lifecycle struct {
 	phase phase
 	// since is when the group entered the idle, waiting, active or closing phase.
@@ -45,26 +46,30 @@ type lifecycle struct {
 	staleEpoch uint64
 
 	// Connections that continue here after a move, forwarded by the new owner.
-	relay       relayState
-	deleted     bool             // the group is no longer in the configuration
-	dirty       bool             // the group must be advanced before the step ends
-	advanced    bool             // advanced in this step, so hooks and timings may need an update
-	dueAt       election.Instant // when to advance the group next; zero if only on an event
+	relay   relayState
+	deleted bool // the group is no longer in the configuration
+	dirty   bool // the group's state machine must run before the current step ends
+	// Its state machine ran for this event; hooks and timings may need an update.
+	advanced bool
+	// When to run the group's state machine next; zero if only on an event.
+	dueAt       election.Instant
 	routerDueAt election.Instant // when one of its virtual routers is due; zero if none is
 
 	chunk *groupChunk // the groupTable chunk that contains this group; nil until assigned
 }
 
-// invalidateChunk discards the cached summary of the group's chunk.
+// invalidateChunk discards the cached summary of the run of groups (groupChunk) that contains this
+// group.
 func (s *lifecycle) invalidateChunk() {
 	if s.chunk != nil {
 		s.chunk.cacheValid = false
 	}
 }
 
-// isPresent reports whether anything of the group is on this host. That includes connections that
-// continue here after the group has moved away. Only the BPF packet filter hides those from other
-// hosts, and the filter is removed when the process exits with no group present.
+// isPresent reports whether this host still has any of the group's addresses or connections.
+// Connections that continue here after the group has moved away count too: only the BPF packet
+// filter hides them from other hosts, and the process removes that filter on exit if no group is
+// present.
 //
 //quorate:rule kept-gone-first
 func (s *lifecycle) isPresent() bool { return s.phase != idle || len(s.relay.addrs) > 0 }
@@ -85,7 +90,8 @@ func (s *lifecycle) setPhase(p phase) {
 	s.invalidateChunk()
 }
 
-// openUntil sets the deadline and enters the binding phase.
+// openUntil sets the lease deadline and enters the binding phase, in which the VIPs' traffic is
+// allowed and the addresses are being installed.
 func (s *lifecycle) openUntil(deadline election.Instant) {
 	s.deadline, s.deadlineWrittenAt = deadline, 0
 	s.setPhase(binding)
@@ -121,8 +127,8 @@ func (s *lifecycle) scheduleRouterTick(at election.Instant) {
 	s.invalidateChunk()
 }
 
-// beginAdvance is called before the group is advanced. It clears the dirty flag and the wake-up
-// time, which advancing the group computes again.
+// beginAdvance is called before the group's state machine runs. It clears the dirty flag and the
+// wake-up time, which that run computes again.
 func (s *lifecycle) beginAdvance() {
 	s.dirty, s.dueAt, s.advanced = false, 0, true
 	s.invalidateChunk()

@@ -18,10 +18,12 @@ import (
 // group is therefore prestaged only after the previous owner's lease has expired, when no node can
 // be serving it. See election.NoteOutlasts.
 type prestageState struct {
-	// Generation of the core.Ensure; zero if nothing is installed in advance.
+	// ID of the core.Ensure request that installs the VIPs in advance of a takeover; zero if there
+	// is none.
 	gen       uint64
 	installed bool // the installation has completed
-	// When to remove the addresses again, unless the takeover is done or imminent.
+	// When to remove the addresses that were installed ahead of a takeover, unless the takeover is
+	// done or imminent by then.
 	until election.Instant
 }
 
@@ -53,7 +55,7 @@ func (g *group) maybePrestage() {
 	}
 	// The group has no lease deadline yet, so install blocks the addresses before adding them.
 	g.install()
-	// The extra RenewInterval leaves time to repeat a lost renewal.
+	// Keep the addresses for one extra RenewInterval, so that a lost lease renewal can be repeated.
 	until := g.shared.Now.Add(margin + g.shared.RenewInterval)
 	g.installed.prestaged, g.installed.prestagedEpoch = prestageState{gen: g.installed.gen, until: until}, g.lifecycle.epoch
 	g.WakeAt(until)
@@ -91,9 +93,10 @@ func (g *group) cancelPrestage() {
 	}
 }
 
-// UpcomingAddrs returns the group's addresses if only the previous owner keeps it from opening
-// here, and nil otherwise. It also returns nil once the group has waited for a whole lease: the
-// previous owner then appears to be still serving, and clients should be routed there.
+// UpcomingAddrs returns the group's addresses if this node is waiting only for the previous owner
+// before it starts serving them, and nil otherwise. It also returns nil once the wait has lasted a
+// whole lease: the previous owner then appears to be still serving, and clients should be routed
+// there.
 func (g *group) UpcomingAddrs() []vipctl.Address {
 	until := g.lifecycle.since.Add(g.shared.Lease)
 	_, wants := g.shouldHold()

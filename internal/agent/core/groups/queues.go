@@ -25,8 +25,8 @@ func (h *Groups) UpdateQueueDelays() {
 	for _, g := range h.table.all() {
 		prev, wait := g.lease.queueDelay, g.maxQueueDelay(g.resolved.addrs, g.installed.bound, g.installed.leaving.Addrs)
 		moved := g.lease.setQueueDelay(wait)
-		// If the shortened deadline has already passed, skip the write: this step releases the
-		// group.
+		// A longer queue delay shortens the lease deadline. If the new deadline has already passed,
+		// do not write it: the group is about to be released anyway.
 		if moved && g.lifecycle.deadline > h.shared.Now {
 			g.writeDeadline(g.installed.bound)
 		}

@@ -15,11 +15,12 @@ const (
 	// reconcileInterval is the time between two reconciliations of the host. Changes that the
 	// kernel reports are repaired immediately; the periodic pass finds the rest.
 	reconcileInterval = time.Second
-	// refreshInterval is how often address lifetimes are refreshed when they are only a backup for
-	// the BPF fence.
+	// refreshInterval is how often the kernel lifetimes of the VIPs are refreshed when the BPF
+	// packet filter enforces the leases and the lifetimes are only a fallback.
 	refreshInterval = 3 * time.Second
-	// refreshTimeout is how long after the last success a failed lifetime refresh is still
-	// tolerated. It leaves room for a retry, and is shorter than the address lifetime.
+	// refreshTimeout is how long failures to refresh the addresses' lifetimes are tolerated,
+	// counted from the last successful refresh. It leaves room for a retry, and is shorter than the
+	// address lifetime.
 	refreshTimeout = refreshInterval * 3 / 2
 )
 
@@ -59,12 +60,14 @@ func (u *reconcileState) recordResult(now election.Instant, ev core.EnsureResult
 // compares the host with the desired state and repairs the differences.
 type reconcilePass struct {
 	dueAt election.Instant // when the next pass is due
-	// Generation of each group that was active at the start; nil if no pass is running.
+	// For each group that was active when the pass began, the sequence number of its last install
+	// request; nil if no pass is running.
 	activeGens map[string]uint64
 }
 
-// reconcileIfDue starts one reconciliation for all groups if one is due and none is running. With
-// the BPF fence, where address lifetimes are only a backup, the pass also refreshes them.
+// reconcileIfDue starts a pass that compares the host with the desired state of all groups, if one
+// is due and none is running. If the BPF packet filter enforces the leases, address lifetimes are
+// only a backup, and this pass also refreshes them.
 func (h *Groups) reconcileIfDue() {
 	if !h.isCleanupDone() || h.reconciliation.activeGens != nil || h.shared.Now < h.reconciliation.dueAt {
 		return
@@ -100,7 +103,9 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 			g.resolveLinks()
 		}
 	}
-	for i, p := range ev.ManualVIPs { // the configuration may use another name for the interface
+	// Match each manually added VIP to its configured address, because the configuration may use
+	// another name for the interface.
+	for i, p := range ev.ManualVIPs {
 		for _, g := range h.table.all() {
 			if idx := slices.IndexFunc(g.resolved.addrs, p.Is); idx >= 0 {
 				ev.ManualVIPs[i].Spec = g.resolved.addrs[idx].Spec
@@ -168,16 +173,18 @@ func (g *group) onRefreshResult(ev core.EnsureResult) {
 }
 
 // removeOrphan removes a configured VIP that this daemon installed but that no group accounts for.
-// Such an address has no fence entry, so the host would serve it. As for a released group, the
-// fence is closed first, the address is removed, and the entry is deleted only once the address is
-// confirmed gone.
+// The BPF packet filter that enforces leases has no entry for such an address, so the host would
+// serve it. The steps are the same as for a released group: block the address in the filter, remove
+// it, and delete the filter entry only once the address is confirmed gone.
 //
-// activeGens lists the groups that were active when the reconciliation began. An address of a group
-// that has opened since then is not an orphan.
+// activeGens lists the groups that this node was serving when the reconciliation began. An address
+// of a group that it has started serving since then is not an orphan.
 func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 	addr := p.Prefix.Addr()
 	if fsm.OneLink(addr) && h.isAddressManaged(p) {
-		return // a group now uses this link-local VIP here; other groups may have it on other links
+		// Keep this link-local VIP: a group now uses it on this link, even if other groups have it
+		// elsewhere.
+		return
 	}
 	for _, g := range h.table.all() {
 		switch {
@@ -193,8 +200,8 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 			continue
 		}
 		g.LogForGroup(core.Warn, "an address that this host does not hold was there, and is taken off", "address", p.Prefix, "link", p.Link)
-		// In an active group, this is an address that has yet to be added. It stays blocked until
-		// then.
+		// This node is serving the group, so the stray address is one that it has yet to add
+		// itself. Keep the address blocked until then.
 		if g.lifecycle.phase == active {
 			g.closeFence([]vipctl.Address{p})
 			h.shared.Emit(core.Ensure{Group: g.name, Remove: core.Resources{Addrs: []vipctl.Address{p}}})
@@ -220,7 +227,8 @@ func (h *Groups) isAddressManaged(addr vipctl.Address) bool {
 	return false
 }
 
-// purge closes the fence for addresses of a group that this node does not hold, and removes them.
+// purge blocks addrs in the packet filter and removes them from the host. They belong to a group
+// that this node does not hold.
 func (g *group) purge(addrs []vipctl.Address) {
 	g.installed.bound = addrs
 	g.beginRemoval()

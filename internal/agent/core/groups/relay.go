@@ -15,11 +15,15 @@ import (
 // owner, which relays the packets, so to all other hosts it looks like any standby. The fence
 // enforces that restriction and must stay in place until the relay is confirmed to be removed.
 type relayState struct {
-	addrs      []vipctl.Address // empty if no connections remain here from an earlier ownership
+	// The VIPs that have moved away but still have connections on this host; empty if there are
+	// none.
+	addrs      []vipctl.Address
 	until      election.Instant // when the remaining connections are reset
 	nextPollAt election.Instant // when to count connections and send the next keepalive
 	connCount  int              // number of connections at the last poll
-	stopGen    uint64           // generation of the core.StopRelay in flight, or zero
+	// Number that matches the pending core.StopRelay request to its result; zero if none is
+	// pending.
+	stopGen uint64
 }
 
 const (
@@ -41,8 +45,9 @@ type previousOwner struct {
 	since election.Instant
 }
 
-// shouldRelayForPreviousOwner reports whether this host, which is about to open the group, must
-// relay packets to a previous owner that may still have established connections.
+// shouldRelayForPreviousOwner reports whether this host, which is about to start serving the
+// group's VIPs, must forward packets to a previous owner that might still have established
+// connections.
 func (g *group) shouldRelayForPreviousOwner() bool {
 	if g.def.KeepFor <= 0 || !g.shared.CanRelay || !g.shared.IsFenced() {
 		return false
@@ -52,10 +57,10 @@ func (g *group) shouldRelayForPreviousOwner() bool {
 }
 
 // tryKeepConnections handles a planned move of a group with keep_connections: it arranges for the
-// established connections to continue on this host, and closes the group. It returns false, without
-// closing the group, if the connections must be reset instead. Keeping them requires that the next
-// owner can relay packets, that both nodes reach each other on the group's LAN, and that the fence
-// hides the connections from all other hosts.
+// established connections to continue on this host, and stops serving the group. If the connections
+// must be reset instead, it returns false and keeps serving. Keeping them requires that the next
+// owner can relay packets, that both nodes reach each other on the group's LAN, and that the BPF
+// packet filter hides the connections from all other hosts.
 func (g *group) tryKeepConnections(reason string) bool {
 	if g.def.KeepFor == 0 || g.prevOwner.id != g.shared.Self.ID {
 		return false
@@ -66,8 +71,9 @@ func (g *group) tryKeepConnections(reason string) bool {
 	case g.canSendWithoutLease():
 		obstacle = "this host may speak for the group without owning it (speaks_for), so the LAN would hear two owners"
 	case len(g.installed.leaving.Addrs) > 0:
-		// Do not keep connections now: addresses that are being deleted from the group share the
-		// removal request, so their connections would be kept too.
+		// Open connections cannot be kept across this move. Addresses that were just deleted from
+		// the group are removed in the same request as the other VIPs, so their connections would
+		// be kept too.
 		obstacle = "the document has just taken addresses out of the group"
 	case !p.Health.Relays:
 		obstacle = "it cannot pass on what belongs to them: that takes Linux 5.10 and fence: bpf"
@@ -101,7 +107,8 @@ func (g *group) advanceRelay() {
 	if len(relay.addrs) == 0 || relay.stopGen != 0 {
 		return
 	}
-	// Leave the remaining connections alone while the group is moving off this host or back to it.
+	// Do not poll or terminate the connections that remain from an earlier move while the group is
+	// moving off this host or back to it.
 	if g.lifecycle.phase == closing || g.lifecycle.phase == binding || g.installed.prestaged.gen != 0 {
 		return
 	}
@@ -119,8 +126,8 @@ func (g *group) advanceRelay() {
 
 func (g *group) shouldContinueRelay() bool {
 	relay := &g.lifecycle.relay
-	// Stop if addresses were deleted from the group: another group could take them over, even on
-	// this host.
+	// Stop keeping the old connections alive if addresses were deleted from the group: another
+	// group could take those over, even on this host.
 	if _, removed := core.PartitionAddrs(relay.addrs, *g.def); len(removed) > 0 {
 		return false
 	}
@@ -131,13 +138,15 @@ func (g *group) shouldContinueRelay() bool {
 		return false
 	}
 	if g.prevOwner.id != g.shared.Self.ID && !g.isOwner() {
-		return false // the owner relays packets only to its predecessor
+		// The group has moved on again, and its owner relays packets only to the previous owner.
+		return false
 	}
 	return !g.groups.SkipConnectionWait && !g.groups.isFenceMissing() && g.groups.manualReleaseUntil <= g.shared.Now
 }
 
-// onRelayStopped handles the result of a core.StopRelay. On success it clears the relay state, and
-// on failure it schedules a retry.
+// onRelayStopped handles the result of a core.StopRelay, which ends the connections that stayed on
+// this host after the group moved. On success it clears their state, and on failure it schedules a
+// retry.
 func (h *Groups) onRelayStopped(ev core.RelayStopped) {
 	g := h.table.byName[ev.Group]
 	if g == nil || g.lifecycle.relay.stopGen != ev.Gen {

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// routerView returns the group's state in the form that its virtual routers need, and allows them
-// to act on the group.
+// routerView returns the view of the group that its VRRP virtual routers use. Through it they can
+// read the group's state and also act on the group.
 func (g *group) routerView() vrouter.View {
 	v := g.readOnlyRouterView()
 	v.Group = g
@@ -50,7 +50,7 @@ func (g *group) OnExternalAdvert(addrs []vipctl.Address) {
 }
 
 // vrrpBlockReason returns why other VRRP routers prevent this node from holding the group, or "" if
-// they do not. VRRP can stop a node from using its lease, but cannot replace the lease.
+// they do not. VRRP can stop a node from using its lease, but never allows it to serve without one.
 func (g *group) vrrpBlockReason() string {
 	return g.readOnlyRouterView().BlockReason(g.resolved.conflictFree)
 }
@@ -64,8 +64,9 @@ func (g *group) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
 }
 
 // hasYielded reports whether this node has the lease and only VRRP routers outside the cluster keep
-// it from opening the group. The renewal reports this so that the leader does not reassign the
-// group. Another owner would yield too, or might not receive the adverts that this node receives.
+// it from serving the group's VIPs. The lease renewal reports this so that the leader does not
+// reassign the group. Another owner would yield too, or might not receive the adverts that this
+// node receives.
 func (g *group) hasYielded() bool {
 	if g.lifecycle.phase != waiting || g.vrrpBlockReason() == "" {
 		return false
@@ -86,7 +87,8 @@ func (h *Groups) updateRouters() {
 func (h *Groups) onAdvertSourceChanged(ev core.SourceChanged) {
 	h.ports.UpdateSource(h.shared.Now, ev)
 	h.updateRouters()
-	h.shared.RenewSoon() // peers must recognise these adverts as this node's
+	// Report the new source address, so that peers do not mistake this node for an external router.
+	h.shared.RenewSoon()
 }
 
 // RefreshClusterAdvertSources tells the VRRP speaker and the virtual routers which adverts come

@@ -11,11 +11,11 @@ import (
 )
 
 // A groupTable indexes the groups by name and iterates over them in a fixed order, so that the same
-// events always produce the same effects.
+// events always produce the same actions.
 type groupTable struct {
 	byName map[string]*group
 	sorted []*group      // nil if it must be rebuilt
-	chunks []*groupChunk // the groups in sorted, split into consecutive runs
+	chunks []*groupChunk // the sorted slice, split into consecutive runs of groups
 	// byAddr maps an address to the groups that may have it on this host. It is nil if it must be
 	// rebuilt.
 	byAddr map[netip.Addr][]*group
@@ -51,8 +51,9 @@ func (r *groupTable) all() []*group {
 	return r.sorted
 }
 
-// summary returns a lifecycle that aggregates the chunk's groups. It is dirty, advanced or present
-// if any group is, and due when the earliest group is.
+// summary merges the lifecycle states of the chunk's groups into one. In the result, the dirty and
+// advanced flags and isPresent are true if they are for any group, and the due times are the
+// earliest of any group.
 func (c *groupChunk) summary() *lifecycle {
 	if !c.cacheValid {
 		c.cached, c.cacheValid = lifecycle{phase: idle}, true
@@ -92,14 +93,15 @@ func (r *groupTable) nextWakeup(now election.Instant) (at election.Instant) {
 	for _, chunk := range r.chunks {
 		s := chunk.summary()
 		at = core.Earliest(at, s.dueAt, s.routerDueAt)
-		if s.dirty { // a group was marked dirty again after it had been advanced
+		if s.dirty { // a group needs processing again after its state machine has already run
 			at = core.Earliest(at, now)
 		}
 	}
 	return at
 }
 
-// allIdle reports whether no group is present on this host.
+// allIdle reports whether every group is idle on this host, with no connections remaining from an
+// earlier move.
 func (r *groupTable) allIdle() bool {
 	r.all()
 	return !slices.ContainsFunc(r.chunks, func(b *groupChunk) bool { return b.summary().isPresent() })

@@ -12,25 +12,28 @@ import (
 // assignment (epoch). The event history uses it to show how long each stage of a failover took. It
 // only observes the group and influences no decision.
 type failoverTimings struct {
-	epoch            uint64
-	ownedHere        bool // the assignment names this node as the owner
-	firstOpenPending bool // the first takeover under this assignment has yet to be reported
+	epoch     uint64
+	ownedHere bool // the assignment names this node as the owner
+	// The timings of this takeover have yet to be reported to the event history.
+	firstOpenPending bool
 
 	assignedAt election.Instant // when the assignment was applied
-	// When the lease allowed serving; zero if not yet, or if there is nothing to report.
+	// When the lease first allowed this node to serve the group; zero if it has not yet, or if
+	// there is no takeover to report.
 	leaseGrantedAt election.Instant
 	installedAt    election.Instant // when the addresses were installed; zero until then
 
-	held     bool             // the group was held under this assignment at the last update
-	deadline election.Instant // the group's deadline at the last update
-	// When the group was closed; zero if this process has not closed it.
+	held     bool             // this node was serving the group's VIPs at the last update
+	deadline election.Instant // the group's lease deadline at the last update
+	// When this node stopped serving the group's VIPs; zero if that has not happened in this
+	// process.
 	closedAt    election.Instant
 	closeReason string // why the group was closed
 }
 
-// UpdateTimings updates the timings of every group that the step has advanced. It returns a report
-// for the event history that lists the groups which left this node because of failing health
-// checks.
+// UpdateTimings updates the failover timings of every group whose state machine ran for the current
+// event. It returns a report for the event history that lists the groups which left this node
+// because of failing health checks.
 func (h *Groups) UpdateTimings() (r fsm.Report) {
 	h.table.forEachMatching(wasAdvanced, func(g *group) {
 		m := &g.timings
@@ -69,8 +72,9 @@ func (g *group) failedChecks() string {
 // before this process started.
 const reasonDaemonRestarted = "daemon-restarted"
 
-// update records when the group first reached each phase and when this node stopped serving it. The
-// initial takeover is reported only by the process that was running when the group was assigned.
+// update records when the group first reached each phase of a takeover, and when this node stopped
+// serving it. If the group was assigned before this process started, the initial takeover is not
+// reported.
 func (m *failoverTimings) update(g *group) {
 	if m.epoch != g.lifecycle.epoch {
 		beforeStart := g.lifecycle.epoch <= g.shared.LogAtStart.LastCommand
@@ -101,8 +105,8 @@ func (m *failoverTimings) update(g *group) {
 	}
 }
 
-// OnFirstAnnouncement is called when a group has been announced for the first time after opening.
-// It returns the timings as a report for the event history.
+// OnFirstAnnouncement is called when a group's VIPs have been announced for the first time since
+// this node began serving them. It returns the failover timings as a report for the event history.
 func (h *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
 	g := h.table.byName[ev.Group]
 	if g == nil || !g.timings.held || g.timings.installedAt == 0 || g.timings.epoch != g.lifecycle.epoch {

@@ -29,19 +29,22 @@ type Cleanup struct {
 	blocklist *Blocklist
 	queues    *QueueDelays
 
-	Done bool   // the host has no stale state except the adopted VIPs
+	// Nothing is left of the daemon's previous run, except the VIPs that this process still serves.
+	Done bool
 	gen  uint64 // generation number of the removal in flight; zero if there is none
-	// revision is the configuration revision whose VIPs are being removed. It is 0 while only the
-	// addresses in the closed field are being removed.
+	// revision is the configuration revision whose VIPs are being removed from this host. It is 0
+	// until the full cleanup starts; before that, only the VIPs that are already blocked (the
+	// closed field) are removed.
 	revision uint64
 	RetryAt  election.Instant // when a failed removal is retried
 
 	open []core.InheritedAddr // VIPs of the previous run that the packet filter still passes
 	// VIPs that are now blocked. Their packet filter entries are deleted once the addresses are
 	// gone.
-	closed  []netip.Addr
-	toAdopt map[string][]core.InheritedAddr // by group, the VIPs that the current removal spares
-	adopted []core.InheritedAddr            // adopted VIPs of all groups
+	closed []netip.Addr
+	// By group, the previous run's VIPs that this process will keep serving instead of removing.
+	toAdopt map[string][]core.InheritedAddr
+	adopted []core.InheritedAddr // adopted VIPs of all groups
 	// drainedAt is when the last frame of the previous run has left the transmit queues.
 	drainedAt election.Instant
 }
@@ -59,7 +62,7 @@ func NewCleanup(s *core.NodeState, g *Blocklist, q *QueueDelays) *Cleanup {
 //quorate:rule queue-keeps-nothing
 func (c *Cleanup) hasQueueDelay() bool {
 	return slices.ContainsFunc(c.open, func(l core.InheritedAddr) bool {
-		// A host prefix may be a VIP announced by BGP, whose traffic can leave through any
+		// A /32 or /128 may be a VIP announced by BGP, whose traffic can leave through any
 		// interface.
 		if l.Addr.Prefix.IsSingleIP() {
 			return c.queues.MaxDelay(c.shared.Now).For > election.GraceBPF
@@ -98,8 +101,9 @@ func (c *Cleanup) DropIfIneligible() {
 	}
 }
 
-// startRemoval removes everything that is not adopted, superseding any removal in flight. Addresses
-// are removed from whichever interface the previous run installed them on.
+// startRemoval removes everything that the daemon's previous run left on the host and that no group
+// has taken over. It replaces any removal in progress. Addresses are removed from whichever
+// interface the previous run installed them on.
 func (c *Cleanup) startRemoval() {
 	c.gen, c.RetryAt = c.shared.NextGen(), 0
 	var e core.Ensure
@@ -123,9 +127,9 @@ func onAnyLink(a netip.Addr) vipctl.Address {
 // until an attempt succeeds.
 const cleanupRetryInterval = time.Second
 
-// OnEnsureResult handles the result of startRemoval and deletes the fence entries of the removed
-// addresses. It reports whether the host is clean, so that only this process holds VIPs there from
-// now on. See Finish.
+// OnEnsureResult handles the result of removing the previous run's addresses (startRemoval), and
+// deletes their entries from the BPF packet filter. It reports whether the cleanup is complete, so
+// that from now on every VIP on this host is held by this process. See Finish.
 func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 	if c.gen == 0 || ev.Gen != c.gen {
 		return false
@@ -142,7 +146,8 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 		c.closed = nil
 	}
 	switch {
-	case c.revision == 0: // the full cleanup starts once the log has been replayed
+	case c.revision == 0:
+		// The cleanup after the previous run has not started; it waits for the Raft log replay.
 		return false
 	case !c.isRevisionCurrent():
 		c.startRemoval()
@@ -159,7 +164,7 @@ func (c *Cleanup) OnFenceFailed() {
 	}
 }
 
-// Init loads the VIPs of the previous run that the process found at startup.
+// Init loads the VIPs that the daemon's previous run left on this host, as found at startup.
 func (c *Cleanup) Init() {
 	c.open = c.shared.InheritedAddrs
 	if c.startedWithEmptyLog() {
@@ -186,10 +191,11 @@ func (c *Cleanup) closeAllExcept(keep func(core.InheritedAddr) bool) bool {
 	return len(closed) > 0
 }
 
-// planRemoval selects the groups that keep the VIPs left by the previous run, blocks all other such
-// VIPs, and returns the resources to remove. These are the resources of every retained
-// configuration revision, because the previous run might not have known the latest one, minus those
-// of the selected groups.
+// planRemoval decides what to remove of the state that the daemon's previous run left. It selects
+// the groups whose VIPs this process can keep serving, and blocks all other leftover VIPs. It
+// returns the addresses, routes and rules of every retained configuration revision, except those of
+// the selected groups. Older revisions are included because the previous run might not have known
+// the latest one.
 func (c *Cleanup) planRemoval() (remove core.Resources) {
 	c.toAdopt = map[string][]core.InheritedAddr{}
 	var kept core.Resources
@@ -237,8 +243,8 @@ func (c *Cleanup) adoptableAddrs(def fsm.Group) (out []core.InheritedAddr) {
 	return out
 }
 
-// InheritedUntil returns the last instant at which a VIP may be open under the previous run's
-// lease, or at which a frame queued under that lease may leave the host.
+// InheritedUntil returns the last instant at which this host might still serve a VIP under a lease
+// of the daemon's previous run, or transmit a frame that was queued under that lease.
 func (c *Cleanup) InheritedUntil() election.Instant {
 	until := c.drainedAt
 	for _, l := range c.adopted {
@@ -256,13 +262,15 @@ func (c *Cleanup) InheritedUntil() election.Instant {
 //quorate:rule release-outlives
 func (c *Cleanup) MayRelease() bool { return !c.shared.Now.Before(c.InheritedUntil()) }
 
-// ForgetRemoved stops tracking the adopted VIPs among addrs, whose removal has been confirmed.
+// ForgetRemoved is called once addrs are confirmed to be gone from the host. It drops them from the
+// list of VIPs that this process took over from the daemon's previous run.
 func (c *Cleanup) ForgetRemoved(addrs []vipctl.Address) {
 	c.adopted = slices.DeleteFunc(c.adopted, func(l core.InheritedAddr) bool { return slices.ContainsFunc(addrs, l.Addr.Is) })
 }
 
-// Start begins the full cleanup, once, as soon as the configuration is known and the log is
-// replayed. This process may hold groups after the cleanup has finished.
+// Start begins the full cleanup of what the daemon's previous run left on the host. It does so
+// once, as soon as the configuration is known and the Raft log is replayed. This process is allowed
+// to hold groups only after the cleanup has finished.
 func (c *Cleanup) Start() {
 	if !c.Done && c.revision == 0 && c.shared.State.Document.Revision != 0 && c.isLogReplayed() {
 		c.revision = c.shared.State.Document.Revision
@@ -270,22 +278,22 @@ func (c *Cleanup) Start() {
 	}
 }
 
-// isLogReplayed reports whether this node has applied the whole log that it had at startup. Only
-// that log covers everything that the previous run held. Before then a held group may still be
-// unknown, and its release would come too early.
+// isLogReplayed reports whether this node has applied the whole Raft log that it had at startup.
+// Until then it might not know every group that the daemon's previous run held, and would release
+// the lease of such a group too early.
 //
 //quorate:rule sweep-replayed
 func (c *Cleanup) isLogReplayed() bool { return c.shared.Voter.Caught() }
 
-// isRevisionCurrent reports whether the configuration is unchanged since the removal began.
-// Otherwise the removal must be repeated, because the previous run may have held a VIP that only
-// the newer revision contains.
+// isRevisionCurrent reports whether the configuration is unchanged since this node began removing
+// the VIPs left by the daemon's previous run. If it has changed, the removal must be repeated,
+// because that run might have held a VIP that only the newer revision contains.
 //
 //quorate:rule sweep-all
 func (c *Cleanup) isRevisionCurrent() bool { return c.revision == c.shared.State.Document.Revision }
 
-// Finish completes the cleanup and returns the adopted VIPs by group. The host has no other stale
-// state.
+// Finish completes the startup cleanup. It returns, by group, the VIPs of the daemon's previous run
+// that this process keeps serving. Everything else that run left on the host has been removed.
 func (c *Cleanup) Finish() map[string][]core.InheritedAddr {
 	toAdopt := c.toAdopt
 	// Sort so that the result is deterministic.

@@ -37,7 +37,8 @@ func (q *QueueDelays) MaxDelay(now election.Instant) (longest vipctl.Wait) {
 	return longest
 }
 
-// Links returns the interfaces that delay frames now or did so before, sorted by name.
+// Links returns the interfaces whose transmit queues can delay frames, or could earlier, sorted by
+// name.
 func (q *QueueDelays) Links() []string {
 	all := slices.AppendSeq(slices.Collect(maps.Keys(q.current)), maps.Keys(q.previous))
 	slices.Sort(all)
@@ -56,13 +57,16 @@ func (q *QueueDelays) Set(now election.Instant, delays map[string]vipctl.Wait) {
 // IsEmpty reports whether no queue currently delays frames.
 func (q *QueueDelays) IsEmpty() bool { return len(q.current) == 0 }
 
-// DrainedAt returns when the last frames sent before a group's VIPs were blocked have left the
-// host. Until then the next owner must wait, as it does after a lease deadline.
+// DrainedAt returns the time by which the last frames sent from a group's VIPs have left the host's
+// transmit queues. Until then the next owner must wait, as it does after a lease deadline.
 //
-// The result is the earlier of two times: election.GraceBPF after the queues were seen to be
-// drained (seen), and the worst-case delay (longest) after the VIPs were blocked (shut). It is
-// never before the addresses were removed (gone). If shut is unknown, frames are assumed to have
-// been sent until gone.
+// The result is the earlier of two times:
+//
+//   - seen, when the queues were found drained, plus election.GraceBPF;
+//   - shut, when the VIPs were blocked, plus longest, the worst-case queue delay.
+//
+// It is never before gone, when the addresses were removed. If shut is unknown, frames are assumed
+// to have been sent until gone.
 //
 //quorate:rule drained-first
 func DrainedAt(gone, shut, seen election.Instant, longest time.Duration) election.Instant {

@@ -44,8 +44,9 @@ func routedOnLoopback(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
 	return out
 }
 
-// updateRealServerAddrs recomputes the blocked addresses for which this host is a real server, and
-// reports whether they have changed.
+// updateRealServerAddrs recomputes which of the VIPs blocked on this host are set up on its
+// loopback interface as for a real server (a backend behind a load balancer). It reports whether
+// that list has changed.
 func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 	var addrs []netip.Addr
 	for _, a := range b.loopback.Addrs {
@@ -65,8 +66,9 @@ func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 	return changed
 }
 
-// RealServerGroups returns the groups for which this host acts as a real server (a backend behind a
-// load balancer) although its speaks_for setting does not list them.
+// RealServerGroups returns the groups for which this host is set up as a real server (a backend
+// behind a load balancer), but which are missing from speaks_for, the setting that allows it to
+// send from VIPs that it does not own.
 func (b *Blocklist) RealServerGroups() (groups []string) {
 	for _, def := range b.shared.State.Document.Groups {
 		if slices.ContainsFunc(def.Addrs(), func(a netip.Addr) bool { return slices.Contains(b.realServerAddrs, a) }) {

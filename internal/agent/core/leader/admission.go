@@ -27,14 +27,14 @@ const (
 	// once. A group that takes longer might never come up, and must not block others. A group that
 	// had an owner before counts for only one lease duration.
 	openingTimeout = 2 * time.Second
-	// maxBackoff is the longest time that new groups wait for an owner after a node was late with
-	// its renewals. maxAdmitInterval is the longest time between two assignments of new groups
-	// while nodes keep being late.
+	// The leader delays assigning new groups when a node is late with its renewals. maxBackoff is
+	// the longest such delay. maxAdmitInterval is the longest time between two assignments of new
+	// groups while nodes keep being late.
 	maxBackoff       = 2 * time.Second
 	maxAdmitInterval = 8 * time.Second
 )
 
-// An admission estimates how many groups the nodes can open at once.
+// An admission estimates how many groups the nodes can start serving at once.
 type admission struct {
 	shared   *core.NodeState
 	window   int
@@ -44,14 +44,15 @@ type admission struct {
 	// every served group adds to the permanent load of every node.
 	backoff      time.Duration
 	backoffUntil election.Instant
-	// lastAdmitted is when a new group was last assigned. Nodes may be late indefinitely, because
-	// of other programs or a bad network, so some groups are admitted after admitInterval
-	// regardless. The interval doubles each time, up to maxAdmitInterval, until the nodes recover.
+	// lastAdmitted is when a new group was last assigned an owner. New groups wait while a node is
+	// late with its lease renewals, but other programs or a bad network can make that last
+	// indefinitely. Some groups are therefore assigned after admitInterval regardless. The interval
+	// doubles each time, up to maxAdmitInterval, until the nodes recover.
 	lastAdmitted  election.Instant
 	admitInterval time.Duration
 	hasWaiting    bool // a group is waiting for admission
 	progressed    bool // a group has come up since owners were last assigned
-	// lastOpened holds the time at which each node last opened a group.
+	// lastOpened holds the time at which each node last started serving a group's VIPs.
 	lastOpened map[fsm.InstanceID]election.Instant
 	// responsiveSince is the time since which this node has been responsive enough to detect the
 	// failures of others.
@@ -62,13 +63,14 @@ func newAdmission(s *core.NodeState) admission {
 	return admission{shared: s, window: initialWindow, admitInterval: maxBackoff, lastTick: s.StartedAt, responsiveSince: s.StartedAt, lastOpened: map[fsm.InstanceID]election.Instant{}}
 }
 
-// recordOpened records that a node has opened a group, and grows the window by one.
+// recordOpened records that a node has started serving a group's VIPs, and raises by one the limit
+// on groups that are brought up at once.
 func (a *admission) recordOpened(id fsm.InstanceID) {
 	a.lastOpened[id], a.window, a.progressed = a.shared.Now, min(a.window+1, maxWindow), true
 }
 
-// Tick adjusts the window and the backoff to the load of the nodes. It is called once per renewal
-// interval.
+// Tick adapts to the load of the nodes: it adjusts how many new groups are brought up at once, and
+// how long they wait after an overload. It is called once per renewal interval.
 func (a *admission) Tick() {
 	switch {
 	case a.isOverloaded():
@@ -90,7 +92,8 @@ func (a *admission) isOverloaded() bool {
 	})
 }
 
-// isBackingOff reports whether new groups must wait.
+// isBackingOff reports whether the leader must delay assigning owners to new groups, because a node
+// was recently late with its lease renewals.
 func (a *admission) isBackingOff() bool {
 	return a.shared.Now < a.backoffUntil && a.shared.Since(a.lastAdmitted) < a.admitInterval
 }
@@ -152,9 +155,9 @@ func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 	return admitted
 }
 
-// isOpening reports whether the owner is believed to be opening the group. A group that another
-// node failed to open does not count: it may have an address conflict, in which case no node can
-// open it.
+// isOpening reports whether the owner is believed to be bringing up the group's VIPs. A group that
+// another node failed to bring up does not count: it might have an address conflict, in which case
+// no node can serve it.
 func (lc *Controller) isOpening(group string) bool {
 	o, timeout := lc.openings[group], openingTimeout
 	if lc.shared.State.Assignments[group].Reason != fsm.ReasonFirst {
@@ -167,8 +170,9 @@ func (lc *Controller) isOpening(group string) bool {
 	return firstAttempt && lc.shared.Since(o.since) < timeout && !lc.isBlockedByHolder(group)
 }
 
-// estimateOpenTimes returns, for each node, the time needed to probe and install the addresses that
-// it has yet to open. The time is significant only with about a thousand addresses.
+// estimateOpenTimes returns, for each node, the time needed to probe and install the addresses of
+// the groups that it owns but does not serve yet. The time is significant only with about a
+// thousand addresses.
 func estimateOpenTimes(lc *Controller) map[fsm.InstanceID]time.Duration {
 	out := map[fsm.InstanceID]time.Duration{}
 	for _, def := range lc.shared.State.Document.Groups {

@@ -38,12 +38,13 @@ func (lc *Controller) isDocumentRecent() bool {
 	return lc.shared.Since(lc.DocumentAppliedAt) < configSyncLeases*lc.shared.Lease
 }
 
-// areChecksPending reports whether some nodes may still lack the first result of a new health
-// check. Nodes get it at different times, and the first to have it would look like the best.
+// areChecksPending reports whether some nodes might still lack the first result of a new health
+// check. Nodes get that result at different times, and placement would mistake the first node to
+// have it for the best owner.
 func (lc *Controller) areChecksPending() bool { return lc.newChecks && lc.isDocumentRecent() }
 
-// clearCheckResults removes the configuration-dependent data from a view. The remainder is
-// sufficient for urgent moves.
+// clearCheckResults removes the nodes' health check results, which depend on the configuration,
+// from the placement input v. What remains is enough to decide urgent moves of groups.
 func clearCheckResults(v *fsm.View) {
 	v.Pending = true
 	for id, n := range v.Nodes {

@@ -32,7 +32,8 @@ const (
 	// history. When many groups move at once, their timings then share one log entry, which comes
 	// after the assignments and so does not delay them.
 	reportDelay = time.Second
-	// maxReportItems limits the items of each kind in one report.
+	// maxReportItems limits the length of each list in one fsm.Report, the log entry that carries
+	// failover timings.
 	maxReportItems = 128
 )
 
@@ -57,8 +58,9 @@ func (lc *Controller) scheduleReport() {
 	}
 }
 
-// recordDecisionTimes adds to an assignment how long detection and election took, and remembers
-// when it was proposed. No times are added if the previous owner keeps serving until the move.
+// recordDecisionTimes stores in a new owner assignment how long failure detection and leader
+// election took, and remembers when the assignment was proposed. It stores no durations if the
+// previous owner keeps serving until the move.
 func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 	lc.timings.proposed[a.Group] = proposal{baseEpoch: a.Seen, to: a.Owner, reason: a.Reason, at: lc.shared.Now}
 	prev, o := lc.shared.State.Assignments[a.Group], lc.openings[a.Group]
@@ -81,9 +83,9 @@ func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 }
 
 // lossTimes returns when a lost owner was last known to hold its group, and when its loss became
-// detectable. An unreachable owner is detectably lost after one lease without datagrams, even if
-// this node became leader only later. A reachable owner that reports having no quorum held the
-// group at least until it last reported holding it.
+// detectable. The loss of an unreachable owner is detectable once it has been silent for one lease
+// duration, even if this node became leader only later. If the owner is reachable but reports
+// having no quorum, it is known to have held the group until its last report of holding it.
 func (lc *Controller) lossTimes(owner fsm.InstanceID, o *openProgress) (from, detected election.Instant) {
 	since, _ := lc.shared.Detector.Lost(lc.shared.Now, owner, lc.shared.VoterLog.Last)
 	lastSeen, lease := lc.shared.Detector.LastHeard(lc.shared.Now, owner, lc.shared.VoterLog.Last), lc.shared.Detector.LeaseOf(owner)
@@ -95,15 +97,15 @@ func (lc *Controller) lossTimes(owner fsm.InstanceID, o *openProgress) (from, de
 }
 
 // releasedAt returns when the owner released a group, according to its own report. It is zero if
-// the owner has not reported a release, or never had the group open.
+// the owner has not reported a release, or never served the group's VIPs.
 func (lc *Controller) releasedAt(group string, owner fsm.InstanceID, o *openProgress) election.Instant {
 	s := lc.LastReport(owner, group)
 	switch since := s.ReceivedAt.Add(-s.Since); {
 	case o.openedAt == 0, s.Phase != election.PhaseIdle:
 		return 0
 	case since < o.since:
-		// The reported time is before the group was last seen being served, so the owner is
-		// releasing it only now.
+		// The owner reports being idle since a time before it was last seen serving the group. It
+		// must be releasing the group only now, so use the arrival time of its report.
 		return s.ReceivedAt
 	default:
 		return since
@@ -130,8 +132,8 @@ func (lc *Controller) MeasureProposals() {
 	}
 }
 
-// ProposeReport proposes the pending timings for the event history once they are due. Nothing else
-// depends on them, so they can wait.
+// ProposeReport proposes a Raft entry that adds the pending failover timings to the event history,
+// once they are due. Nothing else depends on the timings, so they can wait.
 func (lc *Controller) ProposeReport() {
 	p := &lc.timings
 	if p.inFlight || lc.shared.Now < p.dueAt || lc.shared.Leader.ID.IsZero() || lc.shared.Stopping || p.isEmpty() {
@@ -143,7 +145,8 @@ func (lc *Controller) ProposeReport() {
 	}}})
 }
 
-// onReportProposed handles the result of a report proposal, and schedules a retry if it failed.
+// onReportProposed handles the result of proposing failover timings for the event history, and
+// schedules a retry if the proposal failed.
 func (lc *Controller) onReportProposed(r *fsm.Report, err error) {
 	p := &lc.timings
 	p.inFlight = false

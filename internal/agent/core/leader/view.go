@@ -25,8 +25,8 @@ func (lc *Controller) View() fsm.View {
 	return v
 }
 
-// reportedView returns the nodes' own reports, each based on the configuration that the node has
-// applied.
+// reportedView returns the state of each node as that node reports it, based on the configuration
+// revision that it has applied.
 func (lc *Controller) reportedView() fsm.View {
 	v := fsm.View{Leader: lc.shared.Leader.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
 	for id := range lc.shared.State.Nodes {
@@ -35,8 +35,8 @@ func (lc *Controller) reportedView() fsm.View {
 	return v
 }
 
-// addOpeningStatus adds to the view the nodes that recently failed to open a group, and the owners
-// that are overdue.
+// addOpeningStatus marks in v, the input to placement, the nodes that recently failed to start
+// serving a group, and the owners that are taking too long to start.
 func (lc *Controller) addOpeningStatus(v fsm.View) {
 	toOpen := estimateOpenTimes(lc)
 	for name, o := range lc.openings {
@@ -86,8 +86,8 @@ func (lc *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 		n.Stopping = p.Health.Stopping
 		for name, g := range p.Groups {
 			if a := lc.shared.State.Assignments[name]; g.Unfit == election.UnfitNoLAN && a.Owner == id && p.Applied < a.Epoch {
-				// Ignore a "LAN unreachable" report from before the node became the owner: an
-				// operator might have moved the group there despite it.
+				// Ignore a "LAN unreachable" report from before the node became the group's owner:
+				// an operator might have moved the group there despite the report.
 				g.Unfit = 0
 			}
 			addGroupReport(&n, g.GroupState)
@@ -121,7 +121,8 @@ func setLazy[V any](m *map[string]V, key string, v V) {
 	(*m)[key] = v
 }
 
-// A noopPlacement is a state and a view for which fsm.Place proposed no moves.
+// A noopPlacement records inputs (a replicated state and a view of the nodes) for which fsm.Place
+// proposed no moves.
 type noopPlacement struct {
 	state *fsm.State // states are immutable, so the pointer identifies one
 	view  fsm.View

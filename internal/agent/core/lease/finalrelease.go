@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A stopping node exits shortly after sending its releases, rather than staying for a full lease to
-// repeat them. The nodes that received the releases repeat them verbatim on its behalf, so a voter
-// that already knows a release ignores the copy.
+// A stopping node exits shortly after it has sent the messages that release its leases, rather than
+// staying for a full lease to repeat them. The nodes that received these messages repeat them on
+// its behalf. The copies are verbatim, so a voter that already has a release ignores them.
 
 const (
 	// FinalReleaseDuration is how long a stopping node repeats its final releases itself, and
@@ -20,14 +20,15 @@ const (
 )
 
 // A finalRelease holds the groups that a stopping peer has released, and the time until which this
-// node repeats the release.
+// node keeps resending that peer's release message.
 type finalRelease struct {
 	boot   election.BootID
 	groups []election.GroupRelease
 	until  election.Instant
 }
 
-// recordFinalRelease stores a release for repetition if its sender is stopping.
+// recordFinalRelease stores a lease release from a node that is shutting down, so that this node
+// can retransmit it on that node's behalf. It ignores releases from other nodes.
 func (m *Manager) recordFinalRelease(r election.Release) {
 	if !m.shared.Peer(r.From).Health.Stopping {
 		return
@@ -45,7 +46,9 @@ func (m *Manager) recordFinalRelease(r election.Release) {
 		case f.groups[i].At < g.At:
 			f.groups[i] = g
 		default:
-			continue // Ignore duplicates, or nodes would repeat each other's copies forever.
+			// Ignore a release that is already stored, or nodes would keep retransmitting it to
+			// each other forever.
+			continue
 		}
 		f.until = m.shared.Now.Add(m.shared.Lease)
 	}
@@ -59,7 +62,8 @@ func (m *Manager) repeatFinalReleases() {
 		if f == nil || m.shared.Now >= f.until {
 			continue
 		}
-		// The peer has restarted and sends its own datagrams again.
+		// Stop repeating the peer's lease releases on its behalf once it has restarted and sends
+		// its own datagrams again.
 		if p := m.shared.Peer(n.ID); !p.Health.Stopping || p.Stamp.Boot != f.boot {
 			delete(m.finalReleases, n.ID)
 			continue

@@ -6,9 +6,9 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// A renewalLimiter rate-limits the extra renewals between the periodic ones. Each renewal makes
-// every voter reply for every group. Without a limit, when hundreds of groups open or move at once,
-// every node would send hundreds of renewals a second and have no time left to receive.
+// A renewalLimiter rate-limits the extra lease renewals between the periodic ones. Each renewal
+// makes every voter reply for every group. Without a limit, when hundreds of groups come up or move
+// at once, every node would send hundreds of renewals a second and have no time left to receive.
 type renewalLimiter struct {
 	repaidAt election.Instant // when the full burst of renewals is available again
 	gap      time.Duration    // interval between renewals once the burst is used up
@@ -28,13 +28,15 @@ func (p *renewalLimiter) recordSend(now election.Instant, groups int, renew time
 	p.repaidAt = max(p.repaidAt, now).Add(p.gap)
 }
 
-// nextAllowed returns the earliest time for another extra renewal.
+// nextAllowed returns the earliest time at which the rate limit allows a renewal in addition to the
+// periodic ones.
 func (p *renewalLimiter) nextAllowed() election.Instant {
 	return p.repaidAt.Add(-(renewalBurst - 1) * p.gap)
 }
 
-// NextRenewalAt returns when the pending renewal may be sent. Two renewals never have the same
-// stamp. The periodic renewal is exempt from the rate limit.
+// NextRenewalAt returns the earliest time at which the pending lease renewal can be sent. It is
+// later than the previous renewal, so that no two have the same timestamp. Extra renewals are also
+// rate-limited, but the periodic one is not.
 func (m *Manager) NextRenewalAt() election.Instant {
 	if m.renewDue {
 		return m.lastStamp + 1

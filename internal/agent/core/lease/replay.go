@@ -31,7 +31,7 @@ func (m *Manager) AcceptRenewal(r election.Renewal) bool {
 func (m *Manager) PeerStateLen() int {
 	n := m.shared.Voter.Words() + len(m.peerStamps)
 	for _, p := range m.shared.Peers {
-		n += 10 + p.Len() // 10 accounts for the fixed fields of a peer
+		n += 10 + p.Len() // count the fixed fields of each peer as 10 items
 	}
 	return n
 }

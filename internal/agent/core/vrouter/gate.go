@@ -79,7 +79,8 @@ func (v View) cannotSendTo(s *VRouter, from netip.Addr) bool {
 // NoSourceProblem describes the virtual routers that cannot send adverts to any peer. It returns ""
 // if there are none or if that is irrelevant for the group.
 func (v View) NoSourceProblem() string {
-	// With election: vrrp (Unfenced), a Router that cannot send shows this by its state Initialize.
+	// Without a cluster (election: vrrp, which sets Unfenced) there is nothing to report here: a
+	// Router that cannot send already shows that by being in the VRRP state Initialize.
 	if v.Shared.Unfenced || v.Def.VRRP.ID == 0 {
 		return ""
 	}

@@ -18,7 +18,7 @@ type Ports struct {
 
 	sources       map[advertPath]netip.Addr       // absent if no advert can be sent
 	noSourceSince map[advertPath]election.Instant // since when no advert can be sent
-	// noSourceSince was not empty at the last CheckMissingSources.
+	// Whether the last CheckMissingSources found an advert that had no source address.
 	hadNoSource bool
 	// clusterSources are the advert source addresses of the other nodes of the cluster. Adverts
 	// from these addresses are not treated as coming from a competing external router.
@@ -86,8 +86,8 @@ func (p *Ports) UpdateClusterSources(sources []netip.Addr) (changed bool) {
 	return changed
 }
 
-// CheckMissingSources reports whether any path lacks a source address now, or did at the previous
-// call.
+// CheckMissingSources reports whether the VRRP adverts to any destination lack a source address
+// now, or did at the previous call.
 func (p *Ports) CheckMissingSources() bool {
 	was := p.hadNoSource
 	p.hadNoSource = len(p.noSourceSince) > 0

@@ -9,10 +9,11 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// With election: vrrp a group moves as a unit: it is held only while all of its Routers are Active
-// (RFC 9568, section 6.4). A Router whose timer fires before the others is Active internally but
-// sends nothing. When one Router falls back to Backup, the others are stopped with priority 0, so
-// that the winner takes them over too, and restart as Backup.
+// With "election: vrrp", a group can have several VRRP state machines (Routers) but moves as a
+// whole: it is served only while all of them are Active (RFC 9568, section 6.4). A Router whose
+// timer fires before the others is Active internally but sends nothing. When one Router loses to
+// another host and falls back to Backup, the others advertise priority 0, so that the winner takes
+// them over too, and restart as Backup.
 
 func (v View) newRouter(s *VRouter) (*vrrpcompat.Router, error) {
 	return vrrpcompat.NewRouter(vrrpcompat.RouterConfig{
@@ -38,8 +39,8 @@ func (v View) SetRunning(running bool) {
 	}
 }
 
-// inactiveState returns the state of the first Router that is not Active, or "" if all are Active
-// and no tie backoff is in effect.
+// inactiveState returns the state of the first Router that is not Active. If all are Active it
+// returns "", or "backup" while the group is backing off after losing a priority tie.
 func (v View) inactiveState() string {
 	for _, s := range v.Routers {
 		if state := s.Router.State(); state != vrrpcompat.Active {
@@ -102,8 +103,9 @@ func (v View) RestartActive() {
 // that its result arrives in time.
 const probeLeadTime = 500 * time.Millisecond
 
-// ProbeAt returns when to start the address conflict probe while the Routers are waiting. It
-// returns zero if a Router is missing or in state Initialize.
+// ProbeAt returns when to start the address conflict probe: shortly before the last of the group's
+// VRRP routers is due to become Active. It returns zero if a router is missing or in state
+// Initialize.
 func (r *Set) ProbeAt(now election.Instant) election.Instant {
 	at := now
 	for _, s := range r.Routers {

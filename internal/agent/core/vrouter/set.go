@@ -179,7 +179,8 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 	}
 }
 
-// Tick runs the timers of every Gate and Router that is due.
+// Tick runs the timers that are due in the group's VRRP state machines (each a vrrpcompat.Gate or
+// Router).
 func (v View) Tick() {
 	for _, s := range v.Routers {
 		if v.Shared.IsDue(s.NextWakeup()) {
@@ -221,11 +222,12 @@ func (v View) applyEffect(s *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effec
 		_, isReply := cause.(vrrpcompat.Received)
 		switch {
 		case e.Priority == vrrpcompat.Release:
-			if v.Open { // resign only if this host has claimed the VIPs
+			if v.Open { // send the priority 0 advert only if this host has claimed the VIPs
 				v.Resign(s.Addrs)
 			}
 		case isReply && v.Active:
-			// Send only replies here; the group sends the periodic adverts itself.
+			// Only adverts that reply to another router are sent from here; the group sends the
+			// periodic ones itself.
 			v.AdvertiseNow(s.Addrs)
 		}
 	case vrrpcompat.Announce:
@@ -295,7 +297,8 @@ func (r *Set) Outranked() (strongest vrrpcompat.Rival, found bool) {
 	return strongest, found
 }
 
-// OutrankedProblem describes the router that Outranked returns, or returns "" if there is none.
+// OutrankedProblem describes the external VRRP router that outranks the cluster, or returns "" if
+// there is none.
 func (r *Set) OutrankedProblem(policy fsm.Outranked) string {
 	rival, ok := r.Outranked()
 	switch {

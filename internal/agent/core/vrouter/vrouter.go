@@ -14,10 +14,10 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A VRouter is one virtual router of a group on this host, with the state machine that evaluates
-// other routers: a Gate in a cluster, or a Router with election: vrrp. A group is held only if all
-// of its virtual routers allow it. The group sends adverts and installs addresses for all of them
-// together.
+// A VRouter is one VRRP virtual router of a group on this host. It includes the state machine that
+// reacts to other routers' adverts: a vrrpcompat.Gate in a cluster, or a vrrpcompat.Router with
+// "election: vrrp". The host serves a group only if all of the group's virtual routers allow it,
+// and sends adverts and installs addresses for all of them together.
 type VRouter struct {
 	core.VirtualRouter
 	CreatedAt election.Instant
@@ -33,7 +33,8 @@ type VRouter struct {
 	ConflictingOwner netip.Addr // another router that also claims priority 255
 }
 
-// Step passes an event to the Gate or Router and returns its effects.
+// Step passes an event to the virtual router's state machine (a Gate or a Router), and returns the
+// actions that it requests.
 func (s *VRouter) Step(now election.Instant, ev vrrpcompat.Event) []vrrpcompat.Effect {
 	if s.Router != nil {
 		return s.Router.Step(now, ev)
