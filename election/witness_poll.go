@@ -19,6 +19,7 @@ func (h *Hearing) ReportedByWitness(from fsm.InstanceID) {
 	r := h.reports[from]
 	r.polled = true
 	h.reports[from] = r
+	h.sawPolled = true
 }
 
 // PollAfter returns how long another node must be silent before this node starts polling the
@@ -39,7 +40,7 @@ func (h *Hearing) Isolated(now Instant, voters VoterSet) bool {
 // needs it for a majority. Such a node is polling the witness, so for a witness the result is this
 // node's lease, not the witness's own long one.
 func (h *Hearing) maxSilence(voter fsm.InstanceID) time.Duration {
-	if h.reports[voter].polled {
+	if h.sawPolled && h.reports[voter].polled {
 		return h.lease
 	}
 	return h.LeaseOf(voter)
@@ -51,7 +52,7 @@ func (h *Hearing) maxSilence(voter fsm.InstanceID) time.Duration {
 func (h *Hearing) pollDeadline(now Instant, voter fsm.InstanceID, voters VoterSet) Instant {
 	isPolled := func(v fsm.InstanceID) bool { return h.reports[v].polled }
 	switch {
-	case !slices.ContainsFunc(voters.Voters, isPolled):
+	case !h.sawPolled, !slices.ContainsFunc(voters.Voters, isPolled):
 		return 0
 	case !isPolled(voter):
 		return h.lastDatagram[voter].Add(h.PollAfter())
