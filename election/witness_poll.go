@@ -13,8 +13,8 @@ import (
 // makes failure detection expect those prompt replies. Otherwise the witness's long lease would
 // hide for several seconds that a node has stopped receiving.
 
-// ReportedByWitness records that the given node, whose reachability report was just passed to
-// Reported, is a witness. A witness sends timely reports only while it is being polled.
+// ReportedByWitness marks the report just passed to Reported as coming from a witness that replies
+// to every poll. Do not call it for a witness that renews only on its own schedule.
 func (h *Hearing) ReportedByWitness(from fsm.InstanceID) {
 	r := h.reports[from]
 	r.polled = true
