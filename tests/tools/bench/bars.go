@@ -25,9 +25,9 @@ func withTwo(s *Series, unit string) string {
 	case two == 0:
 		return number(s.median(), unit)
 	case two >= millis(hold)/2 && s.What == "freeze":
-		return number(s.median(), unit) + ", and two owners until it goes on"
+		return number(s.median(), unit) + ", and two owners until the daemon resumes"
 	case two >= millis(hold)/2:
-		return number(s.median(), unit) + ", and two owners until somebody intervenes"
+		return number(s.median(), unit) + ", and two owners until an operator intervenes"
 	default:
 		return fmt.Sprintf("%s, and up to %s with two owners", number(s.median(), unit), number(two, "ms"))
 	}
@@ -68,7 +68,7 @@ func markdown(rows [][]string) string {
 // faultTable has every fault at every contender, at one heartbeat: the median, and the shortest and
 // the longest.
 func (r *report) faultTable(heartbeat time.Duration) string {
-	rows := [][]string{{"no answer when", ours, theirs, tuned, frr, "quorate : tuned"}}
+	rows := [][]string{{"Downtime when", ours, theirs, tuned, frr, "Ratio of quorate to tuned"}}
 	for _, f := range faults {
 		o, t := r.find(ours, f, millis(heartbeat), 1), r.find(tuned, f, millis(heartbeat), 1)
 		row := []string{faultNames[f], r.cell(o), r.cell(r.find(theirs, f, millis(heartbeat), 1)), r.cell(t), r.cell(r.find(frr, f, millis(heartbeat), 1)), "-"}
@@ -81,8 +81,8 @@ func (r *report) faultTable(heartbeat time.Duration) string {
 }
 
 var faultNames = map[string]string{
-	"cut": "the owner's host dies, or is cut off", "pull": "the owner's cable is pulled", "kill": "all processes of the owner's daemon are killed (`kill -9`)",
-	"freeze": "the owner's daemon hangs for 1 s", "stop": "the owner is stopped or restarted", "move": "the group is moved by hand",
+	"cut": "the owner fails or is partitioned", "pull": "the owner's cable is pulled", "kill": "the owner's daemon is killed (`kill -9`)",
+	"freeze": "the owner's daemon hangs for 1 s", "stop": "the owner is stopped or restarted", "move": "the group is moved manually",
 }
 
 func (r *report) cell(s *Series) string {
@@ -104,7 +104,7 @@ func (r *report) table() string {
 
 // sizeTable has groups of many addresses.
 func (r *report) sizeTable() string {
-	rows := [][]string{{"taken over", "", ours, theirs, "quorate : keepalived"}}
+	rows := [][]string{{"VIPs", "Time", ours, theirs, "Ratio"}}
 	for _, size := range sizes {
 		n := size.addresses
 		for _, what := range []string{"cut to last", "first to last", "first to announced"} {
@@ -120,14 +120,14 @@ func (r *report) sizeTable() string {
 }
 
 var sizeNames = map[string]string{
-	"cut to last":        "from the cut until the last answers again",
-	"first to last":      "from the first that answers again to the last",
-	"first to announced": "… until the last is announced to clients with the old owner in their cache",
+	"cut to last":        "from the failure until the last VIP is up",
+	"first to last":      "from the first VIP up to the last VIP up",
+	"first to announced": "from the first VIP up to the last VIP announced",
 }
 
 // idleTable has what the daemons take when nothing happens.
 func (r *report) idleTable() string {
-	rows := [][]string{{"", "quorate, owner", "quorate, others", "keepalived, owner", "keepalived, other", "the same with adverts each second"}}
+	rows := [][]string{{"Groups", "quorate, owner", "quorate, standby", "keepalived, owner", "keepalived, standby", "keepalived at 1 s: owner; standby"}}
 	for _, n := range idleGroups {
 		row := []string{counted(n, "group")}
 		for _, who := range []string{ours, theirs} {
@@ -147,7 +147,7 @@ func (r *report) idleCell(who, what string, heartbeat time.Duration, groups int)
 	text := fmt.Sprintf("%.2f %%, %.0f MB", s.median(), m.median())
 	// Figures of an earlier program have none.
 	if w := r.find(who, what+inWakes, millis(heartbeat), groups); w != nil {
-		text += fmt.Sprintf(", woken %.0f/s", w.median())
+		text += fmt.Sprintf(", %.0f wakeups/s", w.median())
 	}
 	return text
 }
@@ -162,17 +162,17 @@ func (r *report) slowerTable() string {
 		size      int
 	}
 	all := []figure{
-		{"an idle owner of 1 group, of one core", "idle owner", "%", usual, 1},
-		{"an idle owner of 250 groups, of one core; keepalived with an advert each second", "idle owner", "%", seldom, 250},
-		{"memory of an idle owner", "idle owner" + inMemory, "MB", usual, 1},
-		{"no answer for the last of 1,000 addresses when the owner's host dies", "cut to last", "ms", slow, 1000},
-		{"1,000 addresses taken over, until the last is announced", "first to announced", "ms", slow, 1000},
-		{"no answer for the last of 250 groups when the owner's host dies", "cut to last", "ms", slow, 250},
+		{"CPU usage of an idle owner of 1 group", "idle owner", "%", usual, 1},
+		{"CPU usage of an idle owner of 250 groups (keepalived at 1 s adverts)", "idle owner", "%", seldom, 250},
+		{"Memory of an idle owner", "idle owner" + inMemory, "MB", usual, 1},
+		{"Downtime of the last of 1,000 addresses when the owner fails", "cut to last", "ms", slow, 1000},
+		{"Time to announce 1,000 addresses after a takeover", "first to announced", "ms", slow, 1000},
+		{"Downtime of the last of 250 groups when the owner fails", "cut to last", "ms", slow, 250},
 	}
 	for _, f := range faults {
-		all = append(all, figure{"no answer when " + faultNames[f], f, "ms", usual, 1})
+		all = append(all, figure{"Downtime when " + faultNames[f], f, "ms", usual, 1})
 	}
-	rows := [][]string{{"where keepalived is faster or cheaper", ours, theirs}}
+	rows := [][]string{{"Measurement", ours, theirs}}
 	ratio := map[string]float64{}
 	for _, f := range all {
 		our := f.heartbeat

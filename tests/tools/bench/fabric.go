@@ -30,7 +30,7 @@ var fabricFaults = []fabricFault{
 	{"move", faultNames["move"], func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
 		return func() error { return nil }, owner.Move(ctx, f.Nodes[1])
 	}},
-	{"leaf", "the leaf of the owner and another node is restarted", func(_ context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
+	{"leaf", "the leaf that the owner shares with another node restarts", func(_ context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
 		leaf := f.LeafOf(owner)
 		for _, p := range leaf.Processes {
 			if err := p.Kill(); err != nil {
@@ -155,7 +155,7 @@ func routed(ctx context.Context, f *lab.Fabric) (lab.Ownership, error) {
 
 // fabricTable is empty if the fabric was not measured.
 func (r *report) fabricTable() string {
-	rows := [][]string{{"no answer on a routed fabric when", "IPv4", "IPv6", "another owner"}}
+	rows := [][]string{{"Downtime when", "IPv4", "IPv6", "Owner changed"}}
 	for _, f := range fabricFaults {
 		if c := r.ofFabric(f.name, changes); c != nil {
 			another := slices.DeleteFunc(slices.Clone(c.Values), func(v float64) bool { return v == 0 })

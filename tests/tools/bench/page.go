@@ -12,7 +12,7 @@ import (
 //go:embed page.tmpl
 var pageText string
 
-// writePage writes the page of the manual, and its picture beside it.
+// writePage writes the manual's performance page, and its chart in the same directory.
 func (r *report) writePage(path string) error {
 	t, err := template.New("page").Parse(pageText)
 	if err != nil {
@@ -23,7 +23,7 @@ func (r *report) writePage(path string) error {
 	err = t.Execute(&b, map[string]any{
 		"Machine": r.Machine, "Took": r.Took, "Picture": filepath.Base(picture),
 		"Slower": r.slowerTable(), "Faults": r.faultTable(usual), "Sizes": r.sizeTable(), "Idle": r.idleTable(),
-		"Fabric": r.fabricTable(), "Runs": r.runs(),
+		"Fabric": r.fabricTable(), "Runs": r.runs(), "Summary": r.summary(),
 	})
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
@@ -32,4 +32,44 @@ func (r *report) writePage(path string) error {
 		return err
 	}
 	return os.WriteFile(picture, []byte(r.picture()), 0o644)
+}
+
+// summary returns the headline results as a Markdown list. It omits those that were not measured.
+func (r *report) summary() string {
+	var b strings.Builder
+	find := func(who, what string) *Series { return r.find(who, what, millis(usual), 1) }
+	for _, item := range []struct{ fault, title string }{
+		{"cut", "Failover after a host failure"},
+		{"move", "A planned move"},
+	} {
+		q, k := find(ours, item.fault), find(theirs, item.fault)
+		if q != nil && k != nil {
+			fmt.Fprintf(&b, "- **%s** takes %s at the default lease. keepalived with a comparable timeout takes %s.\n",
+				item.title, number(q.median(), "ms"), number(k.median(), "ms"))
+		}
+	}
+	fmt.Fprintf(&b, "- **Split brain** occurred in %s with quorate, and in %s with keepalived.\n",
+		r.splitBrainCount(ours), r.splitBrainCount(theirs))
+	cpu, memory := find(ours, "idle owner"), find(ours, "idle owner"+inMemory)
+	if cpu != nil && memory != nil {
+		fmt.Fprintf(&b, "- **An idle owner** of one group uses %s of a CPU core and %s of memory.\n",
+			number(cpu.median(), "%"), number(memory.median(), "MB"))
+	}
+	return b.String()
+}
+
+// splitBrainCount returns how many of the measured scenarios had two owners in at least one run.
+func (r *report) splitBrainCount(who string) string {
+	var measured, split int
+	for _, fault := range faults {
+		s := r.find(who, fault, millis(usual), 1)
+		if s == nil {
+			continue
+		}
+		measured++
+		if s.twoOwners() > 0 {
+			split++
+		}
+	}
+	return fmt.Sprintf("%d of %s", split, counted(measured, "scenario"))
 }

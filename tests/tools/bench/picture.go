@@ -38,7 +38,7 @@ func (r *report) picture() string {
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" `, wide, height)
 	fmt.Fprintf(&b, `font-family="sans-serif" font-size="12" fill="#222"><rect width="%d" height="%d" fill="#fff"/>`+"\n", wide, height)
 	fmt.Fprintf(&b, `<text x="%d" y="16">%s</text>`+"\n", names,
-		"time without an answer, in ms, at the default lease; a dot for each run, a line at the median")
+		"Downtime in ms at the default lease. Each dot is one run, and the line is the median.")
 	for ms := 0.0; ms <= most; ms += step(most) {
 		fmt.Fprintf(&b, `<path d="M%.1f %dV%d" stroke="#ddd"/><text x="%.1f" y="%d" text-anchor="middle">%.0f</text>`+"\n",
 			x(ms), above, height-20, x(ms), height-6, ms)

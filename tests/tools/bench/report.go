@@ -120,8 +120,8 @@ func (m machine) Busy() string {
 	if _, err := fmt.Sscan(m.Load, &load); err != nil || load <= 2*float64(m.Cores) {
 		return ""
 	}
-	return fmt.Sprintf("The machine was busy with other work (load %.0f on %d cores), which makes everything slower: "+
-		"these figures are worth little. Measure again when it is idle.", load, m.Cores)
+	return fmt.Sprintf("The machine was busy with other work (load %.0f on %d cores), so these figures are unreliable. "+
+		"Repeat the benchmark on an idle machine.", load, m.Cores)
 }
 
 func thisMachine(ctx context.Context, binary string) (machine, error) {
