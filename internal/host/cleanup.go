@@ -91,7 +91,7 @@ type TeardownResult struct {
 	// them.
 	ManualVIPs []kernel.Found
 	// The error from resetting the connections of the removed VIPs. If it is not nil, some
-	// connections may survive (docs/safety.md, section 3).
+	// connections may survive (docs/safety.md#what-is-not-guaranteed).
 	ConnResetErr error
 }
 

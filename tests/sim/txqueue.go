@@ -25,7 +25,7 @@ func (q *egressQueue) currentDelay() time.Duration { return max(q.delay, electio
 
 // fill raises the actual delay to the new limit. It is called as soon as the agent has processed
 // the increase. A queue that fills earlier, while the process is frozen, is outside the safety
-// guarantee (safety.md, section 1).
+// guarantee (safety.md#assumptions).
 func (q *egressQueue) fill(now election.Instant) {
 	if q.unreported {
 		q.since, q.prevDelay = now, q.currentDelay()

@@ -76,7 +76,7 @@ func (h *Host) NewBGP(config string) (*FRR, error) {
 		return nil, err
 	}
 	f.daemons = []string{"zebra", "staticd", "bgpd"}
-	// As recommended in docs/fabric.md.
+	// As recommended in docs/bgp.md.
 	return f, errors.Join(f.writeConfig("bgpd", config), f.writeConfig("staticd", ""), f.writeConfig("zebra", "zebra work-queue 0\n"))
 }
 

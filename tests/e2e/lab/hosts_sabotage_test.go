@@ -30,7 +30,7 @@ type sabotage struct {
 	says    string                                                // how the daemon refuses to start; empty: it runs all the same
 	boots   bool                                                  // it runs after a reboot
 	bridge  bool                                                  // the network settings have eth0 in a bridge, which has the addresses
-	only4   bool                                                  // for IPv6 nothing keeps the host silent: docs/safety.md, section 1
+	only4   bool                                                  // for IPv6 nothing keeps the host silent: docs/safety.md#assumptions
 }
 
 var sabotages = []sabotage{

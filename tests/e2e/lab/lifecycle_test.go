@@ -106,7 +106,7 @@ func TestLifetimeFence(t *testing.T) {
 	quietFrom(t, c, owner.Host, killed.Add(lease+grace))
 	v := need(c.Judge(killed.Add(-4*DefaultPeriod), Now()))(t)
 	t.Logf("outage %v, IPv6 %v, owners %v", v.Outage, v.Outage6, v.Owners)
-	// A lease, its grace, 1 % and a commit (docs/safety.md, section 4), and a busy machine.
+	// A lease, its grace, 1 % and a commit (docs/safety.md#fence-lifetime), and a busy machine.
 	if worst := max(v.Outage, v.Outage6); worst > lease+grace+hiccup {
 		t.Errorf("outage %v", worst)
 	}

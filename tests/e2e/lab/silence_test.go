@@ -59,7 +59,7 @@ func TestSilence(t *testing.T) {
 		owner, end := s.begin(t)
 		must(t, owner.proc.Stop(10*time.Second))
 		// Without the fence, the programs and the rules of the host can say what they like
-		// (docs/safety.md, section 3).
+		// (docs/safety.md#what-is-not-guaranteed).
 		end(s.heir(t, owner), false, "IPv6 UDP socket", "container with the address as its source")
 		must(t, owner.Start())
 	})

@@ -79,7 +79,7 @@ func (h *host) configure(t *testing.T, config string) {
 	h.put(t, "/etc/quorate/quorate.yaml", h.own(string(text)))
 }
 
-// apply takes a cluster that runs to another example, as docs/services.md says.
+// apply takes a cluster that runs to another example, as docs/recipes.md says.
 func (s *site) apply(t *testing.T, config string) {
 	t.Helper()
 	for _, h := range s.hosts {

@@ -48,7 +48,7 @@ func (r *report) summary() string {
 				item.title, number(q.median(), "ms"), number(k.median(), "ms"))
 		}
 	}
-	fmt.Fprintf(&b, "- **Split brain** occurred in %s with quorate, and in %s with keepalived.\n",
+	fmt.Fprintf(&b, "- **Two owners at once**, however briefly, occurred in %s with quorate, and in %s with keepalived.\n",
 		r.splitBrainCount(ours), r.splitBrainCount(theirs))
 	cpu, memory := find(ours, "idle owner"), find(ours, "idle owner"+inMemory)
 	if cpu != nil && memory != nil {
