@@ -4,7 +4,7 @@ import "slices"
 
 // A VoterTrail tracks the voter sets in one node's Raft log and snapshots as entries are stored,
 // truncated, committed and compacted. Leases depend only on the last two sets and their log
-// positions, which View returns (lease.md, V5 and section 3, wording 7).
+// positions, which View returns (lease.md, V5 and section 3, detail 7).
 //
 // The zero value represents an empty log. A VoterTrail is not safe for concurrent use, and a copy
 // must not be modified alongside the original. The methods that update it report whether the view

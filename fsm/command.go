@@ -85,7 +85,7 @@ type Retire struct {
 
 // Lead is the first command of every leader's term. Unlike Raft's own no-op entry, it reaches the
 // state machine, so every voter learns that its state has reached the new term (lease.md, section
-// 3, wording 5).
+// 3, detail 5).
 type Lead struct{ Node InstanceID }
 
 // Encode serialises the command for the Raft log.

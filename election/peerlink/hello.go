@@ -23,7 +23,7 @@ type Identity struct {
 // A helloFrame identifies the sender of a Raft stream. Each side sends one before any Raft traffic.
 // An address may have passed to another machine, or a machine may have lost its disk but kept its
 // name. Raft must not count such a node's vote as that of the original member (lease.md, section 3,
-// wording 11).
+// detail 11).
 //
 // The fields are sent in the order of declaration. All versions of the frame have the same size and
 // start with the same three fields.

@@ -124,7 +124,7 @@ func TestStoredNotAcknowledged(t *testing.T) {
 }
 
 // TestLateSnapshot checks that a late snapshot rolls the state back until the next commit
-// (lease.md, section 3, wording 6). If the following entries were compacted, the server cannot
+// (lease.md, section 3, detail 6). If the following entries were compacted, the server cannot
 // continue.
 func TestLateSnapshot(t *testing.T) {
 	c := three(t)

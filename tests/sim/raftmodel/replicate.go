@@ -192,7 +192,7 @@ func (c *Cluster) truncateLog(s int, index uint64) {
 // that the leader had in that term, including an old one, to simulate a delayed message. Neither
 // hashicorp/raft nor the model checks whether the snapshot is outdated. The state and the applied
 // index roll back to it and stay there until the next commit, while the log and the commit index
-// are unaffected (lease.md, section 3, wording 6).
+// are unaffected (lease.md, section 3, detail 6).
 //
 // In hashicorp/raft the configuration rolls back too, even if the log holds a later one. After
 // further membership changes this can violate Raft's safety (see TestMutants), so the model does it
