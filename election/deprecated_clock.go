@@ -141,8 +141,8 @@ func CheckClock(r ClockReading) error {
 	if r.Steered() < 0 {
 		d = -d
 	}
-	return fmt.Errorf("the clock is being slewed by %d ppm, the lease allows ±%d: "+
-		"leases are neither asked for nor confirmed until it is over", d, MaxClockDeviation)
+	return fmt.Errorf("the clock is being slewed by %d ppm, and leases allow ±%d: this node neither requests nor "+
+		"confirms leases until the slew ends", d, MaxClockDeviation)
 }
 
 // Lasts returns how long the deviation will stay above MaxClockDeviation if the clock settings do

@@ -211,7 +211,7 @@ func TestKeygen(t *testing.T) {
 	before, err := peerlink.LoadKeys(path)
 	must.Do(t, err)
 	// The nodes that run with it would be cut off.
-	if code, _, stderr := quorate(t, "keygen", "--out", path); code != exitFailed || !strings.Contains(stderr, "it exists and is not replaced") {
+	if code, _, stderr := quorate(t, "keygen", "--out", path); code != exitFailed || !strings.Contains(stderr, "refusing to overwrite it") {
 		t.Errorf("over an old one: exit %d, %q", code, stderr)
 	}
 	if code, _, stderr := quorate(t, "keygen", "--out", path, "--if-missing"); code != exitOK || stderr != "" {

@@ -40,7 +40,7 @@ func TestStatus(t *testing.T) {
 			for i, state := range []nodestatus.GroupState{"yielded", "backup"} {
 				v := &s.VIPs[i]
 				v.State, v.Open, v.LeaseRemainingMS = state, false, 0
-				v.Problem = "router 10.0.0.8 (priority 255) has the better claim"
+				v.Problem = "router 10.0.0.8 (priority 255) takes precedence"
 				v.VRRP = &nodestatus.VRRPStatus{ID: uint8(51 + i), State: "Backup", Priority: 254, Routers: []nodestatus.RouterStatus{
 					{Link: "eth0", Family: "ipv4", State: "Backup", Priority: 254, Outranked: &nodestatus.RivalStatus{From: "10.0.0.8", Priority: 255}}}}
 			}

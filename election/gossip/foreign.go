@@ -31,10 +31,10 @@ var foreignNames = [...]string{"", "other-cluster", "other-key", "format", "kind
 func (r ForeignReason) String() string { return enum.Name(r, "foreign", foreignNames[1:]...) }
 
 var foreignDetails = [...]string{"",
-	"a node with another cluster name sends to this port: see `cluster:` and `peers:` on both",
-	"a node of this cluster's name has another key_file",
-	"what was received is not of a node, or of another version",
-	"a node of a later version says something that this one does not know; it is ignored"}
+	"a node with a different cluster name is sending to this port: check `cluster:` and `peers:` on both nodes",
+	"a node with the same cluster name has a different key_file",
+	"the packet is not from a quorate node, or is from an incompatible version",
+	"ignored an unknown message type from a newer version"}
 
 // A foreignCounter counts rejected packets and streams, and logs them with a rate limit.
 type foreignCounter struct {
@@ -48,7 +48,7 @@ func newForeignCounter(log *slog.Logger) *foreignCounter { return &foreignCounte
 func (f *foreignCounter) record(reason ForeignReason, from netip.AddrPort) {
 	n := f.counts[reason].Add(1)
 	if f.limiter.Allow(reason.String()) {
-		f.log.Warn("foreign gossip refused", "from", from, "reason", reason, "detail", foreignDetails[reason], "count", n)
+		f.log.Warn("rejected foreign gossip", "from", from, "reason", reason, "detail", foreignDetails[reason], "count", n)
 	}
 }
 

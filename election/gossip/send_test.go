@@ -53,7 +53,7 @@ func TestSendRejectsOversizedPayload(t *testing.T) {
 	cfg, a := prepare(t, "127.0.0.1", 1)
 	run(t, cfg, a)
 	err := a.SendTogether(a.addr, [][]byte{make([]byte, hardMaxPayload+1), []byte("fits"), make([]byte, hardMaxPayload)})
-	if err == nil || !strings.Contains(err.Error(), "at most 5120 fit a datagram") {
+	if err == nil || !strings.Contains(err.Error(), "the maximum datagram size is 5120") {
 		t.Errorf("the error is %v", err)
 	}
 	a.until(t, "the payloads that fit", a.received(2))

@@ -136,7 +136,7 @@ func (c *Client) Try(ctx context.Context, to Peer, request json.RawMessage) (jso
 // that the node has after the step.
 func (c *Client) Rekey(ctx context.Context, to Peer, step Rekeying) ([]string, error) {
 	if conns, _ := c.link.route(to.Address); conns == c.link.witnessConns {
-		return nil, fmt.Errorf("give the cluster's key to %s: it is a witness, which must not have it", to.Address)
+		return nil, fmt.Errorf("refusing to send the cluster key to %s: a witness must not have it", to.Address)
 	}
 	request := rekeyRequest{Change: step.Change, Over: step.Over}
 	for _, k := range step.Keys {
@@ -154,7 +154,7 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 		return fmt.Errorf("call %s of node %s: encode: %w", path, to.Address, err)
 	}
 	if len(body) > maxBodySize {
-		return fmt.Errorf("call %s of node %s: the request has %d bytes, at most %d can be sent", path, to.Address, len(body), maxBodySize)
+		return fmt.Errorf("call %s of node %s: the request has %d bytes, the maximum is %d", path, to.Address, len(body), maxBodySize)
 	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to.Address.String()+path, bytes.NewReader(body))
 	if err != nil {
@@ -183,7 +183,7 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 	defer resp.Body.Close()
 	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxBodySize))
 	if err != nil {
-		return fmt.Errorf("call %s of node %s: read its answer: %w", path, to.Address, err)
+		return fmt.Errorf("call %s of node %s: read response: %w", path, to.Address, err)
 	}
 	if resp.StatusCode != http.StatusOK {
 		return c.remoteError(respBody, to.Address, path, resp.Status)
@@ -191,7 +191,7 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 	c.link.dialResults.record(to.Address, nil, true)
 	// Unknown fields are allowed, because a later version may add some.
 	if err := json.Unmarshal(respBody, out); err != nil {
-		return fmt.Errorf("call %s of node %s: understand its answer: %w", path, to.Address, err)
+		return fmt.Errorf("call %s of node %s: decode response: %w", path, to.Address, err)
 	}
 	return nil
 }
@@ -212,10 +212,10 @@ func (c *Client) callError(err error, to netip.AddrPort) error {
 func (c *Client) remoteError(respBody []byte, peer netip.AddrPort, path, status string) error {
 	var body errorBody
 	if err := json.Unmarshal(respBody, &body); err != nil || body.Code == "" {
-		return &RemoteError{Peer: peer, Code: codeFailed, Text: fmt.Sprintf("%s: answer %q without an explanation", path, status)}
+		return &RemoteError{Peer: peer, Code: codeFailed, Text: fmt.Sprintf("%s: unexpected response %q", path, status)}
 	}
 	if reason, ok := parseReason(body.Code); ok {
-		refused := &Refused{Reason: reason, Peer: peer, ByPeer: true, Detail: "it says: " + body.Error, Cluster: body.Cluster}
+		refused := &Refused{Reason: reason, Peer: peer, ByPeer: true, Detail: "peer reports: " + body.Error, Cluster: body.Cluster}
 		c.link.dialResults.record(peer, refused, true)
 		return c.link.refusals.recordError(refused)
 	}

@@ -100,8 +100,8 @@ func TestCertificateTimes(t *testing.T) {
 		want        string
 	}{
 		{"valid", now.Add(-time.Hour), now.Add(time.Hour), ""},
-		{"not yet", now.Add(time.Hour), now.Add(2 * time.Hour), "set the clock if it is wrong"},
-		{"over", now.Add(-2 * time.Hour), now.Add(-time.Hour), "put a new certificate in its place"},
+		{"not yet", now.Add(time.Hour), now.Add(2 * time.Hour), "check the clock"},
+		{"over", now.Add(-2 * time.Hour), now.Add(-time.Hour), "replace the certificate"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			files := writePEM(t, keys)

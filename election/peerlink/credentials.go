@@ -86,9 +86,11 @@ func (c Credentials) InTime(now time.Time) error {
 	const day = time.DateOnly + " 15:04 MST"
 	switch from, until := c.leaf.Leaf.NotBefore, c.leaf.Leaf.NotAfter; {
 	case now.Before(from):
-		return fmt.Errorf("tls.cert %s is valid from %s on, and this host's clock says %s: no other node is reached before; set the clock if it is wrong", c.certFile, from.Format(day), now.Format(day))
+		return fmt.Errorf("tls.cert %s is not valid before %s, and this host's time is %s: connections to other "+
+			"nodes fail until then; check the clock", c.certFile, from.Format(day), now.Format(day))
 	case now.After(until):
-		return fmt.Errorf("tls.cert %s was valid until %s, and this host's clock says %s: no other node is reached; put a new certificate in its place, which is taken up within %s", c.certFile, until.Format(day), now.Format(day), FilesEvery)
+		return fmt.Errorf("tls.cert %s expired at %s, and this host's time is %s: connections to other nodes fail; "+
+			"replace the certificate, which is reloaded within %s", c.certFile, until.Format(day), now.Format(day), FilesEvery)
 	}
 	return nil
 }
@@ -108,13 +110,13 @@ func (ks Keys) Credentials(id fsm.InstanceID) (c Credentials, err error) {
 	// used for signing.
 	for _, k := range slices.Backward(ks) {
 		if ca, caKey, err = k.deriveCA(); err != nil {
-			return c, fmt.Errorf("make the certificate authority: %w", err)
+			return c, fmt.Errorf("create the certificate authority: %w", err)
 		}
 		roots.AddCert(ca)
 	}
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
-		return c, fmt.Errorf("make this node's TLS key: %w", err)
+		return c, fmt.Errorf("generate this node's TLS key: %w", err)
 	}
 	leaf, err := signCertificate(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: "quorate node " + id.Short()},
@@ -125,7 +127,7 @@ func (ks Keys) Credentials(id fsm.InstanceID) (c Credentials, err error) {
 		URIs:        []*url.URL{{Scheme: "urn", Opaque: strings.TrimPrefix(instanceURN, "urn:") + id.String()}},
 	}, ca, public, caKey)
 	if err != nil {
-		return c, fmt.Errorf("make this node's certificate: %w", err)
+		return c, fmt.Errorf("create this node's certificate: %w", err)
 	}
 	return Credentials{
 		leaf:             tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: private, Leaf: leaf},
@@ -169,7 +171,7 @@ func BareTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) error
 		template := &x509.Certificate{NotAfter: validUntil}
 		cert, err := signCertificate(template, template, ownKey.Public(), ownKey)
 		if err != nil {
-			return nil, fmt.Errorf("make a certificate: %w", err)
+			return nil, fmt.Errorf("create certificate: %w", err)
 		}
 		c.Certificates = []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: ownKey}}
 	}
@@ -197,7 +199,7 @@ func (t TLSFiles) Credentials() (none Credentials, err error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(caText) {
-		return none, fmt.Errorf("tls.ca %s has no PEM certificate", t.CA)
+		return none, fmt.Errorf("tls.ca %s contains no PEM certificate", t.CA)
 	}
 	certText, err := os.ReadFile(t.Cert)
 	if err != nil {
@@ -217,8 +219,8 @@ func (t TLSFiles) Credentials() (none Credentials, err error) {
 	at := timeWithinValidity(leaf.Leaf)
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if err := c.verifyChain(leaf.Leaf, leaf.Certificate[1:], use, at); err != nil {
-			return none, fmt.Errorf("tls.cert %s would be refused by the other nodes "+
-				"(it must be signed by tls.ca %s and allow client and server use): %w", t.Cert, t.CA, err)
+			return none, fmt.Errorf("tls.cert %s would be rejected by the other nodes (it must be signed by tls.ca "+
+				"%s and allow client and server authentication): %w", t.Cert, t.CA, err)
 		}
 	}
 	return c, nil
@@ -243,7 +245,7 @@ func (c Credentials) tlsConfig(server bool, protocols ...string) *tls.Config {
 // server says whether this node is the server side of the connection.
 func (c Credentials) verifyConnection(cs tls.ConnectionState, server bool) error {
 	if len(cs.PeerCertificates) == 0 { // ClientAuth already prevents this
-		return &Refused{Reason: BadCertificate, Detail: "it has none"}
+		return &Refused{Reason: BadCertificate, Detail: "the peer sent no certificate"}
 	}
 	use := x509.ExtKeyUsageServerAuth // the key usage that the peer's certificate must allow
 	if server {
@@ -270,7 +272,7 @@ func (c Credentials) verifyChain(leaf *x509.Certificate, chain [][]byte, use x50
 	case err == nil:
 		return nil
 	case errors.As(err, &x509.UnknownAuthorityError{}):
-		return &Refused{Reason: OtherKey, Detail: "its certificate does not come from this node's " + c.authoritySetting + ": it has another one"}
+		return &Refused{Reason: OtherKey, Detail: "its certificate was not issued from this node's " + c.authoritySetting + ": the peer uses a different one"}
 	}
 	return &Refused{Reason: BadCertificate, Detail: err.Error()}
 }

@@ -50,7 +50,7 @@ func (l *Link) dial(ctx context.Context, to netip.AddrPort, protocol string, hel
 	err = tracked.handshake(ctx, secure, func(state tls.ConnectionState) error {
 		switch {
 		case state.NegotiatedProtocol != protocol:
-			return &Refused{Reason: BadHello, Detail: "it does not speak " + protocol}
+			return &Refused{Reason: BadHello, Detail: "the peer does not support " + protocol}
 		case hello == nil:
 			return nil
 		}

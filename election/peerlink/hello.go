@@ -79,12 +79,12 @@ func (id Identity) writeFrame(w io.Writer, verdict Reason, expects fsm.InstanceI
 // protocol version, only Version and Verdict are meaningful.
 func readFrame(r io.Reader) (f helloFrame, err error) {
 	if err := binary.Read(r, binary.BigEndian, &f); err != nil {
-		return f, fmt.Errorf("read the hello: %w", err)
+		return f, fmt.Errorf("read handshake: %w", err)
 	}
 	name := bytes.TrimRight(f.Name[:], "\x00")
 	hasIdentity := len(name) > 0 && len(name) == int(f.Length) && !f.Instance.IsZero()
 	if f.Magic != frameMagic || (f.Version == frameVersion && !hasIdentity) {
-		return f, &Refused{Reason: BadHello, Detail: "what it sent is not the hello of a node"}
+		return f, &Refused{Reason: BadHello, Detail: "the peer did not send a quorate handshake"}
 	}
 	return f, nil
 }
@@ -96,14 +96,14 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 	switch {
 	case remote.Cluster != local.Cluster:
 		return &Refused{Reason: OtherCluster, Cluster: remote.Cluster, localCluster: local.Cluster, Detail: fmt.Sprintf(
-			"it belongs to cluster %q and this node to %q: see `cluster:` and `peers:` on both", remote.Cluster, local.Cluster)}
+			"it belongs to cluster %q and this node to %q: check `cluster:` and `peers:` on both nodes", remote.Cluster, local.Cluster)}
 	case !remote.ClusterID.IsZero() && !local.ClusterID.IsZero() && remote.ClusterID != local.ClusterID:
 		return &Refused{Reason: OtherFormation, Detail: fmt.Sprintf(
-			"both are called %q, but it is of formation %s and this node of %s: they were formed apart and know nothing of each other; "+
-				"decide which to keep and empty data_dir of the other's nodes", local.Cluster, remote.ClusterID.Short(), local.ClusterID.Short())}
+			"both clusters are named %q, but the peer's has id %s and this node's %s: they were formed separately; "+
+				"choose one to keep, and empty data_dir on the nodes of the other", local.Cluster, remote.ClusterID.Short(), local.ClusterID.Short())}
 	case !wanted.IsZero() && wanted != found:
 		return &Refused{Reason: OtherInstance, Detail: fmt.Sprintf(
-			"instance %s was expected there and %s is: another node has the address, or its data_dir was lost", wanted.Short(), found.Short())}
+			"expected instance %s but found %s: another node uses the address, or its data_dir was lost", wanted.Short(), found.Short())}
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *Refused {
 	if f.Version != frameVersion {
 		return &Refused{Reason: OtherVersion, Detail: fmt.Sprintf(
-			"it speaks version %d of the node protocol and this node %d: bring both to the same release", f.Version, frameVersion)}
+			"the peer uses node protocol version %d and this node %d: install the same release on both", f.Version, frameVersion)}
 	}
 	return checkIdentity(local, Identity{string(f.Name[:f.Length]), f.ClusterID, f.Instance}, wanted, found)
 }
@@ -131,7 +131,7 @@ func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, h
 	}
 	if refusal == nil && admit != nil && !admit(f.Instance) {
 		refusal = &Refused{Reason: NotAdmitted, Detail: fmt.Sprintf(
-			"this node gave its word to a cluster that instance %s is not of", f.Instance.Short())}
+			"this node agreed to bootstrap a cluster that does not include instance %s", f.Instance.Short())}
 	}
 	if refusal != nil {
 		// A write error is ignored: the peer is refused whether or not it learns the reason.
@@ -145,7 +145,7 @@ func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, h
 // reads and checks the reply. It returns the Raft term and last log index that the peer reported.
 func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.InstanceID, hasCert bool) (Memory, error) {
 	if err := local.writeFrame(conn, 0, expects); err != nil {
-		return Memory{}, fmt.Errorf("say hello: %w", err)
+		return Memory{}, fmt.Errorf("send handshake: %w", err)
 	}
 	f, err := readFrame(conn)
 	if err != nil {
@@ -160,11 +160,11 @@ func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.Instan
 		return Memory{}, certMismatch(certified, f.Instance)
 	}
 	if f.Verdict != 0 {
-		return Memory{}, &Refused{Reason: f.Verdict, ByPeer: true, Detail: "see its log"}
+		return Memory{}, &Refused{Reason: f.Verdict, ByPeer: true, Detail: "see the peer's log"}
 	}
 	return decodeMemory(f.Expects), nil
 }
 
 func certMismatch(certified, claimed fsm.InstanceID) *Refused {
-	return &Refused{Reason: BadHello, Detail: fmt.Sprintf("it says that it is instance %s and its certificate says %s", claimed.Short(), certified.Short())}
+	return &Refused{Reason: BadHello, Detail: fmt.Sprintf("the peer claims to be instance %s, but its certificate is for %s", claimed.Short(), certified.Short())}
 }

@@ -86,11 +86,11 @@ func TestLoadKeyRefuses(t *testing.T) {
 		{"only a comment", keyComment, 0o600, []string{"no key"}},
 		{"garbage", "-----BEGIN CERTIFICATE-----", 0o600, []string{"not base64"}},
 		{"colours", "\x1b[32m" + good, 0o600, []string{"input byte 0"}},
-		{"short", short, 0o600, []string{"24 characters in its line", "want 44", "two lines"}},
-		{"three keys", good + string(GenerateKey()) + string(GenerateKey()), 0o600, []string{"more than 2 lines"}},
+		{"short", short, 0o600, []string{"24 characters, want", "want 44", "two lines"}},
+		{"three keys", good + string(GenerateKey()) + string(GenerateKey()), 0o600, []string{"more than 2 non-comment lines"}},
 		{"one key twice", good + good, 0o600, []string{"the same key twice"}},
 		{"zeros", base64.StdEncoding.EncodeToString(make([]byte, KeySize)), 0o600, []string{"all zeros"}},
-		{"too long", strings.Repeat("#", 5000), 0o600, []string{"longer than 4096"}},
+		{"too long", strings.Repeat("#", 5000), 0o600, []string{"maximum of 4096"}},
 	} {
 		path := filepath.Join(t.TempDir(), "k")
 		must.Do(t, os.WriteFile(path, []byte(tt.text), 0o600))
@@ -109,7 +109,7 @@ func TestLoadKeyRefuses(t *testing.T) {
 	if _, err := LoadKeys(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "quorate keygen") {
 		t.Errorf("a missing file = %v", err)
 	}
-	if _, err := LoadKeys(t.TempDir()); err == nil || !strings.Contains(err.Error(), "no regular file") {
+	if _, err := LoadKeys(t.TempDir()); err == nil || !strings.Contains(err.Error(), "not a regular file") {
 		t.Errorf("a directory = %v", err)
 	}
 }

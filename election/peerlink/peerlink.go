@@ -122,7 +122,7 @@ func Listen(cfg Config) (*Link, error) {
 		return nil, err
 	}
 	l.handshakes = connlimit.Limiter{MaxTotal: maxHandshakes, MaxPerAddr: maxHandshakesPerAddr, OnDrop: func(conn net.Conn) {
-		l.refusals.record(&Refused{Reason: TooMany, Peer: AddrOf(conn), Detail: "too many unfinished handshakes at once"})
+		l.refusals.record(&Refused{Reason: TooMany, Peer: AddrOf(conn), Detail: "too many concurrent handshakes"})
 	}}
 	for _, q := range []**connlimit.Queue{&l.raft, &l.gossip, &l.rpc} {
 		*q = connlimit.NewQueue(l.tcp, backlog)
@@ -186,20 +186,20 @@ func (l *Link) handleConn(ctx context.Context, conn net.Conn) {
 		}
 		secure.Close()
 		if q != nil {
-			l.cfg.Log.Debug("node turned away, this part is not running", "peer", peer)
+			l.cfg.Log.Debug("rejected connection: the requested service is not running", "peer", peer)
 			return
 		}
-		err = &Refused{Reason: BadHello, Detail: "it asked for no protocol of ours"}
+		err = &Refused{Reason: BadHello, Detail: "the peer requested an unknown protocol"}
 	}
 	if ctx.Err() != nil {
 		return
 	}
 	if ReasonOf(err) == 0 && errors.Is(err, context.DeadlineExceeded) {
-		err = &Refused{Reason: TooSlow, Detail: fmt.Sprintf("its handshake was not done after %s", handshakeTimeout)}
+		err = &Refused{Reason: TooSlow, Detail: fmt.Sprintf("the handshake timed out after %s", handshakeTimeout)}
 	}
 	err = l.refusals.recordError(handshakeError(err, peer, l.conns.credentials().authoritySetting))
 	if ReasonOf(err) == 0 {
-		l.cfg.Log.Debug("handshake with a peer failed", "peer", peer, "error", err)
+		l.cfg.Log.Debug("peer handshake failed", "peer", peer, "error", err)
 	}
 }
 

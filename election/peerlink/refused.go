@@ -61,9 +61,9 @@ type Refused struct {
 // Error describes which side refused, and why.
 func (r *Refused) Error() string {
 	if r.ByPeer {
-		return fmt.Sprintf("the node at %s refuses this one: %s: %s", r.Peer, r.Reason, r.Detail)
+		return fmt.Sprintf("the node at %s rejects this node: %s: %s", r.Peer, r.Reason, r.Detail)
 	}
-	return fmt.Sprintf("refused the node at %s: %s: %s", r.Peer, r.Reason, r.Detail)
+	return fmt.Sprintf("rejected the node at %s: %s: %s", r.Peer, r.Reason, r.Detail)
 }
 
 // ReasonOf returns the reason of the *Refused in err's chain, or zero.
@@ -88,7 +88,7 @@ func handshakeError(err error, peer netip.AddrPort, authority string) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "remote error" && isCertificateAlert(op.Err) {
 		return &Refused{Reason: OtherKey, Peer: peer, ByPeer: true,
-			Detail: "it does not accept this node's certificate: it has another " + authority}
+			Detail: "it does not accept this node's certificate: it has a different " + authority}
 	}
 	return err
 }
@@ -117,7 +117,7 @@ func (t *refusalCounter) record(r *Refused) {
 		t.counts[r.Reason].Add(1)
 	}
 	if t.limiter.Allow(fmt.Sprint(r.Reason, r.Peer.Addr(), r.ByPeer)) {
-		t.log.Warn("node refused", "peer", r.Peer, "reason", r.Reason, "by_peer", r.ByPeer, "detail", r.Detail)
+		t.log.Warn("peer connection rejected", "peer", r.Peer, "reason", r.Reason, "by_peer", r.ByPeer, "detail", r.Detail)
 	}
 }
 

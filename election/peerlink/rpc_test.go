@@ -259,7 +259,7 @@ func TestBadRequests(t *testing.T) {
 	if f.command != nil || f.campaign != 0 {
 		t.Error("a bad request reached its handler")
 	}
-	if err := a.Client().Join(t.Context(), b.peer(), fsm.Node{Name: strings.Repeat("x", maxBodySize)}); err == nil || !strings.Contains(err.Error(), "at most") {
+	if err := a.Client().Join(t.Context(), b.peer(), fsm.Node{Name: strings.Repeat("x", maxBodySize)}); err == nil || !strings.Contains(err.Error(), "the maximum is") {
 		t.Errorf("a request above the bound: %v", err)
 	}
 }

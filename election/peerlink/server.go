@@ -65,7 +65,7 @@ func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		return fmt.Errorf("serve the other nodes: %w", err)
+		return fmt.Errorf("serve peer requests: %w", err)
 	})
 	return g.Wait()
 }
@@ -93,7 +93,7 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 		}
 		r, ok := h.(Rekeyer)
 		if !ok {
-			return rekeyReply{}, errors.New("this node cannot change its key")
+			return rekeyReply{}, errors.New("this node does not support key rotation")
 		}
 		all, err := r.Rekey(ctx, from, step)
 		return rekeyReply{all}, err
@@ -177,7 +177,7 @@ func withEmptyReply[In any](fn func(context.Context, fsm.InstanceID, In) error) 
 }
 
 // errBadRequest is wrapped by all errors that are the caller's fault.
-var errBadRequest = errors.New("the request is not understood")
+var errBadRequest = errors.New("malformed request")
 
 func badRequest(err error) error { return fmt.Errorf("%w: %w", errBadRequest, err) }
 
@@ -185,7 +185,7 @@ func badRequest(err error) error { return fmt.Errorf("%w: %w", errBadRequest, er
 func readStrict(r io.Reader, v any) error {
 	body, err := io.ReadAll(r)
 	if err == nil && !json.Valid(body) { // also rejects two consecutive values
-		err = errors.New("the body is not one JSON value")
+		err = errors.New("the body is not a single JSON value")
 	}
 	if err == nil {
 		d := json.NewDecoder(bytes.NewReader(body))

@@ -221,7 +221,9 @@ func TestBootstrapPlanSurvivesRestart(t *testing.T) {
 			v.addNode(i, dirs[i], peers...)
 		}
 		await1(t, "n2 pledged", func() bool { return !dirs[1].Pledge().IsZero() })
-		await1(t, "n1 waits for n3", func() bool { return strings.Contains(v.progress("n1").Reason, "ask n3 (10.0.0.3:7950) for its pledge") })
+		await1(t, "n1 waits for n3", func() bool {
+			return strings.Contains(v.progress("n1").Reason, "request bootstrap agreement from n3 (10.0.0.3:7950)")
+		})
 		if h := v.hosts[1].Node; !h.AcceptsFrom(v.hosts[0].self.ID) || h.AcceptsFrom(instance('q')) {
 			t.Error("a pledged node must listen to the nodes of its pledge, and only to them")
 		}
@@ -229,7 +231,7 @@ func TestBootstrapPlanSurvivesRestart(t *testing.T) {
 		v.stops[0]()
 		v.losePledgesTo(peers[2], false)
 		time.Sleep(time.Minute)
-		if p := v.progress("n2"); p.Step != election.StepWait || !strings.Contains(p.Reason, "pledged to the cluster that n1 (10.0.0.1:7950) forms") {
+		if p := v.progress("n2"); p.Step != election.StepWait || !strings.Contains(p.Reason, "agreed to join the cluster that n1 (10.0.0.1:7950) is bootstrapping") {
 			t.Errorf("a pledged node without its former does %q", p)
 		}
 		v.addNode(0, dirs[0], peers...)

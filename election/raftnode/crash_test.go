@@ -144,7 +144,7 @@ func TestCrash(t *testing.T) {
 			size := r.Int64N(info.Size() + 1)
 			must.Do(t, os.Truncate(filepath.Join(damaged, file), size))
 			c := work(t, damaged, 0)
-			advice := strings.Contains(c.refused, "remove") || strings.Contains(c.refused, "write ")
+			advice := strings.Contains(c.refused, "delete") || strings.Contains(c.refused, "write ")
 			if c.refused == "" && (c.found < last.entry || c.hold < last.next) || c.refused != "" && !advice || c.refused+c.rest == "" && c.found == 0 {
 				t.Errorf("%s has %d of %d bytes: found entry %d of %d, hold %d of %d; refused: %q\n%.1500s", file, size, info.Size(), c.found, last.entry, c.hold, last.next, c.refused, c.rest)
 			}

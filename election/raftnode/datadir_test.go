@@ -62,7 +62,7 @@ func TestDataDirLock(t *testing.T) {
 		"TryLock":     func() error { _, err := TryLock(path); return err },
 	} {
 		err := open()
-		if want := fmt.Sprintf("another quorate (pid %d) uses %s", os.Getpid(), path); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), want) {
+		if want := fmt.Sprintf("another quorate process (pid %d) is using %s", os.Getpid(), path); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s of a directory in use: %v; want ErrLocked with %q", name, err, want)
 		}
 	}

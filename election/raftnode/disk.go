@@ -134,7 +134,7 @@ func probeWrite(path string) error {
 		err = cmp.Or(err, f.Close(), os.Remove(path))
 	}
 	if err != nil {
-		return fmt.Errorf("the disk under data_dir takes no writes: %w", err)
+		return fmt.Errorf("cannot write to the disk that holds data_dir: %w", err)
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func TestDiskProbe(t *testing.T) {
 		go w.runProbes(ctx, dir+"/missing")
 		time.Sleep(3 * probeInterval)
 		synctest.Wait()
-		if len(told) != 1 || told[0].Well() || !strings.Contains(told[0].Err.Error(), "takes no writes") {
+		if len(told) != 1 || told[0].Well() || !strings.Contains(told[0].Err.Error(), "cannot write to the disk") {
 			t.Fatalf("reported %+v, want once that it takes no writes", told)
 		}
 		stop()

@@ -35,9 +35,11 @@ func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 		}
 		same := own.Term == e.Term && own.Type == e.Type && bytes.Equal(own.Data, e.Data)
 		if !same && (own.Term == e.Term || e.Index <= committed) {
-			return fmt.Errorf("the cluster has two histories: entry %d of this node (term %d) is another one for the leader %s (term %d). A voter has forgotten what it had agreed to, "+
-				"because its disk, mostly that of the witness, was replaced by an earlier copy. The cluster goes on with what the leader has, and without what was decided here since. "+
-				"To keep that: remove %s here, and start quorate. To keep what this host has instead: stop quorate on the others, and run `quorate recover` here",
+			return fmt.Errorf("the Raft log has diverged: entry %d on this node (term %d) differs from that of the "+
+				"leader %s (term %d). A voter lost committed entries, usually because the witness's disk was "+
+				"restored from an older copy. The cluster continues with the leader's log and without this node's "+
+				"later entries. To accept that, delete %s on this host and start quorate. To keep this node's state "+
+				"instead, stop quorate on the other nodes and run `quorate recover` on this host",
 				e.Index, own.Term, n.trans.DecodePeer(a.Addr), e.Term, n.stores.path)
 		}
 		if !same {

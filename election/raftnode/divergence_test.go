@@ -73,7 +73,7 @@ func TestDivergedLogIsDetected(t *testing.T) {
 				l.adjust = func(_ *host, n *Node) { n.stores.knownCommitted = committed }
 				l.start(1)
 				time.Sleep(5 * time.Second)
-				if err := b.stop(); err == nil || !strings.Contains(err.Error(), "two histories") {
+				if err := b.stop(); err == nil || !strings.Contains(err.Error(), "has diverged") {
 					t.Errorf("the second took part again, and ended with %v", err)
 				}
 				b.stop = nil

@@ -18,19 +18,19 @@ var (
 	ErrNotLeader = errors.New("this node is not the Raft leader")
 	// ErrUnknownOutcome means that the entry may or may not be committed eventually. The caller can
 	// check the applied state, or retry if the command is idempotent.
-	ErrUnknownOutcome = errors.New("the outcome is not known")
+	ErrUnknownOutcome = errors.New("the outcome is unknown")
 	// ErrBusy means that the leader did not accept the entry in time. Nothing was proposed.
 	ErrBusy = errors.New("the Raft leader is busy")
 	// ErrStopped means that Raft is not running.
 	ErrStopped = errors.New("the Raft node is not running")
 	// ErrNotVoter means that the node is not a voter in its newest configuration.
-	ErrNotVoter = errors.New("the node has no vote")
+	ErrNotVoter = errors.New("the node is not a voter")
 	// ErrNotNonvoter means that the node to be promoted to a voter was not added as a non-voter
 	// first.
 	ErrNotNonvoter = errors.New("the node is not a non-voter of the cluster")
 	// ErrVotersChanged means that the voter set has changed since the caller decided on the change.
 	// Nothing was changed.
-	ErrVotersChanged = errors.New("the voters have changed since this was decided")
+	ErrVotersChanged = errors.New("the set of voters changed concurrently")
 	// ErrLastVoter means that the removal would leave the cluster without a voter.
 	ErrLastVoter = errors.New("it is the cluster's last voter")
 	// ErrLeads means that the server cannot be removed because it is the leader.
@@ -168,21 +168,21 @@ func (n *Node) AddVoter(ctx context.Context, node fsm.Node, expected election.Vo
 	}
 	last, err := n.stores.voters.configIndex(expected)
 	if err != nil {
-		return fmt.Errorf("give %s a vote: %w", node.Name, err)
+		return fmt.Errorf("promote %s to voter: %w", node.Name, err)
 	}
 	to := voterServer(node)
 	for _, s := range n.servers() {
 		switch {
 		case s.ID != to.ID:
 		case s.Address != to.Address:
-			return fmt.Errorf("give %s at %s a vote: the cluster has it at %s: %w", node.Name, to.Address, s.Address, ErrNotNonvoter)
+			return fmt.Errorf("promote %s at %s to voter: its registered address is %s: %w", node.Name, to.Address, s.Address, ErrNotNonvoter)
 		case s.Suffrage == raft.Voter:
 			return nil
 		default:
-			return n.changeMembership(ctx, "give "+node.Name+" a vote", func() raft.IndexFuture { return r.AddVoter(to.ID, to.Address, last, enqueueTimeout) })
+			return n.changeMembership(ctx, "promote "+node.Name+" to voter", func() raft.IndexFuture { return r.AddVoter(to.ID, to.Address, last, enqueueTimeout) })
 		}
 	}
-	return fmt.Errorf("give %s at %s a vote: %w", node.Name, to.Address, ErrNotNonvoter)
+	return fmt.Errorf("promote %s at %s to voter: %w", node.Name, to.Address, ErrNotNonvoter)
 }
 
 // RemoveServer removes a voter or non-voter from the Raft configuration. Removing an unknown server
@@ -212,7 +212,7 @@ func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, expected ele
 	case voters == 0:
 		return fmt.Errorf("remove server %s: %w", id.Short(), ErrLastVoter)
 	case id == n.cfg.Self.ID:
-		return fmt.Errorf("remove server %s: it leads, so hand the leadership over first: %w", id.Short(), ErrLeads)
+		return fmt.Errorf("remove server %s: transfer leadership first: %w", id.Short(), ErrLeads)
 	}
 	return n.changeMembership(ctx, "remove server "+id.Short(), func() raft.IndexFuture { return r.RemoveServer(serverID(id), last, enqueueTimeout) })
 }

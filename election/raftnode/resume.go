@@ -29,6 +29,6 @@ func (s *stores) wasLeader(self raft.ServerAddress) bool {
 // second, and until then no node could tell which log entries are committed.
 func (n *Node) resume(ctx context.Context) {
 	if err := n.Campaign(ctx); err != nil && ctx.Err() == nil {
-		n.cfg.Log.Warn("cannot campaign for the place that this node had as the leader", "error", err)
+		n.cfg.Log.Warn("failed to start an election to resume leadership", "error", err)
 	}
 }

@@ -106,7 +106,7 @@ func TestLostLogIsRefused(t *testing.T) {
 	s := reopen(t, d)
 	must.Do(t, errors.Join(s.log.StoreLog(members(1, 1, "abc")), s.close(), os.Remove(filepath.Join(d.Path(), fileLog))))
 	_, err := openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))
-	if err == nil || !strings.Contains(err.Error(), "remove the whole directory") {
+	if err == nil || !strings.Contains(err.Error(), "delete the whole directory") {
 		t.Errorf("a voter that lost its log comes back under its old id: %v", err)
 	}
 }
@@ -130,7 +130,7 @@ func TestTruncatedLogFile(t *testing.T) {
 		must.Do(t, os.WriteFile(file, whole[:size], 0o600))
 		s, err := openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))
 		switch {
-		case err != nil && !strings.Contains(err.Error(), "remove the whole directory"):
+		case err != nil && !strings.Contains(err.Error(), "delete the whole directory"):
 			t.Errorf("%d of %d bytes: the error does not say what to do: %v", size, len(whole), err)
 		case err != nil:
 			refused++
@@ -177,7 +177,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			switch {
 			case tt.want == 0 && err == nil:
 				t.Errorf("it is opened, with %+v at the start", s.atStart)
-			case tt.want == 0 && !strings.Contains(err.Error(), "remove the whole directory"):
+			case tt.want == 0 && !strings.Contains(err.Error(), "delete the whole directory"):
 				t.Errorf("the error does not say what to do: %v", err)
 			case tt.want != 0 && err != nil:
 				t.Error(err)

@@ -104,7 +104,8 @@ func (v *voterTracker) configIndex(expected election.VoterSet) (index uint64, er
 	defer v.mu.Unlock()
 	last := v.trail.View().Last
 	if last.Term != expected.Term || last.Index != expected.Index || len(v.configs) == 0 {
-		return 0, fmt.Errorf("judged by the voters of entry %d of term %d, and they are those of entry %d of term %d now: %w",
+		return 0, fmt.Errorf("the change is based on the voters of entry %d, term %d, but the current voters are "+
+			"those of entry %d, term %d: %w",
 			expected.Index, expected.Term, last.Index, last.Term, ErrVotersChanged)
 	}
 	return v.configs[len(v.configs)-1], nil

@@ -11,8 +11,9 @@ import (
 )
 
 // errMoveUnsupported is returned for a manual move with election: vrrp.
-var errMoveUnsupported = errors.New("election: vrrp has no moves: each router decides for itself by its priority; `quorate release` on the node " +
-	"that holds the group has another take it, and the file's vrrp.priority and preempt say which one; with election: raft groups can be moved")
+var errMoveUnsupported = errors.New("groups cannot be moved with election: vrrp, where each router decides by its " +
+	"own priority. Run `quorate release` on the current owner to hand the group over (vrrp.priority and " +
+	"preempt determine the next owner), or use election: raft")
 
 // Move makes a node the owner of a group and returns once the assignment is committed. The node
 // starts serving the group only after the previous owner has released it; use Status to follow the
@@ -65,7 +66,7 @@ func (a *Agent) runCommand(ctx context.Context, validate func() (fsm.Command, er
 
 // errUndecided is returned instead of a validation's result if this node did not yet know enough
 // about the cluster for that result to be reliable.
-var errUndecided = errors.New("this node does not know enough yet")
+var errUndecided = errors.New("this node has not synchronized with the cluster yet")
 
 // validateWhenReady runs validate in the event loop, retrying until this node has enough
 // information for the result to be reliable. See leader.Controller.CanDecide.

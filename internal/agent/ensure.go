@@ -43,7 +43,7 @@ func (a *Agent) install(r core.Resources, until election.Instant) error {
 	for _, part := range parts {
 		lifetime := a.lifetime(until)
 		if lifetime <= 0 {
-			return fmt.Errorf("put %v on the host: the lease is over", r.Addrs)
+			return fmt.Errorf("add %v: the lease has expired", r.Addrs)
 		}
 		if part.IsEmpty() {
 			continue
@@ -130,7 +130,7 @@ func (a *Agent) ensure(op hostOp) (res core.EnsureResult) {
 // warnIfRelayFailed logs a warning if err is not nil.
 func (a *Agent) warnIfRelayFailed(group string, err error) {
 	if err != nil {
-		a.warn("keep "+group, "open connections do not go on as keep_connections says", "group", group, "error", err)
+		a.warn("keep "+group, "failed to keep open connections (keep_connections)", "group", group, "error", err)
 	}
 }
 
@@ -165,7 +165,7 @@ func (a *Agent) rerouteLocalClients(addrs []netip.Addr) {
 		a.rerouteMu.Lock()
 		defer a.rerouteMu.Unlock()
 		if err := a.cfg.Host.RerouteLocalClients(slices.Concat(b.start()...)); err != nil {
-			a.warn("follow", "cannot make programs on this host follow an address that has moved; they find out by themselves", "error", err)
+			a.warn("follow", "failed to redirect local clients of a moved VIP; they recover after their own timeouts", "error", err)
 		}
 	})
 }
@@ -178,6 +178,6 @@ func (a *Agent) postAfterLANFlush(ev core.Event) { a.cfg.Executor.SubmitLAN(func
 
 func (a *Agent) resetConns(group string, addrs []netip.Addr) {
 	if err := a.cfg.Host.ResetConnections(addrs); err != nil {
-		a.warn("reset "+group, "cannot reset the connections of addresses that leave; clients find out by themselves", "group", group, "error", err)
+		a.warn("reset "+group, "failed to reset connections to released VIPs; clients recover after their own timeouts", "group", group, "error", err)
 	}
 }

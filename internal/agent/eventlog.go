@@ -111,9 +111,9 @@ func (l *eventLog) isRoutine(ev core.Event, effects []core.Effect) bool {
 	})
 }
 
-const legend = `The last events of this node, the oldest first, and behind "->" what it decided at each. Times are UTC; a time with a sign
-counts from the event. Numbers that are zero and lists that are empty are left out. Leases that are only renewed, and adverts,
-are kept for a shorter time than the rest. While nothing else happens, renewals and their effects are only named.
+const legend = `Recent events of this node, oldest first. The node's decisions follow each "->". Times are UTC; a signed time is relative
+to the event. Zero values and empty lists are omitted. Lease renewals and adverts are retained for a shorter time
+than other events, and are listed by name only while the node is otherwise idle.
 
 `
 

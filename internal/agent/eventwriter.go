@@ -40,7 +40,7 @@ type eventWriter struct {
 func (w *eventWriter) writeStep(ev core.Event, effects []core.Effect) {
 	defer func() {
 		if r := recover(); r != nil {
-			w.add(fmt.Sprintf(" (the rest cannot be written: %v)\n", r))
+			w.add(fmt.Sprintf(" (failed to format the rest: %v)\n", r))
 		}
 	}()
 	w.limit = maxTextLen
@@ -54,7 +54,7 @@ func (w *eventWriter) writeStep(ev core.Event, effects []core.Effect) {
 		}
 		switch ev := ev.(type) {
 		case nil:
-			w.add("the process ends at once\n")
+			w.add("the process exits immediately\n")
 		case core.Applied:
 			w.writeApplied(ev.State)
 		default:

@@ -49,8 +49,8 @@ type Config struct {
 
 // ErrNoCluster is returned for requests that require a cluster if the node runs standalone
 // ("election: vrrp").
-var ErrNoCluster = errors.New("election: vrrp has no cluster: this node does what its file says, and nothing is replicated; " +
-	"change the file and restart it, or use election: raft")
+var ErrNoCluster = errors.New("this command needs a cluster, and election: vrrp does not use one. Edit the " +
+	"configuration file and restart quorate, or use election: raft")
 
 // StandaloneConfig configures a node with election: vrrp, which runs as a plain VRRP router without
 // a cluster.

@@ -17,7 +17,7 @@ func (s *NodeState) SetProblem(summary string, err error) {
 	switch {
 	case err == nil && known:
 		delete(s.problems, summary)
-		s.Log(Info, "this is over: "+summary)
+		s.Log(Info, "resolved: "+summary)
 	case err != nil:
 		s.problems[summary] = err.Error()
 		if !known {

@@ -43,7 +43,7 @@ next:
 	}
 	for i := range out {
 		if err := out[i].Validate(); err != nil {
-			return nil, fmt.Errorf("device %s: %w", out[i].Link, err)
+			return nil, fmt.Errorf("interface %s: %w", out[i].Link, err)
 		}
 	}
 	return out, nil

@@ -42,7 +42,7 @@ func TestRootCauseComesFirst(t *testing.T) {
 	}{
 		"waits for a peer": {alone("waiting", waits, "start quorate there", link("2", "well"), link("3", "silent")), Outage, "this node has no cluster: " + waits, "start quorate there", ""},
 		"an older daemon":  {nodestatus.Status{State: "waiting"}, Outage, "the cluster is not formed yet (waiting)", "start quorate on every node of peers", ""},
-		"joins":            {alone("joining", "asking 10.0.0.2:7950 to be added to the cluster", ""), Warning, "this node is joining its cluster", "wait", "remove"},
+		"joins":            {alone("joining", "requesting to join the cluster through 10.0.0.2:7950", ""), Warning, "this node is joining its cluster", "wait", "remove"},
 		"removed":          {alone("removed", "this node was removed from the cluster", "stop it"), Warning, "this node was removed", "stop it", "quorate remove"},
 		"removed, and others serve": {with(formed(false, "n2 n3"), func(s *nodestatus.Status) {
 			s.State, s.Formation = nodestatus.NodeRemoved, &nodestatus.FormationStatus{Reason: "this node was removed from the cluster", Hint: "stop it"}

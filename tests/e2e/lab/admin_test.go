@@ -60,7 +60,7 @@ func testAdminDocuments(t *testing.T, spoilt eventually.RetryFunc) {
 	order(t, c, n2, 0, []string{"api: 10.0.0.201/24 goes, 10.0.0.202/24 comes", "would become revision 2"}, "diff", file, "--socket", n2.Socket)
 	order(t, c, n2, 0, []string{"revision 1 → 2"}, "apply", file, "--socket", n2.Socket)
 	order(t, c, n1, 0, []string{"nothing to change"}, "apply", file, "--socket", n1.Socket)
-	order(t, c, n3, 1, []string{"at revision 2, applied by root@" + n2.Name, "made for revision 1"}, "apply", "--seen", "1", file, "--socket", n3.Socket)
+	order(t, c, n3, 1, []string{"at revision 2, applied by root@" + n2.Name, "based on revision 1"}, "apply", "--seen", "1", file, "--socket", n3.Socket)
 	until(t, "the new address is held", 10*time.Second, func() bool { return somebodyHolds(t, c, netip.MustParseAddr("10.0.0.202")) })
 	order(t, c, n3, 0, []string{"revision 2 → 3"}, "rollback", "1", "--socket", n3.Socket)
 	until(t, "the old address is held again", 10*time.Second, func() bool {
@@ -93,7 +93,7 @@ func TestAdminDrain(t *testing.T) {
 	c := formedCluster(t, ClusterOptions{})
 	owner := ownerOf(t, c)
 	other := c.OtherNode(owner)
-	order(t, c, other, 1, []string{owner.Name + " is alive and owns " + Group, "quorate drain"}, "remove", owner.Name, "--socket", other.Socket)
+	order(t, c, other, 1, []string{owner.Name + " is running and owns " + Group, "quorate drain"}, "remove", owner.Name, "--socket", other.Socket)
 	order(t, c, owner, 0, []string{owner.Name + " is drained; moved " + Group}, "drain", "--socket", owner.Socket)
 	order(t, c, other, 1, []string{"is drained"}, "move", Group, owner.Name, "--socket", other.Socket)
 	must(t, owner.proc.Stop(20*time.Second))

@@ -126,7 +126,7 @@ func TestBadInput(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, "first.yaml"), []byte(config), 0o644))
 		p := need(first.Start(Command{Name: "quorate", Args: []string{path, "run", "--config", filepath.Join(dir, "first.yaml")}}))(t)
 		until(t, "the first daemon runs", 5*time.Second, func() bool { return strings.Contains(output(t, p), "quorate runs") })
-		refusesToRun(t, h, path, dir, []string{"another quorate (pid " + itoa(p.Pid()) + ") uses DIR/data", "stop it first"})
+		refusesToRun(t, h, path, dir, []string{"another quorate process (pid " + itoa(p.Pid()) + ") is using DIR/data", "stop it first"})
 		if !p.Running() {
 			t.Errorf("the first daemon ended:\n%s", output(t, p))
 		}

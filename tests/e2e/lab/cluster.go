@@ -156,7 +156,7 @@ func (c *Cluster) makeNode(name string, i int) (*Node, error) {
 		n.Data = filepath.Join(c.Lab.dir, c.Lab.id+"-"+name)
 	}
 	if err := os.Mkdir(n.Data, 0o700); err != nil {
-		return nil, fmt.Errorf("make the data directory of %s: %w", name, err)
+		return nil, fmt.Errorf("create the data directory of %s: %w", name, err)
 	}
 	if c.opt.Disks {
 		if n.disk, err = c.Lab.NewDisk(n.Data); err != nil {
@@ -479,8 +479,8 @@ func retryTransient(ctx context.Context, op func() error) error {
 // transientErrors lists substrings of the errors that a command returns when a node was short of
 // CPU time or waited for its disk.
 var transientErrors = []string{
-	"(not-open", "(owner-lost", "did not answer for it within", "no answer within", "is not heard by a majority", // The new owner was slow
-	"the outcome is not known", "no Raft leader is known", "this node is not the Raft leader", "the Raft leader is busy", // The leader was slow
+	"(not-open", "(owner-lost", "did not answer for it within", "no answer within", "is unreachable from a majority", "is not heard by a majority", // The new owner was slow
+	"the outcome is unknown", "the outcome is not known", "no Raft leader is known", "this node is not the Raft leader", "the Raft leader is busy", // The leader was slow
 }
 
 func isTransient(msg string) bool {

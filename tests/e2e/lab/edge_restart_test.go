@@ -53,7 +53,7 @@ func restartOwner(t *testing.T, spoilt eventually.RetryFunc, c *Cluster, lease t
 	owner := ownerOf(t, c)
 	epoch := groupOf(t, owner).Epoch
 	from := Now()
-	const said = "the addresses are kept that an earlier life of the daemon held"
+	const said = "adopted addresses from previous run"
 	before := strings.Count(output(t, owner.proc), said)
 	must(t, owner.proc.Kill())
 	must(t, owner.Start())

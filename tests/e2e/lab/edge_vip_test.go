@@ -251,7 +251,7 @@ func TestEdgeAddress(t *testing.T) {
 			return k.AddAddresses([]vipctl.Address{{Link: "eth1", Prefix: edgeVIP}}, time.Minute)
 		}))
 		onlyHas(t, c, edgeOwner(t, c), 5*time.Second)
-		logged(t, other, time.Second, "that this host does not hold", edgeVIP.String())
+		logged(t, other, time.Second, "that this node does not hold", edgeVIP.String())
 	})
 	t.Run("left by a dead daemon", func(t *testing.T) {
 		owner := edgeOwner(t, c)
@@ -259,7 +259,7 @@ func TestEdgeAddress(t *testing.T) {
 		next := edgeOwner(t, c.without(owner))
 		must(t, owner.Start())
 		onlyHas(t, c, next, 5*time.Second)
-		logged(t, owner, time.Second, "removed what an earlier life of the daemon left", edgeVIP.String())
+		logged(t, owner, time.Second, "removed stale addresses from previous run", edgeVIP.String())
 	})
 }
 

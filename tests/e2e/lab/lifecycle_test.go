@@ -36,7 +36,7 @@ func TestKillInPrivateMountNamespace(t *testing.T) {
 	quietFrom(t, c, owner.Host, end)
 
 	must(t, owner.Start())
-	logged(t, owner, 5*time.Second, "removed what an earlier life of the daemon left", VIP4.String(), VIP6.String())
+	logged(t, owner, 5*time.Second, "removed stale addresses from previous run", VIP4.String(), VIP6.String())
 	healthy(t, c)
 	onlyOwnerHolds(t, c)
 }
@@ -54,7 +54,7 @@ func TestSecondSignal(t *testing.T) {
 		must(t, n.proc.Freeze())
 	}
 	must(t, kill(owner.proc.Pid(), unix.SIGTERM))
-	logged(t, owner, lease, "stopping: groups go to other nodes first")
+	logged(t, owner, lease, "stopping: handing groups over to other nodes")
 	seen := Now()
 	if seen.Sub(frozen) < lease/2 { // else a busy machine took the rest of the lease for this
 		until(t, "the owner answers on while nobody can take over", lease/4, func() bool { return answering(c.Probes4[0].Trace, seen) })

@@ -25,7 +25,7 @@ func ResourceFaults() []Fault {
 		return []Fault{onLeader, onOwner}
 	}
 	var out []Fault
-	out = append(out, both(Fault{Name: "disk-full", Description: "disk full", Effect: Handover, FixedDuration: true, Inject: fillDisk, Verify: expectLogged(diskErrorMessage, "this is over: "+diskErrorMessage)})...)
+	out = append(out, both(Fault{Name: "disk-full", Description: "disk full", Effect: Handover, FixedDuration: true, Inject: fillDisk, Verify: expectLogged(diskErrorMessage, "resolved: "+diskErrorMessage)})...)
 	out = append(out, both(Fault{Name: "disk-hangs", Description: "disk hangs", Effect: Handover, FixedDuration: true, Inject: freezeDisk})...)
 	return append(out,
 		Fault{Name: "disk-fails", Description: "leader: disk turns read-only", Target: TargetLeader, Effect: Handover, FixedDuration: true, Inject: failDisk, Verify: expectLogged(diskErrorMessage, "read-only")},
@@ -58,7 +58,7 @@ func fillDisk(ctx context.Context, inj *Injection) (func() error, error) {
 }
 
 // diskErrorMessage is the message that a node logs when its disk is full or has failed.
-const diskErrorMessage = "the disk under data_dir does not take writes"
+const diskErrorMessage = "cannot write to the disk that holds data_dir"
 
 // expectLogged returns a Fault.Verify function that waits until the target node has logged all the
 // given strings.

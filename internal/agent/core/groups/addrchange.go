@@ -102,7 +102,7 @@ func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 // sends the voters no release, which would also cancel the lease on the remaining addresses. The
 // lease on the removed ones expires by itself within one lease duration.
 func (g *group) removeAddresses(addrs []vipctl.Address) {
-	g.LogForGroup(core.Info, "the addresses of the group change, those that stay are held on", "stay", g.installed.bound, "go", addrs)
+	g.LogForGroup(core.Info, "updating the group's addresses; unchanged addresses stay up", "stay", g.installed.bound, "go", addrs)
 	if len(addrs) == 0 {
 		return
 	}
@@ -194,13 +194,13 @@ func (g *group) onJoinProbeResult(ev core.Probed) {
 	j.gen, j.conflictFree = 0, false
 	switch {
 	case ev.Err != nil:
-		g.LogForGroup(core.Error, "cannot ask the LAN whether the address is free", "error", ev.Err)
+		g.LogForGroup(core.Error, "failed to probe the LAN for a duplicate address", "error", ev.Err)
 		j.notBefore = g.shared.Now.Add(kernelErrorBackoff)
 	case ev.MAC != "" && !slices.Contains(core.PlainAddrs(g.addrsToProbe(j.addrs)), ev.Addr):
 		// Ignore the conflict: since the probe began, a VRRP router has been seen advertising the
 		// address, which explains the reply.
 	case ev.MAC != "":
-		j.notBefore = g.recordConflict(ev, "it does not join the group")
+		j.notBefore = g.recordConflict(ev, "not adding it to the group")
 	default:
 		g.conflict = conflict{}
 		j.conflictFree = true
@@ -216,7 +216,7 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 		g.onInstallError(ev.Err)
 		return
 	}
-	g.LogForGroup(core.Info, "addresses joined the group", "epoch", g.lifecycle.epoch, "addresses", core.PlainAddrs(g.installed.joining.addrs))
+	g.LogForGroup(core.Info, "added addresses to group", "epoch", g.lifecycle.epoch, "addresses", core.PlainAddrs(g.installed.joining.addrs))
 	g.announcers.LAN.AddAddrs(g.shared.Now, g.installed.joining.addrs)
 	g.conflict = conflict{}
 	g.installed.joining.setAddrs(nil)

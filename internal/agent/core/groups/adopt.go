@@ -42,7 +42,7 @@ func (g *group) adopt(leftovers []core.InheritedAddr) {
 	}
 	g.installed.bound = g.resolved.addrs
 	g.shared.RenewSoon()
-	g.LogForGroup(core.Info, "the addresses are kept that an earlier life of the daemon held", "epoch", g.lifecycle.epoch,
+	g.LogForGroup(core.Info, "adopted addresses from previous run", "epoch", g.lifecycle.epoch,
 		"addresses", core.PlainAddrs(g.installed.bound), "left", g.lifecycle.deadline.Sub(g.shared.Now))
 	g.refresh()
 }

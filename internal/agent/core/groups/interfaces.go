@@ -22,7 +22,7 @@ func (h *Groups) onLinkChange(ev core.LinkChanged) {
 	wasDown, known := h.ports.IsDown(ev.Name)
 	oldMAC := h.ports.UpdateLink(ev)
 	if oldMAC != "" && inUse { // neighbours do not notice a new MAC address on their own
-		h.shared.Log(core.Warn, "a device has another hardware address; what is held there is announced again", "link", ev.Name, "was", oldMAC, "is", ev.MAC)
+		h.shared.Log(core.Warn, "interface MAC address changed; announcing its VIPs again", "link", ev.Name, "was", oldMAC, "is", ev.MAC)
 		h.reannounce(ev.Name)
 	}
 	if ev.Deleted && !inUse {
@@ -119,7 +119,7 @@ func (h *Groups) onResolved(ev core.LinksResolved) {
 	if ev.Err != nil {
 		// A witness needs no interface.
 		if h.shared.Self.Role != fsm.Witness && (g.resolved.known || g.resolved.err != ev.Err.Error()) {
-			g.LogForGroup(core.Warn, "no device for the group on this host", "error", ev.Err)
+			g.LogForGroup(core.Warn, "no interface for the group on this host", "error", ev.Err)
 		}
 		g.resolved.known, g.resolved.pending, g.resolved.err = false, false, ev.Err.Error()
 		return

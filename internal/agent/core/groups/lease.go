@@ -87,7 +87,7 @@ func (l *groupLease) extend() (moved, reconfirmed bool) {
 	switch {
 	case ok && d > l.lifecycle.deadline:
 		l.lifecycle.markConfirmed()
-		reconfirmed = l.clearUnconfirmed("a majority confirms the group again that was held without proof")
+		reconfirmed = l.clearUnconfirmed("quorum restored; the group's lease is confirmed again")
 	case l.canExtendUnconfirmed():
 		d = l.shared.Now.Add(l.shared.Lease)
 		l.groups.lastUnconfirmedDeadline = max(l.groups.lastUnconfirmedDeadline, d)
@@ -153,8 +153,8 @@ func (l *groupLease) markUnconfirmed() {
 		return
 	}
 	l.unconfirmedLoggedAt = l.shared.Now
-	l.LogForGroup(core.Error, "no majority of voters is heard, and the group is held WITHOUT PROOF (on_quorum_loss: hold): "+
-		"on the other side of a cut another node may answer for the same addresses", "epoch", l.lifecycle.epoch,
+	l.LogForGroup(core.Error, "no quorum: holding the group WITHOUT QUORUM (on_quorum_loss: hold); a node on the "+
+		"other side of a network partition may hold the same VIPs", "epoch", l.lifecycle.epoch,
 		"addresses", l.def.Addresses, "for", l.shared.Since(l.unconfirmedSince))
 }
 
@@ -207,7 +207,7 @@ func (l *groupLease) onStaleReply(a election.Answer, ga election.GroupAnswer) {
 		return
 	}
 	if changed := l.lifecycle.markStale(); changed {
-		l.LogForGroup(core.Info, "a voter knows a newer owner", "epoch", l.lifecycle.epoch, "voter", l.shared.NodeName(a.From))
+		l.LogForGroup(core.Info, "a voter reports a newer owner", "epoch", l.lifecycle.epoch, "voter", l.shared.NodeName(a.From))
 	}
 }
 
@@ -225,10 +225,10 @@ func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 		l.refusal.lastSeenAt = l.shared.Now
 		return
 	}
-	msg := fmt.Sprintf("voter %s refuses this node's lease: with its grace it is longer than the %v that the cluster allows", l.shared.NodeName(a.From), l.shared.State.Document.MaxHold)
+	msg := fmt.Sprintf("voter %s rejects this node's lease: the lease plus its grace period exceeds the cluster's maximum of %v", l.shared.NodeName(a.From), l.shared.State.Document.MaxHold)
 	if ga.Verdict == election.Cloned {
-		msg = fmt.Sprintf("voter %s hears this instance id from two machines: one data_dir was copied to another host; "+
-			"stop one of them and give it an empty data_dir", l.shared.NodeName(a.From))
+		msg = fmt.Sprintf("voter %s sees this instance id on two machines: a data_dir was copied to another host. "+
+			"Stop one of them and empty its data_dir", l.shared.NodeName(a.From))
 	}
 	l.refusal = refusal{msg, l.shared.Now, l.lifecycle.epoch}
 	l.LogForGroup(core.Error, msg)

@@ -42,7 +42,7 @@ func TestHoldUnconfirmed(t *testing.T) {
 			loud = append(loud, e.Text)
 		}
 	}
-	if len(loud) != 3 || !strings.Contains(loud[2], "WITHOUT PROOF") {
+	if len(loud) != 3 || !strings.Contains(loud[2], "WITHOUT QUORUM") {
 		t.Fatalf("in 25 s the log says %q, want three errors", loud)
 	}
 	p.Partitioned = false
@@ -143,7 +143,7 @@ func TestStaleReplyReleasesGroup(t *testing.T) {
 	s.Emitted = nil
 	callStale(s)
 	if got := coretest.Effects[SetFence](s.Emitted); len(got) == 0 || got[len(got)-1].Until != 0 {
-		t.Fatalf("a voter knows a newer owner, and the fence is set to %v; want it shut", got)
+		t.Fatalf("a voter reports a newer owner, and the fence is set to %v; want it shut", got)
 	}
 }
 

@@ -88,7 +88,7 @@ func (g *group) shouldStayPrestaged() bool {
 // cancelPrestage removes any resources that were installed in advance of a takeover.
 func (g *group) cancelPrestage() {
 	if g.installed.prestaged.gen != 0 {
-		g.LogForGroup(core.Debug, "the group is not opened after all, and is taken off this host", "epoch", g.lifecycle.epoch)
+		g.LogForGroup(core.Debug, "takeover cancelled; removing the prestaged addresses", "epoch", g.lifecycle.epoch)
 		g.purge(g.installed.bound)
 	}
 }

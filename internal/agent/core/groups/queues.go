@@ -32,7 +32,8 @@ func (h *Groups) UpdateQueueDelays() {
 		}
 		h.hasSlowQueue = h.hasSlowQueue || wait.For > 0
 		if wait != prev && g.lease.isQueueDelayTooLong() {
-			g.LogForGroup(core.Error, "a queue of this host holds frames back for longer than the cluster lets a lease be; the group is not held here",
+			g.LogForGroup(core.Error, "a transmit queue on this host can delay frames for longer than the maximum "+
+				"lease; this node cannot hold the group",
 				"device", wait.Device, "queue", wait.Kind, "for", wait.For, "bound", h.shared.State.Document.MaxHold-h.shared.Lease)
 			h.onEligibilityChanged()
 		} else if wait.For < prev.For {
@@ -40,7 +41,7 @@ func (h *Groups) UpdateQueueDelays() {
 		}
 	}
 	if after := h.GracePeriod(); after != before {
-		h.shared.Log(core.Info, "frames can wait for another time in queues below the fence; who takes over from this node waits for them", "grace", after, "was", before)
+		h.shared.Log(core.Info, "transmit queue delay changed; adjusting the grace period that the next owner waits for", "grace", after, "was", before)
 	}
 }
 

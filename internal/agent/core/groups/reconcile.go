@@ -90,7 +90,7 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 	activeGens := h.reconciliation.activeGens
 	h.reconciliation.activeGens = nil
 	if ev.Err != nil {
-		h.shared.Log(core.Warn, "cannot see what is on this host", "error", ev.Err)
+		h.shared.Log(core.Warn, "failed to read this host's addresses and routes", "error", ev.Err)
 		for _, g := range h.table.all() {
 			if g.lifecycle.phase == active {
 				g.onRefreshResult(core.EnsureResult{Err: ev.Err})
@@ -161,12 +161,12 @@ func (g *group) onRefreshResult(ev core.EnsureResult) {
 	canServe := g.reconcile.recordResult(g.shared.Now, ev)
 	switch {
 	case !canServe:
-		g.LogForGroup(core.Error, "the kernel does not keep the address", "error", ev.Err)
+		g.LogForGroup(core.Error, "failed to restore the VIP in the kernel", "error", ev.Err)
 		g.markIneligible(election.UnfitKernel, ev.Err, kernelErrorBackoff)
 		g.closeGroup(election.UnfitKernel.String())
 		g.MarkDirty()
 	case ev.Err == nil && !ev.Missing.IsEmpty():
-		g.LogForGroup(core.Warn, "what the group has on this host was not as it should be, and is put right",
+		g.LogForGroup(core.Warn, "restored missing or modified addresses, routes or rules",
 			"addresses", core.PlainAddrs(ev.Missing.Addrs), "with", ev.Missing.RoutesAndRules)
 		g.Reannounce(ev.Missing.Addrs)
 	}
@@ -189,7 +189,7 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 	for _, g := range h.table.all() {
 		switch {
 		case g.lifecycle.phase == active && activeGens[g.name] == g.installed.gen && slices.ContainsFunc(g.installed.bound, func(b vipctl.Address) bool { return b.Prefix.Addr() == addr && b.Link != p.Link }):
-			g.LogForGroup(core.Warn, "an address that is held stands on a second device, and is taken off there", "address", p.Prefix, "link", p.Link)
+			g.LogForGroup(core.Warn, "removing duplicate of a held VIP from a second interface", "address", p.Prefix, "link", p.Link)
 			// Removing the duplicate may also remove the address from the correct interface, so
 			// reinstall the group in the same request.
 			req := g.ensureRequest(g.installed.bound, g.installed.gen)
@@ -199,7 +199,7 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 		case !slices.Contains(g.def.Addrs(), addr), g.lifecycle.phase == binding, g.lifecycle.phase == closing, h.isAddressManaged(p):
 			continue
 		}
-		g.LogForGroup(core.Warn, "an address that this host does not hold was there, and is taken off", "address", p.Prefix, "link", p.Link)
+		g.LogForGroup(core.Warn, "removing a VIP that this node does not hold", "address", p.Prefix, "link", p.Link)
 		// This node is serving the group, so the stray address is one that it has yet to add
 		// itself. Keep the address blocked until then.
 		if g.lifecycle.phase == active {

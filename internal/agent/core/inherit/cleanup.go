@@ -135,13 +135,13 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 		return false
 	}
 	c.gen = 0
-	c.shared.SetProblem("cannot remove what an earlier life of the daemon left, and nothing is held before that is done", ev.Err)
+	c.shared.SetProblem("failed to remove stale addresses from previous run; this node cannot hold VIPs until they are removed", ev.Err)
 	if !ev.RemovalConfirmed() {
 		c.RetryAt = c.shared.Now.Add(cleanupRetryInterval)
 		return false
 	}
 	if len(c.closed) > 0 {
-		c.shared.Log(core.Warn, "removed what an earlier life of the daemon left", "addresses", c.closed)
+		c.shared.Log(core.Warn, "removed stale addresses from previous run", "addresses", c.closed)
 		c.blocklist.DeleteFenceEntries("", c.closed)
 		c.closed = nil
 	}

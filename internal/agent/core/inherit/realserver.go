@@ -59,8 +59,9 @@ func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 	changed = !slices.Equal(addrs, b.realServerAddrs)
 	b.realServerAddrs = addrs
 	if groups := b.RealServerGroups(); changed && len(groups) > 0 {
-		b.shared.Log(core.Info, "this host serves as addresses that stand on its loopback device, as a real server behind a load balancer, "+
-			"also without owning them. Write speaks_for with these groups into its file once it will not go back to a version that refuses the key",
+		b.shared.Log(core.Info, "this host serves VIPs from its loopback interface without owning them, as a real "+
+			"server behind a load balancer. Add these groups to speaks_for in its configuration file once you no "+
+			"longer need to downgrade to a version without that key",
 			"groups", groups, "addresses", addrs)
 	}
 	return changed
@@ -87,13 +88,14 @@ func (b *Blocklist) loopbackProblems() (out []string) {
 			case taken: // reported by manualVIPMessage
 			case !b.blocked[a] || !slices.Contains(b.loopback.Addrs, a):
 			case !slices.Contains(b.realServerAddrs, a):
-				out = append(out, fmt.Sprintf("%s of group %s stands on the loopback device of this host, which answers ARP for it whoever owns the group. "+
-					"So this host is kept from speaking as it. If it is a real server behind a load balancer, set sysctl net.ipv4.conf.all.arp_ignore=1 and "+
-					"net.ipv4.conf.all.arp_announce=2, else remove the address: ip address del %s dev lo", a, def.Name, netip.PrefixFrom(a, a.BitLen())))
+				out = append(out, fmt.Sprintf("%s of group %s is configured on this host's loopback interface, and "+
+					"the host would answer ARP for it regardless of the owner, so the fence blocks it. If this is a real "+
+					"server behind a load balancer, set sysctl net.ipv4.conf.all.arp_ignore=1 and "+
+					"net.ipv4.conf.all.arp_announce=2. Otherwise run: ip address del %s dev lo", a, def.Name, netip.PrefixFrom(a, a.BitLen())))
 			case a.Is4() && b.loopback.UsedAsARPSender:
-				out = append(out, fmt.Sprintf("%s of group %s stands on the loopback device of this host, which asks its neighbours by ARP in the name of that address. "+
-					"They would take this host for the owner, so the fence drops the questions, and clients may get no answer. "+
-					"Set sysctl net.ipv4.conf.all.arp_announce=2", a, def.Name))
+				out = append(out, fmt.Sprintf("%s of group %s is configured on this host's loopback interface, and "+
+					"the host uses it as the sender of ARP requests. Neighbours would mistake this host for the owner, "+
+					"so the fence drops those requests, and clients may get no reply. Set sysctl net.ipv4.conf.all.arp_announce=2", a, def.Name))
 			}
 		}
 	}

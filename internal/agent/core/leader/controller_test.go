@@ -64,9 +64,9 @@ func TestUnassignedGroupIsReleased(t *testing.T) {
 // A move to a node that must not own the group is rejected with the reason.
 func TestRefusedMoves(t *testing.T) {
 	for want, do := range map[string]func(c *coretest.Cluster){
-		"n2 is drained":           func(c *coretest.Cluster) { c.Drain(1) },
-		"not heard by a majority": func(c *coretest.Cluster) { c.Dead[c.Nodes[1].ID] = true },
-		"node \"n2\" was removed": func(c *coretest.Cluster) { c.RemoveNode(c.Nodes[1]) },
+		"n2 is drained":               func(c *coretest.Cluster) { c.Drain(1) },
+		"unreachable from a majority": func(c *coretest.Cluster) { c.Dead[c.Nodes[1].ID] = true },
+		"node \"n2\" was removed":     func(c *coretest.Cluster) { c.RemoveNode(c.Nodes[1]) },
 		"is a witness": func(c *coretest.Cluster) {
 			c.Nodes[1].Role = fsm.Witness
 			c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: c.Nodes[1]}})

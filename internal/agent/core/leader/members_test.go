@@ -211,7 +211,7 @@ func TestRemovedInstanceCannotJoin(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.RemoveNode(c.Nodes[2])
 	err := c.Core.Controller.Members.CheckJoin(c.Nodes[2])
-	if !errors.Is(err, fsm.ErrRetired) || !strings.Contains(err.Error(), "remove its data_dir") {
+	if !errors.Is(err, fsm.ErrRetired) || !strings.Contains(err.Error(), "delete its data_dir") {
 		t.Fatalf("the removed instance: %v", err)
 	}
 	fresh := c.Nodes[2]

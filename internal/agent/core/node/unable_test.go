@@ -86,7 +86,7 @@ func TestStatusReportsLostOutboundTraffic(t *testing.T) {
 	c.Run(time.Second)
 	said := func() bool {
 		return slices.ContainsFunc(c.Core.Status(c.Now).Problems, func(p string) bool {
-			return strings.Contains(p, "this node cannot do its part: it and a majority of the voters")
+			return strings.Contains(p, "this node is not operational: it cannot exchange UDP datagrams with a majority")
 		})
 	}
 	if said() {

@@ -33,16 +33,16 @@ func (v View) logGateEffect(s *VRouter, e vrrpcompat.Effect) {
 	switch e := e.(type) {
 	case vrrpcompat.Yield:
 		if e.To.From.IsValid() {
-			v.Log(core.Warn, "a router outside the cluster has the better claim: the group yields to it",
+			v.Log(core.Warn, "a VRRP router outside the cluster takes precedence; yielding the group",
 				"link", s.Link, "router", e.To.From, "priority", uint8(e.To.Priority))
 		}
 	case vrrpcompat.Resume:
-		v.Log(core.Info, "no router outside the cluster has the better claim any more", "link", s.Link)
+		v.Log(core.Info, "no VRRP router outside the cluster takes precedence any more", "link", s.Link)
 	case vrrpcompat.Alarm:
-		v.Log(core.Error, "a router outside the cluster has the better claim, and the group is held all the same (outranked: hold): "+
-			"two hosts answer", "link", s.Link, "router", e.Of.From, "priority", uint8(e.Of.Priority))
+		v.Log(core.Error, "a VRRP router outside the cluster takes precedence, but the group is still held "+
+			"(outranked: hold): two hosts hold the VIP", "link", s.Link, "router", e.Of.From, "priority", uint8(e.Of.Priority))
 	case vrrpcompat.AlarmOver:
-		v.Log(core.Info, "the router outside the cluster that had the better claim is gone", "link", s.Link)
+		v.Log(core.Info, "the VRRP router outside the cluster that took precedence is gone", "link", s.Link)
 	default:
 		return
 	}
@@ -93,8 +93,8 @@ func (v View) NoSourceProblem() string {
 	if len(where) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("no VRRP advert can be sent for %s: this host has no address of its own there to send from, "+
-		"and routers outside would take over", strings.Join(where, " and "))
+	return fmt.Sprintf("cannot send VRRP adverts for %s: the interface has no source address, so routers outside "+
+		"the cluster would take over", strings.Join(where, " and "))
 }
 
 // LogNoSourceChange logs once when the group's adverts can no longer be sent, and once when they
@@ -105,7 +105,7 @@ func (v View) LogNoSourceChange() {
 		return
 	}
 	if problem != "" {
-		v.Log(core.Warn, problem, "advice", "give the device an address of its own")
+		v.Log(core.Warn, problem, "advice", "configure a permanent address on the interface")
 	} else {
 		v.Log(core.Info, "VRRP adverts can be sent again")
 	}

@@ -91,7 +91,7 @@ func (v View) Configure(addrs []vipctl.Address) {
 	}
 	if err != nil {
 		v.Routers, v.Err = nil, err.Error()
-		v.Log(core.Error, "the group cannot be a virtual router, and is not held", "error", err)
+		v.Log(core.Error, "invalid virtual router configuration; not holding the group", "error", err)
 	}
 	v.Refresh()
 	v.ScheduleTick(v.nextWakeup())
@@ -240,7 +240,7 @@ func (v View) applyEffect(s *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effec
 	case vrrpcompat.OwnerConflict:
 		if s.ConflictingOwner != e.From {
 			s.ConflictingOwner = e.From
-			v.Log(core.Error, "another router claims to own the addresses too (priority 255)", "link", s.Link, "router", e.From)
+			v.Log(core.Error, "another VRRP router also claims to be the address owner (priority 255)", "link", s.Link, "router", e.From)
 		}
 	default:
 		v.logGateEffect(s, e)
@@ -305,7 +305,7 @@ func (r *Set) OutrankedProblem(policy fsm.Outranked) string {
 	case !ok:
 		return ""
 	case policy == fsm.OutrankedHold:
-		return fmt.Sprintf("router %s (priority %d) has the better claim, and two hosts answer (outranked: hold)", rival.From, rival.Priority)
+		return fmt.Sprintf("router %s (priority %d) takes precedence, and two hosts hold the VIP (outranked: hold)", rival.From, rival.Priority)
 	}
-	return fmt.Sprintf("router %s (priority %d) has the better claim", rival.From, rival.Priority)
+	return fmt.Sprintf("router %s (priority %d) takes precedence", rival.From, rival.Priority)
 }
