@@ -1,4 +1,4 @@
-# Three hosts behind three leaves, with an address that routers lead to: docs/fabric.md. This is n1; the others have another
+# Three hosts behind three leaves, with an address that routers lead to: docs/bgp.md. This is n1; the others have another
 # node, address and neighbors.
 cluster: prod
 node: n1

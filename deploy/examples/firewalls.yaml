@@ -1,6 +1,6 @@
 # Two firewalls, n1 and n2, and a third host that only votes. The inner address is the gateway of the LAN, the outer one
 # what connections leave as. conntrackd (firewalls-conntrackd.conf) tells the other firewall of them, and firewalls.nft has the
-# rules. This file is the same on all nodes but for node, address and role. docs/services.md says what happens when
+# rules. This file is the same on all nodes but for node, address and role. docs/recipes.md says what happens when
 # something fails.
 cluster: prod
 node: n1

@@ -1,5 +1,5 @@
 # The address of a DNS resolver: unbound, with resolver-unbound.conf. Both files are the same on all nodes but for node and
-# address here. docs/services.md says what happens when something fails.
+# address here. docs/recipes.md says what happens when something fails.
 cluster: prod
 node: n1
 address: 10.0.0.1:7950

@@ -1,5 +1,5 @@
 # A VRRP router of its own: no cluster, no key, two nodes are enough. The same file serves both.
-# Nothing promises a single owner: two routers that do not hear each other both answer (docs/network.md).
+# Nothing promises a single owner: two routers that do not hear each other both answer (docs/vrrp.md).
 election: vrrp
 node: n1                            # default: the host name
 

@@ -1,4 +1,4 @@
-# quorate as an image: two static binaries, and the directories that they use. The second one is for Services of Kubernetes. docs/containers.md says how to run it.
+# quorate as an image: two static binaries, and the directories that they use. The second one is for Services of Kubernetes. docs/docker.md says how to run it.
 #
 #   docker build -t quorate -f deploy/image/Dockerfile .
 #
