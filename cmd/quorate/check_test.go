@@ -162,7 +162,7 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 		_, err = out.Read(make([]byte, 3))
 	}
 	must.Do(t, err)
-	look(exitOK, "keepalived holds 10.0.0.200/24 on eth0 of this host", "NOTE  keepalived  n1: keepalived runs here for 10.0.0.200")
+	look(exitOK, "keepalived holds 10.0.0.200/24 on eth0 of this host", "NOTE  keepalived  n1: keepalived manages 10.0.0.200")
 	if in.Close(); cmd.Wait() == nil {
 		t.Error("read(1) did not see the end of its input")
 	}

@@ -287,14 +287,14 @@ func (r *exampleRun) startOnTerminal() (*screenText, *os.File) {
 func TestWatchOnTerminal(t *testing.T) {
 	r := newExampleRun(t, example{"quorate watch", "quorate watch"})
 	seen, _ := r.startOnTerminal()
-	seen.wait(t, "OK: one owner", 1)
+	seen.wait(t, "OK: all VIPs are up", 1)
 	r.stop()
 	// The terminal is sent only what changes: "DISCONNECTED: the daemon at … gives no answer" may
 	// be there before, if it was just asked.
 	seen.wait(t, "DISCONNECTED: the", 1)
 	seen.wait(t, "re is no socket", 1)
 	r.serve()
-	seen.wait(t, "OK: one owner", 2)
+	seen.wait(t, "OK: all VIPs are up", 2)
 	if err := errors.Join(r.cmd.Process.Signal(syscall.SIGTERM), r.cmd.Wait()); err != nil {
 		t.Errorf("%v\n%q", err, seen.String())
 	}

@@ -202,9 +202,9 @@ func IsTestAddress(a netip.Addr) bool {
 func (r Request) Validate() error {
 	switch {
 	case r.Nonce == 0:
-		return errors.New("the survey has no nonce")
+		return errors.New("the probe request has no nonce")
 	case len(r.Nodes) > MaxNodes:
-		return fmt.Errorf("a survey of %d nodes: at most %d take part", len(r.Nodes), MaxNodes)
+		return fmt.Errorf("cannot probe %d nodes: the maximum is %d", len(r.Nodes), MaxNodes)
 	}
 	for _, p := range r.Nodes {
 		if _, err := fsm.ParseInstanceID(p.Instance); err != nil {

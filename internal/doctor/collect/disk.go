@@ -66,14 +66,14 @@ func measureDisk(ctx context.Context, dir string) doctor.Disk {
 func timeWrites(path string) (latencies []time.Duration, err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("make a file to try the disk with: %w", err)
+		return nil, fmt.Errorf("create a file to test the disk: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(path)) }()
 	for start := time.Now(); len(latencies) < diskWrites && time.Since(start) < diskTestTimeout/2; {
 		writeStart := time.Now()
 		_, err := f.Write(make([]byte, diskBlockSize))
 		if err = errors.Join(err, f.Sync()); err != nil {
-			return latencies, fmt.Errorf("write to it: %w", err)
+			return latencies, fmt.Errorf("write the test file: %w", err)
 		}
 		latencies = append(latencies, time.Since(writeStart))
 	}

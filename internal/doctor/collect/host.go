@@ -78,7 +78,7 @@ func missingCaps() []string {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
 	if err := unix.Capget(&header, &data[0]); err != nil {
-		return append(out, "what it has, which cannot be read: "+err.Error())
+		return append(out, "unknown capabilities (cannot read them): "+err.Error())
 	}
 	for _, n := range requiredCaps {
 		if data[n.bit/32].Effective&(1<<(n.bit%32)) == 0 {

@@ -52,14 +52,14 @@ func (s *interfaceProbe) addTestNeighbors() (out []testNeighbor) {
 func (s *interfaceProbe) addTestNeighbor(p testNeighbor) error {
 	used, err := isSubnetInUse(p.addr, p.family)
 	if err == nil && used {
-		return fmt.Errorf("this host has an address in the network of %s, which is for documentation; try again, "+
-			"another network is taken then", p.addr)
+		return fmt.Errorf("this host has an address in the subnet of %s, a documentation range used for the test; "+
+			"run the command again to use another range", p.addr)
 	}
 	if err == nil {
 		err = netlink.NeighAdd(s.neighborEntry(p))
 	}
 	if err != nil {
-		return fmt.Errorf("make a neighbour entry for %s: %w", p.addr, err)
+		return fmt.Errorf("add a neighbour entry for %s: %w", p.addr, err)
 	}
 	return nil
 }
@@ -94,10 +94,10 @@ func (s *interfaceProbe) collectTestNeighbors(neighbors []testNeighbor) {
 			}
 		}
 		if !found {
-			s.skipf(p.checkID, "the neighbour entry for %s went before its time (%v)", p.addr, err)
+			s.skipf(p.checkID, "the neighbour entry for %s was removed during the test (%v)", p.addr, err)
 		}
 		if err := netlink.NeighDel(s.neighborEntry(p)); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENODEV) {
-			s.skipf(p.checkID, "remove the neighbour entry for %s, which goes by itself: %v", p.addr, err)
+			s.skipf(p.checkID, "failed to remove the neighbour entry for %s, which will expire on its own: %v", p.addr, err)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func (s Probe) Run(ctx context.Context) Results {
 	for _, d := range s.Interfaces {
 		mac, ok := usableEthernetMAC(d)
 		if !ok {
-			r.addSkipped("lan", d.Name, "it has no Ethernet, or is down")
+			r.addSkipped("lan", d.Name, "the interface is down or is not Ethernet")
 			continue
 		}
 		one := &interfaceProbe{Probe: s, iface: d, mac: mac, out: r, start: time.Now()}

@@ -73,7 +73,7 @@ func (s *interfaceProbe) listen() (conns []kernel.Frames, err error) {
 			// Replies about IPv6 addresses are sent to the all-nodes group, which an interface with
 			// IPv6 disabled has not joined.
 			if err := conn.JoinGroup(vipctl.AllNodesMAC()); err != nil {
-				return conns, fmt.Errorf("listen to all nodes: %w", err)
+				return conns, fmt.Errorf("join the all-nodes multicast group: %w", err)
 			}
 		}
 	}
@@ -106,7 +106,7 @@ func (s *interfaceProbe) readFrames(ctx context.Context, conn kernel.Frames) {
 		return nil
 	})
 	if err != nil {
-		s.skipf("lan", "listening ended: %v", err)
+		s.skipf("lan", "failed to receive frames: %v", err)
 	}
 }
 
@@ -149,7 +149,7 @@ func (s *interfaceProbe) sendRounds(ctx context.Context, conn kernel.Frames) {
 			// Do not block for long on a full queue.
 			_ = m.conn.SetDeadline(time.Now().Add(time.Second))
 			if _, err := m.conn.WriteTo(s.newTag(m.kind).Payload(), m.to); err != nil {
-				s.skipf(m.checkID, "cannot be sent: %v", err)
+				s.skipf(m.checkID, "failed to send: %v", err)
 			}
 		}
 		if i < queryRounds {
@@ -163,7 +163,7 @@ func (s *interfaceProbe) sendFrame(conn kernel.Frames, frame []byte) {
 	err := conn.Send([][]byte{frame})
 	// ENOBUFS means that a queue is full or that quorate's own BPF packet filter dropped the frame.
 	if err != nil && !errors.Is(err, unix.ENOBUFS) && !errors.Is(err, os.ErrDeadlineExceeded) {
-		s.skipf("lan", "a frame cannot be sent: %v", err)
+		s.skipf("lan", "failed to send a frame: %v", err)
 	}
 }
 
@@ -213,7 +213,7 @@ const (
 func (s *interfaceProbe) queryVIPs(ctx context.Context, conn kernel.Frames) {
 	for i, text := range s.iface.VIPs {
 		if i == maxQueriedVIPs {
-			s.skipf("duplicate-address", "only the first %d addresses were asked about", maxQueriedVIPs)
+			s.skipf("duplicate-address", "only the first %d addresses were probed", maxQueriedVIPs)
 			return
 		}
 		addr, err := netip.ParseAddr(text)

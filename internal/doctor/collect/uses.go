@@ -10,7 +10,7 @@ import (
 )
 
 // noInterface is the interface name reported for a VIP that matches no interface.
-const noInterface = "any device"
+const noInterface = "any interface"
 
 // An InterfaceResolver returns the name of the local interface for a group's VIP, or "" if there is
 // none.

@@ -1,46 +1,82 @@
 package diagnose
 
 import (
+	"cmp"
+	"flag"
+	"fmt"
 	"maps"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestManualListsAllFindings: the manual has a line for each finding, and for nothing else, and the
-// page to which a finding refers has that heading.
-func TestManualListsAllFindings(t *testing.T) {
-	read := func(page string) string {
-		text, err := os.ReadFile("../../../" + page)
-		if err != nil {
-			t.Error(err)
+var update = flag.Bool("update", false, "regenerate docs/findings.md")
+
+const findingsPagePath = "../../../docs/findings.md"
+
+const findingsPageHeader = `# Findings
+
+<!-- Generated from internal/doctor/diagnose/catalog.go. To change this page, edit that file and run
+go test ./internal/doctor/diagnose -run FindingsPage -update -->
+
+` + "`quorate status` and `quorate doctor`" + ` report each problem as a finding with a stable id. To see the
+ids, add ` + "`--json` and read `.findings[].id`" + `. This page lists every id with its cause and its fix.
+To start from a symptom instead, see [Troubleshooting](troubleshooting.md).
+`
+
+// literalPattern matches the placeholders and wildcards that Markdown would render as emphasis.
+var literalPattern = regexp.MustCompile(`net\.ipv[46]\.conf\.\*\.\w+`)
+
+// sentence turns a message fragment into a Markdown sentence.
+func sentence(s string) string {
+	s = literalPattern.ReplaceAllString(s, "`$0`")
+	if !strings.HasPrefix(s, "quorate") {
+		s = strings.ToUpper(s[:1]) + s[1:]
+	}
+	return s + "."
+}
+
+func renderFindingsPage() string {
+	var b strings.Builder
+	b.WriteString(findingsPageHeader)
+	for _, id := range slices.Sorted(maps.Keys(catalog)) {
+		e := catalog[id]
+		fmt.Fprintf(&b, "\n## %s\n\n- **Cause:** %s\n", id, e.cause)
+		if e.impact != "" {
+			fmt.Fprintf(&b, "- **Impact:** %s\n", sentence(e.impact))
 		}
-		return string(text)
-	}
-	_, table, _ := strings.Cut(read("docs/troubleshooting.md"), "\n## Findings\n")
-	table, _, _ = strings.Cut(table, "\n## ")
-	var lines []string
-	for line := range strings.Lines(table) {
-		if ids, _, ok := strings.Cut(strings.TrimPrefix(line, "| "), " | "); ok {
-			for _, id := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(ids, -1) {
-				lines = append(lines, id[1])
-			}
+		fmt.Fprintf(&b, "- **Fix:** %s", sentence(cmp.Or(e.fix, e.advice, "no action is needed")))
+		if e.topic != "" {
+			fmt.Fprintf(&b, " See [%s](%[1]s).", e.topic)
 		}
+		b.WriteString("\n")
 	}
-	slices.Sort(lines)
-	if want := slices.Sorted(maps.Keys(catalog)); !slices.Equal(lines, want) {
-		t.Errorf("the manual has %q, and the findings are %q", lines, want)
+	return b.String()
+}
+
+// TestFindingsPage checks that docs/findings.md matches the catalog.
+func TestFindingsPage(t *testing.T) {
+	want := renderFindingsPage()
+	if *update {
+		must.Do(t, os.WriteFile(findingsPagePath, []byte(want), 0o644))
 	}
+	if got := must.Get(os.ReadFile(findingsPagePath))(t); string(got) != want {
+		t.Error("docs/findings.md is out of date; run: go test ./internal/doctor/diagnose -run FindingsPage -update")
+	}
+}
+
+// TestCatalogIsComplete checks that every finding has a cause, and a fix if it has an impact.
+func TestCatalogIsComplete(t *testing.T) {
 	for id, e := range catalog {
-		page, anchor, _ := strings.Cut(e.page, "#")
-		if page == "" {
-			continue
+		if e.cause == "" {
+			t.Errorf("%s has no cause", id)
 		}
-		heading := regexp.MustCompile("(?im)^#+ " + strings.ReplaceAll(regexp.QuoteMeta(anchor), "-", "[^a-z0-9\n]+") + "[^a-z0-9\n]*$")
-		if text := read(page); anchor != "" && !heading.MatchString(text) {
-			t.Errorf("%s: %s has no such heading", id, e.page)
+		if e.impact != "" && e.advice == "" && e.fix == "" {
+			t.Errorf("%s has neither advice nor fix", id)
 		}
 	}
 }

@@ -13,16 +13,16 @@ import (
 // mismatchTexts holds the message and advice for each link state in which two nodes reject each
 // other. %[1]s is the node that differs, and %[2]s is the node that it differs from.
 var mismatchTexts = map[nodestatus.LinkState]struct{ what, do string }{
-	"other-key": {"%[1]s has another cluster key than %[2]s",
+	"other-key": {"%[1]s has a different cluster key than %[2]s",
 		"copy the key_file of %[2]s to %[1]s, then restart quorate on %[1]s"},
-	"other-cluster": {"%[1]s has another `cluster` name than %[2]s",
-		"write the `cluster` name of %[2]s on %[1]s, then restart quorate on %[1]s"},
-	"other-version": {"%[1]s runs a version that cannot talk with that of %[2]s",
-		"install on %[1]s the version of %[2]s"},
-	"other-formation": {"%[1]s belongs to another cluster of the same name than %[2]s",
-		"find out which of the two clusters serves, and keep that one: docs/troubleshooting.md, other-formation"},
-	"bad-certificate": {"%[1]s and %[2]s do not accept each other's certificate",
-		"renew the one that has expired; if none has, set the clocks"},
+	"other-cluster": {"%[1]s has a different `cluster` name than %[2]s",
+		"set `cluster` on %[1]s to the name that %[2]s uses, then restart quorate on %[1]s"},
+	"other-version": {"%[1]s runs a version that is incompatible with that of %[2]s",
+		"install the same version on %[1]s as on %[2]s"},
+	"other-formation": {"%[1]s and %[2]s belong to different clusters with the same name",
+		"find out which cluster holds the VIPs, and keep that one: docs/findings.md#other-formation"},
+	"bad-certificate": {"%[1]s and %[2]s reject each other's certificate",
+		"renew the expired certificate; if none has expired, check the clocks"},
 }
 
 // findMismatch looks for peers that this node rejects or is rejected by, a problem that never
@@ -53,17 +53,17 @@ func findMismatch(s nodestatus.Status) (f Finding, addrs []string) {
 	case len(names) > 1:
 		differs, from = from, names[0]
 	default: // one peer disagrees with this node, and only a third node could tell which is wrong
-		caveat = "; if it is this node's that is wrong, the other way round"
+		caveat = "; if this node is the misconfigured one, do the reverse"
 	}
 	text := mismatchTexts[state]
 	f = newFinding(string(state), Warning, fmt.Sprintf(text.what, differs, from), fmt.Sprintf(text.do, differs, from)+caveat)
 	if peerCluster := clusters[0]; peerCluster != "" {
-		f.Message += fmt.Sprintf(": here it is %q, and there %q", s.Cluster, peerCluster)
+		f.Message += fmt.Sprintf(": this node uses %q, and the peer %q", s.Cluster, peerCluster)
 	}
 	// The cluster uses certificates issued by the operator.
 	if state == "other-key" && !s.CertificateExpiry.IsZero() {
-		f.Message = fmt.Sprintf("%s has a certificate of another authority than %s", differs, from)
-		f.Advice = "bring the `tls` files of all nodes into line: docs/security.md"
+		f.Message = fmt.Sprintf("%s has a certificate from a different CA than %s", differs, from)
+		f.Advice = "use the same CA in the `tls` settings of all nodes: docs/security.md"
 	}
 	if !s.Quorum {
 		f.Grade = Outage
@@ -84,9 +84,9 @@ func unformedFinding(s nodestatus.Status) Finding {
 	switch {
 	case f == nil:
 		return newFinding("quorum", Outage, fmt.Sprintf("the cluster is not formed yet (%s)", s.State),
-			"start quorate on every node of peers; all of them must be reached once")
+			"start quorate on every node in `peers`; each must be reachable once to form the cluster")
 	case f.Step == nodestatus.FormationPhase(election.StepJoin):
-		return newFinding("joining", Warning, "this node is joining its cluster: "+f.Reason, "wait until quorate members says READY yes")
+		return newFinding("joining", Warning, "this node is joining its cluster: "+f.Reason, "wait until `quorate members` shows READY yes")
 	}
 	return newFinding("quorum", Outage, "this node has no cluster: "+f.Reason, f.Hint)
 }
@@ -94,8 +94,9 @@ func unformedFinding(s nodestatus.Status) Finding {
 // addressGoneFinding reports that the node address is no longer configured on the host, so the
 // other nodes cannot reach this one.
 func addressGoneFinding(s nodestatus.Status) Finding {
-	f := newFinding("address-gone", Warning, "this node's own address is gone: "+s.NodeAddressMissing,
-		"give the address back to its device; if the host has another one for good, write that one as address: in this node's file and restart the daemon")
+	f := newFinding("address-gone", Warning, "this node's address is no longer configured on the host: "+s.NodeAddressMissing,
+		"add the address back to its interface; if the host's address has changed permanently, update `address` in "+
+			"this node's configuration file and restart quorate")
 	if !s.Quorum {
 		f.Grade = Outage
 	}
@@ -120,8 +121,8 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 			stopped = append(stopped, m.Name)
 		}
 	}
-	f := newFinding("quorum", Outage, "no quorum: this node is not in touch with a majority, so no VIP can be held or moved from here",
-		"start the nodes that are not heard, or mend the network to them; if a majority is lost for good: quorate recover --help")
+	f := newFinding("quorum", Outage, "no quorum: this node cannot reach a majority of voters, so it cannot hold or move VIPs",
+		"start the unreachable nodes, or fix the network to them; if a majority is permanently lost, see `quorate recover --help`")
 	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
 		// A group that is held without a quorum has an Unsafe finding. Give the loss of quorum the
 		// same grade, so that the cause sorts before its symptoms.
@@ -130,15 +131,15 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	if unreachable == nil {
 		return f
 	}
-	f.Message = fmt.Sprintf("no quorum: %s not heard, so no VIP can be held or moved from here", joinWithVerb(unreachable))
+	f.Message = fmt.Sprintf("no quorum: %s unreachable, so this node cannot hold or move VIPs", joinWithVerb(unreachable))
 	if f.Grade == Unsafe {
-		f.Message = fmt.Sprintf("no quorum: %s not heard, and may answer for what is held here without proof", joinWithVerb(unreachable))
+		f.Message = fmt.Sprintf("no quorum: %s unreachable, and may hold the same VIPs that this node holds without quorum", joinWithVerb(unreachable))
 	}
 	switch responds := func(l nodestatus.LinkStatus) bool { return l.State != nodestatus.LinkNoReply }; {
 	case stopped != nil:
 		f.Advice = "start quorate on " + strings.Join(stopped, " and ")
 	case len(unreachable) == others && len(s.Links) > 0 && !slices.ContainsFunc(s.Links, responds):
-		f.Advice = "this node reaches no other host: look at its own cable, device and network first"
+		f.Advice = "this node cannot reach any other host: check its own cable, interface and network first"
 	}
 	return f
 }
@@ -165,30 +166,30 @@ func linkStateTo(s nodestatus.Status, address string) nodestatus.LinkState {
 func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding {
 	name, service, lostAdvice := memberLabel(m, m.Address), "quorate", "quorate remove "+m.Name
 	if m.Address == s.Witness {
-		service, lostAdvice = "quorate-witness", "docs/witness.md, Another witness"
+		service, lostAdvice = "quorate-witness", "see docs/witness.md to replace it"
 	}
-	f := newFinding("node-silent", Warning, "node "+name+" is not heard", fmt.Sprintf("look at its host, at its network and at systemctl status %s there; "+
-		"if it is lost for good: %s", service, lostAdvice))
+	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", fmt.Sprintf("check its host, its network, and "+
+		"`systemctl status %s` on it; if it is permanently lost: %s", service, lostAdvice))
 	if m.Voter && FaultTolerance(s.Members) < 1 {
 		f.Grade = Broken
 	}
 	switch link := linkStateTo(s, m.Address); {
 	case m.ReplacedBy != "":
-		f.Message = "node " + name + " came back with a new data_dir, and the cluster counts on the old one"
-		f.Advice = fmt.Sprintf("if the old one is lost: quorate remove %s; the node then joins by itself", m.Name)
+		f.Message = "node " + name + " came back with a new data_dir, but the cluster expects the old one"
+		f.Advice = fmt.Sprintf("if the old data_dir is lost, run `quorate remove %s`; the node then rejoins automatically", m.Name)
 	case !m.Voter && m.Version != "": // visible through gossip, but not yet taking part in leases
-		f = newFinding("joining", Warning, "node "+name+" is joining", "wait until quorate members says READY yes")
+		f = newFinding("joining", Warning, "node "+name+" is joining", "wait until `quorate members` shows READY yes")
 	case m.FailureReason != "":
-		f.Message = "quorate does not start on node " + name + ": " + m.FailureReason
-		f.Advice = "correct that there; the fence keeps that host silent meanwhile"
+		f.Message = "quorate fails to start on node " + name + ": " + m.FailureReason
+		f.Advice = "fix that error on the node; the fence blocks its VIPs in the meantime"
 	case link == nodestatus.LinkClosed:
-		f.Message += ": quorate does not run there"
-		f.Advice = fmt.Sprintf("systemctl start %s there; journalctl -u %[1]s says why it ended", service)
+		f.Message += ": quorate is not running on it"
+		f.Advice = fmt.Sprintf("run `systemctl start %s` on it; `journalctl -u %[1]s` shows why it exited", service)
 	case link == nodestatus.LinkHung:
-		f.Message += ": its host answers, and quorate there does not"
-		f.Advice = fmt.Sprintf("systemctl restart %s there; journalctl -u %[1]s says what it did last", service)
+		f.Message += ": its host responds, but quorate does not"
+		f.Advice = fmt.Sprintf("run `systemctl restart %s` on it; `journalctl -u %[1]s` shows its last activity", service)
 	case link == nodestatus.LinkNoReply:
-		f.Message += ", nor does its host answer"
+		f.Message += ": its host does not respond"
 	}
 	return f
 }

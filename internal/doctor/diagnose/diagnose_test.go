@@ -31,54 +31,54 @@ func TestMostSevereFirst(t *testing.T) {
 		what   string
 		basis  string
 	}{
-		"well":             {func(*nodestatus.Status) {}, Healthy, "one owner at most", "3 of 3 voters heard, can lose 1; fence bpf; lease 250 ms, 231 ms left at least"},
-		"a node is silent": {func(s *nodestatus.Status) { s.Members[2].Alive = false }, Warning, "node n3", "2 of 3 voters heard, can lose none"},
+		"well":             {func(*nodestatus.Status) {}, Healthy, "all VIPs are up", "3 of 3 voters reachable, tolerates 1 failure; fence bpf; lease 250 ms, at least 231 ms remaining"},
+		"a node is silent": {func(s *nodestatus.Status) { s.Members[2].Alive = false }, Warning, "node n3", "2 of 3 voters reachable, no fault tolerance"},
 		"a check fails on a backup": {func(s *nodestatus.Status) {
 			s.Members[2].Ineligible = map[string][]string{"check-failed": {"a", "b", "c", "d"}}
-		}, Warning, "node n3 could not take over a, b, c, d: check-failed", "3 of 3"},
+		}, Warning, "node n3 is ineligible to take over a, b, c, d: check-failed", "3 of 3"},
 		"a group gets its first owner": {func(s *nodestatus.Status) {
 			s.VIPs[0] = nodestatus.VIPStatus{Name: "web", State: nodestatus.GroupUnowned, New: true}
 		}, Warning,
-			"web: it is new", "3 of 3"},
-		"a group has just moved": {func(s *nodestatus.Status) { s.VIPs[1].Open, s.VIPs[1].Moving = false, true }, Healthy, "all groups served", "3 of 3"},
+			"web: the group is new", "3 of 3"},
+		"a group has just moved": {func(s *nodestatus.Status) { s.VIPs[1].Open, s.VIPs[1].Moving = false, true }, Healthy, "all VIPs are up", "3 of 3"},
 		"the leader is silent":   {func(s *nodestatus.Status) { s.Leader, s.Members[1].Alive = "", false }, Warning, "node n2", "2 of 3"},
 		"the owner cannot do its part": {func(s *nodestatus.Status) { s.Members[1].UnableReason, s.VIPs[1].Open = "its disk is full", false }, Outage,
-			"node n2 is heard and cannot do its part: its disk is full (and 1 more", "3 of 3"},
+			"node n2 is reachable but not operational: its disk is full (and 1 more", "3 of 3"},
 		"held without proof": {func(s *nodestatus.Status) {
 			s.Instance, s.Quorum, s.VIPs[0].Unconfirmed, s.VIPs[0].Problem = "1", false, true, "held without proof"
 			s.Members[1].Alive, s.Members[2].Alive = false, false
-		}, Unsafe, "no quorum: n2 and n3 are not heard, and may answer", "1 of 3"},
+		}, Unsafe, "no quorum: n2 and n3 are unreachable, and may hold", "1 of 3"},
 		"a group is not served, and a node is silent": {func(s *nodestatus.Status) { s.Members[1].Alive, s.VIPs[1].Open = false, false }, Outage,
-			"node n2 () is not heard (and 1 more, below)", "2 of 3"},
+			"node n2 () is unreachable (and 1 more below)", "2 of 3"},
 		"this node has just started": {func(s *nodestatus.Status) { s.Ready, s.Leader, s.Members[1].Alive = false, "", false }, Warning,
 			"this node does not confirm leases yet", "2 of 3"},
 		"two answer, and a group is not served": {func(s *nodestatus.Status) {
 			s.VIPs[0].Claims, s.VIPs[1].Open = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02::9", Count: 1, LastAgoMS: maxClaimAgeMS - 1}}, false
-		}, Unsafe, "web: another host", "3 of 3"},
-		"two answered long ago": {func(s *nodestatus.Status) { s.VIPs[0].Claims = []nodestatus.ClaimStatus{{LastAgoMS: maxClaimAgeMS}} }, Healthy, "all groups served", "3 of 3"},
+		}, Unsafe, "web: address conflict: another host", "3 of 3"},
+		"two answered long ago": {func(s *nodestatus.Status) { s.VIPs[0].Claims = []nodestatus.ClaimStatus{{LastAgoMS: maxClaimAgeMS}} }, Healthy, "all VIPs are up", "3 of 3"},
 		"one voter is cut off by TCP": {func(s *nodestatus.Status) {
 			s.Members[0].UnreachableVoters, s.Members[1].UnreachableVoters, s.Members[2].UnreachableVoters = []string{"n3"}, []string{"n3"}, []string{"n1", "n2"}
-		}, Warning, "cannot connect by TCP: n1 → n3, n2 → n3, n3 → n1, n3 → n2; if a voter fails", "3 of 3 voters heard, can lose none"},
+		}, Warning, "cannot connect over TCP: n1 → n3, n2 → n3, n3 → n1, n3 → n2; if a voter fails", "3 of 3 voters reachable, no fault tolerance"},
 		"an address by hand elsewhere": {func(s *nodestatus.Status) {
 			s.VIPs[1].ManuallyAddedOn, s.VIPs[1].Addresses = []string{"n3"}, []string{"10.0.0.201/24"}
 		}, Warning,
-			"database: an address of it (10.0.0.201/24) stands on the host of n3 too", "3 of 3"},
+			"database: a VIP (10.0.0.201/24) is also configured on n3", "3 of 3"},
 		"a setting keeps clients from an answer": {func(s *nodestatus.Status) {
 			s.VIPs[0].Addresses, s.Settings = []string{"10.0.0.200/24"}, []nodestatus.SettingStatus{{ID: "arp-ignore", Addresses: []string{"10.0.0.200"}, Description: "arp_ignore is 8"}}
-		}, Outage, "web: clients get no answer: arp_ignore is 8", "3 of 3"},
+		}, Outage, "web: clients get no reply: arp_ignore is 8", "3 of 3"},
 		"only the next failover is at risk": {func(s *nodestatus.Status) {
 			f := &doctor.Facts{Interfaces: []doctor.Interface{{Name: "ib0", Index: 2, Up: true, Carrier: true, MAC: strings.Repeat("80:", 19) + "01", VIPs: []string{"10.0.0.200"}}}}
 			s.VIPs[0].Addresses, s.Settings = []string{"10.0.0.200/24"}, BlockingSettings(f)
-		}, Warning, "ib0 is no Ethernet device", "3 of 3"},
-		"two nodes are left": {func(s *nodestatus.Status) { s.Members = s.Members[:2] }, Warning, "the cluster has two nodes", "2 of 2 voters heard, can lose none"},
+		}, Warning, "ib0 is not an Ethernet interface", "3 of 3"},
+		"two nodes are left": {func(s *nodestatus.Status) { s.Members = s.Members[:2] }, Warning, "the cluster has two nodes", "2 of 2 voters reachable, no fault tolerance"},
 		"a witness is still to come": {func(s *nodestatus.Status) { s.Members, s.Witness = s.Members[:2], "198.51.100.7:7950" }, Warning,
-			"the witness at 198.51.100.7:7950 has no vote yet", "2 of 2 voters heard, can lose none"},
-		"the third has no vote yet": {func(s *nodestatus.Status) { s.Members[2].Voter = false }, Warning, "node n3 has no vote yet", "2 of 2 voters heard, can lose none"},
+			"the witness at 198.51.100.7:7950 is not a voter yet", "2 of 2 voters reachable, no fault tolerance"},
+		"the third has no vote yet": {func(s *nodestatus.Status) { s.Members[2].Voter = false }, Warning, "node n3 is not a voter yet", "2 of 2 voters reachable, no fault tolerance"},
 		"no majority":               {func(s *nodestatus.Status) { s.Quorum = false }, Outage, "no quorum", "3 of 3"},
 		"not formed":                {func(s *nodestatus.Status) { *s = nodestatus.Status{Node: "n1", State: "pledging"} }, Outage, "not formed yet (pledging)", "no cluster, seen from n1: no voters known"},
 		"removed":                   {func(s *nodestatus.Status) { *s = nodestatus.Status{State: "removed", Problems: []string{"stop it"}} }, Warning, "stop it", "no cluster"},
-		"a router of its own":       {func(s *nodestatus.Status) { *s = nodestatus.Status{Node: "n1", Election: nodestatus.ElectionVRRP} }, Healthy, "state by VRRP", "cannot promise a single owner"},
-		"a shadow":                  {func(s *nodestatus.Status) { s.Shadow = true }, Healthy, "every group would be served", "3 of 3"},
+		"a router of its own":       {func(s *nodestatus.Status) { *s = nodestatus.Status{Node: "n1", Election: nodestatus.ElectionVRRP} }, Healthy, "VRRP is running", "cannot guarantee a single owner"},
+		"a shadow":                  {func(s *nodestatus.Status) { s.Shadow = true }, Healthy, "all VIPs would be up", "3 of 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := healthyStatus()
@@ -108,14 +108,14 @@ func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 	}
 	s.VIPs[0].State, s.VIPs[0].Epoch, s.VIPs[0].Owner = nodestatus.GroupUnowned, 7, "" // it had an owner
 	want := []Finding{
-		{ID: "group", Grade: Outage, Group: "web", Message: "web: no node owns it", Advice: "quorate explain web"},
-		{ID: "group", Grade: Outage, Message: "998 of 1000 groups, such as g0: no node owns it yet", Advice: batchedAssignmentAdvice},
+		{ID: "group", Grade: Outage, Group: "web", Message: "web: the VIP is down: no node owns it", Advice: "quorate explain web", Page: "docs/findings.md#group"},
+		{ID: "group", Grade: Outage, Message: "998 of 1000 groups, such as g0: the VIP is down: no owner has been assigned yet", Advice: batchedAssignmentAdvice, Page: "docs/findings.md#group"},
 	}
 	if got := Findings(s); !slices.EqualFunc(got, want, func(a, b Finding) bool { a.groups = nil; return reflect.DeepEqual(a, b) }) {
 		t.Errorf("%d findings %v, want %v", len(got), got[:min(len(got), 3)], want)
 	}
 	s.VIPs = s.VIPs[:2+maxUnmergedFindings]
-	if got := Findings(s); len(got) != 1+maxUnmergedFindings || got[1].Message != "g0: no node owns it yet" || got[1].Advice != "quorate explain g0" {
+	if got := Findings(s); len(got) != 1+maxUnmergedFindings || got[1].Message != "g0: the VIP is down: no owner has been assigned yet" || got[1].Advice != "quorate explain g0" {
 		t.Errorf("%d findings for some groups, want one for each: %v", len(got), got)
 	}
 }

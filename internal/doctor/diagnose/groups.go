@@ -12,7 +12,8 @@ import (
 const maxUnmergedFindings = 8
 
 // batchedAssignmentAdvice explains why many new groups may have no owner for a few seconds.
-const batchedAssignmentAdvice = "wait and look again: hundreds of new groups get their owners in portions, so that the ones which are served do not suffer"
+const batchedAssignmentAdvice = "check again shortly: hundreds of new groups are assigned in batches, so that " +
+	"active groups are not affected"
 
 // allGroupFindings returns the findings of all groups, each prefixed with the group's name. A
 // finding that many groups share is merged into one.

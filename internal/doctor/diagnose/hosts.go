@@ -18,13 +18,13 @@ func hostFindings(s nodestatus.Status, explained []string) (out findingList) {
 		case !m.Alive && !isStarting(s):
 			out = append(out, escalateIfOutage(s, m, unreachableFinding(s, m)))
 		case m.Alive && m.UnableReason != "":
-			out = append(out, escalateIfOutage(s, m, newFinding("node-unable", Warning, "node "+m.Name+" is heard and cannot do its part: "+m.UnableReason,
-				"mend that before another node fails, or is stopped")))
+			out = append(out, escalateIfOutage(s, m, newFinding("node-unable", Warning, "node "+m.Name+" is reachable but not operational: "+m.UnableReason,
+				"fix this before another node fails or is stopped")))
 		case m.Alive && m.Voter && !m.Ready:
 			out.add("not-ready", Warning, dontStopAdvice, "node %s does not confirm leases yet", m.Name)
 		case m.Alive:
 			for _, reason := range slices.Sorted(maps.Keys(m.Ineligible)) {
-				out.add("unfit", Warning, "quorate status on "+m.Name+" says more", "node %s could not take over %s: %s", m.Name, humanize.JoinTruncated(m.Ineligible[reason]), reason)
+				out.add("unfit", Warning, "run `quorate status` on "+m.Name+" for details", "node %s is ineligible to take over %s: %s", m.Name, humanize.JoinTruncated(m.Ineligible[reason]), reason)
 			}
 		}
 	}

@@ -63,7 +63,7 @@ func (e hostEvaluator) checkHost() {
 	if len(h.MissingCaps) > 0 {
 		e.addHostFinding(Broken, "capabilities", "the process lacks %s", humanize.Join(h.MissingCaps))
 	} else {
-		e.addHostFinding(Healthy, "capabilities", "all that are needed are there")
+		e.addHostFinding(Healthy, "capabilities", "the process has all required capabilities")
 	}
 	if h.TimeNamespaceProblem != "" {
 		e.addHostFinding(Broken, "time-namespace", "%s", h.TimeNamespaceProblem)
@@ -75,11 +75,11 @@ func (e hostEvaluator) checkHost() {
 		e.forInterface(d.Name).checkInterface(d)
 	}
 	if h.NonlocalBind == 0 {
-		e.addHostFinding(Healthy, "nonlocal-bind", "ip_nonlocal_bind is 0: a service that is to start on a node without the VIP "+
-			"must listen on all addresses, or the sysctl be 1")
+		e.addHostFinding(Healthy, "nonlocal-bind", "ip_nonlocal_bind is 0: a service that starts on a node without "+
+			"the VIP must listen on all addresses, unless you set this sysctl to 1")
 	}
 	if h.Cloud != "" {
-		e.addHostFinding(Note, "fabric", "the machine's firmware names %s", h.Cloud)
+		e.addHostFinding(Note, "fabric", "the machine's firmware identifies it as %s", h.Cloud)
 	}
 	for _, u := range e.Skipped {
 		e.forInterface(u.Interface).addHostFinding(Note, "unknown", "%s: %s", u.ID, u.Reason)
@@ -90,10 +90,10 @@ func (e hostEvaluator) checkKernel() {
 	h := e.Host
 	e.addHostFinding(Healthy, "kernel", "Linux %s", h.Kernel)
 	if !h.AddressProto {
-		e.addHostFinding(Note, "address-proto", "this kernel keeps no protocol number with an address (IFA_PROTO)")
+		e.addHostFinding(Note, "address-proto", "this kernel does not support address protocol tags (IFA_PROTO)")
 	}
 	if h.SockDestroy == doctor.Unsupported {
-		e.addHostFinding(Note, "sock-destroy", "this kernel has no SOCK_DESTROY")
+		e.addHostFinding(Note, "sock-destroy", "this kernel does not support SOCK_DESTROY")
 	}
 }
 
@@ -103,7 +103,8 @@ func (e hostEvaluator) checkFence() {
 	case n.Mode == "":
 		return
 	case n.Mode == nodestatus.FenceLifetime:
-		e.addHostFinding(Warning, "fence", "fence: lifetime: whole seconds, and a process frozen at the wrong moment can show two owners")
+		e.addHostFinding(Warning, "fence", "fence: lifetime has a resolution of one second, and a process that "+
+			"freezes at the wrong moment can cause two owners")
 		return
 	case n.Problem != "":
 		severity := Broken
@@ -115,7 +116,8 @@ func (e hostEvaluator) checkFence() {
 	}
 	e.addHostFinding(Healthy, "fence", "%s", n.Kind)
 	if n.NewInterfaceProblem != "" {
-		e.addHostFinding(Note, "new-devices", "a device that appears when the daemon is dead may answer for 10 s: %s", n.NewInterfaceProblem)
+		e.addHostFinding(Note, "new-devices", "an interface created while the daemon is down may answer ARP for a "+
+			"VIP for up to 10 s: %s", n.NewInterfaceProblem)
 	}
 }
 
@@ -126,13 +128,13 @@ func (e hostEvaluator) checkDisk() {
 	case d.Problem != "":
 		e.addHostFinding(Broken, "disk", "%s: %s", d.Path, d.Problem)
 	case d.PendingMS >= brokenDiskMS || d.Writes > 0 && d.MedianMS >= brokenDiskMS:
-		e.addHostFinding(Broken, "disk", "%s: a write takes %s to be on the disk, or longer", d.Path, humanize.FixedMillis(max(d.MedianMS, d.PendingMS)))
+		e.addHostFinding(Broken, "disk", "%s: fsync takes %s or longer", d.Path, humanize.FixedMillis(max(d.MedianMS, d.PendingMS)))
 	case d.MedianMS >= slowDiskMS:
-		e.addHostFinding(Warning, "disk", "%s: a write takes %s to be on the disk, at worst %s, which each failover waits for", d.Path, humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
+		e.addHostFinding(Warning, "disk", "%s: fsync takes %s (maximum %s), which delays every failover", d.Path, humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
 	case d.MaxMS >= brokenDiskMS:
-		e.addHostFinding(Note, "disk", "%s: one write of %d took %s to be on the disk, the median is %s", d.Path, d.Writes, humanize.FixedMillis(d.MaxMS), humanize.FixedMillis(d.MedianMS))
+		e.addHostFinding(Note, "disk", "%s: one of %d fsync calls took %s; the median is %s", d.Path, d.Writes, humanize.FixedMillis(d.MaxMS), humanize.FixedMillis(d.MedianMS))
 	default:
-		e.addHostFinding(Healthy, "disk", "a write takes %s to be on the disk, at worst %s", humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
+		e.addHostFinding(Healthy, "disk", "fsync takes %s (maximum %s)", humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
 	}
 }
 
@@ -147,7 +149,8 @@ func (e hostEvaluator) checkWitness() {
 	if w.Problem != "" {
 		e.addHostFinding(Broken, "witness", "%s", w.Problem)
 	} else if e.LeaseMS > 0 && e.LeaseMS < w.RoundTripMS/2*doctor.MinOneWayTripsPerLease {
-		e.addHostFinding(Warning, "witness", "the way to the witness and back takes %s, and a lease lasts %s: it should last %s at least",
+		e.addHostFinding(Warning, "witness", "the round-trip time to the witness is %s and the lease is %s: the "+
+			"lease should be at least %s",
 			humanize.FixedMillis(w.RoundTripMS), humanize.FixedMillis(e.LeaseMS), humanize.FixedMillis(w.RoundTripMS/2*doctor.MinOneWayTripsPerLease))
 	}
 }
@@ -158,7 +161,7 @@ func (e hostEvaluator) checkRoutes() {
 	for _, r := range e.Routes {
 		e.countCheck("route")
 		if r.Problem != "" {
-			e.addHostFinding(Broken, "route", "%s of group %q is not reached: %s", r.Address, r.Group, r.Problem)
+			e.addHostFinding(Broken, "route", "%s of group %q is unreachable: %s", r.Address, r.Group, r.Problem)
 		}
 		if r.ASPathLen > 0 {
 			e.countCheck("path")
@@ -167,7 +170,7 @@ func (e hostEvaluator) checkRoutes() {
 		// should add its own AS. The path seen here should therefore be longer, unless something
 		// has shortened it.
 		if r.ASPathLen > 0 && r.ASPathLen <= fsm.LongestPath {
-			e.addHostFinding(Warning, "path", "the path to %s of group %q has a length of %d, and its owner announces one of %d",
+			e.addHostFinding(Warning, "path", "the AS path to %s of group %q has length %d, but its owner announces length %d",
 				r.Address, r.Group, r.ASPathLen, fsm.LongestPath)
 		}
 	}
@@ -179,9 +182,10 @@ func (e hostEvaluator) checkBGPSessions() {
 		e.countCheck("hold-time")
 		switch {
 		case s.Local:
-			e.addHostFinding(Note, "hold-time", "%s is on this host, and what it has agreed on with the leaf is not seen from here", s.Neighbor)
+			e.addHostFinding(Note, "hold-time", "%s is on this host, so the hold time that it negotiated with the "+
+				"leaf switch is unknown", s.Neighbor)
 		case s.HoldTimeMS < holdTimeMS:
-			e.addHostFinding(Note, "hold-time", "%s takes this host for dead after %g s without a word", s.Neighbor, s.HoldTimeMS/1000)
+			e.addHostFinding(Note, "hold-time", "the hold time negotiated with %s is only %g s", s.Neighbor, s.HoldTimeMS/1000)
 		}
 	}
 }
@@ -212,21 +216,21 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 	state := ""
 	switch {
 	case d.Index == 0:
-		state = "there is no such device"
+		state = "the interface does not exist"
 	case !d.Up:
-		state = "it is down"
+		state = "the interface is down"
 	case !d.Carrier:
-		state = "it has no carrier"
+		state = "the interface has no carrier"
 	case d.NoARP:
-		state = "it does not answer ARP (flag NOARP)"
+		state = "ARP is disabled (flag NOARP)"
 	}
 	if state != "" {
-		e.addHostFinding(Broken, "device", "%s, which %s need: %s", d.Name, humanize.JoinTruncated(d.VIPs), state)
+		e.addHostFinding(Broken, "device", "%s, needed for %s: %s", d.Name, humanize.JoinTruncated(d.VIPs), state)
 		return
 	}
 	e.addHostFinding(Healthy, "device", "%s is up, MTU %d", d.Name, d.MTU)
 	if mac, err := net.ParseMAC(d.MAC); err == nil && len(mac) != 6 {
-		e.addBlockingSetting("infiniband", []string{}, "%s is no Ethernet device, and takeovers of %s are not announced there", d.Name, humanize.JoinTruncated(d.VIPs))
+		e.addBlockingSetting("infiniband", []string{}, "%s is not an Ethernet interface, so takeovers of %s are not announced on it", d.Name, humanize.JoinTruncated(d.VIPs))
 	}
 	var v4, v6 []string
 	for _, a := range d.VIPs {
@@ -240,22 +244,23 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 		e.checkIPv4Sysctls(d, v4)
 	}
 	if e.Host.Fence.Mode != "" && d.QueueDelayMS > allowedQueueDelayMS {
-		e.addHostFinding(Warning, "queue", "%s can hold frames back for %s", d.Queue, humanize.FixedMillis(d.QueueDelayMS))
+		e.addHostFinding(Warning, "queue", "%s can delay frames for %s", d.Queue, humanize.FixedMillis(d.QueueDelayMS))
 	}
 	if optmemMax := e.Host.OptmemMax; optmemMax > 0 && len(d.VIPs)*filterBytesPerAddr > optmemMax {
-		e.addHostFinding(Note, "claims-filter", "net.core.optmem_max is %d, which is too little for %d addresses", optmemMax, len(d.VIPs))
+		e.addHostFinding(Note, "claims-filter", "net.core.optmem_max is %d, which is too small for %d addresses", optmemMax, len(d.VIPs))
 	}
 	if v6 != nil && d.Sysctls["disable_ipv6"] != 0 {
-		e.addBlockingSetting("ipv6-disabled", v6, "IPv6 is disabled on %s, which is to have IPv6 addresses", d.Name)
+		e.addBlockingSetting("ipv6-disabled", v6, "IPv6 is disabled on %s, which needs it for IPv6 VIPs", d.Name)
 	}
 }
 
 func (e hostEvaluator) checkIPv4Sysctls(d doctor.Interface, vips []string) {
 	switch v := d.Sysctls["arp_ignore"]; {
 	case v == 8:
-		e.addBlockingSetting("arp-ignore", vips, "arp_ignore is 8 on %s: no ARP question is answered", d.Name)
+		e.addBlockingSetting("arp-ignore", vips, "arp_ignore is 8 on %s: the kernel answers no ARP requests", d.Name)
 	case v == 2 && len(d.OffSubnet) > 0:
-		e.addBlockingSetting("arp-ignore", d.OffSubnet, "arp_ignore is 2 on %s: nobody gets an ARP answer for %s, which is in no network there",
+		e.addBlockingSetting("arp-ignore", d.OffSubnet, "arp_ignore is 2 on %s: the kernel answers no ARP requests "+
+			"for %s, which is outside the interface's subnets",
 			d.Name, humanize.JoinTruncated(d.OffSubnet))
 	default:
 		e.addHostFinding(Healthy, "arp-ignore", "arp_ignore is %d", v)
@@ -264,7 +269,8 @@ func (e hostEvaluator) checkIPv4Sysctls(d doctor.Interface, vips []string) {
 		e.addHostFinding(Healthy, "arp-announce", "arp_announce is %d", v)
 	}
 	if len(d.RPFiltered) > 0 {
-		e.addBlockingSetting("rp-filter", d.RPFiltered, "rp_filter is 1 (strict) on %s: the kernel drops what comes in there for %s, because its way back is by another device",
+		e.addBlockingSetting("rp-filter", d.RPFiltered, "rp_filter is 1 (strict) on %s: the kernel drops packets "+
+			"that arrive there for %s, because the return route uses another interface",
 			d.Name, humanize.JoinTruncated(d.RPFiltered))
 	}
 	if v, ok := d.Sysctls["promote_secondaries"]; ok && v == 0 {

@@ -55,11 +55,12 @@ func (e *evaluator) checkLAN() {
 // to the probe, the MAC address may be that node's, so the finding is only a warning.
 func (e hostEvaluator) reportClaim(c doctor.Claim) {
 	if a, silent := slicesx.Find(e.in.Answers, func(a doctor.Reply) bool { return a.Facts == nil }); silent {
-		e.addHostFinding(Warning, "duplicate-address", "%s answers for %s: %s, which did not answer the doctor, or a host that is none of the cluster",
+		e.addHostFinding(Warning, "duplicate-address", "%s is using %s: this is either %s, which did not reply to "+
+			"the probe, or a host outside the cluster",
 			c.MAC, c.Address, a.Name)
 		return
 	}
-	e.addHostFinding(Broken, "duplicate-address", "%s, which is no device of this cluster, answers for %s", c.MAC, c.Address)
+	e.addHostFinding(Broken, "duplicate-address", "%s, which is not an interface of this cluster, is using %s", c.MAC, c.Address)
 }
 
 // isVirtualMAC reports whether mac is a VRRP virtual router MAC address (RFC 9568, section 7.3). A
@@ -103,12 +104,13 @@ func (e hostEvaluator) checkForeignRouter(r doctor.ForeignRouter) {
 		if r.VMAC {
 			severity = Broken
 		}
-		e.addHostFinding(severity, "vrid-collision", "%s speaks CARP with the id %d of %s, and so uses its virtual MAC address", r.From, r.VRID, r.Group)
+		e.addHostFinding(severity, "vrid-collision", "%s uses CARP with id %d, the same as %s, and therefore the "+
+			"same virtual MAC address", r.From, r.VRID, r.Group)
 	case len(r.Addresses) > 0 && !slices.ContainsFunc(r.Addresses, func(a string) bool { return slices.Contains(r.GroupVIPs, a) }):
-		e.addHostFinding(Broken, "vrid-collision", "%s speaks VRRP with the id %d of %s for other addresses: %s", r.From, r.VRID, r.Group, humanize.JoinTruncated(r.Addresses))
+		e.addHostFinding(Broken, "vrid-collision", "%s uses VRRP id %d, the same as %s, for other addresses: %s", r.From, r.VRID, r.Group, humanize.JoinTruncated(r.Addresses))
 	case len(r.Mismatches) > 0:
-		e.addHostFinding(Broken, "vrrp-differs", "%s, of the same virtual router %d as %s: %s", r.From, r.VRID, r.Group, strings.Join(r.Mismatches, "; "))
+		e.addHostFinding(Broken, "vrrp-differs", "%s shares virtual router %d with %s: %s", r.From, r.VRID, r.Group, strings.Join(r.Mismatches, "; "))
 	case r.Active && e.migrationPeer(r.Group) == nil:
-		e.addHostFinding(Note, "vrrp-differs", "%s of the same virtual router %d as %s is Active", r.From, r.VRID, r.Group)
+		e.addHostFinding(Note, "vrrp-differs", "%s shares virtual router %d with %s and is Active", r.From, r.VRID, r.Group)
 	}
 }

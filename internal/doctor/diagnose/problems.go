@@ -8,7 +8,7 @@ import (
 )
 
 // noStandbyReasons lists why a node may be unable to take over a group.
-const noStandbyReasons = "each is drained, not heard, a witness, of priority 0, or says that it cannot"
+const noStandbyReasons = "every other node is drained, unreachable, ineligible, a witness, or has priority 0"
 
 // DerivedProblems returns the entries of Status.Problems that repeat other fields of the status:
 // one for each host setting that blocks clients, and one for all groups without a standby. The
@@ -25,7 +25,7 @@ func DerivedProblems(s nodestatus.Status) []string {
 		}
 	}
 	if len(groups) > 0 {
-		problems = append(problems, "no other node may take "+humanize.JoinTruncated(groups)+", should the owner fail: "+noStandbyReasons)
+		problems = append(problems, "no other node can take over "+humanize.JoinTruncated(groups)+" if the owner fails: "+noStandbyReasons)
 	}
 	return problems
 }

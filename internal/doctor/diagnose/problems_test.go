@@ -18,9 +18,9 @@ func TestDerivedProblems(t *testing.T) {
 		want   []string // prefixes
 	}{
 		"healthy":    {func(*nodestatus.Status) {}, nil},
-		"no standby": {func(s *nodestatus.Status) { s.VIPs[1].NoStandby = true }, []string{"no other node may take database, should"}},
+		"no standby": {func(s *nodestatus.Status) { s.VIPs[1].NoStandby = true }, []string{"no other node can take over database if"}},
 		"no standby for two groups": {func(s *nodestatus.Status) { s.VIPs[0].NoStandby, s.VIPs[1].NoStandby = true, true },
-			[]string{"no other node may take web, database, should"}},
+			[]string{"no other node can take over web, database if"}},
 		"no quorum":    {func(s *nodestatus.Status) { s.VIPs[0].NoStandby, s.Quorum = true, false }, nil},
 		"host setting": {func(s *nodestatus.Status) { s.Settings = []nodestatus.SettingStatus{arpIgnore} }, []string{"arp_ignore is 8: set it to 0"}},
 	} {

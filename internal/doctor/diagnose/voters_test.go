@@ -80,7 +80,7 @@ func TestUnableVoter(t *testing.T) {
 	if got := FaultTolerance(restarted); got != 0 {
 		t.Errorf("%d of three may fail while one of them does not confirm leases yet, want none", got)
 	}
-	if f := hostFindings(s, nil); len(f) != 1 || f[0].Grade != Warning || !strings.Contains(f[0].Message, "node 2 is heard and cannot do its part: it hears nobody") {
+	if f := hostFindings(s, nil); len(f) != 1 || f[0].Grade != Warning || !strings.Contains(f[0].Message, "node 2 is reachable but not operational: it hears nobody") {
 		t.Errorf("findings: %+v", f)
 	}
 }
@@ -95,14 +95,14 @@ func TestWaitReason(t *testing.T) {
 		"well":                       {3, func(*nodestatus.Status) {}, ""},
 		"one node":                   {1, func(*nodestatus.Status) {}, ""},
 		"two nodes":                  {2, func(*nodestatus.Status) {}, ""},
-		"two nodes, one silent":      {2, func(s *nodestatus.Status) { s.Members[1].Alive = false }, "not heard"},
+		"two nodes, one silent":      {2, func(s *nodestatus.Status) { s.Members[1].Alive = false }, "unreachable"},
 		"this node has started":      {3, func(s *nodestatus.Status) { s.Ready, s.Members[0].Ready = false, false }, "this node does not confirm leases yet"},
 		"another node has started":   {3, func(s *nodestatus.Status) { s.Members[2].Ready = false }, "the vote of 3"},
-		"another one is behind":      {3, func(s *nodestatus.Status) { s.Members[2].Lagging = true }, "3 does not have everything"},
+		"another one is behind":      {3, func(s *nodestatus.Status) { s.Members[2].Lagging = true }, "3 has not caught up"},
 		"one host and two witnesses": {3, func(s *nodestatus.Status) { s.Members[1].Role, s.Members[2].Role = "witness", "witness" }, ""},
 		"another has no vote yet":    {3, func(s *nodestatus.Status) { s.Members[2].Voter = false }, "the vote of 3"},
 		"another cannot do its part": {5, func(s *nodestatus.Status) { s.Members[2].UnableReason = "its disk is full" }, "the vote of 3"},
-		"one of three is silent":     {3, func(s *nodestatus.Status) { s.Members[2].Alive = false }, "not heard"},
+		"one of three is silent":     {3, func(s *nodestatus.Status) { s.Members[2].Alive = false }, "unreachable"},
 		"one of five is silent":      {5, func(s *nodestatus.Status) { s.Members[2].Alive = false }, ""},
 		"an eighth node has no vote": {8, func(s *nodestatus.Status) { s.Members[7].Voter = false }, ""},
 		"the witness is to come":     {2, func(s *nodestatus.Status) { s.Witness = "198.51.100.7:7950" }, "witness"},

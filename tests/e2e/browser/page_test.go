@@ -146,7 +146,7 @@ func uncomplaining(t *testing.T, b *Browser) {
 func TestPage(t *testing.T) {
 	n := well(time.Now())
 	b, end := shown(t, n)
-	until(t, b, `document.title == "OK: one owner at most, all groups served"`)
+	until(t, b, `document.title == "OK: all VIPs are up"`)
 	until(t, b, `[...document.querySelectorAll('#groups b')].some((e) => e.textContent == `+"`"+hostile+"`"+`) && !document.querySelector('img')`)
 	until(t, b, `document.querySelector('#outside').children.length == 1`) // the insider is none
 	photograph(t, b, "ok")

@@ -119,7 +119,7 @@ func TestHostsRealServerUpgrade(t *testing.T) {
 		healthy(t, c)
 		onLoopback(t, n.Host, "forever")
 		until(t, "its host is looked at", eventually.Slack, func() bool {
-			return binary == old || hasAll(statusText(t, n), "serves web from its loopback device", "speaks_for: [web]")
+			return binary == old || hasAll(statusText(t, n), "serves web from its loopback interface", "speaks_for: [web]")
 		})
 		client.Close()
 		answers := client.Trace().Replies

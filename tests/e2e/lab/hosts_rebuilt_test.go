@@ -64,7 +64,7 @@ func testHostsRebuilt(t *testing.T, spoilt eventually.RetryFunc) {
 	ip(t, lost.Host, "addr", "del", lost.Host.IPv4.String()+"/24", "dev", "eth0")
 	until(t, "the node misses its own address", 10*time.Second, func() bool {
 		_, out := call(t, lost.Host, lost.binary, "status", "--socket", lost.Socket)
-		return strings.Contains(strings.SplitN(out, "\n", 2)[0], "own address is gone")
+		return strings.Contains(strings.SplitN(out, "\n", 2)[0], "address is no longer configured")
 	})
 	ip(t, lost.Host, "addr", "add", lost.Host.IPv4.String()+"/24", "dev", "eth0")
 	healthy(t, c)

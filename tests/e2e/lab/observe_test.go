@@ -37,7 +37,7 @@ func TestObserve(t *testing.T) {
 	must(t, b.WaitFor(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, owner.Name), limit))
 
 	must(t, owner.Process().Kill())
-	must(t, b.WaitFor(fmt.Sprintf(`/node %s .* is not heard/.test(document.querySelector('h1').innerText)`, owner.Name), limit))
+	must(t, b.WaitFor(fmt.Sprintf(`/node %s .* is unreachable/.test(document.querySelector('h1').innerText)`, owner.Name), limit))
 	must(t, b.WaitFor(`/owner-lost.*without an owner/s.test(document.querySelector('.event[aria-label*=owner-lost]')?.innerText)`, limit))
 
 	var e api.Event

@@ -293,7 +293,7 @@ func (c *trial) settled(ctx context.Context) error {
 		if err := GetJSON(ctx, n.Socket, "/v1/status", &s); err != nil {
 			return err
 		}
-		if said := diagnose.Summarize(s, diagnose.Findings(s)); !strings.Contains(said.Basis, ", can lose 1") {
+		if said := diagnose.Summarize(s, diagnose.Findings(s)); !strings.Contains(said.Basis, ", tolerates 1 failure") {
 			return fmt.Errorf("%s does not say that one may fail: %+v", n.Name, said)
 		}
 	}
@@ -312,7 +312,7 @@ func (c *trial) settled(ctx context.Context) error {
 			return err
 		}
 	}
-	if out, err := runCLI(ctx, c.binary, "status", "--socket", c.nodes[0].Socket); !strings.Contains(string(out), ", can lose 1") {
+	if out, err := runCLI(ctx, c.binary, "status", "--socket", c.nodes[0].Socket); !strings.Contains(string(out), ", tolerates 1 failure") {
 		return fmt.Errorf("quorate status does not say that one may fail: %w\n%s", err, out)
 	}
 	return nil

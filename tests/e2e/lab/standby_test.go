@@ -18,7 +18,7 @@ func TestNoStandbyIsAProblem(t *testing.T) {
 	for _, n := range standbys {
 		order(t, c, owner, 0, nil, "drain", n.Name, "--socket", owner.Socket)
 	}
-	const text = "no other node may take " + Group
+	const text = "no other node can take over " + Group
 	for _, n := range c.Nodes {
 		problem(t, n, eventually.Slack, text)
 		until(t, n.Name+" counts the missing standby once", eventually.Slack, func() bool {
@@ -29,7 +29,7 @@ func TestNoStandbyIsAProblem(t *testing.T) {
 
 	var found []doctor.Finding
 	for _, f := range (&clinic{Cluster: c, owner: owner}).examine(t).Findings {
-		if strings.Contains(f.Message, "no other node may take") {
+		if strings.Contains(f.Message, "no other node can take over") {
 			found = append(found, f)
 		}
 	}

@@ -107,7 +107,7 @@ func TestVoterWithoutTCP(t *testing.T) {
 	filter(t, cut.Host, "table inet firewall { chain in { type filter hook input priority 0; meta l4proto tcp drop; }; }")
 	until(t, "the status names the voter", eventually.Slack, func() bool {
 		s := summary()
-		return s.Grade == diagnose.Warning && strings.Contains(s.Message, "cannot connect by TCP") && strings.Contains(s.Message, cut.Name) && strings.Contains(s.Basis, "can lose none")
+		return s.Grade == diagnose.Warning && strings.Contains(s.Message, "cannot connect over TCP") && strings.Contains(s.Message, cut.Name) && strings.Contains(s.Basis, "no fault tolerance")
 	})
 	filter(t, cut.Host, "delete table inet firewall")
 	until(t, "the status is OK again", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })

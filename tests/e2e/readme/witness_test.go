@@ -52,7 +52,7 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 	t.Logf("either host may fail %v after the first command", time.Since(begun).Round(time.Second))
 
 	show(t, hosts[2], "kill -9 $(cat "+witnessPID+")", hosts[2].run)
-	says(hosts[0], "2 of 3 voters heard, can lose none")
+	says(hosts[0], "2 of 3 voters heard, no fault tolerance")
 	startWitness(t, hosts[2], commands[0][1])
 	says(hosts[0], "3 of 3 voters heard, can lose 1")
 
