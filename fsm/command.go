@@ -106,10 +106,11 @@ func DecodeCommand(b []byte) (Command, error) {
 		}
 	}
 	if n != 1 {
-		return Command{}, fmt.Errorf("decode log entry: %d commands in one entry, want exactly one that this version knows", n)
+		return Command{}, fmt.Errorf("decode log entry: found %d known commands, want exactly one", n)
 	}
 	if c.Raise != nil && c.Raise.Level > Level {
-		return Command{}, fmt.Errorf("decode log entry: the cluster goes by level %d from here, and this version knows up to %d", c.Raise.Level, Level)
+		return Command{}, fmt.Errorf("decode log entry: the cluster was upgraded to format version %d, but this "+
+			"version of quorate supports only up to %d", c.Raise.Level, Level)
 	}
 	return c, nil
 }
@@ -117,19 +118,19 @@ func DecodeCommand(b []byte) (Command, error) {
 // Errors returned by Apply. In each case the command had no effect.
 var (
 	// ErrFormed means that an earlier log entry has already formed the cluster.
-	ErrFormed = errors.New("the cluster is formed already")
+	ErrFormed = errors.New("the cluster is already formed")
 	// ErrNotFormed means that the command precedes the Form command.
 	ErrNotFormed = errors.New("the cluster is not formed yet")
 	// ErrStale means that the state changed after the proposer read it. The proposer must decide
 	// again.
-	ErrStale = errors.New("the state has changed since this was decided")
+	ErrStale = errors.New("the cluster state changed concurrently")
 	// ErrUnknown means that the group or node does not exist.
 	ErrUnknown = errors.New("unknown group or node")
 	// ErrNameTaken means that the node name belongs to another instance.
-	ErrNameTaken = errors.New("another instance has this name")
+	ErrNameTaken = errors.New("the name is in use by another instance")
 	// ErrRetired means that the instance was removed from the cluster and cannot rejoin with the
 	// same ID.
 	ErrRetired = errors.New("this instance was removed from the cluster")
 	// ErrBadDocument means that a cluster configuration is invalid.
-	ErrBadDocument = errors.New("bad document")
+	ErrBadDocument = errors.New("invalid cluster configuration")
 )

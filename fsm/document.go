@@ -55,7 +55,7 @@ func (d Document) CodedProblems() []CodedProblem {
 	var problems []CodedProblem
 	root := section{problems: &problems}
 	if d.MaxHold <= 0 {
-		root.addProblem("lease", d.MaxHold, "the bound on leases must be more than 0")
+		root.addProblem("lease", d.MaxHold, "the maximum lease must be greater than 0")
 	}
 	checks, groups := map[string]int{}, map[string]int{}
 	for i, c := range d.Checks {
@@ -70,7 +70,7 @@ func (d Document) CodedProblems() []CodedProblem {
 	for _, g := range d.Groups {
 		s := root.child("vips." + g.Name)
 		g.validate(s, seen)
-		s.checkRefs("checks", g.Checks, checks, "check")
+		s.checkRefs("checks", g.Checks, checks, "health check")
 	}
 	d.validateAffinity(root, groups)
 	return problems
@@ -80,7 +80,7 @@ func (d Document) CodedProblems() []CodedProblem {
 // if the name is empty, too long or already in use.
 func (s section) registerName(key, name string, indexes map[string]int, i int) {
 	if _, dup := indexes[name]; name == "" || len(name) > MaxGroupName || dup {
-		s.child(key).addProblem(name, "", "must have a name of its own, 1 to %d bytes long", MaxGroupName)
+		s.child(key).addProblem(name, "", "must have a unique name of 1 to %d bytes", MaxGroupName)
 	}
 	indexes[name] = i
 }
@@ -92,9 +92,9 @@ func (s section) checkRefs(key string, names []string, indexes map[string]int, n
 	for i, name := range names {
 		item := s.item(key, i)
 		if _, ok := indexes[name]; !ok {
-			item.addProblem("", name, "no %s of this name in the file", noun)
+			item.addProblem("", name, "no %s with this name is defined", noun)
 		}
-		item.checkUnique(ProblemDuplicate, seen, name, noun+" written twice")
+		item.checkUnique(ProblemDuplicate, seen, name, noun+" is listed twice")
 	}
 }
 
@@ -108,7 +108,7 @@ func (s *State) CheckNodes(d Document) error {
 	for _, g := range d.Groups {
 		for _, name := range slices.Sorted(maps.Keys(g.Priority)) {
 			if !known[name] {
-				return fmt.Errorf("%w: group %q: priority for node %q, which the cluster does not have; its nodes are %s",
+				return fmt.Errorf("%w: group %q: priority is set for unknown node %q; the cluster's nodes are %s",
 					ErrBadDocument, g.Name, name, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 			}
 		}
@@ -120,13 +120,14 @@ func (s *State) CheckNodes(d Document) error {
 // groups, which this group must not repeat.
 func (g Group) validate(s section, seen seenPaths) {
 	if len(g.Addresses) == 0 {
-		s.addCodedProblem(ProblemNoAddresses, "addresses", "", "must name at least one address")
+		s.addCodedProblem(ProblemNoAddresses, "addresses", "", "must contain at least one address")
 	}
 	for i, a := range g.OnLinks() {
-		s.item("addresses", i).child("address").checkUnique(ProblemDuplicate, seen, a, "address written twice")
+		s.item("addresses", i).child("address").checkUnique(ProblemDuplicate, seen, a, "duplicate address")
 	}
 	if g.VMAC && g.VRRP.ID == 0 {
-		s.addCodedProblem(ProblemVMACWithoutVRRP, "vmac", true, "a virtual MAC address is made of the VRRP id (RFC 9568, section 7.3), and the group has none")
+		s.addCodedProblem(ProblemVMACWithoutVRRP, "vmac", true, "requires vrrp.id, from which the virtual MAC address "+
+			"is derived (RFC 9568, section 7.3)")
 	}
 	if g.Routed() {
 		g.validateRouted(s)
@@ -139,11 +140,11 @@ func (g Group) validate(s section, seen seenPaths) {
 	checkRange(s, "weight", g.Weight, 0, maxWeight)
 	checkRange(s, "preempt", g.Preempt.Delay, 0, maxDelay)
 	if g.Preempt.Delay > 0 && !g.Preempt.Yes {
-		s.addProblem("preempt", g.Preempt.Delay, "is a delay of no preemption")
+		s.addProblem("preempt", g.Preempt.Delay, "has a delay although preemption is disabled")
 	}
 	for _, name := range slices.Sorted(maps.Keys(g.Priority)) {
 		if name == "" || g.Priority[name] > maxScore {
-			s.addProblem("priority."+name, g.Priority[name], "must be a node's name and 0 to %d", maxScore)
+			s.addProblem("priority."+name, g.Priority[name], "must map a node name to a priority from 0 to %d", maxScore)
 		}
 	}
 	tracked := seenPaths{}
@@ -151,7 +152,7 @@ func (g Group) validate(s section, seen seenPaths) {
 		item := s.item("track_interfaces", i)
 		item.checkInterfaceName("name", t.Interface)
 		checkRange(item, "weight", t.Weight, -maxScore, maxScore)
-		item.child("name").checkUnique(ProblemDuplicate, tracked, t.Interface, "device written twice")
+		item.child("name").checkUnique(ProblemDuplicate, tracked, t.Interface, "duplicate interface")
 	}
 	g.validateNetwork(s, seen)
 	g.Hooks.validate(s.child("hooks"))
@@ -166,24 +167,26 @@ func (g Group) validateKeepFor(s section) {
 	checkRange(s, "keep_connections", g.KeepFor, time.Second, maxKeepFor)
 	reject := func(msg string) { s.addProblem("keep_connections", g.KeepFor, "%s", msg) }
 	if g.KeepConnections {
-		reject("reset_connections: false leaves them alone: choose one of the two")
+		reject("cannot be combined with reset_connections: false; remove one of the two")
 	}
 	if g.Routed() {
-		reject("needs a LAN that the hosts have in common, and the group is announced by bgp")
+		reject("cannot be combined with announce: bgp, because relaying connections requires a shared LAN")
 	}
 	if g.VMAC {
-		reject("needs addresses on the hosts' own devices, and the group has vmac")
+		reject("cannot be combined with vmac, because relaying connections requires the VIPs on the hosts' own interfaces")
 	}
 }
 
 // validateRouted rejects the settings that a group announced by BGP cannot use.
 func (g Group) validateRouted(s section) {
 	if g.VRRP.ID != 0 {
-		s.addCodedProblem(ProblemBGPWithVRRP, "vrrp", g.VRRP.ID, "VRRP is for routers on one LAN, and the group is announced by bgp")
+		s.addCodedProblem(ProblemBGPWithVRRP, "vrrp", g.VRRP.ID, "cannot be combined with announce: bgp, because VRRP "+
+			"requires a shared LAN")
 	}
 	for i, p := range g.Addresses {
 		if p.Bits() != p.Addr().BitLen() {
-			s.item("addresses", i).child("address").addCodedProblem(ProblemBGPPrefixLength, "", p.String(), "must be a single address, /%d, since it is a route of its own", p.Addr().BitLen())
+			s.item("addresses", i).child("address").addCodedProblem(ProblemBGPPrefixLength, "", p.String(), "must have the prefix length /%d, because it "+
+				"is announced as a host route", p.Addr().BitLen())
 		}
 	}
 }
@@ -207,10 +210,11 @@ func (d Document) validateAffinity(top section, indexes map[string]int) {
 			format = linkLocalMismatchFormat
 		}
 		s.checkGroupRefs("apart", g, g.Apart, indexes, ProblemApartFromSelf, "a group cannot be apart from itself")
-		s.checkGroupRefs("together", g, g.Together, indexes, ProblemTogetherWithSelf, "a group is together with itself anyway")
+		s.checkGroupRefs("together", g, g.Together, indexes, ProblemTogetherWithSelf, "a group cannot list itself in together")
 		for j, name := range g.Apart {
 			if k, ok := indexes[name]; ok && k != i && roots[k] == roots[i] {
-				s.item("apart", j).addCodedProblem(ProblemApartAndTogether, "", name, "is to be together with %s as well, directly or by way of other groups", g.Name)
+				s.item("apart", j).addCodedProblem(ProblemApartAndTogether, "", name, "must also be together with %s, directly or "+
+					"through other groups", g.Name)
 			}
 		}
 		if g.placement() != first.placement() {
@@ -223,14 +227,15 @@ func (d Document) validateAffinity(top section, indexes map[string]int) {
 }
 
 const (
-	togetherMismatchFormat  = "must be as that of group %s, %s: the two are together and move as one"
-	linkLocalMismatchFormat = "must be as that of group %s, %s: the two have a link-local address in common, which one node has on all links, and move as one"
+	togetherMismatchFormat  = "must match group %s (%s), because the two groups move together"
+	linkLocalMismatchFormat = "must match group %s (%s), because the two groups share a link-local address and " +
+		"therefore move together"
 )
 
 // checkGroupRefs validates the apart or together list of g, which must not contain g itself.
 func (s section) checkGroupRefs(key string, g Group, names []string, indexes map[string]int, selfRefCode ProblemCode, selfRefMsg string) {
 	if len(names) > maxAffinityGroups {
-		s.addProblem(key, len(names), "must be at most %d groups", maxAffinityGroups)
+		s.addProblem(key, len(names), "must list at most %d groups", maxAffinityGroups)
 	}
 	if i := slices.Index(names, g.Name); i >= 0 {
 		s.item(key, i).addCodedProblem(selfRefCode, "", g.Name, "%s", selfRefMsg)

@@ -105,36 +105,36 @@ func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
 			notes = append(notes, fmt.Sprintf(format, args...))
 		}
 	}
-	addIf(p.state.Assignments[g.Name].Owner == node.ID, "owns it")
+	addIf(p.state.Assignments[g.Name].Owner == node.ID, "owns the group")
 	if node.Role != Member {
-		return append(notes, fmt.Sprintf("is a %s and never holds an address", node.Role))
+		return append(notes, fmt.Sprintf("is a %s and never holds a VIP", node.Role))
 	}
-	addIf(!nodeView.Alive, "is not heard by a majority")
+	addIf(!nodeView.Alive, "is unreachable from a majority of voters")
 	addIf(nodeView.Stopping, "is stopping")
 	addIf(p.state.Drained[node.ID], "is drained")
 	for _, m := range u.members {
-		name, subject := p.groups[m].Name, "it"
+		name, subject := p.groups[m].Name, "this group"
 		if name != g.Name {
-			subject = name + ", which moves with it"
+			subject = name + " (which moves with this group)"
 		}
 		cause := humanize.Prefixed(": ", nodeView.Cause[name])
-		addIf(p.groups[m].priority(node.Name) == 0, "has priority 0 for %s: never there", subject)
-		addIf(nodeView.Unfit[name], "says that it cannot hold %s now%s", subject, cause)
-		addIf(nodeView.Failing[name], "fails a check of %s%s", subject, cause)
-		addIf(nodeView.NoLAN[name], "does not reach the LAN of %s, and others there reach each other", subject)
-		addIf(nodeView.Overdue[name], "has not opened %s in time", subject)
+		addIf(p.groups[m].priority(node.Name) == 0, "has priority 0 for %s and is excluded", subject)
+		addIf(nodeView.Unfit[name], "is ineligible for %s%s", subject, cause)
+		addIf(nodeView.Failing[name], "fails a health check for %s%s", subject, cause)
+		addIf(nodeView.NoLAN[name], "cannot reach the LAN of %s, although other nodes can", subject)
+		addIf(nodeView.Overdue[name], "did not bring up %s in time", subject)
 	}
-	addIf(c.failedOpens > 0, "was tried in vain %d×", c.failedOpens)
+	addIf(c.failedOpens > 0, "failed to bring up the group %d×", c.failedOpens)
 	for _, i := range u.apart {
 		r := &p.units[i]
-		addIf(r.node == c.node, "has %s, which is to be apart from it", p.unitName(r))
+		addIf(r.node == c.node, "owns %s, which must be apart from this group", p.unitName(r))
 	}
 	adjust := nodeView.Adjust[g.Name]
-	addIf(adjust != 0, "has priority %d and %+d by checks and devices", g.priority(node.Name), adjust)
-	addIf(p.policyGroup(u).placement() == PlacementSpread, "carries a weight of %d", p.load[c.node])
-	addIf(g.placement() == PlacementLeader && node.ID == p.view.Leader, "leads the cluster")
+	addIf(adjust != 0, "has priority %d, adjusted by %+d for health checks and tracked interfaces", g.priority(node.Name), adjust)
+	addIf(p.policyGroup(u).placement() == PlacementSpread, "has a load of %d", p.load[c.node])
+	addIf(g.placement() == PlacementLeader && node.ID == p.view.Leader, "is the Raft leader")
 	eligibleFor, ok := nodeView.FitFor[g.Name]
-	addIf(ok && eligibleFor < g.Preempt.Delay, "has been fit for %s of the %s that preempt waits", eligibleFor.Round(time.Second), g.Preempt.Delay)
+	addIf(ok && eligibleFor < g.Preempt.Delay, "has been eligible for %s of the %s preempt delay", eligibleFor.Round(time.Second), g.Preempt.Delay)
 	return notes
 }
 
@@ -148,20 +148,21 @@ func (p *plan) describeNext(u *unit, group int) []string {
 	plan := Place(p.state, p.view)
 	if a, ok := findAssign(plan, g.Name); ok {
 		if a.Owner.IsZero() {
-			return []string{"nobody will hold it: no node passes its checks, and when_all_fail is release"}
+			return []string{"the VIPs are being taken down: no node passes the health checks, and when_all_fail is release"}
 		}
-		return []string{fmt.Sprintf("it goes to %s now: %s", displayName(p.state, a.Owner), reasonDescriptions[a.Reason])}
+		return []string{fmt.Sprintf("the group is moving to %s: %s", displayName(p.state, a.Owner), reasonDescriptions[a.Reason])}
 	}
 	if p.assignment(group).Owner.IsZero() {
-		return []string{"it goes to the first node that is fit for it; none is"}
+		return []string{"no node is eligible; the group will go to the first node that becomes eligible"}
 	}
 	first := p.describeFailover(g)
 	if reason := p.exclusionReason(group, p.owner(group)); reason != 0 {
-		first = fmt.Sprintf("it should leave (%s), and stays until another node is fit: %s", reason, reasonDescriptions[reason])
+		first = fmt.Sprintf("the group should move (%s), but stays until another node is eligible: %s", reason, reasonDescriptions[reason])
 	}
 	out := []string{first}
 	if len(u.siblings) > 0 {
-		out = append(out, "no node can be given all groups that are to be together: each is unfit for one, or has just failed to open it; they gather as soon as one can")
+		out = append(out, "the groups that must be together are split, because every node is ineligible for one of "+
+			"them or recently failed to bring it up; they will be reunited as soon as one node can own them all")
 	}
 	out = append(out, p.describePolicy(u, g)...)
 	return append(out, p.describeConflicts(u, plan)...)
@@ -176,14 +177,14 @@ func (p *plan) describeFailover(g *Group) string {
 		lost.Leader = InstanceID{}
 	}
 	a, ok := findAssign(Place(p.state, lost), g.Name)
-	outcome := "nobody can take it"
+	outcome := "no other node can take over"
 	switch {
 	case ok && g.placement() == PlacementLeader && lost.Leader.IsZero():
-		outcome = "it goes to the node that leads then, or to " + displayName(p.state, a.Owner)
+		outcome = "the group moves to the new leader, or to " + displayName(p.state, a.Owner)
 	case ok:
-		outcome = "it goes to " + displayName(p.state, a.Owner)
+		outcome = "the group moves to " + displayName(p.state, a.Owner)
 	}
-	return fmt.Sprintf("if %s is lost, %s", displayName(p.state, owner), outcome)
+	return fmt.Sprintf("if %s fails, %s", displayName(p.state, owner), outcome)
 }
 
 // describePolicy describes when the placement policy would move the group away from a healthy
@@ -192,19 +193,21 @@ func (p *plan) describePolicy(u *unit, g *Group) []string {
 	text := ""
 	switch {
 	case g.placement() == PlacementLeader:
-		text = "placement leader: who has it keeps it, also when another node comes to lead"
+		text = "placement is leader: the owner keeps the group even if another node becomes the leader"
 	case !g.Preempt.Yes:
-		text = "preempt is off: who has it keeps it while well"
+		text = "preempt is off: the owner keeps the group while it is healthy"
 	case u.manual:
-		text = "it was moved there by hand: preempt leaves it there until it must leave or is moved again"
+		text = "the group was moved manually: preempt does not apply until it fails over or is moved again"
 	case g.placement() == PlacementPriority:
-		text = fmt.Sprintf("preempt: it goes to a node of higher score that has been fit for %s", g.Preempt.Delay)
+		text = fmt.Sprintf("preempt: the group moves to a node with a higher score once that node has been eligible for %s", g.Preempt.Delay)
 	default:
-		text = fmt.Sprintf("preempt: it goes to a node that has been fit for %s and carries less, if the difference between the two shrinks by more than the group's weight", g.Preempt.Delay)
+		text = fmt.Sprintf("preempt: the group moves to a less loaded node once that node has been eligible for %s, if "+
+			"the move reduces the difference in load by more than the group's weight", g.Preempt.Delay)
 	}
 	if slices.ContainsFunc(g.Checks, func(c string) bool { return p.checkWeights[c] != 0 }) ||
 		slices.ContainsFunc(g.TrackInterfaces, func(t Track) bool { return t.Weight != 0 }) {
-		return []string{text, "if a check or device with a weight brings its owner down and another node is better, it goes there, whatever preempt says"}
+		return []string{text, "if a weighted health check or interface lowers the owner's score below another node's, " +
+			"the group moves regardless of preempt"}
 	}
 	return []string{text}
 }
@@ -217,11 +220,11 @@ func (p *plan) describeConflicts(u *unit, plan []Assign) (out []string) {
 		if u.node == noNode || r.node != u.node {
 			continue
 		}
-		outcome := "and no other node is free to take either"
+		outcome := "but no other node can take either group"
 		if a, ok := findAssign(plan, p.policyGroup(r).Name); ok {
-			outcome = "which goes to " + cmp.Or(displayName(p.state, a.Owner), "nobody") + " now"
+			outcome = "which is moving to " + cmp.Or(displayName(p.state, a.Owner), "no node")
 		}
-		out = append(out, fmt.Sprintf("it is to be apart from %s, %s", p.unitName(r), outcome))
+		out = append(out, fmt.Sprintf("the group must be apart from %s, %s", p.unitName(r), outcome))
 	}
 	return out
 }
@@ -238,19 +241,19 @@ func (p *plan) unitName(u *unit) string { return strings.Join(p.groupNames(u.mem
 // reasonDescriptions maps each Reason to a human-readable explanation.
 var reasonDescriptions = map[Reason]string{
 	ReasonFirst:    "it has no owner",
-	ReasonLost:     "no majority hears its owner",
-	ReasonNotOpen:  "its owner has not opened it in time",
-	ReasonUnfit:    "its owner says that it cannot hold it",
+	ReasonLost:     "its owner is unreachable from a majority of voters",
+	ReasonNotOpen:  "its owner did not bring it up in time",
+	ReasonUnfit:    "its owner is ineligible",
 	ReasonShutdown: "its owner is stopping",
-	ReasonDocument: "the document gives its owner priority 0",
-	ReasonGone:     "its owner is no member of the cluster any more",
-	ReasonCheck:    "its owner fails a check, or one has brought its score down",
+	ReasonDocument: "its owner has priority 0 in the cluster configuration",
+	ReasonGone:     "its owner is no longer a member of the cluster",
+	ReasonCheck:    "its owner fails a health check, or a weighted one has lowered its score",
 	ReasonDrain:    "its owner is drained",
-	ReasonPreempt:  "that node is better, and preempt is on",
-	ReasonApart:    "that keeps it apart from another group",
-	ReasonTogether: "the groups that it is together with are there, or go there",
-	ReasonRestore:  "that node passes its checks",
-	ReasonNoLAN:    "its owner does not reach the LAN of its addresses",
+	ReasonPreempt:  "that node is preferred, and preempt is on",
+	ReasonApart:    "it must be apart from another group",
+	ReasonTogether: "it must be together with groups on that node",
+	ReasonRestore:  "that node passes the health checks",
+	ReasonNoLAN:    "its owner cannot reach the LAN of the VIPs",
 }
 
 func findAssign(all []Assign, group string) (Assign, bool) {
@@ -277,7 +280,7 @@ func UnknownGroup(d Document, group string) error {
 	if more := len(d.Groups) - len(names); more > 0 {
 		known += fmt.Sprintf(" and %d more", more)
 	}
-	return unknownError(fmt.Sprintf("there is no group %q; the document has %s", group, known))
+	return unknownError(fmt.Sprintf("unknown group %q; configured groups: %s", group, known))
 }
 
 // An unknownError is an ErrUnknown with a custom message.

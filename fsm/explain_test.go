@@ -46,14 +46,14 @@ func TestExplainPriority(t *testing.T) {
 	sc.node("n1", func(n *NodeView) { n.FitFor = map[string]time.Duration{"web": 12 * time.Second} })
 	sc.explain("web", `
 web priority owner="n2" reason="owner-lost" together=[]
-  n2 100 true: owns it
-  n1 150 true: has been fit for 12s of the 30s that preempt waits
-  n3 80 true: has db, which is to be apart from it, has priority 100 and -20 by checks and devices
-  n4 0 false: has priority 0 for it: never there
-  w 0 false: is a witness and never holds an address
-  > if n2 is lost, it goes to n1
-  > preempt: it goes to a node of higher score that has been fit for 30s
-  > if a check or device with a weight brings its owner down and another node is better, it goes there, whatever preempt says
+  n2 100 true: owns the group
+  n1 150 true: has been eligible for 12s of the 30s preempt delay
+  n3 80 true: owns db, which must be apart from this group, has priority 100, adjusted by -20 for health checks and tracked interfaces
+  n4 0 false: has priority 0 for this group and is excluded
+  w 0 false: is a witness and never holds a VIP
+  > if n2 fails, the group moves to n1
+  > preempt: the group moves to a node with a higher score once that node has been eligible for 30s
+  > if a weighted health check or interface lowers the owner's score below another node's, the group moves regardless of preempt
 `)
 	sc.node("n1", func(n *NodeView) { n.FitFor, n.Failed = nil, map[string]int{"web": 2} })
 	sc.on("web=n3", ReasonMove)
@@ -61,15 +61,15 @@ web priority owner="n2" reason="owner-lost" together=[]
 	sc.node("n4", func(n *NodeView) { n.Alive = false })
 	sc.explain("web", `
 web priority owner="n3" reason="move" together=[]
-  n3 100 true: owns it, has db, which is to be apart from it
+  n3 100 true: owns the group, owns db, which must be apart from this group
   n2 100 true: 
-  n1 150 true: was tried in vain 2×
-  n4 0 false: is not heard by a majority, has priority 0 for it: never there
-  w 0 false: is a witness and never holds an address
-  > if n3 is lost, it goes to n2
-  > it was moved there by hand: preempt leaves it there until it must leave or is moved again
-  > if a check or device with a weight brings its owner down and another node is better, it goes there, whatever preempt says
-  > it is to be apart from db, which goes to n1 now
+  n1 150 true: failed to bring up the group 2×
+  n4 0 false: is unreachable from a majority of voters, has priority 0 for this group and is excluded
+  w 0 false: is a witness and never holds a VIP
+  > if n3 fails, the group moves to n2
+  > the group was moved manually: preempt does not apply until it fails over or is moved again
+  > if a weighted health check or interface lowers the owner's score below another node's, the group moves regardless of preempt
+  > the group must be apart from db, which is moving to n1
 `)
 	sc.want("db=n1:apart")
 }
@@ -80,59 +80,59 @@ func TestExplainStates(t *testing.T) {
 	sc := newScene(t, 3, doc(one, two))
 	sc.explain("web", `
 web leader owner="" reason="" together=[db]
-  n1 100 true: leads the cluster
+  n1 100 true: is the Raft leader
   n2 100 true: 
   n3 100 true: 
-  w 0 false: is a witness and never holds an address
-  > it goes to n1 now: it has no owner
+  w 0 false: is a witness and never holds a VIP
+  > the group is moving to n1: it has no owner
 `)
 	sc.on("web=n1 db=n1", ReasonFirst)
 	sc.failing("db", "n2")
 	sc.node("n3", func(n *NodeView) { n.Stopping = true })
 	sc.explain("web", `
 web leader owner="n1" reason="first" together=[db]
-  n1 100 true: owns it, leads the cluster
-  n2 100 false: fails a check of db, which moves with it
+  n1 100 true: owns the group, is the Raft leader
+  n2 100 false: fails a health check for db (which moves with this group)
   n3 100 false: is stopping
-  w 0 false: is a witness and never holds an address
-  > if n1 is lost, it goes to the node that leads then, or to n2
-  > placement leader: who has it keeps it, also when another node comes to lead
+  w 0 false: is a witness and never holds a VIP
+  > if n1 fails, the group moves to the new leader, or to n2
+  > placement is leader: the owner keeps the group even if another node becomes the leader
 `)
 	sc.do(Command{Drain: &Drain{Node: sc.id("n1"), Drained: true}})
 	sc.failing("web", "n1", "n2")
 	sc.node("n1", func(n *NodeView) { n.Overdue = map[string]bool{"db": true} })
 	sc.explain("web", `
 web leader owner="n1" reason="first" together=[db]
-  n1 100 false: owns it, is drained, fails a check of it, leads the cluster
-  n2 100 false: fails a check of it
+  n1 100 false: owns the group, is drained, fails a health check for this group, is the Raft leader
+  n2 100 false: fails a health check for this group
   n3 100 false: is stopping
-  w 0 false: is a witness and never holds an address
-  > nobody will hold it: no node passes its checks, and when_all_fail is release
+  w 0 false: is a witness and never holds a VIP
+  > the VIPs are being taken down: no node passes the health checks, and when_all_fail is release
 `)
 	sc.want("web=-:all-fail db=n2:not-open")
 	sc.explain("web", `
 web leader owner="" reason="all-fail" together=[db]
-  n2 100 false: fails a check of it
-  n1 100 false: is drained, fails a check of it, leads the cluster
+  n2 100 false: fails a health check for this group
+  n1 100 false: is drained, fails a health check for this group, is the Raft leader
   n3 100 false: is stopping
-  w 0 false: is a witness and never holds an address
-  > it goes to the first node that is fit for it; none is
+  w 0 false: is a witness and never holds a VIP
+  > no node is eligible; the group will go to the first node that becomes eligible
 `)
 	sc.explain("db", `
 db leader owner="n2" reason="not-open" together=[web]
-  n2 100 false: owns it, fails a check of it
-  n1 100 false: is drained, has not opened it in time, leads the cluster
+  n2 100 false: owns the group, fails a health check for this group
+  n1 100 false: is drained, did not bring up this group in time, is the Raft leader
   n3 100 false: is stopping
-  w 0 false: is a witness and never holds an address
-  > it should leave (check-failed), and stays until another node is fit: its owner fails a check, or one has brought its score down
-  > no node can be given all groups that are to be together: each is unfit for one, or has just failed to open it; they gather as soon as one can
-  > placement leader: who has it keeps it, also when another node comes to lead
+  w 0 false: is a witness and never holds a VIP
+  > the group should move (check-failed), but stays until another node is eligible: its owner fails a health check, or a weighted one has lowered its score
+  > the groups that must be together are split, because every node is ineligible for one of them or recently failed to bring it up; they will be reunited as soon as one node can own them all
+  > placement is leader: the owner keeps the group even if another node becomes the leader
 `)
 }
 
 func TestExplainUnknownGroup(t *testing.T) {
 	_, err := Explain(formed(t, web, db), View{}, "nosuch")
-	if !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), `there is no group "nosuch"; the document has web, db`) {
+	if !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), `unknown group "nosuch"; configured groups: web, db`) {
 		t.Fatalf("error %v", err)
 	}
 }
@@ -141,9 +141,9 @@ func TestExplanationInJSON(t *testing.T) {
 	e := must.Get(Explain(newScene(t, 1, doc(web)).s, View{}, "web"))(t)
 	data := must.Get(json.Marshal(e))(t)
 	want := `{"group":"web","placement":"leader","owner":"","epoch":0,"reason":"","candidates":[` +
-		`{"name":"n1","score":100,"fit":false,"why":["is not heard by a majority"]},` +
-		`{"name":"w","score":0,"fit":false,"why":["is a witness and never holds an address"]}],` +
-		`"next":["it goes to the first node that is fit for it; none is"]}`
+		`{"name":"n1","score":100,"fit":false,"why":["is unreachable from a majority of voters"]},` +
+		`{"name":"w","score":0,"fit":false,"why":["is a witness and never holds a VIP"]}],` +
+		`"next":["no node is eligible; the group will go to the first node that becomes eligible"]}`
 	if string(data) != want {
 		t.Fatalf("got  %s\nwant %s", data, want)
 	}

@@ -155,6 +155,20 @@ func TestBadDocument(t *testing.T) {
 	}
 }
 
+func TestEnrolNamesMissingField(t *testing.T) {
+	complete := node(InstanceID{7}, "n7", Member)
+	for want, n := range map[string]Node{
+		"has no instance ID": {Name: complete.Name, Address: complete.Address},
+		"has no name":        {ID: complete.ID, Address: complete.Address},
+		"has no address":     {ID: complete.ID, Name: complete.Name},
+	} {
+		_, err := formed(t, web).Apply(2, 1, Command{Enrol: &Enrol{n}})
+		if !errors.Is(err, ErrUnknown) || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("got %v, want an error that ends with %q", err, want)
+		}
+	}
+}
+
 // TestEnrol checks that a node name cannot be reused with a different instance ID.
 func TestEnrol(t *testing.T) {
 	s := formed(t, web)

@@ -73,8 +73,9 @@ func (s *State) trackDocumentChange(index uint64, prev Document, owners map[stri
 		s.addHeldOn(index, owners[g.Name].Owner, lost)
 	}
 	if n := len(s.HeldOn); n > maxHeldOn && n > before {
-		return fmt.Errorf("%w: nodes that have not been heard of lately may hold addresses of %d groups on by earlier documents, want at most %d; "+
-			"start those nodes, or stop their hosts and remove them with `quorate remove --stopped`", ErrBadDocument, n, maxHeldOn)
+		return fmt.Errorf("%w: unreachable nodes may still hold the VIPs of %d groups from earlier revisions "+
+			"(on_quorum_loss: hold), and the limit is %d; start those nodes, or power off their hosts and run "+
+			"`quorate remove --stopped`", ErrBadDocument, n, maxHeldOn)
 	}
 	return nil
 }
@@ -122,8 +123,9 @@ func (s *State) AwaitedWhy(g *Group) string {
 	if len(holders) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("nobody opens it until %s has let go of %s, which it may hold on without proof by an earlier document (on_quorum_loss: hold): "+
-		"start %[1]s or mend its network, or stop its host for good and `quorate remove %[1]s --stopped`", displayName(s, holders[0].Node), holders[0].Addresses[0])
+	return fmt.Sprintf("the group stays down until %s has released %s, which it may still hold without a lease under "+
+		"an earlier configuration (on_quorum_loss: hold): start %[1]s or fix its network, or power it off "+
+		"permanently and run `quorate remove %[1]s --stopped`", displayName(s, holders[0].Node), holders[0].Addresses[0])
 }
 
 // Awaited returns the other nodes that might still serve VIPs of g without a confirmed lease, with

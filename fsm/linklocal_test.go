@@ -101,10 +101,10 @@ func TestSharedLinkLocal(t *testing.T) {
 		want string // a part of the error
 	}{
 		"on three links":    {lans(nil), ""},
-		"twice on one":      {lans(func(_ int, g *Group) { g.Interface = "lan" }), "vips.green.addresses[0].address: address written twice, first at vips.red.addresses[0].address"},
-		"no link-local one": {lans(func(_ int, g *Group) { g.Addresses = []netip.Prefix{netip.MustParsePrefix("2001:db8::1/64")} }), "written twice"},
-		"to be apart":       {lans(func(i int, g *Group) { g.Apart = [][]string{nil, {"red"}, nil}[i] }), "is to be together with green as well"},
-		"with two policies": {lans(func(i int, g *Group) { g.Placement = []Placement{0, 0, PlacementSpread}[i] }), "must be as that of group red, leader: the two have a link-local address in common"},
+		"twice on one":      {lans(func(_ int, g *Group) { g.Interface = "lan" }), "vips.green.addresses[0].address: duplicate address, first at vips.red.addresses[0].address"},
+		"no link-local one": {lans(func(_ int, g *Group) { g.Addresses = []netip.Prefix{netip.MustParsePrefix("2001:db8::1/64")} }), "duplicate address"},
+		"to be apart":       {lans(func(i int, g *Group) { g.Apart = [][]string{nil, {"red"}, nil}[i] }), "must also be together with green, directly or through other groups"},
+		"with two policies": {lans(func(i int, g *Group) { g.Placement = []Placement{0, 0, PlacementSpread}[i] }), "must match group red (leader), because the two groups share a link-local address and therefore move together"},
 	} {
 		err := c.d.Check()
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
@@ -116,7 +116,7 @@ func TestSharedLinkLocal(t *testing.T) {
 	s := newScene(t, 3, one).s
 	s.Level = 4
 	replace := Command{Replace: &Replace{Seen: 1, Document: lans(nil)}}
-	if _, err := s.Apply(100, 1, replace); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "level 5") {
+	if _, err := s.Apply(100, 1, replace); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "format version 5") {
 		t.Errorf("beside nodes of an older version: %v", err)
 	}
 	s = applying(t, s, Command{Raise: &Raise{Level: 5}})

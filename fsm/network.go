@@ -113,7 +113,7 @@ const (
 func (g Group) validateNetwork(s section, seen seenPaths) {
 	addrs := g.Addrs()
 	for _, a := range slicesx.Difference(slices.SortedFunc(maps.Keys(g.Specs), netip.Addr.Compare), addrs) {
-		s.addProblem("addresses", a, "must have the address of which it is said how it stands")
+		s.addProblem("addresses", a, "has settings for an address that is not in the group")
 	}
 	for i, a := range addrs {
 		g.Specs[a].validate(s.item("addresses", i), a)
@@ -123,7 +123,7 @@ func (g Group) validateNetwork(s section, seen seenPaths) {
 		advertised[a.Is4()] = true
 	}
 	if i := slices.IndexFunc(addrs, func(a netip.Addr) bool { return !advertised[a.Is4()] }); g.VRRP.ID != 0 && i >= 0 {
-		s.item("addresses", i).addCodedProblem(ProblemNoAdvertisedAddress, "advertise", false, "would leave adverts without an address in its family, and they need one")
+		s.item("addresses", i).addCodedProblem(ProblemNoAdvertisedAddress, "advertise", false, "at least one address of each family must be advertised")
 	}
 	checkRange(s, "routes", len(g.Routes), 0, maxRoutesOrRules)
 	checkRange(s, "rules", len(g.Rules), 0, maxRoutesOrRules)
@@ -133,12 +133,12 @@ func (g Group) validateNetwork(s section, seen seenPaths) {
 		// The kernel identifies a route by these fields. If two groups shared them, releasing one
 		// group would delete the other's route.
 		key := Route{To: r.To, Table: cmp.Or(r.Table, tableMain), Metric: r.Metric}
-		item.child("to").checkUnique(ProblemDuplicateRoute, seen, key, "the same network in the same table with the same metric is written twice")
+		item.child("to").checkUnique(ProblemDuplicateRoute, seen, key, "duplicate route: same network, table and metric")
 	}
 	for i, r := range g.Rules {
 		item := s.item("rules", i)
 		r.validate(item)
-		item.checkUnique(ProblemDuplicate, seen, r, "rule written twice")
+		item.checkUnique(ProblemDuplicate, seen, r, "duplicate rule")
 	}
 }
 
@@ -148,18 +148,19 @@ func (spec AddressSpec) validate(s section, a netip.Addr) {
 	}
 	checkEnum(s, "scope", spec.Scope, 0, ScopeHost)
 	if !a.Is4() && spec.Scope > ScopeGlobal {
-		s.addCodedProblem(ProblemIPv4Only, "scope", spec.Scope, "is for IPv4: the kernel gives an IPv6 address the scope that its number says")
+		s.addCodedProblem(ProblemIPv4Only, "scope", spec.Scope, "applies only to IPv4: the kernel derives the scope of "+
+			"an IPv6 address from its prefix")
 	}
 	if spec.Label == "" {
 		return
 	}
 	if !a.Is4() {
-		s.addCodedProblem(ProblemIPv4Only, "label", spec.Label, "is for IPv4: the kernel keeps no label of an IPv6 address")
+		s.addCodedProblem(ProblemIPv4Only, "label", spec.Label, "applies only to IPv4: IPv6 addresses have no label")
 	}
 	device, suffix, hasSuffix := strings.Cut(spec.Label, ":")
 	badSuffix := hasSuffix && !isInterfaceName(suffix)
 	if len(spec.Label) > maxInterfaceNameLen || !isInterfaceName(device) || badSuffix {
-		s.addCodedProblem(ProblemInvalidLabel, "label", spec.Label, "must be DEVICE or DEVICE:TEXT, at most %d bytes", maxInterfaceNameLen)
+		s.addCodedProblem(ProblemInvalidLabel, "label", spec.Label, "must be INTERFACE or INTERFACE:TEXT, at most %d bytes", maxInterfaceNameLen)
 	}
 }
 
@@ -167,7 +168,7 @@ func (spec AddressSpec) validate(s section, a netip.Addr) {
 func (r Route) validate(s section, addrs []netip.Addr) {
 	sameFamily := func(a netip.Addr) bool { return a.Is4() == r.To.Addr().Is4() && !a.Is4In6() && a.Zone() == "" }
 	if !r.To.IsValid() || r.To != r.To.Masked() || r.To.Addr().Is4In6() {
-		s.addProblem("to", r.To, "must be a network, without bits beyond its prefix")
+		s.addProblem("to", r.To, "must be a network with no host bits set")
 	}
 	if r.Interface != "" {
 		s.checkInterfaceName("interface", r.Interface)
@@ -176,43 +177,45 @@ func (r Route) validate(s section, addrs []netip.Addr) {
 	case !r.Via.IsValid() && r.Interface == "":
 		s.addCodedProblem(ProblemNoNextHop, "via", "", "required")
 	case slices.Contains(addrs, r.Via):
-		s.addCodedProblem(ProblemNextHopIsVIP, "via", r.Via, "is an address of the group itself: a host is no next hop of its own")
+		s.addCodedProblem(ProblemNextHopIsVIP, "via", r.Via, "is a VIP of this group, so the host would be its own next hop")
 	case r.OnLink && !r.Via.IsValid():
-		s.addCodedProblem(ProblemOnLinkWithoutNextHop, "onlink", true, "is about the next hop, and the route has none")
+		s.addCodedProblem(ProblemOnLinkWithoutNextHop, "onlink", true, "requires via")
 	case r.OnLink && r.Interface == "":
-		s.addCodedProblem(ProblemOnLinkWithoutInterface, "onlink", true, "needs interface: no network says on which device the next hop is")
+		s.addCodedProblem(ProblemOnLinkWithoutInterface, "onlink", true, "requires interface, because the interface "+
+			"cannot be derived from the next hop")
 	case r.Via.IsValid() && !sameFamily(r.Via):
-		s.addCodedProblem(ProblemRouteFamilyMismatch, "via", r.Via, "is of another family than %s", r.To)
+		s.addCodedProblem(ProblemRouteFamilyMismatch, "via", r.Via, "is in a different address family than %s", r.To)
 	}
 	switch {
 	case !r.Source.IsValid():
 	case !slices.Contains(addrs, r.Source):
-		s.addProblem("source", r.Source, "must be an address of the group, which is there whenever the route is")
+		s.addProblem("source", r.Source, "must be a VIP of the group, so that it exists whenever the route does")
 	case !sameFamily(r.Source):
-		s.addCodedProblem(ProblemRouteFamilyMismatch, "source", r.Source, "is of another family than %s", r.To)
+		s.addCodedProblem(ProblemRouteFamilyMismatch, "source", r.Source, "is in a different address family than %s", r.To)
 	}
 	if r.Table == tableLocal {
-		s.addProblem("table", r.Table, "is the kernel's own")
+		s.addProblem("table", r.Table, "is the kernel's reserved local table")
 	}
 }
 
 func (r Rule) validate(s section) {
 	for _, p := range []netip.Prefix{r.From, r.To} {
 		if p.IsValid() && (p.Bits() == 0 || p != p.Masked() || p.Addr().Is4In6()) {
-			s.addProblem("", p, "must be from and to networks of 1 bit at least, without bits beyond their prefixes")
+			s.addProblem("", p, "from and to must be networks with a prefix length of at least 1 and no host bits set")
 		}
 	}
 	if r.From.IsValid() && r.To.IsValid() && r.From.Addr().Is4() != r.To.Addr().Is4() {
-		s.addCodedProblem(ProblemRuleFamilyMismatch, "to", r.To, "is of another family than from, %s: nothing matches both", r.From)
+		s.addCodedProblem(ProblemRuleFamilyMismatch, "to", r.To, "is in a different address family than from (%s), so "+
+			"the rule can never match", r.From)
 	}
 	if !r.From.IsValid() && !r.To.IsValid() && r.Interface == "" && r.Mark == 0 {
-		s.addCodedProblem(ProblemRuleWithoutSelector, "", r, "selects nothing, and would send all traffic of the host to the table")
+		s.addCodedProblem(ProblemRuleWithoutSelector, "", r, "has no selector, so all of the host's traffic would use the table")
 	}
 	if r.Interface != "" {
 		s.checkInterfaceName("interface", r.Interface)
 	}
 	if r.Table == 0 || r.Table == tableLocal {
-		s.addProblem("table", r.Table, "must be the number of a routing table that is not the kernel's own")
+		s.addProblem("table", r.Table, "must be a routing table other than 0 and 255, which are reserved")
 	}
 	if r.Priority > maxRulePriority {
 		s.addProblem("priority", r.Priority, "must be at most %d", maxRulePriority)

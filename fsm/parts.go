@@ -53,9 +53,11 @@ func (d Document) With(next Document) (Document, error) {
 		switch part, exists := taken[key]; {
 		case !exists:
 		case part == "":
-			return d, fmt.Errorf("%w: %s: the document has this outside of all parts: choose another name, or remove it there first, with an apply without --part", ErrBadDocument, key)
+			return d, fmt.Errorf("%w: %s: this name is already defined outside any part: choose another name, or first "+
+				"remove it with an apply without --part", ErrBadDocument, key)
 		default:
-			return d, fmt.Errorf("%w: %s: part %s of the document has this: choose another name, or change it with --part %[3]s", ErrBadDocument, key, part)
+			return d, fmt.Errorf("%w: %s: this name is already defined in part %s: choose another name, or change it "+
+				"with --part %[3]s", ErrBadDocument, key, part)
 		}
 	}
 	if next.Part != "" {
@@ -81,10 +83,11 @@ func (s *State) checkParts(d Document) error {
 		switch {
 		case part == "":
 		case s.Level < 5:
-			return fmt.Errorf("%w: part %q: parts of a document take level 5, and the cluster goes by level %d: install this version on every node first",
+			return fmt.Errorf("%w: part %q: parts require cluster format version 5, but the cluster is at version %d: "+
+				"upgrade every node first",
 				ErrBadDocument, part, s.Level)
 		case len(part) > MaxGroupName || strings.ContainsFunc(part, unicode.IsControl):
-			return fmt.Errorf("%w: part %q: its name must have at most %d bytes, and no control character", ErrBadDocument, part, MaxGroupName)
+			return fmt.Errorf("%w: part %q: the name must be at most %d bytes long and contain no control characters", ErrBadDocument, part, MaxGroupName)
 		}
 	}
 	return nil

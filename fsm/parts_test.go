@@ -47,8 +47,8 @@ func TestWithPart(t *testing.T) {
 		{ofPart("k8s", "a", "b"), "web db a b x"},
 		{ofPart("", "db"), "db a b x"},
 		{ofPart("k8s"), "db x"},
-		{ofPart("k8s", "db"), "error: vips.db: the document has this outside of all parts"},
-		{ofPart("", "x"), "error: vips.x: part tf of the document has this"},
+		{ofPart("k8s", "db"), "error: vips.db: this name is already defined outside any part"},
+		{ofPart("", "x"), "error: vips.x: this name is already defined in part tf"},
 	} {
 		next, err := d.With(c.next)
 		got := groupNames(next)
@@ -134,7 +134,7 @@ func TestPartsLevel(t *testing.T) {
 	s := applying(t, formed(t, web), raise(4))
 	next := must.Get(s.Document.With(ofPart("k8s", "a")))(t)
 	replace := Command{Replace: &Replace{Seen: 1, Document: next}}
-	if _, err := s.Apply(9, 1, replace); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "take level 5") {
+	if _, err := s.Apply(9, 1, replace); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "require cluster format version 5") {
 		t.Errorf("at level 4 it was taken: %v", err)
 	}
 	s = applying(t, s, raise(5))

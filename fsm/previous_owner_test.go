@@ -45,13 +45,13 @@ func TestKeepConnectionsRules(t *testing.T) {
 	}
 	s := formed(t, web)
 	for name, d := range map[string]Document{
-		"level 6":                  keeps(func(*Group) {}),
+		"format version 6":         keeps(func(*Group) {}),
 		"1s to 24h":                keeps(func(g *Group) { g.KeepFor = time.Millisecond }),
 		"reset_connections: false": keeps(func(g *Group) { g.KeepConnections = true }),
-		"the group has vmac": keeps(func(g *Group) {
+		"with vmac": keeps(func(g *Group) {
 			g.VMAC, g.VRRP = true, VRRP{ID: 1, Version: 3, Priority: 254, Interval: time.Second, Checksum: ChecksumAuto, Outranked: OutrankedYield}
 		}),
-		"announced by bgp": keeps(func(g *Group) { *g = routed(); g.KeepFor = time.Minute }),
+		"with announce: bgp": keeps(func(g *Group) { *g = routed(); g.KeepFor = time.Minute }),
 	} {
 		if err := s.Check(d); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)

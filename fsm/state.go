@@ -184,7 +184,7 @@ func (s *State) validateAssign(a Assign) error {
 		return fmt.Errorf("assign %q to %s: %w", a.Group, a.Owner.Short(), ErrUnknown)
 	}
 	if s.Assignments[a.Group].Epoch != a.Seen {
-		return fmt.Errorf("assign %q: decided at epoch %d, now at %d: %w", a.Group, a.Seen, s.Assignments[a.Group].Epoch, ErrStale)
+		return fmt.Errorf("assign %q: based on epoch %d, but the current epoch is %d: %w", a.Group, a.Seen, s.Assignments[a.Group].Epoch, ErrStale)
 	}
 	return nil
 }
@@ -211,7 +211,7 @@ func (s *State) setOwner(index uint64, a Assign, c Command) {
 // between changes to the voter set. MaxHold therefore never decreases.
 func (s *State) applyReplace(index uint64, c Command) error {
 	if c.Replace.Seen != s.Document.Revision {
-		return fmt.Errorf("replace the document: decided at revision %d, now at %d: %w", c.Replace.Seen, s.Document.Revision, ErrStale)
+		return fmt.Errorf("replace the cluster configuration: based on revision %d, but the current revision is %d: %w", c.Replace.Seen, s.Document.Revision, ErrStale)
 	}
 	doc := c.Replace.Document
 	if err := s.Check(doc); err != nil {
@@ -262,15 +262,29 @@ func SameReach(a, b Group) bool {
 		!slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool { return a.Standing(p.Addr()) != b.Standing(p.Addr()) })
 }
 
+// missingField returns the first required field that n lacks, or "" if n is complete.
+func (n Node) missingField() string {
+	switch {
+	case n.ID.IsZero():
+		return "instance ID"
+	case n.Name == "":
+		return "name"
+	case !n.Address.IsValid():
+		return "address"
+	}
+	return ""
+}
+
 func (s *State) enrolNode(n Node) error {
-	if n.ID.IsZero() || n.Name == "" || !n.Address.IsValid() {
-		return fmt.Errorf("enrol node %q (%s) at %s: %w", n.Name, n.ID.Short(), n.Address, ErrUnknown)
+	if field := n.missingField(); field != "" {
+		return unknownError(fmt.Sprintf("add node %q (%s): the node has no %s", n.Name, n.ID.Short(), field))
 	}
 	if other, ok := s.NodeByName(n.Name); ok && other.ID != n.ID {
-		return fmt.Errorf("enrol instance %s as %q: it belongs to instance %s: %w", n.ID.Short(), n.Name, other.ID.Short(), ErrNameTaken)
+		return fmt.Errorf("add instance %s as %q: the name belongs to instance %s: %w", n.ID.Short(), n.Name, other.ID.Short(), ErrNameTaken)
 	}
 	if retired, ok := s.Retired[n.ID]; ok {
-		return fmt.Errorf("enrol instance %s as %q: it was node %q and has been removed; start it with an empty data_dir to join as a new one: %w",
+		return fmt.Errorf("add instance %s as %q: it was removed as node %q; start it with an empty data_dir to join "+
+			"as a new node: %w",
 			n.ID.Short(), n.Name, retired.Name, ErrRetired)
 	}
 	s.Nodes = cloneMap(s.Nodes)
@@ -300,10 +314,11 @@ func (s *State) applyRetire(r Retire) error {
 		return fmt.Errorf("remove node %s: %w", id.Short(), ErrUnknown)
 	}
 	if len(s.Nodes) == 1 { // can happen if the last two nodes remove each other concurrently
-		return fmt.Errorf("remove node %q: it is the last one by now: %w", n.Name, ErrStale)
+		return fmt.Errorf("remove node %q: it is now the last node: %w", n.Name, ErrStale)
 	}
 	if r.Running && s.mayHoldUnconfirmed(id) {
-		return fmt.Errorf("remove node %q: by now it may hold an address on without proof (on_quorum_loss: hold): drain it first, or switch its host off and say --stopped: %w",
+		return fmt.Errorf("remove node %q: it may now hold a VIP without a lease (on_quorum_loss: hold): drain it "+
+			"first, or power off its host and use --stopped: %w",
 			n.Name, ErrStale)
 	}
 	s.Nodes, s.Drained, s.Retired = withoutKey(s.Nodes, id), withoutKey(s.Drained, id), cloneMap(s.Retired)
@@ -315,7 +330,7 @@ func (s *State) applyRetire(r Retire) error {
 // decodeStrict parses exactly one JSON value and rejects unknown fields.
 func decodeStrict(name string, b []byte, into any) error {
 	if !json.Valid(b) {
-		return fmt.Errorf("decode %s: not one JSON value", name)
+		return fmt.Errorf("decode %s: not a single JSON value", name)
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()

@@ -92,7 +92,7 @@ func (id *InstanceID) UnmarshalText(b []byte) error {
 func ParseInstanceID(s string) (id InstanceID, _ error) {
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != len(id) {
-		return id, fmt.Errorf("instance id %q: want %d hexadecimal digits", s, 2*len(id))
+		return id, fmt.Errorf("instance ID %q: want %d hexadecimal digits", s, 2*len(id))
 	}
 	return InstanceID(b), nil
 }

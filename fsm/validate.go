@@ -17,11 +17,12 @@ func (c Check) validate(s section) {
 	for i, k := range kinds {
 		k.validate(s.child(k.key))
 		if i > 0 {
-			s.addCodedProblem(ProblemCheckMultipleTypes, k.key, "", "is tested beside %s, and a check tests one thing", kinds[0].key)
+			s.addCodedProblem(ProblemCheckMultipleTypes, k.key, "", "cannot be combined with %s: a health check has "+
+				"exactly one type", kinds[0].key)
 		}
 	}
 	if len(kinds) == 0 {
-		s.addCodedProblem(ProblemCheckWithoutType, "", "", "tests nothing")
+		s.addCodedProblem(ProblemCheckWithoutType, "", "", "has no health check type")
 	}
 }
 
@@ -36,14 +37,14 @@ func (h HTTPCheck) validate(s section) {
 	secure := strings.HasPrefix(h.URL, "https://")
 	hasScheme := secure || strings.HasPrefix(h.URL, "http://")
 	if !hasScheme || h.URL == "http://" || h.URL == "https://" {
-		s.addProblem("url", h.URL, "must begin with http:// or https://, and name a host")
+		s.addProblem("url", h.URL, "must start with http:// or https:// and include a host")
 	}
 	s.checkWord("url", h.URL)
 	if h.Host != "" {
 		s.checkWord("host", h.Host)
 	}
 	if h.StatusMin < 100 || h.StatusMax > 599 || h.StatusMin > h.StatusMax {
-		s.addProblem("status", []int{h.StatusMin, h.StatusMax}, "must be 100 to 599, in a range the lower first")
+		s.addProblem("status", []int{h.StatusMin, h.StatusMax}, "must be 100 to 599, with the lower bound of a range first")
 	}
 	s.checkText("match", h.Match, "")
 	if h.CA != "" {
@@ -51,11 +52,12 @@ func (h HTTPCheck) validate(s section) {
 	}
 	switch {
 	case h.CA != "" && !secure:
-		s.addCodedProblem(ProblemCAWithoutTLS, "ca", h.CA, "is for https, and the URL is http")
+		s.addCodedProblem(ProblemCAWithoutTLS, "ca", h.CA, "requires an https URL")
 	case h.Insecure && !secure:
-		s.addCodedProblem(ProblemInsecureWithoutTLS, "insecure", true, "is for https, and the URL is http: there is no certificate")
+		s.addCodedProblem(ProblemInsecureWithoutTLS, "insecure", true, "requires an https URL")
 	case h.CA != "" && h.Insecure:
-		s.addCodedProblem(ProblemInsecureWithCA, "insecure", true, "contradicts ca, by which the certificate is verified")
+		s.addCodedProblem(ProblemInsecureWithCA, "insecure", true, "cannot be combined with ca, which enables "+
+			"certificate verification")
 	}
 }
 
@@ -83,7 +85,7 @@ func checkRange[T int | time.Duration](s section, key string, v, lo, hi T) {
 // checkEnum reports a problem if v is not one of the enumerated values from lo to hi.
 func checkEnum[T ~uint8](s section, key string, v, lo, hi T) {
 	if v < lo || v > hi {
-		s.addProblem(key, v, "is unknown")
+		s.addProblem(key, v, "is not a valid value")
 	}
 }
 
@@ -91,10 +93,10 @@ func checkEnum[T ~uint8](s section, key string, v, lo, hi T) {
 // valid.
 func (s section) checkText(key, text, forbidden string) {
 	if len(text) > maxTextLen {
-		s.addCodedProblem(ProblemTooLong, key, text, "must have at most %d bytes", maxTextLen)
+		s.addCodedProblem(ProblemTooLong, key, text, "must be at most %d bytes long", maxTextLen)
 	}
 	if strings.ContainsAny(text, forbidden) {
-		s.addProblem(key, text, "must have none of %q in it", forbidden)
+		s.addProblem(key, text, "must not contain any of %q", forbidden)
 	}
 }
 
@@ -117,7 +119,7 @@ func (s section) checkPath(key, path string) {
 
 func (s section) checkArgv(key string, argv []string) {
 	if len(argv) == 0 || argv[0] == "" || len(argv) > maxArgs {
-		s.addProblem(key, argv, "must be a program with its arguments, at most %d words", maxArgs)
+		s.addProblem(key, argv, "must be a program and its arguments, at most %d elements", maxArgs)
 		return
 	}
 	for i, word := range argv {
@@ -138,7 +140,7 @@ func (s section) checkHostPort(text string) {
 
 func (s section) checkInterfaceName(key, name string) {
 	if !isInterfaceName(name) {
-		s.addProblem(key, name, "must be the name of a network device, 1 to %d bytes without space or /", maxInterfaceNameLen)
+		s.addProblem(key, name, "must be an interface name of 1 to %d bytes without spaces or /", maxInterfaceNameLen)
 	}
 }
 

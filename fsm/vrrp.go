@@ -87,13 +87,13 @@ func (v VRRP) validate(s section, addrs []netip.Addr) {
 	}
 	checkEnum(s, "version", v.Version, 2, 3)
 	if v.AlsoV2 && v.Version != 3 {
-		s.addProblem("version", v.Version, "must be 3 where version 2 is spoken beside it")
+		s.addProblem("version", v.Version, "must be 3 if version 2 adverts are sent as well")
 	}
 	checkEnum(s, "priority", v.Priority, 1, 255)
 	checkEnum(s, "checksum", v.Checksum, ChecksumAuto, ChecksumPlain)
 	checkEnum(s, "outranked", v.Outranked, OutrankedYield, OutrankedHold)
 	if len(v.Password) > MaxVRRPPassword {
-		s.addCodedProblem(ProblemTooLong, "password", "", "must have at most %d bytes", MaxVRRPPassword)
+		s.addCodedProblem(ProblemTooLong, "password", "", "must be at most %d bytes long", MaxVRRPPassword)
 	}
 	if v.Password != "" && v.Version != 2 && !v.AlsoV2 {
 		s.addCodedProblem(ProblemVRRPv3WithPassword, "password", "", "version 3 has no authentication (RFC 9568, section 9)")
@@ -120,21 +120,24 @@ func (v VRRP) validateFamilies(s section, addrs []netip.Addr) {
 	for i, p := range v.Unicast {
 		item := s.item("unicast", i)
 		if !p.Addr.IsValid() || p.Addr.Zone() != "" || p.Addr.IsMulticast() || p.Addr.IsUnspecified() {
-			item.addProblem("address", p.Addr, "must be the address of one router")
+			item.addProblem("address", p.Addr, "must be a unicast address")
 		}
-		if p.MinTTL == 0 || p.MinTTL > p.MaxTTL {
-			item.addCodedProblem(ProblemTTLRange, "min_ttl", p.MinTTL, "must be at most max_ttl, which is %d", p.MaxTTL)
+		if p.MinTTL == 0 {
+			item.addCodedProblem(ProblemTTLRange, "min_ttl", p.MinTTL, "must be at least 1")
+		} else if p.MinTTL > p.MaxTTL {
+			item.addCodedProblem(ProblemTTLRange, "min_ttl", p.MinTTL, "must not exceed max_ttl (%d)", p.MaxTTL)
 		}
-		item.child("address").checkUnique(ProblemDuplicate, seen, p.Addr, "peer written twice")
+		item.child("address").checkUnique(ProblemDuplicate, seen, p.Addr, "duplicate peer")
 		peers[p.Addr.Is4()] = true
 	}
 	for _, a := range addrs {
 		if !a.Is4() && v.Version == 2 {
-			s.addCodedProblem(ProblemVRRPv2WithIPv6, "version", v.Version, "version 2 knows no IPv6 addresses, and the group has some")
+			s.addCodedProblem(ProblemVRRPv2WithIPv6, "version", v.Version, "version 2 does not support the group's IPv6 addresses")
 			return
 		}
 		if len(v.Unicast) > 0 && !peers[a.Is4()] {
-			s.addCodedProblem(ProblemNoPeerForFamily, "unicast", "", "names no peer of the family of %s, an address of the group: nobody would hear its adverts", a)
+			s.addCodedProblem(ProblemNoPeerForFamily, "unicast", "", "has no peer in the address family of %s, so no "+
+				"router would receive its adverts", a)
 			return
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // literal matches a value in an advice. It does not match words about a value.
-var literal = regexp.MustCompile(`(?:^write|^did you mean|such as| or|,) ("[^"]+"|\[[^\]]+\]|\{[^}]+\}|[^ ,;?\[\]]*[0-9][^ ,;?\[\]]*)(?:[ ,;?]|$)`)
+var literal = regexp.MustCompile(`(?:^use|^add|^did you mean|such as| or|,) ("[^"]+"|\[[^\]]+\]|\{[^}]+\}|[^ ,;?\[\]]*[0-9][^ ,;?\[\]]*)(?:[ ,;?]|$)`)
 
 // TestSuggestedValuesAreAccepted checks that a value which a message proposes is accepted when
 // somebody writes it.
@@ -35,7 +35,7 @@ func TestSuggestedValuesAreAccepted(t *testing.T) {
 				var again Errors
 				errors.As(err, &again)
 				for _, o := range again {
-					if o.Text == e.Text && o.Path == e.Path || strings.HasPrefix(o.Text, "not YAML") || o.Path == e.Path && strings.HasPrefix(o.Text, "must be") {
+					if o.Text == e.Text && o.Path == e.Path || strings.HasPrefix(o.Text, "invalid YAML") || o.Path == e.Path && strings.HasPrefix(o.Text, "must be") {
 						t.Errorf("%s\nfollowed with %s:\n%s", e.Error(), m[1], o.Error())
 					}
 				}

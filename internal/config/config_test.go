@@ -167,11 +167,11 @@ func TestHostDefaults(t *testing.T) {
 	}{
 		{"first private", Host{name("a"), addrs("192.0.2.1", "10.0.0.1", "10.0.0.9"), nil}, ""},
 		{"a left VIP is not the own address", Host{name("a"), addrs("10.0.0.200", "10.0.0.1"), nil}, ""},
-		{"no private address", Host{name("a"), addrs("192.0.2.1"), nil}, "this host has no private address; write address:"},
-		{"another private address", Host{name("a"), addrs("10.0.0.9"), nil}, "got 10.0.0.9:7950; write address: with the one of peers that is this node"},
+		{"no private address", Host{name("a"), addrs("192.0.2.1"), nil}, "this host has no private address; add address:"},
+		{"another private address", Host{name("a"), addrs("10.0.0.9"), nil}, "got 10.0.0.9:7950; set address to this node's entry in peers"},
 		{"addresses fail", Host{name("a"), func() ([]netip.Addr, error) { return nil, fails }, nil}, "no such thing"},
-		{"host name fails", Host{func() (string, error) { return "", fails }, addrs("10.0.0.1"), nil}, "node: not written, and the host name cannot be read: no such thing; write node: NAME"},
-		{"host name is no node name", Host{name("a b"), addrs("10.0.0.1"), nil}, "got a b; write node: NAME"},
+		{"host name fails", Host{func() (string, error) { return "", fails }, addrs("10.0.0.1"), nil}, "node: is not set, and the hostname cannot be read: no such thing; add node: NAME"},
+		{"host name is no node name", Host{name("a b"), addrs("10.0.0.1"), nil}, "got a b; add node: NAME"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -205,7 +205,7 @@ func TestLoad(t *testing.T) {
 		t.Fatalf("cfg %+v, error %v", cfg, err)
 	}
 	must.Do(t, os.WriteFile(path, []byte(text+strings.Repeat("# more\n", yamlfile.MaxFile/7)), 0o600))
-	if _, err := Load(path); err == nil || !strings.Contains(err.Error(), "longer than 1048576 bytes") {
+	if _, err := Load(path); err == nil || !strings.Contains(err.Error(), "larger than 1048576 bytes") {
 		t.Errorf("long file: %v", err)
 	}
 }

@@ -33,7 +33,7 @@ func (p Problem) String() string {
 // checkDocumentOnly validates a file from which only the cluster configuration is used.
 func (c *checker) checkDocumentOnly() {
 	if c.cfg.Election == ElectVRRP {
-		c.reject(c.root.child("election"), "routers of their own share no document", "change vips in each router's own file")
+		c.reject(c.root.child("election"), "standalone VRRP routers have no cluster configuration", "edit vips in the configuration file of each router")
 		return
 	}
 	c.checkTiming()
@@ -57,12 +57,12 @@ const (
 // exceeds.
 func SizeProblems(doc *fsm.Document) (out []Problem) {
 	if groups := len(doc.Groups); groups > MaxGroups {
-		out = append(out, Problem{Path: "vips", Text: fmt.Sprintf("has %d groups, and a cluster serves at most %d", groups, MaxGroups),
-			Hint: "put addresses that move together into one group, or some groups into another cluster"})
+		out = append(out, Problem{Path: "vips", Text: fmt.Sprintf("has %d groups, but a cluster supports at most %d", groups, MaxGroups),
+			Hint: "merge groups whose VIPs can move together, or move some groups to another cluster"})
 	}
 	if addresses := len(doc.Addrs()) + countVirtualMACs(doc); addresses > maxAddresses {
-		out = append(out, Problem{Path: "vips", Hint: "put some groups into another cluster",
-			Text: fmt.Sprintf("has %d addresses, virtual MAC addresses included, and the fence of a host holds at most %d", addresses, maxAddresses)})
+		out = append(out, Problem{Path: "vips", Hint: "move some groups to another cluster",
+			Text: fmt.Sprintf("has %d addresses including virtual MAC addresses, but the fence supports at most %d per host", addresses, maxAddresses)})
 	}
 	return out
 }
@@ -118,13 +118,14 @@ func ParseDocument(name string, b []byte) (fsm.Document, error) {
 // fsm.Document.With). A named part must not have top-level hooks.
 func ParsePart(part, name string, b []byte) (doc fsm.Document, locate func(problem string) string, err error) {
 	if text, hint := values.CheckName(part); part != "" && text != "" {
-		return doc, nil, fmt.Errorf("part %q: the name of a part %s: %s", part, text, hint)
+		return doc, nil, fmt.Errorf("part %q: the name %s: %s", part, text, hint)
 	}
 	if doc, locate, err = ParseDocumentWithPositions(name, b); err != nil {
 		return doc, nil, err
 	}
 	if part != "" && doc.Hooks.Any() {
-		return doc, nil, fmt.Errorf("hooks: are run for every group, also those of other parts: write them into the groups of part %s, or apply them without --part", part)
+		return doc, nil, fmt.Errorf("hooks: top-level hooks run for the groups of every part: move them into the "+
+			"groups of part %s, or apply them without --part", part)
 	}
 	doc.Part = part
 	for i := range doc.Groups {
@@ -139,7 +140,7 @@ func ParsePart(part, name string, b []byte) (doc fsm.Document, locate func(probl
 // ParseDocumentWithPositions is like ParseDocument, and also returns a function that prefixes a
 // problem reported by a node with the file name, line and column of the key concerned.
 func ParseDocumentWithPositions(name string, b []byte) (doc fsm.Document, locate func(problem string) string, err error) {
-	r := &yamlfile.Report{File: yamlfile.File{Name: name}, EmptyFileHint: "write at least vips with one group"}
+	r := &yamlfile.Report{File: yamlfile.File{Name: name}, EmptyFileHint: "add vips with at least one group"}
 	cfg, err := parseAndCheck(r, b, Host{}, true)
 	if err != nil {
 		return doc, nil, err
@@ -167,21 +168,22 @@ func Warnings(doc fsm.Document) []Problem {
 		targets[k.Name] = healthCheckTarget(k)
 		path := "checks." + k.Name
 		if !used[k.Name] {
-			out = append(out, Problem{Path: path, Text: "no group names this check, so its result changes nothing",
-				Hint: "write checks: [" + k.Name + "] in a group, or remove it"})
+			out = append(out, Problem{Path: path, Text: "no group uses this health check, so it has no effect",
+				Hint: "add checks: [" + k.Name + "] to a group, or remove the health check"})
 		}
 		if k.Timeout > k.Interval {
 			out = append(out, Problem{Path: path + ".timeout", Value: FormatDuration(k.Timeout),
-				Text: fmt.Sprintf("a run may take longer than the interval (%s), and then delays the next one", FormatDuration(k.Interval)),
-				Hint: "write " + FormatDuration(k.Interval) + " or less, or a longer interval"})
+				Text: fmt.Sprintf("is longer than the interval (%s), so a slow run delays the next one", FormatDuration(k.Interval)),
+				Hint: "use " + FormatDuration(k.Interval) + " or less, or increase the interval"})
 		}
 	}
 	for _, g := range doc.Groups {
 		for _, name := range g.Checks {
 			if addr := targets[name]; slices.Contains(g.Addrs(), addr) {
 				out = append(out, Problem{Path: "checks." + name, Value: addr.String(),
-					Text: "asks an address of group " + g.Name + " itself, so every node tests the service of the owner and not its own, and all fail together",
-					Hint: "write 127.0.0.1, or an address that each host has itself"})
+					Text: "probes a VIP of group " + g.Name + ", so every node tests the owner's service instead of " +
+						"its own, and all nodes fail together",
+					Hint: "use 127.0.0.1 or another address that is local on every host"})
 			}
 		}
 		out = append(out, groupWarnings(g)...)
@@ -211,33 +213,32 @@ func groupWarnings(g fsm.Group) []Problem {
 		out = append(out, Problem{Path: "vips." + g.Name + "." + key, Text: text, Value: value, Hint: hint})
 	}
 	if g.OnQuorumLoss == fsm.QuorumLossHold {
-		warn("on_quorum_loss", "GIVES UP THE PROMISE OF ONE OWNER for this group: an owner that is cut off keeps "+
-			"answering without proof, while the majority gives the group to another node; two hosts then answer, "+
-			"and each gets some of the connections", g.OnQuorumLoss.String(),
-			"write release, or leave the key out, unless two answering hosts are better than none for this service")
+		warn("on_quorum_loss", "ALLOWS SPLIT BRAIN for this group: a partitioned owner keeps its VIPs without a lease "+
+			"while the majority assigns the group to another node, so two hosts hold the VIPs and each receives "+
+			"some of the connections", g.OnQuorumLoss.String(),
+			"use release or omit the key, unless two owners are better than none for this service")
 	}
 	if g.Placement < fsm.PlacementPriority || g.Placement == fsm.PlacementSpread {
 		for _, name := range slices.Sorted(maps.Keys(g.Priority)) {
 			if g.Priority[name] != 0 {
-				warn("priority", fmt.Sprintf("with placement: %s only a priority of 0 has an effect, which means never on "+
-					"that node", max(g.Placement, fsm.PlacementLeader)), "",
-					"write placement: priority, or only the nodes with 0")
+				warn("priority", fmt.Sprintf("has no effect with placement: %s, except that priority 0 excludes a node", max(g.Placement, fsm.PlacementLeader)), "",
+					"set placement: priority, or list only the nodes with priority 0")
 				break
 			}
 		}
 	}
 	if g.Weight > 1 && g.Placement != fsm.PlacementSpread {
-		warn("weight", "only groups with placement: spread count for spreading", fmt.Sprint(g.Weight),
-			"write placement: spread, or remove the key")
+		warn("weight", "has no effect without placement: spread", fmt.Sprint(g.Weight),
+			"set placement: spread, or remove the key")
 	}
 	if g.WhenAllFail == fsm.AllFailRelease && len(g.Checks) == 0 && len(g.TrackInterfaces) == 0 {
-		warn("when_all_fail", "the group has neither checks nor track_interfaces that could fail", g.WhenAllFail.String(),
-			"write some, or remove the key")
+		warn("when_all_fail", "has no effect, because the group has no checks or track_interfaces", g.WhenAllFail.String(),
+			"add a health check or a tracked interface, or remove the key")
 	}
 	for _, t := range g.TrackInterfaces {
 		if t.Interface == g.Interface {
 			out = append(out, Problem{Path: trackPath(g.Name, t.Interface), Value: t.Interface, Hint: "remove it",
-				Text: "is the device of the group's own addresses, which counts anyway: without it no node holds the group"})
+				Text: "is the group's own interface, which is always tracked"})
 		}
 	}
 	return out

@@ -138,7 +138,7 @@ func TestRenderGolden(t *testing.T) {
 			must.Do(t, err)
 			doc, err := ParseDocument(name, b)
 			if cfg.Election == ElectVRRP {
-				if err == nil || !strings.Contains(err.Error(), "share no document") {
+				if err == nil || !strings.Contains(err.Error(), "have no cluster configuration") {
 					t.Fatalf("a document of a router of its own: error %v", err)
 				}
 				return
@@ -226,12 +226,12 @@ func TestParseDocument(t *testing.T) {
 		{name: "adverts are for the nodes to judge", text: "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 1, interval: 10ms}}}\n", hold: 5 * time.Second},
 		{name: "a lease out of bounds", text: "lease: 1ms\n" + oneGroup, want: "d.yaml:1:8: lease: must be 50ms to 30s"},
 		{name: "an unknown key", text: "vip: {}\n", want: "d.yaml:1:1: vip: unknown key; did you mean vips?"},
-		{name: "nothing", text: "# nothing\n", want: "d.yaml: the file is empty; write at least vips with one group"},
-		{name: "no groups", text: "checks: {}\n", want: "d.yaml:1:1: vips: required; write at least one group: what is applied replaces all that were applied before. vips: {} removes them"},
-		{name: "not a mapping", text: "[]\n", want: "d.yaml:1:1: must be keys with values"},
-		{name: "too long", text: oneGroup + strings.Repeat("# more\n", yamlfile.MaxFile/7), want: "the file is longer than 1048576 bytes"},
+		{name: "nothing", text: "# nothing\n", want: "d.yaml: the file is empty; add vips with at least one group"},
+		{name: "no groups", text: "checks: {}\n", want: "d.yaml:1:1: vips: required; define at least one group; apply replaces all existing groups, and vips: {} removes them"},
+		{name: "not a mapping", text: "[]\n", want: "d.yaml:1:1: must be a mapping"},
+		{name: "too long", text: oneGroup + strings.Repeat("# more\n", yamlfile.MaxFile/7), want: "the file is larger than 1048576 bytes"},
 		{name: "a router of its own", text: "election: vrrp\nvips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 1}}}\n",
-			want: "d.yaml:1:11: election: routers of their own share no document, got vrrp; change vips in each router's own file"},
+			want: "d.yaml:1:11: election: standalone VRRP routers have no cluster configuration, got vrrp; edit vips in the configuration file of each router"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -292,8 +292,8 @@ func TestCheckDocument(t *testing.T) {
 	doc := must.Get(ParseDocument("d.yaml", []byte("vips:\n  web: {addresses: [10.0.0.200/24, 10.9.0.200/24], track_interfaces: [eth1], vrrp: {id: 1, interval: 100ms}}\n"+
 		"  two: {addresses: [10.0.0.201/24], vrrp: {id: 2, version: 2, interval: 1s}}\n")))(t)
 	want := []string{
-		"vips.web.track_interfaces[eth1]: no such device on this host, got eth1; write one of eth0, or remove it: a device that is not there counts as failed",
-		"vips.web.addresses[10.9.0.200]: is in no network of this host (10.0.0.0/24 on eth0), got 10.9.0.200/24; write interface: with the device that clients reach it by (eth0), or correct the address",
+		"vips.web.track_interfaces[eth1]: no such interface on this host, got eth1; use one of eth0, or remove it: a missing interface counts as down",
+		"vips.web.addresses[10.9.0.200]: is not in any subnet of this host (10.0.0.0/24 on eth0), got 10.9.0.200/24; set interface to the one that faces the clients (eth0), or correct the address",
 	}
 	show := func(all []Problem) []string {
 		var out []string
@@ -306,7 +306,7 @@ func TestCheckDocument(t *testing.T) {
 		t.Errorf("(-want +got)\n%s", d)
 	}
 	got := show(CheckDocument(&Config{}, doc, links, WorstFailover(DefaultLease, (&Config{Fence: BPF}).Grace())))
-	if len(got) != len(want)+1 || !strings.HasPrefix(got[2], "vips.web.vrrp.interval: adverts every 100ms let an outside backup claim the group") {
+	if len(got) != len(want)+1 || !strings.HasPrefix(got[2], "vips.web.vrrp.interval: with adverts every 100ms, an external backup router takes over") {
 		t.Errorf("with a lease: %q", got)
 	}
 }

@@ -9,10 +9,10 @@ import (
 )
 
 // exampleHeader is the comment at the top of the example file.
-const exampleHeader = `# A configuration of quorate with every key, what it does, its default and its bounds.
-# What is written here as a default may be left out; what is commented out has none, or
-# stands beside another way to say the same. The least that is needed: cluster, peers,
-# key_file and vips with the addresses of one group.
+const exampleHeader = `# A quorate configuration with every key, its description, its default and its limits.
+# Keys that are set to their default can be omitted. Keys that are commented out have no default,
+# or are alternatives to another key. A minimal file needs only cluster, peers, key_file, and vips
+# with the addresses of one group.
 `
 
 // exampleWidth is the column at which comments in the example file are wrapped.
@@ -69,13 +69,13 @@ func writeExample(b *strings.Builder, k key, indent string) {
 // example file.
 func (k *key) nestedKeysIntro() string {
 	if k.kind == nil {
-		return "The keys of each:"
+		return "Keys of each entry:"
 	}
 	may := "May"
 	if k.form == formList {
-		may = "Each may"
+		may = "Each entry may"
 	}
-	return may + " also be a set of keys, {" + k.nested.keys[0].name + ": …, " + k.nested.keys[1].name + ": …}:"
+	return may + " also be a mapping, {" + k.nested.keys[0].name + ": …, " + k.nested.keys[1].name + ": …}:"
 }
 
 // description returns a paragraph with the key's documentation, choices, constraints and default.
@@ -88,8 +88,11 @@ func (k *key) description() string {
 		choices = joinWithOr(k.choiceNames())
 	}
 	facts := humanize.JoinNonEmpty("; ", required, choices, k.describeConstraints(), humanize.Prefixed("default: ", k.describeDefault()))
-	return strings.ToUpper(k.doc[:1]) + k.doc[1:] + "." + humanize.Parenthesize(facts)
+	return k.docSentence() + humanize.Parenthesize(facts)
 }
+
+// docSentence returns the key's documentation with a capital letter and a final period.
+func (k *key) docSentence() string { return strings.ToUpper(k.doc[:1]) + k.doc[1:] + "." }
 
 // describeDefault returns the key's default as human-readable text, or "" if there is none.
 func (k *key) describeDefault() string {

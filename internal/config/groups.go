@@ -79,10 +79,10 @@ func trackPath(group, device string) string {
 // checkAddressSpec validates the interface, advertise and label settings of one VIP.
 func (c *checker) checkAddressSpec(group, item *value, a netip.Addr) {
 	if v := item.child("address"); a.IsLinkLocalUnicast() && group.child("interface").isAbsent() && item.child("interface").isAbsent() {
-		c.reject(v, "is a link-local address, which every device's network contains", "write interface: in the group")
+		c.reject(v, "is a link-local address, so its interface cannot be derived from the subnet", "set interface in the group")
 	}
 	if v := item.child("advertise"); v.isValid() && v.parsed == false && group.child("vrrp").isAbsent() {
-		c.reject(v, "is about VRRP adverts, and the group has none", "remove the key, or write vrrp: {id: …} in the group")
+		c.reject(v, "applies only to VRRP adverts, which this group does not send", "remove the key, or add vrrp: {id: …} to the group")
 	}
 	label := item.child("label")
 	own, _ := item.child("interface").parsed.(string)
@@ -95,28 +95,27 @@ func (c *checker) checkAddressSpec(group, item *value, a netip.Addr) {
 // checkPlacement validates a group's node priorities and its preempt setting.
 func (c *checker) checkPlacement(group *value, g *fsm.Group) {
 	if p := group.child("priority"); p.isValid() && len(p.items) == 0 {
-		c.reject(p, "names no node",
-			fmt.Sprintf("write {n1: 150, n2: 100}, or leave the key out for %d on every node", fsm.DefaultNodePriority))
+		c.reject(p, "lists no nodes",
+			fmt.Sprintf("use a mapping such as {n1: 150, n2: 100}, or omit the key for %d on every node", fsm.DefaultNodePriority))
 	}
 	for _, v := range group.child("priority").items {
 		if _, named := g.Priority[c.cfg.Node]; !named && c.cfg.Node != "" && values.SameHost(v.name, c.cfg.Node) {
-			c.warn(v, "this node is called "+c.cfg.Node+", so this is not its priority", "write "+c.cfg.Node)
+			c.warn(v, "does not apply to this node, whose name is "+c.cfg.Node+", so this is not its priority", "use "+c.cfg.Node)
 		}
 	}
 	p := group.child("preempt")
 	preempts := p.isValid() && g.Preempt.Yes
 	if preempts && g.Placement == fsm.PlacementLeader && group.child("placement").state != stateInvalid {
-		c.reject(p, "with placement: leader no node is better than another, and each election of a leader would "+
-			"move the group for nothing", "remove the key, or write placement: priority and which node is better, "+
-			"such as priority: {n1: 150, n2: 100}, or placement: spread")
+		c.reject(p, "cannot be combined with placement: leader, because every leader election would move the group", "remove the key, set placement: priority with "+
+			"priorities such as priority: {n1: 150, n2: 100}, or set placement: spread")
 	}
 }
 
 // checkHooks rejects a hooks section that names no program.
 func (c *checker) checkHooks(v *value, h *fsm.Hooks) {
 	if v.isValid() && v.child("active").isAbsent() && v.child("backup").isAbsent() && v.child("fault").isAbsent() {
-		c.reject(v, "names no program",
-			"write active:, backup: or fault: with a list of the program and its arguments, or leave the key out")
+		c.reject(v, "defines no hook",
+			"set active, backup or fault to a list of the program and its arguments, or omit the key")
 		*h = fsm.Hooks{}
 	}
 }
@@ -150,11 +149,11 @@ func (c *checker) resolveRoute(item *value, r *fsm.Route) {
 	case r.Via.Is6():
 		r.To = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	case via.isAbsent():
-		c.reject(to, "without via it is of no family", "write 0.0.0.0/0 or ::/0")
+		c.reject(to, "is ambiguous without via, which determines the address family", "use 0.0.0.0/0 or ::/0")
 	default: // via is an IPv4 address, or was already reported as invalid
 		r.To = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	}
 	if r.Via.IsLinkLocalUnicast() && item.child("interface").isAbsent() {
-		c.reject(via, "is a link-local address, which every device's network contains", "write interface: beside it")
+		c.reject(via, "is a link-local address, so its interface cannot be derived from the subnet", "set interface in the route")
 	}
 }

@@ -63,39 +63,39 @@ func TestCheckHost(t *testing.T) {
 		{name: "left of an earlier life", vips: "web: {addresses: [10.0.0.200/24]}", links: with(link("eth2", "10.0.0.200/24 left"))},
 		{name: "a VIP of the file on another device, from a running daemon", vips: "web: {addresses: [10.0.0.200/24]}\n  db: {addresses: [10.0.0.201/24], interface: eth1}", links: with(link("eth1", "10.0.0.201/24 left"))},
 		{name: "a network of the host on another device, from DHCP", vips: "web: {addresses: [10.0.0.200/24]}", links: with(link("eth1", "10.0.0.9/24 left")),
-			want: "lies in a network of eth0 and of eth1"},
+			want: "matches the subnets of eth0 and eth1"},
 		{name: "outside every network", vips: "web: {addresses: [172.16.0.200/24]}", links: base,
-			want: "q.yaml:6:21: vips.web.addresses[172.16.0.200]: is in no network of this host (10.0.0.0/24 on eth0, fe80::/64 on eth0, 10.1.0.0/24 on eth1, 2001:db8::/64 on eth1), got 172.16.0.200/24; write interface: with the device that clients reach it by (eth0, eth1), or correct the address"},
+			want: "q.yaml:6:21: vips.web.addresses[172.16.0.200]: is not in any subnet of this host (10.0.0.0/24 on eth0, fe80::/64 on eth0, 10.1.0.0/24 on eth1, 2001:db8::/64 on eth1), got 172.16.0.200/24; set interface to the one that faces the clients (eth0, eth1), or correct the address"},
 		{name: "no such device", vips: "web: {addresses: [10.0.0.200/24], interface: eth9}", links: base,
-			want: "q.yaml:6:48: vips.web.interface: no such device on this host, got eth9; write one of eth0, eth1, or leave the key out if the nodes' devices have different names"},
+			want: "q.yaml:6:48: vips.web.interface: no such interface on this host, got eth9; use one of eth0, eth1, or omit the key if the interface names differ between nodes"},
 		{name: "own address elsewhere", top: "address: 10.0.0.2:7950\n", vips: "web: {addresses: [10.0.0.200/24]}", links: base,
-			want: "q.yaml:4:10: address: is not an address of this host, got 10.0.0.2; write address: with the one of peers that is this host; it has 10.0.0.1, fe80::1, 10.1.0.1, 2001:db8::1"},
+			want: "q.yaml:4:10: address: is not an address of this host, got 10.0.0.2; set address to this host's entry in peers; its addresses are 10.0.0.1, fe80::1, 10.1.0.1, 2001:db8::1"},
 		{name: "address of the host itself", vips: "web: {addresses: [10.1.0.1/24]}", links: base,
-			want: "q.yaml:6:21: vips.web.addresses[10.1.0.1]: is configured on this host itself, on device eth1, got 10.1.0.1/24; give the group an address that no host has, or remove it there: ip address del 10.1.0.1/24 dev eth1"},
+			want: "q.yaml:6:21: vips.web.addresses[10.1.0.1]: is statically configured on this host, on interface eth1, got 10.1.0.1/24; give the group an address that is not configured on any host, or remove it with: ip address del 10.1.0.1/24 dev eth1"},
 		{name: "one id, one device in the end", vips: "web: {addresses: [10.0.0.200/24], vrrp: {id: 51}}\n  db: {addresses: [10.9.0.200/24], interface: eth0, vrrp: {id: 51}}", links: base,
-			want: "q.yaml:7:64: vips.db.vrrp.id: VRRP id 51 is used on device eth0 by group web too; give each group its own id, or make one group of the two"},
+			want: "q.yaml:7:64: vips.db.vrrp.id: VRRP id 51 is already used on interface eth0 by group web; give each group its own id, or merge the two groups"},
 		{name: "a virtual MAC address above a macvlan", vips: "web: {addresses: [10.7.0.200/24, 10.7.0.201/24], vrrp: {id: 51}, vmac: true}",
 			links: with(macvlan(link("mv0", "10.7.0.1/24"), "eth1")),
-			want:  "vips.web.vmac: needs a device above mv0, and that is a macvlan itself, which can carry none; leave vmac out, or write interface: eth1, the device below it"},
+			want:  "vips.web.vmac: needs a macvlan interface on top of mv0, which is itself a macvlan and cannot have one; remove vmac, or set interface: eth1 (the parent interface, which needs a host address for VRRP)"},
 		{name: "a virtual MAC address in a container", vips: "web: {addresses: [10.7.0.200/24], vrrp: {id: 51}, vmac: true}", links: with(macvlan(link("mv0", "10.7.0.1/24"), "?")),
-			want: "which can carry none; leave vmac out"},
+			want: "cannot have one; remove vmac"},
 		{name: "a macvlan without a virtual MAC address", vips: "web: {addresses: [10.7.0.200/24]}", links: with(macvlan(link("mv0", "10.7.0.1/24"), "eth1"))},
 		{name: "one id, two devices in one family", vips: "web: {addresses: [10.0.0.200/24, 10.1.0.200/24], vrrp: {id: 51}}", links: base,
-			want: "lies on device eth1, and others of the group on eth0"},
+			want: "is on interface eth1, but other VIPs of the group are on eth0"},
 		{name: "tracked devices", vips: "web: {addresses: [10.0.0.200/24], track_interfaces: [eth1, {name: eth0, weight: -5}]}", links: base},
 		{name: "tracked devices not here", vips: "web: {addresses: [10.0.0.200/24], interface: eth9, track_interfaces: [eth1, {name: eth8, weight: -5}, eth7]}", links: base,
-			want: "q.yaml:6:48: vips.web.interface: no such device on this host, got eth9; write one of eth0, eth1, or leave the key out if the nodes' devices have different names\n" +
-				"q.yaml:6:86: vips.web.track_interfaces[eth8]: no such device on this host, got eth8; write one of eth0, eth1, or remove it: a device that is not there counts as failed\n" +
-				"q.yaml:6:105: vips.web.track_interfaces[eth7]: no such device on this host, got eth7; write one of eth0, eth1, or remove it: a device that is not there counts as failed"},
+			want: "q.yaml:6:48: vips.web.interface: no such interface on this host, got eth9; use one of eth0, eth1, or omit the key if the interface names differ between nodes\n" +
+				"q.yaml:6:86: vips.web.track_interfaces[eth8]: no such interface on this host, got eth8; use one of eth0, eth1, or remove it: a missing interface counts as down\n" +
+				"q.yaml:6:105: vips.web.track_interfaces[eth7]: no such interface on this host, got eth7; use one of eth0, eth1, or remove it: a missing interface counts as down"},
 		{name: "another name of a device", vips: "web: {addresses: [172.16.0.200/24], interface: enp9s0, track_interfaces: [enp9s0], vrrp: {id: 51}}\n" +
 			"  db: {addresses: [172.16.0.201/24], interface: eth2, vrrp: {id: 51}}", links: with(Link{Name: "eth2", AltNames: []string{"enp9s0"}}),
-			want: "VRRP id 51 is used on device eth2 by group web too"},
+			want: "VRRP id 51 is already used on interface eth2 by group web"},
 		{name: "two devices without adverts", vips: "web: {addresses: [10.0.0.200/24, 10.1.0.200/24]}", links: base},
 		{name: "a witness needs no device", top: "role: witness\n", vips: "web: {addresses: [172.16.0.200/24], interface: eth9}", links: base},
 		{name: "never on this host", vips: "web: {addresses: [172.16.0.200/24], interface: eth9, priority: {n1: 0}}", links: base},
-		{name: "never on this host, which has it", vips: "web: {addresses: [10.1.0.1/24], priority: {n1: 0}}", links: base, want: "is configured on this host itself"},
+		{name: "never on this host, which has it", vips: "web: {addresses: [10.1.0.1/24], priority: {n1: 0}}", links: base, want: "is statically configured on this host, on interface"},
 		{name: "no network at all", vips: "web: {addresses: [172.16.0.200/24]}", links: []Link{link("lo", "10.0.0.1/32")},
-			want: "is in no network of this host (none)"},
+			want: "is not in any subnet of this host (none)"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -138,7 +138,7 @@ func TestCheckNode(t *testing.T) {
 		want      string
 	}{
 		"a missing device":               {"10.0.0.200/24", "", links, ""},
-		"an address that is taken":       {"10.0.0.7/24", speaks, links, "is configured on this host itself"},
+		"an address that is taken":       {"10.0.0.7/24", speaks, links, "is statically configured on this host, on interface"},
 		"an address on loopback":         {"10.0.0.9/24", "", answering, "add web to speaks_for if this host is a real server"},
 		"that of a real server":          {"10.0.0.9/24", speaks, real, ""},
 		"one from before the key":        {"10.0.0.9/24", "", real, ""},
@@ -230,13 +230,13 @@ func TestRouteConflictsWithHost(t *testing.T) {
 	lo := link("lo", "127.0.0.1/8")
 	lo.Rules = []fsm.Rule{{From: p("10.0.0.200/32"), Table: 7, Priority: 100}}
 	for _, tt := range []struct{ group, want string }{
-		{"routes: [{to: default, via: 10.0.0.254}]", "is in the way of a route that this host has of its own"},
+		{"routes: [{to: default, via: 10.0.0.254}]", "conflicts with an existing route on this host,"},
 		{"routes: [{to: default, via: 10.0.0.254, metric: 5}]", ""},
 		{"routes: [{to: default, via: 10.0.0.254, table: 7}]", ""},
-		{"routes: [{to: '2001:db8::/32', via: 'fe80::2', interface: eth0}]", "is in the way of a route"},
-		{"routes: [{to: 192.0.2.0/24, via: 10.0.9.254, interface: eth0}]", "has a next hop that is in no network which this host has on eth0"},
+		{"routes: [{to: '2001:db8::/32', via: 'fe80::2', interface: eth0}]", "conflicts with an existing route on this host,"},
+		{"routes: [{to: 192.0.2.0/24, via: 10.0.9.254, interface: eth0}]", "has a next hop outside this host's subnets on eth0"},
 		{"routes: [{to: 192.0.2.0/24, via: 10.0.9.254, interface: eth0, onlink: true}]", ""},
-		{"rules: [{from: 10.0.0.200/32, table: 7, priority: 100}]", "is a rule that this host has already"},
+		{"rules: [{from: 10.0.0.200/32, table: 7, priority: 100}]", "duplicates a rule that already exists on this host"},
 		{"rules: [{from: 10.0.0.200/32, table: 7}]", ""},
 	} {
 		doc, placed, err := ParseDocumentWithPositions("d.yaml", []byte("vips:\n  web:\n    addresses: [10.0.0.200/16, '2001:db8::1/128']\n    interface: eth0\n    "+tt.group+"\n"))

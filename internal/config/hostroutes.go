@@ -71,8 +71,8 @@ func RouteInterface(g fsm.Group, r fsm.Route, links []Link) string {
 func (h *hostChecker) checkLabel(g fsm.Group, p netip.Prefix, device string) {
 	label := g.Specs[p.Addr()].Label
 	if named, _, _ := strings.Cut(label, ":"); label != "" && device != "" && named != device {
-		h.add(vipPath(g.Name, p), fmt.Sprintf("has the label %s, and goes to device %s on this host", label, device), p.String(),
-			"write interface: "+named+" beside it, or a label that begins with "+device+", or none")
+		h.add(vipPath(g.Name, p), fmt.Sprintf("has the label %s, but belongs on interface %s on this host", label, device), p.String(),
+			"set interface: "+named+" for this address, use a label that starts with "+device+", or remove the label")
 	}
 }
 
@@ -83,24 +83,24 @@ func (h *hostChecker) checkRoutesAndRules(g fsm.Group) {
 		path := routePath(g.Name, r)
 		switch {
 		case r.Interface != "" && !h.hasInterface(r.Interface):
-			h.add(path, "is by a device that this host does not have", r.Interface,
-				"write interface: with one of "+h.listInterfaces())
+			h.add(path, "uses an interface that does not exist on this host", r.Interface,
+				"set interface to one of "+h.listInterfaces())
 		case RouteInterface(g, r, h.links) == "":
-			h.add(path, "has a next hop that is in no one network of this host ("+h.listNetworks()+")", r.Via.String(),
-				"write interface: with the device that leads to it ("+h.listInterfaces()+"), "+
-					"and onlink: true if none of its networks contains it")
+			h.add(path, "has a next hop that is not in exactly one subnet of this host ("+h.listNetworks()+")", r.Via.String(),
+				"set interface to the one that leads to the next hop ("+h.listInterfaces()+"), and add onlink: true if the next hop is "+
+					"outside its subnets")
 		default:
 			h.checkRoute(g, r)
 		}
 	}
 	for _, r := range g.Rules {
 		if r.Interface != "" && !h.hasInterface(r.Interface) {
-			h.add(rulePath(g.Name, r), "is for traffic of a device that this host does not have", r.Interface,
-				"write interface: with one of "+h.listInterfaces()+", or lo")
+			h.add(rulePath(g.Name, r), "matches an interface that does not exist on this host", r.Interface,
+				"set interface to one of "+h.listInterfaces()+", or lo")
 		}
 		if r.Priority != 0 && slices.ContainsFunc(h.links, func(l Link) bool { return slices.Contains(l.Rules, r) }) {
-			h.add(rulePath(g.Name, r), "is a rule that this host has already, and the kernel cannot tell the two apart", "",
-				"write another priority, or remove the rule from the host's own settings")
+			h.add(rulePath(g.Name, r), "duplicates a rule that already exists on this host", "",
+				"use another priority, or remove the rule from the host's network configuration")
 		}
 	}
 }
@@ -115,8 +115,8 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 		for _, own := range l.Routes {
 			haveRoutes = true
 			if own.To == r.To && cmp.Or(own.Table, tableMain) == cmp.Or(r.Table, tableMain) && effectiveMetric(own) == effectiveMetric(r) {
-				h.add(routePath(g.Name, r), "is in the way of a route that this host has of its own, "+own.String(), "",
-					"write another metric or table, or remove the route from the host's own settings")
+				h.add(routePath(g.Name, r), "conflicts with an existing route on this host, "+own.String(), "",
+					"use another metric or table, or remove the route from the host's network configuration")
 				return
 			}
 			if !direct && l.hasName(device) {
@@ -135,8 +135,9 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 		}
 	}
 	if haveRoutes && !direct {
-		h.add(routePath(g.Name, r), "has a next hop that is in no network which this host has on "+device, r.Via.String(),
-			"correct it or the length of the host's own network ("+h.listNetworks()+"), or write onlink: true if it is there all the same")
+		h.add(routePath(g.Name, r), "has a next hop outside this host's subnets on "+device, r.Via.String(),
+			"correct the next hop or the host's prefix length ("+h.listNetworks()+"), or add onlink: true if the next hop is "+
+				"directly connected")
 	}
 }
 
@@ -155,5 +156,5 @@ func (h *hostChecker) checkHTTP(address string) {
 		return
 	}
 	h.add("http", "is not an address of this host", address,
-		fmt.Sprintf("write 127.0.0.1:%d, or one of %s with the port", a.Port(), h.listAddresses()))
+		fmt.Sprintf("use 127.0.0.1:%d, or the same port on one of %s", a.Port(), h.listAddresses()))
 }

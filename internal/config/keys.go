@@ -73,6 +73,8 @@ type key struct {
 	// clusterOnly is the reason why the key is not allowed with `election: vrrp`, optionally
 	// followed by "; " and a hint. It is empty if the key is allowed.
 	clusterOnly string
+	// reloadable marks a node-local top-level key that a reload applies. The others need a restart.
+	reloadable bool
 
 	aliases      []string // names in other programs, which users may write by mistake
 	constraints  string   // human-readable constraints other than the range
@@ -134,11 +136,11 @@ func (s *section) explainUnknownKey(name string) (text, hint, intended string) {
 	hasAlias := func(k key) bool { return slices.Contains(k.aliases, word) }
 	for _, k := range s.keys {
 		if hasAlias(k) {
-			return "unknown key", fmt.Sprintf("it is %s here", k.name), k.name
+			return "unknown key", fmt.Sprintf("the equivalent key is %s", k.name), k.name
 		}
 		if k.nested != nil && k.form == formSingle {
 			if inner, ok := slicesx.Find(k.nested.keys, hasAlias); ok {
-				return "unknown key", fmt.Sprintf("it is %s.%s here", k.name, inner.name), k.name
+				return "unknown key", fmt.Sprintf("the equivalent key is %s.%s", k.name, inner.name), k.name
 			}
 		}
 	}
@@ -146,10 +148,10 @@ func (s *section) explainUnknownKey(name string) (text, hint, intended string) {
 		return "unknown key", fmt.Sprintf("did you mean %s?", near), near
 	}
 	if where := sectionsWithKey(name); len(where) > 0 {
-		return "unknown key here",
-			"it is a key of " + strings.Join(where, " and of ") + "; known here: " + humanize.Join(s.names()), ""
+		return "unknown key in this section",
+			"it belongs in " + strings.Join(where, " or ") + "; valid keys here: " + humanize.Join(s.names()), ""
 	}
-	return "unknown key", "known here: " + humanize.Join(s.names()), ""
+	return "unknown key", "valid keys here: " + humanize.Join(s.names()), ""
 }
 
 // sectionsWithKey returns the paths of up to three sections that define a key with this name.
@@ -294,8 +296,8 @@ func (k *key) validate(v any) (_ any, problem, hint string) {
 		}
 	case statusRange:
 		if v[0] < k.minValue || v[1] > k.maxValue || v[0] > v[1] {
-			return v, k.rangeMessage() + ", in a range the lower first",
-				"write 200, or [200, 299], or leave the key out for " + k.defaultText
+			return v, k.rangeMessage() + ", with the lower bound of a range first",
+				"use 200 or [200, 299], or omit the key for the default of " + k.defaultText
 		}
 	}
 	return v, "", ""
@@ -304,11 +306,11 @@ func (k *key) validate(v any) (_ any, problem, hint string) {
 func (k *key) boundsError(v int64) string {
 	switch {
 	case k.kind == kindTable && v == tableLocal:
-		return "is the kernel's own table of local addresses, which it fills by itself"
+		return "is the kernel's reserved table of local addresses"
 	case k.inRange(v):
 		return ""
 	case k.kind == kindTable:
-		return k.rangeMessage() + ", and not 255: 0 is no table"
+		return k.rangeMessage() + ", excluding 255"
 	}
 	return k.rangeMessage() + k.boundsSuffix
 }
@@ -318,7 +320,7 @@ func (k *key) boundsHint() string {
 	if k.hint != "" || k.def == "" {
 		return k.hint
 	}
-	return "write " + valueNode(k.defaultValue(reflect.Value{}, ElectRaft)).Value + ", or leave the key out"
+	return "use " + valueNode(k.defaultValue(reflect.Value{}, ElectRaft)).Value + ", or omit the key"
 }
 
 // parseChoice returns the choice named word, or a description of the problem and a hint.
@@ -328,7 +330,7 @@ func (k *key) parseChoice(word string) (_ any, problem, hint string) {
 		return k.choices[i], "", ""
 	}
 	all := joinWithOr(words)
-	hint = "write " + all + ", or leave the key out for " + k.describeDefault()
+	hint = "use " + all + ", or omit the key for the default of " + k.describeDefault()
 	if near, ok := values.Nearest(word, words); k.hint != "" {
 		hint = k.hint
 	} else if ok {

@@ -61,7 +61,7 @@ func (k *key) explainPasteError(n *yaml.Node) (text, hint string) {
 	case cleaned == "":
 		return text, yamlfile.HintFillIn
 	case canonical != nil:
-		return text, "write " + yamlfile.Literal(canonical.Value)
+		return text, "use " + yamlfile.Literal(canonical.Value)
 	case k.kind == kindSecret && problem != "":
 		// The secret would be invalid even without the characters introduced by copy and paste, so
 		// do not report them as the cause.
@@ -103,13 +103,13 @@ func (s *section) suggestMapping(n *yaml.Node) string {
 // returns a hint with an example. This can happen when the suggestion was derived from unparsable
 // input.
 func (k *key) verifyHint(hint string) string {
-	word, _, _ := strings.Cut(strings.TrimPrefix(hint, "write "), " ")
+	word, _, _ := strings.Cut(strings.TrimPrefix(hint, "use "), " ")
 	word = strings.Trim(word, `",;`)
-	if !strings.HasPrefix(hint, "write ") || !strings.ContainsAny(word, "0123456789/") || strings.HasPrefix(word, "{") {
+	if !strings.HasPrefix(hint, "use ") || !strings.ContainsAny(word, "0123456789/") || strings.HasPrefix(word, "{") {
 		return hint // the hint suggests no concrete value
 	}
 	if canonical, _ := k.interpret(yamlfile.StringAt(&yaml.Node{}, word)); canonical == nil {
-		return "write one such as " + k.exampleValue()
+		return "use a value such as " + k.exampleValue()
 	}
 	return hint
 }
@@ -142,7 +142,7 @@ func pasteWarnings(c Config) (out []Problem) {
 		if problem, cleaned := detect(n.Value); problem != "" && (cleaned != "" || !freeFormPath.MatchString(path)) {
 			hint := yamlfile.HintFillIn
 			if cleaned != "" {
-				hint = "write " + cleaned
+				hint = "use " + cleaned
 			}
 			out = append(out, Problem{Path: path, Text: problem, Value: n.Value, Hint: hint})
 		}
@@ -217,5 +217,5 @@ func (r *reader) recordNormalized(n, canonical *yaml.Node, v *value) {
 	if onlyQuotingDiffers || wrappedInList {
 		return
 	}
-	r.normalized = append(r.normalized, r.Error(yamlfile.NodePos(n), v.path, fmt.Sprintf("%s is taken as %s", yamlfile.Printable(n.Value), yamlfile.FormatInline(canonical)), "", "").Error())
+	r.normalized = append(r.normalized, r.Error(yamlfile.NodePos(n), v.path, fmt.Sprintf("%s is interpreted as %s", yamlfile.Printable(n.Value), yamlfile.FormatInline(canonical)), "", "").Error())
 }

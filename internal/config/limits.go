@@ -36,8 +36,8 @@ func limitProblems(cfg *Config) []Problem {
 	}
 	if len(encoded) > maxEncodedSize {
 		return []Problem{{Path: "vips",
-			Text: fmt.Sprintf("takes %d bytes when encoded with checks and hooks, and nodes can send each other at most %d", len(encoded), maxEncodedSize),
-			Hint: "use fewer groups, move long commands into scripts, or put some groups into another cluster"}}
+			Text: fmt.Sprintf("is %d bytes when encoded with checks and hooks, but the maximum message size between nodes is %d", len(encoded), maxEncodedSize),
+			Hint: "use fewer groups, move long commands into scripts, or move some groups to another cluster"}}
 	}
 	return nil
 }
@@ -55,5 +55,5 @@ func priorityWarnings(doc fsm.Document) []Problem {
 		return nil
 	}
 	return []Problem{{Path: "vips", Hint: "remove the nodes that are not in the cluster",
-		Text: fmt.Sprintf("has priorities for %d nodes, and a cluster has at most %d, so quorate apply refuses this file", len(nodes), election.MaxNodes)}}
+		Text: fmt.Sprintf("has priorities for %d nodes, but a cluster has at most %d, so quorate apply will reject this file", len(nodes), election.MaxNodes)}}
 }

@@ -31,7 +31,7 @@ func TestEncodedSizeLimit(t *testing.T) {
 		}
 		cfg := must.Get(Parse("node.yaml", []byte(b.String())))(t)
 		for _, err := range []error{CheckLimits(cfg), CheckFirstStart(cfg, []Link{link("eth0", "10.0.0.1/24")})} {
-			if (err != nil) != tc.refused || err != nil && !strings.Contains(err.Error(), "nodes can send each other at most 1040384") {
+			if (err != nil) != tc.refused || err != nil && !strings.Contains(err.Error(), "maximum message size between nodes is 1040384") {
 				t.Errorf("%+v: %.300v", tc, err)
 			}
 		}

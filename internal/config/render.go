@@ -50,7 +50,7 @@ func renderFile(c Config, alwaysVIPs bool) []byte {
 func addApplyComment(file *yaml.Node) {
 	for i := 0; i < len(file.Content); i += 2 { // keys and values alternate
 		if n := file.Content[i]; n.Value == "vips" {
-			n.HeadComment = "# The cluster has a copy of vips, checks and hooks. Only `quorate apply FILE` changes that."
+			n.HeadComment = "# vips, checks and hooks are cluster-wide. After editing them, run `quorate apply FILE`."
 			return
 		}
 	}

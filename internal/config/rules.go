@@ -23,38 +23,39 @@ type ruleHint struct {
 }
 
 var ruleHints = map[fsm.ProblemCode]ruleHint{
-	fsm.ProblemCheckWithoutType:   {strings.Join(checkKeys.requireAny, " "), "write one of " + humanize.Join(checkKeys.requireAny)},
-	fsm.ProblemCheckMultipleTypes: {"", "make a check of each; a group may name several, and all must pass"},
+	fsm.ProblemCheckWithoutType:   {strings.Join(checkKeys.requireAny, " "), "add one of " + humanize.Join(checkKeys.requireAny)},
+	fsm.ProblemCheckMultipleTypes: {"", "define a separate health check for each; a group can list several, and all must pass"},
 	fsm.ProblemInsecureWithoutTLS: {"url", "remove the key"},
-	fsm.ProblemCAWithoutTLS:       {"url", "write https:// in the URL, or remove the key"},
-	fsm.ProblemInsecureWithCA:     {"", "keep one of the two"},
-	fsm.ProblemNoAddresses:        {"", "write [10.0.0.200/24], or remove the group"},
-	fsm.ProblemVMACWithoutVRRP:    {"vrrp", "write vrrp: {id: …}, or leave vmac out"},
-	fsm.ProblemVRRPv2WithIPv6:     {"", "write 3, or both for version 2 beside it in IPv4, or make a group for each family"},
-	fsm.ProblemVRRPv3WithPassword: {"version", "leave the key out, or write version: 2 or both"},
-	fsm.ProblemVRRPInterval:       {"version", "write 1s, or leave the key out"},
-	fsm.ProblemTTLRange:           {"max_ttl", "write both 255 for routers on the same link only"},
-	fsm.ProblemNoPeerForFamily:    {"", "add the address of a peer in that family, or make a group for each family"},
+	fsm.ProblemCAWithoutTLS:       {"url", "use https:// in the URL, or remove the key"},
+	fsm.ProblemInsecureWithCA:     {"", "remove one of them"},
+	fsm.ProblemNoAddresses:        {"", "add an address such as 10.0.0.200/24, or remove the group"},
+	fsm.ProblemVMACWithoutVRRP:    {"vrrp", "add vrrp: {id: …}, or remove vmac"},
+	fsm.ProblemVRRPv2WithIPv6:     {"", "use 3, use both to send version 2 for IPv4 as well, or create one group per address family"},
+	fsm.ProblemVRRPv3WithPassword: {"version", "remove the key, or set version to 2 or both"},
+	fsm.ProblemVRRPInterval:       {"version", "use 1s, or omit the key"},
+	fsm.ProblemTTLRange:           {"max_ttl", "set both to 255 to accept only routers on the same link"},
+	fsm.ProblemNoPeerForFamily:    {"", "add a peer in that address family, or create one group per address family"},
 	fsm.ProblemNoAdvertisedAddress: {"addresses",
-		"remove the key from one of them, or put these into a group of their own without vrrp, together with this one"},
+		"remove the key from one of them, or move them to a separate group without vrrp that is together with this one"},
 	fsm.ProblemIPv4Only:               {"address", "remove the key"},
-	fsm.ProblemDuplicateRoute:         {"to via interface source table metric onlink", "keep one of the two, or give one another metric"},
-	fsm.ProblemNextHopIsVIP:           {"", "write the router's address"},
-	fsm.ProblemNoNextHop:              {"interface", "write via: with the next hop, or interface: for a network on the link itself"},
-	fsm.ProblemOnLinkWithoutNextHop:   {"via", "remove the key, or write via:"},
-	fsm.ProblemOnLinkWithoutInterface: {"interface", "write interface: beside it"},
-	fsm.ProblemRuleFamilyMismatch:     {"from", "write both of one family"},
-	fsm.ProblemRouteFamilyMismatch:    {"to", "write an address of the same family, or another route"},
-	fsm.ProblemRuleWithoutSelector:    {"from to interface mark", "write from: with an address of the group, or to:, interface: or mark:"},
-	fsm.ProblemBGPPrefixLength:        {"announce", "write it so, or leave out announce: bgp"},
-	fsm.ProblemBGPWithVRRP:            {"announce", "remove one of the two"},
-	fsm.ProblemInvalidLabel:           {"", "write one such as eth0:web"},
-	fsm.ProblemTooLong:                {"", "write a shorter one"},
-	fsm.ProblemApartFromSelf:          {"", "write the names of other groups"},
-	fsm.ProblemTogetherWithSelf:       {"", "write the names of other groups"},
-	fsm.ProblemApartAndTogether:       {"", "remove one of the two"},
-	fsm.ProblemPolicyMismatch:         {"", "write the same in both"},
-	fsm.ProblemDuplicate:              {"", "keep one of the two"},
+	fsm.ProblemDuplicateRoute:         {"to via interface source table metric onlink", "remove one of them, or give them different metrics"},
+	fsm.ProblemNextHopIsVIP:           {"", "use the router's address"},
+	fsm.ProblemNoNextHop:              {"interface", "add via: with the next hop, or interface: for a directly connected network"},
+	fsm.ProblemOnLinkWithoutNextHop:   {"via", "set via, or remove the key"},
+	fsm.ProblemOnLinkWithoutInterface: {"interface", "set interface in the route"},
+	fsm.ProblemRuleFamilyMismatch:     {"from", "use the same address family for both"},
+	fsm.ProblemRouteFamilyMismatch:    {"to", "use an address in the same family, or a separate route"},
+	fsm.ProblemRuleWithoutSelector: {"from to interface mark", "add from: with a VIP of the group, or one of to:, " +
+		"interface: and mark:"},
+	fsm.ProblemBGPPrefixLength:  {"announce", "change the prefix length, or remove announce: bgp"},
+	fsm.ProblemBGPWithVRRP:      {"announce", "remove one of them"},
+	fsm.ProblemInvalidLabel:     {"", "use a label such as eth0:web"},
+	fsm.ProblemTooLong:          {"", "use a shorter value"},
+	fsm.ProblemApartFromSelf:    {"", "list only other groups"},
+	fsm.ProblemTogetherWithSelf: {"", "list only other groups"},
+	fsm.ProblemApartAndTogether: {"", "remove one of the two constraints"},
+	fsm.ProblemPolicyMismatch:   {"", "use the same value in both groups"},
+	fsm.ProblemDuplicate:        {"", "remove one of them"},
 }
 
 // checkDocumentRules reports the violations that fsm.Document.CodedProblems finds, with file
@@ -139,9 +140,9 @@ func (v *value) hasError() bool {
 func (c *checker) referenceHint(v *value) string {
 	switch v.key.kind {
 	case kindGroup:
-		return undefinedNameHint(v.text, c.root.child("vips"), "write it under vips, or correct the name")
+		return undefinedNameHint(v.text, c.root.child("vips"), "define it under vips, or correct the name")
 	case kindCheck:
-		return undefinedNameHint(v.text, c.root.child("checks"), "write it under checks: at the top level of the file")
+		return undefinedNameHint(v.text, c.root.child("checks"), "define it under checks: at the top level of the file")
 	case kindAddress:
 		var own []string
 		route := c.enclosingSection(v.path)
@@ -151,7 +152,7 @@ func (c *checker) referenceHint(v *value) string {
 				own = append(own, p.Addr().String())
 			}
 		}
-		return "write " + strings.Join(own[:min(len(own), 5)], " or ") + ", or leave the key out"
+		return "use " + strings.Join(own[:min(len(own), 5)], " or ") + ", or omit the key"
 	}
 	return ""
 }
@@ -164,7 +165,7 @@ func undefinedNameHint(name string, definitions *value, hint string) string {
 		return "did you mean " + near + "?"
 	}
 	if len(known) > 0 {
-		hint += "; there are " + humanize.Join(known[:min(len(known), 10)])
+		hint += "; defined names: " + humanize.Join(known[:min(len(known), 10)])
 	}
 	return hint
 }

@@ -204,6 +204,6 @@ func current(t *testing.T, path, want string) {
 	}
 	got := must.Get(os.ReadFile(path))(t)
 	if string(got) != want {
-		t.Errorf("%s is not what the keys say: go test ./internal/config -update writes it", path)
+		t.Errorf("%s is out of date: run go test ./internal/config -update", path)
 	}
 }

@@ -16,8 +16,8 @@ func TestLargestDocument(t *testing.T) {
 		want              string
 	}{
 		{groups: MaxGroups, addresses: maxAddresses},
-		{groups: MaxGroups + 1, addresses: MaxGroups + 1, want: "has 2001 groups, and a cluster serves at most 2000"},
-		{groups: 100, addresses: maxAddresses + 1, want: "has 4097 addresses, virtual MAC addresses included, and the fence of a host holds at most 4096"},
+		{groups: MaxGroups + 1, addresses: MaxGroups + 1, want: "has 2001 groups, but a cluster supports at most 2000"},
+		{groups: 100, addresses: maxAddresses + 1, want: "has 4097 addresses including virtual MAC addresses, but the fence supports at most 4096 per host"},
 		{groups: 100, addresses: maxAddresses - 99, vmac: true, want: "has 4097 addresses"},
 	} {
 		var b strings.Builder

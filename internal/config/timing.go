@@ -45,13 +45,14 @@ func CheckAdvertInterval(v fsm.VRRP, worstFailover time.Duration) (text, hint st
 	if v.ID == 0 || err != nil || !version.Outruns(priority, interval, worstFailover) {
 		return "", ""
 	}
-	hint = "write a shorter lease"
+	hint = "use a shorter lease"
 	if minInterval, ok := version.ShortestInterval(priority, worstFailover); ok {
-		hint = fmt.Sprintf("write interval: %s or more, or a shorter lease", minInterval.Duration())
+		hint = fmt.Sprintf("set interval to %s or more, or use a shorter lease", minInterval.Duration())
 	}
 	if version == vrrpcompat.V2 {
-		hint += "; version 2 wants the same interval in all routers"
+		hint += "; version 2 requires the same interval on all routers"
 	}
-	return fmt.Sprintf("adverts every %s let an outside backup claim the group %s after its owner is lost, and a node of this cluster may need %s",
+	return fmt.Sprintf("with adverts every %s, an external backup router takes over %s after the owner fails, but this "+
+		"cluster's failover can take %s",
 		interval.Duration(), version.EarliestClaim(priority, interval).Round(time.Millisecond), worstFailover.Round(time.Millisecond)), hint
 }

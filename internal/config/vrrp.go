@@ -20,7 +20,7 @@ func (c *checker) checkVRRP(group *value, g *fsm.Group, routers *RouterIndex) {
 	own := slicesx.Set(g.Addrs())
 	for i, item := range v.child("unicast").items {
 		if address, _ := c.lookup(item.path + ".address"); address.isValid() && own[g.VRRP.Unicast[i].Addr] {
-			c.reject(address, "is an address of the group itself, which moves", "write the router's own address")
+			c.reject(address, "is a VIP of this group, which moves between hosts", "use the router's permanent address")
 		}
 	}
 	c.checkAdvertInterval(v, g.VRRP)
@@ -32,10 +32,10 @@ func (c *checker) checkVRRP(group *value, g *fsm.Group, routers *RouterIndex) {
 func (c *checker) checkVRRPVersion(v *value, g *fsm.Group) {
 	version, checksum := v.child("version"), v.child("checksum")
 	if version.isValid() && g.VRRP.AlsoV2 && !slices.ContainsFunc(g.Addrs(), netip.Addr.Is4) {
-		c.reject(version, "version 2 knows no IPv6 addresses, and the group has no others", "write 3, or leave the key out")
+		c.reject(version, "version 2 does not support IPv6, and the group has only IPv6 addresses", "use 3, or omit the key")
 	}
 	if checksum.isValid() && g.VRRP.Version == 2 {
-		c.reject(checksum, "version 2 has one form of checksum, and this is for version 3", "leave the key out")
+		c.reject(checksum, "applies only to version 3", "remove the key")
 	}
 }
 
@@ -47,18 +47,18 @@ func (c *checker) checkVRRPPriority(v *value, r *fsm.VRRP) {
 		return
 	}
 	own, _ := p.parsed.(vrrpPriority)
-	hint := fmt.Sprintf("leave the key out for %d, above every backup", DefaultPriority)
+	hint := fmt.Sprintf("omit the key for the default of %d, which outranks every backup router", DefaultPriority)
 	switch {
 	case c.election == ElectVRRP && p.parsed == nil:
 		r.Priority = c.localPriority(p)
 	case c.election == ElectVRRP:
-		c.checkRouterPriority(p, fmt.Sprintf("write one, or leave the key out for %d", vrrpcompat.Default))
+		c.checkRouterPriority(p, fmt.Sprintf("use a priority in this range, or omit the key for the default of %d", vrrpcompat.Default))
 	case p.parsed == nil:
-		c.reject(p, "must be one number: whichever node holds the group, to outside routers the cluster is one router",
-			hint+"; which node is to hold the group is said beside vrrp, by placement: priority and priority: {n1: 150, n2: 100}")
+		c.reject(p, "must be a single number, because the whole cluster appears to external routers as one router",
+			hint+"; to prefer a node, set placement: priority and priority: {n1: 150, n2: 100} in the group")
 	case own.single == int64(vrrpcompat.Owner):
 		c.reject(p,
-			"must be 1 to 254: 255 belongs to a router that has the address as its own (RFC 9568, section 5.2.4), and nothing could outrank it",
+			"must be 1 to 254: 255 is reserved for the router that owns the address (RFC 9568, section 5.2.4)",
 			hint)
 	case !p.key.inRange(own.single):
 		c.reject(p, p.key.rangeMessage(), hint)
@@ -72,7 +72,7 @@ func (c *checker) checkVRRPPriority(v *value, r *fsm.VRRP) {
 func (c *checker) checkRouterPriority(p *value, hint string) int64 {
 	v := p.parsed.(vrrpPriority).single
 	if v < 1 || v > 255 {
-		c.reject(p, "must be 1 to 255, where 255 is for the router whose addresses these are", hint)
+		c.reject(p, "must be 1 to 255, where 255 is reserved for the router that owns the addresses", hint)
 	}
 	return v
 }
@@ -88,11 +88,11 @@ func (c *checker) localPriority(p *value) uint8 {
 		if !node.isValid() {
 			continue
 		}
-		v := c.checkRouterPriority(node, "write one for each node")
+		v := c.checkRouterPriority(node, "use a priority in this range for each node")
 		if other, dup := nodeByPriority[v]; dup {
 			c.warn(node,
-				fmt.Sprintf("nodes %s and %s have the same priority: the higher address decides between them", other, node.name),
-				"give each its own")
+				fmt.Sprintf("nodes %s and %s have the same priority, so the one with the higher IP address wins", other, node.name),
+				"give each node a different priority")
 		}
 		nodeByPriority[v] = node.name
 		if node.name == c.cfg.Node {
@@ -100,8 +100,8 @@ func (c *checker) localPriority(p *value) uint8 {
 		}
 	}
 	if !found && c.cfg.Node != "" {
-		c.reject(p, "does not name this node, "+c.cfg.Node,
-			"add "+c.cfg.Node+" with its priority, or write node: with one of those that are there")
+		c.reject(p, "has no entry for this node, "+c.cfg.Node,
+			"add "+c.cfg.Node+" with its priority, or set node to one of the listed names")
 	}
 	return own
 }
@@ -149,16 +149,16 @@ func (c *checker) checkAdvertAddresses(group *value, g *fsm.Group) {
 	for _, a := range g.Advertised() {
 		family := vrrpcompat.FamilyOf(a)
 		if count[family]++; count[family] == 1 && family == vrrpcompat.IPv6 && !a.IsLinkLocalUnicast() {
-			c.warn(list, fmt.Sprintf("has %v as first IPv6 address for adverts, which is not link-local (RFC 9568, section 5.2.9): "+
-				"some routers, such as those with Arista EOS, ignore such adverts", a),
-				"write one such as fe80::200/64 before the others if there are such routers, in their files too")
+			c.warn(list, fmt.Sprintf("advertises %v as its first IPv6 address, which is not link-local (RFC 9568, "+
+				"section 5.2.9); some routers, such as Arista EOS, ignore such adverts", a),
+				"if you have such routers, list a link-local address such as fe80::200/64 first, here and in their configuration")
 		}
 	}
 	for _, family := range []vrrpcompat.Family{vrrpcompat.IPv4, vrrpcompat.IPv6} {
 		if capacity := MaxAdvertAddresses(family); count[family] > capacity {
-			c.reject(list, fmt.Sprintf("%d %s addresses, and one advert has room for %d in %d bytes",
+			c.reject(list, fmt.Sprintf("has %d %s addresses, but only %d fit in one advert of %d bytes",
 				count[family], family, capacity, ethernetMTU),
-				"make two groups of them, each with a VRRP id of its own, or write advertise: false in some")
+				"split the group in two with different VRRP ids, or set advertise: false on some addresses")
 		}
 	}
 }
@@ -173,8 +173,8 @@ func (c *checker) checkUniqueVRID(v *value, g *fsm.Group, routers *RouterIndex) 
 	}
 	if name, used := routers.Find(g.VRRP.ID, *g); used {
 		first, _ := c.lookup("vips." + name + ".vrrp.id")
-		c.reject(id, "VRRP id used twice on one link, "+describeFirstUse(first),
-			"give each group its own id, or make one group of the two")
+		c.reject(id, "duplicate VRRP id on one link, "+describeFirstUse(first),
+			"give each group its own id, or merge the two groups")
 	}
 	routers.Add(*g)
 }

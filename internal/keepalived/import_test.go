@@ -35,18 +35,18 @@ func peers(addresses ...string) (out []Peer) {
 // samples: they are very large, or no text.
 func TestRejectsHugeAndBinaryFiles(t *testing.T) {
 	for name, tc := range map[string]struct{ text, want string }{
-		"a megabyte of nesting":   {strings.Repeat("{", 1<<20), "n1.conf:1: a line of 1048576 bytes"},
-		"the same in lines":       {"x\n" + strings.Repeat("{\n", 1<<17), "no addresses were found"},
-		"nesting with keywords":   {strings.Repeat("vrrp_instance {\n", 1<<16), "n1.conf:17: blocks more than 16 deep"},
-		"nesting of parentheses":  {"~SEQ" + strings.Repeat("(", 1000) + "\n", "n1.conf:1: cannot be repeated: ~SEQ("},
-		"binary":                  {"vrrp\n\x00\x01\x02", "n1.conf: is not text: there is a zero byte"},
-		"too long":                {strings.Repeat("# a comment\n", 400_000), "longer than 4194304 bytes"},
+		"a megabyte of nesting":   {strings.Repeat("{", 1<<20), "n1.conf:1: the line has 1048576 bytes, but keepalived reads fewer than"},
+		"the same in lines":       {"x\n" + strings.Repeat("{\n", 1<<17), "found no VIPs to import"},
+		"nesting with keywords":   {strings.Repeat("vrrp_instance {\n", 1<<16), "n1.conf:17: blocks are nested more than 16 deep"},
+		"nesting of parentheses":  {"~SEQ" + strings.Repeat("(", 1000) + "\n", "n1.conf:1: invalid loop: ~SEQ("},
+		"binary":                  {"vrrp\n\x00\x01\x02", "n1.conf: is not a text file: it contains a NUL byte"},
+		"too long":                {strings.Repeat("# a comment\n", 400_000), "larger than 4194304 bytes"},
 		"too many lines":          {"~SEQ(A, 1, 1000) ~SEQ(B, 1, 1000) x\n", "n1.conf:1: the configuration expands beyond the limit of 200000 lines"},
 		"repetition in a list":    {"$M= \\\n $M \\\n $M\n$M\n", "nested deeper than the limit of 32 levels"},
 		"a name that doubles":     {"$A=$A $A\n$A\n", "nested deeper than the limit of 32 levels"},
-		"an unfinished paragraph": {"$M= \\\n a \\", "no addresses were found"},
-		"no instances":            {"global_defs { }", "no addresses were found to be held"},
-		"many unknown":            {strings.Repeat("x\n", 1) + manyUnknown(), "more errors; correct those above first"},
+		"an unfinished paragraph": {"$M= \\\n a \\", "found no VIPs to import"},
+		"no instances":            {"global_defs { }", "found no VIPs to import"},
+		"many unknown":            {strings.Repeat("x\n", 1) + manyUnknown(), "more errors; fix the errors above first"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys, sources := files(tc.text)
@@ -94,9 +94,9 @@ func TestNodeNamePrecedence(t *testing.T) {
 		"directory":      {[]Source{{Path: "hosts/n1/keepalived.conf"}, {Path: "hosts/n2/keepalived.conf"}}, "node: n1\n"},
 		"router_id":      {[]Source{{Path: "etc/keepalived/keepalived.conf"}}, "node: lb-1.example.org\n"},
 		"host":           {[]Source{{Path: "plain.conf"}}, "node: here\n"},
-		"twice":          {[]Source{{Path: "hosts/n1/keepalived.conf"}, {Node: "n1", Path: "plain.conf"}}, "node n1 a second time, first hosts/n1/keepalived.conf; write NAME=plain.conf"},
-		"two without":    {[]Source{{Path: "hosts/n1/keepalived.conf"}, {Path: "plain.conf"}}, "plain.conf: no name for this node"},
-		"not a name":     {[]Source{{Node: "a b", Path: "plain.conf"}}, "plain.conf: no name for this node"},
+		"twice":          {[]Source{{Path: "hosts/n1/keepalived.conf"}, {Node: "n1", Path: "plain.conf"}}, "duplicate node n1, first defined by hosts/n1/keepalived.conf; pass the file as NAME=plain.conf"},
+		"two without":    {[]Source{{Path: "hosts/n1/keepalived.conf"}, {Path: "plain.conf"}}, "plain.conf: cannot derive a node name from the file's directory or router_id"},
+		"not a name":     {[]Source{{Node: "a b", Path: "plain.conf"}}, "plain.conf: cannot derive a node name from the file's directory or router_id"},
 		"not there":      {[]Source{{Node: "n1", Path: "none.conf"}}, "none.conf: cannot be read: file does not exist"},
 		"a directory":    {[]Source{{Node: "n1", Path: "hosts"}}, "hosts: cannot be read"},
 		"another's node": {[]Source{{Node: "n1", Path: "plain.conf"}, {Node: "n3", Path: "plain.conf"}}, "node: n1\n"},
@@ -109,13 +109,20 @@ func TestNodeNamePrecedence(t *testing.T) {
 		})
 	}
 	_, err := Import(fsys, []Source{{Node: "n1", Path: "plain.conf"}}, Options{Election: config.ElectVRRP, Node: "n9"})
-	if err == nil || !strings.Contains(err.Error(), "no file is of node n9; write one of the names that the files have: n1") {
+	if err == nil || !strings.Contains(err.Error(), "no file belongs to node n9; use one of these node names: n1") {
 		t.Errorf("another node: %v", err)
 	}
 }
 
 // TestPeers checks that a peer address without a name goes to the node with that unicast_src_ip, or
 // else to the next node in order.
+func TestImportWithoutSources(t *testing.T) {
+	res, err := Import(fstest.MapFS{}, nil, Options{})
+	if res == nil || res.YAML != nil || err == nil || !strings.Contains(err.Error(), "no keepalived.conf to import") {
+		t.Errorf("got %v, %v; want an empty result and an error", res, err)
+	}
+}
+
 func TestPeers(t *testing.T) {
 	from := func(src string) []byte {
 		return []byte(strings.Replace(one, "virtual_ip", "unicast_src_ip "+src+"\nvirtual_ip", 1))
@@ -131,8 +138,8 @@ func TestPeers(t *testing.T) {
 		"by name":    {peers("10.1.0.3", "n2=10.1.0.2", "n1=10.1.0.1"), "\naddress: 10.1.0.1:7950\n"},
 		"witness":    {peers("n1=10.0.0.1", "n2=10.0.0.2", "w=10.0.0.3"), "peers: ['10.0.0.1:7950', '10.0.0.2:7950', '10.0.0.3:7950']"},
 		"one is not": {peers("n1=10.0.0.1", "a=10.0.0.2", "b=10.0.0.3"), "--peers has no address for node n2; add n2=ADDRESS"},
-		"two":        {peers("10.0.0.1", "10.0.0.2"), "two nodes: when either fails"},
-		"none":       {nil, "such as --peers n1=ADDRESS,n2=ADDRESS,ADDRESS"},
+		"two":        {peers("10.0.0.1", "10.0.0.2"), "two nodes cannot keep quorum: if either fails, the other is not a majority and must release its VIPs"},
+		"none":       {nil, "with --peers n1=ADDRESS,n2=ADDRESS,ADDRESS"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			res, err := Import(fsys, sources, Options{Election: config.ElectRaft, Cluster: "prod", Peers: tc.peers})

@@ -73,13 +73,13 @@ func (n *node) readInstance(s *statement) {
 	name := s.arg(0)
 	switch {
 	case name == "":
-		n.reject(s, "vrrp_instance without a name", "write one after it")
+		n.reject(s, "vrrp_instance without a name", "add a name after the keyword")
 		return
 	case n.instanceByName[name] != nil:
-		n.report(s, Lost, "a second instance of this name is not in the file; keepalived ignores it too")
+		n.report(s, Lost, "duplicate instance name; omitted, as keepalived ignores it too")
 		return
 	case len(s.words) > 2:
-		n.report(s, Trap, "a name of more than one word: "+msgNotRun+"; here it is run as "+name)
+		n.report(s, Trap, "the name has more than one word: "+msgNotRun+"; it is imported as "+name)
 	}
 	in := &instance{node: n, name: name, stmt: s, byKeyword: map[string]*statement{}, plainChecksum: n.global.plainChecksum, announce: n.global.announce}
 	in.Version, in.Priority = uint8(n.global.version), 100
@@ -98,7 +98,7 @@ func (n *node) readInstance(s *statement) {
 	}
 	for _, st := range all {
 		if last := in.byKeyword[st.keyword()]; !st.hasBlock && last != st {
-			n.report(st, Trap, "without effect: keepalived takes line %d", last.pos.Line)
+			n.report(st, Trap, "has no effect: keepalived uses line %d instead", last.pos.Line)
 			continue
 		}
 		in.readStatement(st)
@@ -147,7 +147,8 @@ func (in *instance) readStatement(s *statement) {
 		in.readStrict(s)
 	case "use_vmac":
 		if len(s.words) > 1 {
-			in.report(s, Changed, "vmac: true; the devices have names of their own (qv4-51-…), and the hardware address is always that of the virtual router id")
+			in.report(s, Changed, "imported as vmac: true; quorate names the interfaces itself (qv4-51-…), and always "+
+				"derives the MAC address from the virtual router ID")
 		}
 	}
 }
@@ -172,7 +173,7 @@ func (in *instance) readPeers(s *statement) {
 		}
 	}
 	if len(s.block) == 0 {
-		in.report(s, Trap, "an empty list: keepalived speaks multicast then")
+		in.report(s, Trap, "the list is empty, so keepalived uses multicast")
 	}
 }
 
@@ -183,10 +184,11 @@ func (in *instance) readTTL(peer *statement, option, value string) uint8 {
 	ttl, err := strconv.ParseUint(value, 10, 8)
 	switch {
 	case err != nil:
-		in.addFinding(peer.pos, Trap, subject, "must be a number from 0 to 255, so the option is left out")
+		in.addFinding(peer.pos, Trap, subject, "must be a number from 0 to 255, so the option is omitted")
 		return 0
 	case ttl == 0 && option == "max_ttl":
-		in.addFinding(peer.pos, Trap, subject, "keepalived discards every advert from this peer; max_ttl: 1, the lowest possible limit, is written")
+		in.addFinding(peer.pos, Trap, subject, "keepalived discards every advert from this peer; imported as max_ttl: "+
+			"1, the lowest possible limit")
 		return 1
 	}
 	return uint8(ttl)
@@ -196,7 +198,7 @@ func (in *instance) readAuth(s *statement) {
 	for _, st := range in.filterStatements(grammar.Auth, "in authentication", s.block) {
 		in.byKeyword[st.keyword()] = st
 		if len(st.words) > 2 {
-			in.report(st, Trap, "more than one word: keepalived takes the first; write it in double quotes")
+			in.report(st, Trap, "keepalived uses only the first word; put the value in double quotes")
 		}
 	}
 }
@@ -206,17 +208,19 @@ func (in *instance) readAuth(s *statement) {
 func (in *instance) applyDefaults() {
 	if in.isIPv6() {
 		if in.Version == 2 {
-			in.report(in.byKeyword["version"], Changed, "vrrp.version: 3, since version 2 has no IPv6; keepalived speaks it all the same, so the routers outside need version 3 too")
+			in.report(in.byKeyword["version"], Changed, "imported as vrrp.version: 3, because version 2 does not "+
+				"support IPv6; keepalived sends version 2 anyway, so switch the external routers to version 3 too")
 		}
 		in.Version = 3
 	}
 	if in.isMaster() && !in.hasKeyword("priority") {
 		in.Priority = 255
-		in.report(in.stmt, Trap, "state MASTER without priority: keepalived has 255, an address owner")
+		in.report(in.stmt, Trap, "state MASTER without priority: keepalived uses 255, the priority of an address owner")
 	}
 	if in.Priority == 255 && !in.isStandalone() {
-		in.report(cmp.Or(in.byKeyword["priority"], in.stmt), Decision, "255 is for a router that has the address as its own, which no node of a cluster has; "+
-			"choose: priority 254 for this node, as it is written, or leave this address to that router")
+		in.report(cmp.Or(in.byKeyword["priority"], in.stmt), Decision, "priority 255 is reserved for a router that "+
+			"owns the address, which no cluster node does, so it is imported as 254; keep this, or leave the "+
+			"address to that router")
 	}
 	interval := in.readSeconds(in.byKeyword["advert_int"], 0.01, 255, 1)
 	if in.Version == 2 {
@@ -230,7 +234,7 @@ func (in *instance) applyDefaults() {
 		in.report(in.stmt, Trap, "no interface and no unicast_peer: "+msgNotRun)
 	}
 	if in.source.IsValid() && len(in.Unicast) > 0 {
-		in.report(cmp.Or(in.byKeyword["unicast_src_ip"], in.byKeyword["mcast_src_ip"]), Changed, "adverts are sent from the address of the device")
+		in.report(cmp.Or(in.byKeyword["unicast_src_ip"], in.byKeyword["mcast_src_ip"]), Changed, "quorate sends adverts from the interface's own address")
 	}
 }
 
@@ -240,14 +244,16 @@ func (in *instance) resolvePassword() {
 	case in.Version == 3 || in.global.strict:
 		in.report(s, Trap, "keepalived uses no password with version 3 or vrrp_strict")
 	case kind != "PASS":
-		in.report(cmp.Or(s, in.byKeyword["auth_type"]), Lost, "only auth_type PASS is spoken; choose: that in the outside routers, or none")
+		in.report(cmp.Or(s, in.byKeyword["auth_type"]), Lost, "quorate supports only auth_type PASS; use PASS or no "+
+			"authentication on the external routers")
 	default:
 		in.Password = s.arg(0)
 	}
 	if maxLen := fsm.MaxVRRPPassword; len(in.Password) > maxLen {
 		in.Password = strings.ToValidUTF8(in.Password[:maxLen], "")
-		in.report(s, Trap, "keepalived sends the first %d bytes and drops the rest without a word; these are written, but not a letter of which they have a part: "+
-			"then choose a new auth_pass of letters and digits in every keepalived.conf before you import again", maxLen)
+		in.report(s, Trap, "keepalived silently truncates the password to %d bytes, and so does the import; if that "+
+			"cuts a multi-byte character, the character is dropped, so set an alphanumeric auth_pass in every "+
+			"keepalived.conf and import again", maxLen)
 	}
 }
 
@@ -258,14 +264,15 @@ func (in *instance) resolvePreempt() {
 	case in.Priority == 255:
 		in.report(noPreempt, Trap, "keepalived ignores it with priority 255")
 	case in.isMaster():
-		in.report(noPreempt, Decision, "with state MASTER keepalived ignores it: this node takes the address back as soon as it returns; "+
-			"choose: preempt: false, as it is written and as the file says, or true, as keepalived has behaved")
+		in.report(noPreempt, Decision, "keepalived ignores nopreempt with state MASTER, so this node takes the VIP "+
+			"back as soon as it returns; imported as preempt: false, as the file intends; set preempt: true to "+
+			"keep keepalived's actual behaviour")
 	}
 	if d := in.readSeconds(delay, 0, 1000, 0); in.preempt.Yes {
 		in.preempt.Delay = d
 	}
 	if in.isMaster() {
-		in.report(delay, Trap, "with state MASTER keepalived ignores it; here it counts")
+		in.report(delay, Trap, "keepalived ignores it with state MASTER, but quorate applies it")
 	}
 }
 

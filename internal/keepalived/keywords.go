@@ -24,17 +24,19 @@ func (n *node) filterStatements(known grammar.Keywords, scope string, all []*sta
 		case !ok:
 			n.reportUnknown(known, scope, s)
 		case k.Shape == grammar.Value && s.hasBlock:
-			n.reject(s, s.keyword()+" takes no block", "write each keyword on a line of its own, with its value")
+			n.reject(s, s.keyword()+" takes no block", "put each keyword and its value on a separate line")
 		case k.Shape == grammar.Value && grammar.LacksValue(s.words):
-			n.reject(s, s.keyword()+" has no value, and keepalived does not start with that", "write one after it; # and ! begin a comment")
+			n.reject(s, s.keyword()+" has no value, so keepalived would not start", "add a value; note that # and ! start a comment")
 		case (k.Shape == grammar.Section || k.Shape == grammar.Entries) && !s.hasBlock:
-			n.reject(s, s.keyword()+" has no block", "write { … } around what belongs to it")
+			n.reject(s, s.keyword()+" has no block", "enclose its contents in { … }")
 		case k.Shape == grammar.Opaque && !s.hasBlock:
-			n.report(s, Trap, "no block follows, so keepalived takes all up to the next } for it, and what comes after that } stands elsewhere than it seems; here only this line counts")
+			n.report(s, Trap, "no block follows, so keepalived consumes everything up to the next } and misreads the "+
+				"nesting after it; the import skips only this line")
 		case k.Translated:
 			out = append(out, s)
 			if second != "" && k.Shape == grammar.Value {
-				n.addFinding(s.pos, Trap, second, "keepalived reads one keyword from a line, and ignores this one; write it on a line of its own")
+				n.addFinding(s.pos, Trap, second, "keepalived reads only one keyword per line and ignores this one; "+
+					"move it to its own line")
 			}
 		case slices.Contains(strings.Fields(k.HarmlessValues), s.arg(0)), k.Class == Lost && k.Shape == grammar.Value && isOff(s.arg(0)), k.Class == "" && (k.StandaloneLoss == "" || !n.isStandalone()):
 			n.unneeded = append(n.unneeded, s.keyword())
@@ -57,7 +59,7 @@ var conflictMarker = regexp.MustCompile(`^(<{7}|={7}|>{7})$`)
 // none is close.
 func suggestKeyword(known grammar.Keywords, word string) string {
 	if near, ok := values.Nearest(word, slices.Sorted(maps.Keys(known))); ok {
-		return "; " + near + " is perhaps meant"
+		return "; did you mean " + near + "?"
 	}
 	return ""
 }
@@ -65,14 +67,14 @@ func suggestKeyword(known grammar.Keywords, word string) string {
 func (n *node) reportUnknown(known grammar.Keywords, scope string, s *statement) {
 	text := fmt.Sprintf("unknown keyword %q %s", s.keyword(), scope)
 	if s.hasBlock {
-		n.reject(s, text+"; keepalived ends the enclosing block at its }, so what follows there has no effect"+suggestKeyword(known, s.keyword()),
-			"correct or remove it, or leave it out with --lenient")
+		n.reject(s, text+"; keepalived treats its } as the end of the enclosing block, so the rest of that block has no effect"+suggestKeyword(known, s.keyword()),
+			"correct or remove it, or skip it with --lenient")
 		return
 	}
 	n.HasUnknown = true
-	text += ": keepalived ignores it, and so does this" + suggestKeyword(known, s.keyword())
+	text += ": ignored by keepalived and by the import" + suggestKeyword(known, s.keyword())
 	if conflictMarker.MatchString(s.keyword()) {
-		text = "two versions of the file that were not merged: keepalived reads the lines of both, and mostly the later one counts; keep one of the two"
+		text = "unresolved merge conflict: keepalived reads both sides, and the later one usually wins; keep only one side"
 	}
 	n.report(s, Trap, text)
 }

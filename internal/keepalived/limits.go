@@ -23,7 +23,7 @@ const (
 	maxValues = 400_000
 )
 
-const hintImportInParts = "import some of the instances at a time"
+const hintImportInParts = "import fewer instances at a time"
 
 // reserveCopy accounts for size bytes of settings that are about to be copied for a statement. If
 // the total exceeds maxCopiedBytes, it records an error and returns false.
@@ -52,7 +52,7 @@ func sizeOfRefs(refs []trackRef) (size int) {
 // them.
 func (j *importState) checkReportSize() {
 	if j.overflow != nil {
-		j.addError(*j.overflow, fmt.Sprintf("the report exceeds the limit of %d findings", maxFindings), "correct those that it lists, or "+hintImportInParts)
+		j.addError(*j.overflow, fmt.Sprintf("the report exceeds the limit of %d findings", maxFindings), "fix the listed findings, or "+hintImportInParts)
 	}
 }
 

@@ -39,7 +39,7 @@ func (n *node) parseInt(s *statement, word string) (v int, ok bool) {
 	case word == "" || rest != "" && slices.Contains(strictNumberKeywords, s.keyword()):
 		return 0, false
 	case rest != "":
-		n.addFinding(s.pos, Trap, word, "keepalived reads %d of it, and warns of the rest", v)
+		n.addFinding(s.pos, Trap, word, "keepalived reads this as %d, and warns about the rest", v)
 	}
 	return v, true
 }

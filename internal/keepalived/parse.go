@@ -88,7 +88,7 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 			return nil
 		}
 		if slices.ContainsFunc(matches, func(m []int) bool { return l.Text[m[0]:m[1]] == `"` }) {
-			j.addError(l.Pos, "a double quote is not closed", `close it on the same line, and write \" for a quote within`)
+			j.addError(l.Pos, "unterminated double quote", `close it on the same line, and use \" for a literal quote`)
 			damaged = true
 			continue
 		}
@@ -103,11 +103,13 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 				}
 				if cur == nil {
 					j.HasUnknown = true
-					j.addFinding(l.Pos, Trap, "{", "opens nothing: keepalived ignores it, and takes the next } for that of the block around it; see whether a keyword is missing")
+					j.addFinding(l.Pos, Trap, "{", "unexpected opening brace: keepalived ignores it, so the next } "+
+						"closes the enclosing block; check for a missing keyword")
 					continue
 				}
 				if len(open) > maxDepth {
-					j.addError(l.Pos, fmt.Sprintf("blocks more than %d deep", maxDepth), "see that it is a keepalived.conf, and that every { has its }")
+					j.addError(l.Pos, fmt.Sprintf("blocks are nested more than %d deep", maxDepth), "check that this is a keepalived.conf, and "+
+						"that its braces are balanced")
 					return root.block
 				}
 				cur.hasBlock = true
@@ -119,14 +121,15 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 				return root.block
 			case w == "}":
 				j.HasUnknown = true
-				j.addFinding(l.Pos, Trap, "}", "closes nothing: keepalived ignores it; see whether a { is missing above")
+				j.addFinding(l.Pos, Trap, "}", "unmatched closing brace, which keepalived ignores; check for a missing { above")
 				cur = nil
 			case cur == nil:
 				if last := top.lastBlockless(); top == root && last != nil && grammar.Root[last.keyword()].Shape == grammar.Section {
 					top = last
 					top.hasBlock, open = true, append(open, top)
 					j.HasUnknown = true
-					j.addFinding(top.pos, Trap, top.subject(), "no { follows, or it stands in a comment: keepalived reads on as if it were there")
+					j.addFinding(top.pos, Trap, top.subject(), "the { is missing or commented out; keepalived "+
+						"continues as if it were there")
 				}
 				cur, from = &statement{pos: l.Pos, order: order}, m[0]
 				top.block = append(top.block, cur)
@@ -144,8 +147,8 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 		last := open[n-1]
 		for _, s := range open[1:] {
 			if in := s.misplacedTopLevel(); in != nil {
-				j.addError(last.pos, fmt.Sprintf("the { of %s, or one in it, is never closed: %s in line %d stands within it", last.subject(), in.subject(), in.pos.Line),
-					"write the } that is missing before that")
+				j.addError(last.pos, fmt.Sprintf("the { of %s, or one inside it, is never closed: %s on line %d is inside the block", last.subject(), in.subject(), in.pos.Line),
+					"add the missing } before that line")
 				return nil
 			}
 		}

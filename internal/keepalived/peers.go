@@ -20,9 +20,9 @@ func (t *translation) setPeers(c *config.Config) {
 	}
 	all := find()
 	if len(all) == 2 && t.Witness.IsZero() {
-		t.addError(filePos{}, "two nodes: when either fails, the other has no majority and holds nothing",
-			"give them a third vote: run `quorate witness` on any other host, and add --witness with the line that it prints; "+
-				"or add a third address to --peers, of a node that only votes; or write for two plain VRRP routers with --election vrrp")
+		t.addError(filePos{}, "two nodes cannot keep quorum: if either fails, the other is not a majority and must release its VIPs",
+			"add a third vote: run `quorate witness` on another host and pass its witness token with --witness, or add "+
+				"a witness node's address to --peers; or import as two plain VRRP routers with --election vrrp")
 	}
 	c.Witness = t.Witness
 	for _, p := range all {
@@ -30,7 +30,8 @@ func (t *translation) setPeers(c *config.Config) {
 		if p.Node == c.Node {
 			c.Address = p.Address
 		} else if !slices.ContainsFunc(t.nodes, func(n *node) bool { return n.name == p.Node }) {
-			t.addFinding(filePos{}, Decision, "peers", "%s has no keepalived.conf here; choose: role: witness there, or its priority in each group (100 if it is not written)",
+			t.addFinding(filePos{}, Decision, "peers", "no keepalived.conf was given for %s; set role: witness on that "+
+				"node, or set its priority in each group (default 100)",
 				strings.TrimPrefix(p.Node+"="+p.Address.Addr().String(), "="))
 		}
 	}
@@ -74,8 +75,8 @@ func (t *translation) peersFromUnicast() []Peer {
 	for _, n := range t.nodes {
 		example += n.name + "=ADDRESS,"
 	}
-	t.addError(filePos{}, "the files do not say by which addresses the nodes of the cluster reach each other: they have no unicast_src_ip with unicast_peer",
-		"give them, such as --peers "+example+"ADDRESS; or write for plain VRRP routers with --election vrrp")
+	t.addError(filePos{}, "cannot derive the node addresses, because the files have no unicast_src_ip with unicast_peer",
+		"specify them with --peers "+example+"ADDRESS, or import as plain VRRP routers with --election vrrp")
 	return nil
 }
 

@@ -111,7 +111,7 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 		b.WriteString("\n")
 	}
 	if len(r.unneeded) > 0 {
-		b.WriteString("not needed here: " + humanize.Join(slices.Compact(slices.Sorted(slices.Values(r.unneeded)))) + "\n")
+		b.WriteString("not needed by quorate: " + humanize.Join(slices.Compact(slices.Sorted(slices.Values(r.unneeded)))) + "\n")
 	}
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err

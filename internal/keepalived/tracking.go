@@ -19,7 +19,7 @@ type trackRef struct {
 
 // msgReverse is the finding for keepalived's reverse option, with which a passing check counts
 // against the node.
-const msgReverse = "reverse: here a check that passes never counts against its node; choose: a command: that ends the other way round"
+const msgReverse = "reverse is not supported; use a command check that inverts the exit status"
 
 // readTrackRefs reads the entries of a track_* block.
 func (n *node) readTrackRefs(s *statement) []trackRef {
@@ -41,7 +41,7 @@ func (n *node) readTrackRefs(s *statement) []trackRef {
 			case w == "reverse":
 				reason = msgReverse
 			case w != "noreverse":
-				n.addFinding(e.pos, Lost, w, "keepalived reads one name from a line, and this is more; write it on its own")
+				n.addFinding(e.pos, Lost, w, "keepalived reads only one name per line; move this one to its own line")
 			}
 		}
 		if reason != "" {
@@ -62,7 +62,7 @@ func (t *translation) addTracking(m *mergedInstance, g *group) {
 		for _, u := range in.tracks {
 			for _, o := range m.instances {
 				if !o.isTracking(u) && u.name != in.iface && !m.isRenamedInterface(in, u) {
-					t.report(u.stmt, Changed, "not on node %s, and here on all nodes that can hold %s", o.node.name, m.name)
+					t.report(u.stmt, Changed, "not tracked on node %s, but quorate tracks it on every node that can own %s", o.node.name, m.name)
 				}
 			}
 			switch {
@@ -130,6 +130,7 @@ func (t *translation) trackInterface(g *group, u trackRef, weights map[string]in
 		weights[u.name] = u.weight
 		g.TrackInterfaces = append(g.TrackInterfaces, fsm.Track{Interface: u.name, Weight: u.weight})
 	} else if w != u.weight {
-		t.report(u.stmt, Decision, "weight %d, and %d for the same device and group elsewhere in the files; choose: %d, as it is written, or the other", u.weight, w, w)
+		t.report(u.stmt, Decision, "weight is %d here, but %d for the same interface and group elsewhere; %d is "+
+			"imported; change it if you want the other", u.weight, w, w)
 	}
 }

@@ -169,7 +169,7 @@ func missing(res *Result, v placed) bool {
 		return false
 	}
 	return !slices.ContainsFunc(res.Report.Findings, func(f Finding) bool {
-		whole := f.filePos == v.instance && strings.Contains(f.Text, "not in the file") || v.router && strings.Contains(f.Text, "no vrrp")
+		whole := f.filePos == v.instance && strings.Contains(f.Text, "omitted, ") || v.router && strings.Contains(f.Text, "no vrrp")
 		return f.filePos == v.filePos || whole || strings.Contains(f.Subject+f.Text, value)
 	})
 }

@@ -51,7 +51,7 @@ func (in *instance) readVIPs(s *statement) []vip {
 	return out
 }
 
-const msgSecondAddress = "keepalived reads one address from a line, and ignores this; write it on its own"
+const msgSecondAddress = "keepalived reads only one address per line and ignores this word; move it to its own line"
 
 // readVIP parses the address at the start of the entry into v. If the address cannot be used as a
 // VIP, it returns the reason.
@@ -59,7 +59,7 @@ func (n *node) readVIP(v *vip) (reason string) {
 	text, length, has := strings.Cut(v.stmt.keyword(), "/")
 	a, err := netip.ParseAddr(text)
 	if err != nil || a.Zone() != "" {
-		return "not an address" + values.IPv4ErrorDetail(text) + "; keepalived ignores the line too"
+		return "not an IP address" + values.IPv4ErrorDetail(text) + "; keepalived ignores the line too"
 	}
 	bits, rest := cutLeadingInt(length)
 	if rest = strings.Trim(rest, ",;"); rest != "" {
@@ -67,7 +67,8 @@ func (n *node) readVIP(v *vip) (reason string) {
 	}
 	if !has || bits < 0 || bits > a.BitLen() {
 		bits = a.BitLen()
-		n.report(v.stmt, Trap, "no length of a prefix, so keepalived takes /%d, and it is written so; that of the network, such as /24 or /64, is usual here", bits)
+		n.report(v.stmt, Trap, "no prefix length, so it is imported as /%d, as in keepalived; quorate normally uses "+
+			"the prefix length of the subnet, such as /24 or /64", bits)
 	}
 	v.Prefix = netip.PrefixFrom(a, bits)
 	_, reason, _ = values.ParseVIP(v.Prefix.String())
@@ -75,7 +76,7 @@ func (n *node) readVIP(v *vip) (reason string) {
 }
 
 // msgAddressDropped ends a finding about a VIP that keepalived discards but the output includes.
-const msgAddressDropped = "keepalived leaves the whole address out; here it is held"
+const msgAddressDropped = "keepalived drops the whole address; the import keeps it"
 
 // readVIPOptions parses the options that follow the address. If an option makes the VIP unusable,
 // it returns the reason.
@@ -92,7 +93,7 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 		badBroadcast := (name == "brd" || name == "broadcast") && !isBroadcastArg
 		labelTooLong := name == "label" && len(arg) > values.MaxInterfaceNameLen
 		if missingArg || badBroadcast || labelTooLong {
-			in.addFinding(v.stmt.pos, Trap, strings.TrimSpace(name+" "+arg), "not what may stand here, so "+msgAddressDropped)
+			in.addFinding(v.stmt.pos, Trap, strings.TrimSpace(name+" "+arg), "invalid option value, so "+msgAddressDropped)
 		}
 		scope, ok := scopes[arg]
 		switch {
@@ -119,7 +120,7 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 		case name == "scope" && ok:
 			v.spec.Scope = scope
 		case name == "scope":
-			in.addFinding(v.stmt.pos, Lost, "scope "+arg, "not a scope that every host knows; choose: global, site, link or host")
+			in.addFinding(v.stmt.pos, Lost, "scope "+arg, "not a standard scope; use global, site, link or host")
 		}
 	}
 	return ""
@@ -136,7 +137,8 @@ func (t *translation) addVIP(g *group, v vip) {
 	if device := cmp.Or(s.Interface, g.Interface); s.Label != "" {
 		reason := joinHint(values.CheckLabel(s.Label, device))
 		if device == "" {
-			reason = "the device is found by the address, and a label begins with its name; choose: interface, and the label with it"
+			reason = "a label must start with the interface name, but the interface is selected by subnet; set " +
+				"interface to keep the label"
 		}
 		if reason != "" {
 			t.addFinding(v.stmt.pos, Lost, "label "+s.Label, reason)

@@ -43,14 +43,14 @@ func (p *problemList) checkProgram(path string, argv []string) {
 	info, err := os.Stat(argv[0])
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		p.add(path, "no such program on this host", argv[0], "install it, or write another path")
+		p.add(path, "no such program on this host", argv[0], "install it, or correct the path")
 	case err != nil:
-		p.add(path, "the program cannot be looked at: "+errorWithoutPath(err), argv[0],
-			"see to its directories, or check as the daemon's user")
+		p.add(path, "cannot access the program: "+errorWithoutPath(err), argv[0],
+			"check the permissions of its directories, or run this command as the daemon's user")
 	case !info.Mode().IsRegular():
-		p.add(path, "is not a plain file", argv[0], "write the path of a program")
+		p.add(path, "is not a regular file", argv[0], "use the path of a program")
 	case info.Mode().Perm()&0o111 == 0:
-		p.add(path, "cannot be executed", argv[0], "chmod +x it")
+		p.add(path, "is not executable", argv[0], "make it executable with chmod +x")
 	}
 }
 
@@ -63,7 +63,7 @@ func (p *problemList) checkUser(path, name string) {
 		_, err = user.LookupId(name)
 	}
 	if err != nil {
-		p.add(path, "no such user on this host", name, "create it, or write another")
+		p.add(path, "no such user on this host", name, "create the user, or use another one")
 	}
 }
 
@@ -73,8 +73,8 @@ func (p *problemList) checkCAFile(path, name string) {
 	}
 	f, err := os.Open(name)
 	if err != nil {
-		p.add(path, "the certificates cannot be read: "+errorWithoutPath(err), name,
-			"put them there on every node, or remove the key to trust the system's")
+		p.add(path, "cannot read the CA certificates: "+errorWithoutPath(err), name,
+			"install the file on every node, or remove the key to use the system's CA certificates")
 		return
 	}
 	_ = f.Close()

@@ -35,13 +35,13 @@ func TestMissing(t *testing.T) {
 		Groups: []fsm.Group{{Name: "web", Hooks: fsm.Hooks{Backup: []string{dir + "/none", "x"}}}},
 	}
 	want := []string{
-		"checks.missing.command: no such program on this host, got DIR/none; install it, or write another path",
-		"checks.missing.command.user: no such user on this host, got no-such-user-here; create it, or write another",
-		"checks.folder.command: is not a plain file, got DIR; write the path of a program",
-		"checks.below.command: the program cannot be looked at: not a directory, got DIR/plain/x; see to its directories, or check as the daemon's user",
-		"checks.page-none.http.ca: the certificates cannot be read: no such file or directory, got DIR/none; put them there on every node, or remove the key to trust the system's",
-		"hooks.fault: cannot be executed, got DIR/plain; chmod +x it",
-		"vips.web.hooks.backup: no such program on this host, got DIR/none; install it, or write another path",
+		"checks.missing.command: no such program on this host, got DIR/none; install it, or correct the path",
+		"checks.missing.command.user: no such user on this host, got no-such-user-here; create the user, or use another one",
+		"checks.folder.command: is not a regular file, got DIR; use the path of a program",
+		"checks.below.command: cannot access the program: not a directory, got DIR/plain/x; check the permissions of its directories, or run this command as the daemon's user",
+		"checks.page-none.http.ca: cannot read the CA certificates: no such file or directory, got DIR/none; install the file on every node, or remove the key to use the system's CA certificates",
+		"hooks.fault: is not executable, got DIR/plain; make it executable with chmod +x",
+		"vips.web.hooks.backup: no such program on this host, got DIR/none; install it, or correct the path",
 	}
 	var got []string
 	for _, p := range Missing(doc) {

@@ -25,9 +25,9 @@ const (
 var limitedBroadcast = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
 const (
-	msgIPv4Mapped  = "must not be an IPv4 address in IPv6 form"
+	msgIPv4Mapped  = "must not be an IPv4-mapped IPv6 address"
 	msgBadPort     = "must have a port from 1 to 65535"
-	msgNotNetwork  = "must be a network, with the length of its prefix"
+	msgNotNetwork  = "must be a network with a prefix length"
 	msgNotAddrPort = "must be ADDRESS:PORT"
 )
 
@@ -36,28 +36,28 @@ const (
 func ParseVIP(s string) (p netip.Prefix, text, hint string) {
 	p, err := netip.ParsePrefix(s)
 	if err != nil {
-		return p, "must be an address with the length of its network's prefix" + IPv4ErrorDetail(s), "write " + suggestVIP(s)
+		return p, "must be an IP address with a prefix length" + IPv4ErrorDetail(s), "use " + suggestVIP(s)
 	}
 	a, host := p.Addr(), p.Bits() == p.Addr().BitLen()
 	switch {
 	case a.Is4In6():
-		text, hint = msgIPv4Mapped, "write "+a.Unmap().String()+"/24 with the length of your network"
+		text, hint = msgIPv4Mapped, "use "+a.Unmap().String()+"/24, with the prefix length of your subnet"
 	case a.IsUnspecified() || a.Is4() && a.As4()[0] == 0:
-		text, hint = "must not be an unspecified address", "write the address that clients use"
+		text, hint = "must not be an unspecified address", "use the address that clients connect to"
 	case a.IsLoopback():
-		text, hint = "must not be a loopback address: clients on other hosts cannot reach it",
-			"write an address of the clients' network"
+		text, hint = "must not be a loopback address, which clients on other hosts cannot reach",
+			"use an address in the clients' network"
 	case a.IsMulticast():
-		text, hint = "must not be a multicast address: it has no owner", "write a unicast address"
+		text, hint = "must not be a multicast address", "use a unicast address"
 	case a == limitedBroadcast:
-		text, hint = "must not be the broadcast address", "write the address that clients use"
+		text, hint = "must not be the broadcast address", "use the address that clients connect to"
 	case p.Bits() == 0:
-		text, hint = "must not have prefix length 0: the whole internet would be on the device's link",
-			"write the length of the network's prefix"
+		text, hint = "must not have prefix length 0, which would make every address directly connected",
+			"use the prefix length of the subnet"
 	case !host && p.Bits() < a.BitLen()-1 && p.Masked().Addr() == a:
-		text, hint = "is the address of the network itself", "write an address of a host in "+p.String()
+		text, hint = "is the network address of its subnet", "use a host address in "+p.String()
 	case a.Is4() && p.Bits() < 31 && a == broadcastAddr(p):
-		text, hint = "is the broadcast address of its network", "write an address of a host in "+p.Masked().String()
+		text, hint = "is the broadcast address of its subnet", "use a host address in "+p.Masked().String()
 	}
 	return p, text, hint
 }
@@ -84,13 +84,13 @@ func suggestVIP(s string) string {
 	}
 	switch {
 	case err != nil:
-		return "one such as 10.0.0.200/24 or 2001:db8::200/64"
+		return "an address such as 10.0.0.200/24 or 2001:db8::200/64"
 	case a.Zone() != "":
 		return fmt.Sprintf("{address: %s/%s, interface: %s}", a.WithZone(""), cmp.Or(length, "64"), a.Zone())
 	case a.Is4():
-		return a.String() + "/24, with the length of your network"
+		return a.String() + "/24, with the prefix length of your subnet"
 	}
-	return a.String() + "/64, with the length of your network"
+	return a.String() + "/64, with the prefix length of your subnet"
 }
 
 // broadcastAddr returns the last address of an IPv4 network.
@@ -108,15 +108,15 @@ func ParseNetwork(s string) (p netip.Prefix, text, hint string) {
 	a, addrErr := netip.ParseAddr(s)
 	switch {
 	case err != nil && addrErr == nil && a.Zone() == "":
-		return p, msgNotNetwork, fmt.Sprintf("write %s/%d for this one address", a.Unmap(), a.Unmap().BitLen())
+		return p, msgNotNetwork, fmt.Sprintf("use %s/%d for this single address", a.Unmap(), a.Unmap().BitLen())
 	case err != nil:
-		return p, msgNotNetwork + IPv4ErrorDetail(s), "write one such as 192.0.2.0/24 or 2001:db8::/48"
+		return p, msgNotNetwork + IPv4ErrorDetail(s), "use a network such as 192.0.2.0/24 or 2001:db8::/48"
 	case p.Addr().Is4In6():
-		return p, "must not be an IPv4 network in IPv6 form", "write one such as 192.0.2.0/24"
+		return p, "must not be an IPv4-mapped IPv6 network", "use a network such as 192.0.2.0/24"
 	case p != p.Masked():
 		whole := netip.PrefixFrom(p.Addr(), p.Addr().BitLen())
-		return p, "is an address in a network, and not the network",
-			fmt.Sprintf("write %s, or %s for the one address", p.Masked(), whole)
+		return p, "has host bits set",
+			fmt.Sprintf("use %s for the network, or %s for the single address", p.Masked(), whole)
 	}
 	return p, "", ""
 }
@@ -135,8 +135,8 @@ func ParseRouteDestination(s string) (p netip.Prefix, text, hint string) {
 func ParseRuleSelector(s string) (p netip.Prefix, text, hint string) {
 	p, text, hint = ParseNetwork(s)
 	if text == "" && p.Bits() == 0 {
-		return p, "matches everything, and would send all traffic of the host to the table",
-			"write an address of the group with its whole length, such as 10.0.0.200/32, or leave the key out"
+		return p, "matches every address, so all of the host's traffic would use the table",
+			"use a VIP of the group, such as 10.0.0.200/32, or omit the key"
 	}
 	return p, text, hint
 }
@@ -145,15 +145,15 @@ func ParseNextHop(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	switch {
 	case err != nil:
-		return a, "must be the address of a router" + IPv4ErrorDetail(s), "write one such as 10.0.0.254 or 2001:db8::1"
+		return a, "must be the IP address of a router" + IPv4ErrorDetail(s), "use an address such as 10.0.0.254 or 2001:db8::1"
 	case a.Zone() != "":
 		return a, "must be an address without a zone",
-			"write " + a.WithZone("").String() + ", and interface: " + a.Zone() + " beside it"
+			"use " + a.WithZone("").String() + ", and add interface: " + a.Zone() + " to the route"
 	case a.Is4In6():
-		return a, msgIPv4Mapped, "write " + a.Unmap().String()
+		return a, msgIPv4Mapped, "use " + a.Unmap().String()
 	case !isRouterAddr(a):
-		return a, "must be the address of one router on the link",
-			"write that of the next hop, or leave the key out and write interface:"
+		return a, "must be the unicast address of a router on the link",
+			"use the address of the next hop, or omit the key and set interface"
 	}
 	return a, "", ""
 }
@@ -163,12 +163,12 @@ func ParseUnicastPeer(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	switch {
 	case err != nil || a.Zone() != "":
-		return a, "must be the address of a router, without port or zone" + IPv4ErrorDetail(s), "write one such as 10.0.0.2 or fe80::2"
+		return a, "must be the IP address of a router, without a port or zone" + IPv4ErrorDetail(s), "use an address such as 10.0.0.2 or fe80::2"
 	case a.Is4In6():
-		return a, msgIPv4Mapped, "write " + a.Unmap().String()
+		return a, msgIPv4Mapped, "use " + a.Unmap().String()
 	case !isRouterAddr(a):
-		return a, "must be the address of one router on the network",
-			"write that of its device, or leave unicast out for multicast"
+		return a, "must be the unicast address of a router",
+			"use the address of the router's interface, or remove unicast to use multicast"
 	}
 	return a, "", ""
 }
@@ -194,16 +194,16 @@ func ParseAddrPort(s string) (p netip.AddrPort, text, hint string) {
 	switch {
 	case err != nil:
 		host, _, _ := strings.Cut(s, ":")
-		return p, msgNotAddrPort + IPv4ErrorDetail(host), "write " + suggestAddrPort(s)
+		return p, msgNotAddrPort + IPv4ErrorDetail(host), "use " + suggestAddrPort(s)
 	case p.Port() == 0:
-		return p, msgBadPort, "write " + yamlfile.Literal(netip.AddrPortFrom(p.Addr(), DefaultPort).String())
+		return p, msgBadPort, "use " + yamlfile.Literal(netip.AddrPortFrom(p.Addr(), DefaultPort).String())
 	case p.Addr().Zone() != "":
-		return p, "must not be a link-local address with a zone: the zone's name means nothing on other hosts",
-			"write a global or unique local address"
+		return p, "must not be a link-local address with a zone, because zones are local to one host",
+			"use a global or unique local address"
 	case p.Addr().Is4In6():
-		return p, msgIPv4Mapped, "write " + netip.AddrPortFrom(p.Addr().Unmap(), p.Port()).String()
+		return p, msgIPv4Mapped, "use " + netip.AddrPortFrom(p.Addr().Unmap(), p.Port()).String()
 	case p.Addr().IsUnspecified() || p.Addr().IsMulticast() || p.Addr() == limitedBroadcast:
-		return p, "must be the address of one host", "write the one that the other nodes reach it by"
+		return p, "must be a unicast address", "use the address at which the other nodes reach this one"
 	}
 	return p, "", ""
 }
@@ -234,7 +234,7 @@ func suggestAddrPort(s string) string {
 	if a, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
 		return yamlfile.Literal(netip.AddrPortFrom(a, DefaultPort).String())
 	}
-	return fmt.Sprintf("an address, not a name, and a port, such as 10.0.0.1:%d or \"[fd00::1]:%d\"", DefaultPort, DefaultPort)
+	return fmt.Sprintf("an IP address (not a hostname) and a port, such as 10.0.0.1:%d or \"[fd00::1]:%d\"", DefaultPort, DefaultPort)
 }
 
 // ParseHTTPAddress parses the listen address in the http key. An empty string is valid and disables
@@ -245,16 +245,16 @@ func ParseHTTPAddress(s string) (address, text, hint string) {
 	}
 	p, err := netip.ParseAddrPort(s)
 	if err != nil {
-		return "", msgNotAddrPort, "write " + suggestHTTPAddress(s)
+		return "", msgNotAddrPort, "use " + suggestHTTPAddress(s)
 	}
 	a := p.Addr()
 	switch {
 	case p.Port() == 0:
-		text, hint = msgBadPort, "write "+yamlfile.Literal(netip.AddrPortFrom(a, SuggestedHTTPPort).String())
+		text, hint = msgBadPort, "use "+yamlfile.Literal(netip.AddrPortFrom(a, SuggestedHTTPPort).String())
 	case a.Is4In6():
-		text, hint = msgIPv4Mapped, "write "+netip.AddrPortFrom(a.Unmap(), p.Port()).String()
+		text, hint = msgIPv4Mapped, "use "+netip.AddrPortFrom(a.Unmap(), p.Port()).String()
 	case a.IsMulticast() || a == limitedBroadcast:
-		text, hint = "must be an address of this host", fmt.Sprintf("write 127.0.0.1:%d for this host alone", p.Port())
+		text, hint = "must be an address of this host", fmt.Sprintf("use 127.0.0.1:%d for local access only", p.Port())
 	}
 	return p.String(), text, hint
 }
@@ -271,14 +271,14 @@ func suggestHTTPAddress(s string) string {
 	} else if isPort(s) {
 		return "127.0.0.1:" + s
 	}
-	return "an address, not a name, and a port, such as 127.0.0.1:" + port
+	return "an IP address (not a hostname) and a port, such as 127.0.0.1:" + port
 }
 
 // ParseBGPNeighbor parses the address of a BGP neighbor.
 func ParseBGPNeighbor(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	if err != nil || a.IsUnspecified() || a.IsMulticast() || a.Is4In6() || a.Zone() != "" {
-		return a, "must be the address of a router" + IPv4ErrorDetail(s), "write one such as 10.0.0.254, without a port"
+		return a, "must be the IP address of a router" + IPv4ErrorDetail(s), "use an address such as 10.0.0.254, without a port"
 	}
 	return a, "", ""
 }
@@ -287,7 +287,7 @@ func ParseBGPNeighbor(s string) (a netip.Addr, text, hint string) {
 func ParseBGPSource(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	if err != nil || !a.IsGlobalUnicast() || a.Is4In6() {
-		return a, "must be an address of this host that its neighbors reach" + IPv4ErrorDetail(s), "write one such as 10.0.0.11, which stands on the host"
+		return a, "must be an address of this host that its neighbors can reach" + IPv4ErrorDetail(s), "use a permanent address of this host, such as 10.0.0.11"
 	}
 	return a, "", ""
 }

@@ -13,7 +13,7 @@ func TestAddrPortSuggestion(t *testing.T) {
 		"fd00::1:7950": `"[fd00::1]:7950"`, "fd00::1:8443": `"[fd00::1]:8443"`, "2001:db8:1:2:3:4:5:6:7950": `"[2001:db8:1:2:3:4:5:6]:7950"`,
 		"2001:db8:1:2:3:4:5:7950": `"[2001:db8:1:2:3:4:5:7950]:7950"`, "fd00::1:2": `"[fd00::1:2]:7950"`,
 	} {
-		if _, wrong, do := ParseAddrPort(text); wrong == "" || do != "write "+want {
+		if _, wrong, do := ParseAddrPort(text); wrong == "" || do != "use "+want {
 			t.Errorf("%s: %s; %s, want %s", text, wrong, do, want)
 		}
 	}
@@ -23,7 +23,7 @@ func TestAddrPortSuggestion(t *testing.T) {
 func TestDurationFlag(t *testing.T) {
 	for text, want := range map[string]string{
 		"15m": "15m0s", "15 min": "15m0s", "1 h 30 min": "1h30m0s", "0": "0",
-		"15": "write one such as 15s, 15m or 15h", "1.5": "write one such as 1.5s, 1.5m or 1.5h", "soon": "write one such as 15s, 15m or 15h",
+		"15": "such as 15s, 15m or 15h", "1.5": "such as 1.5s, 1.5m or 1.5h", "soon": "such as 15s, 15m or 15h",
 	} {
 		var d time.Duration
 		flag := NewDurationFlag(&d, time.Hour)

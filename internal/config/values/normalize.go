@@ -67,7 +67,7 @@ func (f *DurationFlag) Set(s string) error {
 		if v, err := strconv.ParseFloat(strings.ReplaceAll(s, ",", "."), 64); err == nil {
 			number = strconv.FormatFloat(v, 'f', -1, 64)
 		}
-		return fmt.Errorf("must be a duration with its unit; write one such as %[1]ss, %[1]sm or %[1]sh", number)
+		return fmt.Errorf("must be a duration with a unit, such as %[1]ss, %[1]sm or %[1]sh", number)
 	}
 	*f = DurationFlag(d)
 	return nil

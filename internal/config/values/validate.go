@@ -46,11 +46,11 @@ func checkNameChars(s, extra string) (text, hint string) {
 	const maxName = 63
 	switch {
 	case s == "":
-		return "must not be empty", "write a name of 1 to 63 letters, digits, - or _"
+		return "must not be empty", "use a name of 1 to 63 letters, digits, - or _"
 	case len(s) > maxName:
-		return fmt.Sprintf("must have at most %d characters, has %d", maxName, len(s)), "write a shorter name"
+		return fmt.Sprintf("must be at most %d characters long, but has %d", maxName, len(s)), "use a shorter name"
 	case hasInvalidChars(s, extra) || s[0] == '-' || s[0] == '.':
-		return "must be letters, digits, - and _, and begin with no -", "write a name such as " + cmp.Or(sanitizeName(s, extra), "web or n1")
+		return "must contain only letters, digits, - and _, and must not start with -", "use a name such as " + cmp.Or(sanitizeName(s, extra), "web or n1")
 	}
 	return "", ""
 }
@@ -59,7 +59,7 @@ func checkNameChars(s, extra string) (text, hint string) {
 // copy-and-paste artifacts; undefined names are reported by a separate rule.
 func CheckReference(s string) (text, hint string) {
 	if pasted, _ := yamlfile.FindPasteArtifact(s); pasted != "" || strings.TrimRight(strings.TrimSpace(s), ".,;") != s {
-		return "must be the name alone", "write the name as it is defined"
+		return "has extra characters around the name", "use the name exactly as it is defined"
 	}
 	return "", ""
 }
@@ -88,19 +88,19 @@ func hasInvalidChars(s, extra string) bool {
 func CheckPath(s string) (text, hint string) {
 	switch {
 	case strings.ContainsRune(s, 0):
-		return "must be a path without a zero byte", "write an absolute path"
+		return "must not contain a NUL byte", "use an absolute path"
 	case !filepath.IsAbs(s):
-		return "must be an absolute path", "write all of it, from / on"
+		return "must be an absolute path", "use the full path, starting with /"
 	case filepath.Clean(s) == "/":
-		return "must not be the root directory", "write a path below it"
+		return "must not be the root directory", "use a path below /"
 	}
 	return "", ""
 }
 
 func CheckSocketPath(s string) (text, hint string) {
 	if len(s) > maxSocketPath {
-		return fmt.Sprintf("must have at most %d bytes, the kernel's limit for a socket's path, has %d",
-			maxSocketPath, len(s)), "write a shorter path"
+		return fmt.Sprintf("must be at most %d bytes long (the kernel's limit for socket paths), but has %d",
+			maxSocketPath, len(s)), "use a shorter path"
 	}
 	return CheckPath(s)
 }
@@ -110,15 +110,15 @@ func CheckSocketPath(s string) (text, hint string) {
 func CheckArgument(s string, isProgram bool) (text, hint string) {
 	switch {
 	case strings.ContainsRune(s, 0):
-		return "has a zero byte, which no argument can have", "remove it"
+		return "must not contain a NUL byte", "remove it"
 	case !isProgram:
 	case s == "":
-		return "is empty, and should be the program", "write its absolute path"
+		return "is empty, but must be the program", "use its absolute path"
 	case !strings.HasPrefix(s, "/"):
-		return "must be the absolute path of the program: the daemon searches no directories",
-			"write the absolute path, as command -v " + yamlfile.Printable(path.Base(s)) + " may show it"
+		return "must be an absolute path, because the daemon does not search PATH",
+			"use the path that command -v " + yamlfile.Printable(path.Base(s)) + " prints"
 	case strings.HasSuffix(s, "/"):
-		return "must be the path of a program, not of a directory", "write the path of the program in it"
+		return "must be a program, not a directory", "use the full path of the program"
 	}
 	return "", ""
 }
@@ -126,19 +126,18 @@ func CheckArgument(s string, isProgram bool) (text, hint string) {
 func CheckVRRPPassword(s string) (text, hint string) {
 	switch {
 	case s == "":
-		return "is empty", "leave the key out for adverts without a password"
+		return "is empty", "omit the key to send adverts without a password"
 	case len(s) > fsm.MaxVRRPPassword:
-		return fmt.Sprintf("must have at most %d bytes, has %d: version 2 carries no more (RFC 2338, section 5.3.6), "+
-				"and what is not sent protects nothing", fsm.MaxVRRPPassword, len(s)),
-			fmt.Sprintf("write the first %d bytes, which is what keepalived sends of a longer one", fsm.MaxVRRPPassword)
+		return fmt.Sprintf("must be at most %d bytes long, but has %d; VRRP version 2 sends no more (RFC 2338, section 5.3.6)", fsm.MaxVRRPPassword, len(s)),
+			fmt.Sprintf("use the first %d bytes, to which keepalived truncates a longer password", fsm.MaxVRRPPassword)
 	case strings.ContainsRune(s, 0):
-		return "has a zero byte, with which the packet fills up shorter ones", "write printable characters"
+		return "must not contain a NUL byte, which VRRP uses as padding", "use printable characters"
 	}
 	return "", ""
 }
 
 func CheckURL(s string) (text, hint string) {
-	const example = "write a URL such as http://127.0.0.1:8080/health or \"https://[::1]/\""
+	const example = "use a URL such as http://127.0.0.1:8080/health or \"https://[::1]/\""
 	if !strings.HasPrefix(s, "http://") && !strings.HasPrefix(s, "https://") {
 		return checkScheme(s)
 	}
@@ -151,9 +150,9 @@ func CheckURL(s string) (text, hint string) {
 	}
 	switch port := u.Port(); {
 	case u.Hostname() == "" && port == "": // a port without a host refers to the node address
-		return "names no host", example
+		return "has no host", example
 	case strings.ContainsFunc(s, unicode.IsSpace):
-		return "must not have a space in it", "write " + yamlfile.Literal(strings.Join(strings.Fields(s), "%20"))
+		return "must not contain spaces", "use " + yamlfile.Literal(strings.Join(strings.Fields(s), "%20"))
 	case port != "" && !isPort(port):
 		return "must have a port from 1 to 65535", example
 	}
@@ -163,15 +162,15 @@ func CheckURL(s string) (text, hint string) {
 // checkScheme returns the error text and hint for a URL that starts with neither http:// nor
 // https://.
 func checkScheme(s string) (text, hint string) {
-	text = "must begin with http:// or https://"
+	text = "must start with http:// or https://"
 	scheme, _, ok := strings.Cut(strings.ToLower(s), "://")
 	switch {
 	case ok && strings.HasPrefix(scheme, "http"):
-		return text + ", in small letters", "write " + yamlfile.Literal(scheme+s[len(scheme):])
+		return text + " in lower case", "use " + yamlfile.Literal(scheme+s[len(scheme):])
 	case ok || s == "":
-		return text, "write a URL such as http://127.0.0.1:8080/health; for another service there is tcp: HOST:PORT"
+		return text, "use a URL such as http://127.0.0.1:8080/health; for other protocols, use tcp: HOST:PORT"
 	}
-	return text, "write " + yamlfile.Literal("http://"+strings.TrimLeft(s, "/"))
+	return text, "use " + yamlfile.Literal("http://"+strings.TrimLeft(s, "/"))
 }
 
 func isPort(s string) bool {
@@ -181,8 +180,8 @@ func isPort(s string) bool {
 
 func CheckHostHeader(s string) (text, hint string) {
 	if u, err := url.Parse("http://" + s); s == "" || err != nil || u.Host != s || u.Hostname() == "" {
-		return "must be the name of a host, as a browser would send it",
-			"write one such as www.example.org, or leave the key out for that of the URL"
+		return "must be a valid Host header",
+			"use a hostname such as www.example.org, or omit the key to use the host in the URL"
 	}
 	return "", ""
 }
@@ -192,11 +191,11 @@ var servicePort = regexp.MustCompile(`^(?:[a-z]+://)?(?:([^\s:/]+)[\s:]+|:)?([0-
 
 func CheckHostPort(s string) (text, hint string) {
 	host, port, err := net.SplitHostPort(s)
-	hint = "write one such as 127.0.0.1:5432, \"[::1]:5432\" or db.example.org:5432"
+	hint = "use a value such as 127.0.0.1:5432, \"[::1]:5432\" or db.example.org:5432"
 	if m := servicePort.FindStringSubmatch(s); m != nil {
 		if addr := net.JoinHostPort(cmp.Or(m[1], "127.0.0.1"), m[2]); addr != s {
 			if problem, _ := CheckHostPort(addr); problem == "" {
-				hint = "write " + yamlfile.Literal(addr)
+				hint = "use " + yamlfile.Literal(addr)
 			}
 		}
 	}
@@ -218,8 +217,8 @@ func CheckHostPort(s string) (text, hint string) {
 
 func CheckHost(s string) (text, hint string) {
 	if host, _, err := net.SplitHostPort(s); err == nil {
-		return "must be an address or the name of a host: an echo request has no port",
-			"write " + yamlfile.Printable(host)
+		return "must be an IP address or hostname without a port",
+			"use " + yamlfile.Printable(host)
 	}
 	return checkUnicastHost(s)
 }
@@ -229,9 +228,9 @@ func checkUnicastHost(s string) (text, hint string) {
 	a, err := netip.ParseAddr(s)
 	switch {
 	case err == nil && (a.IsMulticast() || a.IsUnspecified() || a == limitedBroadcast):
-		return "must be the address of one host", "write 127.0.0.1 or ::1 for this one"
+		return "must be a unicast address", "use 127.0.0.1 or ::1 for this host"
 	case err != nil && !isHostName(s):
-		return "must be an address or the name of a host", "write one such as 10.0.0.8, fe80::8%eth0 or db.example.org"
+		return "must be an IP address or hostname", "use a value such as 10.0.0.8, fe80::8%eth0 or db.example.org"
 	}
 	return "", ""
 }
@@ -254,8 +253,8 @@ func isHostName(s string) bool {
 func CheckUser(s string) (text, hint string) {
 	invalid := func(r rune) bool { return r <= ' ' || r == ':' || r == '/' || r == 0x7f || r == ',' }
 	if s == "" || len(s) > 32 || s[0] == '-' || strings.ContainsFunc(s, invalid) {
-		return "must be the name of a user, 1 to 32 characters without space, comma, : or /",
-			"write one such as nobody, or leave the key out for the daemon's own"
+		return "must be a user name of 1 to 32 characters without spaces, commas, : or /",
+			"use a name such as www-data, or omit the key to run as the daemon's user"
 	}
 	return "", ""
 }
@@ -263,12 +262,12 @@ func CheckUser(s string) (text, hint string) {
 func CheckProcessName(s string) (text, hint string) {
 	switch {
 	case s == "":
-		return "is empty", "write the name of the program, such as nginx"
+		return "is empty", "use the program name, such as nginx"
 	case strings.ContainsAny(s, "/\r\n\x00") || len(s) > 255:
-		return "must be the name of a program, without directory",
-			"write " + yamlfile.Printable(s[strings.LastIndex(s, "/")+1:])
+		return "must be a program name without a directory",
+			"use " + yamlfile.Printable(s[strings.LastIndex(s, "/")+1:])
 	case strings.TrimRight(s, ".,;") != s:
-		return "ends with a character that ends no program's name", "write the name of the program, such as nginx"
+		return "must not end with punctuation", "use the program name, such as nginx"
 	}
 	return "", ""
 }
@@ -285,15 +284,15 @@ func CheckUnit(s string) (text, hint string) {
 	name, lowerExt := strings.TrimSuffix(s, ext), strings.ToLower(ext)
 	switch {
 	case len(s) > 255 || !unitName.MatchString(s):
-		return "must be the name of a unit, at most 255 letters, digits and :-_.\\@", "write one such as nginx.service"
+		return "must be a systemd unit name of at most 255 letters, digits and :-_.\\@", "use a name such as nginx.service"
 	case slices.Contains(unitTypes, lowerExt) && ext != lowerExt:
-		return "must have its type in small letters", "write " + name + lowerExt
+		return "must have a lower-case suffix", "use " + name + lowerExt
 	case !slices.Contains(unitTypes, ext):
-		return "must be the whole name of a unit, with its type", "write " + s + ".service"
+		return "must include the unit type suffix", "use " + s + ".service"
 	case name == "":
-		return "must have a name before its type", "write one such as nginx.service"
+		return "must have a name before the suffix", "use a name such as nginx.service"
 	case strings.HasSuffix(name, "@"):
-		return "is a template, of which only instances can be active", "write " + name + "NAME" + ext
+		return "is a template unit, and only its instances can be active", "use " + name + "NAME" + ext
 	}
 	return "", ""
 }
@@ -301,11 +300,11 @@ func CheckUnit(s string) (text, hint string) {
 // CheckRegexp validates a regular expression, which must not be empty.
 func CheckRegexp(s string) (text, hint string) {
 	if s == "" {
-		return "is empty, which everything matches", "write what the content must have, or leave the key out"
+		return "is empty, so it would match everything", "use a pattern that the content must match, or omit the key"
 	}
 	if _, err := regexp.Compile(s); err != nil {
 		return "must be a regular expression (RE2): " + strings.TrimPrefix(err.Error(), "error parsing regexp: "),
-			`write \ before a character of ()[]{}.*+?|^$\ that stands for itself, and put the whole in single quotes`
+			`escape a literal ()[]{}.*+?|^$\ with a backslash, and put the expression in single quotes`
 	}
 	return "", ""
 }
@@ -319,17 +318,17 @@ func IsInterfaceName(s string) bool {
 	return s != "" && strings.TrimRight(s, ".,;") == s && len(s) <= MaxInterfaceNameLen && !strings.ContainsAny(s, "/: \t\r\n\v\f\x00%")
 }
 
-const msgBadInterface = "must be the name of a network device, 1 to 15 characters without space, / or :"
+const msgBadInterface = "must be an interface name of 1 to 15 characters without spaces, / or :"
 
 // CheckInterface validates the name of an interface for VIPs or routes. It rejects the loopback
 // interface.
 func CheckInterface(s string) (text, hint string) {
 	switch {
 	case !IsInterfaceName(s):
-		return msgBadInterface, "write one that ip link shows, such as eth0"
+		return msgBadInterface, "use a name that ip link shows, such as eth0"
 	case s == "lo":
-		return "must not be the loopback device, which no other host can reach",
-			"write the device of the clients' network"
+		return "must not be the loopback interface, which other hosts cannot reach",
+			"use the interface that faces the clients"
 	}
 	return "", ""
 }
@@ -337,9 +336,9 @@ func CheckInterface(s string) (text, hint string) {
 func CheckTrackedInterface(s string) (text, hint string) {
 	switch {
 	case !IsInterfaceName(s):
-		return msgBadInterface, "write one that ip link shows, such as eth1"
+		return msgBadInterface, "use a name that ip link shows, such as eth1"
 	case s == "lo":
-		return "must not be the loopback device, which is always there", "write a device that can lose its carrier"
+		return "must not be the loopback interface, which never goes down", "use an interface that can lose carrier"
 	}
 	return "", ""
 }
@@ -348,7 +347,7 @@ func CheckTrackedInterface(s string) (text, hint string) {
 func CheckIncomingInterface(s string) (text, hint string) {
 	if !IsInterfaceName(s) {
 		return msgBadInterface,
-			"write the device that the traffic comes in by, such as eth0; lo is for that of the host itself"
+			"use the incoming interface, such as eth0, or lo for locally generated traffic"
 	}
 	return "", ""
 }
@@ -358,13 +357,13 @@ func CheckIncomingInterface(s string) (text, hint string) {
 func CheckLabel(s, device string) (text, hint string) {
 	named, rest, has := strings.Cut(s, ":")
 	invalid := strings.ContainsFunc(rest, func(r rune) bool { return r <= ' ' || r > '~' || r == '/' })
-	hint = "write one such as " + cmp.Or(device, "eth0") + ":web"
+	hint = "use a label such as " + cmp.Or(device, "eth0") + ":web"
 	emptySuffix := has && rest == ""
 	switch {
 	case len(s) > MaxInterfaceNameLen || !IsInterfaceName(named) || emptySuffix || invalid:
-		return fmt.Sprintf("must be DEVICE or DEVICE:TEXT, at most %d bytes", MaxInterfaceNameLen), hint
+		return fmt.Sprintf("must be INTERFACE or INTERFACE:TEXT, at most %d bytes", MaxInterfaceNameLen), hint
 	case device != "" && named != device:
-		return "must begin with the device of the address, " + device, hint
+		return "must start with the name of the address's interface, " + device, hint
 	}
 	return "", ""
 }
@@ -376,9 +375,9 @@ const maxMD5KeyLen = 80
 func CheckBGPPassword(s string) (text, hint string) {
 	switch {
 	case s == "":
-		return "is empty", "leave the key out for sessions without a password"
+		return "is empty", "omit the key for sessions without a password"
 	case len(s) > maxMD5KeyLen:
-		return fmt.Sprintf("must have at most %d bytes, has %d", maxMD5KeyLen, len(s)), "write a shorter one, at the neighbors too"
+		return fmt.Sprintf("must be at most %d bytes long, but has %d", maxMD5KeyLen, len(s)), "use a shorter password, here and on the neighbors"
 	}
 	return "", ""
 }

@@ -8,7 +8,7 @@ import (
 func ParseWitnessToken(s string) (token witnesstoken.Token, text, hint string) {
 	token, err := witnesstoken.Parse(s)
 	if err != nil {
-		return token, "is not the line of a witness: " + err.Error(), "write the line that quorate witness prints"
+		return token, "is not a valid witness token: " + err.Error(), "use the token that quorate witness prints"
 	}
 	return token, "", ""
 }

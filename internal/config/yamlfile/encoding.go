@@ -29,7 +29,8 @@ func (r *Report) decode(b []byte) ([]byte, bool) {
 	r.src = newSource(string(valid))
 	if loc := controlChars.FindIndex(valid); loc != nil {
 		c, _ := utf8.DecodeRune(valid[loc[0]:])
-		r.addFileError(posAfter(valid[:loc[0]]), fmt.Sprintf("the control character U+%04X, which YAML does not allow", c), "see that it is the configuration and whole, and remove it")
+		r.addFileError(posAfter(valid[:loc[0]]), fmt.Sprintf("control character U+%04X is not allowed in YAML", c), "remove it, and check that this is the right "+
+			"file and that it is not corrupted")
 		return nil, false
 	}
 	return valid, true
@@ -50,7 +51,7 @@ var controlChars = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f\x{fffe}\x{fff
 // reportInvalidUTF8 reports each value in the tree n that contained invalid UTF-8.
 func (r *Report) reportInvalidUTF8(n *yaml.Node) {
 	if strings.ContainsRune(n.Value, utf8.RuneError) {
-		r.addFileError(NodePos(n), "letters that are not UTF-8, so the file is in another encoding", HintConvertToUTF8)
+		r.addFileError(NodePos(n), "invalid UTF-8: the file uses another encoding", HintConvertToUTF8)
 	}
 	for _, c := range n.Content {
 		r.reportInvalidUTF8(c)
@@ -73,11 +74,12 @@ func CheckWideEncoding(b []byte) (text, hint string) {
 	default:
 		return "", ""
 	}
-	return "the file is text in " + from[:6] + ", and must be in UTF-8", "save it as UTF-8, or convert it: iconv -f " + from + " -t UTF-8 FILE > NEW"
+	return "the file is encoded in " + from[:6] + ", but must be UTF-8", "save it as UTF-8, or convert it: iconv -f " + from + " -t UTF-8 FILE > NEW"
 }
 
 // HintConvertToUTF8 is the hint for a file that is not UTF-8 and whose encoding is unknown.
-const HintConvertToUTF8 = "save the file as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 FILE > NEW, with the encoding that it has, such as GBK or SHIFT_JIS"
+const HintConvertToUTF8 = "save the file as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 FILE > NEW " +
+	"(substitute the actual encoding, such as GBK or SHIFT_JIS)"
 
 // posAfter returns the position of the character that follows before, a prefix of the file.
 func posAfter(before []byte) Pos {

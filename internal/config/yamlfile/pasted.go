@@ -34,29 +34,29 @@ func toKeyboardChars(s string) string {
 }
 
 // HintRetype is the hint for a character that was probably introduced by copy and paste.
-const HintRetype = "type the character anew, or leave it out"
+const HintRetype = "retype or remove the character"
 
 // FindPasteArtifact looks for signs that s was copied from a template, an email, Markdown or a word
 // processor. It returns a description of the first artifact and the probably intended text. The
 // intended text is empty for a placeholder, and both results are empty if there is no artifact.
 func FindPasteArtifact(s string) (problem, cleaned string) {
 	if inner := strings.Trim(s, "<>"); strings.HasPrefix(s, "<") && strings.Contains(inner, "://") {
-		return "is in angle brackets, as mails have links", inner
+		return "is enclosed in angle brackets, like a link in an email", inner
 	}
 	if p := placeholder.FindString(s); p != "" {
-		return "has a placeholder in it that was never filled in, " + p, ""
+		return "contains an unfilled placeholder, " + p, ""
 	}
 	if inner := strings.Trim(s, "`"); inner != "" && strings.HasPrefix(s, "`") && strings.HasSuffix(s, "`") {
-		return "is in backticks, as Markdown has them", inner
+		return "is enclosed in Markdown backticks", inner
 	}
 	for _, r := range s {
 		if r <= unicode.MaxASCII {
 			continue
 		}
 		if plain := toKeyboardChars(string(r)); strings.TrimSpace(plain) == "" && r > ' ' {
-			return fmt.Sprintf("has the character U+%04X in it, which looks like a space or like nothing", r), toKeyboardChars(s)
+			return fmt.Sprintf("contains the invisible or space-like character U+%04X", r), toKeyboardChars(s)
 		} else if plain != string(r) {
-			return fmt.Sprintf("has %c in it (U+%04X), which is not the %s of a keyboard", r, r, plain), toKeyboardChars(s)
+			return fmt.Sprintf("contains %c (U+%04X) instead of the ASCII %s", r, r, plain), toKeyboardChars(s)
 		}
 	}
 	return "", ""
@@ -84,7 +84,7 @@ func FindPasteArtifactInText(s string) (problem, cleaned string) {
 }
 
 // HintFillIn is the hint for an unexpanded placeholder.
-const HintFillIn = "write the value itself"
+const HintFillIn = "replace the placeholder with the actual value"
 
 // placeholder matches an unexpanded shell variable or template placeholder.
 var placeholder = regexp.MustCompile(`\$[A-Z][A-Z0-9_]+|\$\{[^{}]*\}|` + TemplatePlaceholder.String())

@@ -70,10 +70,10 @@ func (r *Report) reportFakeSpaceInLines(from, to int) (found bool) {
 func (r *Report) addFakeSpaceError(pos Pos, text string) {
 	c, _ := utf8.DecodeRuneInString(text)
 	if c == '\u00a0' {
-		r.addFileError(pos, "a non-breaking space, which YAML takes for a letter",
-			`write a plain space; in the whole file: sed -i 's/\xC2\xA0/ /g' FILE`)
+		r.addFileError(pos, "non-breaking space, which YAML does not treat as whitespace",
+			`replace it with a plain space; to fix the whole file: sed -i 's/\xC2\xA0/ /g' FILE`)
 		return
 	}
-	r.addFileError(pos, fmt.Sprintf("the character U+%04X, which looks like a space or like nothing, and is a letter to YAML", c),
-		"write a plain space, or remove it")
+	r.addFileError(pos, fmt.Sprintf("invisible or space-like character U+%04X, which YAML does not treat as whitespace", c),
+		"replace it with a plain space, or remove it")
 }

@@ -24,36 +24,36 @@ type syntaxHelp struct {
 
 // syntaxHelpTable covers the most common mistakes. Other errors keep the parser's message.
 var syntaxHelpTable = []syntaxHelp{
-	{"found a tab character", "a tab where the line is indented", "indent with spaces", false},
-	{"found mixed spaces and tabs", "spaces and tabs mixed where the line is indented",
+	{"found a tab character", "tab in the indentation", "indent with spaces", false},
+	{"found mixed spaces and tabs", "mixed spaces and tabs in the indentation",
 		"indent with spaces", false},
-	{"found tabs where space", "a tab where the line is indented", "indent with spaces", false},
-	{"mapping values are not allowed", "a second `: ` in one value, or a line indented further than its neighbours",
-		"put a value with `: ` in it in quotes, or indent the line as those beside it", false},
-	{"could not find expected ':'", "a line without `: ` among keys and values",
-		"write KEY: VALUE, with a space after the colon", true},
-	{"did not find expected key", "a line that belongs to no key above it",
-		"indent it as the keys beside it, or close the quote or bracket before it", false},
-	{"did not find expected ',' or ']'", "a list in brackets is not closed, or lacks a comma",
-		"write [first, second]", false},
-	{"did not find expected ',' or '}'", "keys in braces are not closed, or lack a comma",
-		"write {key: value, other: value}", false},
-	{"did not find expected '-' indicator", "a line that is no item of the list above it",
-		"begin each item with `- `, all indented alike", false},
-	{"block sequence entries are not allowed", "an item of a list where none can be",
-		"write the first item in a line of its own below the key", false},
-	{"found unexpected end of stream", "a quote that is not closed",
-		"close it with the quote that it began with", true},
-	{"found unknown escape character", "a backslash in double quotes with a character that means nothing",
-		`write two backslashes for one, or single quotes around the text`, false},
-	{"found unexpected document indicator", "a quote that is not closed before the document ends",
-		"close it with the quote that it began with", true},
-	{"did not find expected node content", "a value is missing in brackets or braces, or they are not closed",
-		"write [first, second] or {key: value}", false},
-	{"unknown anchor", "a value that begins with *, which YAML takes for the name of another value", "put it in quotes", false},
-	{"did not find expected comment or line break", "a value that begins with | or >, which YAML takes for a text in the lines below", "put it in quotes", false},
-	{"exceeded max depth", "brackets or lines nested deeper than in any configuration",
-		"see that it is the configuration", false},
+	{"found tabs where space", "tab in the indentation", "indent with spaces", false},
+	{"mapping values are not allowed", "a value contains `: `, or the line is indented too far",
+		"quote a value that contains `: `, or align the line with the surrounding keys", false},
+	{"could not find expected ':'", "missing `: ` after a key",
+		"use KEY: VALUE, with a space after the colon", true},
+	{"did not find expected key", "the line does not belong to any key above it",
+		"align it with the surrounding keys, or close the preceding quote or bracket", false},
+	{"did not find expected ',' or ']'", "missing comma or closing bracket in a list",
+		"use [first, second]", false},
+	{"did not find expected ',' or '}'", "missing comma or closing brace in a mapping",
+		"use {key: value, other: value}", false},
+	{"did not find expected '-' indicator", "the line is not an item of the list above it",
+		"start each item with `- ` at the same indentation", false},
+	{"block sequence entries are not allowed", "a list item is not allowed here",
+		"put the first item on its own line below the key", false},
+	{"found unexpected end of stream", "unterminated quoted string",
+		"add the closing quote", true},
+	{"found unknown escape character", "unknown escape sequence in double quotes",
+		`double the backslash, or use single quotes`, false},
+	{"found unexpected document indicator", "unterminated quoted string at the end of the YAML document",
+		"add the closing quote", true},
+	{"did not find expected node content", "missing value or closing bracket or brace",
+		"use [first, second] or {key: value}", false},
+	{"unknown anchor", "a value that starts with * is read as a YAML alias", "put it in quotes", false},
+	{"did not find expected comment or line break", "a value that starts with | or > is read as a multi-line string", "put it in quotes", false},
+	{"exceeded max depth", "nested too deeply",
+		"check that this is the right file", false},
 }
 
 // addSyntaxError records an error of the YAML parser, with the most specific explanation and
@@ -61,7 +61,7 @@ var syntaxHelpTable = []syntaxHelp{
 func (r *Report) addSyntaxError(err error) {
 	le, ok := errors.AsType[*yaml.LoadError](err)
 	if !ok {
-		r.addFileError(Pos{}, "not YAML: "+err.Error(), "see that it is the configuration")
+		r.addFileError(Pos{}, "invalid YAML: "+err.Error(), "check that this is the right file")
 		return
 	}
 	pos := Pos{le.Mark.Line, le.Mark.Column}
@@ -73,7 +73,8 @@ func (r *Report) addSyntaxError(err error) {
 	if r.reportFakeSpaceInLines(from, pos.Line) {
 		return
 	}
-	text, hint := le.Message+humanize.Prefixed(" ", le.ContextMsg), "correct the indentation (spaces only), quotes or brackets before this place"
+	text, hint := le.Message+humanize.Prefixed(" ", le.ContextMsg), "check the indentation (spaces only), quotes and "+
+		"brackets before this position"
 	for _, n := range syntaxHelpTable {
 		if strings.Contains(le.Message, n.match) {
 			text, hint = n.text, n.hint
@@ -84,21 +85,21 @@ func (r *Report) addSyntaxError(err error) {
 		}
 	}
 	if c := r.src.runeAt(pos); strings.Contains(le.Message, "cannot start any token") && c != 0 {
-		text, hint = fmt.Sprintf("no value begins with %c", c), "put it in quotes"
+		text, hint = fmt.Sprintf("an unquoted value cannot start with %c", c), "put it in quotes"
 		if c == '\t' {
-			text, hint = "a tab where the line is indented", "indent with spaces"
+			text, hint = "tab in the indentation", "indent with spaces"
 		} else if c == '`' {
-			hint = "remove it, and the one at the end of the value"
+			hint = "remove the backticks around the value"
 		}
 	}
 	if le.ContextMark.Line > 0 && le.ContextMark.Line != pos.Line {
-		hint += fmt.Sprintf("; it began in line %d", le.ContextMark.Line)
+		hint += fmt.Sprintf("; it starts on line %d", le.ContextMark.Line)
 	}
 	if conflictMarker.MatchString(r.src.line(pos.Line)) {
-		text, hint = "two versions of the file that were not merged", "keep one of the two sides, and remove the marks"
+		text, hint = "unresolved merge conflict", "keep one side, and remove the conflict markers"
 	}
 	if strings.HasPrefix(strings.TrimSpace(r.src.line(pos.Line)), "```") {
-		text, hint = "the mark of a block of code in Markdown", "remove this line, and the one that ends the block"
+		text, hint = "Markdown code fence", "remove this line and the closing fence"
 	}
 	// Check the previous line too: a mistake there may only be detected on this line.
 	for _, lineNum := range []int{pos.Line, pos.Line - 1} {
@@ -114,12 +115,12 @@ func (r *Report) addSyntaxError(err error) {
 	if line := r.src.line(pos.Line); unquotedIPv6Port.MatchString(line) {
 		m := unquotedIPv6Port.FindStringSubmatchIndex(line)
 		pos.Column = 1 + utf8.RuneCountInString(line[:m[2]])
-		text, hint = "an address in brackets, which YAML takes for a list", "write "+strconv.Quote(line[m[2]:m[3]])
+		text, hint = "an unquoted address in brackets is read as a list", "use "+strconv.Quote(line[m[2]:m[3]])
 	}
 	if r.src.isKeepalivedConf() {
 		hint = hintImport
 	}
-	r.addFileError(pos, "not YAML: "+text, hint)
+	r.addFileError(pos, "invalid YAML: "+text, hint)
 }
 
 // unquotedIPv6Port matches an unquoted [ADDRESS]:PORT, which YAML mistakes for a list.
@@ -129,7 +130,7 @@ var unquotedIPv6Port = regexp.MustCompile(`(?:^|[^"'])(\[[0-9A-Fa-f:]+\]:\d+)`)
 var conflictMarker = regexp.MustCompile(`^(<<<<<<<|=======|>>>>>>>)`)
 
 // hintImport is the hint for a file that is a keepalived configuration.
-const hintImport = "it looks like a configuration of keepalived: quorate import FILE makes one of quorate of it"
+const hintImport = "this looks like a keepalived configuration; convert it with quorate import FILE"
 
 var keepalivedBlock = regexp.MustCompile(`(?m)^\s*(global_defs|vrrp_instance|vrrp_sync_group|virtual_server)\b[^:\n]*\{`)
 

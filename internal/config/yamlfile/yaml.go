@@ -32,7 +32,7 @@ const MaxFile = 1 << 20
 // that every value has one position and a small file cannot expand into a huge one.
 func (r *Report) Parse(b []byte) *yaml.Node {
 	if len(b) > MaxFile {
-		r.addFileError(Pos{}, fmt.Sprintf("the file is longer than %d bytes", MaxFile), "see that it is the configuration")
+		r.addFileError(Pos{}, fmt.Sprintf("the file is larger than %d bytes", MaxFile), "check that this is the right file")
 		return nil
 	}
 	invalidUTF8 := !utf8.Valid(DecodeBOM(b))
@@ -51,7 +51,7 @@ func (r *Report) Parse(b []byte) *yaml.Node {
 		return nil
 	}
 	if err := loader.Load(&second); err == nil {
-		r.addFileError(NodePos(&second), "a second YAML document begins", "keep one document in a file: remove the --- and what does not belong here")
+		r.addFileError(NodePos(&second), "more than one YAML document", "remove the --- separator and the extra document")
 		return nil
 	} else if !errors.Is(err, io.EOF) {
 		r.addSyntaxError(err)
@@ -66,7 +66,7 @@ func (r *Report) Parse(b []byte) *yaml.Node {
 		return nil
 	}
 	if root.Kind != yaml.MappingNode && r.src.isKeepalivedConf() {
-		r.addFileError(NodePos(root), "not a configuration of quorate", hintImport)
+		r.addFileError(NodePos(root), "not a quorate configuration", hintImport)
 		return nil
 	}
 	before := len(r.errs)
@@ -87,17 +87,17 @@ var implicitTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!
 
 func (r *Report) rejectAliases(n *yaml.Node) {
 	if n.Kind == yaml.AliasNode {
-		r.Add(NodePos(n), "", "aliases are not allowed", "*"+n.Value, "write the value out")
+		r.Add(NodePos(n), "", "aliases are not allowed", "*"+n.Value, "replace the alias with its value")
 		return
 	}
 	if n.Anchor != "" {
-		r.Add(NodePos(n), "", "anchors are not allowed", "&"+n.Anchor, "remove the anchor and write the value out where it is needed")
+		r.Add(NodePos(n), "", "anchors are not allowed", "&"+n.Anchor, "remove the anchor, and repeat the value where it is needed")
 	}
 	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(implicitTags, n.ShortTag()) {
 		r.Add(NodePos(n), "", "tags are not allowed", n.Tag, "remove the tag")
 	}
 	if n.ShortTag() == "!!merge" {
-		r.Add(NodePos(n), "", "merge keys are not allowed", n.Value, "write the keys out")
+		r.Add(NodePos(n), "", "merge keys are not allowed", n.Value, "list the keys explicitly")
 	}
 	for _, c := range n.Content {
 		r.rejectAliases(c)
@@ -114,7 +114,7 @@ type Entry struct {
 // malformed keys. If n is not a mapping, it reports that and returns false.
 func (r *Report) Entries(n *yaml.Node, path string) ([]Entry, bool) {
 	if n.Kind != yaml.MappingNode {
-		r.AddWrongType(n, path, "keys with values", "write key: value pairs under it")
+		r.AddWrongType(n, path, "a mapping", "add key: value pairs under it")
 		return nil, false
 	}
 	var out []Entry
@@ -122,11 +122,11 @@ func (r *Report) Entries(n *yaml.Node, path string) ([]Entry, bool) {
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		k, v := n.Content[i], n.Content[i+1]
 		if k.Kind != yaml.ScalarNode || (k.ShortTag() != "!!str" && k.ShortTag() != "!!int") {
-			r.AddWrongType(k, path, "a key that is a word", "write a name, in quotes if need be")
+			r.AddWrongType(k, path, "a string key", "use a name, in quotes if necessary")
 			continue
 		}
 		if p, dup := first[k.Value]; dup {
-			r.Add(NodePos(k), JoinPath(path, k.Value), fmt.Sprintf("duplicate key, first at line %d column %d", p.Line, p.Column), "", "keep one of the two")
+			r.Add(NodePos(k), JoinPath(path, k.Value), fmt.Sprintf("duplicate key, first at line %d column %d", p.Line, p.Column), "", "remove one of them")
 			continue
 		}
 		first[k.Value] = NodePos(k)
@@ -146,7 +146,7 @@ func JoinPath(path, key string) string {
 // AddWrongType reports that n is not of the type described by want.
 func (r *Report) AddWrongType(n *yaml.Node, path, want, hint string) {
 	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" {
-		r.Add(NodePos(n), path, "is empty, must be "+want, "", hint+", or leave the key out")
+		r.Add(NodePos(n), path, "is empty, but must be "+want, "", hint+", or omit the key")
 		return
 	}
 	r.Add(NodePos(n), path, "must be "+want, describe(n), hint)

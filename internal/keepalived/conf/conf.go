@@ -118,11 +118,12 @@ func (r *reader) readFile(name, displayName string) {
 	case len(bytes.TrimSpace(text)) == 0 && len(r.includeStack) == 0:
 		problem, hint = "the file is empty", hintCheckFile
 	case problem == "" && bytes.IndexByte(text, 0) >= 0:
-		problem, hint = "is not text: there is a zero byte", hintCheckFile
+		problem, hint = "is not a text file: it contains a NUL byte", hintCheckFile
 	case problem == "" && endsLinesWithCR(text):
-		problem, hint = "its lines end with a carriage return alone, so keepalived reads them as one line", `convert it with tr '\r' '\n'`
+		problem, hint = "has CR line endings, so keepalived reads it as a single line", `convert it with tr '\r' '\n'`
 	case !bytes.Equal(text, raw):
-		r.addWarning(pos, "", "begins with a byte-order mark or is saved as UTF-16, which keepalived does not understand; save the file as UTF-8 without a mark")
+		r.addWarning(pos, "", "starts with a byte order mark or is encoded in UTF-16, which keepalived does not "+
+			"support; save the file as UTF-8 without a BOM")
 	}
 	if problem != "" {
 		r.addError(pos, problem, hint)
@@ -165,7 +166,7 @@ func endsLinesWithCR(text []byte) bool {
 	return bytes.ContainsRune(text, '\r') && !bytes.ContainsRune(text, '\n')
 }
 
-const hintCheckFile = "see that it is the keepalived.conf, and whole"
+const hintCheckFile = "check that this is the keepalived.conf, and that it is complete"
 
 func (r *reader) load(name string) ([]byte, error) {
 	f, err := r.fsys.Open(name)
@@ -177,7 +178,7 @@ func (r *reader) load(name string) ([]byte, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err == nil && len(b) > maxFile {
-		return nil, fmt.Errorf("longer than %d bytes", maxFile)
+		return nil, fmt.Errorf("larger than %d bytes", maxFile)
 	}
 	return b, err
 }
@@ -188,13 +189,15 @@ func (r *reader) cleanLine(text string, pos Pos) string {
 	text = strings.TrimRight(text, "\r")
 	cut := len(beforeComment.FindString(text))
 	if cut >= maxLineLen {
-		text := fmt.Sprintf("a line of %d bytes: keepalived reads less than %d, and what it makes of the rest depends on its version", len(text), maxLineLen)
-		r.diags = append(r.diags, Diagnostic{Pos: pos, Text: text, Hint: "make several lines of it, or leave it out with --lenient", Skippable: true})
+		text := fmt.Sprintf("the line has %d bytes, but keepalived reads fewer than %d, and its handling of the rest "+
+			"depends on the version", len(text), maxLineLen)
+		r.diags = append(r.diags, Diagnostic{Pos: pos, Text: text, Hint: "split the line, or skip it with --lenient", Skippable: true})
 		return ""
 	}
 	first, _, _ := strings.Cut(strings.TrimSpace(text), " ")
 	if freeFormLine.MatchString(text) && cut < len(text) && strings.IndexByte(" \t{}\"", text[cut-1]) < 0 {
-		r.addWarning(pos, first, fmt.Sprintf("%c begins a comment also within a word, so keepalived has only what is before it; write it in double quotes", text[cut]))
+		r.addWarning(pos, first, fmt.Sprintf("%c starts a comment even inside a word, so keepalived ignores the rest "+
+			"of the line; put the value in double quotes", text[cut]))
 	}
 	text = text[:cut]
 	if !utf8.ValidString(text) {
@@ -207,9 +210,9 @@ func (r *reader) cleanLine(text string, pos Pos) string {
 	}
 	if problem, cleaned := yamlfile.FindPasteArtifact(text); cleaned != "" {
 		if strings.Contains(text, "auth_pass") {
-			problem = "has a character in it that no keyboard has"
+			problem = "contains a typographic or invisible character"
 		}
-		r.addWarning(pos, first, problem+"; keepalived takes it for a letter of the value")
+		r.addWarning(pos, first, problem+"; keepalived treats it as part of the value")
 	}
 	text, _ = yamlfile.NormalizeSpaces(text)
 	return text
@@ -221,7 +224,7 @@ var freeFormLine = regexp.MustCompile(`^\s*(?:(?:script|notify\w*|quorum_\w+|mis
 
 func (r *reader) reportPlaceholder(pos Pos, found, extraHint string) {
 	r.hasPlaceholders = true
-	r.addError(pos, found+" is a placeholder that was never filled in", yamlfile.HintFillIn+extraHint)
+	r.addError(pos, found+" is an unfilled template placeholder", yamlfile.HintFillIn+extraHint)
 }
 
 // beforeComment matches a line up to the first # or ! that is neither escaped nor in double quotes.
@@ -257,7 +260,7 @@ var includeKeywords = []string{"include", "includer", "includem", "includew", "i
 func (r *reader) include(pattern string, pos Pos) {
 	pattern = strings.Trim(pattern, `"`)
 	if pattern == "" {
-		r.addError(pos, "include without a file", "name the file")
+		r.addError(pos, "include without a file", "add the file name")
 		return
 	}
 	dir, displayDir := path.Dir(r.includeStack[len(r.includeStack)-1]), path.Dir(r.displayStack[len(r.displayStack)-1])
@@ -300,10 +303,10 @@ func (r *reader) include(pattern string, pos Pos) {
 	switch {
 	case found || r.stopped:
 	case strings.ContainsAny(pattern, "*?[{"):
-		r.addWarning(pos, "include "+pattern, "there is no such file; keepalived goes on without, and so does this")
+		r.addWarning(pos, "include "+pattern, "no file matches; keepalived continues without it, and so does the import")
 	default:
-		r.diags = append(r.diags, Diagnostic{Pos: pos, Subject: "include " + pattern, Text: "there is no such file",
-			Hint: "copy it beside this one, or leave it out with --lenient", Skippable: true})
+		r.diags = append(r.diags, Diagnostic{Pos: pos, Subject: "include " + pattern, Text: "no such file",
+			Hint: "copy it next to this file, or skip it with --lenient", Skippable: true})
 	}
 }
 

@@ -120,7 +120,7 @@ func (r *reader) reportUndefined(pos Pos, use string, quoted bool) {
 		// Keepalived would parse the unexpanded "{" as the start of a block.
 		r.reportPlaceholder(pos, use, ", or define it above: $NAME=VALUE")
 	default:
-		r.addWarning(pos, use, "not defined before this line, so it stays as it is written")
+		r.addWarning(pos, use, "not defined before this line, so it is not expanded")
 	}
 }
 
@@ -150,7 +150,7 @@ func (r *reader) lookup(name string, pos Pos, vars map[string]string, depth int)
 	case "_PWD":
 		return path.Dir(r.displayStack[len(r.displayStack)-1]), true
 	case "_RANDOM", "_ENV", "_INSTANCE":
-		r.addError(pos, fmt.Sprintf("${%s} has its value when keepalived starts, and none here", name), "write the value in the place of the name")
+		r.addError(pos, fmt.Sprintf("${%s} is set only when keepalived starts, so it cannot be imported", name), "replace the variable with its value")
 		return "", true
 	}
 	return "", false
@@ -180,7 +180,7 @@ func (r *reader) expandLoop(text string, pos Pos, vars map[string]string, depth 
 		l = parseLoop(m[1], inner)
 	}
 	if l.iterations <= 0 {
-		r.addError(pos, "cannot be repeated: "+text, "write ~SEQ(VARIABLE, 1, 10) or ~LST(VARIABLE, first, second)")
+		r.addError(pos, "invalid loop: "+text, "use ~SEQ(VARIABLE, 1, 10) or ~LST(VARIABLE, first, second)")
 		return
 	}
 	if l.iterations > maxLines {

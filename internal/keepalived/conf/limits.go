@@ -26,7 +26,7 @@ const (
 type limit struct{ text, hint string }
 
 const (
-	hintExpansion = "check $NAME, ~SEQ and ~LST here, or import some of the instances at a time"
+	hintExpansion = "check $NAME, ~SEQ and ~LST here, or import fewer instances at a time"
 	hintIncludes  = "include fewer files, or use a narrower pattern"
 )
 

@@ -2,24 +2,26 @@ package grammar
 
 // Finding texts shared by several rows.
 const (
-	lvsText      = "the load balancer is not part of this program; keep keepalived with -C for it (checkers only), or use another"
-	mailText     = "no mail is sent: alert on the metrics and events of the daemon, or send it from a hook"
-	bfdText      = "no BFD in this version; choose: a check icmp: of the neighbour, or command: that asks another BFD daemon"
-	lateText     = "a router that was late knows of it by the next advert only"
-	serviceText  = "belongs to the service manager here: write it in the systemd unit"
-	startText    = "write ExecStartPre= in the systemd unit"
-	stopText     = "there is no hook of its own for the end of the daemon; write ExecStopPost= in the systemd unit"
-	priorityText = "no line is written for a change of priority; the events and metrics have it"
-	QuorumText   = "a check process: asks whether there is one, not how many; choose: a command: that counts"
+	lvsText  = "quorate has no load balancer; keep running keepalived with -C (checkers only), or use another load balancer"
+	mailText = "quorate sends no email; alert on its metrics and events, or send email from a hook"
+	bfdText  = "quorate does not support BFD; use an icmp health check of the neighbor, or a command check that " +
+		"queries a BFD daemon"
+	lateText     = "not supported: a router that was delayed learns the current state only from the next advert"
+	serviceText  = "set this in quorate's systemd unit instead"
+	startText    = "use ExecStartPre= in the systemd unit"
+	stopText     = "quorate has no hook for daemon shutdown; use ExecStopPost= in the systemd unit"
+	priorityText = "priority changes are not written to the FIFO; use the events and metrics instead"
+	QuorumText   = "a process health check does not count processes; use a command check that does"
 )
 
 var (
 	multicast = Keyword{Shape: Value, Class: Lost, HarmlessValues: "224.0.0.18 ff02::12",
-		Text: "adverts go to the standard's group, 224.0.0.18 or ff02::12; choose: that in the outside routers too, or vrrp.unicast"}
+		Text: "quorate sends adverts to the standard multicast group, 224.0.0.18 or ff02::12; use it on the external " +
+			"routers too, or set vrrp.unicast"}
 	// downTimer sets how many adverts a Backup may miss before it takes over. A cluster detects a
 	// failed owner by its lease instead, so the setting matters only with election: vrrp.
 	downTimer = Keyword{Shape: Value, HarmlessValues: "3",
-		StandaloneLoss: "always 3, as RFC 9568 has it (6.1): with another number there the two sides wait for different times"}
+		StandaloneLoss: "quorate always uses 3 (RFC 9568, section 6.1); a router with another value waits for a different time"}
 )
 
 // Root holds the top-level keywords. The rest of the block grammar is reachable through
@@ -33,7 +35,8 @@ var Root = build(rootAndGlobalRows, []row{
 	{"track_file vrrp_track_file", translatedBlock(trackFileKeywords)},
 	{"bfd_instance", reportedBlock(Lost, bfdText)},
 	{"track_group static_ipaddress static_routes static_rules", reportedBlock(Lost,
-		"addresses, routes and rules that never move are the host's: write them in its own network configuration before keepalived goes")},
+		"quorate does not manage static addresses, routes or rules; move them to the host's network configuration "+
+			"before you remove keepalived")},
 	{"virtual_server virtual_server_group SSL", reportedBlock(LVS, lvsText)},
 	{"garp_group", Keyword{Shape: Opaque}},
 })
@@ -41,9 +44,9 @@ var Root = build(rootAndGlobalRows, []row{
 // rootAndGlobalRows lists the keywords that are valid both at the top level and in global_defs.
 var rootAndGlobalRows = []row{
 	{"interface_up_down_delays", reportedBlock(Lost,
-		"a device counts from the moment that the kernel says so; choose: a check with rise and fall for one that flaps")},
+		"quorate reacts to link changes immediately; for a flapping link, use a health check with rise and fall")},
 	{"net_namespace", reportedValue(Decision,
-		"choose: NetworkNamespacePath= in the systemd unit, or run the daemon in the namespace that has the devices")},
+		"set NetworkNamespacePath= in the systemd unit, or start the daemon in the namespace that has the interfaces")},
 	{"net_namespace_ipvs", reportedValue(LVS, lvsText)},
 	{"linkbeat_interfaces", Keyword{Shape: Opaque}},
 	{"linkbeat_use_polling namespace_with_ipsets instance use_pid_dir child_wait_time", unneeded},
@@ -54,20 +57,22 @@ var Global = build(rootAndGlobalRows, []row{
 		notify_fifo vrrp_notify_fifo router_id default_interface v3_checksum_as_v2 script_user`, translatedValue},
 	{"vrrp_mcast_group4 vrrp_mcast_group6", multicast},
 	{"vrrp_down_timer_adverts", downTimer},
-	{"disable_local_igmp", reportedValue(Changed, "the host's own sysctl: set it there if it is needed")},
+	{"disable_local_igmp", reportedValue(Changed, "set the sysctl on the host if you need it")},
 	{"vrrp_notify_priority_changes", reportedValue(Lost, priorityText)},
-	{"notify_fifo_script vrrp_notify_fifo_script", reportedValue(Lost, "write a systemd unit for the reader of the pipe")},
+	{"notify_fifo_script vrrp_notify_fifo_script", reportedValue(Lost, "run the reader of the FIFO as its own systemd unit")},
 	{"startup_script startup_script_timeout", reportedValue(Lost, startText)},
 	{"shutdown_script shutdown_script_timeout", reportedValue(Lost, stopText)},
-	{"vrrp_startup_delay vrrp_delay_after_boot", Keyword{Shape: Value, StandaloneLoss: "a router waits for its down time after its start, and no longer"}},
+	{"vrrp_startup_delay vrrp_delay_after_boot", Keyword{Shape: Value, StandaloneLoss: "no startup delay: after starting, a router " +
+		"waits only for its master down interval"}},
 	{"max_auto_priority min_auto_priority_delay", Keyword{Shape: Value, StandaloneLoss: lateText}},
 	// keepalived sends mail only if one of these keywords is set, so the loss of mail alerts is
 	// reported for them and not for the other mail settings.
 	{"smtp_alert smtp_alert_vrrp", reportedValue(Lost, mailText)},
 	{"notification_email", Keyword{Shape: Opaque}},
 	{"enable_snmp_vrrp enable_snmp_keepalived enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 enable_traps snmp_socket",
-		reportedValue(Lost, "no SNMP agent: the metrics are for Prometheus")},
-	{"enable_dbus dbus_service_name dbus_no_interface_name", reportedValue(Lost, "no D-Bus interface: use the API on the unix socket")},
+		reportedValue(Lost, "quorate has no SNMP agent; use the Prometheus metrics")},
+	{"enable_dbus dbus_service_name dbus_no_interface_name", reportedValue(Lost, "quorate has no D-Bus interface; use the API "+
+		"on the Unix socket")},
 	{"set_supplementary_groups umask vrrp_priority vrrp_no_swap vrrp_rt_priority vrrp_cpu_affinity vrrp_rlimit_rttime vrrp_rlimit_rtime",
 		reportedValue(Changed, serviceText)},
 	{`lvs_sync_daemon lvs_flush lvs_flush_on_stop lvs_flush_onstop lvs_timeouts lvs_notify_fifo lvs_notify_fifo_script disable_lvs
@@ -106,18 +111,21 @@ var Instance = build(trackAndNotifyRows, []row{
 	{"mcast_dst_ip", multicast},
 	{"down_timer_adverts", downTimer},
 	{"unicast_ttl", Keyword{Shape: Value, Class: Lost, Text: "adverts are always sent with TTL 255", HarmlessValues: "255"}},
-	{"no_accept", reportedValue(Lost, "the owner always takes packets to the addresses; choose: a firewall rule on the host")},
-	{"vrf", reportedValue(Lost, "groups on devices of a VRF are not tried in this version")},
+	{"no_accept", reportedValue(Lost, "the owner always accepts packets to the VIPs; use a firewall rule to drop them")},
+	{"vrf", reportedValue(Lost, "groups on VRF interfaces are untested in this version")},
 	{"timer_expired_backup thread_timer_expired", Keyword{Shape: Value, StandaloneLoss: lateText}},
-	{"use_vmac_addr", reportedValue(Lost, "a virtual MAC device is made on the group's own device only")},
-	{"vmac_xmit_base", reportedValue(Changed, "with vmac: adverts are sent from the virtual MAC's own device")},
-	{"use_ipvlan", reportedValue(Lost, "there is no ipvlan; choose: vmac: true, or none")},
-	{"dont_track_primary", reportedValue(Lost, "the state of the group's own device always counts: without carrier the address moves")},
-	{"notify_deleted", reportedValue(Lost, "there is no hook for a group that is deleted")},
-	{"notify_master_rx_lower_pri", reportedValue(Lost, "no hook runs for it; quorate vrrp shows the routers that are heard")},
+	{"use_vmac_addr", reportedValue(Lost, "not supported: quorate creates a virtual MAC interface only through vmac")},
+	{"vmac_xmit_base", reportedValue(Changed, "with vmac, quorate sends adverts from the virtual MAC interface")},
+	{"use_ipvlan", reportedValue(Lost, "ipvlan is not supported; use vmac: true, or the interface's own MAC address")},
+	{"dont_track_primary", reportedValue(Lost, "quorate always tracks the group's own interface, and moves the VIPs "+
+		"when it loses carrier")},
+	{"notify_deleted", reportedValue(Lost, "quorate has no hook for deleted groups")},
+	{"notify_master_rx_lower_pri", reportedValue(Lost, "quorate has no hook for this event; quorate vrrp lists the "+
+		"routers that send adverts")},
 	{"lvs_sync_daemon_interface", reportedValue(LVS, lvsText)},
 	{"auth_hmac", reportedBlock(Lost,
-		"keepalived's own trailer is not spoken, and its peers with mode enforce refuse us; choose: mode receive-only there while both run")},
+		"quorate does not support keepalived's HMAC trailer, so peers in mode enforce reject its adverts; set mode "+
+			"receive-only on them while both are running")},
 	{`preempt accept debug owner_ignore_adverts lower_prio_no_advert garp_lower_prio_delay garp_lower_prio_repeat higher_prio_send_advert
 		skip_check_adv_addr track_src_ip unicast_fault_no_peer check_unicast_src old_unicast_checksum kernel_rx_buf_size no_virtual_ipaddress
 		promote_secondaries garp_master_delay garp_master_refresh_repeat garp_extra_if vmac_garp_intvl linkbeat_use_polling`, unneeded},
@@ -134,23 +142,25 @@ var scriptKeywords = build([]row{{"script interval timeout weight rise fall user
 
 var processKeywords = build([]row{
 	{"process weight quorum", translatedValue},
-	{"delay fork_delay terminate_delay", reportedValue(Lost, "no delay as such; choose: rise and fall")},
+	{"delay fork_delay terminate_delay", reportedValue(Lost, "not supported; use rise and fall")},
 	{"quorum_max", reportedValue(Lost, QuorumText)},
-	{"param_match full_command", reportedValue(Lost, "a check process: looks at the program's name only; choose: a command: with pgrep -f")},
+	{"param_match full_command", reportedValue(Lost, "a process health check matches only the program name; use a "+
+		"command check with pgrep -f")},
 })
 
 var trackFileKeywords = build([]row{
 	{"file weight", translatedValue},
-	{"init_file", reportedValue(Lost, "the file is not made: make it before the daemon starts, such as by tmpfiles.d")},
+	{"init_file", reportedValue(Lost, "quorate does not create the file; create it before the daemon starts, for "+
+		"example with tmpfiles.d")},
 })
 
 // VIPOptions holds the options that may follow an address in virtual_ipaddress.
 var VIPOptions = build([]row{
 	{"dev scope label", Keyword{Translated: true, TakesArg: true}},
 	{"noprefixroute", translatedValue},
-	{"use_vmac", reportedValue(Lost, "vmac is of a whole group; choose: vmac: true there")},
-	{"peer", Keyword{Class: Lost, Text: "there are no point-to-point addresses", TakesArg: true}},
-	{"autojoin", reportedValue(Lost, "no such flag is set")},
+	{"use_vmac", reportedValue(Lost, "vmac applies to a whole group; set vmac: true on the group")},
+	{"peer", Keyword{Class: Lost, Text: "point-to-point addresses are not supported", TakesArg: true}},
+	{"autojoin", reportedValue(Lost, "this flag is not supported")},
 	{"brd broadcast preferred_lft", Keyword{TakesArg: true}},
 	{"home nodad -nodad mngtmpaddr no_track", unneeded},
 })

@@ -84,7 +84,7 @@ func (root regularFileFS) Open(name string) (fs.File, error) {
 	fdPath := fmt.Sprintf("/proc/self/fd/%d", fd)
 	info, err := os.Stat(fdPath)
 	if err == nil && !info.Mode().IsRegular() && !info.IsDir() {
-		err = &fs.PathError{Op: "open", Path: name, Err: errors.New("is no regular file")}
+		err = &fs.PathError{Op: "open", Path: name, Err: errors.New("not a regular file")}
 	}
 	if err != nil {
 		return nil, err
