@@ -149,7 +149,7 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 			t.Errorf("doctor: want %q\n%s", doctor, stdout)
 		}
 	}
-	look(exitFailed, "is configured on this host itself", "BROKEN  daemon")
+	look(exitFailed, "is statically configured on this host", "BROKEN  daemon")
 
 	cmd := exec.Command(program, "-f", conf)
 	in, err := cmd.StdinPipe()

@@ -111,6 +111,9 @@ func TestGolden(t *testing.T) {
 			data.Compare(t, data.Archive(f), name+".txt", []byte(got), *update)
 		})
 	}
+	// An argument of this length is impractical in a sample file.
+	_, err := ParseDocument("long.yaml", []byte("hooks: {fault: [/x, "+strings.Repeat("x", 4097)+"]}\n"+oneGroup))
+	fmt.Fprintln(&all, err)
 	checkRuleHints(t, all.String())
 }
 

@@ -108,7 +108,7 @@ func toFlagErrors(err error) error {
 		if strings.HasSuffix(e.Path, ".interface") {
 			name = "--interface"
 		}
-		text := e.Text + humanize.Prefixed(", got ", e.Value) + humanize.Prefixed("; ", strings.ReplaceAll(e.Hint, "write interface:", "write --interface"))
+		text := e.Text + humanize.Prefixed(", got ", e.Value) + humanize.Prefixed("; ", strings.ReplaceAll(e.Hint, "set interface to", "set --interface to"))
 		out = append(out, &flagError{name, text})
 	}
 	return errors.Join(out...)

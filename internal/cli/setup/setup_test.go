@@ -42,21 +42,21 @@ func TestFirstNodeFiles(t *testing.T) {
 	}{
 		"sorted, with ports and a length": {answers: good(func(*Answers) {}),
 			want: "address: 10.0.0.9:7950\npeers: ['10.0.0.8:7000', '10.0.0.9:7950', '10.0.0.10:7950']\nkey_file: /x/cluster.key\n" +
-				"# The cluster has a copy of vips, checks and hooks. Only `quorate apply FILE` changes that.\nvips:\n  web:\n    addresses: [10.0.0.200/16]\n"},
+				"# vips, checks and hooks are cluster-wide. After editing them, run `quorate apply FILE`.\nvips:\n  web:\n    addresses: [10.0.0.200/16]\n"},
 		"itself among the nodes": {answers: good(func(a *Answers) { a.Peers = append(a.Peers, "10.0.0.9") }), want: "peers: ['10.0.0.8:7000', '10.0.0.9:7950', '10.0.0.10:7950']"},
 		"groups": {answers: good(func(a *Answers) { a.VIPs = []string{"db=10.0.0.201/16", "10.0.0.200", "db=fd00::201"} }),
 			want: "vips:\n  db:\n    addresses: [10.0.0.201/16, 'fd00::201/64']\n  web:"},
 		"a device":                      {answers: good(func(a *Answers) { a.VIPs, a.Interface = []string{"192.0.2.200/24"}, "eth1" }), want: "interface: eth1"},
 		"alone":                         {answers: good(func(a *Answers) { a.Peers = []string{NoneAnswer} }), want: "peers: ['10.0.0.9:7950']"},
-		"two nodes":                     {answers: good(func(a *Answers) { a.Peers = a.Peers[:1] }), want: "--peers: two nodes are no safe cluster", wrong: true},
+		"two nodes":                     {answers: good(func(a *Answers) { a.Peers = a.Peers[:1] }), want: "--peers: two nodes cannot keep quorum", wrong: true},
 		"nodes in one text":             {answers: good(func(a *Answers) { a.Peers = []string{"10.0.0.8; 10.0.0.10 "} }), want: "peers: ['10.0.0.8:7950', '10.0.0.9:7950', '10.0.0.10:7950']"},
-		"a port behind IPv6":            {answers: good(func(a *Answers) { a.Peers[0] = "fd00::1:7950" }), want: "--peers: must be ADDRESS:PORT, got fd00::1:7950; write \"[fd00::1]:7950\"", wrong: true},
-		"a length behind a node":        {answers: good(func(a *Answers) { a.Peers[0] = "10.0.0.8/24" }), want: "got 10.0.0.8/24; write 10.0.0.8:7950", wrong: true},
+		"a port behind IPv6":            {answers: good(func(a *Answers) { a.Peers[0] = "fd00::1:7950" }), want: "--peers: must be ADDRESS:PORT, got fd00::1:7950; use \"[fd00::1]:7950\"", wrong: true},
+		"a length behind a node":        {answers: good(func(a *Answers) { a.Peers[0] = "10.0.0.8/24" }), want: "got 10.0.0.8/24; use 10.0.0.8:7950", wrong: true},
 		"a name for a node":             {answers: good(func(a *Answers) { a.Peers[0] = "n2" }), want: "--peers: must be", wrong: true},
 		"an address that is not here":   {answers: good(func(a *Answers) { a.Address = "10.0.0.7" }), want: "--address: is not an address of this host, got 10.0.0.7;", wrong: true},
-		"a virtual address out of them": {answers: good(func(a *Answers) { a.VIPs = []string{"192.0.2.200/24"} }), want: "write --interface with the device", wrong: true},
-		"no length to be found":         {answers: good(func(a *Answers) { a.VIPs = []string{"192.0.2.200"} }), want: "--vip: must be an address with the length", wrong: true},
-		"no such device":                {answers: good(func(a *Answers) { a.Interface = "eth7" }), want: "--interface: no such device on this host, got eth7", wrong: true},
+		"a virtual address out of them": {answers: good(func(a *Answers) { a.VIPs = []string{"192.0.2.200/24"} }), want: "set --interface to the one", wrong: true},
+		"no length to be found":         {answers: good(func(a *Answers) { a.VIPs = []string{"192.0.2.200"} }), want: "--vip: must be an IP address with a prefix length", wrong: true},
+		"no such device":                {answers: good(func(a *Answers) { a.Interface = "eth7" }), want: "--interface: no such interface on this host, got eth7", wrong: true},
 		"a node's own address":          {answers: good(func(a *Answers) { a.VIPs = []string{"10.0.0.9/16"} }), want: "--", wrong: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -136,7 +136,7 @@ func TestPrompt(t *testing.T) {
 			"two nodes need a third vote"},
 		"a pair for now": {"\n\n10.0.0.8\nnone\n\n10.0.0.200\n", `{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" ""}`, "neither may fail yet"},
 		"a network of its own": {"\n\n" + NoneAnswer + "\n\n192.0.2.200/24\neth7\neth1\n", `{"prod" "n1" "203.0.113.7" ["none"] ["192.0.2.200/24"] "eth1" ""}`,
-			"no such device on this host, got eth7"},
+			"no such interface on this host, got eth7"},
 		"the end too early": {"\n\n\n", "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
