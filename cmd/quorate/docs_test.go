@@ -72,9 +72,9 @@ func TestGoInstall(t *testing.T) {
 	if testing.Short() {
 		t.Skip("SKIPPED: it builds the program")
 	}
-	m := regexp.MustCompile(`(?m)^go install (\S+)@latest$`).FindStringSubmatch(manual(t)["../../docs/operations.md"])
+	m := regexp.MustCompile(`(?m)^go install (\S+)@latest$`).FindStringSubmatch(manual(t)["../../docs/install.md"])
 	if m == nil {
-		t.Fatal("docs/operations.md does not say how to install by go install")
+		t.Fatal("docs/install.md does not say how to install by go install")
 	}
 	dir := t.TempDir()
 	install := exec.Command("go", "install", m[1])
@@ -87,9 +87,9 @@ func TestGoInstall(t *testing.T) {
 	}
 }
 
-// TestDocumentedJSON runs the jq examples in docs/cli.md on command output recorded by other tests.
+// TestDocumentedJSON runs the jq examples in docs/commands.md on command output recorded by other tests.
 func TestDocumentedJSON(t *testing.T) {
-	examples := regexp.MustCompile(`(?m)^quorate (\w+) --json.*? \| (jq .*)$`).FindAllStringSubmatch(manual(t)["../../docs/cli.md"], -1)
+	examples := regexp.MustCompile(`(?m)^quorate (\w+) --json.*? \| (jq .*)$`).FindAllStringSubmatch(manual(t)["../../docs/commands.md"], -1)
 	if len(examples) < 5 {
 		t.Errorf("there are only %d examples", len(examples))
 	}

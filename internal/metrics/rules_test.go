@@ -109,7 +109,11 @@ func TestRules(t *testing.T) {
 		t.Errorf("%d alerts", len(seen))
 	}
 	cases := must.Get(os.ReadFile(casesFile))(t)
+	page := must.Get(os.ReadFile("../../docs/monitoring.md"))(t)
 	for alert := range seen {
+		if !strings.Contains(string(page), "| `"+alert+"` |") {
+			t.Errorf("docs/monitoring.md has no row for %s", alert)
+		}
 		if !strings.Contains(string(cases), `alertname="`+alert+`"`) {
 			t.Errorf("%s has no case in %s", alert, casesFile)
 		}
@@ -185,19 +189,21 @@ func TestDashboard(t *testing.T) {
 
 // TestDocumented checks that the documentation lists exactly the metrics that exist.
 func TestDocumented(t *testing.T) {
-	text := must.Get(os.ReadFile("../../docs/observability.md"))(t)
+	text := must.Get(os.ReadFile("../../docs/metrics.md"))(t)
 	all, documented := families(t), map[string]bool{}
-	for _, name := range quorateName.FindAllString(string(text), -1) {
+	// The metrics of a shared witness come from another process.
+	nodeMetrics, _, _ := strings.Cut(string(text), "\n## Shared witness\n")
+	for _, name := range quorateName.FindAllString(nodeMetrics, -1) {
 		documented[base(name, all)] = true
 	}
 	for name := range all {
 		if !documented[name] {
-			t.Errorf("docs/observability.md does not have %s", name)
+			t.Errorf("docs/metrics.md does not have %s", name)
 		}
 	}
 	for name := range documented {
 		if !all[name] {
-			t.Errorf("docs/observability.md has %s, which no node shows", name)
+			t.Errorf("docs/metrics.md has %s, which no node shows", name)
 		}
 	}
 }

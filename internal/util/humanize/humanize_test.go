@@ -57,10 +57,10 @@ func TestCount(t *testing.T) {
 
 // TestReasonsInManual checks that the manual lists every reason.
 func TestReasonsInManual(t *testing.T) {
-	manual := must.Get(os.ReadFile("../../../docs/observability.md"))(t)
+	manual := must.Get(os.ReadFile("../../../docs/monitoring.md"))(t)
 	for name := range reasons {
 		if !strings.Contains(string(manual), "| `"+name+"` |") {
-			t.Errorf("docs/observability.md has no row for %s", name)
+			t.Errorf("docs/monitoring.md has no row for %s", name)
 		}
 	}
 }

@@ -93,7 +93,7 @@ exec cp -p "$2" "HOSTS/${3%%:*}${3#*:}"
 type bookHost struct {
 	*lab.Host
 	dir, init string // of all hosts; process 1 of this one
-	line      string // of the witness, once it is known
+	token     string // the witness token, once it is known
 }
 
 // newBookHost starts a host's first process, in which /etc, /run and /var/lib are its own.
@@ -127,7 +127,7 @@ while sleep 0.2; do :; done`, own, h.Name)
 
 // command is a line of the page, as a shell on the host would run it.
 func (h *bookHost) command(line string) *exec.Cmd {
-	line = strings.ReplaceAll(line, "LINE", h.line)
+	line = strings.ReplaceAll(line, "WITNESS_TOKEN", h.token)
 	cmd := exec.Command("nsenter", "--target", h.init, "--mount", "--uts", "--pid", "--net", "sh", "-c", "cd "+h.dir+"/book && "+line)
 	cmd.Env = append(os.Environ(), "PATH="+h.dir+"/bin:"+os.Getenv("PATH"))
 	return cmd
@@ -221,9 +221,9 @@ func TestMigrationGuide(t *testing.T) {
 		} else {
 			for _, line := range s.lines {
 				out := hosts[line[0]].run(t, line[1])
-				if strings.HasSuffix(line[1], "--line") {
+				if strings.HasSuffix(line[1], "--token") {
 					for _, h := range hosts {
-						h.line = strings.TrimSpace(out)
+						h.token = strings.TrimSpace(out)
 					}
 				}
 			}
@@ -282,12 +282,12 @@ func TestQuickMigration(t *testing.T) {
 	}
 	began := time.Now()
 	hosts["n3"].run(t, "systemctl enable --now quorate-witness")
-	line := strings.TrimSpace(hosts["n3"].run(t, "quorate witness --line"))
-	hosts["n1"].line, hosts["n2"].line = line, line
+	line := strings.TrimSpace(hosts["n3"].run(t, "quorate witness --token"))
+	hosts["n1"].token, hosts["n2"].token = line, line
 	hosts["n1"].run(t, "quorate keygen --out /etc/quorate/cluster.key")
 	hosts["n1"].run(t, "scp -p /etc/quorate/cluster.key n2:/etc/quorate/")
 	for _, n := range []string{"n1", "n2"} {
-		hosts[n].run(t, "quorate import n1/keepalived.conf n2/keepalived.conf --witness LINE --node "+n+" > /etc/quorate/quorate.yaml")
+		hosts[n].run(t, "quorate import n1/keepalived.conf n2/keepalived.conf --witness WITNESS_TOKEN --node "+n+" > /etc/quorate/quorate.yaml")
 		hosts[n].run(t, "quorate check /etc/quorate/quorate.yaml")
 	}
 	for _, n := range []string{"n1", "n2"} {

@@ -113,7 +113,7 @@ func command(t *testing.T, c *Cluster, n *Node, args ...string) string {
 	return string(out)
 }
 
-// TestPlacementReplace replaces a dead node with a new one as docs/operations.md describes, once
+// TestPlacementReplace replaces a dead node with a new one as docs/nodes.md describes, once
 // with the same name and once with a different name.
 func TestPlacementReplace(t *testing.T) {
 	t.Parallel()
