@@ -62,7 +62,7 @@ func TestCloudAddress(t *testing.T) {
 				if (err == nil) != gives || (got == tt.after) != gives {
 					t.Errorf("the address is delivered to %q, want %q; %v: %s", got, tt.after, err, out)
 				}
-				if !gives && !strings.Contains(out, "the cloud does not deliver 10.9.0.200 to this host") {
+				if !gives && !strings.Contains(out, "failed to route 10.9.0.200 to this host") {
 					t.Errorf("it does not say what is wrong: %s", out)
 				}
 			})

@@ -14,8 +14,8 @@ import (
 // built or removed.
 func TestPackagePrerequisites(t *testing.T) {
 	for name, tt := range map[string]struct{ program, want string }{
-		"an older Go": {"go", "or later, and here is go version go1.20"},
-		"no Go":       {"", "or later, and here is "},
+		"an older Go": {"go", "or later, but found: go version go1.20"},
+		"no Go":       {"", "or later, but found: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tools := t.TempDir()
@@ -32,7 +32,7 @@ func TestPackagePrerequisites(t *testing.T) {
 			cmd := exec.Command("bash", "deploy/package/build.sh", filepath.Dir(kept))
 			cmd.Dir, cmd.Env = "..", []string{"PATH=" + tools}
 			out, err := cmd.CombinedOutput()
-			if err == nil || !strings.Contains(string(out), "This needs Go 1.") || !strings.Contains(string(out), tt.want) {
+			if err == nil || !strings.Contains(string(out), "requires Go 1.") || !strings.Contains(string(out), tt.want) {
 				t.Errorf("%v\n%s", err, out)
 			}
 			if _, err := os.Stat(kept); err != nil {

@@ -1,15 +1,16 @@
 #!/bin/sh
-# Prints the version of what is built here. internal/util/release/VERSION names the release that is being made, or was made last.
+# Prints the version of this checkout. internal/util/release/VERSION names the upcoming or the most
+# recent release.
 #
-#   1.0.0                                 its tag, v1.0.0 (v1.0.0-rc1 for 1.0.0~rc1)
-#   1.0.0~dev20261221.210500.0123abc      a commit before it: older than 1.0.0~rc1 and 1.0.0, to dpkg and to rpm
-#   1.0.0+20261221.210500.0123abc         a commit after it: newer, and older than 1.0.1
-#   … .dirty                              with changes that are not committed
+#   1.0.0                                 the tagged commit, v1.0.0 (v1.0.0-rc1 for 1.0.0~rc1)
+#   1.0.0~dev20261221.210500.0123abc      an earlier commit; sorts before 1.0.0~rc1 in dpkg and rpm
+#   1.0.0+20261221.210500.0123abc         a later commit; sorts between 1.0.0 and 1.0.1
+#   … .dirty                              with uncommitted changes
 set -eu
 cd "$(dirname "$0")/.."
 version=$(cat internal/util/release/VERSION)
 if ! commit=$(TZ=UTC git log -1 --abbrev=7 --date=format-local:%Y%m%d.%H%M%S --format=%cd.%h 2>/dev/null); then
-	echo "$version~dev" # sources without their history
+	echo "$version~dev" # not a git checkout
 	exit
 fi
 dirty=

@@ -1,20 +1,20 @@
-- name: Upgrade and restart one node after the other
+- name: Upgrade and restart one node at a time
   hosts: quorate
   become: true
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Change this node while it has no address
+    - name: Drain, upgrade and restart this node
       ansible.builtin.include_role:
         name: quorate
         tasks_from: rolling
 
-- name: Change the cluster's document, now that all nodes understand it
+- name: Update the cluster configuration after all nodes are upgraded
   hosts: quorate
   become: true
   gather_facts: false
   tasks:
-    - name: Apply it
+    - name: Apply the cluster configuration
       ansible.builtin.include_role:
         name: quorate
         tasks_from: apply

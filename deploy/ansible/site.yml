@@ -1,4 +1,4 @@
-- name: Make hosts nodes, and bring the inventory's configuration into force
+- name: Install quorate and apply the inventory's configuration
   hosts: quorate
   become: true
   any_errors_fatal: true

@@ -1,16 +1,17 @@
 #cloud-config
-# Has a new machine join a cluster, and needs no secret store. On the first node:
+# Joins a new machine to a cluster without a secret store. On the first node, run:
 #
 #   quorate init --valid 1h              # or later, for one more node: quorate init --invite --valid 1h
 #
-# It prints a LINE, by which the new machine fetches configuration and key over an encrypted connection. Many can read this
-# text, but the line is worthless when all nodes have joined, or after that hour. Until then keep it as secret as the key.
+# The command prints a join token, with which the new machine fetches the configuration and the
+# cluster key over an encrypted connection. User data is widely readable, but the token expires when
+# all nodes have joined or after that hour. Until then, protect it like the cluster key.
 
 runcmd:
   - - sh
     - -euc
     - |
       curl -fsSLo /run/quorate.deb https://example.com/quorate_VERSION_amd64.deb
-      echo 'SHA256 /run/quorate.deb' | sha256sum -c        # as SHA256SUMS beside the package has it
+      echo 'SHA256 /run/quorate.deb' | sha256sum -c        # from the release's SHA256SUMS
       dpkg -i /run/quorate.deb                             # or rpm -i
-      quorate init --join LINE
+      quorate init --join TOKEN

@@ -1,15 +1,17 @@
 #cloud-config
-# Makes a new machine a node. The same text serves all nodes of a cluster: each is named by its host name, and finds its own
-# address among the peers. Change the addresses, the package's URL and checksum, and the command that fetches the key.
+# Sets up a new machine as a node. The same file works for all nodes: each uses its hostname as its
+# name, and finds its own address in peers. Change the addresses, the package URL and checksum, and
+# the command that fetches the cluster key.
 #
-# The key is not in this text, because many can read it: every program on the machine, from the metadata service, and whoever
-# may look at the machine in the cloud's console. With the key they could be a node, and so root on all nodes. So make it once
-# with `quorate keygen`, put it into a secret store, and let only these machines read it there, by their own identity:
+# Do not put the key in this file. Every process on the machine can read user data from the metadata
+# service, and so can users of the cloud console. The key lets anyone join the cluster and run
+# commands as root on all nodes. Create it once with `quorate keygen`, save it in a secret store,
+# and allow only these machines' identities to read it:
 #   aws secretsmanager get-secret-value --secret-id quorate --query SecretString --output text
 #   gcloud secrets versions access latest --secret quorate
 #   az keyvault secret show --vault-name NAME --name quorate --query value --output tsv
 #   vault kv get -field key secret/quorate
-# Without such a store: join.yaml.
+# If you have no secret store, use join.yaml.
 
 write_files:
   - path: /etc/quorate/quorate.yaml
@@ -28,7 +30,7 @@ runcmd:
     - |
       chmod 750 /etc/quorate
       curl -fsSLo /run/quorate.deb https://example.com/quorate_VERSION_amd64.deb
-      echo 'SHA256 /run/quorate.deb' | sha256sum -c        # as SHA256SUMS beside the package has it
+      echo 'SHA256 /run/quorate.deb' | sha256sum -c        # from the release's SHA256SUMS
       dpkg -i /run/quorate.deb                             # or rpm -i
       umask 077
       aws secretsmanager get-secret-value --secret-id quorate --query SecretString --output text >/etc/quorate/cluster.key

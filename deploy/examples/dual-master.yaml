@@ -1,5 +1,6 @@
-# Dual master: two groups, each at home on another node, each node covering for the other. Clients are split over the two addresses
-# by DNS, say. The file is the same on all nodes but for node and address. n3 is a witness: a small host that only votes.
+# Dual master (active/active): two groups, each preferring a different node and failing over to the
+# other. Spread clients over the two VIPs, for example with DNS. The file is the same on all nodes
+# except for node and address. n3 is a witness: a small host that only votes.
 cluster: prod
 node: n1
 address: 10.0.0.1:7950
@@ -15,7 +16,7 @@ vips:
     addresses: [10.0.0.200/24]
     placement: priority
     priority: {n1: 150, n2: 100}
-    preempt: 30s                    # back home when n1 has been fit for 30 s; without it the group stays where it is
+    preempt: 30s                    # fail back once n1 has been healthy for 30 s; the default is no failback
     checks: [web]
   web-b:
     addresses: [10.0.0.201/24]

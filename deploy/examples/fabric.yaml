@@ -1,5 +1,5 @@
-# Three hosts behind three leaves, with an address that routers lead to: docs/bgp.md. This is n1; the others have another
-# node, address and neighbors.
+# Three hosts behind three leaf switches, with VIPs announced by BGP (docs/bgp.md). This file is for
+# n1. On the other hosts, change node, address and neighbors.
 cluster: prod
 node: n1
 address: 10.0.1.1:7950

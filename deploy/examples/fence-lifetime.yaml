@@ -1,12 +1,13 @@
-# For kernels or containers without BPF. Weaker: the kernel removes the address in whole seconds and counts from when it
-# handles the message, so a process that is paused in that moment keeps it for longer. docs/safety.md has the details.
+# For kernels or containers without BPF. This fence is weaker: address lifetimes are whole seconds
+# and start when the kernel handles the request, so a daemon that is paused just before then keeps
+# the VIP beyond its lease. See docs/safety.md.
 cluster: prod
 node: n1
 address: 10.0.0.1:7950
 peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]
 key_file: /etc/quorate/cluster.key
 fence: lifetime
-lease: 3s                  # the least with this fence
+lease: 3s                  # the minimum with this fence
 
 vips:
   web:
@@ -14,4 +15,4 @@ vips:
     interface: eth0
     vrrp:
       id: 51
-      interval: 3s         # with a lease of 3 s a failover takes up to 5.2 s; outside backups must wait for longer
+      interval: 3s         # external backups must wait longer than a failover, up to 5.2 s with this lease

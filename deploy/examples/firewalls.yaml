@@ -1,7 +1,7 @@
-# Two firewalls, n1 and n2, and a third host that only votes. The inner address is the gateway of the LAN, the outer one
-# what connections leave as. conntrackd (firewalls-conntrackd.conf) tells the other firewall of them, and firewalls.nft has the
-# rules. This file is the same on all nodes but for node, address and role. docs/recipes.md says what happens when
-# something fails.
+# Two firewalls, n1 and n2, and a witness. The inner VIP is the LAN's gateway, and the outer VIP is
+# the NAT source address. conntrackd (firewalls-conntrackd.conf) replicates connection state to the
+# other firewall, and firewalls.nft has the rules. This file is the same on all nodes except for
+# node, address and role. docs/recipes.md describes the failure scenarios.
 cluster: prod
 node: n1
 address: 10.0.0.1:7950
@@ -13,10 +13,10 @@ vips:
   gateway:
     addresses: [10.0.0.200/24, {address: 192.0.2.200/24, interface: eth1}]
     interface: eth0
-    reset_connections: false        # the firewalls share them
+    reset_connections: false        # conntrackd preserves them
     hooks:
-      # Put into the kernel what the other firewall told, and begin to tell.
+      # Commit the other firewall's connections to the kernel, and start replicating.
       active: [/bin/sh, -c, conntrackd -c && conntrackd -f && conntrackd -R && conntrackd -B]
-      # Forget old connections in a minute, and ask the other firewall for its own.
+      # Expire old connections within a minute, and request a resync from the other firewall.
       backup: [/bin/sh, -c, conntrackd -t; conntrackd -n]
       fault: [/bin/sh, -c, conntrackd -t; conntrackd -n]

@@ -1,5 +1,6 @@
-# The address is where HAProxy works and reaches a server: haproxy.cfg is its configuration. Both files are the same on
-# all nodes but for node and address here. docs/recipes.md says what happens when something fails.
+# The VIP follows a node whose HAProxy (haproxy.cfg) is running and can reach a backend. Both files
+# are the same on all nodes, except for node and address here. docs/recipes.md describes the failure
+# scenarios.
 cluster: prod
 node: n1
 address: 10.0.0.1:7950

@@ -1,5 +1,6 @@
-# IPv6 between the nodes and for the address. VRRP for IPv6 names the link-local address of the virtual router first
-# (RFC 9568, section 5.2.9). A link-local address needs interface: every device has that network.
+# IPv6 for both the node addresses and the VIPs. VRRP for IPv6 lists the virtual router's link-local
+# address first (RFC 9568, section 5.2.9). A link-local VIP requires interface, because every
+# interface is in that subnet.
 cluster: prod
 node: n1
 address: "[fd00::1]:7950"

@@ -1,8 +1,10 @@
-# /etc/patroni/config.yml on n1 and n2 of postgresql.yaml; name and both connect_address are the host's own.
+# /etc/patroni/config.yml on n1 and n2 of postgresql.yaml. Set name and both connect_address values
+# for each host.
 scope: main
 name: n1
-# By version 2 of etcd's API. With "etcd3:" Patroni 3.0.2, which Debian 12 has, takes the leader's key from the next primary
-# when it was frozen and goes on; what that one has written is lost then. Later versions do not.
+# Use version 2 of the etcd API. With "etcd3:", Patroni 3.0.2 (Debian 12) takes the leader key from
+# the new primary when it resumes after a freeze, which loses that primary's writes. Later versions
+# do not have this problem.
 etcd:
   hosts: [10.0.0.1:2379, 10.0.0.2:2379, 10.0.0.3:2379]
 restapi:
@@ -13,7 +15,7 @@ bootstrap:
     ttl: 30
     loop_wait: 10
     retry_timeout: 10
-    failsafe_mode: true             # without etcd the primary goes on as long as it reaches the other member
+    failsafe_mode: true             # without etcd, stay primary while the other member is reachable
     postgresql:
       use_pg_rewind: true
       pg_hba:

@@ -1,5 +1,5 @@
-# The address of a DNS resolver: unbound, with resolver-unbound.conf. Both files are the same on all nodes but for node and
-# address here. docs/recipes.md says what happens when something fails.
+# A VIP for a DNS resolver: unbound, with resolver-unbound.conf. Both files are the same on all
+# nodes, except for node and address here. docs/recipes.md describes the failure scenarios.
 cluster: prod
 node: n1
 address: 10.0.0.1:7950
@@ -7,7 +7,8 @@ peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]
 key_file: /etc/quorate/cluster.key
 
 checks:
-  # unbound knows this name itself. Ask for one of the Internet's if the address is to leave a host that cannot resolve.
+  # unbound resolves this name locally. Query a public name to also fail over when upstream
+  # resolution fails.
   dns: {command: [/usr/bin/dig, +tries=1, "@127.0.0.1", localhost], interval: 500ms, fall: 2}
 
 vips:

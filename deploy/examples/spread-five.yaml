@@ -1,5 +1,6 @@
-# Five nodes, groups spread over them: each new or moved group goes to the node that has the least, and a group that is well stays.
-# When a node is lost only its groups move. The file is the same on all nodes but for node and address.
+# Groups spread over five nodes. A new or displaced group goes to the least loaded node, and healthy
+# groups stay where they are. When a node fails, only its groups move. The file is the same on all
+# nodes except for node and address.
 cluster: prod
 node: n1
 address: 10.0.0.1:7950
@@ -11,7 +12,7 @@ checks:
 
 vips:
   shop-1: {addresses: [10.0.0.201/24], placement: spread, checks: [proxy]}
-  shop-2: {addresses: [10.0.0.202/24], placement: spread, checks: [proxy], apart: [shop-1]}   # two of a kind: not on one node
+  shop-2: {addresses: [10.0.0.202/24], placement: spread, checks: [proxy], apart: [shop-1]}   # never on the same node, if possible
   mail: {addresses: [10.0.0.203/24], placement: spread, checks: [proxy]}
-  files: {addresses: [10.0.0.204/24], placement: spread, checks: [proxy], weight: 3}          # as heavy as three others
+  files: {addresses: [10.0.0.204/24], placement: spread, checks: [proxy], weight: 3}          # counts as three groups
   files-index: {addresses: [10.0.0.205/24], placement: spread, checks: [proxy], together: [files]}

@@ -1,5 +1,5 @@
-# Three nodes, one virtual IP. Copy it to /etc/quorate/quorate.yaml on n1, n2 and n3, and change only address (and node,
-# if the host names are not n1, n2 and n3). The key file is made once, by `quorate keygen`, and copied to all three.
+# Three nodes and one VIP. Copy this file to /etc/quorate/quorate.yaml on n1, n2 and n3, and change
+# node and address. Create the key file once with `quorate keygen`, and copy it to all three.
 cluster: prod
 node: n1
 address: 10.0.0.1:7950

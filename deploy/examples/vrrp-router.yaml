@@ -1,13 +1,14 @@
-# A VRRP router of its own: no cluster, no key, two nodes are enough. The same file serves both.
-# Nothing promises a single owner: two routers that do not hear each other both answer (docs/vrrp.md).
+# A standalone VRRP router. It needs no cluster and no key, and two nodes are enough. The same file
+# works on both. Split brain is possible: if the routers cannot reach each other, both hold the VIP
+# (docs/vrrp.md).
 election: vrrp
-node: n1                            # default: the host name
+node: n1                            # default: the hostname
 
 vips:
   web:
     addresses: [10.0.0.200/24]
     interface: eth0
-    preempt: 30s                    # default true; false: leave a worse router alone
+    preempt: 30s                    # default true; false disables preemption
     vrrp:
       id: 51
-      priority: {n1: 150, n2: 100}  # of each node; or one number, default 100
+      priority: {n1: 150, n2: 100}  # per node, or a single number, default 100

@@ -1,5 +1,5 @@
-# The same address is configured in a keepalived beside the cluster (with-keepalived.conf). It stays Backup as long as
-# any node of the cluster holds the address, and takes over when none can.
+# A keepalived outside the cluster (with-keepalived.conf) has the same VIP. It stays backup while
+# any node of the cluster holds the VIP, and takes over when none can.
 cluster: prod
 node: n1
 address: 10.0.0.1:7950
@@ -11,7 +11,7 @@ vips:
     addresses: [10.0.0.200/24]
     interface: eth0
     vrrp:
-      id: 51               # virtual_router_id of the keepalived
-      priority: 254        # above its priority
-      interval: 1s         # a Backup learns it from our adverts
-      checksum: auto       # as the keepalived has it
+      id: 51               # keepalived's virtual_router_id
+      priority: 254        # higher than keepalived's priority
+      interval: 1s         # backup routers learn it from the adverts
+      checksum: auto       # match keepalived's checksum variant

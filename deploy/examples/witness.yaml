@@ -1,5 +1,6 @@
-# The third voter of a cluster of two members: it votes and never holds an address, so a small host will do. It has the
-# same vips as the members, since any of the three may be the one that forms the cluster.
+# A witness: the third voter for a cluster of two members. It never holds a VIP, so a small host is
+# enough. It needs the same vips as the members, because any of the three nodes can form the
+# cluster.
 cluster: prod
 node: w1
 role: witness

@@ -1,22 +1,24 @@
-# quorate as an image: two static binaries, and the directories that they use. The second one is for Services of Kubernetes. docs/docker.md says how to run it.
+# The quorate image contains two static binaries and their directories. The second binary is the
+# controller for Kubernetes Services. See docs/docker.md for how to run it.
 #
 #   docker build -t quorate -f deploy/image/Dockerfile .
 #
-# It runs as root with these capabilities, and all others may be dropped:
-#   NET_ADMIN  addresses by netlink, BPF programs on devices, multicast groups
-#   NET_RAW    VRRP (protocol 112), ARP and NA frames
-#   SYS_ADMIN  load the fence's programs and maps, and find those of an earlier life by id. The kernel would take BPF and
-#              PERFMON for the first, but Docker before 23.0 does not know these words
+# It runs as root and needs only these capabilities:
+#   NET_ADMIN  manage addresses, attach BPF programs to interfaces, join multicast groups
+#   NET_RAW    send and receive VRRP (protocol 112), ARP and Neighbor Advertisements
+#   SYS_ADMIN  load the fence's programs and maps, and find those of a previous run by ID. BPF and
+#              PERFMON would suffice for loading, but Docker before 23.0 does not support them
 FROM golang:1.26-alpine AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-# As deploy/version.sh prints it: --build-arg VERSION="$(deploy/version.sh)". Without, the program names the release that is being made.
+# Set with --build-arg VERSION="$(deploy/version.sh)". The default is the upcoming release.
 ARG VERSION=
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=$VERSION" -o /image/usr/bin/quorate ./cmd/quorate \
  && cd cmd/quorate-services && CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w" -o /image/usr/bin/quorate-services .
-# Users and groups are looked up by name, certificates are for checks by https, and programs of hooks expect a /tmp.
+# passwd and group are for lookups by name, the certificates for https health checks, and /tmp for
+# hooks.
 RUN cd /image && mkdir -p etc/quorate etc/ssl/certs run/quorate tmp var/lib/quorate var/lib/quorate-witness \
  && chmod 1777 tmp && chmod 700 var/lib/quorate* \
  && echo root:x:0:0:root:/:/sbin/nologin >etc/passwd && echo root:x:0: >etc/group \
@@ -27,9 +29,9 @@ COPY --from=build /image /
 ARG VERSION=
 LABEL org.opencontainers.image.title=quorate org.opencontainers.image.version=$VERSION org.opencontainers.image.licenses=Apache-2.0 \
       org.opencontainers.image.source=https://github.com/quorate/quorate
-# A node that lost what it has confirmed is another node: this must outlive the container.
+# The data directory must outlive the container: without it, the node is a new instance.
 VOLUME /var/lib/quorate
-# It fails while the daemon does not answer, and while it has no quorum.
+# Fails while the daemon is unresponsive or has no quorum.
 HEALTHCHECK --interval=5s --timeout=10s --start-period=30s CMD ["/usr/bin/quorate", "status"]
 ENTRYPOINT ["/usr/bin/quorate"]
 CMD ["run"]

@@ -1,19 +1,21 @@
 #!/bin/bash
-# build.sh OUT: deb and rpm, a bill of materials if there is a jq, and checksums. The same commit gives the same bytes.
+# build.sh OUT: builds deb and rpm packages, an SBOM if jq is installed, and checksums. The build is
+# reproducible.
 #
-# NFPM is the command that makes packages. VERSION is what deploy/version.sh says, if not set. ARCHES are the processors, amd64
-# and arm64; this machine's, if not set. With RELEASE=1 the programs themselves, the manual and the scripts are left beside them.
+# NFPM is the packaging command. VERSION defaults to the output of deploy/version.sh. ARCHES lists
+# the architectures (amd64, arm64), and defaults to this machine's. With RELEASE=1, the output also
+# includes the binaries, the man pages and the deploy scripts.
 set -euo pipefail
 out=$1 built=out/package
 say() { echo "$*" >&2; }
 
 least=$(sed -n 's/^go //p' go.mod)
-if ! go list -m >/dev/null 2>&1; then # which an older Go refuses, unless it may fetch a later one
-	say "This needs Go $least or later, and here is $(go version 2>&1 || :). Get it from https://go.dev/dl, and have it first in PATH."
+if ! go list -m >/dev/null 2>&1; then # fails on an older Go that cannot download a newer toolchain
+	say "Building requires Go $least or later, but found: $(go version 2>&1 || :). Install it from https://go.dev/dl and put it first in PATH."
 	exit 1
 fi
-command -v git >/dev/null || { say "This needs git, for the version: install the package git."; exit 1; }
-command -v jq >/dev/null || say "There is no jq here, so the packages come without bills of materials."
+command -v git >/dev/null || { say "Building requires git to determine the version. Install the git package."; exit 1; }
+command -v jq >/dev/null || say "jq is not installed, so no SBOM will be generated."
 
 VERSION=${VERSION:-$(deploy/version.sh)}
 LDFLAGS="-s -w -X main.version=$VERSION"
@@ -24,8 +26,8 @@ rm -rf "$out" "$built"
 mkdir -p "$out" "$built"
 program() { CGO_ENABLED=0 GOOS=linux GOARCH=$1 go build -trimpath -buildvcs=false -ldflags "$LDFLAGS" -o "$built/quorate" ./cmd/quorate; }
 
-say "compiling quorate $VERSION: some minutes the first time"
-# Manual pages and completions are the same everywhere.
+say "compiling quorate $VERSION (the first build takes a few minutes)"
+# Man pages and shell completions are the same for all architectures.
 program "$(go env GOHOSTARCH)"
 "$built/quorate" man "$built/man"
 gzip -9n "$built"/man/*
@@ -34,7 +36,7 @@ for shell in bash zsh fish; do "$built/quorate" completion $shell >"$built/quora
 
 for ARCH in ${ARCHES:-$(go env GOHOSTARCH)}; do
 	export ARCH
-	say "packing for $ARCH"
+	say "packaging for $ARCH"
 	program $ARCH
 	! command -v jq >/dev/null || go version -m -json "$built/quorate" |
 		jq --arg version "$VERSION" -f deploy/package/sbom.jq >"$out/quorate_${VERSION}_$ARCH.cdx.json"
@@ -42,7 +44,7 @@ for ARCH in ${ARCHES:-$(go env GOHOSTARCH)}; do
 	for packager in deb rpm; do $NFPM package --config deploy/package/nfpm.yaml --packager $packager --target "$out"; done
 done
 
-# packed NAME FOLDER FILE...: the same files give the same archive.
+# packed NAME FOLDER FILE...: creates a reproducible archive.
 packed() {
 	name=$1 folder=$2
 	shift 2

@@ -1,4 +1,5 @@
-# deb and rpm. build.sh sets ARCH, VERSION and the time, and fills out/package.
+# The deb and rpm packages. build.sh sets ARCH, VERSION and the timestamp, and populates
+# out/package.
 name: quorate
 arch: ${ARCH}
 platform: linux
@@ -8,9 +9,9 @@ section: net
 priority: optional
 maintainer: The authors of quorate <https://github.com/quorate/quorate>
 description: |
-  Virtual IPs with one owner, decided by Raft and enforced by the kernel
-  quorate keeps virtual IPs on one host of a cluster. A host that is dead,
-  frozen or cut off ceases to answer before another one begins.
+  Virtual IP failover without split brain, using Raft and a kernel fence
+  quorate keeps each virtual IP on one host of a cluster. A host that is down,
+  frozen or partitioned stops using the address before another host takes over.
 homepage: https://github.com/quorate/quorate
 license: Apache-2.0
 overrides:
@@ -19,7 +20,7 @@ overrides:
   rpm:
     depends: [shadow-utils]
 rpm:
-  buildhost: localhost # else the name of the machine, and the bytes would differ
+  buildhost: localhost # the default, the machine's name, is not reproducible
 scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh
@@ -29,7 +30,8 @@ contents:
   - {src: deploy/systemd/quorate.service, dst: /usr/lib/systemd/system/quorate.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/quorate-guard.service, dst: /usr/lib/systemd/system/quorate-guard.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/quorate-witness.service, dst: /usr/lib/systemd/system/quorate-witness.service, file_info: {mode: 0644}}
-  # The unit makes /run/quorate and /var/lib/quorate. A host that has the latter is a node, to quorate check.
+  # The unit creates /run/quorate and /var/lib/quorate. quorate check treats a host that has the
+  # latter as a node.
   - {dst: /etc/quorate, type: dir, file_info: {mode: 0750}}
   - {src: out/package/man/*.gz, dst: /usr/share/man/man1/, file_info: {mode: 0644}}
   - {src: out/package/quorate.bash, dst: /usr/share/bash-completion/completions/quorate, file_info: {mode: 0644}}

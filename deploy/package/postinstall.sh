@@ -1,20 +1,20 @@
 #!/bin/sh
-# After an installation and after an upgrade, of the deb and of the rpm.
+# Runs after installation and upgrade, for both the deb and the rpm.
 set -e
 getent group quorate >/dev/null || groupadd --system quorate
 
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload
-	# The daemon gives its addresses to other nodes before it ends, and a node that runs has its new version at once.
-	systemctl try-restart quorate-witness || echo "quorate-witness does not start again: journalctl -u quorate-witness says why" >&2
-	systemctl try-restart quorate || echo "quorate does not start again: journalctl -u quorate says why" >&2
+	# Restart running daemons into the new version. The daemon hands over its VIPs before it exits.
+	systemctl try-restart quorate-witness || echo "quorate-witness failed to restart; see journalctl -u quorate-witness" >&2
+	systemctl try-restart quorate || echo "quorate failed to restart; see journalctl -u quorate" >&2
 fi
 if [ ! -e /etc/quorate/quorate.yaml ]; then
-	echo "To make this host a node: quorate init"
-elif [ -d /run/systemd/system ]; then # a removal disabled it
-	systemctl -q is-enabled quorate || echo "This host is a node that does not start by itself. To change that: systemctl enable --now quorate"
+	echo "To set up this host as a node, run: quorate init"
+elif [ -d /run/systemd/system ]; then # removing the package disables the unit
+	systemctl -q is-enabled quorate || echo "quorate is configured but not enabled. To enable and start it: systemctl enable --now quorate"
 elif [ -S /run/quorate/quorate.sock ]; then
-	echo "The quorate that runs goes on with its old version. To change over, end it and start: quorate run"
+	echo "The old version of quorate is still running. To switch to the new one, stop it and run: quorate run"
 else
-	echo "This host is a node that does not run. To start it: quorate run"
+	echo "quorate is configured but not running. To start it: quorate run"
 fi

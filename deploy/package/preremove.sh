@@ -1,17 +1,18 @@
 #!/bin/sh
-# deb gives "remove" or "upgrade", rpm how many stay installed.
+# dpkg passes "remove" or "upgrade"; rpm passes the number of versions that remain installed.
 set -e
 case $1 in remove | 0) ;; *) exit 0 ;; esac
 
-# Each daemon gives its addresses to other nodes before it ends.
+# The daemon hands over its VIPs before it exits.
 if [ -d /run/systemd/system ]; then
 	systemctl disable --now quorate quorate-witness || :
 fi
-# The fence of a member whose daemon could not start stays without it, and nobody could take it off later.
+# If the daemon failed to start, its fence is still attached. Remove it while the binary exists.
 [ ! -e /etc/quorate/quorate.yaml.guarded ] || /usr/bin/quorate release --unguard --config /etc/quorate/quorate.yaml || :
-# This unit counts as active until the next boot, though its work is done, and systemd would remember it.
+# The guard unit stays active until the next boot, so stop it before its unit file is removed.
 [ ! -d /run/systemd/system ] || systemctl stop quorate-guard || :
-# What `quorate init` has started by itself: the daemon where there is no systemd, and an invitation.
+# Stop the processes that `quorate init` started: the daemon on hosts without systemd, and the
+# server for join tokens.
 for file in /run/quorate/invitation.pid /run/quorate/quorate.pid; do
 	[ -s "$file" ] || continue
 	pid=$(cat "$file")

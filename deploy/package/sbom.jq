@@ -1,4 +1,5 @@
-# A bill of materials (CycloneDX) from what a Go program says of itself: go version -m -json FILE | jq -f sbom.jq --arg version VERSION
+# Generates a CycloneDX SBOM from the build information of a Go binary:
+#   go version -m -json FILE | jq -f sbom.jq --arg version VERSION
 def library: {
 	type: "library", name: .Path, version: .Version,
 	purl: "pkg:golang/\(.Path)@\(.Version)", "bom-ref": "\(.Path)@\(.Version)"

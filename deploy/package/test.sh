@@ -1,19 +1,19 @@
 #!/bin/bash
-# test.sh DIST: installs the deb of DIST on a Debian without systemd, makes a node, upgrades while a neighbour asks for the node's
-# address without a pause, removes and purges; then the same with the rpm. It needs root, and changes nothing outside the folder of
-# the image and namespaces of its own.
+# test.sh DIST: installs the deb from DIST on Debian without systemd, sets up a node, upgrades it
+# while a neighbor pings the VIP, then removes and purges the package. It repeats this with the rpm.
+# It needs root, and changes nothing outside the image directory and its own namespaces.
 #
-# PREVIOUS is the package to upgrade from. Without it, it is the one of DIST with an older version.
+# PREVIOUS is the package to upgrade from. The default is the package in DIST with a lower version.
 set -euo pipefail
 dist=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 image=.cache/vm/${DEBIAN:-bookworm}
 vip=10.0.0.200
-ls "$dist"/quorate_*_amd64.deb >/dev/null 2>&1 || { echo "$dist has no packages: run make package before" >&2; exit 1; }
+ls "$dist"/quorate_*_amd64.deb >/dev/null 2>&1 || { echo "$dist has no packages: run make package first" >&2; exit 1; }
 
 if [ "${INSIDE:-}" != yes ]; then
-	[ -e "$image/release" ] || tests/tools/vm/image.sh "${DEBIAN:-bookworm}" "$image" # the one of make vm
-	# All that is started ends with the process namespace, and the mounts and devices with theirs.
+	[ -e "$image/release" ] || tests/tools/vm/image.sh "${DEBIAN:-bookworm}" "$image" # shared with make vm
+	# All processes, mounts and interfaces are cleaned up with their namespaces.
 	INSIDE=yes exec unshare --mount --net --pid --fork --mount-proc "$0" "$dist"
 fi
 
@@ -37,7 +37,7 @@ else
 	dpkg-deb -b -Znone "$work/old" "$root/tmp/old.deb" >/dev/null
 fi
 
-# The host's device, and a neighbour in the same network.
+# Create the host's interface, and a neighbor in the same subnet.
 ip link set lo up
 ip link add eth0 type veth peer name neighbour
 ip address add 10.0.0.1/24 dev eth0
@@ -52,13 +52,13 @@ outside ip link set neighbour up
 
 failed=0
 on() { printf '\n# %s\n' "$*"; PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot "$root" "$@"; }
-expect() { # what it is, and a command that is to succeed
+expect() { # a description, and a command that must succeed
 	if "${@:2}"; then echo "ok: $1"; else echo "FAILED: $1"; failed=1; fi
 }
 no() { ! "$@"; }
 answers() { outside arping -q -c 1 -w 2 -I neighbour $vip; }
 
-# Both packages have the same files, which dpkg and rpm read back, but for the folder of zsh's completions.
+# Both packages must contain the same files, except for the directory of the zsh completions.
 files() { (cd "$1" && find . ! -type d -printf '%M %u:%g %p\n' | sort -k3 && find . -type f -exec sha256sum {} + | sort -k2); }
 for arch in amd64:x86_64 arm64:aarch64; do
 	ls "$dist"/quorate_*_"${arch%:*}.deb" >/dev/null 2>&1 || continue
@@ -76,17 +76,17 @@ life() { # commands that install, upgrade and remove
 		! answers >/dev/null || break
 	done
 	on quorate status
-	expect "the neighbour gets an answer" answers
+	expect "the VIP is reachable" answers
 	expect "the group quorate owns the socket" [ "$(chroot "$root" stat -c %G /run/quorate/quorate.sock)" = quorate ]
 	expect "others may not read the configuration" [ "$(stat -c %a "$root/etc/quorate")" = 750 ]
-	expect "the example is explained" chroot "$root" quorate check /usr/share/doc/quorate/examples/three-nodes.yaml
-	expect "there is a manual page" [ -s "$root/usr/share/man/man1/quorate-init.1.gz" ]
-	expect "there is the manual" [ -s "$root/usr/share/doc/quorate/docs/../deploy/examples/all-keys.yaml" ]
-	expect "the scripts can be run" [ -x "$root/usr/lib/quorate/cloud-address" -a -x "$root/usr/lib/quorate/rolling-restart.sh" ]
+	expect "the example passes quorate check" chroot "$root" quorate check /usr/share/doc/quorate/examples/three-nodes.yaml
+	expect "the man pages are installed" [ -s "$root/usr/share/man/man1/quorate-init.1.gz" ]
+	expect "the manual is installed" [ -s "$root/usr/share/doc/quorate/docs/../deploy/examples/all-keys.yaml" ]
+	expect "the scripts are executable" [ -x "$root/usr/lib/quorate/cloud-address" -a -x "$root/usr/lib/quorate/rolling-restart.sh" ]
 
 	local before ping
 	before=$(cat "$root/run/quorate/quorate.pid")
-	nsenter --net=/proc/$neighbour/ns/net ping -q -i 0.02 $vip >"$work/ping" & # no function: the signal below is for ping itself
+	nsenter --net=/proc/$neighbour/ns/net ping -q -i 0.02 $vip >"$work/ping" & # not via outside(), so that the signal reaches ping
 	ping=$!
 	sleep 1
 	$2
@@ -94,25 +94,25 @@ life() { # commands that install, upgrade and remove
 	kill -INT $ping
 	wait $ping || :
 	cat "$work/ping"
-	expect "no question was lost during the upgrade" grep -q ' 0% packet loss' "$work/ping"
-	expect "the daemon is the same" [ "$(readlink "/proc/$before/root")" = "$root" ]
+	expect "no ping was lost during the upgrade" grep -q ' 0% packet loss' "$work/ping"
+	expect "the daemon was not restarted" [ "$(readlink "/proc/$before/root")" = "$root" ]
 	expect "the configuration is kept" [ -s "$root/etc/quorate/quorate.yaml" ]
 
 	$3
-	expect "nobody answers any more" no answers
-	expect "the daemon has ended" no [ -e "/proc/$before" ]
+	expect "the VIP is down" no answers
+	expect "the daemon has exited" no [ -e "/proc/$before" ]
 	expect "the configuration is kept" [ -s "$root/etc/quorate/quorate.yaml" ]
 }
 
 life "on dpkg -i /tmp/old.deb" "on dpkg -i /tmp/new.deb" "on dpkg -r quorate"
-said=$(on dpkg -i /tmp/new.deb) # to its end: the next dpkg needs its lock
-expect "an installation says how to start the node again" grep -q "To start it: quorate run" <<<"$said"
+said=$(on dpkg -i /tmp/new.deb) # wait for it, because the next dpkg needs the lock
+expect "reinstalling prints how to start the node" grep -q "To start it: quorate run" <<<"$said"
 on dpkg -P quorate
 left=$(cd "$root" && find etc usr var run -path var/lib/dpkg -prune -o -name '*quorate*' -print)
 expect "nothing is left: $left" [ -z "$left" ]
 expect "the group is gone" no chroot "$root" getent group quorate
 
-# Its scripts run in there too. What it depends on has another name on Debian.
+# rpm runs the package's scripts in the chroot too. Its dependency has another name on Debian.
 rpm=$(echo "$dist"/quorate-*.x86_64.rpm)
 by_rpm() { printf '\n# rpm %s\n' "$*"; rpm --root "$root" --nodeps "$@"; }
 life "by_rpm -i $rpm" "by_rpm -U --replacepkgs $rpm" "by_rpm -e quorate"

@@ -1,5 +1,6 @@
-# Three nodes with HAProxy, one address that follows a healthy one, and two web servers behind them. README.md says how to try it.
-# A node is a network with a host name, and the programs in it. The network outlives them, as on a real machine.
+# Three nodes with HAProxy, a VIP that follows a healthy one, and two web servers. See README.md.
+# Each node is a container that only holds a network namespace and a hostname. The services join it,
+# so the network survives their restarts, as on a real machine.
 x-node: &node
   image: haproxy:3.2-alpine
   entrypoint: [sleep, infinity]
@@ -12,18 +13,18 @@ x-nginx: &nginx
   volumes: ["./nginx:/etc/nginx/conf.d:ro,z"]
 x-quorate: &quorate
   image: quorate
-  pull_policy: never # the service key makes it
+  pull_policy: never # built by the key service
   cap_drop: [ALL]
   cap_add: [NET_ADMIN, NET_RAW, SYS_ADMIN]
-  security_opt: [label=disable] # SELinux lets no ordinary container use BPF
+  security_opt: [label=disable] # SELinux denies BPF to confined containers
   depends_on: {key: {condition: service_completed_successfully}}
   volumes: ["./quorate:/etc/quorate:ro", "key:/key:ro"]
   restart: unless-stopped
 
 services:
-  key: # the cluster's secret, made by the first start
+  key: # generates the cluster key on the first start
     image: quorate
-    build: {context: "${QUORATE:-../../..}", dockerfile: deploy/image/Dockerfile} # the checkout that this folder is in
+    build: {context: "${QUORATE:-../../..}", dockerfile: deploy/image/Dockerfile} # the repository root
     command: [keygen, --out, /key/cluster.key, --if-missing]
     network_mode: none
     volumes: ["key:/key"]
@@ -44,7 +45,7 @@ services:
   web2: {<<: *nginx, hostname: web2, networks: {lan: {ipv4_address: 10.51.4.22}}}
 
 networks:
-  lan: # containers without an address of their own get one from the lower half; virtual ones are in the upper
+  lan: # dynamic addresses come from the lower half of the subnet, and VIPs from the upper half
     ipam: {config: [{subnet: 10.51.4.0/24, ip_range: 10.51.4.0/25}]}
 
 volumes:

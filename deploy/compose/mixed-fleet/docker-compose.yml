@@ -1,5 +1,7 @@
-# Three nodes with quorate and two with keepalived, all with nginx and for one address. README.md says how to try it.
-# A node is a network with a host name, and the programs in it. The network outlives them, as on a real machine.
+# Three quorate nodes and two keepalived nodes, all running nginx and sharing one VIP. See
+# README.md.
+# Each node is a container that only holds a network namespace and a hostname. The services join it,
+# so the network survives their restarts, as on a real machine.
 x-node: &node
   image: nginx:1.28-alpine
   entrypoint: [sleep, infinity]
@@ -9,10 +11,10 @@ x-nginx: &nginx
   volumes: ["./nginx:/etc/nginx/conf.d:ro,z"]
 x-quorate: &quorate
   image: quorate
-  pull_policy: never # the service key makes it
+  pull_policy: never # built by the key service
   cap_drop: [ALL]
   cap_add: [NET_ADMIN, NET_RAW, SYS_ADMIN]
-  security_opt: [label=disable] # SELinux lets no ordinary container use BPF
+  security_opt: [label=disable] # SELinux denies BPF to confined containers
   depends_on: {key: {condition: service_completed_successfully}}
   volumes: ["./quorate:/etc/quorate:ro", "key:/key:ro"]
   restart: unless-stopped
@@ -22,9 +24,9 @@ x-keepalived: &keepalived
   volumes: ["./keepalived:/etc/keepalived:ro,z"]
 
 services:
-  key: # the cluster's secret, made by the first start
+  key: # generates the cluster key on the first start
     image: quorate
-    build: {context: "${QUORATE:-../../..}", dockerfile: deploy/image/Dockerfile} # the checkout that this folder is in
+    build: {context: "${QUORATE:-../../..}", dockerfile: deploy/image/Dockerfile} # the repository root
     command: [keygen, --out, /key/cluster.key, --if-missing]
     network_mode: none
     volumes: ["key:/key"]
@@ -47,10 +49,10 @@ services:
 
   k2: {<<: *node, hostname: k2, networks: {lan: {ipv4_address: 10.51.5.22}}}
   nginx-k2: {<<: *nginx, network_mode: "service:k2"}
-  keepalived2: {<<: *keepalived, network_mode: "service:k2", pull_policy: never, depends_on: [keepalived1]} # which makes the image
+  keepalived2: {<<: *keepalived, network_mode: "service:k2", pull_policy: never, depends_on: [keepalived1]} # keepalived1 builds the image
 
 networks:
-  lan: # containers without an address of their own get one from the lower half; virtual ones are in the upper
+  lan: # dynamic addresses come from the lower half of the subnet, and VIPs from the upper half
     ipam: {config: [{subnet: 10.51.5.0/24, ip_range: 10.51.5.0/25}]}
 
 volumes:

@@ -1,4 +1,5 @@
-# n3 votes, so that n1 and n2 may lose each other, and never has an address. The groups are those of quorate.yaml.
+# n3 is a witness: it breaks ties between n1 and n2, and never holds a VIP. The groups are the same
+# as in quorate/quorate.yaml.
 cluster: dns-round-robin
 peers: [10.51.3.11:7950, 10.51.3.12:7950, 10.51.3.13:7950]
 key_file: /key/cluster.key
@@ -12,7 +13,7 @@ vips:
     addresses: [10.51.3.200/24]
     placement: priority
     priority: {n1: 150, n2: 100}
-    preempt: 10s        # back home when n1 has been fit for so long
+    preempt: 10s        # fail back once n1 has been healthy for this long
     checks: [nginx]
   web-b:
     addresses: [10.51.3.201/24]

@@ -1,4 +1,5 @@
-# The same file on all nodes: each is named by its host name, and finds its own address among the peers.
+# The same file works on all nodes: each uses its hostname as its name, and finds its own address in
+# peers.
 cluster: haproxy
 peers: [10.51.4.11:7950, 10.51.4.12:7950, 10.51.4.13:7950]
 key_file: /key/cluster.key

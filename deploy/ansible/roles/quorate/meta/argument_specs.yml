@@ -1,29 +1,29 @@
 argument_specs:
   main:
-    short_description: Make a host a node of a quorate cluster
+    short_description: Set up a host as a node of a quorate cluster
     options: &options
       quorate_package:
-        description: A folder that make package filled, a deb, an rpm or the program itself; a path where Ansible runs, or a URL.
+        description: The output directory of make package, a deb, an rpm or the binary; a path on the controller, or a URL.
         type: str
         required: true
       quorate_checksum:
-        description: Of what a URL leads to, such as sha256:0123…
+        description: Checksum of a package given by URL, such as sha256:0123…
         type: str
       quorate_address:
-        description: Address and port by which the other nodes reach this one.
+        description: Address and port at which the other nodes reach this one.
         type: str
         required: true
       quorate_config:
-        description: Keys of the configuration file, the same on all nodes.
+        description: Configuration keys for all nodes.
         type: dict
         required: true
       quorate_host_config:
-        description: Keys of this host alone, such as role.
+        description: Configuration keys for this host only, such as role.
         type: dict
       quorate_nodes:
-        description: All hosts of the cluster. By default the inventory's group quorate.
+        description: All hosts of the cluster. The default is the inventory group quorate.
         type: list
         elements: str
   rolling:
-    short_description: Upgrade and restart a node while it has no address
+    short_description: Drain, upgrade and restart a node
     options: *options

@@ -1,6 +1,6 @@
 galaxy_info:
   author: The authors of quorate
-  description: Virtual IPs with one owner, decided by Raft and enforced by the kernel
+  description: Virtual IP failover without split brain, using Raft and a kernel fence
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

@@ -1,30 +1,30 @@
-- name: See that there is something to install
+- name: Check that the package exists
   ansible.builtin.assert:
     that: "'://' in quorate_source or quorate_source is file"
     fail_msg: >-
-      quorate_package is {{ quorate_package }}, which is no file, and no folder with one {{ quorate_pattern }}:
-      run make package, or name a deb, an rpm or the program
+      quorate_package is {{ quorate_package }}, which is neither a file nor a directory with one {{ quorate_pattern }}:
+      run make package, or specify a deb, an rpm or the binary
     quiet: true
 
-- name: Make a place for the package
+- name: Create the directory for the package
   ansible.builtin.file:
     path: "{{ quorate_target | dirname }}"
     state: directory
     mode: "0755"
 
-- name: Copy it to the host
+- name: Copy the package to the host
   ansible.builtin.copy:
     src: "{{ quorate_source | realpath }}"
     dest: "{{ quorate_target }}"
     mode: "0755"
   when: "'://' not in quorate_source"
 
-- name: Download it
+- name: Download the package
   ansible.builtin.get_url:
     url: "{{ quorate_source }}"
     checksum: "{{ quorate_checksum | default(omit) }}"
     dest: "{{ quorate_target }}"
-    force: true # the program has the same name in every version
+    force: true # the binary has the same name in every version
     mode: "0755"
   when: "'://' in quorate_source"
 
@@ -38,24 +38,24 @@
   ansible.builtin.dnf:
     name: "{{ quorate_target }}"
     allow_downgrade: true
-    disable_gpg_check: true # make package signs nothing
+    disable_gpg_check: true # make package does not sign packages
   when: quorate_kind == '.rpm'
 
-- name: Add to the program what a package has
+- name: Complete an installation from the binary
   when: quorate_kind not in ['.deb', '.rpm']
   block:
-    - name: Make the group that may use the command line
+    - name: Create the group that may use the CLI
       ansible.builtin.group:
         name: quorate
         system: true
 
-    - name: Make the directory of the configuration
+    - name: Create the configuration directory
       ansible.builtin.file:
         path: /etc/quorate
         state: directory
         mode: "0750"
 
-    - name: Install the unit
+    - name: Install the systemd unit
       ansible.builtin.copy:
         src: quorate.service
         dest: /etc/systemd/system/quorate.service

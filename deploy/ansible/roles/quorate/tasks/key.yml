@@ -1,5 +1,6 @@
-# All nodes are asked, also those that --limit leaves out: a second key would be a second cluster.
-- name: See which nodes have the key
+# Check all nodes, including those excluded by --limit, because a second key would form a second
+# cluster.
+- name: Find the nodes that have the cluster key
   ansible.builtin.stat:
     path: "{{ quorate_file.key_file }}"
   delegate_to: "{{ item }}"
@@ -7,14 +8,14 @@
   run_once: true
   register: quorate_keys
 
-- name: Make it on the first host, if none has one
+- name: Generate the cluster key if no node has one
   ansible.builtin.command: quorate keygen --out {{ quorate_file.key_file }}
   args:
     creates: "{{ quorate_file.key_file }}"
   run_once: true
   when: quorate_keys.results | selectattr('stat.exists') | list | length == 0
 
-- name: Read it
+- name: Read the cluster key
   ansible.builtin.slurp:
     src: "{{ quorate_file.key_file }}"
   delegate_to: >-
@@ -24,7 +25,7 @@
   no_log: true
   when: not ansible_check_mode
 
-- name: Write it where it is missing
+- name: Install the cluster key where it is missing
   ansible.builtin.copy:
     content: "{{ quorate_key.content | b64decode }}"
     dest: "{{ quorate_file.key_file }}"

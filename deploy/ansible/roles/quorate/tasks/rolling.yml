@@ -1,4 +1,4 @@
-- name: Wait until all nodes of the inventory are ready, and this one may be stopped
+- name: Wait until all nodes are ready and this one can be stopped safely
   ansible.builtin.command: quorate status --json
   register: quorate_status
   changed_when: false
@@ -9,7 +9,7 @@
   retries: 60
   delay: 1
 
-- name: Move everything off this node
+- name: Drain this node
   ansible.builtin.command: quorate drain
   changed_when: true
 
@@ -25,9 +25,9 @@
     daemon_reload: true
     state: restarted
 
-- name: Wait until this node's vote counts
+- name: Wait until this node is ready
   ansible.builtin.include_tasks: ready.yml
 
-- name: Let this node have addresses again
+- name: Undrain this node
   ansible.builtin.command: quorate undrain
   changed_when: true

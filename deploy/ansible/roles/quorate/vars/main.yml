@@ -1,4 +1,4 @@
-# The whole configuration file of this host.
+# The complete configuration file of this host.
 quorate_file: >-
   {{ {'node': inventory_hostname, 'address': quorate_address,
       'peers': quorate_nodes | map('extract', hostvars, 'quorate_address') | list,
@@ -7,7 +7,7 @@ quorate_file: >-
 
 quorate_runs: "{{ ansible_facts.services['quorate.service'].state | default('') == 'running' }}"
 
-# What is installed, and where it goes. In a folder of packages it is the one for this host.
+# The file to install and its destination. In a directory of packages, pick the one for this host.
 quorate_pattern: >-
   {{ 'quorate_*_' ~ {'x86_64': 'amd64', 'aarch64': 'arm64'}[ansible_facts.architecture] ~ '.deb'
      if ansible_facts.pkg_mgr == 'apt' else 'quorate-*.' ~ ansible_facts.architecture ~ '.rpm' }}
