@@ -66,6 +66,9 @@ type Event struct {
 	// For EventReopened (an owner resumed serving its group), why it had stopped. For EventOwner
 	// (the owner changed), which health checks failed on the previous owner.
 	Why string `json:",omitzero"`
+	// Cause says why the lease of the previous owner expired, or for EventReopened that of the
+	// owner. It requires format version 7 (see Level).
+	Cause Cause `json:",omitzero"`
 }
 
 // Phases breaks down the duration of a change of owner. Each phase is measured on a single node's
@@ -123,6 +126,8 @@ type Report struct {
 	Committed []Committed `json:",omitempty"`
 	// Reported by the previous owner; requires format version 6 (see Level).
 	Failed []Failed `json:",omitempty"`
+	// Reported by the previous owner when it returns; requires format version 7.
+	Lapsed []Lapsed `json:",omitempty"`
 }
 
 // Failed records which health checks failed on the previous owner and caused a group to move.
@@ -146,6 +151,7 @@ type Reopened struct {
 	Epoch uint64
 	Dark  time.Duration // how long the group was down; zero if unknown
 	Why   string        // why the group was released
+	Cause Cause         `json:",omitzero"` // why the lease expired; requires format version 7
 }
 
 // Committed records how long a change of owner took to commit.
@@ -171,6 +177,18 @@ func (s *State) appendEvent(e Event) {
 func (s *State) Change(group string, epoch uint64) (*Event, bool) {
 	if i := s.findOwnerEvent(group, epoch); i >= 0 {
 		return s.Events[i], true
+	}
+	return nil, false
+}
+
+// ChangeAfter returns the group's first change of owner after the assignment with the given epoch,
+// if that event is still in the history.
+func (s *State) ChangeAfter(group string, epoch uint64) (*Event, bool) {
+	i, _ := slices.BinarySearchFunc(s.Events, epoch+1, func(e *Event, index uint64) int { return cmp.Compare(e.Index, index) })
+	for _, e := range s.Events[i:] {
+		if e.Kind == EventOwner && e.Group == group && e.From != e.To {
+			return e, true
+		}
 	}
 	return nil, false
 }
@@ -231,12 +249,17 @@ func (s *State) applyReport(index uint64, c Command) {
 	}
 	for _, o := range r.Reopened {
 		if a := s.Assignments[o.Group]; a.Epoch == o.Epoch && !a.Owner.IsZero() {
-			s.appendEvent(Event{Index: index, At: c.At, Kind: EventReopened, Group: o.Group, To: a.Owner, Before: max(0, o.Dark), Why: truncateWhy(o.Why)})
+			s.appendEvent(Event{Index: index, At: c.At, Kind: EventReopened, Group: o.Group, To: a.Owner, Before: max(0, o.Dark), Why: truncateWhy(o.Why), Cause: o.Cause})
 		}
 	}
 	for _, f := range r.Failed {
 		if i := s.findOwnerEvent(f.Group, f.Epoch); i >= 0 && s.Events[i].Why == "" && truncateWhy(f.Why) != "" {
 			update(i).Why = truncateWhy(f.Why)
+		}
+	}
+	for _, l := range r.Lapsed {
+		if i := s.findOwnerEvent(l.Group, l.Epoch); i >= 0 && s.Events[i].Cause.Kind == 0 {
+			update(i).Cause = l.Cause
 		}
 	}
 	for _, c := range r.Committed {

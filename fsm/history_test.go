@@ -129,7 +129,9 @@ func TestOutage(t *testing.T) {
 // TestReopened checks that a Reopened report creates an event only for the group's current epoch.
 func TestReopened(t *testing.T) {
 	s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2), Command{Report: &Report{Reopened: []Reopened{
-		{"web", 2, time.Second, "lease-expired"}, {"web", 3, 5 * time.Second, strings.Repeat("x", 99)}, {"db", 3, time.Second, ""},
+		{Group: "web", Epoch: 2, Dark: time.Second, Why: "lease-expired"},
+		{Group: "web", Epoch: 3, Dark: 5 * time.Second, Why: strings.Repeat("x", 99)},
+		{Group: "db", Epoch: 3, Dark: time.Second},
 	}}})
 	if want := []string{"formed", "owner", "owner", "reopened"}; !slices.Equal(kinds(s), want) {
 		t.Fatalf("%v, want %v", kinds(s), want)

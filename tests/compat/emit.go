@@ -130,9 +130,18 @@ func datagrams(level uint8) (out [][]byte) {
 		renewal.Others = election.Others{Say: election.HearsOnly, Nodes: []uint32{5}}
 	}
 	renewal.Health.Relays = level > 5
+	if level > 6 {
+		renewal.Links = []election.LinkCounters{{Voter: 6, Sent: 7, Received: 8, Echo: 9}}
+	}
 	out = election.AppendRenewal(out, renewal)
 	out = election.AppendAnswer(out, answer)
 	return election.AppendRelease(out, release)
+}
+
+// laterFields names the fields that format versions 4 and later added, which populate leaves zero.
+var laterFields = map[string]bool{
+	"Proven": true, "Reaches": true, "Others": true, "Relays": true, "Failed": true,
+	"Links": true, "Lapsed": true, "Cause": true,
 }
 
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.
@@ -150,8 +159,7 @@ func populate(v reflect.Value, n *int) {
 			return
 		}
 		for i := range v.NumField() {
-			// Added in format versions 4 and 6.
-			if name := v.Type().Field(i).Name; name != "Proven" && name != "Reaches" && name != "Others" && name != "Relays" && name != "Failed" {
+			if !laterFields[v.Type().Field(i).Name] {
 				populate(v.Field(i), n)
 			}
 		}

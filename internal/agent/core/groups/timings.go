@@ -33,7 +33,7 @@ type failoverTimings struct {
 
 // UpdateTimings updates the failover timings of every group whose state machine ran for the current
 // event. It returns a report for the event history that lists the groups which left this node
-// because of failing health checks.
+// because of failing health checks or an expired lease.
 func (h *Groups) UpdateTimings() (r fsm.Report) {
 	h.table.forEachMatching(wasAdvanced, func(g *group) {
 		m := &g.timings
@@ -41,6 +41,10 @@ func (h *Groups) UpdateTimings() (r fsm.Report) {
 			if failed := g.failedChecks(); failed != "" {
 				r.Failed = append(r.Failed, fsm.Failed{Group: g.name, Epoch: g.lifecycle.epoch, Why: failed})
 			}
+			g.recordLapse()
+		}
+		if lapsed, ok := g.explainLapse(); ok {
+			r.Lapsed = append(r.Lapsed, lapsed)
 		}
 		if m.epoch != g.lifecycle.epoch || m.ownedHere {
 			m.update(g)
@@ -121,6 +125,9 @@ func (h *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
 		reopened := fsm.Reopened{Group: ev.Group, Epoch: m.epoch, Why: m.closeReason}
 		if m.closedAt != 0 {
 			reopened.Dark = h.shared.Since(m.closedAt)
+		}
+		if m.closeReason == reasonLeaseExpired {
+			reopened.Cause = h.voters.CauseOfExpiry(m.closedAt)
 		}
 		r.Reopened = []fsm.Reopened{reopened}
 	}

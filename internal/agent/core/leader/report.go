@@ -38,14 +38,21 @@ const (
 )
 
 // AddTimings adds to the next event history report the groups that this host has begun serving, and
-// the failed health checks that made other groups leave it.
+// the failed health checks or expired leases that made other groups leave it.
 func (lc *Controller) AddTimings(r fsm.Report) {
 	if lc.shared.State.Level < 6 {
 		r.Failed = nil // older nodes cannot decode this field
 	}
-	if len(r.Opened)+len(r.Reopened)+len(r.Failed) > 0 {
+	if lc.shared.State.Level < 7 { // nor can they decode causes
+		r.Lapsed, r.Reopened = nil, slices.Clone(r.Reopened)
+		for i := range r.Reopened {
+			r.Reopened[i].Cause = fsm.Cause{}
+		}
+	}
+	if len(r.Opened)+len(r.Reopened)+len(r.Failed)+len(r.Lapsed) > 0 {
 		lc.scheduleReport()
 		all := &lc.timings
+		all.Lapsed = append(all.Lapsed, r.Lapsed...)
 		all.Opened, all.Reopened, all.Failed = append(all.Opened, r.Opened...), append(all.Reopened, r.Reopened...), append(all.Failed, r.Failed...)
 	}
 }
@@ -142,6 +149,7 @@ func (lc *Controller) ProposeReport() {
 	p.inFlight = true
 	lc.shared.Emit(core.Propose{Command: fsm.Command{Report: &fsm.Report{
 		Opened: reportChunk(p.Opened), Reopened: reportChunk(p.Reopened), Committed: reportChunk(p.Committed), Failed: reportChunk(p.Failed),
+		Lapsed: reportChunk(p.Lapsed),
 	}}})
 }
 
@@ -157,10 +165,11 @@ func (lc *Controller) onReportProposed(r *fsm.Report, err error) {
 	p.dueAt = lc.shared.Now
 	p.Opened, p.Committed = p.Opened[len(r.Opened):], p.Committed[len(r.Committed):]
 	p.Reopened, p.Failed = p.Reopened[len(r.Reopened):], p.Failed[len(r.Failed):]
+	p.Lapsed = p.Lapsed[len(r.Lapsed):]
 }
 
 func (p *pendingTimings) isEmpty() bool {
-	return len(p.Opened)+len(p.Reopened)+len(p.Committed)+len(p.Failed) == 0
+	return len(p.Opened)+len(p.Reopened)+len(p.Committed)+len(p.Failed)+len(p.Lapsed) == 0
 }
 
 // reportChunk returns a copy of the leading items that fit into one report.

@@ -47,8 +47,11 @@ type nopCluster struct{}
 
 func (nopCluster) Release([]election.GroupRelease) {}
 func (nopCluster) InvalidateRequests()             {}
-func (nopCluster) Decide()                         {}
-func (nopCluster) OnGroupOpened(string, uint64)    {}
+
+func (nopCluster) CauseOfExpiry(election.Instant) fsm.Cause { return fsm.Cause{} }
+
+func (nopCluster) Decide()                      {}
+func (nopCluster) OnGroupOpened(string, uint64) {}
 
 // Step processes one event at the given time and returns the effects: the actions that the caller
 // must execute, in order.

@@ -1,0 +1,143 @@
+package election
+
+import (
+	"math"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+)
+
+// LinkCounters is a node's account of the renewals that it has exchanged with one voter. The voter
+// compares it with its own counts to measure packet loss and round-trip time. All values wrap
+// around.
+type LinkCounters struct {
+	Voter          uint32 // the first four bytes of the voter's instance ID
+	Sent, Received uint16 // number of renewals sent to the voter, and received from it
+	// Echo is the stamp of the last renewal received from the voter plus the time since it arrived,
+	// in microseconds. The voter subtracts Echo from its clock to get the round-trip time.
+	Echo uint32
+}
+
+// LinkWith returns the sender's counters for the given voter, if the renewal has them.
+func (r Renewal) LinkWith(voter fsm.InstanceID) (LinkCounters, bool) {
+	for _, c := range r.Links {
+		if c.Voter == idPrefix(voter) {
+			return c, true
+		}
+	}
+	return LinkCounters{}, false
+}
+
+// LinkQuality describes the network path between this node and a peer.
+type LinkQuality struct {
+	// The fraction of recent renewals that were lost on the way to the peer, and from it.
+	LossOut, LossIn float64
+	RTT             time.Duration // smoothed round-trip time
+}
+
+// Loss returns the packet loss in the worse direction.
+func (q LinkQuality) Loss() float64 { return max(q.LossOut, q.LossIn) }
+
+const (
+	// lossHalfLife is the time after which a renewal has half its weight in the loss estimate.
+	lossHalfLife = 10 * time.Second
+	// minLossSample is the smallest denominator of the loss estimate, so that one lost renewal on a
+	// new or rarely used link does not look like heavy loss.
+	minLossSample = 40
+	// maxCounterStep is the largest plausible advance of a counter between two renewals. A larger
+	// one means that the peer has restarted.
+	maxCounterStep = 4096
+)
+
+// A LinkMeter measures packet loss and round-trip time between this node and one peer. It ignores
+// interruptions of a lease or longer, which are outages and not packet loss. Its results never
+// affect safety. The zero value is ready to use.
+type LinkMeter struct {
+	sent, received uint16
+	lastStamp      Instant // the stamp of the peer's last renewal, on the peer's clock
+	lastArrival    Instant
+	out, in        lossEstimate
+	rtt            time.Duration
+	measured       bool
+}
+
+// A lossEstimate compares the advance of a sender's and a receiver's counter.
+type lossEstimate struct {
+	hasBase                bool
+	baseSent, baseReceived uint16
+	sent, lost             float64 // decaying sums
+}
+
+// OnSent counts a renewal that this node sent to the peer.
+func (m *LinkMeter) OnSent() { m.sent++ }
+
+// OnReceived processes a new renewal of the peer. self is this node, and lease is the silence after
+// which the peer counts as unreachable.
+func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, lease time.Duration) {
+	gap := now.Sub(m.lastArrival)
+	m.received++
+	m.lastStamp, m.lastArrival = r.Stamp.At, now
+	c, ok := r.LinkWith(self)
+	if m.measured = ok; !ok {
+		m.out, m.in = lossEstimate{}, lossEstimate{}
+		return
+	}
+	decay := math.Exp2(-float64(gap) / float64(lossHalfLife))
+	m.out.decay(decay)
+	m.in.decay(decay)
+	if gap >= lease {
+		m.out.hasBase, m.in.hasBase = false, false
+	}
+	m.in.update(c.Sent, m.received)
+	if r.Heard(self) >= lease {
+		m.out.hasBase = false
+		return
+	}
+	m.out.update(m.sent, c.Received)
+	if rtt := time.Duration(microseconds(now)-c.Echo) * time.Microsecond; rtt < lease {
+		m.rtt = SmoothRTT(m.rtt, rtt)
+	}
+}
+
+// Counters returns this node's counters for the peer, which is the given voter.
+func (m *LinkMeter) Counters(now Instant, voter fsm.InstanceID) LinkCounters {
+	echo := microseconds(m.lastStamp.Add(now.Sub(m.lastArrival)))
+	return LinkCounters{Voter: idPrefix(voter), Sent: m.sent, Received: m.received, Echo: echo}
+}
+
+// Quality returns the measurements, and false if the peer's last renewal had no counters for this
+// node.
+func (m *LinkMeter) Quality() (LinkQuality, bool) {
+	return LinkQuality{LossOut: m.out.fraction(), LossIn: m.in.fraction(), RTT: m.rtt}, m.measured
+}
+
+// SmoothRTT adds a sample to a smoothed round-trip time, which is zero before the first sample. A
+// long sample has a limited effect, because it may be caused by a pause of either node.
+func SmoothRTT(rtt, sample time.Duration) time.Duration {
+	sample = max(sample, time.Microsecond)
+	if rtt == 0 || sample < rtt/2 {
+		return sample
+	}
+	return rtt + (min(sample, 2*rtt)-rtt)/8
+}
+
+func microseconds(at Instant) uint32 { return uint32(at / Instant(time.Microsecond)) }
+
+func (e *lossEstimate) decay(factor float64) { e.sent, e.lost = e.sent*factor, e.lost*factor }
+
+// update accounts for the renewals since the last update. It waits until the receiver's counter
+// advances, because until then the missing renewals might be the start of an outage. A renewal that
+// is in flight counts as lost at first, and is subtracted again when it arrives.
+func (e *lossEstimate) update(sent, received uint16) {
+	newSent, newReceived := sent-e.baseSent, received-e.baseReceived
+	if e.hasBase && newReceived == 0 {
+		return
+	}
+	if e.hasBase && max(newSent, newReceived) <= maxCounterStep {
+		e.sent += float64(newSent)
+		e.lost += float64(newSent) - float64(newReceived)
+	}
+	e.hasBase, e.baseSent, e.baseReceived = true, sent, received
+}
+
+func (e *lossEstimate) fraction() float64 { return min(max(e.lost/max(e.sent, minLossSample), 0), 1) }

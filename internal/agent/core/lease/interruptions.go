@@ -1,0 +1,157 @@
+package lease
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// This file records when this node was paused or out of contact, so that it can tell operators why
+// a lease expired. No decision depends on it.
+
+const (
+	// maxInterruptions is the number of interruptions that a node remembers.
+	maxInterruptions = 32
+	// lossCauseThreshold is the packet loss from which an expired lease is attributed to loss.
+	lossCauseThreshold = 0.2
+	// pauseMemory is the period, in minutes, that LongestPause covers.
+	pauseMemory = 10
+)
+
+// An interruption is a period in which this node could not renew its leases.
+type interruption struct {
+	start, end election.Instant
+	cause      fsm.Cause
+}
+
+// An interruptionLog holds this node's recent interruptions.
+type interruptionLog struct {
+	recent []interruption // oldest first
+	// lastContact is the latest time at which a majority of the voters is known to have received
+	// from this node.
+	lastContact election.Instant
+	// The longest pause in each of the last minutes, indexed by minute modulo pauseMemory.
+	pauses [pauseMemory]pause
+}
+
+// A pause is a delay of this node's periodic tick.
+type pause struct {
+	at     election.Instant
+	length time.Duration
+}
+
+// A peerClock tracks the offset between a peer's clock and this node's. The offset jumps when this
+// node's clock has stood still.
+type peerClock struct {
+	boot           election.BootID
+	offset, atTick time.Duration
+}
+
+func (c *peerClock) update(now election.Instant, stamp election.Stamp) {
+	c.offset = stamp.At.Sub(now)
+	if c.boot != stamp.Boot {
+		c.boot, c.atTick = stamp.Boot, c.offset
+	}
+}
+
+// observeInterruptions runs on every tick, which was scheduled for due.
+func (m *Manager) observeInterruptions(due election.Instant) {
+	now, log, threshold := m.shared.Now, &m.interruptions, m.shared.Lease/2
+	if late := now.Sub(due); due.Sub(m.shared.StartedAt) > core.StartupGrace {
+		log.addPause(pause{now, late})
+		if late > threshold/2 {
+			// The pause began at some point in the renewal interval before the tick was due.
+			length := late + m.shared.RenewInterval/2
+			log.add(now.Add(-length), now, fsm.Cause{Kind: fsm.CausePaused, For: length})
+		}
+	}
+	var clockJump time.Duration
+	for _, p := range m.retransmit.paths {
+		clockJump = max(clockJump, p.clock.offset-p.clock.atTick)
+		p.clock.atTick = p.clock.offset
+	}
+	if clockJump > threshold {
+		log.add(now, now, fsm.Cause{Kind: fsm.CauseClockStopped, For: clockJump})
+	}
+	contact := m.majorityTime(func(p *peerPath) election.Instant { return p.lastDelivered })
+	if gap := contact.Sub(log.lastContact); log.lastContact != 0 && gap > threshold+m.shared.RenewInterval {
+		log.add(log.lastContact, contact, m.networkCause(gap-m.shared.RenewInterval))
+	}
+	log.lastContact = max(log.lastContact, contact)
+}
+
+func (l *interruptionLog) add(start, end election.Instant, cause fsm.Cause) {
+	if len(l.recent) == maxInterruptions {
+		l.recent = slices.Delete(l.recent, 0, 1)
+	}
+	l.recent = append(l.recent, interruption{start, end, cause})
+}
+
+func (l *interruptionLog) addPause(p pause) {
+	slot := &l.pauses[int(time.Duration(p.at)/time.Minute)%pauseMemory]
+	if p.length > slot.length || p.at.Sub(slot.at) > time.Minute {
+		*slot = p
+	}
+}
+
+// networkCause classifies a period without contact in which this node was running.
+func (m *Manager) networkCause(length time.Duration) fsm.Cause {
+	var loss float64
+	for _, id := range m.shared.VoterLog.Last.Voters {
+		if q, ok := m.LinkQuality(id); ok {
+			loss = max(loss, q.Loss())
+		}
+	}
+	if loss >= lossCauseThreshold {
+		return fsm.Cause{Kind: fsm.CausePacketLoss, LossPercent: uint8(math.Round(100 * loss))}
+	}
+	return fsm.Cause{Kind: fsm.CauseUnreachable, For: length}
+}
+
+// CauseOfExpiry returns why this node did not renew a lease with the given deadline, or the zero
+// Cause if it has observed nothing that explains it. A pause takes precedence, because it also
+// interrupts the contact with the voters.
+func (m *Manager) CauseOfExpiry(deadline election.Instant) fsm.Cause {
+	from, to := deadline.Add(-m.shared.Lease), deadline.Add(m.shared.Lease)
+	var best fsm.Cause
+	for _, in := range m.interruptions.recent {
+		if in.end < from || in.start > to {
+			continue
+		}
+		if best.Kind == 0 || causeRank(in.cause) > causeRank(best) {
+			best = in.cause
+		}
+	}
+	if best.Kind != 0 {
+		return best
+	}
+	if c := m.networkCause(0); c.Kind == fsm.CausePacketLoss {
+		return c
+	}
+	return fsm.Cause{}
+}
+
+// causeRank orders overlapping interruptions by how well they explain an expired lease. The longest
+// wins. A pause counts double, because it causes a slightly longer loss of contact, and also makes
+// the peers' clocks appear to jump when their queued datagrams are read.
+func causeRank(c fsm.Cause) time.Duration {
+	if c.Kind == fsm.CausePaused {
+		return 2 * c.For
+	}
+	return c.For
+}
+
+// LongestPause returns the longest time by which this node's periodic work was delayed in the last
+// ten minutes.
+func (m *Manager) LongestPause(now election.Instant) (longest time.Duration) {
+	for _, p := range m.interruptions.pauses {
+		if now.Sub(p.at) <= pauseMemory*time.Minute {
+			longest = max(longest, p.length)
+		}
+	}
+	return longest
+}

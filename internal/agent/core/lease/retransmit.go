@@ -1,0 +1,260 @@
+package lease
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// A lease covers only four regular renewals, which is too few on a lossy network. A node therefore
+// sends extra renewals to individual peers in three cases:
+//
+//   - Unconfirmed: it requests leases, and no majority has confirmed its last renewal in time.
+//   - Missed by the peer: the peer's renewal shows that the peer has missed one of this node's.
+//   - Missed by this node: a voter's renewal is overdue. The extra renewal shows that to the voter,
+//     which responds under the previous rule.
+//
+// The first rule keeps the lease. The other two keep the owner from reporting that it receives from
+// no majority, for which the leader would replace it.
+//
+// An extra renewal is an ordinary one with a new stamp. To the peers that are left out it is
+// equivalent to a lost datagram, so retransmission has no effect on safety. Extra renewals go only
+// to peers that have received from this node within two leases, and so end soon after a failure.
+
+// maxRetransmits is the maximum number of extra renewals per renewal interval that one rule sends
+// to one peer. At the default lease that is one every 5 ms.
+const maxRetransmits = 12
+
+// A peerPath holds this node's knowledge of the network path to one peer.
+type peerPath struct {
+	meter election.LinkMeter
+	clock peerClock
+	// replyTime is the smoothed time that the peer takes to reply to a renewal, or zero if unknown.
+	replyTime    time.Duration
+	lastSent     election.Instant
+	lastReceived election.Instant // when the peer's last renewal arrived
+	// lastDelivered is the latest time at which the peer is known to have received a renewal.
+	lastDelivered election.Instant
+	lastConfirmed election.Instant // the stamp of the newest renewal that the peer confirmed
+	// The peer's last reply confirmed no group, so repeating the request would not help.
+	refused bool
+}
+
+// A retransmitter tracks which peers need an extra renewal.
+type retransmitter struct {
+	paths map[fsm.InstanceID]*peerPath
+	// missedBy holds the peers that have reported a missed renewal and were sent none since.
+	missedBy map[fsm.InstanceID]bool
+	// requestedSince is when this node first requested leases for its current list of groups, or
+	// zero if it requests none.
+	requestedSince election.Instant
+	dueAt          election.Instant // when the next extra renewal is due; zero if none is planned
+}
+
+func (m *Manager) pathTo(id fsm.InstanceID) *peerPath {
+	p := m.retransmit.paths[id]
+	if p == nil {
+		p = &peerPath{}
+		m.retransmit.paths[id] = p
+	}
+	return p
+}
+
+// ForgetRemovedPeers drops the path state of nodes that have left the cluster and have no vote.
+func (m *Manager) ForgetRemovedPeers() {
+	maps.DeleteFunc(m.retransmit.paths, func(id fsm.InstanceID, _ *peerPath) bool {
+		_, isMember := m.shared.State.Nodes[id]
+		return !isMember && !m.shared.MayVote(id)
+	})
+}
+
+// recordRequest records whether the renewal that is about to be sent requests leases, and whether
+// its list of groups differs from the previous one.
+func (t *retransmitter) recordRequest(now election.Instant, wantsLease, newList bool) {
+	switch {
+	case !wantsLease:
+		t.requestedSince = 0
+	case newList, t.requestedSince == 0:
+		t.requestedSince = now
+	}
+}
+
+// recordSent records that a renewal is being sent to a peer.
+func (m *Manager) recordSent(id fsm.InstanceID) {
+	p := m.pathTo(id)
+	p.lastSent = m.shared.Now
+	p.meter.OnSent()
+	delete(m.retransmit.missedBy, id)
+}
+
+// recordReply updates the path to a voter from its expanded reply.
+func (m *Manager) recordReply(a election.Answer) {
+	if a.Echo.Boot != m.shared.Boot || a.Echo.At > m.shared.Now {
+		return
+	}
+	p := m.pathTo(a.From)
+	p.lastDelivered = max(p.lastDelivered, a.Echo.At)
+	confirms := slices.ContainsFunc(a.Groups, func(g election.GroupAnswer) bool { return g.Verdict == election.Confirmed })
+	p.refused = len(a.Groups) > 0 && !confirms
+	if confirms && a.Echo.At > p.lastConfirmed {
+		p.lastConfirmed = a.Echo.At
+		p.replyTime = election.SmoothRTT(p.replyTime, m.shared.Since(a.Echo.At))
+	}
+}
+
+// OnPeerRenewal updates the path to a peer from a renewal that AcceptRenewal has accepted.
+func (m *Manager) OnPeerRenewal(r election.Renewal) {
+	p := m.pathTo(r.From)
+	p.lastReceived = m.shared.Now
+	p.clock.update(m.shared.Now, r.Stamp)
+	p.meter.OnReceived(m.shared.Now, r, m.shared.Self.ID, m.shared.Detector.LeaseOf(r.From))
+	age := r.Heard(m.shared.Self.ID)
+	if age < 0 {
+		return
+	}
+	p.lastDelivered = max(p.lastDelivered, m.shared.Now.Add(-age))
+	if age > m.shared.RenewInterval*5/4 {
+		m.retransmit.missedBy[r.From] = true
+	} else {
+		delete(m.retransmit.missedBy, r.From)
+	}
+}
+
+// LinkQuality returns the packet loss and round-trip time between this node and a peer. Only voters
+// have measurements, and only from format version 7.
+func (m *Manager) LinkQuality(id fsm.InstanceID) (election.LinkQuality, bool) {
+	if p := m.retransmit.paths[id]; p != nil {
+		return p.meter.Quality()
+	}
+	return election.LinkQuality{}, false
+}
+
+// linkCounters returns the counters from which the voters measure their links to this node.
+func (m *Manager) linkCounters() (counters []election.LinkCounters) {
+	for _, id := range m.shared.VoterLog.Last.Voters {
+		if p := m.retransmit.paths[id]; p != nil && p.lastReceived != 0 {
+			counters = append(counters, p.meter.Counters(m.shared.Now, id))
+		}
+	}
+	return counters
+}
+
+// Retransmit sends the extra renewals that are due, and reports whether it sent any. It must run at
+// the end of every step, because it also updates NextRetransmitAt.
+func (m *Manager) Retransmit() bool {
+	due := m.planRetransmits()
+	if len(due) == 0 {
+		return false
+	}
+	m.renew(due)
+	m.planRetransmits()
+	return true
+}
+
+// NextRetransmitAt returns when the next extra renewal is due, or zero if none is planned.
+func (m *Manager) NextRetransmitAt() election.Instant { return m.retransmit.dueAt }
+
+// planRetransmits returns the peers that need an extra renewal now, and schedules the next one.
+func (m *Manager) planRetransmits() (due []fsm.InstanceID) {
+	t := &m.retransmit
+	t.dueAt = 0
+	// A shared witness responds to each renewal that it needs to; see EchoRenewal.
+	if !m.shared.State.Formed() || m.isPolled() {
+		return nil
+	}
+	unconfirmed := m.firstUnconfirmed()
+	// Building a renewal takes time for each group, so the limit applies to all peers together.
+	earliest := m.lastStamp.Add(max(m.limiter.gap, 1))
+	plan := func(id fsm.InstanceID) {
+		at := m.retransmitTime(id, unconfirmed)
+		switch {
+		case at == 0:
+		case max(at, earliest) <= m.shared.Now:
+			due = append(due, id)
+		default:
+			t.dueAt = core.Earliest(t.dueAt, max(at, earliest))
+		}
+	}
+	for _, id := range m.shared.VoterLog.Last.Voters {
+		plan(id)
+	}
+	for id := range t.missedBy {
+		if !m.shared.VoterLog.Last.Has(id) {
+			plan(id)
+		}
+	}
+	return due
+}
+
+// retransmitTime returns when a peer needs an extra renewal, or zero if it needs none. unconfirmed
+// is the result of firstUnconfirmed.
+func (m *Manager) retransmitTime(id fsm.InstanceID, unconfirmed election.Instant) (at election.Instant) {
+	p := m.retransmit.paths[id]
+	node, isMember := m.shared.State.Nodes[id]
+	if p == nil || !isMember {
+		return 0
+	}
+	minInterval := max(m.shared.RenewInterval/maxRetransmits, time.Millisecond)
+	interval := max(minInterval, p.replyTime/2)
+	isVoter, isWitness := m.shared.VoterLog.Last.Has(id), m.wantsFewRenewals(node)
+	replyTimeout := 2*minInterval + p.replyTime*3/2
+	if isWitness { // it serves many clusters, and is needed only if the other voters fail
+		interval, replyTimeout = max(interval, m.shared.RenewInterval/2), max(replyTimeout, m.shared.RenewInterval/2)
+	}
+	if isVoter && unconfirmed != 0 && !p.refused && p.lastConfirmed < unconfirmed {
+		at = max(unconfirmed.Add(replyTimeout), p.lastSent.Add(interval))
+	}
+	lease := m.shared.Detector.LeaseOf(id)
+	if !isWitness && m.retransmit.missedBy[id] {
+		// Half the interval lets this node respond to each extra renewal of the peer.
+		at = core.Earliest(at, p.lastSent.Add(interval/2))
+	}
+	if !isWitness && isVoter && m.shared.IsVoterOrOwner(m.shared.Self.ID) {
+		overdueAt := p.lastReceived.Add(lease * 3 / 8) // one and a half default renewal intervals
+		at = core.Earliest(at, max(overdueAt, p.lastSent.Add(2*interval)))
+	}
+	if p.lastDelivered == 0 || max(at, m.shared.Now).Sub(p.lastDelivered) > 2*lease {
+		return 0
+	}
+	return at
+}
+
+// firstUnconfirmed returns the send time of the first lease request that no majority has confirmed,
+// or zero if this node requests no lease. If all are confirmed, that is the next regular renewal.
+func (m *Manager) firstUnconfirmed() election.Instant {
+	since := m.retransmit.requestedSince
+	if since == 0 {
+		return 0
+	}
+	confirmed := m.majorityTime(func(p *peerPath) election.Instant { return p.lastConfirmed })
+	if confirmed < since {
+		return since
+	}
+	return confirmed.Add(m.shared.RenewInterval)
+}
+
+// majorityTime returns the latest instant that a majority of the voters has reached or passed,
+// according to timeOf. This node counts with the current time.
+func (m *Manager) majorityTime(timeOf func(*peerPath) election.Instant) election.Instant {
+	voters := m.shared.VoterLog.Last
+	if voters.IsZero() {
+		return 0
+	}
+	times := make([]election.Instant, 0, election.MaxVoters)
+	for _, id := range voters.Voters {
+		switch p := m.retransmit.paths[id]; {
+		case id == m.shared.Self.ID:
+			times = append(times, m.shared.Now)
+		case p != nil:
+			times = append(times, timeOf(p))
+		default:
+			times = append(times, 0)
+		}
+	}
+	slices.Sort(times)
+	return times[len(times)-voters.Majority()]
+}
