@@ -107,7 +107,7 @@ func savedState() *fsm.State {
 }
 
 var changed = api.Applied{PrevRevision: 3, Revision: 4, Diff: "@@ vips.web @@\n vips:\n   web:\n-    addresses: [10.0.0.200/24]\n+    addresses: [10.0.0.201/24]\n",
-	Effects: []string{"web: 10.0.0.200/24 goes, 10.0.0.201/24 comes; its owner stays, and proves its lease anew"}, ValidatedBy: []string{"n1", "n2"}, Unreachable: []string{"n3"},
+	Effects: []string{"web: 10.0.0.200/24 removed, 10.0.0.201/24 added; the owner stays and obtains a new lease"}, ValidatedBy: []string{"n1", "n2"}, Unreachable: []string{"n3"},
 	Warnings: []string{"n2: vips.web.vrrp.interval: too short"}}
 
 // webExplained is web on n1, which n2 could not take.
@@ -316,7 +316,7 @@ func TestSnapshotFile(t *testing.T) {
 }
 
 func TestDescribeFaultTolerance(t *testing.T) {
-	for n, want := range map[int]string{1: "nobody takes over", 2: "when either fails", 3: "3 voters are left: the cluster can lose 1", 5: "can lose 2"} {
+	for n, want := range map[int]string{1: "no fault tolerance", 2: "if either fails", 3: "3 voters remain: the cluster tolerates 1 failure", 5: "tolerates 2 failures"} {
 		if got := describeFaultTolerance(n); !strings.Contains(got, want) {
 			t.Errorf("%d: %q", n, got)
 		}

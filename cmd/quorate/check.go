@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -15,25 +16,31 @@ import (
 func newCheckCommand() *cobra.Command {
 	var example, schema bool
 	c := &cobra.Command{
-		Use:   "check FILE",
-		Short: "Check a configuration file on this host",
-		Long: "Check a configuration file against itself and against this host's devices and key, and say what the daemon will\n" +
-			"do with it: which address goes to which device, routes, rules, adverts, timers, and the longest failover. The way\n" +
-			"to a witness is measured once. Nothing is changed. On a machine that is no node, such as a laptop or CI, the file\n" +
-			"alone is checked: \"valid\", and exit code 3.\n\n" +
-			"--example prints a file to begin with, and --json-schema what an editor needs to complete and check one.",
-		Example: "  quorate check /etc/quorate/quorate.yaml\n" +
-			"  sed /^lease:/d /etc/quorate/quorate.yaml | quorate check -    # what if\n" +
-			"  quorate check --example > quorate.yaml           # every key, with its default and its bounds\n" +
-			"  quorate check --json-schema > quorate.schema.json",
+		Use:   "check [FILE]",
+		Short: "Validate a configuration file on this host",
+		Long: `Validate a configuration file, including this host's interfaces, programs and cluster key, and
+show what the daemon will do with it: the interface of each VIP, routes, rules, VRRP adverts,
+timers and the worst-case failover time. If a witness is configured, its latency is measured.
+Nothing is changed. FILE defaults to /etc/quorate/quorate.yaml; use - for standard input.
+
+On a machine that is not a node, such as a laptop or a CI runner, only the file is validated. If
+it is valid, the command prints "valid" and exits with status 3.
+
+--example prints a commented example file. --json-schema prints a schema for completion and
+validation in an editor.`,
+		Example: `  quorate check
+  quorate check /etc/quorate/quorate.yaml
+  sed /^lease:/d /etc/quorate/quorate.yaml | quorate check -   # preview an edit
+  quorate check --example > quorate.yaml                       # every key, with its default and limits
+  quorate check --json-schema > quorate.schema.json`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if example && schema {
-				return usageErrorf("check takes --example or --json-schema, got both")
+				return usageErrorf("--example and --json-schema cannot be used together")
 			}
 			if example || schema {
 				return exactArgs(0, "no file with --example and --json-schema")(cmd, args)
 			}
-			return exactArgs(1, "a configuration file, or - for the standard input")(cmd, args)
+			return atMostOneArg("one configuration file, or - for standard input")(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
@@ -42,7 +49,7 @@ func newCheckCommand() *cobra.Command {
 			case schema:
 				return printf(cmd, "%s", config.JSONSchema())
 			}
-			r, err := preflight.Check(cmd.Context(), cmd.InOrStdin(), args[0])
+			r, err := preflight.Check(cmd.Context(), cmd.InOrStdin(), cmp.Or(cmp.Or(args...), defaultConfig))
 			if err != nil {
 				return err
 			}
@@ -50,8 +57,8 @@ func newCheckCommand() *cobra.Command {
 		},
 	}
 	addJSONFlag(c)
-	c.Flags().BoolVar(&example, "example", false, "print a commented file with every key")
-	c.Flags().BoolVar(&schema, "json-schema", false, "print the JSON Schema of the file (draft 2020-12)")
+	c.Flags().BoolVar(&example, "example", false, "print a commented example file with every key")
+	c.Flags().BoolVar(&schema, "json-schema", false, "print the JSON Schema of the configuration file (draft 2020-12)")
 	return c
 }
 
@@ -91,7 +98,7 @@ func printCheckReport(cmd *cobra.Command, r preflight.Report) error {
 	}
 	text := r.File + ": " + humanize.Count(len(r.Errors), "error")
 	if r.Starts {
-		text += "; the daemon runs all the same, and cannot serve here what they are about"
+		text += "; the daemon can still start, but cannot serve the affected groups on this host"
 	}
 	return errors.New(text)
 }

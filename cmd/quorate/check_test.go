@@ -162,7 +162,7 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 		_, err = out.Read(make([]byte, 3))
 	}
 	must.Do(t, err)
-	look(exitOK, "keepalived holds 10.0.0.200/24 on eth0 of this host", "NOTE  keepalived  n1: keepalived manages 10.0.0.200")
+	look(exitOK, "keepalived holds 10.0.0.200/24 on eth0, so", "NOTE  keepalived  n1: keepalived manages 10.0.0.200")
 	if in.Close(); cmd.Wait() == nil {
 		t.Error("read(1) did not see the end of its input")
 	}
@@ -181,12 +181,12 @@ func TestCheckWitness(t *testing.T) {
 			t.Errorf("exit %d, want %s\n%s%s", code, want, stdout, stderr)
 		}
 	}
-	check(`(?m)^witness 10.0.0.1:7960: \S+ ms away, one way; the lease must last \S+ ms at least$`)
+	check(`(?m)^witness 10.0.0.1:7960: one-way latency \S+ ms; minimum lease \S+ ms$`)
 	if served := w.Clusters(); len(served) != 0 {
 		t.Errorf("the witness serves %v", served)
 	}
 	end()
-	check(`(?s)^note: the way to the witness was not measured: reach the witness at 10.0.0.1:7960: .*refused.*with this lease it may be up to 41.6 ms away, one way\n`)
+	check(`(?s)^note: could not measure the latency to the witness: reach the witness at 10.0.0.1:7960: .*refused.*this lease allows a one-way latency of up to 41.6 ms\n`)
 }
 
 func TestCheckNoFile(t *testing.T) {

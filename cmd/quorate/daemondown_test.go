@@ -20,13 +20,13 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		_, out, _ := quorate(t, "status")
 		defaultConfig, defaultSocket = before, socket
 		first, rest, _ := strings.Cut(out, "\n")
-		if !strings.HasPrefix(first, line) || !strings.Contains(first, more) || !strings.HasPrefix(rest, "  do: "+do+"\n") {
-			t.Errorf("it says\n%s\nand should begin with\n%s … %s\n  do: %s", out, line, more, do)
+		if !strings.HasPrefix(first, line) || !strings.Contains(first, more) || !strings.HasPrefix(rest, "  fix: "+do+"\n") {
+			t.Errorf("it says\n%s\nand should begin with\n%s … %s\n  fix: %s", out, line, more, do)
 		}
 	}
 	t.Run("a host that was never set up", func(t *testing.T) {
-		begins(t, t.TempDir()+"/quorate.yaml", "OUTAGE: this host is no node yet: there is no ", "quorate.yaml",
-			"quorate init makes it the first of a cluster, and quorate init --join LINE one of a cluster that there is")
+		begins(t, t.TempDir()+"/quorate.yaml", "OUTAGE: this host is not set up as a node: missing ", "quorate.yaml",
+			"run quorate init to create a cluster, or quorate init --join TOKEN to join one")
 	})
 	t.Run("other commands there", func(t *testing.T) {
 		before, socket := defaultConfig, defaultSocket
@@ -37,13 +37,13 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 				t.Errorf("%v: code %d, and %s", args, code, errs)
 			}
 		}
-		if _, _, errs := quorate(t, "members", "--socket", defaultSocket); !strings.Contains(errs, "there is no socket") {
+		if _, _, errs := quorate(t, "members", "--socket", defaultSocket); !strings.Contains(errs, "does not exist: is the daemon running?") {
 			t.Errorf("with a socket that the user names: %s", errs)
 		}
 	})
 	t.Run("a file with an error", func(t *testing.T) {
-		begins(t, configure(t, t.TempDir(), "leese: 1s\n"), "OUTAGE: the daemon does not run, and cannot start: ", "leese: unknown key; did you mean lease?",
-			"correct that; then systemctl start quorate")
+		begins(t, configure(t, t.TempDir(), "leese: 1s\n"), "OUTAGE: the daemon is not running and cannot start: ", "leese: unknown key; did you mean lease?",
+			"correct the error, then systemctl start quorate")
 	})
 	t.Run("no capabilities", func(t *testing.T) {
 		enterNetns(t)
@@ -54,7 +54,7 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		if out, err := run.CombinedOutput(); err == nil || strings.Contains(string(out), "lifetime") {
 			t.Errorf("it ended with %v, and says\n%s", err, out)
 		}
-		begins(t, file, "OUTAGE: the daemon does not run: it ended with: ", "run it as root", "correct that; then systemctl start quorate")
+		begins(t, file, "OUTAGE: the daemon is not running; it exited with: ", "run it as root", "correct the error, then systemctl start quorate")
 	})
 	t.Run("an address that keepalived holds here", func(t *testing.T) {
 		enterNetns(t)
@@ -65,7 +65,7 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 			err = netlink.AddrAdd(eth0, vip)
 		}
 		must.Do(t, err)
-		begins(t, configure(t, t.TempDir(), ""), "OUTAGE: the daemon does not run, and another program has 10.0.0.200/24 on eth0 of this host", "",
-			"if that is keepalived, systemctl stop keepalived before systemctl start quorate")
+		begins(t, configure(t, t.TempDir(), ""), "OUTAGE: the daemon is not running, and another program holds 10.0.0.200/24 on eth0", "",
+			"if that program is keepalived: systemctl stop keepalived, then systemctl start quorate")
 	})
 }

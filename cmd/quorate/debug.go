@@ -22,11 +22,13 @@ func newDebugCommand() *cobra.Command {
 	var output string
 	c := &cobra.Command{
 		Use:   "debug",
-		Short: "Put all that is needed to find out why into one archive",
-		Long: "Write an archive for whoever is to find out what happened: configuration, status and kernel facts of all nodes that\n" +
-			"answer, what the doctor finds, the log, what the daemon does, and its last 10,000 events with what it decided at each.\n" +
-			"It takes some seconds, changes nothing, and works as far as it can when the daemon is down or hangs: README.txt in the\n" +
-			"archive names what is missing, and why. Secrets are left out.",
+		Short: "Collect a support bundle",
+		Long: `Write an archive with the information needed to diagnose a problem: the configuration, the
+status and kernel state of every reachable node, the doctor's findings, the log, goroutine
+stacks, and the daemon's last 10,000 events with its decision on each.
+
+The command takes a few seconds and changes nothing. If the daemon is down or hung, it collects
+as much as it can; README.txt in the archive lists the missing files. Secrets are redacted.`,
 		Example: "  quorate debug\n  quorate debug --output - > report.tar.gz",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -49,14 +51,14 @@ func newDebugCommand() *cobra.Command {
 				return fmt.Errorf("write %s: %w", name, err)
 			}
 			return printPage(cmd, summaryOut, func(p *termui.Page) {
-				p.StyledLine(termui.Good, "wrote %s (%d kB): hand it on as it is", name, len(r.Archive)/1000+1)
+				p.StyledLine(termui.Good, "wrote %s (%d kB); secrets are redacted", name, len(r.Archive)/1000+1)
 				for _, m := range r.Missing {
-					p.StyledLine(termui.Warn, "without %s, or not all of it: %s", humanize.Join(m.Files), m.Reason)
+					p.StyledLine(termui.Warn, "missing or incomplete: %s: %s", humanize.Join(m.Files), m.Reason)
 				}
 			})
 		},
 	}
 	t.addFlags(c)
-	c.Flags().StringVarP(&output, "output", "o", "", "file to write, - for standard output (default quorate-NODE-TIME.tar.gz)")
+	c.Flags().StringVarP(&output, "output", "o", "", "file to write, or - for standard output (default quorate-NODE-TIME.tar.gz)")
 	return c
 }

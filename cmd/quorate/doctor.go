@@ -22,17 +22,19 @@ func newDoctorCommand() *cobra.Command {
 		}
 		report, known := report.ForNode(node)
 		if !known {
-			return report, fmt.Errorf("there is no node %s in this cluster; quorate members lists them", node)
+			return report, fmt.Errorf("node %s is not in this cluster; run quorate members to list the nodes", node)
 		}
 		return report, nil
 	}
 	c := bindDaemonCommand(&cobra.Command{
 		Use:   "doctor",
-		Short: "Find out whether a failover would work, before it has to",
-		Long: "Ask every node to look at itself and to measure what passes between it and the others: ports, multicast, VRRP, gratuitous\n" +
-			"ARP, MTU, clocks, disks. Each finding says what is, why it matters and how to mend it. Nothing is changed: what is sent\n" +
-			"bears addresses of nobody. With the daemon down, this host is looked at by itself.\n\n" +
-			"Exit code 1 when something would break a failover; notes and warnings do not.",
+		Short: "Test whether a failover would work",
+		Long: `Inspect every node and test the network between them: ports, multicast, VRRP, gratuitous ARP,
+MTU, clocks and disks. Each finding describes the problem, its impact and the fix. Nothing is
+changed, and test packets use addresses that belong to no host. If the daemon is not running,
+only this host is inspected.
+
+The exit code is 1 if a finding would break a failover. Notes and warnings do not affect it.`,
 		Example: "  quorate doctor\n  quorate doctor --node n2\n  quorate doctor --json | jq '.findings[] | select(.severity == \"broken\")'",
 		Args:    noArgs,
 	}, daemonCommand[doctor.Report]{
@@ -46,7 +48,7 @@ func newDoctorCommand() *cobra.Command {
 		offline: func(ctx context.Context, t *daemonTarget, cause error) (doctor.Report, error) {
 			cfg, err := t.loadConfig()
 			if err != nil && t.configFile == "" {
-				err = fmt.Errorf("%w; with --config this command finds what the daemon would need, and looks at this host by itself", cause)
+				err = fmt.Errorf("%w; use --config to inspect this host without the daemon", cause)
 			}
 			if err != nil {
 				return doctor.Report{}, err
@@ -56,9 +58,9 @@ func newDoctorCommand() *cobra.Command {
 		render:  doctortext.Write,
 		exitErr: func(r doctor.Report) error { return errReportedIf(r.Broken > 0) },
 	})
-	c.Flags().StringVar(&node, "node", "", "only what concerns this node")
+	c.Flags().StringVar(&node, "node", "", "show only the findings for this node")
 	c.Flags().Var(durationFlag(&measure, doctor.DefaultProbeDuration), "time",
-		"how long to measure between the nodes, "+doctor.MinProbeDuration.String()+" to "+doctor.MaxProbeDuration.String())
+		"duration of the network test, "+doctor.MinProbeDuration.String()+" to "+doctor.MaxProbeDuration.String())
 	// Fails only for an undefined flag.
 	_ = c.RegisterFlagCompletionFunc("node", completeArgs(completeNodes))
 	return c

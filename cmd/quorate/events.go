@@ -33,17 +33,25 @@ func newEventsCommand() *cobra.Command {
 	q := eventsQuery{last: 20}
 	c := &cobra.Command{
 		Use:   "events",
-		Short: "Tell what happened: each change of owner with its cause, and what else changed the cluster",
-		Long: "Tell what happened in the cluster, oldest first. Every node knows the same history, of the last 1024 events.\n\n" +
-			"A change of owner says for how long nobody held the group, at most, and of what that was made up, in\n" +
-			"milliseconds: until the old owner was judged lost (detected), until another was named (elected), until\n" +
-			"that one was allowed to hold the group (waited), until its addresses were on (bound), and until the first\n" +
-			"announcement (announced). docs/observability.md says why each can be long.",
+		Short: "Show the history of failovers and other cluster changes",
+		Long: `Show the cluster's events, oldest first. Every node has the same history of the last 1024
+events.
+
+An owner change shows an upper bound on the time without an owner, and its phases in
+milliseconds:
+
+  detected   until the previous owner was declared lost
+  elected    until a new owner was assigned
+  waited     until the previous lease had expired and the new one was confirmed
+  bound      until the VIPs were added to the interface
+  announced  until the first gratuitous ARP or neighbour advertisement was sent
+
+See docs/monitoring.md for details.`,
 		Example: "  quorate events\n  quorate events -n 5 --group web\n  quorate events --since 1h --json | jq '.events[].reason'",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if q.since < 0 || q.last < 0 {
-				return usageErrorf("--since and -n count back and cannot be negative, got %s and %d",
+				return usageErrorf("--since and -n must not be negative, got %s and %d",
 					q.since, q.last)
 			}
 			client, err := t.newClient()
@@ -56,11 +64,11 @@ func newEventsCommand() *cobra.Command {
 	}
 	t.addFlags(c)
 	f := c.Flags()
-	f.BoolVarP(&q.follow, "follow", "f", false, "go on with what happens next, until interrupted")
-	f.StringVar(&q.group, "group", "", "only changes of owner of this group")
-	f.Var(durationFlag(&q.since, 0), "since", "only what happened within this time, such as 1h")
-	f.IntVarP(&q.last, "last", "n", q.last, "only the last so many; 0: all that are remembered")
-	f.BoolVar(&q.asJSON, "json", false, jsonFlagUsage+"; with -f one event in each line")
+	f.BoolVarP(&q.follow, "follow", "f", false, "print new events as they occur, until interrupted")
+	f.StringVar(&q.group, "group", "", "show only the events of this group")
+	f.Var(durationFlag(&q.since, 0), "since", "show only events newer than this, such as 1h")
+	f.IntVarP(&q.last, "last", "n", q.last, "number of most recent events to show; 0 shows all")
+	f.BoolVar(&q.asJSON, "json", false, jsonFlagUsage+"; with -f, one event per line")
 	// Fails only for an undefined flag.
 	_ = c.RegisterFlagCompletionFunc("group", completeArgs(completeGroups))
 	return c
@@ -133,7 +141,7 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 		case ctx.Err() != nil:
 			return nil
 		case err != nil && !disconnected:
-			if err := writeOutput(cmd.ErrOrStderr(), fmt.Sprintf("quorate: %v; trying again\n", err)); err != nil {
+			if err := writeOutput(cmd.ErrOrStderr(), fmt.Sprintf("quorate: %v; retrying\n", err)); err != nil {
 				return err
 			}
 			fallthrough

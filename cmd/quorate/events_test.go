@@ -87,7 +87,7 @@ func TestEventsCommand(t *testing.T) {
 	if code != exitOK || stderr != "" || !strings.Contains(stdout, want) || strings.Contains(stdout, `"index": 10`) {
 		t.Errorf("exit %d, %s%s", code, stdout, stderr)
 	}
-	if code, _, stderr := quorate(t, "events", "-n", "-1", "--socket", socket); code != exitUsage || !strings.Contains(stderr, "cannot be negative") {
+	if code, _, stderr := quorate(t, "events", "-n", "-1", "--socket", socket); code != exitUsage || !strings.Contains(stderr, "must not be negative") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 }
@@ -121,7 +121,7 @@ func follow(t *testing.T, flags ...string) []string {
 	if code := execute(ctx, append([]string{"events", "-f", "-n", "1", "--socket", socket, "--group", "web"}, flags...), &out, &problems); code != exitOK {
 		t.Errorf("exit %d", code)
 	}
-	if got := problems.String(); got != "quorate: events: restarting; trying again\n" {
+	if got := problems.String(); got != "quorate: events: restarting; retrying\n" {
 		t.Errorf("on stderr: %q", got)
 	}
 	return strings.Split(strings.TrimSpace(out.String()), "\n")

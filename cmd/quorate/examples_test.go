@@ -76,14 +76,14 @@ var endless = map[string]func(*exampleRun){
 // refusing are the examples that are to fail, with what they say.
 var refusing = map[string]string{
 	"quorate recover --config /etc/quorate/quorate.yaml": "nothing was changed",
-	"quorate try --move web":                             "there is no terminal to ask on",
+	"quorate try --move web":                             "without a terminal",
 	// The host is a node already.
-	"quorate init": "is there and is not replaced",
-	"quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24":                                                                         "is there and is not replaced",
-	"quorate init --join 10.0.0.1:7952/H5xPpN5l9MTV4yCFGXzFcWlHRqKTrHpV --witness":                                                       "is there and is not replaced",
-	"quorate serve-invitation /etc/quorate/quorate.yaml":                                                                                 "the invitation is empty",
-	"quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 --witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq": "is there and is not replaced",
-	"quorate witness --line":      "no witness has run",
+	"quorate init": "already exists",
+	"quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24":                                                                         "already exists",
+	"quorate init --join 10.0.0.1:7952/H5xPpN5l9MTV4yCFGXzFcWlHRqKTrHpV --witness":                                                       "already exists",
+	"quorate serve-invitation /etc/quorate/quorate.yaml":                                                                                 "the join token is empty",
+	"quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 --witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq": "already exists",
+	"quorate witness --token":     "no witness has run",
 	"quorate witness list":        "no witness runs",
 	"quorate witness forget shop": "no witness runs",
 }
@@ -291,8 +291,8 @@ func TestWatchOnTerminal(t *testing.T) {
 	r.stop()
 	// The terminal is sent only what changes: "DISCONNECTED: the daemon at … gives no answer" may
 	// be there before, if it was just asked.
-	seen.wait(t, "DISCONNECTED: the", 1)
-	seen.wait(t, "re is no socket", 1)
+	seen.wait(t, "DISCONNECTED: socket", 1)
+	seen.wait(t, "is the daemon running?", 1)
 	r.serve()
 	seen.wait(t, "OK: all VIPs are up", 2)
 	if err := errors.Join(r.cmd.Process.Signal(syscall.SIGTERM), r.cmd.Wait()); err != nil {

@@ -24,11 +24,13 @@ const timingTopic = "timing"
 func newExplainCommand() *cobra.Command {
 	return bindDaemonCommand(&cobra.Command{
 		Use:   "explain GROUP|timing",
-		Short: "Say why a VIP group is where it is and what would move it, or how long everything takes and why",
-		Long: "Say why a VIP group is where it is, how every node stands as a candidate, and what would move it.\n\n" +
-			"With timing: every timeout of this cluster and what it follows from, how long a failover takes at worst, why two\n" +
-			"nodes cannot answer at once, and what another lease would cost or gain. (A group of that name has to be renamed to\n" +
-			"be explained.)",
+		Short: "Explain the placement of a VIP group, or the cluster's timeouts",
+		Long: `Explain why a VIP group is on its current node, which nodes are eligible for it, and what would
+make it move.
+
+"quorate explain timing" lists the cluster's timeouts and how they are derived, the worst-case
+failover time, why two nodes cannot hold a VIP at the same time, and the effect of other lease
+durations. A group named timing cannot be explained.`,
 		Example:           "  quorate explain web\n  quorate explain timing",
 		Args:              exactArgs(1, "a group, or timing"),
 		ValidArgsFunction: completeArgs(completeExplainTopics),
@@ -51,7 +53,7 @@ func requestExplanation(ctx context.Context, client *api.Client, args []string) 
 		return nil, err
 	}
 	if st.Election == nodestatus.ElectionVRRP {
-		return nil, errors.New("election: vrrp has no lease to explain; quorate vrrp shows the intervals of the adverts")
+		return nil, errors.New("election: vrrp does not use leases; run quorate vrrp to see the advert intervals")
 	}
 	state, err := client.State(ctx)
 	if err != nil {
@@ -69,14 +71,14 @@ func renderExplanation(p *termui.Page, e fsm.Explanation) {
 	if len(e.Together) > 0 {
 		p.Line("moves together with %s", humanize.Join(e.Together))
 	}
-	rows := termui.NewTable("NODE", "SCORE", "FIT", "WHY")
+	rows := termui.NewTable("NODE", "SCORE", "ELIGIBLE", "REASON")
 	for _, c := range e.Candidates {
 		rows.Add(c.Name, c.Score, termui.YesNo(c.Fit), strings.Join(c.Why, "; "))
 	}
 	p.WriteString("\n")
 	p.AddTable(rows)
 	if len(e.Next) > 0 {
-		p.Heading("what would move it")
+		p.Heading("what happens next")
 	}
 	for _, n := range e.Next {
 		p.Line("- %s", n)

@@ -18,11 +18,13 @@ func newGuardCommand() *cobra.Command {
 	var duration time.Duration
 	c := &cobra.Command{
 		Use:   "guard",
-		Short: "Keep this host silent as the cluster's addresses until the daemon runs",
-		Long: "Keep this host silent as the cluster's addresses until the daemon runs, or until it is stopped.\n" +
-			"An address of the cluster can stand in a host's own network settings too. systemd calls this before the network is\n" +
-			"configured, so that the host does not answer for it beside its owner. On a host that was never a member it does nothing.\n" +
-			"What it has put in the kernel stays when it ends; quorate release takes it off.",
+		Short: "Block the cluster's VIPs on this host until the daemon starts",
+		Long: `Block the cluster's VIPs on this host until the daemon starts or this command is stopped.
+
+A VIP may also be in the host's own network configuration. systemd runs this command before the
+network is configured, so that the host cannot use the VIP while another node owns it. On a host
+that has never been a member, the command does nothing. The packet filter stays in place after
+the command exits; "quorate release" removes it.`,
 		Example: "  quorate guard --for 1s",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -47,6 +49,6 @@ func newGuardCommand() *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&file, "config", file, "configuration file")
-	c.Flags().Var(durationFlag(&duration, 0), "for", "end after this time; 0: when the daemon wants to start")
+	c.Flags().Var(durationFlag(&duration, 0), "for", "exit after this time; 0 waits until the daemon starts")
 	return c
 }

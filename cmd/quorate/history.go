@@ -15,15 +15,16 @@ func newHistoryCommand() *cobra.Command {
 	var part string
 	c := &cobra.Command{
 		Use:   "history [REVISION]",
-		Short: "List the revisions of the document, or print one",
-		Long: "List the revisions of the document that the cluster remembers: when each was applied, and by whom. With a\n" +
-			"revision its document is printed as a configuration file has it, passwords of VRRP included: what belongs to no\n" +
-			"part, or with --part that part.",
+		Short: "List the revisions of the cluster configuration, or print one",
+		Long: `List the retained revisions of the cluster configuration, with the time and author of each.
+
+With REVISION, print that revision in configuration file syntax, including VRRP passwords. Named
+parts are omitted; use --part to print one of them.`,
 		Example:           "  quorate history\n  quorate history 3 > old.yaml",
 		Args:              atMostOneArg("a revision"),
 		ValidArgsFunction: completeArgs(completeRevisions),
 	}
-	addPartFlag(c, &part, "only of this part of the document")
+	addPartFlag(c, &part, "show only this named part of the cluster configuration")
 	return bindDaemonCommand(c, daemonCommand[any]{request: requestHistory, render: func(p *termui.Page, answer any) { renderHistory(p, answer, part) }})
 }
 
@@ -48,7 +49,7 @@ func renderHistory(p *termui.Page, result any, part string) {
 		p.WriteString(one.Document)
 		return
 	}
-	rows := termui.NewTable("REVISION", "WHEN", "WHO", "GROUPS")
+	rows := termui.NewTable("REVISION", "TIME", "AUTHOR", "GROUPS")
 	for _, r := range result.([]api.Revision) {
 		if part != "" && r.Part != part {
 			continue
@@ -61,9 +62,9 @@ func renderHistory(p *termui.Page, result any, part string) {
 func parseRevision(text string) (uint64, error) {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || n == 0 {
-		return 0, usageErrorf("%q is no revision: they are numbers from 1; `quorate history` lists them", text)
+		return 0, usageErrorf("invalid revision %q: revisions are numbered from 1; run `quorate history` to list them", text)
 	}
 	return n, nil
 }
 
-func revisionAuthor(r api.Revision) string { return cmp.Or(r.By, "the cluster was formed with it") }
+func revisionAuthor(r api.Revision) string { return cmp.Or(r.By, "initial configuration") }

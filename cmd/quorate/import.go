@@ -28,10 +28,13 @@ func newImportCommand() *cobra.Command {
 	var f importFlags
 	c := &cobra.Command{
 		Use:   "import [NAME=]FILE...",
-		Short: "Translate the keepalived.conf of all nodes to one configuration file",
-		Long: "Translate the keepalived.conf of all nodes to one configuration file, on standard output, and say on standard\n" +
-			"error what is lost, changed, a trap or yours to decide. A node's name is NAME, else that of the\n" +
-			"file's directory, else its router_id. Nothing is changed, and keepalived is not asked.",
+		Short: "Convert the keepalived.conf files of all nodes to one configuration file",
+		Long: `Convert the keepalived.conf files of all nodes to one quorate configuration file, and write it
+to standard output. A report on standard error lists the settings that are lost, behave
+differently or need your decision.
+
+Each node is named by NAME, or else by the file's directory or its router_id. The command only
+reads the files; it does not contact keepalived.`,
 		Example: "  quorate import n1/keepalived.conf n2/keepalived.conf --peers n1=10.0.0.1,n2=10.0.0.2 " +
 			"--witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq > quorate.yaml\n" +
 			"  quorate import n1/keepalived.conf n2/keepalived.conf --peers n1=10.0.0.1,n2=10.0.0.2,10.0.0.3 > quorate.yaml\n" +
@@ -41,19 +44,19 @@ func newImportCommand() *cobra.Command {
 		},
 	}
 	flags := c.Flags()
-	flags.StringVar(&f.election, "election", "raft", "write for a cluster (raft) or for plain VRRP routers (vrrp)")
+	flags.StringVar(&f.election, "election", "raft", "election mode: raft (a cluster) or vrrp (plain VRRP routers)")
 	flags.StringVar(&f.cluster, "cluster", "prod", "name of the cluster")
-	flags.StringVar(&f.node, "node", "", "node to write node: and address: for, also one that only --peers names: a witness "+
-		"(default: that of the first file)")
-	flags.Uint8Var(&f.priority, "vrrp-priority", config.DefaultPriority, "what VRRP routers outside the cluster hear: below theirs while they "+
-		"are to have the addresses")
-	flags.StringSliceVar(&f.peers, "peers", nil, "addresses of the cluster's nodes, each [NAME=]ADDRESS[:PORT], "+
-		"in the order of the files (default: from unicast_peer)")
-	flags.StringVar(&f.witness, "witness", "", "the `LINE` that quorate witness prints: the third vote for two nodes")
-	flags.StringSliceVar(&f.configID, "config-id", nil, "keepalived's -i, for lines that begin with @: ID for "+
-		"all nodes, or NAME=ID (default: the node's name)")
-	flags.BoolVar(&f.strict, "strict", false, "fail if anything is lost")
-	flags.BoolVar(&f.lenient, "lenient", false, "leave out what keepalived does not know either, and files that are not there")
+	flags.StringVar(&f.node, "node", "", "node to generate node: and address: for; can be a witness listed only in "+
+		"--peers (default: the node of the first file)")
+	flags.Uint8Var(&f.priority, "vrrp-priority", config.DefaultPriority, "priority advertised to external VRRP "+
+		"routers; keep it below theirs while they should hold the VIPs")
+	flags.StringSliceVar(&f.peers, "peers", nil, "node addresses as [NAME=]ADDRESS[:PORT], in the order of the "+
+		"files (default: from unicast_peer)")
+	flags.StringVar(&f.witness, "witness", "", "witness `TOKEN` printed by quorate witness; gives two nodes a third vote")
+	flags.StringSliceVar(&f.configID, "config-id", nil, "keepalived's config ID (-i) for lines that start with @: "+
+		"ID for all nodes, or NAME=ID (default: the node's name)")
+	flags.BoolVar(&f.strict, "strict", false, "fail if any setting cannot be converted")
+	flags.BoolVar(&f.lenient, "lenient", false, "skip keywords that keepalived does not know either, and missing include files")
 	return c
 }
 
@@ -77,15 +80,15 @@ func importFiles(f importFlags, args []string, stdout, stderr io.Writer) error {
 	if err := writeOutput(stdout, string(res.YAML)); err != nil {
 		return err
 	}
-	cfg, err := config.Parse("the written file", res.YAML)
+	cfg, err := config.Parse("the generated file", res.YAML)
 	if err == nil {
 		err = config.CheckLimits(cfg)
 	}
 	if err != nil {
-		return fmt.Errorf("what was written needs a correction before quorate check accepts it:\n%w", err)
+		return fmt.Errorf("the generated file must be corrected before quorate check accepts it:\n%w", err)
 	}
 	if f.strict && res.Report.IsLossy() {
-		return errors.New("something is lost, or was not understood: see the report; without --strict that is no error")
+		return errors.New("some settings were lost or not understood, and --strict is set; see the report above")
 	}
 	return writeOutput(stderr, importNextSteps(opt.Election, outputFileName(stdout)))
 }
@@ -108,12 +111,12 @@ func outputFileName(stdout io.Writer) string {
 func importNextSteps(election config.Election, file string) string {
 	file = shell.Quote([]string{file})
 	check := "quorate check " + file
-	shadow := "quorate shadow --config " + file + " --for 24h    # on every node, beside keepalived"
+	shadow := "quorate shadow --config " + file + " --for 24h   # on every node, alongside keepalived"
 	if election == config.ElectVRRP {
 		return formatNextSteps("next", check, shadow,
-			"systemctl disable --now keepalived && systemctl enable --now quorate    # first where keepalived is Backup")
+			"systemctl disable --now keepalived && systemctl enable --now quorate   # start on the keepalived Backup")
 	}
-	return formatNextSteps("next", "quorate keygen --out /etc/quorate/cluster.key    # once, and copy it to every node", check, shadow)
+	return formatNextSteps("next", "quorate keygen --out /etc/quorate/cluster.key   # once; then copy the key to every node", check, shadow)
 }
 
 // formatNextSteps formats a heading followed by an indented list of commands.
@@ -135,7 +138,8 @@ func (f importFlags) options() (keepalived.Options, error) {
 		return opt, usageErrorf("--election must be raft or vrrp, got %q", f.election)
 	}
 	if opt.Election == config.ElectVRRP && f.priority != config.DefaultPriority {
-		return opt, usageErrorf("--vrrp-priority is for a cluster: with --election vrrp each router has its own, as keepalived had it")
+		return opt, usageErrorf("--vrrp-priority cannot be used with --election vrrp, where each router keeps its " +
+			"priority from keepalived")
 	}
 	if f.witness != "" {
 		token, problem, hint := values.ParseWitnessToken(f.witness)
@@ -143,7 +147,7 @@ func (f importFlags) options() (keepalived.Options, error) {
 		case problem != "":
 			return opt, usageErrorf("--witness %s; %s", problem, hint)
 		case opt.Election == config.ElectVRRP:
-			return opt, usageErrorf("--witness is for a cluster: with --election vrrp nobody votes")
+			return opt, usageErrorf("--witness cannot be used with --election vrrp, which has no voting")
 		}
 		opt.Witness = token
 	}
@@ -184,7 +188,7 @@ func parseImportPeer(s string) (p keepalived.Peer, err error) {
 // parseImportSources parses positional arguments of the form [NAME=]FILE.
 func parseImportSources(args []string) ([]keepalived.Source, error) {
 	if len(args) == 0 {
-		return nil, usageErrorf("import takes the keepalived.conf of each node")
+		return nil, usageErrorf("import requires the keepalived.conf of each node as arguments")
 	}
 	var out []keepalived.Source
 	for _, a := range args {

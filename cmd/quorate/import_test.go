@@ -61,7 +61,7 @@ func TestImportStrict(t *testing.T) {
 	for _, n1 := range pairs {
 		n2 := strings.Replace(n1, ".n1.", ".n2.", 1)
 		code, stdout, stderr := quorate(t, "import", "--strict", "n1="+n1, "n2="+n2, "--peers", "192.0.2.11,192.0.2.12,192.0.2.13")
-		if code != exitOK || !strings.HasSuffix(stderr, "# on every node, beside keepalived\n") || strings.Contains(stdout, "next:") {
+		if code != exitOK || !strings.HasSuffix(stderr, "# on every node, alongside keepalived\n") || strings.Contains(stdout, "next:") {
 			t.Errorf("%s: exit %d\n%s%s", n1, code, stdout, stderr)
 		}
 	}

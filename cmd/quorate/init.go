@@ -52,13 +52,18 @@ func newInitCommand() *cobra.Command {
 	o := &initOptions{file: defaultConfig}
 	c := &cobra.Command{
 		Use:   "init",
-		Short: "Make this host a node: the first of a cluster, or one that joins",
-		Long: "Make this host a node: write its configuration and the cluster's key, and start the daemon.\n\n" +
-			"On the first node it asks for what no flag says, if there is a terminal, and prints a line to be pasted on each\n" +
-			"other node. That line is a secret: for a quarter of an hour, or until all have joined, whoever has it gets the\n" +
-			"cluster's key. --invite prints a new one later, and makes the last one void.\n\n" +
-			"No file is ever replaced. After a wrong answer --undo removes what makes this host a node: the daemon ends, and its\n" +
-			"votes, the key and the configuration go. It is refused while the node is in a cluster with others.",
+		Short: "Create a cluster on this host, or join an existing one",
+		Long: `Set up this host as a node: write its configuration file and the cluster key, and start the
+daemon.
+
+On the first node, init prompts for any settings that are not given as flags, and prints a
+command with a join token to run on each other node. Keep the join token secret: it gives access
+to the cluster key for 15 minutes, or until all nodes have joined. --invite prints a new join
+token and revokes the previous one.
+
+Existing files are never overwritten. To start over, use --undo, which stops the daemon and
+removes its data directory, the cluster key and the configuration file. It refuses to run while
+the node is in a cluster with other nodes.`,
 		Example: "  quorate init\n" +
 			"  quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24\n" +
 			"  quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 --witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq\n" +
@@ -78,7 +83,7 @@ func newInitCommand() *cobra.Command {
 			// The processes that init starts have a different working directory.
 			path, err := filepath.Abs(o.file)
 			if err != nil {
-				return fmt.Errorf("find where %s is: %w", o.file, err)
+				return fmt.Errorf("resolve the path %s: %w", o.file, err)
 			}
 			o.file = path
 			if o.joinToken != "" {
@@ -108,17 +113,19 @@ func newInitCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&o.Cluster, "cluster", "", "name of the cluster (default prod)")
 	f.StringVar(&o.Node, "node", "", "name of this node (default the host name)")
-	f.StringVar(&o.Address, "address", "", "address by which the others reach this node")
+	f.StringVar(&o.Address, "address", "", "node address at which the other nodes reach this node")
 	f.StringSliceVar(&o.Peers, "peers", nil, "addresses of the other nodes, or "+setup.NoneAnswer)
-	f.StringSliceVar(&o.VIPs, "vip", nil, "virtual `[GROUP=]ADDRESS`; those of one group move together (default group "+setup.DefaultGroup+")")
-	f.StringVar(&o.Interface, "interface", "", "device of the virtual addresses (default found by their network)")
-	f.StringVar(&o.joinToken, "join", "", "join by the `LINE` that the first node has printed; - reads it from the standard input")
-	f.StringVar(&o.witness, "witness", "", "the `LINE` that quorate witness has printed: it is the third vote of two nodes.\n"+
-		"With --join, and without a line: this node votes and never holds an address")
+	f.StringSliceVar(&o.VIPs, "vip", nil, "VIP as `[GROUP=]ADDRESS`; the VIPs of a group move together (default group "+setup.DefaultGroup+")")
+	f.StringVar(&o.Interface, "interface", "", "interface for the VIPs (default the interface in their subnet)")
+	f.StringVar(&o.joinToken, "join", "", "join a cluster with the join `TOKEN` that the first node printed; - "+
+		"reads it from standard input")
+	f.StringVar(&o.witness, "witness", "", "witness `TOKEN` printed by quorate witness; gives two nodes a third "+
+		"vote.\nWith --join and no token: this node votes but never holds a VIP")
 	f.Lookup("witness").NoOptDefVal = witnessFlagNoValue
-	f.BoolVar(&o.invite, "invite", false, "print a new line for others to join")
-	f.BoolVar(&o.undo, "undo", false, "make this host no node again: stop the daemon, and remove its votes, the key and the configuration")
-	f.Var(durationFlag(&o.tokenTTL, 15*time.Minute), "valid", "how long others may join by the line")
+	f.BoolVar(&o.invite, "invite", false, "print a new join token")
+	f.BoolVar(&o.undo, "undo", false, "undo the setup: stop the daemon and remove its data directory, the cluster "+
+		"key and the configuration file")
+	f.Var(durationFlag(&o.tokenTTL, 15*time.Minute), "valid", "how long the join token is valid")
 	f.BoolVar(&o.noStart, "no-start", false, "write the files and do not start the daemon")
 	f.StringVar(&o.file, "config", o.file, "configuration file to write")
 	return c
@@ -133,15 +140,16 @@ func (o *initOptions) validateFlags(cmd *cobra.Command, args []string) error {
 	firstNodeFlag := firstChanged("cluster", "address", "peers", "vip", "interface")
 	switch {
 	case o.undo && (firstNodeFlag != "" || firstChanged("join", "node", "witness", "no-start", "invite", "valid") != ""):
-		return usageErrorf("--undo goes by the configuration that is there: give it at most --config")
+		return usageErrorf("--undo can be combined only with --config")
 	case o.invite && (firstNodeFlag != "" || firstChanged("join", "node", "witness", "no-start") != ""):
-		return usageErrorf("--invite goes by the configuration that is there: give it at most --config and --valid")
+		return usageErrorf("--invite can be combined only with --config and --valid")
 	case cmd.Flags().Changed("join") && firstNodeFlag != "":
-		return usageErrorf("%s is for the first node: with --join it comes from there", firstNodeFlag)
+		return usageErrorf("%s cannot be used with --join: this setting comes from the first node", firstNodeFlag)
 	case o.witness == witnessFlagNoValue && o.joinToken == "" && len(args) == 0:
-		return usageErrorf("--witness needs the line that `quorate witness` has printed on the witness's host, or --join: the first node is a member")
+		return usageErrorf("--witness requires the witness token that `quorate witness` printed, or --join; the " +
+			"first node cannot be a witness")
 	case o.witness != "" && o.witness != witnessFlagNoValue && o.joinToken != "":
-		return usageErrorf("--witness takes no line with --join: the cluster knows its witness")
+		return usageErrorf("--witness does not take a token with --join: the cluster's witness is already configured")
 	case o.tokenTTL < time.Second || o.tokenTTL > maxJoinTokenTTL:
 		return usageErrorf("--valid must be 1s to %s, got %s", maxJoinTokenTTL, o.tokenTTL)
 	}
@@ -165,8 +173,8 @@ func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 	}
 	if len(o.Peers) == 0 || len(o.VIPs) == 0 {
 		if !termui.IsTerminal(cmd.InOrStdin()) {
-			return errors.New("nothing was written: there is no terminal to ask on; give --peers with the addresses of the other nodes, " +
-				"or " + setup.NoneAnswer + ", and --vip with the virtual address")
+			return errors.New("nothing was written: cannot prompt without a terminal; use --peers with the " +
+				"addresses of the other nodes, or " + setup.NoneAnswer + ", and --vip with the virtual IP address")
 		}
 		if err := o.Prompt(cmd.InOrStdin(), cmd.OutOrStdout(), setup.HostNetwork{Links: links, LocalAddrs: localAddrs, RouteSource: setup.RouteSource}); err != nil {
 			return err
@@ -223,7 +231,7 @@ func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files)
 		return err
 	}
 	if err := printCheckReport(cmd, r); err != nil && !r.Starts {
-		return fmt.Errorf("%w: correct it, then start the daemon: systemctl enable --now quorate", err)
+		return fmt.Errorf("%w; correct the file, then run: systemctl enable --now quorate", err)
 	}
 	if o.noStart {
 		return nil
@@ -232,7 +240,7 @@ func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files)
 	if err != nil {
 		return err
 	}
-	return writeOutput(out, "the daemon runs "+how+"\n")
+	return writeOutput(out, "the daemon is running "+how+"\n")
 }
 
 // issueJoinToken creates a join token and prints the command that the other nodes run to join.
@@ -240,9 +248,9 @@ func (o *initOptions) issueJoinToken(cmd *cobra.Command, cfg *config.Config) err
 	missing := queryClusterInfo(cmd.Context(), cfg).MissingPeers(cfg)
 	switch {
 	case len(setup.OtherPeers(cfg)) == 0:
-		return fmt.Errorf("%s names no other node: add at least two to peers: first", o.file)
+		return fmt.Errorf("%s lists no other node: add at least two to peers: first", o.file)
 	case len(missing) == 0:
-		return fmt.Errorf("all nodes that %s names have joined and run: add the new one to peers: first", o.file)
+		return fmt.Errorf("all nodes listed in %s have already joined: add the new node to peers: first", o.file)
 	}
 	token, err := setup.IssueJoinToken(o.file, cfg, o.tokenTTL)
 	if err != nil {
@@ -253,14 +261,15 @@ func (o *initOptions) issueJoinToken(cmd *cobra.Command, cfg *config.Config) err
 	if strings.Contains(arg, "[") { // some shells treat the brackets of an IPv6 address as a glob
 		arg = "'" + arg + "'"
 	}
-	return printf(cmd, "\nNow run this on %s, until %s. Keep it secret: it gives away the cluster's key.\n\n  quorate init --join %s\n\n",
+	return printf(cmd, "\nNow run this on %s before %s. Keep the join token secret: it gives access to the cluster "+
+		"key.\n\n  quorate init --join %s\n\n",
 		strings.Join(hosts, " and "), token.Expires.Format("15:04"), arg)
 }
 
 func readJoinToken(cmd *cobra.Command) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 4096))
 	if err != nil {
-		return "", fmt.Errorf("read the invitation: %w", err)
+		return "", fmt.Errorf("read the join token: %w", err)
 	}
 	return string(b), nil
 }
@@ -270,7 +279,7 @@ func readJoinToken(cmd *cobra.Command) (string, error) {
 func newServeJoinTokenCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: setup.ServeCommand + " FILE", Hidden: true, Args: exactArgs(1, "a configuration file"),
-		Short:   "Serve an invitation; `quorate init` starts it",
+		Short:   "Serve a join token (started by `quorate init`)",
 		Example: "  quorate serve-invitation /etc/quorate/quorate.yaml",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			token, err := readJoinToken(cmd)
@@ -312,10 +321,10 @@ func checkCanLeave(ctx context.Context, cfg *config.Config) error {
 	case errors.Is(err, api.ErrNoDaemon):
 		return nil
 	case err != nil:
-		return fmt.Errorf("what cluster this node is in is not known; stop the daemon first: %w", err)
+		return fmt.Errorf("cannot determine whether this node is in a cluster; stop the daemon first: %w", err)
 	case st.State != nodestatus.NodeRemoved && slices.ContainsFunc(st.Members, func(m nodestatus.MemberStatus) bool { return m.Address != cfg.Address.String() }):
-		return fmt.Errorf("%s is in cluster %s with others. To take it out, run `quorate remove %[1]s` on one of them first; "+
-			"to give up the whole cluster, stop quorate on all nodes first", cfg.Node, cfg.Cluster)
+		return fmt.Errorf("%s is in cluster %s with other nodes. To remove it, first run `quorate remove %[1]s` on "+
+			"another node; to delete the whole cluster, first stop quorate on all nodes", cfg.Node, cfg.Cluster)
 	}
 	return nil
 }
@@ -335,7 +344,7 @@ func (o *initOptions) undoInit(cmd *cobra.Command) error {
 	}
 	_, err = stale.Remove(cfg, false, warningPrinter(cmd))
 	if errors.Is(err, raftnode.ErrLocked) {
-		return fmt.Errorf("no file was removed: a daemon that `quorate init` has not started runs with %s: stop it, and try again", o.file)
+		return fmt.Errorf("no file was removed: a daemon that `quorate init` did not start is running with %s; stop it and retry", o.file)
 	}
 	if err != nil {
 		return fmt.Errorf("no file was removed: %w", err)

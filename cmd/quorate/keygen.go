@@ -14,15 +14,16 @@ func newKeygenCommand() *cobra.Command {
 	var missing bool
 	c := &cobra.Command{
 		Use:   "keygen",
-		Short: "Make the secret that all nodes of a cluster share",
-		Long: "Make the secret that all nodes of a cluster share, once for the whole cluster. Copy the file to every node.\n" +
-			"Who has it can be a node: keep it readable by its owner alone.",
+		Short: "Generate a cluster key",
+		Long: `Generate the secret key that all nodes of a cluster share. Run this once per cluster and copy
+the file to every node. Any host with the key can join the cluster, so keep the file readable
+only by its owner.`,
 		Example: "  quorate keygen --out /etc/quorate/cluster.key",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if out == "" {
 				if missing {
-					return usageErrorf("--if-missing is about a file: name it by --out")
+					return usageErrorf("--if-missing requires --out")
 				}
 				return printf(cmd, "%s", peerlink.GenerateKey())
 			}
@@ -33,7 +34,7 @@ func newKeygenCommand() *cobra.Command {
 			return err
 		},
 	}
-	c.Flags().StringVar(&out, "out", "", "write it to this new file, mode 0600, instead of to standard output")
-	c.Flags().BoolVar(&missing, "if-missing", false, "with --out: leave a file that is there as it is, and succeed")
+	c.Flags().StringVar(&out, "out", "", "write the key to this new file with mode 0600, instead of to standard output")
+	c.Flags().BoolVar(&missing, "if-missing", false, "with --out: keep an existing file and succeed")
 	return c
 }

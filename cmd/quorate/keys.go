@@ -14,9 +14,9 @@ import (
 func newKeysCommand() *cobra.Command {
 	c := bindDaemonCommand(&cobra.Command{
 		Use:   "keys",
-		Short: "Show which key each node has, or change the cluster's",
-		Long: "Show which key each node has, by its fingerprint. On a good day that is the same one everywhere; while the key is\n" +
-			"changed a node has two, sends by the first, and accepts both.",
+		Short: "Show the cluster key fingerprint of each node, or rotate the key",
+		Long: `Show the fingerprints of the cluster keys on each node. Normally all nodes have the same key.
+During a rotation a node has two: it sends with the primary key and accepts both.`,
 		Example: "  quorate keys\n  quorate keys rotate",
 		Args:    noArgs,
 	}, daemonCommand[[]api.NodeKeys]{
@@ -25,16 +25,19 @@ func newKeysCommand() *cobra.Command {
 	})
 	rotate := bindDaemonCommand(&cobra.Command{
 		Use:   "rotate",
-		Short: "Have the cluster go by a new key",
-		Long: "Have the cluster go by a new key, while it serves: do it after a host has left that knew the old one. Every node gets\n" +
-			"it over the connections between the nodes, and writes it to its key_file. All nodes must be there. If it stops\n" +
-			"halfway the nodes still understand each other, and the next attempt finishes it. Only root may do it.",
+		Short: "Rotate the cluster key",
+		Long: `Replace the cluster key without interrupting service, for example after removing a host that had
+the key. Each node receives the new key over the encrypted cluster connections and writes it to
+its key_file.
+
+All nodes must be reachable. If the rotation is interrupted, the cluster keeps working; run the
+command again to finish it. Requires root.`,
 		Example: "  quorate keys rotate",
 		Args:    noArgs,
 	}, daemonCommand[api.KeyRotated]{
 		request: ignoreArgs((*api.Client).RotateKey),
 		render: func(p *termui.Page, r api.KeyRotated) {
-			fmt.Fprintf(p, "every node goes by the new key %s, and none accepts %s any more\n", r.Key, r.OldKey)
+			fmt.Fprintf(p, "all nodes use the new key %s; the old key %s is no longer accepted\n", r.Key, r.OldKey)
 		},
 	})
 	c.AddCommand(rotate)
@@ -42,7 +45,7 @@ func newKeysCommand() *cobra.Command {
 }
 
 func renderKeys(p *termui.Page, all []api.NodeKeys) {
-	rows := termui.NewTable("NODE", "SENDS BY", "ACCEPTS TOO", "")
+	rows := termui.NewTable("NODE", "PRIMARY", "SECONDARY", "")
 	for _, n := range all {
 		sends, accepts := "-", "-"
 		if len(n.Keys) > 0 {

@@ -30,10 +30,10 @@ func newMembersCommand() *cobra.Command {
 func renderMembers(p *termui.Page, st nodestatus.Status) {
 	switch {
 	case st.Election == nodestatus.ElectionVRRP:
-		p.Line("election: vrrp: there is no cluster, and so no members; quorate vrrp shows whom this node hears")
+		p.Line("election: vrrp has no cluster members; run quorate vrrp to list the other VRRP routers")
 		return
 	case len(st.Members) == 0:
-		p.WriteString("the cluster is not formed yet\n")
+		p.WriteString("the cluster has not formed yet\n")
 		return
 	}
 	rows := termui.NewTable("NAME", "ADDRESS", "ROLE", "VOTER", "ALIVE", "READY", "APPLIED", "INSTANCE", versionSummary(st))
@@ -64,9 +64,9 @@ func versionSummary(st nodestatus.Status) string {
 	for _, m := range st.Members {
 		highest = max(highest, m.MaxFormatVersion)
 	}
-	text := fmt.Sprintf("%s; level %d", diagnose.DescribeVersions(st), st.FormatVersion)
+	text := fmt.Sprintf("%s; cluster format level %d", diagnose.DescribeVersions(st), st.FormatVersion)
 	if highest > st.FormatVersion {
-		text += fmt.Sprintf(", and %d as soon as every node understands that: no older version can take part then", highest)
+		text += fmt.Sprintf(", rising to %d once all nodes support it; downgrading is then no longer possible", highest)
 	}
 	return text
 }

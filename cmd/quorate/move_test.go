@@ -83,9 +83,9 @@ func TestTimeout(t *testing.T) {
 	_, silent := answering(t, "")
 	_, busy := startDaemon(t, &fakeAgent{state: formed(), Admin: &adminCommand{}})
 	for args, want := range map[string]string{
-		"move web n2 --timeout 20ms --socket " + silent: "move web to n2: no answer within 20ms; it may still happen",
+		"move web n2 --timeout 20ms --socket " + silent: "move web to n2: no response within 20ms; the move may still happen",
 		"drain n1 --timeout 20ms --socket " + busy:      "n1 is drained, but ",
-		"drain n1 --timeout 1ns --socket " + busy:       "n1 is drained, but whether it is free was not said within 1ns",
+		"drain n1 --timeout 1ns --socket " + busy:       "n1 is drained, but the daemon did not confirm within 1ns",
 	} {
 		if code, _, stderr := quorate(t, strings.Fields(args)...); code != exitFailed || !strings.Contains(stderr, want) {
 			t.Errorf("%s: exit %d, %q, want %q", args, code, stderr, want)

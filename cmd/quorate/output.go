@@ -11,7 +11,7 @@ import (
 )
 
 // jsonFlagUsage is the help text of --json. It points to the schemas that document the fields.
-const jsonFlagUsage = "print JSON (its schema: /usr/share/doc/quorate/schemas)"
+const jsonFlagUsage = "print JSON (schemas: /usr/share/doc/quorate/schemas)"
 
 func addJSONFlag(c *cobra.Command) {
 	c.Flags().Bool("json", false, jsonFlagUsage)
@@ -77,7 +77,7 @@ const colorFlagName = "color"
 // addColorFlag adds --color to the root command as a persistent flag, which all commands inherit.
 func addColorFlag(root *cobra.Command) {
 	when := termui.ColorAuto
-	root.PersistentFlags().Var(&when, colorFlagName, "colours in the output; auto: on a terminal, unless NO_COLOR is set")
+	root.PersistentFlags().Var(&when, colorFlagName, "when to colour the output; auto colours on a terminal unless NO_COLOR is set")
 	values := cobra.FixedCompletions(termui.ColorModes, cobra.ShellCompDirectiveNoFileComp)
 	_ = root.RegisterFlagCompletionFunc(colorFlagName, values) // fails only for an undefined flag
 }

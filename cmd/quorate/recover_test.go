@@ -92,17 +92,17 @@ func TestRecoverCommand(t *testing.T) {
 			}
 		}
 	}
-	refuse("nothing was changed; if all of these are lost for good: --yes n2,n3")
-	refuse("--yes names n2, and it must name every other node", "--yes", "n2")
-	refuse("--yes names n2,n3,n4", "--yes", "n2,n3,n4")
+	refuse("nothing was changed; if all of these nodes are permanently lost, run again with --yes n2,n3")
+	refuse("--yes lists n2, but must list every other node", "--yes", "n2")
+	refuse("--yes lists n2,n3,n4", "--yes", "n2,n3,n4")
 	unlock, err := raftnode.TryLock(filepath.Join(dir, "data"))
 	must.Do(t, err)
-	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "only if most voters are lost for good, stop it") {
+	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "Only if a majority is permanently lost, stop it") {
 		t.Errorf("with a daemon: exit %d, %q", code, stderr)
 	}
 	unlock()
 	code, stdout, stderr := quorate(t, "recover", "--config", file, "--yes", "n3", "--yes", "n2")
-	if code != exitOK || !strings.Contains(stdout, "done: n1 is a cluster of its own") {
+	if code != exitOK || !strings.Contains(stdout, "done: n1 is now a single-node cluster") {
 		t.Fatalf("exit %d\n%s%s", code, stdout, stderr)
 	}
 	d, err := raftnode.OpenDataDir(filepath.Join(dir, "data"))
@@ -112,7 +112,7 @@ func TestRecoverCommand(t *testing.T) {
 	if err != nil || len(left.State.Nodes) != 1 || left.State.Retired[fsm.InstanceID{2}].Name != "n2" || left.State.Cluster == (fsm.ClusterID{9}) {
 		t.Errorf("recovered %+v, %v", left.State, err)
 	}
-	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "is the only one of its cluster: nothing is lost") {
+	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "is the only member of its cluster") {
 		t.Errorf("a second time: exit %d, %q", code, stderr)
 	}
 }
@@ -182,7 +182,7 @@ func TestRecoverRefusesListeningNode(t *testing.T) {
 func TestRecoverWithoutDataDir(t *testing.T) {
 	dir := t.TempDir()
 	file := configure(t, dir, "")
-	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "no daemon ever ran here") {
+	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "the daemon has never run here") {
 		t.Errorf("exit %d, %q", code, stderr)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "data")); err == nil {

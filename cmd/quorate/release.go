@@ -38,14 +38,17 @@ func newReleaseCommand() *cobra.Command {
 	unguard := false
 	c := &cobra.Command{
 		Use:   "release",
-		Short: "Let go of every VIP that this host holds",
-		Long: "Let go of every VIP that this host holds. A daemon that runs is asked to, and another node takes them over.\n" +
-			"When the daemon is dead, what it left on this host is removed: its addresses, and the fence in the kernel.\n" +
-			"With nothing to do it says nothing and succeeds. The daemon is found by --config, by default\n" +
-			"/etc/quorate/quorate.yaml. systemd calls this after a stop, and not after a crash: the daemon that it starts then\n" +
-			"takes over what it held.\n\n" +
-			"An address of the cluster that somebody else has put on this host is never removed. The fence stays for it, so that\n" +
-			"no second host answers, and the command fails and says what to do.",
+		Short: "Release all VIPs on this host",
+		Long: `Release all VIPs on this host. If the daemon is running, it hands them over to other nodes. If
+it is not, the command removes the addresses and the fence (packet filter) that it left in the
+kernel. If there is nothing to release, the command prints nothing and succeeds. It finds the
+daemon through --config, by default /etc/quorate/quorate.yaml.
+
+systemd runs this command after a stop, but not after a crash, because the restarted daemon then
+resumes its groups.
+
+A VIP that was added to this host outside quorate is never removed. The fence keeps blocking it,
+so that two hosts cannot use it, and the command fails with instructions.`,
 		Example: "  quorate release\n  quorate release --config /etc/quorate/quorate.yaml",
 		Args:    noArgs,
 		// Use the default configuration file if neither --socket nor --config is given. The file is
@@ -57,13 +60,13 @@ func newReleaseCommand() *cobra.Command {
 			return cmd.Flags().Set("config", defaultConfig)
 		},
 	}
-	c.Flags().BoolVar(&unguard, "unguard", false, "with a dead daemon: let this host answer also for addresses of the cluster that somebody else has put "+
-		"here. Only if no node of the cluster runs")
+	c.Flags().BoolVar(&unguard, "unguard", false, "with the daemon stopped, also unblock VIPs that were added "+
+		"outside quorate; safe only if no node of the cluster is running")
 	bindDaemonCommand(c, daemonCommand[releaseReport]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (releaseReport, error) {
 			r, err := requestRelease(ctx, client)
 			if err == nil && unguard {
-				err = errors.New("the daemon runs, and guards the cluster's addresses: stop it first (systemctl disable --now quorate)")
+				err = errors.New("--unguard cannot be used while the daemon is running: stop it first (systemctl disable --now quorate)")
 			}
 			return r, err
 		},
@@ -75,7 +78,7 @@ func newReleaseCommand() *cobra.Command {
 			case len(r.Groups) > 0:
 				fmt.Fprintf(p, "released %s\n", humanize.Join(r.Groups))
 			case len(r.Removed) > 0:
-				fmt.Fprintf(p, "the daemon is dead; removed what it left: %s\n", humanize.Join(r.Removed))
+				fmt.Fprintf(p, "the daemon is not running; removed its stale state: %s\n", humanize.Join(r.Removed))
 			}
 		},
 	})
@@ -119,8 +122,7 @@ func releaseBlocklist(cmd *cobra.Command, l guard.Blocklist, unguard bool) error
 // daemon.
 func releaseOffline(t *daemonTarget, requestErr error, unguard bool, warn func(error)) (releaseReport, error) {
 	if t.configFile == "" {
-		return releaseReport{}, fmt.Errorf("%w; with --config instead of --socket this command finds the daemon's "+
-			"data_dir, and acts by itself if the daemon is dead", requestErr)
+		return releaseReport{}, fmt.Errorf("%w; use --config instead of --socket to clean up without the daemon", requestErr)
 	}
 	cfg, err := t.loadConfig()
 	if err != nil {
@@ -128,8 +130,8 @@ func releaseOffline(t *daemonTarget, requestErr error, unguard bool, warn func(e
 	}
 	removed, err := stale.Remove(cfg, unguard, warn)
 	if errors.Is(err, raftnode.ErrLocked) {
-		err = fmt.Errorf("the daemon holds data_dir (%s) but does not answer; the kernel shuts its VIPs when the "+
-			"lease ends; kill it, then run this again", cfg.DataDir)
+		err = fmt.Errorf("the daemon has locked data_dir (%s) but does not respond; the kernel blocks its VIPs when "+
+			"the lease expires. Kill the daemon and retry", cfg.DataDir)
 	}
 	return releaseReport{Groups: []string{}, Dead: true, Removed: append([]string{}, removed...)}, err
 }

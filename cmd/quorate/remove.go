@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/termui"
 )
 
@@ -14,16 +15,19 @@ func newRemoveCommand() *cobra.Command {
 	var req api.NodeRequest
 	c := bindDaemonCommand(&cobra.Command{
 		Use:   "remove NODE",
-		Short: "Take a node out of the cluster for good",
-		Long: "Take a node out of the cluster for good: one that is dead, or one that is drained. Its name and address are free\n" +
-			"at once; its vote goes some seconds later, when the leases of before have run out. Its data_dir can never come\n" +
-			"back: the host joins again, under the same name or another, when that is removed.\n\n" +
-			"It is refused when too few of the voters that are left are heard, and when the node is alive and owns groups.\n" +
-			"--force removes it all the same: in the first case nothing is held or decided until enough voters are back, in\n" +
-			"the second clients wait while others take over. Two owners at once it does not risk. The last voter is never\n" +
-			"removed.\n\n" +
-			"With on_quorum_loss: hold a node that is not heard may still answer, and nobody waits for a node that was removed. So\n" +
-			"switch its host off first, and say so with --stopped. One that is heard has to be drained first, also with --force.",
+		Short: "Remove a node from the cluster permanently",
+		Long: `Permanently remove a dead or drained node from the cluster. Its name and address can be reused
+immediately. Its vote is removed a few seconds later, when earlier leases have expired. To
+rejoin under any name, the host must first delete its data_dir.
+
+The command refuses if too few of the remaining voters are reachable, or if the node is running
+and owns groups. --force overrides both checks. In the first case all VIPs are down until enough
+voters return; in the second, the node's VIPs are down during the failover. --force never risks
+two owners, and the last voter cannot be removed.
+
+With on_quorum_loss: hold, an unreachable node may still hold its VIPs, and the cluster does not
+wait for a removed node. Power off its host first, and confirm that with --stopped. A reachable
+node must be drained first, even with --force.`,
 		Example:           "  quorate remove n3                # n3 is dead\n  quorate drain n3 && quorate remove n3",
 		Args:              exactArgs(1, "a node"),
 		ValidArgsFunction: completeArgs(completeNodes),
@@ -33,11 +37,12 @@ func newRemoveCommand() *cobra.Command {
 			return client.Remove(ctx, req)
 		},
 		render: func(p *termui.Page, r api.Removed) {
-			fmt.Fprintf(p, "%s is removed: its name and address are free\n%s\n", r.Node, describeFaultTolerance(r.Voters))
+			fmt.Fprintf(p, "%s was removed; its name and address can be reused\n%s\n", r.Node, describeFaultTolerance(r.Voters))
 		},
 	})
-	c.Flags().BoolVar(&req.Force, "force", false, "remove it whatever that costs in service, see above")
-	c.Flags().BoolVar(&req.Stopped, "stopped", false, "it answers for nothing any more: its host is off, or runs with a new data_dir")
+	c.Flags().BoolVar(&req.Force, "force", false, "remove the node even if this causes an outage")
+	c.Flags().BoolVar(&req.Stopped, "stopped", false, "confirm that the node holds no VIPs: its host is powered off "+
+		"or has a new data_dir")
 	return c
 }
 
@@ -46,10 +51,10 @@ func newRemoveCommand() *cobra.Command {
 func describeFaultTolerance(n int) string {
 	switch tolerated := (n - 1) / 2; {
 	case n == 1:
-		return "1 voter is left: nobody takes over when it fails; add two"
+		return "1 voter remains: no fault tolerance; add two nodes"
 	case tolerated == 0:
-		return fmt.Sprintf("%d voters are left: when either fails nothing is held any more; add one, which may be a witness", n)
+		return fmt.Sprintf("%d voters remain: no fault tolerance, the VIPs go down if either fails; add a node or a witness", n)
 	default:
-		return fmt.Sprintf("%d voters are left: the cluster can lose %d", n, tolerated)
+		return fmt.Sprintf("%d voters remain: the cluster tolerates %s", n, humanize.Count(tolerated, "failure"))
 	}
 }

@@ -37,14 +37,14 @@ func (t *daemonTarget) loadConfig() (_ *config.Config, err error) {
 
 func (t *daemonTarget) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&t.socket, "socket", "", "socket of the daemon (default "+defaultSocket+")")
-	c.Flags().StringVar(&t.configFile, "config", "", "configuration file that names the daemon's socket")
+	c.Flags().StringVar(&t.configFile, "config", "", "configuration file from which to read the socket path")
 }
 
 func (t *daemonTarget) newClient() (*api.Client, error) {
 	path := defaultSocket
 	switch {
 	case t.socket != "" && t.configFile != "":
-		return nil, usageErrorf("--socket and --config both say which daemon is meant: give one of them")
+		return nil, usageErrorf("--socket and --config cannot be used together")
 	case t.socket != "":
 		path = t.socket
 	case t.configFile != "":

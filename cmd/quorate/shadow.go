@@ -28,20 +28,24 @@ func newShadowCommand() *cobra.Command {
 	var duration time.Duration
 	c := &cobra.Command{
 		Use:   "shadow",
-		Short: "Run beside keepalived without touching anything, and say what quorate would do",
-		Long: "Run a whole node beside what runs now, without touching anything: no address, route or setting of this host is changed,\n" +
-			"no hook is run, and nothing is sent for a VIP. The log says where quorate would have each group and who has it\n" +
-			"really, by the addresses on this host and the adverts heard; at the end comes a summary, on standard output.\n\n" +
-			"Start it on every node, with the file that quorate run will have. The shadows form a cluster of their own, on the\n" +
-			"configured port, so quorate run cannot run on the host at the same time. What they decide is what quorate would if\n" +
-			"what runs now were stopped everywhere. Checks do run. With election: vrrp nothing at all is sent.\n\n" +
-			"It ends at the first SIGINT, SIGTERM or SIGHUP, or after --for.",
+		Short: "Run alongside keepalived without making changes, and compare decisions",
+		Long: `Run a node in observation mode, alongside the failover software in use. It changes no address,
+route or setting, runs no hooks and announces no VIPs. It does run health checks. The log
+compares the owner that quorate would choose for each group with the actual owner, as seen from
+this host's addresses and from VRRP adverts. A summary is written to standard output on exit.
+
+Start it on every node with the file that "quorate run" will use. The shadow nodes form their
+own cluster on the configured port, so "quorate run" cannot run at the same time. They decide as
+if the current software were stopped everywhere. With election: vrrp, no packets are sent at
+all.
+
+The command exits on SIGINT, SIGTERM or SIGHUP, or after --for.`,
 		Example: "  quorate shadow --config /etc/quorate/quorate.yaml\n  quorate shadow --for 10m --json > shadow.json",
 		Args:    noArgs,
 	}
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if duration < 0 {
-			return usageErrorf("--for %s: must not be negative; 0 is until it is stopped", duration)
+			return usageErrorf("--for %s: must not be negative; 0 runs until stopped", duration)
 		}
 		cfg, err := config.Load(file)
 		if err != nil {
@@ -63,7 +67,7 @@ func newShadowCommand() *cobra.Command {
 		}
 		log := logging.NewLogger(cfg, cmd.ErrOrStderr())
 		defer log.Close()
-		fmt.Fprintf(cmd.ErrOrStderr(), "ask this node with: quorate status --socket %s\n", daemon.ShadowConfig(cfg).Socket)
+		fmt.Fprintf(cmd.ErrOrStderr(), "to query this node, run: quorate status --socket %s\n", daemon.ShadowConfig(cfg).Socket)
 		ctx, cancel := context.WithCancel(cmd.Context())
 		defer cancel()
 		stop, cleanup := watchStopSignals(ctx, cancel, log.Logger, duration, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
@@ -79,15 +83,15 @@ func newShadowCommand() *cobra.Command {
 		return writeOutput(cmd.ErrOrStderr(), shadowNextSteps)
 	}
 	c.Flags().StringVar(&file, "config", file, "configuration file")
-	c.Flags().Var(durationFlag(&duration, 0), "for", "end after this time; 0: when it is stopped")
+	c.Flags().Var(durationFlag(&duration, 0), "for", "exit after this time; 0 runs until stopped")
 	addJSONFlag(c)
 	return c
 }
 
 // shadowNextSteps lists the commands to run after a shadow run. It is printed to stderr, because
 // stdout carries the report.
-var shadowNextSteps = formatNextSteps("next, if quorate would have had the groups where you want them: first on the host where keepalived is Backup,\n"+
-	"with vrrp.priority below keepalived's, so that nothing moves (docs/migrate.md, step 3)",
+var shadowNextSteps = formatNextSteps("next, if quorate chose the owners that you want: switch the keepalived "+
+	"Backup first,\nwith vrrp.priority below keepalived's so that the VIPs do not move (docs/migrate.md)",
 	"systemctl disable --now keepalived && systemctl enable --now quorate", "quorate status", "quorate vrrp")
 
 // renderShadowReport renders the summary of `quorate shadow`, which shows what quorate would have
@@ -95,15 +99,15 @@ var shadowNextSteps = formatNextSteps("next, if quorate would have had the group
 func renderShadowReport(p *termui.Page, r shadow.Report) {
 	mode := "cluster " + r.Cluster
 	if r.Election == nodestatus.ElectionVRRP {
-		mode = "a VRRP router of its own"
+		mode = "standalone VRRP router"
 	}
 	p.Line("shadow of %s, %s: from %s for %s", r.Node, mode, r.From.Format(time.DateTime),
 		formatElapsed(r.From, r.Until))
 	if len(r.Groups) == 0 {
-		p.WriteString("nothing was compared\n")
+		p.WriteString("no groups were compared\n")
 		return
 	}
-	rows := termui.NewTable("GROUP", "AGREED", "DIFFERED", "NOBODY HEARD", "NOW", "REALLY", "QUORATE")
+	rows := termui.NewTable("GROUP", "AGREED", "DIFFERED", "NO OWNER SEEN", "NOW", "ACTUAL", "QUORATE")
 	for _, g := range r.Groups {
 		rows.Add(g.Group, formatMillis(g.AgreedMS), formatMillis(g.DifferedMS), formatMillis(g.NobodyMS), g.Verdict,
 			cmp.Or(g.ActualOwner, "none"), shadowOwnerName(r, g.PredictedOwner))
@@ -129,7 +133,7 @@ func shadowTimeline(r shadow.Report, g shadow.GroupReport) []string {
 		all = append(all, line{at, at.Format(time.TimeOnly) + "  " + fmt.Sprintf(format, args...)})
 	}
 	for _, c := range g.Changes {
-		add(c.At, "really: %s -> %s; quorate: %s", cmp.Or(c.From, "nobody"), cmp.Or(c.To, "nobody"), shadowOwnerName(r, c.PredictedOwner))
+		add(c.At, "actual: %s -> %s; quorate: %s", cmp.Or(c.From, "nobody"), cmp.Or(c.To, "nobody"), shadowOwnerName(r, c.PredictedOwner))
 	}
 	for _, d := range g.Decisions {
 		add(d.At, "quorate: %s -> %s%s", shadowOwnerName(r, d.From), shadowOwnerName(r, d.To), humanize.Parenthesize(d.Reason))
@@ -138,17 +142,17 @@ func shadowTimeline(r shadow.Report, g shadow.GroupReport) []string {
 		add(t.At, "TWO HOSTS for %s: %s", formatElapsed(t.At, t.Until), strings.Join(t.Hosts, " and "))
 	}
 	for _, d := range g.Differences {
-		add(d.At, "not the same for %s: really %s, quorate: %s", formatElapsed(d.At, d.Until), cmp.Or(d.ActualOwner, "nobody"),
+		add(d.At, "differed for %s: actual: %s, quorate: %s", formatElapsed(d.At, d.Until), cmp.Or(d.ActualOwner, "nobody"),
 			shadowOwnerName(r, d.PredictedOwner))
 	}
 	slices.SortStableFunc(all, func(a, b line) int { return a.at.Compare(b.at) })
 	out := slicesx.Map(all, func(l line) string { return l.text })
 	if g.Omitted > 0 {
-		out = append(out, fmt.Sprintf("and %s, for which there was no room", humanize.Count(g.Omitted, "more note")))
+		out = append(out, fmt.Sprintf("and %s omitted", humanize.Count(g.Omitted, "more event")))
 	}
 	if len(g.Routers) > 0 {
 		top := g.Routers[0]
-		out = append(out, fmt.Sprintf("priorities: quorate's adverts would say %d, the highest heard is %d (%s)",
+		out = append(out, fmt.Sprintf("priorities: quorate would advertise %d; the highest received is %d (%s)",
 			g.Priority, top.Priority, cmp.Or(top.Node, top.Address)))
 	}
 	return out

@@ -18,10 +18,10 @@ import (
 func newSnapshotCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "snapshot save|restore|print FILE",
-		Short:   "Save the cluster's state in a file, and put it back",
+		Short:   "Back up and restore the cluster state",
 		Example: "  quorate snapshot save /var/backups/quorate.json\n  quorate snapshot restore /var/backups/quorate.json",
 		RunE: func(c *cobra.Command, args []string) error {
-			text := "snapshot takes save, restore or print, and a file"
+			text := "snapshot requires a subcommand (save, restore or print) and a file"
 			if len(args) > 0 {
 				for _, near := range c.SuggestionsFor(args[0]) {
 					text += fmt.Sprintf("; did you mean snapshot %s?", near)
@@ -46,9 +46,9 @@ type snapshotSaveReport struct {
 func newSnapshotSaveCommand() *cobra.Command {
 	return bindDaemonCommand(&cobra.Command{
 		Use:   "save FILE",
-		Short: "Write the cluster's state to a file",
-		Long: "Write the replicated state (document with passwords of VRRP, nodes, owners, history) to a file, " +
-			"mode 0600, as JSON with a checksum.",
+		Short: "Save the cluster state to a file",
+		Long: `Save the replicated state to a JSON file with a checksum and mode 0600. It contains the cluster
+configuration (including VRRP passwords), the nodes, the owners and the history.`,
 		Example: "  quorate snapshot save /var/backups/quorate.json",
 		Args:    exactArgs(1, "a file"),
 	}, daemonCommand[snapshotSaveReport]{request: saveSnapshot, render: func(p *termui.Page, r snapshotSaveReport) {
@@ -77,12 +77,13 @@ func saveSnapshot(ctx context.Context, client *api.Client, args []string) (snaps
 func newSnapshotRestoreCommand() *cobra.Command {
 	return bindDaemonCommand(&cobra.Command{
 		Use:   "restore FILE",
-		Short: "Put back the document and the drained nodes of a file",
-		Long: "Put back what a snapshot of this cluster says that operators wanted: the document, as `quorate apply` would, and\n" +
-			"who is drained. Owners, epochs and nodes are never put back: an epoch that was used comes from a log that went\n" +
-			"on, and used again it would be a second owner's proof; who votes is decided by `quorate remove` and by joining.\n" +
-			"Parts of the document (quorate apply --part) stay as they are: `quorate snapshot print --part` has an old one.\n" +
-			"A damaged file and one of another cluster are refused.",
+		Short: "Restore the cluster configuration and drained nodes from a snapshot",
+		Long: `Restore the cluster configuration, as "quorate apply" would, and the set of drained nodes from a
+snapshot of this cluster. A damaged snapshot or one from another cluster is rejected.
+
+Owners and epochs are not restored, because reusing an epoch could allow two owners. Membership
+is not restored either; it changes only when nodes join or are removed. Named parts of the
+configuration are not changed; use "quorate snapshot print --part" to extract one.`,
 		Example: "  quorate snapshot restore /var/backups/quorate.json",
 		Args:    exactArgs(1, "a file"),
 	}, daemonCommand[api.Restored]{
@@ -113,9 +114,10 @@ func newSnapshotPrintCommand() *cobra.Command {
 	var part string
 	c := &cobra.Command{
 		Use:   "print FILE",
-		Short: "Print the document of a snapshot as a configuration file has it",
-		Long: "Print the document of a snapshot as a configuration file has it, passwords of VRRP included. No daemon is asked.\n" +
-			"With `quorate apply` another cluster takes it.",
+		Short: "Print the cluster configuration in a snapshot",
+		Long: `Print the cluster configuration in a snapshot in configuration file syntax, including VRRP
+passwords. No daemon is needed. Pass the output to "quorate apply" to load it into another
+cluster.`,
 		Example: "  quorate snapshot print /var/backups/quorate.json > vips.yaml",
 		Args:    exactArgs(1, "a file"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -130,7 +132,7 @@ func newSnapshotPrintCommand() *cobra.Command {
 			return printf(cmd, "%s", config.RenderDocument(st.Document.Only(part)))
 		},
 	}
-	addPartFlag(c, &part, "print this part of the document (default: what belongs to no part)")
+	addPartFlag(c, &part, "print this named part of the cluster configuration (default: everything outside named parts)")
 	return c
 }
 
@@ -143,7 +145,7 @@ func readSnapshot(file string) (s api.Snapshot, err error) {
 		return s, err
 	}
 	if err := json.Unmarshal(yamlfile.DecodeBOM(b), &s); err != nil {
-		return s, fmt.Errorf("read the snapshot: %s is no snapshot, or is damaged or was edited: %w; take another copy", file, err)
+		return s, fmt.Errorf("read the snapshot: %s is damaged or is not a snapshot: %w; use another copy", file, err)
 	}
 	return s, nil
 }

@@ -40,16 +40,26 @@ func newStatusCommand() *cobra.Command {
 	var wait time.Duration
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Say whether all is well, who owns each VIP group, and what is wrong",
-		Long: "Say whether all is well, and what to do if it is not; then who owns each VIP group since when and why, the nodes, and\n" +
-			"everything that is wrong. The first word is OK, WARNING (safe and served, but look), OUTAGE (somebody is not\n" +
-			"served) or UNSAFE (two hosts may answer).\n\n" +
-			"When the daemon does not answer, it says what that left on this host (as root). The exit code is then 1, and also\n" +
-			"when this node has no quorum.",
-		Example: "  quorate status\n  quorate status --json | jq '.vips[].owner'\n  quorate status --wait 2m    # after a restart, before the next one",
-		Args:    noArgs,
+		Short: "Show the cluster's health, the VIP groups and the nodes",
+		Long: `Show the cluster's health and the suggested fix for any problem, followed by the VIP groups, the
+nodes and any further findings. The first word is one of:
+
+  OK       all VIPs are up
+  WARNING  all VIPs are up, but something needs attention
+  OUTAGE   a VIP is down
+  UNSAFE   two hosts may hold the same VIP
+
+The columns LOCAL-STATE, LEASE and VRRP describe the node on which you run the command, not the
+owner. A standby therefore shows backup.
+
+If the daemon does not respond, the command shows the state that it left on this host (requires
+root). The exit code is 1 in that case, and when this node has no quorum.`,
+		Example: `  quorate status
+  quorate status --json | jq '.vips[].owner'
+  quorate status --wait 2m   # between the restarts of two nodes`,
+		Args: noArgs,
 	}
-	c.Flags().Var(durationFlag(&wait, 0), "wait", "look until any node may be stopped, for so long at most; the exit code is 1 if none may be by then")
+	c.Flags().Var(durationFlag(&wait, 0), "wait", "wait up to this long until it is safe to stop any node; exit with status 1 on timeout")
 	return bindDaemonCommand(c, daemonCommand[statusReport]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
 			st, err := client.Status(ctx)
@@ -81,7 +91,7 @@ func newStatusCommand() *cobra.Command {
 		},
 		exitErr: func(r statusReport) error {
 			if wait > 0 && r.Wait != "" {
-				return fmt.Errorf("stop no other node yet: %s", r.Wait)
+				return fmt.Errorf("do not stop another node yet: %s", r.Wait)
 			}
 			if r.Host != nil { // the daemon did not answer, so there is no status
 				return errReported

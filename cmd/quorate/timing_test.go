@@ -48,7 +48,7 @@ func TestExplainTimingQueriesDaemon(t *testing.T) {
 		t.Errorf("exit %d, %s%s", code, stdout, stderr)
 	}
 	f.state.Election = nodestatus.ElectionVRRP
-	if code, _, stderr := quorate(t, "explain", "timing", "--socket", socket); code != exitFailed || !strings.Contains(stderr, "no lease to explain") {
+	if code, _, stderr := quorate(t, "explain", "timing", "--socket", socket); code != exitFailed || !strings.Contains(stderr, "does not use leases") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 }

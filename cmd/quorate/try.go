@@ -28,15 +28,17 @@ func newTryCommand() *cobra.Command {
 	var opts drillOptions
 	c := &cobra.Command{
 		Use:   "try --move GROUP|--kill GROUP",
-		Short: "Make a fault on purpose, and measure what it does",
-		Long: "Make a fault for real, after asking, and measure how long nobody answers: --move hands a group to another node,\n" +
-			"--kill has the daemon of its owner kill itself, as kill -9 does. Other nodes ask for the group's first address\n" +
-			"each 5 ms, by ARP or neighbour solicitation, and say what they saw. What the fault would break for longer than\n" +
-			"it lasts is refused, with the reason, unless --force.\n\n" +
-			"--kill is for root, and not for the node that the group is on: its daemon could not report. The daemon is\n" +
-			"started again by its service manager, or by you.\n\n" +
-			"Exit code 1 when nothing was done, the address was unanswered for longer than the configuration allows for\n" +
-			"(quorate explain timing), two hosts answered, or nobody took over.",
+		Short: "Run a failover drill and measure the outage",
+		Long: `Inject a real fault, after confirmation, and measure the outage. --move moves a group to another
+node. --kill kills the daemon on the group's owner with SIGKILL. Other nodes probe the group's
+first VIP every 5 ms with ARP or neighbour solicitations. Unless --force is given, the drill is
+refused if the cluster could not recover from it.
+
+--kill requires root and must be run on a node other than the owner. The killed daemon must be
+restarted by its service manager or by you.
+
+The exit code is 1 if the drill was not run, the outage exceeded the worst-case failover time
+(see "quorate explain timing"), two hosts answered, or no node took over.`,
 		Example: "  quorate try --move web\n  quorate try --move web --to n2 --yes\n  quorate try --kill database --yes --json | jq .outage_ms",
 		Args:    noArgs,
 	}
@@ -50,11 +52,11 @@ func newTryCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&opts.move, "move", "", "move this group")
 	f.StringVar(&opts.kill, "kill", "", "kill the daemon of this group's owner")
-	f.StringVar(&opts.to, "to", "", "the node to move it to; default: the one that is next")
-	f.Var(durationFlag(&opts.duration, api.DefaultTryDuration), "for", "how long to ask at most, "+api.MinTryDuration.String()+" to "+api.MaxTryDuration.String()+
-		"; it ends when a new owner has answered steadily for 1s")
-	f.BoolVar(&opts.yes, "yes", false, "do not ask whether to go on")
-	f.BoolVar(&opts.force, "force", false, "do it whatever speaks against it")
+	f.StringVar(&opts.to, "to", "", "node to move the group to (default the next candidate)")
+	f.Var(durationFlag(&opts.duration, api.DefaultTryDuration), "for", "maximum probing time, "+api.MinTryDuration.String()+" to "+api.MaxTryDuration.String()+
+		"; probing stops once a new owner has replied steadily for 1s")
+	f.BoolVar(&opts.yes, "yes", false, "do not ask for confirmation")
+	f.BoolVar(&opts.force, "force", false, "skip the safety checks")
 	for name, names := range map[string]completer{"move": completeGroups, "kill": completeGroups, "to": completeNodes} {
 		// Fails only for an undefined flag.
 		_ = c.RegisterFlagCompletionFunc(name, completeArgs(names))
@@ -66,7 +68,7 @@ func (o *drillOptions) buildRequest() (api.TryRequest, error) {
 	req := api.TryRequest{Group: o.move, To: o.to, DurationMS: o.duration.Milliseconds(), Force: o.force}
 	switch {
 	case (o.move == "") == (o.kill == ""):
-		return req, usageErrorf("try takes one of --move GROUP and --kill GROUP")
+		return req, usageErrorf("try requires exactly one of --move GROUP and --kill GROUP")
 	case o.kill != "":
 		req.Group, req.Kill = o.kill, true
 	}
@@ -82,7 +84,7 @@ func (o *drillOptions) run(ctx context.Context, cmd *cobra.Command, client *api.
 		return api.TryReport{}, err
 	}
 	if !o.yes && !termui.IsTerminal(cmd.InOrStdin()) {
-		return api.TryReport{}, errors.New("nothing was done: there is no terminal to ask on whether to go on; with --yes it is not asked")
+		return api.TryReport{}, errors.New("nothing was done: cannot ask for confirmation without a terminal; use --yes")
 	}
 	req.DryRun = true
 	plan, err := client.Try(ctx, req)
@@ -109,7 +111,7 @@ func (o *drillOptions) run(ctx context.Context, cmd *cobra.Command, client *api.
 
 // confirm prompts the user to continue, and returns an error for any answer other than "yes".
 func confirm(cmd *cobra.Command) error {
-	if err := writeOutput(cmd.ErrOrStderr(), "\nType yes to go on: "); err != nil {
+	if err := writeOutput(cmd.ErrOrStderr(), "\nType yes to continue: "); err != nil {
 		return err
 	}
 	// EOF without an answer counts as no.
@@ -123,33 +125,33 @@ func confirm(cmd *cobra.Command) error {
 // renderDrillPlan describes what the drill will do and what it may disrupt.
 func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 	if p.Fault == "kill" {
-		page.StyledLine(termui.Strong, "FOR REAL: the daemon of %s is killed (SIGKILL). %s is to take %s over.", p.Owner,
+		page.StyledLine(termui.Strong, "REAL FAULT: the daemon on %s will be killed (SIGKILL), and %s should take over %s.", p.Owner,
 			cmp.Or(p.Next, "none"), p.Group)
-		page.Line("Its service manager starts it again, or you have to: until then the cluster has one node less.")
+		page.Line("The cluster has one node fewer until the service manager or you restart the daemon.")
 	} else {
-		page.StyledLine(termui.Strong, "FOR REAL: %s moves from %s to %s.", p.Group, p.Owner, cmp.Or(p.Next, "none"))
+		page.StyledLine(termui.Strong, "REAL FAULT: %s will move from %s to %s.", p.Group, p.Owner, cmp.Or(p.Next, "none"))
 	}
 	if len(p.Groups) > 1 {
 		others := slicesx.Difference(p.Groups, []string{p.Group})
-		page.Line("With it go %s.", humanize.Join(others))
+		page.Line("These groups will also move: %s.", humanize.Join(others))
 	}
-	page.Line("Nobody answers for up to %s (the configured worst case), and connections that are open may break.",
+	page.Line("The VIPs will be down for up to %s (the configured worst case), and open connections may break.",
 		humanize.PreciseDuration(p.WorstFailoverMS))
 	if p.Probes != nil {
-		page.Line("Asked for %s, each 5 ms for at most %s: by %s.", p.Address,
+		page.Line("%s will be probed every 5 ms for up to %s by %s.", p.Address,
 			time.Duration(p.DurationMS)*time.Millisecond, cmp.Or(humanize.Join(p.Probes), "none"))
 	}
 	for _, a := range p.Objections {
-		page.StyledLine(termui.Bad, "FORCED, although %s", a)
+		page.StyledLine(termui.Bad, "FORCED despite: %s", a)
 	}
 }
 
 // renderDrillReport renders the measurements and the outcome of a drill.
 func renderDrillReport(p *termui.Page, r api.TryReport) {
 	if r.Probe != "" {
-		p.StyledLine(termui.Strong, "outage: %s, as %s saw it; the configuration allows for %s", humanize.PreciseDuration(r.OutageMS),
+		p.StyledLine(termui.Strong, "outage: %s, measured by %s; the configured worst case is %s", humanize.PreciseDuration(r.OutageMS),
 			r.Probe, humanize.PreciseDuration(r.WorstFailoverMS))
-		p.Line("asked: %d times for %s, at least once in %s; answered: %d", r.Requests, r.Address,
+		p.Line("probes: %d sent to %s, at most %s apart; %d answered", r.Requests, r.Address,
 			humanize.PreciseDuration(r.ResolutionMS), r.Answered)
 		p.Line("two owners: %s", humanize.PreciseDuration(r.TwoOwnersMS))
 	}
@@ -158,16 +160,16 @@ func renderDrillReport(p *termui.Page, r api.TryReport) {
 			eventtext.DescribeOutage(*e))
 	}
 	if len(r.Hosts) > 0 {
-		rows := termui.NewTable("WHO ANSWERED", "MAC", "ANSWERS", "FIRST", "LAST")
+		rows := termui.NewTable("RESPONDER", "MAC", "REPLIES", "FIRST", "LAST")
 		for _, h := range r.Hosts {
 			rows.Add(cmp.Or(h.Node, "none"), h.MAC, h.Replies, humanize.PreciseDuration(h.FirstMS), humanize.PreciseDuration(h.LastMS))
 		}
 		p.AddTable(rows)
 	}
 	if r.OwnerRecovered {
-		p.Line("%s is on %s still: its daemon was back before another node had taken over", r.Group, r.NewOwner)
+		p.Line("%s is still on %s: its daemon restarted before another node took over", r.Group, r.NewOwner)
 	} else {
-		p.Line("%s is on %s now", r.Group, cmp.Or(r.NewOwner, "none"))
+		p.Line("%s is now on %s", r.Group, cmp.Or(r.NewOwner, "none"))
 	}
 	for _, n := range r.Notes {
 		p.Line("note: %s", n)
@@ -176,6 +178,6 @@ func renderDrillReport(p *termui.Page, r api.TryReport) {
 		p.StyledLine(termui.Bad, "FAILED: %s", f)
 	}
 	if r.Passed {
-		p.StyledLine(termui.Good, "passed: no longer than the configuration allows for, and never two owners")
+		p.StyledLine(termui.Good, "passed: the outage was within the configured worst case, and there were never two owners")
 	}
 }

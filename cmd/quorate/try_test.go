@@ -39,15 +39,15 @@ func TestTry(t *testing.T) {
 		"kill": {[]string{"--kill", "web", "--yes", "--for", "2s"}, survived},
 		"json": {[]string{"--kill", "web", "--yes", "--json"}, survived},
 		"refused": {[]string{"--kill", "web", "--yes"}, func(api.TryRequest) (api.TryReport, error) {
-			return api.TryReport{}, errors.New("nothing was done, because the fault would not be survived, or not be measured:\n" +
-				"  without n1 1 of 3 voters are there, and 2 are needed (not heard, or not ready: n3)\n--force does it all the same")
+			return api.TryReport{}, errors.New("nothing was done, because the safety checks failed:\n" +
+				"  without n1 1 of 3 voters are there, and 2 are needed (not heard, or not ready: n3)\nuse --force to run the drill anyway")
 		}},
 		"failed": {[]string{"--move", "web", "--force", "--yes"}, func(req api.TryRequest) (api.TryReport, error) {
 			r, err := survived(req)
 			r.Objections = []string{"no other node could take web: n2 does not pass its checks"}
 			if !req.DryRun {
 				r.Passed, r.TwoOwnersMS, r.Event = false, 105, nil
-				r.Failures, r.Notes = []string{"two hosts answered for 10.0.0.200 at once, for 105 ms: find out at once which they are"}, []string{"n2 could not measure: gone"}
+				r.Failures, r.Notes = []string{"two hosts answered for 10.0.0.200 at the same time for 105 ms; identify them immediately"}, []string{"n2 could not measure: gone"}
 			}
 			return r, err
 		}},
@@ -71,10 +71,10 @@ func TestTryArguments(t *testing.T) {
 	for args, want := range map[string]string{
 		"try":                           "one of --move GROUP and --kill GROUP",
 		"try --move web --kill web":     "one of --move GROUP and --kill GROUP",
-		"try --kill web --to n2 --yes":  "leave out the node",
-		"try --move web --for 1m --yes": "watching for 1m0s: want 2s to 10s",
+		"try --kill web --to n2 --yes":  "a target node cannot be chosen",
+		"try --move web --for 1m --yes": "invalid probing time 1m0s: want 2s to 10s",
 		"try web":                       "takes no arguments, got 1 argument",
-		"try --move web --yes --socket a --config b": "both say which daemon",
+		"try --move web --yes --socket a --config b": "cannot be used together",
 	} {
 		if code, _, stderr := quorate(t, strings.Fields(args)...); code != exitUsage || !strings.Contains(stderr, want) {
 			t.Errorf("quorate %s: exit %d, %s; want %q", args, code, stderr, want)
@@ -90,7 +90,7 @@ func TestTryPrompts(t *testing.T) {
 	}{"yes\n": {exitOK, "passed:"}, "y\n": {exitFailed, "nothing was done"}, "\n": {exitFailed, "nothing was done"}} {
 		r := newExampleRun(t, example{"quorate try", "quorate try --move web"})
 		seen, master := r.startOnTerminal()
-		seen.wait(t, "Type yes to go on: ", 1)
+		seen.wait(t, "Type yes to continue: ", 1)
 		if _, err := master.WriteString(typed); err != nil {
 			t.Fatal(err)
 		}

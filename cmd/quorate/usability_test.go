@@ -128,8 +128,8 @@ func TestCompletion(t *testing.T) {
 		"undrain ":   {"n2\tmember 10.0.0.2:7950"},
 		"remove ":    {"n1\tmember 10.0.0.1:7950", "n2\tmember 10.0.0.2:7950", "n3\twitness 10.0.0.3:7950"},
 		"explain ":   {"web\ton n1", "database\ton n2", "mail\ton n2", "timing\tthe timeouts of the cluster"},
-		"rollback ":  {"1\t- the cluster was formed with it", "2\t2026-11-22 21:54:40 root@n2"},
-		"history ":   {"1\t- the cluster was formed with it", "2\t2026-11-22 21:54:40 root@n2"},
+		"rollback ":  {"1\t- initial configuration", "2\t2026-11-22 21:54:40 root@n2"},
+		"history ":   {"1\t- initial configuration", "2\t2026-11-22 21:54:40 root@n2"},
 		"move a b ":  nil,
 		"explain a ": nil,
 	} {

@@ -29,15 +29,24 @@ type versionReport struct {
 	Arch    string `json:"arch"`    // the CPU architecture that it was built for
 }
 
+func currentVersion() versionReport {
+	return versionReport{version, runtime.Version(), runtime.GOOS, runtime.GOARCH}
+}
+
+// String returns the output of `quorate version` and `quorate --version`.
+func (v versionReport) String() string {
+	return fmt.Sprintf("quorate %s (%s %s/%s)\n", v.Version, v.Go, v.OS, v.Arch)
+}
+
 func newVersionCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "version",
-		Short:   "Print the version of this program",
+		Short:   "Print the version",
 		Example: "  quorate version",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			v := versionReport{version, runtime.Version(), runtime.GOOS, runtime.GOARCH}
-			return printResult(cmd, v, func(p *termui.Page) { fmt.Fprintf(p, "quorate %s (%s %s/%s)\n", v.Version, v.Go, v.OS, v.Arch) })
+			v := currentVersion()
+			return printResult(cmd, v, func(p *termui.Page) { p.WriteString(v.String()) })
 		},
 	}
 	addJSONFlag(c)

@@ -16,10 +16,10 @@ import (
 func newVRRPCommand() *cobra.Command {
 	return bindDaemonCommand(&cobra.Command{
 		Use:   "vrrp",
-		Short: "Show which VRRP routers this node hears, and what about them does not fit",
-		Long: "Show this node's own virtual routers, those of other hosts that it hears on the same devices, what about the two\n" +
-			"does not go together, and which packets were refused and why: the first thing to look at where keepalived,\n" +
-			"routers or switches share a VRRP id with this node. A difference marked BREAKS makes both sides Active.",
+		Short: "Show local and external VRRP routers, and mismatches between them",
+		Long: `Show this node's virtual routers, the other VRRP routers on the same interfaces, any mismatched
+settings, and the packets that were rejected. Start here when keepalived, routers or switches
+share a VRRP ID with this node. A mismatch marked BREAKS makes both sides Active.`,
 		Example: "  quorate vrrp\n  quorate vrrp --json | jq '.neighbours[] | select(.speaking) | .address'",
 		Args:    noArgs,
 	}, daemonCommand[api.VRRP]{
@@ -33,18 +33,18 @@ func renderVRRP(p *termui.Page, v api.VRRP) {
 	for _, r := range v.Refused {
 		refused += r.Count
 	}
-	p.Line("node: %s  heard: %s, %d refused", v.Node, humanize.Count(int(v.Accepted), "advert"), refused)
+	p.Line("node: %s   received: %s, %d rejected", v.Node, humanize.Count(int(v.Accepted), "advert"), refused)
 	problem := func(format string, args ...any) { p.StyledLine(termui.Bad, "PROBLEM: "+format, args...) }
 	for _, r := range v.Routers {
 		if !r.Listening {
-			problem("%s cannot be listened on for %s at present; the daemon's log says why", r.Device, r.Family)
+			problem("cannot listen on %s for %s adverts; see the daemon's log", r.Device, r.Family)
 		}
 	}
 	if v.Overruns > 0 {
-		problem("%s came faster than they could be read", humanize.Count(int(v.Overruns), "packet"))
+		problem("%s dropped because the receive buffer was full", humanize.Count(int(v.Overruns), "packet"))
 	}
 	if v.SenderOverflows > 0 {
-		problem("%s from more routers than are remembered; forged sources do that", humanize.Count(int(v.SenderOverflows), "packet"))
+		problem("%s dropped because there are too many senders to track; source addresses may be forged", humanize.Count(int(v.SenderOverflows), "packet"))
 	}
 	section := func(title, ifEmpty string, rows termui.Table) {
 		if len(rows) < 2 {
@@ -56,14 +56,14 @@ func renderVRRP(p *termui.Page, v api.VRRP) {
 		p.Heading(title)
 		p.AddTable(rows)
 	}
-	section("here:", "this node has no virtual router", routerRows(v))
-	section("heard:", "no other router was heard", neighbourRows(v))
-	section("differences:", "", differenceRows(v))
-	section("refused:", "", refusalRows(v))
+	section("local routers:", "this node has no virtual router", routerRows(v))
+	section("other routers:", "no adverts received from other routers", neighbourRows(v))
+	section("mismatches:", "", differenceRows(v))
+	section("rejected packets:", "", refusalRows(v))
 }
 
 func routerRows(v api.VRRP) termui.Table {
-	rows := termui.NewTable("GROUP", "DEVICE", "ID", "STATE", "VERSION", "PRIORITY", "INTERVAL", "FROM", "TO",
+	rows := termui.NewTable("GROUP", "INTERFACE", "ID", "STATE", "VERSION", "PRIORITY", "INTERVAL", "FROM", "TO",
 		"CHECKSUM", "ADDRESSES")
 	for _, r := range v.Routers {
 		state := r.State
@@ -96,14 +96,14 @@ func describeChecksum(to api.VRRPDestination) string {
 	case !to.Mirrored:
 		return to.Checksum
 	case to.LearnedFrom == "":
-		return to.Checksum + " (nobody heard yet)"
+		return to.Checksum + " (not detected yet)"
 	}
 	return to.Checksum + " (as " + to.LearnedFrom + ")"
 }
 
 func neighbourRows(v api.VRRP) termui.Table {
-	rows := termui.NewTable("DEVICE", "ID", "FROM", "SPEAKS", "STATE", "PRIORITY", "INTERVAL", "CHECKSUM", "HEARD",
-		"REFUSED", "MAC", "ADDRESSES")
+	rows := termui.NewTable("INTERFACE", "ID", "FROM", "PROTOCOL", "STATE", "PRIORITY", "INTERVAL", "CHECKSUM", "LAST SEEN",
+		"REJECTED", "MAC", "ADDRESSES")
 	for _, n := range v.Neighbours {
 		from := n.Address
 		if n.InCluster {
@@ -150,7 +150,7 @@ func neighbourState(n api.VRRPNeighbour) string {
 }
 
 func differenceRows(v api.VRRP) termui.Table {
-	rows := termui.NewTable("GROUP", "ROUTER", "WHAT", "HERE", "THERE", "")
+	rows := termui.NewTable("GROUP", "ROUTER", "SETTING", "LOCAL", "REMOTE", "")
 	for _, n := range v.Neighbours {
 		for _, d := range n.Differences {
 			advice := d.Advice
@@ -164,7 +164,7 @@ func differenceRows(v api.VRRP) termui.Table {
 }
 
 func refusalRows(v api.VRRP) termui.Table {
-	rows := termui.NewTable("REASON", "PACKETS", "LAST", "DEVICE", "ID", "FROM", "")
+	rows := termui.NewTable("REASON", "PACKETS", "LAST", "INTERFACE", "ID", "FROM", "")
 	for _, r := range v.Refused {
 		rows.Add(r.Reason, r.Count, humanize.Ago(r.AgoMS), r.Device, r.VRID, r.Address, r.Text)
 	}

@@ -28,10 +28,11 @@ func newWatchCommand() *cobra.Command {
 	var t daemonTarget
 	c := &cobra.Command{
 		Use:   "watch",
-		Short: "Watch the cluster live: groups, leases, nodes, events",
-		Long: "Watch the cluster live: what is wrong, who owns each group, how much of the lease is left, the nodes, and what\n" +
-			"happens. It goes on over restarts of the daemon.\n\n" +
-			"Keys: up and down (or k and j), page up and page down scroll; q or ctrl-c ends it.",
+		Short: "Show groups, leases, nodes and events live",
+		Long: `Show the cluster live: its health, the owner and remaining lease of each group, the nodes and
+recent events. The view reconnects when the daemon restarts.
+
+Scroll with the arrow keys, k and j, or Page Up and Page Down. Quit with q or Ctrl-C.`,
 		Example: "  quorate watch",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -41,7 +42,7 @@ func newWatchCommand() *cobra.Command {
 			}
 			defer client.Close()
 			if !termui.IsTerminal(cmd.OutOrStdout()) {
-				return errors.New("watch needs a terminal; elsewhere quorate status --json and quorate events -f serve")
+				return errors.New("watch requires a terminal; in scripts, use quorate status --json or quorate events -f")
 			}
 			ctx, cancel := context.WithCancel(cmd.Context())
 			defer cancel()
@@ -90,7 +91,7 @@ func (w daemonWatchSource) fetchStatus(delay time.Duration) tea.Cmd {
 		defer cancel()
 		st, err := w.client.Status(ctx)
 		if errors.Is(err, context.DeadlineExceeded) {
-			err = errors.New("the daemon takes the connection and does not answer: it is frozen or overloaded")
+			err = errors.New("the daemon accepted the connection but does not respond: it is frozen or overloaded")
 		}
 		return statusMsg{st, w.client.VersionMismatch(), err}
 	})

@@ -96,7 +96,7 @@ func TestWatchViews(t *testing.T) {
 		st.VIPs[0].LeaseRemainingMS, st.VIPs[1].Open, st.Members[2].Alive = 80, false, false
 		s.say(statusMsg{status: st})
 		out += "\nnot well\n" + s.view()
-		s.say(statusMsg{err: errors.New("there is no socket /run/quorate/quorate.sock: is the daemon running?")})
+		s.say(statusMsg{err: errors.New("socket /run/quorate/quorate.sock does not exist: is the daemon running?")})
 		out += "\nthe daemon is gone\n" + s.view()
 		goldenText(t, fmt.Sprintf("watch-%dx%d", size.width, size.height), out)
 	}
@@ -116,8 +116,8 @@ func TestWatchSurvivesDisconnect(t *testing.T) {
 	if v := s.view(); !strings.Contains(v, "DISCONNECTED: gone") || !strings.Contains(v, "web") {
 		t.Errorf("disconnected:\n%s", v)
 	}
-	expect(statusMsg{status: formed(), versionMismatch: "the daemon is of version 9"}, "look in 150ms")
-	if v := s.view(); strings.Contains(v, "DISCONNECTED") || !strings.Contains(v, "of version 9") {
+	expect(statusMsg{status: formed(), versionMismatch: "the daemon is version 9"}, "look in 150ms")
+	if v := s.view(); strings.Contains(v, "DISCONNECTED") || !strings.Contains(v, "is version 9") {
 		t.Errorf("connected again:\n%s", v)
 	}
 	expect(eventsMsg{events: happened()}, "follow 31 in 0s")
@@ -206,7 +206,7 @@ func TestProgressBar(t *testing.T) {
 // TestWatchWithoutTerminal checks that watch refuses to write to a pipe.
 func TestWatchWithoutTerminal(t *testing.T) {
 	_, socket := startDaemon(t, &fakeAgent{state: nodestatus.Status{}})
-	if code, _, stderr := quorate(t, "watch", "--socket", socket); code != exitFailed || !strings.Contains(stderr, "needs a terminal") {
+	if code, _, stderr := quorate(t, "watch", "--socket", socket); code != exitFailed || !strings.Contains(stderr, "requires a terminal") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 }

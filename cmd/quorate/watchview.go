@@ -134,9 +134,9 @@ func (w watchModel) lines() []string {
 func (w watchModel) render(p *termui.Page) {
 	if w.statusErr != nil {
 		p.StyledLine(termui.Bad, "DISCONNECTED: %v", w.statusErr)
-		what := "trying again"
+		what := "retrying"
 		if w.hasStatus {
-			what = "what follows is from before; trying again"
+			what = "showing the last known state; retrying"
 		}
 		p.Line("  %s", what)
 		p.WriteString("\n")
@@ -149,7 +149,7 @@ func (w watchModel) render(p *termui.Page) {
 	case w.hasStatus && w.statusErr == nil:
 		statustext.WriteHeadline(p, w.status, diagnose.Findings(w.status))
 	case !w.hasStatus && w.statusErr == nil:
-		p.WriteString("asking the daemon …\n")
+		p.WriteString("connecting to the daemon …\n")
 	}
 	if w.hasStatus {
 		p.AddTable(w.groupRows())
@@ -165,7 +165,7 @@ func (w watchModel) render(p *termui.Page) {
 }
 
 func (w watchModel) groupRows() termui.Table {
-	rows := termui.NewTable("GROUP", "OWNER", "STATE", "LEASE")
+	rows := termui.NewTable("GROUP", "OWNER", "LOCAL-STATE", "LEASE")
 	for _, v := range w.status.VIPs {
 		lease := termui.Cell{Text: "-"}
 		if v.State == nodestatus.GroupActive && w.status.LeaseMS > 0 && w.statusErr == nil {
@@ -187,7 +187,7 @@ func progressBar(fraction float64, columns int) string {
 }
 
 func (w watchModel) nodeRows() termui.Table {
-	rows := termui.NewTable("NODE", "ROLE", "HEARD", "READY", "")
+	rows := termui.NewTable("NODE", "ROLE", "ALIVE", "READY", "")
 	for _, m := range w.status.Members {
 		rows.Add(m.Name, m.Role, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(w.status, m)), statustext.MemberLabels(w.status, m))
 	}

@@ -49,7 +49,7 @@ func TestWitnessClusters(t *testing.T) {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 	golden(t, "witness-forget-unknown", dir, "witness", "forget", "--dir", dir, "web")
-	if code, stdout, _ := quorate(t, "__complete", "witness", "forget", "--dir", dir, ""); code != exitOK || !strings.HasPrefix(stdout, "01000000\tshop, heard: not since the start\n:4") {
+	if code, stdout, _ := quorate(t, "__complete", "witness", "forget", "--dir", dir, ""); code != exitOK || !strings.HasPrefix(stdout, "01000000\tshop, last seen: not since the start\n:4") {
 		t.Errorf("completion: exit %d, %q", code, stdout)
 	}
 }

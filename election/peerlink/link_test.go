@@ -253,7 +253,7 @@ func TestListenRefuses(t *testing.T) {
 		t.Errorf("port in use = %v", err)
 	}
 	cfg.Address = netip.MustParseAddrPort("192.0.2.1:7950")
-	if _, err := Listen(cfg); !errors.Is(err, syscall.EADDRNOTAVAIL) || !strings.Contains(err.Error(), "no device of this host has the address 192.0.2.1") {
+	if _, err := Listen(cfg); !errors.Is(err, syscall.EADDRNOTAVAIL) || !strings.Contains(err.Error(), "no interface of this host has the address 192.0.2.1") {
 		t.Errorf("somebody else's address = %v", err)
 	}
 	cfg.Identity = func() Identity { return identity(strings.Repeat("x", 65), 0, 1) }

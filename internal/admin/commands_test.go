@@ -80,7 +80,7 @@ func TestDiffDocuments(t *testing.T) {
 		t.Errorf("the same in another order:\n%s", got)
 	}
 	a.MaxHold = time.Minute
-	if got := Diff(parsed(t, before), a); !strings.Contains(got, "\n-# the longest lease with the fence's grace that any node may have: 5s\n+# the longest lease with the fence's grace that any node may have: 1m0s\n") {
+	if got := Diff(parsed(t, before), a); !strings.Contains(got, "\n-# maximum lease plus grace period of any node: 5s\n+# maximum lease plus grace period of any node: 1m0s\n") {
 		t.Errorf("a longer lease:\n%s", got)
 	}
 }
@@ -88,9 +88,9 @@ func TestDiffDocuments(t *testing.T) {
 func TestEffects(t *testing.T) {
 	a, b := parsed(t, before), parsed(t, after)
 	want := []string{
-		"db: goes, with 10.0.0.202/24",
-		"web: 10.0.0.201/24 goes, 10.0.0.204/24 comes; its owner stays, and proves its lease anew",
-		"ftp: new, with 10.0.0.205/24",
+		"db: removed, with 10.0.0.202/24",
+		"web: 10.0.0.201/24 removed, 10.0.0.204/24 added; the owner stays and obtains a new lease",
+		"ftp: added, with 10.0.0.205/24",
 	}
 	if d := cmp.Diff(want, describeEffects(a, b)); d != "" {
 		t.Errorf("(-want +got)\n%s", d)
@@ -99,9 +99,9 @@ func TestEffects(t *testing.T) {
 		change func(*fsm.Group)
 		want   string
 	}{
-		"priority": {func(g *fsm.Group) { g.Priority = map[string]uint8{"n1": 0} }, "mail: its addresses are not touched"},
-		"device":   {func(g *fsm.Group) { g.Interface = "eth1" }, "mail: the device changes; its owner stays"},
-		"vmac":     {func(g *fsm.Group) { g.VMAC = true }, "mail: the hardware address changes; its owner stays"},
+		"priority": {func(g *fsm.Group) { g.Priority = map[string]uint8{"n1": 0} }, "mail: its addresses are unchanged"},
+		"device":   {func(g *fsm.Group) { g.Interface = "eth1" }, "mail: the interface changes; the owner stays"},
+		"vmac":     {func(g *fsm.Group) { g.VMAC = true }, "mail: the MAC address changes; the owner stays"},
 	} {
 		b := parsed(t, before)
 		tc.change(&b.Groups[2])
@@ -226,9 +226,9 @@ func TestDescribePriorityChanges(t *testing.T) {
 		st       nodestatus.Status
 		want     string
 	}{
-		{"100", "200", heard, "takes its addresses from 10.0.0.8, a router outside it with priority 150"},
-		{"100", "120", heard, "priority 120 in place of 100"},
-		{"200", "100", nodestatus.Status{}, "a router outside the cluster with a priority above 100 takes its addresses over"},
+		{"100", "200", heard, "takes over the VIPs from external router 10.0.0.8 (priority 150)"},
+		{"100", "120", heard, "priority is now 120 instead of 100"},
+		{"200", "100", nodestatus.Status{}, "an external router with a priority above 100 will take over the VIPs"},
 		{"100", "100", heard, ""},
 	} {
 		got := strings.Join(describePriorityChanges(doc(tc.from), doc(tc.to), tc.st), "\n")

@@ -38,7 +38,7 @@ func Diff(a, b fsm.Document) string {
 func renderSections(d fsm.Document) map[string]string {
 	// MaxHold has no configuration key. It is the longest lease plus grace period of all
 	// configuration files applied so far.
-	out := map[string]string{"lease": fmt.Sprintf("# the longest lease with the fence's grace that any node may have: %s\n", d.MaxHold)}
+	out := map[string]string{"lease": fmt.Sprintf("# maximum lease plus grace period of any node: %s\n", d.MaxHold)}
 	for _, g := range d.Groups {
 		out["vips."+g.Name] = string(config.RenderDocument(fsm.Document{Groups: []fsm.Group{g}}))
 	}
@@ -66,18 +66,18 @@ func describeEffects(a, b fsm.Document) []string {
 	out := []string{}
 	for _, g := range a.Groups {
 		if _, stays := b.Group(g.Name); !stays {
-			out = append(out, fmt.Sprintf("%s: goes, with %s", g.Name, formatPrefixes(g.Addresses)))
+			out = append(out, fmt.Sprintf("%s: removed, with %s", g.Name, formatPrefixes(g.Addresses)))
 		}
 	}
 	for _, g := range b.Groups {
 		old, existed := a.Group(g.Name)
 		switch {
 		case !existed:
-			out = append(out, fmt.Sprintf("%s: new, with %s", g.Name, formatPrefixes(g.Addresses)))
+			out = append(out, fmt.Sprintf("%s: added, with %s", g.Name, formatPrefixes(g.Addresses)))
 		case !fsm.SameReach(old, g):
-			out = append(out, g.Name+": "+describeBindingChange(old, g)+"; its owner stays, and proves its lease anew")
+			out = append(out, g.Name+": "+describeBindingChange(old, g)+"; the owner stays and obtains a new lease")
 		case !reflect.DeepEqual(old, g):
-			out = append(out, g.Name+": its addresses are not touched")
+			out = append(out, g.Name+": its addresses are unchanged")
 		}
 	}
 	return out
@@ -104,12 +104,12 @@ func describePriorityChanges(a, b fsm.Document, st nodestatus.Status) (out []str
 		if !bothUseVRRP || old.VRRP.Priority == g.VRRP.Priority {
 			continue
 		}
-		text := fmt.Sprintf("%s: its adverts have priority %d in place of %d", g.Name, g.VRRP.Priority, old.VRRP.Priority)
+		text := fmt.Sprintf("%s: VRRP priority is now %d instead of %d", g.Name, g.VRRP.Priority, old.VRRP.Priority)
 		switch rival := outrankingRouter(st, g.Name); {
 		case rival != nil && rival.Priority < g.VRRP.Priority:
-			text += fmt.Sprintf(", so the cluster takes its addresses from %s, a router outside it with priority %d", rival.From, rival.Priority)
+			text += fmt.Sprintf(", so the cluster takes over the VIPs from external router %s (priority %d)", rival.From, rival.Priority)
 		case rival == nil && g.VRRP.Priority < old.VRRP.Priority:
-			text += fmt.Sprintf("; a router outside the cluster with a priority above %d takes its addresses over", g.VRRP.Priority)
+			text += fmt.Sprintf("; an external router with a priority above %d will take over the VIPs", g.VRRP.Priority)
 		}
 		out = append(out, text)
 	}
@@ -136,18 +136,18 @@ func outrankingRouter(st nodestatus.Status, group string) *nodestatus.RivalStatu
 func describeBindingChange(a, b fsm.Group) string {
 	var parts []string
 	if removed := slicesx.Difference(a.Addresses, b.Addresses); len(removed) > 0 {
-		parts = append(parts, formatPrefixes(removed)+" goes")
+		parts = append(parts, formatPrefixes(removed)+" removed")
 	}
 	if added := slicesx.Difference(b.Addresses, a.Addresses); len(added) > 0 {
-		parts = append(parts, formatPrefixes(added)+" comes")
+		parts = append(parts, formatPrefixes(added)+" added")
 	}
 	switch {
 	case a.Interface != b.Interface:
-		parts = append(parts, "the device changes")
+		parts = append(parts, "the interface changes")
 	case a.VMAC != b.VMAC || b.VMAC && a.VRRP.ID != b.VRRP.ID:
-		parts = append(parts, "the hardware address changes")
+		parts = append(parts, "the MAC address changes")
 	case len(parts) == 0 && slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool { return a.Standing(p.Addr()) != b.Standing(p.Addr()) }):
-		parts = append(parts, "how an address stands changes")
+		parts = append(parts, "the options of an address change")
 	case len(parts) == 0:
 		parts = append(parts, "the order of its addresses changes")
 	}

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,7 +64,7 @@ func (n *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none
 		return none, err
 	}
 	if len(objections) > 0 && !req.Force {
-		return none, fmt.Errorf("nothing was done, because the fault would not be survived, or not be measured:\n  %s\n--force does it all the same",
+		return none, fmt.Errorf("nothing was done, because the safety checks failed:\n  %s\nuse --force to run the drill anyway",
 			strings.Join(objections, "\n  "))
 	}
 	t.report.Objections, t.report.Hosts = objections, []drill.Host{}
@@ -75,7 +74,7 @@ func (n *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none
 	if err := t.startProbes(ctx, req.Force); err != nil {
 		return none, fmt.Errorf("nothing was done: %w", err)
 	}
-	n.Log.Warn("a fault on purpose", "fault", t.report.Fault, "group", req.Group, "owner", t.report.Owner, "by", t.requester)
+	n.Log.Warn("starting failover drill", "fault", t.report.Fault, "group", req.Group, "owner", t.report.Owner, "by", t.requester)
 	err = t.injectFault(ctx)
 	t.collectResults(ctx, err != nil)
 	if err != nil {
@@ -105,11 +104,12 @@ func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 	case v.Name == "" || !known:
 		return nil, fsm.UnknownGroup(doc, req.Group)
 	case v.Owner == "":
-		return nil, fmt.Errorf("nothing was done: nobody owns %s, so there is nothing to take away; quorate explain %[1]s says why", req.Group)
+		return nil, fmt.Errorf("nothing was done: %s has no owner; run quorate explain %[1]s for the reason", req.Group)
 	case req.ExpectedEpoch != 0 && v.Epoch != req.ExpectedEpoch:
-		return nil, fmt.Errorf("nothing was done: %s has changed hands meanwhile, and is on %s now: %w", req.Group, v.Owner, fsm.ErrStale)
+		return nil, fmt.Errorf("nothing was done: %s has moved to %s in the meantime: %w", req.Group, v.Owner, fsm.ErrStale)
 	case req.Kill && v.Owner == t.st.Node:
-		return nil, fmt.Errorf("nothing was done: %s is on this node, and the daemon that is to be killed cannot report: run it on another node", req.Group)
+		return nil, fmt.Errorf("nothing was done: %s is on this node, whose daemon cannot report its own kill; run "+
+			"the drill on another node", req.Group)
 	}
 	t.epoch, t.vmac, t.report.Epoch = v.Epoch, def.VMAC, v.Epoch
 	t.report.TryPlan = api.TryPlan{Group: req.Group, Fault: "move", Address: def.Addresses[0].Addr().String(), Owner: v.Owner,
@@ -145,7 +145,7 @@ func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 // daemon dies, its kernel keeps serving the VIPs until the lease expires.
 func checkDuration(p api.TryPlan) []string {
 	if need := p.WorstFailoverMS + election.Millis(steadyDuration); float64(p.DurationMS) < need {
-		return []string{fmt.Sprintf("a failover may take %s, and %s of watching are needed to see its end; it is for %s",
+		return []string{fmt.Sprintf("a failover can take %s, so the drill must probe for at least %s, but --for is %s",
 			humanize.PreciseDuration(p.WorstFailoverMS), humanize.PreciseDuration(need), humanize.PreciseDuration(float64(p.DurationMS)))}
 	}
 	return nil
@@ -160,15 +160,16 @@ func healthObjections(st nodestatus.Status, v nodestatus.VIPStatus, kill bool) (
 		}
 	}
 	if !st.Quorum {
-		out = append(out, "this node hears no majority of the voters")
+		out = append(out, "this node has no quorum")
 	}
 	if diagnose.FaultTolerance(members) < 0 {
-		out = append(out, without+"the voters that are left could name no owner: see quorate members for who is not heard, or not ready")
+		out = append(out, without+"too few voters remain to elect an owner; run quorate members to see which are "+
+			"unreachable or not ready")
 	}
 	if v.Unconfirmed {
-		out = append(out, v.Name+" is held without proof, as no majority confirms it (on_quorum_loss: hold): another node may answer as well")
+		out = append(out, v.Name+" is held without quorum (on_quorum_loss: hold), so another node may hold it too")
 	} else if !v.IsServed() {
-		out = append(out, v.Owner+" owns "+v.Name+" and does not answer for it now")
+		out = append(out, v.Owner+" owns "+v.Name+" but is not serving it")
 	}
 	return out
 }
@@ -186,7 +187,16 @@ func nextOwner(e fsm.Explanation, owner, to string) (next, reason string) {
 			rejected = append(rejected, c.Name+" "+humanize.Join(c.Why))
 		}
 	}
-	reason = cmp.Or(to, "there") + " is no other node that could take " + e.Group
+	switch {
+	case to == "":
+		reason = "no other node can take over " + e.Group
+	case to == owner:
+		reason = to + " already owns " + e.Group
+	case rejected == nil:
+		reason = to + " is not a node of this cluster"
+	default:
+		reason = to + " cannot take over " + e.Group
+	}
 	return to, reason + humanize.Prefixed(": ", strings.Join(rejected, "; "))
 }
 
@@ -201,7 +211,7 @@ func (t *drillRun) checkOtherGroups(ctx context.Context, group, owner string) (o
 		if err != nil {
 			out = append(out, err.Error())
 		} else if _, reason := nextOwner(e, owner, ""); reason != "" {
-			out = append(out, fmt.Sprintf("%s is on %s too: %s", name, owner, reason))
+			out = append(out, fmt.Sprintf("%s is also on %s: %s", name, owner, reason))
 		}
 	}
 	return out
@@ -246,7 +256,7 @@ func (t *drillRun) selectProbes(ctx context.Context) (objections []string) {
 		t.report.Probes = append(t.report.Probes, a.Name)
 	}
 	if noIndependentProbe {
-		objections = append(objections, "no node is left on the LAN to ask who answers: the owner cannot, nor can who takes over"+humanize.Parenthesize(strings.Join(failures, "; ")))
+		objections = append(objections, "no node on the LAN can probe the VIP, apart from the current and the next owner"+humanize.Parenthesize(strings.Join(failures, "; ")))
 	}
 	return objections
 }
@@ -261,7 +271,7 @@ func (t *drillRun) startProbes(ctx context.Context, force bool) error {
 	var errs []error
 	for _, a := range t.probes {
 		if a.err != nil {
-			errs = append(errs, fmt.Errorf("%s cannot ask: %w", a.Name, a.err))
+			errs = append(errs, fmt.Errorf("%s cannot probe the VIP: %w", a.Name, a.err))
 		} else if a.Name != t.report.Next {
 			return nil
 		}
@@ -287,7 +297,7 @@ func (t *drillRun) injectFault(ctx context.Context) error {
 		return fsm.ErrUnknown
 	}
 	if _, err := t.callMember(ctx, owner, drillRequest{Kill: &killRequest{Group: r.Group, Epoch: t.epoch, By: t.requester}}); err != nil {
-		return fmt.Errorf("have the daemon of %s kill itself: %w", r.Owner, err)
+		return fmt.Errorf("kill the daemon on %s: %w", r.Owner, err)
 	}
 	return nil
 }
@@ -319,7 +329,7 @@ func (t *drillRun) finishReport(ctx context.Context) {
 			r.Notes = append(r.Notes, fmt.Sprintf("%s could not measure: %v", a.Name, a.err))
 			continue
 		case a.reply.Seen == nil:
-			r.Notes = append(r.Notes, a.Name+" says nothing of what it saw")
+			r.Notes = append(r.Notes, a.Name+" returned no measurements")
 			continue
 		}
 		twoOwnersMS = max(twoOwnersMS, a.reply.Seen.TwoOwnersMS)
@@ -334,7 +344,7 @@ func (t *drillRun) finishReport(ctx context.Context) {
 	_, recovered := t.originalOwner(ctx)
 	r.OwnerRecovered = r.Fault == "kill" && assignment.Epoch == t.epoch && r.UpAtEnd && recovered
 	if t.vmac {
-		r.Notes = append(r.Notes, "the group has a virtual MAC, which every owner answers with: two at once would not be seen by it")
+		r.Notes = append(r.Notes, "the group uses a virtual MAC address, so the probe cannot detect two simultaneous owners")
 	}
 	if assignment.Epoch != t.epoch {
 		r.Event = t.waitForOwnerEvent(ctx)
@@ -376,24 +386,24 @@ func evaluateDrill(r api.TryReport, before uint64) (failures []string) {
 	add := func(format string, args ...any) { failures = append(failures, fmt.Sprintf(format, args...)) }
 	switch {
 	case r.Probe == "":
-		add("nothing was measured: no node could tell that is not the new owner itself")
+		add("nothing was measured: no node other than the new owner could probe the VIP")
 	case r.TwoOwnersMS > 0:
-		add("two hosts answered for %s at once, for %s: find out at once which they are", r.Address, humanize.PreciseDuration(r.TwoOwnersMS))
+		add("two hosts answered for %s at the same time for %s; identify them immediately", r.Address, humanize.PreciseDuration(r.TwoOwnersMS))
 	}
 	switch {
 	case r.OwnerRecovered:
 	case r.Epoch == before, r.NewOwner == "":
-		add("nobody took over from %s", r.Owner)
+		add("no node took over from %s", r.Owner)
 	case r.Probe != "" && !r.UpAtEnd:
-		add("%s took over, and nobody answers", r.NewOwner)
+		add("%s took over, but the VIP is still down", r.NewOwner)
 	}
 	switch {
 	case r.Probe == "":
 	case r.OutageMS > r.WorstFailoverMS:
-		add("%s was unanswered for %s, and for at least %s; the configuration allows for %s",
+		add("%s was down for %s (at least %s); the configured worst case is %s",
 			r.Address, humanize.PreciseDuration(r.OutageMS), humanize.PreciseDuration(r.MinOutageMS), humanize.PreciseDuration(r.WorstFailoverMS))
 	case r.ResolutionMS > r.WorstFailoverMS:
-		add("%s asked nothing for %s, which is longer than an outage may be: try again when it is less busy", r.Probe, humanize.PreciseDuration(r.ResolutionMS))
+		add("%s sent no probe for %s, which is longer than the worst-case failover time; retry when it is less busy", r.Probe, humanize.PreciseDuration(r.ResolutionMS))
 	}
 	return failures
 }

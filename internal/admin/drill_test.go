@@ -28,17 +28,17 @@ func TestHealthObjections(t *testing.T) {
 		want   []string // a part of each
 	}{
 		"all is well":         {func(*nodestatus.Status, *nodestatus.VIPStatus) {}, true, nil},
-		"one is lost":         {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false }, true, []string{"without n1 the voters that are left"}},
-		"one is not ready":    {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Ready = false }, true, []string{"without n1 the voters"}},
+		"one is lost":         {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false }, true, []string{"without n1 too few voters remain"}},
+		"one is not ready":    {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Ready = false }, true, []string{"without n1 too few voters"}},
 		"one is lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false }, false, nil},
 		"two are lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) {
 			st.Members[2].Alive, st.Members[1].Alive = false, false
-		}, false, []string{"the voters that are left"}},
-		"one has no vote":    {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Voter = false }, true, []string{"without n1 the voters"}},
-		"no quorum":          {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Quorum = false }, false, []string{"hears no majority"}},
-		"not open":           {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open = false }, false, []string{"does not answer for it now"}},
-		"open here":          {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open, v.State = false, "active" }, false, nil},
-		"held without proof": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Unconfirmed = true }, true, []string{"on_quorum_loss: hold"}},
+		}, false, []string{"too few voters remain"}},
+		"one has no vote":     {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Voter = false }, true, []string{"without n1 too few voters"}},
+		"no quorum":           {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Quorum = false }, false, []string{"has no quorum"}},
+		"not open":            {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open = false }, false, []string{"is not serving it"}},
+		"open here":           {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open, v.State = false, "active" }, false, nil},
+		"held without quorum": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Unconfirmed = true }, true, []string{"on_quorum_loss: hold"}},
 	} {
 		st, v := three()
 		tc.change(&st, &v)
@@ -69,11 +69,11 @@ func TestNextOwner(t *testing.T) {
 	}{
 		{e, "", "n3", ""},
 		{e, "n3", "n3", ""},
-		{e, "n2", "n2", "n2 is no other node that could take web: n2 drained"},
-		{e, "n1", "n1", "n1 is no other node that could take web"},
-		{e, "n9", "n9", "n9 is no other node that could take web"},
-		{alone, "", "", "there is no other node that could take web"},
-		{unfit, "", "", "there is no other node that could take web: n2 drained"},
+		{e, "n2", "n2", "n2 cannot take over web: n2 drained"},
+		{e, "n1", "n1", "n1 already owns web"},
+		{e, "n9", "n9", "n9 is not a node of this cluster"},
+		{alone, "", "", "no other node can take over web"},
+		{unfit, "", "", "no other node can take over web: n2 drained"},
 	} {
 		next, why := nextOwner(tc.e, "n1", tc.to)
 		if next != tc.next || (why == "") != (tc.want == "") || !strings.HasPrefix(why, tc.want) {
@@ -90,15 +90,15 @@ func TestEvaluateDrill(t *testing.T) {
 		change func(*api.TryReport)
 		want   []string // a part of each failure
 	}{
-		"survived":         {func(*api.TryReport) {}, nil},
-		"two owners":       {func(r *api.TryReport) { r.TwoOwnersMS = 5 }, []string{"two hosts answered for 10.0.0.200 at once, for 5 ms"}},
-		"too long":         {func(r *api.TryReport) { r.OutageMS, r.MinOutageMS = 900, 890 }, []string{"was unanswered for 900 ms, and for at least 890 ms; the configuration allows for 850 ms"}},
-		"blind":            {func(r *api.TryReport) { r.ResolutionMS = 900 }, []string{"n3 asked nothing for 900 ms"}},
-		"nobody took over": {func(r *api.TryReport) { r.Epoch, r.NewOwner, r.OutageMS = before, "n1", 9000 }, []string{"nobody took over", "was unanswered"}},
-		"given to nobody":  {func(r *api.TryReport) { r.NewOwner, r.UpAtEnd = "", false }, []string{"nobody took over"}},
-		"nobody answers":   {func(r *api.TryReport) { r.UpAtEnd = false }, []string{"n2 took over, and nobody answers"}},
-		"kept":             {func(r *api.TryReport) { r.Epoch, r.NewOwner, r.OwnerRecovered = before, "n1", true }, nil},
-		"nothing measured": {func(r *api.TryReport) { r.Probe, r.Analysis = "", drill.Analysis{} }, []string{"nothing was measured"}},
+		"survived":          {func(*api.TryReport) {}, nil},
+		"two owners":        {func(r *api.TryReport) { r.TwoOwnersMS = 5 }, []string{"two hosts answered for 10.0.0.200 at the same time for 5 ms"}},
+		"too long":          {func(r *api.TryReport) { r.OutageMS, r.MinOutageMS = 900, 890 }, []string{"was down for 900 ms (at least 890 ms); the configured worst case is 850 ms"}},
+		"blind":             {func(r *api.TryReport) { r.ResolutionMS = 900 }, []string{"n3 sent no probe for 900 ms"}},
+		"no node took over": {func(r *api.TryReport) { r.Epoch, r.NewOwner, r.OutageMS = before, "n1", 9000 }, []string{"no node took over", "was down"}},
+		"given to nobody":   {func(r *api.TryReport) { r.NewOwner, r.UpAtEnd = "", false }, []string{"no node took over"}},
+		"nobody answers":    {func(r *api.TryReport) { r.UpAtEnd = false }, []string{"n2 took over, but the VIP is still down"}},
+		"kept":              {func(r *api.TryReport) { r.Epoch, r.NewOwner, r.OwnerRecovered = before, "n1", true }, nil},
+		"nothing measured":  {func(r *api.TryReport) { r.Probe, r.Analysis = "", drill.Analysis{} }, []string{"nothing was measured"}},
 	} {
 		r := good
 		tc.change(&r)
@@ -114,9 +114,9 @@ func TestInvalidDrillRequests(t *testing.T) {
 	n := NewDrills(&Node{})
 	n.kill = func() { t.Error("killed") }
 	for question, want := range map[string]string{
-		`{`:                      "understand the question",
-		`{}`:                     "nothing that this version knows",
-		`{"result":{"nonce":7}}`: "does not watch that",
+		`{`:                      "decode the request",
+		`{}`:                     "does not support the request",
+		`{"result":{"nonce":7}}`: "is not probing",
 	} {
 		if _, err := (PeerHandler{Drills: n}).Try(t.Context(), fsm.InstanceID{}, []byte(question)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", question, err, want)

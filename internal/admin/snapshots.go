@@ -26,9 +26,9 @@ func (n Commands) Snapshot(context.Context) (none api.Snapshot, err error) {
 // configuration file can. MaxHold (the limit on a lease including its grace period) does not come
 // from the file and is left unchanged.
 func sanitizeSnapshotDocument(doc fsm.Document) (fsm.Document, error) {
-	out, err := config.ParseDocument("the snapshot's document", config.RenderDocument(doc.Only("")))
+	out, err := config.ParseDocument("the snapshot's configuration", config.RenderDocument(doc.Only("")))
 	if err != nil {
-		return fsm.Document{}, fmt.Errorf("the snapshot is not restored, because no configuration file could say what it says:\n%w", err)
+		return fsm.Document{}, fmt.Errorf("the snapshot was not restored, because its configuration is invalid:\n%w", err)
 	}
 	return out, nil
 }
@@ -45,8 +45,8 @@ func (n Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out
 		return out, err
 	}
 	if saved.Cluster != current.Cluster {
-		return out, fmt.Errorf("the snapshot is of cluster %q, formed as %s, and this is %q, formed as %s: another cluster's is not restored; "+
-			"to have its groups here: quorate snapshot print FILE > vips.yaml, look at it, quorate apply vips.yaml", saved.Name, saved.Cluster.Short(), current.Name, current.Cluster.Short())
+		return out, fmt.Errorf("the snapshot is from cluster %q (ID %s), but this is cluster %q (ID %s). To copy "+
+			"its groups, run quorate snapshot print FILE > vips.yaml, review the file, and run quorate apply vips.yaml", saved.Name, saved.Cluster.Short(), current.Name, current.Cluster.Short())
 	}
 	doc, err := sanitizeSnapshotDocument(saved.Document)
 	if err != nil {
@@ -62,7 +62,7 @@ func (n Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out
 			continue
 		}
 		if err := n.Agent.Drain(ctx, node.Name, drained, by); err != nil {
-			return out, fmt.Errorf("the document is restored, and whether %s is drained is not; restore again: %w", node.Name, err)
+			return out, fmt.Errorf("the configuration was restored, but the drain state of %s was not; run restore again: %w", node.Name, err)
 		}
 		if drained {
 			out.Drained = append(out.Drained, node.Name)

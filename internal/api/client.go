@@ -26,9 +26,9 @@ import (
 // Client errors that callers can test for with errors.Is.
 var (
 	// ErrNoDaemon means that no process is listening on the socket.
-	ErrNoDaemon = errors.New("no daemon listens there")
+	ErrNoDaemon = errors.New("no daemon is listening")
 	// ErrNoResponse means that the socket is open but the daemon did not respond.
-	ErrNoResponse = errors.New("the daemon does not answer")
+	ErrNoResponse = errors.New("the daemon does not respond")
 )
 
 // An Error is an error response from the daemon: a rejected or failed request.
@@ -202,12 +202,12 @@ func doRequest[T any](ctx context.Context, c *Client, rt route, in any) (out T, 
 	var body []byte
 	if in != nil {
 		if body, err = json.Marshal(in); err != nil {
-			return out, fmt.Errorf("encode the question: %w", err)
+			return out, fmt.Errorf("encode the request: %w", err)
 		}
 	}
 	req, err := http.NewRequestWithContext(ctx, rt.method, "http://quorate"+rt.path, bytes.NewReader(body))
 	if err != nil {
-		return out, fmt.Errorf("make the question: %w", err)
+		return out, fmt.Errorf("create the request: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := c.http.Do(req)
@@ -233,12 +233,12 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 		if text, is := out.(*[]byte); is {
 			*text = body
 		} else if err = json.Unmarshal(body, out); err != nil {
-			err = fmt.Errorf("read the answer of the daemon at %s: %w", c.path, err)
+			err = fmt.Errorf("read the response from the daemon at %s: %w", c.path, err)
 		} else if missing := missingFields(body, out); missing != nil {
-			detail = "; its answer does not have " + humanize.Join(missing)
+			detail = "; the response lacks " + humanize.Join(missing)
 		}
 	case json.Unmarshal(body, &p) != nil || p.Error == "":
-		err = fmt.Errorf("whoever listens on %s answers %s and gives no reason: is it quorate?", c.path, resp.Status)
+		err = fmt.Errorf("unexpected response on %s (%s without an error message): is it a quorate socket?", c.path, resp.Status)
 	default:
 		err = &Error{Code: resp.StatusCode, Text: p.Error}
 	}
@@ -246,7 +246,8 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 	v := resp.Header.Get(VersionHeader)
 	otherVersion := v != "" && v != c.version
 	if otherVersion && (err != nil || detail != "") {
-		mismatch = fmt.Sprintf("the daemon is of version %s and this command of %s%s: restart the daemon with the installed one (systemctl restart quorate)",
+		mismatch = fmt.Sprintf("the daemon is version %s but this command is version %s%s: restart the daemon to "+
+			"run the installed version (systemctl restart quorate)",
 			v, c.version, detail)
 	}
 	c.versionMismatch.Store(&mismatch)
@@ -283,23 +284,26 @@ func (c *Client) wrapConnError(ctx context.Context, timeout time.Duration, err e
 	const see = "see systemctl status quorate"
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return newError(ErrNoDaemon, "there is no socket %s: is the daemon running? %s, or name another with --socket or --config", c.path, see)
+		return newError(ErrNoDaemon, "socket %s does not exist: is the daemon running? %s, or select another daemon "+
+			"with --socket or --config", c.path, see)
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return newError(ErrNoDaemon, "nobody listens on %s any more: the daemon has died; %s", c.path, see)
+		return newError(ErrNoDaemon, "connection to %s refused: the daemon has died; %s", c.path, see)
 	case errors.Is(err, fs.ErrPermission):
-		return newError(fs.ErrPermission, "no permission to use %s: join group %s (usermod -aG %[2]s NAME, and log in anew), or %[3]s to look only, or ask as root", c.path, socketGroup, readGroup)
+		return newError(fs.ErrPermission, "no permission to use %s: run as root, or join group %s (usermod -aG "+
+			"%[2]s NAME, then log in again), or group %[3]s for read-only access", c.path, socketGroup, readGroup)
 	case errors.Is(err, syscall.EAGAIN):
-		return newError(ErrNoResponse, "the daemon at %s takes no more connections: it is frozen or overloaded; its log may say why", c.path)
+		return newError(ErrNoResponse, "the daemon at %s is not accepting connections: it is frozen or overloaded; check its log", c.path)
 	case errors.Is(context.Cause(ctx), ErrNoResponse):
-		return newError(ErrNoResponse, "the daemon at %s takes the connection and does not answer within %s: it is frozen or overloaded; its log may say why", c.path, timeout)
+		return newError(ErrNoResponse, "the daemon at %s accepted the connection but did not respond within %s: it "+
+			"is frozen or overloaded; check its log", c.path, timeout)
 	case ctx.Err() != nil:
-		return fmt.Errorf("ask the daemon at %s: %w", c.path, err)
+		return fmt.Errorf("query the daemon at %s: %w", c.path, err)
 	}
 	// net/http reports a closed connection with many different errors, so treat them all alike.
 	if outer, ok := errors.AsType[*url.Error](err); ok {
 		err = outer.Err
 	}
-	return newError(ErrNoResponse, "the daemon at %s gives no answer (%v): it is stopping, or has died, or is not quorate; %s", c.path, err, see)
+	return newError(ErrNoResponse, "no response from the daemon at %s (%v): it is stopping, has died, or is not quorate; %s", c.path, err, see)
 }
 
 // A connError is a connection error with a self-contained message. Its kind is only for errors.Is

@@ -100,15 +100,15 @@ func TestClientUnexpectedServers(t *testing.T) {
 	for name, tc := range map[string]struct {
 		answer, want, difference string
 	}{
-		"hangs up":       {"", "gives no answer", ""},
-		"cut off":        {"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{", "gives no answer", ""},
-		"no HTTP":        {"SSH-2.0-OpenSSH_9.6\r\n", "gives no answer", ""},
-		"another server": {"HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno", "is it quorate?", ""},
+		"hangs up":       {"", "no response from the daemon", ""},
+		"cut off":        {"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{", "no response from the daemon", ""},
+		"no HTTP":        {"SSH-2.0-OpenSSH_9.6\r\n", "no response from the daemon", ""},
+		"another server": {"HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno", "is it a quorate socket?", ""},
 		"newer daemon": {"HTTP/1.1 404 Not Found\r\nQuorate-Version: 9.0\r\nContent-Length: 17\r\n\r\n{\"error\":\"moved\"}",
-			"moved", "the daemon is of version 9.0 and this command of 1.2.3"},
+			"moved", "the daemon is version 9.0 but this command is version 1.2.3"},
 		"same version": {"HTTP/1.1 404 Not Found\r\nQuorate-Version: 1.2.3\r\nContent-Length: 17\r\n\r\n{\"error\":\"moved\"}", "moved", ""},
-		"other types":  {"HTTP/1.1 200 OK\r\nQuorate-Version: 9.0\r\nContent-Length: 14\r\n\r\n{\"cluster\": 1}", "read the answer", "the daemon is of version 9.0"},
-		"fewer fields": {"HTTP/1.1 200 OK\r\nQuorate-Version: 0.9\r\nContent-Length: 16\r\n\r\n{\"cluster\": \"c\"}", "", "does not have node, instance, leader"},
+		"other types":  {"HTTP/1.1 200 OK\r\nQuorate-Version: 9.0\r\nContent-Length: 14\r\n\r\n{\"cluster\": 1}", "read the response", "the daemon is version 9.0"},
+		"fewer fields": {"HTTP/1.1 200 OK\r\nQuorate-Version: 0.9\r\nContent-Length: 16\r\n\r\n{\"cluster\": \"c\"}", "", "lacks node, instance, leader"},
 		"same, fewer":  {"HTTP/1.1 200 OK\r\nQuorate-Version: 1.2.3\r\nContent-Length: 16\r\n\r\n{\"cluster\": \"c\"}", "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -12,7 +12,7 @@ const debugTimeout = 10 * time.Second
 // handleCoreTrace writes the core's recent events and decisions. It does not query the agent loop.
 func (h *handler) handleCoreTrace(w http.ResponseWriter, _ *http.Request) {
 	if h.opts.CoreTrace == nil {
-		h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "this daemon records nothing"))
+		h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "this daemon does not record an event trace"))
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")

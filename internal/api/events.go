@@ -48,7 +48,7 @@ type Event struct {
 	Group string `json:"group,omitempty"` // the group whose owner changed, or resumed serving it
 	From  string `json:"from,omitempty"`  // the previous owner; absent if there was none
 	To    string `json:"to,omitempty"`    // the new owner; absent if there is none
-	// Why the owner changed; docs/observability.md lists the reasons.
+	// Why the owner changed; docs/monitoring.md lists the reasons.
 	Reason string `json:"reason,omitempty"`
 	// The health checks that failed on the previous owner, if they caused the change.
 	Checks string  `json:"checks,omitempty"`
@@ -115,12 +115,12 @@ func (h *handler) handleEvents(r *http.Request) (any, error) {
 func parseEventsQuery(q url.Values) (after uint64, wait time.Duration, err error) {
 	for name := range q {
 		if name != "after" && name != "wait" {
-			return 0, 0, fmt.Errorf("%s takes after and wait, not %q", routeEvents.path, name)
+			return 0, 0, fmt.Errorf("%s accepts the parameters after and wait, not %q", routeEvents.path, name)
 		}
 	}
 	if text := q.Get("after"); text != "" {
 		if after, err = strconv.ParseUint(text, 10, 64); err != nil {
-			return 0, 0, fmt.Errorf("after=%s: want an index of the log, as an earlier answer has it; 0 for all events", text)
+			return 0, 0, fmt.Errorf("after=%s: want a log index from an earlier response, or 0 for all events", text)
 		}
 	}
 	if text := q.Get("wait"); text != "" {

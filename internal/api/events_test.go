@@ -40,11 +40,11 @@ func TestEvents(t *testing.T) {
 		{"", 200, `"index":7`},
 		{"?after=7", 200, `{"index":12,"events":[{"index":9,"updated":12,"at":"0001-01-01T00:00:00Z","kind":"owner","group":"web","to":"n1"}]}`},
 		{"?after=12", 200, `{"index":12,"events":[]}`},
-		{"?after=-1", 400, "after=-1: want an index of the log"},
+		{"?after=-1", 400, "after=-1: want a log index"},
 		{"?after=x", 400, "after=x"},
 		{"?wait=11s", 400, "wait=11s: want a duration of at most 10s"},
 		{"?wait=-1s", 400, "wait=-1s"},
-		{"?since=1h", 400, `takes after and wait, not "since"`},
+		{"?since=1h", 400, `accepts the parameters after and wait, not "since"`},
 	} {
 		code, body := ask(t, agent, "GET", "/v1/events"+tc.query, "")
 		if body = strings.ReplaceAll(body, `\"`, `"`); code != tc.code || !strings.Contains(body, tc.want) {
@@ -140,7 +140,7 @@ func TestListenHTTPErrorHints(t *testing.T) {
 	l := must.Get(new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
 	for address, want := range map[string]string{
-		l.Addr().String(): "a port that no other program has",
+		l.Addr().String(): "use a free port",
 		"192.0.2.77:7951": "an address that this host has at boot",
 	} {
 		w, err := ListenHTTP(address, nil, nil, options())

@@ -16,8 +16,8 @@ import (
 func ListenHTTP(address string, agent Agent, metrics http.Handler, opts Options) (*Server, error) {
 	l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", address)
 	if err != nil {
-		return nil, fmt.Errorf("http: listen on %s: %w; write a port that no other program has (ss -ltnp shows them) and that is above 1023, and an address "+
-			"that this host has at boot, never one of its VIPs", address, err)
+		return nil, fmt.Errorf("http: listen on %s: %w; use a free port above 1023 (ss -ltnp lists those in use) "+
+			"and an address that this host has at boot, not a VIP", address, err)
 	}
 	h := handler{agent: newThrottledAgent(redactingAgent{agent}), opts: opts, clientAccess: fixedAccess(accessAnonymous), metrics: metrics}
 	return &Server{opts.Log, []endpoint{{l, h.mux()}}}, nil
@@ -72,9 +72,9 @@ func (w *WebServer) tryListen() {
 
 // recordError stores err for Problems, and logs it unless it is the same as the previous error.
 func (w *WebServer) recordError(err error) {
-	problem := "metrics, health and the reading API are not served: " + err.Error()
+	problem := "the HTTP server for metrics and status is down: " + err.Error()
 	if prev := w.lastError.Swap(&problem); prev == nil || *prev != problem {
-		w.log.Error("metrics, health and the reading API are not served; it is tried again", "error", err)
+		w.log.Error("cannot start the HTTP server for metrics and status, retrying", "error", err)
 	}
 }
 
@@ -106,7 +106,7 @@ func (w *WebServer) Run(ctx context.Context) error {
 		failed := make(chan error, 1)
 		if srv := w.current; srv != nil {
 			wg.Go(func() {
-				w.log.Info("metrics, health and the reading API are served", "http", srv.Address())
+				w.log.Info("serving metrics and status over HTTP", "http", srv.Address())
 				if err := srv.Run(serveCtx); err != nil {
 					failed <- err
 				}

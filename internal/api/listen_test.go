@@ -102,8 +102,8 @@ func TestListenRefuses(t *testing.T) {
 	must.Do(t, os.WriteFile(file, []byte("precious"), 0o600))
 	for name, tc := range map[string]struct{ path, want string }{
 		"no directory": {filepath.Join(dir, "run", "s"), filepath.Join(dir, "run") + " must be a directory"},
-		"a file":       {file, "no socket"},
-		"a directory":  {dir, "no socket"},
+		"a file":       {file, "not a socket"},
+		"a directory":  {dir, "not a socket"},
 		"below a file": {filepath.Join(file, "s"), file + " must be a directory"},
 		"too long":     {filepath.Join(dir, strings.Repeat("x", maxSocketPath)), "the kernel's limit is 107"},
 	} {
@@ -148,7 +148,7 @@ func TestListenPermission(t *testing.T) {
 		if err == nil {
 			l.Close()
 			t.Error("no error")
-		} else if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), dir+" must be a directory in which the user that runs quorate can write") {
+		} else if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), dir+" must be a directory that the daemon's user can write to") {
 			t.Error(err)
 		}
 	})

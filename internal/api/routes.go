@@ -53,7 +53,7 @@ func (h *handler) mux() http.Handler {
 		mux.HandleFunc(rt.path, h.authorize(rt, handle))
 	}
 	notFound := func(w http.ResponseWriter, r *http.Request) {
-		h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "there is no %s in this version (%s)", r.URL.Path, h.opts.Version))
+		h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "%s does not exist in this version (%s)", r.URL.Path, h.opts.Version))
 	}
 	mux.HandleFunc("/", notFound)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -73,12 +73,13 @@ func (h *handler) authorize(rt route, serve http.HandlerFunc) http.HandlerFunc {
 		method := cmp.Or(rt.method, http.MethodGet)
 		switch level := h.clientAccess(r); {
 		case level == accessAnonymous && rt.minAccess > accessAnonymous:
-			h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "there is no %s here; what changes something or tells secrets is on the unix socket alone", r.URL.Path))
+			h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "%s is not available over TCP; endpoints "+
+				"that make changes or expose secrets require the unix socket", r.URL.Path))
 		case level < rt.minAccess:
-			h.writeResponse(w, 0, nil, httpErrorf(http.StatusForbidden, "%s is for %s, and not for %s (docs/security.md says who may do what)", r.URL.Path, rt.minAccess, level))
+			h.writeResponse(w, 0, nil, httpErrorf(http.StatusForbidden, "%s is restricted to %s and not available to %s (see docs/security.md)", r.URL.Path, rt.minAccess, level))
 		case r.Method != method && (r.Method != http.MethodHead || method != http.MethodGet):
 			w.Header().Set("Allow", method)
-			h.writeResponse(w, 0, nil, httpErrorf(http.StatusMethodNotAllowed, "%s takes %s, not %s", r.URL.Path, method, r.Method))
+			h.writeResponse(w, 0, nil, httpErrorf(http.StatusMethodNotAllowed, "%s requires %s, not %s", r.URL.Path, method, r.Method))
 		default:
 			serve(w, r)
 		}
@@ -93,8 +94,8 @@ func (h *handler) writeResponse(w http.ResponseWriter, code int, body any, err e
 	}
 	b, err := json.Marshal(body)
 	if err != nil {
-		h.opts.Log.Warn("cannot encode an answer of the API", "error", err)
-		code, b = http.StatusInternalServerError, []byte(`{"error":"the daemon cannot encode its answer; its log says why"}`)
+		h.opts.Log.Warn("cannot encode API response", "error", err)
+		code, b = http.StatusInternalServerError, []byte(`{"error":"the daemon cannot encode its response; see its log"}`)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
@@ -140,7 +141,7 @@ func readBody(r *http.Request, v any) error {
 	err := d.Decode(v)
 	if err == nil {
 		if _, err = d.Token(); err == nil {
-			err = errors.New("there is more after the object")
+			err = errors.New("unexpected data after the object")
 		}
 	}
 	if errors.Is(err, io.EOF) {
@@ -164,7 +165,7 @@ func queryWithTimeout[T any](ctx context.Context, query func(context.Context) (T
 	defer cancel()
 	out, err := query(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("the daemon's loop does not answer within %s: %w", statusTimeout, err)
+		err = fmt.Errorf("the daemon's event loop did not respond within %s: %w", statusTimeout, err)
 	}
 	if err != nil {
 		err = httpErrorf(http.StatusServiceUnavailable, "%v", err)
@@ -201,7 +202,7 @@ const applyPollInterval = 2 * time.Millisecond
 
 func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 	if req.Group == "" || req.Node == "" {
-		return nil, httpErrorf(http.StatusBadRequest, `the body must name both: {"group": "web", "node": "n1"}`)
+		return nil, httpErrorf(http.StatusBadRequest, `the body must name the group and the node: {"group": "web", "node": "n1"}`)
 	}
 	ctx := r.Context()
 	st, err := h.agentStatus(r)
@@ -224,15 +225,17 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 	}
 	switch {
 	case after.Epoch <= before.Epoch:
-		return nil, httpErrorf(http.StatusGatewayTimeout, "the move of %s to %s is committed, but this node has not applied it; status on %[2]s says more", req.Group, req.Node)
+		return nil, httpErrorf(http.StatusGatewayTimeout, "the move of %s to %s is committed, but this node has not "+
+			"applied it; run quorate status on %[2]s", req.Group, req.Node)
 	case after.Owner != req.Node:
-		return nil, httpErrorf(http.StatusConflict, "the move of %s to %s was committed and then overtaken: its owner is %s since epoch %d (%s)",
+		return nil, httpErrorf(http.StatusConflict, "the move of %s to %s was committed, but the group has moved "+
+			"again: its owner is %s since epoch %d (%s)",
 			req.Group, req.Node, cmp.Or(after.Owner, "nobody"), after.Epoch, after.Reason)
 	}
-	h.opts.Log.Info("a move was asked for", "group", req.Group, "from", before.Owner, "to", req.Node, "epoch", after.Epoch)
+	h.opts.Log.Info("moved group on request", "group", req.Group, "from", before.Owner, "to", req.Node, "epoch", after.Epoch)
 	m := Moved{Epoch: after.Epoch, From: before.Owner, To: req.Node}
 	if slices.Contains(before.NoLAN, req.Node) {
-		m.Warning = fmt.Sprintf("%s is answered by nobody on the LAN of %s (no-lan): if that stays so for a minute, the group goes to a node that is", req.Node, req.Group)
+		m.Warning = fmt.Sprintf("%s cannot reach the LAN of %s (no-lan); if this lasts for a minute, the group moves to a node that can", req.Node, req.Group)
 	}
 	return m, nil
 }
@@ -249,7 +252,7 @@ func (h *handler) handleRelease(r *http.Request, _ struct{}) (any, error) {
 		}
 	}
 	h.agent.Release()
-	h.opts.Log.Info("a release was asked for", "groups", out.Groups)
+	h.opts.Log.Info("releasing groups on request", "groups", out.Groups)
 	return out, nil
 }
 

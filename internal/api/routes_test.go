@@ -42,22 +42,22 @@ func TestRoutes(t *testing.T) {
 		{"GET", "/v1/status", "", 200, `"cluster":"prod"`},
 		{"HEAD", "/v1/status", "", 200, ``},
 		{"GET", "/v1/vrrp", "", 200, `"node":"n1"`},
-		{"POST", "/v1/vrrp", "", 405, `/v1/vrrp takes GET`},
+		{"POST", "/v1/vrrp", "", 405, `/v1/vrrp requires GET`},
 		{"GET", "/healthz", "", 200, `{"healthy":true}`},
 		{"GET", "/readyz", "", 200, `{"ready":true}`},
 		{"POST", "/v1/release", "", 202, `{"groups":["web"]}`},
 		{"POST", "/v1/release", "{}", 202, `{"groups":["web"]}`},
 		{"POST", "/v1/release", `{"group":"web"}`, 400, `unknown field`},
-		{"GET", "/", "", 404, `{"error":"there is no / in this version (1.2.3)"}`},
-		{"GET", "//v1/status", "", 404, `there is no`},
-		{"GET", "/v1/status/", "", 404, `there is no`},
-		{"DELETE", "/v1/status", "", 405, `{"error":"/v1/status takes GET, not DELETE"}`},
-		{"HEAD", "/v1/move", "", 405, `takes POST, not HEAD`},
-		{"GET", "/v1/move", "", 405, `takes POST, not GET`},
-		{"POST", "/v1/move", "", 400, `must name both`},
-		{"POST", "/v1/move", `{"group":"web"}`, 400, `must name both`},
+		{"GET", "/", "", 404, `{"error":"/ does not exist in this version (1.2.3)"}`},
+		{"GET", "//v1/status", "", 404, `does not exist`},
+		{"GET", "/v1/status/", "", 404, `does not exist`},
+		{"DELETE", "/v1/status", "", 405, `{"error":"/v1/status requires GET, not DELETE"}`},
+		{"HEAD", "/v1/move", "", 405, `requires POST, not HEAD`},
+		{"GET", "/v1/move", "", 405, `requires POST, not GET`},
+		{"POST", "/v1/move", "", 400, `must name the group and the node`},
+		{"POST", "/v1/move", `{"group":"web"}`, 400, `must name the group and the node`},
 		{"POST", "/v1/move", `{"group":"web","node":"n2","force":true}`, 400, `unknown field \"force\"`},
-		{"POST", "/v1/move", `{"group":"web","node":"n2"} {}`, 400, `more after the object`},
+		{"POST", "/v1/move", `{"group":"web","node":"n2"} {}`, 400, `data after the object`},
 		{"POST", "/v1/move", `{"group":"web","node":"n2"}x`, 400, `one JSON object`},
 		{"POST", "/v1/move", `{"group":1,"node":"n2"}`, 400, `one JSON object`},
 		{"POST", "/v1/move", `["web","n2"]`, 400, `one JSON object`},
@@ -100,7 +100,7 @@ func TestFrozenLoop(t *testing.T) {
 			agent := &fakeAgent{status: frozen}
 			began := time.Now()
 			got, body := ask(t, agent, tc.method, tc.path, tc.body)
-			if got != 503 || !strings.Contains(body, "does not answer within 1s") {
+			if got != 503 || !strings.Contains(body, "did not respond within 1s") {
 				t.Errorf("%s: %d %s", tc.path, got, body)
 			}
 			if took := time.Since(began); took != statusTimeout {
@@ -131,7 +131,7 @@ func TestReady(t *testing.T) {
 		}
 	}
 	st := nodestatus.Status{Node: "n1", Election: "vrrp", State: "running"}
-	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 || !strings.Contains(body, "an earlier life") {
+	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 || !strings.Contains(body, "a previous run") {
 		t.Errorf("without a cluster, not swept: %d %s", got, body)
 	}
 	st.Ready = true

@@ -71,7 +71,7 @@ func Listen(path string, agent Agent, opts Options) (*Server, error) {
 		return nil, err
 	}
 	if warning != nil {
-		opts.Log.Warn("only the daemon's own user can use the socket", "socket", path, "error", warning)
+		opts.Log.Warn("only the daemon's user can use the socket", "socket", path, "error", warning)
 	}
 	operators := handler{agent: agent, opts: opts, clientAccess: socketAccess}
 	s := &Server{opts.Log, []endpoint{{userListener{l}, operators.mux()}}}
@@ -84,7 +84,7 @@ func Listen(path string, agent Agent, opts Options) (*Server, error) {
 		err = errors.Join(warning, l.Close())
 	}
 	if err != nil {
-		opts.Log.Warn("group "+readGroup+" has no socket to ask on", "error", err)
+		opts.Log.Warn("cannot create the read-only socket for group "+readGroup, "error", err)
 		return s, nil
 	}
 	readers := handler{agent: newThrottledAgent(agent), opts: opts, clientAccess: fixedAccess(accessReader)}
@@ -121,7 +121,7 @@ func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger
 	go func() { done <- srv.Serve(netutil.LimitListener(l, maxConns)) }()
 	select {
 	case err := <-done:
-		return fmt.Errorf("answer requests at %s: %w", l.Addr(), err)
+		return fmt.Errorf("serve requests on %s: %w", l.Addr(), err)
 	case <-ctx.Done():
 	}
 	shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)

@@ -58,20 +58,22 @@ func TakeSnapshot(st *fsm.State, node string, now time.Time) (Snapshot, error) {
 func (s Snapshot) DecodeState() (*fsm.State, error) {
 	switch {
 	case s.Format != snapshotFormat:
-		return nil, fmt.Errorf("this is no snapshot of quorate's: it says format %q, and snapshots say %q", s.Format, snapshotFormat)
+		return nil, fmt.Errorf("not a quorate snapshot: the format is %q, want %q", s.Format, snapshotFormat)
 	case s.Version != snapshotVersion:
-		return nil, fmt.Errorf("the snapshot has version %d, and this quorate reads version %d: use the quorate that wrote it", s.Version, snapshotVersion)
+		return nil, fmt.Errorf("the snapshot has version %d, but this quorate reads version %d: use the version of quorate that wrote it", s.Version, snapshotVersion)
 	}
 	sum, err := checksum(s.State)
 	if err != nil || sum != s.SHA256 {
-		return nil, fmt.Errorf("the snapshot is damaged or was edited: its state has the checksum %.16s…, and it says %.16s…; take another copy", sum, s.SHA256)
+		return nil, fmt.Errorf("the snapshot is damaged or was edited: the checksum of its state is %.16s…, want "+
+			"%.16s…; use another copy", sum, s.SHA256)
 	}
 	st, err := fsm.DecodeState(s.State)
 	if err != nil {
 		return nil, fmt.Errorf("the snapshot cannot be read: %w", err)
 	}
 	if st.Cluster.String() != s.ClusterID || st.Document.Revision != s.Revision {
-		return nil, fmt.Errorf("the snapshot is damaged or was edited: it says cluster %s and revision %d, and its state cluster %s and revision %d; take another copy",
+		return nil, fmt.Errorf("the snapshot is damaged or was edited: its header has cluster %s and revision %d, "+
+			"but its state has cluster %s and revision %d; use another copy",
 			s.ClusterID, s.Revision, st.Cluster, st.Document.Revision)
 	}
 	return st, nil

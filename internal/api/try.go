@@ -51,7 +51,7 @@ func (r TryRequest) Validate() error {
 	case r.Group == "":
 		return errors.New(`the body must name the group: {"group": "web"}`)
 	case r.Kill && r.To != "":
-		return errors.New("who takes over after a kill is not for you to say: leave out the node")
+		return errors.New("a target node cannot be chosen for a kill drill; omit it")
 	}
 	return ValidateTryDuration(r.Duration())
 }
@@ -59,7 +59,7 @@ func (r TryRequest) Validate() error {
 // ValidateTryDuration returns an error unless d is between MinTryDuration and MaxTryDuration.
 func ValidateTryDuration(d time.Duration) error {
 	if d < MinTryDuration || d > MaxTryDuration {
-		return fmt.Errorf("watching for %s: want %s to %s", d, MinTryDuration, MaxTryDuration)
+		return fmt.Errorf("invalid probing time %s: want %s to %s", d, MinTryDuration, MaxTryDuration)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (h *handler) handleTry(r *http.Request, req TryRequest) (any, error) {
 		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
 	if username := requestUser(r); req.Kill && !IsPrivileged(username) {
-		return nil, httpErrorf(http.StatusForbidden, "user %s may not have daemons killed: ask as root", username)
+		return nil, httpErrorf(http.StatusForbidden, "user %s may not kill a daemon: run the drill as root", username)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), req.Duration()+tryOverhead)
 	defer cancel()

@@ -33,7 +33,7 @@ func TestTry(t *testing.T) {
 		t.Errorf("no time is %s", d)
 	}
 	for text, req := range map[string]TryRequest{
-		"must name the group": {}, "leave out the node": {Group: "web", Kill: true, To: "n1"}, "want 2s to 10s": {Group: "web", DurationMS: 11000},
+		"must name the group": {}, "a target node cannot be chosen": {Group: "web", Kill: true, To: "n1"}, "want 2s to 10s": {Group: "web", DurationMS: 11000},
 	} {
 		if _, err := c.Try(t.Context(), req); err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%+v: %v, want %q", req, err, text)

@@ -30,8 +30,8 @@ func TestCommand(t *testing.T) {
 	expectRun(t, command("echo begun; sleep 1000"), 300*time.Millisecond, "it was still running and was killed")
 	expectRun(t, command("sleep 1000 & exit 0"), plenty, "") // a child that keeps the output open
 	expectRun(t, command("yes | head -c 64M; exit 1"), plenty, "y y y")
-	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/nowhere/check"}}}, plenty, "not on this node; install it")
-	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/bin/true"}, User: "quorate-nobody"}}, plenty, "create it on this node")
+	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/nowhere/check"}}}, plenty, "does not exist on this node; install it")
+	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/bin/true"}, User: "quorate-nobody"}}, plenty, "create the user on this node")
 	plain := filepath.Join(t.TempDir(), "check")
 	must.Do(t, os.WriteFile(plain, []byte("#!/bin/sh\n"), 0o600))
 	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{plain}}}, plenty, "chmod +x")

@@ -164,7 +164,7 @@ func TestBadPrograms(t *testing.T) {
 	r.Transition(to("web", active, backup))
 	r.Transition(to("web", backup, fault))
 	rec.await(t, 3)
-	for _, want := range []string{"it is not on this node; install it", "chmod +x", `error="exit status 4" printed="no cloud"`} {
+	for _, want := range []string{"it does not exist on this node; install it", "chmod +x", `error="exit status 4" printed="no cloud"`} {
 		if !strings.Contains(rec.String(), want) {
 			t.Errorf("no %q in the log:\n%s", want, rec.String())
 		}

@@ -15,7 +15,7 @@ import (
 // core.ProblemChanged, which the core tells to both. Errors of the core are compared with the
 // status by coretest.ErrorsMissingFromStatus, in every test that steps a node.
 var told = map[string]string{
-	"internal/api/http.go: metrics, health and the reading API are not served; it is tried again":                                     "WebServer.Problems",
+	"internal/api/http.go: cannot start the HTTP server for metrics and status, retrying":                                             "WebServer.Problems",
 	"internal/daemon/host.go: the fence stays on this host: not every address could be removed":                                       "the process ends; quorate leftovers",
 	"internal/daemon/host.go: host.ManualVIPMessage(s)":                                                                               "the process ends; quorate leftovers",
 	"internal/daemon/reload.go: the configuration file has an error, and changes nothing":                                             "a problem until the file is read again",

@@ -103,7 +103,7 @@ func Gather(ctx context.Context, src Source) Report {
 			g.redactor.Placeholder(e.Error())
 			g.redactor.Placeholder(e.Render(termui.Screen{}))
 		}
-		g.configErr = fmt.Errorf("%s cannot be understood, and line %d is the first that is wrong: `quorate check %[1]s` says why", src.ConfigFile, configErrs[0].Line)
+		g.configErr = fmt.Errorf("%s is invalid (first error on line %d); run `quorate check %[1]s` for details", src.ConfigFile, configErrs[0].Line)
 	}
 	g.status, g.statusErr = src.Client.Status(ctx)
 	host, _ := os.Hostname()
@@ -138,11 +138,11 @@ func Gather(ctx context.Context, src Source) Report {
 	return r
 }
 
-const readmeFormat = `A report of node %s, made at %s by quorate %s.
+const readmeFormat = `Support bundle of node %s, created at %s by quorate %s.
 
 %s%s
-Passwords, the arguments of programs, and what follows the host in the URLs of checks are left out: each has a name
-such as hidden01 in its place. Keys are never read. Names and addresses of hosts are in it.
+Passwords, program arguments, and the paths and queries of health check URLs are replaced with
+placeholders such as hidden01. Keys are never read. Host names and addresses are included.
 `
 
 func (r *Report) addMissing(file, reason string) {
@@ -160,7 +160,7 @@ func (r *Report) missingText() string {
 	if len(r.Missing) == 0 {
 		return ""
 	}
-	out := "\nMissing, or not whole:\n\n"
+	out := "\nMissing or incomplete:\n\n"
 	for _, m := range r.Missing {
 		out += fmt.Sprintf("%s:\n  %s\n", humanize.Join(m.Files), strings.ReplaceAll(m.Reason, "\n", "\n  "))
 	}

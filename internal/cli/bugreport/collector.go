@@ -36,61 +36,61 @@ func (col *collector) archiveFiles() []archiveFile {
 	probe := sync.OnceValues(col.runDoctor)
 	state := sync.OnceValues(col.redactedState)
 	all := []archiveFile{
-		{"status.txt", "what quorate status says", func() (any, error) {
+		{"status.txt", "output of quorate status", func() (any, error) {
 			if col.statusErr != nil {
 				return nil, col.statusErr
 			}
 			return func(p *termui.Page) { col.RenderStatus(p, col.status) }, nil
 		}},
-		{"status.json", "the same, with all fields", func() (any, error) { return col.status, col.statusErr }},
-		{"doctor.txt", "what quorate doctor finds", func() (any, error) {
+		{"status.json", "output of quorate status --json", func() (any, error) { return col.status, col.statusErr }},
+		{"doctor.txt", "output of quorate doctor", func() (any, error) {
 			s, err := probe()
 			if err != nil {
 				return nil, err
 			}
 			return func(p *termui.Page) { doctortext.Write(p, s.Report) }, nil
 		}},
-		{"nodes.json", "what each node says of itself, its kernel, its devices and the cluster", func() (any, error) {
+		{"nodes.json", "each node's report on its kernel, its interfaces and the cluster", func() (any, error) {
 			s, err := probe()
 			return s.Answers, errors.Join(err, unreachableNodesError(s.Answers))
 		}},
-		{"config.yaml", "the configuration file, as it was understood", func() (any, error) {
+		{"config.yaml", "the configuration file, as parsed", func() (any, error) {
 			if col.configErr != nil {
 				return nil, col.configErr
 			}
 			text := config.Render(col.redactedConfig)
 			if at := col.config.Witness.Addr; at.IsValid() {
-				text = fmt.Appendf(text, "# The line of the witness at %s is left out.\n", at)
+				text = fmt.Appendf(text, "# The token of the witness at %s is omitted.\n", at)
 			}
 			return text, nil
 		}},
-		{"document.yaml", "the groups, checks and hooks that the cluster goes by", func() (any, error) {
+		{"document.yaml", "the cluster configuration: groups, health checks and hooks", func() (any, error) {
 			st, err := state()
 			if err != nil {
 				return nil, err
 			}
 			return config.RenderDocument(st.Document), nil
 		}},
-		{"state.json", "the replicated state: nodes, owners, revisions, and how long each change took", func() (any, error) { return state() }},
-		{"timing.json", "every timeout, and what it follows from", func() (any, error) {
+		{"state.json", "the replicated state: nodes, owners, revisions and failover timings", func() (any, error) { return state() }},
+		{"timing.json", "all timeouts and how they are derived", func() (any, error) {
 			st, err := state()
 			if err != nil {
 				return nil, err
 			}
 			return timing.NewReport(col.status, st.Document), nil
 		}},
-		{"vrrp.json", "the VRRP routers that are heard", func() (any, error) { return col.Client.VRRP(col.ctx) }},
-		{"events.txt", "what the node heard last, and what it decided at each event", func() (any, error) { return col.Client.CoreTrace(col.ctx) }},
-		{"stacks.txt", "what each goroutine of the daemon does", func() (any, error) {
+		{"vrrp.json", "local and external VRRP routers", func() (any, error) { return col.Client.VRRP(col.ctx) }},
+		{"events.txt", "the daemon's most recent internal events and its decision on each", func() (any, error) { return col.Client.CoreTrace(col.ctx) }},
+		{"stacks.txt", "the daemon's goroutine stacks", func() (any, error) {
 			text, err := col.Client.Stacks(col.ctx)
 			return stackArgsPattern.ReplaceAll(text, []byte("$1(…)")), err
 		}},
 		{"log.txt", "the end of the daemon's log", col.collectJournal},
 		{"host.txt", "this host: load, memory, addresses, routes, rules, queues", col.collectHostInfo},
-		{"process.txt", "what the kernel says of the daemon's process", col.collectProcessInfo},
+		{"process.txt", "the kernel's view of the daemon's threads", col.collectProcessInfo},
 	}
 	if col.statusErr != nil {
-		all = append(all, archiveFile{"left.json", "why the daemon ended, and what it left on the host", func() (any, error) {
+		all = append(all, archiveFile{"left.json", "why the daemon exited, and the state that it left on this host", func() (any, error) {
 			return stale.Inspect(col.ConfigFile, ""), nil
 		}})
 	}
@@ -123,7 +123,7 @@ func (col *collector) runDoctor() (api.DoctorResponse, error) {
 func unreachableNodesError(all []doctor.Reply) (err error) {
 	for _, a := range all {
 		if a.Facts == nil {
-			err = errors.Join(err, fmt.Errorf("%s does not answer: %s", a.Name, a.Problem))
+			err = errors.Join(err, fmt.Errorf("%s did not respond: %s", a.Name, a.Problem))
 		}
 	}
 	return err

@@ -74,7 +74,7 @@ func (col *collector) runCommand(argv ...string) ([]byte, error) {
 func (col *collector) collectJournal() (any, error) {
 	text, err := col.runCommand("journalctl", "--unit=quorate", "--lines=5000", "--no-pager", "--quiet", "--output=short-iso-precise")
 	if err == nil && len(text) == 0 {
-		err = errors.New("the journal has nothing of the unit quorate: add the log from where it is kept")
+		err = errors.New("the journal has no entries for the unit quorate; attach the daemon's log separately")
 	}
 	return text, err
 }

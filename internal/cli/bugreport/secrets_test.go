@@ -200,7 +200,7 @@ func TestNoSecrets(t *testing.T) {
 			t.Errorf("%s is not in the archive; missing are %v", name, r.Missing)
 		}
 	}
-	if !strings.Contains(string(files["README.txt"]), "n2 does not answer: connection refused") {
+	if !strings.Contains(string(files["README.txt"]), "n2 did not respond: connection refused") {
 		t.Errorf("the node that did not answer is not named:\n%s", files["README.txt"])
 	}
 	for name, text := range files {
@@ -255,7 +255,7 @@ func TestBrokenFile(t *testing.T) {
 			t.Errorf("%s has the password of a URL:\n%s", name, text)
 		}
 	}
-	if !strings.Contains(string(files["README.txt"]), "cannot be understood") {
+	if !strings.Contains(string(files["README.txt"]), "is invalid") {
 		t.Errorf("it is not said that the configuration is wrong:\n%s", files["README.txt"])
 	}
 }

@@ -20,11 +20,11 @@ func Write(p *termui.Page, r doctor.Report) {
 			answered++
 		}
 	}
-	fmt.Fprintf(p, "cluster: %s  asked by: %s  %d of %s answered  in %.0f ms\n", cmp.Or(r.Cluster, "none"), r.Node,
+	fmt.Fprintf(p, "cluster: %s   run from: %s   %d of %s responded in %.0f ms\n", cmp.Or(r.Cluster, "none"), r.Node,
 		answered, humanize.Count(asked, "node"), r.ElapsedMS)
 	if !r.Daemon {
-		p.WriteString(p.Render(termui.Warn, p.Wrap("no daemon runs here: these are this host's own facts, and nothing "+
-			"between nodes was looked at", "")) + "\n")
+		p.WriteString(p.Render(termui.Warn, p.Wrap("the daemon is not running: only this host was inspected, not "+
+			"the network between the nodes", "")) + "\n")
 	}
 	var passed []string
 	for _, f := range mergeFindings(r.Findings) {
@@ -38,14 +38,14 @@ func Write(p *termui.Page, r doctor.Report) {
 		severity := strings.ToUpper(f.Severity.String())
 		line := p.Wrap(severity+"  "+findingLine(f), "  ")
 		p.WriteString("\n" + strings.Replace(line, severity, p.Render(severityStyle(f.Severity), severity), 1) + "\n")
-		for _, part := range []struct{ name, text string }{{"why", f.Impact}, {"mend", f.Advice}} {
+		for _, part := range []struct{ name, text string }{{"impact", f.Impact}, {"fix", f.Advice}} {
 			if part.text != "" {
 				p.HangingLine("    ", "  %s: %s", part.name, part.text)
 			}
 		}
 	}
 	if len(passed) > 0 {
-		p.WriteString("\n" + p.Render(termui.Good, "well:") + "\n")
+		p.WriteString("\n" + p.Render(termui.Good, "passed:") + "\n")
 		for _, line := range passed {
 			p.HangingLine("    ", "  %s", line)
 		}
@@ -55,9 +55,9 @@ func Write(p *termui.Page, r doctor.Report) {
 	case r.Broken > 0:
 		p.StyledLine(termui.Bad, "%s would break a failover", humanize.Count(r.Broken, "finding"))
 	case r.Warnings > 0:
-		p.StyledLine(termui.Warn, "nothing was found that would break a failover; %s", humanize.Count(r.Warnings, "warning"))
+		p.StyledLine(termui.Warn, "no findings that would break a failover; %s", humanize.Count(r.Warnings, "warning"))
 	default:
-		p.StyledLine(termui.Good, "nothing was found that would break a failover")
+		p.StyledLine(termui.Good, "no findings that would break a failover")
 	}
 }
 

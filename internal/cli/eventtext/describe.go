@@ -5,7 +5,7 @@ package eventtext
 import (
 	"cmp"
 	"fmt"
-	"strings"
+
 	"time"
 
 	"github.com/quorate/quorate/fsm"
@@ -70,7 +70,11 @@ func DescribeOutage(e api.Event) string {
 		if isComplete(e) {
 			return ""
 		}
-		return strings.TrimSuffix(fmt.Sprintf("no report of the new owner (%s ms)", humanize.Join(parts)), " ( ms)")
+		const text = "no report from the new owner"
+		if len(parts) == 0 {
+			return text
+		}
+		return fmt.Sprintf("%s (%s ms)", text, humanize.Join(parts))
 	}
 	add("waited", *e.Phases.WaitedMS)
 	if e.Phases.BoundMS != nil && e.Phases.AnnouncedMS != nil {

@@ -42,7 +42,7 @@ func TestFollower(t *testing.T) {
 	f = Follower{After: 5}
 	f.Process(after(early, next), now)
 	got = f.Process(after(early, next), now.Add(holdBackTimeout))
-	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "no report of the new owner (detected 250, elected 0 ms)") {
+	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "no report from the new owner (detected 250, elected 0 ms)") {
 		t.Fatalf("without a report: %q", text)
 	}
 	whole.Updated = 10

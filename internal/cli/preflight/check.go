@@ -121,8 +121,8 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 			}
 			if addr := a.Prefix.Addr(); slices.Contains(keepalivedAddrs, addr) && serves(l, addr) {
 				held = append(held, addr)
-				r.warnf("keepalived holds %s on %s of this host, and quorate does not start beside it. When its turn comes "+
-					"(docs/migrate.md): systemctl disable --now keepalived && systemctl enable --now quorate", a.Prefix, l.Name)
+				r.warnf("keepalived holds %s on %s, so quorate cannot start on this host yet. To switch it over "+
+					"(docs/migrate.md), run: systemctl disable --now keepalived && systemctl enable --now quorate", a.Prefix, l.Name)
 			}
 		}
 	}
@@ -146,7 +146,7 @@ func (r *Report) checkFence(cfg *config.Config) {
 		return
 	}
 	if err != nil {
-		r.warnf("fence: the node would hold nothing: %v", err)
+		r.warnf("fence: this node could not hold any VIP: %v", err)
 	}
 	// If other clusters' packet filters cannot be read, skip the duplicate VIP warning below.
 	others, _ := fence.Others(host.FenceTag(cfg.Cluster))
@@ -202,7 +202,7 @@ func (r *Report) checkKeys(cfg *config.Config) {
 
 func (r *Report) addKeyError(path string, err error) {
 	if errors.Is(err, fs.ErrPermission) {
-		r.warnf("%s: not checked: %v; check as the daemon's user", path, err)
+		r.warnf("%s: not checked: %v; run quorate check as the daemon's user", path, err)
 		return
 	}
 	r.Errors = append(r.Errors, &config.Error{File: r.File, Path: path, Text: err.Error()})

@@ -56,7 +56,7 @@ func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 }
 
 func (c healthCheckPlan) text() string {
-	s := fmt.Sprintf("check %s: %s %s, every %s; fails after %s in a row, passes after %d", c.Name, c.Kind, c.Target, humanize.PreciseDuration(c.IntervalMS),
+	s := fmt.Sprintf("health check %s: %s %s, every %s; fails after %s in a row, passes after %d", c.Name, c.Kind, c.Target, humanize.PreciseDuration(c.IntervalMS),
 		humanize.Count(c.Fall, "failure"), c.Rise)
 	return s + humanize.Prefixed("; changes the node's priority by ", c.Weight)
 }
@@ -70,10 +70,10 @@ func (g groupPlan) placementText() string {
 	}
 	failback := ""
 	if g.Preempt != nil {
-		failback = "goes back to a better node" + humanize.Prefixed(" after ", g.Preempt.delayText())
+		failback = "fails back to a preferred node" + humanize.Prefixed(" after ", g.Preempt.delayText())
 	}
-	return humanize.JoinNonEmpty("; ", humanize.Prefixed("checked by ", humanize.Join(g.Checks)), humanize.Prefixed("priority of ", humanize.Join(nodes)),
-		failback, humanize.Prefixed("moves as one with ", g.MovesWith))
+	return humanize.JoinNonEmpty("; ", humanize.Prefixed("health checks: ", humanize.Join(g.Checks)), humanize.Prefixed("priorities: ", humanize.Join(nodes)),
+		failback, humanize.Prefixed("moves together with ", g.MovesWith))
 }
 
 // delayText returns the formatted preemption delay, or "" if there is no delay.

@@ -34,7 +34,7 @@ func TestClusterLimitsApplyOnAnyMachine(t *testing.T) {
 				b.WriteString("], " + tc.keys + "}\n")
 			}
 			r := must.Get(Check(t.Context(), strings.NewReader(b.String()), "-"))(t)
-			if len(r.Notes) == 0 || !strings.Contains(r.Notes[0], "no node of cluster prod") {
+			if len(r.Notes) == 0 || !strings.Contains(r.Notes[0], "not a node of cluster prod") {
 				t.Errorf("notes %q do not say that this machine is not a node", r.Notes)
 			}
 			if valid := tc.want == ""; r.Valid != valid || (r.Plan != nil) != valid || r.OK || r.Starts {

@@ -55,7 +55,7 @@ func ValidateForHost(cfg *config.Config, links []config.Link) error {
 
 func validateWith(cfg *config.Config, links []config.Link, check func(*config.Config, []config.Link) error) error {
 	for _, e := range config.CheckGroups(cfg, links) {
-		cfg.Warnings = append(cfg.Warnings, e.Error()+" (the daemon runs without, and serves the rest)")
+		cfg.Warnings = append(cfg.Warnings, e.Error()+" (the daemon skips this and serves the other groups)")
 	}
 	return check(cfg, links)
 }
@@ -64,7 +64,7 @@ func validateWith(cfg *config.Config, links []config.Link, check func(*config.Co
 // config.CheckHost. The result also includes the host's own routes and rules that could conflict
 // with those in doc.
 func Links(doc fsm.Document) ([]config.Link, error) {
-	links, err := rtnetlink.Dump("this host's devices", netlink.LinkList)
+	links, err := rtnetlink.Dump("this host's interfaces", netlink.LinkList)
 	if err != nil {
 		return nil, err
 	}

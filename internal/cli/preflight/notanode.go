@@ -12,12 +12,12 @@ import (
 // example a laptop or a CI runner. It returns "" for a node. A machine with a data directory counts
 // as a node even if its address is wrong.
 func notANodeReason(cfg *config.Config, links []config.Link) string {
-	const suffix = "so only the file was checked. Check it on each node too, for its devices, programs, keys and fence"
+	const suffix = "so only the file was validated. Run quorate check on each node to validate its interfaces, programs, keys and fence"
 	if cfg.Election == config.ElectVRRP {
 		if _, err := os.Stat(cfg.Socket); err == nil || hasGroupInterface(cfg, links) {
 			return ""
 		}
-		return "this machine has no device for any group and seems to be no router of this file, " + suffix
+		return "this machine has no interface for any group and does not appear to be one of the routers, " + suffix
 	}
 	if _, err := os.Stat(cfg.DataDir); err == nil {
 		return ""
@@ -31,7 +31,8 @@ func notANodeReason(cfg *config.Config, links []config.Link) string {
 			}
 		}
 	}
-	return fmt.Sprintf("this machine has none of the addresses in peers and is no node of cluster %s, %s. The plan is for the node at %s",
+	return fmt.Sprintf("this machine has none of the addresses in peers and is not a node of cluster %s, %s. The "+
+		"plan below is for the node at %s",
 		cfg.Cluster, suffix, cfg.Address)
 }
 

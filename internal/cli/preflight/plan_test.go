@@ -36,14 +36,14 @@ checks:
 		t.Fatal(err)
 	}
 	_, got, _ := strings.Cut(newPlan(cfg, links).Text(), "group ")
-	want := `web: 10.0.0.200/24 on eth0, 10.0.0.201/24 on eth0 (label eth0:x, no route for its network); placement priority; no VRRP adverts
-  checked by page, proxy; priority of n1 150, n2 100; goes back to a better node after 5 s
+	want := `web: 10.0.0.200/24 on eth0, 10.0.0.201/24 on eth0 (label eth0:x, no prefix route); placement priority; no VRRP adverts
+  health checks: page, proxy; priorities: n1 150, n2 100; fails back to a preferred node after 5 s
   route to 0.0.0.0/0 via 10.0.0.254 on eth0, table 100
   route to 192.0.2.0/24 on eth0
   rule for traffic from 10.0.0.200/32: table 100, priority 7
-  announced 5 times after a takeover, then every 1 min; its TCP connections are reset when it is moved on purpose
-check page: http http://me:xxxxx@127.0.0.1/x, every 1 s; fails after 3 failures in a row, passes after 2; changes the node's priority by -20
-check proxy: command /bin/test, every 1 s; fails after 1 failure in a row, passes after 2
+  announced 5 times after a takeover, then every 1 min; TCP connections are reset on a planned move
+health check page: http http://me:xxxxx@127.0.0.1/x, every 1 s; fails after 3 failures in a row, passes after 2; changes the node's priority by -20
+health check proxy: command /bin/test, every 1 s; fails after 1 failure in a row, passes after 2
 `
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("-want +got\n%s", d)

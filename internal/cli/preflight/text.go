@@ -17,21 +17,21 @@ func (p *Plan) Text() string {
 	b := &strings.Builder{}
 	if m := p.clusterPlan; m != nil {
 		fmt.Fprintf(b, "node %s of cluster %s: %s, at %s, TCP and UDP\n", p.Node, p.Cluster, m.Role, m.Address)
-		fmt.Fprintf(b, "forms or finds the cluster with %s: %s\n", humanize.Count(len(m.Peers), "peer"),
+		fmt.Fprintf(b, "forms or joins the cluster with %s: %s\n", humanize.Count(len(m.Peers), "peer"),
 			humanize.Join(m.Peers))
-		fmt.Fprintf(b, "votes are kept in %s; the API is on %s\n", m.DataDir, p.Socket)
-		fmt.Fprintf(b, "lease %s, asked for every %s, kept by fence %s; a lost owner is replaced within %s at worst\n",
+		fmt.Fprintf(b, "data directory %s; API socket %s\n", m.DataDir, p.Socket)
+		fmt.Fprintf(b, "lease %s, renewed every %s, enforced by fence %s; worst-case failover time %s\n",
 			humanize.PreciseDuration(m.LeaseMS), humanize.PreciseDuration(m.RenewMS), diagnose.DescribeFence(m.Fence, m.FenceAttached),
 			humanize.PreciseDuration(math.Ceil(m.WorstFailoverMS*10)/10))
 		if m.Witness != nil {
 			b.WriteString(m.Witness.text() + "\n")
 		}
 	} else {
-		fmt.Fprintf(b, "node %s: a VRRP router of its own; the API is on %s\n", p.Node, p.Socket)
+		fmt.Fprintf(b, "node %s: standalone VRRP router; API socket %s\n", p.Node, p.Socket)
 		b.WriteString(diagnose.NoSingleOwner + "\n")
 	}
 	if p.HTTP != "" {
-		fmt.Fprintf(b, "metrics, health and the reading API are on http://%s\n", p.HTTP)
+		fmt.Fprintf(b, "status page, metrics and read-only API on http://%s\n", p.HTTP)
 	}
 	if len(p.VIPs) == 0 {
 		b.WriteString("no VIP groups\n")
@@ -66,13 +66,13 @@ func (p *Plan) writeGroup(b *strings.Builder, g groupPlan) {
 	}
 	b.WriteString("  " + g.Announce.text())
 	if g.ResetConnections {
-		b.WriteString("; its TCP connections are reset when it is moved on purpose")
+		b.WriteString("; TCP connections are reset on a planned move")
 	}
 	if g.KeepConnectionsMS > 0 {
-		fmt.Fprintf(b, "\n  after a planned move its open TCP connections go on at the old host for up to %s: two hosts serve clients meanwhile, which the "+
-			"primary of a database must not", humanize.PreciseDuration(g.KeepConnectionsMS))
+		fmt.Fprintf(b, "\n  after a planned move, open TCP connections stay on the previous owner for up to %s; two "+
+			"hosts serve clients during that time, which is unsafe for a database primary", humanize.PreciseDuration(g.KeepConnectionsMS))
 		if p.clusterPlan != nil && p.Fence == config.Lifetime.String() {
-			b.WriteString("; this node resets them, because of fence: lifetime")
+			b.WriteString("; this node resets them instead, because it uses fence: lifetime")
 		}
 	}
 	b.WriteByte('\n')
@@ -81,7 +81,7 @@ func (p *Plan) writeGroup(b *strings.Builder, g groupPlan) {
 func (a addressPlan) text() string {
 	options := humanize.JoinNonEmpty(", ", humanize.Prefixed("scope ", a.Scope), humanize.Prefixed("label ", a.Label))
 	if a.NoPrefixRoute {
-		options = humanize.JoinNonEmpty(", ", options, "no route for its network")
+		options = humanize.JoinNonEmpty(", ", options, "no prefix route")
 	}
 	return a.Address.String() + humanize.Prefixed(" on ", a.Device) + humanize.Parenthesize(options)
 }
@@ -89,14 +89,14 @@ func (a addressPlan) text() string {
 func (r routePlan) text() string {
 	nextHop := humanize.Prefixed(" via ", r.Via) + humanize.Prefixed(" on ", r.Interface)
 	if r.OnLink {
-		nextHop += ", which is on the link"
+		nextHop += " (on-link)"
 	}
 	return "route to " + r.To.String() + nextHop + humanize.Prefixed(" from ", r.Source) + humanize.Prefixed(", table ", r.Table) +
 		humanize.Prefixed(", metric ", r.Metric)
 }
 
 func (r rulePlan) text() string {
-	return "rule for traffic" + humanize.Prefixed(" from ", r.From) + humanize.Prefixed(" to ", r.To) + humanize.Prefixed(" in by ", r.Interface) +
+	return "rule for traffic" + humanize.Prefixed(" from ", r.From) + humanize.Prefixed(" to ", r.To) + humanize.Prefixed(" arriving on ", r.Interface) +
 		humanize.Prefixed(" with mark ", r.Mark) + fmt.Sprintf(": table %d", r.Table) + humanize.Prefixed(", priority ", r.Priority)
 }
 
@@ -121,17 +121,18 @@ func (v *vrrpPlan) text() string {
 	}
 	s += humanize.Prefixed(" to ", humanize.Join(v.Unicast))
 	if v.VMAC {
-		s += fmt.Sprintf(" from the virtual MAC address; what clients send to it comes in by a device qv4-%d-… or qv6-%[1]d-…, which a firewall has to let pass too", v.ID)
+		s += fmt.Sprintf(" from the virtual MAC address; client traffic arrives on an interface named qv4-%d-… or "+
+			"qv6-%[1]d-…, which the firewall must allow", v.ID)
 	}
 	if v.Outranked == fsm.OutrankedHold.String() {
-		s += "; keeps the group beside a better router, so that both answer"
+		s += "; keeps the group when a higher-priority router appears, so both hold the VIPs"
 	}
 	switch p := v.Preempt; {
 	case p == nil:
 	case !p.Enabled:
-		s += "; leaves a worse router alone"
+		s += "; does not preempt a lower-priority router"
 	default:
-		s += "; takes over from a worse router" + humanize.Prefixed(" after ", p.delayText())
+		s += "; preempts a lower-priority router" + humanize.Prefixed(" after ", p.delayText())
 	}
 	return s
 }

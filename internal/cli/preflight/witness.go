@@ -48,7 +48,7 @@ func (r *Report) checkWitness(ctx context.Context, cfg *config.Config) {
 	defer cancel()
 	rtt, err := witness.MeasureRTT(ctx, peerlink.HostNetwork(cfg.Address.Addr()), cfg.Witness)
 	if err != nil {
-		r.Notes = append(r.Notes, fmt.Sprintf("the way to the witness was not measured: %v", err))
+		r.Notes = append(r.Notes, fmt.Sprintf("could not measure the latency to the witness: %v", err))
 		return
 	}
 	r.recordWitnessLatency(cfg, rtt)
@@ -61,14 +61,14 @@ func (r *Report) recordWitnessLatency(cfg *config.Config, rtt time.Duration) {
 	w.LatencyMS, w.MinLeaseMS = election.Millis(rtt/2), math.Ceil(election.Millis(rtt/2*doctor.MinOneWayTripsPerLease)*10)/10
 	if w.MinLeaseMS > r.Plan.LeaseMS {
 		r.Warnings = append(r.Warnings, cfg.ErrorFor(config.Problem{Path: "lease", Value: cfg.Lease.String(),
-			Text: fmt.Sprintf("is too short for the witness: a packet takes %s to it, and a lease must last %d such ways", humanize.PreciseDuration(w.LatencyMS), doctor.MinOneWayTripsPerLease),
-			Hint: fmt.Sprintf("write %.0fms or more, or take a witness that is nearer", math.Ceil(w.MinLeaseMS/10)*10)}).Error())
+			Text: fmt.Sprintf("is too short for the witness: the one-way latency is %s, and the lease must be at least %d times that", humanize.PreciseDuration(w.LatencyMS), doctor.MinOneWayTripsPerLease),
+			Hint: fmt.Sprintf("write %.0fms or more, or use a closer witness", math.Ceil(w.MinLeaseMS/10)*10)}).Error())
 	}
 }
 
 func (w *witnessPlan) text() string {
 	if w.LatencyMS == 0 {
-		return fmt.Sprintf("witness %s: with this lease it may be up to %s away, one way", w.Address, humanize.PreciseDuration(w.MaxLatencyMS))
+		return fmt.Sprintf("witness %s: this lease allows a one-way latency of up to %s", w.Address, humanize.PreciseDuration(w.MaxLatencyMS))
 	}
-	return fmt.Sprintf("witness %s: %s away, one way; the lease must last %s at least", w.Address, humanize.PreciseDuration(w.LatencyMS), humanize.PreciseDuration(w.MinLeaseMS))
+	return fmt.Sprintf("witness %s: one-way latency %s; minimum lease %s", w.Address, humanize.PreciseDuration(w.LatencyMS), humanize.PreciseDuration(w.MinLeaseMS))
 }

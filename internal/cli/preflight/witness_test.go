@@ -22,12 +22,12 @@ func TestWitnessLatency(t *testing.T) {
 		lease, plan, warning string
 		trip                 time.Duration // zero if it was not measured
 	}{
-		"not measured": {plan: "witness 198.51.100.7:7950: with this lease it may be up to 41.6 ms away, one way\n"},
-		"near":         {trip: 20 * time.Millisecond, plan: "witness 198.51.100.7:7950: 10 ms away, one way; the lease must last 60 ms at least\n"},
-		"the farthest": {lease: "lease: 300ms\n", trip: 100 * time.Millisecond, plan: "50 ms away, one way; the lease must last 300 ms at least\n"},
-		"too far": {lease: "lease: 300ms\n", trip: 101 * time.Millisecond, plan: "50.5 ms away, one way; the lease must last 303 ms at least\n",
-			warning: "a file:8:8: lease: is too short for the witness: a packet takes 50.5 ms to it, and a lease must last 6 such ways, got 300ms; write 310ms or more"},
-		"too far for the default": {trip: 101 * time.Millisecond, plan: "at least\n", warning: "a file: lease: is too short for the witness"},
+		"not measured": {plan: "witness 198.51.100.7:7950: this lease allows a one-way latency of up to 41.6 ms\n"},
+		"near":         {trip: 20 * time.Millisecond, plan: "witness 198.51.100.7:7950: one-way latency 10 ms; minimum lease 60 ms\n"},
+		"the farthest": {lease: "lease: 300ms\n", trip: 100 * time.Millisecond, plan: "one-way latency 50 ms; minimum lease 300 ms\n"},
+		"too far": {lease: "lease: 300ms\n", trip: 101 * time.Millisecond, plan: "one-way latency 50.5 ms; minimum lease 303 ms\n",
+			warning: "a file:8:8: lease: is too short for the witness: the one-way latency is 50.5 ms, and the lease must be at least 6 times that, got 300ms; write 310ms or more"},
+		"too far for the default": {trip: 101 * time.Millisecond, plan: "minimum lease 303 ms\n", warning: "a file: lease: is too short for the witness"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := must.Get(config.Parse("a file", []byte(text+tc.lease)))(t)

@@ -24,12 +24,12 @@ const configHeader = `# Written by quorate init. Every key, explained: quorate c
 // file exists or dataDir is not empty.
 func CheckUninitialized(file, dataDir string) error {
 	if _, err := os.Stat(file); err == nil {
-		return fmt.Errorf("%s is there and is not replaced: this host has been set up. To let others join, run `quorate init --invite`; "+
-			"to begin anew, `quorate init --undo`, which removes what makes this host a node", file)
+		return fmt.Errorf("%s already exists: this host is already set up. To add nodes, run `quorate init "+
+			"--invite`; to start over, run `quorate init --undo`", file)
 	}
 	if entries, err := os.ReadDir(dataDir); err == nil && len(entries) > 0 {
-		return fmt.Errorf("%s has the votes of an earlier node on this host: put its configuration back at %s, "+
-			"or, if it was removed from its cluster or that is no more, remove the directory", dataDir, file)
+		return fmt.Errorf("%s contains the data of an earlier node: restore its configuration file to %s, or delete "+
+			"the directory if the node was removed or its cluster no longer exists", dataDir, file)
 	}
 	return nil
 }
@@ -69,9 +69,9 @@ func createExclusive(path string, text []byte, mode fs.FileMode) error {
 func wrapWriteError(path string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		return fmt.Errorf("%s is there and is not replaced: remove it if nothing uses it any more, and try again", path)
+		return fmt.Errorf("%s already exists: remove it if it is no longer used, and retry", path)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("write %s: this needs root, try again with sudo: %w", path, err)
+		return fmt.Errorf("write %s: root is required, retry with sudo: %w", path, err)
 	}
 	return fmt.Errorf("write %s: %w", path, err)
 }

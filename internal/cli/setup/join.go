@@ -38,17 +38,17 @@ func Join(ctx context.Context, token jointoken.Token, req JoinRequest, store fun
 	defer cancel()
 	conn, err := (&tls.Dialer{Config: tlsCfg}).DialContext(ctx, "tcp", token.Addr.String())
 	if err != nil {
-		return fmt.Errorf("join by the invitation: %w", explainDialError(token, err, time.Now()))
+		return fmt.Errorf("join the cluster: %w", explainDialError(token, err, time.Now()))
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	out, in := json.NewEncoder(conn), json.NewDecoder(io.LimitReader(conn, maxMessageBytes))
 	var resp joinResponse
 	if err := errors.Join(out.Encode(req), in.Decode(&resp)); err != nil {
-		return fmt.Errorf("join by the invitation: the node at %s did not answer to the end: run the same line again: %w", token.Addr, err)
+		return fmt.Errorf("join the cluster: the connection to %s was interrupted; run the same command again: %w", token.Addr, err)
 	}
 	if resp.Error != "" {
-		return fmt.Errorf("the node at %s refuses: %s", token.Addr, resp.Error)
+		return fmt.Errorf("the node at %s refused the join: %s", token.Addr, resp.Error)
 	}
 	files, err := parseJoinResponse(resp)
 	if err == nil {
@@ -65,7 +65,7 @@ func Join(ctx context.Context, token jointoken.Token, req JoinRequest, store fun
 // parseJoinResponse validates the configuration and the key in the server's response, before
 // anything is written.
 func parseJoinResponse(resp joinResponse) (Files, error) {
-	const versionHint = "the other node has another version of quorate: install the same here"
+	const versionHint = "the other node runs a different version of quorate; install the same version here"
 	// The server has already verified that the node address in the configuration belongs to this
 	// host.
 	cfg, err := config.Parse("the configuration from the other node", []byte(resp.Config))
@@ -73,7 +73,7 @@ func parseJoinResponse(resp joinResponse) (Files, error) {
 		return Files{}, fmt.Errorf("%s: %w", versionHint, err)
 	}
 	if _, err := peerlink.ParseKeys([]byte(resp.Key)); err != nil {
-		return Files{}, fmt.Errorf("%s: the key that it sent: %w", versionHint, err)
+		return Files{}, fmt.Errorf("%s: invalid cluster key: %w", versionHint, err)
 	}
 	return Files{Config: cfg, Key: []byte(resp.Key)}, nil
 }
@@ -81,22 +81,23 @@ func parseJoinResponse(resp joinResponse) (Files, error) {
 // explainDialError turns a failure to connect to the join server into an error that gives the
 // likely cause and a fix.
 func explainDialError(t jointoken.Token, err error, now time.Time) error {
-	const newTokenHint = "run `quorate init --invite` on that node, and paste the new line here"
+	const newTokenHint = "run `quorate init --invite` on that node and use the new join token"
 	var timeout net.Error
 	switch {
 	case errors.Is(err, errWrongSecret):
-		return fmt.Errorf("who answers at %s does not know it: it may have ended, and another one be served there. "+
-			"Nothing was sent; %s", t.Addr, newTokenHint)
+		return fmt.Errorf("the node at %s does not recognize this join token, which may have been replaced. No data was sent; %s", t.Addr, newTokenHint)
 	case now.After(t.Expires):
-		return fmt.Errorf("it was for use until %s, and this host's clock says %s; %s: %w",
+		return fmt.Errorf("the join token expired at %s (this host's time is %s); %s: %w",
 			t.Expires.Format(time.TimeOnly), now.Format(time.TimeOnly), newTokenHint, err)
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("nobody serves it at %s any more: all have joined, or too many tried with a wrong one; %s: %w", t.Addr, newTokenHint, err)
+		return fmt.Errorf("the join token is no longer served at %s: all nodes have joined, or there were too many "+
+			"failed attempts; %s: %w", t.Addr, newTokenHint, err)
 	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
-		return fmt.Errorf("%s cannot be reached from here: see that the other host runs, and that no firewall keeps TCP port %d from this one. "+
-			"If this host reaches it by another address, run `quorate init --undo` there, and init again with --address: %w", t.Addr, t.Addr.Port(), err)
+		return fmt.Errorf("cannot reach %s: check that the host is up and that the firewall allows TCP port %d. If "+
+			"this host must use another address to reach it, run `quorate init --undo` there, and init again "+
+			"with --address: %w", t.Addr, t.Addr.Port(), err)
 	}
-	return fmt.Errorf("%s speaks otherwise than expected; %s: %w", t.Addr, newTokenHint, err)
+	return fmt.Errorf("unexpected response from %s; %s: %w", t.Addr, newTokenHint, err)
 }
 
 // NewJoinRequest returns the join request for this host, with its node name and addresses. An empty
@@ -108,7 +109,7 @@ func NewJoinRequest(name string, witness bool) (JoinRequest, error) {
 	}
 	if name == "" {
 		if name, err = os.Hostname(); err != nil {
-			return JoinRequest{}, fmt.Errorf("read the host name: %w; give --node NAME", err)
+			return JoinRequest{}, fmt.Errorf("read the host name: %w; use --node NAME", err)
 		}
 	}
 	req := JoinRequest{Node: name, Witness: witness}

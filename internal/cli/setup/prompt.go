@@ -32,11 +32,12 @@ type HostNetwork struct {
 func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 	q := &prompter{in: bufio.NewReader(in), out: out}
 	validator := func(flags ...string) func() error { return func() error { return a.validate(host.Links, flags...) } }
-	q.promptString(&a.Cluster, "Name of the cluster", "the same on every node", validator("--cluster"))
-	q.promptString(&a.Node, "Name of this node", "", validator("--node"))
-	q.promptList(&a.Peers, "The other nodes", "one, two or four addresses; "+NoneAnswer+": nobody takes over when this one fails", validator("--peers"))
+	q.promptString(&a.Cluster, "Cluster name", "the same on every node", validator("--cluster"))
+	q.promptString(&a.Node, "Node name", "", validator("--node"))
+	q.promptList(&a.Peers, "Other nodes", "one, two or four addresses; "+NoneAnswer+": no failover", validator("--peers"))
 	if a.isPair() && a.Witness == "" {
-		q.promptString(&a.Witness, "The line of a witness", "two nodes need a third vote: `quorate witness` on any other host prints it; "+NoneAnswer+": neither may fail yet", func() error {
+		q.promptString(&a.Witness, "Witness token", "two nodes need a third vote; run `quorate witness` on "+
+			"a third host to get a token; "+NoneAnswer+": no fault tolerance yet", func() error {
 			if a.Witness == NoneAnswer {
 				a.Witness = ""
 			}
@@ -46,13 +47,13 @@ func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 	if a.Address == "" {
 		a.Address = GuessNodeAddress(host.LocalAddrs, a.Peers, host.RouteSource)
 	}
-	note := "by which the others reach it"
+	note := "where the other nodes reach this one"
 	for _, o := range host.LocalAddrs {
 		if o.Address.String() != a.Address {
 			note += fmt.Sprintf("; or %s on %s", o.Address, o.Interface)
 		}
 	}
-	q.promptString(&a.Address, "The address of this node", note, validator("--address"))
+	q.promptString(&a.Address, "Node address", note, validator("--address"))
 	// needsInterface reports whether the VIPs are valid except that the user has to name their
 	// interface.
 	needsInterface := func() bool {
@@ -62,14 +63,14 @@ func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 		}
 		return a.Interface == "" && a.validate(host.Links, "--vip") != nil && trial.validate(host.Links, "--vip") == nil
 	}
-	q.promptList(&a.VIPs, "Virtual addresses", "that one node at a time answers for; such as 10.0.0.200/24", func() error {
+	q.promptList(&a.VIPs, "Virtual IP addresses", "for example 10.0.0.200/24", func() error {
 		if needsInterface() {
 			return nil
 		}
 		return a.validate(host.Links, "--vip")
 	})
 	if q.err == nil && needsInterface() {
-		q.promptString(&a.Interface, "The device of the virtual addresses", "since they are in no network of this host", validator("--interface", "--vip"))
+		q.promptString(&a.Interface, "Interface for the VIPs", "they are not in any subnet of this host", validator("--interface", "--vip"))
 	}
 	return q.err
 }
@@ -142,7 +143,7 @@ func (p *prompter) prompt(defaultValue, label, note string, validate func() erro
 		fmt.Fprint(p.out, label+": ")
 		line, err := p.in.ReadString('\n')
 		if err != nil {
-			p.err = errors.New("nothing was written: the questions were not answered to the end")
+			p.err = errors.New("nothing was written: input ended before all questions were answered")
 			return
 		}
 		if line = cmp.Or(strings.TrimSpace(line), defaultValue); line == "" {

@@ -112,7 +112,7 @@ func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 	return err
 }
 
-var errJoinClosed = errors.New("the invitation has ended")
+var errJoinClosed = errors.New("the join token is no longer valid")
 
 // handleConn serves one connection, whose TLS handshake returned err. It returns a non-nil error
 // only if the server must stop after this connection.
@@ -122,7 +122,7 @@ func (s *JoinServer) handleConn(ctx context.Context, conn *tls.Conn, err error) 
 		return nil
 	}
 	if err != nil {
-		s.Log.Warn("a caller did not prove that it was invited", "caller", from, "error", err)
+		s.Log.Warn("rejected a connection without a valid join token", "caller", from, "error", err)
 		if !isAuthFailure(err) {
 			return nil
 		}
@@ -130,7 +130,7 @@ func (s *JoinServer) handleConn(ctx context.Context, conn *tls.Conn, err error) 
 		defer s.mu.Unlock()
 		s.authFailures++
 		if s.authFailures >= maxAuthFailures {
-			return fmt.Errorf("%s did not know the invitation's secret: it has ended; make a new one with `quorate init --invite`",
+			return fmt.Errorf("the join token was revoked after %s used a wrong secret; create a new one with `quorate init --invite`",
 				humanize.Count(s.authFailures, "caller"))
 		}
 		return nil
@@ -138,12 +138,12 @@ func (s *JoinServer) handleConn(ctx context.Context, conn *tls.Conn, err error) 
 	var req JoinRequest
 	dec := json.NewDecoder(io.LimitReader(conn, maxMessageBytes))
 	if err := dec.Decode(&req); err != nil {
-		s.Log.Warn("an invited node was not understood", "caller", from, "error", err)
+		s.Log.Warn("received an invalid join request", "caller", from, "error", err)
 		return nil
 	}
 	addr, resp, err := s.admit(ctx, req)
 	if err != nil {
-		s.Log.Warn("an invited node was refused", "caller", from, "node", req.Node, "error", err)
+		s.Log.Warn("rejected a join request", "caller", from, "node", req.Node, "error", err)
 		resp = joinResponse{Error: err.Error()}
 	}
 	writeErr := json.NewEncoder(conn).Encode(resp)
@@ -154,7 +154,7 @@ func (s *JoinServer) handleConn(ctx context.Context, conn *tls.Conn, err error) 
 	if err := dec.Decode(&ack); err != nil || !ack.Stored {
 		return nil // the node may retry
 	}
-	s.Log.Info("a node has joined", "node", req.Node, "address", addr)
+	s.Log.Info("node joined", "node", req.Node, "address", addr)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.addrsByName[req.Node] = addr
@@ -188,7 +188,7 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 		}
 	}
 	if !addr.IsValid() {
-		return addr, none, fmt.Errorf("none of this host's addresses (%s) is one of the other nodes in peers of cluster %s (%s): "+
+		return addr, none, fmt.Errorf("none of this host's addresses (%s) is listed in peers of cluster %s (%s): "+
 			"correct peers: in %s on node %s, and run `quorate init --invite` there",
 			humanize.Join(humanize.Strings(req.Addresses)), cfg.Cluster, humanize.Join(humanize.Strings(OtherPeers(cfg))), s.ConfigFile, cfg.Node)
 	}
@@ -196,14 +196,14 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 	holder, taken := s.addrsByName[req.Node]
 	s.mu.Unlock()
 	if taken && holder != addr {
-		return addr, none, fmt.Errorf("the name %s is taken by the node at %s: run the same line with --node and another name", req.Node, holder)
+		return addr, none, fmt.Errorf("the name %s is taken by the node at %s: run the same command with --node and another name", req.Node, holder)
 	}
 	if _, err := peerlink.LoadKeys(cfg.KeyFile); err != nil {
 		return addr, none, err
 	}
 	key, err := os.ReadFile(cfg.KeyFile)
 	if err != nil {
-		return addr, none, fmt.Errorf("read the cluster's key: %w", err)
+		return addr, none, fmt.Errorf("read the cluster key: %w", err)
 	}
 	if doc := s.QueryCluster(ctx, cfg).Document; doc != nil {
 		cfg.Document = *doc

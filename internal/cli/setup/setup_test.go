@@ -129,12 +129,12 @@ func TestPrompt(t *testing.T) {
 	line := witnesstoken.New(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32), witnesstoken.Ticket{}).String()
 	for name, tc := range map[string]struct{ typed, want, says string }{
 		"three": {"\nalpha\n\n10.0.0.8, 10.0.0.10\n\n10.0.0.200\n", `{"prod" "alpha" "10.0.0.9" ["10.0.0.8" "10.0.0.10"] ["10.0.0.200"] "" ""}`,
-			"The address of this node (by which the others reach it; or 203.0.113.7 on eth1; or fd00::9 on eth0) [10.0.0.9]: "},
+			"Node address (where the other nodes reach this one; or 203.0.113.7 on eth1; or fd00::9 on eth0) [10.0.0.9]: "},
 		"mistakes": {"my cluster\nprod\n\nn2\n10.0.0.8 10.0.0.10\n10.0.0.7\n\n10.0.0.300\n10.0.0.200\n", `{"prod" "n1" "10.0.0.9" ["10.0.0.8" "10.0.0.10"] ["10.0.0.200"] "" ""}`,
 			"is not an address of this host, got 10.0.0.7"},
 		"a pair": {"\n\n10.0.0.8\nline\n" + line + "\n\n10.0.0.200\n", `{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" "` + line + `"}`,
 			"two nodes need a third vote"},
-		"a pair for now": {"\n\n10.0.0.8\nnone\n\n10.0.0.200\n", `{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" ""}`, "neither may fail yet"},
+		"a pair for now": {"\n\n10.0.0.8\nnone\n\n10.0.0.200\n", `{"prod" "n1" "10.0.0.9" ["10.0.0.8"] ["10.0.0.200"] "" ""}`, "no fault tolerance yet"},
 		"a network of its own": {"\n\n" + NoneAnswer + "\n\n192.0.2.200/24\neth7\neth1\n", `{"prod" "n1" "203.0.113.7" ["none"] ["192.0.2.200/24"] "eth1" ""}`,
 			"no such interface on this host, got eth7"},
 		"the end too early": {"\n\n\n", "", ""},
@@ -168,7 +168,7 @@ func TestWrite(t *testing.T) {
 	if _, err := os.Stat(f.Config.KeyFile); err == nil {
 		t.Error("a key file is left without its configuration")
 	}
-	if err := CheckUninitialized(path+"2", filepath.Dir(path)); err == nil || !strings.Contains(err.Error(), "votes of an earlier node") {
+	if err := CheckUninitialized(path+"2", filepath.Dir(path)); err == nil || !strings.Contains(err.Error(), "data of an earlier node") {
 		t.Errorf("beside an earlier life: %v", err)
 	}
 }
@@ -220,9 +220,9 @@ func TestJoin(t *testing.T) {
 	var first Files
 	keep := func(f Files) error { first = f; return nil }
 	for _, tc := range []struct{ name, address, want string }{
-		{"n2", "127.0.0.4", "none of this host's addresses (192.0.2.1, 127.0.0.4) is one of the other nodes in peers of cluster prod (127.0.0.2:7950, 127.0.0.3:7950)"},
+		{"n2", "127.0.0.4", "none of this host's addresses (192.0.2.1, 127.0.0.4) is listed in peers of cluster prod (127.0.0.2:7950, 127.0.0.3:7950)"},
 		{"n1", "127.0.0.2", "the name n1 is taken by the node at 127.0.0.1:7950"},
-		{"n 2", "127.0.0.2", "another version"},
+		{"n 2", "127.0.0.2", "a different version"},
 	} {
 		if err := Join(t.Context(), read, joiner(tc.name, tc.address), keep); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s at %s: %v, want %q", tc.name, tc.address, err, tc.want)
@@ -244,7 +244,7 @@ func TestJoin(t *testing.T) {
 	if err := <-served; err != nil {
 		t.Errorf("all have joined: %v", err)
 	}
-	if err := Join(t.Context(), read, joiner("n4", "127.0.0.3"), keep); err == nil || !strings.Contains(err.Error(), "nobody serves it") {
+	if err := Join(t.Context(), read, joiner("n4", "127.0.0.3"), keep); err == nil || !strings.Contains(err.Error(), "no longer served") {
 		t.Errorf("afterwards: %v", err)
 	}
 }
@@ -282,11 +282,11 @@ func TestJoinWithWrongSecret(t *testing.T) {
 	}
 	for range maxAuthFailures {
 		err := Join(t.Context(), jointoken.New(v.Addr, v.Expires), joiner("n2", "127.0.0.2"), func(Files) error { return nil })
-		if err == nil || !strings.Contains(err.Error(), "does not know it") && !strings.Contains(err.Error(), "nobody serves it") {
+		if err == nil || !strings.Contains(err.Error(), "does not recognize") && !strings.Contains(err.Error(), "no longer served") {
 			t.Errorf("with another secret: %v", err)
 		}
 	}
-	if err := <-served; err == nil || !strings.Contains(err.Error(), "did not know the invitation's secret") {
+	if err := <-served; err == nil || !strings.Contains(err.Error(), "used a wrong secret") {
 		t.Errorf("it ended with %v", err)
 	}
 }
@@ -311,7 +311,7 @@ func TestExpiredJoinToken(t *testing.T) {
 	if err := <-served; err != nil {
 		t.Errorf("it ended with %v", err)
 	}
-	if err := Join(t.Context(), v, joiner("n2", "127.0.0.2"), nil); err == nil || !strings.Contains(err.Error(), "it was for use until") {
+	if err := Join(t.Context(), v, joiner("n2", "127.0.0.2"), nil); err == nil || !strings.Contains(err.Error(), "the join token expired at") {
 		t.Error(err)
 	}
 }

@@ -43,10 +43,10 @@ func StartDaemon(ctx context.Context, file string, cfg *config.Config) (how stri
 		return startDetached(ctx, file, cfg)
 	}
 	if file != systemdConfigFile {
-		return "", fmt.Errorf("the service reads %s: start this one yourself: quorate run --config %s", systemdConfigFile, file)
+		return "", fmt.Errorf("the systemd service uses %s; start this configuration manually: quorate run --config %s", systemdConfigFile, file)
 	}
 	if out, err := exec.CommandContext(ctx, "systemctl", "enable", "--now", "quorate").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("systemctl enable --now quorate: %w: %s; journalctl -u quorate says more", err, bytes.TrimSpace(out))
+		return "", fmt.Errorf("systemctl enable --now quorate: %w: %s; see journalctl -u quorate", err, bytes.TrimSpace(out))
 	}
 	return "as a service: systemctl status quorate", nil
 }
@@ -85,16 +85,16 @@ func startDetached(ctx context.Context, file string, cfg *config.Config) (string
 		}
 		select {
 		case err := <-exited:
-			return "", fmt.Errorf("the daemon ended at once (%v); %s says why: %s", err, path, lastLine(path))
+			return "", fmt.Errorf("the daemon exited during startup (%v); last line of %s: %s", err, path, lastLine(path))
 		case <-ctx.Done():
-			return "", fmt.Errorf("the daemon does not answer on %s; see %s: %w", cfg.Socket, path, ctx.Err())
+			return "", fmt.Errorf("the daemon does not respond on %s; see %s: %w", cfg.Socket, path, ctx.Err())
 		case <-time.After(pollInterval):
 		}
 	}
 	if err := writePID(cfg, daemonPIDFile, cmd.Process.Pid); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("by itself, until the next boot, since there is no systemd: process %d, log %s", cmd.Process.Pid, path), nil
+	return fmt.Sprintf("in the background until the next reboot, because this host has no systemd: process %d, log %s", cmd.Process.Pid, path), nil
 }
 
 func lastLine(path string) string {
@@ -109,7 +109,7 @@ func lastLine(path string) string {
 func detachedCommand(args ...string) (*exec.Cmd, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, fmt.Errorf("find this program: %w", err)
+		return nil, fmt.Errorf("find the quorate executable: %w", err)
 	}
 	cmd := exec.Command(self, args...)
 	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Setsid: true}
@@ -134,12 +134,12 @@ func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (jointok
 		l, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(addr.Addr(), 0)))
 	}
 	if err != nil {
-		return jointoken.Token{}, fmt.Errorf("serve an invitation: %w", err)
+		return jointoken.Token{}, fmt.Errorf("serve the join token: %w", err)
 	}
 	defer l.Close()
 	socket, err := l.File()
 	if err != nil {
-		return jointoken.Token{}, fmt.Errorf("serve an invitation: %w", err)
+		return jointoken.Token{}, fmt.Errorf("serve the join token: %w", err)
 	}
 	defer socket.Close()
 	token := jointoken.New(l.Addr().(*net.TCPAddr).AddrPort(), time.Now().Add(ttl))
@@ -158,7 +158,7 @@ func IssueJoinToken(file string, cfg *config.Config, ttl time.Duration) (jointok
 		err = errors.Join(err, in.Close(), writePID(cfg, joinServerPIDFile, cmd.Process.Pid), cmd.Process.Release())
 	}
 	if err != nil {
-		return token, fmt.Errorf("serve an invitation: %w", err)
+		return token, fmt.Errorf("serve the join token: %w", err)
 	}
 	return token, nil
 }
@@ -186,13 +186,13 @@ func ServeJoinToken(ctx context.Context, file, text string, queryCluster func(co
 	const listenerFD = 3 // the first file descriptor after stdin, stdout and stderr
 	l, err := net.FileListener(os.NewFile(listenerFD, "invitation"))
 	if err != nil {
-		return fmt.Errorf("serve an invitation: no socket was handed over, this is `quorate init --invite`'s: %w", err)
+		return fmt.Errorf("serve the join token: no listening socket was passed; use `quorate init --invite` instead: %w", err)
 	}
 	log := slog.New(slog.DiscardHandler) // for hosts without syslog, such as containers
 	if to, err := syslog.New(syslog.LOG_DAEMON|syslog.LOG_INFO, "quorate"); err == nil {
 		log = slog.New(slog.NewTextHandler(to, nil))
 	}
 	err = (&JoinServer{Token: token, ConfigFile: file, Log: log, QueryCluster: queryCluster}).Serve(ctx, l)
-	log.Info("the invitation has ended", "address", token.Addr, "error", err)
+	log.Info("stopped serving the join token", "address", token.Addr, "error", err)
 	return err
 }

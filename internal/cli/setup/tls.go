@@ -9,7 +9,7 @@ import (
 )
 
 // errWrongSecret means that the remote side does not know the join token's secret.
-var errWrongSecret = errors.New("it does not know the invitation's secret")
+var errWrongSecret = errors.New("the peer does not know the join token's secret")
 
 // joinTLSConfig returns the TLS configuration for one side of a join connection. It authenticates
 // with the key local and accepts only a peer that has the key remote.

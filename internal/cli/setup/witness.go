@@ -25,13 +25,14 @@ func WitnessAddrs(address, listen string) (advertised, bind netip.AddrPort, err 
 			return advertised, bind, err
 		}
 		if len(local) == 0 {
-			return advertised, bind, errors.New("this host has no address: give --address")
+			return advertised, bind, errors.New("this host has no usable address; use --address")
 		}
 		address = local[0].Address.String()
 	}
 	advertised, err = netip.ParseAddrPort(values.WithDefaultPort(address))
 	if err != nil || advertised.Addr().IsUnspecified() || advertised.Port() == 0 {
-		return advertised, bind, fmt.Errorf("--address must be one by which other hosts reach this one, such as 198.51.100.7, got %s", address)
+		return advertised, bind, fmt.Errorf("--address must be an address at which other hosts reach this one, such "+
+			"as 198.51.100.7, got %s", address)
 	}
 	if listen == "" {
 		all := netip.IPv4Unspecified()

@@ -19,7 +19,7 @@ import (
 // findings.
 func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Finding) {
 	if st.Shadow {
-		p.Line("SHADOW: this node only looks on; what it says of owners is what would be, and REALLY is what is")
+		p.Line("SHADOW: this node only observes. OWNER is the node that quorate would choose, and ACTUAL is the host that holds the VIPs")
 	}
 	WriteHeadline(p, st, findings)
 	if len(st.VIPs) == 0 {
@@ -34,7 +34,7 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 	if len(findings) < 2 {
 		return
 	}
-	p.Heading("besides")
+	p.Heading("other findings")
 	for _, f := range findings[1:] { // skip the first finding, which the headline already shows
 		WriteFinding(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, f.Message), f.Advice)
 	}
@@ -61,7 +61,7 @@ func WriteFinding(p *termui.Page, g diagnose.Grade, line, hint string) {
 	}
 	p.StyledLine(style, "%s", line)
 	if hint != "" {
-		p.HangingLine("      ", "  do: %s", hint)
+		p.HangingLine("      ", "  fix: %s", hint)
 	}
 }
 
@@ -71,7 +71,7 @@ func groupRows(st nodestatus.Status) termui.Table {
 		addColumn(rows, st, "PART", func(v nodestatus.VIPStatus) string { return cmp.Or(v.Part, "-") })
 	}
 	if st.Shadow {
-		addColumn(rows, st, "REALLY", func(v nodestatus.VIPStatus) string { return cmp.Or(v.ActualHolder, "nobody") })
+		addColumn(rows, st, "ACTUAL", func(v nodestatus.VIPStatus) string { return cmp.Or(v.ActualHolder, "nobody") })
 	}
 	return rows
 }
@@ -91,7 +91,7 @@ func baseGroupRows(st nodestatus.Status) termui.Table {
 		}
 		return rows
 	}
-	rows := termui.NewTable("GROUP", "OWNER", "STATE", "LEASE", "SINCE", "WHY", "ADDRESSES", "VRRP")
+	rows := termui.NewTable("GROUP", "OWNER", "LOCAL-STATE", "LEASE", "SINCE", "REASON", "ADDRESSES", "VRRP")
 	for _, v := range st.VIPs {
 		lease := termui.Cell{Text: "-"}
 		if v.State == nodestatus.GroupActive {
@@ -140,7 +140,7 @@ func StateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
 }
 
 func nodeRows(st nodestatus.Status) termui.Table {
-	rows := termui.NewTable("NODE", "ROLE", "HEARD", "READY", "ADDRESS", "")
+	rows := termui.NewTable("NODE", "ROLE", "ALIVE", "READY", "ADDRESS", "")
 	for _, m := range st.Members {
 		role := m.Role
 		if !m.Voter {

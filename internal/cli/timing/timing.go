@@ -99,24 +99,27 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	add := func(name string, d time.Duration, text string) {
 		r.Timeouts = append(r.Timeouts, Timeout{name, election.Millis(d), text})
 	}
-	add("renew", renew, "how often an owner asks the voters for more")
-	add("lease", lease, "how long it may answer after it sent a question that a majority confirmed; and a node that "+
-		"no majority hears for so long is lost")
-	add("grace", grace, "how long after the deadline the fence may still let a frame out")
-	add("note", recordLifetime, "how long a voter keeps others off after it confirmed: lease and grace, and 1 % for clocks that differ")
-	add("announce-guard", election.AnnounceGuard, "nothing is announced within so long of the deadline")
-	add("campaign-step", election.CampaignStep, "when the leader is lost too: how far apart the voters stand for leader, in a fixed order")
-	add("not-open", election.NotOpenLeases*lease, "an owner that has not opened its group by then is replaced; the "+
-		"patience doubles with each failure in a row")
-	add("probe", host.ProbeDuration, "for so long the LAN is asked whether another host has an address, before a group "+
-		"is opened there for the first time")
-	add("restart-wait", restartWait, "for so long a voter confirms nothing after its start; restart the next node only when it is ready")
-	add("max-hold", doc.MaxHold, "the longest lease and grace that the cluster's document lets any node ask for")
-	add("voter-spacing", election.Spacing(doc.MaxHold), "between two changes of the voters: a node that joins gets "+
-		"its vote, and one that is removed loses it, after so long")
-	add("raft-heartbeat", raftnode.Timeout(lease), "Raft's own: a follower that hears no leader for one to two of "+
-		"these stands for leader, if every campaign before failed")
-	add("raft-election", raftnode.Timeout(lease), "Raft's own: an election that has no winner after one to two of these is held again")
+	add("renew", renew, "interval at which an owner renews its lease with the voters")
+	add("lease", lease, "how long an owner may hold a VIP after sending a renewal that a majority confirmed; a node "+
+		"that is unreachable from a majority for this long is declared lost")
+	add("grace", grace, "how long after the lease expires a frame may still leave the host")
+	add("note", recordLifetime, "how long a voter blocks other nodes after confirming a lease: lease plus grace, "+
+		"plus 1 % for clock drift")
+	add("announce-guard", election.AnnounceGuard, "no announcements are sent this close to the lease's expiry")
+	add("campaign-step", election.CampaignStep, "delay between the voters' election campaigns, in a fixed order, if "+
+		"the leader is lost too")
+	add("not-open", election.NotOpenLeases*lease, "an owner that is not serving its group after this time is "+
+		"replaced; doubles with each consecutive failure")
+	add("probe", host.ProbeDuration, "duration of the address conflict probe before a node serves a group for the first time")
+	add("restart-wait", restartWait, "how long a voter confirms no leases after starting; wait until it is ready "+
+		"before restarting the next node")
+	add("max-hold", doc.MaxHold, "maximum lease plus grace that the cluster configuration allows any node")
+	add("voter-spacing", election.Spacing(doc.MaxHold), "minimum time between changes of the voters; a node gains "+
+		"or loses its vote after this delay")
+	add("raft-heartbeat", raftnode.Timeout(lease), "Raft heartbeat timeout: fallback election if a follower has no "+
+		"contact with a leader for one to two times this")
+	add("raft-election", raftnode.Timeout(lease), "Raft election timeout: an election without a winner is retried "+
+		"after one to two times this")
 	r.SafetyArgument = safetyArgument(r.Voters, lease, grace, recordLifetime, restartWait)
 	r.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) Group { return groupTiming(g, worst) })
 	r.Leases = compareLeases(lease, renew, grace, len(st.Members))
@@ -128,16 +131,14 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 func safetyArgument(voters int, lease, grace, recordLifetime, restartWait time.Duration) []string {
 	exact := func(d time.Duration) string { return humanize.PreciseDuration(election.Millis(d)) }
 	return []string{
-		fmt.Sprintf("An owner answers only until a deadline that %d of the %s confirmed: %s after it "+
-			"sent its question, by its own clock.", voters/2+1, humanize.Count(voters, "voter"), exact(lease)),
-		fmt.Sprintf("The kernel keeps that deadline, whatever becomes of the process: what comes later is dropped, "+
-			"and %s after it nothing is on its way any more.", exact(grace)),
-		fmt.Sprintf("Each voter that confirms keeps every other node off for %s from when it got the question, which "+
-			"is later than the sending, and so long that clocks may differ by 1 %%: "+
-			"that ends after the deadline.", exact(recordLifetime)),
-		fmt.Sprintf("The next owner needs %d of the voters too, and two majorities have a voter in common, which "+
-			"tells it how long it must still wait.", voters/2+1),
-		fmt.Sprintf("A voter that has restarted, and forgotten whom it confirmed, confirms nothing for %s.", exact(restartWait)),
+		fmt.Sprintf("An owner holds a VIP only until a deadline that %d of the %s confirmed: %s after it sent its "+
+			"renewal, by its own clock.", voters/2+1, humanize.Count(voters, "voter"), exact(lease)),
+		fmt.Sprintf("The kernel enforces that deadline even if the daemon hangs or dies. Later frames are dropped, "+
+			"and %s after the deadline none is still queued.", exact(grace)),
+		fmt.Sprintf("Each confirming voter blocks all other nodes for %s from when it received the renewal. That "+
+			"starts after the renewal was sent and allows for 1 %% of clock drift, so it outlasts the deadline.", exact(recordLifetime)),
+		fmt.Sprintf("The next owner also needs %d of the voters. Any two majorities share a voter, and that voter makes it wait.", voters/2+1),
+		fmt.Sprintf("A restarted voter does not remember its confirmations, so it confirms nothing for %s.", exact(restartWait)),
 	}
 }
 

@@ -13,15 +13,15 @@ import (
 
 // Write renders the report to p.
 func Write(p *termui.Page, r *timing.Report) {
-	p.StyledLine(termui.Strong, "a lost owner is replaced within %s at worst (%s)", humanize.PreciseDuration(r.WorstFailoverMS), r.Node)
-	p.Line("That is with a whole round of campaigns lost and a busy disk; usually it takes about a lease.")
+	p.StyledLine(termui.Strong, "worst-case failover time: %s (%s)", humanize.PreciseDuration(r.WorstFailoverMS), r.Node)
+	p.Line("This assumes a failed election round and a slow disk. A typical failover takes about one lease.")
 	p.WriteString("\n")
-	rows := termui.NewTable("TIMEOUT", "", "WHAT FOR")
+	rows := termui.NewTable("TIMEOUT", "", "PURPOSE")
 	for _, t := range r.Timeouts {
 		rows.Add(t.Name, humanize.PreciseDuration(t.MS), t.Description)
 	}
 	p.AddTable(rows)
-	p.Heading("why two nodes cannot answer at once")
+	p.Heading("why two nodes cannot hold a VIP at the same time")
 	for i, w := range r.SafetyArgument {
 		p.HangingLine("   ", "%d. %s", i+1, w)
 	}
@@ -29,14 +29,14 @@ func Write(p *termui.Page, r *timing.Report) {
 		p.Heading("groups")
 		p.AddTable(groupRows(r))
 	}
-	p.Heading("what another lease would mean")
+	p.Heading("other lease durations")
 	p.AddTable(leaseRows(r))
-	p.HangingLine("", "A shorter lease is a shorter outage. It costs datagrams, and a stall of the process or the "+
-		"network that lasts longer than STALL costs the lease: nobody answers until the next owner does.")
+	p.HangingLine("", "A shorter lease shortens the outage but sends more datagrams. If the daemon or the network "+
+		"stalls for longer than STALL, the lease expires and the VIP is down until it is renewed or fails over.")
 }
 
 func groupRows(r *timing.Report) termui.Table {
-	rows := termui.NewTable("GROUP", "ANNOUNCED AFTER", "AGAIN EACH", "ADVERTS EACH", "A BACKUP OUTSIDE CLAIMS AFTER")
+	rows := termui.NewTable("GROUP", "ANNOUNCED AFTER", "REFRESH", "ADVERT INTERVAL", "EXTERNAL BACKUP TAKES OVER AFTER")
 	for _, g := range r.Groups {
 		refresh, advert, claim := "never", "-", termui.Cell{Text: "-"}
 		if g.RefreshMS > 0 {
@@ -47,7 +47,7 @@ func groupRows(r *timing.Report) termui.Table {
 			claim = termui.Good.Cell(fmt.Sprintf("%s (down timer %s)", humanize.PreciseDuration(g.ClaimMS), humanize.PreciseDuration(g.DownMS)))
 		}
 		if g.BackupMayClaimFirst {
-			claim = termui.Bad.Cell(claim.Text + ", SOONER than a failover may take")
+			claim = termui.Bad.Cell(claim.Text + ", SOONER than the worst-case failover")
 		}
 		rows.Add(g.Group, humanize.Join(slicesx.Map(g.AnnounceMS, humanize.PreciseDuration)), refresh, advert, claim)
 	}
@@ -55,7 +55,7 @@ func groupRows(r *timing.Report) termui.Table {
 }
 
 func leaseRows(r *timing.Report) termui.Table {
-	rows := termui.NewTable("LEASE", "RENEW", "WORST FAILOVER", "STALL", "DATAGRAMS/S", "SHORTEST ADVERTS", "")
+	rows := termui.NewTable("LEASE", "RENEW", "WORST FAILOVER", "STALL", "DATAGRAMS/S", "MIN ADVERT INTERVAL", "")
 	for _, c := range r.Leases {
 		row := termui.Row(humanize.PreciseDuration(c.LeaseMS), humanize.PreciseDuration(c.RenewMS), humanize.PreciseDuration(c.WorstFailoverMS),
 			humanize.PreciseDuration(c.StallMS), fmt.Sprintf("%.0f", c.DatagramsPerSecond), humanize.PreciseDuration(c.MinAdvertMS), "")

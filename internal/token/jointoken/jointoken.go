@@ -70,7 +70,7 @@ func (t Token) encodePayload() string {
 func Parse(text string) (Token, error) {
 	t, err := tokentext.Parse(text, payloadChars, decodePayload)
 	if err != nil {
-		return t, fmt.Errorf("the invitation %w: copy the whole line that `quorate init` has printed on the first node", err)
+		return t, fmt.Errorf("the join token %w: copy the whole command that `quorate init` printed on the first node", err)
 	}
 	return t, nil
 }
@@ -90,6 +90,7 @@ func decodePayload(addr netip.AddrPort, payload string) (t Token, ok bool) {
 // authenticate by reflecting a side's own messages back to it.
 type side string
 
+// These labels are inputs to the key derivation and must not change.
 const (
 	serverSide side = "quorate invitation: the node that invites"
 	clientSide side = "quorate invitation: the node that joins"

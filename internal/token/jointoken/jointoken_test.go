@@ -18,11 +18,11 @@ func TestParse(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"":                                  "is empty",
-		"10.0.0.1":                          "has no ADDRESS:PORT/TOKEN in it",
-		"10.0.0.1:7952":                     "has no ADDRESS:PORT/TOKEN in it",
-		s[:len(s)-5]:                        "is cut off: its token has 27 of 32 letters",
-		s[:len(s)-1] + other:                "was changed on its way",
-		strings.Replace(s, "::1", "::2", 1): "was changed on its way",
+		"10.0.0.1":                          "does not have the form ADDRESS:PORT/SECRET",
+		"10.0.0.1:7952":                     "does not have the form ADDRESS:PORT/SECRET",
+		s[:len(s)-5]:                        "is truncated (27 of 32 characters",
+		s[:len(s)-1] + other:                "has a wrong checksum",
+		strings.Replace(s, "::1", "::2", 1): "has a wrong checksum",
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)

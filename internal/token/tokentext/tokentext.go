@@ -68,9 +68,9 @@ func Parse[T any](text string, tokenLen int, decode func(at netip.AddrPort, toke
 	}
 	switch {
 	case maxFound < 0:
-		return line, errors.New("has no ADDRESS:PORT/TOKEN in it")
+		return line, errors.New("does not have the form ADDRESS:PORT/SECRET")
 	case maxFound < tokenLen:
-		return line, fmt.Errorf("is cut off: its token has %d of %d letters", maxFound, tokenLen)
+		return line, fmt.Errorf("is truncated (%d of %d characters after the slash)", maxFound, tokenLen)
 	}
-	return line, errors.New("was changed on its way, its checksum is wrong")
+	return line, errors.New("has a wrong checksum and was probably altered in copying")
 }

@@ -87,10 +87,10 @@ func (t Token) String() string {
 func Parse(text string) (Token, error) {
 	t, err := tokentext.Parse(text, encodedTokenLength, decodeToken)
 	if err != nil {
-		return t, fmt.Errorf("it %w: copy the whole line that `quorate witness` has printed", err)
+		return t, fmt.Errorf("the token %w: copy the whole token that `quorate witness` printed", err)
 	}
 	if t.Addr.Port() == 0 || t.Addr.Addr().IsUnspecified() {
-		return Token{}, fmt.Errorf("no witness can be reached at %s", t.Addr)
+		return Token{}, fmt.Errorf("%s is not a usable witness address", t.Addr)
 	}
 	return t, nil
 }

@@ -29,9 +29,9 @@ func TestToken(t *testing.T) {
 	}
 	for what, tt := range map[string]struct{ text, want string }{
 		"nothing":       {"", "is empty"},
-		"no address":    {strings.TrimPrefix(text, "198.51.100.7:7950"), "no ADDRESS:PORT/TOKEN"},
-		"any address":   {Token{Addr: netip.MustParseAddrPort("0.0.0.0:7950"), id: l.id}.String(), "no witness can be reached at 0.0.0.0:7950"},
-		"cut off":       {text[:len(text)-1], "cut off: its token has 51 of 52"},
+		"no address":    {strings.TrimPrefix(text, "198.51.100.7:7950"), "the form ADDRESS:PORT/SECRET"},
+		"any address":   {Token{Addr: netip.MustParseAddrPort("0.0.0.0:7950"), id: l.id}.String(), "0.0.0.0:7950 is not a usable witness address"},
+		"cut off":       {text[:len(text)-1], "truncated (51 of 52"},
 		"other address": {strings.Replace(text, "198", "199", 1), "checksum"},
 	} {
 		if _, err := Parse(tt.text); err == nil || !strings.Contains(err.Error(), tt.want) {

@@ -29,7 +29,7 @@ func Read() Reading {
 func readClock(clock int32) time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(clock, &ts); err != nil {
-		panic(fmt.Sprintf("read clock %d, which every Linux has: %v", clock, err))
+		panic(fmt.Sprintf("read clock %d: %v", clock, err))
 	}
 	return time.Duration(ts.Nano())
 }

@@ -48,7 +48,7 @@ func New() (ns *Handle, err error) {
 		defer close(done)
 		runtime.LockOSThread()
 		if err = unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			err = fmt.Errorf("make a network namespace: %w", err)
+			err = fmt.Errorf("create a network namespace: %w", err)
 		} else {
 			ns, err = Current()
 		}

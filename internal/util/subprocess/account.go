@@ -27,20 +27,20 @@ func lookupAccount(name string) (account, error) {
 		}
 	}
 	if err != nil {
-		return account{}, fmt.Errorf("user %q: %w; create it on this node, or name another", name, err)
+		return account{}, fmt.Errorf("user %q: %w; create the user on this node, or configure another", name, err)
 	}
 	uid, err := strconv.ParseUint(u.Uid, 10, 32)
 	if err != nil {
-		return account{}, fmt.Errorf("user %q: its number %q: %w", name, u.Uid, err)
+		return account{}, fmt.Errorf("user %q: invalid UID %q: %w", name, u.Uid, err)
 	}
 	gid, err := strconv.ParseUint(u.Gid, 10, 32)
 	if err != nil {
-		return account{}, fmt.Errorf("user %q: its group's number %q: %w", name, u.Gid, err)
+		return account{}, fmt.Errorf("user %q: invalid GID %q: %w", name, u.Gid, err)
 	}
 	c := &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 	groups, err := u.GroupIds()
 	if err != nil {
-		return account{}, fmt.Errorf("user %q: its groups: %w", name, err)
+		return account{}, fmt.Errorf("user %q: list groups: %w", name, err)
 	}
 	for _, g := range groups {
 		if n, err := strconv.ParseUint(g, 10, 32); err == nil {
@@ -59,19 +59,19 @@ func startError(j Job, err error) error {
 	advice := ""
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
-		advice = "it is not in the daemon's PATH; install it on this node, or write its whole path"
+		advice = "it is not in the daemon's PATH; install it on this node, or use an absolute path"
 	case errors.Is(err, fs.ErrNotExist) && fileExists(j.Argv[0]):
-		advice = "it is there, but the interpreter that its first line names, or its loader, is not; install that"
+		advice = "the file exists, but its interpreter (the #! line) or dynamic loader does not; install that"
 	case errors.Is(err, fs.ErrNotExist):
-		advice = "it is not on this node; install it, or write another path"
+		advice = "it does not exist on this node; install it, or correct the path"
 	case errors.Is(err, syscall.EPERM) && j.User != "":
-		advice = "the daemon may not change to another user; run it as root with CAP_SETUID and CAP_SETGID, or leave user out"
+		advice = "the daemon cannot switch users; run it as root with CAP_SETUID and CAP_SETGID, or omit user"
 	case errors.Is(err, fs.ErrPermission):
-		advice = "it cannot be executed" + as + "; chmod +x it, and see to its directories and mount options"
+		advice = "it cannot be executed" + as + "; run chmod +x, and check the permissions of its directories and the mount options"
 	case errors.Is(err, syscall.ENOEXEC):
-		advice = "it is neither a binary for this machine nor a script; begin a script with #!/bin/sh"
+		advice = "it is neither a binary for this machine nor a script; start a script with #!/bin/sh"
 	case errors.Is(err, exec.ErrDot):
-		advice = "write its whole path"
+		advice = "use an absolute path"
 	}
 	cause := err // use the innermost error, because the outer ones repeat the path
 	for inner := err; inner != nil; inner = errors.Unwrap(inner) {

@@ -75,7 +75,7 @@ func resetThreadPriority() {
 
 func run(ctx context.Context, j Job) (string, error) {
 	if ctx.Err() != nil {
-		return "", fmt.Errorf("%w before it began", ErrKilled)
+		return "", fmt.Errorf("%w before it started", ErrKilled)
 	}
 	cmd, err := buildCommand(j)
 	if err != nil {
@@ -101,7 +101,7 @@ func run(ctx context.Context, j Job) (string, error) {
 // buildCommand returns the exec.Cmd for a job.
 func buildCommand(j Job) (*exec.Cmd, error) {
 	if len(j.Argv) == 0 || j.Argv[0] == "" {
-		return nil, errors.New("no program is named: write its path and arguments")
+		return nil, errors.New("no program is configured: specify its path and arguments")
 	}
 	cmd := exec.Command(j.Argv[0], j.Argv[1:]...)
 	cmd.Dir = "/"
@@ -182,7 +182,8 @@ func FilterEnv(env []string) []string {
 	return out
 }
 
-// outputPrefix separates an error message from the program output appended to it.
+// outputPrefix separates an error message from the program output appended to it. It must not
+// change: nodes of other versions search for it to redact the output from their HTTP API.
 const outputPrefix = "; it printed last: "
 
 // WithOutput appends the last maxRunes runes of a program's output to err. It returns err unchanged

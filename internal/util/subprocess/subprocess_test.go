@@ -45,8 +45,8 @@ func TestStartErrors(t *testing.T) {
 		job  Job
 		want string
 	}{
-		"nothing":            {Job{}, "no program is named"},
-		"missing":            {Job{Argv: []string{"/nowhere/to/be/found"}}, "not on this node; install it"},
+		"nothing":            {Job{}, "no program is configured"},
+		"missing":            {Job{Argv: []string{"/nowhere/to/be/found"}}, "does not exist on this node; install it"},
 		"missing in PATH":    {Job{Argv: []string{"quorate-no-such-program"}}, "not in the daemon's PATH"},
 		"not executable":     {Job{Argv: []string{script(t, 0o644, "#!/bin/sh\n")}}, "chmod +x"},
 		"a directory":        {Job{Argv: []string{t.TempDir()}}, "cannot be executed"},
@@ -55,7 +55,7 @@ func TestStartErrors(t *testing.T) {
 		"unknown user":       {Job{Argv: sh("true"), User: "quorate-nobody"}, `user "quorate-nobody"`},
 		"unknown number":     {Job{Argv: sh("true"), User: "3999999999"}, `user "3999999999"`},
 		"a zero byte":        {Job{Argv: []string{"/bin/true", "a\x00b"}}, "invalid argument"},
-		"a number too large": {Job{Argv: sh("true"), User: "99999999999999"}, "create it on this node"},
+		"a number too large": {Job{Argv: sh("true"), User: "99999999999999"}, "create the user on this node"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Run(t.Context(), c.job)

@@ -29,7 +29,9 @@ func (p *Page) HangingLine(indent, format string, args ...any) {
 }
 
 // Heading appends a blank line and a title.
-func (p *Page) Heading(title string) { p.WriteString("\n" + p.Render(Strong, title) + "\n") }
+func (p *Page) Heading(title string) {
+	p.WriteString("\n" + p.Render(Strong, p.Wrap(title, "")) + "\n")
+}
 
 // AddTable appends a table.
 func (p *Page) AddTable(t Table) { p.WriteString(p.FormatTable(t)) }

@@ -136,12 +136,18 @@ func (s Screen) writeRow(b *strings.Builder, r []Cell, widths []int) {
 }
 
 func (s Screen) formatRecords(rows [][]Cell) string {
-	names, label := rows[0], 0
+	// A row may have more cells than the header. The extra cells have no label.
+	columns := len(slices.MaxFunc(rows, func(a, b []Cell) int { return len(a) - len(b) }))
+	names, label := make([]Cell, columns), 0
+	copy(names, rows[0])
 	for _, n := range names[1:] {
 		label = max(label, width(n.Text))
 	}
 	var b strings.Builder
 	for _, r := range rows[1:] {
+		if len(r) == 0 {
+			continue
+		}
 		b.WriteString(s.Render(Strong, strings.Join(wrapLine(r[0].Text, s.Width, s.Width), "\n")) + "\n")
 		for i, c := range r[1:] {
 			if c.Text == "" || c.Text == "-" {

@@ -159,3 +159,14 @@ func TestRow(t *testing.T) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
+
+// TestTableRowWiderThanHeader checks that cells without a column name are printed at every width.
+func TestTableRowWiderThanHeader(t *testing.T) {
+	table := Table{Row("NAME"), Row("web", "10.0.0.1/24", "drained"), {}}
+	for width := 1; width < 30; width++ {
+		got := strings.Join(strings.Fields(Screen{Width: width}.FormatTable(table)), "")
+		if !strings.Contains(got, "web10.0.0.1/24drained") {
+			t.Errorf("width %d: got %q, want all cells", width, got)
+		}
+	}
+}

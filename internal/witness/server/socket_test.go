@@ -46,7 +46,7 @@ func TestReplySourceAddress(t *testing.T) {
 func TestPortInUse(t *testing.T) {
 	taken := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	defer taken.Close()
-	if _, err := listenUDP(taken.LocalAddr().(*net.UDPAddr).AddrPort()); err == nil || !strings.Contains(err.Error(), "another process has this port") {
+	if _, err := listenUDP(taken.LocalAddr().(*net.UDPAddr).AddrPort()); err == nil || !strings.Contains(err.Error(), "another process is using this port") {
 		t.Errorf("%v", err)
 	}
 }

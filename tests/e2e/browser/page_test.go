@@ -154,9 +154,9 @@ func TestPage(t *testing.T) {
 	until(t, b, `document.querySelector('.event')`) // before that there is none to be chosen
 	until(t, b, `document.querySelector('#earlier').focus() ?? true`)
 	must.Do(t, b.Type("\r"))
-	until(t, b, `/no majority heard the owner for a lease.*297 ms without an owner.*254 ms\s+detected/s.test(document.querySelector('#change').innerText)`)
+	until(t, b, `/the owner was unreachable from a majority for a full lease.*297 ms without an owner.*254 ms\s+detected/s.test(document.querySelector('#change').innerText)`)
 	photograph(t, b, "change")
-	until(t, b, `[...document.querySelectorAll('#change button')].find((e) => e.textContent == 'Zoom to it').click() ?? true`)
+	until(t, b, `[...document.querySelectorAll('#change button')].find((e) => e.textContent == 'Zoom to outage').click() ?? true`)
 	until(t, b, `document.querySelector('#lanes .detected')`)
 	photograph(t, b, "zoom")
 
@@ -173,9 +173,21 @@ func TestPage(t *testing.T) {
 	photograph(t, b, "no-quorum")
 
 	n.change(func() { n.err = errors.New("the loop hangs") })
-	until(t, b, `/^NO ANSWER the daemon on n1 is there and does not answer/.test(document.querySelector('h1').innerText)`)
+	until(t, b, `/^NO ANSWER the daemon on n1 is running but does not respond/.test(document.querySelector('h1').innerText)`)
 	uncomplaining(t, b)
 	end()
-	until(t, b, `/^NO ANSWER n1 has said nothing for/.test(document.querySelector('h1').innerText)`)
+	until(t, b, `/^NO ANSWER no data from n1 for/.test(document.querySelector('h1').innerText)`)
 	photograph(t, b, "lost")
+}
+
+// TestFailingCheckNamesItsNode checks that a health check that fails on a standby is attributed to
+// that standby and not to the group's owner.
+func TestFailingCheckNamesItsNode(t *testing.T) {
+	n := well(time.Now())
+	n.status.VIPs[0].Problem = "check postgres: connection refused" // n2 owns the group
+	n.status.Members[2].Ineligible = map[string][]string{"check-failed": {"database"}}
+	b, end := shown(t, n)
+	defer end()
+	until(t, b, `[...document.querySelectorAll('#groups p')].map((p) => p.textContent).join('|') == `+
+		`'On n1: check postgres: connection refused|On n3: a health check is failing'`)
 }

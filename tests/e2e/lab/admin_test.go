@@ -57,9 +57,9 @@ func testAdminDocuments(t *testing.T, spoilt eventually.RetryFunc) {
 
 	from := Now()
 	write(strings.Replace(present, "10.0.0.201/24", "10.0.0.202/24", 1))
-	order(t, c, n2, 0, []string{"api: 10.0.0.201/24 goes, 10.0.0.202/24 comes", "would become revision 2"}, "diff", file, "--socket", n2.Socket)
+	order(t, c, n2, 0, []string{"api: 10.0.0.201/24 removed, 10.0.0.202/24 added", "would create revision 2"}, "diff", file, "--socket", n2.Socket)
 	order(t, c, n2, 0, []string{"revision 1 → 2"}, "apply", file, "--socket", n2.Socket)
-	order(t, c, n1, 0, []string{"nothing to change"}, "apply", file, "--socket", n1.Socket)
+	order(t, c, n1, 0, []string{"no changes"}, "apply", file, "--socket", n1.Socket)
 	order(t, c, n3, 1, []string{"at revision 2, applied by root@" + n2.Name, "based on revision 1"}, "apply", "--seen", "1", file, "--socket", n3.Socket)
 	until(t, "the new address is held", 10*time.Second, func() bool { return somebodyHolds(t, c, netip.MustParseAddr("10.0.0.202")) })
 	order(t, c, n3, 0, []string{"revision 2 → 3"}, "rollback", "1", "--socket", n3.Socket)

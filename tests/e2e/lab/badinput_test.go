@@ -80,7 +80,7 @@ var badInputs = []badInput{
 				return err
 			}))
 		},
-		want: []string{"10.0.0.1:7950", "another process has this port"}},
+		want: []string{"10.0.0.1:7950", "another process is using this port"}},
 	{name: "port in use by UDP",
 		spoil: func(t *testing.T, h *Host, _ string) {
 			must(t, h.Do(func() error {
@@ -91,14 +91,14 @@ var badInputs = []badInput{
 				return err
 			}))
 		},
-		want: []string{"10.0.0.1:7950", "another process has this port"}},
+		want: []string{"10.0.0.1:7950", "another process is using this port"}},
 	{name: "socket in no directory", old: "/sock\n", new: "/nowhere/sock\n",
 		want: []string{"DIR/nowhere/sock", "must be a directory"}},
 	{name: "something in the socket's place",
 		spoil: func(t *testing.T, _ *Host, dir string) {
 			must(t, os.WriteFile(filepath.Join(dir, "sock"), nil, 0o600))
 		},
-		want: []string{"DIR/sock", "no socket"}},
+		want: []string{"DIR/sock", "not a socket"}},
 }
 
 // TestBadInput starts daemons that cannot run. Each must exit promptly with code 1, explain why,
@@ -183,7 +183,7 @@ func refusesToRun(t *testing.T, h *Host, path, dir string, want []string) {
 	if on := fenced(t, h); len(on) > 0 {
 		t.Errorf("it left a fence on %v", on)
 	}
-	if _, err := os.Lstat(filepath.Join(dir, "sock")); err == nil && !strings.Contains(got, "no socket") {
+	if _, err := os.Lstat(filepath.Join(dir, "sock")); err == nil && !strings.Contains(got, "not a socket") {
 		t.Error("it left its socket")
 	}
 }

@@ -479,7 +479,7 @@ func retryTransient(ctx context.Context, op func() error) error {
 // transientErrors lists substrings of the errors that a command returns when a node was short of
 // CPU time or waited for its disk.
 var transientErrors = []string{
-	"(not-open", "(owner-lost", "did not answer for it within", "no answer within", "is unreachable from a majority", "is not heard by a majority", // The new owner was slow
+	"(not-open", "(owner-lost", "did not start serving it within", "no response within", "did not answer for it within", "no answer within", "is unreachable from a majority", "is not heard by a majority", // The new owner was slow
 	"the outcome is unknown", "the outcome is not known", "no Raft leader is known", "this node is not the Raft leader", "the Raft leader is busy", // The leader was slow
 }
 

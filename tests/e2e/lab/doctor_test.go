@@ -313,11 +313,11 @@ func (c *clinic) down(t *testing.T) {
 	t.Helper()
 	must(t, c.other.proc.Stop(5*time.Second))
 	code, out := call(t, c.other.Host, c.opt.Binary, "doctor", "--config", c.other.Config)
-	if code != 1 || !hasAll(out, "no daemon runs here", "BROKEN  daemon", "fence", "tcx", "disk", "eth0") {
+	if code != 1 || !hasAll(out, "only this host was inspected", "BROKEN  daemon", "fence", "tcx", "disk", "eth0") {
 		t.Errorf("exit %d:\n%s", code, out)
 	}
 	code, out = call(t, c.owner.Host, c.opt.Binary, "doctor", "--socket", c.owner.Socket, "--node", c.other.Name, "--time", "2s")
-	if code != 1 || !hasAll(out, "BROKEN  node-silent", c.other.Name, "2 of 3 nodes answered", "mend:") {
+	if code != 1 || !hasAll(out, "BROKEN  node-silent", c.other.Name, "2 of 3 nodes responded", "fix:") {
 		t.Errorf("exit %d:\n%s", code, out)
 	}
 }

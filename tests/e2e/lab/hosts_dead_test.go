@@ -21,7 +21,7 @@ func TestHostsDeadDaemon(t *testing.T) {
 	must(t, dead.proc.Kill())
 	killed := Now()
 	_, out := call(t, dead.Host, dead.binary, "status", "--config", dead.Config)
-	if soon := Now().Sub(killed) < backstop; soon && !hasAll(out, VIP4.String(), VIP6.Addr().String(), "OWNER REACHED", "in ") {
+	if soon := Now().Sub(killed) < backstop; soon && !hasAll(out, VIP4.String(), VIP6.Addr().String(), "OWNER REACHABLE", "in ") {
 		t.Errorf("status on the host of the dead daemon:\n%s", out)
 	}
 	rest := c.without(dead)

@@ -69,7 +69,7 @@ var sabotages = []sabotage{
 		edit(t, n, VIP4.String()+", "+VIP6.String(), "10.0.0.201/24")
 		return func() { must(t, os.WriteFile(n.Config, whole, 0o644)) }
 	}},
-	{name: "port taken", says: "another process has this port", spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
+	{name: "port taken", says: "another process is using this port", spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
 		var l net.Listener
 		must(t, n.Host.Do(func() (err error) {
 			l, err = net.Listen("tcp", n.Host.IPv4.String()+":7950")

@@ -85,12 +85,12 @@ func TestInit(t *testing.T) {
 			return err == nil && json.Unmarshal([]byte(out), &st) == nil && st.Verdict == "ok" && len(st.Members) == 3
 		})
 	}
-	if out, err := on(hosts[0], "init", "--undo"); err == nil || !strings.Contains(out, "is in cluster prod with others") {
+	if out, err := on(hosts[0], "init", "--undo"); err == nil || !strings.Contains(out, "is in cluster prod with other nodes") {
 		t.Errorf("--undo in a cluster that serves: %v\n%s", err, out)
 	}
 	until(t, "--invite says that there is nobody to join", eventually.Slack, func() bool { // a node that stood still is missed for a moment
 		out, err := on(hosts[0], "init", "--invite")
-		return err != nil && strings.Contains(out, "have joined and run")
+		return err != nil && strings.Contains(out, "have already joined")
 	})
 	until(t, "one host has the address", eventually.Slack, func() bool {
 		have := slices.DeleteFunc(slices.Clone(hosts), func(h *Host) bool { return !holds(t, &Node{Host: h}, VIP4.Addr()) })

@@ -46,7 +46,7 @@ func testKeys(t *testing.T, spoilt eventually.RetryFunc) {
 		var all []api.NodeKeys
 		must(t, json.Unmarshal([]byte(command(t, c, owner, "keys", "--json")), &all))
 		for _, n := range all {
-			if len(n.Keys) != 1 || !strings.HasPrefix(said, "every node goes by the new key "+n.Keys[0]+",") {
+			if len(n.Keys) != 1 || !strings.HasPrefix(said, "all nodes use the new key "+n.Keys[0]+";") {
 				t.Errorf("%+v, and it said %s", n, said)
 			}
 		}

@@ -68,7 +68,7 @@ func TestSecondSignal(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("it ended %v after the second signal: %v", Now().Sub(sent), err)
-	if held && !hasAll(output(t, owner.proc), "second signal: ending at once") {
+	if held && !hasAll(output(t, owner.proc), "second signal, exiting immediately") {
 		t.Error("it does not log that a second signal came")
 	}
 	until(t, "the lease is over", 5*time.Second, func() bool { return Now() > sent.Add(lease+fenceLate) })

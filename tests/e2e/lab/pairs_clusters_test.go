@@ -82,7 +82,7 @@ func (c *trial) startWitness(t *testing.T) (line string) {
 	c.nodes = c.nodes[:2]
 	need(h.Start(Command{Name: "witness", Args: []string{c.binary, "witness", "--address", c.address(h), "--dir", dir}}))(t)
 	eventually.True(t, "the witness has a line", 5*time.Second, func() bool {
-		out, err := runCLIOn(t.Context(), h, c.binary, "witness", "--line", "--dir", dir)
+		out, err := runCLIOn(t.Context(), h, c.binary, "witness", "--token", "--dir", dir)
 		line = strings.TrimSpace(string(out))
 		return err == nil && line != ""
 	})

@@ -213,7 +213,7 @@ func releaseWhileFrozen(ctx context.Context, inj *Injection) (func() error, erro
 	if err == nil {
 		return p.Thaw, fmt.Errorf("quorate release succeeded beside a frozen daemon: %s", out)
 	}
-	if !strings.Contains(err.Error(), "does not answer") {
+	if !strings.Contains(err.Error(), "does not respond") {
 		return p.Thaw, fmt.Errorf("quorate release does not say why it refuses: %w", err)
 	}
 	return p.Thaw, nil

@@ -39,7 +39,7 @@ func TestTry(t *testing.T) {
 			if g := groupOf(t, asker); g.Owner == owner.Name || r.NewOwner != g.Owner || r.Event == nil || r.Event.Phases == nil || r.Event.Phases.AnnouncedMS == nil {
 				spoilt("%s owns the group, and the report says %+v", g.Owner, r)
 			}
-			if !hasAll(output(t, owner.proc), "kills itself", "by=root@"+asker.Name) {
+			if !hasAll(output(t, owner.proc), "killing this daemon", "by=root@"+asker.Name) {
 				t.Errorf("%s does not say who asked:\n%s", owner.Name, output(t, owner.proc))
 			}
 			// With two of three left, another such fault would end the service.
@@ -86,7 +86,7 @@ func TestTry(t *testing.T) {
 	t.Run("on the owner itself", func(t *testing.T) {
 		owner := ownerOf(t, c)
 		code, out := call(t, owner.Host, owner.binary, "try", "--kill", Group, "--yes", "--socket", owner.Socket)
-		if code != 1 || !hasAll(out, "run it on another node") || !owner.proc.Running() {
+		if code != 1 || !hasAll(out, "run the drill on another node") || !owner.proc.Running() {
 			t.Errorf("exit %d\n%s", code, out)
 		}
 	})

@@ -45,7 +45,7 @@ func buildRelease(t *testing.T, commit string) string {
 func agreed(t *testing.T, c *Cluster, level uint8) {
 	t.Helper()
 	until(t, "the cluster goes by what all understand", eventually.Slack, func() bool {
-		return strings.Contains(command(t, c, c.Nodes[0], "members"), fmt.Sprintf("; level %d\n", level))
+		return strings.Contains(command(t, c, c.Nodes[0], "members"), fmt.Sprintf(" level %d\n", level))
 	})
 }
 
@@ -121,7 +121,7 @@ func upgrade(t *testing.T, r release) {
 	together()
 	replace(c.Nodes[1], old)
 	replace(c.Nodes[1], present)
-	if out := command(t, c, c.Nodes[0], "members"); r.level < fsm.Level && !strings.Contains(out, fmt.Sprintf("; level %d, and %d as soon as", r.level, fsm.Level)) {
+	if out := command(t, c, c.Nodes[0], "members"); r.level < fsm.Level && !strings.Contains(out, fmt.Sprintf("level %d, rising to %d once", r.level, fsm.Level)) {
 		t.Errorf("one node is of the release still, and this is said:\n%s", out)
 	}
 	replace(c.Nodes[2], present)

@@ -34,10 +34,10 @@ type options struct {
 
 func main() {
 	var opt options
-	flag.StringVar(&opt.binary, "binary", "bin/quorate", "the quorate to be shown")
+	flag.StringVar(&opt.binary, "binary", "bin/quorate", "path of the quorate binary")
 	flag.StringVar(&opt.out, "out", "out", "directory for demo.json and demo.html")
-	flag.DurationVar(&opt.lease, "lease", 250*time.Millisecond, "lease of the cluster")
-	flag.BoolVar(&opt.ipv6, "ipv6", true, "give the group an IPv6 address too")
+	flag.DurationVar(&opt.lease, "lease", 250*time.Millisecond, "lease duration")
+	flag.BoolVar(&opt.ipv6, "ipv6", true, "also give the group an IPv6 address")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -82,10 +82,10 @@ func demo(ctx context.Context, opt options) (err error) {
 // ready checks for what the demo cannot do without.
 func ready(binary string) error {
 	if os.Geteuid() != 0 {
-		return errors.New("the demo makes network namespaces and needs root: run it with sudo")
+		return errors.New("the demo creates network namespaces and needs root: run it with sudo")
 	}
 	if info, err := os.Stat(binary); err != nil || info.IsDir() {
-		return fmt.Errorf("there is no program %s: run `make build` first, or name it by -binary", binary)
+		return fmt.Errorf("%s does not exist: run `make build` first, or use -binary", binary)
 	}
 	return nil
 }
@@ -111,26 +111,26 @@ func play(ctx context.Context, l *lab.Lab, opt options) (*show, error) {
 		return nil, fmt.Errorf("find %s: %w", opt.binary, err)
 	}
 	s := &show{opt: opt, began: lab.Now()}
-	fmt.Printf("A probe asks every %v who has the address, and a client uses it.\n\n", lab.DefaultPeriod)
+	fmt.Printf("A probe sends an ARP request for the VIP every %v, and a client sends requests to it.\n\n", lab.DefaultPeriod)
 	s.cluster, err = lab.NewCluster(ctx, l, lab.ClusterOptions{
 		Binary: binary, Lease: opt.lease, IPv6: opt.ipv6, Keepalived: true, Nice: lab.PackagedNice, ExtraGroupKeys: "keep_connections: 10s",
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.say("two keepalived, k1 and k2, with an advert every %v: the VRRP process of k1 is frozen", lab.PairAdvertInterval)
+	s.say("keepalived on k1 and k2, with an advert every %v: freezing the VRRP process on k1", lab.PairAdvertInterval)
 	if s.pair, err = s.cluster.RunFrozenKeepalived(ctx, frozenFor); err != nil {
 		return nil, err
 	}
 	s.say("  %s with two owners", ms(s.pair.Verdict.TwoOwners))
-	s.say("now three nodes of quorate, n1, n2 and n3, with a lease of %v, and a keepalived of priority 100 beside them", opt.lease)
+	s.say("quorate on n1, n2 and n3, with a lease of %v, and a keepalived Backup of priority 100 on the same LAN", opt.lease)
 	s.started = lab.Now()
 	if err := s.cluster.Form(ctx); err != nil {
 		return nil, err
 	}
 	first := s.cluster.Probes4[0].TraceBetween(s.started, lab.Now()).Replies[0]
 	s.formed = first.At
-	s.say("formed: %s answered for %s first; keepalived came and is Backup", first.Host, lab.VIP4.Addr())
+	s.say("cluster formed: %s holds %s; keepalived started and is Backup", first.Host, lab.VIP4.Addr())
 	for _, f := range append(lab.DemoFaults(), lab.MoveDuringTransfer()) {
 		if err = s.try(ctx, f); err != nil {
 			break
@@ -156,12 +156,12 @@ func (s *show) try(ctx context.Context, f lab.Fault) error {
 	for n := 1; ; n++ {
 		row, err := s.cluster.RunFault(ctx, f)
 		if err == nil && n < attempts && row.IsUnreliable() && !row.IsWithinBound() {
-			s.say("  the machine was too busy to measure (the probe paused for %s): once more", ms(row.Verdict.ProbeGap))
+			s.say("    the machine was too busy to measure (the probe paused for %s); retrying", ms(row.Verdict.ProbeGap))
 			continue
 		}
 		s.rows = append(s.rows, row)
 		if err == nil {
-			s.say("  at %s, %s took over: %s without an answer, %s with two owners",
+			s.say("    fault on %s, %s took over: %s outage, %s with two owners",
 				row.Owner, row.FinalOwner, ms(max(row.Verdict.Outage, row.Verdict.Outage6)), ms(row.Verdict.TwoOwners))
 		}
 		return err

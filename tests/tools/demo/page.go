@@ -59,7 +59,7 @@ func (r *report) page() ([]byte, error) {
 		"Rows": rows, "Zooms": zooms, "Overview": template.HTML(r.overview()),
 	})
 	if err != nil {
-		return nil, fmt.Errorf("draw demo.html: %w", err)
+		return nil, fmt.Errorf("render demo.html: %w", err)
 	}
 	return b.Bytes(), nil
 }
@@ -96,7 +96,8 @@ func (r *report) zoom(row lab.FaultResult, at reportRow) zoom {
 	if from := r.at(gap.From); from < p.to {
 		p.gap(from, r.at(gap.To), ms(gap.Length()))
 	}
-	text := fmt.Sprintf("Done to %s; answered by %s. Longest time without an answer %s, for the client %s. Milliseconds from the fault.",
+	text := fmt.Sprintf("Fault on %s; answered by %s. Longest outage: %s for the probe, %s for the client. The axis "+
+		"shows milliseconds since the fault.",
 		row.Owner, owners(v), ms(v.Outage), ms(v.ClientOutage))
 	return zoom{Title: row.Fault, Text: text, Picture: template.HTML(p.done())}
 }

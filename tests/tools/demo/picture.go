@@ -71,9 +71,9 @@ func (p *picture) lane(i int, l reportLane) {
 				class, p.x(s[0]), y, max(p.x(s[1])-p.x(s[0]), 0.8), height, html.EscapeString(l.Host), what, s[1]-s[0])
 		}
 	}
-	bars(l.Held, class+" held", y+3, laneHeight-6, "has the address on its interface")
+	bars(l.Held, class+" held", y+3, laneHeight-6, "has the VIP on its interface")
 	bars(l.Answered, class, y+9, 13, "answers the probe")
-	bars(l.IPv6, class+" v6", y+24, 4, "answers by IPv6")
+	bars(l.IPv6, class+" v6", y+24, 4, "answers the IPv6 probe")
 	bars(l.Client, class+" client", y+30, 4, "serves the client")
 	for _, t := range l.Adverts {
 		if t >= p.from && t <= p.to {

@@ -71,7 +71,7 @@ func newReport(s *show) *report {
 	}
 	r.FormedMS, r.LengthMS = election.Millis(s.formed.Sub(s.started)), r.at(s.ended)
 	if r.Pair = r.row(s.pair); s.pair.Verdict.TwoOwners == 0 {
-		r.problem("two keepalived, of which one was frozen, were not seen to answer both: so what the probe says of quorate proves nothing")
+		r.problem("the probe did not detect two owners while keepalived was frozen, so its results for quorate are inconclusive")
 	}
 	for _, row := range s.rows {
 		r.addRow(row)
@@ -84,7 +84,7 @@ func newReport(s *show) *report {
 		r.problem("in the whole run: keepalived left Backup")
 	}
 	if want := len(lab.DemoFaults()); len(s.rows) < want {
-		r.problem("only %d of %d faults were tried", len(s.rows), want)
+		r.problem("only %d of %d faults were injected", len(s.rows), want)
 	}
 	r.hosts = slices.Clone(lab.PairHosts)
 	for _, n := range s.cluster.Nodes {
@@ -111,7 +111,7 @@ func (r *report) addRow(row lab.FaultResult) {
 		r.problem("%s: keepalived left Backup", row.Fault)
 	}
 	if !row.IsWithinBound() {
-		r.Late = append(r.Late, fmt.Sprintf("%s: %s without an answer, more than %s (the probe itself paused for up to %s)",
+		r.Late = append(r.Late, fmt.Sprintf("%s: outage of %s exceeds %s (the probe itself paused for up to %s)",
 			row.Fault, ms(max(v.Outage, v.Outage6)), ms(row.MaxOutage), ms(v.ProbeGap)))
 	}
 	out := r.row(row)
@@ -188,7 +188,7 @@ func (r *report) failure() error {
 
 // table gives the rows for a terminal.
 func (r *report) table() string {
-	rows := [][]string{{"fault at the owner", "outage", "IPv6", "client", "bound", "two owners", "answered by", "keepalived"}}
+	rows := [][]string{{"fault on the owner", "outage", "IPv6", "client", "bound", "two owners", "answered by", "keepalived"}}
 	for i, row := range append([]lab.FaultResult{r.show.pair}, r.show.rows...) {
 		v := row.Verdict
 		ipv6, bound, did := "-", ms(row.MaxOutage), keepalivedDid(v)
@@ -204,7 +204,8 @@ func (r *report) table() string {
 	}
 	var b strings.Builder
 	b.WriteString(align(rows, 1, 5))
-	fmt.Fprintf(&b, "\nThe first row is keepalived alone, the others are quorate. It formed after %s. In all of its %.0f s: %s with two owners, keepalived %s.\n",
+	fmt.Fprintf(&b, "\nThe first row is keepalived; the others are quorate. The cluster formed in %s. Over the "+
+		"whole %.0f s: %s with two owners, keepalived %s.\n",
 		ms(r.show.formed.Sub(r.show.started)), r.show.ended.Sub(r.show.started).Seconds(), ms(r.show.whole.TwoOwners), r.Keepalived)
 	if len(r.Late) > 0 {
 		fmt.Fprintf(&b, "\n* longer than the bound:\n  %s\n%s\n", strings.Join(r.Late, "\n  "), whyLate)
@@ -213,8 +214,8 @@ func (r *report) table() string {
 }
 
 // whyLate is what an outage over its bound means.
-const whyLate = `Nothing that is promised was broken. A bound is what an idle machine keeps: beside other work, every process
-waits for its turn. Try again when this machine has nothing else to do; if it is idle, this is a fault of quorate's.`
+const whyLate = `Safety was not affected. The bounds apply to an idle machine, and other load delays every process.
+Run the demo again on an idle machine. If the bound is still exceeded, please report a bug.`
 
 // align pads columns; those from rightFrom to rightTo are set to the right.
 func align(rows [][]string, rightFrom, rightTo int) string {
@@ -253,7 +254,7 @@ func align(rows [][]string, rightFrom, rightTo int) string {
 // write puts demo.json and demo.html into dir.
 func (r *report) write(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make the directory for the reports: %w", err)
+		return fmt.Errorf("create the report directory: %w", err)
 	}
 	data, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
@@ -268,6 +269,6 @@ func (r *report) write(dir string) error {
 			return fmt.Errorf("write %s: %w", name, err)
 		}
 	}
-	fmt.Printf("Written: %s, %s\n", filepath.Join(dir, "demo.json"), filepath.Join(dir, "demo.html"))
+	fmt.Printf("Wrote %s and %s\n", filepath.Join(dir, "demo.json"), filepath.Join(dir, "demo.html"))
 	return nil
 }

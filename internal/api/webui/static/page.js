@@ -1,21 +1,21 @@
-// The page's beginning: it listens to the node, keeps what it hears, and has everything shown.
+// Entry point: subscribes to the node's live stream, stores its state and renders the page.
 import { $, h, moment, say, sync } from './dom.js';
 import { dark, hurt, key, line, subject, what } from './change.js';
 import { answered, findings, groups, head, margins, nodes, outside } from './tables.js';
 import { Timeline } from './timeline.js';
 
 const fewEvents = 20;
-const patience = 2500; // with a node that sends something five times a second, in milliseconds
+const patience = 2500; // milliseconds without a message before the node counts as unresponsive
 const timeline = new Timeline();
 const seen = {
-  live: null, // the last status, with what to make of it
-  leases: {}, // by group, what is left in milliseconds
+  live: null, // the latest status message
+  leases: {}, // remaining lease in milliseconds, by group
   changes: new Map(), // by their keys
   reasons: {},
-  ahead: 0, // of the node's clock before this browser's
-  dark: new Map(), // by group, since when nobody answers
-  silent: '', // why the daemon's loop does not answer
-  heard: Date.now(), // when anything came last
+  ahead: 0, // offset of the node's clock from the browser's
+  dark: new Map(), // when the VIPs went down, by group
+  silent: '', // the error while the daemon's event loop does not respond
+  heard: Date.now(), // when the last message arrived
   allEvents: false,
 };
 
@@ -42,7 +42,7 @@ function listen() {
     margins(leases, seen.live.status.lease_ms);
   });
   on('events', (e) => {
-    say($('no-events'), e.error ? `There is no history here: ${e.error}` : '');
+    say($('no-events'), e.error ? `The history is not available: ${e.error}` : '');
     if (!e.after) seen.changes.clear();
     for (const one of e.events ?? []) seen.changes.set(key(one), one);
     Object.assign(seen.reasons, e.reasons);
@@ -50,21 +50,21 @@ function listen() {
   });
   on('silent', ({ error }) => { seen.silent = error; first(); });
   source.onerror = () => {
-    if (source.readyState === EventSource.CLOSED) setTimeout(listen, 2000); // it was refused, and does not try again itself
+    if (source.readyState === EventSource.CLOSED) setTimeout(listen, 2000); // the browser does not retry a rejected stream
   };
 }
 
-// first is the line for who was woken: whether something is wrong, and what.
+// first renders the headline: the verdict and the most severe finding.
 function first() {
   const quiet = Date.now() - seen.heard, { live } = seen;
   const node = live?.status.node ?? location.host;
-  const before = live ? ` What follows is from ${moment(live.at, 0)}.` : '';
+  const before = live ? ` Showing the state at ${moment(live.at, 0)}.` : '';
   document.body.classList.toggle('old', quiet > patience || seen.silent !== '');
   if (quiet > patience) {
-    head('no answer', `${node} has said nothing for ${Math.round(quiet / 1000)} s`, `run quorate status on another node; on ${node} it says whether the daemon runs`,
-      `This page tries again by itself.${before}`);
+    head('no answer', `no data from ${node} for ${Math.round(quiet / 1000)} s`, `run quorate status on another node, and on ${node} to check whether its daemon is running`,
+      `Reconnecting automatically.${before}`);
   } else if (seen.silent) {
-    head('no answer', `the daemon on ${node} is there and does not answer`, `run quorate status on another node; the daemon's log on ${node} says more`, `${seen.silent}.${before}`);
+    head('no answer', `the daemon on ${node} is running but does not respond`, `run quorate status on another node, and check the daemon's log on ${node}`, `${seen.silent}.${before}`);
   } else if (live) {
     head(live.verdict, live.what, live.do ?? '', live.basis);
   }
@@ -81,10 +81,10 @@ function draw() {
   outside(live.outside);
   timeline.set(live.status, changes, seen.reasons, now());
   events(changes);
-  say($('from'), `Seen from ${live.status.node}; times are those of this browser's zone.`);
+  say($('from'), `Served by ${live.status.node}. Times are in your browser's time zone.`);
 }
 
-// events lists what happened, the latest first.
+// events renders the event list, newest first.
 function events(changes) {
   const latest = changes.toReversed(), some = seen.allEvents ? latest : latest.slice(0, fewEvents);
   sync($('events'), some, key, (e) => [e, timeline.chosen === key(e)], (e) =>

@@ -1,4 +1,4 @@
-// The lists of the page: what is wrong, groups, nodes, and VRRP routers outside.
+// Renders the page's lists: findings, groups, nodes and external VRRP routers.
 import { $, h, length, moment, say, sync } from './dom.js';
 
 // colours gives each node one of the seven colours, by the order of the names.
@@ -14,41 +14,50 @@ export function head(grade, what, todo, basis) {
   say($('grade'), grade.toUpperCase());
   say($('what'), what);
   say($('basis'), basis);
-  say($('do'), todo && `What to do: ${todo}`);
+  say($('do'), todo && `Fix: ${todo}`);
   document.title = `${grade.toUpperCase()}: ${what}`;
-  // Who listens hears it again only when something else is wrong, and not with every second of it.
+  // Notify screen readers when the message changes, but not when only its numbers do.
   const said = `${grade}: ${what}`, same = (text) => text.replace(/[\d.]+/g, '');
   if (same($('said').textContent) !== same(said)) $('said').textContent = said;
 }
 
-export function findings([, ...more]) { // the gravest is in the first line
+export function findings([, ...more]) { // the headline shows the most severe one
   $('findings').hidden = more.length === 0;
   sync($('finding-list'), more, (f) => f.what, (f) => f, (f) =>
     h('li', {}, h('b', { class: `grade ${f.grade}` }, f.grade), ' ', f.what, f.do ? h('p', { class: 'soft' }, f.do) : ''));
 }
 
-// answered reports whether somebody answers for a group, as far as this node knows.
+// answered reports whether any node serves a group, as far as this node knows.
 export const answered = (v) => v.open || v.state === 'active';
+
+// problems describes a group's problems, each with the node on which it occurs. The group's own
+// fields describe the node that serves this page, which need not be the owner.
+function problems(status, v) {
+  const failsCheck = (m) => m.name !== status.node && m.unfit?.['check-failed']?.includes(v.name);
+  const remote = status.members.filter(failsCheck).map((m) => `On ${m.name}: a health check is failing`);
+  return v.problem ? [`On ${status.node}: ${v.problem}`, ...remote] : remote;
+}
 
 export function groups(status, leases, find) {
   const colour = colours(status), alone = status.election === 'vrrp';
   const wanted = status.vips.filter((v) => [v.name, v.owner, ...v.addresses].some((t) => t.toLowerCase().includes(find)));
-  const bad = (v) => answered(v) && !v.problem && !v.without_proof ? 1 : 0;
+  const bad = (v) => answered(v) && problems(status, v).length === 0 && !v.without_proof ? 1 : 0;
   wanted.sort((a, b) => bad(a) - bad(b) || (a.name < b.name ? -1 : 1));
   $('find').hidden = status.vips.length < 8;
-  const shown = (v) => [v.addresses, v.owner, v.state, answered(v), v.problem, v.without_proof, v.since, v.reason, colour(v.owner)];
+  const shown = (v) => [v.addresses, v.owner, v.state, answered(v), problems(status, v), v.without_proof, v.since, v.reason, colour(v.owner)];
   sync($('groups'), wanted, (v) => v.name, shown, (v) => h('li', { class: answered(v) ? 'group' : 'group dark' },
     h('b', {}, v.name),
     h('span', { class: 'soft addresses' }, v.addresses.join(', ')),
     alone ? h('span', {}, `${v.state} here`)
-      : h('span', {}, v.owner ? chip(v.owner, colour) : 'nobody', answered(v) ? '' : h('b', { class: 'bad' }, ' nobody answers')),
+      : h('span', {}, v.owner ? chip(v.owner, colour) : 'nobody', answered(v) ? '' : h('b', { class: 'bad' }, ' VIP down')),
     alone ? '' : h('span', { class: 'lease' }, h('i', { 'aria-hidden': 'true' }, h('i', { class: colour(v.owner) })), h('span', {})),
     v.since ? h('span', { class: 'soft since' }, `since ${moment(v.since, 0)}`, v.reason ? ` (${v.reason})` : '') : '',
-    v.problem || v.without_proof ? h('p', { class: 'bad' }, v.without_proof ? 'Held without a majority: another node may answer too. ' : '', v.problem ?? '') : ''));
+    v.without_proof ? h('p', { class: 'bad' }, `Held on ${status.node} without quorum: another node may hold it too.`) : '',
+    ...problems(status, v).map((text) => h('p', { class: 'bad' }, text))));
   margins(leases, status.lease_ms);
 }
 
-// margins has the bars of the leases run.
+// margins updates the lease bars.
 export function margins(leases, whole) {
   for (const row of $('groups').children) {
     const bar = row.querySelector('.lease > i > i');
@@ -66,9 +75,9 @@ export function nodes(status) {
   sync($('nodes'), status.members, (m) => m.name, (m) => [m, owns(m), status.leader, colour(m.name), status.node].map((x) => x.applied ? { ...x, applied: 0 } : x), (m) =>
     h('li', { class: m.alive ? '' : 'dark' }, chip(m.name, colour),
       h('span', { class: 'soft' }, m.address),
-      h('span', {}, m.alive ? 'heard' : h('b', { class: 'bad' }, 'not heard'),
-        m.name === status.leader ? ', leads' : '', m.voter ? '' : ', no vote', m.role === 'witness' ? ', witness' : '',
-        m.alive && !m.ready ? ', not ready' : '', m.drained ? ', drained' : '', m.name === status.node ? ', asked here' : ''),
+      h('span', {}, m.alive ? 'alive' : h('b', { class: 'bad' }, 'unreachable'),
+        m.name === status.leader ? ', leader' : '', m.voter ? '' : ', no vote', m.role === 'witness' ? ', witness' : '',
+        m.alive && !m.ready ? ', not ready' : '', m.drained ? ', drained' : '', m.name === status.node ? ', this node' : ''),
       h('span', { class: 'soft' }, `${owns(m)} ${owns(m) === 1 ? 'group' : 'groups'}`)));
 }
 
@@ -81,6 +90,6 @@ export function outside(all) {
         h('span', {}, r.speaking ? 'active' : 'silent', priority(r)),
         h('span', { class: 'soft' }, (r.addresses ?? []).join(', ')),
         ...(r.differences ?? []).map((d) => h('p', { class: d.breaks ? 'bad' : 'soft' },
-          `${d.group}: ${d.field} is ${d.there} there and ${d.here} here. ${d.advice}`)),
-        r.last_refusal ? h('p', { class: 'bad' }, `refused: ${r.last_refusal.text}`) : ''));
+          `${d.group}: ${d.field} is ${d.there} on that router and ${d.here} on this node. ${d.advice}`)),
+        r.last_refusal ? h('p', { class: 'bad' }, `rejected: ${r.last_refusal.text}`) : ''));
 }

@@ -1,4 +1,4 @@
-// The swim lanes: a lane for each group, who owned it when, and every change as a button.
+// The ownership timeline: one lane per group, with a button for each change.
 import { $, h, length, moment, say, sync } from './dom.js';
 import { dark, hurt, isOwner, key, line, parts, shown, subject } from './change.js';
 import { answered, colours } from './tables.js';
@@ -110,7 +110,7 @@ export class Timeline {
     const groups = this.status.vips.length;
     say($('more-lanes'), groups > fewLanes ? (this.all ? 'Show fewer' : `Show all ${groups} groups`) : '');
     const last = this.changes.findLast(isOwner), inside = this.changes.some((e) => isOwner(e) && this.inside(e));
-    say($('quiet'), last && !inside ? `No group changed its owner in this time; the last did at ${moment(last.at, 0)}.` : '');
+    say($('quiet'), last && !inside ? `No owner changes in this period. The last one was at ${moment(last.at, 0)}.` : '');
     for (const b of document.querySelectorAll('[data-span]')) b.setAttribute('aria-pressed', !this.to && Number(b.dataset.span) === this.span);
     $('now').disabled = !this.to;
     this.detail();
@@ -164,14 +164,14 @@ export class Timeline {
     changes.forEach((e, i) => {
       const [from, to] = gap(e), next = changes[i + 1], until = next ? gap(next)[0] : this.now;
       if (e.to) bar(e.to, to, until, e.to, `${e.to} from ${moment(e.at)}`);
-      else bar('gap', to, until, 'nobody', 'nobody may hold it');
+      else bar('gap', to, until, 'no owner', 'no node is eligible');
       let at = from;
       for (const p of to > from ? parts(e) : []) {
         bar(`gap phase ${p.name}`, at, at += p.ms, p.name, `${p.name} ${length(p.ms)}`);
       }
       if (to > from && at === from) bar('gap', from, to, '', dark(e));
     });
-    if (vip.dark) bar('gap', vip.dark, this.now, 'nobody answers', `nobody answers since ${moment(vip.dark)}`);
+    if (vip.dark) bar('gap', vip.dark, this.now, 'VIP down', `VIP down since ${moment(vip.dark)}`);
   }
 
   lane(lane, colour) {
