@@ -134,6 +134,7 @@ func (g Group) validate(s section, seen seenPaths) {
 	}
 	g.VRRP.validate(s.child("vrrp"), g.Advertised())
 	g.validateKeepFor(s)
+	g.validateKeepOnFailover(s)
 	checkEnum(s, "placement", g.Placement, 0, PlacementSpread)
 	checkEnum(s, "when_all_fail", g.WhenAllFail, 0, AllFailRelease)
 	checkEnum(s, "on_quorum_loss", g.OnQuorumLoss, 0, QuorumLossHold)
@@ -174,6 +175,23 @@ func (g Group) validateKeepFor(s section) {
 	}
 	if g.VMAC {
 		reject("cannot be combined with vmac, because relaying connections requires the VIPs on the hosts' own interfaces")
+	}
+}
+
+// validateKeepOnFailover checks the range of keep_connections_on_failover, and that the group has
+// the relay and the single owner on which it depends.
+func (g Group) validateKeepOnFailover(s section) {
+	const key = "keep_connections_on_failover"
+	if g.KeepOnFailover == 0 {
+		return
+	}
+	checkRange(s, key, g.KeepOnFailover, time.Second, time.Minute)
+	if g.KeepFor < g.KeepOnFailover {
+		s.addProblem(key, g.KeepOnFailover, "must not be longer than keep_connections")
+	}
+	if g.OnQuorumLoss == QuorumLossHold {
+		s.addProblem(key, g.KeepOnFailover, "cannot be combined with on_quorum_loss: hold, under which a lost owner "+
+			"may still be serving")
 	}
 }
 

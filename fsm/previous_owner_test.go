@@ -25,11 +25,46 @@ func TestFormer(t *testing.T) {
 		{b, ReasonPreempt, c},
 		{a, ReasonCheck, c},
 		{b, ReasonDocument, a}, // its priority is 0 now
+		{a, ReasonLost, InstanceID{}},
+		{c, ReasonCheck, InstanceID{}}, // a's planned move stopped counting when a owned the group again
 	} {
 		s.Nodes[c] = Node{ID: c, Name: "n3", Role: Member}
 		s = applying(t, s, Command{Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason}})
 		if who, _ := s.Former("web"); who != step.want {
 			t.Errorf("to %v by %v: %v has connections, want %v", step.to, step.reason, who, step.want)
+		}
+	}
+}
+
+// TestPreviousOwners checks the lost owners that precede the source of the last planned move.
+func TestPreviousOwners(t *testing.T) {
+	c := InstanceID{3}
+	s := formed(t, web)
+	for _, step := range []struct {
+		to     InstanceID
+		reason Reason
+		want   string
+	}{
+		{a, ReasonFirst, ""},
+		{b, ReasonLost, "n1 lost"},
+		{c, ReasonLost, "n2 lost, n1 lost"},
+		{a, ReasonCheck, "n2 lost"},
+		{b, ReasonMove, "n1"},
+		{c, ReasonLost, "n2 lost, n1"},
+		{b, ReasonCheck, "n1"},
+	} {
+		s.Nodes[c] = Node{ID: c, Name: "n3", Role: Member}
+		s = applying(t, s, Command{Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason}})
+		var got []string
+		for _, o := range s.PreviousOwners("web") {
+			name := s.NameOf(o.Node)
+			if o.Lost {
+				name += " lost"
+			}
+			got = append(got, name)
+		}
+		if strings.Join(got, ", ") != step.want {
+			t.Errorf("to %s for %v: got %q, want %q", s.NameOf(step.to), step.reason, got, step.want)
 		}
 	}
 }
@@ -45,9 +80,12 @@ func TestKeepConnectionsRules(t *testing.T) {
 	}
 	s := formed(t, web)
 	for name, d := range map[string]Document{
-		"format version 6":         keeps(func(*Group) {}),
-		"1s to 24h":                keeps(func(g *Group) { g.KeepFor = time.Millisecond }),
-		"reset_connections: false": keeps(func(g *Group) { g.KeepConnections = true }),
+		"format version 6":             keeps(func(*Group) {}),
+		"1s to 24h":                    keeps(func(g *Group) { g.KeepFor = time.Millisecond }),
+		"1s to 1m":                     keeps(func(g *Group) { g.KeepFor, g.KeepOnFailover = time.Hour, 2*time.Minute }),
+		"longer than keep_connections": keeps(func(g *Group) { g.KeepFor, g.KeepOnFailover = 0, time.Second }),
+		"on_quorum_loss: hold":         keeps(func(g *Group) { g.KeepOnFailover, g.OnQuorumLoss = time.Second, QuorumLossHold }),
+		"reset_connections: false":     keeps(func(g *Group) { g.KeepConnections = true }),
 		"with vmac": keeps(func(g *Group) {
 			g.VMAC, g.VRRP = true, VRRP{ID: 1, Version: 3, Priority: 254, Interval: time.Second, Checksum: ChecksumAuto, Outranked: OutrankedYield}
 		}),

@@ -200,6 +200,10 @@ type Group struct {
 	// continue on the previous owner after a planned move, relayed by the new owner. Zero disables
 	// relaying. It cannot be combined with KeepConnections.
 	KeepFor time.Duration `json:",omitempty"` // requires format version 6 (see Level)
+	// KeepOnFailover is the configuration key keep_connections_on_failover. It is how long a new
+	// owner withholds the resets for the connections of an owner that was lost. If that node
+	// returns, its connections continue as after a planned move, so KeepFor must be set too.
+	KeepOnFailover time.Duration `json:",omitempty"` // requires format version 7
 
 	Checks          []string   `json:",omitempty"` // names of entries in Document.Checks
 	TrackInterfaces []Track    `json:",omitempty"`

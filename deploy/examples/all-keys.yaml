@@ -204,10 +204,16 @@ vips:
     # Reset the group's TCP connections on a planned move, so that clients reconnect immediately
     # instead of timing out. (default: true)
     reset_connections: true
+    # How long the TCP connections of a lost owner are not reset, so that they continue if it was
+    # only paused. Clients of a host that has really failed wait this much longer for their reset.
+    # It implies keep_connections, so never use it for a database primary. (1s to 1m; not with
+    # on_quorum_loss: hold or fence: lifetime; default: connections are reset)
+    # keep_connections_on_failover: 5s
     # Connection draining: after a planned move, established TCP connections continue on the
     # previous owner for up to this long, while new ones go to the new owner. Both hosts serve
     # clients during that time, so never use it for a database primary. (1s to 24h; not with
-    # reset_connections: false, announce: bgp or vmac; default: connections are reset)
+    # reset_connections: false, announce: bgp or vmac; default: connections are reset; 10m with
+    # keep_connections_on_failover)
     # keep_connections: 10m
     # How a new owner announces the VIPs: bgp, or the gratuitous ARP settings for the LAN.
     # May also be a mapping, {by: …, repeat: …}:

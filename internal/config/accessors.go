@@ -151,6 +151,15 @@ func DefaultRenew(lease time.Duration) time.Duration { return lease / 4 }
 // move. With election: vrrp, preemption is enabled by default (RFC 9568, section 6.1).
 func defaultPreempt(_ any, e Election) any { return fsm.Preempt{Yes: e == ElectVRRP} }
 
+// defaultKeepConnections enables the relay for a group with keep_connections_on_failover, which
+// depends on it.
+func defaultKeepConnections(section any, _ Election) any {
+	if section.(fsm.Group).KeepOnFailover > 0 {
+		return 10 * time.Minute
+	}
+	return nil
+}
+
 func defaultCheckTimeout(section any, _ Election) any {
 	return min(500*time.Millisecond, section.(fsm.Check).Interval)
 }

@@ -262,6 +262,10 @@ func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worstFailover ti
 			continue
 		}
 		h.checkGroup(g, used)
+		if g.KeepOnFailover > 0 && cfg.Fence == Lifetime {
+			h.add("vips."+g.Name+".keep_connections_on_failover", "cannot be used on a node with fence: lifetime, which cannot relay connections",
+				"", "remove the key, use fence: bpf, or give this node priority 0")
+		}
 		if text, hint := CheckAdvertInterval(g.VRRP, worstFailover); worstFailover > 0 && g.VRRP.Version == 3 && text != "" {
 			h.add("vips."+g.Name+".vrrp.interval", text, "", hint)
 		}

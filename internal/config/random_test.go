@@ -264,6 +264,9 @@ func randomDocument(r *rand.Rand) fsm.Document {
 		if g.Routed() || g.VMAC || g.KeepConnections {
 			g.KeepFor = 0
 		}
+		if g.KeepFor < g.KeepOnFailover || g.OnQuorumLoss == fsm.QuorumLossHold {
+			g.KeepOnFailover = 0
+		}
 		if g.Routed() { // single addresses, and no VRRP
 			g.VRRP, g.VMAC = fsm.VRRP{}, false
 			for i, p := range g.Addresses {

@@ -44,7 +44,8 @@ var triedBy = map[string]string{
 	"Announce": "(repetitions change nothing else, and routers take tests/e2e/lab/fabric_test.go)",
 	"Weight":   "(one more number for placement)", "Apart": "(as placement spread)", "Together": "(as one group)",
 	"Specs": "(of one address; vipctl has its tests)", "KeepConnections": "(no client is connected)", "KeepFor": "(TestHostsKept)",
-	"Part": "(who writes the group, which is the same for the hosts)", "TrackInterfaces": "(as a check)", "WhenAllFail": "(all nodes fail there)",
+	"KeepOnFailover": "(TestPausedOwnerKeepsConnections)",
+	"Part":           "(who writes the group, which is the same for the hosts)", "TrackInterfaces": "(as a check)", "WhenAllFail": "(all nodes fail there)",
 }
 
 // TestPairsHaveEverySetting fails if a group has a setting that the pairwise tests do not account
