@@ -15,6 +15,9 @@ import (
 // that way. The host's connections would originate from the VIP and break when it moves, so such
 // VIPs are re-added behind the host's address. That does not help if another program's address is
 // the primary, so nothing is reported then.
+//
+// It also reports /32 VIPs that precede all of the host's own addresses on the interface, because
+// many programs take the first address of an interface to be the host's address.
 func (v *View) findMisordered(index int) map[netip.Addr]bool {
 	type row struct {
 		// VIPs that the kernel lists before the first non-VIP address of the network.
@@ -22,7 +25,7 @@ func (v *View) findMisordered(index int) map[netip.Addr]bool {
 		over bool // set once the scan reaches a non-VIP address of the network
 	}
 	rows := map[netip.Prefix]*row{}
-	out := map[netip.Addr]bool{}
+	out := v.findLeadingSingleVIPs(index)
 	for _, a := range v.addresses {
 		if a.index != index || !a.addr().Is4() {
 			continue
@@ -44,4 +47,22 @@ func (v *View) findMisordered(index int) map[netip.Addr]bool {
 		}
 	}
 	return out
+}
+
+// findLeadingSingleVIPs returns the global /32 VIPs on an interface that the kernel lists before
+// the host's first global address with a subnet. Addresses of a narrower scope are ignored, because
+// the kernel always lists them first.
+func (v *View) findLeadingSingleVIPs(index int) map[netip.Addr]bool {
+	leading := map[netip.Addr]bool{}
+	for _, a := range v.addresses {
+		global := a.index == index && a.addr().Is4() && a.scope == unix.RT_SCOPE_UNIVERSE
+		switch {
+		case !global:
+		case a.prefix.IsSingleIP() && v.isVIP(a):
+			leading[a.addr()] = true
+		case !a.prefix.IsSingleIP() && !v.isVIP(a):
+			return leading
+		}
+	}
+	return map[netip.Addr]bool{}
 }

@@ -136,3 +136,28 @@ func TestHostRoutesAreRestored(t *testing.T) {
 		t.Errorf("after a change of length there are\n%swant\n%s", have, before)
 	}
 }
+
+// TestSingleVIPMovesBehindHostAddress checks that the host's own address becomes the first address
+// of the interface again after it is removed and added back, also if the VIP is a /32.
+func TestSingleVIPMovesBehindHostAddress(t *testing.T) {
+	k, host, _ := lan(t)
+	at := []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.202/32")}}
+	put(t, k, at...)
+	if d, err := look(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
+		t.Errorf("audit without a host address: %v, %v", d, err)
+	}
+	host.AddAddr(t, "eth0", "192.0.2.1/24")
+	v := look(t, k)
+	d := must.Get(v.Audit(at, nil, nil))(t)
+	must.Do(t, k.RenewAddresses(v, d.Addresses, time.Minute))
+	onEth0(t, host, func(l netlink.Link) error {
+		all, err := netlink.AddrList(l, unix.AF_INET)
+		if len(all) != 2 || all[0].IP.String() != "192.0.2.1" {
+			t.Errorf("addresses = %v, want 192.0.2.1 and then the VIP", all)
+		}
+		return err
+	})
+	if d, err := look(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
+		t.Errorf("audit after the repair: %v, %v", d, err)
+	}
+}
