@@ -1,13 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
@@ -27,14 +28,9 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-const maxConcurrentWrites = 16 // limit on parallel writes to the API server
-
-// The MetalLB resources that are read if the API server defines them. The BGP resources are not
-// supported, and are read only to warn about them.
-var (
-	metalLBGroupVersion = schema.GroupVersion{Group: "metallb.io", Version: "v1beta1"}
-	bgpResources        = []string{"bgpadvertisements", "bgppeers", "bfdprofiles", "communities"}
-	metalLBResources    = append([]string{"ipaddresspools", "l2advertisements", "servicel2statuses"}, bgpResources...)
+const (
+	maxConcurrentWrites = 16   // limit on parallel writes to the API server
+	maxEventNote        = 1000 // bytes; the API server accepts up to 1024
 )
 
 // A jsonObject is a generic JSON object.
@@ -42,54 +38,54 @@ type jsonObject = map[string]any
 
 // A kubeAPI holds the clients for the Kubernetes API server and the objects cached from it.
 type kubeAPI struct {
-	namespace        string
-	kube             kubernetes.Interface
-	dynamic          dynamic.Interface
-	allServices      cache.Store
-	nodes            cache.Store
-	namespaces       cache.Store
-	informersSynced  []cache.InformerSynced
-	metalLBObjects   map[string][]unstructured.Unstructured // keyed by plural resource name
-	metalLBRefreshed time.Time
-	lastWarning      map[types.UID]string // the last warning event for each MetalLB object
+	namespace       string
+	kube            kubernetes.Interface
+	dynamic         dynamic.Interface
+	allServices     cache.Store
+	nodes           cache.Store
+	namespaces      cache.Store
+	informersSynced []cache.InformerSynced
+	// These caches are nil until the controller is known to have permission to fill them.
+	endpointSlices, stateConfigMap *optionalCache
 }
 
-// watch starts an informer for one kind of object and returns its cache. It avoids client-go's
-// informer factory, which pulls in the code for every kind and takes a minute to compile.
-func (s *kubeAPI) watch(ctx context.Context, plural string, kind runtime.Object, changed cache.ResourceEventHandler) cache.Store {
-	store, informer := cache.NewInformerWithOptions(cache.InformerOptions{ObjectType: kind, Handler: changed,
-		ListerWatcher: cache.NewListWatchFromClient(s.kube.CoreV1().RESTClient(), plural, metav1.NamespaceAll, fields.Everything())})
-	s.informersSynced = append(s.informersSynced, informer.HasSynced)
+// An optionalCache holds objects that the controller can do without.
+type optionalCache struct {
+	cache.Store
+	hasSynced cache.InformerSynced
+}
+
+func (c *optionalCache) isReady() bool { return c != nil && c.hasSynced() }
+
+// startInformer starts an informer and returns its cache. It avoids client-go's informer factory,
+// which pulls in the code for every kind and takes a minute to compile.
+func startInformer(ctx context.Context, options cache.InformerOptions) *optionalCache {
+	store, informer := cache.NewInformerWithOptions(options)
 	go informer.RunWithContext(ctx)
-	return store
+	return &optionalCache{store, informer.HasSynced}
+}
+
+// watch starts an informer for a core resource that the controller needs, and returns its cache.
+func (s *kubeAPI) watch(ctx context.Context, plural string, kind runtime.Object, changed cache.ResourceEventHandler) cache.Store {
+	c := startInformer(ctx, cache.InformerOptions{ObjectType: kind, Handler: changed,
+		ListerWatcher: cache.NewListWatchFromClient(s.kube.CoreV1().RESTClient(), plural, metav1.NamespaceAll, fields.Everything())})
+	s.informersSynced = append(s.informersSynced, c.hasSynced)
+	return c.Store
+}
+
+// cachesSynced reports whether the caches of all required resources have been filled.
+func (s *kubeAPI) cachesSynced() bool {
+	return !slices.ContainsFunc(s.informersSynced, func(hasSynced cache.InformerSynced) bool { return !hasSynced() })
+}
+
+// onChange returns an event handler that calls fn with each added, updated or deleted object.
+func onChange(fn func(obj any)) cache.ResourceEventHandler {
+	return cache.ResourceEventHandlerFuncs{AddFunc: fn, UpdateFunc: func(_, obj any) { fn(obj) }, DeleteFunc: fn}
 }
 
 // listCached returns the objects in an informer's cache.
 func listCached[T any](s cache.Store) []*T {
 	return slicesx.Map(s.List(), func(o any) *T { return o.(*T) })
-}
-
-// refreshMetalLB lists the MetalLB objects, at most once every two seconds, and reports whether it
-// did. It polls because their resource definitions can be installed or removed at any time.
-func (s *kubeAPI) refreshMetalLB(ctx context.Context) (refreshed bool, err error) {
-	if time.Since(s.metalLBRefreshed) < 2*time.Second {
-		return false, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
-	defer cancel()
-	next := map[string][]unstructured.Unstructured{}
-	for _, plural := range metalLBResources {
-		// Resource version 0 lets the API server answer from its cache, which is cheap.
-		list, err := s.dynamic.Resource(metalLBGroupVersion.WithResource(plural)).List(ctx, metav1.ListOptions{ResourceVersion: "0"})
-		if err == nil {
-			// Non-nil even if empty, to show that the resource is defined.
-			next[plural] = append([]unstructured.Unstructured{}, list.Items...)
-		} else if !apierrors.IsNotFound(err) {
-			return false, err
-		}
-	}
-	s.metalLBObjects, s.metalLBRefreshed = next, time.Now()
-	return true, nil
 }
 
 func (s *kubeAPI) listServices(ctx context.Context) (all []*corev1.Service, err error) {
@@ -125,67 +121,33 @@ func (s *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (confli
 				missed.Store(true)
 				return nil
 			}
-			if kind := corev1.EventTypeNormal; err == nil && w.newCondition.Reason != "" {
-				if w.newCondition.Status == metav1.ConditionFalse {
-					kind = corev1.EventTypeWarning
-				}
-				s.recordEvent(ctx, w.current, kind, w.newCondition.Reason, w.newCondition.Message)
+			if err != nil {
+				return fmt.Errorf("update the status of Service %s: %w", serviceKey(w.current), err)
 			}
-			return err
+			if w.event.reason != "" {
+				s.recordEvent(ctx, objectRef("v1", "Service", w.current), w.event)
+			}
+			return nil
 		})
 	}
 	err = g.Wait()
 	return missed.Load(), err
 }
 
+// An event is the content of a Kubernetes event.
+type event struct{ kind, reason, note string }
+
+func objectRef(apiVersion, kind string, obj metav1.Object) corev1.ObjectReference {
+	return corev1.ObjectReference{APIVersion: apiVersion, Kind: kind, Namespace: obj.GetNamespace(), Name: obj.GetName(), UID: obj.GetUID()}
+}
+
 // recordEvent creates a Kubernetes event for an object. A failure is logged and not retried.
-func (s *kubeAPI) recordEvent(ctx context.Context, obj metav1.Object, kind, reason, note string) {
-	ref := corev1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: obj.GetNamespace(), Name: obj.GetName(), UID: obj.GetUID()}
-	if u, ok := obj.(*unstructured.Unstructured); ok {
-		ref.APIVersion, ref.Kind = u.GetAPIVersion(), u.GetKind()
-	}
-	if _, err := s.kube.EventsV1().Events(ref.Namespace).Create(ctx, &eventsv1.Event{ObjectMeta: metav1.ObjectMeta{GenerateName: ref.Name + "-"},
+func (s *kubeAPI) recordEvent(ctx context.Context, ref corev1.ObjectReference, e event) {
+	if _, err := s.kube.EventsV1().Events(cmp.Or(ref.Namespace, metav1.NamespaceDefault)).Create(ctx, &eventsv1.Event{ObjectMeta: metav1.ObjectMeta{GenerateName: ref.Name + "-"},
 		EventTime: metav1.NowMicro(), ReportingController: "quorate", ReportingInstance: "quorate-services", Action: "Announce", Regarding: ref,
-		Type: kind, Reason: reason, Note: note[:min(len(note), 1000)]}, metav1.CreateOptions{}); err != nil {
-		slog.Warn("an event was not written", "about", ref.Namespace+"/"+ref.Name, "note", note, "error", err)
+		Type: e.kind, Reason: e.reason, Note: e.note[:min(len(e.note), maxEventNote)]}, metav1.CreateOptions{}); err != nil {
+		slog.Warn("cannot record event", "object", ref.Namespace+"/"+ref.Name, "note", e.note, "error", err)
 	}
-}
-
-// warnOnce records a warning event for a MetalLB object, unless text repeats the object's last
-// warning.
-func (s *kubeAPI) warnOnce(ctx context.Context, obj unstructured.Unstructured, text string) {
-	if s.lastWarning[obj.GetUID()] != text {
-		s.lastWarning[obj.GetUID()] = text
-		s.recordEvent(ctx, &obj, corev1.EventTypeWarning, "NotDone", text)
-	}
-}
-
-// metalLBPools returns the pools that the MetalLB objects define. nodes is keyed by quorate member
-// name.
-func (s *kubeAPI) metalLBPools(ctx context.Context, nodes map[string]*corev1.Node) (out []*pool) {
-	namespaces := listCached[corev1.Namespace](s.namespaces)
-	objects := s.metalLBObjects["ipaddresspools"]
-	specs := decodeObjects[addressPool](objects)
-	for i := range specs {
-		p, err := specs[i].toPool(namespaces)
-		if err != nil {
-			s.warnOnce(ctx, objects[i], "is not used: "+err.Error())
-			p = &pool{}
-		}
-		out = append(out, p)
-	}
-	objects = s.metalLBObjects["l2advertisements"]
-	for i, a := range decodeObjects[l2Advertisement](objects) {
-		if err := a.applyToPools(specs, out, nodes); err != nil {
-			s.warnOnce(ctx, objects[i], "is not used: "+err.Error())
-		}
-	}
-	for _, plural := range bgpResources {
-		for _, o := range s.metalLBObjects[plural] {
-			s.warnOnce(ctx, o, "quorate announces Services on the nodes' LANs only, by L2Advertisements, and not by BGP")
-		}
-	}
-	return out
 }
 
 // nodesByMemberName returns the Kubernetes node of each member, keyed by quorate member name. A

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -69,45 +68,14 @@ func (c *controller) syncMembers(ctx context.Context, st nodestatus.Status) erro
 			continue
 		}
 		_, err := c.daemon.Remove(ctx, api.NodeRequest{Node: m.Name})
-		slog.Info("a node that Kubernetes does not have any more is removed", "node", m.Name, "error", err)
-		c.refusals[m.Instance] = refusal{"was tried", time.Now().Add(retryInterval)}
+		if err != nil {
+			slog.Warn("cannot remove a member whose Kubernetes node was deleted; will retry", "node", m.Name, "error", err)
+		} else {
+			slog.Info("removed a member whose Kubernetes node was deleted", "node", m.Name)
+		}
+		c.refusals[m.Instance] = refusal{"removal was attempted", time.Now().Add(retryInterval)}
 	}
 	return nil
-}
-
-// syncL2Statuses maintains a MetalLB ServiceL2Status object for each Service whose VIP is being
-// served. The status of such an object is immutable, so a change replaces the object.
-func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
-	const plural = "servicel2statuses"
-	existing, resource := map[string]bool{}, metalLBGroupVersion.WithResource(plural)
-	for _, o := range c.metalLBObjects[plural] {
-		existing[o.GetName()] = o.GetNamespace() == c.namespace
-	}
-	var g errgroup.Group
-	g.SetLimit(maxConcurrentWrites)
-	budget := 50 // writes per pass, so that new Services are not delayed
-	for _, cl := range pl.claims {
-		name := strings.ToLower("l2-" + cl.groupPrefix[strings.LastIndex(cl.groupPrefix, "-")+1:] + "-" + cl.owner)
-		if exists := existing[name]; cl.owner == "" || exists || c.metalLBObjects[plural] == nil {
-			delete(existing, name)
-			continue
-		}
-		if budget--; budget < 0 {
-			continue
-		}
-		g.Go(func() error {
-			return c.applyObject(ctx, resource, "ServiceL2Status", name,
-				jsonObject{"metallb.io/node": cl.owner, "metallb.io/service-name": cl.svc.Name, "metallb.io/service-namespace": cl.svc.Namespace},
-				"status", jsonObject{"node": cl.owner, "serviceName": cl.svc.Name, "serviceNamespace": cl.svc.Namespace})
-		})
-	}
-	for name, owned := range existing {
-		if owned {
-			// A failed delete is retried in a later pass.
-			_ = c.dynamic.Resource(resource).Namespace(c.namespace).Delete(ctx, name, metav1.DeleteOptions{})
-		}
-	}
-	return g.Wait()
 }
 
 // peersPattern matches the peers list of a configuration file, written on one line or on several.

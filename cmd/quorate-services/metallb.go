@@ -46,7 +46,9 @@ type l2Advertisement struct {
 type announceScope struct {
 	// An empty interface name means that the VIP's subnet selects the interface.
 	nodes, interfaces []string
-	services          selectors
+	// The only interfaces on which ARP requests are answered; empty means all.
+	arpInterfaces []string
+	services      selectors
 }
 
 // selectors is a list of label selectors that are combined with OR.
@@ -71,12 +73,14 @@ func parseSelectors(lists ...[]metav1.LabelSelector) (out []selectors, err error
 	return out, err
 }
 
-// decodeObjects converts unstructured objects to T. It ignores decoding errors, because the API
-// server has already validated the objects against their resource definition.
+// decodeObjects converts the metadata and spec of each object to T. It ignores decoding errors,
+// because the API server has already validated the objects against their resource definition.
 func decodeObjects[T any](all []unstructured.Unstructured) []T {
 	out := make([]T, len(all))
 	for i, o := range all {
-		text, _ := o.MarshalJSON()
+		// Keep only the metadata that matters here, because the objects are stored (see savedState).
+		meta := metav1.ObjectMeta{Namespace: o.GetNamespace(), Name: o.GetName(), UID: o.GetUID(), Labels: o.GetLabels(), CreationTimestamp: o.GetCreationTimestamp()}
+		text, _ := json.Marshal(jsonObject{"metadata": meta, "spec": o.Object["spec"]})
 		_ = json.Unmarshal(text, &out[i])
 	}
 	return out
@@ -85,7 +89,7 @@ func decodeObjects[T any](all []unstructured.Unstructured) []T {
 // toPool converts the IPAddressPool to a pool with the same allocation rules as in MetalLB.
 func (a *addressPool) toPool(namespaces []*corev1.Namespace) (*pool, error) {
 	spans, err := parseRanges(a.Spec.Addresses, false)
-	p := &pool{name: a.Name, ranges: spans, explicitOnly: a.Spec.AutoAssign != nil && !*a.Spec.AutoAssign, avoidBuggyIPs: a.Spec.AvoidBuggyIPs, priority: math.MaxInt}
+	p := &pool{namespace: a.Namespace, name: a.Name, ranges: spans, explicitOnly: a.Spec.AutoAssign != nil && !*a.Spec.AutoAssign, avoidBuggyIPs: a.Spec.AvoidBuggyIPs, priority: math.MaxInt}
 	alloc := a.Spec.ServiceAllocation
 	if alloc == nil || err != nil {
 		return p, err
@@ -114,12 +118,12 @@ func (a *addressPool) toPool(namespaces []*corev1.Namespace) (*pool, error) {
 func (a *l2Advertisement) applyToPools(specs []addressPool, pools []*pool, nodes map[string]*corev1.Node) error {
 	sels, err := parseSelectors(a.Spec.IPAddressPoolSelectors, a.Spec.NodeSelectors, a.Spec.ServiceSelectors)
 	if name, bad := slicesx.Find(a.Spec.Interfaces, func(d string) bool { return d == "" || len(d) > 15 || strings.ContainsAny(d, "/: \t\n") }); bad {
-		err = errors.Join(err, fmt.Errorf("interfaces: %q is no name of a device", name))
+		err = errors.Join(err, fmt.Errorf("interfaces: %q is not a valid interface name", name))
 	}
 	if err != nil {
 		return err
 	}
-	scope := &announceScope{interfaces: a.Spec.Interfaces, services: sels[2]}
+	scope := &announceScope{interfaces: slices.Clone(a.Spec.Interfaces), arpInterfaces: a.Spec.Interfaces, services: sels[2]}
 	// Unless exactly one interface is listed, add the empty name, which stands for the interface in
 	// the VIP's subnet. Each node prefers that interface if it has one.
 	if len(scope.interfaces) != 1 {
@@ -130,14 +134,20 @@ func (a *l2Advertisement) applyToPools(specs []addressPool, pools []*pool, nodes
 			scope.nodes = append(scope.nodes, name)
 		}
 	}
-	allPools := len(a.Spec.IPAddressPools)+len(sels[0]) == 0
 	for i, p := range specs {
-		if p.Namespace != a.Namespace {
-			continue
-		}
-		if allPools || slices.Contains(a.Spec.IPAddressPools, p.Name) || sels[0].match(p.Labels, false) {
+		if a.selects(p) {
 			pools[i].scopes = append(pools[i].scopes, scope)
 		}
 	}
 	return nil
+}
+
+// selects reports whether the advertisement is valid and applies to the pool.
+func (a *l2Advertisement) selects(p addressPool) bool {
+	sels, err := parseSelectors(a.Spec.IPAddressPoolSelectors)
+	if err != nil || p.Namespace != a.Namespace {
+		return false
+	}
+	allPools := len(a.Spec.IPAddressPools)+len(sels[0]) == 0
+	return allPools || slices.Contains(a.Spec.IPAddressPools, p.Name) || sels[0].match(p.Labels, false)
 }

@@ -72,7 +72,7 @@ func TestMetalLB(t *testing.T) {
 		pl := newPlan(planInput{members: nodes, maxVIPs: 1, pools: all, services: []*corev1.Service{s}})
 		got := ""
 		for _, g := range pl.desiredGroups() {
-			got = fmt.Sprint(g.addr, " ", g.iface, " ", g.excludedNodes)
+			got = fmt.Sprint(g.addr, " ", g.Interface, " ", g.excludedNodes)
 		}
 		if got += pl.claims[0].reason; got != tt.want {
 			t.Errorf("%s: %s %s, want %s", tt.name, got, pl.claims[0].message, tt.want)

@@ -18,6 +18,8 @@ spec:
         - {name: Auto Assign, type: boolean, jsonPath: .spec.autoAssign}
         - {name: Avoid Buggy IPs, type: boolean, jsonPath: .spec.avoidBuggyIPs}
         - {name: Addresses, type: string, jsonPath: .spec.addresses}
+        - {name: Assigned IPv4, type: integer, jsonPath: .status.assignedIPv4}
+        - {name: Available IPv4, type: integer, jsonPath: .status.availableIPv4}
       schema:
         openAPIV3Schema:
           type: object
@@ -27,14 +29,14 @@ spec:
               type: object
               required: [addresses]
               properties:
-                addresses: {type: array, items: {type: string}, description: "Networks such as 10.0.0.192/28, and ranges such as 10.0.0.10-10.0.0.20."}
-                autoAssign: {type: boolean, default: true, description: "false: only for Services that name the pool, or an address of it."}
-                avoidBuggyIPs: {type: boolean, default: false, description: "No address that ends with .0 or .255."}
+                addresses: {type: array, items: {type: string}, description: "Prefixes such as 10.0.0.192/28, and ranges such as 10.0.0.10-10.0.0.20."}
+                autoAssign: {type: boolean, default: true, description: "If false, the pool is used only for Services that request it or one of its addresses."}
+                avoidBuggyIPs: {type: boolean, default: false, description: "If true, IPv4 addresses that end in .0 or .255 are not assigned."}
                 serviceAllocation:
                   type: object
-                  description: The Services for which the pool is.
+                  description: Restricts the pool to certain namespaces or Services.
                   properties:
-                    priority: {type: integer, description: "Of several pools that with the lowest number comes first, and 0 last."}
+                    priority: {type: integer, description: "Among matching pools, the lowest number is used first. 0 means last."}
                     namespaces: {type: array, items: {type: string}}
                     namespaceSelectors: &selectors
                       type: array
@@ -48,7 +50,7 @@ spec:
                             items:
                               type: object
                               required: [key, operator]
-                              properties: {key: {type: string}, operator: {type: string}, values: {type: array, items: {type: string}}}
+                              properties: {key: {type: string}, operator: {type: string, enum: [In, NotIn, Exists, DoesNotExist]}, values: {type: array, items: {type: string}}}
                     serviceSelectors: *selectors
             status: {type: object, x-kubernetes-preserve-unknown-fields: true}
 ---
@@ -75,8 +77,8 @@ spec:
             spec:
               type: object
               properties:
-                ipAddressPools: {type: array, items: {type: string}, description: "The pools by name. Without these and selectors it is for all."}
-                interfaces: {type: array, items: {type: string}, description: "The devices by which addresses are announced."}
+                ipAddressPools: {type: array, items: {type: string}, description: "Names of the pools to announce. Without names and selectors, all pools are announced."}
+                interfaces: {type: array, items: {type: string}, description: "The network interfaces on which the VIPs are announced. The default is all."}
                 ipAddressPoolSelectors: &selectors
                   type: array
                   items:
@@ -89,7 +91,7 @@ spec:
                         items:
                           type: object
                           required: [key, operator]
-                          properties: {key: {type: string}, operator: {type: string}, values: {type: array, items: {type: string}}}
+                          properties: {key: {type: string}, operator: {type: string, enum: [In, NotIn, Exists, DoesNotExist]}, values: {type: array, items: {type: string}}}
                 nodeSelectors: *selectors
                 serviceSelectors: *selectors
             status: {type: object, x-kubernetes-preserve-unknown-fields: true}

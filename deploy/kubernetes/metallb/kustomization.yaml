@@ -1,5 +1,6 @@
-# The definitions of MetalLB's objects that quorate reads and writes, for a cluster that never had MetalLB, and the namespace in which its
-# manual has them. They are in a folder of their own because with a definition all its objects are deleted.
+# The CustomResourceDefinitions of the MetalLB resources that quorate uses, and their usual namespace,
+# for clusters that never ran MetalLB. They are kept separate because deleting a definition also
+# deletes all of its objects.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [definitions.yaml]

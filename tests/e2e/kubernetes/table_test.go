@@ -64,7 +64,7 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		}
 		k.until("both answer", func() bool { return from(user, "10.0.0.240:80") == nil && from(user, "10.0.0.240:81") == nil })
 		k.service("third", want(80), "n1")
-		k.until("an event says why it has none", func() bool { return strings.Contains(k.events("third"), "which has port 80 too") })
+		k.until("an event says why it has none", func() bool { return strings.Contains(k.events("third"), "which also uses port 80") })
 	})
 	k.try("what one Service asks for is no matter of the others", func(*testing.T) {
 		must.Do(k.t, k.api.Do(func() error { return exec.Command("ip", "address", "add", "10.0.0.251/24", "dev", "eth0").Run() }))
@@ -84,7 +84,7 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		}
 		k.until("no node has the address of a Service that is deleted", func() bool { return k.owner(gone) == nil })
 		k.until("events say what is not to be had", func() bool {
-			return strings.Contains(k.events("taken"), "10.0.0.251 is") && strings.Contains(k.events("typo"), "refused by every node")
+			return strings.Contains(k.events("taken"), "10.0.0.251 is") && strings.Contains(k.events("typo"), "rejected by every node")
 		})
 		for name, want := range map[string]string{"typo": "False", "named": "True"} { // what kubectl waits for
 			k.until("the condition of "+name+" is "+want, func() bool {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	admission "k8s.io/api/admissionregistration/v1"
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 	rbac "k8s.io/api/rbac/v1"
@@ -53,7 +54,9 @@ func TestNodes(t *testing.T) {
 // TestServices checks that one kustomization has everything that Services need, including on a
 // cluster that used MetalLB before.
 func TestServices(t *testing.T) {
-	set := build(t, "instead-of-metallb", "ClusterRole", "ClusterRoleBinding", "ConfigMap", "DaemonSet", "Namespace", "Role", "RoleBinding", "ServiceAccount")
+	set := build(t, "instead-of-metallb", "ClusterRole", "ClusterRoleBinding", "ConfigMap", "DaemonSet", "Namespace", "Role", "RoleBinding", "ServiceAccount",
+		"ValidatingAdmissionPolicy", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicy",
+		"ValidatingAdmissionPolicyBinding", "ValidatingAdmissionPolicyBinding", "ValidatingAdmissionPolicyBinding")
 	spec := set.Spec.Template.Spec
 	i := slices.IndexFunc(spec.Containers, func(c core.Container) bool { return c.Name == "services" })
 	if i < 0 || len(spec.Containers) != 2 || spec.ServiceAccountName != "quorate-services" {
@@ -99,6 +102,10 @@ func build(t *testing.T, what string, want ...string) (set apps.DaemonSet) {
 			strictly(t, text, &rbac.ClusterRole{})
 		case "ClusterRoleBinding":
 			strictly(t, text, &rbac.ClusterRoleBinding{})
+		case "ValidatingAdmissionPolicy":
+			strictly(t, text, &admission.ValidatingAdmissionPolicy{})
+		case "ValidatingAdmissionPolicyBinding":
+			strictly(t, text, &admission.ValidatingAdmissionPolicyBinding{})
 		case "DaemonSet":
 			strictly(t, text, &set)
 		}

@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+const maxApplyAttempts = 12 // configurations to try in one reconcile pass
+
+// applyConfig writes this controller's part of the cluster configuration. If a node refuses a VIP,
+// applyConfig excludes that combination of VIP, interface and node, and retries.
+func (c *controller) applyConfig(ctx context.Context, st nodestatus.Status, all []*corev1.Service) (pl *plan, err error) {
+	for range maxApplyAttempts {
+		pl = c.buildPlan(st, all)
+		groups := pl.desiredGroups()
+		text := pl.renderConfig(groups)
+		a, applyErr := c.daemon.Apply(ctx, api.ApplyRequest{Name: "services", Part: c.part, Text: text, BaseRevision: st.Revision})
+		if applyErr == nil {
+			slog.Info("applied cluster configuration", "revision", a.Revision, "vips", len(groups), "effects", len(a.Effects))
+			c.appliedConfig, c.appliedRevision = text, a.Revision
+			return pl, nil
+		}
+		err = applyErr
+		refused := new(api.Error)
+		if !errors.As(err, &refused) {
+			break
+		}
+		if recorded := c.recordRefusals(pl, groups, refused.Text); !recorded {
+			break
+		}
+	}
+	return nil, fmt.Errorf("apply the cluster configuration: %w", err)
+}
+
+// groupErrorPattern extracts the group name and the message from one line of an apply error.
+var groupErrorPattern = regexp.MustCompile(`vips\.([a-z0-9-]+)\S* (.*)`)
+
+// recordRefusals parses text, the daemon's error for a rejected configuration, and records which
+// nodes refused which VIPs. It reports whether any refusal is new, in which case the next plan will
+// differ.
+//
+// A node that cannot hold a VIP is excluded for that VIP. If no node can hold the VIP, or the VIP
+// itself is invalid, the Service is left out of the configuration.
+func (c *controller) recordRefusals(pl *plan, all []group, text string) (learned bool) {
+	exclude := func(target any, reason string) bool {
+		_, known := c.refusals[target]
+		if !known {
+			c.refusals[target], learned = refusal{reason, time.Now().Add(retryInterval)}, true
+		}
+		return !known
+	}
+	for line := range strings.Lines(text) {
+		match := groupErrorPattern.FindStringSubmatch(line)
+		g, found := slicesx.Find(all, func(g group) bool { return match != nil && g.name == match[1] })
+		if !found {
+			continue
+		}
+		reason := match[2]
+		node, _, _ := strings.Cut(line, ":")
+		if !exclude(placementKey{g.addr, g.Interface, node}, reason) && !exclude(g.addr, "was rejected: "+reason) {
+			// The address is already barred from new allocations, but a Service that has it as its
+			// VIP keeps it. Exclude the VIP on all nodes as well.
+			exclude(placementKey{addr: g.addr}, reason)
+		}
+		if !slices.ContainsFunc(pl.members, func(n string) bool {
+			return !slices.Contains(g.excludedNodes, n) && c.refusals[placementKey{g.addr, g.Interface, n}].reason == ""
+		}) {
+			reason = "was rejected by every node: " + reason
+			exclude(g.addr, reason)
+			for _, s := range g.services {
+				exclude(s.UID, fmt.Sprintf("VIP %s %s", g.addr, reason))
+			}
+		}
+	}
+	return learned
+}

@@ -1,0 +1,222 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"net/netip"
+	"slices"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// TestEditKeepsServiceRunning checks that an edit of a pool or advertisement neither withdraws a
+// VIP nor lets it onto other nodes, also if the controller restarts before or after the edit.
+func TestEditKeepsServiceRunning(t *testing.T) {
+	const edge = "nodeSelectors: [{matchLabels: {edge: 'yes'}}]"
+	deleteAll := func(resources ...string) func(*fixture) {
+		return func(f *fixture) {
+			for _, r := range resources {
+				f.locked(func() { clear(f.objects[r]) })
+			}
+		}
+	}
+	for _, tt := range []struct {
+		name   string
+		edit   func(*fixture)
+		events []string
+	}{
+		{"invalid selector", func(f *fixture) {
+			f.putAdvertisement("nodeSelectors: [{matchExpressions: [{key: edge, operator: in, values: [x]}]}]")
+		}, []string{"L2Advertisement/all Warning NotDone: The last valid version"}},
+		{"missing interface", func(f *fixture) { f.putAdvertisement(edge + ", interfaces: [eht0]") },
+			[]string{"L2Advertisement/all Warning InterfaceUnavailable", "Service/web Warning InterfaceUnavailable"}},
+		{"invalid pool", func(f *fixture) { f.putPool("lan", "addresses: [10.0.0.208/38]") },
+			[]string{"IPAddressPool/lan Warning NotDone: The last valid version"}},
+		{"overlapping pool", func(f *fixture) {
+			f.putPool("a", "addresses: [10.0.0.208/32]")
+			f.put("l2advertisements", "L2Advertisement", "metallb-system", "a", "ipAddressPools: [a]")
+		}, []string{"IPAddressPool/a Warning NotDone: This IPAddressPool is ignored: its addresses overlap"}},
+		{"shrunk pool", func(f *fixture) { f.putPool("lan", "addresses: [10.0.0.216/29]") },
+			[]string{"IPAddressPool/lan Warning AddressOutsidePool", "Service/web Warning AddressOutsidePool"}},
+		{"restricted pool", func(f *fixture) { f.putPool("lan", "addresses: [10.0.0.208/28], serviceAllocation: {namespaces: [x]}") },
+			[]string{"Service/web Warning AddressOutsidePool"}},
+		{"deleted pool", deleteAll("ipaddresspools"), []string{"Service/web Warning AddressOutsidePool"}},
+		{"deleted pool and advertisement", deleteAll("ipaddresspools", "l2advertisements"), []string{"Service/web Warning AddressOutsidePool"}},
+		{"pools cannot be listed", func(f *fixture) { f.locked(func() { f.broken = []string{"ipaddresspools"} }) }, nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newFixture(t)
+			f.node("n2").Labels = map[string]string{"edge": "yes"}
+			f.putAdvertisement(edge)
+			web := f.addService("web", 80)
+			f.settle()
+			tt.edit(f)
+			for range 2 {
+				f.restart()
+				f.expect(web, "[10.0.0.208] n2 True Answered")
+				if g := f.group(web); !maps.Equal(g.Priority, map[string]uint8{"n1": 0, "n3": 0}) || g.Interface != "" {
+					t.Errorf("priorities %v, interface %q", g.Priority, g.Interface)
+				}
+			}
+			for _, e := range tt.events {
+				f.expectEvent(e)
+			}
+		})
+	}
+}
+
+func TestRetiredPoolAssignsNothing(t *testing.T) {
+	f := newFixture(t)
+	old := f.addService("old", 80)
+	f.settle()
+	f.putPool("lan", "addresses: [10.0.0.216/29]")
+	f.expect(f.addService("new", 80), "[10.0.0.216] n1 True Answered")
+	must.Do(t, f.services.Delete(old))
+	if f.settle(); len(f.state.Retired) > 0 {
+		t.Errorf("unused retired pools: %v", f.state.Retired)
+	}
+}
+
+func TestPoolsSwapRanges(t *testing.T) {
+	pools := func(a, b string) []addressPool {
+		return decodeObjects[addressPool](objects(t, fmt.Sprintf("{metadata: {name: a}, spec: {addresses: [%s]}}\n---\n{metadata: {name: b}, spec: {addresses: [%s]}}", a, b)))
+	}
+	for _, tt := range []struct{ a, b, want string }{
+		{"10.0.0.2", "10.0.0.1", "[[10.0.0.2] [10.0.0.1]] 0"},
+		{"10.0.0.2", "10.0.0.2", "[[10.0.0.1] [10.0.0.2]] 1"}, // the edited pool yields
+		{"10.0.0.2", "typo", "[[10.0.0.1] [10.0.0.2]] 2"},
+	} {
+		accepted, warnings := acceptPools(pools("10.0.0.1", "10.0.0.2"), pools(tt.a, tt.b))
+		if got := fmt.Sprint(slicesx.Map(accepted, func(p addressPool) []string { return p.Spec.Addresses }), len(warnings)); got != tt.want {
+			t.Errorf("%+v: got %s", tt, got)
+		}
+	}
+}
+
+func TestPoolInOtherNamespaceIsIgnored(t *testing.T) {
+	f := newFixture(t)
+	f.put("ipaddresspools", "IPAddressPool", "tenant", "mine", "addresses: [10.0.0.1/32]")
+	f.put("l2advertisements", "L2Advertisement", "tenant", "mine", "")
+	web := f.addService("web", 80)
+	web.Annotations["quorate/address"] = "10.0.0.1"
+	f.expect(web, "[] False AddressRefused")
+	f.expectEvent("IPAddressPool/mine Warning NotDone")
+	f.expectHTTP("/metrics", http.StatusOK, "quorate_services_invalid_objects 2")
+}
+
+// TestEditedSharerYields checks that of two Services that come into conflict on a shared VIP, the
+// edited one loses it, whichever is older, and gets it back when the edit is undone.
+func TestEditedSharerYields(t *testing.T) {
+	for editedIndex := range 2 {
+		f := newFixture(t)
+		both := []*corev1.Service{f.addService("older", 80), f.addService("newer", 443)}
+		for _, s := range both {
+			s.Annotations["quorate/share"] = "key"
+		}
+		f.settle()
+		edited, other := both[editedIndex], both[1-editedIndex]
+		port := edited.Spec.Ports[0].Port
+		edited.Spec.Ports[0].Port = other.Spec.Ports[0].Port
+		for range 2 {
+			f.restart()
+			f.expect(other, "[10.0.0.208] n1 True Answered")
+			f.expect(edited, "[] False AddressRefused")
+		}
+		edited.Spec.Ports[0].Port = port
+		f.expect(edited, "[10.0.0.208] n1 True Answered")
+
+		edited.Spec.Ports[0].Port, edited.Annotations["quorate/share"] = other.Spec.Ports[0].Port, ""
+		f.expect(edited, "[10.0.0.209] n1 True Answered")
+		f.expect(other, "[10.0.0.208] n1 True Answered")
+	}
+}
+
+// TestOldVIPStaysUpDuringMove checks that a Service keeps its VIP until the one it requests is up.
+func TestOldVIPStaysUpDuringMove(t *testing.T) {
+	f := newFixture(t)
+	f.putPool("other", "addresses: [10.0.1.1-10.0.1.9], autoAssign: false")
+	web := f.addService("web", 80)
+	f.settle()
+	f.cluster.conflicts = []string{"10.0.0.220", "10.0.1.1"}
+	web.Annotations["quorate/address"] = "10.0.0.220"
+	for range 3 {
+		if must.Do(t, f.pass()); f.group(web).Name == "" {
+			t.Fatal("the published VIP was removed from the configuration")
+		}
+	}
+	f.expect(web, "[10.0.0.208] n1 False AddressRefused")
+	f.expectHTTP("/metrics", http.StatusOK, `quorate_services{answered="yes"} 1`)
+
+	web.Annotations = map[string]string{"quorate/pool": "other"}
+	f.expect(web, "[10.0.1.2] n1 True Answered")
+	if n := len(f.cluster.doc.Groups); n != 1 {
+		t.Errorf("%d groups remain, want 1", n)
+	}
+}
+
+func TestForeignAddressesAreNotAssigned(t *testing.T) {
+	f := newFixture(t)
+	foreign := f.addService("foreign", 80)
+	foreign.Spec.LoadBalancerClass = new("other")
+	foreign.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "10.0.0.208"}}
+	f.node("n3").Status.Addresses = []corev1.NodeAddress{{Address: "10.0.0.209"}}
+	web, wants := f.addService("web", 80), f.addService("wants", 80)
+	wants.Annotations["quorate/address"] = "10.0.0.208"
+	f.expect(web, "[10.0.0.210] n1 True Answered")
+	f.expect(wants, "[] False AddressRefused")
+
+	// A running Service keeps a VIP that others claim later.
+	foreign.Status.LoadBalancer.Ingress[0].IP = "10.0.0.210"
+	f.node("n1").Status.Addresses = []corev1.NodeAddress{{Address: "10.0.0.210"}}
+	f.expect(web, "[10.0.0.210] n1 True Answered")
+	f.expectEvent("Node/n1 Warning NodeAddressIsVIP")
+}
+
+func TestKubeVIPAnnotation(t *testing.T) {
+	f := newFixture(t)
+	web := f.addService("web", 80)
+	web.Annotations[kubeVIPAnnotation] = "10.0.0.215"
+	f.expect(web, "[10.0.0.215] n1 True Answered")
+}
+
+func TestARPInterfaces(t *testing.T) {
+	f := newFixture(t)
+	web := f.addService("web", 80)
+	for _, tt := range []struct{ first, second, want string }{
+		{"[eth0]", "[eth0]", "[eth0]"}, {"[eth1, eth0]", "[eth0]", "[eth0 eth1]"}, {"[eth0]", "[]", "[]"},
+	} {
+		f.putAdvertisement("interfaces: " + tt.first)
+		f.put("l2advertisements", "L2Advertisement", "metallb-system", "second", "interfaces: "+tt.second)
+		f.settle()
+		// Read the state as the instances on the other nodes do.
+		watched := &optionalCache{newStore(), func() bool { return true }}
+		must.Do(t, watched.Add(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{ResourceVersion: "1"}, Data: map[string]string{stateKey: f.savedText}}))
+		if got := fmt.Sprint(new(interfacesCache).get(watched)[publishedAddrs(web)[0]].ARP); got != tt.want {
+			t.Errorf("%+v: got %s", tt, got)
+		}
+	}
+}
+
+// TestFirewallSparesOtherOwnersAddress checks that the host's ports are not blocked at an address
+// that it has for another reason, such as the control plane's VIP.
+func TestFirewallSparesOtherOwnersAddress(t *testing.T) {
+	addr := func(n int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}) }
+	groups := []nodestatus.VIPStatus{
+		{Addresses: []string{"10.0.0.1/32"}},             // another program's
+		{Addresses: []string{"10.0.0.2/32"}, Open: true}, // served here
+		{Addresses: []string{"10.0.0.3/32"}},             // new
+		{Addresses: []string{"10.0.0.4/32"}},             // moving here
+	}
+	local := func() (map[netip.Addr]bool, error) { return slicesx.Set([]netip.Addr{addr(1), addr(2), addr(4)}), nil }
+	got := must.Get(selectProtected(groups, []netip.Addr{addr(4)}, local))(t)
+	if want := []netip.Addr{addr(2), addr(3), addr(4)}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

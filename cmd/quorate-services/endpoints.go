@@ -1,0 +1,157 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/quorate/quorate/fsm"
+)
+
+// maxMovesPerPass limits the VIPs that followEndpoints handles in one reconcile pass.
+const maxMovesPerPass = 4
+
+// endpointNodes holds the members on which a Service has endpoints. A terminating endpoint is not
+// ready, but it can still be serving.
+type endpointNodes struct{ ready, serving map[string]bool }
+
+// watchEndpointSlices starts the informer for EndpointSlices. Only changes to Services with the
+// Local traffic policy trigger a reconcile pass.
+func (c *controller) watchEndpointSlices(ctx context.Context) *optionalCache {
+	client := c.kube.DiscoveryV1().RESTClient()
+	withoutHeadless := func(o *metav1.ListOptions) { o.LabelSelector = "!" + corev1.IsHeadlessService }
+	return startInformer(ctx, cache.InformerOptions{
+		ObjectType:    &discoveryv1.EndpointSlice{},
+		ListerWatcher: cache.NewFilteredListWatchFromClient(client, "endpointslices", metav1.NamespaceAll, withoutHeadless),
+		Transform:     trimEndpointSlice,
+		Handler: onChange(func(obj any) {
+			slice, ok := obj.(*discoveryv1.EndpointSlice)
+			if !ok || !c.isLeader.Load() {
+				return
+			}
+			if s, found, _ := c.allServices.GetByKey(sliceServiceKey(slice)); found && localBackendsKey(s.(*corev1.Service)) != "" {
+				c.changed.Notify()
+			}
+		}),
+	})
+}
+
+// trimEndpointSlice drops the fields that this program does not read, to save memory.
+func trimEndpointSlice(obj any) (any, error) {
+	if s, ok := obj.(*discoveryv1.EndpointSlice); ok {
+		s.ManagedFields, s.OwnerReferences, s.Ports = nil, nil, nil
+		for i, e := range s.Endpoints {
+			s.Endpoints[i] = discoveryv1.Endpoint{NodeName: e.NodeName, Conditions: e.Conditions}
+		}
+	}
+	return obj, nil
+}
+
+func sliceServiceKey(s *discoveryv1.EndpointSlice) string {
+	return s.Namespace + "/" + s.Labels[discoveryv1.LabelServiceName]
+}
+
+// localEndpoints returns the endpoints of the Services that have the Local traffic policy, keyed by
+// serviceKey. nodes is keyed by member name.
+func localEndpoints(services []*corev1.Service, all []*discoveryv1.EndpointSlice, nodes map[string]*corev1.Node) map[string]endpointNodes {
+	out, members := map[string]endpointNodes{}, map[string]string{}
+	for _, s := range services {
+		if localBackendsKey(s) != "" {
+			out[serviceKey(s)] = endpointNodes{map[string]bool{}, map[string]bool{}}
+		}
+	}
+	for member, n := range nodes {
+		members[n.Name] = member
+	}
+	for _, slice := range all {
+		found, local := out[sliceServiceKey(slice)]
+		for _, e := range slice.Endpoints {
+			if !local || e.NodeName == nil {
+				continue
+			}
+			// An unset ready condition means true, and an unset serving condition follows it.
+			ready := e.Conditions.Ready == nil || *e.Conditions.Ready
+			serving := ready || e.Conditions.Serving != nil && *e.Conditions.Serving
+			member := members[*e.NodeName]
+			found.ready[member], found.serving[member] = found.ready[member] || ready, found.serving[member] || serving
+		}
+	}
+	return out
+}
+
+// betterOwners returns the nodes that g should move to because its owner has no ready endpoint or
+// is cordoned. It returns nil if g should stay, or does not belong to a Local Service.
+func (pl *plan) betterOwners(g *group) []string {
+	endpoints := pl.endpoints[serviceKey(g.services[0])]
+	withEndpoints := filter(pl.members, func(n string) bool {
+		return endpoints.ready[n] && pl.isUsable(n) && !slices.Contains(g.excludedNodes, n)
+	})
+	best := pl.bestNodes(g, withEndpoints)
+	if g.owner == "" || slices.Contains(best, g.owner) {
+		return nil
+	}
+	return best
+}
+
+// followEndpoints moves the VIPs of Local Services to nodes that have a ready endpoint. pending
+// reports that a move is expected to become possible soon.
+//
+// The health checks would move such a VIP too, but only after kube-proxy on the owner has noticed
+// the change, which can take a second. A move waits until the health check passes on the new node,
+// because that node would drop the traffic before then.
+func (c *controller) followEndpoints(ctx context.Context, pl *plan, groups []group) (pending bool) {
+	load, since := map[string]int{}, map[string]time.Time{}
+	for _, g := range groups {
+		load[g.owner]++
+	}
+	// A random order keeps VIPs that cannot be moved from starving the others.
+	for _, i := range rand.Perm(len(groups)) {
+		g := &groups[i]
+		targets := pl.betterOwners(g)
+		if len(targets) == 0 {
+			continue
+		}
+		since[g.name] = cmp.Or(c.misplacedSince[g.name], time.Now())
+		pending = pending || time.Since(since[g.name]) < waitTimeout
+		if len(since) > maxMovesPerPass {
+			continue
+		}
+		slices.SortStableFunc(targets, func(a, b string) int { return cmp.Compare(load[a], load[b]) })
+		if node := c.moveToFirstHealthy(ctx, g, targets); node != "" {
+			load[node]++
+			load[g.owner]--
+		}
+	}
+	c.misplacedSince = since
+	return pending
+}
+
+// moveToFirstHealthy moves g to the first of the targets on which its health checks pass, and
+// returns that node. It returns "" if g was not moved; a later pass then tries again.
+func (c *controller) moveToFirstHealthy(ctx context.Context, g *group, targets []string) string {
+	e, err := c.daemon.Explain(ctx, g.name)
+	if err != nil {
+		return ""
+	}
+	for _, node := range targets {
+		healthy := func(n fsm.Candidate) bool { return n.Name == node && n.Fit && n.Score >= fsm.DefaultNodePriority }
+		if !slices.ContainsFunc(e.Candidates, healthy) {
+			continue
+		}
+		if _, err := c.daemon.Move(ctx, g.name, node); err != nil {
+			slog.Warn("cannot move VIP to a node with a ready endpoint", "vip", g.addr, "node", node, "error", err)
+			return ""
+		}
+		slog.Info("moved VIP to a node with a ready endpoint", "vip", g.addr, "from", g.owner, "to", node)
+		return node
+	}
+	return ""
+}

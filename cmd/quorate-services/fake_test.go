@@ -1,0 +1,344 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	authorizationv1 "k8s.io/api/authorization/v1"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	eventsv1 "k8s.io/api/events/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/cache"
+	"sigs.k8s.io/yaml"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// A fakeDaemon is a quorate cluster of three nodes. It keeps each group on its owner if it may, and
+// otherwise assigns it to the first node whose priority is not 0.
+type fakeDaemon struct {
+	doc       fsm.Document
+	owners    map[string]string
+	revision  uint64
+	noQuorum  bool
+	applyErr  error
+	conflicts []string // VIPs that another host uses
+	unhealthy []string // nodes on which the health checks fail
+}
+
+func (d *fakeDaemon) Status(context.Context) (nodestatus.Status, error) {
+	st := nodestatus.Status{Node: "n1", Quorum: !d.noQuorum, Revision: d.revision, FormatVersion: uint8(fsm.Level)}
+	for _, n := range nodes {
+		st.Members = append(st.Members, nodestatus.MemberStatus{Name: n, Role: "member", Alive: true})
+	}
+	for _, g := range d.doc.Groups {
+		v := nodestatus.VIPStatus{Name: g.Name, Part: "services", Addresses: []string{g.Addresses[0].String()}, Owner: d.owners[g.Name]}
+		if addr := g.Addresses[0].Addr().String(); slices.Contains(d.conflicts, addr) {
+			v.Conflict = &nodestatus.TakenStatus{Address: addr, MAC: "02:00:00:00:00:01"}
+		}
+		v.Open = v.Owner != "" && v.Conflict == nil && !d.noQuorum
+		st.VIPs = append(st.VIPs, v)
+	}
+	return st, nil
+}
+
+func (d *fakeDaemon) Apply(_ context.Context, req api.ApplyRequest) (api.Applied, error) {
+	doc, _, err := config.ParsePart(req.Part, req.Name, []byte(req.Text))
+	if d.applyErr != nil {
+		err = d.applyErr
+	}
+	if err != nil {
+		return api.Applied{}, err
+	}
+	owners, refused := map[string]string{}, ""
+	for _, g := range doc.Groups {
+		allowed := filter(nodes, func(n string) bool { _, excluded := g.Priority[n]; return !excluded })
+		if owners[g.Name] = d.owners[g.Name]; len(allowed) > 0 && !slices.Contains(allowed, owners[g.Name]) {
+			owners[g.Name] = allowed[0]
+		}
+		for _, n := range allowed {
+			if g.Interface != "" && g.Interface != "eth0" {
+				refused += fmt.Sprintf("%s: services:2:3: vips.%s.interface: does not exist\n", n, g.Name)
+			}
+		}
+	}
+	if refused != "" {
+		return api.Applied{}, &api.Error{Code: http.StatusConflict, Text: refused}
+	}
+	d.doc, d.owners = doc, owners
+	d.revision++
+	return api.Applied{Revision: d.revision}, nil
+}
+
+func (d *fakeDaemon) Explain(context.Context, string) (e fsm.Explanation, err error) {
+	for _, n := range nodes {
+		c := fsm.Candidate{Name: n, Fit: true, Score: fsm.DefaultNodePriority}
+		if slices.Contains(d.unhealthy, n) {
+			c.Score = 1
+		}
+		e.Candidates = append(e.Candidates, c)
+	}
+	return e, nil
+}
+
+func (d *fakeDaemon) Move(_ context.Context, group, node string) (api.Moved, error) {
+	d.owners[group] = node
+	return api.Moved{}, nil
+}
+
+func (d *fakeDaemon) Remove(context.Context, api.NodeRequest) (api.Removed, error) {
+	return api.Removed{}, nil
+}
+
+// A fixture runs a controller as the elected writer, one pass at a time, against a fakeDaemon and
+// a minimal API server. The informer caches are the server's own storage, so they never lag.
+type fixture struct {
+	*controller
+	t                             *testing.T
+	cluster                       *fakeDaemon
+	url                           string
+	services, kubeNodes, endpoint cache.Store
+
+	mu      sync.Mutex
+	objects map[string]map[string]jsonObject // MetalLB objects, by resource and name
+	saved   jsonObject                       // the ConfigMap with the saved state
+	events  []string                         // "Kind/name Type Reason: note"
+	broken  []string                         // resources whose requests fail
+	denied  []string                         // resources that RBAC forbids
+}
+
+func newStore() cache.Store { return cache.NewStore(cache.MetaNamespaceKeyFunc) }
+
+// newFixture returns a fixture with three nodes, the pool 10.0.0.208/28 and an advertisement.
+func newFixture(t *testing.T) *fixture {
+	f := &fixture{t: t, cluster: &fakeDaemon{}, services: newStore(), kubeNodes: newStore(), endpoint: newStore(),
+		objects: map[string]map[string]jsonObject{"ipaddresspools": {}, "l2advertisements": {}}}
+	server := httptest.NewServer(f)
+	t.Cleanup(server.Close)
+	f.url = server.URL
+	for _, n := range nodes {
+		must.Do(t, f.kubeNodes.Add(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n}}))
+	}
+	f.putPool("lan", "addresses: [10.0.0.208/28]")
+	f.putAdvertisement("")
+	f.restart()
+	return f
+}
+
+// restart replaces the controller by one that has nothing in memory.
+func (f *fixture) restart() {
+	c := newController()
+	c.class, c.part, c.namespace, c.poolNamespaces = "quorate/vip", "services", "quorate", []string{"metallb-system"}
+	c.daemon, c.proxyHealthURL = f.cluster, "http://127.0.0.1:10256/healthz"
+	c.syncFirewall = func([]nodestatus.VIPStatus, map[netip.Addr]vipInterfaces) error { return nil }
+	must.Do(f.t, c.connect(&rest.Config{Host: f.url, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}))
+	c.allServices, c.nodes, c.namespaces = f.services, f.kubeNodes, newStore()
+	c.endpointSlices = &optionalCache{f.endpoint, func() bool { return true }}
+	c.missing.Store(&missingPermissions{})
+	c.stateIsStale.Store(true)
+	c.isLeader.Store(true)
+	c.lastReconcile.Store(time.Now().Unix())
+	f.controller = c
+}
+
+// pass runs one reconcile pass that also reads the pools.
+func (f *fixture) pass() error {
+	f.poolsRefreshed = time.Time{}
+	_, err := f.runPass(f.t.Context())
+	return err
+}
+
+// settle runs enough passes for any change to take full effect, as if every grace period had ended.
+func (f *fixture) settle() {
+	f.t.Helper()
+	for range 4 {
+		must.Do(f.t, f.pass())
+		for a := range f.downSince {
+			f.downSince[a] = time.Now().Add(-time.Hour)
+		}
+	}
+}
+
+func (f *fixture) put(resource, kind, namespace, name, spec string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	o := jsonObject{}
+	must.Do(f.t, yaml.Unmarshal(fmt.Appendf(nil, "{apiVersion: metallb.io/v1beta1, kind: %s, metadata: {namespace: %s, name: %s, uid: %[3]s}, spec: {%s}}", kind, namespace, name, spec), &o))
+	f.objects[resource][name] = o
+}
+
+func (f *fixture) putPool(name, spec string) {
+	f.put("ipaddresspools", "IPAddressPool", "metallb-system", name, spec)
+}
+
+func (f *fixture) putAdvertisement(spec string) {
+	f.put("l2advertisements", "L2Advertisement", "metallb-system", "all", spec)
+}
+
+// locked calls fn while the API server handles no request.
+func (f *fixture) locked(fn func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	fn()
+}
+
+// addService adds a managed Service that is newer than all others. Tests edit it in place.
+func (f *fixture) addService(name string, port int32) *corev1.Service {
+	s := service(name, -len(f.services.List()), "", "", port)
+	s.Spec.Type, s.Spec.LoadBalancerClass = corev1.ServiceTypeLoadBalancer, new("quorate/vip")
+	must.Do(f.t, f.services.Add(s))
+	return s
+}
+
+// addLocalService adds a Service with the Local traffic policy and ready pods on the given nodes.
+func (f *fixture) addLocalService(name string, pods ...string) *corev1.Service {
+	s := f.addService(name, 80)
+	s.Spec.ExternalTrafficPolicy, s.Spec.HealthCheckNodePort = corev1.ServiceExternalTrafficPolicyLocal, 31000
+	f.setPods(s, pods...)
+	return s
+}
+
+// setPods sets the nodes of a Service's pods. The suffix "-terminating" marks one that still serves.
+func (f *fixture) setPods(s *corev1.Service, pods ...string) {
+	slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.Name, Labels: map[string]string{discoveryv1.LabelServiceName: s.Name}}}
+	for _, pod := range pods {
+		node, terminating := strings.CutSuffix(pod, "-terminating")
+		slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{NodeName: &node, Conditions: discoveryv1.EndpointConditions{Ready: new(!terminating), Serving: new(true)}})
+	}
+	must.Do(f.t, f.endpoint.Add(slice))
+}
+
+func (f *fixture) node(name string) *corev1.Node {
+	n, _, _ := f.kubeNodes.GetByKey(name)
+	return n.(*corev1.Node)
+}
+
+// group returns the configured group of the VIP in a Service's status.
+func (f *fixture) group(s *corev1.Service) fsm.Group {
+	g, _ := slicesx.Find(f.cluster.doc.Groups, func(g fsm.Group) bool { return slices.Contains(publishedAddrs(s), g.Addresses[0].Addr()) })
+	return g
+}
+
+// expect settles, and compares a Service's VIP, the VIP's owner and the condition with want.
+func (f *fixture) expect(s *corev1.Service, want string) {
+	f.t.Helper()
+	f.settle()
+	f.expectNow(s, want)
+}
+
+func (f *fixture) expectNow(s *corev1.Service, want string) {
+	f.t.Helper()
+	c := meta.FindStatusCondition(s.Status.Conditions, conditionType)
+	if c == nil {
+		c = &metav1.Condition{}
+	}
+	got := strings.Join(strings.Fields(fmt.Sprint(publishedAddrs(s), " ", f.cluster.owners[f.group(s).Name], " ", c.Status, " ", c.Reason)), " ")
+	if got != want {
+		f.t.Errorf("Service %s: got %q (%s), want %q", s.Name, got, c.Message, want)
+	}
+}
+
+// expectEvent checks that an event with the given prefix was recorded.
+func (f *fixture) expectEvent(prefix string) {
+	f.t.Helper()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !slices.ContainsFunc(f.events, func(e string) bool { return strings.HasPrefix(e, prefix) }) {
+		f.t.Errorf("no event starts with %q:\n%s", prefix, strings.Join(f.events, "\n"))
+	}
+}
+
+// expectHTTP checks the status of a request to the controller, and that the body has each text.
+func (f *fixture) expectHTTP(path string, status int, texts ...string) {
+	f.t.Helper()
+	w := httptest.NewRecorder()
+	f.httpHandler("").ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+	if w.Code != status || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(w.Body.String(), text) }) {
+		f.t.Errorf("GET %s: got %d\n%s\nwant %d with %q", path, w.Code, w.Body, status, texts)
+	}
+}
+
+func (f *fixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	body, _ := io.ReadAll(r.Body)
+	matches := func(resource string) bool { return strings.Contains(r.URL.Path, "/"+resource) }
+	w.Header().Set("Content-Type", "application/json")
+	switch {
+	case slices.ContainsFunc(f.broken, matches):
+		w.WriteHeader(http.StatusInternalServerError)
+	case slices.ContainsFunc(f.denied, matches):
+		w.WriteHeader(http.StatusForbidden)
+	default:
+		if reply := f.handle(r.Method, r.URL.Path, body); reply != nil {
+			_ = json.NewEncoder(w).Encode(reply)
+		} else {
+			w.WriteHeader(http.StatusNotFound)
+		}
+	}
+}
+
+// handle returns the reply to an API request, or nil if there is no such object.
+func (f *fixture) handle(method, urlPath string, body []byte) any {
+	decode := func(into any) {
+		if err := json.Unmarshal(body, into); err != nil {
+			f.t.Errorf("%s %s: %v", method, urlPath, err)
+		}
+	}
+	last, parent := path.Base(urlPath), path.Base(path.Dir(urlPath))
+	switch {
+	case last == "services":
+		return corev1.ServiceList{Items: slicesx.Map(listCached[corev1.Service](f.services), func(s *corev1.Service) corev1.Service { return *s })}
+	case last == "status" && strings.Contains(urlPath, "/services/"):
+		var patch corev1.Service
+		decode(&patch)
+		s, _, _ := f.services.GetByKey("default/" + parent)
+		s.(*corev1.Service).Status = patch.Status
+		return s
+	case last == "status" && strings.Contains(urlPath, "/ipaddresspools/"):
+		o := f.objects["ipaddresspools"][parent]
+		decode(&o)
+		return o
+	case f.objects[last] != nil:
+		items := []jsonObject{}
+		for _, o := range f.objects[last] {
+			items = append(items, o)
+		}
+		return jsonObject{"apiVersion": "metallb.io/v1beta1", "kind": "List", "items": items}
+	case last == stateName && method == http.MethodPatch:
+		decode(&f.saved)
+		return f.saved
+	case last == stateName && f.saved != nil:
+		return f.saved
+	case last == "events":
+		var e eventsv1.Event
+		decode(&e)
+		f.events = append(f.events, fmt.Sprintf("%s/%s %s %s: %s", e.Regarding.Kind, e.Regarding.Name, e.Type, e.Reason, e.Note))
+		return e
+	case last == "selfsubjectaccessreviews":
+		var review authorizationv1.SelfSubjectAccessReview
+		decode(&review)
+		review.Status.Allowed = !slices.Contains(f.denied, review.Spec.ResourceAttributes.Resource)
+		return review
+	}
+	return nil
+}

@@ -1,0 +1,231 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/syncx"
+)
+
+const (
+	// The MetalLB resources are polled, because their definitions can be installed or removed at
+	// any time.
+	poolPollInterval = 2 * time.Second
+	bgpPollInterval  = 10 * time.Second
+	// A warning is repeated after this long, because Kubernetes deletes events after an hour.
+	warningRepeatInterval = 30 * time.Minute
+	// maxWritesPerPass limits each kind of secondary write, so that new Services are not delayed.
+	maxWritesPerPass = 50
+)
+
+var (
+	metalLBGroupVersion = schema.GroupVersion{Group: "metallb.io", Version: "v1beta1"}
+	poolResource        = metalLBGroupVersion.WithResource("ipaddresspools")
+	// The BGP resources are read only to warn that they are not supported. BGPPeers are read in
+	// their storage version, because any other version needs MetalLB's conversion webhook.
+	bgpResources = []schema.GroupVersionResource{
+		metalLBGroupVersion.WithResource("bgpadvertisements"),
+		metalLBGroupVersion.WithResource("bfdprofiles"),
+		metalLBGroupVersion.WithResource("communities"),
+		{Group: "metallb.io", Version: "v1beta2", Resource: "bgppeers"},
+	}
+)
+
+// listObjects lists a resource in one namespace, or in all. defined is false if the API server does
+// not have the resource.
+func (s *kubeAPI) listObjects(ctx context.Context, resource schema.GroupVersionResource, namespace string) (items []unstructured.Unstructured, defined bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
+	// Resource version 0 lets the API server answer from its cache, which is cheap.
+	list, err := s.dynamic.Resource(resource).Namespace(namespace).List(ctx, metav1.ListOptions{ResourceVersion: "0"})
+	if apierrors.IsNotFound(err) {
+		return nil, false, nil
+	}
+	if err != nil {
+		return nil, false, fmt.Errorf("list %s: %w", resource.GroupResource(), err)
+	}
+	return list.Items, true, nil
+}
+
+// refreshPools reads the pools and advertisements, and updates the active ones. vips lists the VIPs
+// in use. After an error, the previous pools and advertisements remain active.
+func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error {
+	pools, _, err := c.listObjects(ctx, poolResource, metav1.NamespaceAll)
+	var ads []unstructured.Unstructured
+	if err == nil {
+		ads, _, err = c.listObjects(ctx, metalLBGroupVersion.WithResource("l2advertisements"), metav1.NamespaceAll)
+	}
+	if err != nil {
+		// Pools from flags work without any access to the MetalLB resources.
+		c.poolsKnown = c.poolsKnown || len(c.pools) > 0 && apierrors.IsForbidden(err)
+		return err
+	}
+	var misplaced []objectWarning
+	trusted := func(o unstructured.Unstructured) bool {
+		if o.GetNamespace() == c.namespace || slices.Contains(c.poolNamespaces, o.GetNamespace()) {
+			return true
+		}
+		misplaced = append(misplaced, notApplied(o.GetKind(), &o, false, fmt.Errorf("quorate reads pools and advertisements only from the namespaces %s; "+
+			"move the object, or add its namespace to --pool-namespaces", strings.Join(append([]string{c.namespace}, c.poolNamespaces...), ", "))))
+		return false
+	}
+	c.poolObjects = filter(pools, trusted)
+	c.state.poolConfig, c.poolWarnings = c.state.update(decodeObjects[addressPool](c.poolObjects), decodeObjects[l2Advertisement](filter(ads, trusted)), vips)
+	c.poolWarnings, c.poolsKnown = append(c.poolWarnings, misplaced...), true
+	return nil
+}
+
+// A warningLog holds the time at which each current warning was last recorded as an event.
+type warningLog map[objectWarning]time.Time
+
+// record creates an event for each of the current warnings that is new or due to be repeated.
+func (l *warningLog) record(ctx context.Context, kube *kubeAPI, current []objectWarning) {
+	next, budget := warningLog{}, maxWritesPerPass
+	for _, w := range current {
+		next[w] = (*l)[w]
+		if time.Since(next[w]) > warningRepeatInterval && budget > 0 {
+			kube.recordEvent(ctx, w.ref, event{corev1.EventTypeWarning, w.reason, w.note})
+			next[w] = time.Now()
+			budget--
+		}
+	}
+	*l = next
+}
+
+// warnAboutBGP records a warning on each of MetalLB's BGP objects until ctx is canceled. It runs
+// apart from reconciliation, so that a resource that cannot be listed delays no Service.
+func (c *controller) warnAboutBGP(ctx context.Context) {
+	var log warningLog
+	for more := true; more; more = syncx.Sleep(ctx, bgpPollInterval) {
+		var warnings []objectWarning
+		for _, resource := range bgpResources {
+			items, _, _ := c.listObjects(ctx, resource, metav1.NamespaceAll) // an error only costs a warning
+			for _, o := range items {
+				warnings = append(warnings, objectWarning{objectRef(o.GetAPIVersion(), o.GetKind(), &o), reasonNotApplied,
+					"This object is ignored: quorate announces Services only at layer 2, through L2Advertisements, and not over BGP"})
+			}
+		}
+		log.record(ctx, &c.kubeAPI, warnings)
+	}
+}
+
+// poolUsage holds the number of assigned and available addresses of a pool, for IPv4 and IPv6.
+type poolUsage struct {
+	namespace, name     string // the namespace is empty for a pool from a flag
+	assigned, available [2]int64
+}
+
+// poolUsage returns the usage of each pool that is not retired. Pools from flags with the same name
+// count as one.
+func (pl *plan) poolUsage() (out []poolUsage) {
+	var merged []*pool
+	for _, p := range pl.pools {
+		same, found := slicesx.Find(merged, func(o *pool) bool { return o.namespace == p.namespace && o.name == p.name })
+		switch {
+		case p.retired:
+		case found:
+			same.ranges = slices.Concat(same.ranges, p.ranges)
+		default:
+			merged = append(merged, new(*p))
+		}
+	}
+	used := map[netip.Addr]bool{}
+	for _, addrs := range []map[netip.Addr]string{pl.reserved, pl.foreign} {
+		for a := range addrs {
+			used[a] = false
+		}
+	}
+	for a := range pl.claimsByAddr {
+		used[a] = true
+	}
+	for _, p := range merged {
+		u := poolUsage{namespace: p.namespace, name: p.name, available: [2]int64{p.size(true), p.size(false)}}
+		for a, assigned := range used {
+			if !p.contains(a) {
+				continue
+			}
+			family := a.BitLen() / 128
+			u.available[family]--
+			if assigned {
+				u.assigned[family]++
+			}
+		}
+		out = append(out, u)
+	}
+	return out
+}
+
+// syncPoolStatuses writes the usage of each IPAddressPool to its status, in MetalLB's format.
+func (c *controller) syncPoolStatuses(ctx context.Context, usage []poolUsage) (err error) {
+	budget := maxWritesPerPass
+	for _, o := range c.poolObjects {
+		// An invalid pool has no usage, and therefore no available addresses.
+		u, _ := slicesx.Find(usage, func(u poolUsage) bool { return u.namespace == o.GetNamespace() && u.name == o.GetName() })
+		want := jsonObject{"assignedIPv4": u.assigned[0], "assignedIPv6": u.assigned[1], "availableIPv4": u.available[0], "availableIPv6": u.available[1]}
+		have, _ := o.Object["status"].(jsonObject)
+		current := !slices.ContainsFunc(slices.Collect(maps.Keys(want)), func(key string) bool { return have[key] != want[key] })
+		if current || budget == 0 {
+			continue
+		}
+		budget--
+		patch, _ := json.Marshal(jsonObject{"status": want})
+		_, patchErr := c.dynamic.Resource(poolResource).Namespace(o.GetNamespace()).Patch(ctx, o.GetName(), types.MergePatchType, patch, metav1.PatchOptions{}, "status")
+		if patchErr != nil && !apierrors.IsNotFound(patchErr) {
+			err = errors.Join(err, fmt.Errorf("update the status of IPAddressPool %s/%s: %w", o.GetNamespace(), o.GetName(), patchErr))
+		}
+	}
+	return err
+}
+
+// syncL2Statuses maintains a MetalLB ServiceL2Status object for each Service whose VIP is being
+// served. The status of such an object is immutable, so a change replaces the object.
+func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
+	resource := metalLBGroupVersion.WithResource("servicel2statuses")
+	items, defined, err := c.listObjects(ctx, resource, c.namespace)
+	if !defined {
+		return err
+	}
+	obsolete := map[string]bool{}
+	for _, o := range items {
+		obsolete[o.GetName()] = true
+	}
+	var g errgroup.Group
+	g.SetLimit(maxConcurrentWrites)
+	budget := maxWritesPerPass
+	for _, cl := range pl.claims {
+		name := strings.ToLower("l2-" + cl.groupPrefix[strings.LastIndex(cl.groupPrefix, "-")+1:] + "-" + cl.owner)
+		if cl.owner == "" || obsolete[name] {
+			delete(obsolete, name)
+			continue
+		}
+		if budget--; budget < 0 {
+			continue
+		}
+		g.Go(func() error {
+			return c.applyObject(ctx, resource, "ServiceL2Status", name,
+				jsonObject{"metallb.io/node": cl.owner, "metallb.io/service-name": cl.svc.Name, "metallb.io/service-namespace": cl.svc.Namespace},
+				"status", jsonObject{"node": cl.owner, "serviceName": cl.svc.Name, "serviceNamespace": cl.svc.Namespace})
+		})
+	}
+	for name := range obsolete {
+		// A failed delete is retried in a later pass.
+		_ = c.dynamic.Resource(resource).Namespace(c.namespace).Delete(ctx, name, metav1.DeleteOptions{})
+	}
+	return g.Wait()
+}

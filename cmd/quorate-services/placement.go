@@ -1,0 +1,191 @@
+package main
+
+import (
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// nodeStates describes which members should not hold VIPs. Its maps are keyed by member name.
+type nodeStates struct {
+	// Members that never get a VIP: those in cannotForward, and those with the label that excludes
+	// a node from load balancers.
+	excludedNodes map[string]bool
+	cannotForward map[string]string // members that cannot reach pods, with the reason
+	// Cordoned members get a VIP only if no other member can serve it. So do members whose kubelet
+	// reports that it is not ready, but they keep the VIPs that they have.
+	cordoned, notReady map[string]bool
+	unreachable        map[string]bool
+}
+
+// classifyNodes returns the names and states of the members that are not witnesses. nodes is the
+// result of nodesByMemberName.
+func classifyNodes(st nodestatus.Status, nodes map[string]*corev1.Node) (members []string, s nodeStates) {
+	s = nodeStates{map[string]bool{}, map[string]string{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
+	// If no member matches a Kubernetes node, then the names and addresses differ between the two
+	// systems, and a missing node does not mean that it was deleted.
+	anyMatched := false
+	for _, n := range nodes {
+		anyMatched = anyMatched || n.Name != ""
+	}
+	for _, m := range st.Members {
+		n := nodes[m.Name]
+		if n == nil {
+			continue
+		}
+		members = append(members, m.Name)
+		switch {
+		case n.Name == "" && anyMatched:
+			s.cannotForward[m.Name] = "is not a Kubernetes node"
+		case hasCondition(n, corev1.NodeNetworkUnavailable, corev1.ConditionTrue):
+			s.cannotForward[m.Name] = "has the condition NetworkUnavailable"
+		}
+		_, labeled := n.Labels[corev1.LabelNodeExcludeBalancers]
+		s.excludedNodes[m.Name] = labeled || s.cannotForward[m.Name] != ""
+		s.cordoned[m.Name], s.unreachable[m.Name] = n.Spec.Unschedulable, !m.Alive
+		// The status Unknown is ignored: it only shows that the kubelet lost the API server.
+		s.notReady[m.Name] = hasCondition(n, corev1.NodeReady, corev1.ConditionFalse)
+	}
+	return members, s
+}
+
+func hasCondition(n *corev1.Node, kind corev1.NodeConditionType, status corev1.ConditionStatus) bool {
+	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == kind && c.Status == status })
+}
+
+// vipInterfaces specifies the network interfaces of a VIP.
+type vipInterfaces struct {
+	// The interface that the VIP is added to; empty means the one whose subnet contains the VIP.
+	Interface string `json:"interface,omitempty"`
+	// The only interfaces on which ARP requests for the VIP are answered; empty means all.
+	ARP []string `json:"arp,omitempty"`
+}
+
+// placeGroup chooses the interface on which g is announced and the nodes that must never hold it.
+// If the VIP cannot be announced anywhere, placeGroup records the problem for each Service that
+// uses it and returns false.
+func (pl *plan) placeGroup(g *group) bool {
+	claims := pl.claimsByAddr[g.addr]
+	var scope announceScope
+	anyInterface := false
+	for _, c := range claims {
+		g.services = append(g.services, c.svc)
+		for _, s := range pl.scopesFor(c, g.addr) {
+			scope.nodes, scope.interfaces = append(scope.nodes, s.nodes...), append(scope.interfaces, s.interfaces...)
+			scope.arpInterfaces = append(scope.arpInterfaces, s.arpInterfaces...)
+			anyInterface = anyInterface || len(s.arpInterfaces) == 0
+		}
+	}
+	if !anyInterface {
+		g.ARP = slices.Compact(slices.Sorted(slices.Values(scope.arpInterfaces)))
+	}
+	capable := pl.chooseInterface(g, scope)
+	allowed := pl.selectNodes(g, capable)
+	g.excludedNodes = filter(pl.members, func(n string) bool { return !slices.Contains(allowed, n) })
+
+	reason := pl.refusals[placementKey{addr: g.addr}].reason
+	for _, c := range claims {
+		if reason != "" {
+			c.setProblem("AddressRefused", "VIP %s was rejected: %s", g.addr, reason)
+		} else if len(scope.nodes) == 0 {
+			c.setProblem("NotAnnounced", "VIP %s is not announced: no L2Advertisement selects its pool, this Service and at least one node", g.addr)
+		}
+	}
+	return reason == "" && len(scope.nodes) > 0
+}
+
+// scopesFor returns the scopes in which the VIP a is announced for a Service. A Service keeps a VIP
+// that has left its pool, and the pool's advertisements still apply to it.
+func (pl *plan) scopesFor(c *claim, a netip.Addr) []*announceScope {
+	p := pl.pools.findContaining(c.svc, a)
+	if p == nil {
+		p, _ = slicesx.Find(pl.pools, func(p *pool) bool { return p.contains(a) })
+		if slices.Contains(c.addrs, a) {
+			c.setWarning("AddressOutsidePool", "VIP %s is no longer in a pool that this Service may use. The Service keeps it until it requests another address or pool", a)
+		}
+	}
+	if p == nil || p.fromFlag {
+		return []*announceScope{{nodes: pl.members, interfaces: []string{pl.defaultInterface}}}
+	}
+	return filter(p.scopes, func(s *announceScope) bool { return s.services.match(c.svc.Labels, true) })
+}
+
+// chooseInterface sets g's interface to the one in scope that the most nodes can use, and returns
+// those nodes. If no running node can use any of them, a configured VIP stays on its interface.
+func (pl *plan) chooseInterface(g *group, scope announceScope) (capable []string) {
+	nodesFor := func(iface string) []string {
+		return filter(pl.members, func(n string) bool {
+			return slices.Contains(scope.nodes, n) && pl.refusals[placementKey{g.addr, iface, n}].reason == ""
+		})
+	}
+	for i, iface := range slices.Compact(slices.Sorted(slices.Values(scope.interfaces))) {
+		if nodes := nodesFor(iface); i == 0 || len(nodes) > len(capable) {
+			g.Interface, capable = iface, nodes
+		}
+	}
+	refusedByAll := slices.ContainsFunc(scope.nodes, pl.isUsable) && !slices.ContainsFunc(capable, pl.isUsable)
+	previous, configured := pl.interfaces[g.addr]
+	if !refusedByAll || !configured || previous.Interface == g.Interface {
+		return capable
+	}
+	for _, c := range pl.claimsByAddr[g.addr] {
+		c.setWarning("InterfaceUnavailable", "no node can use the interfaces that the L2Advertisement lists for VIP %s, so the VIP stays on its previous interface", g.addr)
+	}
+	for _, iface := range scope.interfaces {
+		pl.unusableInterfaces[iface] = true
+	}
+	g.vipInterfaces = previous
+	return nodesFor(previous.Interface)
+}
+
+func (s *nodeStates) isUsable(node string) bool {
+	return !s.excludedNodes[node] && !s.unreachable[node]
+}
+
+// isAvoided reports whether g should be on the node only as a last resort.
+func (s *nodeStates) isAvoided(g *group, node string) bool {
+	return s.cordoned[node] || s.notReady[node] && node != g.owner
+}
+
+// selectNodes returns the nodes among capable that may hold g. An avoided node is included only if
+// the Service would be down without it.
+func (pl *plan) selectNodes(g *group, capable []string) []string {
+	needed := pl.bestNodes(g, filter(capable, pl.isUsable))
+	local := localBackendsKey(g.services[0]) != ""
+	return filter(capable, func(n string) bool {
+		// The owner of a Local Service is moved by followEndpoints, once another node is ready for
+		// the traffic. Without knowledge of the endpoints, any node may be the only one with a pod.
+		servesLocally := local && (pl.endpoints == nil || n == g.owner && pl.endpoints[serviceKey(g.services[0])].serving[n])
+		return !pl.excludedNodes[n] && (!pl.isAvoided(g, n) || servesLocally || slices.Contains(needed, n))
+	})
+}
+
+// bestNodes returns those of the usable nodes that are best suited to hold g. For a Service with
+// the Local traffic policy, having an endpoint outranks not being cordoned.
+func (pl *plan) bestNodes(g *group, usable []string) []string {
+	endpoints := pl.endpoints[serviceKey(g.services[0])]
+	for _, preferred := range []func(string) bool{
+		func(n string) bool { return endpoints.ready[n] },
+		func(n string) bool { return endpoints.serving[n] },
+		func(n string) bool { return !pl.isAvoided(g, n) },
+	} {
+		if subset := filter(usable, preferred); len(subset) > 0 {
+			usable = subset
+		}
+	}
+	return usable
+}
+
+// filter returns a new slice with the elements for which keep returns true.
+func filter[T any](all []T, keep func(T) bool) (out []T) {
+	for _, v := range all {
+		if keep(v) {
+			out = append(out, v)
+		}
+	}
+	return out
+}

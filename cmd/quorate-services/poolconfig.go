@@ -1,0 +1,183 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// A poolConfig holds the active pools and advertisements: the last valid version of each object.
+type poolConfig struct {
+	Pools          []addressPool     `json:"pools,omitempty"`
+	Advertisements []l2Advertisement `json:"advertisements,omitempty"`
+	Retired        []retiredPool     `json:"retired,omitempty"`
+}
+
+// A retiredPool is an earlier version of a pool that has since been shrunk or deleted, together
+// with its advertisements. It is kept as long as it has a VIP that is in no current pool.
+type retiredPool struct {
+	Pool           addressPool       `json:"pool"`
+	Advertisements []l2Advertisement `json:"advertisements,omitempty"`
+}
+
+// An objectWarning is a problem that is reported as an event on the object that has it.
+type objectWarning struct {
+	ref          corev1.ObjectReference
+	reason, note string
+}
+
+// Reasons of the events on pools and advertisements.
+const (
+	reasonNotApplied  = "NotDone"
+	reasonOutsidePool = "AddressOutsidePool"
+)
+
+func notApplied(kind string, obj metav1.Object, hasValidVersion bool, err error) objectWarning {
+	outcome := "This " + kind + " is ignored"
+	if hasValidVersion {
+		outcome = "The last valid version of this " + kind + " remains active"
+	}
+	return objectWarning{objectRef(metalLBGroupVersion.String(), kind, obj), reasonNotApplied, fmt.Sprintf("%s: %v", outcome, err)}
+}
+
+func sameObject(a, b metav1.ObjectMeta) bool { return a.Namespace == b.Namespace && a.Name == b.Name }
+
+func olderFirst(a, b metav1.ObjectMeta) int {
+	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
+}
+
+// update returns the configuration that results from the objects now in the API server, and a
+// warning for each object that is not fully applied. vips lists the VIPs in use.
+func (prev poolConfig) update(pools []addressPool, ads []l2Advertisement, vips []netip.Addr) (next poolConfig, warnings []objectWarning) {
+	next.Pools, warnings = acceptPools(prev.Pools, pools)
+	for _, a := range ads {
+		if err := a.applyToPools(nil, nil, nil); err != nil {
+			last, found := slicesx.Find(prev.Advertisements, func(o l2Advertisement) bool { return sameObject(o.ObjectMeta, a.ObjectMeta) })
+			warnings = append(warnings, notApplied("L2Advertisement", &a, found, err))
+			if !found {
+				continue
+			}
+			a = last
+		}
+		next.Advertisements = append(next.Advertisements, a)
+	}
+	slices.SortFunc(next.Advertisements, func(a, b l2Advertisement) int { return olderFirst(a.ObjectMeta, b.ObjectMeta) })
+	return next, append(warnings, next.retirePools(prev, vips)...)
+}
+
+// acceptPools returns the version of each pool that is active, sorted by name. A pool that is
+// invalid, or that overlaps another pool after an edit, keeps its version in previous.
+func acceptPools(previous, pools []addressPool) (accepted []addressPool, warnings []objectWarning) {
+	pools = slices.SortedFunc(slices.Values(pools), func(a, b addressPool) int { return olderFirst(a.ObjectMeta, b.ObjectMeta) })
+	// Start from the new version of every pool, and revert one offender at a time. Edits that are
+	// only valid together, such as moving a range between two pools, are thereby accepted.
+	type candidate struct {
+		spec   addressPool
+		parsed *pool
+		last   *addressPool // the previous version, if any
+		edited bool         // the addresses differ from those of the previous version
+	}
+	var all []*candidate
+	revert := func(c *candidate, err error) {
+		warnings = append(warnings, notApplied("IPAddressPool", &c.spec, c.last != nil, err))
+		c.parsed, c.edited = nil, false
+		if c.last != nil {
+			c.spec = *c.last
+			c.parsed, _ = c.spec.toPool(nil)
+		}
+	}
+	for _, p := range pools {
+		c := &candidate{spec: p, edited: true}
+		if last, found := slicesx.Find(previous, func(o addressPool) bool { return sameObject(o.ObjectMeta, p.ObjectMeta) }); found {
+			c.last, c.edited = &last, !reflect.DeepEqual(last.Spec.Addresses, p.Spec.Addresses)
+		}
+		var err error
+		if c.parsed, err = p.toPool(nil); err != nil {
+			revert(c, err)
+		}
+		all = append(all, c)
+	}
+	for reverted := true; reverted; {
+		reverted = false
+		for _, c := range slices.Backward(all) { // of two edited pools, the newer one yields
+			if !c.edited {
+				continue
+			}
+			if other, found := slicesx.Find(all, func(o *candidate) bool { return o != c && o.parsed != nil && o.parsed.overlaps(c.parsed) }); found {
+				revert(c, fmt.Errorf("its addresses overlap those of pool %s/%s", other.spec.Namespace, other.spec.Name))
+				reverted = true
+			}
+		}
+	}
+	for _, c := range all {
+		if c.parsed != nil {
+			accepted = append(accepted, c.spec)
+		}
+	}
+	slices.SortFunc(accepted, func(a, b addressPool) int {
+		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
+	})
+	return accepted, warnings
+}
+
+// retirePools keeps those pools of prev that have VIPs which are in no current pool. It returns a
+// warning for each such pool that still exists.
+func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings []objectWarning) {
+	orphans := slices.Clone(vips)
+	for _, p := range c.Pools {
+		parsed, _ := p.toPool(nil)
+		orphans = slices.DeleteFunc(orphans, parsed.contains)
+	}
+	candidates := slicesx.Map(prev.Pools, func(p addressPool) retiredPool { return retiredPool{p, prev.advertisementsFor(p)} })
+	for _, r := range append(candidates, prev.Retired...) {
+		parsed, _ := r.Pool.toPool(nil)
+		stranded := filter(orphans, parsed.contains)
+		if len(stranded) == 0 {
+			continue
+		}
+		orphans = slices.DeleteFunc(orphans, parsed.contains)
+		current, exists := slicesx.Find(c.Pools, func(p addressPool) bool { return sameObject(p.ObjectMeta, r.Pool.ObjectMeta) })
+		if exists {
+			r.Pool.Labels = current.Labels
+			warnings = append(warnings, objectWarning{objectRef(metalLBGroupVersion.String(), "IPAddressPool", &current), reasonOutsidePool,
+				fmt.Sprintf("Addresses that were removed from this pool are still in use by Services, which keep them: %v", stranded)})
+		}
+		// Advertisements are often deleted along with their pool, which must not withdraw the VIPs.
+		if ads := c.advertisementsFor(r.Pool); exists || len(ads) > 0 {
+			r.Advertisements = ads
+		}
+		c.Retired = append(c.Retired, r)
+	}
+	return warnings
+}
+
+func (c *poolConfig) advertisementsFor(p addressPool) []l2Advertisement {
+	return filter(c.Advertisements, func(a l2Advertisement) bool { return a.selects(p) })
+}
+
+// resolve converts the configuration to pools: first one for each element of c.Pools, then the
+// retired ones. nodes is keyed by member name.
+func (c *poolConfig) resolve(namespaces []*corev1.Namespace, nodes map[string]*corev1.Node) pools {
+	// The objects were validated when they were accepted, so the errors are ignored here.
+	convert := func(specs []addressPool, ads []l2Advertisement) []*pool {
+		out := slicesx.Map(specs, func(p addressPool) *pool { parsed, _ := p.toPool(namespaces); return parsed })
+		for _, a := range ads {
+			_ = a.applyToPools(specs, out, nodes)
+		}
+		return out
+	}
+	out := convert(c.Pools, c.Advertisements)
+	for _, r := range c.Retired {
+		p := convert([]addressPool{r.Pool}, r.Advertisements)[0]
+		p.retired = true
+		out = append(out, p)
+	}
+	return out
+}

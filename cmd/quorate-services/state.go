@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/netip"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/cache"
+)
+
+// The name of the ConfigMap that stores the savedState, and the key within it.
+const stateName, stateKey = "quorate-services-state", "state.json"
+
+// savedState is what the elected instance needs to know about the past, so that an invalid or
+// conflicting edit disturbs no running Service, even after a restart. Losing it moves no VIP from
+// one Service to another, because the cluster configuration and the statuses record those.
+type savedState struct {
+	poolConfig
+	Sharers map[types.UID]sharer `json:"sharers,omitempty"`
+	// Every instance reads the interfaces, to write its host's ARP rules.
+	Interfaces map[netip.Addr]vipInterfaces `json:"interfaces,omitempty"`
+}
+
+// loadState reads the saved state when this instance takes over as the elected writer. Without
+// permission to read it, the instance continues with the state that it has in memory.
+func (c *controller) loadState(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
+	cm, err := c.kube.CoreV1().ConfigMaps(c.namespace).Get(ctx, stateName, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+		c.savedText = ""
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("read ConfigMap %s/%s: %w", c.namespace, stateName, err)
+	}
+	c.state, c.savedText = savedState{}, cm.Data[stateKey]
+	if err := json.Unmarshal([]byte(c.savedText), &c.state); err != nil {
+		slog.Warn("ignoring invalid saved state", "configmap", stateName, "error", err)
+		c.state = savedState{}
+		return nil
+	}
+	c.poolsKnown = true
+	return nil
+}
+
+// saveState records the outcome of an applied plan, and stores the state if it has changed.
+func (c *controller) saveState(ctx context.Context, pl *plan, groups []group) error {
+	c.state.Sharers, c.state.Interfaces = pl.nextSharers(), map[netip.Addr]vipInterfaces{}
+	for _, g := range groups {
+		c.state.Interfaces[g.addr] = g.vipInterfaces
+	}
+	text, err := json.Marshal(c.state)
+	if err != nil || string(text) == c.savedText {
+		return err
+	}
+	err = c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap", stateName, jsonObject{}, "data", jsonObject{stateKey: string(text)})
+	if err != nil {
+		return fmt.Errorf("write ConfigMap %s/%s: %w", c.namespace, stateName, err)
+	}
+	c.savedText = string(text)
+	return nil
+}
+
+// watchState starts the informer for the ConfigMap with the saved state.
+func (c *controller) watchState(ctx context.Context) *optionalCache {
+	byName := fields.OneTermEqualSelector("metadata.name", stateName)
+	return startInformer(ctx, cache.InformerOptions{
+		ObjectType:    &corev1.ConfigMap{},
+		ListerWatcher: cache.NewListWatchFromClient(c.kube.CoreV1().RESTClient(), "configmaps", c.namespace, byName),
+		Handler:       onChange(func(any) { c.changed.Notify() }),
+	})
+}
+
+// An interfacesCache holds savedState.Interfaces as of one version of the ConfigMap.
+type interfacesCache struct {
+	version    string
+	interfaces map[netip.Addr]vipInterfaces
+}
+
+// get returns the interfaces in the watched ConfigMap, or nil if they are not known.
+func (c *interfacesCache) get(watched *optionalCache) map[netip.Addr]vipInterfaces {
+	if !watched.isReady() {
+		return nil
+	}
+	for _, cm := range listCached[corev1.ConfigMap](watched) {
+		if cm.ResourceVersion == c.version {
+			continue
+		}
+		state := savedState{Interfaces: map[netip.Addr]vipInterfaces{}}
+		if err := json.Unmarshal([]byte(cm.Data[stateKey]), &state); err == nil {
+			c.interfaces = state.Interfaces
+		}
+		c.version = cm.ResourceVersion
+	}
+	return c.interfaces
+}

@@ -1,0 +1,232 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+)
+
+// conditionType is the condition of a Service that reports whether its VIPs are up.
+const conditionType = "quorate/Address"
+
+// A statusUpdate is a pending change to the status of one Service.
+type statusUpdate struct {
+	current, desired *corev1.Service
+	event            event // recorded once the change is written; empty for none
+}
+
+// A statusPass computes the statuses of the Services in one reconcile pass.
+type statusPass struct {
+	*controller
+	plan          *plan
+	groupsByAddr  map[netip.Addr]nodestatus.VIPStatus
+	nextDownSince map[netip.Addr]time.Time
+	// The daemon was asked to explain a VIP. It is asked at most once per pass, because it
+	// evaluates all groups for each explanation.
+	explained bool
+	pending   bool // a VIP is expected to come up soon
+
+	updates []statusUpdate
+	up      map[types.NamespacedName]bool // whether clients can reach each managed Service
+}
+
+func indexGroups(st nodestatus.Status) map[netip.Addr]nodestatus.VIPStatus {
+	out := map[netip.Addr]nodestatus.VIPStatus{}
+	for _, v := range st.VIPs {
+		for _, a := range groupAddrs(v) {
+			out[a] = v
+		}
+	}
+	return out
+}
+
+// computeStatuses returns a pass with an update for each Service whose status is out of date.
+func (c *controller) computeStatuses(ctx context.Context, pl *plan, all []*corev1.Service, st nodestatus.Status) *statusPass {
+	p := &statusPass{controller: c, plan: pl, groupsByAddr: indexGroups(st), nextDownSince: map[netip.Addr]time.Time{}, up: map[types.NamespacedName]bool{}}
+	for _, cl := range pl.claims {
+		p.addClaim(ctx, cl)
+	}
+	// Clear the condition of Services that are no longer managed, for example after a type change.
+	for _, s := range all {
+		if c.managesService(s) || meta.FindStatusCondition(s.Status.Conditions, conditionType) == nil {
+			continue
+		}
+		next := s.DeepCopy()
+		meta.RemoveStatusCondition(&next.Status.Conditions, conditionType)
+		p.updates = append(p.updates, statusUpdate{current: s, desired: next})
+	}
+	c.downSince = p.nextDownSince
+	return p
+}
+
+// addClaim computes the status of one Service. A VIP is published only once a node serves it.
+func (p *statusPass) addClaim(ctx context.Context, cl *claim) {
+	publish, allUp := true, len(cl.addrs) > 0
+	var owners []string
+	for _, a := range cl.addrs {
+		v := p.groupsByAddr[a]
+		if v.Open {
+			cl.owner = v.Owner
+			owners = append(owners, fmt.Sprintf("%s answers requests for VIP %s", v.Owner, a))
+		} else if !slices.Contains(publishedAddrs(cl.svc), a) {
+			publish = false
+		}
+		if !p.isUp(cl, a) {
+			allUp = false
+			p.reportDown(ctx, cl, a)
+		}
+	}
+	next := cl.svc.DeepCopy()
+	if publish {
+		next.Status.LoadBalancer.Ingress = toIngress(cl.addrs)
+	}
+	published := publishedAddrs(next)
+	p.up[namespacedName(cl.svc)] = len(published) > 0 && !slices.ContainsFunc(published, func(a netip.Addr) bool { return !p.isUp(cl, a) })
+
+	var e event
+	switch {
+	case cl.reason != "":
+		e = setCondition(next, metav1.ConditionFalse, cl.reason, cl.message)
+	case allUp && cl.warning != "":
+		e = setCondition(next, metav1.ConditionTrue, "Answered", strings.Join(owners, ", ")+". Warning: "+cl.warning)
+		if e.reason != "" {
+			e = event{corev1.EventTypeWarning, cl.warningReason, cl.warning}
+		}
+	case allUp:
+		e = setCondition(next, metav1.ConditionTrue, "Answered", strings.Join(owners, ", "))
+	}
+	if !equality.Semantic.DeepEqual(cl.svc.Status, next.Status) {
+		p.updates = append(p.updates, statusUpdate{cl.svc, next, e})
+	}
+}
+
+// setCondition sets the condition of s, and returns the event to record if that changed it.
+func setCondition(s *corev1.Service, status metav1.ConditionStatus, reason, message string) event {
+	changed := meta.SetStatusCondition(&s.Status.Conditions, metav1.Condition{Type: conditionType, Status: status, Reason: reason, Message: message})
+	switch {
+	case !changed:
+		return event{}
+	case status == metav1.ConditionTrue:
+		return event{corev1.EventTypeNormal, reason, message}
+	}
+	return event{corev1.EventTypeWarning, reason, message}
+}
+
+// isUp reports whether a node serves the VIP a and can forward the Service's traffic.
+func (p *statusPass) isUp(cl *claim, a netip.Addr) bool {
+	v := p.groupsByAddr[a]
+	reason, _ := p.plan.forwardingProblem(cl.svc, v.Owner)
+	return v.Open && reason == ""
+}
+
+// forwardingProblem returns why the node cannot forward a Service's traffic, as the reason of a
+// condition and as text. Both are empty if it can.
+func (pl *plan) forwardingProblem(s *corev1.Service, node string) (reason, text string) {
+	if text := pl.cannotForward[node]; text != "" {
+		return "NodeCannotForward", text + ", and no other node is eligible"
+	}
+	if endpoints, local := pl.endpoints[serviceKey(s)]; local && !endpoints.serving[node] {
+		return "NoLocalEndpoint", "has no ready endpoint of this Service. With externalTrafficPolicy Local, a pod must be ready on a node that may hold the VIP"
+	}
+	return "", ""
+}
+
+// reportDown records why the VIP a is down, unless it may just be coming up or moving.
+func (p *statusPass) reportDown(ctx context.Context, cl *claim, a netip.Addr) {
+	p.nextDownSince[a] = cmp.Or(p.downSince[a], time.Now())
+	overdue := time.Since(p.nextDownSince[a]) >= waitTimeout
+	p.pending = p.pending || !overdue
+	v := p.groupsByAddr[a]
+	if v.Open {
+		if reason, text := p.plan.forwardingProblem(cl.svc, v.Owner); overdue && cl.reason == "" {
+			cl.setProblem(reason, "VIP %s is on node %s, which %s", a, v.Owner, text)
+		}
+		return
+	}
+	if v.Conflict != nil && v.Conflict.Address != a.String() {
+		v.Conflict = nil // the conflict concerns a previous VIP of this group
+	}
+	tried := v.Conflict != nil || v.Reason == fsm.ReasonUnfit.String()
+	if v.Name == "" || !tried && !overdue {
+		return
+	}
+	reason, refused := p.explainDown(ctx, v)
+	if refused && !slices.Contains(publishedAddrs(cl.svc), a) {
+		p.refusals[a] = refusal{reason, time.Now().Add(retryInterval)}
+		p.recordEvent(ctx, objectRef("v1", "Service", cl.svc), event{corev1.EventTypeWarning, "AddressRefused", fmt.Sprintf("VIP %s %s", a, reason)})
+	} else if overdue && cl.reason == "" {
+		cl.setProblem("Unanswered", "VIP %s %s", a, reason)
+	}
+}
+
+// explainDown returns the reason why no node serves a VIP, and reports whether a node tried to take
+// the VIP and was refused.
+func (p *statusPass) explainDown(ctx context.Context, v nodestatus.VIPStatus) (reason string, refused bool) {
+	if v.Conflict != nil {
+		return "is in use by another host, with MAC address " + v.Conflict.MAC, true
+	}
+	generic := "is down; run `quorate explain " + v.Name + "` for the reason"
+	if p.explained {
+		return generic, false
+	}
+	p.explained = true
+	e, err := p.daemon.Explain(ctx, v.Name)
+	if err != nil {
+		return generic, false
+	}
+	for _, n := range e.Candidates {
+		reason += humanize.Prefixed("; "+n.Name+" ", humanize.Join(n.Why))
+	}
+	for _, u := range []election.Unfit{election.UnfitConflict, election.UnfitKernel} {
+		refused = refused || strings.Contains(reason, core.DescribeIneligible(u, fsm.Group{}))
+	}
+	return "is down" + reason, refused
+}
+
+// reportOutage sets the condition to False for each managed Service that has no VIP, or whose VIPs
+// are not all up in st. It changes no address, so it needs no plan.
+func (c *controller) reportOutage(ctx context.Context, st nodestatus.Status, reason, message string) error {
+	groups, up := indexGroups(st), map[types.NamespacedName]bool{}
+	var updates []statusUpdate
+	for _, s := range filter(listCached[corev1.Service](c.allServices), c.managesService) {
+		published := publishedAddrs(s)
+		up[namespacedName(s)] = len(published) > 0 && !slices.ContainsFunc(published, func(a netip.Addr) bool { return !groups[a].Open })
+		if up[namespacedName(s)] {
+			continue
+		}
+		next := s.DeepCopy()
+		if e := setCondition(next, metav1.ConditionFalse, reason, message); e.reason != "" {
+			updates = append(updates, statusUpdate{s, next, e})
+		}
+	}
+	c.snapshot.Store(&snapshot{up: up})
+	_, err := c.patchStatuses(ctx, updates)
+	return err
+}
+
+func namespacedName(s *corev1.Service) types.NamespacedName {
+	return types.NamespacedName{Namespace: s.Namespace, Name: s.Name}
+}
+
+func toIngress(addrs []netip.Addr) (out []corev1.LoadBalancerIngress) {
+	for _, a := range addrs {
+		out = append(out, corev1.LoadBalancerIngress{IP: a.String(), IPMode: new(corev1.LoadBalancerIPModeVIP)})
+	}
+	return out
+}
